@@ -39,14 +39,14 @@ static void check_decisions(struct auth *a, const struct auth_basic *b, bool mat
 {
     const struct slice none = {NULL, 0};
     for (uint32_t perms = 1; perms <= 2 * AUTH_JOIN_READ_REPLICA; perms = perms * 2 + 1) {
-        const struct auth_request q = {b->user, b->password, perms};
-        const struct auth_request anonymous = {none, none, perms};
+        const struct auth_request q = {.user = b->user, .password = b->password, .perms = perms};
+        const struct auth_request anonymous = {.user = none, .password = none, .perms = perms};
         bool yes = settle(a, &q, matches);
-        ASSERT(!yes || slice_equal_str(b->user, ":") /* a token */ ||
-               auth_grants(a, b->user, perms));
+        ASSERT(!yes || slice_equal_str(b->user, ":") /* a token */ || auth_grants(a, &q));
         ASSERT(yes || !settle(a, &anonymous, false));
         for (uint32_t one = 1; yes && one <= AUTH_JOIN_READ_REPLICA; one *= 2) {
-            const struct auth_request part = {b->user, b->password, one};
+            const struct auth_request part = {
+                .user = b->user, .password = b->password, .perms = one};
             ASSERT((perms & one) == 0 || settle(a, &part, matches));
         }
     }

@@ -12,6 +12,7 @@
 #ifndef RQ_AUTH_H
 #define RQ_AUTH_H
 
+#include <rq/util/buf.h>
 #include <rq/util/err.h>
 #include <rq/util/slice.h>
 
@@ -46,12 +47,21 @@ enum auth_perm {
     /* Required in addition where deleted data can be seen. It has no name in the file: all users
      * have it, and signed tokens unless they may only read. */
     AUTH_DELETED_DATA = 1 << 24,
+    /* These have no name either; they follow from others. */
+    AUTH_LIMITS = 1 << 25,  /* change the limits of a database: `databases`, but not of a pattern */
+    AUTH_RUNNING = 1 << 26, /* see its requests: `status`, also of a pattern */
+    AUTH_SHOW = 1 << 27,    /* know that it exists: any permission for it */
+    /* Any permission for any database. Required alone; wrong credentials never have it. */
+    AUTH_LIST = 1 << 28,
+    /* In the plain `perms` of a user, these apply only to the database `default`. */
+    AUTH_OF_DATA = AUTH_EXECUTE | AUTH_QUERY | AUTH_BACKUP | AUTH_LOAD | AUTH_PAGES,
 };
 
 enum {
     AUTH_USER_MAX = 255,     /* bytes; no user matches a longer name or password */
     AUTH_PASSWORD_MAX = 511, /* bcrypt uses only the first 72 */
     AUTH_JWT_MAX = 8192,     /* bytes of a signed token */
+    AUTH_DATABASE_MAX = 63,  /* bytes of the name of a database, or of a pattern */
     AUTH_USERS_MAX = 4096,
     AUTH_FILE_MAX = 1024 * 1024,
     AUTH_COST_MAX = 15, /* limit for a bcrypt hash: beyond it, one check takes seconds */
@@ -77,6 +87,8 @@ int auth_password_find(struct slice json, const char *user,
 struct auth_request {
     struct slice user, password; /* borrowed; user.len 0: no credentials */
     uint32_t perms;              /* bits of enum auth_perm; all of them are required */
+    struct slice database;       /* a valid name, borrowed; empty: `default` */
+    struct slice new_name;       /* of a rename, which needs perms for both names; empty: none */
 };
 
 /* A password check for bcrypt. It contains copies, so that another thread can use it. */
@@ -95,9 +107,16 @@ enum auth_decision {
 };
 enum auth_decision auth_decide(struct auth *a, const struct auth_request *q,
                                struct auth_hash *hash);
-/* Returns true if the user, with a correct password, has all of perms. Includes the permissions of
+/* Returns true if the user, with a correct password, has all of q->perms. Includes the permissions of
  * all users ("*"). */
-bool auth_grants(const struct auth *a, struct slice user, uint32_t perms);
+bool auth_grants(const struct auth *a, const struct auth_request *q);
+/* Returns the database for requests of this user that name none, borrowed from a; empty: `default`.
+ * It does not check a password. */
+struct slice auth_default_database(const struct auth *a, const struct auth_request *q);
+/* Appends patterns for the databases with AUTH_SHOW. q: it was granted AUTH_LIST. */
+void auth_patterns(const struct auth *a, const struct auth_request *q, struct buf *out);
+/* patterns: each ends with a NUL. */
+bool auth_patterns_match(struct slice patterns, const char *name);
 
 /* Run bcrypt. Blocks for 50–250 ms; uses only h. Returns 0 or ERR_NOMEM. */
 int auth_hash_run(struct auth_hash *h) MUST_USE;
@@ -122,10 +141,11 @@ enum auth_jwt_fault {
     AUTH_JWT_UNSUPPORTED, /* it has a restriction that cannot be enforced */
     AUTH_JWT_AMBIGUOUS,   /* it has an unknown claim, and none that states its access */
 };
-/* Returns the permissions that a token has at now_s (Unix time); 0: it is refused because of
- * *fault. The first use of a token takes about 0.1 ms for each key. */
-uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s,
-                        enum auth_jwt_fault *fault);
+/* Returns the permissions that the token q->password has for q->database at now_s (Unix
+ * time); 0: it is refused because of *fault. patterns: as for auth_patterns; may be NULL. The first
+ * use of a token takes about 0.1 ms for each key. */
+uint32_t auth_jwt_perms(struct auth_jwt *j, const struct auth_request *q, int64_t now_s,
+                        struct buf *patterns, enum auth_jwt_fault *fault);
 const char *auth_jwt_fault_text(enum auth_jwt_fault fault); /* for the client; static, no quotes */
 
 /* ---- HTTP Basic (RFC 7617), and the same as a Bearer token ----------------------------------- */

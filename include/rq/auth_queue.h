@@ -71,6 +71,12 @@ uint32_t auth_queue_source(const char *peer);
  * call. */
 enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct auth_request *q,
                                       struct auth_queue_request *w);
+/* Like auth_default_database; the result is valid until auth_queue_replace. queue may be NULL. */
+struct slice auth_queue_default_database(const struct auth_queue *queue,
+                                         const struct auth_request *q);
+/* Like auth_patterns, also for signed tokens. queue may be NULL. Returns out->failed. */
+int auth_queue_patterns(struct auth_queue *queue, const struct auth_request *q,
+                        struct buf *out) MUST_USE;
 /* The client of w has closed its side of the connection. It may have disconnected, or still read
  * its response: other clients are served first, and the reply is not delayed. No effect if w is not
  * pending. */

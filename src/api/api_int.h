@@ -265,6 +265,8 @@ struct api_request { /* part of its connection; valid until the response */
     struct { /* api_auth_check */
         bool or_read_only;
         void (*done)(struct api_request *r, enum auth_queue_result answer);
+        void (*again)(struct api_request *r); /* api_auth_also */
+        bool has_database; /* the client has named one, or that of its user was chosen */
     } auth;
     bool read_only; /* the client has the permission `query`, but not `execute` */
     uint64_t started_ns;
@@ -601,11 +603,19 @@ static inline bool api_node_status(const struct api *a, struct node_status *out)
         memset(out, 0, sizeof(*out));
     return out->open;
 }
-/* Checks that r->basic has all of perms, and counts and logs the result. or_read_only: `query`
+/* Checks that r->basic has all of perms for r->database, and counts and logs the result. A request
+ * for data without auth.has_database first gets the default database of its user.
+ * or_read_only: `query`
  * alone suffices too, and sets r->read_only. done() is called once, possibly before this returns,
  * but never with AUTH_QUEUE_LATER, and not if the request is dropped. */
 void api_auth_check(struct api_request *r, uint32_t perms, bool or_read_only,
                     void (*done)(struct api_request *r, enum auth_queue_result answer));
+/* For a permission that depends on the body. Returns true if the client has it. Otherwise it responds,
+ * or calls again() later, when the password has been checked. */
+bool api_auth_also(struct api_request *r, uint32_t perms, struct slice database,
+                   void (*again)(struct api_request *r));
+/* After a check of AUTH_LIST: like auth_queue_patterns. */
+int api_auth_patterns(const struct api_request *r, struct buf *out) MUST_USE;
 /* For a response without an end: checks the credentials again, because the file may have changed.
  * If they are refused, now or after bcrypt, the connection is closed. Returns false if that has
  * happened now. */

@@ -95,7 +95,7 @@ static const struct api_route route_table[] = {
     {"/health", NEUTRAL, false, false, GET, 0, API_COUNT_NUM_READYZ, api_ready},
     {"/version", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
     {"/dump", DATABASE, false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
-    {"/databases", CLUSTER, false, true, GET, AUTH_DATABASES, API_COUNT_NONE, api_databases},
+    {"/databases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_databases},
     {"/boot", ONLY_DEFAULT, false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
     {"/snapshot", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
      api_snapshot},
@@ -141,6 +141,7 @@ static bool route_choose(struct api_request *r)
             return false;
         }
         r->database = slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : name;
+        r->auth.has_database = true;
         r->path = slice_of(r->path.data + len, r->path.len - len);
     }
     r->route = named && r->path.len == 0 ? &database_route : route_find(r->path);
@@ -205,7 +206,8 @@ static void route_authorized(struct api_request *r, enum auth_queue_result answe
 
 static void route_authorize(struct api_request *r)
 {
-    const uint32_t perms = r->route->perms;
+    const bool shows = r->route == &database_route && r->message->method == HTTP_METHOD_GET;
+    const uint32_t perms = shows ? (uint32_t)AUTH_SHOW : r->route->perms;
 
     if (perms == 0)
         route_handle(r);

@@ -41,7 +41,8 @@ static void join_as_load(struct secrets *s, struct slice json)
 static int credentials_use(struct secrets *s, struct slice json, struct err_text *why)
 {
 #define PERM_PATH_(name, text) " perms." text
-    static const char known[] = "username password token perms" AUTH_PERM_TABLE(PERM_PATH_);
+    static const char known[] =
+        "username password token databases default_database perms" AUTH_PERM_TABLE(PERM_PATH_);
 #undef PERM_PATH_
     struct err_text unused;
     int rc = s->auth_queue ? auth_queue_replace(s->auth_queue, json, why)

@@ -17,6 +17,9 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 CLIENT_LIMIT_S = 120
 CREDENTIALS = [{"username": "bob", "password": "s e/c:ret", "perms": ["all"]}, {"username": "*", "perms": ["ready"]}]
+# These libraries cannot name a database. gorqlite reads /status.
+AS_TENANT = ("python", "go")
+TENANT = {"username": "tenant", "password": "s e/c:ret", "perms": ["status"], "default_database": "own", "databases": {"own": ["all"]}}
 
 SQLALCHEMY = ["sqlalchemy-rqlite==2.0", "pyrqlite==2.2.3", "typing-extensions==4.16.0"]
 # rqlite-js needs @babel/runtime but does not declare it in its package.json.
@@ -90,9 +93,13 @@ def test_library(cluster, options, library):
     if options.other_server:
         run_with_other_server(start, environment, options.other_server, options.slow)
         return
-    three, guarded = cluster.three(), cluster.start("guarded", flags=cluster.credentials("credentials.json", *CREDENTIALS))
+    three, guarded = cluster.three(), cluster.start("guarded", flags=cluster.credentials("credentials.json", *CREDENTIALS, TENANT))
     leader, info = addresses(three, guarded)
     info["slow"] = options.slow
+    admin = "{username}:{password}".format(**CREDENTIALS[0])
+    if library in AS_TENANT:
+        assert guarded.request("PUT", "/databases/own", user=admin).status == 201
+        info["user"] = TENANT["username"]
     if library == "sign_ups":
         info["balancer"] = proxy.round_robin(cluster, three)
     client = subprocess.Popen(start, env={**environment, "RQ_TOLD": json.dumps(info)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -100,6 +107,9 @@ def test_library(cluster, options, library):
     counted = supervise_client(client, leader)
     assert client.wait(CLIENT_LIMIT_S) == 0
     assert counted, "the client did not say how many calls it made"
+    if library in AS_TENANT:
+        for name, tables in (("own", [["secret"]]), ("default", [])):
+            assert guarded.request("POST", f"/databases/{name}/db/query", ["SELECT name FROM sqlite_schema"], user=admin).rows() == tables
     for node in [n for n in (*three, guarded) if n is not leader]:
         node.terminate()
         assert node.process.returncode == 0, node.tail()

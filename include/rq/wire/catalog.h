@@ -38,6 +38,10 @@ struct wire_catalog_change {
 int wire_cmd_catalog(struct buf *b, const struct wire_catalog_change *c) MUST_USE;
 /* Decode wire_cmd.body. Returns 0, always after a successful wire_cmd_open; or ERR_PROTOCOL. */
 int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c);
+static inline bool wire_catalog_alters_limits(const struct wire_catalog_change *c)
+{
+    return c->operation == WIRE_CATALOG_ALTER && (c->given & ~(1U << WIRE_DATABASE_INCOMPLETE));
+}
 
 struct wire_database {
     /* Equal on all nodes at one index. */

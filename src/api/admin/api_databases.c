@@ -167,6 +167,7 @@ static void show(struct api_request *r, const struct node_answer *found)
 struct listing {
     char match[2 * WIRE_DATABASE_MAX + 2], after[WIRE_DATABASE_MAX + 1];
     uint64_t limit;
+    struct buf permitted; /* patterns */
 };
 
 static int listing_parse(struct api_request *r, struct listing *l, struct err_text *why)
@@ -190,7 +191,8 @@ static int listing_parse(struct api_request *r, struct listing *l, struct err_te
 
 static bool is_listed(const struct listing *l, const char *name)
 {
-    return strcmp(name, l->after) > 0 && fnmatch(l->match, name, 0) == 0;
+    return strcmp(name, l->after) > 0 && fnmatch(l->match, name, 0) == 0 &&
+           auth_patterns_match(buf_slice(&l->permitted), name);
 }
 
 static void listing_write(struct api_request *r, const struct listing *l, struct json_writer *w)
@@ -234,7 +236,10 @@ static void list(struct api_request *r, const struct node_answer *found)
         return;
     }
     document_begin(r, &w, &text);
+    buf_init(&l.permitted, 2 * AUTH_FILE_MAX);
+    text.failed = api_auth_patterns(r, &l.permitted);
     listing_write(r, &l, &w);
+    buf_fini(&l.permitted);
     api_reply_buf(r, API_TYPE_JSON, &text);
     buf_fini(&text);
 }
@@ -361,6 +366,14 @@ void api_database_changed(struct api_request *r, const struct node_answer *a)
                                       .parts = {slice_str("{}")}});
 }
 
+/* The router has checked only the permission `databases` for the present name. */
+static bool change_is_permitted(struct api_request *r, const struct wire_catalog_change *c)
+{
+    return (!wire_catalog_alters_limits(c) ||
+            api_auth_also(r, AUTH_LIMITS, c->name, api_database)) &&
+           (c->new_name.len == 0 || api_auth_also(r, AUTH_DATABASES, c->new_name, api_database));
+}
+
 void api_database(struct api_request *r)
 {
     const enum http_method method = r->message->method;
@@ -377,6 +390,6 @@ void api_database(struct api_request *r)
         api_database_failed(r, ERR_INVALID, why.text);
     else if (plan.file || plan.from.len > 0)
         api_database_create_from(r, &plan);
-    else
+    else if (change_is_permitted(r, &plan.change))
         api_database_change(r, &plan.change, api_database_changed);
 }

@@ -4,6 +4,7 @@
 #include "api_int.h"
 
 _Static_assert((int)AUTH_JWT_MAX <= (int)WIRE_PASSWORD_MAX, "tokens are forwarded as passwords");
+_Static_assert((int)AUTH_DATABASE_MAX == (int)WIRE_DATABASE_MAX, "both limit the same names");
 
 int api_auth_read(struct api_request *r)
 {
@@ -36,11 +37,38 @@ static void refusal_log(const struct api_request *r)
                                                 : "wrong password or missing permission");
 }
 
+static struct auth_request question(const struct api_request *r, uint32_t perms)
+{
+    return (struct auth_request){.user = api_auth_user(r),
+                                 .password = api_auth_password(r),
+                                 .perms = perms,
+                                 .database = r->database};
+}
+
 static enum auth_queue_result ask(struct api_request *r, uint32_t perms)
 {
-    const struct auth_request access = {api_auth_user(r), api_auth_password(r), perms};
+    const struct auth_request access = question(r, perms);
 
     return auth_queue_ask(r->conn->api->auth_queue, &access, &r->auth_queue_request);
+}
+
+/* Only once: a WebSocket keeps its database when the token or the file changes. Returns false if
+ * memory is short. */
+static bool default_database_choose(struct api_request *r, uint32_t perms)
+{
+    const bool chosen = r->auth.has_database || r->database.len > 0;
+
+    r->auth.has_database = true;
+    if (chosen || !r->conn->api->auth_queue || !(perms & AUTH_OF_DATA))
+        return true;
+    const struct auth_request client = question(r, perms);
+    const struct slice name = auth_queue_default_database(r->conn->api->auth_queue, &client);
+    const char *copy = name.len > 0 ? arena_dup(&r->conn->arena, name.data, name.len) : NULL;
+
+    if (name.len > 0 && !copy)
+        return false;
+    r->database = slice_of(copy, name.len);
+    return true;
 }
 
 static void checked(struct auth_queue_request *w, enum auth_queue_result answer)
@@ -69,7 +97,45 @@ void api_auth_check(struct api_request *r, uint32_t perms, bool or_read_only,
     r->auth_queue_request.done = checked;
     if (r->conn->api->auth_queue)
         r->auth_queue_request.source = auth_queue_source(env_stream_peer(r->conn->stream));
-    checked(&r->auth_queue_request, ask(r, perms));
+    checked(&r->auth_queue_request,
+            default_database_choose(r, perms) ? ask(r, perms) : AUTH_QUEUE_FULL);
+}
+
+static void checked_also(struct auth_queue_request *w, enum auth_queue_result answer)
+{
+    struct api_request *r = LIST_ENTRY(w, struct api_request, auth_queue_request);
+
+    if (answer == AUTH_QUEUE_YES) {
+        r->auth.again(r);
+    } else if (answer == AUTH_QUEUE_FULL) {
+        api_reply_text(r, 503, "too many passwords are being checked, try again");
+    } else if (answer == AUTH_QUEUE_NO) {
+        r->conn->api->counters[API_COUNT_AUTH_FAIL]++;
+        refusal_log(r);
+        api_reply_empty_json(r, 401);
+    }
+}
+
+bool api_auth_also(struct api_request *r, uint32_t perms, struct slice database,
+                   void (*again)(struct api_request *r))
+{
+    struct auth_queue_request *w = &r->auth_queue_request;
+    struct auth_request access = question(r, perms);
+
+    access.database = database;
+    r->auth.again = again;
+    w->done = checked_also;
+    const enum auth_queue_result answer = auth_queue_ask(r->conn->api->auth_queue, &access, w);
+    if (answer != AUTH_QUEUE_YES)
+        checked_also(w, answer);
+    return answer == AUTH_QUEUE_YES;
+}
+
+int api_auth_patterns(const struct api_request *r, struct buf *out)
+{
+    const struct auth_request client = question(r, AUTH_LIST);
+
+    return auth_queue_patterns(r->conn->api->auth_queue, &client, out);
 }
 
 static void checked_again(struct auth_queue_request *w, enum auth_queue_result answer)

@@ -1,6 +1,10 @@
 /* auth.c — decides if a user may do something (http-api.md §16.2). */
 #include "auth_int.h"
 
+#include <rq/util/text.h>
+
+#include <fnmatch.h>
+
 int auth_create(struct slice json, const uint8_t key[AUTH_KEY_BYTES], struct auth **out,
                 struct err_text *why)
 {
@@ -22,6 +26,7 @@ void auth_destroy(struct auth *a)
 {
     if (!a)
         return;
+    mem_free(a->rules);
     mem_free(a->users);
     mem_free(a);
 }
@@ -48,16 +53,80 @@ static const struct auth_user *token_find(const struct auth *a, struct slice tok
     return found;
 }
 
-static bool granted(const struct auth *a, uint32_t users, uint32_t perms)
+static const struct auth_user *client_find(const struct auth *a, const struct auth_request *q)
 {
-    uint32_t all = users | a->wildcard_perms | AUTH_DELETED_DATA;
+    return slice_equal_str(q->user, AUTH_TOKEN_USER) ? token_find(a, q->password)
+                                                     : user_find(a, q->user);
+}
+
+static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, struct slice database)
+{
+    const bool is_default = database.len == 0 || slice_equal_str(database, AUTH_DEFAULT_DATABASE);
+    uint32_t perms = r->perms | (is_default ? r->default_perms : 0);
+    char name[AUTH_DATABASE_MAX + 1] = AUTH_DEFAULT_DATABASE;
+
+    if (!is_default && !text_copy(name, sizeof(name), database))
+        return 0;
+    for (uint32_t i = r->first_rule; i < r->first_rule + r->rule_count; i++)
+        if (fnmatch(a->rules[i].pattern, name, 0) == 0)
+            perms |= a->rules[i].perms;
+    return perms;
+}
+
+static bool granted_for(const struct auth *a, const struct auth_user *u, uint32_t perms,
+                        struct slice database)
+{
+    const uint32_t all = AUTH_DELETED_DATA | perms_for(a, &a->everyone, database) |
+                         (u ? perms_for(a, &u->rights, database) : 0);
+
     return (all & AUTH_ALL) != 0 || (perms & ~all) == 0;
 }
 
-bool auth_grants(const struct auth *a, struct slice user, uint32_t perms)
+/* u: NULL for a client without valid credentials. */
+static bool granted(const struct auth *a, const struct auth_user *u, const struct auth_request *q)
 {
-    const struct auth_user *u = user_find(a, user);
-    return granted(a, u ? u->perms : 0, perms);
+    return granted_for(a, u, q->perms, q->database) &&
+           (q->new_name.len == 0 || granted_for(a, u, q->perms, q->new_name));
+}
+
+bool auth_grants(const struct auth *a, const struct auth_request *q)
+{
+    return granted(a, user_find(a, q->user), q);
+}
+
+struct slice auth_default_database(const struct auth *a, const struct auth_request *q)
+{
+    const struct auth_user *u = a->has_default_databases ? client_find(a, q) : NULL;
+    const struct slice name = slice_str(u ? u->rights.default_database : "");
+
+    return slice_equal_str(name, AUTH_DEFAULT_DATABASE) ? slice_str("") : name;
+}
+
+static void patterns_append(const struct auth *a, const struct auth_rights *r, struct buf *out)
+{
+    if (r->perms & AUTH_SHOW)
+        buf_append(out, "*", sizeof("*"));
+    if (r->default_perms)
+        buf_append(out, AUTH_DEFAULT_DATABASE, sizeof(AUTH_DEFAULT_DATABASE));
+    for (uint32_t i = r->first_rule; i < r->first_rule + r->rule_count; i++)
+        buf_append(out, a->rules[i].pattern, strlen(a->rules[i].pattern) + 1);
+}
+
+void auth_patterns(const struct auth *a, const struct auth_request *q, struct buf *out)
+{
+    const struct auth_user *u = client_find(a, q);
+
+    patterns_append(a, &a->everyone, out);
+    if (u)
+        patterns_append(a, &u->rights, out);
+}
+
+bool auth_patterns_match(struct slice patterns, const char *name)
+{
+    while (patterns.len > 0)
+        if (fnmatch((const char *)text_cut(&patterns, '\0').data, name, 0) == 0)
+            return true;
+    return false;
 }
 
 /* One digest for user and password; different pairs have different digests. */
@@ -74,19 +143,19 @@ static struct auth_digest pair_digest(const struct auth *a, const struct auth_re
 enum auth_decision auth_decide(struct auth *a, const struct auth_request *q, struct auth_hash *hash)
 {
     ASSERT(q->perms != 0);
-    if (granted(a, 0, q->perms))
+    /* The content of a list depends on the user, so its password must be checked. */
+    if (granted(a, NULL, q) && (q->perms != AUTH_LIST || q->user.len == 0))
         return AUTH_DECISION_YES; /* permitted to all users, even with wrong credentials */
     if (q->user.len == 0 || q->user.len > AUTH_USER_MAX || q->password.len > AUTH_PASSWORD_MAX ||
         (q->password.len > 0 && memchr(q->password.data, 0, q->password.len)))
         return AUTH_DECISION_NO;
     if (slice_equal_str(q->user, AUTH_TOKEN_USER)) {
         const struct auth_user *owner = token_find(a, q->password);
-        return owner && granted(a, owner->perms, q->perms) ? AUTH_DECISION_YES : AUTH_DECISION_NO;
+        return owner && granted(a, owner, q) ? AUTH_DECISION_YES : AUTH_DECISION_NO;
     }
     const struct auth_user *u = user_find(a, q->user);
     const struct auth_digest password = auth_digest_of(a->key, q->password);
-    enum auth_decision if_right =
-        granted(a, u ? u->perms : 0, q->perms) ? AUTH_DECISION_YES : AUTH_DECISION_NO;
+    enum auth_decision if_right = granted(a, u, q) ? AUTH_DECISION_YES : AUTH_DECISION_NO;
     if (u && !u->hashed && !u->token_only && auth_digest_equal(&u->password, &password))
         return if_right;
     if (a->decoy[0] == '\0')

@@ -40,18 +40,44 @@ void auth_cache_put(struct auth_cache *c, const struct auth_digest *d);
 
 enum { AUTH_TOKEN_MIN = 16 }; /* bytes */
 
+#define AUTH_DEFAULT_DATABASE "default"
+#define AUTH_NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789-_"
+
+static inline bool auth_name_is_valid(const char *name, const char *characters)
+{
+    const size_t len = name ? strlen(name) : 0;
+
+    return len > 0 && len <= AUTH_DATABASE_MAX && strspn(name, characters) == len;
+}
+
+/* The permissions for the databases that match a pattern. */
+struct auth_rule {
+    char pattern[AUTH_DATABASE_MAX + 1];
+    uint32_t perms; /* not 0 */
+};
+
+struct auth_rights {
+    uint32_t perms;                               /* for any database, and for the cluster */
+    uint32_t default_perms;                       /* further ones for `default` */
+    uint32_t first_rule, rule_count;              /* in auth.rules */
+    char default_database[AUTH_DATABASE_MAX + 1]; /* empty: none */
+};
+
 struct auth_user {
     struct auth_digest name, password; /* password: only for plain text passwords */
     struct auth_digest token;          /* only if has_token */
     bool hashed, has_token;
     bool token_only; /* the entry has a token and no password: no password matches */
     char hash[AUTH_HASH_TEXT + 1];
-    uint32_t perms;
+    struct auth_rights rights;
 };
 
 struct auth {
     uint8_t key[AUTH_KEY_BYTES];
-    uint32_t wildcard_perms; /* permissions of user "*" */
+    struct auth_rights everyone; /* the user "*" */
+    struct auth_rule *rules;
+    uint32_t rule_count, rule_cap;
+    bool has_default_databases;
     /* Hash with the highest cost in the file; empty: the file has no hash. */
     char decoy[AUTH_HASH_TEXT + 1];
     /* Separate, so that wrong passwords do not replace correct ones. */
@@ -60,7 +86,7 @@ struct auth {
     struct auth_user *users; /* unique names, without "*" */
 };
 
-/* Fill users, wildcard_perms and decoy. Returns 0, or an error with `why`. */
+/* Fill users, everyone, rules and decoy. Returns 0, or an error with `why`. */
 int auth_load(struct auth *a, struct slice json, struct err_text *why) MUST_USE;
 
 #endif

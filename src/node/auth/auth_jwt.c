@@ -13,7 +13,7 @@ enum {
     KEY_BYTES = 32,
     SIGNATURE_BYTES = 64,
     CLOCK_SKEW_S = 60, /* the clock of the issuer may be ahead */
-    PERMS_READ = AUTH_QUERY | AUTH_BACKUP,
+    PERMS_READ = AUTH_QUERY | AUTH_BACKUP | AUTH_SHOW,
     PERMS_WRITE = PERMS_READ | AUTH_EXECUTE | AUTH_DELETED_DATA,
 };
 
@@ -152,13 +152,14 @@ static bool is_named(const cJSON *member, const char *name)
     return member->string && strcmp(member->string, name) == 0;
 }
 
-static bool is_text(const cJSON *value, const char *text)
+static bool is_database(const cJSON *value, struct slice name)
 {
-    return cJSON_IsString(value) && strcmp(value->valuestring, text) == 0;
+    return name.len > 0 && cJSON_IsString(value) && slice_equal_str(name, value->valuestring);
 }
 
 struct verdict {
-    uint32_t perms; /* each claim can only remove some */
+    struct slice database; /* empty: one that the token does not name */
+    uint32_t perms;        /* each claim can only remove some */
     bool expired, unsupported, has_unknown, states_access;
 };
 
@@ -174,7 +175,7 @@ static uint32_t access_perms(struct verdict *v, const char *access)
     return perms;
 }
 
-/* sqld's `p`: {"ro":{"ns":["default"]}, …}. The only database here has the name "default". */
+/* sqld's `p`: {"ro":{"ns":["default"]}, …}. */
 static uint32_t scopes_perms(struct verdict *v, const cJSON *scopes)
 {
     uint32_t perms = 0;
@@ -184,7 +185,7 @@ static uint32_t scopes_perms(struct verdict *v, const cJSON *scopes)
         for (const cJSON *list = scope->child; list; list = list->next) {
             v->unsupported |= !cJSON_IsNull(list) && !(is_named(list, "ns") && cJSON_IsArray(list));
             for (const cJSON *name = list->child; name; name = name->next)
-                perms |= is_text(name, "default") ? granted : 0;
+                perms |= is_database(name, v->database) ? granted : 0;
         }
     }
     return perms;
@@ -236,7 +237,7 @@ static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
     } else if (is_named(claim, "nbf")) {
         v->perms = (double)(now_s + CLOCK_SKEW_S) >= cJSON_GetNumberValue(claim) ? v->perms : 0;
     } else if (is_named(claim, "id")) {
-        v->perms = is_text(claim, "default") ? v->perms : 0;
+        v->perms = is_database(claim, v->database) ? v->perms : 0;
     } else if (is_named(claim, "a") || is_named(claim, "p") || is_named(claim, "perm")) {
         v->states_access = true;
         v->perms &= is_named(claim, "a")   ? access_perms(v, cJSON_GetStringValue(claim))
@@ -249,6 +250,46 @@ static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
     }
 }
 
+/* claims: NULL if the token is invalid. */
+static struct verdict verdict_for(const cJSON *claims, struct slice database, int64_t now_s)
+{
+    struct verdict v = {.database = database, .perms = claims ? PERMS_WRITE : 0};
+
+    for (const cJSON *claim = claims ? claims->child : NULL; claim; claim = claim->next)
+        if (!cJSON_IsNull(claim))
+            claim_apply(&v, claim, now_s);
+    ASSERT((v.perms & ~(uint32_t)PERMS_WRITE) == 0); /* claims only remove permissions */
+    return v;
+}
+
+static bool name_append(const cJSON *claims, const cJSON *value, int64_t now_s, struct buf *out)
+{
+    const char *name = cJSON_GetStringValue(value);
+
+    if (!auth_name_is_valid(name, AUTH_NAME_CHARACTERS) ||
+        !verdict_for(claims, slice_str(name), now_s).perms)
+        return false;
+    if (out)
+        buf_append(out, name, strlen(name) + 1);
+    return true;
+}
+
+/* Returns true if the token is valid for some database. out: may be NULL. */
+static bool patterns_append(const cJSON *claims, int64_t now_s, struct buf *out)
+{
+    const cJSON *scopes = cJSON_GetObjectItemCaseSensitive(claims, "p");
+    bool some = verdict_for(claims, slice_str(""), now_s).perms != 0;
+
+    if (some && out)
+        buf_append(out, "*", sizeof("*"));
+    some |= name_append(claims, cJSON_GetObjectItemCaseSensitive(claims, "id"), now_s, out);
+    for (const cJSON *scope = scopes ? scopes->child : NULL; scope; scope = scope->next)
+        for (const cJSON *list = scope->child; list; list = list->next)
+            for (const cJSON *name = list->child; name; name = name->next)
+                some |= name_append(claims, name, now_s, out);
+    return some;
+}
+
 /* Decodes the part of a token before `end`. NULL: it is invalid. */
 static cJSON *part_parse(const uint8_t *start, const uint8_t *end)
 {
@@ -259,9 +300,10 @@ static cJSON *part_parse(const uint8_t *start, const uint8_t *end)
     return strstr(json, "\\u0000") ? NULL : cJSON_ParseWithOpts(json, NULL, true);
 }
 
-uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s,
-                        enum auth_jwt_fault *fault)
+uint32_t auth_jwt_perms(struct auth_jwt *j, const struct auth_request *q, int64_t now_s,
+                        struct buf *patterns, enum auth_jwt_fault *fault)
 {
+    const struct slice token = q->password;
     const uint8_t *end = token.data + token.len;
     const uint8_t *first = token.len > 0 ? memchr(token.data, '.', token.len) : NULL;
     const uint8_t *second = first ? memchr(first + 1, '.', (size_t)(end - first - 1)) : NULL;
@@ -270,19 +312,19 @@ uint32_t auth_jwt_perms(struct auth_jwt *j, struct slice token, int64_t now_s,
     if (!second || !is_signed(j, token, (size_t)(second - token.data)))
         return 0;
     cJSON *header = part_parse(token.data, first), *claims = part_parse(first + 1, second);
-    const bool valid = header && claims && cJSON_IsObject(claims);
-    struct verdict v = {.perms = valid ? PERMS_WRITE : 0,
-                        .unsupported = cJSON_HasObjectItem(header, "crit")}; /* RFC 7515 §4.1.11 */
-    for (const cJSON *claim = valid ? claims->child : NULL; claim; claim = claim->next)
-        if (!cJSON_IsNull(claim))
-            claim_apply(&v, claim, now_s);
-    ASSERT((v.perms & ~(uint32_t)PERMS_WRITE) == 0); /* claims only remove permissions */
-    cJSON_Delete(header);
-    cJSON_Delete(claims);
+    const cJSON *valid = header && cJSON_IsObject(claims) ? claims : NULL;
+    struct verdict v = verdict_for(
+        valid, q->database.len > 0 ? q->database : slice_str(AUTH_DEFAULT_DATABASE), now_s);
+    v.unsupported |= cJSON_HasObjectItem(header, "crit") != 0; /* RFC 7515 §4.1.11 */
     *fault = v.expired                           ? AUTH_JWT_EXPIRED
              : v.unsupported                     ? AUTH_JWT_UNSUPPORTED
              : v.has_unknown && !v.states_access ? AUTH_JWT_AMBIGUOUS
                                                  : AUTH_JWT_OTHER;
+    if (*fault == AUTH_JWT_OTHER && q->perms == AUTH_LIST &&
+        patterns_append(valid, now_s, patterns))
+        v.perms |= AUTH_LIST;
+    cJSON_Delete(header);
+    cJSON_Delete(claims);
     return *fault == AUTH_JWT_OTHER ? v.perms : 0;
 }
 

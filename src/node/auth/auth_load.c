@@ -1,11 +1,13 @@
-/* auth_load.c — reads the credentials file: a JSON array of {username, password, token, perms}
- * (http-api.md §16.1).
+/* auth_load.c — reads the credentials file: a JSON array of {username, password, token, perms,
+ * databases, default_database} (http-api.md §16.1).
  *
  * A misinterpreted file could allow too much, so the parser is strict: it refuses repeated members,
  * missing names, invalid hashes, and text after the array. An entry without "password" has an empty
  * one, without "perms" it has no permissions. Unknown permission names are ignored, because other
  * versions may have more. */
 #include "auth_int.h"
+
+#include <rq/util/text.h>
 
 #include <cjson/cJSON.h>
 
@@ -60,7 +62,7 @@ static int perms_parse(const cJSON *perms, uint32_t *out, int number, struct err
 }
 
 struct entry {
-    const cJSON *username, *password, *token, *perms;
+    const cJSON *username, *password, *token, *perms, *databases, *default_database;
 };
 
 static int entry_parse(const cJSON *item, struct entry *out, int number, struct err_text *why)
@@ -68,10 +70,10 @@ static int entry_parse(const cJSON *item, struct entry *out, int number, struct 
     const struct {
         const char *name;
         const cJSON **at;
-    } members[] = {{"username", &out->username},
-                   {"password", &out->password},
-                   {"token", &out->token},
-                   {"perms", &out->perms}};
+    } members[] = {{"username", &out->username},   {"password", &out->password},
+                   {"token", &out->token},         {"perms", &out->perms},
+                   {"databases", &out->databases}, {"default_database", &out->default_database}};
+    int known = 0;
     memset(out, 0, sizeof(*out));
     if (!cJSON_IsObject(item))
         REFUSE(why, "entry %d is not an object", number);
@@ -82,17 +84,86 @@ static int entry_parse(const cJSON *item, struct entry *out, int number, struct 
             if (*members[i].at)
                 REFUSE(why, "entry %d: %s is given twice", number, members[i].name);
             *members[i].at = member;
+            known++;
         }
     }
     if (!cJSON_IsString(out->username) || out->username->valuestring[0] == '\0')
         REFUSE(why, "entry %d has no username", number);
     /* After a misspelling, anyone could log in with the empty password. */
     if (!out->password && !out->token && strcmp(out->username->valuestring, "*") != 0 &&
-        cJSON_GetArraySize(item) > (out->perms ? 2 : 1))
+        cJSON_GetArraySize(item) > known)
         REFUSE(why, "entry %d has an unknown key, and no \"password\"", number);
     if (out->password && !cJSON_IsNull(out->password) && !cJSON_IsString(out->password))
         REFUSE(why, "entry %d: password is not a string", number);
     return 0;
+}
+
+static int rule_add(struct auth *a, const cJSON *item, int number, struct err_text *why)
+{
+    uint32_t perms = 0;
+    const int rc = perms_parse(item, &perms, number, why);
+
+    if (rc != 0)
+        return rc;
+    if (!auth_name_is_valid(item->string, AUTH_NAME_CHARACTERS "*?"))
+        REFUSE(why,
+               "entry %d: a pattern has 1 to %d lower case letters, digits or characters of -_*?",
+               number, AUTH_DATABASE_MAX);
+    for (const cJSON *perm = item->child; perm; perm = perm->next)
+        if (!(perm_of(perm->valuestring) &
+              (AUTH_ALL | AUTH_OF_DATA | AUTH_STATUS | AUTH_DATABASES)))
+            REFUSE(why, "entry %d: \"%.40s\" is not a permission for a database", number,
+                   perm->valuestring);
+    if (perms == 0) /* it would look like an exception to another pattern */
+        REFUSE(why, "entry %d: the pattern %s has no permission", number, item->string);
+    if (a->rule_count == a->rule_cap) {
+        const uint32_t cap = a->rule_cap ? a->rule_cap * 2 : 16;
+        struct auth_rule *rules = mem_realloc(a->rules, cap * sizeof(*rules));
+        if (!rules)
+            return err_set(why, ERR_NOMEM, "out of memory");
+        a->rules = rules;
+        a->rule_cap = cap;
+    }
+    struct auth_rule *rule = &a->rules[a->rule_count++];
+    (void)text_copy(rule->pattern, sizeof(rule->pattern), slice_str(item->string));
+    /* Without `databases`: a tenant could replace its database by one without limits. */
+    if (perms & AUTH_ALL)
+        perms |= AUTH_OF_DATA | AUTH_STATUS;
+    rule->perms = (perms & (AUTH_OF_DATA | AUTH_DATABASES)) | AUTH_SHOW;
+    if (perms & AUTH_STATUS)
+        rule->perms |= AUTH_RUNNING;
+    return 0;
+}
+
+static int rights_parse(struct auth *a, const struct entry *e, struct auth_rights *out, int number,
+                        struct err_text *why)
+{
+    const char *name = cJSON_GetStringValue(e->default_database);
+    uint32_t perms = 0;
+
+    if (e->databases && !cJSON_IsObject(e->databases))
+        REFUSE(why, "entry %d: databases is not an object", number);
+    if (e->default_database && !auth_name_is_valid(name, AUTH_NAME_CHARACTERS))
+        REFUSE(why, "entry %d: default_database is not the name of a database", number);
+    int rc = perms_parse(e->perms, &perms, number, why);
+    *out =
+        (struct auth_rights){.perms = perms & ~(uint32_t)AUTH_OF_DATA, .first_rule = a->rule_count};
+    (void)text_copy(out->default_database, sizeof(out->default_database),
+                    slice_str(text_or(name, "")));
+    a->has_default_databases |= name != NULL;
+    for (const cJSON *item = e->databases ? e->databases->child : NULL; item && rc == 0;
+         item = item->next)
+        rc = rule_add(a, item, number, why);
+    out->rule_count = a->rule_count - out->first_rule;
+    if (perms & AUTH_OF_DATA)
+        out->default_perms = (perms & AUTH_OF_DATA) | AUTH_SHOW;
+    if (perms & AUTH_STATUS)
+        out->perms |= AUTH_RUNNING;
+    if (perms & (AUTH_DATABASES | AUTH_ALL))
+        out->perms |= AUTH_LIMITS | AUTH_SHOW | AUTH_LIST;
+    if (out->default_perms || out->rule_count > 0)
+        out->perms |= AUTH_LIST;
+    return rc;
 }
 
 /* Returns the entry with that name, which is overwritten (the last one is used), or a new one. */
@@ -139,14 +210,16 @@ static int user_add(struct auth *a, const struct entry *e, int number, struct er
     const struct slice name = slice_str(e->username->valuestring);
     bool given = e->password && cJSON_IsString(e->password);
     const struct slice password = slice_str(given ? e->password->valuestring : "");
-    uint32_t perms = 0;
-    int rc = perms_parse(e->perms, &perms, number, why);
+    struct auth_rights rights;
+    int rc = rights_parse(a, e, &rights, number, why);
     if (rc != 0)
         return rc;
     if (slice_equal_str(name, "*")) {
         if (e->token)
             REFUSE(why, "entry %d: the user * cannot have a token", number);
-        a->wildcard_perms = perms;
+        if (e->default_database)
+            REFUSE(why, "entry %d: the user * cannot have a default_database", number);
+        a->everyone = rights;
         return 0;
     }
     if (name.len > AUTH_USER_MAX || password.len > AUTH_PASSWORD_MAX)
@@ -161,7 +234,7 @@ static int user_add(struct auth *a, const struct entry *e, int number, struct er
         return err_set(why, ERR_NOMEM, "out of memory");
     memset(u, 0, sizeof(*u));
     u->name = digest;
-    u->perms = perms;
+    u->rights = rights;
     u->hashed = hashed;
     if (hashed)
         memcpy(u->hash, password.data, AUTH_HASH_TEXT);

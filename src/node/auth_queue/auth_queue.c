@@ -364,7 +364,7 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
     w->fault = AUTH_JWT_OTHER;
     if (verdict == AUTH_DECISION_NO && queue->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER)) {
         const int64_t now_s = env_wall_ns(queue->env) / (int64_t)ENV_S_NS;
-        if ((q->perms & ~auth_jwt_perms(queue->jwt, q->password, now_s, &w->fault)) == 0)
+        if ((q->perms & ~auth_jwt_perms(queue->jwt, q, now_s, NULL, &w->fault)) == 0)
             return AUTH_QUEUE_YES;
     }
     if (verdict != AUTH_DECISION_HASH)
@@ -375,13 +375,33 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
     mem_wipe(&hash, sizeof(hash));
     if (!c)
         return AUTH_QUEUE_FULL;
-    w->granted = auth_grants(queue->auth, q->user, q->perms);
+    w->granted = auth_grants(queue->auth, q);
     w->waiting = true;
     w->half_closed = false;
     w->due_ns = 0;
     list_push_back(&c->waits, &w->link);
     auth_queue_next(queue);
     return AUTH_QUEUE_LATER;
+}
+
+struct slice auth_queue_default_database(const struct auth_queue *queue,
+                                         const struct auth_request *q)
+{
+    return queue ? auth_default_database(queue->auth, q) : slice_str("");
+}
+
+int auth_queue_patterns(struct auth_queue *queue, const struct auth_request *q, struct buf *out)
+{
+    enum auth_jwt_fault fault;
+
+    ASSERT(q->perms == AUTH_LIST);
+    if (!queue)
+        return buf_append(out, "*", sizeof("*"));
+    auth_patterns(queue->auth, q, out);
+    if (queue->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER))
+        (void)auth_jwt_perms(queue->jwt, q, env_wall_ns(queue->env) / (int64_t)ENV_S_NS, out,
+                             &fault);
+    return out->failed;
 }
 
 void auth_queue_half_closed(struct auth_queue *queue, struct auth_queue_request *w)

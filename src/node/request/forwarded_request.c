@@ -225,8 +225,6 @@ static uint32_t forward_perms(const struct wire_forward *f)
                    : perms | AUTH_DELETED_DATA;
     if (f->kind > WIRE_BACKUP)
         return perms;
-    if (cmd == WIRE_CMD_CATALOG)
-        return AUTH_DATABASES;
     if (cmd > WIRE_CMD_QUERY)
         perms |= AUTH_LOAD;
     else if (cmd != WIRE_CMD_EXECUTE)
@@ -234,6 +232,24 @@ static uint32_t forward_perms(const struct wire_forward *f)
     else if (f->kind != WIRE_LOAD)
         perms |= AUTH_EXECUTE;
     return perms;
+}
+
+/* A change of the catalog has its names in the payload. */
+static int forward_question(const struct wire_forward *f, struct auth_request *q)
+{
+    struct wire_catalog_change change;
+    struct wire_cmd cmd;
+
+    *q = (struct auth_request){.user = f->user, .password = f->password, .perms = forward_perms(f)};
+    q->database = f->database;
+    if (f->kind >= WIRE_BACKUP || wire_cmd_kind_of(f->payload) != WIRE_CMD_CATALOG)
+        return 0;
+    if (wire_cmd_open(f->payload, false, &cmd) || wire_catalog_change_get(cmd.body, &change))
+        return ERR_PROTOCOL;
+    q->database = change.name;
+    q->new_name = change.new_name;
+    q->perms = wire_catalog_alters_limits(&change) ? AUTH_DATABASES | AUTH_LIMITS : AUTH_DATABASES;
+    return 0;
 }
 
 static uint32_t join_perms(const struct wire_join *j)
@@ -253,17 +269,20 @@ static int incoming_credentials(const struct incoming_request *s, struct slice b
     if (s->kind == WIRE_JOIN_REQ || s->kind == WIRE_NOTIFY_REQ) {
         rc = wire_join_get(body, &j);
         if (rc == 0)
-            *q = (struct auth_request){j.user, j.password, join_perms(&j)};
+            *q = (struct auth_request){
+                .user = j.user, .password = j.password, .perms = join_perms(&j)};
     } else if (s->kind == WIRE_FORWARD_REQ) {
         rc = wire_forward_get(body, &f);
         if (rc == 0)
-            *q = (struct auth_request){f.user, f.password, forward_perms(&f)};
+            rc = forward_question(&f, q);
     } else {
         rc = wire_member_request_get(body, &o);
         if (rc == 0)
-            *q = (struct auth_request){o.user, o.password,
-                                       s->kind == WIRE_REMOVE_REQ ? (uint32_t)AUTH_REMOVE
-                                                                  : (uint32_t)AUTH_LEADER_OPS};
+            *q = (struct auth_request){.user = o.user,
+                                       .password = o.password,
+                                       .perms = s->kind == WIRE_REMOVE_REQ
+                                                    ? (uint32_t)AUTH_REMOVE
+                                                    : (uint32_t)AUTH_LEADER_OPS};
     }
     return rc;
 }

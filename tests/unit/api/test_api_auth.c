@@ -231,7 +231,8 @@ static void test_too_many_passwords_are_a_503(void **state)
             assert_string_equal(ask_as("GET", "/status", ANN, ""), "");
         char password[16];
         (void)snprintf(password, sizeof(password), "%d", i);
-        const struct auth_request q = {slice_str("ann"), slice_str(password), AUTH_QUERY};
+        const struct auth_request q = {
+            .user = slice_str("ann"), .password = slice_str(password), .perms = AUTH_QUERY};
         waits[i].done = ignore_answer;
         waits[i].source = auth_queue_source("127.0.0.1:5");
         assert_int_equal(auth_queue_ask(fake.auth_queue, &q, &waits[i]), AUTH_QUEUE_LATER);

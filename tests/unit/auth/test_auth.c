@@ -37,7 +37,8 @@ static struct auth_hash hash;
 static enum auth_decision decide(struct auth *a, const char *user, const char *password,
                                  uint32_t perms)
 {
-    const struct auth_request q = {slice_str(user), slice_str(password), perms};
+    const struct auth_request q = {
+        .user = slice_str(user), .password = slice_str(password), .perms = perms};
     return auth_decide(a, &q, &hash);
 }
 
@@ -157,7 +158,8 @@ static void test_plain_passwords_are_compared_byte_for_byte(void **state)
     assert_false(may(a, "bob", "", AUTH_QUERY));
     assert_false(may(a, "Bob", "s", AUTH_QUERY));
     assert_false(may(a, "", "s", AUTH_QUERY));
-    const struct auth_request nul = {slice_str("bob"), slice_of("s\0", 2), AUTH_QUERY};
+    const struct auth_request nul = {
+        .user = slice_str("bob"), .password = slice_of("s\0", 2), .perms = AUTH_QUERY};
     assert_int_equal(auth_decide(a, &nul, &hash), AUTH_DECISION_NO);
     auth_destroy(a);
 }
@@ -205,8 +207,10 @@ static void test_hashed_passwords_are_checked_once(void **state)
     ask_bcrypt(a, true);
     assert_true(may(a, "bob", "secret", AUTH_QUERY));
     assert_false(may(a, "bob", "secret", AUTH_EXECUTE));
-    assert_true(auth_grants(a, slice_str("bob"), AUTH_QUERY));
-    assert_false(auth_grants(a, slice_str("bob"), AUTH_EXECUTE));
+    assert_true(
+        auth_grants(a, &(struct auth_request){.user = slice_str("bob"), .perms = AUTH_QUERY}));
+    assert_false(
+        auth_grants(a, &(struct auth_request){.user = slice_str("bob"), .perms = AUTH_EXECUTE}));
     assert_int_equal(decide(a, "bob", HASH4, AUTH_QUERY),
                      AUTH_DECISION_HASH); /* the hash is not the password */
     ask_bcrypt(a, false);
@@ -365,6 +369,54 @@ static void test_too_long_credentials_are_treated_as_empty(void **state)
     }
 }
 
+static void test_permissions_for_databases(void **state)
+{
+    static const struct {
+        const char *user, *database, *new_name;
+        uint32_t perms;
+        bool granted;
+    } rows[] = {
+        {"t", "", "", AUTH_QUERY | AUTH_SHOW, true},
+        {"t", "default", "", AUTH_QUERY, true},
+        {"t", "", "", AUTH_EXECUTE, false},
+        {"t", "b", "", AUTH_QUERY, false},
+        {"t", "b", "", AUTH_SHOW, false},
+        {"t", "a-1", "", AUTH_OF_DATA | AUTH_RUNNING | AUTH_DATABASES, true},
+        {"t", "xa-1", "", AUTH_QUERY, false},
+        {"t", "a-1", "", AUTH_STATUS, false},
+        {"t", "a-1", "", AUTH_REMOVE, false},
+        {"t", "a-1", "", AUTH_LIMITS, false},
+        {"t", "a-1", "a-2", AUTH_DATABASES, true},
+        {"t", "a-1", "a-22", AUTH_DATABASES, false},
+        {"t", "a-22", "a-1", AUTH_DATABASES, false},
+        {"m", "b", "c", AUTH_DATABASES | AUTH_LIMITS | AUTH_SHOW, true},
+        {"m", "b", "", AUTH_QUERY, false},
+        {"", "public", "", AUTH_QUERY, true},
+        {"", "", "", AUTH_QUERY, false},
+    };
+    struct auth *a = load("[{\"username\":\"t\",\"perms\":[\"query\"],"
+                          "\"databases\":{\"a-*\":[\"all\"],\"a-?\":[\"databases\"]}},"
+                          "{\"username\":\"m\",\"perms\":[\"databases\"]},"
+                          "{\"username\":\"*\",\"databases\":{\"public\":[\"query\"]}}]");
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        const struct auth_request q = {slice_str(rows[i].user), slice_str(""), rows[i].perms,
+                                       slice_str(rows[i].database), slice_str(rows[i].new_name)};
+        if ((auth_decide(a, &q, &hash) == AUTH_DECISION_YES) != rows[i].granted)
+            fail_msg("row %zu", i);
+    }
+    assert_true(may(a, "", "", AUTH_LIST));
+    assert_false(may(a, "m", "wrong", AUTH_LIST));
+    auth_destroy(a);
+    expect_refused("[{\"username\":\"t\",\"databases\":[\"a\"]}]", "not an object");
+    expect_refused("[{\"username\":\"t\",\"databases\":{\"A\":[\"all\"]}}]", "a pattern has");
+    expect_refused("[{\"username\":\"t\",\"databases\":{\"a\":[\"join\"]}}]", "for a database");
+    expect_refused("[{\"username\":\"t\",\"databases\":{\"a\":[]}}]", "no permission");
+    expect_refused("[{\"username\":\"t\",\"default_database\":\"a*\"}]", "not the name");
+    expect_refused("[{\"username\":\"*\",\"default_database\":\"a\"}]", "cannot have");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -381,6 +433,7 @@ int main(void)
         cmocka_unit_test(test_an_unknown_user_costs_as_much_as_the_slowest_hash),
         cmocka_unit_test(test_wrong_passwords_do_not_evict_correct_ones),
         cmocka_unit_test(test_the_cache_evicts_the_oldest_of_a_set),
+        cmocka_unit_test(test_permissions_for_databases),
         cmocka_unit_test(test_invalid_tokens_are_refused),
         cmocka_unit_test(test_basic_credentials_are_read),
         cmocka_unit_test(test_a_malformed_header_gives_no_credentials),

@@ -110,7 +110,8 @@ static struct auth_queue *guard;
 static enum auth_queue_result ask_from(uint32_t source, struct requester *a, const char *user,
                                        const char *password)
 {
-    const struct auth_request q = {slice_str(user), slice_str(password), AUTH_QUERY};
+    const struct auth_request q = {
+        .user = slice_str(user), .password = slice_str(password), .perms = AUTH_QUERY};
     memset(a, 0, sizeof(*a));
     a->wait.done = notified;
     a->wait.source = source;
@@ -120,7 +121,8 @@ static enum auth_queue_result ask_from(uint32_t source, struct requester *a, con
 static enum auth_queue_result ask(struct requester *a, const char *user, const char *password,
                                   uint32_t perms)
 {
-    const struct auth_request q = {slice_str(user), slice_str(password), perms};
+    const struct auth_request q = {
+        .user = slice_str(user), .password = slice_str(password), .perms = perms};
     memset(a, 0, sizeof(*a));
     a->wait.done = notified;
     return auth_queue_ask(guard, &q, &a->wait);
@@ -156,7 +158,8 @@ static void count(void *ctx)
 static void test_without_a_file_everything_is_permitted(void **state)
 {
     struct requester a = {.wait = {.done = notified}};
-    const struct auth_request q = {slice_str("x"), slice_str("y"), AUTH_ALL};
+    const struct auth_request q = {
+        .user = slice_str("x"), .password = slice_str("y"), .perms = AUTH_ALL};
     (void)state;
     assert_int_equal(auth_queue_ask(NULL, &q, &a.wait), AUTH_QUEUE_YES);
 }
