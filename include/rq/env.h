@@ -5,8 +5,9 @@
  * checks that, and tools/symbols.allow lists the exceptions.
  *
  * Lanes. The LOOP runs all callbacks, one at a time, but not always on the same thread. Jobs run on
- * the lanes LOG (one at a time, in order), APPLY (one at a time, in order) and READ (several in
- * parallel). Call each function only on the LOOP, unless its comment says "run()". Memory that a
+ * the lanes LOG (one at a time, in order), APPLY (one at a time, in order), READ (several in
+ * parallel) and DATABASES (few short ones in parallel, and any number of long ones).
+ * Call each function only on the LOOP, unless its comment says "run()". Memory that a
  * job uses belongs to the job from submit until its done().
  *
  * No callback runs inside the call that causes it. It runs in a later turn of the loop. Several
@@ -84,7 +85,7 @@ void env_turn_cancel(struct env_turn *t);   /* no effect if not scheduled */
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-enum env_lane { ENV_LANE_LOG, ENV_LANE_APPLY, ENV_LANE_READ, ENV_LANE_COUNT };
+enum env_lane { ENV_LANE_LOG, ENV_LANE_APPLY, ENV_LANE_READ, ENV_LANE_DATABASES, ENV_LANE_COUNT };
 
 /* A job in memory of the caller; borrowed from submit until done() is called. */
 struct env_job {
@@ -190,6 +191,8 @@ int env_file_remove(struct env *e, const char *path) MUST_USE;
 /* Create a directory and its missing parents (mode 0755), and sync the parents. Returns 0 also if
  * it exists. */
 int env_dir_create(struct env *e, const char *path) MUST_USE;
+/* The same, but its own name is durable only after env_dir_sync of its parent. */
+int env_dir_create_unsynced(struct env *e, const char *path) MUST_USE;
 /* Remove an empty directory. It may exist again after a power failure, also with its former files.
  * Returns 0, ERR_NOT_FOUND, ERR_EXISTS (it is not empty), ERR_IO. */
 int env_dir_remove(struct env *e, const char *path) MUST_USE;

@@ -69,6 +69,7 @@ struct env_ops {
     int (*file_remove)(struct env *, const char *);
     int (*dir_remove)(struct env *, const char *);
     int (*dir_create)(struct env *, const char *);
+    int (*dir_create_unsynced)(struct env *, const char *);
     int (*dir_sync)(struct env *, const char *);
     int (*dir_list)(struct env *, const char *, void (*)(void *, const char *), void *);
     int (*dir_scan)(struct env *, const char *, env_dir_scan_fn *, void *);

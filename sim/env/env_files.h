@@ -69,8 +69,9 @@ int env_files_disk_size(struct env *e, const char *path, uint64_t *out);
     .file_protect = env_files_protect, .sharing.copy_mode = env_files_copy_mode,                   \
     .sharing.lock = env_files_range_lock, .sharing.map = env_files_map,                            \
     .file_remove = env_files_remove, .dir_remove = env_files_dir_remove,                           \
-    .dir_create = env_files_dir_create, .dir_sync = env_files_dir_sync,                            \
-    .dir_list = env_files_dir_list, .lock_take = env_files_lock, .lock_release = env_files_unlock, \
-    .disk_free = env_files_disk_free, .disk_size = env_files_disk_size
+    .dir_create = env_files_dir_create, .dir_create_unsynced = env_files_dir_create,               \
+    .dir_sync = env_files_dir_sync, .dir_list = env_files_dir_list, .lock_take = env_files_lock,   \
+    .lock_release = env_files_unlock, .disk_free = env_files_disk_free,                            \
+    .disk_size = env_files_disk_size
 
 #endif

@@ -246,6 +246,11 @@ int env_dir_create(struct env *e, const char *path)
     return ops_of(e)->dir_create(e, path);
 }
 
+int env_dir_create_unsynced(struct env *e, const char *path)
+{
+    return ops_of(e)->dir_create_unsynced(e, path);
+}
+
 int env_dir_remove(struct env *e, const char *path)
 {
     return ops_of(e)->dir_remove(e, path);

@@ -100,6 +100,7 @@ static const struct env_ops uv_ops = {
     .file_remove = uv_env_file_remove,
     .dir_remove = uv_env_dir_remove,
     .dir_create = uv_env_dir_create,
+    .dir_create_unsynced = uv_env_dir_create_unsynced,
     .dir_sync = uv_env_dir_sync,
     .dir_list = uv_env_dir_list,
     .dir_scan = uv_env_dir_scan,

@@ -51,6 +51,20 @@ struct uv_read_lane {
     uv_thread_t *threads;
 };
 
+/* The lane DATABASES. */
+struct uv_pool {
+    struct uv_pool_thread *threads;
+    struct uv_job_queue submitted; /* in this turn */
+    struct env_turn turn;
+    struct env_timer timer; /* armed while jobs wait for a thread */
+    unsigned width, job_count;
+    atomic_bool stopping;
+    uv_mutex_t mutex; /* protects the rest */
+    struct uv_job_queue queue;
+    struct list running, idle; /* threads, by the time since when they are */
+    unsigned queued, waking;
+};
+
 enum uv_loop_state {
     UV_LOOP_STOPPED,  /* outside env_uv_run */
     UV_LOOP_STARTING, /* the next thread that wakes must run it */
@@ -140,6 +154,7 @@ struct uv_env {
 
     /* job.c */
     struct uv_read_lane reads;
+    struct uv_pool pool;
     uv_async_t finished_async;
     /* Lock-free stack: any thread pushes, the loop removes all. */
     _Atomic(struct env_job *) finished;
@@ -213,6 +228,7 @@ void uv_env_timer_arm(struct env_timer *t, uint64_t due_ns);
 void uv_env_timer_disarm(struct env_timer *t);
 
 /* job.c */
+void uv_env_job_run(struct uv_env *u, struct env_job *j); /* on a thread of READ or DATABASES */
 int uv_env_jobs_start(struct uv_env *u, unsigned read_threads);
 void uv_env_jobs_stop(struct uv_env *u); /* waits for running jobs, discards queued ones */
 void uv_env_jobs_release_held(struct uv_env *u);
@@ -241,6 +257,12 @@ void uv_env_load_input(struct uv_env *u);   /* bytes have arrived */
 bool uv_env_load_is_high(struct uv_env *u); /* call after each iteration */
 void uv_env_load_yield(struct uv_env *u);   /* call often in a long job */
 
+/* pool.c */
+void uv_env_pool_start(struct uv_env *u);
+void uv_env_pool_stop(struct uv_env *u);
+void uv_env_pool_submit(struct uv_env *u, struct env_job *j);
+void uv_env_pool_on_done(struct uv_env *u);
+
 /* file.c — blocking; only for lane threads */
 int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out);
 void uv_env_file_close(struct env_file *f);
@@ -261,6 +283,7 @@ int uv_env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
 int uv_env_dir_remove(struct env *e, const char *path);
 int uv_env_file_remove(struct env *e, const char *path);
 int uv_env_dir_create(struct env *e, const char *path);
+int uv_env_dir_create_unsynced(struct env *e, const char *path);
 int uv_env_dir_sync(struct env *e, const char *path);
 int uv_env_dir_list(struct env *e, const char *path, void (*entry)(void *, const char *),
                     void *ctx);

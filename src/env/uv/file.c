@@ -413,6 +413,12 @@ int uv_env_dir_create(struct env *e, const char *path)
     return 0;
 }
 
+int uv_env_dir_create_unsynced(struct env *e, const char *path)
+{
+    check_may_block(e);
+    return PLATFORM_RETRY(mkdir(path, 0755)) == 0 ? 0 : uv_env_dir_create(e, path);
+}
+
 static bool plain_file(DIR *dir, const struct dirent *entry)
 {
     struct stat st;

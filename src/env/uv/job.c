@@ -11,7 +11,7 @@
 enum { FIRST_THREADS = 10 }; /* further threads start when there are more jobs */
 /* A step of env_job_computed takes 10 to 30 ns. */
 enum { LONG_STEPS = 10 * 1000, YIELD_STEPS = 3 * 1000 };
-static _Thread_local uint64_t steps_to_yield; /* allowed global; 0: not a thread of READ */
+static _Thread_local uint64_t steps_to_yield; /* allowed global; 0: a thread of worker.c */
 
 void uv_job_queue_push(struct uv_job_queue *q, struct env_job *j)
 {
@@ -94,17 +94,21 @@ void uv_env_job_computed(struct env *e, uint64_t steps)
     }
 }
 
+void uv_env_job_run(struct uv_env *u, struct env_job *j)
+{
+    steps_to_yield = LONG_STEPS;
+    j->run(j);
+    if (uv_env_job_finished(u, j))
+        uv_env_jobs_wake_loop(u);
+}
+
 static void lane_main(void *arg)
 {
     struct uv_env *u = arg;
     struct env_job *j;
 
-    while ((j = lane_pop(&u->reads)) != NULL) {
-        steps_to_yield = LONG_STEPS;
-        j->run(j);
-        if (uv_env_job_finished(u, j))
-            uv_env_jobs_wake_loop(u);
-    }
+    while ((j = lane_pop(&u->reads)) != NULL)
+        uv_env_job_run(u, j);
 }
 
 static int lane_thread_start(struct uv_env *u)
@@ -131,7 +135,9 @@ void uv_env_read_job_submit(struct uv_env *u, struct env_job *j)
 static void finish(struct uv_env *u, struct env_job *j)
 {
     ASSERT(j->submitted);
-    u->serial_jobs -= j->lane != ENV_LANE_READ;
+    u->serial_jobs -= j->lane < ENV_LANE_READ;
+    if (j->lane == ENV_LANE_DATABASES)
+        uv_env_pool_on_done(u);
     u->reads.job_count -= j->lane == ENV_LANE_READ;
     j->submitted = false;
     j->next = NULL;
@@ -182,6 +188,7 @@ int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)
 {
     struct uv_read_lane *lane = &u->reads;
 
+    uv_env_pool_start(u);
     atomic_init(&u->finished, NULL);
     atomic_init(&u->asleep, false);
     if (uv_async_init(&u->loop, &u->finished_async, on_rung) != 0)
@@ -207,6 +214,7 @@ void uv_env_jobs_stop(struct uv_env *u)
     uv_cond_broadcast(&lane->wake);
     for (unsigned i = 0; i < lane->thread_count; i++)
         (void)uv_thread_join(&lane->threads[i]);
+    uv_env_pool_stop(u);
     mem_free(lane->threads);
     uv_cond_destroy(&lane->wake);
     uv_mutex_destroy(&lane->mutex);

@@ -168,6 +168,10 @@ void uv_env_job_submit(struct env *e, enum env_lane lane, struct env_job *j)
         uv_env_read_job_submit(u, j);
         return;
     }
+    if (lane == ENV_LANE_DATABASES) {
+        uv_env_pool_submit(u, j);
+        return;
+    }
     u->serial_jobs++;
     uv_mutex_lock(&w->mutex);
     uv_job_queue_push(&w->lanes[lane].queue, j);

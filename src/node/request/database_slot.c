@@ -195,7 +195,7 @@ static void lane_start_next(struct database *d)
     if (!lane->running)
         return;
     lane->head = lane->head->next;
-    env_job_submit(d->env, ENV_LANE_READ, &lane->job);
+    env_job_submit(d->env, ENV_LANE_DATABASES, &lane->job);
 }
 
 static void lane_done(struct env_job *job)
