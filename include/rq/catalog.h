@@ -14,6 +14,7 @@
 struct catalog_record {
     struct wire_database database; /* the owner of the catalog updates last_index and local */
     void *ctx;                     /* for the owner; NULL in a new record */
+    bool clean; /* for the owner: this process has closed its files, and left nothing to recover */
 };
 
 /* Zeros are an empty catalog. */

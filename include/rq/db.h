@@ -82,6 +82,13 @@ struct db_config {
     uint32_t delta_bytes;       /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */
     uint32_t cache_pages;       /* page cache of each connection in pages, >= 10 */
     uint64_t wal_limit_bytes;   /* a longer WAL is checkpointed */
+    /* For one of many databases: */
+    uint64_t
+        share_bytes; /* limits each cache, a WAL in memory and retained pages in memory; 0: no limit */
+    bool
+        lazy; /* with on_disk: the WALs and the copy of the keys stay in memory while they are small */
+    bool
+        clean; /* with lazy: only db_close has left files, so db_open need not look for leftovers */
     struct limits limits;
     struct db_repairer repairer;
     const struct db_replacer *replacer; /* borrowed until db_close; NULL: loads are not possible */

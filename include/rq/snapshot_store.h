@@ -74,7 +74,16 @@ struct snapshot_place {
      * the keys, outside the live file. May be NULL. */
     bool (*fetch)(void *ctx, enum snapshot_set set, uint32_t number, uint32_t crc, void *dst);
     void *fetch_ctx;
+    /* For one of many stores. The files that only a change needs are created by the first change, and
+     * are open only during one. The store creates the parent of its directory too. */
+    bool lazy;
+    /* With lazy: a snapshot with this index is known to have become durable. If it is still the
+     * current one, the open writes and syncs nothing. */
+    uint64_t durable_index;
+    bool clean; /* snapshot_store_is_clean was true when this process last closed it */
 };
+/* Returns true if a lazy store has nothing to recover or to sync. store may be NULL. */
+bool snapshot_store_is_clean(const struct snapshot_store *store);
 /* Give a database file that is about to be replaced, and that may be a user's, the further name
  * <path>.kept-<number>, and log that. The same for its WAL. The old names may be lost. No effect if
  * there is no file, or it has no tables. Returns 0, or the error of the file system. */

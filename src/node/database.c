@@ -95,7 +95,10 @@ int database_open_snapshot(struct database *d, struct err_text *why)
                                          .live = d->live,
                                          .keeps = d->id == 0 && d->node->config.db.shared,
                                          .fetch = page_fetch,
-                                         .fetch_ctx = d};
+                                         .fetch_ctx = d,
+                                         .lazy = d->id != 0,
+                                         .durable_index = d->opening.least_index,
+                                         .clean = d->clean};
 
     (void)snprintf(path, sizeof(path), "%s/snapshot", d->dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", d->dir);
@@ -106,7 +109,8 @@ int database_open_snapshot(struct database *d, struct err_text *why)
         d->opening.damage = *why;
     d->snapshot.stored.index = snapshot_store_now(d->snapshot.stored.store)->index;
     d->snapshot.stored.term = snapshot_store_now(d->snapshot.stored.store)->term;
-    request_backup_remove_leftovers(d);
+    if (!d->clean)
+        request_backup_remove_leftovers(d);
     return 0;
 }
 
@@ -170,6 +174,7 @@ void database_stop(struct database *d)
     if (d->phase > NODE_OPEN)
         return;
     d->phase = NODE_STOPPING;
+    d->node->databases.closing += d->id != 0;
     list_remove(&d->idle_link);
     access_state_update(d);
     snapshot_policy_stop(d);
@@ -215,6 +220,7 @@ void database_close_files(struct database *d)
         cdc_close(d->capture.cdc);
     snapshot_receive_close(d);
     snapshot_send_close(d);
+    d->clean = snapshot_store_is_clean(d->snapshot.stored.store);
     snapshot_store_close(d->snapshot.stored.store);
     d->snapshot.stored.store = NULL;
 }

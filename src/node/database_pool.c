@@ -12,6 +12,8 @@ enum { OPEN_RETRY_MS = 1000, FRAMES_MAX = 64, FRAME_WAIT_MS = 10 * 1000 };
 /* Clients can keep all places in use. Entries must be applied nevertheless. */
 enum { PLACES_FOR_ENTRIES = 2, PLACE_WAIT_MS = 1000 };
 
+enum { TRIM_DATABASES = 8 }; /* the memory of fewer is not worth a search of the heap */
+
 static void requests_dispatch(struct database_slot *s)
 {
     for (struct list *l; (l = list_pop_front(&s->requests));) {
@@ -22,18 +24,13 @@ static void requests_dispatch(struct database_slot *s)
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
-/* The main file alone is then an ordinary SQLite database. */
 static void close_run(struct env_job *job)
 {
-    static const char *const suffixes[] = {"-wal", "-keys", "-keys-wal"};
     struct database *d = LIST_ENTRY(job, struct database, opening.job);
-    char path[sizeof(d->db_path) + 16];
 
     database_close_files(d);
-    for (size_t i = 0; d->live && i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
-        (void)snprintf(path, sizeof(path), "%s%s", d->db_path, suffixes[i]);
-        (void)!env_file_remove(d->env, path); /* or the next open does */
-    }
+    if (d->opening.trims)
+        mem_trim();
 }
 
 static void close_done(struct env_job *job)
@@ -45,8 +42,11 @@ static void close_done(struct env_job *job)
     ASSERT(d->phase == NODE_STOPPED && n->databases.count > 0);
     disk_reserve_count(d);
     node_counters_add(d, &n->counters);
+    if (s->record)
+        s->record->clean = d->clean && d->opening.rc == 0;
     database_free(d);
     n->databases.count--;
+    n->databases.closing--;
     n->counters.databases.closed++;
     n->snapshot.catalog.has_dropped |= !s->record;
     if (s->record && s->unsaved_index) /* it could not be opened */
@@ -61,6 +61,9 @@ void database_pool_close_if_stopped(struct database *d)
 {
     if (d->id == 0 || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
         return;
+    struct database_pool *p = &d->node->databases;
+    d->opening.trims = p->count + TRIM_DATABASES <= p->peak && p->count <= p->peak / 2;
+    p->peak = d->opening.trims ? p->count : p->peak;
     d->phase = NODE_STOPPED;
     d->opening.job.run = close_run;
     d->opening.job.done = close_done;
@@ -97,11 +100,9 @@ static void idle_close(struct node *n)
     struct database_pool *p = &n->databases;
     const struct list *wanted = &n->request.route.wanted;
     const uint64_t now_ns = env_now_ns(n->env);
-    uint32_t needed = 0, freed = 0;
+    const uint32_t needed = p->count - p->closing;
+    uint32_t freed = 0, waiting = 0;
 
-    EACH_DATABASE (n, d)
-        needed += d->id != 0 && d->phase <= NODE_OPEN;
-    uint32_t waiting = 0;
     for (const struct list *l = wanted->next; l != wanted && waiting < NODE_PARALLEL_DATABASES;
          l = l->next)
         waiting++;
@@ -187,6 +188,7 @@ static void open_done(struct env_job *job)
     struct node *n = d->node;
 
     n->databases.opening--;
+    d->clean = false;
     if (d->opening.rc) {
         open_failed(d);
     } else if (d->phase == NODE_OPENING) {
@@ -200,6 +202,17 @@ static void open_done(struct env_job *job)
     }
     database_pool_wake(n);
     d->events->database_job_ended(d);
+}
+
+/* One cache of each database: together at most a sixteenth of the memory. The few databases of one
+ * application get caches like those of `default`. */
+static uint64_t share_bytes(const struct node *n)
+{
+    enum { UNLIMITED_DATABASES = 4, MEMORY_SHARE = 16, MIN_BYTES = 256 * 1024 };
+    const uint64_t bytes =
+        n->config.db.memory_bytes / MEMORY_SHARE / n->config.limits.open_databases;
+
+    return n->databases.count <= UNLIMITED_DATABASES ? 0 : bytes < MIN_BYTES ? MIN_BYTES : bytes;
 }
 
 static void wanted_open(struct node *n)
@@ -227,6 +240,9 @@ static void wanted_open(struct node *n)
         list_remove(l);
         p->count++;
         p->opening++;
+        p->peak = p->peak > p->count ? p->peak : p->count;
+        d->clean = s->record->clean;
+        d->share_bytes = share_bytes(n);
         d->opening.least_index = s->record->database.local.stored_index;
         d->opening.may_repair = repair_possible(n);
         d->opening.job.run = open_run;

@@ -135,6 +135,7 @@ struct database_opening {
     struct env_job job;
     uint64_t least_index; /* that its stored snapshot must have */
     bool may_repair;
+    bool trims; /* its close returns free memory to the system */
     int rc;
     struct err_text why;
     struct err_text damage; /* of the stored snapshot; "": none */
@@ -152,7 +153,9 @@ struct database {
     uint32_t users; /* requests and others that keep it open; not counted for `default` */
     uint64_t used_ns;
 
-    bool live; /* SQLite's main file is the page file of the stored snapshot */
+    bool live;            /* SQLite's main file is the page file of the stored snapshot */
+    bool clean;           /* catalog_record.clean, while it is being opened or closed */
+    uint64_t share_bytes; /* for db_config */
     struct db *db;
     uint64_t applied_index; /* of db; see database_current_index */
     uint64_t opened_index;  /* reads wait for the entries that were queued when it was opened */
@@ -170,6 +173,8 @@ struct database_pool {
     struct list all;         /* every struct database; `default` is the first */
     struct list by_use;      /* the other open ones, longest idle first */
     uint32_t count, opening; /* without `default`; those of them whose first job runs */
+    uint32_t closing;        /* those of them that are stopping or stopped */
+    uint32_t peak;           /* of count, since memory was last returned to the system */
     uint64_t had_place_ns;   /* when no database last waited for a place */
     bool has_dropped;        /* an open database must be stopped */
     struct list frames;      /* requests of other members that wait for a database */

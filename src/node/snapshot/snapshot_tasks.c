@@ -305,6 +305,9 @@ static int open_from(struct database *d, struct err_text *why)
     config.temp_dir = d->dir;
     config.live = d->live;
     config.id = d->id;
+    config.lazy = d->id != 0;
+    config.clean = d->clean;
+    config.share_bytes = d->share_bytes;
     config.capture = d->capture.cdc ? &d->capture.sink : NULL;
     config.tag = d->id == 0 ? config.tag : 0;
     config.shared = d->id == 0 && d->live && d->node->config.db.shared;

@@ -52,6 +52,7 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
     f->repairer = d->config.repairer;
     f->on_disk = d->config.on_disk;
     f->operations = d->config.on_disk ? d->config.file_operations : NULL;
+    f->lazy = d->config.lazy;
     f->dirty.all = true;
     f->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     if (!f->mutex || !d->view.mutex ||
@@ -67,6 +68,10 @@ static void files_close(struct db_files *f)
     db_retained_fini(f);
     if (f->shared.on)
         db_shared_close(f);
+    if (f->lazy) /* a live main file alone is an ordinary SQLite database */
+        db_files_remove(f, DB_SLOT_WAL);
+    if (f->lazy && !f->live)
+        db_files_remove(f, DB_SLOT_MAIN);
     for (int i = 0; i < DB_SLOT_COUNT; i++)
         db_backing_drop(&f->stores[i]);
     db_shm_free(f);
@@ -74,6 +79,18 @@ static void files_close(struct db_files *f)
     db_wal_fini(f);
     mem_free(f->dirty.page);
     f->dirty = (struct db_dirty){.all = true};
+}
+
+static void share_apply(struct db_config *c)
+{
+    enum { STATEMENT_BYTES = 16 * 1024 }; /* several times that of a usual statement */
+
+    if (c->cache_pages > c->share_bytes / DB_PAGE_BYTES)
+        c->cache_pages = (uint32_t)(c->share_bytes / DB_PAGE_BYTES);
+    if (c->statement_cache > c->share_bytes / STATEMENT_BYTES)
+        c->statement_cache = (uint32_t)(c->share_bytes / STATEMENT_BYTES);
+    if (!c->on_disk && c->wal_limit_bytes > c->share_bytes / 4)
+        c->wal_limit_bytes = c->share_bytes / 4;
 }
 
 static int db_init(struct db *d, struct env *e, const struct db_config *config,
@@ -88,6 +105,8 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
         d->config.cache_pages = 2000;
     if (d->config.wal_limit_bytes == 0)
         d->config.wal_limit_bytes = 4 * 1024 * 1024;
+    if (config->share_bytes)
+        share_apply(&d->config);
     d->view.mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     d->versions.mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     buf_init(&d->view.lines, (size_t)2 * LIMIT_ENTRY_BYTES);
@@ -100,6 +119,8 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
         return err_set(why, ERR_NOMEM, "no memory for capturing changes");
     if (db_temp_init(&d->temp, e, config->temp_dir))
         return err_set(why, ERR_INVALID, "the path for temporary files is too long");
+    if (config->temp_dir && !config->clean)
+        db_temp_remove_leftovers(&d->temp);
     d->config.temp_dir = d->temp.dir;
     d->temp.memory_bytes = d->config.limits.temp_memory_bytes;
     d->temp.operations = d->config.file_operations;
@@ -126,8 +147,8 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     d->files.live = d->config.live;
     d->files.shared.on = d->config.shared;
     d->files.stores[DB_SLOT_MAIN].tag = d->config.tag;
-    int rc = remove_old(&d->files, in_place, why);
-    if (rc == 0)
+    int rc = d->config.clean && in_place ? 0 : remove_old(&d->files, in_place, why);
+    if (rc == 0 && !d->config.clean)
         rc = remove_old(&d->keys.files, false, why);
     if (rc == 0 && d->config.shared)
         rc = db_shared_open(&d->files, !in_place, why);

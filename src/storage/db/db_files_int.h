@@ -28,6 +28,7 @@ enum { DB_LOCK_PAGE = FILE_LOCK_PAGE };
 
 struct db_backing {
     bool exists;
+    bool lazy; /* db_files_change moves it to the disk before it exceeds one chunk */
     uint64_t size;
     /* in memory */
     uint8_t **chunks;
@@ -63,9 +64,9 @@ struct db_temp_file { /* used by one thread at a time */
     uint32_t *sums; /* on disk: the checksum of each block */
     size_t sum_count;
 };
-/* Remove the files of an earlier process. dir: copied; NULL: none. Returns 0; ERR_INVALID: the path
- * is too long. */
+/* dir: copied; NULL: none. Returns 0; ERR_INVALID: the path is too long. */
 int db_temp_init(struct db_temp *t, struct env *e, const char *dir);
+void db_temp_remove_leftovers(struct db_temp *t); /* of an earlier process */
 /* Create and remove a file in dir. Returns 0, ERR_NOSPC, ERR_NOMEM, ERR_IO. */
 int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out);
 void db_temp_remove(struct db_temp *t, uint32_t number, struct env_file *file);
@@ -173,8 +174,9 @@ struct db_retained {
     uint64_t expired_pins;
 };
 struct db_wal {
-    uint8_t *tip;     /* the writer's first region of the WAL index; NULL: not replicated */
-    uint8_t *readers; /* the WAL index of this process's readers, which has no frames */
+    uint8_t *tip; /* the writer's first region of the WAL index; NULL: not replicated */
+    uint8_t
+        *readers; /* the WAL index of this process's readers: only its start, as it has no frames */
     /* The WAL index repeats the next four values for SQLite. This module does not rely on it. */
     uint32_t tip_frames, tip_page_count;
     _Atomic uint64_t published;     /* of the published view: frames << 32 | page count */
@@ -213,7 +215,7 @@ struct db_page_place { /* of a version of a page */
     uint64_t offset;
     uint32_t crc;
 };
-enum { DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
+enum { DB_SHM_REGIONS_FIRST = 2, DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
 /* sqlite.org/walformat.html §2.3.1. There are five read locks; with the first, a reader ignores
  * the WAL. */
 enum { DB_SHM_LOCK_WRITE = 0, DB_SHM_LOCK_CHECKPOINT = 1, DB_SHM_LOCK_READ = 3 };
@@ -228,6 +230,7 @@ struct db_shared { /* state of the files that other processes can open */
 struct db_files {
     struct env *env;
     bool on_disk;
+    bool lazy;               /* see db_config.lazy */
     bool live;               /* see db_config.live */
     atomic_uint *operations; /* db_config.file_operations */
     unsigned set;            /* of a replicated file */
@@ -245,9 +248,17 @@ struct db_files {
     struct db_dirty dirty; /* published since the last snapshot; db.view protects it instead */
     struct db_wal wal;
     uint64_t wal_end; /* end of the data written to the WAL since its restart */
-    /* WAL index */
-    uint8_t *shm[DB_SHM_REGIONS_MAX];
+    /* The regions of the WAL index. Few WALs need the second table, which has all further ones. */
+    uint8_t *shm[DB_SHM_REGIONS_FIRST], **more_shm;
 };
+
+static inline uint8_t *db_shm_region(const struct db_files *f,
+                                     size_t region) /* NULL: not created */
+{
+    return region < DB_SHM_REGIONS_FIRST ? f->shm[region]
+           : f->more_shm                 ? f->more_shm[region]
+                                         : NULL;
+}
 
 /* A file handle that SQLite has opened. */
 struct db_file {
@@ -263,6 +274,9 @@ struct db_file {
 
 /* Create the file unless it is open. Returns 0 or ERR_*. */
 int db_backing_open(struct db_files *files, struct db_backing *s, const char *path);
+/* The same for DB_SLOT_MAIN or DB_SLOT_WAL of a replicated file, which is about to get this size. */
+int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size);
+void db_files_remove(struct db_files *f, enum db_slot slot); /* also drops it */
 /* Like db_backing_read. The caller holds the mutex of the files, which this function releases. With
  * db_exec_context.cached_only it also returns the errors of env_file_read_cached. */
 int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, size_t len,
@@ -301,7 +315,7 @@ int db_unlock(sqlite3_file *f, int level);
 int db_check_reserved(sqlite3_file *f, int *out);
 void db_shm_free(struct db_files *files);
 
-/* Creates files->shm[region] unless it exists. Returns 0 or a system error. */
+/* Creates a region of the WAL index unless it exists. Returns 0 or a system error. */
 int db_shm_region_create(struct db_files *files, uint32_t region);
 
 void db_dirty_note(struct db_dirty *d, uint32_t page);

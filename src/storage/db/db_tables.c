@@ -29,7 +29,7 @@ static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng 
     if (frames == 0)
         return NULL;
     const uint32_t word = START_WORDS + frames - mostly_low(frames, r);
-    uint32_t *numbers = (void *)(word < NUMBERS ? first : f->shm[word / NUMBERS]);
+    uint32_t *numbers = (void *)(word < NUMBERS ? first : db_shm_region(f, word / NUMBERS));
     if (!numbers)
         return NULL;
     if (table == DB_TABLE_INDEX_NUMBERS)

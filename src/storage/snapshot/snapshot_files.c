@@ -22,8 +22,9 @@ void snapshot_store_check(const struct snapshot_store *store)
         ASSERT(!store->damaged);
     }
     for (unsigned i = 0; now->number != 0 && !store->damaged && i < SNAPSHOT_SET_COUNT; i++) {
-        ASSERT(store->set[i].table);
-        ASSERT(store->set[i].pages || (i == SNAPSHOT_MAIN && store->live));
+        ASSERT(store->set[i].table || store->lazy.released);
+        ASSERT(store->set[i].pages || (i == SNAPSHOT_MAIN && store->live) ||
+               (i == SNAPSHOT_LOAD && store->lazy.released));
         ASSERT(store->set[i].sums || now->metadata.set[i].page_count == 0);
     }
 }
@@ -99,22 +100,28 @@ int snapshot_present_open(struct snapshot_store *store, uint64_t generation, boo
 {
     ASSERT(!empty || store->now.number == 0);
     int rc = generation_open(store, generation, empty, store->live, store->set);
-    if (rc == 0 && store->live && !empty)
+    if (rc == 0 && store->live && !empty && !store->lazy.on)
         rc = env_file_protect(store->env, store->main_path, false);
     if (rc == 0 && store->live && !empty)
         rc = env_file_open(store->env, store->main_path, 0, &store->set[SNAPSHOT_MAIN].pages);
     return rc;
 }
 
-int snapshot_parent_sync(struct env *e, const char *path)
+char *snapshot_parent_of(const char *path)
 {
     const char *slash = strrchr(path, '/');
+    char *directory = mem_must_strdup(slash ? path : ".");
 
-    if (!slash)
-        return env_dir_sync(e, ".");
-    char *directory = mem_must_strdup(path);
-    directory[slash == path ? 1 : slash - path] = '\0';
+    if (slash)
+        directory[slash == path ? 1 : slash - path] = '\0';
+    return directory;
+}
+
+int snapshot_parent_sync(struct env *e, const char *path)
+{
+    char *directory = snapshot_parent_of(path);
     int rc = env_dir_sync(e, directory);
+
     mem_free(directory);
     return rc;
 }
@@ -202,7 +209,7 @@ uint32_t snapshot_sum_of_zeros(uint32_t page_bytes)
 
 /* Allocate and sync the full size before the first record, so that a full disk cannot interrupt the
  * end of an update. The names are synced later: before the first journal, before an install. */
-int snapshot_record_prepare(struct snapshot_store *store, unsigned copy)
+static int record_prepare(struct snapshot_store *store, unsigned copy)
 {
     static const uint8_t zeros[SNAPSHOT_SECTOR + SNAPSHOT_STATE_MAX];
     uint64_t size;
@@ -212,6 +219,19 @@ int snapshot_record_prepare(struct snapshot_store *store, unsigned copy)
         return rc;
     rc = env_file_write(store->record[copy], zeros, sizeof(zeros) - (size_t)size, size);
     return rc ? rc : env_file_sync(store->record[copy]);
+}
+
+int snapshot_records_open(struct snapshot_store *store)
+{
+    int rc = 0;
+
+    for (unsigned i = 0; rc == 0 && i < 2; i++)
+        rc = snapshot_file_open(store, record_name[i], ENV_FILE_CREATE, &store->record[i]);
+    if (rc == 0)
+        rc = snapshot_file_open(store, "journal", ENV_FILE_CREATE, &store->journal);
+    for (unsigned i = 0; rc == 0 && i < 2; i++)
+        rc = record_prepare(store, i);
+    return rc;
 }
 
 static int record_inspect(struct snapshot_store *store, unsigned copy,
@@ -283,6 +303,87 @@ void snapshot_store_now_set(struct snapshot_store *store, const struct snapshot_
     store->now.nonce = 0;
     store->state = state;
     store->now.metadata.state.data = state;
+}
+
+/* ---- a lazy store ---------------------------------------------------------------------------- */
+
+static void file_release(struct env_file **f)
+{
+    env_file_close(*f);
+    *f = NULL;
+}
+
+void snapshot_files_release(struct snapshot_store *store)
+{
+    ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    if (!store->lazy.on || store->damaged || (store->sink && !store->lazy.released))
+        return;
+    file_release(&store->record[0]);
+    file_release(&store->record[1]);
+    file_release(&store->journal);
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        file_release(&store->set[i].table);
+    if (store->now.metadata.set[SNAPSHOT_LOAD].page_count == 0)
+        file_release(&store->set[SNAPSHOT_LOAD].pages);
+    store->lazy.released = true;
+}
+
+/* The open has created the directory and its parent without a sync. */
+static int directories_sync(struct snapshot_store *store)
+{
+    char *parent = snapshot_parent_of(store->dir);
+    int rc = snapshot_parent_sync(store->env, parent);
+
+    rc = rc ? rc : env_dir_sync(store->env, parent);
+    mem_free(parent);
+    return rc;
+}
+
+/* A table that was removed meanwhile is written again from memory. */
+static int set_acquire(struct snapshot_store *store, enum snapshot_set set)
+{
+    struct snapshot_pages *p = &store->set[set];
+    const uint64_t generation = store->now.generation;
+    int rc = generation_file(store, generation, set, true, false, &p->table);
+    bool creates = rc == ERR_NOT_FOUND;
+
+    if (creates) {
+        rc = generation_file(store, generation, set, true, true, &p->table);
+        rc = rc ? rc : snapshot_table_write(p, store->now.metadata.set[set].page_count);
+        rc = rc ? rc : env_file_sync(p->table);
+    }
+    if (rc == 0 && set == SNAPSHOT_LOAD && !p->pages) {
+        rc = generation_file(store, generation, set, false, false, &p->pages);
+        creates |= rc == ERR_NOT_FOUND;
+        if (rc == ERR_NOT_FOUND)
+            rc = generation_file(store, generation, set, false, true, &p->pages);
+    }
+    return rc == 0 && creates ? env_dir_sync(store->env, store->dir) : rc;
+}
+
+int snapshot_files_acquire(struct snapshot_store *store)
+{
+    if (!store->lazy.released)
+        return 0;
+    int rc = snapshot_records_open(store);
+    if (rc == 0 && store->now.number == 0)
+        rc = directories_sync(store);
+    for (unsigned i = 0; rc == 0 && store->now.number && i < SNAPSHOT_SET_COUNT; i++)
+        rc = set_acquire(store, (enum snapshot_set)i);
+    if (rc == 0 && store->lazy.unsettled) { /* what the open has left out */
+        rc = env_file_sync(store->record[0]);
+        rc = rc ? rc : snapshot_record_write(store, 1);
+    }
+    if (rc)
+        snapshot_files_release(store);
+    else
+        store->lazy.released = store->lazy.unsettled = false;
+    return snapshot_store_poison(store, rc);
+}
+
+bool snapshot_store_is_clean(const struct snapshot_store *store)
+{
+    return store && store->lazy.released && !store->lazy.unsettled && !store->poisoned;
 }
 
 /* ---- bytes of the journal -------------------------------------------------------------------- */

@@ -135,6 +135,15 @@ int snapshot_pages_sync(struct snapshot_store *store, enum snapshot_set set)
                                    : env_file_sync(store->set[set].pages);
 }
 
+/* Most databases have no keys and no load, so most updates need not sync those files. */
+static bool is_untouched(const struct snapshot_store *store, const struct snapshot_metadata *m,
+                         unsigned i)
+{
+    return i != SNAPSHOT_MAIN && !store->update.set[i].changed &&
+           m->set[i].page_count == store->now.metadata.set[i].page_count &&
+           (i == SNAPSHOT_KEYS ? store->now.number != 0 : m->set[i].page_count == 0);
+}
+
 int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_metadata *m)
 {
     int rc = 0;
@@ -155,7 +164,7 @@ int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_
                                        SNAPSHOT_SECTOR);
     }
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
-        if (i != SNAPSHOT_LOAD || m->set[i].page_count || store->now.metadata.set[i].page_count)
+        if (!is_untouched(store, m, i))
             rc = snapshot_set_sync(&store->set[i]);
     return rc;
 }
@@ -408,7 +417,8 @@ int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why)
     ASSERT(!store->database.read);
     env_file_close(store->set[SNAPSHOT_MAIN].pages);
     store->set[SNAPSHOT_MAIN].pages = NULL;
-    int rc = snapshot_place_move(store, store->now.generation);
+    int rc = snapshot_files_acquire(store);
+    rc = rc ? rc : snapshot_place_move(store, store->now.generation);
     if (rc == ERR_NOSPC)
         return err_set(why, rc, "%s: %s", store->main_path, err_text_of(rc));
     for (unsigned i = 0; rc == 0 && i < 2; i++) {

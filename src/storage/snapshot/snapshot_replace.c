@@ -154,6 +154,9 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
     ASSERT(!store->database.read);
     ASSERT(m->index > store->now.metadata.index);
     ASSERT(store->now.metadata.set[SNAPSHOT_LOAD].page_count > 0);
+    int rc = snapshot_files_acquire(store);
+    if (rc)
+        return rc == ERR_NOSPC ? rc : snapshot_store_poison(store, ERR_IO);
     /* The next number belongs to the running receive. */
     r.generation = store->now.generation + 1 + (store->sink != NULL);
     r.head.number++;
@@ -165,7 +168,7 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
     r.state = mem_must_alloc(m->state.len);
     if (m->state.len)
         memcpy(r.state, m->state.data, m->state.len);
-    int rc = files_make(&r);
+    rc = files_make(&r);
     if (rc) {
         bool back = files_discard(&r) == 0;
         return rc == ERR_NOSPC && back ? rc : snapshot_store_poison(store, ERR_IO);

@@ -153,7 +153,7 @@ int snapshot_sink_finalize(struct snapshot_sink *sink)
     ASSERT(sink->complete);
     ASSERT(!sink->settled);
     sink->generation = (store->now.number ? store->now.generation : 1) + 1;
-    int rc = 0;
+    int rc = snapshot_files_acquire(store);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         uint64_t page_bytes = sink->head.metadata.set[i].page_bytes;
         uint32_t count = sink->head.metadata.set[i].page_count;

@@ -42,16 +42,35 @@ static int leftovers_remove(struct snapshot_store *store)
     return rc;
 }
 
-static int files_open(struct snapshot_store *store, struct err_text *why)
+static bool has_files(struct snapshot_store *store)
 {
     static const char *const names[] = {"record.a", "record.b", "journal"};
-    struct env_file **files[] = {&store->record[0], &store->record[1], &store->journal};
-    int rc = env_dir_create(store->env, store->dir);
+    struct env_file_facts facts;
+    int rc = ERR_NOT_FOUND;
 
-    for (unsigned i = 0; rc == 0 && i < 3; i++)
-        rc = snapshot_file_open(store, names[i], ENV_FILE_CREATE, files[i]);
-    for (unsigned i = 0; rc == 0 && i < 2; i++)
-        rc = snapshot_record_prepare(store, i);
+    for (unsigned i = 0; rc == ERR_NOT_FOUND && i < 3; i++) {
+        char *path = snapshot_path_of(store, names[i]);
+        rc = env_file_stat(store->env, path, &facts);
+        mem_free(path);
+    }
+    return rc != ERR_NOT_FOUND;
+}
+
+/* A lazy store that has no files gets only its directory. */
+static int files_open(struct snapshot_store *store, struct err_text *why)
+{
+    int rc = store->lazy.on ? 0 : env_dir_create(store->env, store->dir);
+
+    if (store->lazy.on && !has_files(store)) {
+        char *parent = snapshot_parent_of(store->dir);
+        rc = env_dir_create_unsynced(store->env, parent);
+        rc = rc ? rc : env_dir_create_unsynced(store->env, store->dir);
+        rc = rc ? rc : leftovers_remove(store);
+        mem_free(parent);
+        store->tables_valid = true;
+    } else if (rc == 0) {
+        rc = snapshot_records_open(store);
+    }
     return rc ? err_set(why, rc, "%s: cannot be opened: %s", store->dir, err_text_of(rc)) : 0;
 }
 
@@ -244,6 +263,46 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
     return rc ? rc : main_trust(store, verified, why);
 }
 
+/* Opens a lazy store that needs no recovery, and only reads. Returns false, with the store as it was,
+ * if anything is unusual. One of two equal records is durable: a write of one begins only then. */
+static bool reopen(struct snapshot_store *store, struct snapshot_records *found,
+                   const struct snapshot_place *place)
+{
+    struct env_file_facts facts;
+
+    if (!place->lazy || !found->good[0] || !found->good[1] ||
+        found->head[0].number != found->head[1].number ||
+        found->head[0].crc != found->head[1].crc ||
+        found->head[0].metadata.index != place->durable_index)
+        return false;
+    snapshot_store_now_set(store, &found->head[0], found->state[0]);
+    bool ok = place->clean ||
+              (snapshot_update_find(store) == 0 && store->update.phase == SNAPSHOT_STORE_IDLE);
+    if (store->live)
+        ok = ok && snapshot_main_is_known(store) &&
+             !snapshot_own_is_there(store, store->now.generation, &facts);
+    else if (store->main_path)
+        ok = ok && !snapshot_main_is_there(store);
+    if (ok && !place->clean) {
+        struct leftovers l = {.keep = store->now.generation};
+        ok = env_dir_list(store->env, store->dir, leftover_seen, &l) == 0 && l.count == 0;
+    }
+    ok = ok && snapshot_present_open(store, store->now.generation, false) == 0;
+    for (unsigned i = 0; ok && i < SNAPSHOT_SET_COUNT; i++)
+        ok = snapshot_sums_load(store, (enum snapshot_set)i, NULL) == 0;
+    if (ok) {
+        found->state[0] = NULL;
+        store->tables_valid = true;
+        store->lazy.unsettled = !place->clean;
+        return true;
+    }
+    snapshot_update_fini(store);
+    snapshot_generation_close(store->set);
+    store->now = (struct snapshot_head){.number = 0};
+    store->state = NULL;
+    return false;
+}
+
 int snapshot_store_open_placed(struct env *e, const char *dir, const struct snapshot_place *place,
                                struct snapshot_store **out, struct err_text *why)
 {
@@ -255,12 +314,13 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
     list_init(&store->sends);
     store->live = place->live;
     store->keeps = place->keeps;
+    store->lazy.on = place->lazy;
     store->main_path = place->main_path ? mem_must_strdup(place->main_path) : NULL;
     ASSERT(store->main_path || !store->live);
     int rc = files_open(store, why);
-    if (rc == 0)
+    if (rc == 0 && store->journal)
         rc = snapshot_records_inspect(store, &found, why);
-    if (rc == 0)
+    if (rc == 0 && store->journal && !reopen(store, &found, place))
         rc = snapshot_store_recover(store, &found, why);
     if (rc == ERR_CORRUPT && store->now.number != 0) { /* one record is valid: write both copies */
         snapshot_update_fini(store);
@@ -278,6 +338,7 @@ int snapshot_store_open_placed(struct env *e, const char *dir, const struct snap
         store->set[SNAPSHOT_MAIN].pages = NULL;
     }
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
+    snapshot_files_release(store);
     store->fetch = place->fetch; /* the open repairs no page */
     store->fetch_ctx = place->fetch_ctx;
     *out = store;

@@ -53,6 +53,7 @@ struct snapshot_update {
          * journal contains them. */
         struct snapshot_sector **sectors;
         bool unsynced; /* pages were written since the last sync */
+        bool changed;  /* a frame was applied */
     } set[SNAPSHOT_SET_COUNT];
     /* End of the journal's frames. During snapshot_update_apply: end of the applied frames. */
     uint64_t at;
@@ -110,6 +111,11 @@ struct snapshot_store {
     struct snapshot_live database; /* .read NULL: the database does not have the live file open */
     uint64_t live_inode;           /* of the file that the database has opened; 0: none */
     struct snapshot_sink *sink;    /* NULL: nothing is being received */
+    struct {
+        bool on;        /* snapshot_place.lazy */
+        bool released;  /* see snapshot_files_release */
+        bool unsettled; /* the records are equal, but one of them may not be durable */
+    } lazy;
     bool poisoned;
     bool damaged;      /* found by snapshot_store_open: only a received snapshot can replace it */
     bool tables_valid; /* although it is damaged, the checksums are those of the record */
@@ -160,7 +166,13 @@ struct snapshot_records { /* the two copies on disk */
     struct snapshot_head head[2];
     uint8_t *state[2]; /* of valid copies; free with mem_free */
 };
-int snapshot_record_prepare(struct snapshot_store *store, unsigned copy) MUST_USE;
+int snapshot_records_open(
+    struct snapshot_store *store) MUST_USE; /* and the journal; creates them */
+/* A lazy store that is idle closes its records, journal and tables, and an empty file of a load. Each
+ * change begins with snapshot_files_acquire, which returns 0 or an error of the file system. */
+void snapshot_files_release(struct snapshot_store *store);
+int snapshot_files_acquire(struct snapshot_store *store) MUST_USE;
+char *snapshot_parent_of(const char *path); /* the caller frees it with mem_free */
 int snapshot_records_inspect(struct snapshot_store *store, struct snapshot_records *found,
                              struct err_text *why) MUST_USE;
 /* Write store->now to one copy and sync it. */

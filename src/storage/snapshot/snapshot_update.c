@@ -135,6 +135,9 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
     ASSERT(snapshot_metadata_is_sane(m));
     ASSERT(m->index >= store->now.metadata.index);
     ASSERT(m->state.len <= SNAPSHOT_STATE_MAX);
+    int rc = snapshot_files_acquire(store);
+    if (rc)
+        return rc;
     update->phase = SNAPSHOT_UPDATING;
     update->head = (struct snapshot_head){
         .number = store->now.number + 1,
@@ -149,7 +152,7 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
     update->head.metadata.state.data = update->state;
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
         table_begin(store, i);
-    int rc = generation_begin(store);
+    rc = generation_begin(store);
     if (rc == 0)
         rc = journal_begin(store);
     if (rc)
@@ -312,6 +315,7 @@ static int frame_apply(struct snapshot_store *store, const struct snapshot_frame
                        const uint8_t *payload)
 {
     ASSERT(f->type == SNAPSHOT_FRAME_SUMS || f->type == SNAPSHOT_FRAME_PAGE);
+    store->update.set[f->set].changed = true;
     if (f->type == SNAPSHOT_FRAME_SUMS)
         return env_file_write(store->set[f->set].table, payload, SNAPSHOT_SECTOR,
                               f->number * SNAPSHOT_SECTOR);
@@ -446,6 +450,8 @@ int snapshot_update_apply(struct snapshot_store *store, uint64_t bytes_max, bool
         return rc;
     rc = update_finish(store);
     *done = rc == 0;
+    if (*done && store->tables_valid) /* not within the open */
+        snapshot_files_release(store);
     return snapshot_store_poison(store, rc);
 }
 

@@ -232,13 +232,18 @@ static int cut(struct snapshot_store *store, struct expectation *b, bool live)
     return rc ? rc : update_apply(store, 600);
 }
 
+static bool lazy;
+
 static void process_run(struct crash_run *l)
 {
     struct expectation *b = l->expectation;
     struct err_text why = {""};
     struct snapshot_store *store = NULL;
     const struct op *op = l->ops;
-    struct snapshot_place place = {.main_path = MAIN, .live = !op || op->kind != OP_OWN};
+    struct snapshot_place place = {.main_path = MAIN,
+                                   .live = !op || op->kind != OP_OWN,
+                                   .lazy = lazy,
+                                   .durable_index = b->old.index};
 
     doing = DOING_OPEN;
     memset(&database, 0, sizeof(database));
@@ -305,6 +310,18 @@ static void test_every_crash_leaves_one_consistent_state(void **state)
     crash_search_check(&s, 1000, 6000, 300);
 }
 
+static void test_so_does_every_crash_of_a_lazy_store(void **state)
+{
+    struct crash_search s = search_begin;
+
+    (void)state;
+    lazy = true;
+    for (size_t i = 0; i < SCRIPT_COUNT && !s.found; i++)
+        script_search(&s, i, 1, true);
+    lazy = false;
+    crash_search_check(&s, 1000, 6000, 300);
+}
+
 /* The main file has two names for only one operation, which a sample of crash points can miss. */
 static void test_the_mode_can_change_after_every_crash(void **state)
 {
@@ -355,6 +372,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_crash_leaves_one_consistent_state),
+        cmocka_unit_test(test_so_does_every_crash_of_a_lazy_store),
         cmocka_unit_test(test_the_mode_can_change_after_every_crash),
         cmocka_unit_test(test_every_sync_is_needed),
     };

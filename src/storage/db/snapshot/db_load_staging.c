@@ -107,7 +107,7 @@ int db_load_staging_open(struct db *d, const struct db_source *source)
     s->older = (struct db_load_staging_part){.slot = 0};
     s->newest = (struct db_load_staging_part){.slot = 1};
     s->stored = s->now.id != 0;
-    for (unsigned slot = 0; d->config.on_disk && slot < 2; slot++) {
+    for (unsigned slot = 0; d->config.on_disk && !d->config.clean && slot < 2; slot++) {
         char path[DB_PATH_MAX + 16];
         path_of(d, slot, path);
         int rc = env_file_remove(d->env, path);

@@ -301,7 +301,8 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
     uint8_t page[DB_PAGE_BYTES];
     bool adopts = set == DB_SET_MAIN && source->main_sums;
 
-    int rc = adopts ? db_live_adopt(f, count) : db_backing_open(f, store, f->path);
+    int rc = adopts ? db_live_adopt(f, count)
+                    : db_files_create(f, DB_SLOT_MAIN, (uint64_t)count * DB_PAGE_BYTES);
     *sum = 0;
     for (uint32_t number = 1; rc == 0 && number <= count; number++) {
         if (!adopts) {

@@ -102,6 +102,7 @@ int db_library_init(bool single_thread)
     int mode = single_thread ? SQLITE_CONFIG_SINGLETHREAD : SQLITE_CONFIG_MULTITHREAD;
     if (sqlite3_config(mode) || sqlite3_config(SQLITE_CONFIG_MALLOC, &methods) ||
         sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0) ||
+        sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0) || /* no pages in advance */
         sqlite3_config(SQLITE_CONFIG_LOOKASIDE, 0, 0) || db_vfs_configure() || sqlite3_initialize())
         return ERR_NOT_SUPPORTED;
     return db_vfs_register() ? ERR_NOT_SUPPORTED : 0;

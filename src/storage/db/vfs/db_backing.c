@@ -208,6 +208,60 @@ void db_backing_drop(struct db_backing *s)
     memset(s, 0, sizeof(*s));
 }
 
+/* ---- main file and WAL of a replicated file -------------------------------------------------- */
+
+enum { SLOT_PATH_BYTES = DB_PATH_MAX + 8 };
+
+static const char *slot_path(const struct db_files *f, enum db_slot slot, char out[SLOT_PATH_BYTES])
+{
+    (void)snprintf(out, SLOT_PATH_BYTES, "%s%s", f->path, slot == DB_SLOT_WAL ? "-wal" : "");
+    return out;
+}
+
+int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size)
+{
+    struct db_backing *s = &f->stores[slot];
+    char path[SLOT_PATH_BYTES];
+
+    if (f->lazy && f->on_disk && size <= STORE_CHUNK_BYTES && (slot == DB_SLOT_WAL || !f->live))
+        s->exists = s->lazy = true;
+    return db_backing_open(f, s, slot_path(f, slot, path));
+}
+
+void db_files_remove(struct db_files *f, enum db_slot slot)
+{
+    const bool on_disk = f->stores[slot].file != NULL;
+    char path[SLOT_PATH_BYTES];
+
+    db_backing_drop(&f->stores[slot]);
+    if (on_disk) /* the content of a leftover is never read */
+        (void)!env_file_remove(f->env, slot_path(f, slot, path));
+}
+
+/* The caller holds f->writing[slot], so others only read meanwhile. */
+static int move_to_disk(struct db_files *f, enum db_slot slot)
+{
+    struct db_backing *s = &f->stores[slot];
+    struct env_file *file = NULL;
+    char path[SLOT_PATH_BYTES];
+
+    ASSERT(s->size <= STORE_CHUNK_BYTES);
+    int rc = env_file_open(f->env, slot_path(f, slot, path), ENV_FILE_CREATE, &file);
+    if (rc == 0 && s->size > 0)
+        rc = env_file_write(file, s->chunks[0], (size_t)s->size, 0);
+    if (rc) {
+        env_file_close(file);
+        return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
+    }
+    sqlite3_mutex_enter(f->mutex);
+    while (s->chunk_count > 0)
+        mem_free(s->chunks[--s->chunk_count]);
+    s->file = file;
+    s->lazy = false;
+    sqlite3_mutex_leave(f->mutex);
+    return 0;
+}
+
 /* ---- files that several threads use ---------------------------------------------------------- */
 
 int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, size_t len,
@@ -230,13 +284,17 @@ int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, s
 int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
                     uint64_t offset)
 {
+    int rc = f->stores[slot].lazy && offset + len > STORE_CHUNK_BYTES ? move_to_disk(f, slot) : 0;
+
+    if (rc)
+        return rc;
     sqlite3_mutex_enter(f->mutex);
     struct db_backing copy = f->stores[slot], *s = copy.file ? &copy : &f->stores[slot];
     if (src && slot == DB_SLOT_WAL && offset + len > f->wal_end)
         f->wal_end = offset + len;
     if (copy.file)
         sqlite3_mutex_leave(f->mutex);
-    int rc = src ? db_backing_write(s, src, len, offset) : db_backing_truncate(s, offset);
+    rc = src ? db_backing_write(s, src, len, offset) : db_backing_truncate(s, offset);
     if (copy.file) {
         sqlite3_mutex_enter(f->mutex);
         f->stores[slot].size = copy.size;

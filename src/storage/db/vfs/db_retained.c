@@ -366,6 +366,8 @@ int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_c
     ASSERT(!f->wal.retained.changing);
     if (config->memory_bytes && memory_bytes > config->memory_bytes / MEMORY_SHARE)
         memory_bytes = config->memory_bytes / MEMORY_SHARE;
+    if (config->share_bytes && memory_bytes > config->share_bytes)
+        memory_bytes = config->share_bytes;
     f->wal.retained = (struct db_retained){
         .changing = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST),
         .temp = temp,

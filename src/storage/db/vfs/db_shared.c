@@ -65,7 +65,7 @@ int db_shared_map(struct db_files *f, uint32_t region, uint8_t **out)
     void *mapped = NULL;
 
     ASSERT(f->shared.index);
-    ASSERT(!f->shm[region]);
+    ASSERT(!db_shm_region(f, region));
     int rc = env_file_write(f->shared.index, zeros, sizeof(zeros), offset);
     if (rc == 0)
         rc = env_file_map(f->shared.index, offset, sizeof(zeros), &mapped);
@@ -220,5 +220,7 @@ void db_shared_close(struct db_files *f)
         (void)sidecar_remove(f, "-shm");
     env_file_close(f->shared.index);
     memset(f->shm, 0, sizeof(f->shm));
+    mem_free(f->more_shm);
+    f->more_shm = NULL;
     f->shared = (struct db_shared){.on = false};
 }

@@ -17,14 +17,17 @@ int db_shm_region_create(struct db_files *s, uint32_t region)
 
     if (region >= DB_SHM_REGIONS_MAX)
         return s->shared.on ? ERR_NOSPC : ERR_NOMEM;
-    if (s->shm[region]) /* only one lane creates regions */
+    if (db_shm_region(s, region)) /* only one lane creates regions */
         return 0;
+    if (region >= DB_SHM_REGIONS_FIRST && !s->more_shm &&
+        !(s->more_shm = mem_zalloc(DB_SHM_REGIONS_MAX * sizeof(uint8_t *))))
+        return ERR_NOMEM;
     uint8_t *created = NULL;
     if (s->shared.on)
         rc = db_shared_map(s, region, &created);
     else if (!(created = mem_zalloc(DB_SHM_REGION_BYTES)))
         rc = ERR_NOMEM;
-    s->shm[region] = created;
+    (region < DB_SHM_REGIONS_FIRST ? s->shm : s->more_shm)[region] = created;
     return rc;
 }
 
@@ -38,7 +41,7 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
     ASSERT(bytes == DB_SHM_REGION_BYTES);
     uint8_t *own = !self(f)->writes ? s->wal.readers : region == 0 ? s->wal.tip : NULL;
     int rc = own ? 0 : db_shm_region_create(s, (uint32_t)region);
-    *out = rc ? NULL : own ? own : s->shm[region];
+    *out = rc ? NULL : own ? own : db_shm_region(s, (size_t)region);
     if (rc == 0)
         return SQLITE_OK;
     (void)db_context_failed(rc);
@@ -80,10 +83,11 @@ int db_shm_unmap(sqlite3_file *file, int delete_flag)
 void db_shm_free(struct db_files *s)
 {
     ASSERT(!s->shared.on); /* its regions are mapped, not allocated */
-    for (int i = 0; i < DB_SHM_REGIONS_MAX; i++) {
-        mem_free(s->shm[i]);
-        s->shm[i] = NULL;
-    }
+    for (size_t i = 0; i < (s->more_shm ? DB_SHM_REGIONS_MAX : DB_SHM_REGIONS_FIRST); i++)
+        mem_free(db_shm_region(s, i));
+    memset(s->shm, 0, sizeof(s->shm));
+    mem_free(s->more_shm);
+    s->more_shm = NULL;
 }
 
 /* ---- the five lock levels of the main file --------------------------------------------------- */

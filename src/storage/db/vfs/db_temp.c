@@ -34,12 +34,14 @@ int db_temp_init(struct db_temp *t, struct env *e, const char *dir)
     if (!dir)
         return 0;
     int len = snprintf(t->dir, sizeof(t->dir), "%s", dir);
-    if (len >= (int)sizeof(t->dir))
-        return ERR_INVALID;
+    return len < (int)sizeof(t->dir) ? 0 : ERR_INVALID;
+}
+
+void db_temp_remove_leftovers(struct db_temp *t)
+{
     /* Files of a process that crashed. If the directory does not exist, there are none, and new
      * files stay in memory. */
-    (void)!env_dir_list(e, dir, remove_leftover, t);
-    return 0;
+    (void)!env_dir_list(t->env, t->dir, remove_leftover, t);
 }
 
 /* ---- checksums ------------------------------------------------------------------------------- */

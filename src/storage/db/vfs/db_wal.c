@@ -188,7 +188,7 @@ static uint32_t region_of(uint32_t frame)
 static struct segment segment_of(const struct db_files *f, uint8_t *first, uint32_t frame)
 {
     uint32_t region = region_of(frame);
-    uint32_t *words = (uint32_t *)(void *)(region ? f->shm[region] : first);
+    uint32_t *words = (uint32_t *)(void *)(region ? db_shm_region(f, region) : first);
 
     ASSERT(frame > 0);
     ASSERT(words);
@@ -386,7 +386,7 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
  * removed. Damage changes only one of them. */
 static bool is_rolled_back(const struct db_files *f, uint32_t frame, uint32_t number)
 {
-    if (!f->shm[region_of(frame)])
+    if (!db_shm_region(f, region_of(frame)))
         return true; /* SQLite has failed to add it */
     if (start_of(f->wal.tip)->copied != 0)
         return false;
@@ -428,7 +428,7 @@ static void frames_forget(struct db_files *f, uint32_t frame)
 {
     ASSERT(frame > 0);
     db_page_sums_truncate(&f->wal.sums, frame - 1);
-    if (!f->shm[region_of(frame)])
+    if (!db_shm_region(f, region_of(frame)))
         return;
     const struct segment s = segment_of(f, f->wal.tip, frame);
     if (frame - 1 == s.before)
@@ -710,8 +710,6 @@ int db_wal_drop_copied(struct db_files *f, bool *done)
 
 int db_wal_open(struct db_files *f, uint32_t page_count)
 {
-    char path[DB_PATH_MAX + 8];
-
     ASSERT(f->wal.tip);
     ASSERT(page_count > 0);
     ASSERT(f->wal.sums.frame_count == 0);
@@ -724,15 +722,14 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
     tip_write(f, 0, page_count);
     readers_write(f);
     f->wal.retained.through = db_wal_published(f);
-    (void)snprintf(path, sizeof(path), "%s-wal", f->path);
-    return db_backing_open(f, &f->stores[DB_SLOT_WAL], path);
+    return db_files_create(f, DB_SLOT_WAL, 0);
 }
 
 int db_wal_init(struct db_files *f)
 {
     ASSERT(!f->wal.tip);
     f->wal = (struct db_wal){.tip = mem_zalloc(DB_SHM_REGION_BYTES),
-                             .readers = mem_zalloc(DB_SHM_REGION_BYTES),
+                             .readers = mem_zalloc(sizeof(struct index_start)),
                              .room.dir = ""};
     list_init(&f->wal.pins);
     f->writing[DB_SLOT_MAIN] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
