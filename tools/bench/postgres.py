@@ -69,7 +69,8 @@ class Postgres(contextlib.ExitStack):
         server = self.enter_context(subprocess.Popen([*command, *arguments], stderr=subprocess.DEVNULL, **self.how))
         self.callback(server.send_signal, signal.SIGQUIT)
 
-    def rate(self, workload, clients, seconds):
-        """Transactions per second."""
-        done = self.run("pgbench", "-n", "-c", str(clients), "-T", str(math.ceil(seconds)), "-f", "-", input=SCRIPTS[workload])
+    def rate(self, workload, clients, seconds, port=None):
+        """Transactions per second. port: of a relay to the primary."""
+        done = self.run("pgbench", "-n", "-p", str(port or self.ports[0]), "-c", str(clients), "-T", str(math.ceil(seconds)), "-f", "-",
+                        input=SCRIPTS[workload])
         return float(re.search(r"^tps = ([\d.]+)", done.stdout, re.MULTILINE)[1])

@@ -3,6 +3,7 @@
 
 #include <rq/cli.h>
 #include <rq/http.h>
+#include <rq/limits.h>
 
 #include <stdio.h>
 #include <string.h>
@@ -26,6 +27,8 @@ static const struct cli_flag table[] = {
     {"ca", CLI_TEXT, FIELD(ca)},
     {"cert", CLI_TEXT, FIELD(cert)},
     {"d", CLI_TIME, FIELD(duration_ns)},
+    {"database", CLI_TEXT, FIELD(database)},
+    {"databases", CLI_INT, FIELD(databases)},
     {"insecure", CLI_BOOL, FIELD(insecure)},
     {"json", CLI_BOOL, FIELD(json)},
     {"k", CLI_BOOL, FIELD(keep_going)},
@@ -53,6 +56,9 @@ static const char usage[] =
     "  -ca string\n    \tPEM file with the CA certificate, instead of the system's\n"
     "  -cert string\n    \tPEM file with the client certificate\n"
     "  -d duration\n    \tHow long to send requests, such as 30s, instead of -n\n"
+    "  -database string\n    \tName of the database, instead of the default one\n"
+    "  -databases int\n    \tSpread the requests over so many databases, which are created if "
+    "necessary:\n    \trqbench-0, rqbench-1 and so on, or with -database NAME, NAME-0 and so on\n"
     "  -insecure\n    \tDo not verify the certificate of the node\n"
     "  -json\n    \tPrint the result as JSON\n"
     "  -k\tContinue after a failed request; failures are counted by reason\n"
@@ -87,6 +93,11 @@ static const char *invalid_reason(const struct bench_options *o)
         return "-rounds must be between 1 and 1000";
     if (o->duration_ns < 0 || o->warm_up_ns < 0 || o->timeout_ns <= 0)
         return "-d and -w must not be negative, and -timeout must be positive";
+    if (o->databases < 0 || o->databases > LIMIT_DATABASES)
+        return "-databases must be between 1 and 100000";
+    if (o->database && (!o->database[0] ||
+                        o->database[strspn(o->database, "abcdefghijklmnopqrstuvwxyz0123456789-_")]))
+        return "-database must consist of lower case letters, digits, - and _";
     if (o->path[0] != '/')
         return "-p must begin with /";
     if (o->workload && (o->sql || o->queued || o->transaction))
@@ -116,6 +127,8 @@ int bench_options_parse(int argc, const char *const *argv, struct bench_options 
     *out = defaults;
     while ((outcome = cli_flag_parse(&flags, argc, argv, &at, out, &taken, &why)) == CLI_STORED)
         out->detailed = out->detailed || taken >= table + V10_FLAGS;
+    if (out->databases && !out->database)
+        out->database = "rqbench";
     out->sql = at < argc ? argv[at] : NULL;
     if (outcome == CLI_REST && (out->sql || out->workload)) {
         const char *reason = invalid_reason(out);

@@ -13,8 +13,8 @@ struct bench_options { /* texts: borrowed from argv or static */
     int64_t batch, progress, requests;
     bool queued, transaction;
     /* Not in rqlite: */
-    const char *workload, *against, *user, *ca, *cert, *key;
-    int64_t connections, rate, rounds;
+    const char *workload, *against, *user, *ca, *cert, *key, *database;
+    int64_t databases, connections, rate, rounds;
     int64_t duration_ns, warm_up_ns, timeout_ns;
     bool keep_going, json, insecure;
     bool detailed; /* one of these was given: latencies are printed */

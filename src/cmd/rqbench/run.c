@@ -21,7 +21,9 @@ struct sender { /* a connection and its request */
     struct run *run;
     struct sender *next_idle;
     struct http_client *client;
-    struct buf request, body;
+    struct buf request, body, path;
+    uint64_t turns; /* entries that it has sent */
+    uint32_t database;
     uint64_t planned_ns;
     uint32_t statements;
     enum step step;
@@ -85,12 +87,27 @@ static bool result_add(const struct run *run, const struct sender *s, bool good)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+static struct slice path_prefix(struct sender *s, struct slice path)
+{
+    char number[16] = "";
+    if (s->run->config->databases)
+        (void)snprintf(number, sizeof(number), "-%u", s->database);
+    buf_reset(&s->path, SIZE_MAX);
+    (void)buf_append_str(&s->path, "/databases/");
+    (void)buf_append_str(&s->path, s->run->config->database);
+    (void)buf_append_str(&s->path, number);
+    (void)buf_append_slice(&s->path, path);
+    ASSERT(!s->path.failed);
+    return buf_slice(&s->path);
+}
+
 static void request_send(struct sender *s, enum step step, struct slice path, struct slice body)
 {
     const struct run_config *c = s->run->config;
     s->step = step;
     buf_reset(&s->request, SIZE_MAX);
-    http_put_request(&s->request, "POST", path, c->host);
+    http_put_request(&s->request, c->creates ? "PUT" : "POST",
+                     c->database ? path_prefix(s, path) : path, c->host);
     (void)buf_append_str(&s->request, c->authorization);
     http_put_header(&s->request, "Content-Type", slice_str("application/json"));
     http_put_header_u64(&s->request, "Content-Length", body.len);
@@ -102,6 +119,11 @@ static void request_send(struct sender *s, enum step step, struct slice path, st
 
 static void entry_send(struct sender *s)
 {
+    const struct run_config *c = s->run->config;
+    const uint64_t own = (uint64_t)(s - s->run->senders) + s->turns++ * c->connections;
+    if (c->databases)
+        s->database =
+            (uint32_t)((c->requests && s->run->sent ? s->run->sent - 1 : own) % c->databases);
     buf_reset(&s->body, SIZE_MAX);
     const struct workload_entry *e = workload_next(s->run->config->workload, &s->body);
     ASSERT(!s->body.failed);
@@ -128,6 +150,8 @@ static void transaction_continue(struct sender *s, bool good)
 
 static bool step_succeeded(struct sender *s, const struct http_client_reply *reply)
 {
+    if (s->run->config->creates && reply->rc == 0 && (reply->status == 201 || reply->status == 409))
+        return true;
     switch (s->step) {
     case STEP_WHOLE:
     case STEP_STATEMENT:
@@ -243,6 +267,7 @@ void run_execute(const struct run_config *config, struct run_result *out)
         run.idle = s;
         buf_init(&s->request, REQUEST_MAX);
         buf_init(&s->body, REQUEST_MAX);
+        buf_init(&s->path, REQUEST_MAX);
         s->client = http_client_create(config->target, on_replied, s);
         if (!s->client)
             env_halt(e, "out of memory");
@@ -258,6 +283,7 @@ void run_execute(const struct run_config *config, struct run_result *out)
     for (uint32_t i = 0; i < config->connections; i++) {
         buf_fini(&run.senders[i].request);
         buf_fini(&run.senders[i].body);
+        buf_fini(&run.senders[i].path);
     }
     mem_free(run.senders);
 }

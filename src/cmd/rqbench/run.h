@@ -31,6 +31,11 @@ struct run_config { /* pointers: borrowed during run_execute */
     struct workload *workload;
     const char *host;          /* Host header */
     const char *authorization; /* header line with its CR LF, or "" */
+    const char *database;      /* NULL: the default one */
+    /* Not 0: each request goes to `database`-N, with N below this number. A limited number of requests
+     * visits them in turn. Otherwise connection i begins with i, and advances by `connections`. */
+    uint32_t databases;
+    bool creates; /* the requests are PUT, and 409 is a success */
     uint32_t connections;
     uint64_t requests; /* 0: no limit */
     /* Without the warm-up; 0: no limit. One of the two limits is required. */

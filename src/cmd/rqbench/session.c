@@ -116,8 +116,8 @@ static void progressed(uint64_t requests, uint64_t last_ns)
     (void)printf("%llu requests completed in %s\n", (unsigned long long)requests, text);
 }
 
-/* Sends one request that is not measured. Returns false if it failed; result contains the
- * reason. */
+/* Sends one request to each database; it is not measured. path "": it creates the database. Returns
+ * false if one failed; result contains the reason. */
 static bool send_once(const struct session *s, const struct server *v, const char *path,
                       struct slice sql, uint32_t batch, struct run_result *result)
 {
@@ -127,8 +127,11 @@ static bool send_once(const struct session *s, const struct server *v, const cha
         .workload = &one,
         .host = v->address,
         .authorization = s->authorization,
-        .connections = 1,
-        .requests = 1,
+        .database = s->options->database,
+        .databases = (uint32_t)s->options->databases,
+        .creates = path[0] == '\0',
+        .connections = s->options->databases ? (uint32_t)s->options->connections : 1,
+        .requests = s->options->databases ? (uint64_t)s->options->databases : 1,
         .status_only = batch == 0,
     };
     memset(result, 0, sizeof(*result));
@@ -149,7 +152,8 @@ static bool prepare(const struct session *s, const struct server *v)
     static const char endpoint[] = "/db/execute";
     const char *one_shot = s->options->one_shot;
     struct run_result r;
-    bool good = !one_shot || send_once(s, v, endpoint, slice_str(one_shot), 1, &r);
+    bool good = !s->options->databases || send_once(s, v, "", slice_str(""), 0, &r);
+    good = good && (!one_shot || send_once(s, v, endpoint, slice_str(one_shot), 1, &r));
     for (uint32_t i = 0; good && i < s->workload.setup_count; i++)
         good = send_once(s, v, endpoint, s->workload.setup[i], 1, &r);
     if (!good)
@@ -188,6 +192,8 @@ static bool measure(struct session *s, struct server *v)
         .workload = &s->workload,
         .host = v->address,
         .authorization = s->authorization,
+        .database = o->database,
+        .databases = (uint32_t)o->databases,
         .connections = (uint32_t)o->connections,
         .requests = o->duration_ns > 0 ? 0 : (uint64_t)o->requests,
         .duration_ns = (uint64_t)o->duration_ns,
