@@ -33,8 +33,9 @@ void signals_watch(struct signals *s);
 /* The descriptors of the process are divided between the node's files and connections. Otherwise
  * idle connections could use them all, and the node would stop at its next snapshot. */
 struct descriptors {
-    uint32_t http_max; /* connections of clients */
-    uint32_t peer_max; /* connections that other nodes open */
+    uint32_t http_max;     /* connections of clients */
+    uint32_t peer_max;     /* connections that other nodes open */
+    uint32_t database_max; /* open ones, without `default`; at least 1 */
 };
 
 /* Computes the limits. limit: descriptors that the process may have. Returns 0, or ERR_INVALID if

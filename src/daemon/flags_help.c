@@ -81,6 +81,8 @@ static const struct help help_table[] = {
     {"io-uring",
      "under high load, serve many sockets with one system call if the kernel allows it"},
     {"db-write-timeout", "a write may compute for so long, unless it has db_timeout; 0: no limit"},
+    {"db-max-open", "open databases besides default, at most; 0: by the memory, up to 1024"},
+    {"db-idle-timeout", "close such a database after this time without use; 0: never"},
     {"db-max-ro-conns", "connections that read at the same time, at most; 0: 1024"},
     {"db-read-timeout", "a read may compute for so long, unless it has db_timeout; 0: no limit"},
     {"auto-vacuum-int", "period of automatic VACUUM; 0: off"},

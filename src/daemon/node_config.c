@@ -61,6 +61,19 @@ static uint32_t reader_count(int64_t flag)
     return flag <= 0 || flag > LIMIT_NODE_READERS ? LIMIT_NODE_READERS : (uint32_t)flag;
 }
 
+static uint32_t open_databases(int64_t flag, const struct daemon_config *c)
+{
+    enum { DATABASE_BYTES = 4 * 1024 * 1024 };
+    const uint64_t by_memory = c->memory_bytes / DATABASE_BYTES,
+                   max = c->database_max ? c->database_max : LIMIT_DATABASES;
+    const uint64_t wanted = flag > 0 ? (uint64_t)flag
+                            : by_memory > 0 && by_memory < LIMIT_OPEN_DATABASES
+                                ? by_memory
+                                : LIMIT_OPEN_DATABASES;
+
+    return (uint32_t)(wanted < max ? wanted : max);
+}
+
 enum node_raft_log node_config_raft_log(const char *text)
 {
     static const struct {
@@ -108,6 +121,9 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .lease_timeout_ms = flags_ms(timing->lease),
         .replication.delay_ms = replication_delay_ms(timing),
         .apply_timeout_ms = flags_ms(timing->apply),
+        .limits = {.open_databases = open_databases(f->db_max_open, c),
+                   .database_idle_ms = f->db_idle_timeout > 0 ? flags_ms(f->db_idle_timeout)
+                                                              : INT64_MAX / ENV_MS_NS},
         .reader_count = reader_count(f->db_max_ro_conns),
         .reader_jobs = short_read_jobs(c->facts.cpu_count),
         .reader_long_jobs = long_read_jobs(c->facts.cpu_count),

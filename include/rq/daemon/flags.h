@@ -52,6 +52,8 @@
     X(TEXT, disco_config, "disco-config", "")                                                      \
     X(BOOL, fk, "fk", false)                                                                       \
     X(TEXT, fk_rebuild_prefix, "fk-rebuild-prefix", "")                                            \
+    X(INT, db_max_open, "db-max-open", 0)                                                          \
+    X(TIME, db_idle_timeout, "db-idle-timeout", 30 * FLAGS_S)                                      \
     X(INT, db_max_ro_conns, "db-max-ro-conns", 256)                                                \
     X(TIME, db_read_timeout, "db-read-timeout", 5 * 60 * FLAGS_S)                                  \
     X(BOOL, io_uring, "io-uring", true)                                                            \

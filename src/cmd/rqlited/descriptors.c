@@ -1,4 +1,4 @@
-/* descriptors.c — computes limits of connections from RLIMIT_NOFILE (getrlimit(2)). */
+/* descriptors.c — computes limits of connections and of open databases from RLIMIT_NOFILE (getrlimit(2)). */
 #include <rq/process.h>
 
 #include <rq/limits.h>
@@ -11,9 +11,15 @@ enum {
     PEER_MIN = 2 * LIMIT_CLUSTER_NODES,
     DIALED_MAX = LIMIT_CLUSTER_NODES,
     FIXED = LIMIT_FILES_RESERVED + DIALED_MAX + LIMIT_HTTP_REFUSALS,
+    /* An open database has 2 to 5, and 7 more during a snapshot. Two are for temporary files. */
+    PER_DATABASE = 14,
+    DATABASES_MAX = 16 * 1024,
+    DATABASES_BEYOND = 2, /* that database_pool.c may open beyond its limit */
+    HTTP_UNSHARED = 256,  /* of further descriptors, databases get at least a quarter */
     /* Higher limits have no effect. Temporary files and transfers may need more than the
      * reserve. */
-    WANTED = FIXED + LIMIT_HTTP_CONNECTIONS + LIMIT_PEER_CONNECTIONS + 1024,
+    WANTED = FIXED + LIMIT_HTTP_CONNECTIONS + LIMIT_PEER_CONNECTIONS + 1024 +
+             DATABASES_MAX * PER_DATABASE,
 };
 
 int descriptors_divide(uint64_t limit, struct descriptors *out, struct err_text *why)
@@ -28,7 +34,12 @@ int descriptors_divide(uint64_t limit, struct descriptors *out, struct err_text 
                     : peers > LIMIT_PEER_CONNECTIONS ? LIMIT_PEER_CONNECTIONS
                                                      : (uint32_t)peers;
     uint64_t left = limit - FIXED - out->peer_max;
-    out->http_max = left < LIMIT_HTTP_CONNECTIONS ? (uint32_t)left : LIMIT_HTTP_CONNECTIONS;
+    uint64_t http = left > HTTP_UNSHARED ? left - (left - HTTP_UNSHARED) / 4 : left;
+    out->http_max = http < LIMIT_HTTP_CONNECTIONS ? (uint32_t)http : LIMIT_HTTP_CONNECTIONS;
+    uint64_t databases = (left - out->http_max) / PER_DATABASE;
+    out->database_max = databases > DATABASES_MAX      ? DATABASES_MAX
+                        : databases > DATABASES_BEYOND ? (uint32_t)databases - DATABASES_BEYOND
+                                                       : 1;
     return 0;
 }
 

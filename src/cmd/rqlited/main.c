@@ -212,6 +212,7 @@ static int run(struct flags *f, const struct env_uv_log *log, int argc, char **a
                                          .facts = facts,
                                          .http_max = descriptors.http_max,
                                          .peer_max = descriptors.peer_max,
+                                         .database_max = descriptors.database_max,
                                          .memory_bytes = host_info_memory_max()};
     if (rc == 0)
         rc = daemon_start(p.env, &config, finished, &p, &p.daemon, &why);

@@ -46,6 +46,8 @@
     X("disco-config", TEXT, "")                                                                    \
     X("fk", BOOL, "false")                                                                         \
     X("fk-rebuild-prefix", TEXT, "")                                                               \
+    X("db-max-open", INT, "0")                                                                     \
+    X("db-idle-timeout", TIME, "30s")                                                              \
     X("db-max-ro-conns", INT, "256")                                                               \
     X("io-uring", BOOL, "true")                                                                    \
     X("db-write-timeout", TIME, "10m")                                                             \

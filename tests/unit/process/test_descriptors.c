@@ -24,6 +24,9 @@ static void test_connections_leave_the_reserve(void **state)
         uint64_t connections =
             (uint64_t)d.http_max + LIMIT_HTTP_REFUSALS + d.peer_max + LIMIT_CLUSTER_NODES;
         assert_true(connections + LIMIT_FILES_RESERVED <= limit);
+        assert_true(d.database_max == 1 ||
+                    connections + LIMIT_FILES_RESERVED + (d.database_max + 2ULL) * 14 <= limit);
+        assert_true(d.database_max >= 1 + limit / 800);
         assert_true(d.http_max >= 16 && d.http_max >= http_before);
         assert_true(d.peer_max >= 2 * LIMIT_CLUSTER_NODES);
         http_before = d.http_max;
