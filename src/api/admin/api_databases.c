@@ -357,6 +357,14 @@ static int plan_parse(struct api_request *r, struct api_database_plan *plan, str
 
 void api_database_changed(struct api_request *r, const struct node_answer *a)
 {
+    /* 503 would promise that nothing has changed. */
+    if (a->rc && err_http_status(a->rc) >= 500 && !wire_changed_nothing(a->outcome)) {
+        struct err_text why;
+        (void)err_set(&why, 0, "%.300s; the request may have been executed",
+                      text_or(a->text, err_text_of(a->rc)));
+        api_reply_text(r, 502, why.text);
+        return;
+    }
     if (a->rc)
         api_database_failed(r, a->rc, a->text);
     else
