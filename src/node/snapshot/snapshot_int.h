@@ -270,6 +270,7 @@ struct snapshot_receiver {
     bool described;           /* the last summary, which is empty, was made */
     struct env_timer cleanup; /* removes the pages of an interrupted transfer */
     bool had_leader;          /* when that timer last fired */
+    bool is_obsolete;         /* the incoming files are removed when the database is closed */
     raft_id from;
     uint64_t index;    /* the snapshot must include this entry */
     uint64_t transfer; /* number that the sender has assigned; 0: none yet */

@@ -513,9 +513,15 @@ void snapshot_receive_init(struct database *d)
     env_timer_init(&receiver->timer, d->env, polled, d);
 }
 
-/* Stops the timers. */
+/* An idle database can be closed before its cleanup is due. One that has not changed since it was
+ * opened has lacked nothing, so no transfer before a restart has left files. */
 void snapshot_receive_stop(struct database *d)
 {
+    struct snapshot_receiver *receiver = &d->snapshot.receiver;
+
+    receiver->is_obsolete =
+        env_timer_armed(&receiver->cleanup) && d->node->phase == NODE_OPEN &&
+        (receiver->began_ns || d->snapshot.stored.index > d->opening.least_index);
     disconnect(d);
     env_timer_disarm(&d->snapshot.receiver.timer);
     env_timer_disarm(&d->snapshot.receiver.cleanup);
@@ -528,6 +534,8 @@ void snapshot_receive_close(struct database *d)
     snapshot_sink_suspend(d->snapshot.receiver.receive);
     snapshot_sink_suspend(d->snapshot.install.receive);
     d->snapshot.receiver.receive = d->snapshot.install.receive = NULL;
+    if (d->snapshot.receiver.is_obsolete)
+        snapshot_incoming_remove(d->snapshot.stored.store);
 }
 
 void snapshot_receive_fini(struct database *d)
