@@ -148,8 +148,9 @@ uint64_t database_current_index(const struct database *d)
 
     if (d->id == 0) /* it advances over every entry */
         return d->applied_index;
-    const uint64_t index =
-        database_slot_is_empty(s) ? d->node->routed_index : s->entries[s->first].index - 1;
+    /* An entry that skips can have the routed index, and the result must not decrease. */
+    const struct queued_entry *next = database_slot_is_empty(s) ? NULL : &s->entries[s->first];
+    const uint64_t index = next ? next->index - !next->skips : d->node->routed_index;
     return index > d->applied_index ? index : d->applied_index;
 }
 
