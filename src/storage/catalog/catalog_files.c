@@ -6,7 +6,8 @@
  *   copy:  | 'RQC1' | crc32c | number | saved index | length | encoded catalog … |
  *            u32      u32      u64      u64           u64
  *
- * The checksum covers what follows it. A copy is overwritten only while the other one is durable. */
+ * The checksum covers what follows it. A copy is overwritten only while the other one is durable.
+ * The number of a version is even if catalog.a got it first. */
 #include <rq/catalog.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
@@ -98,13 +99,13 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *sav
 
     ASSERT(c->index == 0);
     rc = rc ? rc : copy_read(f, 1, &copies[1]);
-    /* Of two valid versions the older one is used, because the sync of the other may have failed.
-     * Nothing depends on a version before both copies have it. */
-    const unsigned chosen =
-        copies[1].number && (copies[0].number == 0 || copies[1].number < copies[0].number);
+    /* Of two valid copies the one that was written earlier is used, because the sync of the other may
+     * have failed. Nothing depends on a version before both copies have it. */
+    const uint64_t a = copies[0].number, b = copies[1].number;
+    const unsigned chosen = a == b ? a % 2 != 0 : b && (a == 0 || b < a);
     const struct copy *copy = &copies[chosen];
     f->number = copy->number;
-    f->weak_copy = copy->number ? !chosen : 0;
+    f->weak_copy = copies[1].exists ? !chosen : 0; /* the first sync of a may have failed */
     *saved_index = copy->number ? get_u64(copy->head + AT_SAVED) : 0;
     if (rc == 0 && (copy->number ? catalog_merge(c, slice_of(copy->bytes, copy->len), true) != 0
                                  : copies[1].exists))
@@ -124,7 +125,8 @@ int catalog_files_store(struct catalog_files *f, struct slice encoded, uint64_t 
 
     ASSERT(saved_index > 0 && encoded.len <= CATALOG_BYTES_MAX);
     put_u32(head, MAGIC);
-    put_u64(head + AT_NUMBER, ++f->number);
+    f->number += f->number % 2 == f->weak_copy ? 2 : 1;
+    put_u64(head + AT_NUMBER, f->number);
     put_u64(head + AT_SAVED, saved_index);
     put_u64(head + AT_LENGTH, encoded.len);
     put_u32(head + AT_CRC, copy_crc(head, encoded));
