@@ -251,6 +251,22 @@ static void check_scan(struct contract *c)
     CHECK(facts.kind == ENV_KIND_DIRECTORY);
 }
 
+static void check_dir_remove(struct contract *c)
+{
+    const struct path outer = path_of(c, "list/gone"), inner = path_of(c, "list/gone/too");
+    struct env_file_facts facts;
+
+    CHECK(env_dir_create(c->env, inner.text) == 0);
+    put_file(c, "list/gone/too/a", "");
+    CHECK(env_dir_remove(c->env, inner.text) == ERR_EXISTS);
+    CHECK(env_file_remove(c->env, path_of(c, "list/gone/too/a").text) == 0);
+    CHECK(env_dir_remove(c->env, outer.text) == ERR_EXISTS);
+    CHECK(env_dir_remove(c->env, inner.text) == 0);
+    CHECK(env_dir_remove(c->env, inner.text) == ERR_NOT_FOUND);
+    CHECK(env_dir_remove(c->env, outer.text) == 0);
+    CHECK(env_file_stat(c->env, outer.text, &facts) == ERR_NOT_FOUND);
+}
+
 static void job_list(struct contract *c)
 {
     struct listing l = {0, 0, 0};
@@ -265,6 +281,7 @@ static void job_list(struct contract *c)
     CHECK(env_dir_list(c->env, path_of(c, "list").text, on_entry, &l) == 0);
     CHECK(l.a == 1 && l.b == 1 && l.others == 0); /* plain files of this directory only */
     check_scan(c);
+    check_dir_remove(c);
     CHECK(env_dir_list(c->env, path_of(c, "nowhere").text, on_entry, &l) == ERR_NOT_FOUND);
     CHECK(env_dir_sync(c->env, path_of(c, "nowhere").text) == ERR_NOT_FOUND);
 }
