@@ -3,6 +3,7 @@
  * The encoder must reproduce each accepted input byte for byte, because the formats are canonical.
  * A payload that wire_cmd_open accepts can be iterated to its end. */
 #include "fuzz_int.h"
+#include <rq/catalog.h>
 #include <rq/util/assert.h>
 #include <rq/wire.h>
 
@@ -88,6 +89,68 @@ static void same_cmd(const struct buf *out, struct slice in)
                   in.len - WIRE_CMD_HEAD - 4) == 0);
 }
 
+/* Leaves the payload in out. */
+static void change_apply(struct catalog *c, const struct wire_catalog_change *change,
+                         struct buf *out, struct wire_cmd *cmd)
+{
+    struct err_text why;
+
+    buf_truncate(out, 0);
+    ASSERT(wire_cmd_catalog(out, change) == 0 && wire_cmd_open(buf_slice(out), false, cmd) == 0);
+    (void)catalog_apply(c, cmd, c->index + 1, &why);
+}
+
+static struct catalog catalog_of_a_and_b(struct buf *out)
+{
+    struct wire_catalog_change change = {.operation = WIRE_CATALOG_CREATE, .name = slice_str("a")};
+    struct catalog c = {0};
+    struct wire_cmd cmd;
+
+    change_apply(&c, &change, out, &cmd);
+    change.name = slice_str("b");
+    change_apply(&c, &change, out, &cmd);
+    return c;
+}
+
+/* Each record can be found, and a node that stores the catalog can load it again. */
+static void catalog_check_and_free(struct catalog *c, struct buf *out)
+{
+    struct catalog loaded = {0};
+
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct catalog_record *r = c->by_id[i];
+        ASSERT(catalog_find(c, slice_str(r->database.name)) == r);
+        ASSERT(catalog_find_id(c, r->database.id) == r);
+    }
+    buf_truncate(out, 0);
+    ASSERT(catalog_encode(c, 0, out) == 0 && catalog_merge(&loaded, buf_slice(out), true) == 0);
+    ASSERT(loaded.count == c->count);
+    catalog_fini(&loaded);
+    catalog_fini(c);
+}
+
+static void fuzz_catalog_change(struct slice in, struct buf *out)
+{
+    struct wire_catalog_change change;
+    struct wire_cmd cmd;
+
+    if (wire_catalog_change_get(in, &change))
+        return;
+    struct catalog c = catalog_of_a_and_b(out);
+    change_apply(&c, &change, out, &cmd);
+    ASSERT(slice_equal(cmd.body, in));
+    catalog_check_and_free(&c, out);
+}
+
+static void fuzz_catalog(struct slice in, struct buf *out)
+{
+    struct catalog c = catalog_of_a_and_b(out);
+
+    if (catalog_merge(&c, in, false))
+        ASSERT(c.index == 2 && c.count == 2);
+    catalog_check_and_free(&c, out);
+}
+
 static void fuzz_cmd(struct slice in, struct buf *out)
 {
     /* All other flags are set by the functions for the condition, or by the leader. */
@@ -97,6 +160,11 @@ static void fuzz_cmd(struct slice in, struct buf *out)
 
     if (wire_cmd_open(in, false, &c))
         return;
+    if (c.kind == WIRE_CMD_CATALOG) {
+        fuzz_catalog_change(c.body, out);
+        ASSERT(buf_len(out) > 0);
+        return;
+    }
     if (wire_cmd_loads(&c)) {
         ASSERT(wire_cmd_load(out, c.kind, &c.load) == 0);
         struct wire_cmd again;
@@ -156,8 +224,10 @@ FUZZ_BODY(forward_answer)
 FUZZ_BODY(member_request)
 
 static void (*const targets[])(struct slice, struct buf *) = {
-    fuzz_frame, fuzz_raft,    fuzz_conf,           fuzz_cmd,    fuzz_hello,          fuzz_join,
-    fuzz_meta,  fuzz_forward, fuzz_forward_answer, fuzz_answer, fuzz_member_request, fuzz_index,
+    fuzz_frame,          fuzz_raft,    fuzz_conf,           fuzz_cmd,
+    fuzz_hello,          fuzz_join,    fuzz_meta,           fuzz_forward,
+    fuzz_forward_answer, fuzz_answer,  fuzz_member_request, fuzz_index,
+    fuzz_catalog_change, fuzz_catalog,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

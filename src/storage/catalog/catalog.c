@@ -210,7 +210,8 @@ static int records_decode(const struct catalog *c, struct slice rest, struct cat
     for (uint64_t last_id = 0; rest.len > 0;) {
         struct wire_database d;
         if (next->count == LIMIT_DATABASES || wire_database_take(&rest, &d) || d.id <= last_id ||
-            d.id > next->index || d.last_index > next->index)
+            d.id > next->index || d.last_index > next->index ||
+            (d.name[0] && d.altered_index < d.id))
             return ERR_PROTOCOL;
         const struct catalog_record *known = catalog_find_id(c, d.id);
         if (!known && (d.name[0] == '\0' || d.id <= c->index))
