@@ -538,6 +538,11 @@ static bool fault_draw(struct sim *s, struct sim_fault *f)
     /* A seed has few injections, so a family that has not occurred yet is preferred. */
     for (int again = 0; again < 2 && s->result->families[f->family] > 0; again++)
         f->family = on[prng_below(r, count)];
+    /* These need an intact cluster, which is rare after other faults. */
+    const enum sim_family first =
+        s->plan.family[SIM_FAMILY_REPLACE] ? SIM_FAMILY_REPLACE : SIM_FAMILY_REAP;
+    if (s->nemesis->planned == 0 && s->plan.family[first] && prng_chance_ppm(r, 800000))
+        f->family = first;
     f->node = (uint32_t)prng_below(r, s->plan.node_count);
     f->stream = prng_u64(r) >> 32;
     return true;

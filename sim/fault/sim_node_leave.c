@@ -39,20 +39,6 @@ static void leave_move(struct sim *s, struct sim_server *v)
 
 /* ---- reaping --------------------------------------------------------------------------------- */
 
-static void restart_held(struct sim *s)
-{
-    struct sim_leave_state *d = s->node_leave;
-    struct sim_server *v = d->held;
-
-    d->held = NULL;
-    s->result->families[SIM_FAMILY_REAP] += !sim_conf_has(s, v);
-    world_trace(s->world, "depart: %s returns, %s", v->name,
-                sim_conf_has(s, v) ? "a member" : "no member any more");
-    v->stays_down = false;
-    v->rejoins = true;
-    sim_server_start(v);
-}
-
 static bool removed_in_log(struct sim *s)
 {
     struct sim_server *leader = sim_leader(s);
@@ -65,6 +51,20 @@ static bool removed_in_log(struct sim *s)
         if (sim_server_is(s->node_leave->held, view.conf->members[i].id))
             return false;
     return true;
+}
+
+static void restart_held(struct sim *s)
+{
+    struct sim_leave_state *d = s->node_leave;
+    struct sim_server *v = d->held;
+
+    s->result->families[SIM_FAMILY_REAP] += !sim_conf_has(s, v) || removed_in_log(s);
+    d->held = NULL;
+    world_trace(s->world, "depart: %s returns, %s", v->name,
+                sim_conf_has(s, v) ? "a member" : "no member any more");
+    v->stays_down = false;
+    v->rejoins = true;
+    sim_server_start(v);
 }
 
 static void watch(void *ctx)
