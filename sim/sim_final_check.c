@@ -196,6 +196,8 @@ static bool file_hash(struct sim *s, struct sim_server *v, uint64_t index, uint6
     else
         (void)sim_go(s, AGAIN_S * ENV_S_NS, NULL);
     taken = taken && applied_index(v) == index;
+    if (taken)
+        sim_tenants_check_default(s, slice_of(file, sim_single_request_len(s)));
     if (taken && v == sim_leader(s))
         sim_schema_client_check(s, slice_of(file, sim_single_request_len(s)));
     free(file);
@@ -374,6 +376,7 @@ void sim_final_check_final(struct sim *s)
         return;
     world_net(s->world)->cut = SIM_SPLIT_WHOLE; /* fewer events for the large responses */
     check_bytes(s);
+    sim_tenants_check_final(s);
     free(check_equal(s, "SELECT+*+FROM+ledger+ORDER+BY+n"));
     free(check_equal(s, "SELECT+*+FROM+kv+ORDER+BY+k"));
     /* Without rootpage and rowid, which an automatic VACUUM between two of the reads changes. */

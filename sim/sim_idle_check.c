@@ -3,6 +3,7 @@
 #include "env/sim_mem.h"
 #include "sim_int.h"
 #include <fnmatch.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define ULL unsigned long long
@@ -41,11 +42,37 @@ static void memory_check(struct idle_check *c)
     idle_require(c, SIM_N2, "read connections in use", x->readers.busy, 0);
 }
 
+/* The directory of a database has the same files as the data directory has for `default`. */
+static void path_of_default(struct idle_check *c, const char *path, char *out, size_t cap)
+{
+    char *rest;
+
+    (void)snprintf(out, cap, "%s", path);
+    if (fnmatch("data/databases/0*/*", path, 0) != 0)
+        return;
+    const uint64_t id = strtoull(path + strlen("data/databases/"), &rest, 16);
+    idle_require(c, SIM_L7, path, !catalog_find_id(node_catalog(c->server->node), id), 0);
+    (void)snprintf(out, cap, "data%s", rest);
+}
+
+static void databases_check(struct idle_check *c)
+{
+    const struct catalog *all = node_catalog(c->server->node);
+    uint32_t open = 0;
+
+    for (uint32_t i = 0; i < all->count; i++)
+        open += all->by_id[i]->ctx != NULL;
+    if (all->first_index)
+        sim_evaluated(c->server->sim, SIM_L7);
+    idle_require(c, SIM_L7, "open databases", open, 0);
+}
+
 /* The chunks of an interrupted load stay until further entries or another load follow. */
 static void file_check(void *ctx, const char *path, uint64_t size)
 {
     static const char *const permanent[] = {"data/lock",
                                             "data/owned",
+                                            "data/databases/catalog.[ab]",
                                             "data/db.sqlite",
                                             "data/db.sqlite-wal",
                                             "data/db.sqlite-shm",
@@ -65,13 +92,15 @@ static void file_check(void *ctx, const char *path, uint64_t size)
                                             "data/raft/forced"};
     struct idle_check *c = ctx;
     bool known = fnmatch("data/*", path, 0) != 0;
+    char plain[256];
 
     (void)size;
+    path_of_default(c, path, plain, sizeof(plain));
     for (size_t i = 0; i < sizeof(permanent) / sizeof(permanent[0]); i++)
-        known = known || fnmatch(permanent[i], path, 0) == 0;
+        known = known || fnmatch(permanent[i], plain, 0) == 0;
     /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */
     if (c->server->sim->plan.disk_profile == SIM_DISK_WEIRD || c->server->corrupted)
-        known = known || fnmatch("data/db.sqlite.kept-*", path, 0) == 0;
+        known = known || fnmatch("data/db.sqlite.kept-*", plain, 0) == 0;
     idle_require(c, SIM_N3, path, !known, 0);
     c->segments += fnmatch("data/raft/*.seg", path, 0) == 0;
     c->snapshots += fnmatch("data/snapshot/0*.keys", path, 0) == 0;
@@ -117,6 +146,7 @@ static void idle_inspect(struct env *e, void *ctx)
     node_counters_get(c->server->node, &c->counters);
     memory_check(c);
     disk_check(c);
+    databases_check(c);
 }
 
 /* Abandoned transactions and results expire (LIMIT_PARTS_STALL_MS), and a snapshot may be due. */

@@ -242,6 +242,8 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_B1:
     case SIM_B2:
     case SIM_N6:
+    case SIM_P6:
+    case SIM_L7:
         return LEAST_SERVICES;
     case SIM_N1:
         return LEAST_N1;
@@ -261,6 +263,8 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_A1:
     case SIM_L5:
     case SIM_D1:
+    case SIM_T1:
+    case SIM_T2:
         return LEAST_RARE;
     case SIM_M1:
     case SIM_R1:

@@ -124,6 +124,7 @@ static void phase_faults(struct sim *s)
     sim_operator_client_create(s);
     sim_change_client_create(s);
     sim_permission_client_create(s);
+    sim_tenants_create(s);
     if (s->plan.scenario) {
         sim_script_play(s, s->plan.scenario);
         return;
@@ -174,6 +175,8 @@ static void finish(struct sim *s)
     sim_cluster_destroy(s);
     free(s->change_client);
     sim_permission_client_destroy(s);
+    sim_tenants_destroy(s);
+    free(s->owners.ids);
     sim_loader_destroy(s);
     sim_saver_destroy(s);
     sim_page_client_destroy(s);

@@ -63,6 +63,9 @@ static const struct refusal refusals[] = {
 
     /* Limits. */
     REFUSED("too many requests in progress"),
+    REFUSED("timed out waiting for the database to be opened"),
+    REFUSED("the database cannot be opened on this node"),
+    REFUSED("the leader is changing"),
     REFUSED("too many connections"),
     REFUSED("too much input in progress"),
     REFUSED("too many passwords are being checked"),

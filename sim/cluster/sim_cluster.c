@@ -73,10 +73,13 @@ int sim_library_init(void)
 
 /* ---- the daemon on its host ------------------------------------------------------------------ */
 
-static void on_applied(void *ctx, uint64_t index, uint64_t checksum)
+static void on_applied(void *ctx, uint64_t id, uint64_t index, const struct db_state *state)
 {
     struct sim_server *v = ctx;
-    sim_raft_applied(v->sim, v, index, checksum);
+
+    if (id != 0)
+        sim_databases_note_change(v->sim, id, state->changed_index);
+    sim_raft_applied(v->sim, v, id, index, state->checksum);
 }
 
 /* Limits that have no flag. */

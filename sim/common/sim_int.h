@@ -29,6 +29,7 @@
  *      sim_operator_client.c         a client for the other endpoints and invalid requests, C17
  *      sim_change_client.c           a client that follows /db/changes
  *      sim_permission_client.c       a client with few permissions, and oracle A1
+ *      sim_tenant_client.c           clients of further databases, oracles T1 and T2
  *      sim_single_request.c          single requests of the checks
  *      sim_http_client.c             HTTP over simulated streams
  *      sim_epoch.c                   divides the ledger at each load of a database
@@ -40,6 +41,7 @@
  *      peer/                         the services that it calls (sim_peers.h)
  *      sim_changes.c sim_copy.c      what consumers of changes and of backups have received
  *      sim_raft.c sim_conf.c         oracles R1–R12, P5
+ *      sim_databases.c               oracle P6
  *      sim_bounds.c                  oracle N2; sim_idle_check.c has N3
  *      sim_power_loss.c              what recovery would find after a power failure
  *      sim_record.c sim_probe.c      the record of a run; counts of probes
@@ -228,6 +230,10 @@ struct sim {
     struct sim_backup_client *saver;             /* NULL: none */
     struct sim_schema_client *schema_client;     /* NULL: none */
     struct sim_operator_client *operator_client; /* NULL: none */
+    struct sim_tenant_model *tenants;            /* NULL: none */
+    struct sim_entry_owners {
+        uint64_t *ids, cap; /* by index: the database that the entry has changed; 0: not known */
+    } owners;
     struct sim_requester *requester;
     struct sim_long_requests *long_requests;
     struct sim_history *histories[SIM_KEYS_MAX];
@@ -365,6 +371,16 @@ void sim_change_client_create(struct sim *s); /* free() destroys it, after the w
 /* sim_permission_client.c */
 void sim_permission_client_create(struct sim *s);
 void sim_permission_client_destroy(struct sim *s);
+
+/* sim_tenant_client.c, sim_tenant_model.c, sim_tenant_check.c */
+void sim_tenants_create(struct sim *s);
+void sim_tenants_destroy(struct sim *s);
+void sim_tenants_check_default(struct sim *s, struct slice file); /* it has nothing of theirs */
+void sim_tenants_check_final(struct sim *s);
+
+/* sim_databases.c */
+void sim_databases_note_change(struct sim *s, uint64_t id, uint64_t index);
+void sim_databases_check_compaction(struct sim *s, struct sim_server *v, uint64_t index);
 
 /* sim_service_check.c */
 /* Waits until /readyz of a node with -auto-restore is 200; else a violation of B2. */
@@ -549,7 +565,8 @@ void sim_raft_ended(struct sim *s, struct sim_server *v);
 void sim_raft_restarted(struct sim *s, struct sim_server *v); /* a new incarnation begins */
 void sim_raft_wiped(struct sim *s, struct sim_server *v);     /* its disk is empty */
 void sim_raft_forced(struct sim *s); /* all are down, and a recovery starts another cluster */
-void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t index, uint64_t checksum);
+void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
+                      uint64_t checksum);
 /* Returns true if the entry was not sent before. */
 bool sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t crc);
 void sim_raft_acked(struct sim *s, struct sim_server *v, uint64_t index, uint64_t term);

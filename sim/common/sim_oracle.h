@@ -7,6 +7,7 @@
     X(P2, "an append is acknowledged only after it is durable")                                    \
     X(P3, "a write succeeds only after it is durable on a quorum")                                 \
     X(P5, "the log is compacted only after a snapshot that covers it is durable")                  \
+    X(P6, "the log is compacted only after the catalog and all databases have saved it")           \
     X(R1, "one leader per term")                                                                   \
     X(R2, "a leader never removes its own entries")                                                \
     X(R3, "same index and term, same entry and same prefix")                                       \
@@ -50,6 +51,8 @@
     X(C16, "generated SQL has the results and the effects that it has in a plain SQLite")          \
     X(C17, "invalid requests and those of operators get the specified responses")                  \
     X(C18, "each feature of the API gives the responses that its documents or a model predict")    \
+    X(T1, "each database has the name and the rows of its model")                                  \
+    X(T2, "no data, key, event or error text of one database appears in another")                  \
     X(N1, "a clean shutdown ends in time and leaks no memory")                                     \
     X(N2, "each queue and buffer, and the memory of a node, stay within their bounds")             \
     X(N3, "the files of a node stay within their bounds, and no temporary one is left")            \
@@ -62,7 +65,8 @@
       "a snapshot transfer sends only differing pages, and completes despite lost connections")    \
     X(L4, "in a scenario the term changes no more often than necessary")                           \
     X(L5, "without faults a write that waits for the writer is served in bounded time")            \
-    X(L6, "consumers of changes, the backup and the archive catch up")
+    X(L6, "consumers of changes, the backup and the archive catch up")                             \
+    X(L7, "idle databases are closed, and the files of dropped ones are removed")
 enum sim_oracle {
 #define SIM_ORACLE_ENUM_(name, text) SIM_##name,
     SIM_ORACLE_TABLE(SIM_ORACLE_ENUM_)

@@ -299,6 +299,19 @@ static void draw_clients(struct sim_plan *p)
         p->nodes[i].optimize_interval_ms = 0;
 }
 
+static void draw_tenants(struct sim_plan *p)
+{
+    struct prng r;
+
+    prng_init(&r, prng_mix(p->world.seed, 0x74656e61U));
+    if (p->world.net.cut == SIM_SPLIT_BYTE || prng_chance_ppm(&r, 500000))
+        return;
+    p->tenant_count = (uint32_t)prng_range(&r, 2, SIM_TENANTS_MAX);
+    p->limits.open_databases = PICK(&r, 1, 2, 3, 0, 0);
+    p->limits.database_idle_ms = PICK(&r, 30, 300, 1000, 2000);
+    p->limits.databases_log_bytes = PICK(&r, 2000, 20000, 100000, 0);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -359,6 +372,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_sharing(p);
     draw_clients(p);
     sim_bounds_draw(p);
+    draw_tenants(p);
     sim_services_draw(p);
     /* The server notices only after seconds that the client of a change stream has left. */
     if (p->captures && p->services.streams)

@@ -21,6 +21,9 @@
     X(PAGES_COMMIT, "client: librqlite commits")                                                   \
     X(PAGES_REPEATED, "client: a repeated commit of librqlite succeeds")                           \
     X(PAGES_TOO_OLD, "client: a snapshot of librqlite is too old")                                 \
+    X(TENANT_FORK, "client: a database is forked")                                                 \
+    X(TENANT_LOAD, "client: a file is loaded into a further database")                             \
+    X(TENANT_COMMIT, "client: a transaction commits in a further database")                        \
     X(STREAM_COMMIT, "client: a libSQL stream commits")
 enum sim_probe {
 #define SIM_PROBE_ENUM_(name, text) SIM_PROBE_##name,

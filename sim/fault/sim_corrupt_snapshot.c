@@ -1,5 +1,5 @@
 /* sim_corrupt_snapshot.c — changes the stored snapshot of a node while the node is down. Either it
- * flips a bit in a page, in the page checksums or in one copy of the record; or it changes a page
+ * flips a bit in a page, in the page checksums or in one copy of the record or the catalog; or it changes a page
  * and its checksum, so that only the checksum of the database differs. The node must detect this
  * and repair itself from the other nodes. Called by sim_nemesis.c. */
 #include "sim_int.h"
@@ -14,7 +14,9 @@
 /* ---- flipped bits ---------------------------------------------------------------------------- */
 
 struct snapshot_file {
-    const char *end; /* end of its path */
+    const char *end;  /* end of its path */
+    struct prng *rng; /* chooses among the databases; NULL: there is only `default` */
+    uint32_t count;
     char path[128];
     uint64_t size;
 };
@@ -25,7 +27,8 @@ static void file_seen(void *ctx, const char *path, uint64_t size)
     size_t len = strlen(path), end = strlen(f->end);
 
     if (strncmp(path, "data/", 5) == 0 && len > end && len < sizeof(f->path) &&
-        strcmp(path + len - end, f->end) == 0 && size) {
+        strcmp(path + len - end, f->end) == 0 && size &&
+        (!f->rng || prng_below(f->rng, ++f->count) == 0)) {
         memcpy(f->path, path, len + 1);
         f->size = size;
     }
@@ -45,6 +48,9 @@ static bool damage(struct sim_server *v, struct prng *r)
                                 "/snapshot/record.b"};
     struct snapshot_file f = {.end = ends[prng_below(r, sizeof(ends) / sizeof(ends[0]))]};
 
+    f.rng = v->sim->tenants ? r : NULL;
+    if (f.rng && prng_chance_ppm(r, 200000))
+        f.end = prng_below(r, 2) ? "/catalog.a" : "/catalog.b";
     sim_disk_list(host_disk(v->host), true, file_seen, &f);
     if (f.size == 0 || sim_disk_flip(host_disk(v->host), f.path, prng_below(r, f.size),
                                      (unsigned)prng_below(r, 8)))
@@ -119,7 +125,7 @@ static void edit_boot(struct env *e, void *ctx)
 bool sim_corrupt_snapshot(struct sim *s, struct sim_server *v, struct prng *r)
 {
     ASSERT(s->plan.node_count >= 3);
-    if (prng_chance_ppm(r, 500000))
+    if (prng_chance_ppm(r, s->tenants ? 800000 : 500000))
         return damage(v, r);
     host_crash(v->host, HOST_CRASH_PROCESS);
     host_start(v->host, edit_boot, v);

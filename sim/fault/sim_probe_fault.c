@@ -16,7 +16,8 @@ static const struct {
     [PROBE_SNAPSHOT_SEALED] = {15, 1, 60},    [PROBE_CHECKPOINT_BEGUN] = {40, 1, 6},
     [PROBE_INSTALL_BEGUN] = {70, 5, 60},      [PROBE_CONF_APPENDED] = {30, 1, 20},
     [PROBE_BACKUP_RENAMED] = {100, 1, 4},     [PROBE_CHUNK_STORED] = {40, 20, 200},
-    [PROBE_SNAPSHOT_PATCHED] = {70, 1, 60},
+    [PROBE_SNAPSHOT_PATCHED] = {70, 1, 60},   [PROBE_CATALOG_STORED] = {30, 1, 25},
+    [PROBE_CATALOG_FETCHED] = {50, 1, 1000},
 };
 
 static void crash(struct sim_server *v, enum probe_id p, struct prng *r)

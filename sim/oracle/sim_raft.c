@@ -77,7 +77,7 @@ struct sim_raft_watch {
     struct map votes;                  /* (server + 1, term) → candidate */
     struct map previous;               /* (index, term) → term of index - 1, plus 1 */
     struct map entries;                /* (index, term) → checksum, plus 1 */
-    struct map checksums;              /* index → checksum of the database */
+    struct map checksums;              /* (index, id of a database) → its checksum */
     uint64_t *committed;               /* term of the entry, by index */
     uint64_t *committed_when;          /* term of the node that committed it first */
     uint64_t *committed_ns;            /* time of that */
@@ -391,6 +391,7 @@ static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index, 
 {
     if (v->damaged || !(installed || sim_power_loss_sampled(s, index)))
         return;
+    sim_databases_check_compaction(s, v, index);
     const struct sim_power_loss *x = sim_power_loss_take(s, v);
     sim_evaluated(s, SIM_P5);
     if (x->rc || x->stored_index < index)
@@ -576,17 +577,18 @@ void sim_raft_inspect(struct sim *s)
 
 /* ---- notifications of other files ------------------------------------------------------------ */
 
-void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t index, uint64_t checksum)
+void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
+                      uint64_t checksum)
 {
     struct mirror *m = &s->watch->nodes[v->at];
     bool fresh;
 
     sim_evaluated(s, SIM_R11);
-    if (index <= m->applied)
+    if (id == 0 && index <= m->applied)
         sim_violate(s, SIM_R11, "%s applied %llu after %llu", v->name, (unsigned long long)index,
                     (unsigned long long)m->applied);
-    m->applied = index;
-    uint64_t *known = map_find(&s->watch->checksums, index, 0, &fresh);
+    m->applied = id == 0 ? index : m->applied;
+    uint64_t *known = map_find(&s->watch->checksums, index, id, &fresh);
     if (fresh) {
         *known = checksum;
         return;

@@ -232,8 +232,7 @@ const struct raft *node_raft(const struct node *n)
     return n->replication.raft;
 }
 
-void node_on_applied(struct node *n, void (*fn)(void *ctx, uint64_t index, uint64_t checksum),
-                     void *ctx)
+void node_on_applied(struct node *n, node_applied_fn *fn, void *ctx)
 {
     n->on_applied = fn;
     n->on_applied_ctx = ctx;

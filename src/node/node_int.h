@@ -220,7 +220,7 @@ struct node {
     struct node_start start;
     struct node_stop stop;
     struct node_uploads uploads;
-    void (*on_applied)(void *ctx, uint64_t index, uint64_t checksum);
+    node_applied_fn *on_applied;
     void *on_applied_ctx;
 };
 

@@ -58,7 +58,9 @@
     X(SERIES_DROPPED, "db: an incomplete series of entries is dropped")                            \
     X(UNPUBLISHED_DROPPED, "db: a former leader drops writes that it has not published")           \
     X(KEY_REPLAYED, "db: a repeated write gets its stored outcome")                                \
-    X(BACKUP_RENAMED, "backup: a file gets its name in the backup directory")
+    X(BACKUP_RENAMED, "backup: a file gets its name in the backup directory")                      \
+    X(CATALOG_STORED, "node: the catalog is written")                                              \
+    X(CATALOG_FETCHED, "node: the catalog of another member is received")
 
 enum probe_id {
 #define PROBE_ENUM_(name, text) PROBE_##name,

@@ -80,6 +80,7 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
             catalog_send(n, from->conn, get_u64(frame->body.data));
     } else if (n->snapshot.fetch.index && from->id == n->snapshot.fetch.from) {
         n->counters.snapshot_receive.bytes += frame->body.len;
+        PROBE(CATALOG_FETCHED, true);
         if (catalog_merge(&n->catalog, frame->body, false))
             env_warn(n->env, "snapshot", "the received catalog of databases is malformed");
         n->request.route.changed = true;

@@ -49,6 +49,7 @@ static void store_run(struct env_job *job)
 {
     struct catalog_save *s = LIST_ENTRY(job, struct catalog_save, job);
 
+    PROBE(CATALOG_STORED, true);
     s->rc = catalog_files_store(&s->files, buf_slice(&s->encoded), s->run_saved_index);
     s->prune_rc = s->rc == 0 && s->ids
                       ? catalog_files_prune(&s->files, s->ids, s->id_count, s->run_index)

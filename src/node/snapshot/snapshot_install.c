@@ -64,9 +64,9 @@ static void notify_raft(struct database *d)
         log_route_on_installed(d->node, install->index, install->term);
     if (d->id == 0 && install->index && raft_driver_step(d->node, &in))
         env_halt(d->env, "the snapshot that was received contradicts the log");
-    if (d->id == 0 && d->node->on_applied && install->index > before &&
+    if (d->node->on_applied && install->index > before &&
         install->index > d->request.apply.former_index)
-        d->node->on_applied(d->node->on_applied_ctx, install->index, install->state.checksum);
+        d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, &install->state);
     d->request.apply.captured_index = install->index;
     d->request.apply.obstacle.text[0] = '\0';
     d->events->captured(d);

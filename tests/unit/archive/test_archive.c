@@ -198,8 +198,11 @@ static void model_apply(const struct db_entry *e)
     }
 }
 
-static void applied(void *ctx, uint64_t index, uint64_t checksum)
+static void applied(void *ctx, uint64_t id, uint64_t index, const struct db_state *state)
 {
+    (void)state;
+    if (id != 0)
+        return;
     const struct log_apply *a = &((struct node *)ctx)->default_db->request.apply;
     for (uint32_t i = 0; i < a->count && a->entries[i].index <= index; i++)
         if (a->entries[i].index > t.last)
