@@ -74,12 +74,15 @@ struct api_history {
 };
 
 struct api_config {
-    const char *bind_addr;             /* "host:port"; strings are copied */
-    const char *adv_addr;              /* "host:port" shown to clients */
-    const char *raft_addr;             /* value of X-RQLITE-RAFT-ADDR */
-    const char *version;               /* "v10.…" */
-    const char *allow_origin;          /* NULL: no header */
-    struct api_queue_config {          /* queued writes (http-api.md §12) */
+    const char *bind_addr;    /* "host:port"; strings are copied */
+    const char *adv_addr;     /* "host:port" shown to clients */
+    const char *raft_addr;    /* value of X-RQLITE-RAFT-ADDR */
+    const char *version;      /* "v10.…" */
+    const char *allow_origin; /* NULL: no header */
+    const char
+        *database_domain;     /* the host NAME.domain chooses a database; NULL or "": none does */
+    bool creates_databases;   /* at their first use */
+    struct api_queue_config { /* queued writes (http-api.md §12) */
         uint32_t capacity, batch_size; /* requests; 0 has the effect of 1 */
         /* A batch waits at most this long for more requests; 0: no limit. */
         uint64_t timeout_ns;

@@ -200,8 +200,8 @@ struct node_request {
     /* The reply to a forwarded write may take as long as the leader is connected, not only
      * f.timeout_ms, as if the client was connected to the leader. */
     bool waits_while_connected;
-    /* QUERY of level none or linearizable: nothing is executed or opened. The reply has the id of the
-     * database, and node_catalog is then as recent as the level demands. */
+    /* QUERY of level none, weak or linearizable: nothing is executed or opened. The reply has the id
+     * of the database, and node_catalog is then as recent as the level demands. */
     bool finds;
     bool health; /* QUERY of a health check, level none: it does not wait for other reads */
     /* f.step SNAPSHOT and READ: the results of the earlier reads, as the last reply returned them.

@@ -1,6 +1,8 @@
 /* api.c — creates, starts and stops the HTTP server. */
 #include "api_int.h"
 
+#include <rq/util/text.h>
+
 enum { STRINGS_MAX = 64 * 1024 };
 
 static const char *copy_string(struct arena *a, const char *s)
@@ -17,10 +19,12 @@ static int api_strings_copy(struct api *a, const struct api_config *config)
     if (!a->bind_addr || !a->adv_addr || !a->raft_addr || !a->version)
         return ERR_NOMEM;
     a->allow_origin = copy_string(&a->arena, config->allow_origin);
+    a->databases.domain = text_or(config->database_domain, NULL);
     a->facts = config->facts;
     a->monitor = config->monitor;
     a->history = config->history;
-    const char **facts[] = {&a->facts.release,
+    const char **facts[] = {&a->databases.domain,
+                            &a->facts.release,
                             &a->facts.dir,
                             &a->facts.commit,
                             &a->facts.build_time,
@@ -53,10 +57,10 @@ static int api_common_headers(const struct api *a, bool cors, struct buf *b)
     http_put_header(b, "X-Rqlite-Version", slice_str(a->version));
     http_put_header(b, "X-RQLITE-RAFT-ADDR", slice_str(a->raft_addr));
     if (cors) {
-        methods = "OPTIONS, GET, POST, DELETE";
+        methods = "OPTIONS, GET, POST, PUT, PATCH, DELETE";
         /* libSQL's clients send the last two, and Authorization also to a node without users. */
         headers = "Content-Type, Authorization, Idempotency-Key, Last-Event-ID, "
-                  "X-Libsql-Client-Version, X-Turso-Encryption-Key";
+                  "X-Namespace, X-Namespace-Bin, X-Libsql-Client-Version, X-Turso-Encryption-Key";
         http_put_header(b, "Access-Control-Expose-Headers",
                         slice_str("Idempotency-Replayed, Location, Retry-After, WWW-Authenticate, "
                                   "X-RQLITE-RAFT-ADDR, X-Rqlite-Cluster, X-Rqlite-Served-By, "
@@ -78,8 +82,8 @@ static void api_accepted(void *ctx, struct env_stream *s)
 
 static void api_free(struct api *a)
 {
-    buf_fini(&a->common);
-    buf_fini(&a->preflight);
+    buf_fini(&a->headers.common);
+    buf_fini(&a->headers.preflight);
     buf_fini(&a->date.header);
     arena_fini(&a->arena);
     api_queue_destroy(a);
@@ -128,6 +132,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
         return err_set(why, ERR_NOMEM, "out of memory");
     a->env = e;
     a->auth_queue = config->auth_queue;
+    a->databases.auto_create = config->creates_databases;
     a->dispatch = api_dispatch;
     a->conn_removed = api_conn_removed;
     a->conn_max = config->connection_max ? config->connection_max : LIMIT_HTTP_CONNECTIONS;
@@ -137,8 +142,8 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     a->start_ns = env_now_ns(e);
     a->start_wall_ns = env_wall_ns(e);
     arena_init(&a->arena, STRINGS_MAX);
-    buf_init(&a->common, STRINGS_MAX);
-    buf_init(&a->preflight, STRINGS_MAX);
+    buf_init(&a->headers.common, STRINGS_MAX);
+    buf_init(&a->headers.preflight, STRINGS_MAX);
     buf_init(&a->date.header, 4096);
     list_init(&a->conns);
     list_init(&a->jobs[0].waiting);
@@ -152,9 +157,10 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     if (rc == 0)
         rc = api_strings_copy(a, config);
     if (rc == 0)
-        rc = api_common_headers(a, a->allow_origin && a->allow_origin[0] != '\0', &a->common);
+        rc = api_common_headers(a, a->allow_origin && a->allow_origin[0] != '\0',
+                                &a->headers.common);
     if (rc == 0)
-        rc = api_common_headers(a, true, &a->preflight);
+        rc = api_common_headers(a, true, &a->headers.preflight);
     if (rc != 0)
         err_set(why, rc, "%s", err_text_of(rc));
     else

@@ -13,6 +13,7 @@
  *   api_misc.c, api_console.c, api_nodes.c, api_ready.c, api_vars.c, api_metrics.c
  *   api_status.c         calls api_status_store.c (calls api_status_snapshot.c), api_json_tree.c
  *   api_relay.c          passes a request to the node that has its transaction
+ *   api_choice.c         the database of a request
  *   api_auth.c           credentials of the client
  *   api_member_meta.c    requests the metadata of a member, with retries
  *   api_reply.c          one response per request, complete or in parts
@@ -257,7 +258,14 @@ struct api_request { /* part of its connection; valid until the response */
     struct slice path;                  /* percent-decoded */
     struct slice path_raw, query_raw;
     struct slice database;        /* a valid name; empty: `default`. `path` lacks its prefix */
+    uint64_t database_id;         /* not 0: it fails unless the name still has this id */
+    bool names_database;          /* in its path, a header or its host; it may be `default` */
+    bool has_prefix;              /* its path names it */
     api_catalog_fn *catalog_done; /* api_databases.c */
+    struct {                      /* api_choice_prepare */
+        bool binds, read_only;
+        api_catalog_fn *done;
+    } choice;
     struct api_params params;
     const struct api_route *route;
     const struct auth_basic *basic; /* credentials of the request; NULL: none */
@@ -266,7 +274,7 @@ struct api_request { /* part of its connection; valid until the response */
         bool or_read_only;
         void (*done)(struct api_request *r, enum auth_queue_result answer);
         void (*again)(struct api_request *r); /* api_auth_also */
-        bool has_database; /* the client has named one, or that of its user was chosen */
+        bool has_database;                    /* the default database of its user was considered */
     } auth;
     bool read_only; /* the client has the permission `query`, but not `execute` */
     uint64_t started_ns;
@@ -296,8 +304,10 @@ struct api {
     struct api_monitor monitor;
     struct api_history history;
     struct api_facts facts;
-    struct buf common;    /* headers that are the same in every response */
-    struct buf preflight; /* replaces them for a CORS preflight: a proxy may allow the origin */
+    struct {
+        struct buf common;    /* headers that are the same in every response */
+        struct buf preflight; /* replaces them for a CORS preflight: a proxy may allow the origin */
+    } headers;
     struct {
         struct buf header; /* Date */
         int64_t second;
@@ -334,7 +344,13 @@ struct api {
     void (*dispatch)(struct api_request *r); /* responds now or later, with api_reply */
     void (*conn_removed)(struct api *a);     /* a connection was removed from conns */
     uint64_t counters[API_COUNT_MAX_];
-    struct api_queued *queued;   /* api_queue.h */
+    struct api_queued *queued; /* of `default` (api_queue.h) */
+    struct {
+        const char *domain; /* NULL: host names choose none */
+        bool auto_create;
+        struct list queues;     /* `queued`, then those of the other databases that have requests */
+        uint64_t last_sequence; /* the highest one of the queues that were freed */
+    } databases;
     struct api_streams *streams; /* api_stream.c */
     uint32_t transaction_count;  /* open transactions (api_transaction.c) */
     struct api_transaction_config transactions;
@@ -476,6 +492,8 @@ void api_reply_end(struct api_request *r, struct slice bytes, struct slice tail)
 /* Abort the response: close the connection without ending the body. why is logged. */
 void api_reply_abort(struct api_request *r, const char *why);
 void api_reply_text(struct api_request *r, int status, const char *text); /* §1.4; newline added */
+/* Responds with an error in the form that clients of libSQL show. */
+void api_reply_libsql_error(struct api_request *r, int status, const char *code, const char *text);
 void api_reply_empty(struct api_request *r, int status);
 void api_reply_empty_json(struct api_request *r, int status); /* empty, with type JSON (§1.4) */
 void api_reply_json(struct api_request *r, struct slice body);
@@ -580,6 +598,7 @@ api_node_request(const struct api_request *r, enum wire_request_kind kind, struc
 {
     return (struct node_request){.f = {.kind = kind,
                                        .database = r->database,
+                                       .database_id = r->database_id,
                                        .level = WIRE_LEVEL_LINEARIZABLE,
                                        .timeout_ms = api_params_timeout_ms(&r->params),
                                        .linearizable_timeout_ms = 10 * 1000,
@@ -604,7 +623,7 @@ static inline bool api_node_status(const struct api *a, struct node_status *out)
     return out->open;
 }
 /* Checks that r->basic has all of perms for r->database, and counts and logs the result. A request
- * for data without auth.has_database first gets the default database of its user.
+ * for data without names_database first gets the default database of its user.
  * or_read_only: `query`
  * alone suffices too, and sets r->read_only. done() is called once, possibly before this returns,
  * but never with AUTH_QUEUE_LATER, and not if the request is dropped. */
@@ -639,10 +658,6 @@ void api_hrana_v1_batch(struct api_request *r);
 void api_hrana_supported(struct api_request *r); /* GET /v1, /v2, /v3 */
 void api_hrana_no_protobuf(struct api_request *r);
 void api_hrana_no_replica(struct api_request *r);
-void api_hrana_no_namespace(struct api_request *r);
-/* Responds and returns true if the headers ask for another database than the only one, or for its
- * encryption. by_host: the host name counts too. */
-bool api_hrana_database_refused(struct api_request *r, bool by_host);
 void api_hrana_version(struct api_request *r);
 void api_hrana_dump(struct api_request *r);
 void api_hrana_unauthorized(struct api_request *r);

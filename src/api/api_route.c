@@ -27,7 +27,8 @@ enum route_scope {
     CLUSTER,      /* it is refused after /databases/NAME */
     NEUTRAL,      /* it is the same after /databases/NAME, where clients of libSQL expect it */
     DATABASE,     /* it concerns the database that the request chooses */
-    ONLY_DEFAULT, /* the same, but any other than `default` is refused */
+    CREATES,      /* the same, and it can be the first use; streams decide that themselves */
+    ONLY_DEFAULT, /* as DATABASE, but any other than `default` is refused */
 };
 
 struct api_route {
@@ -43,20 +44,20 @@ struct api_route {
 
 /* The first match is used, so exact paths precede the prefixes that contain them. */
 static const struct api_route route_table[] = {
-    {"/", ONLY_DEFAULT, false, false, ANY, 0, API_COUNT_NONE, root_handle},
-    {"", ONLY_DEFAULT, false, false, ANY, 0, API_COUNT_NONE, root_handle},
+    {"/", DATABASE, false, false, ANY, 0, API_COUNT_NONE, root_handle},
+    {"", DATABASE, false, false, ANY, 0, API_COUNT_NONE, root_handle},
     {"/console", CLUSTER, false, false, ANY, 0, API_COUNT_UI, api_console_slash},
     {API_CONSOLE_STATIC, CLUSTER, true, false, GET | HEAD, 0, API_COUNT_UI, api_console},
     {"/console", CLUSTER, true, false, GET | HEAD, AUTH_UI, API_COUNT_UI, api_console},
-    {"/db/execute", DATABASE, true, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, api_db_execute},
-    {"/db/query", DATABASE, true, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
-    {"/db/request", DATABASE, true, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
+    {"/db/execute", CREATES, true, true, POST, AUTH_EXECUTE, API_COUNT_EXECUTIONS, api_db_execute},
+    {"/db/query", CREATES, true, true, GET | POST, AUTH_QUERY, API_COUNT_QUERIES, api_db_query},
+    {"/db/request", CREATES, true, true, POST, AUTH_QUERY | AUTH_EXECUTE, API_COUNT_REQUESTS,
      api_db_request},
-    {"/db/transaction", ONLY_DEFAULT, true, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE,
+    {"/db/transaction", DATABASE, true, true, POST | DELETE, AUTH_QUERY | AUTH_EXECUTE,
      API_COUNT_REQUESTS, api_db_transaction},
-    {"/db/pages/read", ONLY_DEFAULT, false, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE,
+    {"/db/pages/read", CREATES, false, false, POST, AUTH_PAGES | AUTH_QUERY, API_COUNT_NONE,
      api_pages_read},
-    {"/db/pages/write", ONLY_DEFAULT, false, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE,
+    {"/db/pages/write", CREATES, false, false, POST, AUTH_PAGES | AUTH_QUERY | AUTH_EXECUTE,
      API_COUNT_NONE, api_pages_write},
     {"/db/backup", DATABASE, true, false, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_BACKUPS,
      api_backup},
@@ -64,17 +65,17 @@ static const struct api_route route_table[] = {
      api_changes},
     {"/db/history", ONLY_DEFAULT, false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE,
      api_history},
-    {"/db/load", DATABASE, true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
+    {"/db/load", CREATES, true, true, POST, AUTH_LOAD, API_COUNT_LOADS, api_load},
     {"/db/sql", DATABASE, true, true, GET | POST, AUTH_QUERY, API_COUNT_SQL_ANALYZE, api_db_sql},
-    {"/v2/pipeline", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v2/pipeline", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_pipeline},
-    {"/v3/pipeline", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v3/pipeline", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_pipeline},
-    {"/v3/cursor", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v3/cursor", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_cursor},
-    {"/v1/execute", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v1/execute", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_v1_execute},
-    {"/v1/batch", ONLY_DEFAULT, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
+    {"/v1/batch", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_v1_batch},
     {"/db/running", ONLY_DEFAULT, false, true, GET, AUTH_STATUS | AUTH_QUERY, API_COUNT_NONE,
      api_running},
@@ -90,8 +91,6 @@ static const struct api_route route_table[] = {
     {"/info", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
     {"/export/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
     {"/pull-updates", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/dev/", CLUSTER, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
-    {"/v1/namespaces", CLUSTER, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_namespace},
     {"/health", NEUTRAL, false, false, GET, 0, API_COUNT_NUM_READYZ, api_ready},
     {"/version", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
     {"/dump", DATABASE, false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
@@ -127,60 +126,100 @@ static const struct api_route database_route = {
     "/databases/NAME",          CLUSTER,        false,          true,
     GET | PUT | PATCH | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
 
+static bool route_is_of_libsql(const struct api_request *r)
+{
+    return r->route->perms == PERMS_OF_LIBSQL || r->route->handle == api_hrana_dump ||
+           (r->route->handle == root_handle && http_header_find(r->message, "Upgrade"));
+}
+
+/* Removes the name from the path. rest: the end of path_raw, from the name on; it is not decoded,
+ * because an escaped slash must not end the name. Returns false after sending the response. */
+static bool prefix_take(struct api_request *r, struct slice rest)
+{
+    size_t len = r->path_raw.len - rest.len;
+    const struct slice name = text_cut(&rest, '/');
+
+    if (!api_choose_name(r, name))
+        return false;
+    len += name.len + slice_begins_with(rest, "/"); /* a client has added a second slash */
+    r->path = slice_of(r->path.data + len, r->path.len - len);
+    r->has_prefix = true;
+    return true;
+}
+
+static bool route_choose_after_prefix(struct api_request *r)
+{
+    const bool manages =
+        r->path.len == 0 && slice_begins_with(r->path_raw, "/databases/") &&
+        !slice_equal_str_nocase(http_header_value(r->message, "Upgrade"), "websocket");
+
+    r->route = manages ? &database_route : route_find(r->path);
+    if (manages || (r->route && r->route->scope != CLUSTER))
+        return true;
+    if (r->route)
+        api_reply_text(r, 404, "this endpoint concerns the whole cluster: omit /databases/NAME");
+    else if (text_is_one_of(r->database, "v1 v2 v3 v3-protobuf") &&
+             text_is_one_of(r->path, "/pipeline /cursor /execute /batch"))
+        api_reply_libsql_error(
+            r, 404, "URL_INVALID",
+            "the name of the database is missing: end the URL with a slash, as in "
+            "/databases/NAME/");
+    else
+        api_reply_empty(r, 404);
+    return false;
+}
+
 /* Sets route and database. Returns false after sending the response. */
 static bool route_choose(struct api_request *r)
 {
-    struct slice rest = r->path_raw; /* not decoded: an escaped slash must not end the name */
-    const bool named = text_take(&rest, "/databases/");
+    struct slice rest = r->path_raw;
 
-    if (named) {
-        const struct slice name = text_cut(&rest, '/');
-        const size_t len = strlen("/databases/") + name.len;
-        if (!wire_database_name_is_valid(name)) {
-            api_reply_text(r, 400, API_DATABASE_NAME_RULE);
+    if (text_take(&rest, "/databases/") || text_take(&rest, "/dev/")) { /* the second is sqld's */
+        if (!prefix_take(r, rest) || !route_choose_after_prefix(r))
             return false;
-        }
-        r->database = slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : name;
-        r->auth.has_database = true;
-        r->path = slice_of(r->path.data + len, r->path.len - len);
-    }
-    r->route = named && r->path.len == 0 ? &database_route : route_find(r->path);
-    if (!r->route)
+    } else if (!(r->route = route_find(r->path))) {
         api_reply_empty(r, 404);
-    else if (named && r->path.len > 0 && r->route->scope == CLUSTER)
-        api_reply_text(r, 404, "this endpoint concerns the whole cluster: omit /databases/NAME");
-    else
-        return true;
-    return false;
+        return false;
+    }
+    if (r->route->scope >= DATABASE)
+        return api_choose_by_headers(r) && api_choose_by_host(r, route_is_of_libsql(r));
+    return !r->has_prefix || r->route->scope == NEUTRAL || api_choose_by_headers(r);
 }
 
 /* Responds and returns true if the request asks for something that its endpoint would ignore. */
 static bool route_refuses(struct api_request *r)
 {
     const struct api_route *route = r->route;
-    const bool libsql = route->perms == PERMS_OF_LIBSQL || route->handle == api_hrana_dump ||
-                        (route->handle == root_handle && http_header_find(r->message, "Upgrade"));
 
-    if ((libsql || route->perms == AUTH_LOAD) && api_write_options_refused(r)) {
+    if ((route_is_of_libsql(r) || route->perms == AUTH_LOAD) && api_write_options_refused(r)) {
         api_reply_text(r, 400,
                        "this endpoint supports neither an Idempotency-Key nor a condition: use "
                        "/db/execute or /db/request");
         return true;
     }
-    if (r->database.len > 0 &&
-        (route->scope == ONLY_DEFAULT || api_params_has(&r->params, API_FLAG_QUEUE))) {
+    if (r->database.len > 0 && route->scope == ONLY_DEFAULT) {
         api_reply_text(r, 501, "not supported: this works only for the database \"default\"");
         return true;
     }
-    /* Embedded replicas always name a namespace, and have an error of their own. */
-    return route->handle != api_hrana_no_replica && api_hrana_database_refused(r, libsql);
+    return false;
+}
+
+static void route_prepared(struct api_request *r, const struct node_answer *a)
+{
+    if (a->rc)
+        api_database_failed(r, a->rc, a->text);
+    else
+        r->route->handle(r);
 }
 
 static void route_handle(struct api_request *r)
 {
     if (route_refuses(r))
         return;
-    if (r->route->methods & (1 << r->message->method))
+    const bool allowed = r->route->methods & (1 << r->message->method);
+    if (allowed && r->database.len > 0 && r->route->scope == CREATES)
+        api_choice_prepare(r, false, route_prepared);
+    else if (allowed)
         r->route->handle(r);
     else if (r->route->json)
         api_reply_empty_json(r, 405);

@@ -34,9 +34,9 @@ static void conns_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
     visit(ctx, "counted bytes of input", a->bytes.input, input_bytes);
 }
 
-static void queue_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
+static void queue_usage(const struct api_queued *d, limit_usage_fn *visit, void *ctx)
 {
-    const struct api_queued *d = a->queued;
+    const struct api *a = d->api;
     const struct api_queue *q = &d->queue;
     uint64_t count = list_length(&q->items), blocked = list_length(&d->blocked);
 
@@ -52,6 +52,7 @@ static void queue_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
 void api_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
 {
     conns_usage(a, visit, ctx);
-    queue_usage(a, visit, ctx);
+    for (struct list *l = a->databases.queues.next; l != &a->databases.queues; l = l->next)
+        queue_usage(api_queued_of(l), visit, ctx);
     api_streams_usage(a, visit, ctx);
 }

@@ -619,6 +619,8 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .raft_addr = f->raft_adv_addr,
         .version = d->config.version,
         .allow_origin = f->http_allow_origin,
+        .database_domain = f->database_domain,
+        .creates_databases = f->database_auto_create,
         .queue = {.capacity = count_of(f->write_queue_capacity),
                   .batch_size = count_of(f->write_queue_batch_size),
                   .timeout_ns = f->write_queue_timeout > 0 ? (uint64_t)f->write_queue_timeout : 0,

@@ -253,6 +253,10 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct e
 {
     if (f->dir[0] == '\0') /* 1 */
         REFUSE(why, "data directory path is required");
+    const char *domain = f->database_domain;
+    if (given(domain) && (domain[0] == '.' || domain[strlen(domain) - 1] == '.' ||
+                          domain[strcspn(domain, ":/*, ")] != '\0'))
+        REFUSE(why, "-database-domain must be a name like db.example.com, without a port");
     int rc = check_extensions(f, path_exists, why); /* 2 */
     if (rc == 0)
         rc = check_pairs(f, why);

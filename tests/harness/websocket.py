@@ -14,11 +14,11 @@ def frame(payload, opcode=TEXT, last=True):
 
 
 class WebSocket:
-    def __init__(self, node, protocol="hrana3", headers="", context=None):
+    def __init__(self, node, protocol="hrana3", headers="", context=None, path="/"):
         self.socket = socket.create_connection(("localhost", node.http), 30)
         if context:
             self.socket = context.wrap_socket(self.socket, server_hostname="localhost")
-        self.socket.sendall(f"GET / HTTP/1.1\r\nHost: localhost\r\nUpgrade: WebSocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
+        self.socket.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\nUpgrade: WebSocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
                             f"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: {protocol}\r\n{headers}\r\n".encode())
         self.input, self.last_id, self.responses = self.socket.makefile("rb"), 0, {}
         self.head = b"".join(iter(self.input.readline, b"\r\n")).decode()

@@ -1,13 +1,17 @@
 """Managing and choosing databases, and the endpoints that keep state between requests (docs/use/databases.md)."""
+import contextlib
+import re
+
 import pytest
 
-from harness import wait_leader
+from harness import until, wait_leader
+from harness.websocket import WebSocket
 
 
 @pytest.fixture(scope="module")
 def nodes(shared_cluster):
     """The leader comes first."""
-    three = shared_cluster.three()
+    three = shared_cluster.three(["-database-domain", "db.test", "-tx-lock-idle", "60s", "-tx-lock-timeout", "60s"])
     leader = wait_leader(three)
     return [leader] + [node for node in three if node is not leader]
 
@@ -71,3 +75,144 @@ def test_bad_input_creates_nothing(nodes):
     for name in "A", "..", "%2e%2e%2fx", "a%00", "a%2Fdb%2Fquery", "a" * 64:
         refused(node.request("PUT", f"/databases/{name}"), 400, "lower case")
     refused(node.request("POST", "/databases/default/snapshot"), 404, "whole cluster")
+
+
+# ---- choosing ----
+
+def test_each_way_to_choose(nodes):
+    def query(path, headers):
+        return nodes[1].request("POST", path + "/db/query", ["SELECT v FROM t"], headers=headers)
+
+    create(nodes[0], "a", "b")
+    for headers in {"X-Namespace": "a"}, {"x-namespace-bin": "YQ=="}, {"Host": "A.DB.test.:80"}:
+        assert query("", headers).rows() == query("/databases/a", headers).rows() == query("/dev/a", headers).rows() == [["a"]]
+        for other in "b", "default":
+            refused(query(f"/databases/{other}", headers), 400, "two databases")
+        assert nodes[1].request("GET", "/nodes", headers=headers).status == 200
+        for prefix in "", "/databases/a":
+            moved = nodes[1].request("POST", prefix + "/db/execute?redirect", ["DELETE FROM t"], headers=headers)
+            assert moved.headers["Location"].endswith(f":{nodes[0].http}/databases/a/db/execute?redirect")
+    for headers in {"x-namespace": "../a"}, {"x-namespace-bin": "!"}, {"x-namespace-bin": "YWFh" * 22}, {"Host": "a.b.db.test"}, {"Host": "a" * 64 + ".db.test"}:
+        refused(query("", headers), 400, "lower case")
+    for host in "db.test", "a.xdb.test":
+        refused(query("", {"Host": host}), 200, "no such table")
+    refused(nodes[1].request("DELETE", "/databases/a", headers={"x-namespace": "b"}), 400, "two databases")
+    refused(nodes[1].request("POST", "/databases/v2/pipeline", {"requests": []}), 404, "slash")
+    refused(nodes[1].request("GET", "/databases/b/dump"), 200, "VALUES('b')")
+    for name in "b", "'b'":
+        refused(nodes[1].request("POST", "/databases/a/db/execute", [f"ATTACH {name} AS b"]), 200, "ATTACH is not supported")
+
+
+def test_an_unknown_name(nodes):
+    for node in nodes[:2]:
+        for path, body in ("db/transaction", None), ("db/execute?queue", ["SELECT 1"]), ("v2/pipeline", {"requests": []}), ("db/request", ["SELECT 1"]):
+            refused(node.request("POST", f"/databases/none/{path}", body), 404, "PUT /databases/none")
+        with contextlib.closing(WebSocket(node, path="/databases/none")) as socket:
+            assert socket.hello().response(None)["code"] == "NO_DATABASE"
+
+
+def test_creation_at_first_use(cluster):
+    node = cluster.start(flags=["-database-auto-create", *cluster.credentials(
+        "users.json", {"username": "*", "perms": ["ready", "status"], "databases": {"new*": ["query", "execute", "databases"], "old*": ["query", "execute"]}})])
+    for i, (path, body) in enumerate((("db/transaction", None), ("db/execute?queue&wait", ["CREATE TABLE t(v)"]), ("db/query", ["SELECT 1"]),
+                                      ("v2/pipeline", {"requests": []}))):
+        assert [node.request("POST", f"/databases/{name}{i}/{path}", body).status for name in ("new", "old", "other")] == [200, 404, 401]
+    with contextlib.closing(WebSocket(node, path="/databases/new4")) as socket:
+        assert socket.hello().response(None) is None
+    assert node.request("GET", "/databases/new5").status == 404
+    assert [d["name"] for d in node.request("GET", "/databases?after=default").json()["databases"]] == [f"new{i}" for i in range(5)]
+
+
+# ---- state between requests ----
+
+def begin(node, name, mode="write"):
+    return "/db/transaction/" + node.request("POST", f"/databases/{name}/db/transaction?mode={mode}").json()["transaction"]
+
+
+def pipeline(node, name, baton, *texts):
+    return node.request("POST", f"/databases/{name}/v3/pipeline", {"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": sql}} for sql in texts]})
+
+
+def replace(node, name, how):
+    assert (node.request("DELETE", f"/databases/{name}") if how == "drop" else node.request("PATCH", f"/databases/{name}", {"name": name + "-old"})).status == 200
+    create(node, name)
+
+
+INSERT = "INSERT INTO t VALUES(1)"
+
+
+def test_transactions_are_independent_and_stay_in_their_database(nodes):
+    create(nodes[0], "t1", "t2")
+    paths = {name: begin(nodes[1], name) for name in ("t1", "t2")}
+    for name, path in paths.items():
+        assert "error" not in nodes[2].request("POST", path, [INSERT], headers={"Host": f"{name}.db.test"}).text
+    key = {"Idempotency-Key": "k"}
+    for node in nodes[1:]:
+        for prefix in "", "/databases/t2":
+            for method, end, body in ("POST", "", [INSERT]), ("POST", "/commit", None), ("DELETE", "", None):
+                refused(node.request(method, prefix + paths["t1"] + end, body), 400, "another name")
+    for name, path in paths.items():
+        for _ in range(2):
+            assert nodes[0].request("POST", f"/databases/{name}{path}/commit", headers=key).json() == {"results": []}
+        assert values(nodes[0], name) == [name, 1]
+    replace(nodes[0], "t1", "rename")
+    for prefix in "", "/databases/t1", "/databases/t2":
+        refused(nodes[0].request("POST", prefix + paths["t1"] + "/commit", headers=key), 410, "not known")
+
+
+def test_a_baton_stays_in_its_database(nodes):
+    create(nodes[0], "s1", "s2")
+    for first in "SELECT 1", "BEGIN":
+        for name, other in ("s1", "s2"), ("s1", "default"), ("default", "s1"):
+            baton = pipeline(nodes[1], name, None, first).json()["baton"]
+            refused(pipeline(nodes[2], other, baton, INSERT), 400, "another name")
+            assert "error" not in pipeline(nodes[2], name, baton, "SELECT 1").text
+    refused(nodes[1].request("POST", "/databases/s2/v3/cursor", {"batch": {"steps": [{"stmt": {"sql": "SELECT v FROM t"}}]}}), 200, '"value":"s2"')
+
+
+@pytest.mark.parametrize("how", ["drop", "rename"])
+@pytest.mark.parametrize("at", [0, 1])
+def test_nothing_reaches_a_new_database_with_the_same_name(nodes, how, at):
+    node, name = nodes[at], f"x-{how}{at}"
+    create(nodes[0], name)
+    new, reading, writing = (f"/databases/{name}" + begin(node, name, "deferred") for _ in range(3))
+    assert node.request("POST", reading, ["SELECT v FROM t"]).rows() == [[name]]
+    assert "error" not in node.request("POST", writing, [INSERT]).text
+    batons = [pipeline(node, name, None, sql).json()["baton"] for sql in ("SELECT 1", "BEGIN")]
+    with contextlib.closing(WebSocket(node, path=f"/databases/{name}/")) as socket:
+        socket.hello().send("open_stream", stream_id=1)
+        assert socket.run("SELECT v FROM t") == [[name]]
+        replace(nodes[0], name, how)
+        assert socket.hello().run(INSERT) == socket.run("SELECT v FROM t") == "NO_DATABASE"
+    for path, body in (new, [INSERT]), (reading, ["SELECT v FROM t"]), (writing + "/commit", None):
+        refused(node.request("POST", path, body), 409, "dropped or renamed")
+    for baton in batons:
+        refused(pipeline(node, name, baton, INSERT, "COMMIT"), 200, "dropped or renamed")
+    assert values(node, name) == [name]
+    if how == "rename":  # its writer is free
+        assert "error" not in node.request("POST", f"/databases/{name}-old/db/execute", ["INSERT INTO t VALUES(2)"]).text
+        assert values(node, name + "-old") == [name, 2]
+
+
+@pytest.mark.parametrize("how", ["drop", "rename"])
+def test_a_queue_delays_no_other_and_follows_its_database(nodes, how):
+    def queue(name, flags, body):
+        assert "sequence_number" in nodes[1].request("POST", f"/databases/{name}/db/execute?queue{flags}", body).json()
+
+    slow, fast = f"slow-{how}", f"fast-{how}"
+    create(nodes[0], slow, fast)
+    holder = f"/databases/{slow}" + begin(nodes[0], slow)
+    assert "error" not in nodes[0].request("POST", holder, ["DELETE FROM t"]).text
+    for i in range(3):
+        queue(slow, "", [["INSERT INTO t VALUES(?)", i]])
+        queue(fast, "&wait", [INSERT])  # each time in a new queue, which must not repeat a key
+    assert values(nodes[0], fast) == [fast, 1, 1, 1] and values(nodes[0], slow) == [slow]
+    replace(nodes[0], slow, how)
+    nodes[0].request("DELETE", holder)
+    if how == "rename":
+        queue(slow + "-old", "&wait", [])
+        assert values(nodes[0], slow + "-old") == [slow, 0, 1, 2]
+    else:
+        until(lambda: re.search(f"for the database {slow}: .*; dropped", nodes[1].log()), "the batch is discarded")
+    queue(slow, "&wait", [])
+    assert values(nodes[0], slow) == [slow]

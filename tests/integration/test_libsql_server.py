@@ -134,15 +134,16 @@ def test_what_is_not_supported_is_refused_and_writes_nothing(cluster):
     sql = "INSERT INTO t VALUES(1)"
     write = {"stmt": {"sql": sql}}
     libsql = {"/v1/execute": write, "/v2/pipeline": {"requests": [{"type": "execute", **write}]}, "/v3/cursor": {"batch": {"steps": [write]}}}
-    for name, value, status in ("x-namespace", "a", 404), ("X-Namespace", "", 404), ("x-namespace-bin", "YQ", 404), ("x-turso-encryption-key", "k", 400):
+    for name, value, status, text in (("x-namespace", "a", 404, "does not exist"), ("X-Namespace", "", 400, "lower case"),
+                                      ("x-namespace-bin", "YQ", 404, "does not exist"), ("x-turso-encryption-key", "k", 400, "not supported")):
         for path, body in {**libsql, "/db/execute": [sql], "/db/load": sql, "/dump": None}.items():
             response = node.request("POST" if body else "GET", path, body, headers={name: value})
-            assert response.status == status and "not supported" in response.text, (name, path)
+            assert response.status == status and text in response.text, (name, path)
         with contextlib.closing(WebSocket(node, headers=f"x-namespace: default\r\n{name}: {value}\r\n")) as socket:
-            assert f" {status} " in socket.head
+            assert " 400 " in socket.head
     for path, body in libsql.items():
         assert "namespaces" in node.request("POST", path, body, headers={"Host": "a.localhost:8080"}).text
-        assert "namespaces" in node.request("POST", "/dev/a" + path, body).text
+        assert "does not exist" in node.request("POST", "/dev/a" + path, body).text
         assert node.request("POST", path, json.dumps(body) * 2).status == 400
     for path, body in {**libsql, "/db/load": sql}.items():
         assert node.request("POST", path + "?if_index=1", body).status == node.request("POST", path, body, headers={"Idempotency-Key": "k"}).status == 400

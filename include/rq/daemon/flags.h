@@ -22,6 +22,8 @@
     X(TEXT, http_addr, "http-addr", "localhost:4001")                                              \
     X(TEXT, http_adv_addr, "http-adv-addr", "")                                                    \
     X(TEXT, http_allow_origin, "http-allow-origin", "")                                            \
+    X(TEXT, database_domain, "database-domain", "")                                                \
+    X(BOOL, database_auto_create, "database-auto-create", false)                                   \
     X(TEXT, http_ca_cert, "http-ca-cert", "")                                                      \
     X(TEXT, http_cert, "http-cert", "")                                                            \
     X(TEXT, http_key, "http-key", "")                                                              \

@@ -30,7 +30,8 @@ enum { WIRE_PAGE_FROM_BASE, WIRE_PAGE_FROM_ZEROS };
 
 /* The database as of one entry of the log. All zero: none. */
 struct wire_version {
-    uint64_t cluster, index;
+    uint64_t cluster; /* its id, XOR that of the database */
+    uint64_t index;
     uint64_t sum; /* checksum of its pages; 0: unknown */
     uint32_t page_count;
 };

@@ -18,61 +18,6 @@ static const char *const limit_names[WIRE_DATABASE_SETTINGS] = {
     [WIRE_DATABASE_REQUESTS] = "requests",
 };
 
-/* ---- requests to src/node -------------------------------------------------------------------- */
-
-void api_database_failed(struct api_request *r, int rc, const char *text)
-{
-    if (!api_leader_refused(r, rc))
-        api_reply_text(r, err_http_status(rc), text_or(text, err_text_of(rc)));
-}
-
-static void answered(void *ctx, const struct node_answer *a)
-{
-    struct api_request *r = ctx;
-
-    r->ticket = 0;
-    r->catalog_done(r, a);
-}
-
-/* rc: of building the payload. */
-static void submit(struct api_request *r, int rc, const struct node_request *request,
-                   api_catalog_fn *done)
-{
-    r->catalog_done = done;
-    rc = rc ? rc : api_submit(r->conn->api, request, answered, r, &r->ticket);
-    buf_reset(&r->conn->payload, 0);
-    if (rc)
-        done(r, &(struct node_answer){.rc = rc,
-                                      .outcome = WIRE_OUTCOME_NOT_EXECUTED,
-                                      .reason = err_text_of(rc),
-                                      .text = err_text_of(rc)});
-}
-
-void api_database_find(struct api_request *r, api_catalog_fn *done)
-{
-    struct buf *payload = &r->conn->payload;
-
-    buf_reset(payload, 0);
-    const int rc = api_body_plain(slice_str(""), WIRE_CMD_QUERY, 0, payload);
-    struct node_request request = api_node_request(r, WIRE_QUERY, buf_slice(payload));
-    request.finds = true;
-    if (r->params.level == WIRE_LEVEL_NONE)
-        request.f.level = WIRE_LEVEL_NONE;
-    submit(r, rc, &request, done);
-}
-
-void api_database_change(struct api_request *r, const struct wire_catalog_change *change,
-                         api_catalog_fn *done)
-{
-    struct buf *payload = &r->conn->payload;
-
-    buf_reset(payload, 0);
-    const int rc = wire_cmd_catalog(payload, change);
-    struct node_request request = api_node_request(r, WIRE_EXECUTE, buf_slice(payload));
-    request.redirect = api_params_has(&r->params, API_FLAG_REDIRECT);
-    submit(r, rc, &request, done);
-}
-
 /* ---- list and show --------------------------------------------------------------------------- */
 
 static struct wire_database default_record(const struct api *a)

@@ -1,32 +1,17 @@
-/* api_databases.h — reads and changes the catalog for a request (api_databases.c). Private to
+/* api_databases.h — the endpoints that manage databases (api_databases.c). Private to
  * src/api. LOOP. */
 #ifndef RQ_API_DATABASES_H
 #define RQ_API_DATABASES_H
 
-#include "api_int.h"
+#include "api_choice.h"
 
 #include <rq/json/value.h>
 
-#define API_DATABASE_NAME_RULE                                                                     \
-    "the name of a database has 1 to 63 lower case letters, digits, '-' and '_'"
-
-static inline struct slice api_database_name(const struct api_request *r)
-{
-    return r->database.len > 0 ? r->database : slice_str(WIRE_DEFAULT_DATABASE);
-}
-
-/* Both use the payload of the connection. They call done() once, possibly before they return, unless
- * the request is dropped. find: the answer has the id of r->database, and node_catalog is current,
- * unless the level of r is none. */
-void api_database_find(struct api_request *r, api_catalog_fn *done);
-void api_database_change(struct api_request *r, const struct wire_catalog_change *change,
-                         api_catalog_fn *done);
 /* Copies the record that was found, also for `default`; or responds and returns false. */
 bool api_database_record(struct api_request *r, const struct node_answer *found,
                          struct wire_database *out);
-/* Both send the response. text: NULL for that of rc. */
+/* Sends the response. */
 void api_database_changed(struct api_request *r, const struct node_answer *a);
-void api_database_failed(struct api_request *r, int rc, const char *text);
 
 /* Reads a body that is empty or a small JSON object. *first: its first member, or NULL. Returns 0 or
  * ERR_INVALID. */

@@ -11,6 +11,7 @@
 #ifndef RQ_API_HRANA_H
 #define RQ_API_HRANA_H
 
+#include "api_choice.h"
 #include "api_stream.h"
 
 #include <rq/hrana.h>

@@ -3,17 +3,23 @@
  * A stream with a transaction or stored texts stays on its node (api_stream.c). Any other stream
  * has only its session, so the node keeps nothing, and the baton contains the session:
  *
- *   's', then 16 hexadecimal digits each: settings, last rowid, changes, total changes
+ *   's', then 16 hexadecimal digits each: settings, last rowid, changes, total changes;
+ *   unless its database is `default`, also the id of that and a hash of its name
  *
  * Such a stream never expires, and continues on any node. A client that alters its baton gains
  * nothing that it could not set with SQL. */
 #include "api_hrana.h"
 
 #include <rq/util/hex.h>
-#include <rq/util/text.h>
+#include <rq/util/prng.h>
 #include <stdio.h>
 
-enum { FIELD_COUNT = 4, FIELD_DIGITS = 16, SESSION_BATON_LEN = 1 + FIELD_COUNT * FIELD_DIGITS };
+enum {
+    FIELD_COUNT = 6,
+    FIELD_DIGITS = 16,
+    SESSION_BATON_LEN = 1 + FIELD_COUNT * FIELD_DIGITS,
+    DEFAULT_BATON_LEN = SESSION_BATON_LEN - 2 * FIELD_DIGITS,
+};
 
 /* Clients read the body only if the content type is exactly this one. */
 static const char json_type[] = "application/json";
@@ -37,13 +43,20 @@ static void refuse(struct api_request *r, int status, const struct api_hrana_err
 
 /* ---- batons ---------------------------------------------------------------------------------- */
 
-static bool session_parse(struct slice baton, struct wire_session *out)
+static uint64_t name_hash(struct slice name)
 {
-    uint64_t fields[FIELD_COUNT];
+    return name.len > 0 ? prng_hash(0, name.data, name.len) : 0;
+}
 
-    if (baton.len != SESSION_BATON_LEN || baton.data[0] != 's')
+/* Also sets r->database_id. *elsewhere: it has another database than r. */
+static bool session_parse(struct api_request *r, struct slice baton, struct wire_session *out,
+                          bool *elsewhere)
+{
+    uint64_t fields[FIELD_COUNT] = {0};
+
+    if ((baton.len != SESSION_BATON_LEN && baton.len != DEFAULT_BATON_LEN) || baton.data[0] != 's')
         return false;
-    for (size_t i = 0; i < FIELD_COUNT; i++)
+    for (size_t i = 0; i < baton.len / FIELD_DIGITS; i++)
         if (!hex_parse(slice_of(baton.data + 1 + i * FIELD_DIGITS, FIELD_DIGITS), &fields[i]))
             return false;
     *out = (struct wire_session){.own = true,
@@ -52,6 +65,8 @@ static bool session_parse(struct slice baton, struct wire_session *out)
                                  .last_insert_rowid = (int64_t)fields[1],
                                  .changes = (int64_t)fields[2],
                                  .total_changes = (int64_t)fields[3]};
+    r->database_id = r->database.len > 0 ? fields[4] : 0;
+    *elsewhere = fields[5] != name_hash(r->database);
     return true;
 }
 
@@ -68,6 +83,10 @@ static void baton_write(struct api_stream *s, char *out, size_t cap)
                        (unsigned long long)s->session.last_insert_rowid,
                        (unsigned long long)s->session.changes,
                        (unsigned long long)s->session.total_changes);
+        if (s->database[0] != '\0')
+            (void)snprintf(out + 1 + DEFAULT_BATON_LEN, cap - 1 - DEFAULT_BATON_LEN,
+                           "%016llx%016llx\"", (unsigned long long)s->database_id,
+                           (unsigned long long)name_hash(slice_str(s->database)));
         api_stream_close(s);
     }
 }
@@ -92,10 +111,16 @@ static void relay_failed(struct api_request *r, int rc)
 static struct api_stream *stream_of(struct api_request *r, struct slice baton)
 {
     struct wire_session session;
-    const bool has_session = session_parse(baton, &session), opens = has_session || baton.len == 0;
-    struct api_stream *s = opens ? api_stream_open(r, false) : api_stream_take(r, baton, false);
+    bool elsewhere = api_stream_is_elsewhere(r, baton);
+    const bool has_session = session_parse(r, baton, &session, &elsewhere),
+               opens = has_session || baton.len == 0;
     uint32_t address;
 
+    if (elsewhere) {
+        api_reply_libsql_error(r, 400, "BATON_INVALID", API_STREAM_ELSEWHERE_TEXT);
+        return NULL;
+    }
+    struct api_stream *s = opens ? api_stream_open(r, false) : api_stream_take(r, baton, false);
     if (s && has_session)
         s->session = session;
     if (s)
@@ -139,6 +164,49 @@ static void executed(struct api_request *r, const struct api_hrana_result *resul
     api_reply(r, &reply);
 }
 
+static void task_start(struct api_request *r, struct api_hrana_task *task)
+{
+    task->stream = stream_of(r, task->body.baton);
+    if (!task->stream)
+        return;
+    api_conn_cancelable(r->conn);
+    api_hrana_start(r, task);
+}
+
+/* A follower must ask the leader for it, which a stream with only one statement can omit. */
+static bool needs_database_id(const struct api_request *r, const struct api_hrana_task *task)
+{
+    const struct hrana_body *b = &task->body;
+
+    if (r->database.len == 0 || b->baton.len > 0)
+        return false;
+    return b->count != 2 || b->requests[0].kind != HRANA_EXECUTE ||
+           b->requests[1].kind != HRANA_CLOSE || !api_choice_is_known(r);
+}
+
+struct binding {
+    struct api_op op; /* must be the first field */
+    struct api_hrana_task task;
+};
+
+static void binding_free(struct api_op *op)
+{
+    mem_free(op);
+}
+
+static void bound(struct api_request *r, const struct node_answer *a)
+{
+    struct binding *b = LIST_ENTRY(r->op, struct binding, op);
+
+    (void)api_op_end(&b->op);
+    if (a->rc)
+        api_reply_libsql_error(r, err_http_status(a->rc), err_name_of(a->rc) + strlen("ERR_"),
+                               a->text);
+    else
+        task_start(r, &b->task);
+    mem_free(b);
+}
+
 struct parsing {
     struct api_hrana_task task;
     int rc;
@@ -162,11 +230,16 @@ static void parsed(struct api_request *r, void *state)
         refuse(r, p->rc == ERR_INVALID ? 400 : 503, &e);
         return;
     }
-    p->task.stream = stream_of(r, p->task.body.baton);
-    if (!p->task.stream)
+    if (!needs_database_id(r, &p->task)) {
+        task_start(r, &p->task);
         return;
-    api_conn_cancelable(r->conn);
-    api_hrana_start(r, &p->task);
+    }
+    struct binding *b = api_op_begin(r, sizeof(*b));
+    if (!b)
+        return;
+    b->op.disconnected = binding_free;
+    b->task = p->task;
+    api_choice_prepare(r, true, bound);
 }
 
 static void start(struct api_request *r, enum hrana_form form)
@@ -195,60 +268,6 @@ void api_hrana_v1_execute(struct api_request *r)
 void api_hrana_v1_batch(struct api_request *r)
 {
     start(r, HRANA_FORM_V1_BATCH);
-}
-
-/* ---- namespaces ------------------------------------------------------------------------------ */
-
-void api_hrana_no_namespace(struct api_request *r)
-{
-    const struct api_hrana_error e = api_hrana_error_of(
-        "NOT_SUPPORTED", "namespaces are not supported: a cluster has one database, `default`; "
-                         "name no other in x-namespace or the host name, and none in the path");
-
-    refuse(r, 404, &e);
-}
-
-/* sqld can take the namespace from the first label of the host. A node does not know its names in
- * DNS, so it can tell that only for NAME.localhost. */
-static bool host_names_namespace(const struct api_request *r)
-{
-    struct slice rest = http_header_value(r->message, "Host");
-    const struct slice host = text_cut(&rest, ':');
-    struct slice domain = host;
-    const struct slice label = text_cut(&domain, '.');
-
-    return slice_equal_str_nocase(domain, "localhost") &&
-           !slice_equal_str_nocase(label, "default") &&
-           strncmp(r->conn->api->adv_addr, (const char *)host.data, host.len) != 0;
-}
-
-bool api_hrana_database_refused(struct api_request *r, bool by_host)
-{
-    const struct http_message *m = r->message;
-    bool other = false;
-
-    for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
-        if (h->name.len == 0 || (h->name.data[0] | 0x20) != 'x')
-            continue;
-        if (slice_equal_str_nocase(h->name, "x-namespace")) {
-            other |= !slice_equal_str(h->value, "default");
-            by_host = false;
-        } else if (slice_equal_str_nocase(h->name, "x-namespace-bin")) { /* base64 */
-            other |= !slice_equal_str(h->value, "ZGVmYXVsdA") &&
-                     !slice_equal_str(h->value, "ZGVmYXVsdA==");
-            by_host = false;
-        } else if (slice_equal_str_nocase(h->name, "x-turso-encryption-key") && h->value.len > 0) {
-            const struct api_hrana_error e = api_hrana_error_of(
-                "NOT_SUPPORTED",
-                "encryption keys are not supported: send none, and encrypt the disks of the nodes");
-            refuse(r, 400, &e);
-            return true;
-        }
-    }
-    other |= by_host && host_names_namespace(r);
-    if (other)
-        api_hrana_no_namespace(r);
-    return other;
 }
 
 /* ---- other endpoints ------------------------------------------------------------------------- */

@@ -204,6 +204,8 @@ static void execute(struct lane *l, struct api_socket_message *m)
     const bool cursor = m->parsed.request.kind == HRANA_OPEN_CURSOR;
 
     l->conn.request = (struct api_request){.conn = &l->conn,
+                                           .database = handshake->database,
+                                           .database_id = handshake->database_id,
                                            .params = handshake->params,
                                            .basic = handshake->basic,
                                            .read_only = m->read_only};

@@ -78,12 +78,33 @@ static void refuse(struct api_socket *s, const struct api_hrana_error *e, bool h
     websocket_close(s->websocket, WEBSOCKET_POLICY_VIOLATION, (const char *)e->text.data);
 }
 
+static void credentials_checked(struct api_request *r, enum auth_queue_result answer);
+
+static void database_bound(struct api_request *r, const struct node_answer *a)
+{
+    struct api_socket *s = socket_of(r->op);
+
+    s->bound = a->rc == 0;
+    if (s->bound) {
+        credentials_checked(r, AUTH_QUEUE_YES);
+        return;
+    }
+    const struct api_hrana_error e =
+        api_hrana_error_of(err_name_of(a->rc) + strlen("ERR_"), a->text);
+    refuse(s, &e, true);
+    env_turn_schedule(&s->turn);
+}
+
 static void credentials_checked(struct api_request *r, enum auth_queue_result answer)
 {
     struct api_socket *s = socket_of(r->op);
     struct api_socket_message *m = inbox_first(s);
     const bool hello = m->parsed.request.kind == HRANA_HELLO;
 
+    if (answer == AUTH_QUEUE_YES && !s->bound) {
+        api_choice_prepare(r, true, database_bound);
+        return;
+    }
     s->checking = false;
     env_turn_schedule(&s->turn);
     if (answer == AUTH_QUEUE_FULL) {

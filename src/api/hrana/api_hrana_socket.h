@@ -37,6 +37,7 @@ struct api_socket {
     struct api_stream *texts; /* only stores the SQL texts, which all lanes share; may be NULL */
     struct auth_basic credentials;
     bool greeted;  /* hello has arrived */
+    bool bound;    /* the request of conn has its final database and database_id */
     bool checking; /* the first message of the inbox is being parsed, or its credentials checked */
     struct env_timer timer;
     uint64_t progress_ns; /* when the client last did what the node waits for */

@@ -282,6 +282,7 @@ static void batch_take(struct api_queue *q, uint32_t count)
         q->single_count -= single;
         q->count -= !single;
         q->bytes -= single ? 0 : item_bytes(item->len);
+        q->taken_bytes += single ? 0 : item_bytes(item->len);
         list_push_back(&q->batch.items, &item->link);
     }
 }
@@ -321,6 +322,8 @@ void api_queue_batch_end(struct api_queue *q)
 {
     ASSERT(q->batch.under_way && q->batch.sequence > q->finished);
     q->finished = q->batch.sequence;
+    for (struct list *l = q->batch.items.next; l != &q->batch.items; l = l->next)
+        q->taken_bytes -= item_bytes(item_of(l)->len);
     q->batch.under_way = false;
     items_free(&q->batch.items);
     buf_reset(&q->batch.payload, KEEP_BYTES);
@@ -354,6 +357,7 @@ void api_queue_check(const struct api_queue *q)
     }
     ASSERT(count == q->count);
     ASSERT(bytes == q->bytes);
+    ASSERT((q->taken_bytes > 0) == (q->batch.under_way || q->single_count > 0));
     ASSERT(count <= q->config.capacity);
     ASSERT(q->batch.under_way || buf_len(&q->batch.payload) == 0);
 }

@@ -14,7 +14,10 @@
  *
  * Order: requests are added in the order of their sequence numbers. A batch consists of consecutive
  * requests with the same credentials; a request with a transaction is a batch of its own. The next
- * batch is sent only when the one before is in the log. */
+ * batch is sent only when the one before is in the log.
+ *
+ * Each database has a queue of its own, so none waits for another. Except for `default`, it exists only
+ * while it has requests. It belongs to the id: it follows a rename, and is discarded after a drop. */
 #ifndef RQ_API_QUEUE_H
 #define RQ_API_QUEUE_H
 
@@ -55,6 +58,7 @@ struct api_queue {
     struct list items; /* in the order of sequence numbers; without those of the batch */
     uint32_t count;
     size_t bytes;
+    size_t taken_bytes; /* of the elements of the batch, and of singles */
     /* Elements of a refused batch, which are sent one by one, before items. */
     struct list singles;
     uint32_t single_count;
@@ -94,8 +98,15 @@ void api_queue_check(const struct api_queue *q);
 
 /* ---- the queue of a running server (api_queue_flush.c) --------------------------------------- */
 
+/* Limits for the databases other than `default`. One queue may have an eighth of queue_bytes. While all
+ * together have more than queue_bytes, each can still use 1 / API_QUEUES_MAX of that. */
+enum { API_QUEUES_MAX = 1024, API_QUEUE_SHARES = 8 };
+
 struct api_queued {
     struct api *api;
+    struct list link; /* in api.databases.queues */
+    uint64_t database_id;
+    char database[WIRE_DATABASE_MAX + 1]; /* as of the last attempt; "": `default` */
     struct api_queue queue;
     /* Checks the queue at the end of a turn, when all requests were added. */
     struct env_turn turn;
@@ -114,9 +125,16 @@ struct api_queued {
     uint32_t blocked_count;
 };
 
+static inline struct api_queued *api_queued_of(struct list *link)
+{
+    return LIST_ENTRY(link, struct api_queued, link);
+}
+
+/* d: from mem_zalloc, with its database. Unless that is `default`, it frees itself at the end of a turn
+ * in which it has no requests. */
 void api_queue_flush_init(struct api_queued *d, struct api *a,
                           const struct api_queue_config *config);
-void api_queue_flush_fini(struct api_queued *d);
+void api_queue_flush_free(struct api_queued *d);
 /* A request was added, or all elements are due now. */
 void api_queue_flush_schedule(struct api_queued *d);
 /* Stops sending. Logs how many queued requests may never be written. */

@@ -43,6 +43,14 @@ static void count_failure(struct api_queued *d, int rc)
         counters[API_COUNT_QUEUED_UNKNOWN_ERROR]++;
 }
 
+/* Returns NULL for `default`, and after a drop. */
+static const struct catalog_record *record_of(const struct api_queued *d)
+{
+    return d->database_id && d->api->node
+               ? catalog_find_id(node_catalog(d->api->node), d->database_id)
+               : NULL;
+}
+
 /* Returns true for errors that would also occur in the next attempt. */
 static bool refused_for_good(int rc)
 {
@@ -57,8 +65,9 @@ static void attempt_refused(struct api_queued *d, const char *text)
     bool alone = b->request_count == 1;
     d->api->counters[API_COUNT_QUEUED_FAILED]++;
     d->api->counters[API_COUNT_QUEUED_UNKNOWN_ERROR]++;
-    env_warn(d->api->env, "http", "queued batch %llu of %u requests: %s; %s",
-             (unsigned long long)b->sequence, (unsigned)b->request_count, text,
+    env_warn(d->api->env, "http", "queued batch %llu of %u requests%s%s: %s; %s",
+             (unsigned long long)b->sequence, (unsigned)b->request_count,
+             d->database_id ? " for the database " : "", d->database, text,
              alone ? "dropped" : "its requests are sent one by one");
     if (alone) {
         batch_end(d, ERR_SQL);
@@ -73,11 +82,12 @@ static void attempt_failed(struct api_queued *d, int rc, const char *text)
 {
     const struct api_queue_batch *b = &d->queue.batch;
     const char *error_text = text && text[0] != '\0' ? text : err_text_of(rc);
-    bool again = !refused_for_good(rc);
+    bool again = rc == ERR_NO_DATABASE ? record_of(d) != NULL : !refused_for_good(rc);
     count_failure(d, rc);
     if (!again || d->attempts % LOG_EVERY == 0)
-        env_error(d->api->env, "http", "queued batch %llu of %u requests: %s%s",
-                  (unsigned long long)b->sequence, (unsigned)b->request_count, error_text,
+        env_error(d->api->env, "http", "queued batch %llu of %u requests%s%s: %s%s",
+                  (unsigned long long)b->sequence, (unsigned)b->request_count,
+                  d->database_id ? " for the database " : "", d->database, error_text,
                   again ? "; trying again every second" : "; dropped");
     d->attempts++;
     if (again)
@@ -115,8 +125,13 @@ static void flush_attempt(struct api_queued *d)
     struct api *a = d->api;
     const struct api_queue_batch *b = &d->queue.batch;
     const struct slice secrets = buf_slice(&b->secrets);
+    const struct catalog_record *record = record_of(d);
+    if (record)
+        memcpy(d->database, record->database.name, sizeof(d->database));
     const struct node_request request = {
         .f = {.kind = WIRE_EXECUTE,
+              .database = slice_str(d->database),
+              .database_id = d->database_id,
               .timeout_ms = ATTEMPT_MS,
               .linearizable_timeout_ms = ATTEMPT_MS,
               .payload = buf_slice(&b->payload),
@@ -174,7 +189,13 @@ static void flush_check(struct api_queued *d)
 
 static void flush_turn(struct env_turn *t)
 {
-    flush_check(t->ctx);
+    struct api_queued *d = t->ctx;
+    if (d->database_id && api_queue_pending(&d->queue) == 0) {
+        ASSERT(list_empty(&d->blocked) && list_empty(&d->waiting));
+        api_queue_flush_free(d);
+    } else {
+        flush_check(d);
+    }
 }
 
 static void flush_timer(struct env_timer *t)
@@ -211,16 +232,28 @@ void api_queue_flush_init(struct api_queued *d, struct api *a,
                           const struct api_queue_config *config)
 {
     d->api = a;
-    api_queue_init(&d->queue, config, (uint64_t)a->start_wall_ns);
-    d->queue.bytes_max = a->limits.queue_bytes;
+    /* An earlier queue of this database must not have used the same keys. */
+    const uint64_t now =
+        (uint64_t)a->start_wall_ns + (d->database_id ? env_now_ns(a->env) - a->start_ns : 0);
+    api_queue_init(&d->queue, config,
+                   now > a->databases.last_sequence ? now : a->databases.last_sequence);
+    d->queue.flushing = a->stopping;
+    d->queue.bytes_max = a->limits.queue_bytes / (d->database_id ? API_QUEUE_SHARES : 1);
     d->queue.batch_bytes = a->limits.queue_batch_bytes;
     env_turn_init(&d->turn, a->env, flush_turn, d);
     env_timer_init(&d->timer, a->env, flush_timer, d);
+    list_push_back(&a->databases.queues, &d->link);
+    if (d->database_id)
+        api_queue_flush_schedule(d);
 }
 
-void api_queue_flush_fini(struct api_queued *d)
+void api_queue_flush_free(struct api_queued *d)
 {
+    if (d->queue.sequence > d->api->databases.last_sequence)
+        d->api->databases.last_sequence = d->queue.sequence;
     env_turn_cancel(&d->turn);
     env_timer_disarm(&d->timer);
     api_queue_fini(&d->queue);
+    list_remove(&d->link);
+    mem_free(d);
 }

@@ -2,9 +2,11 @@
  * so that nothing invalid gets into the queue; then adds the request, and responds at once or, with
  * `wait`, when the batch is complete. If the queue is full, the request waits for space, at most
  * for its `timeout`. Called by api_db_execute, and by api.c to create and stop the queue. */
+#include "api_choice.h"
 #include "api_queue.h"
 
 #include <rq/json/fields.h>
+#include <rq/util/text.h>
 
 struct queue_wait {   /* a request without a response */
     struct api_op op; /* must be the first field */
@@ -45,7 +47,7 @@ static void envelope_reply(struct api_request *r, const char *error, uint64_t se
 
 static void refusal_reply(struct api_request *r, int rc)
 {
-    api_reply_text(r, rc == ERR_TOO_BIG ? 413 : 503, err_text_of(rc));
+    api_reply_text(r, rc == ERR_TOO_BIG ? 413 : 503, rc == ERR_FULL ? queue_full : err_text_of(rc));
 }
 
 /* ---- waiting --------------------------------------------------------------------------------- */
@@ -108,6 +110,18 @@ static void wait_for_batch(struct queue_wait *w, uint64_t sequence)
     list_push_back(&d->waiting, &w->link);
 }
 
+static bool exceeds_share(const struct api_queued *d, size_t len)
+{
+    const struct api *a = d->api;
+    size_t total = 0;
+    if (d->database_id == 0 ||
+        d->queue.bytes + d->queue.taken_bytes + len <= a->limits.queue_bytes / API_QUEUES_MAX)
+        return false;
+    for (struct list *l = a->queued->link.next; l != &a->databases.queues; l = l->next)
+        total += api_queued_of(l)->queue.bytes + api_queued_of(l)->queue.taken_bytes;
+    return total > a->limits.queue_bytes;
+}
+
 /* Adds a request; the queue has space. w: NULL unless the request was blocked or waits for its
  * batch. */
 static void request_add(struct api_queued *d, struct api_request *r, struct queue_wait *w,
@@ -115,7 +129,9 @@ static void request_add(struct api_queued *d, struct api_request *r, struct queu
 {
     struct api *a = d->api;
     uint64_t sequence = 0;
-    int rc = api_queue_add(&d->queue, entry, env_now_ns(a->env), &sequence);
+    int rc = exceeds_share(d, entry->payload.len)
+                 ? ERR_FULL
+                 : api_queue_add(&d->queue, entry, env_now_ns(a->env), &sequence);
     if (rc == 0) {
         a->counters[API_COUNT_QUEUED_STMTS_RX] += entry->statement_count;
         a->counters[API_COUNT_QUEUE_OBJECTS_RX] += entry->statement_count;
@@ -176,6 +192,36 @@ static void queue_ended(struct api_queued *d, uint64_t sequence, int rc)
     }
 }
 
+static struct api_queued *queue_new(struct api *a, const struct api_queue_config *config,
+                                    struct slice database, uint64_t database_id)
+{
+    struct api_queued *d = mem_zalloc(sizeof(*d));
+    if (!d)
+        return NULL;
+    (void)text_copy(d->database, sizeof(d->database), database);
+    d->database_id = database_id;
+    list_init(&d->blocked);
+    list_init(&d->waiting);
+    d->room = queue_room;
+    d->ended = queue_ended;
+    api_queue_flush_init(d, a, config);
+    return d;
+}
+
+/* Returns NULL if there are too many queues, or memory is short. */
+static struct api_queued *queue_of(const struct api_request *r)
+{
+    struct api *a = r->conn->api;
+    uint32_t count = 0;
+    ASSERT((r->database.len == 0) == (r->database_id == 0));
+    for (struct list *l = a->databases.queues.next; l != &a->databases.queues; l = l->next, count++)
+        if (api_queued_of(l)->database_id == r->database_id)
+            return api_queued_of(l);
+    return count <= API_QUEUES_MAX
+               ? queue_new(a, &a->queued->queue.config, r->database, r->database_id)
+               : NULL;
+}
+
 /* ---- the endpoint ---------------------------------------------------------------------------- */
 
 /* Returns true if the body is empty, as rqbench sends it, or an empty array, whatever follows it
@@ -228,6 +274,7 @@ static void decode(struct api_request *r, void *state)
 static void decoded(struct api_request *r, void *state)
 {
     const struct decoding *d = state;
+    struct api_queued *queued = queue_of(r);
     const char *form = d->rc == ERR_INVALID ? api_form_not_statements(r->message) : NULL;
     if (d->rc == ERR_INVALID)
         api_reply_text(r, 400, form ? form : d->why.text);
@@ -235,14 +282,24 @@ static void decoded(struct api_request *r, void *state)
         refusal_reply(r, d->rc);
     else if (d->refusal)
         envelope_reply(r, d->refusal, 0);
+    else if (!queued)
+        refusal_reply(r, ERR_FULL);
     else
-        request_enter(r->conn->api->queued, r, &d->entry);
+        request_enter(queued, r, &d->entry);
+}
+
+static void database_bound(struct api_request *r, const struct node_answer *a)
+{
+    struct decoding d = {.entry = {.user = api_auth_user(r), .password = api_auth_password(r)}};
+    if (a->rc)
+        api_database_failed(r, a->rc, a->text);
+    else
+        api_job_run(r, api_request_bytes(r), decode, decoded, &d, sizeof(d));
 }
 
 void api_queue_execute(struct api_request *r)
 {
     struct api *a = r->conn->api;
-    struct decoding d = {.entry = {.user = api_auth_user(r), .password = api_auth_password(r)}};
     a->counters[API_COUNT_QUEUED_EXECUTIONS]++;
     if (api_params_has(&r->params, API_FLAG_WAIT))
         a->counters[API_COUNT_QUEUED_WAIT]++;
@@ -251,51 +308,48 @@ void api_queue_execute(struct api_request *r)
         api_leader_not_found(r, 503);
         return;
     }
-    api_job_run(r, api_request_bytes(r), decode, decoded, &d, sizeof(d));
+    api_choice_prepare(r, true, database_bound);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 int api_queue_create(struct api *a, const struct api_queue_config *config)
 {
-    struct api_queued *d = mem_zalloc(sizeof(*d));
-    if (!d)
-        return ERR_NOMEM;
-    list_init(&d->blocked);
-    list_init(&d->waiting);
-    d->room = queue_room;
-    d->ended = queue_ended;
-    api_queue_flush_init(d, a, config);
-    a->queued = d;
-    return 0;
+    list_init(&a->databases.queues);
+    a->queued = queue_new(a, config, slice_str(""), 0);
+    return a->queued ? 0 : ERR_NOMEM;
 }
 
 void api_queue_stop(struct api *a)
 {
-    struct api_queued *d = a->queued;
-    ASSERT(!d->queue.flushing);
-    d->queue.flushing = true;
     a->counters[API_COUNT_QUEUE_FLUSH]++;
-    api_queue_flush_schedule(d);
+    for (struct list *l = a->databases.queues.next; l != &a->databases.queues; l = l->next) {
+        api_queued_of(l)->queue.flushing = true;
+        api_queue_flush_schedule(api_queued_of(l));
+    }
 }
 
 bool api_queue_idle(const struct api *a)
 {
-    return api_queue_pending(&a->queued->queue) == 0;
+    for (struct list *l = a->databases.queues.next; l != &a->databases.queues; l = l->next)
+        if (api_queue_pending(&api_queued_of(l)->queue) > 0)
+            return false;
+    return true;
 }
 
 void api_queue_abandon(struct api *a)
 {
-    ASSERT(list_empty(&a->queued->blocked) && list_empty(&a->queued->waiting));
-    api_queue_flush_abandon(a->queued);
+    for (struct list *l = a->databases.queues.next; l != &a->databases.queues; l = l->next) {
+        struct api_queued *d = api_queued_of(l);
+        ASSERT(list_empty(&d->blocked) && list_empty(&d->waiting));
+        api_queue_flush_abandon(d);
+    }
 }
 
 void api_queue_destroy(struct api *a)
 {
-    if (!a->queued)
-        return;
-    api_queue_flush_fini(a->queued);
-    mem_free(a->queued);
+    while (!list_empty(&a->databases.queues))
+        api_queue_flush_free(api_queued_of(a->databases.queues.next));
     a->queued = NULL;
 }
 

@@ -56,7 +56,7 @@ static enum auth_queue_result ask(struct api_request *r, uint32_t perms)
  * memory is short. */
 static bool default_database_choose(struct api_request *r, uint32_t perms)
 {
-    const bool chosen = r->auth.has_database || r->database.len > 0;
+    const bool chosen = r->auth.has_database || r->names_database;
 
     r->auth.has_database = true;
     if (chosen || !r->conn->api->auth_queue || !(perms & AUTH_OF_DATA))

@@ -1,7 +1,8 @@
 /* api_reply.c — writes the header of every response (http-api.md §1.3, §1.4), and common kinds of
  * responses. Endpoints call it exactly once per request. */
-#include "api_int.h"
+#include "api_choice.h"
 
+#include <rq/json/fields.h>
 #include <stdio.h>
 
 /* The Date header changes once per second. */
@@ -20,7 +21,8 @@ static struct slice reply_date(struct api *a)
 FLATTEN static void reply_head(struct buf *head, struct api *a, const struct api_reply *reply)
 {
     api_status_put(a, head, reply->status);
-    buf_append_slice(head, buf_slice(reply->preflight ? &a->preflight : &a->common));
+    buf_append_slice(head,
+                     buf_slice(reply->preflight ? &a->headers.preflight : &a->headers.common));
     if (a->auth_queue && !reply->no_challenge)
         http_put_header(head, "WWW-Authenticate", slice_str("Basic realm=\"rqlite\""));
     buf_append_slice(head, reply_date(a));
@@ -139,6 +141,27 @@ void api_reply_text(struct api_request *r, int status, const char *text)
     api_reply(r, &reply);
 }
 
+void api_reply_libsql_error(struct api_request *r, int status, const char *code, const char *text)
+{
+    struct buf *body = &r->conn->text;
+    struct json_writer w;
+
+    buf_reset(body, 4096);
+    json_writer_init(&w, body, false, 0);
+    json_object_begin(&w);
+    json_put_text(&w, "message", text);
+    json_put_text(&w, "code", code);
+    json_put_text(&w, "error", text);
+    json_object_end(&w);
+    if (body->failed)
+        api_reply_text(r, status, text);
+    else /* clients read the body only if it has exactly this type */
+        api_reply(r, &(struct api_reply){.status = status,
+                                         .content_type = "application/json",
+                                         .retry_after = status == 503,
+                                         .parts = {buf_slice(body)}});
+}
+
 void api_reply_empty(struct api_request *r, int status)
 {
     const struct api_reply reply = {.status = status};
@@ -193,6 +216,11 @@ void api_redirect_leader(struct api_request *r)
     }
     buf_init(&location, LIMIT_HTTP_HEADER_BYTES + WIRE_ADDR_MAX);
     buf_append_str(&location, status.leader_api_url);
+    /* The host changes, and a client may not repeat its headers. */
+    if (r->names_database && !r->has_prefix) {
+        buf_append_str(&location, "/databases/");
+        buf_append_slice(&location, api_database_name(r));
+    }
     buf_append_slice(&location, r->path_raw);
     if (r->query_raw.len > 0) {
         buf_append_byte(&location, '?');

@@ -9,6 +9,7 @@
  *
  * ID is the baton of a stream (api_stream.c), which stays the same. A request with the ID of
  * another node is relayed to it. Called by api_route.c. LOOP. */
+#include "api_choice.h"
 #include "api_stream.h"
 
 #include <stdio.h>
@@ -195,11 +196,15 @@ static bool mode_parse(struct slice text, enum sql_transaction_mode *mode)
     return false;
 }
 
-static void begin(struct api_request *r)
+static void begin(struct api_request *r, const struct node_answer *found)
 {
     enum sql_transaction_mode mode = SQL_TRANSACTION_WRITE;
     char text[API_BATON_MAX + 32];
 
+    if (found->rc) {
+        api_database_failed(r, found->rc, found->text);
+        return;
+    }
     if (r->params.mode.len > 0 && !mode_parse(r->params.mode, &mode)) {
         api_reply_text(r, 400, "mode must be write, deferred or read");
         return;
@@ -290,12 +295,34 @@ static void outcome_rolled_back(void *ctx, const struct node_answer *a)
         reply_ask_again(r, a);
 }
 
+/* Another database would report that the transaction has changed nothing. */
+static void outcome_database_found(struct api_request *r, const struct node_answer *a)
+{
+    r->database_id = a->database_id;
+    if (a->rc && a->rc != ERR_NO_DATABASE)
+        reply_ask_again(r, a);
+    else if (a->rc || !api_baton_has_database(target_of(r).id, a->database_id))
+        api_db_reply_error(r, 410,
+                           "the outcome of the transaction is not known: it began in another "
+                           "database, or its database was dropped or renamed");
+    else
+        outcome_submit(r, WIRE_STEP_ROLLBACK, outcome_rolled_back);
+}
+
+static void outcome_ask(struct api_request *r)
+{
+    if (r->database.len > 0)
+        api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, outcome_database_found);
+    else
+        outcome_database_found(r, &(struct node_answer){0});
+}
+
 /* ---- dispatch -------------------------------------------------------------------------------- */
 
 static void relay_failed(struct api_request *r, int rc)
 {
     if (target_of(r).key.len > 0)
-        outcome_submit(r, WIRE_STEP_ROLLBACK, outcome_rolled_back);
+        outcome_ask(r);
     else if (rc == ERR_RESET && target_of(r).action == ACTION_COMMIT)
         api_db_reply_error(r, 200, api_relay_text(rc)); /* as for a write (http-api.md §11.4) */
     else
@@ -314,8 +341,10 @@ static void not_here(struct api_request *r, const struct target *t)
 
     if (origin == API_BATON_OTHER_NODE)
         api_relay(r, address, relay_failed);
+    else if (api_stream_is_elsewhere(r, t->id))
+        api_reply_text(r, 400, API_STREAM_ELSEWHERE_TEXT);
     else if (origin != API_BATON_INVALID && t->key.len > 0)
-        outcome_submit(r, WIRE_STEP_ROLLBACK, outcome_rolled_back);
+        outcome_ask(r);
     else if (origin == API_BATON_EARLIER_START)
         api_reply_text(r, 404, "no such transaction: the node that began it has restarted");
     else
@@ -330,7 +359,7 @@ void api_db_transaction(struct api_request *r)
     struct target t;
 
     if (slice_equal_str(r->path, path_start) && r->message->method == HTTP_METHOD_POST) {
-        begin(r);
+        api_choice_prepare(r, true, begin);
         return;
     }
     if (target_parse(r, &t, &why)) {
@@ -342,8 +371,8 @@ void api_db_transaction(struct api_request *r)
                        "expected /db/transaction/ID, followed by nothing, /commit or /rollback");
         return;
     }
-    struct api_stream *s = t.action == ACTION_TERMINATE ? api_stream_find(r->conn->api, t.id)
-                                                        : api_stream_take(r, t.id, true);
+    struct api_stream *s =
+        t.action == ACTION_TERMINATE ? api_stream_find(r, t.id) : api_stream_take(r, t.id, true);
     if (!s) {
         not_here(r, &t);
     } else if (t.action == ACTION_TERMINATE) {

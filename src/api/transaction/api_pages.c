@@ -20,15 +20,10 @@ struct pages {
     bool locked; /* LOCK: the writer was obtained */
 };
 
-static void transaction_end(const struct api_request *r, uint64_t transaction)
-{
-    api_writer_release(r->conn->api, transaction, api_auth_user(r), api_auth_password(r));
-}
-
 static void writer_release(const struct api_request *r, const struct pages *p)
 {
     if (p->request.operation == WIRE_PAGES_LOCK)
-        transaction_end(r, p->request.transaction);
+        api_writer_release(r, p->request.transaction);
 }
 
 static void disconnected(struct api_op *op)
@@ -49,6 +44,8 @@ static int status_of(int rc)
         return 400;
     case ERR_DENIED:
         return 401;
+    case ERR_NO_DATABASE:
+        return 404;
     case ERR_ABORTED:
         return 409;
     case ERR_NOT_FOUND:
@@ -135,7 +132,7 @@ static void handle(struct api_request *r, bool writes)
         return;
     }
     if (q.operation == WIRE_PAGES_LOCK && q.list.len > 0) /* an earlier attempt */
-        transaction_end(r, get_u64(q.list.data));
+        api_writer_release(r, get_u64(q.list.data));
     struct pages *p = api_op_begin(r, sizeof(*p));
     if (!p)
         return;

@@ -1,7 +1,7 @@
 /* api_relay.c — forwards an HTTP request to the node that has its stream or transaction, and passes
  * that node's response to the client. The other node processes it like the request of a client, and
  * checks the credentials itself (WIRE_HTTP in rq/node.h). LOOP. */
-#include "api_int.h"
+#include "api_choice.h"
 
 struct relay {
     struct api_op op; /* must be the first field */
@@ -53,8 +53,10 @@ static void replied(void *ctx, const struct node_answer *a)
     mem_free(relay);
 }
 
-static int request_encode(const struct http_message *m, struct buf *out)
+static int request_encode(const struct api_request *r, struct buf *out)
 {
+    const struct http_message *m = r->message;
+
     http_put_request(out, m->method == HTTP_METHOD_DELETE ? "DELETE" : "POST", m->target, "node");
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
         if (slice_equal_str_nocase(h->name, "authorization"))
@@ -62,6 +64,8 @@ static int request_encode(const struct http_message *m, struct buf *out)
         else if (slice_equal_str_nocase(h->name, "idempotency-key"))
             http_put_header(out, "Idempotency-Key", h->value);
     }
+    if (r->names_database || r->database.len > 0)
+        http_put_header(out, "X-Namespace", api_database_name(r));
     http_put_header(out, "Connection", slice_str("close"));
     http_put_header_u64(out, "Content-Length", m->body.len);
     http_put_end(out);
@@ -78,7 +82,7 @@ void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *fai
     relay->op.disconnected = disconnected;
     relay->failed = failed;
     buf_init(&payload, LIMIT_ENTRY_BYTES);
-    int rc = request_encode(r->message, &payload);
+    int rc = request_encode(r, &payload);
     /* The other node has shorter limits for its work, and a lost connection ends the wait. */
     const struct node_request request = {.f = {.kind = WIRE_HTTP,
                                                .timeout_ms = LIMIT_WRITE_QUEUED_MS,

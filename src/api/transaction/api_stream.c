@@ -10,7 +10,8 @@
  *   0                   8                      12     16
  *   | node_http_address  | start of the process | slot | secret |
  *
- * In the baton of a fixed stream, the last ten digits are the applied index at its start.
+ * In the baton of a fixed stream, the last ten digits are the applied index at its start, and the
+ * six before them tell its database.
  *
  * LOOP thread. */
 #include "api_stream.h"
@@ -18,9 +19,10 @@
 
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
-enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_INDEX = 30 };
+enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_DATABASE = 24, AT_INDEX = 30 };
 _Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
 
 struct api_streams {
@@ -159,6 +161,11 @@ static void baton_renew(struct api_stream *s)
                    (unsigned long long)env_random_u64(a->env), (uint32_t)env_random_u64(a->env));
 }
 
+static uint32_t database_digits(uint64_t id)
+{
+    return id ? (uint32_t)(id % 0xffffff) + 1 : 0;
+}
+
 /* A lower index is also correct. */
 static void baton_index_set(struct api_stream *s)
 {
@@ -166,8 +173,10 @@ static void baton_index_set(struct api_stream *s)
     struct node_status status;
 
     api_node_status(s->all->api, &status);
-    (void)snprintf(s->baton + AT_INDEX, API_BATON_MAX - AT_INDEX, "%010llx",
-                   (unsigned long long)(status.applied_index < max ? status.applied_index : max));
+    const uint64_t index = s->database_id ? status.commit_index : status.applied_index;
+    (void)snprintf(s->baton + AT_DATABASE, API_BATON_MAX - AT_DATABASE, "%06x%010llx",
+                   database_digits(s->database_id) & 0xffffff,
+                   (unsigned long long)(index < max ? index : max));
 }
 
 struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
@@ -183,6 +192,8 @@ struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
     s->all = all;
     s->slot = slot;
     s->owner = owner_of(r);
+    (void)text_copy(s->database, sizeof(s->database), r->database);
+    s->database_id = r->database_id;
     s->fixed = fixed;
     s->session = (struct wire_session){.own = true,
                                        .has_settings = !fixed,
@@ -261,7 +272,13 @@ uint64_t api_baton_begin_index(struct slice baton)
     return baton_valid(baton) ? baton_field(baton, AT_INDEX, baton.len) : 0;
 }
 
-struct api_stream *api_stream_find(struct api *a, struct slice baton)
+bool api_baton_has_database(struct slice baton, uint64_t database_id)
+{
+    return baton_valid(baton) &&
+           baton_field(baton, AT_DATABASE, AT_INDEX) == database_digits(database_id);
+}
+
+static struct api_stream *stream_of_baton(struct api *a, struct slice baton)
 {
     struct api_streams *all = a->streams;
 
@@ -272,14 +289,29 @@ struct api_stream *api_stream_find(struct api *a, struct slice baton)
     return s && baton_equal(baton, s->baton) ? s : NULL;
 }
 
-struct api_stream *api_stream_take(const struct api_request *r, struct slice baton, bool fixed)
+bool api_stream_is_elsewhere(const struct api_request *r, struct slice baton)
 {
-    struct api_stream *s = api_stream_find(r->conn->api, baton);
+    const struct api_stream *s = stream_of_baton(r->conn->api, baton);
+
+    return s && s->owner == owner_of(r) && !slice_equal_str(r->database, s->database);
+}
+
+struct api_stream *api_stream_find(const struct api_request *r, struct slice baton)
+{
+    struct api_stream *s = stream_of_baton(r->conn->api, baton);
+
+    return s && slice_equal_str(r->database, s->database) ? s : NULL;
+}
+
+struct api_stream *api_stream_take(struct api_request *r, struct slice baton, bool fixed)
+{
+    struct api_stream *s = api_stream_find(r, baton);
 
     if (!s || s->idle_ns == 0 || s->fixed != fixed || s->owner != owner_of(r))
         return NULL;
     s->idle_ns = 0;
     list_remove(&s->link);
+    r->database_id = s->database_id;
     return s;
 }
 

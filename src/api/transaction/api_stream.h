@@ -17,8 +17,10 @@ struct api_stream {
     struct api_streams *all;
     uint32_t slot;
     char baton[API_BATON_MAX];
-    uint64_t owner;   /* hash of the credentials that opened it */
-    uint64_t idle_ns; /* time when it became idle; 0: a request uses it */
+    uint64_t owner;                       /* hash of the credentials that opened it */
+    uint64_t idle_ns;                     /* time when it became idle; 0: a request uses it */
+    char database[WIRE_DATABASE_MAX + 1]; /* "": `default` */
+    uint64_t database_id;
     struct api_stored *texts;
     uint32_t text_count;
     size_t text_bytes;
@@ -36,10 +38,16 @@ struct api_stream *api_stream_open(const struct api_request *r, bool fixed);
 /* Makes the stream idle. It gets a new baton unless it is fixed. */
 void api_stream_keep(struct api_stream *s);
 /* Returns the idle stream with this baton, which is in use from now on; NULL: there is none, other
- * credentials than those of r opened it, or its field `fixed` differs. */
-struct api_stream *api_stream_take(const struct api_request *r, struct slice baton, bool fixed);
-/* Returns the stream with this baton, of any owner, idle or in use; NULL: none. */
-struct api_stream *api_stream_find(struct api *a, struct slice baton);
+ * credentials than those of r opened it, or its field `fixed` or its database differs. Sets
+ * r->database_id. */
+struct api_stream *api_stream_take(struct api_request *r, struct slice baton, bool fixed);
+/* Returns true if the client of r has a stream with this baton under another name of a database. */
+bool api_stream_is_elsewhere(const struct api_request *r, struct slice baton);
+#define API_STREAM_ELSEWHERE_TEXT                                                                  \
+    "this transaction or stream began in a database with another name, and cannot continue in "    \
+    "this one"
+/* Returns the stream with this baton in the database of r, of any owner, idle or in use; NULL: none. */
+struct api_stream *api_stream_find(const struct api_request *r, struct slice baton);
 void api_stream_close(struct api_stream *s); /* rolls its transaction back, and frees it */
 
 enum api_baton_origin {
@@ -55,6 +63,8 @@ enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, 
 uint64_t api_baton_transaction(const struct api_request *r, struct slice baton);
 /* Returns an entry that was committed before that transaction began. */
 uint64_t api_baton_begin_index(struct slice baton);
+/* Returns false if that transaction began in another database. It compares 24 bits of the id. */
+bool api_baton_has_database(struct slice baton, uint64_t database_id);
 
 /* Stores an SQL text. sql: copied. Returns 0; ERR_EXISTS if the id is in use; ERR_FULL;
  * ERR_NOMEM. */

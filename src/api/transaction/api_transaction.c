@@ -67,29 +67,38 @@ static void reply_ignore(void *ctx, const struct node_answer *a)
     (void)a;
 }
 
-void api_writer_release(struct api *a, uint64_t number, struct slice user, struct slice password)
+/* request: has the database and the credentials. */
+static void rollback_submit(struct api *a, struct node_request request, uint64_t number)
 {
     struct buf payload;
 
     buf_init(&payload, 256);
     int rc = payload_empty(&payload, no_key);
-    const struct node_request request = {.f = {.kind = WIRE_REQUEST,
-                                               .level = WIRE_LEVEL_LINEARIZABLE,
-                                               .timeout_ms = LIMIT_HOLDER_IDLE_MS,
-                                               .payload = buf_slice(&payload),
-                                               .user = user,
-                                               .password = password,
-                                               .session = {.own = true},
-                                               .step = WIRE_STEP_ROLLBACK,
-                                               .transaction = number}};
+    request.f.kind = WIRE_REQUEST;
+    request.f.level = WIRE_LEVEL_LINEARIZABLE;
+    request.f.timeout_ms = LIMIT_HOLDER_IDLE_MS;
+    request.f.payload = buf_slice(&payload);
+    request.f.session.own = true;
+    request.f.step = WIRE_STEP_ROLLBACK;
+    request.f.transaction = number;
     if (rc == 0)
         (void)api_submit(a, &request, reply_ignore, NULL, NULL);
     buf_fini(&payload);
 }
 
+void api_writer_release(const struct api_request *r, uint64_t number)
+{
+    rollback_submit(r->conn->api, api_node_request(r, WIRE_REQUEST, slice_of(NULL, 0)), number);
+}
+
 static void writer_release(const struct api_transaction *t)
 {
-    api_writer_release(t->api, t->number, t->user, t->password);
+    const struct node_request request = {.f = {.database = slice_str(t->database),
+                                               .database_id = t->database_id,
+                                               .user = t->user,
+                                               .password = t->password}};
+
+    rollback_submit(t->api, request, t->number);
 }
 
 /* ---- the reads of a deferred transaction ----------------------------------------------------- */
@@ -210,6 +219,8 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
     t->api = a;
     t->mode = mode;
     t->number = number;
+    (void)text_copy(t->database, sizeof(t->database), r->database);
+    t->database_id = r->database_id;
     t->began_ns = env_now_ns(a->env);
     t->session = session;
     t->first_session = *session;
@@ -291,6 +302,7 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
     if (step == WIRE_STEP_READ)
         request.f.level = WIRE_LEVEL_NONE;
     request.seen = t->seen;
+    ASSERT(request.f.database_id == t->database_id);
     *now = (struct node_answer){
         .rc = api_submit(t->api, &request, states[next].reply, t, &ask->request->ticket)};
     if (now->rc)

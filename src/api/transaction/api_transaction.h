@@ -42,7 +42,9 @@ struct api_transaction {
     struct api *api;
     enum sql_transaction_mode mode;
     enum api_transaction_state state;
-    uint64_t number; /* wire_forward.transaction */
+    uint64_t number;                      /* wire_forward.transaction */
+    char database[WIRE_DATABASE_MAX + 1]; /* "": `default` */
+    uint64_t database_id;
     uint64_t began_ns;
     struct wire_session *session;      /* borrowed until api_transaction_end */
     struct wire_session first_session; /* its value before the first statement */
@@ -58,8 +60,8 @@ struct api_transaction {
     uint8_t credentials[];
 };
 
-/* Begins a transaction with the credentials of r. number: unique in the cluster, not 0. Returns
- * NULL if too many are open, or memory is short. */
+/* Begins a transaction with the credentials and the database of r. number: unique in the cluster,
+ * not 0. Returns NULL if too many are open, or memory is short. */
 struct api_transaction *api_transaction_begin(const struct api_request *r,
                                               enum sql_transaction_mode mode, uint64_t number,
                                               struct wire_session *session);
@@ -99,7 +101,7 @@ int api_transaction_submit(const struct api_transaction_request *ask, uint64_t n
 
 /* Sends ROLLBACK for that transaction, and does not wait. If this fails, the leader ends the
  * transaction when another write waits (-tx-lock-idle). */
-void api_writer_release(struct api *a, uint64_t number, struct slice user, struct slice password);
+void api_writer_release(const struct api_request *r, uint64_t number);
 
 const char *api_transaction_state_name(const struct api_transaction *t); /* if open; static */
 

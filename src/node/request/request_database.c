@@ -74,6 +74,8 @@ bool request_database_bind(struct request_pending *req, bool writes)
         read_index_wait_routed(req, index);
         return false;
     }
+    if (f->kind == WIRE_PAGES)
+        req->args.f.database_id = request_pages_database_id(req);
     /* A transaction must be able to free the writer of a database that was renamed. */
     struct catalog_record *record = f->step == WIRE_STEP_ROLLBACK && f->database_id
                                         ? catalog_find_id(&n->catalog, f->database_id)

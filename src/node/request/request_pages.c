@@ -20,12 +20,20 @@ bool request_pages_start(struct request_pending *req)
     const struct wire_pages_request q = decode(req);
 
     ASSERT(req->args.f.step == WIRE_STEP_NONE);
-    req->read.version = (struct wire_version){d->node->cluster_id, s->transaction_index,
+    req->read.version = (struct wire_version){d->node->cluster_id ^ d->id, s->transaction_index,
                                               s->main_sum, (uint32_t)s->page_count};
     req->read.run_started_ns = env_now_ns(d->env);
     return q.operation != WIRE_PAGES_READ && d->phase == NODE_OPEN &&
            database_access_allows(d, USE_READ_START) &&
            db_pages_sync(d->db, &q.version, &req->read.version, false, &req->out) == 0;
+}
+
+uint64_t request_pages_database_id(const struct request_pending *req)
+{
+    const struct wire_pages_request q = decode(req);
+    const bool continues = q.operation == WIRE_PAGES_READ || q.operation == WIRE_PAGES_COMMIT;
+
+    return continues && q.version.cluster ? q.version.cluster ^ req->node->cluster_id : 0;
 }
 
 void request_pages_read(struct request_pending *req)

@@ -226,6 +226,8 @@ void request_route_dispatch(struct request_pending *req)
         (leader ? request_database_change : request_forward)(req);
         return;
     }
+    if (req->args.finds && !leader && req->args.f.level == WIRE_LEVEL_WEAK)
+        req->args.f.level = WIRE_LEVEL_LINEARIZABLE; /* the catalog of this node must have it */
     if ((req->args.f.database.len > 0 || req->args.finds) && !req->strong_index &&
         !dispatch_named(req, leader))
         return;

@@ -326,7 +326,7 @@ static void test_a_commit_with_a_key_can_be_repeated(void **state)
 
 static void id_of_another_node(void)
 {
-    strcpy(id, "1111111122223333444444444444444444444444");
+    strcpy(id, "1111111122223333444444440000004444444444");
 }
 
 static void test_a_request_is_relayed_to_the_node_of_its_id(void **state)

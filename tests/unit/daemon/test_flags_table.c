@@ -18,6 +18,8 @@
     X("http-addr", TEXT, "localhost:4001")                                                         \
     X("http-adv-addr", TEXT, "")                                                                   \
     X("http-allow-origin", TEXT, "")                                                               \
+    X("database-domain", TEXT, "")                                                                 \
+    X("database-auto-create", BOOL, "false")                                                       \
     X("http-ca-cert", TEXT, "")                                                                    \
     X("http-cert", TEXT, "")                                                                       \
     X("http-key", TEXT, "")                                                                        \
