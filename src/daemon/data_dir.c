@@ -125,6 +125,11 @@ static int others_check(const struct claim *c)
                        "failed to open store: %.200s seems to be the data directory of another "
                        "program (it contains %s); nothing was changed. Use an empty directory",
                        c->dir, found);
+    if (exists(c, "databases/catalog.a") || exists(c, "databases/catalog.b"))
+        return err_set(c->why, ERR_EXISTS,
+                       "failed to open store: %.200s/databases belongs to a log that is missing; "
+                       "nothing was changed. Put raft/ back, or use an empty directory",
+                       c->dir);
     if (c->has_peers)
         return err_set(
             c->why, ERR_EXISTS,

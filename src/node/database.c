@@ -137,7 +137,7 @@ int database_open_files(struct database *d, struct err_text *why)
         *why = o->damage;
         d->request.apply.run_state =
             (struct db_state){.applied_index = index, .complete_index = index};
-        return o->may_repair ? 0 : ERR_CORRUPT;
+        return o->may_repair || d->id != 0 ? 0 : ERR_CORRUPT;
     }
     if (rc == 0 && d->id == 0) /* for /status */
         db_settings(d->db, &d->db_settings);

@@ -75,6 +75,15 @@ static bool is_in_use(const struct database *d)
     const struct writer *writer = &d->request.writer;
     const struct database_snapshots *s = &d->snapshot;
 
+    /* Damage stays visible in /status until the place is needed. */
+    if (s->repair.text.text[0] &&
+        (list_empty(&d->node->request.route.wanted) ||
+         d->node->databases.count < d->node->config.limits.open_databases))
+        return true;
+    if (repair_may_pause(d))
+        return d->users > 0 || s->receiver.active || s->sender_count > 0;
+    if (d->request.maintenance.busy || d->request.maintenance.in_lane || scrub_keeps_open(d))
+        return true;
     return d->users > 0 || !database_slot_is_empty(d->slot) || d->request.holder.transaction ||
            writer->state != WRITER_IDLE || writer->needs_entry || writer->unpublished_count > 0 ||
            writer->barrier_index > d->applied_index || d->request.access != ACCESS_SERVING ||
@@ -86,7 +95,7 @@ static bool close_begin(struct database *d)
 {
     ASSERT(d->phase == NODE_OPEN);
     writer_holder_expire(d);
-    if (is_in_use(d))
+    if (is_in_use(d) || auto_maintenance_before_close(d))
         return false;
     if (d->slot->unsaved_index || d->snapshot.take.step != SNAPSHOT_IDLE)
         return catalog_save_snapshot(d);
@@ -111,7 +120,7 @@ static void idle_close(struct node *n)
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         next = l->next;
         if (needed + waiting - freed <= n->config.limits.open_databases &&
-            now_ns - d->used_ns < n->config.limits.database_idle_ms * ENV_MS_NS)
+            now_ns - d->used_ns < disk_reserve_idle_ms(n) * ENV_MS_NS)
             break;
         freed += close_begin(d);
     }
@@ -155,12 +164,31 @@ static void dropped_stop(struct database *d)
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
+/* Without its records the stored snapshot counts as missing, so that a repair can replace it. */
+static int records_discard(struct database *d)
+{
+    static const char *const names[] = {"journal", "record.a", "record.b"};
+    char path[sizeof(d->dir) + 32];
+
+    env_error(d->env, "repair", "%s", d->opening.why.text);
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        (void)snprintf(path, sizeof(path), "%s/snapshot/%s", d->dir, names[i]);
+        const int rc = env_file_remove(d->env, path);
+        if (rc && rc != ERR_NOT_FOUND)
+            return rc;
+    }
+    *strrchr(path, '/') = '\0';
+    return env_dir_sync(d->env, path);
+}
+
 static void open_run(struct env_job *job)
 {
     struct database *d = LIST_ENTRY(job, struct database, opening.job);
     struct database_opening *o = &d->opening;
 
     o->rc = database_open_snapshot(d, &o->why);
+    if (o->rc == ERR_CORRUPT && o->may_repair && (o->rc = records_discard(d)) == 0)
+        o->rc = database_open_snapshot(d, &o->why);
     o->rc = o->rc ? o->rc : database_open_files(d, &o->why);
 }
 
@@ -193,6 +221,7 @@ static void open_done(struct env_job *job)
         open_failed(d);
     } else if (d->phase == NODE_OPENING) {
         n->counters.databases.opened++;
+        d->slot->not_before_ns = 0;
         database_start(d);
         database_touch(d);
         log_route_skip(d);
@@ -371,6 +400,8 @@ static void check(struct env_timer *timer)
     struct node *n = timer->ctx;
 
     log_route_check(n);
+    scrub_round_check(n);
+    database_watch_check(n);
     EACH_DATABASE (n, d) {
         database_pool_close_if_stopped(d);
         if (d->id == 0 || d->phase != NODE_OPEN)
@@ -401,6 +432,7 @@ void database_pool_stop(struct node *n)
     ASSERT(n->phase == NODE_STOPPING);
     env_timer_disarm(&n->databases.soon);
     env_timer_disarm(&n->databases.check);
+    catalog_save_stop(n);
     frames_retry(n);
     for (struct list *l = slots->next; l != slots; l = l->next)
         request_pending_cancel_all(&LIST_ENTRY(l, struct database_slot, link)->requests);

@@ -39,7 +39,9 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     }
     if (n->view.role == RAFT_LEADER && !was_leader) {
         env_log(n->env, "store", "this node (ID=%s, addr=%s) is now Leader", n->name, n->raft_addr);
-        repair_on_elected(n->default_db);
+        EACH_DATABASE (n, d)
+            if (d->phase == NODE_OPEN)
+                repair_on_elected(d);
     }
     if (n->view.conf_committed)
         peer_rpc_on_conf_committed(n);
@@ -86,6 +88,20 @@ static void watch_lanes(struct node *n)
                  log_stuck ? "log's disk" : "database");
 }
 
+static void watch_other_lanes(struct node *n)
+{
+    const uint64_t now_ns = env_now_ns(n->env),
+                   limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
+
+    if (n->view.role != RAFT_LEADER || now_ns - n->databases.watch.lanes_ns < limit_ns / 10)
+        return;
+    n->databases.watch.lanes_ns = now_ns;
+    for (struct database *d = n->default_db; (d = database_next(d));)
+        if (d->phase == NODE_OPEN &&
+            (file_operation_ns(d, now_ns) > limit_ns || d->request.apply.obstacle.text[0]))
+            repair_yield_leadership(d);
+}
+
 /* After a recovery, no leader writes before this record is in its log. So the last change is one of
  * the former cluster, whichever member had it. */
 static void record_former(struct node *n)
@@ -105,6 +121,7 @@ static void step_ended(struct node *n)
 static void tick(struct node *n)
 {
     watch_lanes(n);
+    watch_other_lanes(n);
     record_former(n);
     member_change_progress(n);
     member_change_resume(n);
@@ -157,6 +174,12 @@ static void space_checked(struct node *n)
 {
     log_compact_for_space(n);
     log_apply_start_next(n->default_db);
+    for (struct database *d = n->default_db; (d = database_next(d));) {
+        log_apply_start_next(d);
+        request_write_resume(d);
+    }
+    if (disk_reserve_is_near(n))
+        database_pool_wake(n);
 }
 
 static uint64_t database_disk_bytes(const struct node *n)
@@ -197,5 +220,6 @@ const struct node_events node_events_table = {
     .damaged = repair_on_damaged_database,
     .repaired = repair_finish,
     .database_disk_bytes = database_disk_bytes,
+    .applied_index = database_applied_index,
     .is_ready = node_is_ready,
 };

@@ -10,6 +10,7 @@
  *   node_open.c         start: lock, snapshot files, log, database, Raft
  *   node_stop.c         shutdown in a fixed order
  *   database.c          opens and closes one database; database_pool.c decides which are open
+ *   database_watch.c    reports their trouble; database_recovery.c checks them for peers.json
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
  *   node_capture.c      connects change capture to the database and to the other members
@@ -80,6 +81,7 @@ struct node_events {
 
     /* Returns the disk space of the database; 0 if it is in memory. */
     uint64_t (*database_disk_bytes)(const struct node *n);
+    uint64_t (*applied_index)(const struct node *n); /* of node_status */
     /* Returns node_status.ready. */
     bool (*is_ready)(const struct node *n);
 };
@@ -168,6 +170,14 @@ struct database {
     char dir[DB_PATH_MAX], db_path[DB_PATH_MAX + 16];
 };
 
+/* database_watch.c: about the databases other than `default`. */
+struct database_watch {
+    uint32_t damaged;
+    bool refuses_entries;    /* wal_pace_refuses_entries of any */
+    struct err_text trouble; /* for /status; "": none */
+    uint64_t logged_ns, lanes_ns;
+};
+
 /* database_pool.c */
 struct database_pool {
     struct list all;         /* every struct database; `default` is the first */
@@ -178,6 +188,7 @@ struct database_pool {
     uint64_t had_place_ns;   /* when no database last waited for a place */
     bool has_dropped;        /* an open database must be stopped */
     struct list frames;      /* requests of other members that wait for a database */
+    struct database_watch watch;
     struct env_timer soon, check;
     struct env_log_limit log;
 };
@@ -302,6 +313,10 @@ void database_pool_wake(struct node *n);
 void database_pool_close_if_stopped(struct database *d);
 /* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
 void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
+
+void database_watch_check(struct node *n); /* at intervals */
+/* LOG, at a start. Returns 0, or ERR_INVALID with start.why: raft/peers.json must not be applied. */
+int database_recovery_check(struct node *n);
 
 void node_counters_add(const struct database *d, struct node_counters *out);
 void node_capture_update(struct database *d);

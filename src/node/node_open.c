@@ -261,6 +261,7 @@ static int open_log(struct node *n)
                         &n->replication.log_store, &n->start.why);
     if (rc == 0)
         rc = fit_log(n);
+    rc = rc ? rc : database_recovery_check(n);
     if (rc == 0)
         rc = recover(n, path);
     if (rc)

@@ -228,7 +228,8 @@ static bool is_ignored(const struct node *n, const struct raft_msg *m)
 {
     if (m->kind == RAFT_MSG_APPEND_REQ)
         return n->default_db->snapshot.install.step == INSTALL_RESET_LOG ||
-               (m->span.count > 0 && wal_pace_refuses_entries(n->default_db));
+               (m->span.count > 0 &&
+                (wal_pace_refuses_entries(n->default_db) || n->databases.watch.refuses_entries));
     return m->kind == RAFT_MSG_TIMEOUT_NOW && repair_refuses_leadership(n->default_db);
 }
 

@@ -65,11 +65,12 @@ static int obstacle_of(const struct node *n, struct err_text *why)
     if (n->default_db->snapshot.receiver.active ||
         n->default_db->snapshot.install.step != INSTALL_IDLE)
         return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
-    if (n->default_db->applied_index < n->start.recovered.last_index &&
-        n->default_db->applied_index < n->view.last_index) /* a leader may have removed entries */
+    const uint64_t applied = database_applied_index(n);
+    if (applied < n->start.recovered.last_index &&
+        applied < n->view.last_index) /* a leader may have removed entries */
         return err_set(why, ERR_NOT_READY,
                        "entries of the log from before the start are being applied: %llu of %llu",
-                       (unsigned long long)n->default_db->applied_index,
+                       (unsigned long long)applied,
                        (unsigned long long)n->start.recovered.last_index);
     if (n->default_db->applied_index < NODE_AWAIT_INDEX)
         return err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
@@ -158,7 +159,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->snapshot_index = n->default_db->snapshot.stored.index;
     out->snapshot_term = n->default_db->snapshot.stored.term;
     out->commit_index = v->commit_index;
-    out->applied_index = n->default_db->applied_index;
+    out->applied_index = database_applied_index(n);
     out->last_log_index = v->last_index;
     out->last_log_term = v->last_term;
     out->conf_index = v->conf_index;
@@ -192,9 +193,9 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->disk.low = n->request.space.low;
 
     const struct repair *r = &n->default_db->snapshot.repair;
-    out->repair.state = r->text.text[0] ? NODE_DAMAGED : NODE_WHOLE;
+    out->repair.state = r->text.text[0] || n->databases.watch.damaged ? NODE_DAMAGED : NODE_WHOLE;
     out->repair.held = r->exclusive;
-    out->repair.text = r->text.text;
+    out->repair.text = r->text.text[0] ? r->text.text : n->databases.watch.trouble.text;
     out->repair.since_ns = r->since_ns;
     out->database_access = database_access_name(n->default_db);
     out->snapshot_step = snapshot_take_step_name(n->default_db);

@@ -67,6 +67,7 @@ def test_files_of_other_programs_are_refused_untouched(cluster):
             ("extensions", {"extensions/mine.so": b"x"}, ["-extensions-path", f"{cluster.root}/x.so"], "files that this node did not create"),
             ("cdc", {"cdc/fifo.db": b"x"}, ["-cdc-config", f"{cluster.root}/cdc.json"], "files that this node did not create"),
             ("peers", {"raft/peers.json": b"[]"}, [], "no state to recover"),
+            ("catalog", {"databases/catalog.a": b"x"}, [], "belongs to a log that is missing"),
             ("consul", {"raft/raft.db": b"x"}, [], "another program"),
             ("dqlite", {"metadata1": b"x"}, [], "another program"),
             ("sqld", {"dbs/default/data": b"x"}, [], "another program")]

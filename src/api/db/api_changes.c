@@ -285,7 +285,7 @@ void api_changes(struct api_request *r)
     (void)snprintf(s->cluster, sizeof(s->cluster), "%016llx",
                    (unsigned long long)status.cluster_id);
     /* The leader may not have stored the rows of its last entries yet. */
-    applied = status.applied_index;
+    applied = status.db.applied_index;
     const char *refusal = request_parse(r, s, applied);
     if (refusal)
         api_reply_text(stream_end(s), refusal == err_text_of(ERR_NOMEM) ? 503 : 400, refusal);

@@ -281,7 +281,7 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m)
 {
     memset(m, 0, sizeof(*m));
     m->commit_index = n->view.commit_index;
-    m->applied_index = n->default_db->applied_index;
+    m->applied_index = n->events->applied_index(n);
     m->term = n->view.hard.term;
     m->leader = n->view.role == RAFT_LEADER;
     m->ready = n->events->is_ready(n);

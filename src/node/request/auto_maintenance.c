@@ -120,13 +120,11 @@ static uint64_t check_every_ms(const struct database *d)
     return least < CHECK_MIN_MS ? CHECK_MIN_MS : least > CHECK_MAX_MS ? CHECK_MAX_MS : least;
 }
 
-static void check_fired(struct env_timer *timer)
+static void check(struct database *d)
 {
-    struct database *d = timer->ctx;
     struct auto_maintenance *u = &d->request.maintenance;
     const struct db_maintenance *last = &d->request.apply.state.maintenance;
 
-    env_timer_arm(timer, check_every_ms(d) * ENV_MS_NS);
     if (!may_check(d))
         return;
     if (env_now_ns(d->env) >= u->not_before_ns &&
@@ -138,6 +136,24 @@ static void check_fired(struct env_timer *timer)
     } else if (due(d, &last->optimize, d->node->config.maintenance.optimize_interval_ms)) {
         submit(d, DB_MAINTENANCE_OPTIMIZE);
     }
+}
+
+static void check_fired(struct env_timer *timer)
+{
+    env_timer_arm(timer, check_every_ms(timer->ctx) * ENV_MS_NS);
+    check(timer->ctx);
+}
+
+bool auto_maintenance_before_close(struct database *d)
+{
+    enum { KINDS = 2 }; /* a failing statement must not keep it open */
+    struct auto_maintenance *u = &d->request.maintenance;
+
+    if (u->closing_checks == KINDS || !database_access_allows(d, USE_WRITER))
+        return false;
+    u->closing_checks++;
+    check(d);
+    return u->busy || u->in_lane;
 }
 
 /* A batch was applied. Logs if it contained a VACUUM. */

@@ -29,7 +29,7 @@ struct database_slot {
     struct catalog_record *record; /* NULL: `default`, or it was dropped */
     struct database *database;     /* NULL: it is closed */
     struct list requests;          /* that wait until it is open */
-    uint64_t not_before_ns;        /* of the next attempt to open it */
+    uint64_t not_before_ns;        /* of the next attempt to open it; 0: none has failed */
 
     /* Its committed entries that are not applied: entries[first .. end - 1]. */
     struct queued_entry *entries;
@@ -70,6 +70,10 @@ static inline bool database_slot_is_dropped(const struct database_slot *s)
 struct database *database_find_open(const struct node *n, uint64_t id);
 /* Returns the index up to which the log has no entry that the database still has to apply. */
 uint64_t database_current_index(const struct database *d);
+/* The same for all databases, except those that are damaged, stalled or cannot be opened. */
+uint64_t database_applied_index(const struct node *n);
+/* Returns its first queued entry that does not skip; NULL: none. */
+const struct queued_entry *database_slot_oldest(const struct database_slot *s);
 const char *database_name(const struct database *d); /* for log lines */
 void database_touch(struct database *d);             /* it is not idle */
 void database_schedule(struct database *d);          /* it has work at the end of this turn */

@@ -154,6 +154,32 @@ uint64_t database_current_index(const struct database *d)
     return index > d->applied_index ? index : d->applied_index;
 }
 
+const struct queued_entry *database_slot_oldest(const struct database_slot *s)
+{
+    for (size_t i = s->first; i < s->end; i++)
+        if (!s->entries[i].skips)
+            return &s->entries[i];
+    return NULL;
+}
+
+uint64_t database_applied_index(const struct node *n)
+{
+    const struct list *slots = &n->request.route.slots;
+    uint64_t index = n->default_db->applied_index;
+
+    index = n->routed_index < index ? n->routed_index : index;
+    for (const struct list *l = slots->next; l != slots; l = l->next) {
+        const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
+        const struct queued_entry *q = database_slot_oldest(s);
+        if (!q || q->index > index || !s->record || s->not_before_ns)
+            continue;
+        if (!s->database || s->database->phase != NODE_OPEN ||
+            database_access_allows(s->database, USE_PROPOSE))
+            index = q->index - 1;
+    }
+    return index;
+}
+
 const char *database_name(const struct database *d)
 {
     return d->id == 0        ? WIRE_DEFAULT_DATABASE

@@ -54,10 +54,12 @@ static void transfer_leadership(struct node *n)
     uint64_t now_ns = env_now_ns(n->env), term = n->view.hard.term;
 
     if (n->view.role != RAFT_LEADER || n->view.transferring ||
-        n->default_db->request.writer.state != WRITER_IDLE ||
         (s->transfer_ns && s->transfer_term != term &&
          now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS))
         return;
+    EACH_DATABASE (n, d)
+        if (d->request.writer.state != WRITER_IDLE)
+            return;
     s->transfer_ns = now_ns;
     s->transfer_term = term;
     (void)raft_driver_step(n, &in); /* refused if there is no other voter */
@@ -72,6 +74,7 @@ static struct disk_use use_of(const struct database *d)
     const uint64_t all = db->page_count * WIRE_PAGE_BYTES + db->load_bytes_since_snapshot;
 
     return (struct disk_use){.changed = db->bytes_since_snapshot,
+                             .obstacles = d->request.apply.obstacle.text[0] != '\0',
                              .pending = 2 * (changed < all ? changed : all),
                              .memory = (db->page_count - db->freelist_count) * WIRE_PAGE_BYTES +
                                        db->wal_bytes};
@@ -86,6 +89,7 @@ void disk_reserve_count(struct database *d)
     sum->changed += now.changed - counted->changed;
     sum->pending += now.pending - counted->pending;
     sum->memory += now.memory - counted->memory;
+    sum->obstacles += now.obstacles - counted->obstacles;
     *counted = now;
 }
 
@@ -94,11 +98,23 @@ static uint64_t changed_bytes(const struct node *n)
     return use_of(n->default_db).changed + n->request.space.others.changed;
 }
 
-static bool memory_is_low(const struct node *n)
+static bool memory_exceeds(const struct node *n, uint64_t quarters)
 {
     return !n->config.db.on_disk && n->config.db.memory_bytes &&
            use_of(n->default_db).memory + n->request.space.others.memory >
-               n->config.db.memory_bytes / 4 * 3;
+               n->config.db.memory_bytes / 4 * quarters;
+}
+
+static bool memory_is_low(const struct node *n)
+{
+    return memory_exceeds(n, 3);
+}
+
+uint64_t disk_reserve_idle_ms(const struct node *n)
+{
+    const uint64_t ms = n->config.limits.database_idle_ms;
+
+    return ms > CHECK_MS && (memory_exceeds(n, 2) || n->request.space.low) ? CHECK_MS : ms;
 }
 
 uint64_t disk_reserve_pending(const struct node *n)
@@ -144,10 +160,10 @@ bool disk_reserve_awaits_member(struct node *n)
 
 /* A DELETE does not shrink the file, so its free pages count for most of the reserve. After the
  * disk was low, slightly more must be free. */
-static bool disk_is_low(const struct node *n)
+static bool disk_is_low(const struct node *n, uint64_t free_pages)
 {
     const struct disk_reserve *s = &n->request.space;
-    uint64_t unused = n->default_db->request.apply.state.freelist_count * WIRE_PAGE_BYTES;
+    uint64_t unused = free_pages * WIRE_PAGE_BYTES;
     uint64_t unused_max = s->reserve_bytes / 4 * 3;
 
     return s->free_bytes + (unused < unused_max ? unused : unused_max) <
@@ -167,7 +183,9 @@ static void check_done(struct env_job *job)
         s->reclaim = RECLAIM_IDLE;
     /* If the free space is unknown, a full disk is reported by the write itself. */
     if (s->reclaim == RECLAIM_IDLE)
-        s->low = s->run_known && disk_is_low(n);
+        s->low = s->run_known &&
+                 disk_is_low(
+                     n, n->catalog.count ? 0 : n->default_db->request.apply.state.freelist_count);
     if (s->low && !was_low)
         became_low(n);
     else if (!s->low && was_low)
@@ -230,8 +248,8 @@ void disk_reserve_check(struct node *n)
     struct disk_reserve *s = &n->request.space;
     struct log_writer *log = &n->replication.log;
     uint64_t bytes = changed_bytes(n);
-    bool lacks =
-        log->full || n->default_db->request.apply.obstacle.text[0] || disk_reserve_is_near(n);
+    bool lacks = log->full || s->others.obstacles ||
+                 n->default_db->request.apply.obstacle.text[0] || disk_reserve_is_near(n);
 
     /* The leader has checked the space for its entries before it made them. */
     log->keep_free_bytes =
@@ -266,12 +284,16 @@ static bool is_allowed(const struct log_entry *e)
 {
     enum { SQL_BYTES_MAX = 1024 * 1024 }; /* it is read on the LOOP */
     struct wire_cmd c;
+    struct wire_catalog_change change;
     struct slice sql;
     uint32_t params;
 
     if (wire_cmd_open(slice_of(e->payload, e->len), false, &c) != 0 || wire_cmd_loads(&c) ||
         c.kind == WIRE_CMD_QUERY || (c.flags & WIRE_CMD_MAINTENANCE))
         return true;
+    if (c.kind == WIRE_CMD_CATALOG)
+        return wire_catalog_change_get(c.body, &change) != 0 ||
+               change.operation != WIRE_CATALOG_CREATE;
     for (size_t bytes = 0; wire_cmd_next(&c, &sql, &params) == 0; bytes += sql.len)
         if (bytes + sql.len > SQL_BYTES_MAX || !adds_nothing(sql))
             return false;
@@ -290,6 +312,15 @@ static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
            c.load.at + wire_load_chunk_bytes(&c.load) > max;
 }
 
+/* With several databases, free pages count only for the one that has them. */
+static bool has_own_room(const struct node *n, const struct request_pending *req)
+{
+    if (!n->request.space.low || n->catalog.count == 0 || request_command(req) == WIRE_CMD_CATALOG)
+        return false;
+    const uint64_t free_pages = req->database->request.apply.state.freelist_count;
+    return free_pages > 0 && !disk_is_low(n, free_pages);
+}
+
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *req)
 {
     const struct log_entry *e = req->payload;
@@ -297,7 +328,9 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
 
     if (is_old(n, s->write_ns)) {
         s->write_ns = env_now_ns(n->env);
-        s->for_write = true;
+        s->for_write = !has_own_room(n, req);
+        if (memory_is_low(n) && req->database->id != 0) /* see check_done */
+            req->database->request.writer.needs_entry = true;
         if (!s->in_lane)
             check_start(n);
     }
@@ -306,7 +339,9 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
                "less";
     bool memory = memory_is_low(n);
     bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
-    if ((!disk && !memory) ||
+    if (request_command(req) == WIRE_CMD_CATALOG)     /* it passes no writer */
+        disk = s->low;
+    if (((!disk || has_own_room(n, req)) && !memory) ||
         (req->args.f.kind == WIRE_PAGES ? !request_pages_grow(req) : is_allowed(e)))
         return NULL;
     if (!memory && n->default_db->capture.cdc && n->default_db->capture.config->post)

@@ -33,6 +33,10 @@ enum database_use {
     USE_SCRUB = 1 << 8,          /* check stored pages */
 };
 
+#define DATABASE_DAMAGED_TEXT                                                                      \
+    "the database is damaged on this node, and is being repaired if another member has an intact " \
+    "copy; otherwise drop it, and create it from a backup"
+
 bool database_access_allows(const struct database *d, enum database_use use);
 const char *database_access_name(const struct database *d); /* for /status */
 
@@ -117,11 +121,12 @@ enum writer_state {
 };
 struct writer {
     enum writer_state state;
-    bool stopping;              /* writer_stop */
-    bool needs_entry;           /* also without writes: to end a series, or for a checkpoint */
-    bool had_requests;          /* the last batch was one of requests, so a transaction is next */
-    uint64_t proposed_index;    /* see struct db_batch */
-    uint64_t barrier_index;     /* nothing is executed before this entry is applied */
+    bool stopping;           /* writer_stop */
+    bool needs_entry;        /* also without writes: to end a series, or for a checkpoint */
+    bool repeats;            /* a write has lacked space, and is executed again after a snapshot */
+    bool had_requests;       /* the last batch was one of requests, so a transaction is next */
+    uint64_t proposed_index; /* see struct db_batch */
+    uint64_t barrier_index;  /* nothing is executed before this entry is applied */
     uint32_t unpublished_count; /* its entries that are proposed and not applied */
     uint64_t unpublished_bytes;
     uint32_t pause_ms; /* least time between the starts of two batches (catch_up.c) */
@@ -151,7 +156,7 @@ void writer_fini(struct database *d);
 void writer_end_of_turn(struct database *d);
 /* Raft has appended writer.proposal. The same step may end the leadership. */
 void writer_on_appended(struct database *d);
-void writer_on_step_down(struct database *d); /* also when the node stops */
+void writer_on_step_down(struct database *d); /* also at a stop, and for a repair */
 /* Before the shutdown: interrupts the running job; no other write starts. */
 void writer_stop(struct database *d);
 
@@ -191,11 +196,14 @@ struct auto_maintenance {
     bool busy;              /* an entry for maintenance is pending */
     uint64_t not_before_ns; /* next attempt of a VACUUM that had too little space */
     uint64_t free_bytes;    /* result of the job */
-    uint64_t vacuums;       /* number of them that were logged */
+    uint32_t closing_checks;
+    uint64_t vacuums; /* number of them that were logged */
 };
 
 void auto_maintenance_init(struct database *d);
 void auto_maintenance_start(struct database *d);
+/* Returns true if it has started what was due; the database then stays open. */
+bool auto_maintenance_before_close(struct database *d);
 void auto_maintenance_stop(struct database *d);
 void auto_maintenance_on_applied(struct database *d);
 
@@ -210,9 +218,10 @@ enum reclaim_step {
 };
 
 struct disk_use {
-    uint64_t changed; /* db_state.bytes_since_snapshot */
-    uint64_t pending; /* see disk_reserve_pending */
-    uint64_t memory;  /* if the database is in memory */
+    uint64_t changed;   /* db_state.bytes_since_snapshot */
+    uint64_t pending;   /* see disk_reserve_pending */
+    uint64_t memory;    /* if the database is in memory */
+    uint64_t obstacles; /* databases with log_apply.obstacle */
 };
 
 struct load_pace {
@@ -227,8 +236,8 @@ struct disk_reserve {
     const char *dir;
     bool in_lane;
     bool low;
-    bool for_write; /* a write has asked for the running job */
-    bool repeats;   /* a write has lacked space, and is executed again after a snapshot */
+    bool for_write;   /* a write has asked for the running job */
+    uint32_t repeats; /* writers with `repeats` */
     enum reclaim_step reclaim;
     bool awaits_member; /* the last result of disk_reserve_awaits_member */
     uint64_t member_index,
@@ -266,6 +275,8 @@ uint64_t disk_reserve_pending(const struct node *n);
 bool disk_reserve_awaits_member(struct node *n);
 /* Returns true if so little is free that log and WAL must be kept short. */
 bool disk_reserve_is_near(const struct node *n);
+/* Returns how long an idle database stays open: briefly if memory or disk space is short. */
+uint64_t disk_reserve_idle_ms(const struct node *n);
 /* Returns a text for the client if disk space or memory is too low for this write; else NULL. */
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *req);
 

@@ -36,6 +36,15 @@ bool read_freshness_check(const struct node *n, const struct request_pending *re
 
     if (req->args.freshness_ns == 0 || n->view.role == RAFT_LEADER)
         return true;
+    /* The last applied entry may be of another database, so the oldest one that waits decides. */
+    const struct queued_entry *q =
+        n->catalog.first_index && req->database ? database_slot_oldest(req->database->slot) : NULL;
+    if (q) {
+        f.applied_wall_ns = env_wall_ns(n->env);
+        f.appended_wall_ns = q->entry && q->entry->kind == RAFT_ENTRY_NORMAL
+                                 ? wire_cmd_wall_ns(slice_of(q->entry->payload, q->entry->len))
+                                 : 0;
+    }
     return read_freshness_allows(&f, (uint64_t)req->args.freshness_ns, req->args.freshness_strict);
 }
 

@@ -440,7 +440,10 @@ void request_read_start(struct request_pending *req, bool classify)
     ASSERT(!req->in_lane);
     req->state = classify ? REQUEST_CLASSIFY : REQUEST_READ;
     if (!database_access_allows(req->database, USE_READ_QUEUE)) {
-        request_pending_fail(req, ERR_NOT_READY, "the database of this node is being repaired");
+        request_pending_fail(req, ERR_NOT_READY,
+                             req->database->id != 0
+                                 ? DATABASE_DAMAGED_TEXT
+                                 : "the database of this node is being repaired");
         return;
     }
     request_pending_set_timeout(req, req->until_ns);

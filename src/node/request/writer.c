@@ -166,6 +166,13 @@ static void request_refuse(struct database *d, struct request_pending *req)
                               writer->why.text);
 }
 
+static void repeats_set(struct database *d, bool repeats)
+{
+    d->node->request.space.repeats -= d->request.writer.repeats;
+    d->node->request.space.repeats += repeats;
+    d->request.writer.repeats = repeats;
+}
+
 /* Nothing was changed. The first request has the blame, or all that were executed. */
 static void job_failed(struct database *d)
 {
@@ -181,14 +188,14 @@ static void job_failed(struct database *d)
     bool interrupted = writer->lost || writer->rc == ERR_CORRUPT ||
                        (writer->stopping && writer->rc == ERR_CANCELED);
     struct disk_reserve *space = &d->node->request.space;
-    space->repeats = writer->rc == ERR_NOSPC && !space->repeats && !interrupted &&
-                     writer->count > 0 && !writer->batch.has_entry &&
-                     writer->writes[0].step == WIRE_STEP_NONE;
+    repeats_set(d, writer->rc == ERR_NOSPC && !writer->repeats && !interrupted &&
+                       writer->count > 0 && !writer->batch.has_entry &&
+                       writer->writes[0].step == WIRE_STEP_NONE);
     if (writer->rc == ERR_NOSPC)
         space->reclaim = RECLAIM_RUNNING;
-    give_back(writer, interrupted || space->repeats ? 0
-                      : writer->batch.has_entry     ? writer->batch.done
-                                                    : 1);
+    give_back(writer, interrupted || writer->repeats ? 0
+                      : writer->batch.has_entry      ? writer->batch.done
+                                                     : 1);
     while (writer->count > 0)
         request_refuse(d, writer->requests[--writer->count]);
 }
@@ -229,7 +236,7 @@ static void job_done(struct env_job *job)
     if (writer->executes && writer->count > 0) /* only the first write of a batch can take long */
         request_running_log_slow(writer->requests[0], "write",
                                  holder->idle_ns - writer->started_ns);
-    d->node->request.space.repeats &= writer->rc == ERR_NOSPC || writer->count == 0;
+    repeats_set(d, writer->repeats && (writer->rc == ERR_NOSPC || writer->count == 0));
     if (!ok)
         job_failed(d);
     else
@@ -489,12 +496,13 @@ void writer_on_step_down(struct database *d)
 {
     struct writer *writer = &d->request.writer;
 
-    ASSERT(d->node->view.role != RAFT_LEADER || d->phase != NODE_OPEN);
+    ASSERT(d->node->view.role != RAFT_LEADER || d->phase != NODE_OPEN ||
+           !database_access_allows(d, USE_PROPOSE));
     job_interrupt(writer);
     env_timer_disarm(&writer->pause);
     writer->pause_ms = 0;
     writer->lost = true;
-    d->node->request.space.repeats = false;
+    repeats_set(d, false);
     writer->needs_entry = false;
     writer->barrier_index = writer->unpublished_bytes = writer->unpublished_count = 0;
     writer_holder_end(d);

@@ -6,11 +6,15 @@
  *   ─► install the snapshot of `default`, which deletes the log
  *
  * So Raft learns of the snapshot only when all databases contain its entries durably. Until then some
- * are ahead of the log, also after a crash; they skip the entries that they contain. */
+ * are ahead of the log, also after a crash; they skip the entries that they contain.
+ *
+ * A database that is damaged on the senders does not prevent this for long: it becomes damaged here too,
+ * and repair.c continues to ask for it. */
 #include "node_int.h"
 #include <rq/util/endian.h>
 
 enum { ASK_MS = 2000, AGAIN_MS = 200, LOG_MS = 10 * 1000 };
+enum { DAMAGE_AGAIN_MS = 2000, DAMAGE_WAIT_MS = 30 * 1000 };
 
 /* Returns true if no entry of another database is lost when a snapshot with this index is installed. */
 static bool is_covered(const struct node *n, uint64_t index, uint64_t term)
@@ -90,17 +94,52 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
 
 /* ---- the databases --------------------------------------------------------------------------- */
 
+/* The record then demands a snapshot that the files do not have, so a restart also finds the damage. */
+static void database_give_up(struct database *d, uint64_t index)
+{
+    struct database_slot *s = d->slot;
+
+    if (d->snapshot.receiver.active || d->request.apply.busy || d->request.apply.load.busy ||
+        d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE)
+        return;
+    (void)d->events->damaged(d, "it is out of date, and no member has sent an intact copy");
+    d->snapshot.repair.sender_damaged = false;
+    s->record->database.local.stored_index = d->opening.least_index = index;
+    s->unsaved_index = s->routed_index > index ? index + 1 : 0;
+    database_slot_trim(s, index);
+}
+
+/* After a failed transfer, any member may be asked. */
+static raft_id source_choose(const struct database *d)
+{
+    struct node *n = d->node;
+    const struct wire_conf *conf = node_conf(n);
+    const raft_id id = d->snapshot.receiver.over && conf && conf->count > 0
+                           ? conf->members[env_random_u64(n->env) % conf->count].id
+                           : n->id;
+
+    return id != n->id && peer_conns_to(n, id) ? id : n->snapshot.fetch.from;
+}
+
 /* Takes the next step towards a stored snapshot with this index. */
 static void database_fetch(struct database *d, uint64_t index)
 {
     const struct log_apply *a = &d->request.apply;
     const bool is_usable = !d->snapshot.repair.exclusive;
+    const struct snapshot_receiver *receiver = &d->snapshot.receiver;
+    struct catalog_fetch *f = &d->node->snapshot.fetch;
+    const uint64_t now_ns = env_now_ns(d->env);
+    const uint64_t again_ms = receiver->met_damage ? DAMAGE_AGAIN_MS : AGAIN_MS;
 
+    if (receiver->met_damage && f->damage_ns == 0)
+        f->damage_ns = now_ns;
     if (is_usable && a->state.complete_index >= index) {
         (void)catalog_save_snapshot(d);
+    } else if (receiver->met_damage && now_ns - f->damage_ns >= DAMAGE_WAIT_MS * ENV_MS_NS) {
+        database_give_up(d, index);
     } else if ((!is_usable || database_slot_is_empty(d->slot) || a->obstacle.text[0]) &&
-               env_now_ns(d->env) - d->snapshot.receiver.began_ns >= AGAIN_MS * ENV_MS_NS) {
-        snapshot_receive_start(d, d->node->snapshot.fetch.from,
+               now_ns - receiver->began_ns >= again_ms * ENV_MS_NS) {
+        snapshot_receive_start(d, source_choose(d),
                                index > d->applied_index ? index : d->applied_index + 1);
     }
 }

@@ -9,6 +9,7 @@
 #include "node_int.h"
 
 enum { RETRY_MS = 1000, PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
+enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
 
 void catalog_save_note(struct database *d)
 {
@@ -25,6 +26,9 @@ void catalog_save_note(struct database *d)
     }
     if (s->unsaved_index && stored >= s->unsaved_index)
         s->unsaved_index = stored >= s->routed_index ? 0 : stored + 1;
+    const struct queued_entry *next = stored == d->applied_index ? database_slot_oldest(s) : NULL;
+    if (next && s->unsaved_index)
+        s->unsaved_index = next->index;
     local->bytes = state->page_count * WIRE_PAGE_BYTES;
     local->written_ns = state->entry_wall_ns;
 }
@@ -34,13 +38,115 @@ void catalog_save_demand(struct node *n)
     if (n->catalog.first_index == 0)
         return;
     n->snapshot.catalog.demanded_index = n->routed_index;
+    n->snapshot.catalog.is_blocked = false;
     n->request.route.bytes = 0;
     n->events->databases_changed(n);
 }
 
 bool catalog_save_is_pending(const struct node *n)
 {
-    return n->snapshot.catalog.demanded_index > n->snapshot.catalog.durable_index;
+    const struct catalog_save *s = &n->snapshot.catalog;
+
+    return s->demanded_index > s->durable_index && !s->is_blocked;
+}
+
+const char *catalog_save_obstacle(const struct database_slot *s)
+{
+    const struct database *d = s->database;
+
+    if (s->not_before_ns)
+        return "it cannot be opened";
+    if (!d || d->phase != NODE_OPEN)
+        return NULL;
+    if (d->snapshot.repair.exclusive)
+        return "it is damaged";
+    if (d->request.access == ACCESS_STALLED)
+        return d->snapshot.replace.stall.text;
+    if (d->request.apply.obstacle.text[0])
+        return d->request.apply.obstacle.text;
+    return d->snapshot.take.obstacle.text[0] ? d->snapshot.take.obstacle.text : NULL;
+}
+
+/* ---- a snapshot of all databases ------------------------------------------------------------- */
+
+static void manual_reply(struct node *n, int rc, const char *why)
+{
+    const struct catalog_manual m = n->snapshot.catalog.manual;
+
+    n->snapshot.catalog.manual = (struct catalog_manual){0};
+    if (m.done)
+        m.done(m.ctx, rc, why);
+}
+
+static void manual_continue(void *node, int rc, const char *why)
+{
+    struct node *n = node;
+
+    if (rc && rc != ERR_EXISTS) {
+        manual_reply(n, rc, why);
+        return;
+    }
+    n->snapshot.catalog.manual.index = n->routed_index;
+    catalog_save_demand(n);
+}
+
+static void manual_check(struct node *n)
+{
+    const struct catalog_save *s = &n->snapshot.catalog;
+
+    if (s->manual.index && s->durable_index >= s->manual.index)
+        manual_reply(n, 0, "");
+    else if (s->manual.index && (s->is_blocked || s->rc))
+        manual_reply(n, ERR_BUSY,
+                     s->rc ? "the catalog of databases cannot be written"
+                           : "a database cannot take a snapshot: see store.snapshot in /status");
+}
+
+int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
+{
+    struct catalog_save *s = &n->snapshot.catalog;
+
+    if (n->phase != NODE_OPEN || n->catalog.first_index == 0)
+        return snapshot_take_manual(n, trailing, done, ctx);
+    const int rc =
+        s->manual.done ? ERR_BUSY : snapshot_take_manual(n, trailing, manual_continue, n);
+    if (rc && (rc != ERR_EXISTS || s->durable_index >= n->routed_index))
+        return rc;
+    s->manual = (struct catalog_manual){.done = done, .ctx = ctx};
+    if (rc)
+        manual_continue(n, 0, "");
+    return 0;
+}
+
+void catalog_save_stop(struct node *n)
+{
+    manual_reply(n, ERR_CANCELED, "the node is stopping");
+}
+
+/* A follower applies nothing meanwhile, so only applied entries are awaited. The wait is short,
+ * because a snapshot may be behind a long write. */
+bool catalog_save_reclaim(struct node *n)
+{
+    struct catalog_save *s = &n->snapshot.catalog;
+    const uint64_t now_ns = env_now_ns(n->env);
+
+    if (n->phase != NODE_OPEN || n->catalog.first_index == 0 ||
+        (s->reclaim_index == 0 && now_ns < s->reclaim_ns))
+        return false;
+    if (s->reclaim_index == 0) {
+        s->reclaim_index = database_applied_index(n);
+        s->reclaim_ns = now_ns + RECLAIM_WAIT_MS * ENV_MS_NS;
+        s->default_index = s->reclaim_index;
+        catalog_save_demand(n);
+    }
+    const bool is_done = s->durable_index >= s->reclaim_index &&
+                         n->default_db->snapshot.stored.index >= s->reclaim_index;
+    s->reclaim_ns = is_done ? 0 : s->reclaim_ns;
+    if (is_done || (!s->is_blocked && now_ns < s->reclaim_ns))
+        return !is_done;
+    s->reclaim_index = 0;
+    s->reclaim_ns = now_ns + RECLAIM_PAUSE_MS * ENV_MS_NS;
+    return false;
 }
 
 /* ---- the job --------------------------------------------------------------------------------- */
@@ -78,6 +184,8 @@ static void store_done(struct env_job *job)
     buf_fini(&s->encoded);
     mem_free(s->ids);
     s->ids = NULL;
+    if (n->phase == NODE_OPEN && n->default_db->snapshot.install.step == INSTALL_IDLE)
+        log_compact(n, s->compact_index);
     n->events->databases_changed(n);
     n->events->job_ended(n);
 }
@@ -110,6 +218,9 @@ static void store_start(struct node *n, uint64_t saved_index)
     }
     if (s->has_dropped)
         ids_collect(n);
+    s->total_bytes = 0;
+    for (uint32_t i = 0; i < n->catalog.count; i++)
+        s->total_bytes += n->catalog.by_id[i]->database.local.bytes;
     n->request.route.changed = false;
     s->run_saved_index = saved_index;
     s->busy = true;
@@ -140,7 +251,7 @@ static uint64_t snapshots_start(struct node *n)
 {
     const struct log_route *r = &n->request.route;
     uint64_t index = n->routed_index;
-    uint32_t running = 0;
+    uint32_t running = 0, demanded = 0, blocked = 0;
 
     for (struct list *l = r->slots.next; l != &r->slots; l = l->next) {
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
@@ -150,7 +261,12 @@ static uint64_t snapshots_start(struct node *n)
         if (s->database && s->unsaved_index <= n->snapshot.catalog.demanded_index &&
             running < NODE_PARALLEL_DATABASES)
             running += catalog_save_snapshot(s->database);
+        if (s->unsaved_index <= n->snapshot.catalog.demanded_index) {
+            demanded++;
+            blocked += catalog_save_obstacle(s) != NULL;
+        }
     }
+    n->snapshot.catalog.is_blocked = blocked > 0 && blocked == demanded;
     if (index < n->snapshot.fetch.fetched_index)
         index = n->snapshot.fetch.fetched_index;
     return index > r->saved_index ? index : r->saved_index;
@@ -163,8 +279,20 @@ static bool log_is_long(const struct node *n)
 
     return bytes >= n->config.limits.databases_log_bytes ||
            (bytes > 0 && disk_reserve_is_near(n) &&
-            (space->low || n->replication.log.full ||
+            (space->low || space->others.obstacles || n->replication.log.full ||
              bytes + space->others.changed > space->reserve_bytes / 4));
+}
+
+/* Returns true if something waits for a stored catalog with this saved index. */
+static bool is_awaited(const struct node *n, uint64_t index)
+{
+    const struct catalog_save *s = &n->snapshot.catalog;
+    const uint64_t awaited[] = {s->demanded_index, s->manual.index, s->reclaim_index};
+
+    for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++)
+        if (s->durable_index < awaited[i] && awaited[i] <= index)
+            return true;
+    return s->durable_index == 0 || (s->has_dropped && disk_reserve_is_near(n));
 }
 
 void catalog_save_progress(struct node *n)
@@ -173,9 +301,11 @@ void catalog_save_progress(struct node *n)
 
     if (n->catalog.first_index == 0)
         return;
-    if (log_is_long(n)) {
+    if (s->reclaim_index == 0 && log_is_long(n)) {
         catalog_save_demand(n);
         s->default_index = n->routed_index;
+        if (disk_reserve_is_near(n) && n->request.space.reclaim == RECLAIM_IDLE)
+            n->request.space.reclaim = RECLAIM_RUNNING;
     }
     if (n->default_db->snapshot.stored.index < s->default_index &&
         n->default_db->applied_index >= s->default_index)
@@ -185,12 +315,11 @@ void catalog_save_progress(struct node *n)
     const uint64_t index = snapshots_start(n);
     if (s->busy || index == 0) /* a new member can have the catalog before any entry */
         return;
-    const bool is_awaited =
-        s->durable_index == 0 || (catalog_save_is_pending(n) && index >= s->demanded_index);
+    manual_check(n);
     const bool is_useful = n->request.route.changed || s->has_dropped ||
                            (s->compact_index > s->durable_index && index > s->durable_index);
     const uint64_t pause_ms = PAUSE_MS + (uint64_t)n->catalog.count * PAUSE_MS_PER_DATABASE;
-    if ((is_awaited && s->rc == 0) ||
+    if ((is_awaited(n, index) && s->rc == 0) ||
         (is_useful && env_now_ns(n->env) - s->stored_ns >= pause_ms * ENV_MS_NS))
         store_start(n, index);
 }

@@ -1,7 +1,7 @@
 /* catch_up.c — what a leader does so that a member catches up although writes continue.
  *
  *   - It keeps the entries that a joining voter, or the last receiver of a snapshot, needs next. This
- *     ends when the log is larger than the database, or the disk is near its reserve.
+ *     ends when the log is larger than the databases, or the disk is near its reserve.
  *   - It slows the writer down while a joining voter makes progress but does not get closer. No
  *     batch waits longer than PAUSE_MAX_MS, and the attempt ends after GIVE_UP_MS without success.
  *
@@ -30,7 +30,11 @@ static bool joins(const struct node *n, raft_id id)
 static bool log_may_grow(const struct node *n)
 {
     uint64_t bytes = n->replication.log.stat.disk_bytes;
+    const uint64_t of_others = n->catalog.first_index ? n->snapshot.catalog.total_bytes +
+                                                            n->config.limits.databases_log_bytes
+                                                      : 0;
 
+    bytes -= bytes < of_others ? bytes : of_others;
     return n->view.role == RAFT_LEADER && !disk_reserve_is_near(n) && !n->replication.log.full &&
            (bytes < n->config.limits.snapshot_postponed_bytes ||
             bytes < n->default_db->request.apply.state.page_count * WIRE_PAGE_BYTES);

@@ -171,8 +171,10 @@ static void stalled_retry(struct database *d)
     snapshot_take_request(d);
     if (r->lacks_space && !r->task.queued)
         snapshot_tasks_submit(d, &r->task, ENV_LANE_READ, space_probe, space_probed);
-    if (d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
-        (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {
+    if (d->id != 0) {
+        repair_yield_leadership(d);
+    } else if (d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
+               (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {
         r->transfer_ns = now_ns;
         (void)raft_driver_step(d->node, &in); /* refused if there is no other voter */
     }

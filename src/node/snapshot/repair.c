@@ -10,10 +10,14 @@
  * when it has a valid database. The received snapshot must therefore include all entries that were
  * applied on this node. But a damaged node cannot take such a snapshot. If the sender is damaged too,
  * this node returns to an older one and applies its log again, as after a restart. It serves no read
- * until it has reached its former index. */
+ * until it has reached its former index.
+ *
+ * A leader repairs a database other than `default` without a transfer of leadership: it stops that
+ * writer, and receives a snapshot that contains all its proposals. */
 #include "node_int.h"
 
 enum { REPAIR_TRY_MS = 500, FOLLOWER_TRIES = 6 };
+enum { YIELD_PAUSE_MS = 10 * 1000, YIELD_PAUSE_MAX_MS = 3600 * 1000, YIELD_PAUSE_FACTOR = 4 };
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
 
@@ -73,7 +77,78 @@ static void leadership_offer(struct database *d)
     }
 }
 
+void repair_yield_leadership(struct database *d)
+{
+    struct repair *r = &d->snapshot.repair;
+    struct node *n = d->node;
+    const uint64_t now_ns = env_now_ns(d->env);
+
+    ASSERT(d->id != 0);
+    if (n->view.role != RAFT_LEADER || n->view.transferring ||
+        now_ns < r->yield_ns + r->yield_pause_ms * ENV_MS_NS ||
+        (n->snapshot.yield_ns && now_ns < n->snapshot.yield_ns + YIELD_PAUSE_MS * ENV_MS_NS))
+        return;
+    n->snapshot.yield_ns = r->yield_ns = now_ns;
+    if (r->yield_pause_ms < YIELD_PAUSE_MAX_MS)
+        r->yield_pause_ms = YIELD_PAUSE_FACTOR * (r->yield_pause_ms + YIELD_PAUSE_MS);
+    if (raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
+        env_warn(d->env, "store", "transferring leadership: the database %s makes no progress",
+                 database_name(d));
+}
+
+/* Returns true if the writer has left a series unfinished. Only a new term can end it. */
+static bool writer_silence(struct database *d)
+{
+    struct repair *r = &d->snapshot.repair;
+    const bool in_series = d->request.writer.needs_entry;
+
+    r->quiet_term = d->node->view.hard.term;
+    r->quiet_index = d->node->view.last_index;
+    r->led_tries = r->tries;
+    writer_on_step_down(d);
+    request_write_refuse_all(d, ERR_NOT_READY, d->request.write_refusal);
+    return in_series;
+}
+
 /* ---- attempts -------------------------------------------------------------------------------- */
+
+/* Returns the index of a snapshot that lacks nothing which this node has had or proposed. */
+static uint64_t index_needed(const struct database *d)
+{
+    const uint64_t proposed =
+        d->node->view.role == RAFT_LEADER ? d->snapshot.repair.quiet_index : 0;
+    const uint64_t index =
+        d->applied_index > d->opening.least_index ? d->applied_index : d->opening.least_index;
+
+    return index > proposed ? index : proposed;
+}
+
+static void leader_try(struct database *d)
+{
+    struct repair *r = &d->snapshot.repair;
+    const bool in_series = r->quiet_term != d->node->view.hard.term && writer_silence(d);
+
+    if (d->snapshot.receiver.active || d->snapshot.install.step != INSTALL_IDLE)
+        return;
+    const raft_id from = source_choose(d);
+    if (in_series || r->tries > r->led_tries + REPAIR_LEADER_TRIES)
+        repair_yield_leadership(d);
+    if (from == 0 || d->node->view.transferring)
+        return;
+    r->tries++;
+    snapshot_receive_start(d, from, index_needed(d));
+}
+
+bool repair_may_pause(const struct database *d)
+{
+    const struct repair *r = &d->snapshot.repair;
+    const struct node *n = d->node;
+
+    return r->exclusive && (r->tries > REPAIR_LEADER_TRIES + 1 || !repair_possible(n)) &&
+           d->snapshot.install.step == INSTALL_IDLE &&
+           (n->view.role != RAFT_LEADER ||
+            repair_is_quiet_after(r, n->view.hard.term, n->routed_index));
+}
 
 static void tried(struct env_timer *timer)
 {
@@ -83,9 +158,14 @@ static void tried(struct env_timer *timer)
     ASSERT(d->snapshot.repair.active);
     ASSERT(d->phase == NODE_OPEN);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
+    if (d->id != 0 && d->snapshot.repair.exclusive) /* these requests have no timeout */
+        request_write_fail_through(d, d->node->request.route.target, ERR_LEADERSHIP_LOST,
+                                   "the database of this node is damaged");
     if (!d->snapshot.repair.exclusive) {
         d->snapshot.repair.tries++;
         snapshot_take_rewrite_all(d);
+    } else if (d->node->view.role == RAFT_LEADER && d->id != 0) {
+        leader_try(d);
     } else if (d->node->view.role == RAFT_LEADER) {
         env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
         leadership_offer(d);
@@ -99,8 +179,7 @@ static void tried(struct env_timer *timer)
         if (goes_back && d->snapshot.stored.index == 0)
             snapshot_install_empty(d);
         else
-            snapshot_receive_start(d, from,
-                                   goes_back ? d->snapshot.stored.index : d->applied_index);
+            snapshot_receive_start(d, from, goes_back ? d->snapshot.stored.index : index_needed(d));
     }
 }
 
@@ -119,9 +198,12 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
     r->exclusive = exclusive;
     access_state_update(d);
     r->tries = r->led_tries = r->offers = 0;
+    r->quiet_term = r->quiet_index = 0;
     r->sender_damaged = false;
     r->since_ns = env_wall_ns(d->env);
     (void)err_set(&r->text, ERR_CORRUPT, "%s", text);
+    if (d->id != 0)
+        env_error(d->env, "repair", "the database %s is damaged", database_name(d));
     env_error(d->env, "repair", "%s", text);
     env_error(d->env, "repair", "%s",
               exclusive

@@ -5,10 +5,13 @@
  * gets a step every second, and a pause after each pass. Damage is logged and repaired.
  *
  * After a start, the time of day determines the first page. So a node that is restarted more often
- * than a pass takes still reads all pages. */
+ * than a pass takes still reads all pages.
+ *
+ * The other databases may be closed, so a round opens them one at a time, each for one pass. */
 #include "node_int.h"
 
 enum { STEP_PAGES = 64, STEP_PAGES_MAX = 1024, STEP_MIN_MS = 10, PAUSE_MAX_S = 3600 };
+enum { VISIT_MIN_MS = 500, FEW_PLACES = 8 };
 
 static uint64_t lower(uint64_t a, uint64_t b)
 {
@@ -114,4 +117,84 @@ void scrub_stop(struct database *d)
 {
     if (d->snapshot.scrub.task.database)
         env_timer_disarm(&d->snapshot.scrub.timer);
+}
+
+/* ---- closed databases ------------------------------------------------------------------------ */
+
+bool scrub_keeps_open(const struct database *d)
+{
+    const struct node *n = d->node;
+
+    return n->snapshot.scrub.step != VISIT_NONE && n->snapshot.scrub.id == d->id &&
+           (n->config.limits.open_databases > FEW_PLACES || list_empty(&n->request.route.wanted));
+}
+
+/* Half of the interval is shared equally, the other half by size. */
+static void visit_begin(struct node *n)
+{
+    struct scrub_round *r = &n->snapshot.scrub;
+    const struct catalog *c = &n->catalog;
+    const uint64_t share_ms =
+        lower(n->config.snapshot.scrub_ms / 2 / c->count, PAUSE_MAX_S * UINT64_C(1000));
+    const uint64_t period_ns = (share_ms > VISIT_MIN_MS ? share_ms : VISIT_MIN_MS) * ENV_MS_NS;
+    const uint64_t now_ns = env_now_ns(n->env);
+
+    r->began_ns = r->began_ns ? r->began_ns : now_ns;
+    if (now_ns - r->began_ns < period_ns)
+        return;
+    const uint64_t at =
+        r->id ? catalog_seek_id(c, r->id + 1) : (uint64_t)env_wall_ns(n->env) / period_ns;
+    struct catalog_record *record = c->by_id[at % c->count];
+    *r = (struct scrub_round){.id = record->database.id, .began_ns = now_ns};
+    if (record->database.local.stored_index == 0)
+        return;
+    r->step = VISIT_OPENING;
+    if (!record->ctx) {
+        r->used_ns = now_ns;
+        (void)database_slot_want(n, record);
+    }
+}
+
+static void visit_read(struct database *d)
+{
+    struct scrub_round *r = &d->node->snapshot.scrub;
+    struct scrub *s = &d->snapshot.scrub;
+    const double bytes = (double)d->slot->record->database.local.bytes;
+    const double share = bytes / (2 * (double)d->node->snapshot.catalog.total_bytes + bytes + 1);
+
+    r->step = VISIT_READING;
+    r->used_ns = r->used_ns ? d->used_ns : 0;
+    if (s->passes > 0)
+        return;
+    s->end_ns = env_now_ns(d->env) +
+                (uint64_t)(share * (double)d->node->config.snapshot.scrub_ms) * ENV_MS_NS;
+    if (!s->task.queued)
+        env_timer_arm(&s->timer, 0);
+}
+
+void scrub_round_check(struct node *n)
+{
+    struct scrub_round *r = &n->snapshot.scrub;
+
+    if (r->step == VISIT_NONE) {
+        if (n->config.snapshot.scrub_ms && n->catalog.count > 0)
+            visit_begin(n);
+        return;
+    }
+    const struct catalog_record *record = catalog_find_id(&n->catalog, r->id);
+    const struct database_slot *slot = record ? record->ctx : NULL;
+    struct database *d = database_find_open(n, r->id);
+    if (!slot || slot->not_before_ns) {
+        r->step = VISIT_NONE;
+    } else if (d && r->step == VISIT_OPENING) {
+        visit_read(d);
+    } else if (d && (d->snapshot.scrub.end_ns == 0 || d->snapshot.scrub.passes > 0 ||
+                     d->snapshot.repair.active)) {
+        r->step = VISIT_NONE;
+        if (d->used_ns != r->used_ns)
+            return;
+        d->used_ns -= lower(d->used_ns, n->config.limits.database_idle_ms * ENV_MS_NS);
+        list_remove(&d->idle_link);
+        list_push_front(&n->databases.by_use, &d->idle_link);
+    }
 }

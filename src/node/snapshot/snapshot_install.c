@@ -229,7 +229,10 @@ static void readers_close(struct snapshot_task *t)
 /* Returns the index of the oldest snapshot that may replace a damaged database (repair.c). */
 static uint64_t repair_index_min(const struct database *d)
 {
-    return d->snapshot.repair.sender_damaged ? d->snapshot.stored.index : d->applied_index;
+    const uint64_t index =
+        d->snapshot.repair.sender_damaged ? d->snapshot.stored.index : d->applied_index;
+
+    return index > d->opening.least_index ? index : d->opening.least_index;
 }
 
 /* Continues when nothing uses the old database. If a snapshot of this node is stalled, the received
@@ -246,6 +249,9 @@ void snapshot_install_progress(struct database *d)
     /* The damage may be in a page that was intact when it was compared. */
     bool unverified =
         install->in_place && d->snapshot.receiver.repairs_begun != d->node->counters.repairs_begun;
+    bool leads =
+        d->node->view.role == RAFT_LEADER &&
+        !repair_is_quiet_after(&d->snapshot.repair, d->node->view.hard.term, install->index);
 
     if (install->step != INSTALL_WAIT || d->phase != NODE_OPEN ||
         d->snapshot.replace.step != REPLACE_IDLE || d->request.apply.busy ||
@@ -261,8 +267,8 @@ void snapshot_install_progress(struct database *d)
             d->env, "snapshot",
             "ignoring the snapshot of index %llu: its term is newer than the term of this node",
             (unsigned long long)install->index);
-    if ((install->receive && install->index == 0) || late || early ||
-        d->node->view.role == RAFT_LEADER || stalled || unverified)
+    if ((install->receive && install->index == 0) || late || early || leads || stalled ||
+        unverified)
         snapshot_tasks_submit(d, &install->task, ENV_LANE_READ, drop_run, dropped);
     else
         snapshot_tasks_submit(d, &install->task, ENV_LANE_READ, readers_close, readers_closed);

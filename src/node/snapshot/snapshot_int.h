@@ -154,6 +154,8 @@ void snapshot_take_begin(struct database *d);
 void snapshot_take_resume(struct database *d);
 void snapshot_take_request(struct database *d);
 void snapshot_take_rewrite_all(struct database *d);
+/* Like node_snapshot, but only for `default`. */
+int snapshot_take_manual(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx);
 void snapshot_take_cancel(struct database *d);
 /* Returns true if the snapshot in progress waits for something that this node does not control:
  * disk space, or the end of a read in another process. `obstacle` then names it. */
@@ -260,6 +262,7 @@ struct snapshot_receiver {
     bool storing;           /* the task processes chunk `next` */
     bool last_resort;       /* see struct wire_snapshot_req */
     bool may_revert;        /* the stored snapshot would be recent enough, if it were intact */
+    bool met_damage;        /* the sender has ended the last transfer, because it is damaged */
     bool needs_new_files;   /* another process has prevented a patch */
     bool complete, ready;   /* results of the job: all chunks are stored; it can be installed */
     uint64_t repairs_begun; /* the counter of the node, before the first page was described */
@@ -414,6 +417,9 @@ struct repair {
     uint32_t led_tries;  /* `tries` when this node was last the leader */
     uint32_t offers;     /* of its leadership, in this term */
     bool sender_damaged; /* a transfer has failed for that reason */
+    /* Not for `default`. As the leader of that term, it has proposed nothing after this index. */
+    uint64_t quiet_term, quiet_index;
+    uint64_t yield_ns, yield_pause_ms; /* of the last repair_yield_leadership */
     struct env_timer timer;
 };
 
@@ -427,6 +433,14 @@ struct scrub {
     uint64_t count, run_ns;          /* its pages and its duration */
     uint64_t at, left;               /* pages of the current pass */
     uint64_t pages, passes, damaged; /* totals since the start */
+};
+
+/* Visits the databases other than `default`, one at a time. */
+struct scrub_round {
+    uint64_t id; /* of the current or last one */
+    enum { VISIT_NONE, VISIT_OPENING, VISIT_READING } step;
+    uint64_t began_ns;
+    uint64_t used_ns; /* database.used_ns if it was opened for the visit; else 0 */
 };
 
 void repair_init(struct database *d);
@@ -445,11 +459,23 @@ static inline bool repair_is_last_resort(const struct repair *r)
 }
 /* Returns true if a transfer of leadership to this node is to be ignored. */
 bool repair_refuses_leadership(const struct database *d);
+/* For a database other than `default` that another leader might serve. A transfer interrupts the
+ * writes of all databases, so most calls do nothing. */
+void repair_yield_leadership(struct database *d);
+/* Returns true if the leader of that term may install a snapshot with that index. */
+static inline bool repair_is_quiet_after(const struct repair *r, uint64_t term, uint64_t index)
+{
+    return r->exclusive && r->quiet_term == term && index >= r->quiet_index;
+}
+/* Returns true if the database is damaged, and further attempts can wait until it is opened again. */
+bool repair_may_pause(const struct database *d);
 void repair_on_elected(struct database *d);
 void repair_finish(struct database *d);
 void repair_stop(struct database *d);
 void scrub_start(struct database *d);
 void scrub_stop(struct database *d);
+void scrub_round_check(struct node *n); /* at intervals */
+bool scrub_keeps_open(const struct database *d);
 
 /* ---- node_export.c --------------------------------------------------------------------------- */
 
@@ -481,6 +507,15 @@ struct catalog_save {
     uint64_t compact_index;  /* the log is compacted up to here once it may be */
     uint64_t stored_ns;      /* end of the last job */
     bool has_dropped;        /* there may be files to remove */
+    bool is_blocked;         /* only databases with an obstacle keep it from demanded_index */
+    uint64_t total_bytes;    /* of the databases, when the last job began */
+    uint64_t reclaim_index;  /* writes wait until it has reached this; 0: they do not */
+    uint64_t reclaim_ns;     /* the end of that wait, or of the pause after one that failed */
+    struct catalog_manual {  /* a call of node_snapshot */
+        node_done_fn *done;  /* NULL: none */
+        void *ctx;
+        uint64_t index; /* 0: the snapshot of `default` has not ended */
+    } manual;
     struct env_log_limit log;
     /* The job. */
     struct env_job job;
@@ -493,12 +528,18 @@ struct catalog_save {
 };
 
 void catalog_save_note(struct database *d); /* copies its state to its record */
-/* Makes the saved index reach the routed one. It is pending until that is durable. */
+/* Makes the saved index reach the routed one. It is pending until that is durable, or
+ * impossible for now. */
 void catalog_save_demand(struct node *n);
 bool catalog_save_is_pending(const struct node *n);
 /* Starts a snapshot, unless one has just failed. Returns true if one is likely to end soon. */
 bool catalog_save_snapshot(struct database *d);
 void catalog_save_progress(struct node *n);
+/* Returns why the database cannot take a snapshot of its entries; NULL: it can. */
+const char *catalog_save_obstacle(const struct database_slot *s);
+/* During RECLAIM_RUNNING: saves all databases. Returns true while writes should wait for that. */
+bool catalog_save_reclaim(struct node *n);
+void catalog_save_stop(struct node *n);
 
 struct catalog_fetch {
     uint64_t index, term; /* of the snapshot of `default` that waits; 0: none */
@@ -506,6 +547,7 @@ struct catalog_fetch {
     uint64_t next_id;       /* the databases before it are up to date */
     uint64_t fetched_index; /* all have their entries up to here */
     uint64_t failures;      /* of transfers, when the catalog was last requested */
+    uint64_t damage_ns;     /* when a sender was first found damaged; 0: none was */
     uint64_t ask_ns, logged_ns;
 };
 
@@ -535,6 +577,8 @@ struct database_snapshots {
 
 struct snapshot_module {
     struct catch_up catch_up;
+    struct scrub_round scrub;
+    uint64_t yield_ns; /* of any database, see struct repair */
     struct catalog_save catalog;
     struct catalog_fetch fetch;
     struct node_export exported;         /* the snapshot for the archive, and what the log keeps */

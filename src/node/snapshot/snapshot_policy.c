@@ -166,8 +166,10 @@ void snapshot_policy_reclaim(struct node *n)
         s->reclaim = RECLAIM_RUNNING;
         n->default_db->snapshot.policy.running_ns = now_ns;
         snapshot_take_request(n->default_db);
-    } else if (s->reclaim == RECLAIM_RUNNING && (hindered || !(running || shortens))) {
+    } else if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) &&
+               (hindered || !(running || shortens))) {
         s->reclaim = RECLAIM_ENDED;
+        n->snapshot.catalog.reclaim_index = 0;
     }
 }
 
@@ -178,7 +180,7 @@ bool snapshot_policy_final(struct database *d, void (*done)(void *ctx, int rc, c
     d->snapshot.take.final = true;
     return d->request.apply.state.bytes_since_snapshot > 0 &&
            d->snapshot.replace.step == REPLACE_IDLE &&
-           node_snapshot(d->node, d->node->config.snapshot.trailing, done, ctx) == 0;
+           snapshot_take_manual(d->node, d->node->config.snapshot.trailing, done, ctx) == 0;
 }
 
 void snapshot_policy_stop(struct database *d)

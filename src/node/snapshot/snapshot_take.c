@@ -108,9 +108,13 @@ static void step_start_throttled(struct snapshot_take *take, enum snapshot_step 
 
 /* ---- start and end --------------------------------------------------------------------------- */
 
+/* The WALs of many databases must not fill what is left of the disk. */
 static bool wal_is_long(const struct database *d)
 {
-    return d->live && d->request.apply.state.wal_used_bytes > d->node->config.db.wal_limit_bytes;
+    const bool is_short_of_space = d->id != 0 && disk_reserve_is_near(d->node);
+
+    return d->live && d->request.apply.state.wal_used_bytes >
+                          (is_short_of_space ? 0 : d->node->config.db.wal_limit_bytes);
 }
 
 static void apply_resume(struct database *d)
@@ -452,7 +456,7 @@ static void step_done(struct snapshot_task *t)
 
 /* ---- requests for a snapshot ----------------------------------------------------------------- */
 
-int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
+int snapshot_take_manual(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
 {
     struct snapshot_take *take = &n->default_db->snapshot.take;
 
@@ -460,7 +464,6 @@ int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *c
         return ERR_NOT_READY;
     if (take->manual.done)
         return ERR_BUSY;
-    catalog_save_demand(n);
     if (n->default_db->request.apply.state.complete_index == n->default_db->snapshot.stored.index &&
         snapshot_take_possible(n->default_db))
         return ERR_EXISTS;

@@ -1,0 +1,75 @@
+/* database_recovery.c — refuses raft/peers.json on a node whose catalog or databases contain entries
+ * that its log lacks, as after an interrupted catch-up. The new cluster would use these indexes
+ * again: the databases would skip its writes, and a new database could get the files of another one. */
+#include "node_int.h"
+#include <rq/util/hex.h>
+
+struct search {
+    struct node *node;
+    uint64_t ahead_index; /* 0: nothing was found */
+};
+
+static bool log_has(const struct node *n, uint64_t index, uint64_t term)
+{
+    uint32_t run = n->start.run_count;
+
+    while (run > 0 && n->start.runs[run - 1].first_index > index)
+        run--;
+    return index <= n->start.recovered.last_index &&
+           (run == 0 || n->start.runs[run - 1].term == term);
+}
+
+/* The stored catalog may be older than the files. A database without a valid record serves nothing. */
+static bool directory_visit(void *ctx, const char *name, const struct env_file_facts *facts)
+{
+    struct search *s = ctx;
+    struct node *n = s->node;
+    char dir[DB_PATH_MAX], path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
+    struct snapshot_place place = {
+        .lazy = true, .main_path = main_path, .live = n->config.db.on_disk};
+    struct snapshot_store *store = NULL;
+    struct err_text why;
+    uint64_t id;
+
+    if (facts->kind != ENV_KIND_DIRECTORY || strlen(name) != 2 * sizeof(id) ||
+        !hex_parse(slice_str(name), &id) || id == 0)
+        return true;
+    const struct catalog_record *record = catalog_find_id(&n->catalog, id);
+    place.durable_index = record ? record->database.local.stored_index : 0;
+    catalog_database_dir(n->dir, id, dir, sizeof(dir));
+    (void)snprintf(path, sizeof(path), "%s/snapshot", dir);
+    (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", dir);
+    if (snapshot_store_open_placed(n->env, path, &place, &store, &why) == ERR_IO)
+        env_halt(n->env, "a database cannot be opened: the machine failed");
+    const struct snapshot_metadata *m = store ? snapshot_store_now(store) : NULL;
+    if (m && !log_has(n, m->index, m->term))
+        s->ahead_index = m->index;
+    snapshot_store_close(store);
+    return s->ahead_index == 0;
+}
+
+int database_recovery_check(struct node *n)
+{
+    struct search s = {.node = n};
+    struct env_file_facts facts;
+    char path[DB_PATH_MAX + 32];
+
+    (void)snprintf(path, sizeof(path), "%s/raft/peers.json", n->dir);
+    if (env_file_stat(n->env, path, &facts) == ERR_NOT_FOUND)
+        return 0;
+    if (n->catalog.index > n->start.recovered.last_index)
+        s.ahead_index = n->catalog.index;
+    (void)snprintf(path, sizeof(path), "%s/databases", n->dir);
+    const int rc = s.ahead_index ? 0 : env_dir_scan(n->env, path, directory_visit, &s);
+    if (rc && rc != ERR_NOT_FOUND)
+        return err_set(&n->start.why, rc, "failed to recover node: %.300s: %s", path,
+                       err_text_of(rc));
+    if (s.ahead_index == 0)
+        return 0;
+    return err_set(
+        &n->start.why, ERR_INVALID,
+        "failed to recover node: it was catching up: %.150s contains entry %llu, which its "
+        "log lacks. Recover another node, and let this one join with an empty directory; "
+        "or restore a backup",
+        path, (unsigned long long)s.ahead_index);
+}

@@ -1,0 +1,471 @@
+/* test_database_faults.c — damage, a full disk, a slow member and a recovery, with several databases. */
+#include "node_databases.h"
+
+#define INSERT "INSERT INTO t VALUES(randomblob(20000))"
+
+static bool on_disk;
+
+static void configure(struct node_config *c)
+{
+    c->limits.open_databases = 4;
+    c->limits.database_idle_ms = 5000;
+    c->segment_bytes = 64 * 1024;
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    cluster_begin(3, on_disk, configure);
+    create("one", 1);
+    create("two", 2);
+    run_ms(200);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    stop_a();
+    world_destroy(t.world);
+    return 0;
+}
+
+static const struct wire_database *record_of(const struct server *s, const char *name)
+{
+    return &catalog_find(&s->node->catalog, slice_str(name))->database;
+}
+
+static struct database *one_of(const struct server *s)
+{
+    return database_find_open(s->node, record_of(s, "one")->id);
+}
+
+static const char *file_of_one(const char *name)
+{
+    static char path[128];
+
+    (void)snprintf(path, sizeof(path), "data/databases/%016llx/%s",
+                   (unsigned long long)record_of(&t.a, "one")->id, name);
+    return path;
+}
+
+static const char *main_file(void)
+{
+    return on_disk ? "db.sqlite" : "snapshot/0000000000000001.main";
+}
+
+static void flip(struct server *s, const char *name, uint64_t offset)
+{
+    assert_int_equal(sim_disk_flip(host_disk(s->host), file_of_one(name), offset, 5), 0);
+}
+
+static void records_damage(struct server *s)
+{
+    flip(s, "snapshot/record.a", 20);
+    flip(s, "snapshot/record.b", 20);
+}
+
+static void all_close(void)
+{
+    for (int i = 0; i < 3; i++)
+        RUN_UNTIL(!host_up(all[i]->host) || all[i]->node->databases.count == 0);
+    run_ms(2000);
+}
+
+static struct node_status status;
+
+static void status_now(struct env *e, void *node)
+{
+    (void)e;
+    node_status_get(node, &status);
+}
+
+static const struct node_status *status_of(struct server *s)
+{
+    assert_true(host_call(s->host, status_now, s->node));
+    return &status;
+}
+
+static void damage_now(struct env *e, void *database)
+{
+    (void)e;
+    assert_true(repair_on_damaged_database(database, "a test"));
+}
+
+static void snapshot_ended(void *result, int rc, const char *why)
+{
+    (void)why;
+    *(int *)result = rc;
+}
+
+static void snapshot_begin(struct env *e, void *result)
+{
+    (void)e;
+    assert_int_equal(node_snapshot(t.a.node, 0, snapshot_ended, result), 0);
+}
+
+static int snapshot(void)
+{
+    int rc = 1;
+
+    assert_true(host_call(t.a.host, snapshot_begin, &rc));
+    RUN_UNTIL(rc != 1);
+    return rc;
+}
+
+/* ---- damage ---------------------------------------------------------------------------------- */
+
+static void test_a_leader_repairs_a_database_and_keeps_leading(void **state)
+{
+    const uint64_t term = t.a.node->view.hard.term;
+    int64_t rows = 1;
+
+    (void)state;
+    for (uint64_t round = 0; round < 12; round++) { /* at each stage of a write */
+        struct call c = {.database = "one"};
+        submit(&c, &t.a, INSERT);
+        (void)world_run_for(t.world, round * round * 100 * 1000);
+        assert_true(host_call(t.a.host, damage_now, one_of(&t.a)));
+        rows_add("two", 1);
+        RUN_UNTIL(t.a.node->counters.repairs > round);
+        rows += 1 + (await(&c) != ERR_NOT_READY);
+        rows_add("one", 1);
+        expect_rows("one", rows);
+    }
+    assert_int_equal(t.a.node->view.hard.term, term);
+    assert_int_equal(repairs_begun(), 12);
+}
+
+static void test_a_repair_ends_a_series_of_the_leader(void **state)
+{
+    struct call c = {.database = "one"};
+
+    (void)state;
+    submit(&c, &t.a, "INSERT INTO t VALUES(randomblob(4000000))");
+    RUN_UNTIL(one_of(&t.a)->request.writer.needs_entry);
+    assert_true(host_call(t.a.host, damage_now, one_of(&t.a)));
+    RUN_UNTIL(t.a.node->counters.repairs == 1);
+    const bool written = await(&c) == 0;
+    rows_add("one", 1);
+    expect_rows("one", 2 + written);
+    assert_int_equal(repairs_begun(), 1);
+}
+
+static void test_lost_records_and_files_come_from_a_member(void **state)
+{
+    (void)state;
+    all_close();
+    records_damage(&t.a);
+    sim_disk_file_erase(host_disk(t.c.host), file_of_one("snapshot/record.a"));
+    sim_disk_file_erase(host_disk(t.c.host), file_of_one("snapshot/record.b"));
+    sim_disk_file_erase(host_disk(t.c.host), file_of_one("snapshot/journal"));
+    sim_disk_file_erase(host_disk(t.c.host), file_of_one(main_file()));
+    assert_int_equal(rows_of(&t.a, "one"), ERR_NOT_READY);
+    assert_int_equal(rows_of(&t.c, "one"), ERR_NOT_READY);
+    RUN_UNTIL(t.a.node->counters.repairs == 1 && t.c.node->counters.repairs == 1);
+    rows_add("one", 1);
+    all_restart();
+    expect_rows("one", 2);
+}
+
+static void test_a_database_that_nobody_has_stops_no_other(void **state)
+{
+    struct call c = {.database = "one"};
+
+    (void)state;
+    all_close();
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 1);
+    rows_add("two", 1);
+    t.b.node->config.snapshot.entries = 1;
+    rows_add("two", 1);
+    log_delete();
+    all_close();
+    records_damage(&t.a);
+    records_damage(&t.b);
+    const uint64_t term = t.a.node->view.hard.term;
+    submit(&c, &t.a, INSERT);
+    assert_int_equal(await(&c), ERR_NOT_READY);
+    assert_non_null(strstr(c.reply.text, "drop it"));
+    host_start(t.c.host, boot, &t.c);
+    run_ms(60000);
+    expect_rows("two", 4);
+    assert_in_range(t.a.node->view.hard.term, term, term + 4);
+    assert_true(status_of(&t.c)->ready);
+    assert_non_null(strstr(status_of(&t.a)->repair.text, "damaged databases: 1"));
+    all_restart();
+    expect_rows("one", ERR_NOT_READY); /* c must not serve its old copy */
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
+    all_close();
+    assert_int_equal(status_of(&t.a)->repair.state, NODE_WHOLE);
+}
+
+static void test_the_database_that_keeps_the_log_is_named(void **state)
+{
+    (void)state;
+    links_set(&t.a, false);
+    assert_true(host_call(t.a.host, damage_now, one_of(&t.a)));
+    assert_int_equal(snapshot(), ERR_BUSY);
+    run_ms(200);
+    assert_non_null(strstr(status_of(&t.a)->repair.text, "the log is kept from index"));
+    assert_true(was_logged("grows until the database one"));
+}
+
+static void test_damaged_databases_give_their_places_to_others(void **state)
+{
+    (void)state;
+    all_close();
+    for (int i = 0; i < 3; i++) {
+        all[i]->node->config.limits.open_databases = 1;
+        records_damage(all[i]);
+    }
+    expect_rows("one", ERR_NOT_READY);
+    expect_rows("two", 2);
+}
+
+/* ---- closed databases ------------------------------------------------------------------------ */
+
+static void test_the_scrub_reads_closed_databases(void **state)
+{
+    (void)state;
+    all_close();
+    flip(&t.c, main_file(), 3 * 4096 + 100);
+    t.c.node->config.snapshot.scrub_ms = 10000;
+    RUN_UNTIL(t.c.node->counters.repairs + t.c.node->counters.repaired_pages > 0);
+    RUN_UNTIL(t.c.node->databases.count == 0);
+    expect_rows("one", 1);
+}
+
+static void test_maintenance_reaches_a_database_that_is_open_briefly(void **state)
+{
+    (void)state;
+    assert_int_equal(write_to(&t.a, "one", "DELETE FROM t"), 0);
+    all_close();
+    const uint64_t bytes = record_of(&t.a, "one")->local.bytes;
+    t.a.node->config.maintenance.vacuum_interval_ms = 6000;
+    assert_int_equal(rows_of(&t.a, "one"), 0);
+    all_close();
+    assert_true(record_of(&t.c, "one")->local.bytes < bytes);
+}
+
+static void test_a_restart_in_another_mode_keeps_all_databases(void **state)
+{
+    (void)state;
+    for (int round = 1; round <= 4; round++) {
+        all_close();
+        rows_add("one", 1);
+        t.c.config.db.on_disk = round % 3 != on_disk;
+        t.c.config.db.path = round == 2 ? "other/db" : NULL;
+        all_restart();
+        expect_rows("one", 1 + round);
+        expect_rows("two", 2);
+        assert_int_equal(repairs_begun(), 0);
+    }
+}
+
+/* ---- space ----------------------------------------------------------------------------------- */
+
+static void test_a_drop_frees_a_full_disk(void **state)
+{
+    enum { DISK_BYTES = 8 * 1000 * 1000 };
+    int rows = 0, rc = 0;
+
+    (void)state;
+    for (int i = 0; i < 3; i++)
+        sim_disk_config(host_disk(all[i]->host))->quota_bytes = DISK_BYTES;
+    for (all_restart(); rc == 0; rows++)
+        rc = write_to(&t.a, rows % 2 ? "one" : "two", "INSERT INTO t VALUES(randomblob(50000))");
+    assert_int_equal(rc, ERR_NOSPC);
+    assert_in_range(rows * 50000, DISK_BYTES / 8 * 5, DISK_BYTES);
+    all_close();
+    for (int i = 0; i < 3; i++) {
+        struct sim_disk *disk = host_disk(all[i]->host);
+        sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + DISK_BYTES / 32;
+    }
+    run_ms(2000);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_CREATE, "three", ""), ERR_NOSPC);
+    run_ms(500);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
+    run_ms(1500);
+    create("three", 3);
+    expect_rows("three", 3);
+}
+
+static void test_idle_databases_leave_memory_that_is_short(void **state)
+{
+    (void)state;
+    t.a.node->config.db.memory_bytes = t.a.node->request.space.others.memory / 2;
+    run_ms(2000);
+    assert_int_equal(t.a.node->databases.count, on_disk ? 2 : 0);
+}
+
+/* ---- progress -------------------------------------------------------------------------------- */
+
+static void test_a_requested_snapshot_covers_all_databases(void **state)
+{
+    (void)state;
+    assert_int_equal(snapshot(), 0);
+    assert_true(record_of(&t.a, "one")->local.stored_index > 0);
+    assert_int_equal(t.a.node->view.snapshot_index, t.a.node->view.last_index);
+}
+
+static void stale_check(struct env *e, void *ctx)
+{
+    struct request_pending req = {.args = {.freshness_ns = ENV_S_NS / 2, .freshness_strict = true},
+                                  .database = one_of(&t.c)};
+
+    (void)e;
+    (void)ctx;
+    assert_false(read_freshness_check(t.c.node, &req));
+    req.database = t.c.node->default_db;
+    assert_true(read_freshness_check(t.c.node, &req));
+}
+
+static void test_a_slow_database_makes_its_node_late(void **state)
+{
+    const uint64_t index = t.a.node->view.last_index;
+
+    (void)state;
+    one_of(&t.c)->request.apply.paused = true;
+    rows_add("one", 1);
+    run_ms(1000);
+    rows_add("two", 1);
+    run_ms(200);
+    assert_int_equal(status_of(&t.c)->applied_index, index);
+    assert_false(node_has_caught_up(&status, status.term, status.commit_index));
+    assert_true(host_call(t.c.host, stale_check, NULL));
+    one_of(&t.c)->request.apply.paused = false;
+    run_ms(200);
+    assert_int_equal(status_of(&t.c)->applied_index, index + 2);
+}
+
+static void test_a_follower_does_not_store_far_more_than_it_applies(void **state)
+{
+    (void)state;
+    t.c.config.entry_cache_bytes = t.c.config.limits.wal_bytes = 200 * 1000;
+    t.c.config.db.wal_limit_bytes = 100 * 1000;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(2000);
+    one_of(&t.c)->request.apply.paused = true;
+    for (int i = 0; i < 40; i++, run_ms(50))
+        rows_add("one", 1);
+    assert_true(t.c.node->view.last_index + 10 < t.a.node->view.last_index);
+    one_of(&t.c)->request.apply.paused = false;
+    expect_everywhere("SELECT count(*) FROM t", 0);
+    expect_rows("one", 41);
+}
+
+static void test_a_member_catches_up_with_many_busy_databases(void **state)
+{
+    enum { COUNT = 12 };
+    char names[COUNT][8];
+    int writes = 0;
+
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    for (int i = 0; i < COUNT; i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "d%d", i);
+        create(names[i], 8);
+    }
+    log_delete();
+    t.a.node->config.limits.databases_log_bytes = t.a.node->config.limits.snapshot_postponed_bytes =
+        1000;
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    for (; !t.c.open || status_of(&t.c)->applied_index + 3 < t.a.node->view.last_index;
+         run_ms(30)) {
+        assert_int_equal(
+            write_to(&t.a, names[writes++ % COUNT], "INSERT INTO t VALUES(randomblob(300))"), 0);
+        assert_true(writes < 300);
+    }
+    assert_in_range(t.c.node->counters.installs, COUNT + 1, COUNT + 3);
+    expect_rows("d11", 8 + writes / COUNT);
+}
+
+/* ---- peers.json ------------------------------------------------------------------------------ */
+
+static void c_recover(void)
+{
+    static const char peers[] = "[{\"id\": \"c\", \"address\": \"c:4002\"}]";
+
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    links_set(&t.c, false);
+    sim_disk_file_put(host_disk(t.c.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
+    t.c.may_refuse = true;
+    host_start(t.c.host, boot, &t.c);
+    run_ms(5000);
+}
+
+static void test_a_recovery_keeps_all_databases(void **state)
+{
+    (void)state;
+    all_close();
+    rows_add("one", 1);
+    run_ms(200);
+    c_recover();
+    assert_int_equal(write_to(&t.c, "one", INSERT), 0);
+    assert_int_equal(rows_of(&t.c, "one"), 3);
+    assert_int_equal(rows_of(&t.c, "two"), 2);
+}
+
+static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
+{
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 1);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && t.c.node->counters.installs == 1);
+    c_recover();
+    assert_false(t.c.open);
+    assert_non_null(strstr(t.c.why, "it was catching up"));
+}
+
+static void test_damage_does_not_stop_a_single_node(void **state)
+{
+    (void)state;
+    all_close();
+    c_recover();
+    assert_int_equal(write_to(&t.c, "one", INSERT), 0);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    sim_disk_file_erase(host_disk(t.c.host), file_of_one(main_file()));
+    host_start(t.c.host, boot, &t.c);
+    run_ms(5000);
+    assert_int_equal(write_to(&t.c, "one", INSERT), ERR_NOT_READY);
+    assert_int_equal(write_to(&t.c, "two", INSERT), 0);
+    assert_true(status_of(&t.c)->ready);
+    assert_int_equal(status.repair.state, NODE_DAMAGED);
+    assert_int_equal(change(&t.c, WIRE_CATALOG_DROP, "one", ""), 0);
+    all_close();
+}
+
+int main(void)
+{
+#define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+    const struct CMUnitTest tests[] = {
+        T(test_a_leader_repairs_a_database_and_keeps_leading),
+        T(test_a_repair_ends_a_series_of_the_leader),
+        T(test_lost_records_and_files_come_from_a_member),
+        T(test_a_database_that_nobody_has_stops_no_other),
+        T(test_the_database_that_keeps_the_log_is_named),
+        T(test_damaged_databases_give_their_places_to_others),
+        T(test_the_scrub_reads_closed_databases),
+        T(test_maintenance_reaches_a_database_that_is_open_briefly),
+        T(test_a_restart_in_another_mode_keeps_all_databases),
+        T(test_a_drop_frees_a_full_disk),
+        T(test_idle_databases_leave_memory_that_is_short),
+        T(test_a_requested_snapshot_covers_all_databases),
+        T(test_a_slow_database_makes_its_node_late),
+        T(test_a_follower_does_not_store_far_more_than_it_applies),
+        T(test_a_member_catches_up_with_many_busy_databases),
+        T(test_a_recovery_keeps_all_databases),
+        T(test_a_node_that_was_catching_up_is_not_recovered),
+        T(test_damage_does_not_stop_a_single_node),
+    };
+    const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
+
+    on_disk = true;
+    return failed + cmocka_run_group_tests_name("on disk", tests, NULL, NULL);
+}
