@@ -250,6 +250,14 @@ int snapshot_update_seal(struct snapshot_store *store)
     return 0;
 }
 
+/* Thousands of small databases would otherwise take twice their size. */
+static uint64_t journal_kept(const struct snapshot_store *store)
+{
+    enum { LAZY_BYTES = 64 * 1024 };
+
+    return store->lazy.on ? LAZY_BYTES : (uint64_t)SNAPSHOT_JOURNAL_KEPT;
+}
+
 void snapshot_update_drop(struct snapshot_store *store)
 {
     uint64_t size = 0;
@@ -257,8 +265,8 @@ void snapshot_update_drop(struct snapshot_store *store)
     ASSERT(store->update.phase == SNAPSHOT_UPDATING);
     snapshot_load_drop(store);
     /* It may have filled the disk. If this fails, the space stays allocated. */
-    if (env_file_size(store->journal, &size) == 0 && size > SNAPSHOT_JOURNAL_KEPT)
-        (void)!env_file_truncate(store->journal, SNAPSHOT_JOURNAL_KEPT);
+    if (env_file_size(store->journal, &size) == 0 && size > journal_kept(store))
+        (void)!env_file_truncate(store->journal, journal_kept(store));
     snapshot_update_fini(store);
 }
 
@@ -433,8 +441,8 @@ static int update_finish(struct snapshot_store *store)
     /* Release the journal's disk space, except for the size that the next one probably needs: a
      * growing file makes the file system slow, and all syncs wait. The number in a valid record
      * shows that the journal was applied. */
-    if (rc == 0 && journal_bytes > SNAPSHOT_JOURNAL_KEPT)
-        rc = env_file_truncate(store->journal, SNAPSHOT_JOURNAL_KEPT);
+    if (rc == 0 && journal_bytes > journal_kept(store))
+        rc = env_file_truncate(store->journal, journal_kept(store));
     if (rc == 0)
         rc = env_file_write(store->journal, no_head, sizeof(no_head), 0);
     return rc ? ERR_IO : 0;

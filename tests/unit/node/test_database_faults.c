@@ -276,7 +276,7 @@ static void test_a_drop_frees_a_full_disk(void **state)
     for (all_restart(); rc == 0; rows++)
         rc = write_to(&t.a, rows % 2 ? "one" : "two", "INSERT INTO t VALUES(randomblob(50000))");
     assert_int_equal(rc, ERR_NOSPC);
-    assert_in_range(rows * 50000, DISK_BYTES / 8 * 5, DISK_BYTES);
+    assert_in_range(rows * 50000, DISK_BYTES / 10 * 7, DISK_BYTES);
     all_close();
     for (int i = 0; i < 3; i++) {
         struct sim_disk *disk = host_disk(all[i]->host);
