@@ -79,6 +79,18 @@ static bool parameters_are_known(const char *name)
     return true;
 }
 
+/* Two databases would commit separately. Locks do not show which ones a transaction changes, because
+ * BEGIN IMMEDIATE locks all. After an I/O error, SQLite rolls back the whole transaction. */
+static int journal_open(const char *name, sqlite3_file *file)
+{
+    const char *other = vfs_link_change_begin(name);
+
+    return other ? vfs_report(SQLITE_IOERR_WRITE, other, NULL,
+                              "a transaction cannot change two databases of a cluster: commit "
+                              "this one before changing the next")
+                 : vfs_journal_open(file);
+}
+
 static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int flags,
                     int *out_flags)
 {
@@ -98,7 +110,7 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
         return SQLITE_CANTOPEN;
     if (out_flags)
         *out_flags = flags;
-    return journal ? vfs_journal_open(file)
+    return journal ? journal_open(name, file)
                    : vfs_database_open(file, name, &options, flags & SQLITE_OPEN_READONLY);
 }
 

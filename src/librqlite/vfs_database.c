@@ -27,7 +27,6 @@ enum state {
 struct database {
     struct vfs_link link;
     struct remote *remote;
-    sqlite3 **db; /* the connection that uses the file; NULL: unknown */
     struct remote_busy_handler busy;
     enum state state;
     bool read_only;
@@ -124,7 +123,7 @@ static void writer_free(struct database *d)
 /* Returns true if a running statement writes any file of the connection. */
 static bool statement_writes(const struct database *d)
 {
-    for (sqlite3_stmt *s = NULL; d->db && (s = sqlite3_next_stmt(*d->db, s));)
+    for (sqlite3_stmt *s = NULL; d->link.db && (s = sqlite3_next_stmt(*d->link.db, s));)
         if (sqlite3_stmt_busy(s) && !sqlite3_stmt_readonly(s))
             return true;
     return false;
@@ -164,9 +163,9 @@ static int read_begin(struct database *d, bool for_writing)
 {
     int rc = snapshot_take(d, for_writing);
 
-    if (d->db && !d->has_digits)
-        (void)sqlite3_db_config(*d->db, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
-    d->has_digits = d->db != NULL;
+    if (d->link.db && !d->has_digits)
+        (void)sqlite3_db_config(*d->link.db, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
+    d->has_digits = d->link.db != NULL;
     if (rc == ERR_DENIED && for_writing) /* the statement may only write a temporary table */
         rc = snapshot_take(d, false);
     return rc ? lock_error(d, rc, false) : SQLITE_OK;
@@ -208,6 +207,7 @@ static int database_unlock(sqlite3_file *file, int level)
     /* Without a journal, SQLite's cache may still have the discarded changes. */
     d->cache_drops += d->state == STATE_FAILED || d->drops_cache ? 2 : 0;
     d->drops_cache = false;
+    vfs_link_change_end(&d->link);
     if (d->state != STATE_READING || level == SQLITE_LOCK_NONE)
         writer_free(d);
     d->state = level == SQLITE_LOCK_NONE || d->state == STATE_IDLE ? STATE_IDLE : STATE_READING;
@@ -386,7 +386,7 @@ static int database_control(sqlite3_file *file, int operation, void *argument)
     case SQLITE_FCNTL_PRAGMA:
         return pragma(d, argument);
     case SQLITE_FCNTL_PDB:
-        d->db = argument;
+        d->link.db = argument;
         d->has_digits = false;
         return SQLITE_OK;
     case SQLITE_FCNTL_BUSYHANDLER: /* a function and its argument */

@@ -27,7 +27,9 @@ struct vfs_link {
     struct list in_use;
     struct remote_link *link;
     const char *name, *journal, *wal; /* the pointers that SQLite uses for these files */
-    bool forked;                      /* call remote_link_forked before the next use */
+    sqlite3 **db;                     /* the connection that uses the file; NULL: unknown */
+    const sqlite3 *changer; /* that connection, while its transaction has changed the file */
+    bool forked;            /* call remote_link_forked before the next use */
 };
 /* Sets l->link to an idle link with these options, or to a new one. Returns as remote_link_create.
  */
@@ -37,6 +39,10 @@ void vfs_link_give(struct vfs_link *l, bool keep); /* it has no transaction */
 /* Returns true for the journal or the WAL of an open database on a cluster. A local file may have
  * the same name. */
 bool vfs_link_owns(const char *name);
+/* Notes that a transaction begins to change the database with this journal. Returns NULL; or the name
+ * of another database on a cluster that it has changed. */
+const char *vfs_link_change_begin(const char *journal);
+void vfs_link_change_end(struct vfs_link *l);
 bool vfs_link_any(void); /* returns true if a database on a cluster is open */
 
 /* ---- files ----------------------------------------------------------------------------------- */

@@ -8,8 +8,8 @@ import urllib.parse
 from .node import program
 
 
-def urls(nodes):
-    return ",".join(f"http://127.0.0.1:{node.http}" for node in nodes)
+def urls(nodes, database=None):
+    return ",".join(f"http://127.0.0.1:{node.http}" + (f"/databases/{database}" if database else "") for node in nodes)
 
 
 def library():

@@ -80,6 +80,14 @@ static int node_parse(struct slice url, struct link_options *out, struct err_tex
                       : 0;
 }
 
+/* Returns the end of the prefix that names a database; "": none. */
+static const char *database_of(const struct link_node *n)
+{
+    const char *part = strstr(n->prefix, "/databases/");
+
+    return part ? part : "";
+}
+
 static int duration_parse(const char *name, const char *text, uint64_t *out, struct err_text *why)
 {
     int64_t ns;
@@ -119,8 +127,12 @@ int link_options_parse(const struct remote_options *o, struct link_options *out,
                  ? node_parse(slice_of(url, strcspn(url, ",")), out, why)
                  : err_set(why, ERR_INVALID, "at most %d URLs are possible", LINK_NODES_MAX);
     bool tls = false;
-    for (uint32_t i = 0; i < out->config.node_count; i++)
+    for (uint32_t i = 0; i < out->config.node_count; i++) {
         tls |= out->nodes[i].tls;
+        /* Otherwise a failover would continue in another database. */
+        if (rc == 0 && strcmp(database_of(&out->nodes[i]), database_of(out->nodes)) != 0)
+            rc = err_set(why, ERR_INVALID, "all URLs must end with the same /databases/NAME");
+    }
     if (rc == 0 && o->ca_cert && o->ca_cert[0] && !tls)
         return err_set(why, ERR_INVALID, "a certificate authority needs a URL with https://");
     return rc;

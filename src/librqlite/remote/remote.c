@@ -12,6 +12,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 #include <rq/wire/sqlite_file.h>
 #include <stdlib.h>
 
@@ -498,7 +499,8 @@ static void error_note(struct remote *r, int status, struct slice text)
     else if (status / 100 == 3)
         (void)err_set(&r->error, 0,
                       "the server redirects (status %d): check the URL and its scheme", status);
-    else if (refusal_of(status) == ERR_PROTOCOL)
+    else if (refusal_of(status) == ERR_PROTOCOL &&
+             !(status == 404 && text_contains(text, "the database")))
         (void)err_set(&r->error, 0, "the server is no rqlited that supports librqlite (status %d)",
                       status);
     else

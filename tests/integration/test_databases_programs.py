@@ -1,0 +1,91 @@
+"""librqlite and `rqlite run` with several databases of one cluster."""
+import contextlib
+import sqlite3
+import subprocess
+import sys
+
+import pytest
+
+from harness import librqlite
+from harness.librqlite import urls
+
+
+def rows(node, name, sql):
+    return node.request("POST", f"/databases/{name}/db/request", [sql]).rows()
+
+
+def create(node, name, *statements):
+    assert node.request("PUT", f"/databases/{name}").status == 201
+    for sql in statements:
+        rows(node, name, sql)
+
+
+def connect(cluster, node, name):
+    return cluster.enter_context(contextlib.closing(librqlite.connect(urls([node], name))))
+
+
+def test_each_mapped_file_is_its_own_database(cluster):
+    node = cluster.start()
+    for name in "ab":
+        create(node, name)
+        with contextlib.closing(sqlite3.connect(f"{cluster.root}/{name}.db")) as db:
+            db.executescript(f"CREATE TABLE t(n); INSERT INTO t VALUES('{name}')")
+    script = """
+import sqlite3
+db = sqlite3.connect("a.db", isolation_level=None)
+db.executescript("ATTACH 'b.db' AS b; BEGIN IMMEDIATE; INSERT INTO b.t SELECT * FROM main.t; COMMIT; INSERT INTO main.t VALUES(1)")
+try:
+    db.executescript("BEGIN; DELETE FROM main.t; DELETE FROM b.t; COMMIT")
+except sqlite3.OperationalError:
+    assert not db.in_transaction
+    db.execute("INSERT INTO b.t VALUES(2)")
+"""
+    command = librqlite.run_command("a.db", urls([node], "a"), "--db", f"b.db={urls([node], 'b')}", "--import", sys.executable, "-c", script)
+    done = subprocess.run(command, cwd=cluster.root, capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and "a transaction cannot change two databases" in done.stderr, done.stderr
+    assert [rows(node, name, "SELECT group_concat(n) FROM t") for name in "ab"] == [[["a,1"]], [["b,a,2"]]]
+    assert node.rows("SELECT * FROM sqlite_schema") == []
+
+
+def test_wrong_names(cluster, capfd):
+    node = cluster.start()
+    for url, message in ((urls([node], "a"), "PUT /databases/a"), (f"{urls([node])},{urls([node], 'a')}", "all URLs must end with the same")):
+        with pytest.raises(sqlite3.OperationalError):
+            librqlite.connect(url)
+        assert message in capfd.readouterr().err
+
+
+@pytest.mark.parametrize("renames", [False, True])
+def test_pages_of_two_databases_with_one_name_are_not_mixed(cluster, renames):
+    def fill(name, value):
+        create(node, name, *(f"CREATE TABLE {table} AS SELECT '{value}' AS {value}" for table in "tuvwxyz"))
+
+    node = cluster.start()
+    fill("b", "second")
+    fill("a", "first")
+    idle, reader = connect(cluster, node, "a"), connect(cluster, node, "a")
+    reader.execute("BEGIN")
+    assert idle.execute("SELECT * FROM t").fetchall() == reader.execute("SELECT * FROM t").fetchall() == [("first",)]
+    assert node.request("DELETE", "/databases/a").status == 200
+    with pytest.raises(sqlite3.OperationalError):
+        idle.execute("SELECT * FROM t")
+    if renames:
+        assert node.request("PATCH", "/databases/b", {"name": "a"}).status == 200
+    else:
+        fill("a", "second")
+    with pytest.raises(sqlite3.OperationalError):
+        reader.execute("SELECT * FROM z")
+    reader.rollback()
+    assert idle.execute("SELECT second FROM t").fetchall() == reader.execute("SELECT * FROM t").fetchall() == [("second",)]
+
+
+def test_a_commit_does_not_reach_an_equal_database_with_the_same_name(cluster):
+    node = cluster.start()
+    create(node, "a")
+    db = connect(cluster, node, "a")
+    db.executescript("BEGIN; CREATE TABLE secret(n)")
+    assert node.request("DELETE", "/databases/a").status == 200
+    create(node, "a")
+    with pytest.raises(sqlite3.OperationalError):
+        db.execute("COMMIT")
+    assert rows(node, "a", "SELECT * FROM sqlite_schema") == []
