@@ -159,7 +159,7 @@ rq_module(remote DIR src/librqlite/remote DEPS rq_wire rq_util)
 rq_module(remote_link DIR src/librqlite/link DEPS rq_remote rq_http rq_util PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS})
 rq_module(vfs DIR src/librqlite DEPS rq_remote_link rq_sqlite)
 rq_module(shell_text DIR src/cmd/rqlite/text DEPS rq_http rq_json rq_sql rq_util rq_sqlite)
-rq_module(shell DIR src/cmd/rqlite DEPS rq_shell_text rq_fetch rq_remote_link rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
+rq_module(shell DIR src/cmd/rqlite DEPS rq_shell_text rq_fetch rq_remote_link rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
 rq_module(bench DIR src/cmd/rqbench DEPS rq_env_uv rq_tls rq_http_client rq_json rq_cli rq_util m)
 rq_module(env_sim DIR sim/env DEPS rq_env rq_util)
 target_include_directories(rq_env_sim PUBLIC ${CMAKE_SOURCE_DIR}/sim) # "env/world.h"

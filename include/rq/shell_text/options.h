@@ -26,7 +26,7 @@ struct options {
     int64_t timeout_ms;
     bool help, version;
 
-    const char *mode, *output, *level; /* NULL if not given */
+    const char *database, *mode, *output, *level; /* NULL if not given */
     bool batch, interactive, bail, transaction, no_history, no_color, quiet;
     struct options_run run[OPTIONS_RUN_MAX]; /* in the order given */
     size_t run_count;

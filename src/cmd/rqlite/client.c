@@ -9,6 +9,7 @@
 #include <rq/fetch.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
+#include <rq/wire/catalog.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -24,6 +25,8 @@ struct client {
     char **hosts;
     size_t host_count, current;
     char address[300];
+    struct slice prefix; /* without the database, and without slashes at its ends */
+    char database[WIRE_DATABASE_MAX + 1];
     struct client_reply reply;
     struct arena json;        /* of the reply */
     struct buf url, location; /* of the current request; the header Location of its response */
@@ -64,6 +67,43 @@ static int pem_check(const char *path, const char *mark, struct err_text *why)
     return 0;
 }
 
+/* Removes the last segment of a path and the slashes before it, and returns that segment. */
+static struct slice segment_cut(struct slice *path)
+{
+    const size_t end = path->len;
+
+    while (path->len > 0 && path->data[path->len - 1] != '/')
+        path->len--;
+    const struct slice last = slice_of(path->data + path->len, end - path->len);
+    while (path->len > 0 && path->data[path->len - 1] == '/')
+        path->len--;
+    return last;
+}
+
+/* Sets prefix and database. */
+static int prefix_split(struct client *c, struct err_text *why)
+{
+    const char *name = c->settings.database;
+    char in_url[2 * WIRE_DATABASE_MAX];
+
+    c->prefix = slice_str(c->settings.prefix + strspn(c->settings.prefix, "/"));
+    while (c->prefix.len > 0 && c->prefix.data[c->prefix.len - 1] == '/')
+        c->prefix.len--;
+    struct slice rest = c->prefix;
+    (void)text_copy(in_url, sizeof(in_url), segment_cut(&rest));
+    if (slice_equal_str(segment_cut(&rest), "databases")) {
+        if (name && strcmp(name, in_url) != 0)
+            return err_set(why, ERR_INVALID, "the address and --database name different databases");
+        c->prefix = rest;
+        name = in_url;
+    }
+    if (name && !wire_database_name_is_valid(slice_str(name)))
+        return err_set(why, ERR_INVALID, CLIENT_INVALID_DATABASE, name);
+    if (name)
+        client_set_database(c, name);
+    return 0;
+}
+
 int client_create(struct client **out, const struct client_settings *s, struct err_text *why)
 {
     if (strcmp(s->scheme, "http") != 0 && strcmp(s->scheme, "https") != 0)
@@ -79,9 +119,11 @@ int client_create(struct client **out, const struct client_settings *s, struct e
     buf_init(&c->url, 1 << 20);
     buf_init(&c->location, 1 << 16);
     rc = hosts_split(c, s->hosts);
+    rc = rc ? err_set(why, rc, "%s", rc == ERR_INVALID ? "no host is given" : "out of memory")
+            : prefix_split(c, why);
     if (rc != 0) {
         client_destroy(c);
-        return err_set(why, rc, "%s", rc == ERR_INVALID ? "no host is given" : "out of memory");
+        return rc;
     }
     *out = c;
     return 0;
@@ -109,6 +151,16 @@ const struct client_settings *client_settings_of(const struct client *c)
 void client_set_timeout(struct client *c, int64_t timeout_ms)
 {
     c->settings.timeout_ms = timeout_ms;
+}
+
+const char *client_database(const struct client *c)
+{
+    return c->database;
+}
+
+void client_set_database(struct client *c, const char *name)
+{
+    (void)text_copy(c->database, sizeof(c->database), slice_str(name));
 }
 
 const char *client_host(const struct client *c)
@@ -314,13 +366,12 @@ static void log_line(const char *before, const char *text, const char *after)
 static int ask_node(struct client *c, const struct client_request *r, const char *address,
                     struct err_text *why)
 {
-    const char *prefix = c->settings.prefix + strspn(c->settings.prefix, "/");
-    int len = (int)strlen(prefix);
-
-    while (len > 0 && prefix[len - 1] == '/')
-        len--;
     buf_truncate(&c->url, 0);
-    (void)buf_printf(&c->url, "%s/%.*s%s%s", address, len, prefix, len ? "/" : "", r->path);
+    (void)buf_printf(&c->url, "%s/%.*s%s", address, (int)c->prefix.len,
+                     (const char *)c->prefix.data, c->prefix.len ? "/" : "");
+    if (c->database[0] && (strncmp(r->path, "db/", 3) == 0 || strcmp(r->path, "boot") == 0))
+        (void)buf_printf(&c->url, "databases/%s/", c->database);
+    (void)buf_append_str(&c->url, r->path);
     for (int redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
         int rc = exchange(c, r, why);
         if (rc != 0 || c->reply.status != 301 || buf_len(&c->location) == 0)

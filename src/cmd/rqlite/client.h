@@ -11,8 +11,10 @@
 struct client_settings { /* texts are borrowed as long as the client exists */
     const char *scheme;  /* "http" or "https" */
     const char *hosts;   /* "host:port,host:port"; at least one */
-    /* Path before every endpoint; leading and trailing slashes have no effect. */
+    /* Path before every endpoint; leading and trailing slashes have no effect. If it ends with
+     * "databases/NAME", that part only chooses the database. */
     const char *prefix;
+    const char *database;                           /* the one that is chosen first; NULL: none */
     const char *user, *password;                    /* user "": no credentials */
     const char *ca_cert, *client_cert, *client_key; /* paths; "": none */
     bool insecure;                                  /* do not verify the certificate of the node */
@@ -31,6 +33,13 @@ const struct client_settings *client_settings_of(const struct client *c);
 /* Changes the time limit of later requests; 0: none. */
 void client_set_timeout(struct client *c, int64_t timeout_ms);
 
+/* The database of the paths "db/…" and "boot". "": none is named, so the node takes the user's
+ * default. name: valid; it is copied. */
+const char *client_database(const struct client *c);
+void client_set_database(struct client *c, const char *name);
+#define CLIENT_INVALID_DATABASE                                                                    \
+    "invalid database name '%.100s': use 1 to 63 lower case letters, digits, '-' and '_'"
+
 /* The node that responded last, as written in the list. */
 const char *client_host(const struct client *c);
 /* "http://host:port" of that node. Valid until the next request. */
@@ -39,7 +48,7 @@ const char *client_address(struct client *c);
 int client_use(struct client *c, const char *host) MUST_USE;
 
 struct client_request {
-    const char *method;       /* "GET", "POST", "DELETE" */
+    const char *method;       /* "GET", "POST", … */
     const char *path;         /* path after the prefix, with its query: "db/request?timings=" */
     const char *address;      /* send only to this node, "http://host:port"; NULL: use the list */
     struct slice body;        /* not for "GET" */

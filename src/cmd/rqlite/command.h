@@ -18,6 +18,10 @@ command_fn command_consistency, command_mode, command_nullvalue, command_output,
 command_fn command_expvar, command_extensions, command_leader, command_nodes, command_ready,
     command_reap, command_remove, command_snapshot, command_status, command_stepdown,
     command_sysdump;
+/* command_database.c */
+command_fn command_database, command_databases;
+/* command_apply.c */
+command_fn command_apply;
 /* command_param.c */
 command_fn command_param, command_set;
 /* command_view.c */

@@ -1,9 +1,12 @@
-/* command_connect.c — dot-commands that change the node. If the new node does not respond, the old
+/* command_connect.c — dot-commands that change the node or the database. If the new node does not respond, the old
  * one stays in use. */
 #include "command.h"
 
 #include "connect.h"
+#include "databases.h"
 #include "members.h"
+
+#include <rq/wire/catalog.h>
 
 enum { PORT_DEFAULT = 4001 };
 
@@ -82,21 +85,76 @@ static void node_use(struct session *s, const struct members_node *n)
     client_destroy(probe);
 }
 
-void command_use(struct session *s, const struct statement_words *w)
+static void node_choose(struct session *s, const char *id)
 {
-    bool leader = strcmp(w->all, "leader") == 0;
+    bool leader = strcmp(id, "leader") == 0;
     size_t i = 0;
 
     struct members *m = members_fetch(s, true);
     if (!m)
         return;
-    while (i < m->count && !(leader ? m->nodes[i].leader : strcmp(m->nodes[i].id, w->all) == 0))
+    while (i < m->count && !(leader ? m->nodes[i].leader : strcmp(m->nodes[i].id, id) == 0))
         i++;
     if (i < m->count)
         node_use(s, &m->nodes[i]);
     else if (leader)
         session_error(s, "no leader found");
     else
-        session_error(s, "there is no node '%s': .hosts lists the nodes", w->all);
+        session_error(s, "there is no node '%s': .hosts lists the nodes, .databases the databases",
+                      id);
     mem_free(m);
+}
+
+/* A user who may not list the nodes cannot mean one. */
+static bool is_node(struct session *s, const char *id)
+{
+    const struct client_request r = {.method = "GET", .path = "nodes?nonvoters&timeout=1ms"};
+    struct err_text ignored;
+
+    return strcmp(id, "leader") == 0 || (client_send(s->client, &r, &ignored) == 0 &&
+                                         json_member(client_reply(s->client)->json, id));
+}
+
+/* name: valid. or_node: it may also be the ID of a node. */
+static void database_choose(struct session *s, const char *name, bool or_node)
+{
+    const bool node = or_node && is_node(s, name);
+    char path[128];
+
+    /* It must be possible to leave a node that has no leader. */
+    (void)snprintf(path, sizeof(path), "databases/%s%s", name,
+                   node ? "?level=none&timeout=2s" : "");
+    const struct client_request r = {.method = "GET", .path = path};
+    const struct client_reply *reply = session_send(s, &r);
+    if (!reply)
+        return;
+    const bool exists = reply->status == 200 && json_member(reply->json, "name");
+    if (exists && node) {
+        session_error(s, "'%s' is a database and a node: enter .use database %s or .use node %s",
+                      name, name, name);
+    } else if (exists) {
+        client_set_database(s->client, name);
+        s->keys = true;
+    } else if (node) {
+        node_choose(s, name);
+    } else if (reply->status == 404) {
+        session_error(s, "there is no database%s '%s': see .databases%s", or_node ? " or node" : "",
+                      name, or_node ? " and .hosts" : "");
+    } else {
+        session_refused(s, "server responded with ", ": ");
+    }
+}
+
+void command_use(struct session *s, const struct statement_words *w)
+{
+    if (w->count == 2 && strcmp(w->words[0], "database") == 0) {
+        if (databases_name_check(s, w->words[1]))
+            database_choose(s, w->words[1], false);
+    } else if (w->count == 2 && strcmp(w->words[0], "node") == 0) {
+        node_choose(s, w->words[1]);
+    } else if (wire_database_name_is_valid(slice_str(w->all))) {
+        database_choose(s, w->all, true);
+    } else {
+        node_choose(s, w->all);
+    }
 }

@@ -144,6 +144,9 @@ static FILE *source_open(struct session *s, const char *path, enum source *kind)
 static bool status_check(struct session *s)
 {
     const struct client_request r = {.method = "GET", .path = "status"};
+
+    if (client_database(s->client)[0]) /* a tenant may not read the status */
+        return true;
     const struct client_reply *reply = session_fetch(s, &r);
 
     if (reply && json_member(reply->json, "store"))

@@ -6,6 +6,7 @@
 #include "repeat.h"
 
 #include <inttypes.h>
+#include <rq/util/text.h>
 
 enum { TABLE_BYTES_MAX = 1 << 22, VERIFY_TRIES = 20, VERIFY_PAUSE_MS = 100 };
 
@@ -18,10 +19,8 @@ typedef void row_fn(struct buf *json, const struct members *m, const struct memb
 static void table_show(struct session *s, const struct members *m, const char *columns, row_fn *row)
 {
     struct buf json;
-    struct arena arena;
 
     buf_init(&json, TABLE_BYTES_MAX);
-    arena_init(&arena, TABLE_BYTES_MAX);
     (void)buf_printf(&json, "{\"columns\":[\"id\",%s],\"values\":[", columns);
     for (size_t i = 0; i < m->count; i++) {
         (void)buf_append_byte(&json, '[');
@@ -30,12 +29,7 @@ static void table_show(struct session *s, const struct members *m, const char *c
         row(&json, m, &m->nodes[i]);
         (void)buf_append_str(&json, i + 1 < m->count ? "]," : "]]}");
     }
-    const struct json_value *table = json_value_parse(buf_slice(&json), &arena);
-    if (table && print_result(&s->text, table, &s->style))
-        session_write(s);
-    else
-        session_error(s, "out of memory");
-    arena_fini(&arena);
+    session_write_table(s, buf_slice(&json));
     buf_fini(&json);
 }
 
@@ -132,6 +126,10 @@ void command_verify(struct session *s, const struct statement_words *w)
 {
     if (w->count > 0) {
         session_error(s, "the comparison of one table is not supported yet");
+        return;
+    }
+    if (strcmp(text_or(client_database(s->client), "default"), "default") != 0) {
+        session_error(s, "the nodes report only the checksum of the database default");
         return;
     }
     struct members *m = members_fetch(s, true);

@@ -39,7 +39,8 @@ void command_prompt(struct session *s, const struct statement_words *w)
     if (strlen(w->all) < sizeof(s->input.prompt) && prompt_is_valid(w->all))
         (void)strcpy(s->input.prompt, w->all);
     else
-        session_error(s, "invalid prompt. Use at most %zu bytes, with %%h, %%l, %%t, %%n or %%%%",
+        session_error(s,
+                      "invalid prompt. Use at most %zu bytes, with %%h, %%d, %%l, %%t, %%n or %%%%",
                       sizeof(s->input.prompt) - 1);
 }
 
@@ -113,6 +114,8 @@ void command_show(struct session *s, const struct statement_words *w)
     (void)printf("  blobarray: %s\n", on_off(s->blobarray));
     (void)printf("  changes: %s\n", on_off(s->changes));
     (void)printf("  consistency: %s\n", s->level);
+    if (client_database(s->client)[0])
+        (void)printf("  database: %s\n", client_database(s->client));
     (void)printf("  forcewrites: %s\n", on_off(s->forcewrites));
     if (!s->style.headers)
         (void)puts("  headers: off");

@@ -6,6 +6,7 @@
 #include <glob.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
+#include <rq/wire/catalog.h>
 #include <strings.h>
 
 #include <sqlite3.h>
@@ -71,6 +72,26 @@ static void add_files(struct buf *out, struct slice begin)
     buf_fini(&pattern);
 }
 
+static void add_databases(struct client *c, struct buf *out, struct slice begin)
+{
+    char path[160];
+    const struct client_request r = {.method = "GET", .path = path};
+    struct err_text ignored;
+
+    if (begin.len > 0 && !wire_database_name_is_valid(begin))
+        return;
+    (void)snprintf(path, sizeof(path), "databases?limit=1000&match=%.*s*", (int)begin.len,
+                   (const char *)begin.data);
+    const struct json_value *page = client_send(c, &r, &ignored) ? NULL : client_reply(c)->json;
+    if (json_member(page, "next")) /* a part of the names may have a longer common prefix */
+        return;
+    for (const struct json_value *d = json_first(json_member(page, "databases")); d; d = d->next) {
+        const struct slice name = json_member_text(d, "name");
+        if (wire_database_name_is_valid(name))
+            add(out, (const char *)name.data, name.len);
+    }
+}
+
 /* Adds the words of a synopsis such as ".timer [on|off]". Words in capitals are placeholders and
  * are skipped. */
 static void add_arguments(struct buf *out, const char *synopsis, struct slice begin)
@@ -90,7 +111,8 @@ static void add_arguments(struct buf *out, const char *synopsis, struct slice be
     }
 }
 
-static void complete_command(struct slice text, struct slice begin, struct buf *out)
+static void complete_command(struct client *c, struct slice text, struct slice begin,
+                             struct buf *out)
 {
     const char *synopsis;
 
@@ -102,6 +124,8 @@ static void complete_command(struct slice text, struct slice begin, struct buf *
         } else if (text.len > len && text.data[len] == ' ' &&
                    memcmp(text.data, synopsis, len) == 0) {
             add_arguments(out, synopsis, begin);
+            if (strstr(synopsis, "DATABASE"))
+                add_databases(c, out, begin);
         }
     }
 }
@@ -201,7 +225,7 @@ size_t complete_word(struct complete *c, struct slice text, struct buf *out)
         begin--;
     const struct slice word = slice_of(text.data + begin, text.len - begin);
     if (command) {
-        complete_command(text, word, out);
+        complete_command(c->session->client, text, word, out);
         return word.len;
     }
     if (!c->known)

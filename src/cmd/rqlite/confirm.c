@@ -9,14 +9,12 @@
 #include <termios.h>
 #include <unistd.h>
 
-bool confirm_ask(struct session *s)
+bool confirm_ask_always(struct session *s)
 {
     char answer[8] = "";
     size_t len = 0;
     int c;
 
-    if (!s->input.confirm || !s->interactive)
-        return true;
     (void)fflush(stdout);
     (void)tcflush(STDIN_FILENO, TCIFLUSH); /* earlier input is not an answer */
     (void)fputs("This cannot be undone. Continue? [y/N] ", stderr);
@@ -33,4 +31,9 @@ bool confirm_ask(struct session *s)
     }
     session_error(s, "canceled, nothing was sent");
     return false;
+}
+
+bool confirm_ask(struct session *s)
+{
+    return !s->input.confirm || !s->interactive || confirm_ask_always(s);
 }

@@ -6,5 +6,7 @@
 
 /* Returns true if the input may run; otherwise prints a message. */
 bool confirm_ask(struct session *s);
+/* The same, also without .confirm. Standard input must be a terminal. */
+bool confirm_ask_always(struct session *s);
 
 #endif

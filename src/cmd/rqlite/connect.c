@@ -68,6 +68,7 @@ int connect_client(struct client **out, const struct options *o, struct connect_
     const struct client_settings settings = {.scheme = o->scheme,
                                              .hosts = storage->hosts,
                                              .prefix = o->prefix,
+                                             .database = o->database,
                                              .user = storage->user,
                                              .password = storage->password,
                                              .ca_cert = o->ca_cert,
@@ -79,15 +80,18 @@ int connect_client(struct client **out, const struct options *o, struct connect_
 }
 
 /* Sets what the status shows about the server. Nothing is known without the permission for it. */
-static void learn(struct session *s, const struct client_reply *reply)
+static void learn(struct session *s, const struct client *c)
 {
+    const struct client_reply *reply = client_reply(c);
     const struct json_value *root = reply->status == 200 ? reply->json : NULL;
     const struct json_value *store = json_member(root, "store");
     bool foreign_keys =
         json_member_is_true(json_member(store, "db_conf"), "fk_constraints") ||
         slice_equal_str(json_member_text(json_member(store, "sqlite3"), "fk_constraints"),
                         "enabled");
-    s->keys = json_member_is_true(json_member(root, "http"), "idempotency_keys");
+    /* Every server with named databases has keys. */
+    s->keys =
+        client_database(c)[0] || json_member_is_true(json_member(root, "http"), "idempotency_keys");
     /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. */
     s->load_tail = s->keys || !store ? ""
                    : foreign_keys    ? "\nPRAGMA foreign_keys=ON;"
@@ -111,6 +115,6 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
         (void)printf("%sConnected to %s running version %s\n", banner, client_address(c),
                      reply->version[0] ? reply->version : "unknown");
     if (rc == 0)
-        learn(s, reply);
+        learn(s, c);
     return rc == 0;
 }

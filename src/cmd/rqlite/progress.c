@@ -16,16 +16,17 @@ int64_t progress_clock_ms(void)
 
 void progress_begin(struct progress *p, const char *label, uint64_t total)
 {
-    *p = (struct progress){.label = label, .total = total, .begun_ms = progress_clock_ms()};
+    *p = (struct progress){
+        .label = label, .total = total, .unit = "rows", .begun_ms = progress_clock_ms()};
     p->shown_ms = p->begun_ms + FIRST_MS - EVERY_MS;
 }
 
-static void amount_text(char *text, size_t cap, double amount, bool rows)
+static void amount_text(char *text, size_t cap, double amount, const char *unit)
 {
     static const char *const prefixes[] = {"", "k", "M", "G", "T"};
     size_t i = 0;
-    if (rows) {
-        (void)snprintf(text, cap, "%.0f rows", amount);
+    if (unit) {
+        (void)snprintf(text, cap, "%.0f %s", amount, unit);
         return;
     }
     for (; amount >= 1000 && i < 4; i++)
@@ -44,8 +45,8 @@ void progress_at(struct progress *p, uint64_t done)
         return;
     p->shown_ms = now;
     p->visible = true;
-    amount_text(amount, sizeof(amount), shown, p->rows > 0);
-    amount_text(rate, sizeof(rate), shown / seconds, p->rows > 0);
+    amount_text(amount, sizeof(amount), shown, p->rows ? p->unit : NULL);
+    amount_text(rate, sizeof(rate), shown / seconds, p->rows ? p->unit : NULL);
     if (p->total == 0 || done > p->total) {
         (void)fprintf(stderr, "\r%s: %s, %s/s\x1b[K", p->label, amount, rate);
         return;

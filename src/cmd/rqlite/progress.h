@@ -10,6 +10,7 @@ struct progress {
     const char *label;          /* borrowed */
     uint64_t total;             /* bytes; 0: unknown */
     uint64_t rows;              /* printed instead of bytes if it is not 0 */
+    const char *unit;           /* of that number; initially "rows" */
     int64_t begun_ms, shown_ms; /* private */
     bool visible;               /* private */
 };

@@ -7,7 +7,7 @@
 bool prompt_is_valid(const char *format)
 {
     for (const char *at = format; *at != '\0'; at++)
-        if ((unsigned char)*at < ' ' || (*at == '%' && !memchr("hltn%", *++at, 5)))
+        if ((unsigned char)*at < ' ' || (*at == '%' && !memchr("hdltn%", *++at, 6)))
             return false;
     return true;
 }
@@ -18,16 +18,18 @@ void prompt_build(const struct session *s, bool more, char prompt[PROMPT_MAX])
                                         [SESSION_TRANSACTION_OPEN] = "*",
                                         [SESSION_TRANSACTION_COLLECTING] = "*",
                                         [SESSION_TRANSACTION_FAILED] = "!"};
+    const char *standard = client_database(s->client)[0] ? "%h/%d%t> " : "%h%t> ";
     char count[24];
     size_t len = 0;
     const char *const escapes[] = {['h'] = client_host(s->client),
+                                   ['d'] = client_database(s->client),
                                    ['l'] = s->level,
                                    ['t'] = marks[s->transaction.state],
                                    ['n'] = count,
                                    ['%'] = "%"};
 
     (void)snprintf(count, sizeof(count), "%zu", s->transaction.batch.count);
-    for (const char *at = text_or(s->input.prompt, "%h%t> "); *at != '\0'; at++) {
+    for (const char *at = text_or(s->input.prompt, standard); *at != '\0'; at++) {
         const struct slice part = *at == '%' ? slice_str(escapes[(uint8_t)*++at]) : slice_of(at, 1);
         (void)text_copy(prompt + len, PROMPT_MAX - len, part);
         len = strlen(prompt);

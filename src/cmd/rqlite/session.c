@@ -123,6 +123,19 @@ void session_write(struct session *s)
     clearerr(s->out);
 }
 
+void session_write_table(struct session *s, struct slice json)
+{
+    struct arena arena;
+
+    arena_init(&arena, SIZE_MAX / 4);
+    const struct json_value *table = json_value_parse(json, &arena);
+    if (table && print_result(&s->text, table, &s->style))
+        session_write(s);
+    else
+        session_error(s, "out of memory");
+    arena_fini(&arena);
+}
+
 void session_say(struct session *s)
 {
     text_write(s, stdout, false);

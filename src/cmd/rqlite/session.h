@@ -158,6 +158,8 @@ bool session_continues(const struct session *s);
 /* Both write s->text and empty it: to the output file of results, or to standard output. */
 void session_write(struct session *s);
 void session_say(struct session *s);
+/* Writes a result that the shell has composed: JSON with "columns" and "values". */
+void session_write_table(struct session *s, struct slice json);
 
 /* Writes results to another file from now on; NULL: to standard output. After a failure the file
  * does not change. */

@@ -41,6 +41,7 @@ static const struct option table[] = {
     {'t', "http-timeout", KIND_TIME, FIELD(timeout_ms), "30s",
      "Time limit of a request: seconds, or a duration such as 500ms or 1m30s"},
     /* Not in rqlite: */
+    {'D', "database", KIND_TEXT, FIELD(database), NULL, "Database at start, see .use"},
     {'e', "execute", KIND_SQL, 0, NULL, "Run this SQL or dot-command and leave; can be repeated"},
     {'f', "file", KIND_FILE, 0, NULL, "Run this file and leave; - is standard input"},
     {'m', "mode", KIND_TEXT, FIELD(mode), NULL, "Output mode at start, see .mode"},
@@ -291,5 +292,6 @@ void options_usage(struct buf *out, bool color)
     (void)buf_append_str(
         out, "\nAn address can also be given as rqlite://user@host:port,host:port/prefix?level=L, "
              "\nor in the variable RQLITE_HOST as http://host:port.\n"
+             "A path that ends with /databases/NAME chooses that database.\n"
              "\nrqlite run -h: how to run a SQLite program with its database on a cluster.\n");
 }

@@ -1,0 +1,107 @@
+/* command_database.c — .databases and .database: list, create, fork, rename and drop. */
+#include "command.h"
+
+#include "confirm.h"
+#include "databases.h"
+
+#include <rq/util/text.h>
+
+enum { LIST_BYTES_MAX = 1 << 28 };
+
+static void row_put(struct buf *json, const struct json_value *database)
+{
+    static const char *const keys[] = {"name", "size", "last_write"};
+
+    (void)buf_append_str(json, buf_slice(json).data[buf_len(json) - 1] == ']' ? "," : "");
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        const struct json_value *value = json_member(database, keys[i]);
+        (void)buf_append_byte(json, i ? ',' : '[');
+        print_json_value(json, value ? value : &(struct json_value){.kind = JSON_VALUE_NULL});
+    }
+    (void)buf_append_byte(json, ']');
+}
+
+void command_databases(struct session *s, const struct statement_words *w)
+{
+    struct buf json;
+
+    buf_init(&json, LIST_BYTES_MAX);
+    if (buf_append_str(&json, "{\"columns\":[\"name\",\"size\",\"last_write\"],\"values\":[")) {
+        session_error(s, "out of memory");
+    } else if (databases_list(s, text_or(w->all, "*"), row_put, &json)) {
+        (void)buf_append_str(&json, "]}");
+        session_write_table(s, buf_slice(&json));
+    }
+    buf_fini(&json);
+}
+
+/* members: keys and values of the body in turn, up to the first NULL. */
+static bool change(struct session *s, const char *method, const char *name,
+                   const char *const *members, const char *done)
+{
+    char path[128];
+    struct buf body;
+
+    if (!databases_name_check(s, name))
+        return false;
+    (void)snprintf(path, sizeof(path), "databases/%s", name);
+    buf_init(&body, SIZE_MAX / 4);
+    for (size_t i = 0; members && members[i] && members[i + 1]; i += 2) {
+        (void)buf_printf(&body, "%c\"%s\":", i ? ',' : '{', members[i]);
+        print_json_string(&body, slice_str(members[i + 1]));
+    }
+    (void)buf_append_str(&body, members ? "}" : "");
+    const struct client_request r = {.method = method,
+                                     .path = path,
+                                     .body = buf_slice(&body),
+                                     .content_type = members ? "application/json" : NULL,
+                                     .once = true};
+    const struct client_reply *reply = body.failed ? NULL : session_send(s, &r);
+    const bool changed = reply && reply->status / 100 == 2;
+    if (changed && !s->batch)
+        (void)printf("The database %s was %s.\n", name, done);
+    else if (!changed && reply)
+        session_refused(s, "server responded with ", ": ");
+    else if (body.failed)
+        session_error(s, "out of memory");
+    buf_fini(&body);
+    return changed;
+}
+
+/* A dropped database stays chosen, so that later statements do not reach another one. */
+static void drop(struct session *s, const char *name, bool confirmed)
+{
+    if (!confirmed && !s->interactive) {
+        session_error(s, "nothing was dropped: without a terminal, confirm with --yes");
+        return;
+    }
+    if (!databases_name_check(s, name))
+        return;
+    if (!confirmed)
+        (void)fprintf(stderr, "All data of the database %s will be deleted.\n", name);
+    if (confirmed || confirm_ask_always(s))
+        (void)change(s, "DELETE", name, NULL, "dropped");
+}
+
+void command_database(struct session *s, const struct statement_words *w)
+{
+    const char *const *words = w->words;
+
+    if (w->count == 2 && strcmp(words[0], "create") == 0) {
+        (void)change(s, "PUT", words[1], NULL, "created");
+    } else if ((w->count == 3 || w->count == 4) && strcmp(words[0], "fork") == 0) {
+        (void)change(s, "PUT", words[2], (const char *[]){"from", words[1], "at", words[3], NULL},
+                     "created");
+    } else if (w->count == 3 && strcmp(words[0], "rename") == 0) {
+        if (databases_name_check(s, words[2]) &&
+            change(s, "PATCH", words[1], (const char *[]){"name", words[2], NULL}, "renamed") &&
+            strcmp(client_database(s->client), words[1]) == 0)
+            client_set_database(s->client, words[2]);
+    } else if ((w->count == 2 || (w->count == 3 && strcmp(words[2], "--yes") == 0)) &&
+               strcmp(words[0], "drop") == 0) {
+        drop(s, words[1], w->count == 3);
+    } else {
+        session_error(s, "use .database create NAME, fork NAME NEW [TIME|INDEX], rename NAME NEW, "
+                         "or drop NAME [--yes]");
+    }
+}

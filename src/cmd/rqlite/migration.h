@@ -1,0 +1,26 @@
+/* migration.h — applies a file of SQL to a database completely or not at all, and at most once.
+ *
+ * Its transaction first inserts the name of the file into the table rqlite_migrations, where that is
+ * the primary key. So the request may be repeated, at any time and by any number of shells. */
+#ifndef RQ_SHELL_MIGRATION_H
+#define RQ_SHELL_MIGRATION_H
+
+#include "session.h"
+
+struct migration {
+    char path[80];     /* of the request that applies it */
+    struct buf body;   /* … and its body */
+    bool is_text;      /* for /db/load, where alone foreign_keys can be set for one request */
+    struct buf lookup; /* the body of the query for its row */
+    char sha256[65];   /* of the file */
+};
+
+/* Returns false after printing a message. Call migration_fini in both cases. */
+bool migration_read(struct session *s, const char *file, struct migration *m);
+void migration_fini(struct migration *m);
+/* Applies it to the chosen database of c; waits for a change of leader. Any thread with its own c.
+ *   returns  0; ERR_EXISTS: the database had it already; ERR_CANCELED; otherwise with a text:
+ *            ERR_UNREACHABLE: no node responds; ERR_SQL: any other failure */
+int migration_apply(const struct migration *m, struct client *c, struct err_text *why) MUST_USE;
+
+#endif
