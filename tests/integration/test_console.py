@@ -571,6 +571,64 @@ def test_speed(stage):
         print(f"     first view with data, {cache} cache: best {min(times):.0f} ms, median {sorted(times)[5]:.0f} ms")
 
 
+def test_databases(stage):
+    """An operator manages them; a tenant sees only its own."""
+    def sign_in(user):
+        page.type("dialog input[name=username]", user)
+        page.type("dialog input[name=password]", "tiger")
+        page.keys("Enter")
+        page.wait("=Sign out")
+
+    def submit(button, name):
+        page.click(button)
+        page.type("dialog input[name=name]", name)
+        page.keys("Enter")
+
+    def wait_listed(names):
+        page.until(lambda: page.run("return [...document.querySelectorAll('.databases tbody a')].map((e) => e.innerText)") == names, names, 30)
+
+    def count(name, table):
+        return node.request("POST", f"/databases/{name}/db/query", [f"SELECT count(*) FROM {table}"], user="root:tiger").rows()[0][0]
+
+    page, many = stage.browser, [f"t{i:03}" for i in range(120)]
+    tenant = {"username": "tenant", "password": "tiger", "perms": ["ui"], "databases": {"zeta": ["query", "execute"]}}
+    node = stage.cluster.start("tenants", flags=["-auth", stage.cluster.write_json("tenants.json", [*USERS, tenant])])
+    assert all(node.request("PUT", f"/databases/{name}", user="root:tiger").status == 201 for name in many)
+    stage.open("databases", node, "dialog")
+    sign_in("root")
+    wait_listed(["default", *many[:99]])
+    page.click("=Show more")
+    wait_listed(["default", *many])
+    page.type(".databases input", "t11")
+    wait_listed(many[110:])
+    submit("=New database…", "acme")
+    page.click("=acme")
+    page.wait_text(".chosen", "acme")
+    stage.sql_view("CREATE TABLE pets AS SELECT 'rex' AS name")
+    page.click("=Databases")
+    submit("[aria-label='Fork acme']", "copy")
+    submit("[aria-label='Rename copy']", "zeta")
+    wait_listed(["zeta"])
+    assert page.run(f"{axe()}; return axe.run(document, {{resultTypes: ['violations']}}).then({AXE_SUMMARY})") == []
+    page.type(".databases input", "c")
+    submit("[aria-label='Drop acme']", "acm")
+    page.wait_text("dialog .error", "This is not")
+    assert (count("acme", "pets"), count("default", "sqlite_schema")) == (1, 0)
+    submit("dialog input", "acme")
+    page.wait_text("body > .error", "does not exist")
+    page.go(f"http://localhost:{node.http}/console/?database=..#sql")
+    page.wait_text("body > .error", "lower case")
+    stage.open("", node)
+    page.click("=Sign out")
+    sign_in("tenant")
+    wait_listed(["zeta"])
+    assert not page.find(".actions button") and not page.find("=New database…")
+    page.click("=zeta")
+    page.wait_text(".grid", "rex")
+    page.run("sessionStorage.clear()")
+    node.kill()
+
+
 def test_permissions(stage):
     """A user signs in by a form, and is offered only what is permitted."""
     page = stage.browser

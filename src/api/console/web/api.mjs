@@ -7,6 +7,11 @@ import { ResultReader, parse, stringify } from './json.mjs';
 const KEY = 'rqlite-authorization';
 const store = globalThis.sessionStorage;
 
+// The address chooses the database, so a page has the same one until it is loaded again. null: the user's default.
+export const database = new URLSearchParams(globalThis.location?.search).get('database');
+// A browser would resolve the name "..", so all but the valid characters become one that the node refuses.
+export const located = (path) => (database !== null && path.startsWith('/db/') ? `/databases/${database.replace(/[^\w-]/g, '!')}${path}` : path);
+
 export class ApiError extends Error {
   constructor(status, text) {
     super(text);
@@ -34,7 +39,7 @@ export async function request(method, path, { body, type, signal, keepalive, key
   if (key) headers['Idempotency-Key'] = key;
   let response;
   try {
-    response = await fetch(path, { method, headers, body, signal, keepalive, credentials: 'omit', cache: 'no-store' });
+    response = await fetch(located(path), { method, headers, body, signal, keepalive, credentials: 'omit', cache: 'no-store' });
   } catch (error) {
     if (error.name === 'AbortError') throw error;
     throw new ApiError(0, 'This node does not answer.');
@@ -61,7 +66,7 @@ function failure(status, answer) {
 // What this user may do. HEAD is no method of these endpoints, and the permission is checked first: 401 without it, else 405.
 const PROBES = {
   ui: '/console/', query: '/db/query', execute: '/db/execute', backup: '/db/backup', load: '/db/load', snapshot: '/snapshot',
-  remove: '/remove', status: '/status', leader: '/leader',
+  remove: '/remove', status: '/status', leader: '/leader', databases: '/databases/default',
 };
 export async function learnPermissions() {
   const names = Object.keys(PROBES);

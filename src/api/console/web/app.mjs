@@ -1,11 +1,12 @@
 // app — starts the page: signs in, divides it into views, and follows the address.
-import { learnPermissions, request, session, signedIn, signIn, signOut } from './api.mjs';
+import { database, json, learnPermissions, request, session, signedIn, signIn, signOut } from './api.mjs';
 import { dialog, h } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
 import { readSchema } from './schema.mjs';
 import { transactionBar } from './transaction.mjs';
 import { ClusterView } from './view_cluster.mjs';
 import { DataView } from './view_data.mjs';
+import { DatabasesView } from './view_databases.mjs';
 import { HistoryView } from './view_history.mjs';
 import { SqlView } from './view_sql.mjs';
 
@@ -13,6 +14,7 @@ const VIEWS = [
   { id: 'data', title: 'Data', may: 'query', Type: DataView },
   { id: 'sql', title: 'SQL', may: 'query', or: 'execute', Type: SqlView },
   { id: 'history', title: 'History', may: 'backup', Type: HistoryView },
+  { id: 'databases', title: 'Databases', may: 'databases', or: 'choose', Type: DatabasesView },
   { id: 'cluster', title: 'Cluster', may: 'status', Type: ClusterView },
 ];
 const main = document.getElementById('main');
@@ -59,12 +61,18 @@ async function askForPassword(text) {
   }
 }
 
+async function hasOtherDatabases() {
+  const { databases } = await json('/databases?limit=2&level=none');
+  return databases.some((each) => each.name !== 'default');
+}
+
 async function authorize() {
   if ((await request('HEAD', '/console/')).status === 401) {
     signOut();
     await askForPassword('This cluster asks for a password.');
   }
   await learnPermissions();
+  session.may.choose = database !== null || session.may.databases || await hasOtherDatabases().catch(() => false);
 }
 
 // ---- views
@@ -88,7 +96,7 @@ function open() {
   view.made ??= new view.Type();
   for (const each of views) each.link.toggleAttribute('aria-current', each === view);
   view.link.setAttribute('aria-current', 'page');
-  document.title = `${view.title} · rqlite console`;
+  document.title = `${view.title} · ${database ? `${database} · ` : ''}rqlite console`;
   if (main.firstChild !== view.made.element) {
     views.find((each) => each.made?.element === main.firstChild)?.made.hide?.();
     main.replaceChildren(view.made.element);
@@ -96,11 +104,19 @@ function open() {
   view.made.show(decoded(name), new URLSearchParams(given));
 }
 
+// Only the list and the cluster remain, so that the user can choose another database.
+function leaveDatabase(error) {
+  if (database === null) throw error;
+  for (const name of ['query', 'execute', 'backup', 'load']) session.may[name] = false;
+  main.before(h('p', { class: 'error', role: 'alert' }, error.message));
+}
+
 async function start() {
   document.querySelector('.tools').append(themeButton());
   main.before(transactionBar());
   const early = readSchema().then(() => true, () => false); // most clusters ask for no password
   await authorize();
+  if (session.may.query && !(await early)) await readSchema().catch(leaveDatabase);
   views = VIEWS.filter((view) => session.may[view.may] || session.may[view.or]);
   const tools = document.querySelector('.tools');
   if (session.may.status) {
@@ -111,13 +127,13 @@ async function start() {
       Object.assign(pill, { hidden: false, className: `pill ${level}`, textContent: short, title });
     });
   }
+  if (database) tools.prepend(h('a', { href: '#databases', class: 'chosen', title: `Database ${database}` }, database));
   if (signedIn()) {
     tools.append(h('button', { title: `Signed in as ${session.user}`, onclick: () => { signOut(); location.reload(); } }, 'Sign out'));
   }
   for (const view of views) view.link = h('a', { href: `#${view.id}` }, view.title);
   document.querySelector('header nav').replaceChildren(...views.map((view) => view.link));
   if (!views.length) main.replaceChildren(h('p', { class: 'empty' }, 'This user may neither read nor write.'));
-  if (session.may.query && !(await early)) await readSchema();
   open();
   addEventListener('hashchange', open);
   refresh();

@@ -1,5 +1,5 @@
 // view_cluster — members, the state of the cluster in words, graphs, and what an operator does.
-import { request, session, signedIn, text } from './api.mjs';
+import { database, located, request, session, signedIn, text } from './api.mjs';
 import { lines } from './chart.mjs';
 import { bytes, count, dialog, download, duration, h, plural, seconds, select, tell, update } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
@@ -127,7 +127,7 @@ export class ClusterView {
     };
     const contact = store.raft.last_contact;
     const facts = [
-      ['Database', bytes(metrics.get('db_bytes'))], ['Free pages in it', bytes(metrics.get('db_free_bytes'))], ['Data directory', bytes(store.dir_size)],
+      [database ? 'Default database' : 'Database', bytes(metrics.get('db_bytes'))], ['Free pages in it', bytes(metrics.get('db_free_bytes'))], ['Data directory', bytes(store.dir_size)],
       ['Memory', metrics.has('memory_bytes') && bytes(metrics.get('memory_bytes'))], ['Running for', seconds(duration(node.uptime))],
       ['Last contact', store.raft.state === 'Leader' ? 'is the leader' : contact === 'never' ? 'never' : `${seconds(duration(contact))} ago`],
       ['Connections', count(metrics.get('http_connections'))], ['Writes in progress', count(store.pending_writes)], ['Reads waiting', count(store.pending_reads)],
@@ -151,13 +151,13 @@ export class ClusterView {
 
   async backup() {
     const choice = select('Format', [['', 'SQLite file'], ['?fmt=sql', 'SQL text']]);
-    const size = monitor.metrics ? ` The database has ${bytes(monitor.metrics.get('db_bytes'))}.` : '';
+    const size = monitor.metrics && !database ? ` The database has ${bytes(monitor.metrics.get('db_bytes'))}.` : '';
     if (!await dialog('Download a backup?', [h('p', {}, `The leader sends a consistent copy of the whole database. Reads and writes continue.${size}`),
       h('label', {}, 'Format', choice)], [['', 'Cancel', ''], ['yes', 'Download', 'primary']])) return;
     const format = choice.value;
-    const name = `backup-${new Date().toISOString().slice(0, 16).replace(/[:T]/g, '-')}.${format ? 'sql' : 'sqlite'}`;
+    const name = `${database ?? 'backup'}-${new Date().toISOString().slice(0, 16).replace(/[:T]/g, '-')}.${format ? 'sql' : 'sqlite'}`;
     if (!signedIn()) { // straight to the disk
-      h('a', { href: `/db/backup${format}`, download: name }).click();
+      h('a', { href: located(`/db/backup${format}`), download: name }).click();
       return;
     }
     tell('Reading the database…');
@@ -173,7 +173,7 @@ export class ClusterView {
   async restore() {
     const file = h('input', { type: 'file', 'aria-label': 'File' });
     const sure = h('input', { type: 'checkbox' });
-    const done = await dialog('Restore a database', [
+    const done = await dialog(`Restore ${database ?? 'a database'}`, [
       h('p', {}, 'A SQLite file replaces the whole database on all nodes: all tables and rows of now are lost. Download a backup first. SQL text is executed on top of what is there.'),
       file, h('label', { class: 'check' }, sure, ' Replace the database with this file'),
     ], [['', 'Cancel', ''], ['yes', 'Restore', 'danger']], async () => {

@@ -1,0 +1,83 @@
+// view_databases — the databases that this user may use, a page at a time; creates, forks, renames and drops them.
+import { database, json, session, text } from './api.mjs';
+import { bytes, dialog, h, tell } from './dom.mjs';
+
+const PAGE_ROWS = 100;
+const NAME = /^[a-z0-9_-]{1,63}$/;
+
+const field = (name) => h('input', { name, autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' });
+const change = (method, name, body) => text(method, `/databases/${name}`, body && { body: JSON.stringify(body), type: 'application/json' }).then(() => '');
+
+export class DatabasesView {
+  constructor() {
+    this.search = h('input', { type: 'search', 'aria-label': 'Part of a name', placeholder: 'Part of a name', oninput: () => this.show() });
+    this.rows = h('tbody');
+    this.state = h('p', { class: 'muted', role: 'status' });
+    this.more = h('button', { hidden: true, onclick: () => this.load() }, 'Show more');
+    this.element = h('section', { class: 'cluster databases', 'aria-label': 'Databases' }, h('h1', { class: 'offscreen' }, 'Databases'),
+      h('div', { class: 'upkeep' }, this.search, session.may.databases && h('button', { class: 'primary', onclick: () => this.create() }, 'New database…')),
+      h('div', { class: 'members' }, h('table', { class: 'plain' },
+        h('thead', {}, h('tr', {}, ['Name', 'Size', 'Last write', h('span', { class: 'offscreen' }, 'Actions')].map((title) => h('th', { scope: 'col' }, title)))), this.rows)),
+      this.state, h('div', {}, this.more));
+  }
+
+  show() {
+    this.query = new URLSearchParams({ match: `*${this.search.value.trim().toLowerCase()}*`, limit: PAGE_ROWS });
+    this.load();
+  }
+
+  async load() {
+    const { query } = this;
+    this.more.hidden = true;
+    try {
+      const page = await json(`/databases?${query}`);
+      if (query !== this.query) return;
+      this.rows[query.has('after') ? 'append' : 'replaceChildren'](...page.databases.map((each) => this.row(each)));
+      this.state.textContent = this.rows.firstChild ? '' : 'No database was found.';
+      this.more.hidden = !page.next;
+      query.set('after', page.next);
+    } catch (error) {
+      if (query === this.query) this.state.textContent = error.message;
+    }
+  }
+
+  row({ name, size, last_write: written, incomplete }) {
+    const button = (verb, onclick) => h('button', { 'aria-label': `${verb} ${name}`, onclick }, `${verb}…`);
+    return h('tr', {}, h('th', { scope: 'row' }, h('a', { href: `?database=${name}#data` }, name)),
+      h('td', {}, incomplete ? 'incomplete' : bytes(size)), h('td', {}, written ? new Date(written).toLocaleString('sv') : '–'),
+      h('td', { class: 'actions' }, session.may.databases && [
+        name !== 'default' && [button('Drop', () => this.drop(name)), button('Rename', () => this.rename(name))], button('Fork', () => this.fork(name))]));
+  }
+
+  // Asks for a new name, calls send(name), and shows that database in the list. Returns the name; '' if canceled.
+  async askName(title, verb, more, send) {
+    const name = field('name');
+    if (!await dialog(title, [h('label', {}, 'New name', name), more], [['', 'Cancel', ''], ['yes', verb, 'primary']],
+      () => (NAME.test(name.value) ? send(name.value) : 'A name has 1 to 63 lower case letters, digits, "-" and "_".'))) return '';
+    this.search.value = name.value;
+    this.show();
+    return name.value;
+  }
+
+  create() { this.askName('Create a database', 'Create', null, (name) => change('PUT', name)); }
+
+  fork(from) {
+    const at = h('input', { type: 'datetime-local', step: 1 });
+    this.askName(`Fork ${from}`, 'Fork', h('label', {}, 'As of (optional; needs the log archive)', at),
+      (name) => change('PUT', name, { from, at: at.value ? new Date(at.value).toISOString() : undefined }));
+  }
+
+  async rename(old) {
+    const renamed = await this.askName(`Rename ${old}`, 'Rename', h('p', {}, 'Clients that use the old name get an error.'), (name) => change('PATCH', old, { name }));
+    if (renamed && old === database) location.search = `?database=${renamed}`;
+  }
+
+  async drop(name) {
+    const typed = field('name');
+    if (!await dialog(`Drop ${name}?`, [h('p', {}, 'All its tables and rows are deleted on all nodes.'), h('label', {}, 'Type its name to confirm', typed)],
+      [['', 'Cancel', ''], ['yes', 'Drop', 'danger']], () => (typed.value === name ? change('DELETE', name) : `This is not "${name}".`))) return;
+    tell(`${name} was dropped`);
+    if (name === database) location.reload();
+    else this.show();
+  }
+}
