@@ -36,8 +36,8 @@ class Unknown(Exception):
 class Requester:
     """A connection to one node. It reconnects after a failure and never repeats a request."""
 
-    def __init__(self, node):
-        self.node, self.client = node, node.client(ANSWER_LIMIT_S)
+    def __init__(self, node, prefix):
+        self.node, self.prefix, self.client = node, prefix, node.client(ANSWER_LIMIT_S)
 
     def close(self):
         self.client.close()
@@ -49,7 +49,7 @@ class Requester:
         except OSError as e:
             raise Refused(str(e)) from None
         try:
-            response = self.client.request("POST", path, statements)
+            response = self.client.request("POST", self.prefix + path, statements)
         except NETWORK_ERRORS as e:
             raise Unknown(str(e)) from None
         return response.status, response.body
@@ -70,8 +70,9 @@ class Workload:
     name, tables, rows = "", (), ()  # statements that create the tables, and their first rows
     check = None  # a function of checkers.py; None: `rqsim judge` checks the history
 
-    def __init__(self, nodes, history, clients, seed):
-        self.nodes, self.history = nodes, history
+    def __init__(self, nodes, history, clients, seed, prefix):
+        """prefix: of the paths of its database."""
+        self.nodes, self.history, self.prefix = nodes, history, prefix
         self.processes, self.numbers = itertools.count(1), itertools.count(1)
         self.lock, self.stopping = threading.Lock(), threading.Event()
         self.strange, self.doubts = [], []  # violations; reasons why the run proves nothing
@@ -99,7 +100,7 @@ class Workload:
 
     def client(self, seed):
         rng, process = random.Random(seed), self.process()
-        requesters = [Requester(n) for n in self.nodes]
+        requesters = [Requester(n, self.prefix) for n in self.nodes]
         try:
             while not self.stopping.is_set():
                 try:
@@ -132,7 +133,7 @@ class Workload:
 
     def read_final(self, node, *queries):
         """Records the rows of each query, for a checker of checkers.py."""
-        if self.do(Requester(node), "/db/query?level=strong", queries, lambda results: {"rows": [r.get("values", []) for r in results]},
+        if self.do(Requester(node, self.prefix), "/db/query?level=strong", queries, lambda results: {"rows": [r.get("values", []) for r in results]},
                    process=0, f="final") != "ok":
             self.strange.append("the tables could not be read at the end")
 
@@ -196,7 +197,7 @@ class Append(Workload):
                        process=process, f="look", key=key, level=level)
 
     def finish(self, node):
-        ended = self.do(Requester(node), "/db/query?level=strong", ["SELECT number FROM ledger ORDER BY row"],
+        ended = self.do(Requester(node, self.prefix), "/db/query?level=strong", ["SELECT number FROM ledger ORDER BY row"],
                         lambda r: {"list": [v[0] for v in r[0].get("values") or []]}, process=0, f="ledger")
         if ended != "ok":
             self.strange.append("the ledger could not be read at the end")
@@ -221,7 +222,7 @@ class Set(Workload):
                        process=process, f="members", key=key, level=level)
 
     def finish(self, node):
-        requester = Requester(node)
+        requester = Requester(node, self.prefix)
         for key in range(self.number() // self.SIZE + 1):
             if self.look(requester, 0, "strong", key) != "ok":
                 self.strange.append(f"set {key} could not be read at the end")
