@@ -6,9 +6,9 @@ from django.urls import path
 urlpatterns = []
 
 
-def configure(database):
+def configure(database, **others):
     settings.configure(
-        SECRET_KEY="secret", ALLOWED_HOSTS=["*"], ROOT_URLCONF=__name__, STATIC_URL="/static/", DATABASES={"default": database},
+        SECRET_KEY="secret", ALLOWED_HOSTS=["*"], ROOT_URLCONF=__name__, STATIC_URL="/static/", DATABASES={"default": database, **others},
         PASSWORD_HASHERS=["django.contrib.auth.hashers.MD5PasswordHasher"],
         INSTALLED_APPS=[f"django.contrib.{name}" for name in ("admin", "auth", "contenttypes", "sessions", "messages")],
         MIDDLEWARE=[f"django.contrib.{name}Middleware"

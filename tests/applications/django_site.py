@@ -1,4 +1,4 @@
-"""Django with its stock SQLite backend and the file db.sqlite3. It takes the commands of manage.py, and two more:
+"""Django with its stock SQLite backend and the files db.sqlite3 and other.sqlite3. It takes the commands of manage.py, and two more:
 
     work NAME COUNT   adds groups in the admin, and prints a line for each
     pages SECONDS     prints how often per second it has shown the list of groups"""
@@ -11,7 +11,8 @@ from django.test import Client
 
 import django_settings
 
-django_settings.configure({"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3", "OPTIONS": {"transaction_mode": "IMMEDIATE", "timeout": 30}})
+database = {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3", "OPTIONS": {"transaction_mode": "IMMEDIATE", "timeout": 30}}
+django_settings.configure(database, other={**database, "NAME": "other.sqlite3"})
 browser = Client()
 
 

@@ -20,13 +20,24 @@ slow = pytest.mark.slow
 class Programs:
     def __init__(self, cluster):
         self.cluster, self.nodes, self.env = cluster, cluster.three(), dict(os.environ)
+        self.options = []
+
+    def map(self, file, database):
+        assert self.nodes[0].request("PUT", f"/databases/{database}").status == 201
+        self.options += ["--db", f"{file}={librqlite.urls(self.nodes, database)}"]
+
+    def rows_of(self, database, sql):
+        path = f"/databases/{database}/db/query?level=linearizable"
+        assert self.nodes[1].request("POST", path, ["PRAGMA integrity_check"]).rows() == [["ok"]]
+        return self.nodes[2].request("POST", path, [sql]).rows()
 
     def install(self, name, wanted):
         self.env["PYTHONPATH"] = packages.pip(f"application_{name}", wanted, dependencies=True)
 
     def start(self, *words, first=0, preloaded=True):
         """It uses the node `first` until that fails."""
-        command = librqlite.run_command("db.sqlite3", librqlite.urls(self.nodes[first:] + self.nodes[:first]), "--", *words) if preloaded else words
+        urls = librqlite.urls(self.nodes[first:] + self.nodes[:first])
+        command = librqlite.run_command("db.sqlite3", urls, *self.options, "--", *words) if preloaded else words
         process = self.cluster.enter_context(subprocess.Popen(command, cwd=self.cluster.root, env=self.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                                               text=True, bufsize=1))
         self.cluster.callback(process.kill)
@@ -100,6 +111,56 @@ def test_django(programs):
     programs.leader_kill()
     assert [worker.wait() for worker in workers] == [0, 0]
     assert programs.rows("SELECT count(*), (SELECT count(*) FROM django_admin_log) FROM auth_group") == [[80, 80]]
+
+
+def test_django_with_two_databases(programs):
+    programs.install("django_stock", [DJANGO])
+    programs.map("other.sqlite3", "other")
+    script = """from django.contrib.auth.models import Group
+from django.core.management import call_command
+from django.db.transaction import atomic
+for name in ("default", "other"):
+    call_command("migrate", database=name, verbosity=0)
+with atomic(), atomic("other"):
+    for name in ("default", "other"):
+        Group.objects.using(name).create(name=name)
+    print("ready", flush=True)
+    input()"""
+    command = sys.executable, HERE / "django_site.py", "shell", "-v0", "-c", script
+    programs.kill_at(programs.start(*command), "ready")
+    process = programs.start(*command)
+    assert process.stdout.readline() == "ready\n"
+    programs.leader_kill()
+    process.communicate("\n")
+    assert process.returncode == 0 and all(programs.rows_of(name, "SELECT name FROM auth_group") == [[name]] for name in ("default", "other"))
+
+
+@slow
+@pytest.mark.needs("php", "apt-get")
+def test_mediawiki(programs):
+    """Debian's package, with the extensions of PHP that it needs. No program is killed."""
+    version = programs.run("php", "-r", "echo PHP_MAJOR_VERSION, '.', PHP_MINOR_VERSION;")
+    tree = pathlib.Path(packages.debian("mediawiki", ["mediawiki", "mediawiki-classes", *(f"php{version}-{name}" for name in ("intl", "mbstring", "xml"))]))
+    php = ["php", *(f"-dextension={next(tree.glob(f'usr/lib/php/*/{name}.so'))}" for name in ("intl", "mbstring", "xml", "dom", "xmlreader"))]
+    root, wiki, port = pathlib.Path(programs.cluster.root), tree / "usr/share/mediawiki", free_ports(1)[0]
+    files = {"wiki": "page", "wikicache": "objectcache", "wiki_l10n_cache": "l10n_cache", "wiki_jobqueue": "job"}
+    for name in files:
+        programs.map(f"{name}.sqlite", name)
+    programs.run(*php, wiki / "maintenance/install.php", "--dbtype=sqlite", f"--dbpath={root}", "--dbname=wiki", f"--confpath={root}", "--scriptpath=",
+                 f"--server=http://127.0.0.1:{port}", "--pass=a long password", "Wiki", "root")
+    programs.env["MW_CONFIG_FILE"] = str(root / "LocalSettings.php")
+    with open(root / "LocalSettings.php", "a", encoding="utf-8") as settings:
+        print("$wgJobRunRate = 0; $wgCacheDirectory = false; $wgLocalisationCacheConf['store'] = 'db';", file=settings)
+    programs.start(*php, "-S", f"127.0.0.1:{port}", "-t", wiki)
+    for text in ("first [[text]]", "second [[text]]"):
+        programs.run(*php, wiki / "maintenance/edit.php", "Pets", given=text)
+        programs.leader_kill()
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/index.php?title=Pets") as response:
+            assert f"<p>{text.split()[0]} <a" in response.read().decode()
+    for name, table in files.items():
+        assert programs.rows_of(name, f"SELECT count(*) > 0 FROM {table}") == [[1]], name
+    programs.run(*php, wiki / "maintenance/runJobs.php")
+    assert programs.rows_of("wiki_jobqueue", "SELECT * FROM job") == [] and all(b"placeholder" in file.read_bytes() for file in root.glob("*.sqlite"))
 
 
 @slow

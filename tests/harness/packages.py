@@ -54,6 +54,13 @@ def npm(name, packages):
         "npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--no-package-lock", "--prefix", folder, *packages]) + "/node_modules"
 
 
+def debian(name, packages):
+    """Unpacks packages of the system's distribution, without their dependencies. Returns the directory that stands for /."""
+    script = ('mkdir "$0" && cd "$0" && apt-get download "$@" && for file in *.deb; do dpkg-deb -x "$file" . && rm "$file" || exit; done && '
+              'find . -lname "/*" | while read -r link; do ln -sfn "$0$(readlink "$link")" "$link"; done')
+    return install(name, packages, lambda folder: ["sh", "-c", script, folder, *packages])
+
+
 def conda(name, packages):
     """Packages of conda-forge. Returns the directory with their programs."""
     if not shutil.which("micromamba"):
