@@ -16,7 +16,11 @@ def examples_of(heading):
     """The blocks of commands in the one section of the guides that has this heading."""
     guides = "\n## \n".join(path.read_text(encoding="utf-8") for path in pathlib.Path(ROOT, "docs", "use").glob("*.md"))
     _, rest = guides.split(f"\n## {heading}\n")
-    section = rest.split("\n## ")[0]
+    return examples_in(rest.split("\n## ")[0])
+
+
+def examples_in(section):
+    """The blocks of commands: those without a language."""
     return [textwrap.dedent(text) for language, text in re.findall(r"^ *```(\w*)\n(.*?)^ *```$", section, re.M | re.S) if not language]
 
 
