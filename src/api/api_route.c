@@ -125,6 +125,8 @@ static const struct api_route *route_find(struct slice path)
 static const struct api_route database_route = {
     "/databases/NAME",          CLUSTER,        false,          true,
     GET | PUT | PATCH | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
+static const struct api_route namespace_route = {
+    "/v1/namespaces/NAME", CLUSTER, true, true, ANY, AUTH_DATABASES, API_COUNT_NONE, api_namespace};
 
 static bool route_is_of_libsql(const struct api_request *r)
 {
@@ -176,6 +178,10 @@ static bool route_choose(struct api_request *r)
 
     if (text_take(&rest, "/databases/") || text_take(&rest, "/dev/")) { /* the second is sqld's */
         if (!prefix_take(r, rest) || !route_choose_after_prefix(r))
+            return false;
+    } else if (text_take(&rest, "/v1/namespaces/")) {
+        r->route = &namespace_route;
+        if (!prefix_take(r, rest))
             return false;
     } else if (!(r->route = route_find(r->path))) {
         api_reply_empty(r, 404);

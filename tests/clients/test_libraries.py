@@ -113,3 +113,17 @@ def test_library(cluster, options, library):
     for node in [n for n in (*three, guarded) if n is not leader]:
         node.terminate()
         assert node.process.returncode == 0, node.tail()
+
+
+@pytest.mark.parametrize(("library", "program"), [("libsql_js", "tenants.mjs"), ("libsql_python", "tenants.py")])
+def test_a_database_for_each_tenant(cluster, library, program):
+    (interpreter, _), environment = command(library)
+    three = cluster.three()
+    leader = wait_leader(three)
+    follower = next(n for n in three if n is not leader)
+    for name in "abcd":
+        assert leader.request("POST", f"/v1/namespaces/{name}/create", {}).status == 200
+    subprocess.run([interpreter, os.path.join(HERE, program), str(follower.http)], env={**os.environ, **environment}, timeout=CLIENT_LIMIT_S, check=True)
+    for name in "abcd":
+        assert leader.request("POST", f"/databases/{name}/db/query", ["SELECT v FROM t"]).rows() == [[name], [name.upper()]]
+    assert leader.rows("SELECT name FROM sqlite_schema") == []

@@ -1,6 +1,7 @@
 """Managing and choosing databases, and the endpoints that keep state between requests (docs/use/databases.md)."""
 import contextlib
 import re
+import struct
 
 import pytest
 
@@ -75,6 +76,37 @@ def test_bad_input_creates_nothing(nodes):
     for name in "A", "..", "%2e%2e%2fx", "a%00", "a%2Fdb%2Fquery", "a" * 64:
         refused(node.request("PUT", f"/databases/{name}"), 400, "lower case")
     refused(node.request("POST", "/databases/default/snapshot"), 404, "whole cluster")
+
+
+def test_the_admin_routes_of_sqld(nodes):
+    def admin(method, path, body=None):
+        return nodes[1].request(method, "/v1/namespaces/" + path, body)
+
+    assert admin("POST", "n1/create", {"max_db_size": "1.5 MiB", "dump_url": None, "allow_attach": False}).status == 200
+    refused(admin("POST", "n1/create", {}), 400, "already exists")
+    config = admin("GET", "n1/config").json()
+    assert config["max_db_size"] == "1572864 B" and admin("POST", "n1/config", config).status == 200
+    assert admin("POST", "n1/config", {"max_db_size": "10mb"}).status == admin("POST", "n1/config", {"block_reads": False}).status == 200
+    for key, value in ("block_writes", True), ("jwt_key", "k"), ("dump_url", "file:///a"), *(("max_db_size", v) for v in ("1x", "MB", -1, 0, "9999999PB", [], "1.2.3")):
+        for path in "n1/config", "n2/create":
+            refused(admin("POST", path, {key: value}), 400, key)
+    nodes[0].request("POST", "/databases/n1/db/execute", ["CREATE TABLE t AS SELECT 7 AS v"])
+    assert admin("POST", "n1/fork/n2").status == 200 and values(nodes[0], "n2") == [7]
+    assert nodes[0].request("GET", "/databases/n2").json()["limits"] == {"size": 10_000_000}
+    assert nodes[0].request("GET", "/v1/namespaces/n1/stats").json() == {"storage_bytes_used": 8192}
+    refused(admin("POST", "n1/fork/../x"), 400, "lower case")
+    refused(admin("POST", "n1/checkpoint"), 404, "not supported")
+    refused(admin("DELETE", "n1/stats/top"), 404, "not supported")
+    refused(admin("DELETE", "n1", {"keep_backup": False}), 400, "keep_backup")
+    assert [admin("DELETE", "n1").status, admin("GET", "n1/config").status, admin("POST", "n1/fork/n3").status] == [200, 404, 404]
+
+
+def test_the_admin_routes_check_permissions(cluster):
+    node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status"], "databases": {
+        "own*": ["databases", "load", "backup"], "closed": ["databases"], "other": ["load"]}}))
+    for path, body, status in (("own/create", {}, 200), ("closed/create", {}, 200), ("other/create", {}, 401), ("own/config", {"max_db_size": "1GB"}, 401),
+                               ("own/fork/other", {}, 401), ("closed/fork/own2", {}, 401), ("own/fork/own2", {}, 200)):
+        assert node.request("POST", "/v1/namespaces/" + path, body).status == status, path
 
 
 # ---- choosing ----
@@ -216,3 +248,20 @@ def test_a_queue_delays_no_other_and_follows_its_database(nodes, how):
         until(lambda: re.search(f"for the database {slow}: .*; dropped", nodes[1].log()), "the batch is discarded")
     queue(slow, "&wait", [])
     assert values(nodes[0], slow) == [slow]
+
+
+@pytest.mark.parametrize("how", ["drop", "rename"])
+def test_pages_do_not_reach_a_new_database_with_the_same_name(nodes, how):
+    """The messages are those of rq/wire/pages.h."""
+    def pages(endpoint, operation, version, rest=b""):
+        return nodes[1].request("POST", f"{path}/db/pages/{endpoint}", bytes([1, operation]) + version + struct.pack("<QI", endpoint == "write", 0) + rest)
+
+    path = f"/databases/pages-{how}"
+    nodes[0].request("PUT", path)
+    locked = pages("write", 3, bytes(28))
+    assert locked.status == 200
+    version, first = locked.body[2:30], struct.pack("<I", 1)
+    assert pages("read", 2, version, first).status == 200
+    replace(nodes[0], f"pages-{how}", how)
+    assert pages("read", 1, version).status == 200
+    refused(pages("read", 2, version, first), 404, "dropped or renamed")

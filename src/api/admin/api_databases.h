@@ -31,5 +31,6 @@ void api_database_create_from(struct api_request *r, const struct api_database_p
 
 void api_databases(struct api_request *r); /* GET /databases */
 void api_database(struct api_request *r);  /* /databases/NAME */
+void api_namespace(struct api_request *r); /* /v1/namespaces/NAME (api_namespaces.c) */
 
 #endif

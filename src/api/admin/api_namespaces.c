@@ -1,0 +1,182 @@
+/* api_namespaces.c — the admin routes of libSQL's server under /v1/namespaces/NAME
+ * (docs/use/libsql.md). A namespace is a database. A setting that would have no effect here is
+ * refused. Called by api_route.c. LOOP. */
+#include "api_databases.h"
+
+#include <rq/util/text.h>
+#include <stdio.h>
+
+static void changed(struct api_request *r, const struct node_answer *a)
+{
+    if (a->rc == 0)
+        api_reply_empty(r, 200);
+    else if (a->rc == ERR_EXISTS) /* programs look for this status and these words */
+        api_reply_libsql_error(r, 400, "EXISTS", "the namespace already exists");
+    else
+        api_database_failed(r, a->rc, a->text);
+}
+
+/* Reads "4096", "10MB" or "1.5 GiB". */
+static bool size_parse(struct slice text, uint64_t *bytes)
+{
+    static const char *const decimal[] = {"b", "k kb", "m mb", "g gb", "t tb", "p pb"};
+    static const char *const binary[] = {"b", "ki kib", "mi mib", "gi gib", "ti tib", "pi pib"};
+    double thousands = 1;
+    size_t len = 0;
+    uint64_t whole, fraction = 0;
+
+    while (len < text.len &&
+           (text.data[len] == '.' || (text.data[len] >= '0' && text.data[len] <= '9')))
+        len++;
+    struct slice rest = slice_of(text.data, len);
+    if (len == 0 || !text_number(text_cut(&rest, '.'), INT64_MAX, &whole) ||
+        (rest.len > 0 && !text_number(rest, INT64_MAX, &fraction)))
+        return false;
+    const struct slice unit =
+        len < text.len ? slice_trim(slice_of(text.data + len, text.len - len)) : slice_str("b");
+    double number = (double)fraction;
+    for (size_t i = 0; i < rest.len; i++)
+        number /= 10;
+    for (size_t i = 0; i < sizeof(decimal) / sizeof(decimal[0]); i++) {
+        const double factor = text_is_one_of(unit, decimal[i])  ? thousands
+                              : text_is_one_of(unit, binary[i]) ? (double)(UINT64_C(1) << 10 * i)
+                                                                : 0;
+        const double value = ((double)whole + number) * factor;
+        if (value >= 1 && value < 9e18) {
+            *bytes = (uint64_t)value;
+            return true;
+        }
+        thousands *= 1000;
+    }
+    return false;
+}
+
+static int field_parse(const struct json_value *v, struct api_database_plan *plan,
+                       struct err_text *why)
+{
+    const bool drops = plan->change.operation == WIRE_CATALOG_DROP, forks = plan->from.len > 0;
+
+    if (drops && slice_equal_str(v->key, "keep_backup"))
+        return v->kind == JSON_VALUE_TRUE
+                   ? 0
+                   : api_database_bad_field(v, "must be true: a drop deletes no backup", why);
+    if (v->kind == JSON_VALUE_NULL || v->kind == JSON_VALUE_FALSE)
+        return 0; /* it asks for nothing */
+    if (forks && slice_equal_str(v->key, "timestamp") && v->kind == JSON_VALUE_STRING &&
+        v->text.len > 0) {
+        plan->at = v->text;
+    } else if (!drops && !forks && slice_equal_str(v->key, "max_db_size")) {
+        if (!size_parse(v->text, &plan->change.settings[WIRE_DATABASE_MAX_BYTES]))
+            return api_database_bad_field(v, "must be a size like \"100MB\"", why);
+        plan->change.given = 1U << WIRE_DATABASE_MAX_BYTES;
+    } else if (!slice_equal_str(v->key, "durability_mode") ||
+               !text_is_one_of(v->text, "off relaxed strong extra")) { /* each write is synced */
+        return api_database_bad_field(v, "is not supported", why);
+    }
+    return 0;
+}
+
+/* Returns false after sending the response. */
+static bool plan_parse(struct api_request *r, struct api_database_plan *plan)
+{
+    const struct json_value *v;
+    struct err_text why;
+    int rc = api_database_body(r, &v, &why);
+
+    plan->change.name = api_database_name(r);
+    for (; v && rc == 0; v = v->next)
+        rc = field_parse(v, plan, &why);
+    if (rc)
+        api_reply_libsql_error(r, 400, "INVALID", why.text);
+    return rc == 0;
+}
+
+static void change(struct api_request *r, enum wire_catalog_operation operation)
+{
+    struct api_database_plan plan = {.change.operation = operation};
+
+    if (plan_parse(r, &plan) && (!wire_catalog_alters_limits(&plan.change) ||
+                                 api_auth_also(r, AUTH_LIMITS, plan.change.name, api_namespace)))
+        api_database_change(r, &plan.change, changed);
+}
+
+static void show(struct api_request *r, const struct node_answer *found)
+{
+    char text[256], size[32] = "null";
+    struct wire_database d;
+
+    if (!api_database_record(r, found, &d))
+        return;
+    if (d.settings[WIRE_DATABASE_MAX_BYTES])
+        (void)snprintf(size, sizeof(size), "\"%llu B\"",
+                       (unsigned long long)d.settings[WIRE_DATABASE_MAX_BYTES]);
+    if (slice_equal_str(r->path, "/stats"))
+        (void)snprintf(text, sizeof(text), "{\"storage_bytes_used\":%llu}",
+                       (unsigned long long)d.local.bytes);
+    else
+        (void)snprintf(text, sizeof(text),
+                       "{\"block_reads\":false,\"block_writes\":false,\"allow_attach\":false,\"max_"
+                       "db_size\":%s}",
+                       size);
+    api_reply_json(r, slice_str(text));
+}
+
+static struct slice fork_name(const struct api_request *r)
+{
+    return slice_of(r->path.data + strlen("/fork/"), r->path.len - strlen("/fork/"));
+}
+
+/* As in sqld, a fork gets the limits of its source, and the timestamp is UTC without a zone. */
+static void fork_source_found(struct api_request *r, const struct node_answer *found)
+{
+    struct api_database_plan plan = {.change.operation = WIRE_CATALOG_CREATE,
+                                     .from = api_database_name(r)};
+    struct wire_database source;
+
+    if (!api_database_record(r, found, &source))
+        return;
+    r->names_database = false;
+    if (!api_choose_name(r, fork_name(r)) || !plan_parse(r, &plan))
+        return;
+    for (unsigned i = WIRE_DATABASE_MAX_BYTES; i < WIRE_DATABASE_SETTINGS; i++) {
+        plan.change.settings[i] = source.settings[i];
+        plan.change.given |= (uint8_t)(source.settings[i] ? 1U << i : 0);
+    }
+    if (plan.at.len > 0 && plan.at.data[plan.at.len - 1] != 'Z') {
+        char *at = arena_dup(&r->conn->arena, plan.at.data, plan.at.len);
+        if (!at) {
+            api_database_failed(r, ERR_NOMEM, NULL);
+            return;
+        }
+        at[plan.at.len] = 'Z'; /* in place of the NUL */
+        plan.at = slice_of(at, plan.at.len + 1);
+    }
+    api_database_create_from(r, &plan);
+}
+
+static void fork_begin(struct api_request *r)
+{
+    if (!wire_database_name_is_valid(fork_name(r)))
+        api_reply_text(r, 400, API_DATABASE_NAME_RULE);
+    else if (api_auth_also(r, AUTH_DATABASES, fork_name(r), fork_begin))
+        api_database_find(r, fork_source_found);
+}
+
+void api_namespace(struct api_request *r)
+{
+    const enum http_method method = r->message->method;
+    const bool posts = method == HTTP_METHOD_POST, config = slice_equal_str(r->path, "/config");
+
+    if (method == HTTP_METHOD_DELETE && r->path.len == 0)
+        change(r, WIRE_CATALOG_DROP);
+    else if (posts && (config || slice_equal_str(r->path, "/create")))
+        change(r, config ? WIRE_CATALOG_ALTER : WIRE_CATALOG_CREATE);
+    else if (posts && slice_begins_with(r->path, "/fork/"))
+        fork_begin(r);
+    else if (method == HTTP_METHOD_GET && (config || slice_equal_str(r->path, "/stats")))
+        api_database_find(r, show);
+    else
+        api_reply_libsql_error(r, 404, "NOT_SUPPORTED",
+                               "not supported: a namespace has DELETE, POST create, POST "
+                               "fork/NAME, GET and POST config, and GET stats");
+}
