@@ -512,6 +512,43 @@ static void test_a_stop_drops_the_queue_after_the_grace_period(void **state)
     assert_true(api_queue_idle(api));
 }
 
+/* Returns the response to a write for the database with this id. */
+static const char *post_to(uint64_t id)
+{
+    fake_send(&conns[0], "POST /databases/a/db/execute?queue HTTP/1.1\r\nHost: h\r\n"
+                         "Content-Length: 5\r\n\r\n[\"A\"]");
+    assert_true(fake.last.finds);
+    fake.reply(fake.reply_ctx, &(struct node_answer){.database_id = id});
+    return answer(0);
+}
+
+static void test_the_queue_of_a_dropped_database_is_freed(void **state)
+{
+    (void)state;
+    expect_has(post_to(7), "200 OK");
+    fake_turn();
+    fake_pass(50);
+    assert_int_equal(fake.last.f.database_id, 7);
+    fake_reply(ERR_NO_DATABASE, NULL);
+    fake_turn();
+    assert_int_equal(list_length(&api->databases.queues), 1);
+}
+
+static void test_a_small_queue_has_room_while_others_are_large(void **state)
+{
+    (void)state;
+    expect_has(post_to(7), "200 OK");
+    struct api_queue *q = &api_queued_of(api->databases.queues.prev)->queue;
+    q->taken_bytes = LIMIT_QUEUE_BYTES / 2;
+    expect_has(post_to(7), "200 OK");
+    q->taken_bytes = LIMIT_QUEUE_BYTES;
+    expect_has(post_to(7), "write queue is full");
+    expect_has(post_to(8), "200 OK");
+    post(0, "", "[\"A\"]");
+    expect_has(answer(0), "200 OK");
+    q->taken_bytes = 0;
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup_large, teardown_all)
 #define SMALL(name) cmocka_unit_test_setup_teardown(name, setup_small, teardown_all)
 
@@ -532,6 +569,8 @@ int main(void)
         CASE(test_a_permanent_failure_does_not_block_the_queue),
         CASE(test_one_refused_request_does_not_fail_its_batch),
         CASE(test_a_refused_submission_is_retried),
+        CASE(test_the_queue_of_a_dropped_database_is_freed),
+        CASE(test_a_small_queue_has_room_while_others_are_large),
         SMALL(test_a_full_queue_blocks_and_admits_in_arrival_order),
         CASE(test_a_small_request_does_not_overtake_a_large_one_that_is_blocked),
         SMALL(test_a_blocked_request_is_refused_after_its_timeout),
