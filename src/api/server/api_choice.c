@@ -42,7 +42,7 @@ static bool choose_converted(struct api_request *r, struct slice text, bool is_b
     if (is_base64 ? !base64_decode(text, name, WIRE_DATABASE_MAX, &len) : len > WIRE_DATABASE_MAX)
         len = 0;
     for (size_t i = 0; !is_base64 && i < len; i++)
-        name[i] = text.data[i] >= 'A' && text.data[i] <= 'Z' ? text.data[i] | 0x20 : text.data[i];
+        name[i] = slice_byte_lower(text.data[i]);
     return api_choose_name(r, slice_of(name, len));
 }
 
