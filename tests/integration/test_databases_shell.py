@@ -89,6 +89,15 @@ def test_prompt_completion_and_confirmation(cluster):
     assert t.type(".quit\r").end() == 0
 
 
+def test_a_tenant_needs_no_permission_for_the_cluster(cluster):
+    users = [{"username": "*", "perms": ["ready"]}, {"username": "u", "password": "p", "databases": {"a": ["all", "databases"]}}]
+    node = cluster.start(flags=["-auth", cluster.write_json("users.json", users)])
+    pathlib.Path("1.sql").write_text("CREATE TABLE t(n)")
+    printed = shell(node, ".database create a", ".apply 1.sql *", ".use a", ".backup f", ".restore f", "SELECT * FROM t", ".databases", flags=["-uu:p"])
+    assert "1 applied" in printed and "\na|" in printed and "default" not in printed
+    assert "unauthorized" in shell(node, ".use b", flags=["-uu:p"], status=4)
+
+
 def test_all_pages_of_the_list_are_read():
     pages = [{"databases": [{"name": "b"}]}, {"databases": [{"name": "a"}], "next": "a"}]
     with FakeNode({"GET /databases": lambda _: Reply(body=pages.pop())}) as node:
