@@ -611,6 +611,7 @@ def test_databases(stage):
     wait_listed(["zeta"])
     assert page.run(f"{axe()}; return axe.run(document, {{resultTypes: ['violations']}}).then({AXE_SUMMARY})") == []
     page.type(".databases input", "c")
+    wait_listed(["acme"])
     submit("[aria-label='Drop acme']", "acm")
     page.wait_text("dialog .error", "This is not")
     assert (count("acme", "pets"), count("default", "sqlite_schema")) == (1, 0)
