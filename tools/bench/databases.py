@@ -119,7 +119,7 @@ def idle_measures(b):
     node, cpu = b.follower, b.follower.cpu_seconds()
     time.sleep(b.given.seconds)
     return {"% of a processor": 100 * (node.cpu_seconds() - cpu) / b.given.seconds, "MB, leader": b.leader.memory_kb() / 1024,
-            "MB, follower": node.memory_kb() / 1024, "descriptors": len(descriptors(node)),
+            "MB, follower": node.memory_kb() / 1024, "descriptors": min(time.sleep(0.2) or len(descriptors(node)) for _ in range(3)),
             "ms to restart": statistics.median(restart_ms(node) for _ in range(5)), "MB after the restart": node.memory_kb() / 1024}
 
 

@@ -13,7 +13,8 @@ enum {
     INTERVAL_MS = 10 * 1000,
     INTERVAL_MIN_MS = 500,
     DEPTH_MAX = 4,
-    FILES_MAX = 10000,
+    FILES_MAX = 10000,      /* outside databases/ */
+    PAUSE_MS_PER_FILE = 10, /* within it; about 2,000 times what a file takes */
     PATH_BYTES = 8192,
 };
 
@@ -26,10 +27,12 @@ struct monitor {
     struct otlp *otlp; /* NULL: not started */
     struct api_disk disk;
     uint64_t measured_ns;
+    atomic_bool stopping;
 
     struct env_task task; /* its job owns the following fields; its timer is armed between jobs */
     struct api_disk found;
     uint32_t file_count;
+    uint64_t databases_bytes, databases_due_ns;
 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -60,12 +63,23 @@ static bool entry_measure(void *ctx, const char *name, const struct env_file_fac
     char path[PATH_BYTES];
     struct scan below = {s->m, path, s->sum ? s->sum : sum_of(&s->m->found, name), s->depth + 1};
 
+    if (!s->sum && strcmp(name, "databases") == 0) {
+        /* The first measurement must not slow the start. */
+        if (s->m->measured_ns == 0 || env_now_ns(s->m->env) < s->m->databases_due_ns)
+            return true;
+        s->m->databases_bytes = 0;
+        s->m->databases_due_ns = env_now_ns(s->m->env);
+        below.sum = &s->m->databases_bytes;
+    }
     *below.sum += facts->allocated_bytes;
     if (facts->kind == ENV_KIND_DIRECTORY && s->depth < DEPTH_MAX) {
         (void)snprintf(path, sizeof(path), "%s/%s", s->path, name);
         (void)!env_dir_scan(s->m->env, path, entry_measure, &below); /* it may be gone */
     }
-    return ++s->m->file_count < FILES_MAX;
+    if (below.sum != &s->m->databases_bytes)
+        return ++s->m->file_count < FILES_MAX;
+    s->m->databases_due_ns += PAUSE_MS_PER_FILE * ENV_MS_NS;
+    return !atomic_load(&s->m->stopping);
 }
 
 static int measure_run(void *ctx)
@@ -99,6 +113,7 @@ static void measured(void *ctx)
     struct monitor *m = ctx;
 
     m->disk = m->found;
+    m->disk.database_bytes += m->databases_bytes;
     m->measured_ns = env_now_ns(m->env);
     env_task_after(&m->task, INTERVAL_MS * ENV_MS_NS, on_interval);
 }
@@ -203,6 +218,7 @@ struct monitor *monitor_create(struct env *e, const struct monitor_config *confi
 
 void monitor_stop(struct monitor *m, void (*stopped)(void *ctx), void *ctx)
 {
+    atomic_store(&m->stopping, true);
     env_task_stop(&m->task, NULL, stopped, ctx);
     if (m->otlp)
         otlp_stop(m->otlp, env_task_part_stopped, env_task_part(&m->task));
