@@ -34,7 +34,7 @@ def open_files(node):
 
 @BOTH_MODES
 def test_parallel_writers(cluster, flags):
-    """Databases are closed and opened meanwhile, and their WALs and keys move to the disk while others read."""
+    """Databases are closed and opened meanwhile, and their WALs move to the disk while others read."""
     nodes = cluster.three([*flags, "-db-max-open", "4"])
     leader, names, rows = wait_leader(nodes), [f"d{i}" for i in range(6)], 20
     for name in names:
@@ -42,7 +42,7 @@ def test_parallel_writers(cluster, flags):
 
     def write(name, client):
         for i in range(rows):
-            run(leader, name, f"INSERT INTO t SELECT '{name}', randomblob(9000) WHERE date() REGEXP '^2'",
+            run(leader, name, f"INSERT INTO t SELECT '{name}', randomblob({300000 if i % 8 == 7 else 900}) WHERE date() REGEXP '^2'",
                 headers={"Idempotency-Key": f"{client}-{i}"})
             assert run(nodes[i % 3], name, "SELECT DISTINCT owner FROM t", "query?level=linearizable") == [[name]]
     with concurrent.futures.ThreadPoolExecutor(2 * len(names)) as pool:
@@ -88,3 +88,19 @@ def test_a_read_of_a_closed_database_writes_no_file(cluster):
         run(node, name, "SELECT * FROM t", "query")
     until(lambda: len(open_files(node)) == 2, lambda: f"two open files: {open_files(node)}")
     assert files() == before
+
+
+def test_a_wal_needs_a_file_only_for_frames_that_can_be_read(cluster):
+    node = cluster.start(flags=["-on-disk", "-tx-timeout", "10m", "-db-idle-timeout", "0"])
+    create(node, "a")
+    run(node, "a", "CREATE TABLE n AS SELECT 0 AS v")
+    for _ in range(100):
+        run(node, "a", "UPDATE n SET v = v + 1")
+    assert len(open_files(node)) == 1
+    reader = "transaction/" + node.request("POST", "/databases/a/db/transaction?mode=read").json()["transaction"]
+    for _ in range(100):
+        run(node, "a", "SELECT * FROM t", reader)
+        run(node, "a", "UPDATE n SET v = v + 1")
+    assert run(node, "a", "SELECT v FROM n", reader) == [[100]]
+    assert run(node, "a", "SELECT v FROM n", "query") == [[200]]
+    assert len(open_files(node)) == 2

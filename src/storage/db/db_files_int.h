@@ -28,7 +28,8 @@ enum { DB_LOCK_PAGE = FILE_LOCK_PAGE };
 
 struct db_backing {
     bool exists;
-    bool lazy; /* db_files_change moves it to the disk before it exceeds one chunk */
+    bool sparse;           /* see db_sparse.c */
+    uint32_t sparse_count; /* chunks that are not NULL */
     uint64_t size;
     /* in memory */
     uint8_t **chunks;
@@ -184,6 +185,7 @@ struct db_wal {
     atomic_uint header_writes;      /* odd while the readers' header is being written */
     uint64_t dropped;               /* frames that restarts have removed */
     uint32_t next_frame, next_page; /* from the frame header that SQLite has just written */
+    uint64_t freed; /* the frames up to this position have freed those that they replace */
     struct db_page_sums sums;
     struct list pins; /* oldest first */
     struct db_retained retained;
@@ -290,6 +292,13 @@ int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size
                     uint64_t offset);
 /* Shortens the WAL to this size, or to the end of its frames if that is more. */
 int db_files_wal_shorten(struct db_files *f, uint64_t size);
+
+/* db_sparse.c. With so many chunks, db_files_change moves the content to a file before it grows. */
+enum { DB_SPARSE_CHUNKS = 64 };
+void db_sparse_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t offset, bool out);
+void db_sparse_truncate(struct db_backing *s, uint64_t size);
+/* Frees the frames that no view contains. APPLY, with db.view; the writer has no transaction. */
+void db_sparse_free_frames(struct db_files *f);
 
 /* db_shared.c */
 /* Opens the main file, and creates the WAL and its index. ERR_BUSY: another process uses them. */

@@ -71,6 +71,7 @@ static int wal_restart(struct db *d, struct db_files *f, int wait_ms)
     bool done = false;
 
     ASSERT(!d->series.on);
+    db_sparse_free_frames(f);
     int rc =
         f->live || f->wal.in_snapshot || bytes < d->config.wal_limit_bytes ? 0 : frames_copy(d, f);
     for (int waited = 0; rc == 0 && !done && waited <= wait_ms; waited++) {

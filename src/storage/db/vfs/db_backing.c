@@ -127,11 +127,11 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
             put_u64((uint8_t *)dst + TAG_AT, s->untagged);
         return rc;
     }
-    ASSERT(s->size <= (uint64_t)s->chunk_count * STORE_CHUNK_BYTES);
+    ASSERT(s->sparse || s->size <= (uint64_t)s->chunk_count * STORE_CHUNK_BYTES);
     if (offset >= s->size)
         return 0;
     *got = s->size - offset < len ? (size_t)(s->size - offset) : len;
-    store_copy(s, dst, *got, offset, true);
+    (s->sparse ? db_sparse_copy : store_copy)(s, dst, *got, offset, true);
     return 0;
 }
 
@@ -145,11 +145,11 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
     else if (s->file)
         rc = env_file_write(s->file, src, len, offset);
     else
-        rc = store_reserve(s, offset + len);
+        rc = s->sparse ? 0 : store_reserve(s, offset + len);
     if (rc)
         return rc;
     if (!s->file)
-        store_copy(s, (uint8_t *)(uintptr_t)src, len, offset, false);
+        (s->sparse ? db_sparse_copy : store_copy)(s, (uint8_t *)(uintptr_t)src, len, offset, false);
     if (offset + len > s->size)
         s->size = offset + len;
     return 0;
@@ -163,6 +163,10 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
         if (rc == 0)
             s->size = size;
         return rc;
+    }
+    if (s->sparse) {
+        db_sparse_truncate(s, size);
+        return 0;
     }
     if (size > s->size) {
         int rc = store_reserve(s, size);
@@ -224,7 +228,7 @@ int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size)
     char path[SLOT_PATH_BYTES];
 
     if (f->lazy && f->on_disk && size <= STORE_CHUNK_BYTES && (slot == DB_SLOT_WAL || !f->live))
-        s->exists = s->lazy = true;
+        s->exists = s->sparse = true;
     return db_backing_open(f, s, slot_path(f, slot, path));
 }
 
@@ -238,26 +242,44 @@ void db_files_remove(struct db_files *f, enum db_slot slot)
         (void)!env_file_remove(f->env, slot_path(f, slot, path));
 }
 
-/* The caller holds f->writing[slot], so others only read meanwhile. */
+/* Only a write at the end does it: one within the WAL belongs to a restart or a repair. */
+static bool needs_file(const struct db_files *f, enum db_slot slot, uint64_t end)
+{
+    const struct db_backing *s = &f->stores[slot];
+
+    return s->sparse && s->sparse_count >= DB_SPARSE_CHUNKS &&
+           (slot != DB_SLOT_WAL || end > f->wal_end);
+}
+
+/* The zeros are written too, because a restart of the WAL must need no space. The caller holds
+ * f->writing[slot]. */
 static int move_to_disk(struct db_files *f, enum db_slot slot)
 {
     struct db_backing *s = &f->stores[slot];
     struct env_file *file = NULL;
     char path[SLOT_PATH_BYTES];
+    uint8_t *bytes = mem_alloc(STORE_CHUNK_BYTES);
+    uint64_t size = 0;
 
-    ASSERT(s->size <= STORE_CHUNK_BYTES);
-    int rc = env_file_open(f->env, slot_path(f, slot, path), ENV_FILE_CREATE, &file);
-    if (rc == 0 && s->size > 0)
-        rc = env_file_write(file, s->chunks[0], (size_t)s->size, 0);
+    int rc =
+        bytes ? env_file_open(f->env, slot_path(f, slot, path), ENV_FILE_CREATE, &file) : ERR_NOMEM;
+    for (size_t got = STORE_CHUNK_BYTES; rc == 0 && got == STORE_CHUNK_BYTES; size += got) {
+        sqlite3_mutex_enter(f->mutex);
+        rc = db_backing_read(s, bytes, STORE_CHUNK_BYTES, size, &got);
+        sqlite3_mutex_leave(f->mutex);
+        rc = rc || got == 0 ? rc : env_file_write(file, bytes, got, size);
+    }
+    mem_free(bytes);
     if (rc) {
         env_file_close(file);
+        (void)!env_file_remove(f->env, slot_path(f, slot, path));
         return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
     }
     sqlite3_mutex_enter(f->mutex);
     while (s->chunk_count > 0)
         mem_free(s->chunks[--s->chunk_count]);
     s->file = file;
-    s->lazy = false;
+    s->sparse = false;
     sqlite3_mutex_leave(f->mutex);
     return 0;
 }
@@ -284,17 +306,20 @@ int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, s
 int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
                     uint64_t offset)
 {
-    int rc = f->stores[slot].lazy && offset + len > STORE_CHUNK_BYTES ? move_to_disk(f, slot) : 0;
-
-    if (rc)
-        return rc;
     sqlite3_mutex_enter(f->mutex);
+    if (src && needs_file(f, slot, offset + len)) {
+        sqlite3_mutex_leave(f->mutex);
+        const int failure = move_to_disk(f, slot);
+        if (failure)
+            return failure;
+        sqlite3_mutex_enter(f->mutex);
+    }
     struct db_backing copy = f->stores[slot], *s = copy.file ? &copy : &f->stores[slot];
     if (src && slot == DB_SLOT_WAL && offset + len > f->wal_end)
         f->wal_end = offset + len;
     if (copy.file)
         sqlite3_mutex_leave(f->mutex);
-    rc = src ? db_backing_write(s, src, len, offset) : db_backing_truncate(s, offset);
+    int rc = src ? db_backing_write(s, src, len, offset) : db_backing_truncate(s, offset);
     if (copy.file) {
         sqlite3_mutex_enter(f->mutex);
         f->stores[slot].size = copy.size;

@@ -666,6 +666,8 @@ static void views_restart(struct db_files *f, uint32_t dropped, uint32_t count)
                     db_page_sums_page(&f->wal.sums, frame));
     tip_write(f, count, f->wal.tip_page_count);
     f->wal_end = db_frame_offset(count + 1);
+    if (f->stores[DB_SLOT_WAL].sparse)
+        db_sparse_truncate(&f->stores[DB_SLOT_WAL], f->wal_end);
 }
 
 /* The frames after `dropped` move to the start. They do not overlap their new places. */
