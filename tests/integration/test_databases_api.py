@@ -87,7 +87,8 @@ def test_the_admin_routes_of_sqld(nodes):
     config = admin("GET", "n1/config").json()
     assert config["max_db_size"] == "1572864 B" and admin("POST", "n1/config", config).status == 200
     assert admin("POST", "n1/config", {"max_db_size": "10mb"}).status == admin("POST", "n1/config", {"block_reads": False}).status == 200
-    for key, value in ("block_writes", True), ("jwt_key", "k"), ("dump_url", "file:///a"), *(("max_db_size", v) for v in ("1x", "MB", -1, 0, "9999999PB", [], "1.2.3")):
+    sizes = ("1x", "MB", -1, 0, "9999999PB", [], "1.2.3")
+    for key, value in ("block_writes", True), ("jwt_key", "k"), ("dump_url", "file:///a"), *(("max_db_size", v) for v in sizes):
         for path in "n1/config", "n2/create":
             refused(admin("POST", path, {key: value}), 400, key)
     nodes[0].request("POST", "/databases/n1/db/execute", ["CREATE TABLE t AS SELECT 7 AS v"])
@@ -124,7 +125,7 @@ def test_each_way_to_choose(nodes):
         for prefix in "", "/databases/a":
             moved = nodes[1].request("POST", prefix + "/db/execute?redirect", ["DELETE FROM t"], headers=headers)
             assert moved.headers["Location"].endswith(f":{nodes[0].http}/databases/a/db/execute?redirect")
-    for headers in {"x-namespace": "../a"}, {"x-namespace-bin": "!"}, {"x-namespace-bin": "YWFh" * 22}, {"Host": "a.b.db.test"}, {"Host": "a" * 64 + ".db.test"}:
+    for headers in {"x-namespace": ".."}, {"x-namespace-bin": "!"}, {"x-namespace-bin": "YWFh" * 22}, {"Host": "a.b.db.test"}, {"Host": "a" * 64 + ".db.test"}:
         refused(query("", headers), 400, "lower case")
     for host in "db.test", "a.xdb.test":
         refused(query("", {"Host": host}), 200, "no such table")
@@ -166,7 +167,8 @@ def pipeline(node, name, baton, *texts):
 
 
 def replace(node, name, how):
-    assert (node.request("DELETE", f"/databases/{name}") if how == "drop" else node.request("PATCH", f"/databases/{name}", {"name": name + "-old"})).status == 200
+    method, body = ("DELETE", None) if how == "drop" else ("PATCH", {"name": name + "-old"})
+    assert node.request(method, f"/databases/{name}", body).status == 200
     create(node, name)
 
 
