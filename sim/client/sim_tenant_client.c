@@ -49,8 +49,9 @@ struct sim_tenant {
     struct sim_name *new_name;     /* RENAME */
     struct sim_visit visit;
     uint32_t pad_bytes;
-    bool in_doubt;         /* an earlier attempt may take effect */
-    char transaction[256]; /* "": none is open */
+    bool in_doubt;                                       /* an earlier attempt may take effect */
+    enum { STEP_BEGIN, STEP_EXECUTE, STEP_COMMIT } step; /* of a TRANSACTION */
+    char transaction[256];
     struct sim_text target, body;
 };
 
@@ -101,8 +102,6 @@ static enum operation operation_draw(struct sim_tenant *t, const struct sim_data
         dice -= percents[op];
     if (!d || (live < LIVE_MIN && has_room))
         return CREATE;
-    if (op == STREAM || op == TRANSACTION || op == ABANDONED || op == CHANGES) /* not served yet */
-        op = WRITE;
     if (op >= LOAD && op < READ && (d->frozen || d->rows + LOADED_ROWS > SIM_TENANT_ROWS_MAX))
         op = DROP;
     if ((op < READ && d->busy) || (op <= DROP && !has_room) || (op <= FORK && live >= LIVE_MAX) ||
@@ -171,9 +170,11 @@ static void write_build(struct sim_tenant *t)
 {
     struct sim_database *d = t->database;
 
-    if (t->transaction[0] || t->operation != TRANSACTION)
+    if (t->step == STEP_COMMIT || t->operation != TRANSACTION)
         d->rows_sent = d->rows + 1;
-    if (t->transaction[0]) {
+    if (t->operation == TRANSACTION && t->step == STEP_BEGIN) {
+        sim_text_add(&t->target, "/db/transaction%s", d->rows % 3 ? "" : "?mode=deferred");
+    } else if (t->step == STEP_COMMIT) {
         sim_text_add(&t->target, "/db/transaction/%s/commit?raft_index", t->transaction);
     } else if (t->operation == STREAM) {
         sim_text_add(&t->target, "/v2/pipeline");
@@ -182,9 +183,10 @@ static void write_build(struct sim_tenant *t)
                      "\"},{\"type\":\"close\"}]}",
                      d->rows + 1, d->number);
     } else {
-        sim_text_add(&t->target, t->operation == TRANSACTION
-                                     ? "/db/transaction"
-                                     : "/db/execute?transaction&raft_index&timeout=2s");
+        if (t->step == STEP_EXECUTE)
+            sim_text_add(&t->target, "/db/transaction/%s", t->transaction);
+        else
+            sim_text_add(&t->target, "/db/execute?transaction&raft_index&timeout=2s");
         sim_text_add(&t->body, "[\"" TABLE "\",\"" INSERT "\",\"" PAD "\"]", d->rows + 1, d->number,
                      t->pad_bytes);
     }
@@ -210,8 +212,7 @@ static const char *request_build(struct sim_tenant *t)
         sim_text_add(&t->target, "/db/execute?raft_index&timeout=2s");
         sim_text_add(&t->body, "[\"" PAD "\"]", t->pad_bytes);
     } else if (op == ABANDONED) {
-        sim_text_add(&t->target, "/db/transaction");
-        sim_text_add(&t->body, "[\"DELETE FROM ledger\"]");
+        sim_text_add(&t->target, "/db/transaction%s", t->pad_bytes > 1 ? "?mode=read" : "");
     } else if (op == MISTAKE) {
         sim_text_add(&t->target, "/db/execute?timeout=2s");
         sim_text_add(&t->body, "[\"DELETE FROM [" SIM_TENANT_MARK "]\"]", t->database->number);
@@ -346,20 +347,24 @@ static void doubt_note(struct sim_tenant *t)
 
 static void change_answered(struct sim_tenant *t, const struct sim_answer *a)
 {
-    const bool begins = t->operation == TRANSACTION && !t->transaction[0];
+    const bool continues = t->operation == TRANSACTION && t->step != STEP_COMMIT;
     const enum sim_op_end end = a                    ? change_outcome(t, a)
                                 : t->actor.http.sent ? SIM_END_INFO
                                                      : SIM_END_FAIL;
-    const char *id = a && begins && has_succeeded(a) ? strstr(a->body, "\"transaction\":") : NULL;
+    const char *id = a ? strstr(a->body, "\"transaction\":") : NULL;
 
-    t->transaction[0] = '\0';
-    if (id && sscanf(id, "\"transaction\":\"%255[^\"]", t->transaction) == 1)
+    if (id)
+        (void)sscanf(id, "\"transaction\":\"%255[^\"]", t->transaction);
+    if (continues && end == SIM_END_OK) {
+        t->step = t->step == STEP_BEGIN ? STEP_EXECUTE : STEP_COMMIT;
         return;
+    }
+    t->step = STEP_BEGIN;
     if (end == SIM_END_INFO || (end == SIM_END_FAIL && t->source))
         doubt_note(t);
-    if (a && end == SIM_END_OK && !begins)
+    if (a && end == SIM_END_OK)
         change_done(t, a->body);
-    else if (t->operation == TRANSACTION) /* it may have read a row that is not committed yet */
+    else if (t->operation == TRANSACTION) /* a second one could see the uncommitted row */
         t->operation = WRITE;
     else if (t->operation == FORK) /* it may have left an incomplete database */
         t->operation = DROP;
@@ -381,7 +386,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
             visit_answered(t, a);
         t->database = NULL;
     }
-    const bool hurries = t->transaction[0] || sim_actor_chance(actor, 30);
+    const bool hurries = t->step != STEP_BEGIN || sim_actor_chance(actor, 30);
     return prng_range(&actor->rng, 1, hurries ? 3 : 4 * THINK_MS) * ENV_MS_NS;
 }
 
