@@ -42,17 +42,20 @@ static void memory_check(struct idle_check *c)
     idle_require(c, SIM_N2, "read connections in use", x->readers.busy, 0);
 }
 
-/* The directory of a database has the same files as the data directory has for `default`. */
-static void path_of_default(struct idle_check *c, const char *path, char *out, size_t cap)
+/* The directory of a database has the same files as the data directory has for `default`. Returns true
+ * if it may have further ones: what a crash has left stays until the database is opened again. */
+static bool path_of_default(struct idle_check *c, const char *path, char *out, size_t cap)
 {
     char *rest;
 
     (void)snprintf(out, cap, "%s", path);
     if (fnmatch("data/databases/0*/*", path, 0) != 0)
-        return;
+        return false;
     const uint64_t id = strtoull(path + strlen("data/databases/"), &rest, 16);
-    idle_require(c, SIM_L7, path, !catalog_find_id(node_catalog(c->server->node), id), 0);
+    const struct catalog_record *record = catalog_find_id(node_catalog(c->server->node), id);
+    idle_require(c, SIM_L7, path, !record, 0);
     (void)snprintf(out, cap, "data%s", rest);
+    return record && !record->clean && host_incarnation(c->server->host) > 1;
 }
 
 static void databases_check(struct idle_check *c)
@@ -95,7 +98,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
     char plain[256];
 
     (void)size;
-    path_of_default(c, path, plain, sizeof(plain));
+    known |= path_of_default(c, path, plain, sizeof(plain));
     for (size_t i = 0; i < sizeof(permanent) / sizeof(permanent[0]); i++)
         known = known || fnmatch(permanent[i], plain, 0) == 0;
     /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */

@@ -515,15 +515,13 @@ void snapshot_receive_init(struct database *d)
     env_timer_init(&receiver->timer, d->env, polled, d);
 }
 
-/* An idle database can be closed before its cleanup is due. One that has not changed since it was
- * opened has lacked nothing, so no transfer before a restart has left files. */
+/* An idle database can be closed before its cleanup is due. The files may be from before a crash. */
 void snapshot_receive_stop(struct database *d)
 {
     struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
-    receiver->is_obsolete =
-        env_timer_armed(&receiver->cleanup) && d->node->phase == NODE_OPEN &&
-        (receiver->began_ns || d->snapshot.stored.index > d->opening.least_index);
+    receiver->is_obsolete = env_timer_armed(&receiver->cleanup) && d->node->phase == NODE_OPEN &&
+                            (receiver->began_ns || (d->slot->record && !d->slot->record->clean));
     disconnect(d);
     env_timer_disarm(&d->snapshot.receiver.timer);
     env_timer_disarm(&d->snapshot.receiver.cleanup);
