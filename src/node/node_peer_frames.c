@@ -1,6 +1,7 @@
 /* node_peer_frames.c — handles connections and frames of other nodes: validates handshakes, and
  * passes each frame to the file that handles its kind. Raft gets only validated messages. */
 #include "node_int.h"
+#include <rq/util/endian.h>
 
 /* ---- adopting a cluster id: a new node writes it to disk before it processes Raft messages --- */
 
@@ -273,16 +274,17 @@ static void raft_frame(struct node *n, const struct peer_conns_entry *from, stru
 
 /* ---- frames ---------------------------------------------------------------------------------- */
 
-static void meta_frame(struct node *n, peer_conn c, uint32_t stream)
+/* The body is empty, or the id of the database whose readers are of interest. */
+static void meta_frame(struct node *n, peer_conn c, const struct wire_frame *f)
 {
     struct wire_meta m;
-    struct buf *out = peer_frame_begin(n->peers, c, WIRE_META_RES, stream);
+    struct buf *out = peer_frame_begin(n->peers, c, WIRE_META_RES, f->stream);
 
     n->counters.served.metas++;
     if (!out)
         return;
     peer_rpc_fill_member_info(n, &m);
-    member_survey_fill(n, &m);
+    member_survey_fill(n, f->body.len == sizeof(uint64_t) ? get_u64(f->body.data) : 0, &m);
     (void)wire_meta_put(out, &m);
     (void)peer_frame_send(n->peers, c);
     n->counters.served.meta_replies++;
@@ -351,7 +353,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_META_REQ:
         if (!node_member(n, from->id))
             cluster_conflict_notify_removed(n, from);
-        meta_frame(n, c, f->stream);
+        meta_frame(n, c, f);
         return;
     case WIRE_INDEX_REQ:
         read_index_on_request(n, c, f);

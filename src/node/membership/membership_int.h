@@ -111,10 +111,15 @@ struct peer_rpc {
     node_done_fn *done;
     void (*meta_done)(void *ctx, int rc, const struct wire_meta *meta, const char *why);
     void *ctx;
+    uint64_t database_id; /* META */
 };
 
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx);
+/* Like node_meta; wire_meta.reading concerns this database. */
+int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint64_t timeout_ms,
+                  void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),
+                  void *ctx);
 void peer_rpc_on_own_address(struct node *n, peer_conn c);
 void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void peer_rpc_on_connect(struct node *n, peer_conn c);

@@ -1,6 +1,7 @@
 /* peer_rpc.c — sends requests to other nodes: join, notify, remove a member, step down, member
  * information. Each request has a timer and a connection, and done() is called exactly once. */
 #include "node_int.h"
+#include <rq/util/endian.h>
 
 enum { RPC_HOPS_MAX = 10 };
 
@@ -109,6 +110,10 @@ static int rpc_send(struct peer_rpc *rpc, const struct node_member_request *requ
     } else if (request) {
         struct wire_member_request o = {request->name, request->user, request->password};
         (void)wire_member_request_put(out, &o);
+    } else if (rpc->database_id) {
+        uint8_t id[sizeof(uint64_t)];
+        put_u64(id, rpc->database_id);
+        (void)buf_append(out, id, sizeof(id));
     }
     return peer_frame_send(n->peers, rpc->conn);
 }
@@ -331,6 +336,13 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
               void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),
               void *ctx)
 {
+    return peer_rpc_meta(n, name, 0, timeout_ms, done, ctx);
+}
+
+int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint64_t timeout_ms,
+                  void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),
+                  void *ctx)
+{
     if (n->phase != NODE_OPEN)
         return ERR_NOT_READY;
     const struct wire_member *m = conf_member_by_name(node_conf(n), name);
@@ -340,6 +352,7 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
     if (!rpc)
         return ERR_FULL;
     rpc->meta_done = done;
+    rpc->database_id = database_id;
     rpc->member = m->id;
     (void)snprintf(rpc->name, sizeof(rpc->name), "%s", m->addr);
     rpc->conn = m->id == n->id ? 0 : peer_conn_of(n->peers, m->id);

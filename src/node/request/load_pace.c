@@ -118,9 +118,9 @@ static bool vacuum_choose(struct database *d)
     if (s->asking || env_now_ns(d->env) < s->again_ns || d->request.writer.unpublished_count > 0)
         return false;
     if (!v->surveys)
-        *s = (struct member_survey){0};
+        *s = (struct member_survey){.database_id = d->id};
     v->surveys = true;
-    member_survey_fill(d->node, &own);
+    member_survey_fill(d->node, d->id, &own);
     if (!member_survey_step(d->node, s))
         return false;
     if (own.spare_bytes == 0 && d->node->request.space.in_lane && ++s->attempts < MEASURE_POLLS) {

@@ -86,6 +86,7 @@ void log_apply_abandon(struct database *d, int rc, const char *why);
 
 /* member_survey.c. Zeros begin a survey. It must stay unchanged while `asking`. */
 struct member_survey {
+    uint64_t database_id; /* whose readers count */
     struct node *node;
     void (*answered)(struct member_survey *s); /* `asking` has ended; may be NULL */
     bool asking;
@@ -99,7 +100,8 @@ struct member_survey {
 };
 /* Returns true after the last of the other members. */
 bool member_survey_step(struct node *n, struct member_survey *s);
-void member_survey_fill(struct node *n, struct wire_meta *m); /* the answer of this node */
+void member_survey_fill(struct node *n, uint64_t database_id,
+                        struct wire_meta *m); /* the answer of this node */
 
 /* Of a batch with as_file. */
 struct writer_vacuum {

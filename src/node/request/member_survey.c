@@ -5,12 +5,20 @@
 
 enum { ATTEMPTS = 25, AGAIN_MS = 20 }; /* while a member measures its space */
 
-void member_survey_fill(struct node *n, struct wire_meta *m)
+void member_survey_fill(struct node *n, uint64_t database_id, struct wire_meta *m)
 {
     const struct request_module *r = &n->request;
+    const struct database *d = database_find_open(n, database_id);
 
     m->spare_bytes = disk_reserve_spare(n);
-    m->reading = r->backup_count > 0 || r->parts_count > 0 || r->reading.long_count > 0;
+    m->reading = d && d->request.backup_count > 0;
+    if (!d || r->parts_count + r->reading.long_count == 0)
+        return;
+    for (uint32_t i = 0; i < r->table.cap && !m->reading; i++) {
+        const struct request_pending *req = r->table.slots[i];
+        m->reading = req && req->state != REQUEST_FREE && req->database == d && req->reader &&
+                     (req->read.keeps_connection || req->read.place == PLACE_LONG);
+    }
 }
 
 static void answered(void *ctx, int rc, const struct wire_meta *meta, const char *why)
@@ -45,9 +53,9 @@ bool member_survey_step(struct node *n, struct member_survey *s)
     s->node = n;
     for (; conf && s->next < conf->count; s->next++) {
         (void)snprintf(s->name, sizeof(s->name), "%s", conf->members[s->next].name);
-        s->asking =
-            conf->members[s->next].id != n->id &&
-            node_meta(n, slice_str(s->name), n->config.heartbeat_timeout_ms, answered, s) == 0;
+        s->asking = conf->members[s->next].id != n->id &&
+                    peer_rpc_meta(n, slice_str(s->name), s->database_id,
+                                  n->config.heartbeat_timeout_ms, answered, s) == 0;
         if (s->asking)
             return false;
     }

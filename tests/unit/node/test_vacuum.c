@@ -91,6 +91,40 @@ static void test_readers_continue(void **state)
     }
 }
 
+static void test_only_the_readers_of_its_database_count(void **state)
+{
+    const struct wire_catalog_change create = {.operation = WIRE_CATALOG_CREATE,
+                                               .name = slice_str("one")};
+
+    (void)state;
+    for (int own = 0; own < 2; own++) {
+        struct call c = {.change = &create};
+        struct call reader = {.database = own ? "one" : NULL,
+                              .is_query = true,
+                              .step = WIRE_STEP_SNAPSHOT,
+                              .transaction = 7};
+        begin(true);
+        submit(&c, &t.a, NULL);
+        assert_int_equal(await(&c), 0);
+        const uint64_t id = c.reply.index;
+        c = (struct call){.database = "one"};
+        submit(&c, &t.a, "CREATE TABLE t AS SELECT randomblob(1000000)");
+        assert_int_equal(await(&c), 0);
+        run_ms(2000);
+        submit(&reader, &t.c, "SELECT 1 FROM t LIMIT 1");
+        assert_int_equal(await(&reader), 0);
+        submit(&c, &t.a, "VACUUM");
+        assert_int_equal(await(&c), 0);
+        execute_at(&t.a, "VACUUM");
+        run_ms(2000);
+        assert_int_equal(database_find_open(t.c.node, id)->snapshot.replace.index == 0, own);
+        reader.step = WIRE_STEP_READ;
+        submit(&reader, &t.c, "SELECT count(*) FROM t");
+        assert_int_equal(await(&reader), 0);
+        end(true, own);
+    }
+}
+
 static void spare_set(struct server *s, uint64_t bytes)
 {
     struct sim_disk *disk = host_disk(s->host);
@@ -221,6 +255,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_readers_continue),
+        cmocka_unit_test(test_only_the_readers_of_its_database_count),
         cmocka_unit_test(test_a_follower_without_space_refuses_it_before_the_first_entry),
         cmocka_unit_test(test_without_space_for_a_series_it_succeeds_only_after_the_backup),
         cmocka_unit_test(test_a_silent_member_prevents_nothing),
