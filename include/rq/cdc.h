@@ -1,4 +1,4 @@
-/* cdc.h — the captured row changes of one node: stores them, passes them to readers, and delivers
+/* cdc.h — the captured row changes of one database on one node: stores them, passes them to readers, and delivers
  * them to an endpoint (operations.md §3; docs/decisions/0016). The node module owns the object.
  *
  * A group is the changes of one log entry as one line of JSON (rq/db.h, struct db_capture_sink).
@@ -53,7 +53,14 @@ struct cdc_message {
     uint64_t watermark, until;
 };
 struct cdc_owner {
-    const char *dir, *name; /* of the node; borrowed until cdc_destroy */
+    const char *dir, *name; /* of the database, and of the node; borrowed until cdc_destroy */
+    /* The object of `default`, which outlives this one and counts for it; NULL: this is that one.
+     * Together they post one envelope at a time. */
+    struct cdc *first;
+    /* Only with `first`. The owner then stores the watermark, and passes it here. */
+    uint64_t database_id, watermark;
+    const char *(*database_name)(void *ctx);
+    void (*submit)(void *ctx, struct env_job *job); /* to the lane APPLY of the database */
     /* Fills the ids of the other voters and returns their number. */
     uint32_t (*voters)(void *ctx, uint64_t ids[CDC_VOTERS_MAX]);
     /* Returns 0; ERR_VERSION: that node cannot capture; another ERR_*: it is not reachable now. */
@@ -73,6 +80,15 @@ int cdc_sync(struct cdc *c, uint64_t through) MUST_USE;
 /* Reports the state of the node. The first call, after cdc_open, starts the delivery. */
 void cdc_update(struct cdc *c, uint64_t applied_index, bool leader);
 void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m);
+/* Returns false if it has never been running. Not during cdc_close. */
+bool cdc_progress(const struct cdc *c, uint64_t *watermark, uint64_t *file_bytes);
+/* Lower limits than those of the configuration; they also apply to the newest groups. 0: none. */
+struct cdc_share {
+    uint64_t retention_bytes, queue_bytes;
+};
+void cdc_share_set(struct cdc *c, struct cdc_share share);
+/* After cdc_stop: moves the waiting readers to this list. */
+void cdc_readers_take(struct cdc *c, struct list *out);
 /* Shutdown: cdc_stop; wait until cdc_idle; cdc_close in APPLY; cdc_destroy. */
 void cdc_stop(struct cdc *c);
 bool cdc_idle(const struct cdc *c);
@@ -89,6 +105,7 @@ struct cdc_chunk {
 struct cdc_reader {
     struct list link; /* list_init it once; list_remove cancels a read */
     uint64_t after;
+    uint64_t database_id; /* for node_capture_read */
     void (*done)(struct cdc_reader *r, const struct cdc_chunk *chunk);
 };
 /* done() is called once, later, when an entry after r->after is applied; never after cdc_stop. */

@@ -182,6 +182,12 @@ void node_destroy(struct node *n);
  * are borrowed until node_destroy. */
 struct cdc_config;
 struct cdc *node_capture_enable(struct node *n, const struct cdc_config *config);
+/* Like cdc_read, for r->database_id. A waiting reader does not keep its database open. done() gets
+ * NULL if that is dropped. Cancel the read before node_destroy. */
+struct cdc_reader;
+void node_capture_read(struct node *n, struct cdc_reader *r);
+/* Returns the index up to which this node has applied the entries of a database. */
+uint64_t node_capture_position(const struct node *n, const struct catalog_record *record);
 
 /* ---- requests -------------------------------------------------------------------------------- */
 

@@ -30,7 +30,7 @@ enum wire_kind {
     WIRE_JOIN_RES,
     WIRE_FORWARD_REQ, /* a client request, forwarded to the leader (struct wire_forward) */
     WIRE_FORWARD_RES,
-    WIRE_META_REQ, /* request the node's state: no body */
+    WIRE_META_REQ, /* request the node's state: no body, or the id of a database */
     WIRE_META_RES,
     WIRE_REMOVE_REQ, /* remove a member (struct wire_member_request) */
     WIRE_REMOVE_RES,

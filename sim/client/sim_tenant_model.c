@@ -51,6 +51,20 @@ void sim_visit_check_marks(struct sim *s, const struct sim_visit *x, struct slic
     }
 }
 
+void sim_tenants_check_envelope(struct sim *s, const char *name, struct slice bytes)
+{
+    for (uint32_t i = 0; s->tenants && i < SIM_NAMES_MAX; i++) {
+        struct sim_visit x = {.name = &s->tenants->names[i], .may_be_stale = true};
+        if (x.name->holders == 0 || strcmp(x.name->text, name) != 0)
+            continue;
+        x.database = &s->tenants->databases[__builtin_ctzll(x.name->holders)];
+        sim_visit_check_marks(s, &x, bytes);
+        return;
+    }
+    if (s->tenants)
+        sim_violate(s, SIM_T2, "an envelope has the unknown database %s", name);
+}
+
 void sim_tenants_check_default(struct sim *s, struct slice file)
 {
     const int mark = s->tenants ? mark_take(&file) : -1;

@@ -376,6 +376,7 @@ void sim_permission_client_destroy(struct sim *s);
 void sim_tenants_create(struct sim *s);
 void sim_tenants_destroy(struct sim *s);
 void sim_tenants_check_default(struct sim *s, struct slice file); /* it has nothing of theirs */
+void sim_tenants_check_envelope(struct sim *s, const char *name, struct slice bytes); /* T2 */
 void sim_tenants_check_final(struct sim *s);
 
 /* sim_databases.c */

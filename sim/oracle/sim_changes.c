@@ -79,6 +79,18 @@ void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group)
     }
 }
 
+void sim_changes_take_of_tenant(struct sim *s, const cJSON *group)
+{
+    struct sim_consumer c = {.name = "the endpoint of a tenant"};
+    const uint64_t index = number_of(group, "index");
+
+    sim_evaluated(s, SIM_S7);
+    if (text_is(cJSON_GetArrayItem(cJSON_GetObjectItem(group, "events"), 0), "op", "GAP"))
+        sim_changes_gap(s, &c, index, false);
+    else if (sim_raft_committed_ns(s, index) == 0)
+        sim_violate(s, SIM_S7, "%s got entry %llu before it was committed", c.name, (ULL)index);
+}
+
 bool sim_changes_has(const struct sim_consumer *c, uint64_t row)
 {
     for (size_t i = c->count; i-- > 0;)

@@ -25,6 +25,8 @@ struct sim_changes {
 
 /* Record one group of events. They must be committed (S7). */
 void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group);
+/* The endpoint got a group of another database: it must be committed, and no needless gap. */
+void sim_changes_take_of_tenant(struct sim *s, const cJSON *group);
 /* c was told that changes after this index are missing. deleted: nodes may delete old changes. */
 void sim_changes_gap(struct sim *s, struct sim_consumer *c, uint64_t index, bool deleted);
 /* True if c has received this row of the ledger, or was told of a gap after its last row. */

@@ -11,7 +11,16 @@ static void envelope_take(struct sim *s, struct slice text)
     if (cJSON_GetArraySize(payload) == 0)
         sim_violate(s, SIM_S8, "not an envelope: %.*s", (int)(text.len < 200 ? text.len : 200),
                     (const char *)text.data);
-    cJSON_ArrayForEach(group, payload) sim_changes_take(s, &s->changes->delivered, group);
+    const char *name = cJSON_GetStringValue(cJSON_GetObjectItem(envelope, "database"));
+    if (name)
+        sim_tenants_check_envelope(s, name, text);
+    cJSON_ArrayForEach(group, payload)
+    {
+        if (name)
+            sim_changes_take_of_tenant(s, group);
+        else
+            sim_changes_take(s, &s->changes->delivered, group);
+    }
     cJSON_Delete(envelope);
 }
 

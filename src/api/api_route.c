@@ -61,7 +61,7 @@ static const struct api_route route_table[] = {
      API_COUNT_NONE, api_pages_write},
     {"/db/backup", DATABASE, true, false, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_BACKUPS,
      api_backup},
-    {"/db/changes", ONLY_DEFAULT, false, true, GET, AUTH_QUERY | AUTH_DELETED_DATA, API_COUNT_NONE,
+    {"/db/changes", DATABASE, false, true, GET, AUTH_QUERY | AUTH_DELETED_DATA, API_COUNT_NONE,
      api_changes},
     {"/db/history", ONLY_DEFAULT, false, true, GET, AUTH_BACKUP | AUTH_DELETED_DATA, API_COUNT_NONE,
      api_history},

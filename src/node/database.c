@@ -56,6 +56,7 @@ struct database *database_new(struct database_slot *s)
     d->live = n->config.db.on_disk && !path;
     list_push_back(&n->databases.all, &d->link);
     modules_init(d);
+    node_capture_create(d);
     return d;
 }
 
@@ -65,6 +66,7 @@ void database_free(struct database *d)
     ASSERT(d->users == 0);
     writer_fini(d);
     log_apply_fini(d);
+    node_capture_note(d);
     if (d->capture.cdc)
         cdc_destroy(d->capture.cdc);
     snapshot_receive_fini(d);
@@ -160,6 +162,7 @@ void database_start(struct database *d)
     scrub_start(d);
     snapshot_receive_clean_later(d);
     auto_maintenance_start(d);
+    node_capture_start(d);
 }
 
 /* ---- closing --------------------------------------------------------------------------------- */
@@ -184,6 +187,8 @@ void database_stop(struct database *d)
     snapshot_receive_stop(d);
     if (d->capture.cdc)
         cdc_stop(d->capture.cdc);
+    if (d->capture.cdc && d->id != 0)
+        cdc_readers_take(d->capture.cdc, &d->node->databases.capture.readers);
     snapshot_send_stop(d);
     repair_stop(d);
     scrub_stop(d);

@@ -402,6 +402,7 @@ static void check(struct env_timer *timer)
     log_route_check(n);
     scrub_round_check(n);
     database_watch_check(n);
+    node_capture_pool_check(n);
     EACH_DATABASE (n, d) {
         database_pool_close_if_stopped(d);
         if (d->id == 0 || d->phase != NODE_OPEN)
@@ -420,6 +421,7 @@ void database_pool_init(struct node *n)
     list_init(&p->all);
     list_init(&p->by_use);
     list_init(&p->frames);
+    list_init(&p->capture.readers);
     env_timer_init(&p->soon, n->env, progress, n);
     env_timer_init(&p->check, n->env, check, n);
     n->catalog.dropped = on_dropped;

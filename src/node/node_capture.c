@@ -1,8 +1,9 @@
-/* node_capture.c — connects change capture (rq/cdc.h) to the database and to the other members. */
+/* node_capture.c — connects change capture (rq/cdc.h) to each open database and to the other members. */
 #include "node_int.h"
 #include <rq/util/endian.h>
 
-enum { AT_WATERMARK = 1, AT_UNTIL = 9, MESSAGE_BYTES = 17 }; /* body of WIRE_CDC */
+/* The body of WIRE_CDC. That for `default` ends before the id. */
+enum { AT_WATERMARK = 1, AT_UNTIL = 9, AT_DATABASE = 17, MESSAGE_BYTES = 25 };
 _Static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
 
 static bool sink_wanted(void *ctx, const char *table)
@@ -35,39 +36,99 @@ static uint32_t voters(void *ctx, uint64_t ids[CDC_VOTERS_MAX])
     return count;
 }
 
-static int send_message(void *ctx, uint64_t to, const struct cdc_message *m)
+static int frame_send(struct node *n, uint64_t id, raft_id to, const struct cdc_message *m)
 {
-    struct database *d = ctx;
-    peer_conn c = peer_conns_to(d->node, to);
     uint8_t body[MESSAGE_BYTES] = {(uint8_t)m->kind};
 
-    ASSERT(to != d->node->id);
+    ASSERT(to != n->id);
     put_u64(body + AT_WATERMARK, m->watermark);
     put_u64(body + AT_UNTIL, m->until);
-    return peer_send(d->node->peers, c, WIRE_CDC, 0, slice_of(body, sizeof(body)));
+    put_u64(body + AT_DATABASE, id);
+    return peer_send(n->peers, peer_conns_to(n, to), WIRE_CDC, 0,
+                     slice_of(body, id ? MESSAGE_BYTES : AT_DATABASE));
 }
 
-void node_capture_on_message(struct database *d, raft_id from, struct slice body)
+static int owner_send(void *ctx, uint64_t to, const struct cdc_message *m)
 {
-    if (body.len < MESSAGE_BYTES || body.data[0] < CDC_MESSAGE_WATERMARK ||
+    const struct database *d = ctx;
+    return frame_send(d->node, d->id, to, m);
+}
+
+static void watermark_note(struct node *n, struct wire_database *d, uint64_t watermark)
+{
+    /* After a recovery of the cluster from this node, higher indexes belong to other entries. */
+    watermark = watermark < n->catalog.index ? watermark : n->catalog.index;
+    if (watermark <= d->local.delivered_index)
+        return;
+    n->request.route.changed |= d->local.delivered_index < d->last_index;
+    d->local.delivered_index = watermark;
+}
+
+/* Watermarks are exchanged without opening a database. The leader repeats a request to deliver. */
+static void record_on_message(struct node *n, struct catalog_record *record, raft_id from,
+                              const struct cdc_message *m)
+{
+    struct database *d = database_find_open(n, record->database.id);
+    const struct cdc_message own = {.kind = CDC_MESSAGE_WATERMARK,
+                                    .watermark = record->database.local.delivered_index};
+
+    watermark_note(n, &record->database, m->watermark);
+    if (!d && m->watermark < own.watermark) {
+        (void)frame_send(n, record->database.id, from, &own);
+    } else if (m->kind == CDC_MESSAGE_DELIVER) {
+        (void)database_slot_want(n, record);
+        if (d && d->applied_index < m->until)
+            log_route_skip(d);
+    }
+    if (d)
+        cdc_receive(d->capture.cdc, from, m);
+}
+
+void node_capture_on_message(struct node *n, raft_id from, struct slice body)
+{
+    const struct node_capture *first = &n->default_db->capture;
+
+    if (body.len < AT_DATABASE || body.data[0] < CDC_MESSAGE_WATERMARK ||
         body.data[0] > CDC_MESSAGE_MISSING)
         return;
+    const uint64_t id = body.len >= MESSAGE_BYTES ? get_u64(body.data + AT_DATABASE) : 0;
+    struct catalog_record *record = n->phase == NODE_OPEN ? catalog_find_id(&n->catalog, id) : NULL;
     struct cdc_message m = {.kind = (enum cdc_message_kind)body.data[0],
                             .watermark = get_u64(body.data + AT_WATERMARK),
                             .until = get_u64(body.data + AT_UNTIL)};
-    if (d->capture.cdc && d->capture.config->post) {
-        cdc_receive(d->capture.cdc, from, &m);
+    if (first->cdc && first->config->post) {
+        if (id == 0)
+            cdc_receive(first->cdc, from, &m);
+        else if (record)
+            record_on_message(n, record, from, &m);
     } else if (m.kind == CDC_MESSAGE_DELIVER) {
         m.kind = CDC_MESSAGE_MISSING;
-        (void)send_message(d, from, &m);
+        (void)frame_send(n, id, from, &m);
     }
 }
 
 void node_capture_update(struct database *d)
 {
-    if (d->capture.cdc)
+    if (d->capture.cdc && (d->id == 0 || d->phase == NODE_OPEN))
         cdc_update(d->capture.cdc, d->request.apply.captured_index,
                    d->node->view.role == RAFT_LEADER);
+}
+
+void node_capture_note(struct database *d)
+{
+    struct catalog_record *record = d->slot->record;
+    uint64_t watermark, bytes;
+
+    if (!record || !d->capture.cdc || !cdc_progress(d->capture.cdc, &watermark, &bytes))
+        return;
+    watermark_note(d->node, &record->database, watermark);
+    d->node->request.route.changed |= record->database.local.changes_bytes != bytes;
+    record->database.local.changes_bytes = bytes;
+}
+
+static void job_submit(void *database, struct env_job *job)
+{
+    database_job_submit(database, ENV_LANE_APPLY, job);
 }
 
 static void job_ended(void *ctx)
@@ -76,23 +137,63 @@ static void job_ended(void *ctx)
     d->events->database_job_ended(d);
 }
 
-struct cdc *node_capture_enable(struct node *n, const struct cdc_config *config)
+static const char *name_get(void *database)
 {
-    struct node_capture *c = &n->default_db->capture;
-    const struct cdc_owner owner = {.dir = n->dir,
-                                    .name = n->name,
-                                    .voters = voters,
-                                    .send = send_message,
-                                    .job_ended = job_ended,
-                                    .ctx = n->default_db};
+    return database_name(database);
+}
 
-    ASSERT(n->phase == NODE_OPENING && !c->cdc);
-    c->cdc = cdc_create(n->env, config, &owner);
+static void capture_create(struct database *d, const struct cdc_config *config)
+{
+    struct node_capture *c = &d->capture;
+    const struct cdc_owner owner = {.dir = d->dir,
+                                    .name = d->node->name,
+                                    .first = d->node->default_db->capture.cdc,
+                                    .database_id = d->id,
+                                    .watermark =
+                                        d->id ? d->slot->record->database.local.delivered_index : 0,
+                                    .database_name = name_get,
+                                    .submit = job_submit,
+                                    .voters = voters,
+                                    .send = owner_send,
+                                    .job_ended = job_ended,
+                                    .ctx = d};
+
+    ASSERT(!c->cdc);
+    c->cdc = cdc_create(d->env, config, &owner);
     c->config = config;
     c->sink = (struct db_capture_sink){.row_ids_only = config->row_ids_only,
                                        .wanted = sink_wanted,
                                        .append = sink_append,
                                        .sync = sink_sync,
                                        .ctx = c};
-    return c->cdc;
+}
+
+struct cdc *node_capture_enable(struct node *n, const struct cdc_config *config)
+{
+    ASSERT(n->phase == NODE_OPENING);
+    capture_create(n->default_db, config);
+    return n->default_db->capture.cdc;
+}
+
+void node_capture_create(struct database *d)
+{
+    if (d->id != 0 && d->node->default_db->capture.cdc)
+        capture_create(d, d->node->default_db->capture.config);
+}
+
+void node_capture_start(struct database *d)
+{
+    struct list *readers = &d->node->databases.capture.readers;
+
+    if (d->id == 0 || !d->capture.cdc)
+        return;
+    node_capture_update(d);
+    for (struct list *l = readers->next, *next; l != readers; l = next) {
+        struct cdc_reader *r = LIST_ENTRY(l, struct cdc_reader, link);
+        next = l->next;
+        if (r->database_id == d->id) {
+            list_remove(l);
+            cdc_read(d->capture.cdc, r);
+        }
+    }
 }

@@ -48,6 +48,9 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     member_reap_check_own_removal(n);
     cluster_conflict_stepped(n);
     node_capture_update(n->default_db);
+    if (was_leader != (n->view.role == RAFT_LEADER))
+        EACH_DATABASE (n, d)
+            node_capture_update(d);
     if (n->request.space.awaits_member)
         writes_resume(n);
     if (n->view.leader != was->leader) {

@@ -14,6 +14,7 @@
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
  *   node_capture.c      connects change capture to the database and to the other members
+ *   node_capture_pool.c the captured changes of closed databases
  *   node_status.c       status and counters
  *   node_upload.c       loads a database file that a client sends; its jobs: node_upload_file.c
  *   snapshot/           snapshots taken, sent, received and installed; repair of a database
@@ -132,6 +133,23 @@ struct node_capture {
     struct db_capture_sink sink;
 };
 
+/* node_capture_pool.c: the changes of the databases other than `default`. */
+enum { CAPTURE_VISITS = 32 };
+struct capture_pool {
+    struct list readers;   /* of those that are not open */
+    struct capture_visit { /* a database that is opened for its stored changes */
+        uint64_t id;       /* 0: none */
+        uint64_t until_ns;
+    } visits[CAPTURE_VISITS];
+    uint32_t visit_next; /* position in the catalog */
+    struct capture_sum {
+        uint32_t next, count; /* the same; databases with stored changes before it */
+        uint64_t bytes, largest;
+    } sum;
+    struct cdc_share share;
+    uint64_t lowered_ns; /* when its retention_bytes last was */
+};
+
 /* database.c. Its job opens and closes a database other than `default`. */
 struct database_opening {
     struct env_job job;
@@ -190,6 +208,7 @@ struct database_pool {
     struct list frames;      /* requests of other members that wait for a database */
     struct database_watch watch;
     struct env_timer soon, check;
+    struct capture_pool capture;
     struct env_log_limit log;
 };
 
@@ -320,7 +339,12 @@ int database_recovery_check(struct node *n);
 
 void node_counters_add(const struct database *d, struct node_counters *out);
 void node_capture_update(struct database *d);
-void node_capture_on_message(struct database *d, raft_id from, struct slice body);
+void node_capture_on_message(struct node *n, raft_id from, struct slice body);
+/* Steps of database.c, for a database other than `default`. */
+void node_capture_create(struct database *d);
+void node_capture_start(struct database *d);
+void node_capture_note(struct database *d);   /* copies its progress to the catalog */
+void node_capture_pool_check(struct node *n); /* at intervals */
 bool node_is_ready(const struct node *n);
 int node_open_start(struct node *n);
 void node_stop_progress(struct node *n);

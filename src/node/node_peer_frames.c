@@ -332,7 +332,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         return;
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
-            node_capture_on_message(n->default_db, from->id, f->body);
+            node_capture_on_message(n, from->id, f->body);
         return;
     case WIRE_FORWARD_REQ:
     case WIRE_JOIN_REQ:

@@ -56,6 +56,8 @@ struct wire_database {
         uint64_t stored_index; /* its stored snapshot has at least this index; 0: there is none */
         uint64_t bytes;        /* of the main file */
         int64_t written_ns;    /* wall clock of the last change; 0: none */
+        uint64_t delivered_index; /* the watermark of its captured changes (rq/cdc.h) */
+        uint64_t changes_bytes;   /* of their files */
     } local;
 };
 /* Append a record; unless `whole`, only its id. Errors are stored in out->failed. */

@@ -14,10 +14,12 @@ enum {
     PART_SMALL_BYTES = 1024 * 1024,
     UNSENT_BYTES_MAX = 256 * 1024 * 1024, /* of all streams; then only small parts are sent */
     STREAMS_MAX = 1000,
+    DATABASE_STREAMS_MAX = 250, /* of one database other than `default` */
 };
 
 struct stream {
     struct api_op op;
+    struct node *node; /* api_changes_set ends the stream before it is destroyed */
     struct cdc_reader reader;
     struct env_timer timer;
     bool events;        /* text/event-stream */
@@ -53,13 +55,14 @@ static struct stream *stream_of(struct list *conn_link)
     return op && op->disconnected == stream_free ? (struct stream *)op : NULL;
 }
 
-static uint32_t streams_count(struct api *a, size_t *unsent)
+/* database_id 0: of all databases. */
+static uint32_t streams_count(struct api *a, uint64_t database_id, size_t *unsent)
 {
     uint32_t count = 0;
 
     for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
         const struct stream *s = stream_of(l);
-        count += s != NULL;
+        count += s && (database_id == 0 || s->reader.database_id == database_id);
         *unsent += s ? env_stream_pending(s->op.conn->stream) : 0;
     }
     return count;
@@ -86,6 +89,17 @@ static bool is_selected(void *ctx, struct slice op, struct slice table)
     return table.len == 0 || buf_len(&s->tables) == 0;
 }
 
+static void line_end(const struct stream *s, struct buf *out)
+{
+    const struct slice name = s->op.conn->request.database;
+
+    if (name.len > 0 && !out->failed) {
+        buf_truncate(out, buf_len(out) - 1);
+        (void)buf_printf(out, ",\"database\":\"%.*s\"}", (int)name.len, (const char *)name.data);
+    }
+    (void)buf_append_str(out, s->events ? "\n\n" : "\n");
+}
+
 static void lines_put(struct stream *s, struct slice lines, struct buf *out)
 {
     while (lines.len > 0 && !out->failed) {
@@ -94,7 +108,7 @@ static void lines_put(struct stream *s, struct slice lines, struct buf *out)
         if (s->events)
             (void)buf_printf(out, "id: %llu\ndata: ", (unsigned long long)cdc_line_index(line));
         if (cdc_line_filter(line, is_selected, s, out))
-            (void)buf_append_str(out, s->events ? "\n\n" : "\n");
+            line_end(s, out);
         else if (!out->failed)
             buf_truncate(out, len);
     }
@@ -105,7 +119,7 @@ static void part_sent(struct api_op *op)
     struct stream *s = (struct stream *)op;
 
     if (list_empty(&s->reader.link))
-        cdc_read(op->conn->api->cdc, &s->reader);
+        node_capture_read(s->node, &s->reader);
 }
 
 /* Sends the text, or else the position. It may free s. */
@@ -141,46 +155,69 @@ static void stream_send(struct stream *s, struct slice text)
         api_reply_begin(r, &reply);
 }
 
-static void stream_missing(struct stream *s, unsigned long long through)
+/* Frees s. members: of a JSON object. */
+static void stream_fail(struct stream *s, int status, const char *members)
 {
     const struct api_request *r = &s->op.conn->request;
     bool event = s->events && r->in_parts;
     char text[320];
 
-    (void)snprintf(text, sizeof(text),
-                   "%s{\"error\":\"this node does not have the changes of entries %llu to %llu: "
-                   "ask another node, or copy the tables again\",\"available_after\":%llu}\n%s",
-                   event ? "event: gone\ndata: " : "", (unsigned long long)s->reader.after + 1,
-                   through, through, event ? "\n" : "");
+    (void)snprintf(text, sizeof(text), "%s{%s}\n%s", event ? "event: gone\ndata: " : "", members,
+                   event ? "\n" : "");
     const struct api_reply reply = {
-        .status = 410, .content_type = API_TYPE_JSON, .parts = {slice_str(text)}};
+        .status = status, .content_type = API_TYPE_JSON, .parts = {slice_str(text)}};
     if (r->in_parts)
         api_reply_end(stream_end(s), reply.parts[0], slice_of(NULL, 0));
     else
         api_reply(stream_end(s), &reply);
 }
 
+static void stream_missing(struct stream *s, unsigned long long through)
+{
+    char text[256];
+
+    (void)snprintf(text, sizeof(text),
+                   "\"error\":\"this node does not have the changes of entries %llu to %llu: "
+                   "ask another node, or copy the tables again\",\"available_after\":%llu",
+                   (unsigned long long)s->reader.after + 1, through, through);
+    stream_fail(s, 410, text);
+}
+
+/* Returns true if it has freed s. A rename also ends it, because permissions are given for names. */
+static bool stream_lost_database(struct stream *s)
+{
+    const struct catalog_record *record =
+        catalog_find(node_catalog(s->node), s->op.conn->request.database);
+
+    if ((record ? record->database.id : 0) == s->reader.database_id)
+        return false;
+    stream_fail(s, 404, "\"error\":\"the database was dropped or renamed\"");
+    return true;
+}
+
 static void read_done(struct cdc_reader *reader, const struct cdc_chunk *chunk)
 {
     struct stream *s = LIST_ENTRY(reader, struct stream, reader);
     struct api_request *r = &s->op.conn->request;
-    struct slice text = chunk->lines;
     size_t unsent = 0;
     struct buf out;
 
     if (r->part_due)
         return; /* the position is not sent yet; part_sent reads again */
+    if (stream_lost_database(s))
+        return;
+    struct slice text = chunk->lines;
     if (chunk->missing) {
         stream_missing(s, chunk->through);
         return;
     }
     buf_init(&out, PART_BYTES_MAX);
-    if (s->events || buf_len(&s->tables) > 0) {
+    if (s->events || reader->database_id || buf_len(&s->tables) > 0) {
         lines_put(s, text, &out);
         text = buf_slice(&out);
     }
     if (text.len > PART_SMALL_BYTES)
-        (void)streams_count(r->conn->api, &unsent);
+        (void)streams_count(r->conn->api, 0, &unsent);
     reader->after = chunk->through;
     if (out.failed || unsent > UNSENT_BYTES_MAX)
         api_reply_abort(r, "not enough memory for all change streams");
@@ -197,7 +234,8 @@ static void timer_fired(struct env_timer *t)
     struct api_conn *c = s->op.conn;
 
     if (!c->request.part_due) {
-        stream_send(s, slice_of(NULL, 0));
+        if (!stream_lost_database(s))
+            stream_send(s, slice_of(NULL, 0));
     } else if (env_stream_pending(c->stream) < s->unsent) {
         s->unsent = env_stream_pending(c->stream);
         env_timer_arm(t, LIMIT_HTTP_IDLE_MS * ENV_MS_NS);
@@ -257,17 +295,16 @@ static const char *request_parse(struct api_request *r, struct stream *s, uint64
     return NULL;
 }
 
-void api_changes(struct api_request *r)
+/* record: NULL for `default`. */
+static void stream_begin(struct api_request *r, const struct catalog_record *record)
 {
     struct api *a = r->conn->api;
+    const uint64_t id = record ? record->database.id : 0;
     uint64_t applied = a->cdc && a->node ? cdc_applied_index(a->cdc) : 0;
     size_t unsent = 0;
 
-    if (!a->facts.captures) {
-        api_reply_text(r, 404, "changes are not captured: start the node with -cdc-config stream");
-        return;
-    }
-    if (applied == 0 || streams_count(a, &unsent) >= STREAMS_MAX) {
+    if (applied == 0 || streams_count(a, 0, &unsent) >= STREAMS_MAX ||
+        (id && streams_count(a, id, &unsent) >= DATABASE_STREAMS_MAX)) {
         api_reply_text(r, 503, applied ? "too many change streams" : "store not open");
         return;
     }
@@ -276,6 +313,8 @@ void api_changes(struct api_request *r)
         return;
     s->op.disconnected = stream_free;
     s->op.part_sent = part_sent;
+    s->node = a->node;
+    s->reader.database_id = id;
     s->reader.done = read_done;
     list_init(&s->reader.link);
     env_timer_init(&s->timer, a->env, timer_fired, s);
@@ -285,16 +324,57 @@ void api_changes(struct api_request *r)
     (void)snprintf(s->cluster, sizeof(s->cluster), "%016llx",
                    (unsigned long long)status.cluster_id);
     /* The leader may not have stored the rows of its last entries yet. */
-    applied = status.db.applied_index;
+    applied = record ? node_capture_position(a->node, record) : status.db.applied_index;
     const char *refusal = request_parse(r, s, applied);
+    if (record && record->database.last_index < applied) { /* the later entries are of others */
+        applied = record->database.last_index;
+        s->end = s->end == UINT64_MAX ? s->end : applied;
+    }
+    if (record) /* it may have to wait for a place among the open databases */
+        env_timer_arm(&s->timer, POSITION_MS * ENV_MS_NS);
     if (refusal)
         api_reply_text(stream_end(s), refusal == err_text_of(ERR_NOMEM) ? 503 : 400, refusal);
     else if (s->other_cluster)
         api_reply_text(stream_end(s), 409,
                        "the index is of another cluster, for example from before a restore: copy "
                        "the tables again");
+    else if (s->reader.after > 0 && s->reader.after < id)
+        api_reply_text(
+            stream_end(s), 409,
+            "the index is from before the creation of this database: copy the tables again");
     else if (s->reader.after >= applied)
         stream_send(s, slice_of(NULL, 0));
     else
-        cdc_read(a->cdc, &s->reader); /* the first chunk decides the status */
+        node_capture_read(a->node, &s->reader); /* the first chunk decides the status */
+}
+
+static void database_found(void *ctx, const struct node_answer *found)
+{
+    struct api_request *r = ctx;
+    const struct node *n = r->conn->api->node;
+
+    r->ticket = 0;
+    if (found->rc == 0 && n)
+        stream_begin(r, catalog_find_id(node_catalog(n), found->database_id));
+    else
+        api_reply_text(r, found->rc == ERR_NO_DATABASE ? 404 : 503,
+                       found->rc ? found->text : "store not open");
+}
+
+void api_changes(struct api_request *r)
+{
+    struct api *a = r->conn->api;
+    struct node_request find = api_node_request(r, WIRE_QUERY, slice_str(""));
+    int rc = 0;
+
+    find.finds = true;
+    find.f.level = WIRE_LEVEL_NONE;
+    if (!a->facts.captures)
+        api_reply_text(r, 404, "changes are not captured: start the node with -cdc-config stream");
+    else if (r->database.len == 0)
+        stream_begin(r, NULL);
+    else
+        rc = api_submit(a, &find, database_found, r, &r->ticket);
+    if (rc)
+        api_reply_text(r, 503, err_text_of(rc));
 }

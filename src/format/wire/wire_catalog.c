@@ -85,6 +85,8 @@ void wire_database_put(struct buf *out, const struct wire_database *d, bool whol
     wire_give_u64(out, d->local.stored_index);
     wire_give_u64(out, d->local.bytes);
     wire_give_u64(out, (uint64_t)d->local.written_ns);
+    wire_give_u64(out, d->local.delivered_index);
+    wire_give_u64(out, d->local.changes_bytes);
 }
 
 int wire_database_take(struct slice *rest, struct wire_database *d)
@@ -102,6 +104,8 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
         d->local.stored_index = wire_take_u64(&r);
         d->local.bytes = wire_take_u64(&r);
         d->local.written_ns = (int64_t)wire_take_u64(&r);
+        d->local.delivered_index = wire_take_u64(&r);
+        d->local.changes_bytes = wire_take_u64(&r);
     }
     *rest = slice_of(r.at, r.left);
     return r.bad || d->id == 0 || slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? ERR_PROTOCOL : 0;

@@ -9,8 +9,10 @@ static void tick_fired(struct env_timer *t)
 
     ASSERT(c->phase == CDC_RUNNING);
     ASSERT(c->applied >= c->tick_applied);
-    c->feed.prune_due |= c->applied != c->tick_applied || c->watermark != c->tick_watermark ||
-                         atomic_load(&c->store.reserve_bytes) > 0;
+    c->feed.prune_due |=
+        c->applied != c->tick_applied || c->watermark != c->tick_watermark ||
+        atomic_load(&c->store.reserve_bytes) > 0 ||
+        (c->share.retention_bytes && c->counters.file_bytes > c->share.retention_bytes);
     c->tick_applied = c->applied;
     c->tick_watermark = c->watermark;
     cdc_feed_schedule(c);
@@ -28,6 +30,8 @@ struct cdc *cdc_create(struct env *e, const struct cdc_config *config,
     c->env = c->store.env = e;
     c->config = c->store.config = config;
     c->owner = *owner;
+    c->first = owner->first ? owner->first : c;
+    c->store.further = owner->first != NULL;
     (void)snprintf(c->store.dir, sizeof(c->store.dir), "%s/cdc", owner->dir);
     env_timer_init(&c->tick, e, tick_fired, c);
     cdc_feed_init(c);
@@ -38,6 +42,8 @@ struct cdc *cdc_create(struct env *e, const struct cdc_config *config,
 int cdc_open(struct cdc *c, uint64_t store_id, struct err_text *why)
 {
     int rc = cdc_store_open(&c->store, store_id);
+
+    c->feed.run_bytes = cdc_store_bytes(&c->store);
     return rc ? err_set(why, rc, "cannot open %s: %s", c->store.dir, err_text_of(rc)) : 0;
 }
 
@@ -46,7 +52,7 @@ void cdc_append(struct cdc *c, uint64_t after, uint64_t through, struct slice li
     if (lines.len > 0 && atomic_load(&c->store.reserve_bytes) > 0)
         cdc_store_prune(&c->store, c->store.watermark);
     (void)cdc_store_append(&c->store, after, through, lines);
-    atomic_fetch_add(&c->store.appended_bytes, lines.len);
+    atomic_fetch_add(&c->first->store.appended_bytes, lines.len);
 }
 
 int cdc_sync(struct cdc *c, uint64_t through)
@@ -64,6 +70,10 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
         c->phase = CDC_RUNNING;
         c->watermark =
             c->store.watermark; /* only jobs of cdc_feed.c change it, and none has started */
+        c->has_run = true;
+        if (c->watermark < c->owner.watermark)
+            c->watermark = c->owner.watermark;
+        c->counters.file_bytes = c->feed.run_bytes;
         env_timer_arm(&c->tick, c->config->watermark_interval_ns);
     }
     if (applied_index > c->applied) {
@@ -75,10 +85,30 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
     c->leader = leader;
     if (!c->config->post)
         return;
-    env_log(c->env, CDC_LOG, "leadership changed, this node (ID:%s) %s CDC transmission",
-            c->owner.name, leader ? "now leader, starting" : "no longer leader, pausing");
+    if (c == c->first)
+        env_log(c->env, CDC_LOG, "leadership changed, this node (ID:%s) %s CDC transmission",
+                c->owner.name, leader ? "now leader, starting" : "no longer leader, pausing");
     cdc_sender_restart(c);
     cdc_sender_tick(c); /* a voter with a higher watermark replies */
+}
+
+bool cdc_progress(const struct cdc *c, uint64_t *watermark, uint64_t *file_bytes)
+{
+    *watermark = c->watermark;
+    *file_bytes = c->counters.file_bytes;
+    return c->has_run;
+}
+
+void cdc_share_set(struct cdc *c, struct cdc_share share)
+{
+    c->share = share;
+}
+
+void cdc_readers_take(struct cdc *c, struct list *out)
+{
+    ASSERT(c->phase == CDC_STOPPED);
+    for (struct list *l; (l = list_pop_front(&c->feed.readers));)
+        list_push_back(out, l);
 }
 
 void cdc_stop(struct cdc *c)
@@ -101,6 +131,8 @@ void cdc_close(struct cdc *c)
     ASSERT(cdc_idle(c));
     if (c->store.file)
         cdc_store_prune(&c->store, c->watermark);
+    if (c != c->first)
+        c->counters.file_bytes = cdc_store_bytes(&c->store);
     cdc_store_close(&c->store);
 }
 

@@ -14,6 +14,7 @@ static void job_run(struct env_job *job)
 
     ASSERT(!f->reads || f->after < f->applied);
     ASSERT(buf_len(&f->text) == 0);
+    c->store.share = f->share;
     if (f->prunes)
         cdc_store_prune(&c->store, f->watermark);
     /* The store has not received the entries of an installed snapshot. */
@@ -49,7 +50,8 @@ static void job_start(struct cdc *c, uint64_t before)
     f->prune_due = false;
     f->applied = c->applied;
     f->watermark = c->watermark;
-    env_job_submit(c->env, ENV_LANE_APPLY, &f->job);
+    f->share = c->share;
+    c->owner.submit(c->owner.ctx, &f->job);
 }
 
 static void distribute(struct cdc_feed *f)
@@ -84,7 +86,7 @@ static void job_done(struct env_job *job)
     f->last_group = f->run_last_group;
     if (c->phase == CDC_RUNNING && f->reads && f->rc == 0)
         distribute(f);
-    buf_reset(&f->text, CDC_KEEP_BYTES);
+    buf_reset(&f->text, cdc_keep_bytes(&c->store));
     f->busy = false;
     if (c->phase == CDC_STOPPED) {
         c->owner.job_ended(c->owner.ctx);

@@ -39,13 +39,19 @@ struct cdc_store {
     uint64_t last, written, synced; /* indexes */
     uint64_t last_group;            /* no group has a higher index */
     uint64_t watermark;             /* in its file */
-    bool failing;                   /* a failed write was logged */
-    struct cdc_position {           /* where recent reads ended */
+    bool further;                   /* of a database other than `default` */
+    struct cdc_share share;
+    bool failing;         /* a failed write was logged */
+    struct cdc_position { /* where recent reads ended */
         uint64_t segment, through, offset;
     } positions[CDC_POSITIONS];
     uint32_t position_next;
     _Atomic uint64_t reserve_bytes, appended_bytes; /* shared with the LOOP: rq/cdc/space.h */
 };
+static inline size_t cdc_keep_bytes(const struct cdc_store *s)
+{
+    return s->further ? 0 : CDC_KEEP_BYTES; /* a thousand databases may be open */
+}
 int cdc_store_open(struct cdc_store *s, uint64_t id);
 void cdc_store_close(struct cdc_store *s);
 /* Returns 0; ERR_*: the lines are not stored, and later read as missing. */
@@ -67,6 +73,7 @@ struct cdc_feed {
     /* The job. */
     struct env_job job;
     bool reads, prunes;
+    struct cdc_share share;
     uint64_t after, applied, watermark;
     int rc;
     struct buf text;
@@ -80,6 +87,7 @@ enum cdc_sender_state {
     CDC_SENDER_IDLE,
     CDC_SENDER_READING,
     CDC_SENDER_DELAYING, /* waits for more groups */
+    CDC_SENDER_QUEUED,   /* another database is posting */
     CDC_SENDER_POSTING,
     CDC_SENDER_BACKOFF,
     CDC_SENDER_MISSING, /* a leader waits for another voter to deliver */
@@ -87,6 +95,8 @@ enum cdc_sender_state {
 struct cdc_sender {
     enum cdc_sender_state state;
     struct cdc_reader reader;
+    struct list link;  /* QUEUED: in all.queued */
+    size_t held_bytes; /* its part of all.held_bytes */
     struct env_timer timer;
     struct buf lines;               /* all groups after the watermark … */
     uint64_t through;               /* … up to this index */
@@ -116,7 +126,14 @@ struct cdc {
     const struct cdc_config *config;
     struct cdc_owner owner;
     enum { CDC_OPENING, CDC_RUNNING, CDC_STOPPED } phase;
-    bool leader;
+    bool leader, has_run;
+    struct cdc *first; /* that of `default`; may be this one */
+    struct {
+        bool posting;
+        struct list queued;
+        size_t held_bytes; /* of lines that wait for their delivery */
+    } all;                 /* only in `first`: the senders of all databases */
+    struct cdc_share share;
     uint64_t applied, watermark;
     uint64_t tick_applied, tick_watermark; /* at the last tick */
     struct env_timer tick;

@@ -7,10 +7,13 @@
  *
  * Every envelope starts directly after a watermark, and a watermark only advances over delivered
  * groups. So the first copies of the groups arrive in order, also if two nodes send at the same
- * time. */
+ * time. The databases take turns at the endpoint: a sender is QUEUED while another one posts. */
 #include "cdc_int.h"
 #include <rq/json/fields.h>
 #include <rq/util/text.h>
+
+/* Beyond this sum, a database other than `default` reads a large chunk again later. */
+enum { HELD_BYTES = 16 * 1024 * 1024, SMALL_BYTES = 16 * 1024 };
 
 static void send_to(struct cdc *c, uint64_t to, enum cdc_message_kind kind, uint64_t until)
 {
@@ -53,6 +56,10 @@ static void envelope_build(struct cdc *c)
     if (c->config->service_id)
         json_put_text(&w, "service_id", c->config->service_id);
     json_put_text(&w, "node_id", c->owner.name);
+    if (c != c->first) {
+        json_put_text(&w, "database", c->owner.database_name(c->owner.ctx));
+        json_put_u64(&w, "database_id", c->owner.database_id);
+    }
     (void)buf_append_str(&s->body, ",\"payload\":[");
     for (s->body_groups = 0; lines.len > 0 && s->body_groups < c->config->batch_size;) {
         if (cdc_line_filter(text_cut(&lines, '\n'), is_for_endpoint, NULL, &s->body)) {
@@ -78,6 +85,12 @@ static void post_start(struct cdc *c)
 {
     ASSERT(c->sender.body_groups > 0);
     ASSERT(!c->sender.body.failed);
+    if (c->first->all.posting) {
+        c->sender.state = CDC_SENDER_QUEUED;
+        list_push_back(&c->first->all.queued, &c->sender.link);
+        return;
+    }
+    c->first->all.posting = true;
     c->sender.state = CDC_SENDER_POSTING;
     env_job_submit(c->env, ENV_LANE_READ, &c->sender.job);
 }
@@ -87,8 +100,10 @@ static void read_start(struct cdc *c)
     struct cdc_sender *s = &c->sender;
 
     ASSERT(!env_timer_armed(&s->timer));
-    buf_reset(&s->lines, CDC_KEEP_BYTES);
-    buf_reset(&s->body, CDC_KEEP_BYTES);
+    c->first->all.held_bytes -= s->held_bytes;
+    s->held_bytes = 0;
+    buf_reset(&s->lines, cdc_keep_bytes(&c->store));
+    buf_reset(&s->body, cdc_keep_bytes(&c->store));
     s->through = s->reader.after = c->watermark;
     s->state = may_send(c) ? CDC_SENDER_READING : CDC_SENDER_IDLE;
     if (s->state == CDC_SENDER_READING)
@@ -130,6 +145,10 @@ static void post_done(struct env_job *job)
     bool failed = s->rc != 0 && may_send(c); /* otherwise the next leader repeats it */
 
     ASSERT(s->state == CDC_SENDER_POSTING);
+    c->first->all.posting = false;
+    struct list *next = list_pop_front(&c->first->all.queued);
+    if (next)
+        post_start(LIST_ENTRY(next, struct cdc, sender.link));
     if (failed && ++s->attempts != c->config->attempts_max) {
         uint64_t max_ns = c->config->backoff_max_ns;
         if ((s->attempts & (s->attempts - 1)) == 0) /* attempts 1, 2, 4, 8, … */
@@ -138,7 +157,7 @@ static void post_done(struct env_job *job)
                 (unsigned long long)s->attempts, (unsigned long long)c->watermark, s->why.text);
         if (c->config->exponential)
             s->backoff_ns = s->backoff_ns > max_ns / 2 ? max_ns : 2 * s->backoff_ns;
-        c->counters.retries++;
+        c->first->counters.retries++;
         s->state = CDC_SENDER_BACKOFF;
         env_timer_arm(&s->timer, s->backoff_ns);
         return;
@@ -147,11 +166,11 @@ static void post_done(struct env_job *job)
         env_warn(c->env, CDC_LOG,
                  "failed to send request to endpoint after %llu retries, last error: %s",
                  (unsigned long long)s->attempts, s->why.text);
-        c->counters.dropped++;
-        c->counters.failed += s->body_groups;
+        c->first->counters.dropped++;
+        c->first->counters.failed += s->body_groups;
     } else if (s->rc == 0) {
-        c->counters.sent += s->body_groups;
-        c->counters.sent_bytes += buf_len(&s->body);
+        c->first->counters.sent += s->body_groups;
+        c->first->counters.sent_bytes += buf_len(&s->body);
     }
     if ((failed || s->rc == 0) && s->body_through > c->watermark)
         c->watermark = s->body_through;
@@ -218,7 +237,7 @@ static void missing_ask(struct cdc *c)
     }
     env_warn(c->env, CDC_LOG,
              "no voter has the changes of entries %llu to %llu: sending a GAP event", first, last);
-    c->counters.gaps++;
+    c->first->counters.gaps++;
     (void)buf_printf(&s->lines,
                      "{\"index\":%llu,\"events\":[{\"op\":\"GAP\",\"error\":\"the changes of "
                      "entries %llu to %llu are missing\"}]}\n",
@@ -237,7 +256,12 @@ static void read_done(struct cdc_reader *r, const struct cdc_chunk *chunk)
     ASSERT(r->after == c->watermark);
     ASSERT(buf_len(&s->lines) == 0);
     ASSERT(chunk->through > r->after);
-    if (!chunk->missing) {
+    if (c != c->first && chunk->lines.len > SMALL_BYTES && c->first->all.held_bytes > HELD_BYTES) {
+        s->state = CDC_SENDER_DELAYING;
+        env_timer_arm(&s->timer, c->config->watermark_interval_ns);
+    } else if (!chunk->missing) {
+        s->held_bytes = chunk->lines.len;
+        c->first->all.held_bytes += s->held_bytes;
         (void)buf_append_slice(&s->lines, chunk->lines);
         s->through = chunk->through;
         proceed(c);
@@ -259,6 +283,7 @@ void cdc_sender_restart(struct cdc *c)
 {
     if (c->sender.state == CDC_SENDER_POSTING)
         return;
+    list_remove(&c->sender.link);
     list_remove(&c->sender.reader.link);
     env_timer_disarm(&c->sender.timer);
     read_start(c);
@@ -306,6 +331,8 @@ void cdc_sender_init(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;
 
+    list_init(&c->all.queued);
+    list_init(&s->link);
     list_init(&s->reader.link);
     s->reader.done = read_done;
     s->job.run = post_run;

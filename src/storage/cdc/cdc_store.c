@@ -1,4 +1,4 @@
-/* cdc_store.c — the files in <data>/cdc. APPLY only. Integers are little-endian; names are hex.
+/* cdc_store.c — the files in cdc/ of a database. APPLY only. Integers are little-endian; names are hex.
  *
  *   <store id>-<after>.changes   a segment: records for the entries after index `after`
  *       record: u32 checksum of the rest, u32 length of the lines, u64 through, lines
@@ -115,7 +115,7 @@ static int flush(struct cdc_store *s)
         return rc;
     g->bytes += HEAD_BYTES + buf_len(&s->pending);
     s->written = s->last;
-    buf_reset(&s->pending, CDC_KEEP_BYTES);
+    buf_reset(&s->pending, cdc_keep_bytes(s));
     return 0;
 }
 
@@ -167,6 +167,19 @@ static int segment_begin(struct cdc_store *s, uint64_t after)
     return 0;
 }
 
+/* Only segment_end_for_share needs the exact index. */
+static uint64_t last_group_of(const struct cdc_store *s, struct slice lines, uint64_t through)
+{
+    size_t at = lines.len - 1;
+
+    if (!s->further)
+        return through;
+    while (at > 0 && lines.data[at - 1] != '\n')
+        at--;
+    const uint64_t index = cdc_line_index(slice_of(lines.data + at, lines.len - at));
+    return index < through ? index : through;
+}
+
 int cdc_store_append(struct cdc_store *s, uint64_t after, uint64_t through, struct slice lines)
 {
     ASSERT(after <= through);
@@ -182,7 +195,7 @@ int cdc_store_append(struct cdc_store *s, uint64_t after, uint64_t through, stru
         return rc;
     }
     s->last = through;
-    s->last_group = lines.len ? through : s->last_group;
+    s->last_group = lines.len ? last_group_of(s, lines, through) : s->last_group;
     /* After a failure the lines stay pending, and the next call tries again. */
     uint64_t bytes = s->segments[s->count - 1].bytes + buf_len(&s->pending);
     if (bytes >= SEGMENT_BYTES || bytes >= s->config->retention_bytes / SEGMENTS_RETAINED)
@@ -295,10 +308,42 @@ static void segment_end_for_space(struct cdc_store *s, uint64_t watermark)
     if (g.bytes + buf_len(&s->pending) <= atomic_load(&s->reserve_bytes) / 16 || !lacks_space(s))
         return;
     if (s->count == 1 && (!s->config->post || last <= watermark) && flush(s) != 0) {
-        buf_reset(&s->pending, CDC_KEEP_BYTES);
+        buf_reset(&s->pending, cdc_keep_bytes(s));
         s->last = s->written;
     }
     (void)segment_begin(s, last);
+}
+
+/* The next segment begins directly after the last group, so that a reader who has all groups misses
+ * nothing when this one is deleted. */
+static void segment_end_for_share(struct cdc_store *s)
+{
+    const struct cdc_segment g = s->segments[s->count - 1];
+    const uint64_t last = s->last, share = s->share.retention_bytes;
+
+    /* Behind an undelivered segment, many small ones would be of no use. */
+    if (share == 0 || s->count > SEGMENTS_RETAINED ||
+        g.bytes + buf_len(&s->pending) <= share / SEGMENTS_RETAINED || cdc_store_sync(s) != 0)
+        return;
+    s->last = s->written = s->synced = s->last_group > g.after ? s->last_group : last;
+    if (segment_begin(s, s->last) != 0)
+        s->written = s->synced = last;
+    s->last = last;
+    (void)cdc_store_sync(s);
+}
+
+static void watermark_store(struct cdc_store *s, uint64_t watermark)
+{
+    if (watermark > s->watermark && watermark_write(s, watermark) == 0)
+        s->watermark = watermark;
+}
+
+static uint64_t bytes_max(const struct cdc_store *s, bool delivered)
+{
+    const uint64_t own = delivered ? s->config->retention_bytes : s->config->queue_bytes,
+                   share = delivered ? s->share.retention_bytes : s->share.queue_bytes;
+
+    return share && share < own ? share : own;
 }
 
 void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
@@ -306,25 +351,27 @@ void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
     ASSERT(s->count > 0);
     /* After a recovery of the cluster from this node, higher indexes belong to other entries. */
     watermark = watermark < s->last ? watermark : s->last;
-    if (watermark > s->watermark && watermark_write(s, watermark) == 0)
-        s->watermark = watermark;
+    if (!s->further) /* the owner stores those of all others with one sync */
+        watermark_store(s, watermark);
     segment_end_for_space(s, watermark);
     while (s->count > 1) {
         const struct path path = segment_path(s, s->segments[0].after);
         bool delivered = !s->config->post || s->segments[1].after <= watermark;
-        if (cdc_store_bytes(s) <=
-                (delivered ? s->config->retention_bytes : s->config->queue_bytes) &&
-            !(delivered && lacks_space(s)))
-            return;
+        if (cdc_store_bytes(s) <= bytes_max(s, delivered) && !(delivered && lacks_space(s)))
+            break;
+        if (s->further) /* with an older watermark, these groups would count as lost */
+            watermark_store(s, watermark);
         int rc = env_file_remove(s->env, path.text);
         if (rc && rc != ERR_NOT_FOUND)
             return;
         if (!delivered)
             env_warn(s->env, CDC_LOG,
-                     "max_queue_bytes is reached: deleted undelivered changes up to index %llu",
-                     (unsigned long long)s->segments[1].after);
+                     "max_queue_bytes is reached: deleted undelivered changes up to index %llu%s%s",
+                     (unsigned long long)s->segments[1].after, s->further ? " in " : "",
+                     s->further ? s->dir : "");
         memmove(s->segments, s->segments + 1, --s->count * sizeof(*s->segments));
     }
+    segment_end_for_share(s); /* its readers have time until the next call */
 }
 
 /* ---- open, close ----------------------------------------------------------------------------- */
@@ -391,8 +438,9 @@ static int tail_recover(struct cdc_store *s)
     int rc = env_file_open(s->env, path.text, ENV_FILE_CREATE, &s->file);
     while (rc == 0) {
         rc = record_read(s, s->file, &p, &s->pending);
-        s->last_group = buf_len(&s->pending) ? p.through : s->last_group;
-        buf_reset(&s->pending, CDC_KEEP_BYTES);
+        s->last_group = buf_len(&s->pending) ? last_group_of(s, buf_slice(&s->pending), p.through)
+                                             : s->last_group;
+        buf_reset(&s->pending, cdc_keep_bytes(s));
     }
     g->bytes = p.offset;
     s->last = s->written = s->synced = p.through;

@@ -183,6 +183,19 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
     assert_int_not_equal(transaction, 0);
     fake.releases++;
 }
+void node_capture_read(struct node *n, struct cdc_reader *r)
+{
+    (void)n;
+    (void)r;
+    UNREACHABLE(); /* the fake node captures nothing */
+}
+
+uint64_t node_capture_position(const struct node *n, const struct catalog_record *record)
+{
+    (void)n;
+    return record->database.id;
+}
+
 const struct catalog *node_catalog(const struct node *n)
 {
     static const struct catalog empty;
