@@ -884,6 +884,7 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
         return;
     }
     u->state = UPLOAD_WRITING;
+    u->space.bytes_max = node_upload_bytes_max(u);
     job_submit(u, node_upload_write_run);
 }
 

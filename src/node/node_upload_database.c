@@ -163,6 +163,18 @@ bool node_upload_lost_database(const struct node_upload *u)
            (!record || record->database.id != id);
 }
 
+/* Only the leader enforces the exact size limit. A dump can be much larger than its database. */
+uint64_t node_upload_bytes_max(const struct node_upload *u)
+{
+    enum { FACTOR = 16 };
+    const struct catalog_record *record = catalog_find_id(&u->node->catalog, u->config.database_id);
+    const uint64_t limit =
+        (record ? record->database.settings : u->config.settings)[WIRE_DATABASE_MAX_BYTES];
+
+    return limit && limit < LIMIT_LOAD_BYTES / FACTOR / 2 ? FACTOR * limit + LIMIT_LOAD_TEXT_BYTES
+                                                          : LIMIT_LOAD_BYTES;
+}
+
 bool node_upload_hold(struct node_upload *u)
 {
     struct node *n = u->node;

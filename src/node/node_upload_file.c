@@ -125,7 +125,7 @@ static void file_append(struct node_upload *u, struct slice bytes)
     ASSERT(u->space.checked <= u->written);
     if (bytes.len == 0)
         return;
-    if (bytes.len > LIMIT_LOAD_BYTES - u->written)
+    if (u->written + bytes.len > u->space.bytes_max)
         u->rc = err_set(&u->why, ERR_INVALID, "the database is larger than the limit");
     else if (u->written - u->space.checked >= SPACE_CHECK_BYTES)
         u->rc = space_check(u, 0);
@@ -241,7 +241,7 @@ void node_upload_execute_run(struct env_job *job)
     if (u->rc)
         return;
     uint64_t bytes = u->written + u->space.spare_bytes;
-    u->dump.bytes_max = bytes < LIMIT_LOAD_BYTES ? bytes : LIMIT_LOAD_BYTES;
+    u->dump.bytes_max = bytes < u->space.bytes_max ? bytes : u->space.bytes_max;
     u->rc = db_import_dump(u->node->env, &u->dump, &u->total, &u->why);
     /* If this fails, the file is removed at the end. */
     (void)!env_file_remove(u->node->env, u->body_path);

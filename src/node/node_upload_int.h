@@ -81,6 +81,7 @@ struct node_upload {
         uint64_t checked;       /* `written` at the last space_check */
         uint64_t spare_bytes;   /* free disk space beyond the need of that check */
         uint64_t members_bytes; /* the other members have space for so many */
+        uint64_t bytes_max;     /* of each file */
     } space;
     int rc;
     struct err_text why;
@@ -121,6 +122,7 @@ void node_upload_find(struct node_upload *u); /* sets config.database_id */
 void node_upload_complete(struct node_upload *u);
 void node_upload_drop_incomplete(struct node_upload *u);
 bool node_upload_hold(struct node_upload *u); /* sets `database`; false: not yet, or it has ended */
+uint64_t node_upload_bytes_max(const struct node_upload *u);
 bool node_upload_lost_database(const struct node_upload *u);
 
 /* The run() of node_upload.job, in the READ lane. A failure sets rc, and usually `why`. */

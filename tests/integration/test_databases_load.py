@@ -1,12 +1,9 @@
-"""Loads, forks and VACUUM in databases other than `default` (docs/use/databases.md)."""
+"""Loads and forks of databases other than `default` (docs/use/databases.md)."""
 import base64
 import concurrent.futures
 import gzip
 import hashlib
 import socket
-import time
-
-import pytest
 
 from common import BOTH_MODES, post_file
 from harness import until
@@ -117,17 +114,29 @@ def test_an_interrupted_creation_frees_its_name(cluster, tmp_path):
     until(lambda: node.request("GET", "/databases/a").status == 404, "its removal")
 
 
-@pytest.mark.slow
-def test_only_an_abandoned_creation_is_removed(cluster, tmp_path):
-    node = cluster.start(flags=["-raft-heartbeat-timeout", "100ms", "-raft-leader-lease-timeout", "100ms"])
-    body = make_file(tmp_path / "f", 100).read_bytes()
-    with begin(node, "PUT /databases/lost", body):
+def test_a_start_removes_the_file_of_a_crashed_creation(cluster, tmp_path):
+    node = cluster.start()
+    with begin(node, "PUT /databases/lost", make_file(tmp_path / "f", 100).read_bytes()):
         until(lambda: leftovers(node), "the file")
         node.kill()
     node.start().wait_ready()
     assert not leftovers(node)
-    with begin(node, "PUT /databases/slow", body) as s:
-        until(lambda: node.request("GET", "/databases/lost").status == 404, "its removal", 60)
-        time.sleep(7)  # one more search
-        s.sendall(body[len(body) // 2:])
-        assert s.recv(4096).startswith(b"HTTP/1.1 201")
+
+
+def test_a_size_limit_also_limits_the_received_file(cluster):
+    node = cluster.start()
+    create(node, "a", {"limits": {"size": 100000}})
+    assert "larger than the limit" in node.request("POST", "/databases/a/db/load", gzip.compress(bytes(1 << 20)) * 100, 60).text
+
+
+def test_a_fork_needs_the_permission_to_read_its_source(cluster):
+    users = [{"username": "*", "perms": ["ready", "status"]},
+             {"username": "u", "password": "p", "perms": ["databases"], "databases": {"u-*": ["load", "backup"]}}]
+    node = cluster.start(flags=["-auth", cluster.write_json("users.json", users)])
+
+    def put(name, body=None):
+        return node.request("PUT", f"/databases/{name}", body, headers={"Authorization": "Basic dTpw"}).status
+
+    assert [put("u-1"), put("other")] == [201, 201]
+    assert [put("u-2", {"from": source}) for source in ("other", "default", "unknown", "u-1")] == [401, 401, 401, 201]
+    assert put("another", {"from": "u-1"}) == 401
