@@ -99,10 +99,10 @@ def test_a_tenant_needs_no_permission_for_the_cluster(cluster):
 
 
 def test_all_pages_of_the_list_are_read():
-    pages = [{"databases": [{"name": "b"}]}, {"databases": [{"name": "a"}], "next": "a"}]
-    with FakeNode({"GET /databases": lambda _: Reply(body=pages.pop())}) as node:
+    pages = [Reply(body={"databases": [{"name": "b"}]}), Reply(503, b"leader not found"), Reply(body={"databases": [{"name": "a"}], "next": "a"})]
+    with FakeNode({"GET /databases": lambda _: pages.pop()}) as node:
         assert output(start(node.port, ".databases")) == "name|size|last_write\na|NULL|NULL\nb|NULL|NULL\n"
-        pages += [{"databases": [], "next": "a"}] * 2
+        pages += [Reply(body={"databases": [], "next": "a"})] * 2
         assert "is invalid" in output(start(node.port, ".databases"), 1)
 
 
