@@ -136,6 +136,26 @@ static void test_a_leader_repairs_a_database_and_keeps_leading(void **state)
     assert_int_equal(repairs_begun(), 12);
 }
 
+static void test_the_repair_of_a_leader_waits_for_its_proposals(void **state)
+{
+    struct call c = {.database = "one"};
+    const uint64_t index = t.a.node->view.last_index;
+
+    (void)state;
+    submit(&c, &t.a, INSERT);
+    RUN_UNTIL(t.a.node->view.last_index > index);
+    assert_true(host_call(t.a.host, damage_now, one_of(&t.a)));
+    for (const uint64_t end_ns = world_now_ns(t.world) + 250 * ENV_MS_NS;
+         world_now_ns(t.world) < end_ns;) {
+        t.b.node->databases.watch.refuses_entries = t.c.node->databases.watch.refuses_entries =
+            true;
+        assert_true(world_step(t.world));
+    }
+    assert_int_equal(t.a.node->counters.repairs, 0);
+    RUN_UNTIL(t.a.node->counters.repairs == 1 && answered(&c));
+    expect_rows("one", 2);
+}
+
 static void test_a_repair_ends_a_series_of_the_leader(void **state)
 {
     struct call c = {.database = "one"};
@@ -289,6 +309,21 @@ static void test_a_drop_frees_a_full_disk(void **state)
     run_ms(1500);
     create("three", 3);
     expect_rows("three", 3);
+}
+
+static void test_a_leader_that_cannot_apply_rarely_transfers_leadership(void **state)
+{
+    const uint64_t term = t.a.node->view.hard.term;
+
+    (void)state;
+    for (int step = 0; step < 300; step++, run_ms(100)) {
+        for (int i = 0; i < 3; i++) {
+            all[i]->node->config.limits.database_idle_ms = 60000;
+            (void)err_set(&one_of(all[i])->request.apply.obstacle, 0, "a test");
+        }
+    }
+    assert_in_range(t.a.node->view.hard.term, term + 1, term + 3);
+    rows_add("two", 1);
 }
 
 static void test_idle_databases_leave_memory_that_is_short(void **state)
@@ -446,6 +481,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         T(test_a_leader_repairs_a_database_and_keeps_leading),
+        T(test_the_repair_of_a_leader_waits_for_its_proposals),
         T(test_a_repair_ends_a_series_of_the_leader),
         T(test_lost_records_and_files_come_from_a_member),
         T(test_a_database_that_nobody_has_stops_no_other),
@@ -455,6 +491,7 @@ int main(void)
         T(test_maintenance_reaches_a_database_that_is_open_briefly),
         T(test_a_restart_in_another_mode_keeps_all_databases),
         T(test_a_drop_frees_a_full_disk),
+        T(test_a_leader_that_cannot_apply_rarely_transfers_leadership),
         T(test_idle_databases_leave_memory_that_is_short),
         T(test_a_requested_snapshot_covers_all_databases),
         T(test_a_slow_database_makes_its_node_late),
