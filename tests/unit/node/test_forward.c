@@ -8,7 +8,7 @@ static int set_up(void **state)
     world_begin();
     server_init(&t.a, "a", true);
     server_init(&t.b, "b", false);
-    t.a.config.limits.peer_output_bytes = 64 * 1024;
+    t.a.config.limits.peer_output_bytes = 96 * 1024; /* a reply fits into one half */
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
     start_and_join(&t.b);
