@@ -1,12 +1,13 @@
-/* database_recovery.c — refuses raft/peers.json on a node whose catalog or databases contain entries
- * that its log lacks, as after an interrupted catch-up. The new cluster would use these indexes
- * again: the databases would skip its writes, and a new database could get the files of another one. */
+/* database_recovery.c — before raft/peers.json is applied: finds the last entry that the catalog or a
+ * database contains although the log lacks it, as after an interrupted catch-up. A leader without it
+ * would use these indexes again: the databases would skip its writes, and a new database could get the
+ * files of another one. */
 #include "node_int.h"
 #include <rq/util/hex.h>
 
 struct search {
     struct node *node;
-    uint64_t ahead_index; /* 0: nothing was found */
+    uint64_t index, term; /* of that entry; 0: none */
 };
 
 static bool log_has(const struct node *n, uint64_t index, uint64_t term)
@@ -42,13 +43,15 @@ static bool directory_visit(void *ctx, const char *name, const struct env_file_f
     if (snapshot_store_open_placed(n->env, path, &place, &store, &why) == ERR_IO)
         env_halt(n->env, "a database cannot be opened: the machine failed");
     const struct snapshot_metadata *m = store ? snapshot_store_now(store) : NULL;
-    if (m && !log_has(n, m->index, m->term))
-        s->ahead_index = m->index;
+    if (m && m->index > s->index && !log_has(n, m->index, m->term)) {
+        s->index = m->index;
+        s->term = m->term;
+    }
     snapshot_store_close(store);
-    return s->ahead_index == 0;
+    return true;
 }
 
-int database_recovery_check(struct node *n)
+int database_recovery_check(struct node *n, struct peers_recovery *r)
 {
     struct search s = {.node = n};
     struct env_file_facts facts;
@@ -57,19 +60,20 @@ int database_recovery_check(struct node *n)
     (void)snprintf(path, sizeof(path), "%s/raft/peers.json", n->dir);
     if (env_file_stat(n->env, path, &facts) == ERR_NOT_FOUND)
         return 0;
-    if (n->catalog.index > n->start.recovered.last_index)
-        s.ahead_index = n->catalog.index;
     (void)snprintf(path, sizeof(path), "%s/databases", n->dir);
-    const int rc = s.ahead_index ? 0 : env_dir_scan(n->env, path, directory_visit, &s);
+    const int rc = env_dir_scan(n->env, path, directory_visit, &s);
     if (rc && rc != ERR_NOT_FOUND)
         return err_set(&n->start.why, rc, "failed to recover node: %.300s: %s", path,
                        err_text_of(rc));
-    if (s.ahead_index == 0)
+    if (n->catalog.index > n->start.recovered.last_index && n->catalog.index > s.index)
+        s.index = n->catalog.index;
+    if (s.index == 0)
         return 0;
-    return err_set(
-        &n->start.why, ERR_INVALID,
-        "failed to recover node: it was catching up: %.150s contains entry %llu, which its "
-        "log lacks. Recover another node, and let this one join with an empty directory; "
-        "or restore a backup",
-        path, (unsigned long long)s.ahead_index);
+    /* The catalog has no term. One that is too high would keep this node from voting for anyone. */
+    if (s.term == 0)
+        s.term = n->start.run_count ? n->start.runs[n->start.run_count - 1].term
+                                    : n->start.recovered.compacted_term;
+    r->ahead_index = s.index;
+    r->ahead_term = s.term == 0 ? 1 : s.term < r->hard.term ? s.term : r->hard.term;
+    return 0;
 }

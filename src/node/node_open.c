@@ -196,7 +196,8 @@ static int recover(struct node *n, const char *log_dir)
                                .hard = n->start.recovered.hard};
 
     ASSERT(n->start.recovered.compacted_index == n->default_db->snapshot.stored.index);
-    int rc = peers_recovery_run(&r, n->replication.log_store, &n->start.why);
+    int rc = database_recovery_check(n, &r);
+    rc = rc ? rc : peers_recovery_run(&r, n->replication.log_store, &n->start.why);
     if (rc)
         return rc;
     n->start.recovered.identity.cluster_id = r.cluster_id;
@@ -261,7 +262,6 @@ static int open_log(struct node *n)
                         &n->replication.log_store, &n->start.why);
     if (rc == 0)
         rc = fit_log(n);
-    rc = rc ? rc : database_recovery_check(n);
     if (rc == 0)
         rc = recover(n, path);
     if (rc)

@@ -444,7 +444,7 @@ static void test_a_recovery_keeps_all_databases(void **state)
     assert_int_equal(rows_of(&t.c, "two"), 2);
 }
 
-static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
+static void test_a_node_that_was_catching_up_is_not_recovered_alone(void **state)
 {
     (void)state;
     host_crash(t.c.host, HOST_CRASH_POWER);
@@ -456,6 +456,19 @@ static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
     c_recover();
     assert_false(t.c.open);
     assert_non_null(strstr(t.c.why, "it was catching up"));
+
+    static const char peers[] =
+        "[{\"id\": \"a\", \"address\": \"a:4002\"}, {\"id\": \"c\", \"address\": \"c:4002\"}]";
+    sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
+    sim_disk_file_put(host_disk(t.c.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
+    all_restart();
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    assert_true(t.c.node->view.hard.missing_index > t.c.node->view.last_index);
+    links_set(&t.c, true);
+    run_ms(20000);
+    assert_int_equal(write_to(&t.c, "one", INSERT), 0);
+    run_ms(200);
+    assert_int_equal(rows_of(&t.c, "one"), 3);
 }
 
 static void test_damage_does_not_stop_a_single_node(void **state)
@@ -498,7 +511,7 @@ int main(void)
         T(test_a_follower_does_not_store_far_more_than_it_applies),
         T(test_a_member_catches_up_with_many_busy_databases),
         T(test_a_recovery_keeps_all_databases),
-        T(test_a_node_that_was_catching_up_is_not_recovered),
+        T(test_a_node_that_was_catching_up_is_not_recovered_alone),
         T(test_damage_does_not_stop_a_single_node),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
