@@ -310,6 +310,8 @@ static void draw_tenants(struct sim_plan *p)
     p->limits.open_databases = PICK(&r, 1, 2, 3, 0, 0);
     p->limits.database_idle_ms = PICK(&r, 30, 300, 1000, 2000);
     p->limits.databases_log_bytes = PICK(&r, 2000, 20000, 100000, 0);
+    if (p->think_ns <= 50 * ENV_MS_NS) /* the busiest seeds must not take much longer */
+        p->think_ns += p->think_ns / 2;
 }
 
 static uint32_t draw_node_count(struct prng *r)
