@@ -18,7 +18,7 @@ struct archive;
 struct node;
 
 /* Archive the log of the open node n until archive_stop. Failures are logged and retried. Jobs run
- * in the READ lane, at most two at a time.
+ * in the READ lane, at most three at a time.
  *   path, dir  configuration file and data directory; borrowed until archive_destroy
  *   returns    0, or ERR_NOMEM if nothing was started */
 int archive_start(struct env *e, struct node *n, const char *path, const char *dir,
@@ -29,7 +29,7 @@ void archive_destroy(struct archive *a); /* after stopped(); a may be NULL */
 
 struct archive_counters {
     uint64_t index;      /* last archived entry */
-    uint64_t lag;        /* leader: applied entries after it; else 0 */
+    uint64_t lag;        /* leader: applied entries after it, and 1 for missing copies; else 0 */
     uint64_t gaps;       /* in the archive of this cluster */
     uint64_t failures;   /* since the start */
     uint64_t success_ms; /* Unix time of the last complete round as leader; 0: none */
@@ -39,6 +39,28 @@ struct archive_counters archive_counters(const struct archive *a);
 const char *archive_error(const struct archive *a);
 /* Writes the object `auto_backups.archive` of /status. */
 void archive_status(const struct archive *a, struct json_writer *w);
+
+/* ---- copies of the databases other than `default`: LOOP thread ------------------------------- */
+
+struct archive_databases;
+struct archive_databases_config { /* all borrowed */
+    struct env *env;
+    struct node *node;
+    const char *path, *dir; /* as for archive_start */
+    bool for_backup;        /* else for the log archive; a node allows one of each */
+    /* Ends a round, in a later turn. rc: 0; ERR_NOT_LEADER: the term is over; else why has a text. */
+    void (*done)(void *ctx, int rc, const char *why);
+    void *ctx;
+};
+/* Opens nothing yet. Returns NULL without memory. */
+struct archive_databases *archive_databases_create(const struct archive_databases_config *config);
+/* On the leader of a cluster with a catalog: begin a round, after which the store has all these
+ * databases as of `index` or later. One round at a time. */
+void archive_databases_begin(struct archive_databases *d, uint64_t index);
+struct env_task;
+/* Stop as a part of a stopping task. It also calls node_export_cancel. */
+void archive_databases_stop(struct archive_databases *d, struct env_task *owner);
+void archive_databases_destroy(struct archive_databases *d); /* d may be NULL */
 
 /* ---- reading entries ------------------------------------------------------------------------- */
 
@@ -96,6 +118,7 @@ struct archive_target {
 int archive_target_parse(const char *time, const char *index, const char *cluster,
                          struct archive_target *out, struct err_text *why) MUST_USE;
 
+struct catalog;
 struct archive_restore_config { /* all borrowed */
     struct objstore *store;
     struct age_keys identities; /* for encrypted objects */
@@ -107,11 +130,26 @@ struct archive_restore_config { /* all borrowed */
     const char *download_path;
     int64_t timeout_ns; /* as for objstore_get */
     const atomic_bool *cancel;
+
+    /* The database for `path`, by its name at the target; empty: `default`. */
+    struct slice database;
+    uint64_t database_id; /* is used if no database had that name; 0: none */
+    uint64_t *settings;   /* receives its WIRE_DATABASE_SETTINGS at the target; may be NULL */
+    /* Not NULL, with `default`: an empty catalog, which receives the other databases. Each one that is
+     * complete and has a last_index gets a file (archive_restore_path). */
+    struct catalog *others;
+    uint64_t first_index; /* catalog.first_index of the cluster; 0: unknown */
+    bool keeps_reserve;   /* of the disk, for a running node */
+    /* For the target NONE, which reads the periodic backup. `default` is then left to the caller. */
+    uint64_t backup_ms; /* of the backup; 0: the newest */
+    bool may_be_absent; /* it is no error if the store lists no other databases */
 };
-/* Create the database as it was at the target. run() of APPLY, because SQLite has one random number
- * generator per process. After an error there is no file at path.
+/* Write the path of the file of a database in `others` to out. Pure. */
+void archive_restore_path(const char *dir, uint64_t id, char *out, size_t cap);
+/* Create the databases as they were at the target. run(). After an error there is no file at path.
  *   returns  0
  *            ERR_NOT_FOUND  the archive does not cover the target
+ *            ERR_NO_DATABASE  the database did not exist at the target
  *            ERR_INVALID    the target must name a cluster
  *            ERR_CORRUPT    an object is damaged, or the replay has another result
  *            ERR_DENIED     the encryption of an object does not match the identities
@@ -119,7 +157,7 @@ struct archive_restore_config { /* all borrowed */
  *            errors of the store and of files */
 int archive_restore(struct env *e, const struct archive_restore_config *config,
                     struct err_text *why) MUST_USE;
-/* Removes the temporary files of a crashed restore. run() */
+/* Removes the temporary files of a crashed restore, and those of `others`. run() */
 void archive_restore_remove_leftovers(struct env *e, const char *dir);
 
 #endif

@@ -21,6 +21,9 @@ struct catalog_record {
 struct catalog {
     uint64_t index;       /* it contains the entries up to here; the owner advances it */
     uint64_t first_index; /* of the entry that has created the first database; 0: none */
+    /* Last entry of the catalog or, updated by the owner, of one of its databases. catalog_merge
+     * cannot tell the index of a drop. */
+    uint64_t changed_index;
     uint32_t count, cap;
     struct catalog_record **by_id, **by_name; /* both ascending */
     /* Called before the record of a dropped database is freed. It must not use the catalog. May be

@@ -209,6 +209,9 @@ struct node_request {
     /* QUERY of level none, weak or linearizable: nothing is executed or opened. The reply has the id
      * of the database, and node_catalog is then as recent as the level demands. */
     bool finds;
+    /* A change of the catalog for the automatic restore: ERR_NOT_READY unless this node is the
+     * leader of this term, and the log says that the restore is pending. 0: another request. */
+    uint64_t restore_term;
     bool health; /* QUERY of a health check, level none: it does not wait for other reads */
     /* f.step SNAPSHOT and READ: the results of the earlier reads, as the last reply returned them.
      * SNAPSHOT: count and digest are 0. */

@@ -64,6 +64,10 @@ struct objstore_mark {
 /* keys: age_keys_tag of the backup. The id is "INDEX", or "INDEX-KEYS" if it is encrypted. Pure. */
 struct objstore_mark objstore_mark_of(uint64_t cluster_id, uint64_t index, uint32_t keys);
 
+/* Ends the id of a backup whose cluster has other databases too. */
+#define OBJSTORE_MARK_DATABASES "_databases"
+void objstore_mark_add_databases(struct objstore_mark *m);
+
 static inline bool objstore_mark_equal(const struct objstore_mark *a, const struct objstore_mark *b)
 {
     return strcmp(a->id, b->id) == 0 && strcmp(a->cluster, b->cluster) == 0;
@@ -138,6 +142,9 @@ void objstore_progress(struct env *e, uint64_t *next_ns, const char *verb, uint6
 
 enum { OBJSTORE_ARCHIVE_OBJECTS_MAX = 1000 * 1000 }; /* that one configuration may retain */
 
+/* If the name of the object begins with a time (operations.md §1.5), use the folder of the name
+ * without it from now on, and return that Unix time in seconds; else 0. */
+int64_t objstore_archive_unstamp(struct objstore *s);
 /* After an error the object is absent or complete. */
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why) MUST_USE;

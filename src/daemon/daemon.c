@@ -500,6 +500,7 @@ static void restore_begin(struct daemon *d)
         .path = d->flags->auto_restore,
         .dir = d->dir,
         .state_found = d->found.has_state,
+        .database = slice_str(f->restore_database),
         .prepared = restore_prepared,
         .failed = restore_failed,
         .finished = backup_begin,

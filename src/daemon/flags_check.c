@@ -6,6 +6,7 @@
 #include <rq/cluster.h>
 #include <rq/http.h>
 #include <rq/util/text.h>
+#include <rq/wire/catalog.h>
 #include <strings.h>
 
 #include <arpa/inet.h>
@@ -204,6 +205,9 @@ static int check_cluster(struct flags *f, struct err_text *why)
     rc = archive_target_parse(f->restore_to, f->restore_index, f->restore_cluster, &target, why);
     if (rc == 0 && target.kind != ARCHIVE_TARGET_NONE && !given(f->auto_restore))
         REFUSE(why, "-restore-to and -restore-index need -auto-restore, which names the archive");
+    if (given(f->restore_database) &&
+        (!given(f->auto_restore) || !wire_database_name_is_valid(slice_str(f->restore_database))))
+        REFUSE(why, "-restore-database needs -auto-restore and the name of a database");
     return rc;
 }
 

@@ -134,6 +134,7 @@ static const struct help help_table[] = {
     {"restore-to",
      "with -auto-restore: restore the log archive to this time (RFC 3339), or \"latest\""},
     {"restore-index", "with -auto-restore: restore the log archive to this log index"},
+    {"restore-database", "restore only the database with this name, as the database default"},
     {"restore-cluster", "id of the cluster to restore, if the log archive contains several"},
     {"auto-restore", "configuration file of the backup that a new cluster starts with"},
     {"cdc-config",

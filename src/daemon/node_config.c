@@ -47,8 +47,8 @@ static uint32_t long_read_jobs(uint32_t cpu_count)
 /* A service blocks a thread while it waits for the network, so each gets its own. */
 unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count)
 {
-    unsigned transfers = f->auto_backup[0] != '\0' ? 4 /* backup, segment, snapshot, history */
-                                                   : f->auto_restore[0] != '\0';
+    /* backup, segment, snapshot, other databases, history, restore of a past moment */
+    unsigned transfers = f->auto_backup[0] != '\0' ? 6 : f->auto_restore[0] != '\0';
     unsigned clients = (unsigned)(f->disco_mode[0] != '\0') + (f->cdc_config[0] != '\0') +
                        (f->otlp_endpoint[0] != '\0');
 

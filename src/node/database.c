@@ -190,6 +190,7 @@ void database_stop(struct database *d)
     if (d->capture.cdc && d->id != 0)
         cdc_readers_take(d->capture.cdc, &d->node->databases.capture.readers);
     snapshot_send_stop(d);
+    node_export_stop(d);
     repair_stop(d);
     scrub_stop(d);
     atomic_store(&d->snapshot.stored.stopping, true);
@@ -225,6 +226,7 @@ void database_close_files(struct database *d)
         cdc_close(d->capture.cdc);
     snapshot_receive_close(d);
     snapshot_send_close(d);
+    node_export_close(d);
     d->clean = snapshot_store_is_clean(d->snapshot.stored.store);
     snapshot_store_close(d->snapshot.stored.store);
     d->snapshot.stored.store = NULL;

@@ -87,7 +87,7 @@ static bool is_in_use(const struct database *d)
     return d->users > 0 || !database_slot_is_empty(d->slot) || d->request.holder.transaction ||
            writer->state != WRITER_IDLE || writer->needs_entry || writer->unpublished_count > 0 ||
            writer->barrier_index > d->applied_index || d->request.access != ACCESS_SERVING ||
-           s->repair.active || s->receiver.active || s->sender_count > 0;
+           s->repair.active || s->receiver.active || s->sender_count > 0 || node_export_uses(d);
 }
 
 /* Returns true if its place will be free soon. */

@@ -49,7 +49,6 @@ static void close_db_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, stop.job);
 
-    node_export_close(n);
     database_close_files(n->default_db);
 }
 

@@ -719,7 +719,7 @@ static void upload_start(struct node_upload *u)
         upload_fail(u, ERR_CANCELED, "the node is stopping");
     if (node_awaits_restore(u->node) && u->config.origin == 0)
         upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
-    if (u->place > 0 && !u->over)
+    if (u->place > 0 && !u->over && u->config.origin == 0) /* a restore has the id */
         node_upload_find(u);
     upload_progress(u);
 }

@@ -90,6 +90,7 @@
     X(TIME, tx_busy_timeout, "tx-busy-timeout", (LIMIT_WRITER_WAIT_MS * FLAGS_MS))                 \
     X(TEXT, restore_to, "restore-to", "")                                                          \
     X(TEXT, restore_index, "restore-index", "")                                                    \
+    X(TEXT, restore_database, "restore-database", "")                                              \
     X(TEXT, restore_cluster, "restore-cluster", "")                                                \
     X(TEXT, auto_backup, "auto-backup", "")                                                        \
     X(TEXT, auto_restore, "auto-restore", "")                                                      \

@@ -27,6 +27,7 @@ struct node_export_position {
     struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
     uint64_t term_start_index;                  /* leader: the first entry of its term */
     uint64_t index, checksum; /* last applied entry, and db_state.checksum after it */
+    uint64_t routed_index;    /* last entry that was passed to its database */
     uint64_t proposed_bytes;  /* of all entries of requests that this process has proposed */
     struct node_idle idle;
 };
@@ -44,7 +45,7 @@ struct node_export_part {
     uint64_t index;    /* last entry in this part, or in the complete snapshot */
     int64_t wall_ns;   /* upper bound of the times of the entries; 0: they have none */
 };
-/* Called once for each of the next two calls, possibly within it. */
+/* Called once for each of the next three calls, possibly within it. */
 typedef void node_export_fn(void *ctx, const struct node_export_part *part);
 
 /* Read some entries, from `first` to at most `last`, which must be applied. rc: ERR_NOT_FOUND: the
@@ -56,6 +57,16 @@ void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_exp
  * failed; the errors of snapshot_source_next. */
 void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
                           void *ctx);
+/* The same for a database other than `default`, which is opened for it. Each reader has one pending
+ * call. rc also ERR_NO_DATABASE. */
+enum node_export_reader { NODE_EXPORT_FOR_ARCHIVE, NODE_EXPORT_FOR_BACKUP, NODE_EXPORT_READERS };
+struct node_export_source {
+    enum node_export_reader reader;
+    uint64_t database_id, index;
+    bool restart;
+};
+void node_export_database(struct node *n, const struct node_export_source *source,
+                          node_export_fn *done, void *ctx);
 /* Their callbacks do not run after this call, and no further call is allowed. Call it before
  * node_stop. */
 void node_export_cancel(struct node *n);
@@ -79,5 +90,7 @@ void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(voi
 
 /* Find the state of db in the state of an exported snapshot. 0 or ERR_CORRUPT. Any thread. */
 int node_export_db_state(struct slice state, struct slice *db_state);
+/* Returns catalog.first_index as of such a state of `default`, or of a later one. Any thread. */
+uint64_t node_export_first_database(struct slice state);
 
 #endif

@@ -64,7 +64,7 @@ static void named_push(struct node *n, uint64_t id, uint64_t index, struct log_e
     if (!record)
         return;
     if (record->database.last_index < index)
-        record->database.last_index = index;
+        record->database.last_index = n->catalog.changed_index = index;
     r->changed = true;
     const struct database *d = database_find_open(n, id);
     if (index <= r->saved_index || index <= record->database.local.stored_index ||

@@ -377,9 +377,11 @@ void read_index_confirm_idle(struct node *n)
     struct node_idle *pending = &n->request.read_index.idle_unconfirmed;
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = IDLE_TOKEN};
 
-    if (pending->index != 0 || n->default_db->request.writer.state != WRITER_IDLE ||
-        n->default_db->applied_index != n->view.last_index)
+    if (pending->index != 0 || n->default_db->applied_index != n->view.last_index)
         return;
+    EACH_DATABASE (n, d)
+        if (d->request.writer.state != WRITER_IDLE)
+            return;
     *pending = (struct node_idle){n->default_db->applied_index, env_wall_ns(n->env)};
     if (raft_driver_step(n, &in) != 0)
         pending->index = 0;

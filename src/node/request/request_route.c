@@ -203,6 +203,17 @@ static bool dispatch_named(struct request_pending *req, bool leader)
     return false;
 }
 
+static void dispatch_of_restore(struct request_pending *req, bool leader)
+{
+    const struct node *n = req->node;
+
+    if (leader && n->view.hard.term == req->args.restore_term &&
+        db_state_awaits_restore(&n->default_db->request.apply.state))
+        request_database_change(req);
+    else
+        request_pending_fail(req, ERR_NOT_READY, "the leader has changed");
+}
+
 void request_route_dispatch(struct request_pending *req)
 {
     bool leader = req->node->view.role == RAFT_LEADER;
@@ -215,6 +226,10 @@ void request_route_dispatch(struct request_pending *req)
     }
     if (req->args.f.kind == WIRE_HTTP) {
         (req->args.forwarded ? forwarded_http_start : request_forward_http)(req);
+        return;
+    }
+    if (req->args.restore_term) {
+        dispatch_of_restore(req, leader);
         return;
     }
     /* The restore would overwrite a write. */

@@ -4,7 +4,15 @@
 #include "node_int.h"
 #include <rq/util/endian.h>
 
-enum { PART_BYTES = 512 * 1024, PART_ENTRIES = 4096 };
+enum { PART_BYTES = 512 * 1024, PART_ENTRIES = 4096, KEEP_OPEN_MS = 5000 };
+
+/* A restore loads `default` last. */
+static bool is_only_restored(const struct node *n)
+{
+    const struct db_state *state = &n->default_db->request.apply.state;
+
+    return db_state_is_only_restored(state) && n->catalog.changed_index <= state->origin_index;
+}
 
 struct node_export_position node_export_position(const struct node *n)
 {
@@ -12,8 +20,8 @@ struct node_export_position node_export_position(const struct node *n)
         .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
                  n->default_db->applied_index >= n->view.term_start_index &&
                  !n->default_db->snapshot.repair.active && !node_former_is_pending(n) &&
-                 !node_awaits_restore(n) &&
-                 !db_state_is_only_restored(&n->default_db->request.apply.state),
+                 !node_awaits_restore(n) && !is_only_restored(n),
+        .routed_index = n->routed_index,
         .term_start_index = n->view.term_start_index,
         .proposed_bytes = n->request.space.archive.proposed_bytes,
         .cluster_id = n->cluster_id,
@@ -165,56 +173,94 @@ void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max)
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
 
-static void send_end(struct node_export *x)
+static void send_end(struct snapshot_source **send)
 {
-    snapshot_source_end(x->send);
-    x->send = NULL;
+    snapshot_source_end(*send);
+    *send = NULL;
 }
 
 static void chunk_run(struct snapshot_task *t)
 {
-    struct node_export *x = &t->database->node->snapshot.exported;
-    struct snapshot_store *stored = t->database->node->default_db->snapshot.stored.store;
+    struct node_export *x = LIST_ENTRY(t, struct node_export, task);
+    struct snapshot_store *stored = t->database->snapshot.stored.store;
 
     if (x->restart) {
-        send_end(x);
-        t->rc = snapshot_source_begin(stored, &x->send);
+        send_end(x->send);
+        t->rc = snapshot_source_begin(stored, x->send);
+    } else if (!*x->send) { /* the database was closed meanwhile */
+        t->rc = ERR_CANCELED;
     }
     if (t->rc == 0)
-        t->rc = snapshot_source_next(x->send, PART_BYTES, &x->bytes, &x->part.last, &t->why);
+        t->rc = snapshot_source_next(*x->send, PART_BYTES, &x->bytes, &x->part.last, &t->why);
     x->part.index = snapshot_store_now(stored)->index;
     if (t->rc || x->part.last)
-        send_end(x);
+        send_end(x->send);
 }
 
 static void chunk_done(struct snapshot_task *t)
 {
-    struct node *n = t->database->node;
-    struct node_export *x = &n->snapshot.exported;
-    int64_t now_ns = env_wall_ns(n->env),
-            entry_ns = n->default_db->request.apply.state.entry_wall_ns;
+    struct database *d = t->database;
+    struct node_export *x = LIST_ENTRY(t, struct node_export, task);
+    int64_t now_ns = env_wall_ns(d->env), entry_ns = d->request.apply.state.entry_wall_ns;
 
-    ASSERT(!x->part.last || !x->send);
-    if (t->rc == ERR_CORRUPT && n->phase == NODE_OPEN)
-        repair_on_damage(n->default_db, t->why.text);
+    ASSERT(!x->part.last || !*x->send);
+    if (!*x->send)
+        d->snapshot.export_until_ns[x->send - d->snapshot.exports] = 0;
+    if (t->rc == ERR_CORRUPT && d->phase == NODE_OPEN)
+        repair_on_damage(d, t->why.text);
     x->part.wall_ns = now_ns > entry_ns ? now_ns : entry_ns;
     part_end(x, t->rc == 0 && buf_len(&x->bytes) == 0 ? ERR_BUSY : t->rc);
+}
+
+static void chunk_get(struct database *d, struct node_export *x, const struct node_export_source *s)
+{
+    if (d->snapshot.stored.index < s->index) {
+        bool failed = d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.take.index >= s->index;
+        snapshot_take_request(d);
+        part_end(x, failed ? ERR_NOT_READY : ERR_BUSY);
+        return;
+    }
+    x->restart = s->restart;
+    x->send = &d->snapshot.exports[s->reader];
+    snapshot_tasks_submit(d, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
 }
 
 void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
                           void *ctx)
 {
-    struct node_export *x = part_begin(&n->snapshot.exported, done, ctx);
+    const struct node_export_source source = {.index = index, .restart = restart};
 
-    if (n->default_db->snapshot.stored.index < index) {
-        bool failed = n->default_db->snapshot.take.step == SNAPSHOT_IDLE &&
-                      n->default_db->snapshot.take.index >= index;
-        snapshot_take_request(n->default_db);
-        part_end(x, failed ? ERR_NOT_READY : ERR_BUSY);
+    chunk_get(n->default_db, part_begin(&n->snapshot.exported, done, ctx), &source);
+}
+
+void node_export_database(struct node *n, const struct node_export_source *source,
+                          node_export_fn *done, void *ctx)
+{
+    struct node_export *x = part_begin(&n->snapshot.named[source->reader], done, ctx);
+    struct catalog_record *record = catalog_find_id(&n->catalog, source->database_id);
+    const uint64_t now_ns = env_now_ns(n->env);
+
+    if (!record) {
+        part_end(x, ERR_NO_DATABASE);
         return;
     }
-    x->restart = restart;
-    snapshot_tasks_submit(n->default_db, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
+    const struct database_slot *s = database_slot_want(n, record);
+    struct database *d = s->database;
+    if (d)
+        d->snapshot.export_until_ns[source->reader] = now_ns + KEEP_OPEN_MS * ENV_MS_NS;
+    if (!d || d->phase != NODE_OPEN)
+        part_end(x, now_ns < s->not_before_ns ? ERR_NOT_READY : ERR_BUSY);
+    else if (d->snapshot.repair.active)
+        part_end(x, ERR_CORRUPT);
+    else if (d->request.apply.state.complete_index < source->index)
+        part_end(x, ERR_BUSY);
+    else
+        chunk_get(d, x, source);
+}
+
+uint64_t node_export_first_database(struct slice state)
+{
+    return snapshot_tasks_first_database(state);
 }
 
 int node_export_db_state(struct slice state, struct slice *db_state)
@@ -228,10 +274,34 @@ int node_export_db_state(struct slice state, struct slice *db_state)
 void node_export_cancel(struct node *n)
 {
     n->snapshot.exported.done = n->snapshot.segment.done = NULL;
+    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++)
+        n->snapshot.named[i].done = NULL;
     node_export_pace(n, 0, NULL, NULL);
 }
 
-void node_export_close(struct node *n)
+bool node_export_uses(const struct database *d)
 {
-    send_end(&n->snapshot.exported);
+    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++)
+        if (env_now_ns(d->env) < d->snapshot.export_until_ns[i])
+            return true;
+    return false;
+}
+
+/* A task that has not begun would never end. */
+void node_export_stop(struct database *d)
+{
+    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++) {
+        struct node_export *x = &d->node->snapshot.named[i];
+        if (!x->task.queued || x->task.database != d || d->snapshot.stored.running == &x->task)
+            continue;
+        list_remove(&x->task.link);
+        x->task.queued = false;
+        part_end(x, ERR_BUSY);
+    }
+}
+
+void node_export_close(struct database *d)
+{
+    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++)
+        send_end(&d->snapshot.exports[i]);
 }

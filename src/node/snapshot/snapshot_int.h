@@ -482,8 +482,8 @@ bool scrub_keeps_open(const struct database *d);
 struct node_export {
     struct log_reader reader;
     struct snapshot_task task;
-    struct snapshot_source *send; /* NULL: no snapshot is being read */
-    bool restart;                 /* the task starts with the first chunk */
+    struct snapshot_source **send; /* in the database of the task */
+    bool restart;                  /* the task starts with the first chunk */
     struct node_export_part part;
     struct buf bytes;
     node_export_fn *done; /* NULL: no call is pending, or it was canceled */
@@ -491,7 +491,9 @@ struct node_export {
     uint64_t keep_index, keep_bytes; /* of node_export_keep */
 };
 
-void node_export_close(struct node *n); /* APPLY */
+bool node_export_uses(const struct database *d);
+void node_export_stop(struct database *d);
+void node_export_close(struct database *d); /* APPLY */
 
 /* ---- catalog_save.c, catalog_fetch.c --------------------------------------------------------- */
 
@@ -560,6 +562,8 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
 /* ---- state of the module --------------------------------------------------------------------- */
 
 struct database_snapshots {
+    struct snapshot_source *exports[NODE_EXPORT_READERS]; /* NULL: it is not being read */
+    uint64_t export_until_ns[NODE_EXPORT_READERS];        /* it stays open for the next chunk */
     struct snapshot_tasks stored;
     struct snapshot_take take;
     struct snapshot_policy policy;
@@ -581,7 +585,8 @@ struct snapshot_module {
     uint64_t yield_ns; /* of any database, see struct repair */
     struct catalog_save catalog;
     struct catalog_fetch fetch;
-    struct node_export exported;         /* the snapshot for the archive, and what the log keeps */
+    struct node_export exported; /* the snapshot for the archive, and what the log keeps */
+    struct node_export named[NODE_EXPORT_READERS]; /* snapshots of the other databases */
     struct node_export segment, history; /* entries for the archive, and for the history */
 };
 

@@ -14,6 +14,9 @@
  * With encryption, the last of the two files is encrypted while it is written. The identifier
  * includes the keys, so a change of them causes an upload too.
  *
+ * That object is `default`. The other databases are copied before it (archive_databases.c), and its
+ * identifier says that they exist, so a restore cannot overlook them.
+ *
  * Requests of clients have priority: after each step of a copy, the service pauses for as long as
  * the step took. */
 #include <rq/backup/auto_backup.h>
@@ -21,6 +24,7 @@
 #include <rq/util/text.h>
 
 #include <rq/archive.h>
+#include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/http.h>
 #include <rq/json.h>
@@ -70,6 +74,13 @@ struct backup_source {
     int64_t wall_ns; /* for the name of the object; 0: none */
 };
 
+/* The databases other than `default`. */
+struct backup_others {
+    struct archive_databases *copier;    /* NULL: not needed yet */
+    uint64_t first_index;                /* of the catalog, at the last check */
+    uint64_t wanted_index, stored_index; /* of the last round; of the last successful one */
+};
+
 struct auto_backup {
     struct env *env;
     struct node *node; /* NULL after auto_backup_stop: the node may have stopped */
@@ -102,6 +113,7 @@ struct auto_backup {
     uint64_t began_ns, last_ns; /* start of the current upload; duration of the last one */
     struct api_transfers counters;
     struct backup_health health;
+    struct backup_others others;
 };
 
 static void check(void *ctx);
@@ -198,6 +210,11 @@ static bool is_stored(const struct auto_backup *b)
     return objstore_mark_equal(&b->source.mark, &b->stored.mark);
 }
 
+static bool others_are_stored(const struct auto_backup *b)
+{
+    return b->others.stored_index >= b->others.wanted_index;
+}
+
 static int compare_run(void *ctx)
 {
     struct auto_backup *b = ctx;
@@ -208,6 +225,10 @@ static int compare_run(void *ctx)
     rc = replacement_check(b);
     if (rc == 0)
         b->accepted_term = b->source.term;
+    if (rc == 0 && !others_are_stored(b) && b->stored.exists &&
+        strcmp(b->stored.mark.cluster, b->source.mark.cluster) != 0)
+        rc = err_set(&b->task.why, ERR_EXISTS,
+                     "the backup of the former cluster stays until all databases are uploaded");
     return rc;
 }
 
@@ -367,6 +388,8 @@ static const char *error_text_of(const struct auto_backup *b)
 /* The stored backup has all changes up to the last check. */
 static void mark_current(struct auto_backup *b)
 {
+    if (!others_are_stored(b))
+        return;
     b->health.age_from_ns = b->health.check_ns;
     b->health.current_wall_ns =
         env_wall_ns(b->env) - (int64_t)(env_now_ns(b->env) - b->health.check_ns);
@@ -465,15 +488,17 @@ static void source_note(struct auto_backup *b)
                                 .alone = status.member_count == 1,
                                 .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
     memcpy(s->former, position.former, sizeof(s->former));
+    /* With times in the names, a restore finds each state of the others by an object of its own. */
+    const uint64_t others = b->settings.timestamp ? b->others.stored_index : b->others.first_index;
+    s->index = others > s->index ? others : s->index;
     s->mark = objstore_mark_of(status.cluster_id, s->index, age_keys_tag(&b->settings.recipients));
+    if (b->others.first_index != 0)
+        objstore_mark_add_databases(&s->mark);
 }
 
-static void check(void *ctx)
+static void default_check(struct auto_backup *b, bool leader)
 {
-    struct auto_backup *b = ctx;
-    bool leader = is_leader(b);
     source_note(b);
-    b->health.check_ns = env_now_ns(b->env);
     /* A leader in between may have replaced the backup by one for other keys. */
     const bool reelected = b->last_index > 0 && b->last_term != b->source.term;
     if (leader && (b->source.index > b->last_index || reelected)) {
@@ -483,9 +508,54 @@ static void check(void *ctx)
     b->counters.uploads_skipped += leader;
     if (leader && b->last_index > 0) /* else the database is new, and there is no backup */
         mark_current(b);
-    b->health.age_from_ns = b->health.check_ns;
+    if (!leader || others_are_stored(b))
+        b->health.age_from_ns = b->health.check_ns;
     b->attempt = 0;
     rest(b);
+}
+
+/* A failure does not keep `default` from its backup. */
+static void others_done(void *ctx, int rc, const char *why)
+{
+    struct auto_backup *b = ctx;
+
+    if (rc == 0) {
+        b->others.stored_index = b->others.wanted_index;
+    } else if (rc != ERR_NOT_LEADER) {
+        b->task.rc = err_set(&b->task.why, rc, "%s", why);
+        upload_failed(b);
+    }
+    default_check(b, rc != ERR_NOT_LEADER);
+}
+
+static void check(void *ctx)
+{
+    struct auto_backup *b = ctx;
+    struct backup_others *o = &b->others;
+    const struct catalog *c = node_catalog(b->node);
+    const struct node_export_position now = node_export_position(b->node);
+    const struct archive_databases_config config = {.env = b->env,
+                                                    .node = b->node,
+                                                    .path = b->config.path,
+                                                    .dir = b->config.dir,
+                                                    .for_backup = true,
+                                                    .done = others_done,
+                                                    .ctx = b};
+
+    b->health.check_ns = env_now_ns(b->env);
+    o->first_index = c->first_index;
+    if (now.leads && c->first_index != 0) /* a new leader may not know of the last drop */
+        o->wanted_index =
+            c->changed_index > now.term_start_index ? c->changed_index : now.term_start_index;
+    if (!now.leads || others_are_stored(b)) {
+        default_check(b, now.leads);
+        return;
+    }
+    o->copier = o->copier ? o->copier : archive_databases_create(&config);
+    if (o->copier)
+        archive_databases_begin(o->copier, o->wanted_index);
+    else
+        others_done(b, ERR_NOMEM, err_text_of(ERR_NOMEM));
 }
 
 static void opened(void *ctx)
@@ -631,6 +701,8 @@ int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_co
 void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx)
 {
     env_task_stop(&b->task, drop_run, stopped, ctx);
+    if (b->others.copier)
+        archive_databases_stop(b->others.copier, &b->task);
     if (b->archive)
         archive_stop(b->archive, env_task_part_stopped, env_task_part(&b->task));
     if (b->ticket)
@@ -645,6 +717,7 @@ void auto_backup_destroy(struct auto_backup *b)
         return;
     ASSERT(!env_task_is_running(&b->task));
     archive_destroy(b->archive);
+    archive_databases_destroy(b->others.copier);
     objstore_free(b->store);
     buf_fini(&b->part);
     buf_fini(&b->packed_part);
@@ -666,6 +739,8 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
         json_key_str(&w, "archive");
         archive_status(b->archive, &w);
     }
+    if (b->others.copier)
+        json_put_u64(&w, "databases_index", b->others.stored_index);
     json_put_text(&w, "last_current_time", date_wall_text(b->health.current_wall_ns, false, time));
     if (b->health.error.text[0] != '\0')
         json_put_text(&w, "last_error", b->health.error.text);

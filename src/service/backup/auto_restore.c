@@ -6,10 +6,14 @@
  * The log of the cluster says that a restore is pending, and every node waits until there is data.
  * So each leader repeats the restore of its predecessor. A leader without -auto-restore transfers
  * its leadership instead. The last entry of a restore is refused if there is data, so a late one
- * cannot replace later writes. */
+ * cannot replace later writes.
+ *
+ * `default` is loaded last, so no client sees a part of the databases. A leader first drops those of
+ * an interrupted attempt, which may be of another backup. */
 #include <rq/backup/auto_restore.h>
 #include <rq/util/text.h>
 
+#include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/http.h>
 #include <rq/objstore.h>
@@ -32,6 +36,15 @@ enum {
 
 enum outcome { DONE, CANNOT_DOWNLOAD, CANNOT_START }; /* result of fetch_run */
 
+/* The databases other than `default`. Limits are set last: a database can be above its limit. */
+struct others {
+    struct catalog catalog;
+    enum { OTHERS_DROP, OTHERS_CREATE, OTHERS_LOAD, OTHERS_LIMIT, OTHERS_DONE } step;
+    uint32_t at;     /* the current record */
+    uint64_t id;     /* of its database in this cluster */
+    uint64_t ticket; /* of a change of the catalog; 0: none */
+};
+
 struct auto_restore {
     struct env *env;
     struct auto_restore_config config;
@@ -49,6 +62,10 @@ struct auto_restore {
     struct buf part;
     /* Size of the database; number of bytes that were passed to the node. */
     uint64_t bytes, given;
+    char load_path[PATH_BYTES]; /* of the current load */
+    uint64_t load_bytes;
+    struct others others;
+    struct objstore_mark mark; /* of the stored backup */
     uint64_t downloaded;
     uint64_t origin; /* see struct wire_load */
 
@@ -68,6 +85,18 @@ static void release(void *ctx);
 static bool uses_archive(const struct auto_restore *r)
 {
     return r->config.target.kind != ARCHIVE_TARGET_NONE;
+}
+
+/* The database that becomes `default`; empty: it was that before. */
+static struct slice chosen_name(const struct auto_restore *r)
+{
+    return slice_equal_str(r->config.database, WIRE_DEFAULT_DATABASE) ? slice_str("")
+                                                                      : r->config.database;
+}
+
+static bool is_rebuilt(const struct auto_restore *r)
+{
+    return uses_archive(r) || chosen_name(r).len > 0;
 }
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -199,7 +228,7 @@ static int examine(struct auto_restore *r)
     struct env_file_facts file = {.size = 0};
     struct db_import facts;
     struct err_text reason = {""}, cause = {""};
-    int rc = uses_archive(r) ? 0 : unpack(r, &cause);
+    int rc = is_rebuilt(r) ? 0 : unpack(r, &cause);
     rc = rc ? rc : env_file_stat(r->env, r->path, &file);
     if (rc != 0)
         (void)err_set(&reason, rc, "%s: %s", r->download_path,
@@ -225,24 +254,49 @@ static int origin_read(struct auto_restore *r, struct objstore *store, struct er
         return rc;
     uint64_t stored = strtoull(found.mark.cluster, NULL, 16);
     bool is_origin = !uses_archive(r) || (stored != 0 && (cluster == 0 || cluster == stored));
-    r->origin = found.exists && is_origin ? found.fingerprint : DB_ORIGIN_UNKNOWN;
+    r->mark = found.mark;
+    /* A cluster with one of the databases is no successor. */
+    r->origin = found.exists && is_origin && r->config.database.len == 0 ? found.fingerprint
+                                                                         : DB_ORIGIN_UNKNOWN;
     why->text[0] = '\0';
     return 0;
 }
 
 static int replay(struct auto_restore *r, struct objstore *store, struct err_text *why)
 {
-    const struct archive_restore_config config = {.store = store,
-                                                  .identities = r->settings.identities,
-                                                  .allow_plaintext =
-                                                      r->settings.archive_allow_plaintext,
-                                                  .target = r->config.target,
-                                                  .dir = r->config.dir,
-                                                  .path = r->path,
-                                                  .download_path = r->download_path,
-                                                  .timeout_ns = r->settings.timeout_ns,
-                                                  .cancel = &r->task.cancel};
+    struct archive_restore_config config = {
+        .store = store,
+        .database = chosen_name(r),
+        .others = r->config.database.len > 0 ? NULL : &r->others.catalog,
+        .identities = r->settings.identities,
+        .allow_plaintext = r->settings.archive_allow_plaintext,
+        .target = r->config.target,
+        .dir = r->config.dir,
+        .path = r->path,
+        .download_path = r->download_path,
+        .timeout_ns = r->settings.timeout_ns,
+        .cancel = &r->task.cancel};
+    if (!uses_archive(r)) {
+        const int64_t stamp_s = objstore_archive_unstamp(store);
+        config.backup_ms = stamp_s > 0 ? (uint64_t)(stamp_s + 1) * 1000 : 0;
+        config.target.cluster_id = strtoull(r->mark.cluster, NULL, 16);
+        config.may_be_absent = !strstr(r->mark.id, OBJSTORE_MARK_DATABASES);
+    }
     return archive_restore(r->env, &config, why);
+}
+
+/* Only an object with a mark can tell that there are none. */
+static int others_fetch(struct auto_restore *r, struct objstore *store)
+{
+    struct err_text reason = {""};
+
+    if (uses_archive(r) || r->config.database.len > 0 ||
+        (r->mark.id[0] != '\0' && !strstr(r->mark.id, OBJSTORE_MARK_DATABASES)))
+        return 0;
+    const int rc = replay(r, store, &reason);
+    return rc ? err_set(&r->task.why, rc, "failed to restore the other databases: %.400s",
+                        reason.text)
+              : 0;
 }
 
 static int fetch_run(void *ctx)
@@ -259,15 +313,15 @@ static int fetch_run(void *ctx)
     if (r->settings.unused.text[0] != '\0')
         env_warn(r->env, "rqlited", "-auto-restore: %s", r->settings.unused.text);
     if (rc == 0) {
-        r->outcome = uses_archive(r) ? CANNOT_START : CANNOT_DOWNLOAD;
+        r->outcome = is_rebuilt(r) ? CANNOT_START : CANNOT_DOWNLOAD;
         rc = origin_read(r, store, &reason);
     }
     if (rc == 0)
-        rc = uses_archive(r) ? replay(r, store, &reason)
-                             : objstore_get(store, r->download_path, r->settings.timeout_ns,
-                                            &r->task.cancel, &r->downloaded, &reason);
-    objstore_free(store);
+        rc = is_rebuilt(r) ? replay(r, store, &reason)
+                           : objstore_get(store, r->download_path, r->settings.timeout_ns,
+                                          &r->task.cancel, &r->downloaded, &reason);
     if (rc != 0) {
+        objstore_free(store);
         (void)err_set(&r->task.why, rc, "failed to %s: %.400s",
                       uses_archive(r) ? "restore from the archive" : "download auto-restore file",
                       text_or(reason.text, err_text_of(rc)));
@@ -275,6 +329,8 @@ static int fetch_run(void *ctx)
     }
     r->keeps_download = false;
     rc = examine(r);
+    rc = rc ? rc : others_fetch(r, store);
+    objstore_free(store);
     r->outcome = rc == 0 ? DONE : CANNOT_START;
     return rc;
 }
@@ -286,11 +342,16 @@ static int read_run(void *ctx)
     buf_reset(&r->part, STEP_BYTES);
     uint8_t *to = buf_reserve(&r->part, STEP_BYTES);
     int rc = to ? 0 : ERR_NOMEM;
-    if (rc == 0 && !r->file)
-        rc = env_file_open(r->env, r->path, ENV_FILE_READONLY, &r->file);
+    if (rc == 0 && r->given == 0) {
+        env_file_close(r->file);
+        r->file = NULL;
+        rc = env_file_open(r->env, r->load_path, ENV_FILE_READONLY, &r->file);
+    }
+    if (rc == 0 && r->load_bytes == 0)
+        rc = env_file_size(r->file, &r->load_bytes);
     if (rc == 0)
         rc = env_file_read(r->file, to, STEP_BYTES, r->given, &got);
-    if (rc == 0 && got == 0 && r->given < r->bytes)
+    if (rc == 0 && got == 0 && r->given < r->load_bytes)
         rc = ERR_IO;
     buf_commit(&r->part, rc == 0 ? got : 0);
     r->given += got;
@@ -302,6 +363,8 @@ static int clean_run(void *ctx)
     struct auto_restore *r = ctx;
     env_file_close(r->file);
     r->file = NULL;
+    catalog_fini(&r->others.catalog);
+    r->others.catalog = (struct catalog){.count = 0};
     if (r->config.path[0] != '\0')
         auto_restore_remove_leftovers(r->env, r->config.dir, r->keeps_download);
     return 0;
@@ -319,6 +382,8 @@ static void load_failed(struct auto_restore *r, const char *why)
 {
     r->counters.restores_failed++;
     r->failures++;
+    if (r->others.step != OTHERS_DONE) /* else the load of `default` may still be committed */
+        r->others.step = OTHERS_DROP;
     (void)err_set(&r->failure, ERR_INVALID, "failed to preload auto-restore data: %.400s", why);
     env_error(r->env, "store", "failed to auto-restore from %s: %s", r->path, why);
 }
@@ -336,7 +401,9 @@ static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *
     (void)outcome;
     (void)served_by;
     r->upload = NULL;
-    if (rc == 0) {
+    if (rc == 0 && r->others.step == OTHERS_LOAD) {
+        r->others.step = OTHERS_LIMIT;
+    } else if (rc == 0) {
         r->counters.restores++;
         env_log(r->env, "store", "node auto-restored successfully from %s", r->path);
     } else {
@@ -348,9 +415,14 @@ static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *
 
 static void load(struct auto_restore *r, const struct node_status *status)
 {
+    const struct others *o = &r->others;
+    const struct wire_database *d =
+        o->step == OTHERS_LOAD ? &o->catalog.by_id[o->at]->database : NULL;
     const struct node_upload_config ask = {
-        .boot = status->member_count == 1,
-        .bytes = r->bytes,
+        .database = slice_str(d ? d->name : ""),
+        .database_id = d ? o->id : 0,
+        .boot = !d && status->member_count == 1,
+        .bytes = d ? 0 : r->bytes,
         .origin = r->origin,
         .timeout_ms = LOAD_TIMEOUT_MS,
         .waits_while_connected = true,
@@ -359,12 +431,17 @@ static void load(struct auto_restore *r, const struct node_status *status)
         .ctx = r,
     };
     r->given = r->progress_ns = 0;
+    r->load_bytes = ask.bytes;
+    memcpy(r->load_path, r->path, sizeof(r->path));
+    if (d)
+        archive_restore_path(r->config.dir, d->id, r->load_path, sizeof(r->load_path));
     int rc = node_upload_begin(r->node, &ask, &r->upload);
     if (rc == 0) {
-        env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
+        if (!d)
+            env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
         return;
     }
-    if (rc != ERR_BUSY)
+    if (rc != ERR_BUSY && rc != ERR_FULL)
         load_failed(r, err_text_of(rc));
     check_after(r, RETRY_MS);
 }
@@ -373,8 +450,8 @@ static void part_read(void *ctx)
 {
     struct auto_restore *r = ctx;
     if (r->upload && r->task.rc == 0) {
-        objstore_progress(r->env, &r->progress_ns, "passed to the node", r->given, r->bytes);
-        node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->bytes);
+        objstore_progress(r->env, &r->progress_ns, "passed to the node", r->given, r->load_bytes);
+        node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->load_bytes);
         return;
     }
     if (r->upload) { /* else the load has failed during the read */
@@ -383,6 +460,70 @@ static void part_read(void *ctx)
         load_failed(r, err_text_of(r->task.rc));
     }
     check_after(r, RETRY_MS);
+}
+
+/* ---- the other databases --------------------------------------------------------------------- */
+
+static void catalog_changed(void *ctx, const struct node_answer *a)
+{
+    struct auto_restore *r = ctx;
+    struct others *o = &r->others;
+
+    o->ticket = 0;
+    if (a->rc != 0) {
+        load_failed(r, text_or(a->text, err_text_of(a->rc)));
+    } else if (o->step == OTHERS_CREATE) {
+        o->id = a->raft_index;
+        o->step = o->catalog.by_id[o->at]->database.last_index ? OTHERS_LOAD : OTHERS_LIMIT;
+    } else if (o->step == OTHERS_LIMIT) {
+        o->at++;
+        o->step = OTHERS_CREATE;
+    }
+    check_after(r, a->rc ? RETRY_MS : 0);
+}
+
+static void catalog_change(struct auto_restore *r, enum wire_catalog_operation operation,
+                           const struct wire_database *d)
+{
+    struct wire_catalog_change change = {.operation = operation, .name = slice_str(d->name)};
+
+    if (operation == WIRE_CATALOG_ALTER) {
+        change.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
+        memcpy(change.settings, d->settings, sizeof(change.settings));
+    }
+    buf_reset(&r->part, STEP_BYTES);
+    int rc = wire_cmd_catalog(&r->part, &change);
+    const struct node_request request = {
+        .f = {.kind = WIRE_EXECUTE, .timeout_ms = LOAD_TIMEOUT_MS, .payload = buf_slice(&r->part)},
+        .restore_term = r->term};
+    rc = rc ? rc : node_submit(r->node, &request, catalog_changed, r, &r->others.ticket);
+    if (rc != 0)
+        catalog_changed(r, &(struct node_answer){.rc = rc});
+}
+
+static void step_next(struct auto_restore *r, const struct node_status *status)
+{
+    struct others *o = &r->others;
+    const struct catalog *present = node_catalog(r->node);
+
+    if (o->step == OTHERS_DROP && present->count > 0) {
+        catalog_change(r, WIRE_CATALOG_DROP, &present->by_id[present->count - 1]->database);
+        return;
+    }
+    if (o->step == OTHERS_DROP) {
+        o->step = OTHERS_CREATE;
+        o->at = 0;
+    }
+    while (o->at < o->catalog.count &&
+           o->catalog.by_id[o->at]->database.settings[WIRE_DATABASE_INCOMPLETE])
+        o->at++;
+    if (o->at == o->catalog.count)
+        o->step = OTHERS_DONE;
+    if (o->step == OTHERS_LOAD || o->step == OTHERS_DONE)
+        load(r, status);
+    else
+        catalog_change(r, o->step == OTHERS_CREATE ? WIRE_CATALOG_CREATE : WIRE_CATALOG_ALTER,
+                       &o->catalog.by_id[o->at]->database);
 }
 
 /* ---- states ---------------------------------------------------------------------------------- */
@@ -421,20 +562,31 @@ static void lead(struct auto_restore *r, const struct node_status *status)
     bool first = r->term != status->term;
     r->term = status->term;
     r->failures = first ? 0 : r->failures;
+    r->others.step = first ? OTHERS_DROP : r->others.step;
     if (r->config.path[0] == '\0')
         hand_over(r, status, first);
     else if (r->failures >= LOAD_ATTEMPTS)
         r->config.failed(r->config.ctx, r->failure.text);
+    else if (r->others.catalog.count > 0 && !db_state_awaits_restore(&status->db))
+        r->config.failed(
+            r->config.ctx,
+            "the backup has several databases, and this cluster was not created to restore it: "
+            "start all nodes with empty directories and -auto-restore");
     else if (r->bytes > 0)
-        load(r, status);
+        step_next(r, status);
     else
         fetch(r);
+}
+
+static bool has_data(const struct auto_restore *r, const struct node_status *status)
+{
+    return status->db.changed_index > 0 || node_catalog(r->node)->first_index != 0;
 }
 
 static void finish(struct auto_restore *r, const struct node_status *status)
 {
     bool skips = r->wanted && r->counters.restores == 0;
-    if (skips && status->db.changed_index > 0 && r->config.state_found) {
+    if (skips && has_data(r, status) && r->config.state_found) {
         env_log(r->env, "rqlited",
                 "auto-restore requested, but data already exists in %s, skipping", r->config.dir);
     } else if (skips) {
@@ -455,8 +607,8 @@ static void decide(void *ctx)
     /* A leader knows if there is data when it has applied an entry of its term. */
     bool current = (status.ready || status.awaits_restore) &&
                    (!leader || status.db.applied_term == status.term);
-    bool pending = db_state_awaits_restore(&status.db) ||
-                   (leader && r->wanted && status.db.changed_index == 0);
+    bool pending =
+        db_state_awaits_restore(&status.db) || (leader && r->wanted && !has_data(r, &status));
     if (current && !pending)
         finish(r, &status);
     else if (current && leader)
@@ -542,6 +694,10 @@ void auto_restore_node(struct auto_restore *r, struct node *n)
     if (!n && r->upload) {
         node_upload_cancel(r->upload);
         r->upload = NULL;
+    }
+    if (!n && r->others.ticket) {
+        node_abandon(r->node, r->others.ticket);
+        r->others.ticket = 0;
     }
     r->node = n;
 }

@@ -158,6 +158,7 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     const int rc = change_check(c, &change, why);
     if (rc)
         return rc;
+    c->changed_index = index;
     struct catalog_record *r = catalog_find(c, change.name);
     if (!r) {
         r = mem_must_zalloc(sizeof(*r));
@@ -249,6 +250,18 @@ static void records_adopt(struct catalog *c, struct catalog *next)
     c->count = 0;
 }
 
+static uint64_t changed_index_of(const struct catalog *c, uint64_t known)
+{
+    uint64_t index = known > c->first_index ? known : c->first_index;
+
+    for (uint32_t i = 0; i < c->count; i++) {
+        const struct wire_database *d = &c->by_id[i]->database;
+        index = d->last_index > index ? d->last_index : index;
+        index = d->altered_index > index ? d->altered_index : index;
+    }
+    return index;
+}
+
 int catalog_merge(struct catalog *c, struct slice encoded, bool own)
 {
     if (encoded.len < HEAD_BYTES)
@@ -266,6 +279,7 @@ int catalog_merge(struct catalog *c, struct slice encoded, bool own)
     }
     for (uint32_t i = 0; !own && i < next.count; i++)
         next.by_id[i]->database.local = (struct wire_database_local){0};
+    next.changed_index = changed_index_of(&next, c->changed_index);
     records_adopt(c, &next);
     catalog_fini(c);
     *c = next;

@@ -21,6 +21,8 @@
 
 enum {
     NODES = 3,
+    TENANTS = 4,
+    STEPS = 70,
     ENTRIES_MAX = 8192,
     OBJECTS_MAX = 2048,
     RESTORES_PER_SEED = 20,
@@ -33,6 +35,7 @@ static uint64_t restores = RESTORES_PER_SEED, first_seed = 1;
 static const char *build; /* of the nodes; NULL: the real one */
 static enum { SNAPSHOTS_PASS, SNAPSHOTS_WAIT, SNAPSHOTS_FAIL } snapshots; /* at their upload */
 static uint64_t interval_ms = 200, chunk_bytes; /* of rounds; of loads, 0: default */
+static bool has_tenants;                        /* databases other than `default` */
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
 
@@ -58,6 +61,7 @@ static struct {
     } objects[OBJECTS_MAX];
     size_t object_count;
     unsigned failure_percent;
+    bool refuses_images;
     uint64_t ns_per_byte; /* of uploads */
     unsigned loads;       /* that have succeeded */
     int64_t retention_s, snapshot_s;
@@ -70,6 +74,9 @@ static struct {
     struct host *restorer;
     struct env_job job;
     struct archive_target target;
+    struct slice database;
+    struct catalog others;
+    struct wire_database records[TENANTS];
     bool restoring;
     int rc;
     struct err_text why;
@@ -115,12 +122,16 @@ static struct object *object_find(const char *name)
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why)
 {
-    static uint8_t copies[2][1 << 22]; /* two jobs upload at the same time */
-    uint8_t *copy = copies[strstr(name, ".snapshot") != NULL];
+    static uint8_t copies[3][1 << 22]; /* three jobs upload at the same time */
+    uint8_t *copy = copies[strstr(name, ".snapshot")                       ? 1
+                           : strstr(name, ".log") || strstr(name, ".idle") ? 0
+                                                                           : 2];
     size_t len;
     while (snapshots == SNAPSHOTS_WAIT && strstr(name, ".snapshot"))
         (void)env_job_sleep((struct env *)s, 50 * ENV_MS_NS, cancel);
     if (snapshots == SNAPSHOTS_FAIL && strstr(name, ".snapshot"))
+        return ERR_REFUSED;
+    if (t.refuses_images && strstr(name, ".image"))
         return ERR_REFUSED;
     if (t.ns_per_byte)
         (void)env_job_sleep((struct env *)s, bytes * t.ns_per_byte, cancel);
@@ -175,6 +186,8 @@ static void model_apply(const struct db_entry *e)
     struct wire_delta delta;
     struct wire_cmd cmd;
     struct slice user, sql;
+    for (; has_tenants && t.last + 1 < e->index; t.last++)
+        t.value[t.last + 1] = t.value[t.last];
     assert_int_equal(e->index, ++t.last);
     assert_true(t.last < ENTRIES_MAX);
     int64_t *v = &t.value[t.last];
@@ -309,6 +322,8 @@ static void boot(struct env *e, void *ctx)
                .wal_limit_bytes = 1 << 20},
         .snapshot = {.entries = 25, .trailing = t.trailing},
         .limits.vacuum_file_bytes = world_seed(t.world) % 3, /* 0: VACUUM is a series */
+        .limits.open_databases = 2,
+        .limits.database_idle_ms = 1000,
         .load.chunk_bytes = (uint32_t)chunk_bytes,
         .entry_cache_bytes = 1024,
         .segment_bytes = 4096,
@@ -405,6 +420,8 @@ static void restore_run(struct env_job *job)
 {
     static const atomic_bool cancel = false;
     const struct archive_restore_config config = {.target = t.target,
+                                                  .database = t.database,
+                                                  .others = t.database.len ? NULL : &t.others,
                                                   .dir = "data",
                                                   .path = "data/out",
                                                   .download_path = "data/object",
@@ -415,11 +432,14 @@ static void restore_run(struct env_job *job)
 
 static void restore_done(struct env_job *job)
 {
+    for (uint32_t i = 0; i < t.others.count; i++) /* its memory ends with the process */
+        t.records[i] = t.others.by_id[i]->database;
     t.restoring = false;
 }
 
 static void restore_boot(struct env *e, void *ctx)
 {
+    t.others = (struct catalog){.count = 0};
     t.job = (struct env_job){.run = restore_run, .done = restore_done};
     env_job_submit(e, ENV_LANE_APPLY, &t.job);
 }
@@ -444,17 +464,15 @@ static struct archive_target at_index(uint64_t index)
     return (struct archive_target){.kind = ARCHIVE_TARGET_INDEX, .value = index};
 }
 
-static void check_restore(struct archive_target target, uint64_t index)
+static int64_t value_of(const char *path)
 {
     static unsigned char bytes[1 << 22];
     size_t len;
     sqlite3 *db;
     sqlite3_stmt *s = NULL;
     int64_t value = 0; /* before the table exists */
-    if (restore(target) != 0)
-        fail_msg("index %" PRIu64 ": %s", index, t.why.text);
     assert_int_equal(
-        sim_disk_cache_read(host_disk(t.restorer), "data/out", bytes, sizeof(bytes), 0, &len), 0);
+        sim_disk_cache_read(host_disk(t.restorer), path, bytes, sizeof(bytes), 0, &len), 0);
     assert_int_equal(sqlite3_open(":memory:", &db), SQLITE_OK);
     assert_int_equal(sqlite3_deserialize(db, "main", bytes, (int64_t)len, (int64_t)len, 0),
                      SQLITE_OK);
@@ -463,7 +481,14 @@ static void check_restore(struct archive_target target, uint64_t index)
         value = sqlite3_column_int64(s, 0);
     sqlite3_finalize(s);
     sqlite3_close(db);
-    assert_int_equal(value, t.value[index]);
+    return value;
+}
+
+static void check_restore(struct archive_target target, uint64_t index)
+{
+    if (restore(target) != 0)
+        fail_msg("index %" PRIu64 ": %s", index, t.why.text);
+    assert_int_equal(value_of("data/out"), t.value[index]);
 }
 
 static void check_time(uint64_t ms)
@@ -762,6 +787,8 @@ static void test_targets(void **state)
     assert_int_equal(t.target.value, 2345);
 }
 
+#include "archive_tenants.inc"
+
 static int group_set_up(void **state)
 {
     assert_int_equal(db_library_init(true), 0);
@@ -780,6 +807,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_segments_do_not_hide_the_error_of_a_snapshot),
         cmocka_unit_test(test_retention_keeps_its_period),
         cmocka_unit_test(test_a_time_after_the_last_write_is_restored),
+        cmocka_unit_test(test_all_databases_equal_the_model_after_faults),
+        cmocka_unit_test(test_only_changed_databases_are_copied),
+        cmocka_unit_test(test_entries_stay_while_images_fail),
         cmocka_unit_test(test_damage_is_refused),
         cmocka_unit_test(test_entries_of_another_sqlite_are_restored),
         cmocka_unit_test(test_a_load_waits_for_a_slow_store_but_not_for_the_interval),

@@ -98,6 +98,7 @@
     X("db-read-timeout", TIME, "5m")                                                               \
     X("restore-to", TEXT, "")                                                                      \
     X("restore-index", TEXT, "")                                                                   \
+    X("restore-database", TEXT, "")                                                                \
     X("restore-cluster", TEXT, "")                                                                 \
     X("on-disk", BOOL, "false")                                                                    \
     X("on-disk-path", TEXT, "")                                                                    \

@@ -3,9 +3,15 @@
  * all nodes of a cluster. */
 #include "archive_int.h"
 
+#include <rq/util/prng.h>
 #include <stdlib.h>
 
 enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX, PRUNE_MAX = 100 };
+
+static const char extensions[ARCHIVE_SETS][ARCHIVE_KINDS][16] = {
+    [ARCHIVE_SET_DATABASES] = {"manifest", "image", "dropped"},
+    [ARCHIVE_SET_BACKUP] = {"backup-manifest", "backup-image", "backup-dropped"},
+};
 
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
@@ -15,9 +21,10 @@ const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE
     (void)snprintf(out, ARCHIVE_NAME_MAX,
                    "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "%s.%s%s",
                    o->cluster_id, o->base, o->last, o->ms, o->term, keys,
-                   o->idle                  ? "idle"
-                   : archive_is_snapshot(o) ? "snapshot"
-                                            : "log",
+                   o->set != ARCHIVE_SET_LOG ? extensions[o->set][o->kind]
+                   : o->idle                 ? "idle"
+                   : archive_is_snapshot(o)  ? "snapshot"
+                                             : "log",
                    o->encrypted ? ".age" : "");
     return out;
 }
@@ -44,6 +51,9 @@ static bool name_parse(struct slice name, struct archive_object *o)
     }
     o->keys = *at == '-' ? (uint32_t)strtoull(at + 1, &at, 16) : 0;
     o->idle = o->base == o->last && strstr(at, ".idle") != NULL;
+    for (uint8_t kind = 0; o->set != ARCHIVE_SET_LOG && kind < ARCHIVE_KINDS; kind++)
+        if (strstr(at, extensions[o->set][kind]))
+            o->kind = kind;
     o->encrypted = strstr(at, ".age") != NULL;
     return o->cluster_id != 0 && o->base > 0 && o->base <= o->last &&
            slice_equal_str(name, archive_object_name(o, text));
@@ -99,7 +109,7 @@ int archive_catalog_add(struct archive_catalog *c, const struct archive_object *
 static void listed(void *ctx, struct slice name)
 {
     struct archive_catalog *c = ctx;
-    struct archive_object o;
+    struct archive_object o = {.set = (uint8_t)c->set};
     if (c->failed == 0 && name_parse(name, &o))
         c->failed = append(c, &o);
 }
@@ -131,7 +141,7 @@ int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_
     int rc = 0;
     for (size_t i = 0; i < c->count; i++)
         if (c->at[i].cluster_id == cluster_id && archive_is_snapshot(&c->at[i]) &&
-            c->at[i].ms <= since_ms)
+            c->at[i].ms <= since_ms && (c->keep_index == 0 || c->at[i].last <= c->keep_index))
             needed = c->at[i].last;
     for (size_t i = 0; i < c->count; i++)
         if (c->at[i].cluster_id == cluster_id && c->at[i].idle)
@@ -174,4 +184,53 @@ bool archive_catalog_range(const struct archive_catalog *c, size_t *position,
     }
     *position = i;
     return true;
+}
+
+/* Before the first upload of a term, the archive can only have entries of earlier terms. Later ones
+ * are of a newer leader, or this cluster was started from a copy of its directories. In that case a
+ * restore would mix the entries of two histories. */
+int archive_catalog_check_history(const struct archive_catalog *c, struct env *e, const char *dir,
+                                  const struct node_export_position *at, struct err_text *why)
+{
+    char name[ARCHIVE_NAME_MAX];
+    const struct archive_object *newest = NULL;
+    for (size_t i = 0; i < c->count; i++) {
+        const struct archive_object *o = &c->at[i];
+        if (o->cluster_id == at->cluster_id && !o->idle && (!newest || o->last > newest->last))
+            newest = o;
+    }
+    if (!newest)
+        return 0;
+    uint64_t fingerprint = prng_hash(0, name, strlen(archive_object_name(newest, name)));
+    if (newest->last < at->term_start_index && !objstore_conflict_is_recorded(e, dir, fingerprint))
+        return 0;
+    /* A newer leader would have a higher term, and entries that this node has not applied. */
+    if (newest->term <= at->term || newest->last <= at->index)
+        objstore_conflict_record(e, dir, fingerprint);
+    return err_set(why, ERR_STALE, ARCHIVE_AHEAD_TEXT);
+}
+
+const struct archive_object *archive_catalog_image(const struct archive_catalog *c,
+                                                   const struct archive_object *manifest,
+                                                   uint64_t id)
+{
+    const struct archive_object first = {.cluster_id = manifest->cluster_id, .base = id};
+    const struct archive_object *found = NULL;
+    size_t low = 0, high = c->count;
+
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (compare(&c->at[middle], &first) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    for (; low < c->count && c->at[low].base == id; low++) {
+        const struct archive_object *o = &c->at[low];
+        if (o->cluster_id == manifest->cluster_id && o->kind == ARCHIVE_IMAGE &&
+            o->last <= manifest->last && o->keys == manifest->keys &&
+            o->encrypted == manifest->encrypted)
+            found = o;
+    }
+    return found;
 }

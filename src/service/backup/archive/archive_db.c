@@ -45,13 +45,16 @@ int archive_db_open(struct archive_db *d, struct env *e, const char *dir, struct
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", dir);
     d->replacer =
         (struct db_replacer){.ctx = d->stored, .load_page = load_page, .replace = replace};
-    const struct db_config config = {.path = path,
+    const struct db_config config = {.id = d->id,
+                                     .path = path,
                                      .on_disk = true,
                                      .temp_dir = dir,
                                      .cache_pages = 2000,
                                      .wal_limit_bytes = 16 * 1024 * 1024,
                                      .replacer = &d->replacer};
     struct db_source source = source_of(d->stored);
+    if (source.metadata.index == 0)
+        return db_open(e, &config, NULL, &d->db, why);
     int rc = node_export_db_state(source.metadata.state, &source.metadata.state);
     return rc ? rc : db_open(e, &config, &source, &d->db, why);
 }
@@ -93,7 +96,9 @@ int archive_db_apply(struct archive_db *d, struct db_entry *entries, uint32_t co
     while (rc == DB_PREPARE) {
         struct db_state state;
         db_state(d->db, &state);
-        uint32_t done = (uint32_t)(state.applied_index + 1 - entries[0].index);
+        uint32_t done = 0;
+        while (done < count && entries[done].index <= state.applied_index)
+            done++;
         ASSERT(done < count);
         entries[done].prepared = true;
         rc = snapshot_take(d, why);
@@ -134,4 +139,5 @@ void archive_db_close(struct archive_db *d)
     if (d->db)
         db_close(d->db);
     snapshot_store_close(d->stored);
+    *d = (struct archive_db){.db = NULL};
 }

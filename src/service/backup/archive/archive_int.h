@@ -1,6 +1,8 @@
 /* archive_int.h — private functions of the archive module. A file calls only files below it:
  *
  *   archive_writer.c   archive_restore.c                 rounds; plan and replay of a restore
+ *   archive_restore_others.c                             the same for the other databases
+ *   archive_databases.c                                  copies of the databases other than `default`
  *   archive_upload.c                                     one object, from the node to the store
  *   archive_reader.c                                     single segments, for the history
  *   archive_catalog.c  archive_file.c  archive_db.c      names; content; the replayed database
@@ -9,6 +11,7 @@
 #define RQ_ARCHIVE_INT_H
 
 #include <rq/archive.h>
+#include <rq/catalog.h>
 #include <rq/db.h>
 #include <rq/env_task.h>
 #include <rq/node/export.h>
@@ -28,6 +31,21 @@ uint64_t archive_ms(int64_t wall_ns); /* rounded up */
 
 /* ---- archive_catalog.c ----------------------------------------------------------------------- */
 
+/* The folder has three independent sets of objects. */
+enum archive_set {
+    ARCHIVE_SET_LOG,       /* segments, idle markers, snapshots of `default` */
+    ARCHIVE_SET_DATABASES, /* the other databases, to which segments are applied */
+    ARCHIVE_SET_BACKUP,    /* the other databases, for the periodic backup */
+    ARCHIVE_SETS,
+};
+/* The objects of the last two sets. */
+enum archive_kind {
+    ARCHIVE_MANIFEST, /* the catalog of databases at base; their images have indexes up to last */
+    ARCHIVE_IMAGE,    /* a snapshot at last of the database with the id base */
+    ARCHIVE_DROPPED,  /* that database does not exist at last */
+    ARCHIVE_KINDS,
+};
+
 /* The fields of an object's name. A segment has the entries base + 1 .. last. A snapshot has
  * base == last. So has an idle marker, which states that no later entry has a time up to ms. */
 struct archive_object {
@@ -36,6 +54,7 @@ struct archive_object {
     uint64_t term; /* of the leader that wrote it, so that two nodes never write one name */
     uint32_t keys; /* age_keys_tag of that leader */
     bool idle, encrypted;
+    uint8_t set, kind; /* enum archive_set, enum archive_kind */
 };
 static inline bool archive_is_snapshot(const struct archive_object *o)
 {
@@ -46,8 +65,10 @@ const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE
  * objects. */
 const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
 
-/* The objects of a store, sorted by cluster, base and last. Zeroed at first. */
+/* The objects of one set, sorted by cluster, base and last. Zeroed at first. */
 struct archive_catalog {
+    enum archive_set set;
+    uint64_t keep_index;       /* archive_catalog_prune keeps a snapshot up to it; 0: any */
     struct archive_object *at; /* mem_free frees it */
     size_t count, cap;
     int failed; /* during a listing */
@@ -62,6 +83,19 @@ int archive_catalog_add(struct archive_catalog *c, const struct archive_object *
 int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_t cluster_id,
                           uint64_t since_ms, const atomic_bool *cancel,
                           struct err_text *why) MUST_USE;
+
+/* Returns the newest image of a database that belongs to the manifest; NULL: none. */
+const struct archive_object *archive_catalog_image(const struct archive_catalog *c,
+                                                   const struct archive_object *manifest,
+                                                   uint64_t id);
+/* Before the first upload of a term: ERR_STALE if an object is not of this leader's history. run() */
+int archive_catalog_check_history(const struct archive_catalog *c, struct env *e, const char *dir,
+                                  const struct node_export_position *at,
+                                  struct err_text *why) MUST_USE;
+#define ARCHIVE_AHEAD_TEXT                                                                         \
+    "it has entries that this leader does not have; if the cluster was started from a copy of "    \
+    "its "                                                                                         \
+    "directories, configure another path"
 
 /* A snapshot and the entries that follow it without a gap. */
 struct archive_range {
@@ -117,6 +151,7 @@ struct archive_upload_config { /* all borrowed */
     struct node *node;
     const char *dir;
     const struct age_keys *recipients;
+    enum archive_set set;
     bool of_snapshots;       /* else of segments and idle markers; a node allows one of each */
     void (*done)(void *ctx); /* once for each upload, in a later turn */
     void *ctx;
@@ -134,6 +169,8 @@ struct archive_upload {
     struct objstore *store;
     uint64_t index, checksum; /* of the position */
     uint64_t part_ns;         /* start of the current part */
+    uint64_t busy_until_ns;   /* limit of the wait for a part of an image */
+    struct slice content;     /* of a manifest */
     struct archive_file file;
     struct buf part;
     bool complete;
@@ -143,17 +180,26 @@ void archive_upload_init(struct archive_upload *u, const struct archive_upload_c
  * idle marker for base. Nothing else may use the store until done(). */
 void archive_upload_begin(struct archive_upload *u, struct objstore *store,
                           const struct node_export_position *at, uint64_t base, uint64_t idle_ms);
+/* Likewise for the other sets. An image includes o->last. content: borrowed until done(). */
+void archive_upload_object(struct archive_upload *u, struct objstore *store,
+                           const struct archive_object *o, struct slice content);
 /* Stop as a part of a stopping task. Afterwards u has no resources. */
 void archive_upload_stop(struct archive_upload *u, struct env_task *owner);
 bool archive_still_leads(const struct node *n, uint64_t term);
 /* Free bytes above the reserve of the node; UINT64_MAX: unknown. run() */
 uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
+/* ---- archive_databases.c: LOOP --------------------------------------------------------------- */
+
+/* After a successful round: restores need the entries after this index; 0: all of these databases. */
+uint64_t archive_databases_oldest(const struct archive_databases *d);
+
 /* ---- archive_db.c: run() of APPLY ------------------------------------------------------------ */
 
 /* A database without a node. Zeroed at first; then the caller opens and fills the stored snapshot.
  */
 struct archive_db {
+    uint64_t id; /* of the database; set by the caller */
     struct snapshot_store *stored;
     struct db *db;
     struct db_replacer replacer;

@@ -5,33 +5,11 @@
  *
  * A segment ends with the checksum of the original database. The rest of the last segment is
  * applied only to compare it. */
-#include "archive_int.h"
+#include "archive_restore_int.h"
 
 #include <rq/util/text.h>
 
 enum { BATCH_MAX = 256, PATH_BYTES = DB_PATH_MAX + 256 };
-
-struct restore {
-    struct env *env;
-    const struct archive_restore_config *config;
-    struct archive_target target; /* INDEX or TIME, with the cluster */
-    struct err_text *why;
-    char dir[DB_PATH_MAX];
-    struct archive_catalog catalog;
-    struct archive_range range;
-
-    char name[ARCHIVE_NAME_MAX]; /* of the current object */
-    struct archive_file file;
-    struct buf record;
-    struct snapshot_sink *receive;
-    bool downloaded; /* the snapshot; nothing later is of use to the next process */
-    bool received, plaintext_reported;
-    uint64_t replayed_bytes, progress_ns;
-
-    struct archive_db db;
-    uint64_t index, term; /* of the last entry that is applied or in a batch */
-    uint64_t saved_index; /* 0: the target is not reached yet */
-};
 
 /* ---- plan ------------------------------------------------------------------------------------ */
 
@@ -136,6 +114,8 @@ static int object_download(struct restore *r, const struct archive_object *o)
     const struct archive_restore_config *c = r->config;
     const char *name = archive_object_name(o, r->name);
     int rc = archive_file_check(o, &c->identities, c->allow_plaintext, r->why);
+    if (rc == 0 && !r->file.file)
+        rc = env_file_open(r->env, c->download_path, ENV_FILE_CREATE, &r->file.file);
     rc = rc ? rc
             : objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
     r->downloaded |= rc == 0;
@@ -148,16 +128,16 @@ static int object_download(struct restore *r, const struct archive_object *o)
     r->plaintext_reported = is_exception;
     r->why->text[0] = '\0'; /* an attempt may have failed */
     rc = archive_file_rewind(&r->file, o, &c->identities, r->why);
-    return rc == ERR_DENIED ? key_missing(r, o) : rc;
+    return rc == ERR_DENIED && o->set == ARCHIVE_SET_LOG ? key_missing(r, o) : rc;
 }
 
-/* Downloads an object and calls part() for each of its parts. */
-static int object_read(struct restore *r, const struct archive_object *o,
-                       int (*part)(struct restore *r, struct slice bytes), uint64_t *checksum)
+int archive_restore_read(struct restore *r, const struct archive_object *o,
+                         int (*part)(struct restore *r, struct slice bytes), uint64_t *checksum)
 {
     const struct archive_restore_config *c = r->config;
     enum archive_record kind = ARCHIVE_RECORD_PART;
     char plain_name[ARCHIVE_NAME_MAX];
+    const uint64_t before = r->replayed_bytes;
     int rc = object_download(r, o);
     while (rc == 0 && kind != ARCHIVE_RECORD_END) {
         rc = atomic_load(c->cancel) ? ERR_CANCELED
@@ -166,6 +146,10 @@ static int object_read(struct restore *r, const struct archive_object *o,
         if (rc == 0 && kind == ARCHIVE_RECORD_PART)
             rc = part(r, b);
         r->replayed_bytes += b.len;
+        /* Opening and saving the database make two more copies. */
+        if (rc == 0 && c->keeps_reserve &&
+            archive_spare_bytes(r->env, c->dir) / 2 < r->replayed_bytes - before)
+            rc = ERR_NOSPC;
         objstore_progress(r->env, &r->progress_ns, "replayed", r->replayed_bytes, 0);
     }
     if (rc != 0)
@@ -187,7 +171,7 @@ static int snapshot_open(struct restore *r, const struct archive_object *o)
 {
     uint64_t unused;
     int rc = snapshot_sink_begin(r->db.stored, &r->receive);
-    rc = rc ? rc : object_read(r, o, snapshot_part, &unused);
+    rc = rc ? rc : archive_restore_read(r, o, snapshot_part, &unused);
     if (rc == 0 && (!r->received || snapshot_sink_metadata(r->receive)->index != o->last))
         rc = ERR_CORRUPT;
     rc = rc ? rc : env_file_truncate(r->file.file, 0);
@@ -202,9 +186,44 @@ static int snapshot_open(struct restore *r, const struct archive_object *o)
     return rc ? rc : archive_db_open(&r->db, r->env, r->dir, r->why);
 }
 
+static void file_remove(void *ctx, const char *name)
+{
+    const struct restore *r = ctx;
+    char path[PATH_BYTES];
+    (void)snprintf(path, sizeof(path), "%s/%s", r->dir, name);
+    (void)!env_file_remove(r->env, path);
+}
+
+int archive_restore_open(struct restore *r, uint64_t id, const struct archive_object *o)
+{
+    const bool was_open = r->db.stored != NULL;
+
+    archive_db_close(&r->db);
+    r->db.id = id;
+    r->received = false;
+    r->receive = NULL;
+    r->index = r->term = 0;
+    int rc = was_open ? env_dir_list(r->env, r->dir, file_remove, r) : 0;
+    rc = rc ? rc : snapshot_store_open(r->env, r->dir, &r->db.stored, r->why);
+    if (rc != 0)
+        return rc;
+    return o ? snapshot_open(r, o) : archive_db_open(&r->db, r->env, r->dir, r->why);
+}
+
+int archive_restore_open_default(struct restore *r)
+{
+    const struct archive_object *snapshot = snapshot_find(r);
+    env_log(r->env, "archive", "restoring from the snapshot at index %" PRIu64, snapshot->last);
+    const int rc = archive_restore_open(r, 0, snapshot);
+    const uint64_t first =
+        rc ? 0 : node_export_first_database(snapshot_store_now(r->db.stored)->state);
+    r->empty_index = first != 0 && first <= r->index ? first - 1 : r->index;
+    return rc;
+}
+
 /* ---- replay ---------------------------------------------------------------------------------- */
 
-static bool is_after_target(const struct restore *r, uint64_t index, uint64_t ms)
+bool archive_restore_is_after_target(const struct restore *r, uint64_t index, uint64_t ms)
 {
     return (r->target.kind == ARCHIVE_TARGET_TIME ? ms : index) > r->target.value;
 }
@@ -226,7 +245,7 @@ static int segment_part(struct restore *r, struct slice rest)
             continue;
         if (rc != 0 || e.index != r->index + 1 || e.term < r->term)
             return ERR_CORRUPT;
-        bool saves = r->saved_index == 0 && is_after_target(r, e.index, ms);
+        bool saves = r->saved_index == 0 && archive_restore_is_after_target(r, e.index, ms);
         if (saves || count == BATCH_MAX) {
             rc = archive_db_apply(&r->db, batch, count, r->why);
             count = 0;
@@ -235,6 +254,9 @@ static int segment_part(struct restore *r, struct slice rest)
             rc = save(r);
         if (rc != 0)
             return rc;
+        if (r->empty_index == r->index &&
+            (e.kind != RAFT_ENTRY_NORMAL || archive_entry_is_of(&e, 0)))
+            r->empty_index = e.index;
         if (!archive_entry_is_of(&e, 0))
             e = (struct db_entry){.index = e.index, .term = e.term, .kind = RAFT_ENTRY_NOOP};
         batch[count++] = e;
@@ -248,7 +270,7 @@ static int segment_apply(struct restore *r, const struct archive_object *o)
 {
     struct db_state state;
     uint64_t checksum = 0;
-    int rc = object_read(r, o, segment_part, &checksum);
+    int rc = archive_restore_read(r, o, segment_part, &checksum);
     if (rc != 0)
         return rc;
     db_state(r->db.db, &state);
@@ -262,14 +284,10 @@ static int segment_apply(struct restore *r, const struct archive_object *o)
 
 static int replay(struct restore *r)
 {
-    const struct archive_object *snapshot = snapshot_find(r);
-    env_log(r->env, "archive", "restoring from the snapshot at index %" PRIu64, snapshot->last);
-    int rc = snapshot_store_open(r->env, r->dir, &r->db.stored, r->why);
-    rc = rc ? rc : env_file_open(r->env, r->config->download_path, ENV_FILE_CREATE, &r->file.file);
-    rc = rc ? rc : snapshot_open(r, snapshot);
+    int rc = archive_restore_open_default(r);
     for (size_t i = 0; rc == 0 && i < r->catalog.count; i++) {
         const struct archive_object *o = &r->catalog.at[i];
-        if (r->saved_index != 0 || is_after_target(r, r->index + 1, 0))
+        if (r->saved_index != 0 || archive_restore_is_after_target(r, r->index + 1, 0))
             break;
         if (o->cluster_id == r->range.cluster_id && o->base <= r->index && o->last > r->index)
             rc = segment_apply(r, o);
@@ -284,19 +302,31 @@ static void dir_make(const char *parent, char dir[DB_PATH_MAX])
     (void)snprintf(dir, DB_PATH_MAX, "%s/rqlite-restore-replay", parent);
 }
 
-static void file_remove(void *ctx, const char *name)
-{
-    const struct restore *r = ctx;
-    char path[PATH_BYTES];
-    (void)snprintf(path, sizeof(path), "%s/%s", r->dir, name);
-    (void)!env_file_remove(r->env, path);
-}
-
 void archive_restore_remove_leftovers(struct env *e, const char *dir)
 {
     struct restore r = {.env = e};
     dir_make(dir, r.dir);
-    (void)!env_dir_list(e, r.dir, file_remove, &r); /* usually it does not exist */
+    if (env_dir_list(e, r.dir, file_remove, &r) != 0) /* usually it does not exist */
+        return;
+    (void)snprintf(r.dir, sizeof(r.dir), ARCHIVE_OTHERS_DIR, dir);
+    if (env_dir_list(e, r.dir, file_remove, &r) == 0)
+        (void)!env_dir_remove(e, r.dir);
+}
+
+static int from_archive(struct restore *r)
+{
+    const struct archive_restore_config *c = r->config;
+    int rc = archive_catalog_list(&r->catalog, c->store, c->cancel, r->why);
+    ranges_log(r);
+    rc = rc ? rc : range_find(r);
+    if (rc == 0 && c->database.len > 0)
+        return archive_restore_others(r);
+    rc = rc ? rc : replay(r);
+    if (rc != 0 || !c->others || r->empty_index >= r->saved_index)
+        return rc;
+    r->target.kind = ARCHIVE_TARGET_INDEX;
+    r->target.value = r->saved_index;
+    return archive_restore_others(r);
 }
 
 int archive_restore(struct env *e, const struct archive_restore_config *config,
@@ -304,27 +334,28 @@ int archive_restore(struct env *e, const struct archive_restore_config *config,
 {
     struct err_text reason = {""};
     struct restore r = {.env = e, .config = config, .target = config->target, .why = &reason};
-    ASSERT(config->target.kind != ARCHIVE_TARGET_NONE);
+    const bool of_backup = config->target.kind == ARCHIVE_TARGET_NONE;
     dir_make(config->dir, r.dir);
     buf_init(&r.record, NODE_EXPORT_PART_MAX);
     archive_restore_remove_leftovers(e, config->dir);
-    int rc = archive_catalog_list(&r.catalog, config->store, config->cancel, &reason);
-    ranges_log(&r);
-    rc = rc ? rc : range_find(&r);
-    rc = rc ? rc : replay(&r);
+    const int rc = of_backup ? archive_restore_others(&r) : from_archive(&r);
     archive_db_close(&r.db);
     archive_file_close(&r.file);
     if (r.downloaded)
         (void)!env_file_remove(e, config->download_path);
     buf_fini(&r.record);
     mem_free(r.catalog.at);
-    archive_restore_remove_leftovers(e, config->dir);
+    if (rc == 0 && config->others)
+        (void)!env_dir_list(e, r.dir, file_remove, &r);
+    else
+        archive_restore_remove_leftovers(e, config->dir);
     if (rc != 0) {
         (void)!env_file_remove(e, config->path);
         return err_set(why, rc, "%s%s%s", r.name, r.name[0] ? ": " : "",
                        text_or(reason.text, err_text_of(rc)));
     }
-    env_log(e, "archive", "rebuilt the database of cluster %016" PRIx64 " at index %" PRIu64,
-            r.range.cluster_id, r.saved_index);
+    if (!of_backup)
+        env_log(e, "archive", "rebuilt the database of cluster %016" PRIx64 " at index %" PRIu64,
+                r.range.cluster_id, r.saved_index);
     return 0;
 }

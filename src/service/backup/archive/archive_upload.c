@@ -8,7 +8,11 @@
 
 #include <rq/util/text.h>
 
-enum { BUSY_MS = 20, PAUSE_MAX_MS = 200 };
+enum { BUSY_MS = 20, PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024 };
+enum {
+    IMAGE_BUSY_MS = 2,
+    IMAGE_WAIT_S = 300
+}; /* most images wait only for their database to open */
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
@@ -54,7 +58,12 @@ static int send_run(void *ctx)
     char name[ARCHIVE_NAME_MAX];
     const size_t name_len = strlen(archive_object_plain_name(u->object, (char *)end + 8));
     put_u64(end, u->object.base == u->object.last ? 0 : u->checksum);
-    int rc = record_put(u, ARCHIVE_RECORD_END, slice_of(end, 8 + name_len));
+    int rc = 0;
+    for (size_t at = 0, len; rc == 0 && at < u->content.len; at += len) {
+        len = u->content.len - at < CONTENT_PART_BYTES ? u->content.len - at : CONTENT_PART_BYTES;
+        rc = record_put(u, ARCHIVE_RECORD_PART, slice_of(u->content.data + at, len));
+    }
+    rc = rc ? rc : record_put(u, ARCHIVE_RECORD_END, slice_of(end, 8 + name_len));
     return rc ? rc
               : objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
                                      u->file.offset, &u->task.cancel, &u->task.why);
@@ -117,11 +126,12 @@ bool archive_still_leads(const struct node *n, uint64_t term)
 static void part_received(void *ctx, const struct node_export_part *p)
 {
     struct archive_upload *u = ctx;
-    const bool is_snapshot = u->config.of_snapshots;
+    const bool is_snapshot = u->config.of_snapshots, is_image = u->object.kind == ARCHIVE_IMAGE;
+    const uint64_t now_ns = env_now_ns(u->config.env);
     if (!archive_still_leads(u->config.node, u->object.term)) {
         end(u, ARCHIVE_TERM_OVER);
-    } else if (p->rc == ERR_BUSY) {
-        env_task_after(&u->task, BUSY_MS * ENV_MS_NS, part_request);
+    } else if (p->rc == ERR_BUSY && (!is_image || now_ns < u->busy_until_ns)) {
+        env_task_after(&u->task, (is_image ? IMAGE_BUSY_MS : BUSY_MS) * ENV_MS_NS, part_request);
     } else if (p->rc == ERR_NOT_FOUND && !is_snapshot) {
         end(u, ARCHIVE_COMPACTED);
     } else if (p->rc != 0) {
@@ -133,7 +143,8 @@ static void part_received(void *ctx, const struct node_export_part *p)
         u->part = *p->bytes;
         *p->bytes = empty;
         u->object.last = p->index;
-        if (is_snapshot)
+        u->busy_until_ns = now_ns + IMAGE_WAIT_S * ENV_S_NS;
+        if (is_snapshot && !is_image)
             u->object.base = p->index;
         if (archive_ms(p->wall_ns) > u->object.ms)
             u->object.ms = archive_ms(p->wall_ns);
@@ -146,9 +157,17 @@ static void part_request(void *ctx)
 {
     struct archive_upload *u = ctx;
     struct node *n = u->config.node;
+    const struct node_export_source image = {.reader = u->config.set == ARCHIVE_SET_BACKUP
+                                                           ? NODE_EXPORT_FOR_BACKUP
+                                                           : NODE_EXPORT_FOR_ARCHIVE,
+                                             .database_id = u->object.base,
+                                             .index = u->index,
+                                             .restart = !u->file.file};
     u->part_ns = env_now_ns(u->config.env);
     if (!archive_still_leads(n, u->object.term))
         end(u, ARCHIVE_TERM_OVER);
+    else if (u->object.kind == ARCHIVE_IMAGE)
+        node_export_database(n, &image, part_received, u);
     else if (u->config.of_snapshots)
         node_export_snapshot(n, u->index, !u->file.file, part_received, u);
     else
@@ -162,7 +181,10 @@ void archive_upload_init(struct archive_upload *u, const struct archive_upload_c
     *u = (struct archive_upload){.config = *config};
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
     (void)snprintf(u->path, sizeof(u->path), "%s/rqlite-backup-temp-archive%s", config->dir,
-                   config->of_snapshots ? "-snapshot" : "");
+                   config->set == ARCHIVE_SET_BACKUP      ? "-backup"
+                   : config->set == ARCHIVE_SET_DATABASES ? "-database"
+                   : config->of_snapshots                 ? "-snapshot"
+                                                          : "");
     buf_init(&u->part, 0);
     env_task_init(&u->task, config->env, u);
 }
@@ -187,6 +209,22 @@ void archive_upload_begin(struct archive_upload *u, struct objstore *store,
         send_begin(u);
     else
         env_task_after(&u->task, 0, part_request);
+}
+
+void archive_upload_object(struct archive_upload *u, struct objstore *store,
+                           const struct archive_object *o, struct slice content)
+{
+    ASSERT(u->step == ARCHIVE_UPLOAD_IDLE && o->set == u->config.set);
+    u->step = ARCHIVE_UPLOAD_READING;
+    u->store = store;
+    u->index = o->last;
+    u->object = *o;
+    u->content = content;
+    u->busy_until_ns = env_now_ns(u->config.env) + IMAGE_WAIT_S * ENV_S_NS;
+    if (o->kind == ARCHIVE_IMAGE)
+        env_task_after(&u->task, 0, part_request);
+    else
+        send_begin(u);
 }
 
 void archive_upload_stop(struct archive_upload *u, struct env_task *owner)

@@ -13,7 +13,7 @@
 #include "archive_int.h"
 
 #include <rq/json/fields.h>
-#include <rq/util/prng.h>
+#include <rq/node.h>
 #include <rq/util/text.h>
 
 enum {
@@ -25,10 +25,6 @@ enum {
     KEEP_BYTES_MAX = 512 * 1024 * 1024,
 };
 
-static const char ahead_text[] =
-    "it has entries that this leader does not have; if the cluster was started from a copy of its "
-    "directories, configure another path";
-
 /* What the catalog contains. */
 struct summary {
     uint64_t index; /* the next segment continues after it; 0: there is no object */
@@ -39,6 +35,16 @@ struct summary {
     uint64_t ms;                    /* time of the last listing or upload */
     uint32_t range_count;
     struct archive_range ranges[RANGES_MAX]; /* the newest, of all clusters */
+};
+
+/* The databases other than `default` are copied after each snapshot. */
+struct others {
+    struct archive_databases *copier; /* NULL: not needed yet */
+    bool running;
+    uint64_t wanted_index, stored_index; /* of that snapshot: the last round, the last success */
+    uint64_t oldest_index;               /* see archive_databases_oldest */
+    uint64_t after_ns;                   /* the next round for the same snapshot */
+    struct err_text error;
 };
 
 struct archive {
@@ -53,7 +59,7 @@ struct archive {
     struct summary found;
     struct node_export_position position; /* at the start of the round */
     uint32_t rounds_to_list;
-    uint64_t checked_term;       /* in which history_check has succeeded */
+    uint64_t checked_term;       /* in which the history was checked */
     uint64_t resume_index;       /* a snapshot after entries that the log no longer has */
     uint64_t spare_bytes;        /* of the disk, above the reserve of the node */
     struct archive_object added; /* stored, but not yet in the catalog; last 0: none */
@@ -65,6 +71,7 @@ struct archive {
     uint64_t failures, failures_in_row, success_ms;
     struct err_text error; /* of the last round */
 
+    struct others others;
     struct archive_upload segment, snapshot;
     bool snapshot_ended; /* and no round has begun since */
     uint64_t snapshot_failures_in_row;
@@ -113,31 +120,6 @@ static void summarize(struct archive *a)
         s->restorable = g.last;
         s->restorable_ms = g.last_ms;
     }
-}
-
-/* Before the first upload of a term, the archive can only have entries of earlier terms. Later ones
- * are of a newer leader, or this cluster was started from a copy of its directories. In that case a
- * restore would mix the entries of two histories. */
-static int history_check(struct archive *a)
-{
-    char name[ARCHIVE_NAME_MAX];
-    const struct archive_object *newest = NULL;
-    for (size_t i = 0; i < a->catalog.count; i++) {
-        const struct archive_object *o = &a->catalog.at[i];
-        if (o->cluster_id == a->position.cluster_id && !o->idle &&
-            (!newest || o->last > newest->last))
-            newest = o;
-    }
-    if (!newest)
-        return 0;
-    uint64_t fingerprint = prng_hash(0, name, strlen(archive_object_name(newest, name)));
-    if (newest->last < a->position.term_start_index &&
-        !objstore_conflict_is_recorded(a->env, a->dir, fingerprint))
-        return 0;
-    /* A newer leader would have a higher term, and entries that this node has not applied. */
-    if (newest->term <= a->position.term || newest->last <= a->position.index)
-        objstore_conflict_record(a->env, a->dir, fingerprint);
-    return err_set(&a->task.why, ERR_STALE, "%s", ahead_text);
 }
 
 /* A recovery from a node that was behind loses writes that the archive still has. */
@@ -209,7 +191,9 @@ static int refresh_run(void *ctx)
         recovery_check(a);
     if (rc == 0)
         summarize(a);
-    if (rc == 0 && elected && (rc = history_check(a)) == 0)
+    if (rc == 0 && elected &&
+        (rc = archive_catalog_check_history(&a->catalog, a->env, a->dir, &a->position,
+                                            &a->task.why)) == 0)
         a->checked_term = a->position.term;
     return rc;
 }
@@ -306,7 +290,9 @@ static void succeed(struct archive *a)
         a->snapshot_failures_in_row = 0;
     if (a->snapshot_failures_in_row == 0)
         a->error.text[0] = '\0';
-    if (a->position.leads && a->snapshot_failures_in_row == 0)
+    if (!a->position.leads)
+        a->others.error.text[0] = '\0';
+    if (a->position.leads && archive_error(a)[0] == '\0')
         a->success_ms = archive_ms(env_wall_ns(a->env));
     rest(a);
 }
@@ -342,8 +328,58 @@ static bool snapshot_is_due(const struct archive *a)
             s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns));
 }
 
+static void others_done(void *ctx, int rc, const char *why)
+{
+    struct archive *a = ctx;
+    struct others *o = &a->others;
+
+    o->running = false;
+    o->after_ns = env_now_ns(a->env) +
+                  (rc ? pause_ns(a, BACKOFF_MAX) : (uint64_t)a->settings.archive_snapshot_ns);
+    if (rc == 0) {
+        o->stored_index = o->wanted_index;
+        o->oldest_index = archive_databases_oldest(o->copier);
+        o->error.text[0] = '\0';
+    } else if (rc != ERR_NOT_LEADER) {
+        failure_report(a, why);
+        o->error = a->error;
+    }
+}
+
+/* Otherwise the segments after the newest snapshot have all their entries. */
+static bool others_need_copies(const struct archive *a)
+{
+    const uint64_t first = node_catalog(a->node)->first_index;
+    return first != 0 && first <= a->summary.snapshot.last;
+}
+
+static void others_begin(struct archive *a)
+{
+    struct others *o = &a->others;
+    const struct archive_databases_config config = {.env = a->env,
+                                                    .node = a->node,
+                                                    .path = a->config_path,
+                                                    .dir = a->dir,
+                                                    .done = others_done,
+                                                    .ctx = a};
+
+    if (o->running || !others_need_copies(a) ||
+        (o->wanted_index == a->summary.snapshot.last && env_now_ns(a->env) < o->after_ns))
+        return;
+    o->running = true;
+    o->wanted_index = a->summary.snapshot.last;
+    o->copier = o->copier ? o->copier : archive_databases_create(&config);
+    if (o->copier)
+        archive_databases_begin(o->copier, o->wanted_index);
+    else
+        others_done(a, ERR_NOMEM, err_text_of(ERR_NOMEM));
+}
+
 static void prune(struct archive *a)
 {
+    const uint64_t first = node_catalog(a->node)->first_index;
+
+    a->catalog.keep_index = first > a->others.oldest_index ? first - 1 : a->others.oldest_index;
     submit(a, prune_run, succeed);
 }
 
@@ -439,8 +475,9 @@ static void refreshed(struct archive *a)
         succeed(a);
     } else if (a->summary.index > now.index) {
         a->checked_term = 0;
-        fail(a, ahead_text);
+        fail(a, ARCHIVE_AHEAD_TEXT);
     } else {
+        others_begin(a);
         next_object(a);
     }
 }
@@ -510,6 +547,8 @@ void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx)
     env_task_stop(&a->task, NULL, stopped, ctx);
     archive_upload_stop(&a->segment, &a->task);
     archive_upload_stop(&a->snapshot, &a->task);
+    if (a->others.copier)
+        archive_databases_stop(a->others.copier, &a->task);
     node_export_cancel(a->node);
     a->node = NULL;
 }
@@ -519,6 +558,7 @@ void archive_destroy(struct archive *a)
     if (!a)
         return;
     ASSERT(!env_task_is_running(&a->task));
+    archive_databases_destroy(a->others.copier);
     objstore_free(a->store);
     objstore_free(a->snapshot_store);
     mem_free(a->catalog.at);
@@ -536,6 +576,8 @@ struct archive_counters archive_counters(const struct archive *a)
     if (a->node) {
         const struct node_export_position now = node_export_position(a->node);
         c.lag = now.leads && now.index > c.index ? now.index - c.index : 0;
+        c.lag +=
+            now.leads && others_need_copies(a) && a->others.stored_index < a->summary.snapshot.last;
     }
     return c;
 }
@@ -557,7 +599,7 @@ static void cluster_put(struct json_writer *w, uint64_t id)
 
 const char *archive_error(const struct archive *a)
 {
-    return a->error.text;
+    return text_or(a->error.text, a->others.error.text);
 }
 
 void archive_status(const struct archive *a, struct json_writer *w)
@@ -565,8 +607,8 @@ void archive_status(const struct archive *a, struct json_writer *w)
     const struct archive_counters c = archive_counters(a);
     json_object_begin(w);
     cluster_put(w, a->position.cluster_id);
-    if (a->error.text[0])
-        json_put_text(w, "error", a->error.text);
+    if (archive_error(a)[0])
+        json_put_text(w, "error", archive_error(a));
     json_put_u64(w, "failures", c.failures);
     json_put_u64(w, "gaps", c.gaps);
     json_put_u64(w, "lag_entries", c.lag);

@@ -2,16 +2,37 @@
  * next to the backup. */
 #include "objstore_int.h"
 
+#include <rq/util/date.h>
 #include <stdio.h>
 
 enum { NAME_BYTES = 2 * OBJSTORE_DESTINATION_MAX, TOKEN_MAX = 4096, PAGES_MAX = 20000 };
+
+enum { STAMP_DIGITS = 14 };
+
+int64_t objstore_archive_unstamp(struct objstore *s)
+{
+    const char *slash = strrchr(s->name, '/'), *at = slash ? slash + 1 : s->name;
+    char text[DATE_TEXT_MAX];
+    struct date date;
+
+    if (strlen(at) <= STAMP_DIGITS || at[STAMP_DIGITS] != '_')
+        return 0;
+    (void)snprintf(text, sizeof(text), "%.4s-%.2s-%.2sT%.2s:%.2s:%.2s", at, at + 4, at + 6, at + 8,
+                   at + 10, at + 12);
+    if (!date_parse(text, &date))
+        return 0;
+    s->stamp = at;
+    return date_seconds(&date);
+}
 
 static int name_make(const struct objstore *s, const char *name, char out[NAME_BYTES],
                      struct err_text *why)
 {
     /* MinIO drops a leading slash from a key, but not from the prefix of a list. */
     const char *backup = s->name + strspn(s->name, "/");
-    int len = snprintf(out, NAME_BYTES, "%s" OBJSTORE_ARCHIVE_FOLDER "%s", backup, name);
+    int len = snprintf(out, NAME_BYTES, "%.*s%s" OBJSTORE_ARCHIVE_FOLDER "%s",
+                       s->stamp ? (int)(s->stamp - backup) : 0, backup,
+                       s->stamp ? s->stamp + STAMP_DIGITS + 1 : backup, name);
     return len < NAME_BYTES ? 0 : err_set(why, ERR_TOO_BIG, "the name of the backup is too long");
 }
 

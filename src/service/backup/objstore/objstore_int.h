@@ -250,6 +250,7 @@ int objstore_parse(struct env *e, struct slice text, enum objstore_use use,
                    struct err_text *why) MUST_USE;
 
 struct objstore {
+    const char *stamp; /* in name: a time that the folder of the archive lacks; NULL: none */
     struct env *env;
     const struct objstore_kind *kind;
     struct arena arena; /* texts of the configuration */

@@ -30,6 +30,12 @@ struct objstore_mark objstore_mark_of(uint64_t cluster_id, uint64_t index, uint3
     return m;
 }
 
+void objstore_mark_add_databases(struct objstore_mark *m)
+{
+    const size_t len = strlen(m->id);
+    (void)snprintf(m->id + len, sizeof(m->id) - len, OBJSTORE_MARK_DATABASES);
+}
+
 const char *objstore_marks_name(const struct objstore *s, const char *name,
                                 char out[OBJSTORE_MARKS_NAME_MAX])
 {
@@ -63,7 +69,9 @@ static void listed_add(void *marks, struct slice key)
     m.sum = number_take(&at, 16);
     m.cluster = number_take(&at, 16);
     m.id = number_take(&at, 10);
-    m.mark = objstore_mark_of(m.cluster, m.id, (uint32_t)number_take(&at, 16));
+    m.mark = objstore_mark_of(m.cluster, m.id, at[-1] == '-' ? (uint32_t)number_take(&at, 16) : 0);
+    if (strstr(name, OBJSTORE_MARK_DATABASES))
+        objstore_mark_add_databases(&m.mark);
     listed_name(&m);
     if (strcmp(m.name, name) == 0)
         (void)buf_append(marks, &m, sizeof(m));

@@ -1,0 +1,317 @@
+/* archive_databases.c — copies the databases other than `default` to the store, for the log archive
+ * or for the periodic backup (docs/spec/operations.md §12.5). A round:
+ *
+ *   list ─► an image of each changed database ─► the manifest ─► markers of drops ─► list ─► prune
+ *
+ * A manifest is stored only after an image of each of its databases, so a failed round leaves the
+ * previous one intact, and the next round continues its work. The catalog tells which stored images
+ * are current, so an unchanged database is not opened. Only names are read: a leader may have no
+ * key to decrypt objects. */
+#include "archive_int.h"
+
+#include <rq/node.h>
+#include <rq/util/text.h>
+
+enum { STEP_RECORDS = 4096 };
+
+struct archive_databases {
+    struct archive_databases_config config;
+    struct archive_upload upload;
+
+    struct env_task task; /* its job owns the following fields while it runs */
+    struct objstore *store;
+    struct objstore_config settings;
+    struct node_export_position position;
+    uint64_t checked_term, wanted_index, oldest_index;
+    struct archive_catalog objects;
+    struct buf encoded;
+    struct catalog catalog;         /* at the start of the round */
+    struct archive_object manifest; /* last: UINT64_MAX until all images are stored */
+    bool is_current;                /* the store has a sufficient manifest */
+    size_t at;                      /* the next record of the catalog, then the next object */
+};
+
+static const struct wire_database *record_of(const struct catalog *c, uint64_t id)
+{
+    const struct catalog_record *r = catalog_find_id(c, id);
+    return r ? &r->database : NULL;
+}
+
+static bool is_own(const struct archive_databases *d, const struct archive_object *o,
+                   enum archive_kind kind)
+{
+    return o->cluster_id == d->position.cluster_id && o->kind == kind;
+}
+
+/* ---- in the lane ----------------------------------------------------------------------------- */
+
+static int list_run(void *ctx)
+{
+    struct archive_databases *d = ctx;
+    const struct archive_databases_config *c = &d->config;
+    struct err_text *why = &d->task.why;
+
+    int rc = d->encoded.failed ? d->encoded.failed
+                               : catalog_merge(&d->catalog, buf_slice(&d->encoded), false);
+    if (rc == 0 && !d->store)
+        rc = objstore_open(c->env, c->path, OBJSTORE_BACKUP, &d->settings, &d->store, why);
+    rc = rc ? rc : archive_catalog_list(&d->objects, d->store, &d->task.cancel, why);
+    if (rc == 0 && d->checked_term != d->position.term)
+        rc = archive_catalog_check_history(&d->objects, c->env, c->dir, &d->position, why);
+    if (rc != 0)
+        return rc;
+    d->checked_term = d->position.term;
+    d->manifest = (struct archive_object){.cluster_id = d->position.cluster_id,
+                                          .base = d->catalog.index,
+                                          .last = UINT64_MAX,
+                                          .term = d->position.term,
+                                          .keys = age_keys_tag(&d->settings.recipients),
+                                          .encrypted = d->settings.recipients.count > 0,
+                                          .set = (uint8_t)d->objects.set};
+    d->is_current = false;
+    for (size_t i = 0; i < d->objects.count; i++) {
+        const struct archive_object *o = &d->objects.at[i];
+        if (is_own(d, o, ARCHIVE_MANIFEST))
+            d->is_current = o->base >= d->wanted_index && o->keys == d->manifest.keys;
+    }
+    return 0;
+}
+
+static int encode_run(void *ctx)
+{
+    struct archive_databases *d = ctx;
+
+    buf_reset(&d->encoded, 0);
+    return catalog_encode(&d->catalog, 0, &d->encoded);
+}
+
+/* Returns the index at which the database of the object i is known to be dropped; else UINT64_MAX. */
+static uint64_t dropped_index(const struct archive_databases *d, size_t i)
+{
+    const struct archive_catalog *c = &d->objects;
+
+    for (const uint64_t id = c->at[i].base; i < c->count && c->at[i].base == id; i++)
+        if (is_own(d, &c->at[i], ARCHIVE_DROPPED))
+            return c->at[i].last;
+    return UINT64_MAX;
+}
+
+/* Returns true if neither this manifest nor a later one needs the object i. */
+static bool is_expired(const struct archive_databases *d, const struct archive_object *oldest,
+                       size_t i)
+{
+    const struct archive_object *o = &d->objects.at[i];
+
+    if (o->cluster_id != oldest->cluster_id)
+        return false;
+    if (o->kind == ARCHIVE_MANIFEST)
+        return o < oldest;
+    if (dropped_index(d, i) <= oldest->base)
+        return true;
+    const struct archive_object *used = archive_catalog_image(&d->objects, oldest, o->base);
+    if (!used || o->last > used->last)
+        return false;
+    /* Keys change only with the leader. */
+    return o->keys == used->keys ? o->last < used->last
+                                 : o->term < oldest->term && oldest->keys == d->manifest.keys;
+}
+
+static int prune_run(void *ctx)
+{
+    struct archive_databases *d = ctx;
+    const uint64_t since_ms =
+        d->config.for_backup
+            ? UINT64_MAX
+            : archive_ms(env_wall_ns(d->config.env) - d->settings.archive_retention_ns);
+    const struct archive_object *oldest = NULL;
+    char name[ARCHIVE_NAME_MAX];
+
+    if (d->config.for_backup && d->settings.timestamp)
+        return 0;
+    int rc = archive_catalog_list(&d->objects, d->store, &d->task.cancel, &d->task.why);
+    for (size_t i = 0; i < d->objects.count; i++)
+        if (is_own(d, &d->objects.at[i], ARCHIVE_MANIFEST) && d->objects.at[i].ms <= since_ms)
+            oldest = &d->objects.at[i];
+    d->oldest_index = oldest ? oldest->base : 0;
+    /* In this order, an interruption leaves no manifest without its images. */
+    for (unsigned kind = 0; oldest && kind < ARCHIVE_KINDS; kind++)
+        for (size_t i = 0; rc == 0 && i < d->objects.count; i++)
+            if (d->objects.at[i].kind == kind && is_expired(d, oldest, i))
+                rc = objstore_archive_remove(d->store, archive_object_name(&d->objects.at[i], name),
+                                             &d->task.cancel, &d->task.why);
+    return rc;
+}
+
+/* ---- a round --------------------------------------------------------------------------------- */
+
+static void round_free(struct archive_databases *d)
+{
+    catalog_fini(&d->catalog);
+    d->catalog = (struct catalog){.count = 0};
+    mem_free(d->objects.at);
+    d->objects = (struct archive_catalog){.set = d->objects.set};
+    buf_reset(&d->encoded, 0);
+}
+
+static void round_end(void *ctx)
+{
+    struct archive_databases *d = ctx;
+    const int rc =
+        archive_still_leads(d->config.node, d->position.term) ? d->task.rc : ERR_NOT_LEADER;
+
+    round_free(d);
+    d->config.done(d->config.ctx, rc, text_or(d->task.why.text, err_text_of(rc)));
+}
+
+static void object_upload(struct archive_databases *d, enum archive_kind kind, uint64_t id,
+                          uint64_t index)
+{
+    struct archive_object o = d->manifest;
+
+    o.kind = (uint8_t)kind;
+    o.base = id;
+    o.last = index;
+    archive_upload_object(&d->upload, d->store, &o, slice_str(""));
+}
+
+static void marker_next(void *ctx)
+{
+    struct archive_databases *d = ctx;
+    const struct archive_object *marked = &d->upload.object;
+
+    for (size_t count = 0; d->at < d->objects.count && count < STEP_RECORDS; d->at++, count++) {
+        const struct archive_object *o = &d->objects.at[d->at];
+        if (is_own(d, o, ARCHIVE_IMAGE) && o->last < d->catalog.index &&
+            !record_of(&d->catalog, o->base) &&
+            !(marked->kind == ARCHIVE_DROPPED && marked->base == o->base) &&
+            dropped_index(d, d->at) == UINT64_MAX) {
+            object_upload(d, ARCHIVE_DROPPED, o->base, d->catalog.index);
+            return;
+        }
+    }
+    if (d->at < d->objects.count)
+        env_task_after(&d->task, 0, marker_next);
+    else
+        env_task_run(&d->task, ENV_LANE_READ, prune_run, round_end);
+}
+
+static void manifest_upload(void *ctx)
+{
+    struct archive_databases *d = ctx;
+
+    if (d->task.rc != 0 || !archive_still_leads(d->config.node, d->position.term)) {
+        round_end(d);
+        return;
+    }
+    d->at = 0;
+    d->manifest.last = node_catalog(d->config.node)->index;
+    d->manifest.ms = archive_ms(env_wall_ns(d->config.env));
+    archive_upload_object(&d->upload, d->store, &d->manifest, buf_slice(&d->encoded));
+}
+
+static void image_next(void *ctx)
+{
+    struct archive_databases *d = ctx;
+
+    for (size_t count = 0; d->at < d->catalog.count && count < STEP_RECORDS; count++) {
+        const struct wire_database *r = &d->catalog.by_id[d->at++]->database;
+        const struct archive_object *image =
+            archive_catalog_image(&d->objects, &d->manifest, r->id);
+        if (r->last_index > (image ? image->last : 0) &&
+            !(d->config.for_backup && r->settings[WIRE_DATABASE_INCOMPLETE])) {
+            object_upload(d, ARCHIVE_IMAGE, r->id, r->last_index);
+            return;
+        }
+    }
+    if (d->at < d->catalog.count)
+        env_task_after(&d->task, 0, image_next);
+    else
+        env_task_run(&d->task, ENV_LANE_READ, encode_run, manifest_upload);
+}
+
+static void uploaded(void *ctx)
+{
+    struct archive_databases *d = ctx;
+    const struct archive_upload *u = &d->upload;
+    struct wire_database *r =
+        u->object.kind == ARCHIVE_IMAGE ? &d->catalog.by_id[d->at - 1]->database : NULL;
+
+    if (u->outcome == ARCHIVE_STORED) {
+        (r ? image_next : marker_next)(d);
+    } else if (r && !record_of(node_catalog(d->config.node), r->id)) {
+        /* It was dropped during the round. A replay of the catalog still needs its record. */
+        r->settings[WIRE_DATABASE_INCOMPLETE] = 1;
+        image_next(d);
+    } else {
+        d->task.rc =
+            err_set(&d->task.why, ERR_IO, "%s%s: %.400s",
+                    r ? "the database " : "the list of databases", r ? r->name : "", u->why.text);
+        round_end(d);
+    }
+}
+
+static void listed(void *ctx)
+{
+    struct archive_databases *d = ctx;
+
+    d->at = 0;
+    if (d->task.rc != 0)
+        round_end(d);
+    else if (d->is_current)
+        marker_next(d);
+    else
+        image_next(d);
+}
+
+void archive_databases_begin(struct archive_databases *d, uint64_t index)
+{
+    d->position = node_export_position(d->config.node);
+    d->wanted_index = index;
+    (void)!catalog_encode(node_catalog(d->config.node), 0, &d->encoded); /* list_run reports it */
+    env_task_run(&d->task, ENV_LANE_READ, list_run, listed);
+}
+
+uint64_t archive_databases_oldest(const struct archive_databases *d)
+{
+    return d->oldest_index;
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+struct archive_databases *archive_databases_create(const struct archive_databases_config *config)
+{
+    struct archive_databases *d = mem_zalloc(sizeof(*d));
+
+    if (!d)
+        return NULL;
+    d->config = *config;
+    d->objects.set = config->for_backup ? ARCHIVE_SET_BACKUP : ARCHIVE_SET_DATABASES;
+    const struct archive_upload_config upload = {.env = config->env,
+                                                 .node = config->node,
+                                                 .dir = config->dir,
+                                                 .recipients = &d->settings.recipients,
+                                                 .set = d->objects.set,
+                                                 .of_snapshots = true,
+                                                 .done = uploaded,
+                                                 .ctx = d};
+    archive_upload_init(&d->upload, &upload);
+    buf_init(&d->encoded, CATALOG_BYTES_MAX);
+    env_task_init(&d->task, config->env, d);
+    return d;
+}
+
+void archive_databases_stop(struct archive_databases *d, struct env_task *owner)
+{
+    env_task_stop(&d->task, NULL, env_task_part_stopped, env_task_part(owner));
+    archive_upload_stop(&d->upload, owner);
+    node_export_cancel(d->config.node);
+}
+
+void archive_databases_destroy(struct archive_databases *d)
+{
+    if (!d)
+        return;
+    round_free(d);
+    objstore_free(d->store);
+    mem_free(d);
+}

@@ -1,0 +1,310 @@
+/* archive_restore_others.c — rebuilds the databases other than `default` (docs/spec/operations.md
+ * §12.5).
+ *
+ *   the newest manifest before the target ─► segments: the catalog at the target
+ *     ─► segments again: a file of entries for each database ─► for each: image, entries, save
+ *
+ * So one database is open at a time, and the number of downloads of a segment does not depend on how
+ * many there are. A missing image or segment is an error, never a reason to omit a database. Each
+ * entry has the checksum of the database after it. The periodic backup has no segments. */
+#include "archive_restore_int.h"
+
+struct restore_others {
+    struct archive_catalog objects;
+    const struct archive_object *manifest; /* NULL: the replay begins with an empty catalog */
+    struct buf encoded;
+    struct catalog before;   /* of the manifest */
+    struct catalog *catalog; /* at the target */
+    uint64_t only_id;        /* 0: all are wanted */
+    bool sorts;              /* the second pass through the segments */
+
+    struct env_file *file; /* with the entries of file_id */
+    uint64_t file_id, file_bytes;
+};
+
+void archive_restore_path(const char *dir, uint64_t id, char *out, size_t cap)
+{
+    (void)snprintf(out, cap, ARCHIVE_OTHERS_DIR "/%" PRIu64 ".sqlite", dir, id);
+}
+
+static bool is_wanted(const struct restore_others *s, uint64_t id)
+{
+    const struct catalog_record *r = catalog_find_id(s->catalog, id);
+    return r && !r->database.settings[WIRE_DATABASE_INCOMPLETE] &&
+           (s->only_id == 0 || s->only_id == id);
+}
+
+static int entries_open(struct restore *r, uint64_t id)
+{
+    struct restore_others *s = r->others;
+    char path[DB_PATH_MAX];
+
+    if (s->file_id == id)
+        return 0;
+    env_file_close(s->file);
+    s->file = NULL;
+    s->file_id = id;
+    (void)snprintf(path, sizeof(path), ARCHIVE_OTHERS_DIR "/%" PRIu64 ".log", r->config->dir, id);
+    const int rc = env_file_open(r->env, path, ENV_FILE_CREATE, &s->file);
+    return rc ? rc : env_file_size(s->file, &s->file_bytes);
+}
+
+/* ---- the manifest ---------------------------------------------------------------------------- */
+
+static bool manifest_is_better(const struct restore *r, const struct archive_object *o)
+{
+    const struct archive_object *found = r->others->manifest;
+
+    if (o->kind != ARCHIVE_MANIFEST ||
+        (r->target.cluster_id && o->cluster_id != r->target.cluster_id))
+        return false;
+    if (o->set == ARCHIVE_SET_BACKUP)
+        return (r->config->backup_ms == 0 || o->ms <= r->config->backup_ms) &&
+               (!found || found->cluster_id == o->cluster_id || found->ms < o->ms);
+    return o->base >= r->range.first && o->last <= r->range.last &&
+           !archive_restore_is_after_target(r, o->last, o->ms);
+}
+
+static int manifest_part(struct restore *r, struct slice bytes)
+{
+    return buf_append_slice(&r->others->encoded, bytes);
+}
+
+static int manifest_read(struct restore *r)
+{
+    struct restore_others *s = r->others;
+    uint64_t unused;
+
+    int rc = archive_catalog_list(&s->objects, r->config->store, r->config->cancel, r->why);
+    for (size_t i = 0; i < s->objects.count; i++)
+        if (manifest_is_better(r, &s->objects.at[i]))
+            s->manifest = &s->objects.at[i];
+    if (!s->manifest)
+        return rc;
+    rc = archive_restore_read(r, s->manifest, manifest_part, &unused);
+    if (rc == 0 && (catalog_merge(&s->before, buf_slice(&s->encoded), false) ||
+                    catalog_merge(s->catalog, buf_slice(&s->encoded), false) ||
+                    s->before.index != s->manifest->base))
+        rc = ERR_CORRUPT;
+    return rc;
+}
+
+/* ---- segments -------------------------------------------------------------------------------- */
+
+static int entry_take(struct restore *r, const struct db_entry *e)
+{
+    struct restore_others *s = r->others;
+    struct err_text refusal; /* the original cluster has refused the change too */
+    struct wire_cmd cmd;
+
+    if (e->kind != RAFT_ENTRY_NORMAL || wire_cmd_kind_of(e->payload) == WIRE_CMD_QUERY)
+        return 0;
+    if (!s->sorts && wire_cmd_kind_of(e->payload) == WIRE_CMD_CATALOG &&
+        wire_cmd_open(e->payload, true, &cmd) == 0)
+        (void)catalog_apply(s->catalog, &cmd, e->index, &refusal);
+    const uint64_t id = wire_cmd_database(e->payload);
+    if (!s->sorts || !is_wanted(s, id))
+        return 0;
+    catalog_find_id(s->catalog, id)->database.last_index = e->index;
+    const size_t len = NODE_EXPORT_ENTRY_HEAD + e->payload.len;
+    int rc = entries_open(r, id);
+    rc = rc ? rc
+            : env_file_write(s->file, e->payload.data - NODE_EXPORT_ENTRY_HEAD, len, s->file_bytes);
+    s->file_bytes += len;
+    return rc;
+}
+
+static int segment_part(struct restore *r, struct slice rest)
+{
+    struct db_entry e;
+    uint64_t ms;
+    int rc = 0;
+
+    while (rc == 0 && rest.len > 0 && r->index < r->saved_index) {
+        if (archive_entry_take(&rest, &e, &ms) != 0 || e.index > r->index + 1)
+            return ERR_CORRUPT;
+        if (e.index <= r->index)
+            continue;
+        /* Whatever the clocks say, the images may have all entries up to the end of the manifest. */
+        if (archive_restore_is_after_target(r, e.index, ms) &&
+            !(r->others->manifest && e.index <= r->others->manifest->last)) {
+            r->saved_index = r->index;
+        } else {
+            r->index = e.index;
+            rc = entry_take(r, &e);
+        }
+    }
+    return rc;
+}
+
+static int segments_read(struct restore *r)
+{
+    uint64_t unused;
+    int rc = 0;
+
+    r->index = r->others->manifest ? r->others->manifest->base : r->empty_index;
+    for (size_t i = 0; rc == 0 && i < r->catalog.count && r->index < r->saved_index; i++) {
+        const struct archive_object *o = &r->catalog.at[i];
+        if (o->cluster_id == r->range.cluster_id && o->base <= r->index && o->last > r->index)
+            rc = archive_restore_read(r, o, segment_part, &unused);
+    }
+    if (rc != 0 || r->index >= r->saved_index)
+        return rc;
+    r->name[0] = '\0';
+    return err_set(
+        r->why, ERR_NOT_FOUND,
+        "it has no copy of the databases other than \"default\" before the target: choose a later "
+        "target, or restore only \"default\" with -restore-database");
+}
+
+/* ---- one database ---------------------------------------------------------------------------- */
+
+static int bytes_read(struct restore *r, size_t len, uint64_t *offset)
+{
+    uint8_t *to = buf_reserve(&r->record, len);
+    size_t got = 0;
+    const int rc = to ? env_file_read(r->others->file, to, len, *offset, &got) : r->record.failed;
+
+    if (rc != 0 || got < len)
+        return rc ? rc : ERR_CORRUPT;
+    buf_commit(&r->record, len);
+    *offset += len;
+    return 0;
+}
+
+static int entries_apply(struct restore *r, uint64_t id)
+{
+    int rc = entries_open(r, id);
+
+    for (uint64_t offset = 0, ms; rc == 0 && offset < r->others->file_bytes;) {
+        struct db_entry e;
+        buf_truncate(&r->record, 0);
+        rc = atomic_load(r->config->cancel) ? ERR_CANCELED
+                                            : bytes_read(r, NODE_EXPORT_ENTRY_HEAD, &offset);
+        rc = rc ? rc
+                : bytes_read(r, get_u32(buf_slice(&r->record).data + NODE_EXPORT_ENTRY_HEAD - 4),
+                             &offset);
+        struct slice bytes = buf_slice(&r->record);
+        rc = rc ? rc : archive_entry_take(&bytes, &e, &ms);
+        if (rc != 0 || e.index <= r->index)
+            continue;
+        r->index = e.index;
+        rc = archive_db_apply(&r->db, &e, 1, r->why);
+    }
+    return rc ? rc : env_file_truncate(r->others->file, 0);
+}
+
+static int database_rebuild(struct restore *r, const struct wire_database *d)
+{
+    const struct restore_others *s = r->others;
+    const struct archive_restore_config *c = r->config;
+    const struct catalog_record *before = catalog_find_id(&s->before, d->id);
+    const struct archive_object *image =
+        before ? archive_catalog_image(&s->objects, s->manifest, d->id) : NULL;
+    char path[DB_PATH_MAX];
+
+    if (c->settings)
+        memcpy(c->settings, d->settings, sizeof(d->settings));
+    archive_restore_path(c->dir, d->id, path, sizeof(path));
+    int rc = before && before->database.last_index > (image ? image->last : 0)
+                 ? err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store")
+                 : archive_restore_open(r, d->id, image);
+    rc = rc ? rc : entries_apply(r, d->id);
+    rc = rc ? rc : archive_db_save(&r->db, r->env, s->only_id ? c->path : path, c->cancel, r->why);
+    (void)snprintf(r->name, sizeof(r->name), "the database %s", d->name);
+    return rc;
+}
+
+/* ---- all of them ----------------------------------------------------------------------------- */
+
+static int catalog_of_backup(struct restore *r)
+{
+    char time[ARCHIVE_TIME_MAX];
+    const int rc = manifest_read(r);
+    const struct archive_object *m = r->others->manifest;
+
+    if (m) {
+        env_log(r->env, "archive", "the other databases are those of cluster %016" PRIx64 " at %s",
+                m->cluster_id, archive_time_text(m->ms, time));
+    } else if (r->config->may_be_absent) {
+        if (rc != 0)
+            env_warn(r->env, "archive",
+                     "cannot tell if the backup has other databases than \"default\": %s",
+                     r->why->text);
+        return 0;
+    } else if (rc == 0) {
+        return err_set(
+            r->why, ERR_NOT_FOUND,
+            "the backup has several databases, but its folder .archive lacks them: copy that "
+            "folder too, or restore only \"default\" with -restore-database");
+    }
+    return rc;
+}
+
+static int catalog_of_archive(struct restore *r)
+{
+    int rc = manifest_read(r);
+
+    if (r->config->first_index != 0)
+        r->empty_index = r->config->first_index - 1;
+    if (rc == 0 && !r->others->manifest && r->empty_index == 0)
+        rc = archive_restore_open_default(r);
+    r->saved_index = r->target.kind == ARCHIVE_TARGET_TIME ? r->range.last : r->target.value;
+    return rc ? rc : segments_read(r);
+}
+
+static int database_choose(struct restore *r)
+{
+    const struct archive_restore_config *c = r->config;
+    const struct catalog_record *found = catalog_find(r->others->catalog, c->database);
+
+    r->name[0] = '\0';
+    r->others->only_id = found ? found->database.id : c->database_id;
+    if (is_wanted(r->others, r->others->only_id))
+        return 0;
+    return err_set(r->why, ERR_NO_DATABASE, "there was no database \"%.*s\" at that moment",
+                   (int)c->database.len, (const char *)c->database.data);
+}
+
+static int all_rebuild(struct restore *r)
+{
+    struct restore_others *s = r->others;
+    char dir[DB_PATH_MAX];
+
+    (void)snprintf(dir, sizeof(dir), ARCHIVE_OTHERS_DIR, r->config->dir);
+    int rc = env_dir_create(r->env, r->dir);
+    rc = rc ? rc : env_dir_create(r->env, dir);
+    s->sorts = true;
+    rc = rc ? rc : segments_read(r);
+    for (uint32_t i = 0; rc == 0 && i < s->catalog->count; i++) {
+        const struct wire_database *d = &s->catalog->by_id[i]->database;
+        if (is_wanted(s, d->id) && (d->last_index != 0 || s->only_id != 0))
+            rc = database_rebuild(r, d);
+    }
+    return rc;
+}
+
+int archive_restore_others(struct restore *r)
+{
+    const bool of_backup = r->target.kind == ARCHIVE_TARGET_NONE;
+    struct catalog own = {.count = 0};
+    struct restore_others s = {.objects.set =
+                                   of_backup ? ARCHIVE_SET_BACKUP : ARCHIVE_SET_DATABASES,
+                               .catalog = r->config->others ? r->config->others : &own};
+
+    r->others = &s;
+    r->name[0] = '\0';
+    buf_init(&s.encoded, CATALOG_BYTES_MAX);
+    int rc = of_backup ? catalog_of_backup(r) : catalog_of_archive(r);
+    if (rc == 0 && r->config->database.len > 0)
+        rc = database_choose(r);
+    if (rc == 0 && s.catalog->count > 0)
+        rc = all_rebuild(r);
+    env_file_close(s.file);
+    buf_fini(&s.encoded);
+    catalog_fini(&s.before);
+    catalog_fini(&own);
+    mem_free(s.objects.at);
+    r->others = NULL;
+    return rc;
+}

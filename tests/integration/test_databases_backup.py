@@ -1,0 +1,142 @@
+"""Automatic backups, the log archive and the history with several databases (docs/spec/operations.md §12.5)."""
+import datetime
+import glob
+import os
+import shutil
+import subprocess
+
+from harness import eventually, stores, wait_leader
+
+
+def configure(cluster, name="db", **keys):
+    sub = {"dir": os.path.join(cluster.root, "store"), "name": name}
+    return stores.config(cluster, name, **{"type": "file", "sub": sub, "interval": "50ms", **keys})
+
+
+def objects(cluster, pattern):
+    return set(glob.glob(os.path.join(cluster.root, "store", "db.archive", pattern)))
+
+
+def call(node, method, path, body=None, status=200):
+    answer = node.request(method, "/databases" + path, body)
+    assert answer.status == status, answer.body
+    return answer
+
+
+def write(node, name, value):
+    sql = ["CREATE TABLE IF NOT EXISTS t(v)", f"INSERT INTO t VALUES('{value}')"]
+    return call(node, "POST", f"/{name}/db/execute?raft_index", sql).json()["raft_index"]
+
+
+def state(node):
+    def values(name):
+        return [v for v, in call(node, "POST", f"/{name}/db/query", ["SELECT v FROM t"]).json()["results"][0].get("values", [])]
+    return {d["name"]: (values(d["name"]), d["limits"]) for d in call(node, "GET", "").json()["databases"]}
+
+
+def populate(node):
+    call(node, "PUT", "/empty", status=201)
+    for name in "abc":
+        call(node, "PUT", f"/{name}", {"limits": {"requests": ord(name)}}, 201)
+        index = write(node, name, f"of {name}")
+    return index
+
+
+def backed_up(node):
+    now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+    eventually(lambda: node.status().get("auto_backups", {}).get("last_current_time", "") > now, node.tail, 60)
+
+
+def archived(node):
+    def done():
+        archive = node.status().get("auto_backups", {}).get("archive", {})
+        return archive.get("ranges") and archive["lag_entries"] == 0
+    eventually(done, node.tail, 60)
+
+
+def test_backup(cluster):
+    path = configure(cluster)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    populate(node)  # `default` stays empty
+    backed_up(node)
+    before = objects(cluster, "*image")
+    write(node, "a", "later")
+    call(node, "DELETE", "/c")
+    call(node, "PATCH", "/b", {"name": "c"})
+    backed_up(node)
+    assert (len(before), len(before & objects(cluster, "*")), len(objects(cluster, "*"))) == (3, 1, 3)
+    expected = state(node)
+    node.kill()
+
+    one = cluster.start("one", flags=["-auto-restore", path, "-restore-database", "c"])
+    assert state(one) == {"default": (["of b"], {})}
+    new = cluster.start("new", flags=["-auto-restore", path, "-auto-backup", path])
+    assert state(new) == expected
+    write(new, "c", "successor")
+    backed_up(new)
+    assert state(cluster.start("third", flags=["-auto-restore", path])) == state(new)
+    new.kill()
+
+    node.flags = ["-auto-restore", path]  # a cluster has data although `default` has none
+    node.start()
+    eventually(lambda: "data already exists" in node.log(), node.tail, 60)
+    assert state(wait_leader([node])) == expected
+    shutil.rmtree(os.path.join(cluster.root, "store", "db.archive"))
+    failed = cluster.node("failed", flags=["-auto-restore", path]).start()
+    assert failed.process.wait(60) == 1 and "the backup has several databases" in failed.log(), failed.tail()
+
+
+def test_a_failure_is_reported_and_default_is_still_uploaded(cluster):
+    os.mkdir(os.path.join(cluster.root, "store"))
+    node = cluster.start("n", flags=["-auto-backup", configure(cluster)])
+    os.mknod(os.path.join(cluster.root, "store", "db.archive"))
+    populate(node)
+    index = write(node, "default", "x")
+    eventually(lambda: node.status()["auto_backups"]["last_index"] == str(index), node.tail, 60)
+    assert node.status()["auto_backups"]["last_error"] and "failed to upload" in node.log()
+
+
+def test_backups_with_times(cluster):
+    node = cluster.start("n", flags=["-auto-backup", configure(cluster, timestamp=True)])
+    populate(node)
+    backed_up(node)
+    backed_up(node)  # the next one has another second in its name
+    name, expected = os.path.basename(max(glob.glob(os.path.join(cluster.root, "store", "2*_db")))), state(node)
+    write(node, "a", "later")
+    backed_up(node)
+    assert state(cluster.start("new", flags=["-auto-restore", configure(cluster, name)])) == expected
+
+
+def test_an_interrupted_restore_is_repeated(cluster):
+    path = configure(cluster)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    for i in range(20):
+        call(node, "PUT", f"/t{i}", status=201)
+        write(node, f"t{i}", i)
+    backed_up(node)
+    new = cluster.node("new", flags=["-auto-restore", path]).start()
+    eventually(lambda: glob.glob(os.path.join(new.folder, "databases", "0*")), new.tail, 60)
+    new.kill()
+    new.start().wait_ready()
+    assert state(new) == state(node)
+
+
+def test_an_encrypted_archive_of_an_existing_cluster(cluster):
+    key = os.path.join(cluster.root, "key")
+    subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
+    recipient = subprocess.check_output(["age-keygen", "-y", key], text=True).strip()
+    path = configure(cluster, archive=True, archive_interval="50ms", age_recipients=[recipient], age_identity_file=key)
+    node = cluster.start("n")
+    populate(node)
+    node.kill()
+    node.flags = ["-auto-backup", path]
+    node.start().wait_ready()
+    archived(node)
+    write(node, "default", "x")
+    index, expected = write(node, "a", "later"), state(node)
+    call(node, "DELETE", "/a")
+    archived(node)
+    backed_up(node)
+    assert len(objects(cluster, "*.image.age")) == 3 and not objects(cluster, "*image") | objects(cluster, "*manifest")
+    assert state(cluster.start("past", flags=["-auto-restore", path, "-restore-index", str(index)])) == expected
+    assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)
