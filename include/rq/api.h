@@ -57,6 +57,7 @@ struct api_monitor {
 /* GET /db/history. */
 enum { API_HISTORY_ROWS_MAX = 1000, API_HISTORY_TEXT_MAX = 1024 };
 struct api_history_query {    /* borrowed for the call */
+    uint64_t database_id;     /* 0: `default` */
     uint64_t before;          /* only entries with a lower index */
     uint32_t limit;           /* of rows, 1..API_HISTORY_ROWS_MAX; the last entry may exceed it */
     struct slice user, match; /* empty: any; at most API_HISTORY_TEXT_MAX bytes */
@@ -65,11 +66,21 @@ struct api_history_query {    /* borrowed for the call */
 };
 /* text: the body of the response, or the error if rc is not 0; borrowed. */
 typedef void api_history_done_fn(void *ctx, int rc, struct slice text);
+struct api_past {      /* borrowed for the call */
+    struct slice from; /* the name of a database at that moment, or now; empty: `default` */
+    struct slice at;   /* the moment, as the client wrote it */
+    bool with_limits;  /* a created database gets those of that moment */
+    struct node_upload_config
+        load; /* receives that content; of its functions, only done() is used */
+};
 struct api_history {
     /* Returns 0: done() is called once, in a later turn and before api_destroy. Or an error with
      * `why`. May be NULL. */
     int (*find)(void *ctx, const struct api_history_query *q, api_history_done_fn *done,
                 void *done_ctx, struct err_text *why);
+    /* The same for load.done(), unless restore_cancel is called before. */
+    int (*restore)(void *ctx, const struct api_past *past, struct err_text *why);
+    void (*restore_cancel)(void *ctx);
     void *ctx;
 };
 

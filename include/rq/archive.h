@@ -139,7 +139,7 @@ struct archive_restore_config { /* all borrowed */
      * complete and has a last_index gets a file (archive_restore_path). */
     struct catalog *others;
     uint64_t first_index; /* catalog.first_index of the cluster; 0: unknown */
-    bool keeps_reserve;   /* of the disk, for a running node */
+    bool is_online;       /* a node runs in dir, and keeps its reserve of disk space */
     /* For the target NONE, which reads the periodic backup. `default` is then left to the caller. */
     uint64_t backup_ms; /* of the backup; 0: the newest */
     bool may_be_absent; /* it is no error if the store lists no other databases */

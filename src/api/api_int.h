@@ -701,10 +701,13 @@ uint16_t api_db_cmd_flags(const struct api_request *r);
 void api_db_transaction(struct api_request *r); /* api_db_transaction.c */
 void api_pages_read(struct api_request *r);     /* api_pages.c */
 void api_pages_write(struct api_request *r);
+/* Gives r->database its content of that moment. found: its id, or ERR_NO_DATABASE. */
+void api_load_past(struct api_request *r, struct slice at, const struct node_answer *found);
 void api_boot(struct api_request *r);
 void api_changes(struct api_request *r);
 void api_snapshot(struct api_request *r);
 void api_history(struct api_request *r);
+void api_restore(struct api_request *r);
 void api_running(struct api_request *r);
 void api_running_end(struct api_request *r);
 void api_reap(struct api_request *r);

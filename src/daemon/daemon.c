@@ -19,6 +19,7 @@
 #include "start_watch.h"
 #include <rq/backup/auto_backup.h>
 #include <rq/backup/auto_restore.h>
+#include <rq/backup/past_restore.h>
 #include <rq/capture.h>
 #include <rq/cluster.h>
 #include <rq/cluster/leave.h>
@@ -50,6 +51,7 @@ struct daemon {
     struct cluster *cluster;
     struct capture *capture;          /* NULL: no -cdc-config */
     struct auto_backup *backup;       /* NULL: not started */
+    struct past_restore *past;        /* NULL: not requested yet */
     struct history *history;          /* NULL: not requested yet */
     struct auto_restore *restore;     /* NULL: not started */
     bool clustered;                   /* cluster_ready was called */
@@ -156,6 +158,10 @@ static void daemon_stop_node(struct daemon *d)
         d->stop_waits++;
         auto_restore_node(d->restore, NULL);
         auto_restore_stop(d->restore, part_stopped, d);
+    }
+    if (d->past) {
+        d->stop_waits++;
+        past_restore_stop(d->past, part_stopped, d);
     }
     if (d->history) {
         d->stop_waits++;
@@ -598,6 +604,23 @@ static void count_transfers(void *ctx, struct api_transfers *out)
         auto_restore_counters(d->restore, out);
 }
 
+static int past_requested(void *ctx, const struct api_past *past, struct err_text *why)
+{
+    struct daemon *d = ctx;
+    if (!d->open || !d->clustered || !auto_restore_is_finished(d->restore))
+        return err_set(why, ERR_NOT_READY, "store not open");
+    if (!d->past)
+        d->past = past_restore_create(d->env, d->node, d->dir, d->flags->auto_backup);
+    return d->past ? past_restore_begin(d->past, past, why)
+                   : err_set(why, ERR_NOMEM, "out of memory");
+}
+
+static void past_canceled(void *ctx)
+{
+    const struct daemon *d = ctx;
+    past_restore_cancel(d->past);
+}
+
 static int history_requested(void *ctx, const struct api_history_query *q,
                              api_history_done_fn *done, void *done_ctx, struct err_text *why)
 {
@@ -633,7 +656,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .connection_max = d->config.http_max,
         .net = f->http_cert[0] != '\0' ? tls_net(d->secrets.tls) : NULL,
         .facts = d->config.facts,
-        .history = {history_requested, d},
+        .history = {history_requested, past_requested, past_canceled, d},
     };
     struct err_text reason = {""};
     d->monitor = monitor_open(d, &api.monitor);
@@ -705,6 +728,7 @@ void daemon_destroy(struct daemon *d)
     extensions_close(d->extensions);
     cluster_destroy(d->cluster);
     capture_destroy(d->capture);
+    past_restore_destroy(d->past);
     history_destroy(d->history);
     auto_backup_destroy(d->backup);
     auto_restore_destroy(d->restore);

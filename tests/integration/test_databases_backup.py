@@ -7,6 +7,8 @@ import subprocess
 
 from harness import eventually, stores, wait_leader
 
+ARCHIVE = {"archive": True, "archive_interval": "50ms", "archive_retention": "1h", "archive_snapshot_interval": "1h"}
+
 
 def configure(cluster, name="db", **keys):
     sub = {"dir": os.path.join(cluster.root, "store"), "name": name}
@@ -124,8 +126,8 @@ def test_an_interrupted_restore_is_repeated(cluster):
 def test_an_encrypted_archive_of_an_existing_cluster(cluster):
     key = os.path.join(cluster.root, "key")
     subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
-    recipient = subprocess.check_output(["age-keygen", "-y", key], text=True).strip()
-    path = configure(cluster, archive=True, archive_interval="50ms", age_recipients=[recipient], age_identity_file=key)
+    subprocess.run(["age-keygen", "-y", "-o", key + ".pub", key], check=True)
+    path = configure(cluster, **ARCHIVE, age_recipients_file=key + ".pub", age_identity_file=key)
     node = cluster.start("n")
     populate(node)
     node.kill()
@@ -140,3 +142,40 @@ def test_an_encrypted_archive_of_an_existing_cluster(cluster):
     assert len(objects(cluster, "*.image.age")) == 3 and not objects(cluster, "*image") | objects(cluster, "*manifest")
     assert state(cluster.start("past", flags=["-auto-restore", path, "-restore-index", str(index)])) == expected
     assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)
+    call(node, "POST", "/a/db/restore", {"at": index})
+    assert state(node) == expected
+
+
+def test_history_and_past_moments(cluster):
+    path = configure(cluster, interval="1h", **ARCHIVE)
+    nodes = cluster.three(flags=["-auto-backup", path])
+    leader = wait_leader(nodes)
+    node = next(n for n in nodes if n is not leader)
+    archived(leader)
+    early = write(node, "default", "of default")
+    index, before = populate(node), state(node)
+    moment = datetime.datetime.now(datetime.timezone.utc).isoformat()
+    for name in ("default", "a"):
+        commands = call(leader, "GET", f"/{name}/db/history?match=INSERT").json()["commands"]
+        assert [c["sql"] for c in commands] == [f"INSERT INTO t VALUES('of {name}')"]
+    call(node, "GET", "/unknown/db/history", status=404)
+    for name in ("default", "a", "b", "empty"):
+        write(node, name, "later")
+    call(node, "PATCH", "/b", {"name": "renamed"})
+    call(node, "DELETE", "/c")
+    after = state(node)
+    archived(leader)
+
+    for body in ({}, {"at": None}, {"at": "yesterday"}, {"at": -1}, {"at": index, "to": "b"}, {"at": 10 ** 9}):
+        call(node, "POST", "/a/db/restore", body, 400)
+    call(node, "POST", "/a/db/restore", {"at": early}, 404)
+    call(node, "PUT", "/a", {"from": "b", "at": index}, 409)
+    call(node, "POST", "/c/db/restore", {"at": moment})
+    assert state(node) == {**after, "c": before["c"]}
+    for name in ("default", "a", "renamed", "empty"):
+        call(node, "POST", f"/{name}/db/restore", {"at": index})
+    call(node, "PUT", "/b", {"from": "b", "at": moment}, 201)
+    expected = {**before, "renamed": before["b"], "b": (["of b"], {})}
+    assert state(node) == expected
+    archived(leader)
+    assert state(cluster.start("new", flags=["-auto-restore", path, "-restore-to", "latest"])) == expected

@@ -233,6 +233,9 @@ def test_a_download_continues_after_a_stop_and_a_kill(cluster):
 
     class Partial(Recorder):
         def do_GET(self):
+            if "prefix=" in self.path:  # the search for other databases
+                self.send_error(403)
+                return
             start = int(self.headers.get("Range", "bytes=0-")[6:-1])
             starts.append(start)
             self.send_response(206 if start else 200)

@@ -1,5 +1,6 @@
-/* api_history.c — GET /db/history: committed commands, newest first (http-api.md §22.10). */
-#include "api_int.h"
+/* api_history.c — GET /db/history: committed commands, newest first (http-api.md §22.10); and
+ * POST /db/restore, which takes a database back to a past moment (docs/use/databases.md). */
+#include "api_databases.h"
 
 #include <rq/util/text.h>
 #include <stdio.h>
@@ -45,10 +46,11 @@ static const char *param_take(const struct http_param *p, struct api_history_que
     return NULL;
 }
 
-void api_history(struct api_request *r)
+static void search(struct api_request *r, uint64_t database_id)
 {
     const struct api_history *history = &r->conn->api->history;
-    struct api_history_query q = {.limit = ROWS_DEFAULT,
+    struct api_history_query q = {.database_id = database_id,
+                                  .limit = ROWS_DEFAULT,
                                   .before = UINT64_MAX,
                                   .pretty = api_params_has(&r->params, API_FLAG_PRETTY)};
     struct http_param params[PARAMS_MAX];
@@ -75,4 +77,41 @@ void api_history(struct api_request *r)
     (void)api_op_end(op);
     mem_free(op);
     api_reply_text(r, rc == ERR_INVALID ? 400 : 503, why.text);
+}
+
+static void search_named(struct api_request *r, const struct node_answer *a)
+{
+    if (a->rc)
+        api_database_failed(r, a->rc, a->text);
+    else
+        search(r, a->database_id);
+}
+
+void api_history(struct api_request *r)
+{
+    if (r->database.len > 0)
+        api_database_find(r, search_named);
+    else
+        search(r, 0);
+}
+
+static void restore_begin(struct api_request *r, const struct node_answer *a)
+{
+    const struct json_value *v;
+    struct err_text why;
+
+    if (api_database_body(r, &v, &why) || !v || v->next || !slice_equal_str(v->key, "at"))
+        api_reply_text(r, 400, "the body must be {\"at\": TIME} or {\"at\": INDEX}");
+    else if (a->rc != 0 && a->rc != ERR_NO_DATABASE)
+        api_database_failed(r, a->rc, a->text);
+    else
+        api_load_past(r, v->text, a);
+}
+
+void api_restore(struct api_request *r)
+{
+    if (api_write_options_refused(r))
+        api_reply_text(r, 400, "this endpoint supports neither an Idempotency-Key nor a condition");
+    else
+        api_database_find(r, restore_begin);
 }

@@ -14,6 +14,7 @@ static const char too_many_text[] = "too many loads are in progress, try again";
 struct load_op {
     struct api_op op; /* must be the first field */
     struct node_upload *upload;
+    const struct api_history *past; /* not NULL: it runs the load */
     bool boot;
     bool text;                     /* the body is SQL text that is not compressed */
     struct api_database_plan plan; /* of a new database */
@@ -25,6 +26,8 @@ static void load_disconnected(struct api_op *o)
     struct load_op *op = LIST_ENTRY(o, struct load_op, op);
     if (op->upload)
         node_upload_cancel(op->upload);
+    if (op->past)
+        op->past->restore_cancel(op->past->ctx);
     mem_free(op);
 }
 
@@ -308,7 +311,7 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
     (void)served_by;
     mem_free(op);
     if (rc && !wire_changed_nothing(outcome))
-        reply_message(r, 500, "", why, ": the database may have been created nevertheless");
+        reply_message(r, 500, "", why, ": the request may have succeeded nevertheless");
     else if (rc == 0)
         api_reply(r,
                   &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
@@ -318,6 +321,33 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
         api_reply_text(r, rc == ERR_SQL ? 400 : err_http_status(rc), why);
 }
 
+static void past_begin(struct load_op *op, struct api_past past)
+{
+    struct err_text why = {"store not open"};
+
+    op->past = &op->op.conn->api->history;
+    past.load.done = creation_done;
+    past.load.ctx = op;
+    const int rc =
+        op->past->restore ? op->past->restore(op->past->ctx, &past, &why) : ERR_NOT_READY;
+    if (rc)
+        creation_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED, why.text, NULL);
+}
+
+void api_load_past(struct api_request *r, struct slice at, const struct node_answer *found)
+{
+    struct api_past past = {
+        .from = r->database, .at = at, .with_limits = true, .load = config_of(r, false)};
+    struct load_op *op = api_op_begin(r, sizeof(*op));
+
+    if (!op)
+        return;
+    op->op.disconnected = load_disconnected;
+    past.load.creates = found->rc != 0;
+    past.load.database_id = found->rc ? 0 : found->database_id;
+    past_begin(op, past);
+}
+
 static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answer)
 {
     if (answer != AUTH_QUEUE_YES) {
@@ -325,7 +355,7 @@ static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answe
         api_reply_text(api_op_end(&op->op), full ? 503 : 401,
                        full ? "too many passwords are being checked, try again"
                             : "this needs the permission load for the new database, and a fork "
-                              "also backup for its source");
+                              "also backup for its source; from a past moment, databases too");
         mem_free(op);
     }
     return answer == AUTH_QUEUE_YES;
@@ -339,11 +369,6 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     r->database = op->database;
     if (!creation_is_allowed(op, answer))
         return;
-    if (op->plan.at.len > 0) {
-        api_reply_text(api_op_end(&op->op), 501, "not supported: a fork from a past moment");
-        mem_free(op);
-        return;
-    }
     struct node_upload_config ask = config_of(r, false);
     ask.creates = true;
     memcpy(ask.settings, op->plan.change.settings, sizeof(ask.settings));
@@ -352,6 +377,10 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     ask.done = creation_done;
     ask.text = NULL;
     ask.ctx = op;
+    if (op->plan.at.len > 0) {
+        past_begin(op, (struct api_past){.from = op->plan.from, .at = op->plan.at, .load = ask});
+        return;
+    }
     const int rc = node ? node_upload_begin(node, &ask, &op->upload) : ERR_NOT_READY;
     if (rc)
         creation_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
@@ -368,7 +397,9 @@ static void source_authorize(struct api_request *r, enum auth_queue_result answe
         return;
     r->database =
         slice_equal_str(op->plan.from, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : op->plan.from;
-    api_auth_check(r, AUTH_BACKUP | AUTH_DELETED_DATA, false, creation_begin);
+    /* In the past, the name may have been that of another tenant. */
+    api_auth_check(r, AUTH_BACKUP | AUTH_DELETED_DATA | (op->plan.at.len > 0 ? AUTH_DATABASES : 0),
+                   false, creation_begin);
 }
 
 /* The leader demands the same permissions of the requests that a follower forwards for this. */

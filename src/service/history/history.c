@@ -38,7 +38,8 @@ struct history {
     uint32_t limit, count;
     struct buf user, match;
     uint64_t until_ms, end_ns, cluster_id;
-    uint64_t before; /* all entries from this index on were searched */
+    uint64_t database_id; /* also the index after which its entries begin */
+    uint64_t before;      /* all entries from this index on were searched */
     bool in_archive, exhausted;
     struct err_text unreadable; /* why it is exhausted although the archive has more */
 
@@ -86,7 +87,7 @@ static void entry_take(void *ctx, const struct db_entry *e, uint64_t ms)
     if (e->index >= h->before || ms > h->until_ms || e->kind != RAFT_ENTRY_NORMAL ||
         wire_cmd_open(e->payload, true, &cmd) != 0)
         return;
-    if (!archive_entry_is_of(e, 0))
+    if (!archive_entry_is_of(e, h->database_id))
         return;
     if (cmd.kind == WIRE_CMD_LOAD_INSTALL)
         command_take(h, e->index, ms, slice_str(""), slice_str("-- load of a database file"));
@@ -219,7 +220,8 @@ static void section_next(void *ctx)
     const uint64_t log_first = node_export_first_index(h->node);
 
     h->in_archive = h->in_archive || h->before <= log_first;
-    h->exhausted = h->exhausted || h->before <= 1 || (h->in_archive && !h->archive);
+    h->exhausted =
+        h->exhausted || h->before <= h->database_id + 1 || (h->in_archive && !h->archive);
     h->ring_added = 0;
     if (h->exhausted || h->count >= h->limit || env_now_ns(h->env) > h->end_ns) {
         query_finish(h, 0, NULL);
@@ -255,7 +257,9 @@ int history_find(struct history *h, const struct api_history_query *q, api_histo
     h->limit = q->limit;
     h->count = 0;
     h->cluster_id = position.cluster_id;
-    h->before = q->before > position.index ? position.index + 1 : q->before;
+    h->database_id = q->database_id;
+    const uint64_t last = q->database_id ? position.routed_index : position.index;
+    h->before = q->before > last ? last + 1 : q->before;
     h->end_ns = env_now_ns(h->env) + QUERY_MS * ENV_MS_NS;
     h->in_archive = h->exhausted = false;
     h->unreadable.text[0] = '\0';

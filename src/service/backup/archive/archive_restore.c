@@ -74,11 +74,11 @@ static int range_find(struct restore *r)
         return err_set(r->why, ERR_NOT_FOUND,
                        "it has a gap after index %" PRIu64 ": choose a target in a listed range",
                        before);
-    return err_set(r->why, ERR_NOT_FOUND,
-                   "it ends before the target, at index %" PRIu64
-                   ": use -restore-to latest, or, if the cluster still runs, try again after its "
-                   "archive_interval",
-                   before);
+    return err_set(
+        r->why, ERR_NOT_FOUND,
+        "it ends before the target, at index %" PRIu64 ": %stry again after its archive_interval",
+        before,
+        r->config->is_online ? "" : "use -restore-to latest, or, if the cluster still runs, ");
 }
 
 static const struct archive_object *snapshot_find(const struct restore *r)
@@ -147,7 +147,7 @@ int archive_restore_read(struct restore *r, const struct archive_object *o,
             rc = part(r, b);
         r->replayed_bytes += b.len;
         /* Opening and saving the database make two more copies. */
-        if (rc == 0 && c->keeps_reserve &&
+        if (rc == 0 && c->is_online &&
             archive_spare_bytes(r->env, c->dir) / 2 < r->replayed_bytes - before)
             rc = ERR_NOSPC;
         objstore_progress(r->env, &r->progress_ns, "replayed", r->replayed_bytes, 0);

@@ -1,0 +1,284 @@
+/* past_restore.c — restores one database of a running cluster:
+ *
+ *   rebuild it as a file ─► read a part ⇄ pass it to node_upload ─► remove the file ─► reply */
+#include <rq/backup/past_restore.h>
+
+#include <rq/archive.h>
+#include <rq/catalog.h>
+#include <rq/env_task.h>
+#include <rq/node/export.h>
+#include <rq/util/mem.h>
+#include <rq/util/text.h>
+
+#include <stdio.h>
+
+enum { STEP_BYTES = 1024 * 1024, DOWNLOAD_LIMIT_S = 60, TEXTS_MAX = 64 * 1024 };
+
+static const char no_archive_text[] =
+    "this node has no log archive: set \"archive\": true in the file of -auto-backup";
+
+struct past_restore {
+    struct env *env;
+    struct node *node;
+    const char *dir, *backup_path;
+    char path[DB_PATH_MAX], download_path[DB_PATH_MAX];
+
+    struct env_task task; /* its job owns the fields from here to `given` while it runs */
+    struct archive_restore_config rebuild;
+    uint64_t settings[WIRE_DATABASE_SETTINGS];
+    struct env_file *file;
+    struct buf part;
+    uint64_t bytes, given;
+
+    bool busy;
+    atomic_bool over;     /* the result is final, and nothing more begins */
+    struct api_past past; /* load.done NULL: nobody waits */
+    struct buf texts;     /* of `past` */
+    struct node_upload *upload;
+    int rc;
+    enum wire_outcome outcome;
+    struct err_text why;
+};
+
+/* ---- in the lane ----------------------------------------------------------------------------- */
+
+static int rebuild_run(void *ctx)
+{
+    struct past_restore *p = ctx;
+    struct archive_restore_config c = p->rebuild;
+    struct objstore_config settings;
+    struct err_text reason = {""};
+
+    int rc =
+        objstore_open(p->env, p->backup_path, OBJSTORE_READ_BACKUP, &settings, &c.store, &reason);
+    if (rc == 0) {
+        c.identities = settings.identities;
+        c.allow_plaintext = settings.archive_allow_plaintext;
+        rc = settings.archive ? archive_restore(p->env, &c, &reason)
+                              : err_set(&reason, ERR_INVALID, "%s", no_archive_text);
+    }
+    objstore_free(c.store);
+    rc = rc ? rc : env_file_open(p->env, p->path, ENV_FILE_READONLY, &p->file);
+    rc = rc ? rc : env_file_size(p->file, &p->bytes);
+    p->given = 0;
+    return rc ? err_set(&p->task.why, rc, "cannot restore from the archive: %.400s",
+                        text_or(reason.text, err_text_of(rc)))
+              : 0;
+}
+
+static int read_run(void *ctx)
+{
+    struct past_restore *p = ctx;
+    size_t got = 0;
+
+    buf_reset(&p->part, STEP_BYTES);
+    uint8_t *to = buf_reserve(&p->part, STEP_BYTES);
+    const int rc = to ? env_file_read(p->file, to, STEP_BYTES, p->given, &got) : ERR_NOMEM;
+    if (rc != 0 || got == 0)
+        return rc ? rc : ERR_IO;
+    buf_commit(&p->part, got);
+    p->given += got;
+    return 0;
+}
+
+static int clean_run(void *ctx)
+{
+    struct past_restore *p = ctx;
+
+    env_file_close(p->file);
+    p->file = NULL;
+    buf_reset(&p->part, 0);
+    (void)!env_file_remove(p->env, p->path); /* they may not exist */
+    (void)!env_file_remove(p->env, p->download_path);
+    return 0;
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void reply(void *ctx)
+{
+    struct past_restore *p = ctx;
+    const struct node_upload_config load = p->past.load;
+
+    p->busy = false;
+    p->past.load.done = NULL;
+    buf_reset(&p->texts, 0);
+    if (load.done)
+        load.done(load.ctx, p->rc, p->outcome, p->why.text, NULL);
+}
+
+/* Only the first result counts. A running job calls it again when it has ended. */
+static void end(struct past_restore *p, int rc, enum wire_outcome outcome, const char *why)
+{
+    if (!atomic_exchange(&p->over, true)) {
+        p->rc = err_set(&p->why, rc, "%s", text_or(why, err_text_of(rc)));
+        p->outcome = outcome;
+    }
+    if (p->upload)
+        node_upload_cancel(p->upload);
+    p->upload = NULL;
+    if (!env_task_is_running(&p->task))
+        env_task_run(&p->task, ENV_LANE_READ, clean_run, reply);
+}
+
+static void part_read(void *ctx)
+{
+    struct past_restore *p = ctx;
+
+    if (p->upload && p->task.rc == 0)
+        node_upload_give(p->upload, buf_slice(&p->part), p->given >= p->bytes);
+    else
+        end(p, p->task.rc, WIRE_OUTCOME_NOT_EXECUTED, NULL);
+}
+
+static void load_taken(void *ctx)
+{
+    struct past_restore *p = ctx;
+
+    env_task_run(&p->task, ENV_LANE_READ, read_run, part_read);
+}
+
+static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
+                      const char *served_by)
+{
+    struct past_restore *p = ctx;
+
+    (void)served_by;
+    p->upload = NULL;
+    end(p, rc, outcome, why);
+}
+
+static void rebuilt(void *ctx)
+{
+    struct past_restore *p = ctx;
+    struct node_upload_config ask = p->past.load;
+    int rc = p->task.rc == ERR_NOT_FOUND ? ERR_INVALID : p->task.rc;
+
+    if (rc != 0 || atomic_load(&p->over)) {
+        /* An error of the store must not look like one of the client or of the leader. */
+        end(p, rc == ERR_INVALID || rc == ERR_NO_DATABASE ? rc : ERR_NOT_READY,
+            WIRE_OUTCOME_NOT_EXECUTED, p->task.why.text);
+        return;
+    }
+    if (p->past.with_limits)
+        memcpy(ask.settings, p->settings, sizeof(ask.settings));
+    ask.from = slice_str("");
+    ask.bytes = p->bytes;
+    ask.empty = false;
+    ask.taken = load_taken;
+    ask.done = load_done;
+    ask.text = NULL;
+    ask.ctx = p;
+    rc = node_upload_begin(p->node, &ask, &p->upload);
+    if (rc != 0)
+        end(p, rc, WIRE_OUTCOME_NOT_EXECUTED,
+            rc == ERR_BUSY ? "another load is in progress" : NULL);
+}
+
+static int request_copy(struct past_restore *p, const struct api_past *past)
+{
+    struct api_past copy = *past;
+    struct slice *const texts[] = {&copy.from, &copy.load.database, &copy.load.user,
+                                   &copy.load.password};
+    const size_t count = sizeof(texts) / sizeof(texts[0]);
+
+    if (slice_equal_str(copy.from, WIRE_DEFAULT_DATABASE))
+        copy.from.len = 0;
+    buf_reset(&p->texts, 0);
+    for (size_t i = 0; i < count; i++)
+        (void)buf_append_slice(&p->texts, *texts[i]);
+    if (buf_append_byte(&p->texts, 0) != 0)
+        return ERR_NOMEM;
+    for (size_t i = 0, at = 0; i < count; at += texts[i++]->len)
+        texts[i]->data = buf_slice(&p->texts).data + at;
+    p->past = copy;
+    return 0;
+}
+
+int past_restore_begin(struct past_restore *p, const struct api_past *past, struct err_text *why)
+{
+    struct archive_target target = {.kind = ARCHIVE_TARGET_NONE};
+    char at[ARCHIVE_TIME_MAX];
+
+    if (past->at.len == 0 || !text_copy(at, sizeof(at), past->at) || strlen(at) != past->at.len ||
+        (archive_target_parse(at, "", "", &target, why) &&
+         archive_target_parse("", at, "", &target, why)))
+        return err_set(why, ERR_INVALID,
+                       "\"at\" must be an index of the log, or a time with its zone such as "
+                       "2026-12-19T10:15:00Z");
+    if (p->backup_path[0] == '\0')
+        return err_set(why, ERR_INVALID, "%s", no_archive_text);
+    if (env_task_is_stopping(&p->task) || node_export_position(p->node).cluster_id == 0)
+        return err_set(why, ERR_NOT_READY, "store not open");
+    if (p->busy)
+        return err_set(why, ERR_BUSY, "this node is restoring for another request: try again");
+    if (request_copy(p, past) != 0)
+        return err_set(why, ERR_NOMEM, "out of memory");
+    const struct catalog *catalog = node_catalog(p->node);
+    const struct catalog_record *now = catalog_find(catalog, p->past.from);
+    target.cluster_id = node_export_position(p->node).cluster_id;
+    p->rebuild = (struct archive_restore_config){.target = target,
+                                                 .dir = p->dir,
+                                                 .path = p->path,
+                                                 .download_path = p->download_path,
+                                                 .timeout_ns = DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS,
+                                                 .cancel = &p->over,
+                                                 .database = p->past.from,
+                                                 .database_id = now ? now->database.id : 0,
+                                                 .settings = p->settings,
+                                                 .first_index = catalog->first_index,
+                                                 .is_online = true};
+    p->busy = true;
+    atomic_store(&p->over, false);
+    env_task_run(&p->task, ENV_LANE_READ, rebuild_run, rebuilt);
+    return 0;
+}
+
+void past_restore_cancel(struct past_restore *p)
+{
+    p->past.load.done = NULL;
+    end(p, ERR_CANCELED, WIRE_OUTCOME_UNKNOWN, NULL);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+struct past_restore *past_restore_create(struct env *e, struct node *n, const char *dir,
+                                         const char *backup_path)
+{
+    struct past_restore *p = mem_zalloc(sizeof(*p));
+
+    if (!p)
+        return NULL;
+    p->env = e;
+    p->node = n;
+    p->dir = dir;
+    p->backup_path = backup_path;
+    /* The node removes files of this kind when it opens its directory (request_backup.c). */
+    (void)snprintf(p->path, sizeof(p->path), "%s/rqlite-backup-temp-past", dir);
+    (void)snprintf(p->download_path, sizeof(p->download_path), "%s/rqlite-backup-temp-object", dir);
+    buf_init(&p->part, 2 * STEP_BYTES);
+    buf_init(&p->texts, TEXTS_MAX);
+    env_task_init(&p->task, e, p);
+    return p;
+}
+
+void past_restore_stop(struct past_restore *p, void (*stopped)(void *ctx), void *ctx)
+{
+    const struct node_upload_config load = p->past.load;
+
+    if (p->busy)
+        end(p, ERR_NOT_READY, p->upload ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+            "the node is stopping");
+    env_task_stop(&p->task, clean_run, stopped, ctx);
+    if (load.done) /* not reply(): a job may still use the texts */
+        load.done(load.ctx, p->rc, p->outcome, p->why.text, NULL);
+}
+
+void past_restore_destroy(struct past_restore *p)
+{
+    if (!p)
+        return;
+    buf_fini(&p->part);
+    buf_fini(&p->texts);
+    mem_free(p);
+}
