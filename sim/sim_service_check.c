@@ -5,13 +5,28 @@
 #include "sim_copy.h"
 #include "sim_epoch.h"
 #include "sim_peers.h"
+#include "sim_tenant_model.h"
 #include <inttypes.h>
+#include <rq/node/export.h>
 #include <rq/util/date.h>
 #include <stdlib.h>
 
 enum { REFUSE_S = 5, CATCH_UP_S = 150, RESTORE_S = 60, RESTORE_ENTRY_MS = 50, RESTORE_MAX_S = 600 };
 
 /* ---- L6 -------------------------------------------------------------------------------------- */
+
+/* Returns true if the periodic backup has the other databases as of this index. */
+static bool backup_has_tenants(const struct sim_server *leader, uint64_t index)
+{
+    const uint64_t changed = node_catalog(leader->node)->changed_index;
+    const struct sim_range since = {.cluster = node_export_position(leader->node).cluster_id,
+                                    .first = changed < index ? changed : index,
+                                    .last = UINT64_MAX,
+                                    .last_ms = UINT64_MAX};
+
+    return changed == 0 ||
+           sim_store_has_manifest(&leader->sim->peers->store, ".backup-manifest", &since);
+}
 
 /* Returns the service that lacks the last row of the ledger, or the index; NULL: none. */
 static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
@@ -30,6 +45,9 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->timestamp &&
         (x->refuses_conditions ? !store->has_backup : store->last_row != row))
         return "the backup";
+    if (sim_store_is_remote(x) && s->tenants &&
+        !(sim_leader(s) && backup_has_tenants(sim_leader(s), index)))
+        return "the backup of the other databases";
     if (x->store == SIM_STORE_FILE && !x->timestamp &&
         (!sim_leader(s) || sim_store_inspect_file(s, sim_leader(s)) != row))
         return "the backup file";
@@ -87,8 +105,10 @@ bool sim_service_wait_ready(struct sim *s, struct sim_server *v)
     return false;
 }
 
-/* Writes the flags for a random point of the archive. Returns its index; 0: it is a time. */
-static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], char cluster[64])
+/* Writes the flags for a random point of the archive. Returns its index; 0: it is a time.
+ * *before: its range, up to that point. */
+static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], char cluster[64],
+                            struct sim_range *before)
 {
     const struct sim_store *store = &s->peers->store;
     struct sim_range r, chosen = {0}, oldest = {0};
@@ -104,6 +124,11 @@ static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], ch
     bool by_time = oldest.first_ms <= oldest.last_ms && prng_chance_ppm(rng, 200000);
     uint64_t index = by_time ? 0 : prng_range(rng, chosen.first, chosen.last);
     uint64_t ms = by_time ? prng_range(rng, oldest.first_ms, oldest.last_ms) : 0;
+    if (s->tenants && !by_time && prng_chance_ppm(rng, 500000)) /* their model has no past */
+        index = chosen.last;
+    *before = by_time ? oldest : chosen;
+    before->last = by_time ? before->last : index;
+    before->last_ms = by_time ? ms : UINT64_MAX;
     (void)snprintf(cluster, 64, "-restore-cluster=%016" PRIx64,
                    (by_time ? oldest : chosen).cluster);
     if (by_time)
@@ -139,12 +164,47 @@ static bool download_interrupt(struct sim *s, struct sim_server *v, struct prng 
     return kind == KILL;
 }
 
+/* Returns the catalog of the paused leader, if it is of this cluster. */
+static const struct catalog *catalog_of(const struct sim_server *leader, uint64_t cluster)
+{
+    return leader && leader->node && leader->open &&
+                   (cluster == 0 || node_export_position(leader->node).cluster_id == cluster)
+               ? node_catalog(leader->node)
+               : NULL;
+}
+
+/* A range that began after the first of them has the other databases only from a manifest on. */
+static bool archive_has_tenants(struct sim *s, const struct sim_server *leader,
+                                const struct sim_range *before)
+{
+    const struct catalog *c = catalog_of(leader, before->cluster);
+
+    return (c && (c->first_index == 0 || c->first_index > before->first)) ||
+           sim_store_has_manifest(&s->peers->store, ".manifest", before);
+}
+
+/* before: zeros for the periodic backup. */
+static void check_restored_tenants(struct sim_server *v, const struct sim_server *leader,
+                                   const struct sim_range *before)
+{
+    const struct catalog *c = v->sim->tenants ? catalog_of(leader, before->cluster) : NULL;
+
+    if (c &&
+        (before->cluster
+             ? before->last_ms == UINT64_MAX && before->last >= c->changed_index &&
+                   before->last >= node_export_position(leader->node).term_start_index
+             : !v->sim->plan.services.refuses_conditions && backup_has_tenants(leader, UINT64_MAX)))
+        sim_tenants_check_restored(v, c);
+}
+
 static void check_restore(struct sim *s)
 {
     const struct sim_services *x = &s->plan.services;
     struct sim_copy copy = {.oracle = SIM_B2, .source = "restored database", .version = 2};
     char target[64], cluster[64];
-    const char *const flags[] = {target, cluster, NULL};
+    const char *flags[] = {target, cluster, NULL, NULL};
+    const struct sim_server *leader = sim_leader(s);
+    struct sim_range before = {0};
     struct prng rng;
     int status = 0;
 
@@ -155,7 +215,10 @@ static void check_restore(struct sim *s)
     struct sim_server *v = sim_outsider_add(s, SIM_ROLE_RESTORED);
     bool of_archive = x->archive && prng_chance_ppm(&rng, 800000);
     if (of_archive) {
-        copy.index = target_draw(s, &rng, target, cluster);
+        copy.index = target_draw(s, &rng, target, cluster, &before);
+        if ((s->tenants || catalog_of(leader, before.cluster)) &&
+            !archive_has_tenants(s, leader, &before))
+            flags[2] = "-restore-database=default";
         (void)sim_skipped(s, SIM_SKIP_RESTORE_INDEX, copy.index == 0); /* api_history has one */
         copy.may_be_empty = true;
         v->more_flags = flags;
@@ -182,6 +245,8 @@ static void check_restore(struct sim *s)
     if (continues && s->peers->store.continued_downloads == 0)
         sim_violate(s, SIM_B2, "%s has not continued its download after a restart", v->name);
     free(file);
+    if (!flags[2] && !s->result->violated)
+        check_restored_tenants(v, leader, &before);
     v->more_flags = NULL;
 }
 

@@ -115,3 +115,31 @@ void sim_tenants_check_final(struct sim *s)
         if (s->tenants->databases[i].name)
             database_check(s, &s->tenants->databases[i]);
 }
+
+void sim_tenants_check_restored(struct sim_server *v, const struct catalog *original)
+{
+    struct sim *s = v->sim;
+    uint32_t count = 0;
+
+    if (!v->node || !v->open) /* it may crash once */
+        return;
+    for (uint32_t i = 0; i < original->count; i++) {
+        const struct wire_database *d = &original->by_id[i]->database;
+        const struct catalog_record *r = catalog_find(node_catalog(v->node), slice_str(d->name));
+        if (d->settings[WIRE_DATABASE_INCOMPLETE])
+            continue;
+        count++;
+        if (!r || memcmp(r->database.settings, d->settings, sizeof(d->settings)) != 0)
+            sim_violate(s, SIM_B2, "the restored node lacks the database %s or its limits",
+                        d->name);
+    }
+    if (node_catalog(v->node)->count > count)
+        sim_violate(s, SIM_B2, "the restored node has a database that was dropped");
+    for (uint32_t i = 0; i < s->tenants->count && !s->result->violated; i++) {
+        if (!s->tenants->databases[i].name)
+            continue;
+        const struct sim_visit x = sim_visit_begin(&s->tenants->databases[i]);
+        if (sim_visit_is_exact(&x))
+            (void)node_check_database(v, &x, &(struct file_seen){0});
+    }
+}

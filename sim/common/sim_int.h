@@ -378,6 +378,9 @@ void sim_tenants_destroy(struct sim *s);
 void sim_tenants_check_default(struct sim *s, struct slice file); /* it has nothing of theirs */
 void sim_tenants_check_envelope(struct sim *s, const char *name, struct slice bytes); /* T2 */
 void sim_tenants_check_final(struct sim *s);
+/* v was restored from a backup that has all changes of this catalog and its databases. */
+struct catalog;
+void sim_tenants_check_restored(struct sim_server *v, const struct catalog *original);
 
 /* sim_databases.c */
 void sim_databases_note_change(struct sim *s, uint64_t id, uint64_t index);

@@ -93,6 +93,9 @@ struct sim_range {
 /* Returns false unless that object is a snapshot. Else *out has it with the segments that follow.
  */
 bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range *out);
+/* Returns true if a manifest of the other databases is within these indexes, and up to last_ms. */
+bool sim_store_has_manifest(const struct sim_store *store, const char *extension,
+                            const struct sim_range *within);
 
 /* sim_discovery.c */
 void sim_dns_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);

@@ -136,12 +136,50 @@ static bool is_idle_marker(const struct sim_object *o)
 }
 
 /* For a snapshot and an idle marker, first and last are equal. */
-static bool name_parse(const struct sim_object *o, struct sim_range *out)
+static bool fields_parse(const struct sim_object *o, struct sim_range *out)
 {
     const char *name = strstr(o->name, ".archive/");
 
     return name && sscanf(name, ".archive/%" SCNx64 "-%" SCNu64 "-%" SCNu64 "-%" SCNu64,
                           &out->cluster, &out->first, &out->last, &out->first_ms) == 4;
+}
+
+/* Returns false for the copies of the databases other than `default`. */
+static bool name_parse(const struct sim_object *o, struct sim_range *out)
+{
+    return (strstr(o->name, ".log") || strstr(o->name, ".snapshot") || is_idle_marker(o)) &&
+           fields_parse(o, out);
+}
+
+bool sim_store_has_manifest(const struct sim_store *store, const char *extension,
+                            const struct sim_range *within)
+{
+    struct sim_range m;
+
+    for (const struct sim_object *o = store->objects; o < store->objects + store->count; o++)
+        if (strstr(o->name, extension) && fields_parse(o, &m) && m.cluster == within->cluster &&
+            m.first >= within->first && m.last <= within->last && m.first_ms <= within->last_ms)
+            return true;
+    return false;
+}
+
+/* A manifest needs a later one; an image a later one of its database, or the marker of its drop. */
+static bool has_successor(const struct sim_store *store, const struct sim_object *o)
+{
+    const bool is_manifest = strstr(o->name, "manifest") != NULL;
+    struct sim_range old, later;
+
+    if (!fields_parse(o, &old))
+        return false;
+    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++)
+        if (p != o && !name_parse(p, &later) && fields_parse(p, &later) &&
+            later.cluster == old.cluster &&
+            !strstr(p->name, ".backup-") == !strstr(o->name, ".backup-") &&
+            (strstr(p->name, "manifest") != NULL) == is_manifest &&
+            (is_manifest ? later.first >= old.first
+                         : later.first == old.first && later.last >= old.last))
+            return true;
+    return strstr(o->name, "dropped") != NULL;
 }
 
 bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range *out)
@@ -174,6 +212,8 @@ static bool has_expired(struct sim *s, const struct sim_peer_request *r, const s
     bool clock_jumps = s->plan.family[SIM_FAMILY_WALL_JUMP];
     struct sim_range old, later;
 
+    if (!name_parse(o, &old))
+        return has_successor(store, o);
     for (const struct sim_object *p = o + 1; is_idle_marker(o) && p < store->objects + store->count;
          p++)
         if (is_idle_marker(p) && name_parse(o, &old) && name_parse(p, &later) &&
