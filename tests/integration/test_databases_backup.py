@@ -175,7 +175,8 @@ def test_history_and_past_moments(cluster):
     for name in ("default", "a", "renamed", "empty"):
         call(node, "POST", f"/{name}/db/restore", {"at": index})
     call(node, "PUT", "/b", {"from": "b", "at": moment}, 201)
-    expected = {**before, "renamed": before["b"], "b": (["of b"], {})}
+    assert node.request("POST", "/v1/namespaces/renamed/fork/f", {"timestamp": moment.removesuffix("+00:00")}).status == 200
+    expected = {**before, "f": before["b"], "renamed": before["b"], "b": (["of b"], {})}
     assert state(node) == expected
     archived(leader)
     assert state(cluster.start("new", flags=["-auto-restore", path, "-restore-to", "latest"])) == expected
