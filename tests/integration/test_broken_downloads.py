@@ -21,6 +21,9 @@ class Store(http.server.BaseHTTPRequestHandler):
         self.send_error(404)
 
     def do_GET(self):
+        if "prefix=" in self.path:  # the search for other databases
+            self.send_error(403)
+            return
         self.server.offsets.append(int(self.headers.get("Range", "0").strip("bytes=-")))
         self.respond(**self.server.responses.pop(0))
 
