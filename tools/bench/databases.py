@@ -116,6 +116,8 @@ def restart_ms(node):
 
 
 def idle_measures(b):
+    for node in b.nodes:
+        send(node, "POST", "/snapshot", timeout_s=LIMIT_S)
     node, cpu = b.follower, b.follower.cpu_seconds()
     time.sleep(b.given.seconds)
     return {"% of a processor": 100 * (node.cpu_seconds() - cpu) / b.given.seconds, "MB, leader": b.leader.memory_kb() / 1024,
@@ -127,8 +129,6 @@ def idle(b):
     empty = idle_measures(b)
     b.rqbench("insert", "-c", 32, "-n", 0, "-databases", b.given.idle)
     b.wait_closed()
-    for node in b.nodes:
-        send(node, "POST", "/snapshot", timeout_s=LIMIT_S)
     for measure, value in idle_measures(b).items():
         report(f"{b.given.idle} idle databases against none: {measure}", value, empty[measure])
     if "catch_up" in b.given.only:
