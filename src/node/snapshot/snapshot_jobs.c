@@ -110,7 +110,8 @@ static int copy_chunk(struct snapshot_take *take)
     take->chunk_bytes = complete || rc ? 0 : bytes;
     if (complete)
         take->journal = JOURNAL_COPIED;
-    return rc ? rc : chunk_flush(take, started_ns);
+    /* Most other databases have one chunk, which the end of the update syncs anyway. */
+    return rc || (complete && d->id != 0) ? rc : chunk_flush(take, started_ns);
 }
 
 static int release(struct snapshot_take *take)
