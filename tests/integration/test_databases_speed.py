@@ -29,7 +29,7 @@ def open_files(node):
     for link in glob.glob(f"/proc/{node.process.pid}/fd/*"):
         with contextlib.suppress(FileNotFoundError):
             paths.append(os.readlink(link))
-    return [path for path in paths if "/databases/0" in path]
+    return [path for path in paths if "/databases/0" in path and not os.path.isdir(path)]
 
 
 @BOTH_MODES
