@@ -316,6 +316,18 @@ static bool page_file_read(const struct page_file *f, uint64_t at, uint8_t *page
            got == SIM_PAGE_BYTES;
 }
 
+struct directory {
+    char path[64];
+    uint64_t bytes;
+};
+
+static void directory_add(void *ctx, const char *path, uint64_t size)
+{
+    struct directory *dir = ctx;
+
+    dir->bytes += strncmp(path, dir->path, strlen(dir->path)) == 0 ? size : 0;
+}
+
 /* Compares the two disks. Returns the bytes of the chunks that the victim needs, at most. */
 static uint64_t transfer_bytes_max(const struct sim_storage_case *x)
 {
@@ -332,6 +344,16 @@ static uint64_t transfer_bytes_max(const struct sim_storage_case *x)
             bool equal = page_file_read(&to, at, ours) && memcmp(ours, theirs, sizeof(ours)) == 0;
             bytes += equal ? HEAD_BYTES : HEAD_BYTES + SIM_PAGE_BYTES;
         }
+    }
+    /* Of the further databases, all files of those that the victim has not stored. */
+    const struct catalog *all = node_catalog(x->leader->node);
+    for (uint32_t i = 0; i < all->count; i++) {
+        const struct wire_database *d = &all->by_id[i]->database;
+        const struct catalog_record *own = catalog_find_id(node_catalog(x->victim->node), d->id);
+        struct directory dir = {.bytes = METADATA_BYTES};
+        catalog_database_dir("data", d->id, dir.path, sizeof(dir.path));
+        sim_disk_list(host_disk(x->leader->host), false, directory_add, &dir);
+        bytes += own && own->database.local.stored_index >= d->last_index ? 0 : dir.bytes;
     }
     return bytes;
 }
