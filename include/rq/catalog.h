@@ -10,11 +10,24 @@
 #include <rq/env.h>
 #include <rq/wire/catalog.h>
 
+struct catalog_pending {
+    uint32_t count, bytes; /* of requests on one node */
+};
+
+/* Returns true if a database that has `own` of something may take `more`, while all databases have
+ * `all` of at most `max`. After its first one it must leave a third of its amount free. So one alone
+ * gets three quarters, and several busy ones still leave some for the next. */
+static inline bool catalog_share_allows(uint64_t own, uint64_t all, uint64_t more, uint64_t max)
+{
+    return all + more <= max && (own == 0 || own + more <= 3 * (max - all - more));
+}
+
 /* Its address stays valid until the database is dropped. */
 struct catalog_record {
     struct wire_database database; /* the owner of the catalog updates last_index and local */
     void *ctx;                     /* for the owner; NULL in a new record */
     bool clean; /* for the owner: this process has closed its files, and left nothing to recover */
+    struct catalog_pending pending; /* for the owner; zeros in a new record */
 };
 
 /* Zeros are an empty catalog. */

@@ -60,9 +60,10 @@ struct db_repairer {
 };
 
 struct db_config {
-    uint64_t id;      /* of the database, for its entries; 0: `default` */
-    const char *path; /* Copied. On disk: path of the main file. In memory: a name for /status. */
-    bool on_disk;     /* false: pages and WAL are in memory */
+    uint64_t id;       /* of the database, for its entries; 0: `default` */
+    const char *label; /* the start of its log lines; borrowed until db_close; NULL: none */
+    const char *path;  /* Copied. On disk: path of the main file. In memory: a name for /status. */
+    bool on_disk;      /* false: pages and WAL are in memory */
     /* Memory limit of the process; reads get a part of it. 0: unknown, no limits. */
     uint64_t memory_bytes;
     /* copied; directory for large temporary files; NULL: they stay in memory. */
@@ -303,6 +304,9 @@ struct db_batch {
     /* Of the disk: what earlier writes still need, and limit_disk_reserve. Large writes must leave
      * the first free, and at least a quarter of the second. */
     uint64_t pending_bytes, reserve_bytes;
+    /* A write that extends the file beyond this fails with ERR_SQL; one that deletes may exceed it a
+     * little. 0: no limit. */
+    uint32_t pages_max;
     /* Results. */
     uint32_t done;       /* the first writes were executed; reset the sinks of the others */
     bool in_transaction; /* a transaction is open: only CONTINUE, COMMIT or ROLLBACK may follow */

@@ -53,6 +53,10 @@ struct database *database_new(struct database_slot *s)
         catalog_database_dir(n->dir, d->id, d->dir, sizeof(d->dir));
     (void)snprintf(d->db_path, sizeof(d->db_path), "%s%s", path ? path : d->dir,
                    path ? "" : "/db.sqlite");
+    if (s->record)
+        (void)snprintf(d->label, sizeof(d->label),
+                       "database %s (id %llu): ", s->record->database.name,
+                       (unsigned long long)d->id);
     d->live = n->config.db.on_disk && !path;
     list_push_back(&n->databases.all, &d->link);
     modules_init(d);

@@ -185,6 +185,8 @@ struct database {
     struct node_capture capture;
     struct database_opening opening;
     struct db_settings db_settings; /* only of `default` */
+    /* The start of its log lines; "" for `default`. Jobs read it, so a rename does not change it. */
+    char label[WIRE_DATABASE_MAX + 48];
     char dir[DB_PATH_MAX], db_path[DB_PATH_MAX + 16];
 };
 

@@ -11,6 +11,9 @@
  * health checks. SQLite cannot suspend a statement while it computes, so the statement is
  * interrupted and repeated. See docs/decisions/0012-long-reads.md.
  *
+ * One of several databases gets only its share of the places. Its first long read may also use one
+ * for short reads, and passes the waiting reads of databases that have their share.
+ *
  * The places limit the use of processors. So while a short read waits for the disk, another one may
  * start. */
 #include "node_int.h"
@@ -38,9 +41,11 @@ static bool is_bound(const struct request_pending *req)
 static bool has_place(const struct request_pending *req)
 {
     const struct node *n = req->node;
-    uint32_t borrowed = is_bound(req) ? n->config.reader_jobs - 1 : 0;
+    const uint32_t own = req->database->request.long_count;
+    const uint32_t borrowed = is_bound(req) || own == 0 ? n->config.reader_jobs - 1 : 0;
 
-    return n->request.reading.long_count < n->config.reader_long_jobs + borrowed;
+    return request_quota_has_share(n, own, n->request.reading.long_count,
+                                   n->config.reader_long_jobs + borrowed);
 }
 
 /* Reads that have lent their places continue beside those that took them. */
@@ -63,6 +68,7 @@ static void too_long(struct request_pending *req)
         req->read.place = PLACE_LONG;
         n->request.reads_running--;
         n->request.reading.long_count++;
+        req->database->request.long_count++;
     } else if (is_bound(req) && req->read.extensions < LIMIT_READS_AT_DISK &&
                (disk_waits % 2 || disk_waits != req->read.disk_waits_seen || is_crowded(n) ||
                 n->request.reading.crowded_ns > req->read.job_submitted_ns)) {
@@ -130,18 +136,30 @@ static uint32_t disk_places(const struct node *n)
     return count;
 }
 
+/* The list is short: each of its reads has computed for read_short_ms. */
+static struct request_pending *waiting_next(struct node *n)
+{
+    struct list *waiting = &n->request.reading.waiting;
+
+    for (struct list *l = waiting->next; n->catalog.count > 0 && l != waiting; l = l->next)
+        if (has_place(LIST_ENTRY(l, struct request_pending, link)))
+            return LIST_ENTRY(l, struct request_pending, link);
+    return list_empty(waiting) ? NULL : LIST_ENTRY(waiting->next, struct request_pending, link);
+}
+
 struct request_pending *read_long_start_next(struct node *n)
 {
     struct read_long *r = &n->request.reading;
     uint32_t at_work = n->request.reads_running + r->long_count, more = disk_places(n);
 
-    if (!list_empty(&r->waiting) && r->long_count < n->config.reader_long_jobs &&
-        at_work < places(n) + more)
-        return LIST_ENTRY(list_pop_front(&r->waiting), struct request_pending, link);
+    struct request_pending *req = waiting_next(n);
+    if (req && has_place(req) && at_work < places(n) + more) {
+        list_remove(&req->link);
+        return req;
+    }
     if (list_empty(&n->request.read_queue))
         return NULL;
-    struct request_pending *req =
-        LIST_ENTRY(n->request.read_queue.next, struct request_pending, link);
+    req = LIST_ENTRY(n->request.read_queue.next, struct request_pending, link);
     if (req->args.health) /* one additional place */
         more = disk_places_max(n) + 1;
     if (n->request.reads_running < n->config.reader_jobs + more && at_work < places(n) + more) {
@@ -164,6 +182,7 @@ void read_long_job_started(struct request_pending *req)
     req->read.job_submitted_ns = env_now_ns(n->env);
     if (req->read.place == PLACE_LONG) {
         n->request.reading.long_count++;
+        req->database->request.long_count++;
         return;
     }
     n->request.reads_running++;
@@ -181,6 +200,7 @@ void read_long_job_ended(struct request_pending *req)
     if (is_crowded(n) && atomic_load(&req->read.disk_waits) > 0)
         n->request.reading.crowded_ns = env_now_ns(n->env);
     list_remove(&req->link);
+    req->database->request.long_count -= req->read.place == PLACE_LONG;
     if (req->read.place == PLACE_LONG)
         n->request.reading.long_count--;
     else

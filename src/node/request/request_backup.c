@@ -292,7 +292,8 @@ void request_backup_start(struct request_pending *req)
         request_pending_fail(req, rc ? rc : ERR_PROTOCOL, NULL);
         return;
     }
-    if (d->node->request.backup_count >= d->node->config.limits.backups ||
+    if (!request_quota_has_share(d->node, d->request.backup_count, d->node->request.backup_count,
+                                 d->node->config.limits.backups) ||
         (want.format == WIRE_BACKUP_VACUUM && d->node->request.vacuum_count > 0)) {
         request_pending_fail(req, ERR_FULL, "too many backups are being made, try again");
         return;

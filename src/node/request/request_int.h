@@ -126,6 +126,11 @@ struct request_pending {
     uint64_t proposed_ns, committed_ns;
     uint64_t strong_index; /* a strong read after its entry was applied; else 0 */
 
+    struct {
+        uint64_t id;      /* of the database for which it is counted */
+        bool counted;     /* by request_quota_admit */
+        bool limits_time; /* its deadline is that of the database */
+    } quota;
     struct request_read_index read_index;
     struct request_forward forward;
     struct request_read read;
@@ -150,6 +155,8 @@ struct request_table {
     uint32_t *free_slots;
     uint32_t free_count, live_count;
     uint64_t live_bytes;
+    /* request_quota.c: all that it counts, and those of them that have no record. */
+    struct catalog_pending counted, of_default, of_unknown;
 };
 
 enum { HTTP_RESULT_BYTES = LIMIT_RESULT_BYTES + LIMIT_HTTP_OUTPUT_BYTES }; /* of kind WIRE_HTTP */
@@ -206,14 +213,26 @@ void request_pending_wait_for_writer(struct request_pending *req);
 /* The client's timeout does not limit the execution of SQL (http-api.md §2.3). A forwarded read
  * still ends when the other node has stopped waiting. */
 void request_pending_clear_timeout(struct request_pending *req);
-/* Returns the limit for statements that start now. */
-struct db_limit request_pending_db_limit(const struct request_pending *req);
 /* Computes the phases of a request that went through the log, until applied_ns. */
 void request_pending_phases(const struct request_pending *req, uint64_t applied_ns,
                             struct wire_phases *p);
 /* Returns "BEFORE LEADER-ADDRESS: AFTER", stored in t. */
 const char *request_pending_leader_text(const struct node *n, const char *before, const char *after,
                                         struct err_text *t);
+
+/* ---- request_quota.c ------------------------------------------------------------------------- */
+
+#define QUOTA_TIMEOUT_TEXT "timeout: the limit statement_timeout of the database was reached"
+
+/* Counts a new request for its database. Returns false if it has failed instead. */
+bool request_quota_admit(struct request_pending *req);
+void request_quota_release(struct request_pending *req);
+/* Returns true if a database with `own` of the `all` used places may take another. */
+bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, uint64_t max);
+/* Returns the deadline for statements that start now; 0: none. default_ns: without db_timeout. */
+uint64_t request_quota_deadline(struct request_pending *req, uint64_t default_ns);
+uint32_t request_quota_pages(const struct database *d); /* for db_batch.pages_max */
+bool request_quota_refuses_load(const struct request_pending *req);
 
 /* ---- request_route.c ------------------------------------------------------------------------- */
 
@@ -481,9 +500,9 @@ struct database_requests {
     uint64_t snapshot_bytes;   /* what the running snapshot stores */
 
     /* Reads. */
-    struct read_connection *readers; /* config.reader_count */
-    uint32_t readers_busy;           /* with a running or paused query */
-    uint32_t backup_count;
+    struct read_connection *readers;                /* config.reader_count */
+    uint32_t readers_busy;                          /* with a running or paused query */
+    uint32_t backup_count, parts_count, long_count; /* its part of those of the node */
     struct read_short short_reads;
 
     /* Writes. */

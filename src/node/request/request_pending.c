@@ -206,16 +206,6 @@ void request_pending_clear_timeout(struct request_pending *req)
         env_timer_disarm(&req->timer);
 }
 
-struct db_limit request_pending_db_limit(const struct request_pending *req)
-{
-    const struct node *n = req->node;
-    uint64_t ns =
-        req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : n->config.write_timeout_ns;
-
-    return (struct db_limit){.deadline_ns = ns ? env_now_ns(n->env) + ns : 0,
-                             .canceled = &req->canceled};
-}
-
 void request_pending_phases(const struct request_pending *req, uint64_t applied_ns,
                             struct wire_phases *p)
 {
@@ -378,6 +368,8 @@ void request_pending_free(struct request_pending *req)
     env_timer_disarm(&req->timer);
     list_remove(&req->link);
     request_pending_unbind(req);
+    if (req->quota.counted)
+        request_quota_release(req);
     if (req->sink)
         n->config.codec->sink_free(req->sink);
     req->sink = NULL;

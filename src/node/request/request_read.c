@@ -44,6 +44,7 @@ static void reader_give_back(struct request_pending *req)
     req->reader = NULL;
     req->release = NULL;
     d->request.readers_busy--;
+    d->request.parts_count -= req->read.keeps_connection;
     d->node->request.parts_count -= req->read.keeps_connection;
     req->read.keeps_connection = false;
 }
@@ -99,8 +100,9 @@ static void read_query(struct request_pending *req)
         .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
         .seen = req->args.f.step ? &req->args.seen : NULL,
         .deadline_ns = req->read.deadline_ns,
-        .timeout_text =
-            req->args.f.db_timeout_ns ? NULL : req->node->request.read_timeout_text.text,
+        .timeout_text = req->quota.limits_time      ? "query " QUOTA_TIMEOUT_TEXT
+                        : req->args.f.db_timeout_ns ? NULL
+                                                    : req->node->request.read_timeout_text.text,
         .sink = req->sink,
         .pause = req->args.f.in_parts ? part_full : NULL,
         .pause_ctx = req,
@@ -277,11 +279,14 @@ static bool read_keep(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else if (req->cancel_rc || !database_access_allows(d, USE_READ_PAUSE)) {
         request_pending_fail(req, ERR_CANCELED, replaced_text);
-    } else if (!req->read.keeps_connection && d->node->request.parts_count >= parts_max(d->node)) {
+    } else if (!req->read.keeps_connection &&
+               !request_quota_has_share(d->node, d->request.parts_count,
+                                        d->node->request.parts_count, parts_max(d->node))) {
         request_pending_fail(req, ERR_FULL,
                              req->args.f.step ? "too many transactions are reading, try again"
                                               : "too many large results are being read, try again");
     } else {
+        d->request.parts_count += !req->read.keeps_connection;
         d->node->request.parts_count += !req->read.keeps_connection;
         req->read.keeps_connection = true;
         req->state = REQUEST_PAUSED;
@@ -387,11 +392,8 @@ void request_read_start_next(struct node *n)
             req->reader = reader_take(req->database);
             req->release = request_read_end;
         }
-        if (begins) {
-            uint64_t limit_ns =
-                req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : n->config.read_timeout_ns;
-            req->read.deadline_ns = limit_ns ? env_now_ns(n->env) + limit_ns : 0;
-        }
+        if (begins)
+            req->read.deadline_ns = request_quota_deadline(req, n->config.read_timeout_ns);
         if (req->read.queued_ns) {
             n->counters.reader_waits++;
             n->counters.reader_wait_ns += env_now_ns(n->env) - req->read.queued_ns;

@@ -282,8 +282,11 @@ void request_route_end_of_turn(struct env_turn *t)
     list_init(&arrived);
     for (struct list *l; (l = list_pop_front(&n->request.submitted));)
         list_push_back(&arrived, l);
-    for (struct list *l; (l = list_pop_front(&arrived));)
-        request_route_dispatch(LIST_ENTRY(l, struct request_pending, link));
+    for (struct list *l; (l = list_pop_front(&arrived));) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if (n->catalog.count == 0 || request_quota_admit(req))
+            request_route_dispatch(req);
+    }
     read_index_end_of_turn(n);
     writer_end_of_turn(n->default_db);
     read_short_end_of_turn(n->default_db);

@@ -151,7 +151,7 @@ static void request_refuse(struct database *d, struct request_pending *req)
     req->in_lane = false;
     if (writer->rc != ERR_ABORTED && !ending) {
         d->node->counters.executions_refused++;
-        env_warn(d->env, "store", "a write was refused after %llu ms: %s",
+        env_warn(d->env, "store", "%sa write was refused after %llu ms: %s", d->label,
                  (unsigned long long)((env_now_ns(d->env) - writer->started_ns) / ENV_MS_NS),
                  writer->why.text);
     }
@@ -161,6 +161,8 @@ static void request_refuse(struct database *d, struct request_pending *req)
         request_pending_abort(req, req->cancel_rc, req->cancel_text);
     else if (writer->rc == ERR_CANCELED && ending)
         request_pending_abort(req, ERR_ABORTED, ending);
+    else if (writer->rc == ERR_TIMEOUT && req->quota.limits_time)
+        request_pending_abort(req, ERR_SQL, "execute " QUOTA_TIMEOUT_TEXT);
     else /* the write queue repeats a request after errors other than ERR_SQL */
         request_pending_abort(req, may_succeed_later(writer->rc) ? writer->rc : ERR_SQL,
                               writer->why.text);
@@ -281,6 +283,7 @@ static void batch_submit(struct database *d, uint32_t count)
         .term = d->node->view.hard.term, .writes = writer->writes, .count = count};
     writer->started_wall_ns = env_wall_ns(d->env);
     writer->batch.proposed_index = writer->proposed_index;
+    writer->batch.pages_max = request_quota_pages(d);
     writer->batch.reserve_bytes = d->node->request.space.reserve_bytes;
     writer->batch.pending_bytes = disk_reserve_pending(d->node) + 3 * writer->unpublished_bytes;
     db_space_estimate(d->db, d->node->request.space.free_bytes);
@@ -315,7 +318,7 @@ static void take(struct database *d, struct list *queue)
         .sink = req->sink,
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = req->args.f.step && (req->args.f.encode_options & codec->describe_option) != 0,
-        .limit = request_pending_db_limit(req),
+        .limit = {request_quota_deadline(req, d->node->config.write_timeout_ns), &req->canceled},
         .session = req->args.f.session,
         .step = req->args.f.step,
         .transaction = req->args.f.transaction};

@@ -304,6 +304,7 @@ static int open_from(struct database *d, struct err_text *why)
     config.path = d->db_path;
     config.temp_dir = d->dir;
     config.live = d->live;
+    config.label = d->label;
     config.id = d->id;
     config.lazy = d->id != 0;
     config.clean = d->clean;

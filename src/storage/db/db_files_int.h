@@ -199,6 +199,8 @@ struct db_wal {
         uint64_t
             copied_max; /* of their bytes, the log and the journal hold at most so many; 0: all */
         uint32_t page_count, last_page; /* of the file before them; the highest since */
+        uint32_t pages_max;             /* the file must not grow beyond; 0: no limit */
+        bool exceeded;                  /* a write has failed because of that */
     } room;
 };
 

@@ -46,8 +46,8 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
     if (cmd->load.origin)
         d->view.origin = (struct db_origin){.fingerprint = cmd->load.origin, .index = e->index};
     d->counters.loads++;
-    env_log(d->env, "load", "index %llu: a loaded file of %u pages replaces the database",
-            (unsigned long long)e->index, head->page_count);
+    env_log(d->env, "load", "%sindex %llu: a loaded file of %u pages replaces the database",
+            text_or(d->config.label, ""), (unsigned long long)e->index, head->page_count);
     db_view_capture(d, e->index, slice_str("{\"op\":\"LOAD\"}"));
     return files_switch(d, e, &loaded, why);
 }

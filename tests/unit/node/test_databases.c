@@ -129,12 +129,38 @@ static void test_a_catch_up_survives_power_failures(void **state)
     expect_rows("new", 3);
 }
 
+static void test_one_database_cannot_have_all_pending_requests(void **state)
+{
+    (void)state;
+    t.statements_may_fail = true;
+    for (int by_bytes = 0; by_bytes < 2; by_bytes++) {
+        const char *name = by_bytes ? "two" : "one";
+        struct limits *limits = &t.b.node->config.limits; /* it only forwards them */
+        struct call calls[8];
+        for (int i = 0; i < 8; i++) {
+            calls[i] = (struct call){.database = name};
+            submit(&calls[i], &t.b, ENDLESS "INSERT INTO t SELECT i FROM c WHERE i < 0");
+            run_ms(2);
+            assert_int_equal(answered(&calls[i]), i >= 6);
+            limits->pending_count = by_bytes ? 100 : 8;
+            if (by_bytes && i == 0)
+                limits->pending_bytes = 8 * (uint32_t)t.b.node->request.table.live_bytes;
+        }
+        assert_int_equal(write_to(&t.b, "default", "INSERT INTO t(x) VALUES(1)"), 0);
+        assert_int_equal(change(&t.b, WIRE_CATALOG_DROP, name, ""), 0);
+        for (int i = 0; i < 8; i++)
+            assert_int_equal(await(&calls[i]), i >= 6 ? ERR_FULL : ERR_NO_DATABASE);
+        assert_int_equal(t.b.node->request.table.counted.bytes, 0);
+    }
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         T(test_names_lead_to_their_own_data),
         T(test_a_long_write_delays_no_other_database),
+        T(test_one_database_cannot_have_all_pending_requests),
         T(test_closed_databases_keep_their_rows),
         T(test_the_log_keeps_what_a_database_has_not_saved),
         T(test_a_member_gets_only_the_changed_databases),

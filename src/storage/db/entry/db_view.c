@@ -71,10 +71,11 @@ static void schema_changes_log(struct db *d, uint64_t index, struct slice comman
     while (wire_delta_next_command(&commands, &user, &text))
         while (sql_split_next(&text, &statement))
             if (sql_changes_schema(statement))
-                env_log_limited(
-                    d->env, &d->view.schema_log, ENV_LOG_INFO, "schema", "index %llu%s%.*s: %.*s",
-                    (unsigned long long)index, user.len > 0 ? ", user " : "", (int)user.len,
-                    (const char *)user.data, (int)statement.len, (const char *)statement.data);
+                env_log_limited(d->env, &d->view.schema_log, ENV_LOG_INFO, "schema",
+                                "%sindex %llu%s%.*s: %.*s", text_or(d->config.label, ""),
+                                (unsigned long long)index, user.len > 0 ? ", user " : "",
+                                (int)user.len, (const char *)user.data, (int)statement.len,
+                                (const char *)statement.data);
 }
 
 void db_view_announce(struct db *d, const struct db_entry *e, const struct db_replicated *state,

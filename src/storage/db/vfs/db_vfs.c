@@ -124,6 +124,11 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
         db_exec_context()->over_memory_limit = true;
         return ERR_NOMEM;
     }
+    if (r->pages_max && page > r->pages_max && page > r->page_count) {
+        r->exceeded = true;
+        db_exec_context()->sql_error = "the database has reached its size limit: delete rows first";
+        return ERR_SQL;
+    }
     r->last_page = page > r->last_page ? page : r->last_page;
     if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
         return 0;

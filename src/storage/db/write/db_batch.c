@@ -12,9 +12,10 @@
 #include "sql/db_capture_int.h"
 
 enum {
-    JOIN_NS = 20 * 1000 * 1000,     /* for the batch, and then for the write that joins it last */
-    JOIN_BYTES_MAX = 64 * 1024,     /* of a write that joins */
-    EXTRAS_BYTES_MAX = 1024 * 1024, /* of keys, and of captured rows; then no write joins */
+    JOIN_NS = 20 * 1000 * 1000, /* for the batch, and then for the write that joins it last */
+    DELETE_EXTRA_PAGES = 256,
+    JOIN_BYTES_MAX = 64 * 1024,           /* of a write that joins */
+    EXTRAS_BYTES_MAX = 1024 * 1024,       /* of keys, and of captured rows; then no write joins */
     COMMANDS_MAX = WIRE_COMMANDS_MAX / 2, /* in an entry; the rest is for changes of the schema */
     SCHEMA_COMMANDS_MAX = WIRE_COMMANDS_MAX - 1, /* the last one says that some are missing */
 };
@@ -254,6 +255,8 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     if (refused)
         return refused;
     struct group g = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};
+    if (d->files.wal.room.pages_max > b->pages_max)
+        g.count = 1; /* no other write gets the extra pages of a deletion */
     /* The COMMIT after a rollback to a savepoint can change the header of the file. */
     bool own_transaction =
         g.count == 1 && (first.flags & WIRE_CMD_TRANSACTION) && !(first.flags & WIRE_CMD_LOAD_TEXT);
@@ -284,7 +287,8 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
         for (uint32_t i = 0; i <= b->done; i++)
             b->writes[i].sink->ops->reset(b->writes[i].sink);
         g.count = rc ? b->done : b->done + 1;
-        g.together = g.together && rc != 0;
+        /* The size limit fails the COMMIT, which does not tell the write that has the blame. */
+        g.together = g.together && rc != 0 && !d->files.wal.room.exceeded;
         b->done = 0;
         rc = db_writer_open(d, why);
         if (rc)
@@ -407,6 +411,37 @@ static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *
     return indexes_renew(d, why);
 }
 
+static bool only_deletes(const struct db_write *req)
+{
+    struct slice sql, statement;
+    struct wire_cmd cmd;
+    uint32_t params;
+
+    if (req->of_program)
+        return false;
+    cmd_open(req, &cmd);
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        while (sql_split_next(&sql, &statement))
+            if (!sql_begins_with(statement, "DELETE") && !sql_begins_with(statement, "DROP") &&
+                sql_effect_of(statement) != SQL_EFFECT_READS &&
+                sql_control_parse(statement).kind == SQL_CONTROL_NONE)
+                return false;
+    return true;
+}
+
+/* Deleting can need new pages, as in a full-text index. It is limited too, because a trigger can
+ * insert. A transaction keeps the lowest limit of its steps. */
+static void size_limit_set(struct db *d, const struct db_batch *b)
+{
+    struct db_wal_room *r = &d->files.wal.room;
+    uint64_t max = b->pages_max;
+
+    if (only_deletes(b->writes))
+        max += max / 4 + DELETE_EXTRA_PAGES;
+    if (max < (r->pages_max ? r->pages_max : UINT32_MAX))
+        r->pages_max = (uint32_t)max;
+}
+
 static int refusal_explain(int rc, struct err_text *why)
 {
     switch (rc) {
@@ -452,6 +487,8 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     db_context_write(writer->wall_ns);
     db_exec_context()->temp = &d->temp;
     int rc = db_writer_in_transaction(writer) ? 0 : batch_begin(d, b, why);
+    if (rc == 0 && b->count > 0 && b->pages_max && b->writes->step != WIRE_STEP_ROLLBACK)
+        size_limit_set(d, b);
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
     if (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)

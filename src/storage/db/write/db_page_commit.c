@@ -104,7 +104,8 @@ static int pages_append(struct db *d, const struct wire_pages_request *q, struct
     uint64_t count = q->page_count > base.page_count ? q->page_count - base.page_count : 0;
     struct slice rest = q->list;
     bool has_header = false;
-    int rc = 0;
+    /* The file can grow by pages that are not sent. */
+    int rc = d->files.wal.room.pages_max ? db_vfs_room_check(&d->files, 0, q->page_count) : 0;
 
     ASSERT(!db_writer_in_transaction(&d->writer));
     for (struct wire_page p; rc == 0 && wire_delta_next_page(&rest, &p);) {

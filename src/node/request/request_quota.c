@@ -1,0 +1,129 @@
+/* request_quota.c — applies the limits of a database to its requests (docs/use/databases.md). LOOP.
+ *
+ * A refused request has changed nothing. A limit never refuses what frees something: the end of a
+ * transaction, or a change of the catalog. Without other databases than `default`, nothing is counted
+ * or refused. */
+#include "node_int.h"
+
+static uint64_t setting(const struct database *d, enum wire_database_setting which)
+{
+    return d->slot->record ? d->slot->record->database.settings[which] : 0;
+}
+
+bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, uint64_t max)
+{
+    return n->catalog.count > 0 ? catalog_share_allows(own, all, 1, max) : all < max;
+}
+
+/* ---- pending requests ------------------------------------------------------------------------ */
+
+#define UNKNOWN_NAME UINT64_MAX /* in place of an id: all such requests have one share */
+
+/* Returns NULL if the database was dropped. */
+static struct catalog_pending *pending_of(struct node *n, uint64_t id)
+{
+    if (id == 0 || id == UNKNOWN_NAME)
+        return id == 0 ? &n->request.table.of_default : &n->request.table.of_unknown;
+    struct catalog_record *record = catalog_find_id(&n->catalog, id);
+    return record ? &record->pending : NULL;
+}
+
+/* A load and a transaction have few requests at a time, and a refusal would waste their work. */
+static bool is_exempt(const struct request_pending *req)
+{
+    const struct wire_forward *f = &req->args.f;
+
+    return req->args.health || req->args.finds || f->kind == WIRE_HTTP ||
+           request_command(req) > WIRE_CMD_QUERY ||
+           (f->step && f->step != WIRE_STEP_BEGIN && f->step != WIRE_STEP_SNAPSHOT);
+}
+
+bool request_quota_admit(struct request_pending *req)
+{
+    struct node *n = req->node;
+    const struct request_table *t = &n->request.table;
+    const uint64_t bytes = req->payload->len;
+
+    if (req->quota.counted || is_exempt(req))
+        return true;
+    const struct catalog_record *record = catalog_find(&n->catalog, req->args.f.database);
+    const uint64_t max = record ? record->database.settings[WIRE_DATABASE_REQUESTS] : 0;
+    req->quota.id = record ? record->database.id : req->args.f.database.len > 0 ? UNKNOWN_NAME : 0;
+    struct catalog_pending *own = pending_of(n, req->quota.id);
+    ASSERT(own);
+    if (max && own->count >= max) {
+        request_pending_fail(req, ERR_FULL,
+                             "the database has reached its limit of pending requests, try again");
+        return false;
+    }
+    if (!catalog_share_allows(own->count, t->counted.count, 1, n->config.limits.pending_count) ||
+        !catalog_share_allows(own->bytes, t->counted.bytes, bytes,
+                              n->config.limits.pending_bytes)) {
+        request_pending_fail(req, ERR_FULL, NULL);
+        return false;
+    }
+    req->quota.counted = true;
+    own->count++;
+    own->bytes += req->payload->len;
+    n->request.table.counted.count++;
+    n->request.table.counted.bytes += req->payload->len;
+    return true;
+}
+
+static void pending_remove(struct catalog_pending *p, const struct request_pending *req)
+{
+    ASSERT(p->count > 0 && p->bytes >= req->payload->len);
+    p->count--;
+    p->bytes -= req->payload->len;
+}
+
+void request_quota_release(struct request_pending *req)
+{
+    struct catalog_pending *own = pending_of(req->node, req->quota.id);
+
+    ASSERT(req->quota.counted);
+    pending_remove(&req->node->request.table.counted, req);
+    if (own)
+        pending_remove(own, req);
+}
+
+/* ---- time and size --------------------------------------------------------------------------- */
+
+static bool is_maintenance(const struct request_pending *req)
+{
+    struct wire_cmd c;
+
+    /* Its command is short; a long one is not decoded on the LOOP. */
+    return request_command(req) && req->payload->len < 256 &&
+           wire_cmd_open(req->args.f.payload, false, &c) == 0 && (c.flags & WIRE_CMD_MAINTENANCE);
+}
+
+uint64_t request_quota_deadline(struct request_pending *req, uint64_t default_ns)
+{
+    const uint64_t max_ms = setting(req->database, WIRE_DATABASE_STATEMENT_MS);
+    uint64_t ns = req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : default_ns;
+
+    req->quota.limits_time =
+        max_ms && max_ms <= (ns ? ns : INT64_MAX) / ENV_MS_NS && !is_maintenance(req);
+    ns = req->quota.limits_time ? max_ms * ENV_MS_NS : ns;
+    return ns ? env_now_ns(req->node->env) + ns : 0;
+}
+
+uint32_t request_quota_pages(const struct database *d)
+{
+    const uint64_t pages =
+        (setting(d, WIRE_DATABASE_MAX_BYTES) + WIRE_PAGE_BYTES - 1) / WIRE_PAGE_BYTES;
+
+    return pages < UINT32_MAX ? (uint32_t)pages : 0;
+}
+
+bool request_quota_refuses_load(const struct request_pending *req)
+{
+    const uint64_t max = (uint64_t)request_quota_pages(req->database) * WIRE_PAGE_BYTES;
+    struct wire_cmd c;
+
+    return max && request_command(req) > WIRE_CMD_QUERY &&
+           wire_cmd_open(req->args.f.payload, false, &c) == 0 &&
+           (c.kind == WIRE_CMD_LOAD_CHUNK || c.kind == WIRE_CMD_LOAD_INSTALL) &&
+           c.load.at + wire_load_chunk_bytes(&c.load) > max;
+}
