@@ -307,13 +307,16 @@ struct node_running {
     uint32_t statement_count;
     bool can_end;
 };
-/* Store the oldest requests in out, oldest first. Returns their number, at most max (> 0). LOOP. */
-uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t max);
+/* database: a name; empty: `default`.
+ * Store its oldest requests in out, oldest first. Returns their number, at most max (> 0). LOOP. */
+uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
+                           uint32_t max);
 /* End a listed request. Must not be called inside of a reply. LOOP.
  * Returns 0: its reply runs with ERR_SQL, within this call or later, and nothing is changed. A
  *            write whose execution is just complete may succeed instead.
  *         ERR_NOT_FOUND: it has ended. ERR_INVALID: it cannot be ended, and continues. */
-int node_running_end(struct node *n, uint64_t id, struct err_text *why) MUST_USE;
+int node_running_end(struct node *n, struct slice database, uint64_t id,
+                     struct err_text *why) MUST_USE;
 /* The same for a ticket of node_submit. It has no effect where node_running_end fails. */
 void node_interrupt(struct node *n, uint64_t ticket);
 
@@ -528,8 +531,7 @@ struct node_status {
         uint32_t max, open, busy; /* read connections */
     } readers;
     bool writer_busy;
-    uint32_t writers_waiting; /* writes and transactions that wait for the writer */
-    uint64_t cache_bytes;     /* recent entries in memory */
+    uint64_t cache_bytes; /* recent entries in memory */
     struct {
         uint64_t free_bytes, reserve_bytes; /* 0, 0: no write since the start */
         bool low;                           /* writes are refused */
@@ -587,9 +589,10 @@ struct node_counters {
     } served;
     struct node_database_counters {
         uint64_t opened, closed;
-    } databases;             /* other than `default` */
-    uint64_t self_metas;     /* requests of this node about itself */
-    uint64_t asks_timed_out; /* requests of this node that timed out */
+        uint64_t count, open, bytes, saved_index; /* present values; only in node_counters_get */
+    } databases;                                  /* other than `default` */
+    uint64_t self_metas;                          /* requests of this node about itself */
+    uint64_t asks_timed_out;                      /* requests of this node that timed out */
     /* as leader */
     uint64_t commands_proposed, command_bytes_proposed;
     uint64_t executions_refused;   /* writes that exceeded a limit */
@@ -620,7 +623,12 @@ struct node_counters {
     uint64_t scrubbed_pages, scrub_passes,
         scrub_damaged; /* pages of the stored snapshot; damaged ones */
     uint64_t repairs_begun, repairs, repaired_pages;
-    struct db_query_counts queries; /* of read connections; db_state has those of the writer */
+    struct db_query_counts queries; /* of read connections */
+    struct node_writer_counters {   /* those of struct db_state, summed over all databases */
+        uint64_t statements_prepared, statements_cached, batches, batches_redone;
+        struct db_counters db; /* its durations are those of `default` */
+        uint64_t waiting;      /* writes and transactions that now wait for a writer */
+    } writers;
     struct peer_counters peers;
 };
 void node_counters_get(const struct node *n, struct node_counters *out);

@@ -613,6 +613,12 @@ static inline int api_submit(struct api *a, const struct node_request *request,
     return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
 }
 
+/* Returns true if there are others than `default`, so that each gets only a share of a limit. */
+static inline bool api_has_databases(const struct api *a)
+{
+    return a->node && node_catalog(a->node)->count > 0;
+}
+
 /* Like node_status_get, but all fields are zero while there is no node. Returns out->open. */
 static inline bool api_node_status(const struct api *a, struct node_status *out)
 {

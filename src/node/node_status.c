@@ -114,24 +114,66 @@ static int64_t status_contact_ns(const struct node *n)
     return (int64_t)((ms ? ms : 1) * ENV_MS_NS); /* 0 would mean the leader */
 }
 
+static void counts_add(struct db_query_counts *sum, const struct db_query_counts *c)
+{
+    sum->statements += c->statements;
+    sum->errors += c->errors;
+    sum->transactions += c->transactions;
+}
+
+static void writer_counters_add(const struct database *d, struct node_writer_counters *sum)
+{
+    const struct db_state *s = &d->request.apply.state;
+    const struct db_counters *c = &s->counters;
+
+    sum->statements_prepared += s->statements_prepared;
+    sum->statements_cached += s->statements_cached;
+    sum->batches += s->batches;
+    sum->batches_redone += s->batches_redone;
+    counts_add(&sum->db.executions, &c->executions);
+    counts_add(&sum->db.requests, &c->requests);
+    sum->db.loads += c->loads;
+    sum->db.vacuums.done += c->vacuums.done;
+    sum->db.vacuums.failed += c->vacuums.failed;
+    sum->db.optimizes.done += c->optimizes.done;
+    sum->db.optimizes.failed += c->optimizes.failed;
+    sum->db.checkpoints += c->checkpoints;
+    sum->db.checkpoint_errors += c->checkpoint_errors;
+    sum->db.readers_ended += c->readers_ended;
+    if (d->id != 0)
+        return;
+    sum->db.vacuums.last_ns = c->vacuums.last_ns;
+    sum->db.optimizes.last_ns = c->optimizes.last_ns;
+    sum->db.open_ns = c->open_ns;
+    sum->db.checkpoint_last_ns = c->checkpoint_last_ns;
+}
+
 void node_counters_add(const struct database *d, struct node_counters *out)
 {
+    writer_counters_add(d, &out->writers);
     out->scrubbed_pages += d->snapshot.scrub.pages;
     out->scrub_passes += d->snapshot.scrub.passes;
     out->scrub_damaged += d->snapshot.scrub.damaged;
-    for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
-        out->queries.statements += d->request.readers[i].counts.statements;
-        out->queries.errors += d->request.readers[i].counts.errors;
-        out->queries.transactions += d->request.readers[i].counts.transactions;
-    }
+    for (uint32_t i = 0; i < d->node->config.reader_count; i++)
+        counts_add(&out->queries, &d->request.readers[i].counts);
 }
 
 void node_counters_get(const struct node *n, struct node_counters *out)
 {
     *out = n->counters;
-    EACH_DATABASE (n, d)
-        node_counters_add(d, out);
     peer_counters_get(n->peers, &out->peers);
+    if (!n->replication.raft)
+        return; /* the job that opens the node is writing the rest */
+    EACH_DATABASE (n, d) {
+        node_counters_add(d, out);
+        out->writers.waiting +=
+            list_length(&d->request.write_queue) + list_length(&d->request.holder.waiting);
+    }
+    out->databases.count = n->catalog.count;
+    out->databases.open = n->databases.count;
+    out->databases.saved_index = n->request.route.saved_index;
+    for (uint32_t i = 0; i < n->catalog.count; i++)
+        out->databases.bytes += n->catalog.by_id[i]->database.local.bytes;
 }
 
 const struct node_times *node_times_get(const struct node *n)
@@ -185,8 +227,6 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->writer_busy = n->default_db->request.apply.busy ||
                        n->default_db->request.writer.state != WRITER_IDLE ||
                        n->default_db->request.holder.transaction != 0;
-    out->writers_waiting = list_length(&n->default_db->request.write_queue) +
-                           list_length(&n->default_db->request.holder.waiting);
     out->cache_bytes = n->replication.cache.bytes;
     out->disk.free_bytes = n->request.space.free_bytes;
     out->disk.reserve_bytes = n->request.space.reserve_bytes;

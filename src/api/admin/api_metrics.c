@@ -283,7 +283,7 @@ static void metrics_certificates(const struct metrics *m)
 static void metrics_store(const struct metrics *m)
 {
     const struct node_status *s = &m->s;
-    const struct db_counters *d = &s->db.counters;
+    const struct db_counters *d = &m->c.writers.db;
     uint64_t page = (uint64_t)s->db_settings.page_size;
     GAUGE("log_bytes", "Disk space of the Raft log.", s->log.disk_bytes);
     GAUGE("log_entries", "Entries in the Raft log.",
@@ -296,16 +296,16 @@ static void metrics_store(const struct metrics *m)
           s->db.retained_bytes);
     COUNTER("db_readers_ended_total",
             "Reads and backups whose older versions of pages could not be kept.",
-            s->db.counters.readers_ended);
+            m->c.writers.db.readers_ended);
     GAUGE("db_wal_bytes", "Size of SQLite's write-ahead log.", s->db.wal_bytes);
     COUNTER("db_batches_total", "Batches of writes that this node executed as the leader.",
-            s->db.batches);
+            m->c.writers.batches);
     COUNTER("db_batches_redone_total", "Batches that were taken back and executed again.",
-            s->db.batches_redone);
+            m->c.writers.batches_redone);
     COUNTER("db_statements_prepared_total", "Statements the writer prepared.",
-            s->db.statements_prepared);
+            m->c.writers.statements_prepared);
     COUNTER("db_statements_cached_total", "Statements the writer found prepared.",
-            s->db.statements_cached);
+            m->c.writers.statements_cached);
     COUNTER("db_short_reads_total", "Reads that needed no job of their own.", m->c.short_reads);
     family(m, "db_statements_total", "counter", "Statements run, by kind of request.");
     value_of(m, "db_statements_total", "kind", "execute", d->executions.statements);
@@ -319,6 +319,18 @@ static void metrics_store(const struct metrics *m)
     COUNTER("db_checkpoints_total", "Checkpoints of SQLite's write-ahead log.", d->checkpoints);
 }
 
+/* No label names a database: there can be 100,000, and tenants may read this. */
+static void metrics_databases(const struct metrics *m)
+{
+    const struct node_database_counters *d = &m->c.databases;
+    GAUGE("databases", "Databases other than default.", d->count);
+    GAUGE("databases_open", "Those of them that are open.", d->open);
+    COUNTER("databases_opened_total", "Times that one of them was opened.", d->opened);
+    COUNTER("databases_closed_total", "Times that one of them was closed.", d->closed);
+    GAUGE("databases_bytes", "Sum of their sizes.", d->bytes);
+    GAUGE("databases_saved_index", "Their snapshots have all entries up to here.", d->saved_index);
+}
+
 static void metrics_node(const struct metrics *m)
 {
     const struct node_status *s = &m->s;
@@ -327,7 +339,7 @@ static void metrics_node(const struct metrics *m)
     GAUGE("pending_request_bytes", "Their size.", s->pending_bytes);
     GAUGE("pending_reads", "Reads waiting for a connection to the database.", s->pending_reads);
     GAUGE("writers_waiting", "Writes and transactions waiting for the leader's writer.",
-          s->writers_waiting);
+          c->writers.waiting);
     COUNTER("transactions_aborted_total",
             "Transactions that were rolled back because they made other writes wait.",
             c->transactions_aborted);
@@ -421,6 +433,7 @@ void api_metrics(struct api_request *r)
     metrics_disk(m);
     metrics_certificates(m);
     metrics_store(m);
+    metrics_databases(m);
     metrics_node(m);
     metrics_backups(m);
     if (a->node)

@@ -37,10 +37,10 @@ void api_running(struct api_request *r)
         api_reply_text(r, 503, err_text_of(ERR_NOMEM));
         return;
     }
-    uint32_t count = a->node ? node_running_list(a->node, found, LISTED_MAX) : 0;
+    uint32_t count = a->node ? node_running_list(a->node, r->database, found, LISTED_MAX) : 0;
     for (uint32_t i = 0; i < count; i++)
         request_show(list, &found[i]);
-    api_streams_show(a, root, true);
+    api_streams_show(a, r->database, root, true);
     api_json_tree_reply(r, root);
 }
 
@@ -65,7 +65,7 @@ void api_running_end(struct api_request *r)
         api_reply_text(r, 503, err_text_of(ERR_NOT_READY));
         return;
     }
-    int rc = node_running_end(n, id, &why);
+    int rc = node_running_end(n, r->database, id, &why);
     if (rc == 0)
         api_reply_json(r, slice_str("{}"));
     else

@@ -96,7 +96,8 @@ static void status_http(cJSON *root, const struct api *a, const struct node_stat
     api_json_tree_bool(http, "idempotency_keys", true);
     http_queue(http, a);
     http_tls(api_json_tree_object(http, "tls"), &a->facts);
-    api_streams_show(a, http, !a->auth_queue); /* the permission "status" does not cover SQL */
+    /* The permission "status" covers neither SQL nor other databases. */
+    api_streams_show(a, slice_str(""), http, !a->auth_queue);
 }
 
 /* ---- the machine ----------------------------------------------------------------------------- */
@@ -167,6 +168,24 @@ static void status_cdc(void *ctx, struct buf *out)
         cdc_status(ctx, out);
 }
 
+static void status_databases(cJSON *root, const struct api *a)
+{
+    struct node_counters c;
+
+    if (!a->node)
+        return;
+    node_counters_get(a->node, &c);
+    if (c.databases.count == 0)
+        return;
+    cJSON *all = api_json_tree_object(root, "databases");
+    api_json_tree_u64(all, "bytes", c.databases.bytes);
+    api_json_tree_u64(all, "closed", c.databases.closed);
+    api_json_tree_u64(all, "count", c.databases.count);
+    api_json_tree_u64(all, "open", c.databases.open);
+    api_json_tree_u64(all, "opened", c.databases.opened);
+    api_json_tree_u64(all, "saved_index", c.databases.saved_index);
+}
+
 static void status_tree(cJSON *root, const struct api *a)
 {
     struct node_status s;
@@ -175,6 +194,7 @@ static void status_tree(cJSON *root, const struct api *a)
     status_build(root, a);
     status_part(root, "cdc", status_cdc, a->cdc);
     status_cluster(root, a);
+    status_databases(root, a);
     status_part(root, "disco", a->facts.disco, a->facts.disco_ctx);
     status_extensions(root, a, &s);
     status_http(root, a, &s);

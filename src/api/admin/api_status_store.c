@@ -330,7 +330,9 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_hex(store, "store_id", s->store_id);
     api_json_tree_u64(store, "strong_read_term", s->strong_read_term);
     api_json_tree_u64(store, "trailing_logs", node_snapshot_trailing(f->snapshot_threshold));
-    api_json_tree_u64(store, "writers_waiting", s->writers_waiting);
+    struct node_counters c;
+    node_counters_get(a->node, &c);
+    api_json_tree_u64(store, "writers_waiting", c.writers.waiting);
 }
 
 void api_status_store(cJSON *root, const struct api *a, const struct node_status *s)

@@ -136,7 +136,6 @@ static const struct {
 
 static void vars_get(const struct api *a, struct vars *v)
 {
-    struct node_status status;
     memset(v, 0, sizeof(*v));
     if (a->facts.process.memory)
         a->facts.process.memory(&v->resident_bytes, &v->mapped_bytes);
@@ -146,9 +145,8 @@ static void vars_get(const struct api *a, struct vars *v)
         a->facts.transfers(a->facts.transfers_ctx, &v->t);
     if (!a->node)
         return;
-    node_status_get(a->node, &status);
     node_counters_get(a->node, &v->n);
-    v->d = status.db.counters;
+    v->d = v->n.writers.db;
     v->retries =
         v->n.retried.executions + v->n.retried.queries + v->n.retried.requests + v->n.retried.loads;
     v->vacuums_failed = v->d.vacuums.failed + v->n.vacuums_put_off;

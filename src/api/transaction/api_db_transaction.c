@@ -216,7 +216,7 @@ static void begin(struct api_request *r, const struct node_answer *found)
         return;
     }
     struct api_stream *s = api_stream_open(r, true);
-    if (s)
+    if (s && api_stream_may_begin(s))
         s->transaction = api_transaction_begin(
             r, mode, api_baton_transaction(r, slice_str(s->baton)), &s->session);
     if (!s || !s->transaction) {

@@ -179,11 +179,58 @@ static void baton_index_set(struct api_stream *s)
                    (unsigned long long)(index < max ? index : max));
 }
 
+/* Idle streams without a transaction make room for new ones, so they are no reason to refuse. But a
+ * database with very many replaces its own, not those of others. */
+static bool share_make_room(struct api_streams *all, uint64_t database_id)
+{
+    const size_t max = all->api->limits.streams;
+    uint32_t own = 0, own_used = 0, used = 0;
+    struct api_stream *oldest = NULL;
+
+    if (!api_has_databases(all->api) || catalog_share_allows(all->count, all->count, 1, max))
+        return true;
+    for (uint32_t i = 0; i < all->cap; i++) {
+        struct api_stream *s = all->slots[i];
+        const bool is_used = s && (s->transaction || s->idle_ns == 0);
+        used += is_used;
+        if (!s || s->database_id != database_id)
+            continue;
+        own++;
+        own_used += is_used;
+        if (!is_used && (!oldest || s->idle_ns < oldest->idle_ns))
+            oldest = s;
+    }
+    if (!catalog_share_allows(own_used, used, 1, max))
+        return false;
+    if (oldest && all->count == max && own > max / 2)
+        api_stream_close(oldest);
+    return true;
+}
+
+bool api_stream_may_begin(const struct api_stream *s)
+{
+    const struct api_streams *all = s->all;
+    const struct api *a = all->api;
+    const uint32_t open = a->transaction_count;
+    uint32_t own = 0;
+
+    if (!api_has_databases(a))
+        return true;
+    const struct catalog_record *record = catalog_find_id(node_catalog(a->node), s->database_id);
+    const uint64_t max = record ? record->database.settings[WIRE_DATABASE_TRANSACTIONS] : 0;
+    if ((max == 0 || open < max) && catalog_share_allows(open, open, 1, a->transactions.open_max))
+        return true; /* even if all were its own */
+    for (uint32_t i = 0; i < all->cap; i++)
+        own += all->slots[i] && all->slots[i]->transaction &&
+               all->slots[i]->database_id == s->database_id;
+    return (max == 0 || own < max) && catalog_share_allows(own, open, 1, a->transactions.open_max);
+}
+
 struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
 {
     struct api_streams *all = r->conn->api->streams;
     struct api_stream *s = mem_zalloc(sizeof(*s));
-    uint32_t slot = s ? slot_find(all) : UINT32_MAX;
+    uint32_t slot = s && share_make_room(all, r->database_id) ? slot_find(all) : UINT32_MAX;
 
     if (slot == UINT32_MAX) {
         mem_free(s);
@@ -461,13 +508,20 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
     api_json_tree_add(list, NULL, item);
 }
 
-void api_streams_show(const struct api *a, cJSON *parent, bool with_sql)
+void api_streams_show(const struct api *a, struct slice database, cJSON *parent, bool with_sql)
 {
     const struct api_streams *all = a->streams;
-    cJSON *list = a->transaction_count > 0 ? cJSON_AddArrayToObject(parent, "transactions") : NULL;
+    const struct catalog_record *record =
+        a->node ? catalog_find(node_catalog(a->node), database) : NULL;
+    const uint64_t id = record ? record->database.id : database.len > 0 ? UINT64_MAX : 0;
+    cJSON *list = NULL;
 
-    for (uint32_t i = 0; list && i < all->cap; i++)
-        if (all->slots[i] && all->slots[i]->transaction &&
-            api_transaction_is_open(all->slots[i]->transaction))
-            transaction_show(list, all->slots[i], with_sql);
+    for (uint32_t i = 0; i < all->cap; i++) {
+        const struct api_stream *s = all->slots[i];
+        if (!s || !s->transaction || s->database_id != id)
+            continue;
+        list = list ? list : cJSON_AddArrayToObject(parent, "transactions");
+        if (list && api_transaction_is_open(s->transaction))
+            transaction_show(list, s, with_sql);
+    }
 }

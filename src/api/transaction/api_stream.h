@@ -35,6 +35,8 @@ struct api_stream {
 /* Creates a stream, which is in use. Returns NULL if memory is short or too many streams are in
  * use. */
 struct api_stream *api_stream_open(const struct api_request *r, bool fixed);
+/* Returns false if its database has reached its limit, or its share, of open transactions. */
+bool api_stream_may_begin(const struct api_stream *s);
 /* Makes the stream idle. It gets a new baton unless it is fixed. */
 void api_stream_keep(struct api_stream *s);
 /* Returns the idle stream with this baton, which is in use from now on; NULL: there is none, other

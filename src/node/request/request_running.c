@@ -16,6 +16,18 @@ static bool awaits_reply(const struct request_pending *req)
     return req && req->state != REQUEST_FREE && req->client < CLIENT_ANSWERED;
 }
 
+/* The name in a request may belong to another database by now. */
+static bool is_for(const struct request_pending *req, struct slice name)
+{
+    if (name.len == 0 || req->args.f.database.len == 0)
+        return name.len == req->args.f.database.len;
+    const struct catalog_record *record = catalog_find(&req->node->catalog, name);
+    const uint64_t id = req->database             ? req->database->id
+                        : req->args.f.database_id ? req->args.f.database_id
+                                                  : req->quota.id;
+    return record && record->database.id == id;
+}
+
 /* Finds the first statement that a client has sent with this request, and their number. Returns
  * false if there is none. */
 static bool statements_get(const struct request_pending *req, struct node_running *out)
@@ -44,13 +56,13 @@ void request_running_log_slow(const struct request_pending *req, const char *kin
 
     if (n->config.slow_ns == 0 || run_ns < n->config.slow_ns || !statements_get(req, &r))
         return;
-    env_log_limited(n->env, &n->request.slow_log, ENV_LOG_WARN, "slow",
-                    "a %s with %u statement%s took %llu ms%s%.*s: %.*s", kind, r.statement_count,
-                    r.statement_count == 1 ? "" : "s", (unsigned long long)(run_ns / ENV_MS_NS),
-                    req->credentials ? ", user " : "", (int)req->args.f.user.len,
-                    req->credentials ? (const char *)req->credentials : "",
-                    (int)(r.sql.len < SQL_BYTES_MAX ? r.sql.len : SQL_BYTES_MAX),
-                    (const char *)r.sql.data);
+    env_log_limited(
+        n->env, &n->request.slow_log, ENV_LOG_WARN, "slow",
+        "%sa %s with %u statement%s took %llu ms%s%.*s: %.*s", req->database->label, kind,
+        r.statement_count, r.statement_count == 1 ? "" : "s",
+        (unsigned long long)(run_ns / ENV_MS_NS), req->credentials ? ", user " : "",
+        (int)req->args.f.user.len, req->credentials ? (const char *)req->credentials : "",
+        (int)(r.sql.len < SQL_BYTES_MAX ? r.sql.len : SQL_BYTES_MAX), (const char *)r.sql.data);
 }
 
 /* Only the first write of a group can take long, and only it can be interrupted. */
@@ -82,7 +94,8 @@ static const char *refusal_of(const struct request_pending *req)
     return NULL;
 }
 
-uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t max)
+uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
+                           uint32_t max)
 {
     uint64_t now_ns = env_now_ns(n->env);
     uint32_t count = 0;
@@ -90,7 +103,7 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
     ASSERT(max > 0);
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
         const struct request_pending *req = n->request.table.slots[i];
-        if (!awaits_reply(req))
+        if (!awaits_reply(req) || !is_for(req, database))
             continue;
         struct node_running r = {.id = id_of(req),
                                  .age_ns = now_ns - req->submitted_ns,
@@ -115,13 +128,14 @@ static void end(struct request_pending *req)
         request_pending_abort(req, ERR_SQL, ended_text);
 }
 
-int node_running_end(struct node *n, uint64_t id, struct err_text *why)
+int node_running_end(struct node *n, struct slice database, uint64_t id, struct err_text *why)
 {
     uint64_t slot = (id & UINT32_MAX) - 1;
     struct request_pending *req = slot < n->request.table.cap ? n->request.table.slots[slot] : NULL;
     struct node_running listed;
 
-    if (!awaits_reply(req) || id_of(req) != id || !statements_get(req, &listed))
+    if (!awaits_reply(req) || id_of(req) != id || !is_for(req, database) ||
+        !statements_get(req, &listed))
         return err_set(why, ERR_NOT_FOUND, "no such request: it has ended, or is at another node");
     const char *refusal = refusal_of(req);
     if (refusal)

@@ -228,8 +228,9 @@ void node_abandon(struct node *n, uint64_t ticket)
     fake.forgotten++;
     fake.reply = NULL;
 }
-uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t max)
+uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out, uint32_t max)
 {
+    (void)database;
     (void)n;
     (void)max;
     *out = (struct node_running){.id = 0xab,
@@ -240,8 +241,9 @@ uint32_t node_running_list(struct node *n, struct node_running *out, uint32_t ma
                                  .can_end = true};
     return 1;
 }
-int node_running_end(struct node *n, uint64_t id, struct err_text *why)
+int node_running_end(struct node *n, struct slice database, uint64_t id, struct err_text *why)
 {
+    (void)database;
     (void)n;
     return id == 0xab ? 0 : err_set(why, id == 0xac ? ERR_INVALID : ERR_NOT_FOUND, "refused");
 }

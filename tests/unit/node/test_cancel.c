@@ -149,14 +149,15 @@ static void end_all_now(struct env *e, void *ctx)
     struct err_text why;
 
     (void)e;
-    uint32_t count = node_running_list(s->node, list, 4);
+    uint32_t count = node_running_list(s->node, slice_str(""), list, 4);
     for (uint32_t i = 0; i < count; i++) {
-        assert_int_equal(node_running_end(s->node, list[i].id ^ (UINT64_C(1) << 40), &why),
-                         ERR_NOT_FOUND);
-        assert_int_equal(node_running_end(s->node, list[i].id, &why),
+        assert_int_equal(
+            node_running_end(s->node, slice_str(""), list[i].id ^ (UINT64_C(1) << 40), &why),
+            ERR_NOT_FOUND);
+        assert_int_equal(node_running_end(s->node, slice_str(""), list[i].id, &why),
                          list[i].can_end ? 0 : ERR_INVALID);
     }
-    assert_int_equal(node_running_end(s->node, 0, &why), ERR_NOT_FOUND);
+    assert_int_equal(node_running_end(s->node, slice_str(""), 0, &why), ERR_NOT_FOUND);
 }
 
 /* The writes are executed before they are proposed. */
@@ -233,7 +234,7 @@ static void expect_oldest_now(struct env *e, void *ctx)
 
     (void)e;
     (void)ctx;
-    assert_int_equal(node_running_list(t.b.node, list, 2), 2);
+    assert_int_equal(node_running_list(t.b.node, slice_str(""), list, 2), 2);
     assert_true(slice_equal_str(list[0].sql, "SELECT 1"));
     assert_true(slice_equal_str(list[1].sql, "SELECT 2"));
     assert_string_equal(list[0].state, "forwarded");
