@@ -504,16 +504,23 @@ static void snapshot_done(void *ctx, int rc, const char *why)
     env_turn_schedule(&u->turn);
 }
 
+static const char *label_of(const struct node_upload *u)
+{
+    return u->database ? u->database->label : "";
+}
+
 /* The file is installed. After a boot a snapshot follows, so that the log can be compacted. */
 static void upload_installed(struct node_upload *u)
 {
     ASSERT(u->in_flight == 0);
     ASSERT(u->sent == u->total);
     if (u->state == UPLOAD_INSTALLING && u->file_facts.wal)
-        env_log(u->node->env, "load",
-                "the loaded file was in WAL mode. If it had a -wal file, the rows in that file are "
-                "missing; "
-                "use VACUUM INTO to copy a database that is open");
+        env_log(
+            u->node->env, "load",
+            "%sthe loaded file was in WAL mode. If it had a -wal file, the rows in that file are "
+            "missing; "
+            "use VACUUM INTO to copy a database that is open",
+            label_of(u));
     if (u->state == UPLOAD_INSTALLING && u->config.boot) {
         u->state = UPLOAD_SNAPSHOT;
         u->in_flight++;
@@ -621,10 +628,11 @@ static void progress_log(struct node_upload *u)
         return;
     u->logged_ns = env_now_ns(e);
     if (u->state == UPLOAD_WRITING)
-        env_log(e, "load", "received %llu MB", (unsigned long long)(u->written >> 20));
+        env_log(e, "load", "%sreceived %llu MB", label_of(u),
+                (unsigned long long)(u->written >> 20));
     else if (u->state == UPLOAD_SENDING)
-        env_log(e, "load", "replicated %llu of %llu MB", (unsigned long long)(u->sent >> 20),
-                (unsigned long long)(u->total >> 20));
+        env_log(e, "load", "%sreplicated %llu of %llu MB", label_of(u),
+                (unsigned long long)(u->sent >> 20), (unsigned long long)(u->total >> 20));
 }
 
 /* Continues after an event that the current state waited for. */
@@ -760,7 +768,8 @@ static int upload_resume(struct node_upload *u, const struct node_upload_config 
         ask->bytes != u->config.bytes - u->client.received)
         return ERR_NOT_FOUND;
     ASSERT(u->client.suspended);
-    env_log(u->node->env, "load", "continued at byte %llu", (unsigned long long)u->client.received);
+    env_log(u->node->env, "load", "%scontinued at byte %llu", label_of(u),
+            (unsigned long long)u->client.received);
     u->notified = false;
     u->config.ctx = ask->ctx;
     u->confirmed.ns = env_now_ns(u->node->env);

@@ -44,7 +44,7 @@ static void answered(void *ctx, const struct node_answer *a)
     if (a->rc == ERR_NOSPC) /* each attempt holds the writer */
         d->request.maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
-        env_log(d->env, "store", "automatic maintenance: %s",
+        env_log(d->env, "store", "%sautomatic maintenance: %s", d->label,
                 a->text && a->text[0] ? a->text : err_text_of(a->rc));
 }
 
@@ -101,7 +101,7 @@ static void space_known(struct env_job *job)
         d->node->counters.vacuums_put_off++;
         u->not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
         env_warn(d->env, "store",
-                 "automatic VACUUM put off: it needs %llu bytes of disk, %llu are free",
+                 "%sautomatic VACUUM put off: it needs %llu bytes of disk, %llu are free", d->label,
                  (unsigned long long)needed, (unsigned long long)u->free_bytes);
     } else if (may_check(d)) {
         submit(d, DB_MAINTENANCE_VACUUM);
@@ -162,7 +162,7 @@ void auto_maintenance_on_applied(struct database *d)
     const struct db_maintenance_counts *c = &d->request.apply.state.counters.vacuums;
 
     if (c->done > d->request.maintenance.vacuums)
-        env_log(d->env, "store", "database vacuumed in %llu ms",
+        env_log(d->env, "store", "%sdatabase vacuumed in %llu ms", d->label,
                 (unsigned long long)(c->last_ns / ENV_MS_NS));
     d->request.maintenance.vacuums = c->done;
 }

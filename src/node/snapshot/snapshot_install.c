@@ -72,7 +72,7 @@ static void notify_raft(struct database *d)
     d->events->captured(d);
     request_write_on_applied(d, NULL, 0);
     read_index_on_applied(d);
-    env_log(d->env, "snapshot", "installed the snapshot of index %llu",
+    env_log(d->env, "snapshot", "%sinstalled the snapshot of index %llu", d->label,
             (unsigned long long)install->index);
     d->events->repaired(d);
     install_over(d);
@@ -123,8 +123,8 @@ static void switched(struct snapshot_task *t)
 
     ASSERT(d->snapshot.install.step == INSTALL_SWITCH);
     if (d->snapshot.install.receive) { /* nothing has changed */
-        env_warn(d->env, "snapshot", "the received pages cannot be written in place: %s",
-                 t->why.text);
+        env_warn(d->env, "snapshot", "%sthe received pages cannot be written in place: %s",
+                 d->label, t->why.text);
         d->snapshot.receiver.needs_new_files = t->rc == ERR_BUSY;
         if (d->phase == NODE_OPEN)
             snapshot_tasks_submit(d, t, ENV_LANE_READ, t->rc == ERR_NOSPC ? discard_run : drop_run,
@@ -132,7 +132,7 @@ static void switched(struct snapshot_task *t)
         return;
     }
     if (t->rc && !database_slot_is_dropped(d->slot)) {
-        env_error(d->env, "snapshot", "%s", t->why.text);
+        env_error(d->env, "snapshot", "%s%s", d->label, t->why.text);
         env_halt(d->env, "the database cannot be opened from the snapshot that was received");
     }
     if (d->phase != NODE_OPEN)
@@ -265,8 +265,8 @@ void snapshot_install_progress(struct database *d)
     if (early && !late)
         env_warn(
             d->env, "snapshot",
-            "ignoring the snapshot of index %llu: its term is newer than the term of this node",
-            (unsigned long long)install->index);
+            "%signoring the snapshot of index %llu: its term is newer than the term of this node",
+            d->label, (unsigned long long)install->index);
     if ((install->receive && install->index == 0) || late || early || leads || stalled ||
         unverified)
         snapshot_tasks_submit(d, &install->task, ENV_LANE_READ, drop_run, dropped);
@@ -307,13 +307,14 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
     if (snapshot_tasks_decode_state(m->state, &install->conf_index, &install->conf, &db_state) ||
         (d->id == 0 ? install->conf.cluster_id != d->node->cluster_id
                     : install->conf_index != d->id)) {
-        env_warn(d->env, "snapshot", "the state beside a received snapshot is malformed");
+        env_warn(d->env, "snapshot", "%sthe state beside a received snapshot is malformed",
+                 d->label);
         install->index = 0;
     } else if (!has_checksums_of_log(receive, db_state)) {
         env_error(
             d->env, "snapshot",
-            "refusing the snapshot of index %llu: its pages do not have the checksums of the log",
-            (unsigned long long)install->index);
+            "%srefusing the snapshot of index %llu: its pages do not have the checksums of the log",
+            d->label, (unsigned long long)install->index);
         install->index = 0;
     }
     request_read_cancel_all(d, false);

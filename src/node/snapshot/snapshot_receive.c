@@ -102,7 +102,7 @@ static void receiver_end(struct database *d, const char *why)
 
     ASSERT(receiver->active);
     ASSERT(!receiver->over);
-    env_warn(d->env, "snapshot", "receiving a snapshot failed: %s", why);
+    env_warn(d->env, "snapshot", "%sreceiving a snapshot failed: %s", d->label, why);
     d->node->counters.snapshot_receive.failed++;
     env_timer_disarm(&receiver->timer);
     disconnect(d);
@@ -238,7 +238,7 @@ static void progress_log(struct database *d, const char *phase, uint64_t bytes)
     if (now_ns - receiver->logged_ns < LOG_MS * ENV_MS_NS)
         return;
     receiver->logged_ns = now_ns;
-    env_log(d->env, "snapshot", "%s: %llu MB so far", phase,
+    env_log(d->env, "snapshot", "%s%s: %llu MB so far", d->label, phase,
             (unsigned long long)(receiver->phase_bytes >> 20));
 }
 
@@ -417,7 +417,8 @@ void snapshot_receive_on_connect(struct database *d, peer_conn c)
         return;
     }
     if (receiver->transfer) {
-        env_log(d->env, "snapshot", "resuming the snapshot transfer at chunk %u", receiver->next);
+        env_log(d->env, "snapshot", "%sresuming the snapshot transfer at chunk %u", d->label,
+                receiver->next);
         PROBE(TRANSFER_RESUMED, true);
         d->node->counters.snapshot_receive.resumed++;
     }
@@ -472,7 +473,7 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
         snapshot_take_stalled(d) || receiver->task.queued ||
         env_now_ns(d->env) < receiver->not_before_ns)
         return;
-    env_log(d->env, "snapshot", "requesting a snapshot of index %llu or later",
+    env_log(d->env, "snapshot", "%srequesting a snapshot of index %llu or later", d->label,
             (unsigned long long)index);
     ASSERT(from != d->node->id);
     ASSERT(!receiver->receive);

@@ -111,7 +111,8 @@ void snapshot_send_refuse(struct node *n, peer_conn c, uint32_t stream, int rc, 
 static void sender_fail(struct snapshot_sender *sender, int rc, const char *text)
 {
     ASSERT(!sender->over);
-    env_warn(sender->task.database->env, "snapshot", "sending a snapshot failed: %s", text);
+    env_warn(sender->task.database->env, "snapshot", "%ssending a snapshot failed: %s",
+             sender->task.database->label, text);
     if (rc == ERR_CORRUPT)
         repair_on_damage(sender->task.database, text);
     sender->task.database->node->counters.snapshot_send.failed++;

@@ -165,7 +165,7 @@ static void log_failure(struct snapshot_take *take)
 
     ASSERT(take->journal == JOURNAL_NONE);
     ASSERT(take->task.rc != 0);
-    env_error(d->env, "snapshot", "%s", take->task.why.text);
+    env_error(d->env, "snapshot", "%s%s", d->label, take->task.why.text);
     take->obstacle = take->task.why;
     take->failed_ns = env_now_ns(d->env);
     if (take->task.rc == ERR_CORRUPT)
@@ -207,7 +207,7 @@ static void stall(struct snapshot_take *take, const struct err_text *obstacle)
 
     ASSERT(env_timer_armed(&take->retry));
     if (take->obstacle.text[0] == '\0')
-        env_warn(d->env, "snapshot", "waiting: %s", obstacle->text);
+        env_warn(d->env, "snapshot", "%swaiting: %s", d->label, obstacle->text);
     take->obstacle = *obstacle;
     d->node->counters.snapshots_asked_failed += take->manual.done != NULL;
     take->manual.started = false;

@@ -29,7 +29,7 @@ static void task_done(struct env_job *job)
     tasks->running = NULL;
     t->queued = false;
     if (t->rc == ERR_IO) {
-        env_error(d->env, "snapshot", "%s", t->why.text);
+        env_error(d->env, "snapshot", "%s%s", d->label, t->why.text);
         env_halt(
             d->env,
             "the stored snapshot of the database cannot be written or read: the machine failed");
@@ -236,7 +236,7 @@ static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why
                                 &d->snapshot.stored.why);
 
     if (rc)
-        env_error(d->env, "store", "%s", d->snapshot.stored.why.text);
+        env_error(d->env, "store", "%s%s", d->label, d->snapshot.stored.why.text);
     return rc ? err_set(why, rc, "%s", d->snapshot.stored.why.text) : 0;
 }
 
