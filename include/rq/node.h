@@ -620,8 +620,9 @@ struct node_counters {
         uint64_t stored_bytes; /* receiver: chunks, uncompressed and each only once */
         uint64_t in_place;     /* receiver: installs without new files */
     } snapshot_receive, snapshot_send;
-    uint64_t scrubbed_pages, scrub_passes,
-        scrub_damaged; /* pages of the stored snapshot; damaged ones */
+    struct {
+        uint64_t pages, passes, damaged;
+    } scrub; /* of stored snapshots */
     uint64_t repairs_begun, repairs, repaired_pages;
     struct db_query_counts queries; /* of read connections */
     struct node_writer_counters {   /* those of struct db_state, summed over all databases */

@@ -151,9 +151,9 @@ static void writer_counters_add(const struct database *d, struct node_writer_cou
 void node_counters_add(const struct database *d, struct node_counters *out)
 {
     writer_counters_add(d, &out->writers);
-    out->scrubbed_pages += d->snapshot.scrub.pages;
-    out->scrub_passes += d->snapshot.scrub.passes;
-    out->scrub_damaged += d->snapshot.scrub.damaged;
+    out->scrub.pages += d->snapshot.scrub.pages;
+    out->scrub.passes += d->snapshot.scrub.passes;
+    out->scrub.damaged += d->snapshot.scrub.damaged;
     for (uint32_t i = 0; i < d->node->config.reader_count; i++)
         counts_add(&out->queries, &d->request.readers[i].counts);
 }

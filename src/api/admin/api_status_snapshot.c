@@ -13,9 +13,9 @@ void api_status_snapshot(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_u64(repairs, "done", c.repairs);
     api_json_tree_u64(stored, "repaired_pages", c.repaired_pages);
     cJSON *scrub = api_json_tree_object(stored, "scrub");
-    api_json_tree_u64(scrub, "damaged", c.scrub_damaged);
-    api_json_tree_u64(scrub, "pages", c.scrubbed_pages);
-    api_json_tree_u64(scrub, "passes", c.scrub_passes);
+    api_json_tree_u64(scrub, "damaged", c.scrub.damaged);
+    api_json_tree_u64(scrub, "pages", c.scrub.pages);
+    api_json_tree_u64(scrub, "passes", c.scrub.passes);
     api_json_tree_bool(stored, "serving", !s->repair.held);
     api_json_tree_text(stored, "state", s->repair.state == NODE_WHOLE ? "whole" : "damaged");
     if (s->repair.text && s->repair.text[0])
