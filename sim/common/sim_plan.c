@@ -188,7 +188,7 @@ static void draw_node_leave(struct sim_plan *p)
         return;
     prng_init(&r, prng_mix(p->seed, 0x64657061U));
     p->family[SIM_FAMILY_MOVE] = prng_chance_ppm(&r, 400000);
-    p->family[SIM_FAMILY_REAP] = prng_chance_ppm(&r, 400000);
+    p->family[SIM_FAMILY_REAP] = prng_chance_ppm(&r, 550000);
     p->family[SIM_FAMILY_LEAVE] = prng_chance_ppm(&r, 300000);
     p->family[SIM_FAMILY_WIPE] = p->voter_count >= 3 && prng_chance_ppm(&r, 200000);
     p->family[SIM_FAMILY_REPLACE] = p->voter_count >= 3 && prng_chance_ppm(&r, 300000);

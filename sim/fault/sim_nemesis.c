@@ -534,6 +534,8 @@ static bool fault_draw(struct sim *s, struct sim_fault *f)
     if (count == 0)
         return false;
     f->at_ns += f->at_ns ? prng_range(r, every_ns / 10, 2 * every_ns) : every_ns;
+    if (s->nemesis->planned == 1 && f->family == SIM_FAMILY_REAP) /* it needs a stable leader */
+        f->at_ns += s->plan.fault_ns / 4;
     f->family = on[prng_below(r, count)];
     /* A seed has few injections, so a family that has not occurred yet is preferred. */
     for (int again = 0; again < 2 && s->result->families[f->family] > 0; again++)

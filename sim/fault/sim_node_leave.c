@@ -88,7 +88,7 @@ static void leave_reap(struct sim *s, struct sim_server *v)
     if (d->held || limit_ms == 0)
         return;
     d->held = v;
-    d->at_once = prng_chance_ppm(&d->rng, 600000);
+    d->at_once = prng_chance_ppm(&d->rng, 750000);
     d->until_ns =
         world_now_ns(s->world) +
         (d->at_once ? 4 * limit_ms : prng_range(&d->rng, limit_ms * 9 / 10, 2 * limit_ms)) *
