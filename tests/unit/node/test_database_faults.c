@@ -394,7 +394,7 @@ static void test_a_follower_does_not_store_far_more_than_it_applies(void **state
 static void test_a_member_catches_up_with_many_busy_databases(void **state)
 {
     enum { COUNT = 12 };
-    char names[COUNT][8];
+    char names[COUNT][16];
     int writes = 0;
 
     (void)state;
