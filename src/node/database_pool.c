@@ -94,7 +94,7 @@ static bool is_in_use(const struct database *d)
 static bool close_begin(struct database *d)
 {
     ASSERT(d->phase == NODE_OPEN);
-    writer_holder_expire(d);
+    (void)writer_holder_expire(d, LIMIT_TRANSACTION_MS);
     if (is_in_use(d) || auto_maintenance_before_close(d))
         return false;
     if (d->slot->unsaved_index || d->snapshot.take.step != SNAPSHOT_IDLE)
@@ -102,6 +102,24 @@ static bool close_begin(struct database *d)
     database_stop(d);
     database_pool_close_if_stopped(d);
     return true;
+}
+
+/* Open transactions keep all places. Those of the database that was idle longest end, like one that
+ * holds the writer while others wait. */
+static void place_reclaim(struct node *n)
+{
+    struct database_pool *p = &n->databases;
+
+    env_log_limited(
+        n->env, &p->log, ENV_LOG_WARN, "store",
+        "databases wait to be opened, because all %u open ones are in use: raise -db-max-open",
+        p->count);
+    for (struct list *l = p->by_use.next; l != &p->by_use; l = l->next) {
+        struct database *d = LIST_ENTRY(l, struct database, idle_link);
+        const bool had_snapshots = request_read_end_snapshots(d);
+        if (writer_holder_expire(d, 0) || had_snapshots)
+            return;
+    }
 }
 
 static void idle_close(struct node *n)
@@ -123,6 +141,12 @@ static void idle_close(struct node *n)
             now_ns - d->used_ns < disk_reserve_idle_ms(n) * ENV_MS_NS)
             break;
         freed += close_begin(d);
+    }
+    if (freed > 0 || waiting == 0 || needed < n->config.limits.open_databases) {
+        p->freed_ns = now_ns;
+    } else if (now_ns - p->freed_ns >= n->config.transaction.idle_ms * ENV_MS_NS) {
+        p->freed_ns = now_ns;
+        place_reclaim(n);
     }
 }
 

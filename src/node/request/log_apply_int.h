@@ -186,8 +186,9 @@ void writer_holder_begin(struct database *d, uint64_t transaction);
 void writer_holder_end(struct database *d); /* frees the lock */
 /* Sets `ending` if the transaction has made others wait for too long. */
 void writer_holder_check(struct database *d);
-/* The same for one that keeps its database from being closed, after the limit for any transaction. */
-void writer_holder_expire(struct database *d);
+/* The same for one that keeps its database open, after so long without a request. Returns true if a
+ * transaction is ending. */
+bool writer_holder_expire(struct database *d, uint64_t idle_ms);
 
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 

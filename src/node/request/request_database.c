@@ -89,6 +89,8 @@ bool request_database_bind(struct request_pending *req, bool writes)
     } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] &&
                (f->kind != WIRE_LOAD || f->database_id == 0)) {
         request_pending_fail(req, ERR_NOT_READY, "the database is still being created");
+    } else if (record->database.id > n->routed_index && record->database.local.stored_index == 0) {
+        read_index_wait_routed(req, record->database.id); /* it is not fetched yet */
     } else {
         return record_bind(req, record, writes);
     }

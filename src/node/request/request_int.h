@@ -296,6 +296,8 @@ void request_read_resume(struct database *d); /* it allows USE_READ_START again 
 void request_read_step(struct request_pending *req);
 /* Replies with rc, why and out of a read that has ended. */
 void request_read_reply(struct request_pending *req);
+/* Ends the read transactions that are between two requests. Returns false if there is none. */
+bool request_read_end_snapshots(struct database *d);
 void request_read_next_part(struct request_pending *req);
 /* The database is being replaced: fails paused queries, and optionally interrupts running ones. */
 void request_read_cancel_all(struct database *d, bool running);

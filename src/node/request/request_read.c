@@ -497,6 +497,22 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
         request_pending_discard(req);
 }
 
+bool request_read_end_snapshots(struct database *d)
+{
+    const struct list *paused = &d->node->request.paused;
+    bool found = false;
+
+    for (struct list *l = paused->next, *next; l != paused; l = next) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        next = l->next;
+        if (req->database == d && req->args.f.step) {
+            found = true;
+            request_pending_discard(req);
+        }
+    }
+    return found;
+}
+
 void request_read_close_connections(struct database *d)
 {
     ASSERT(d->request.readers_busy == 0);

@@ -153,13 +153,14 @@ void writer_holder_check(struct database *d)
     unreachable_waiters_fail(d);
 }
 
-void writer_holder_expire(struct database *d)
+bool writer_holder_expire(struct database *d, uint64_t idle_ms)
 {
     const struct writer_holder *holder = &d->request.holder;
 
     if (holder->transaction && !holder->ending && d->users == 0 &&
-        env_now_ns(d->env) - holder->idle_ns >= LIMIT_TRANSACTION_MS * ENV_MS_NS)
+        env_now_ns(d->env) - holder->idle_ns >= idle_ms * ENV_MS_NS)
         ending_set(d, unknown_text);
+    return holder->ending != NULL;
 }
 
 static void timer_fired(struct env_timer *t)

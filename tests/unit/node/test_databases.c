@@ -7,6 +7,8 @@ static bool on_disk;
 static void configure(struct node_config *c)
 {
     c->limits.open_databases = 2;
+    c->reader_count = 16;
+    c->reader_jobs = 2;
     c->limits.database_idle_ms = 20000;
     c->segment_bytes = 64 * 1024;
 }
@@ -74,6 +76,42 @@ static void test_closed_databases_keep_their_rows(void **state)
     assert_int_equal(t.c.node->counters.databases.opened, 0);
     expect_rows("one", 5);
     expect_rows("three", 3);
+}
+
+static void test_transactions_do_not_keep_all_places(void **state)
+{
+    (void)state;
+    create("three", 3);
+    for (int writes = 0; writes < 2; writes++) {
+        struct call one = {.database = "one",
+                           .step = writes ? WIRE_STEP_BEGIN : WIRE_STEP_SNAPSHOT,
+                           .transaction = 1},
+                    two = one;
+        two.database = "two";
+        two.transaction = 2;
+        submit(&one, &t.a, "SELECT 1");
+        assert_int_equal(await(&one), 0);
+        submit(&two, &t.a, "SELECT 1");
+        assert_int_equal(await(&two), 0);
+        assert_int_equal(rows_of(&t.a, "three"), 3);
+        one.step = two.step = writes ? WIRE_STEP_CONTINUE : WIRE_STEP_READ;
+        submit(&one, &t.a, "SELECT 1");
+        assert_int_equal(await(&one), ERR_ABORTED);
+        submit(&two, &t.a, "SELECT 1");
+        assert_int_equal(await(&two), 0);
+    }
+}
+
+static void test_a_database_is_not_empty_before_it_is_fetched(void **state)
+{
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    create("new", 3);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && t.c.node->catalog.count == 3);
+    assert_int_equal(rows_of(&t.c, "new"), 3);
 }
 
 static void test_the_log_keeps_what_a_database_has_not_saved(void **state)
@@ -162,6 +200,8 @@ int main(void)
         T(test_a_long_write_delays_no_other_database),
         T(test_one_database_cannot_have_all_pending_requests),
         T(test_closed_databases_keep_their_rows),
+        T(test_transactions_do_not_keep_all_places),
+        T(test_a_database_is_not_empty_before_it_is_fetched),
         T(test_the_log_keeps_what_a_database_has_not_saved),
         T(test_a_member_gets_only_the_changed_databases),
         T(test_a_catch_up_survives_power_failures),
