@@ -85,6 +85,9 @@ static void entry_route(struct node *n, uint64_t index, struct log_entry *e)
     /* A strong read must neither open its database on every node nor make it need a snapshot. */
     const bool only_reads = id != 0 && wire_cmd_kind_of(payload) == WIRE_CMD_QUERY;
 
+    /* One unsaved change of a database that stays open keeps these entries in the log too. */
+    if ((id == 0 || only_reads) && !list_empty(&n->request.route.slots))
+        n->request.route.bytes += e->len;
     if (id == 0 && index > n->default_db->applied_index)
         database_slot_push(n->default_db->slot, index, e->term, e);
     else if (id != 0 && !only_reads)

@@ -4,7 +4,7 @@
  * The stored catalog has a *saved index*: the snapshots of the databases other than `default` contain
  * all their entries up to it. The log is never compacted beyond it, and a start routes the entries
  * after it again. A database takes a snapshot for its own reasons, or before it is closed. Only when
- * their entries fill much of the log are all made to take one. The files of a dropped database are
+ * they keep much of the log from deletion are all made to take one. The files of a dropped database are
  * removed after a catalog without it is durable. */
 #include "node_int.h"
 

@@ -126,6 +126,19 @@ static void test_the_log_keeps_what_a_database_has_not_saved(void **state)
     expect_rows("two", 2);
 }
 
+static void test_an_open_database_does_not_keep_the_entries_of_default(void **state)
+{
+    const uint64_t index = t.a.node->routed_index;
+
+    (void)state;
+    t.a.node->config.snapshot.entries = 2;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->request.route.bytes + 100000;
+    for (int i = 0; i < 20; i++, run_ms(200))
+        execute("INSERT INTO t(x) VALUES(randomblob(30000))");
+    assert_int_equal(t.a.node->counters.databases.closed, 0);
+    assert_true(node_saved_index(t.a.node) > index);
+}
+
 static void test_a_member_gets_only_the_changed_databases(void **state)
 {
     (void)state;
@@ -203,6 +216,7 @@ int main(void)
         T(test_transactions_do_not_keep_all_places),
         T(test_a_database_is_not_empty_before_it_is_fetched),
         T(test_the_log_keeps_what_a_database_has_not_saved),
+        T(test_an_open_database_does_not_keep_the_entries_of_default),
         T(test_a_member_gets_only_the_changed_databases),
         T(test_a_catch_up_survives_power_failures),
     };
