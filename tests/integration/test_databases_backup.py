@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 
+import pytest
 from harness import eventually, stores, wait_leader
 
 ARCHIVE = {"archive": True, "archive_interval": "50ms", "archive_retention": "1h", "archive_snapshot_interval": "1h"}
@@ -96,6 +97,81 @@ def test_a_failure_is_reported_and_default_is_still_uploaded(cluster):
     index = write(node, "default", "x")
     eventually(lambda: node.status()["auto_backups"]["last_index"] == str(index), node.tail, 60)
     assert node.status()["auto_backups"]["last_error"] and "failed to upload" in node.log()
+
+
+def lose_files(node, names, flags):
+    """Restarts the node without the files of these databases. Returns a function that puts them back."""
+    folders = [os.path.join(node.folder, "databases", f"{int(call(node, 'GET', '/' + name).json()['id']):016x}") for name in names]
+
+    def restart(source, target):
+        node.kill()
+        for folder in folders:
+            shutil.rmtree(folder + target, ignore_errors=True)
+            os.rename(folder + source, folder + target)
+        node.start().wait_ready()
+
+    assert node.request("POST", "/snapshot").status == 200
+    node.flags = flags
+    restart("", ".lost")
+    return lambda: restart(".lost", "")
+
+
+def rounds_fail(node, text):
+    before = node.log().count(text)
+    eventually(lambda: node.log().count(text) >= before + 2, node.tail, 60)
+
+
+@pytest.mark.parametrize("timestamp", [False, True])
+def test_a_damaged_database_does_not_stop_the_backup_of_others(cluster, timestamp):
+    def restored(name):
+        newest = max(glob.glob(os.path.join(cluster.root, "store", "*db")))
+        return cluster.start(name, flags=["-auto-restore", configure(cluster, os.path.basename(newest))])
+
+    flags = ["-auto-backup", configure(cluster, timestamp=timestamp)]
+    node = cluster.start("n", flags=flags)
+    populate(node)
+    backed_up(node)
+    node.kill()
+    node.flags = []
+    node.start().wait_ready()
+    write(node, "c", "later")
+    expected = state(node)
+    del expected["empty"]
+    write(node, "a", "later")
+    write(node, "empty", "first")
+    put_back = lose_files(node, ["a", "empty"], flags)
+    rounds_fail(node, "failed to upload")
+    assert "the database" in node.status()["auto_backups"]["last_error"]
+    node.kill()
+    new = restored("new")
+    assert state(new) == expected
+    assert "the database a is restored from an older" in new.log() and "the database empty is not restored" in new.log()
+    put_back()
+    backed_up(node)
+    assert state(restored("complete")) == state(node)
+
+
+def test_failed_rounds_of_the_archive_add_no_images(cluster):
+    node = cluster.start("n")
+    populate(node)
+    lose_files(node, ["b"], ["-auto-backup", configure(cluster, interval="1h", **ARCHIVE)])
+    rounds_fail(node, "the database b: cannot read")
+    before = objects(cluster, "*.image")
+    write(node, "a", "later")
+    rounds_fail(node, "the database b: cannot read")
+    assert objects(cluster, "*.image") == before
+    call(node, "DELETE", "/b")
+    archived(node)
+    assert state(cluster.start("new", flags=["-auto-restore", node.flags[1], "-restore-to", "latest"])) == state(node)
+
+
+def test_a_copy_of_only_the_backup_object_causes_a_warning(cluster):
+    node = cluster.start("n", flags=["-auto-backup", configure(cluster)])
+    populate(node)
+    backed_up(node)
+    shutil.copyfile(os.path.join(cluster.root, "store", "db"), os.path.join(cluster.root, "store", "copy"))
+    new = cluster.start("new", flags=["-auto-restore", configure(cluster, "copy")])
+    assert list(state(new)) == ["default"] and 'only "default" is restored' in new.log()
 
 
 def test_backups_with_times(cluster):

@@ -79,6 +79,7 @@ struct backup_others {
     struct archive_databases *copier;    /* NULL: not needed yet */
     uint64_t first_index;                /* of the catalog, at the last check */
     uint64_t wanted_index, stored_index; /* of the last round; of the last successful one */
+    uint64_t listed_index; /* of the last round with a manifest, which may lack some changes */
 };
 
 struct auto_backup {
@@ -489,7 +490,7 @@ static void source_note(struct auto_backup *b)
                                 .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
     memcpy(s->former, position.former, sizeof(s->former));
     /* With times in the names, a restore finds each state of the others by an object of its own. */
-    const uint64_t others = b->settings.timestamp ? b->others.stored_index : b->others.first_index;
+    const uint64_t others = b->settings.timestamp ? b->others.listed_index : b->others.first_index;
     s->index = others > s->index ? others : s->index;
     s->mark = objstore_mark_of(status.cluster_id, s->index, age_keys_tag(&b->settings.recipients));
     if (b->others.first_index != 0)
@@ -519,6 +520,10 @@ static void others_done(void *ctx, int rc, const char *why)
 {
     struct auto_backup *b = ctx;
 
+    if (rc == 0 && b->settings.timestamp && b->others.listed_index == b->others.wanted_index)
+        b->last_term = 0; /* the time of the last object selects an incomplete manifest */
+    if (rc == 0 || rc == ERR_NOT_READY)
+        b->others.listed_index = b->others.wanted_index;
     if (rc == 0) {
         b->others.stored_index = b->others.wanted_index;
     } else if (rc != ERR_NOT_LEADER) {

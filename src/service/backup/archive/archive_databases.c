@@ -6,7 +6,10 @@
  * A manifest is stored only after an image of each of its databases, so a failed round leaves the
  * previous one intact, and the next round continues its work. The catalog tells which stored images
  * are current, so an unchanged database is not opened. Only names are read: a leader may have no
- * key to decrypt objects. */
+ * key to decrypt objects.
+ *
+ * The periodic backup has no log, so it does not wait for a database that this node cannot read: its
+ * manifest says that this one is out of date, and the round ends with an error. */
 #include "archive_int.h"
 
 #include <rq/node.h>
@@ -29,6 +32,12 @@ struct archive_databases {
     struct archive_object manifest; /* last: UINT64_MAX until all images are stored */
     bool is_current;                /* the store has a sufficient manifest */
     size_t at;                      /* the next record of the catalog, then the next object */
+    struct wire_database *record;   /* of the current image */
+    /* Rounds begin with the database that has failed. Otherwise each attempt would add images of
+     * those before it, which nothing removes. */
+    uint64_t failed_id;
+    struct err_text unread; /* about the first database that this round has skipped */
+    bool is_partial;        /* the newest manifest may be of such a round */
 };
 
 static const struct wire_database *record_of(const struct catalog *c, uint64_t id)
@@ -72,7 +81,8 @@ static int list_run(void *ctx)
     for (size_t i = 0; i < d->objects.count; i++) {
         const struct archive_object *o = &d->objects.at[i];
         if (is_own(d, o, ARCHIVE_MANIFEST))
-            d->is_current = o->base >= d->wanted_index && o->keys == d->manifest.keys;
+            d->is_current =
+                !d->is_partial && o->base >= d->wanted_index && o->keys == d->manifest.keys;
     }
     return 0;
 }
@@ -156,9 +166,11 @@ static void round_free(struct archive_databases *d)
 static void round_end(void *ctx)
 {
     struct archive_databases *d = ctx;
-    const int rc =
-        archive_still_leads(d->config.node, d->position.term) ? d->task.rc : ERR_NOT_LEADER;
+    int rc = archive_still_leads(d->config.node, d->position.term) ? d->task.rc : ERR_NOT_LEADER;
 
+    if (rc == 0 && d->unread.text[0])
+        rc = err_set(&d->task.why, ERR_NOT_READY, "%s", d->unread.text);
+    d->is_partial &= rc != 0;
     round_free(d);
     d->config.done(d->config.ctx, rc, text_or(d->task.why.text, err_text_of(rc)));
 }
@@ -212,13 +224,15 @@ static void manifest_upload(void *ctx)
 static void image_next(void *ctx)
 {
     struct archive_databases *d = ctx;
+    const size_t first = catalog_seek_id(&d->catalog, d->failed_id);
 
     for (size_t count = 0; d->at < d->catalog.count && count < STEP_RECORDS; count++) {
-        const struct wire_database *r = &d->catalog.by_id[d->at++]->database;
+        struct wire_database *r = &d->catalog.by_id[(first + d->at++) % d->catalog.count]->database;
         const struct archive_object *image =
             archive_catalog_image(&d->objects, &d->manifest, r->id);
         if (r->last_index > (image ? image->last : 0) &&
             !(d->config.for_backup && r->settings[WIRE_DATABASE_INCOMPLETE])) {
+            d->record = r;
             object_upload(d, ARCHIVE_IMAGE, r->id, r->last_index);
             return;
         }
@@ -229,12 +243,26 @@ static void image_next(void *ctx)
         env_task_run(&d->task, ENV_LANE_READ, encode_run, manifest_upload);
 }
 
+/* Returns false if its only images have former keys: they need the previous manifest. */
+static bool record_skip(struct archive_databases *d, struct wire_database *r)
+{
+    const struct archive_object *image = archive_catalog_image(&d->objects, &d->manifest, r->id);
+
+    for (size_t i = 0; !image && i < d->objects.count; i++)
+        if (is_own(d, &d->objects.at[i], ARCHIVE_IMAGE) && d->objects.at[i].base == r->id)
+            return false;
+    r->local.stored_index = image ? image->last : ARCHIVE_NO_IMAGE;
+    d->is_partial = true;
+    if (d->unread.text[0] == '\0')
+        (void)err_set(&d->unread, 0, "the database %s: %.400s", r->name, d->upload.why.text);
+    return true;
+}
+
 static void uploaded(void *ctx)
 {
     struct archive_databases *d = ctx;
     const struct archive_upload *u = &d->upload;
-    struct wire_database *r =
-        u->object.kind == ARCHIVE_IMAGE ? &d->catalog.by_id[d->at - 1]->database : NULL;
+    struct wire_database *r = u->object.kind == ARCHIVE_IMAGE ? d->record : NULL;
 
     if (u->outcome == ARCHIVE_STORED) {
         (r ? image_next : marker_next)(d);
@@ -242,7 +270,11 @@ static void uploaded(void *ctx)
         /* It was dropped during the round. A replay of the catalog still needs its record. */
         r->settings[WIRE_DATABASE_INCOMPLETE] = 1;
         image_next(d);
+    } else if (r && d->config.for_backup && u->outcome == ARCHIVE_FAILED && !u->was_read &&
+               record_skip(d, r)) {
+        image_next(d);
     } else {
+        d->failed_id = r ? r->id : 0;
         d->task.rc =
             err_set(&d->task.why, ERR_IO, "%s%s: %.400s",
                     r ? "the database " : "the list of databases", r ? r->name : "", u->why.text);
@@ -267,6 +299,7 @@ void archive_databases_begin(struct archive_databases *d, uint64_t index)
 {
     d->position = node_export_position(d->config.node);
     d->wanted_index = index;
+    d->unread.text[0] = '\0';
     (void)!catalog_encode(node_catalog(d->config.node), 0, &d->encoded); /* list_run reports it */
     env_task_run(&d->task, ENV_LANE_READ, list_run, listed);
 }

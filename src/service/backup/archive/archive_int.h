@@ -160,6 +160,7 @@ struct archive_upload {
     enum { ARCHIVE_UPLOAD_IDLE, ARCHIVE_UPLOAD_READING, ARCHIVE_UPLOAD_SENDING } step;
     struct archive_object object; /* final from SENDING on */
     enum archive_outcome outcome;
+    bool was_read; /* completely, so a failure is that of the store */
     struct err_text why;
 
     /* Private. */
@@ -190,6 +191,10 @@ bool archive_still_leads(const struct node *n, uint64_t term);
 uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
 /* ---- archive_databases.c: LOOP --------------------------------------------------------------- */
+
+/* In a record of a manifest, a local.stored_index other than 0 says that the database could not be
+ * read. It is the index of an older image, or: */
+enum { ARCHIVE_NO_IMAGE = 1 };
 
 /* After a successful round: restores need the entries after this index; 0: all of these databases. */
 uint64_t archive_databases_oldest(const struct archive_databases *d);

@@ -82,7 +82,7 @@ static int manifest_read(struct restore *r)
     if (!s->manifest)
         return rc;
     rc = archive_restore_read(r, s->manifest, manifest_part, &unused);
-    if (rc == 0 && (catalog_merge(&s->before, buf_slice(&s->encoded), false) ||
+    if (rc == 0 && (catalog_merge(&s->before, buf_slice(&s->encoded), true) ||
                     catalog_merge(s->catalog, buf_slice(&s->encoded), false) ||
                     s->before.index != s->manifest->base))
         rc = ERR_CORRUPT;
@@ -217,6 +217,23 @@ static int database_rebuild(struct restore *r, const struct wire_database *d)
 
 /* ---- all of them ----------------------------------------------------------------------------- */
 
+/* The leader could not read these databases, and has reported that in each interval. */
+static void outdated_report(struct restore *r)
+{
+    struct restore_others *s = r->others;
+
+    for (uint32_t i = 0; i < s->before.count; i++) {
+        struct wire_database *d = &s->before.by_id[i]->database;
+        if (d->local.stored_index == 0)
+            continue;
+        const bool is_absent = d->local.stored_index == ARCHIVE_NO_IMAGE;
+        env_error(r->env, "archive", "the database %s is %s: it could not be read for this backup",
+                  d->name, is_absent ? "not restored" : "restored from an older copy");
+        d->last_index = d->local.stored_index;
+        s->catalog->by_id[i]->database.settings[WIRE_DATABASE_INCOMPLETE] = is_absent;
+    }
+}
+
 static int catalog_of_backup(struct restore *r)
 {
     char time[ARCHIVE_TIME_MAX];
@@ -226,11 +243,17 @@ static int catalog_of_backup(struct restore *r)
     if (m) {
         env_log(r->env, "archive", "the other databases are those of cluster %016" PRIx64 " at %s",
                 m->cluster_id, archive_time_text(m->ms, time));
+        if (rc == 0)
+            outdated_report(r);
     } else if (r->config->may_be_absent) {
         if (rc != 0)
             env_warn(r->env, "archive",
                      "cannot tell if the backup has other databases than \"default\": %s",
                      r->why->text);
+        else if (r->config->others)
+            env_warn(r->env, "archive",
+                     "only \"default\" is restored: if the cluster had other databases, copy the "
+                     "folder .archive with the backup and restore again");
         return 0;
     } else if (rc == 0) {
         return err_set(

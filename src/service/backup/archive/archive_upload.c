@@ -83,6 +83,7 @@ static void dropped(void *ctx)
 static void end(struct archive_upload *u, enum archive_outcome outcome)
 {
     u->outcome = outcome;
+    u->was_read = u->step == ARCHIVE_UPLOAD_SENDING;
     env_task_run(&u->task, ENV_LANE_READ, drop_run, dropped);
 }
 
