@@ -174,6 +174,21 @@ def test_a_copy_of_only_the_backup_object_causes_a_warning(cluster):
     assert list(state(new)) == ["default"] and 'only "default" is restored' in new.log()
 
 
+def test_a_restore_uses_the_successor_of_a_removed_image(cluster):
+    """A running cluster can replace an image after the restore has read the manifest."""
+    path = configure(cluster)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    populate(node)
+    backed_up(node)
+    manifest, = objects(cluster, "*manifest")
+    saved = shutil.copy(manifest, cluster.root)
+    write(node, "b", "later")
+    backed_up(node)
+    os.remove(*objects(cluster, "*manifest"))
+    os.rename(saved, manifest)
+    assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)
+
+
 def test_backups_with_times(cluster):
     node = cluster.start("n", flags=["-auto-backup", configure(cluster, timestamp=True)])
     populate(node)

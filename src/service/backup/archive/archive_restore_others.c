@@ -11,6 +11,7 @@
 
 struct restore_others {
     struct archive_catalog objects;
+    struct archive_catalog later;          /* listed after an image was missing */
     const struct archive_object *manifest; /* NULL: the replay begins with an empty catalog */
     struct buf encoded;
     struct catalog before;   /* of the manifest */
@@ -194,6 +195,27 @@ static int entries_apply(struct restore *r, uint64_t id)
     return rc ? rc : env_file_truncate(r->others->file, 0);
 }
 
+/* A cluster that still runs removes an image of its backup when it has stored a newer one. */
+static int successor_open(struct restore *r, uint64_t id, uint64_t least_index)
+{
+    enum { ATTEMPTS = 4 };
+    struct restore_others *s = r->others;
+    struct archive_object newest = *s->manifest;
+    struct err_text unused; /* the missing image stays the reason */
+    int rc = ERR_NOT_FOUND;
+
+    newest.last = UINT64_MAX;
+    s->later.set = ARCHIVE_SET_BACKUP;
+    for (int i = 0; rc == ERR_NOT_FOUND && i < ATTEMPTS; i++) {
+        if (i > 0 && archive_catalog_list(&s->later, r->config->store, r->config->cancel, &unused))
+            break;
+        const struct archive_object *image = archive_catalog_image(&s->later, &newest, id);
+        if (image && image->last >= least_index)
+            rc = archive_restore_open(r, id, image);
+    }
+    return rc;
+}
+
 static int database_rebuild(struct restore *r, const struct wire_database *d)
 {
     const struct restore_others *s = r->others;
@@ -209,6 +231,8 @@ static int database_rebuild(struct restore *r, const struct wire_database *d)
     int rc = before && before->database.last_index > (image ? image->last : 0)
                  ? err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store")
                  : archive_restore_open(r, d->id, image);
+    if (rc == ERR_NOT_FOUND && before && s->objects.set == ARCHIVE_SET_BACKUP && c->backup_ms == 0)
+        rc = successor_open(r, d->id, before->database.last_index);
     rc = rc ? rc : entries_apply(r, d->id);
     rc = rc ? rc : archive_db_save(&r->db, r->env, s->only_id ? c->path : path, c->cancel, r->why);
     (void)snprintf(r->name, sizeof(r->name), "the database %s", d->name);
@@ -328,6 +352,7 @@ int archive_restore_others(struct restore *r)
     catalog_fini(&s.before);
     catalog_fini(&own);
     mem_free(s.objects.at);
+    mem_free(s.later.at);
     r->others = NULL;
     return rc;
 }
