@@ -220,8 +220,9 @@ def test_nothing_reaches_a_new_database_with_the_same_name(nodes, how, at):
         assert socket.hello().run(INSERT) == socket.run("SELECT v FROM t") == "NO_DATABASE"
     for path, body in (new, [INSERT]), (reading, ["SELECT v FROM t"]), (writing + "/commit", None):
         refused(node.request("POST", path, body), 409, "dropped or renamed")
-    for baton in batons:
-        refused(pipeline(node, name, baton, INSERT, "COMMIT"), 200, "dropped or renamed")
+    assert values(node, name) == [name]  # the node has the new catalog now
+    for baton, status in zip(batons, (404, 200)):
+        refused(pipeline(node, name, baton, INSERT, "COMMIT"), status, "dropped or renamed")
     assert values(node, name) == [name]
     if how == "rename":  # its writer is free
         assert "error" not in node.request("POST", f"/databases/{name}-old/db/execute", ["INSERT INTO t VALUES(2)"]).text

@@ -7,7 +7,7 @@
  *   unless its database is `default`, also the id of that and a hash of its name
  *
  * Such a stream never expires, and continues on any node. A client that alters its baton gains
- * nothing that it could not set with SQL. */
+ * nothing that it could not set with SQL: the id is compared with that of the named database. */
 #include "api_hrana.h"
 
 #include <rq/util/hex.h>
@@ -173,6 +173,20 @@ static void task_start(struct api_request *r, struct api_hrana_task *task)
     api_hrana_start(r, task);
 }
 
+/* Returns true if the baton has an id that this node does not know under the name. Limits are counted by
+ * id, so it must not be used unchecked. */
+static bool id_is_doubtful(struct api_request *r, struct slice baton)
+{
+    const struct node *n = r->conn->api->node;
+    struct wire_session session;
+    bool elsewhere;
+
+    if (r->database.len == 0 || !session_parse(r, baton, &session, &elsewhere) || elsewhere)
+        return false;
+    const struct catalog_record *record = n ? catalog_find(node_catalog(n), r->database) : NULL;
+    return !record || record->database.id != r->database_id;
+}
+
 /* A follower must ask the leader for it, which a stream with only one statement can omit. */
 static bool needs_database_id(const struct api_request *r, const struct api_hrana_task *task)
 {
@@ -187,6 +201,7 @@ static bool needs_database_id(const struct api_request *r, const struct api_hran
 struct binding {
     struct api_op op; /* must be the first field */
     struct api_hrana_task task;
+    uint64_t claimed_id; /* by the baton */
 };
 
 static void binding_free(struct api_op *op)
@@ -205,6 +220,16 @@ static void bound(struct api_request *r, const struct node_answer *a)
     else
         task_start(r, &b->task);
     mem_free(b);
+}
+
+static void id_compare(struct api_request *r, const struct node_answer *a)
+{
+    const struct binding *b = LIST_ENTRY(r->op, struct binding, op);
+    const struct node_answer gone = {.rc = ERR_NO_DATABASE,
+                                     .text = "the database of this stream was dropped or renamed"};
+
+    bound(r,
+          a->rc == ERR_NO_DATABASE || (a->rc == 0 && a->database_id != b->claimed_id) ? &gone : a);
 }
 
 struct parsing {
@@ -230,7 +255,8 @@ static void parsed(struct api_request *r, void *state)
         refuse(r, p->rc == ERR_INVALID ? 400 : 503, &e);
         return;
     }
-    if (!needs_database_id(r, &p->task)) {
+    const bool doubtful = id_is_doubtful(r, p->task.body.baton);
+    if (!doubtful && !needs_database_id(r, &p->task)) {
         task_start(r, &p->task);
         return;
     }
@@ -239,7 +265,12 @@ static void parsed(struct api_request *r, void *state)
         return;
     b->op.disconnected = binding_free;
     b->task = p->task;
-    api_choice_prepare(r, true, bound);
+    b->claimed_id = r->database_id;
+    r->database_id = 0;
+    if (doubtful)
+        api_database_find_at(r, WIRE_LEVEL_WEAK, id_compare);
+    else
+        api_choice_prepare(r, true, bound);
 }
 
 static void start(struct api_request *r, enum hrana_form form)
