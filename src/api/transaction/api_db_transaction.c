@@ -36,7 +36,8 @@ static int target_parse(const struct api_request *r, struct target *t, struct er
 {
     const size_t start = sizeof(path_start) - 1;
     const struct slice rest = slice_of(r->path.data + start, r->path.len - start);
-    size_t len = rest.len < API_BATON_MAX ? rest.len : API_BATON_MAX;
+    const uint8_t *slash = rest.len > 0 ? memchr(rest.data + 1, '/', rest.len - 1) : NULL;
+    const size_t len = slash ? (size_t)(slash - rest.data) : rest.len;
     const struct slice action = slice_of(rest.data + len, rest.len - len);
     bool removes = r->message->method == HTTP_METHOD_DELETE;
 

@@ -10,8 +10,8 @@
  *   0                   8                      12     16
  *   | node_http_address  | start of the process | slot | secret |
  *
- * In the baton of a fixed stream, the last ten digits are the applied index at its start, and the
- * six before them tell its database.
+ * In the baton of a fixed stream, the last ten of them are the applied index at its start. Unless
+ * its database is `default`, six more digits follow and tell which it is.
  *
  * LOOP thread. */
 #include "api_stream.h"
@@ -22,7 +22,7 @@
 #include <rq/util/text.h>
 #include <stdio.h>
 
-enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_DATABASE = 24, AT_INDEX = 30 };
+enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_INDEX = 30, AT_DATABASE = 40 };
 _Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
 
 struct api_streams {
@@ -169,14 +169,16 @@ static uint32_t database_digits(uint64_t id)
 /* A lower index is also correct. */
 static void baton_index_set(struct api_stream *s)
 {
-    const uint64_t max = (UINT64_C(1) << 4 * (API_BATON_MAX - 1 - AT_INDEX)) - 1;
+    const uint64_t max = (UINT64_C(1) << 4 * (AT_DATABASE - AT_INDEX)) - 1;
     struct node_status status;
 
     api_node_status(s->all->api, &status);
     const uint64_t index = s->database_id ? status.commit_index : status.applied_index;
-    (void)snprintf(s->baton + AT_DATABASE, API_BATON_MAX - AT_DATABASE, "%06x%010llx",
-                   database_digits(s->database_id) & 0xffffff,
+    (void)snprintf(s->baton + AT_INDEX, API_BATON_MAX - AT_INDEX, "%010llx",
                    (unsigned long long)(index < max ? index : max));
+    if (s->database_id)
+        (void)snprintf(s->baton + AT_DATABASE, API_BATON_MAX - AT_DATABASE, "%06x",
+                       database_digits(s->database_id) & 0xffffff);
 }
 
 /* Idle streams without a transaction make room for new ones, so they are no reason to refuse. But a
@@ -271,10 +273,10 @@ void api_stream_keep(struct api_stream *s)
         env_timer_arm(&all->timer, deadline_ns(s) > s->idle_ns ? deadline_ns(s) - s->idle_ns : 0);
 }
 
-/* Compares in constant time. */
+/* Compares in constant time. given: valid. */
 static bool baton_equal(struct slice given, const char *baton)
 {
-    uint8_t differs = 0;
+    uint8_t differs = (uint8_t)baton[given.len];
 
     for (size_t i = 0; i < given.len; i++)
         differs |= (uint8_t)(given.data[i] ^ (uint8_t)baton[i]);
@@ -287,7 +289,7 @@ static bool baton_valid(struct slice baton)
         if ((baton.data[i] < '0' || baton.data[i] > '9') &&
             (baton.data[i] < 'a' || baton.data[i] > 'f'))
             return false;
-    return baton.len == API_BATON_MAX - 1;
+    return baton.len == AT_DATABASE || baton.len == API_BATON_MAX - 1;
 }
 
 static uint64_t baton_field(struct slice baton, size_t from, size_t to)
@@ -316,13 +318,14 @@ uint64_t api_baton_transaction(const struct api_request *r, struct slice baton)
 
 uint64_t api_baton_begin_index(struct slice baton)
 {
-    return baton_valid(baton) ? baton_field(baton, AT_INDEX, baton.len) : 0;
+    return baton_valid(baton) ? baton_field(baton, AT_INDEX, AT_DATABASE) : 0;
 }
 
 bool api_baton_has_database(struct slice baton, uint64_t database_id)
 {
     return baton_valid(baton) &&
-           baton_field(baton, AT_DATABASE, AT_INDEX) == database_digits(database_id);
+           (baton.len > AT_DATABASE ? baton_field(baton, AT_DATABASE, baton.len) : 0) ==
+               database_digits(database_id);
 }
 
 static struct api_stream *stream_of_baton(struct api *a, struct slice baton)

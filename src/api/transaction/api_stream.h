@@ -5,7 +5,7 @@
 
 #include "api_transaction.h"
 
-enum { API_BATON_MAX = 40 + 1 };
+enum { API_BATON_MAX = 46 + 1 };
 
 struct api_stored {
     int32_t id;
