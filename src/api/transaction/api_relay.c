@@ -85,6 +85,7 @@ void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *fai
     int rc = request_encode(r, &payload);
     /* The other node has shorter limits for its work, and a lost connection ends the wait. */
     const struct node_request request = {.f = {.kind = WIRE_HTTP,
+                                               .database = r->database,
                                                .timeout_ms = LIMIT_WRITE_QUEUED_MS,
                                                .payload = buf_slice(&payload)},
                                          .address = address};

@@ -228,6 +228,32 @@ bool api_stream_may_begin(const struct api_stream *s)
     return (max == 0 || own < max) && catalog_share_allows(own, open, 1, a->transactions.open_max);
 }
 
+/* total: the sum of bytes_of for all streams. */
+static bool exceeds_share(const struct api_streams *all, uint64_t database_id,
+                          size_t (*bytes_of)(const struct api_stream *s), size_t total, size_t more,
+                          size_t max)
+{
+    size_t own = 0;
+
+    if (!api_has_databases(all->api) || catalog_share_allows(total, total, more, max))
+        return false;
+    for (uint32_t i = 0; i < all->cap; i++)
+        if (all->slots[i] && all->slots[i]->database_id == database_id)
+            own += bytes_of(all->slots[i]);
+    return !catalog_share_allows(own, total, more, max);
+}
+
+static size_t read_bytes_of(const struct api_stream *s)
+{
+    return s->transaction ? buf_len(&s->transaction->reads) : 0;
+}
+
+bool api_streams_reads_exceed_share(const struct api *a, uint64_t database_id, size_t more)
+{
+    return exceeds_share(a->streams, database_id, read_bytes_of, a->bytes.transactions, more,
+                         a->limits.all_repeated_read_bytes);
+}
+
 struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
 {
     struct api_streams *all = r->conn->api->streams;
@@ -387,13 +413,20 @@ void api_stream_remove_text(struct api_stream *s, int32_t id)
     *t = s->texts[--s->text_count];
 }
 
+static size_t text_bytes_of(const struct api_stream *s)
+{
+    return s->text_bytes;
+}
+
 int api_stream_store_text(struct api_stream *s, int32_t id, struct slice sql)
 {
     if (text_find(s, id))
         return ERR_EXISTS;
     if (s->text_count == s->all->api->limits.stream_texts ||
         sql.len > LIMIT_STREAM_TEXT_BYTES - s->text_bytes ||
-        s->all->text_bytes + sql.len > LIMIT_STREAMS_TEXT_BYTES)
+        s->all->text_bytes + sql.len > LIMIT_STREAMS_TEXT_BYTES ||
+        exceeds_share(s->all, s->database_id, text_bytes_of, s->all->text_bytes, sql.len,
+                      LIMIT_STREAMS_TEXT_BYTES))
         return ERR_FULL;
     struct api_stored *texts = mem_realloc(s->texts, (s->text_count + 1) * sizeof(*texts));
     if (!texts)

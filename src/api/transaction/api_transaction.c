@@ -1,5 +1,6 @@
 /* api_transaction.c — the states of a transaction over several requests, for both protocols. */
 #include "api_transaction.h"
+#include "api_stream.h"
 
 #include <rq/util/text.h>
 #include <stdio.h>
@@ -115,11 +116,12 @@ static void reads_append(struct api_transaction *t, struct slice payload)
 
     if (t->mode != SQL_TRANSACTION_DEFERRED || t->reads.failed)
         return;
+    const bool exceeds = api_streams_reads_exceed_share(t->api, t->database_id, payload.len);
     if (before == 0)
         wire_cmd_begin(&t->reads, WIRE_CMD_REQUEST, 0, no_key);
     wire_cmd_join(&t->reads, payload);
     t->api->bytes.transactions += buf_len(&t->reads) - before;
-    if (t->reads.failed || t->seen.timed_out ||
+    if (exceeds || t->reads.failed || t->seen.timed_out ||
         t->api->bytes.transactions > t->api->limits.all_repeated_read_bytes) {
         reads_drop(t);
         t->reads.failed = ERR_TOO_BIG;

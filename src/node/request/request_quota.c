@@ -1,7 +1,7 @@
 /* request_quota.c — applies the limits of a database to its requests (docs/use/databases.md). LOOP.
  *
  * A refused request has changed nothing. A limit never refuses what frees something: the end of a
- * transaction, or a change of the catalog. Without other databases than `default`, nothing is counted
+ * transaction without pages, or a change of the catalog. Without other databases than `default`, nothing is counted
  * or refused. */
 #include "node_int.h"
 
@@ -38,42 +38,55 @@ static bool is_exempt(const struct request_pending *req)
            (f->step && f->step != WIRE_STEP_BEGIN && f->step != WIRE_STEP_SNAPSHOT);
 }
 
+/* Of an exempt request only the bytes count, and only if it is large. A load limits its own. */
+static bool is_counted(const struct request_pending *req)
+{
+    enum { SMALL_BYTES = 8 * 1024 };
+
+    return !is_exempt(req) ||
+           (req->payload->len > SMALL_BYTES && (req->args.f.step || req->args.f.kind == WIRE_HTTP));
+}
+
 bool request_quota_admit(struct request_pending *req)
 {
     struct node *n = req->node;
     const struct request_table *t = &n->request.table;
     const uint64_t bytes = req->payload->len;
 
-    if (req->quota.counted || is_exempt(req))
+    if (req->quota.counted || !is_counted(req))
         return true;
+    const uint32_t count = !is_exempt(req);
     const struct catalog_record *record = catalog_find(&n->catalog, req->args.f.database);
     const uint64_t max = record ? record->database.settings[WIRE_DATABASE_REQUESTS] : 0;
     req->quota.id = record ? record->database.id : req->args.f.database.len > 0 ? UNKNOWN_NAME : 0;
     struct catalog_pending *own = pending_of(n, req->quota.id);
     ASSERT(own);
-    if (max && own->count >= max) {
+    if (count && max && own->count >= max) {
         request_pending_fail(req, ERR_FULL,
                              "the database has reached its limit of pending requests, try again");
         return false;
     }
-    if (!catalog_share_allows(own->count, t->counted.count, 1, n->config.limits.pending_count) ||
+    if ((count &&
+         !catalog_share_allows(own->count, t->counted.count, 1, n->config.limits.pending_count)) ||
         !catalog_share_allows(own->bytes, t->counted.bytes, bytes,
                               n->config.limits.pending_bytes)) {
         request_pending_fail(req, ERR_FULL, NULL);
         return false;
     }
     req->quota.counted = true;
-    own->count++;
+    own->count += count;
     own->bytes += req->payload->len;
-    n->request.table.counted.count++;
+    n->request.table.counted.count += count;
     n->request.table.counted.bytes += req->payload->len;
     return true;
 }
 
 static void pending_remove(struct catalog_pending *p, const struct request_pending *req)
 {
-    ASSERT(p->count > 0 && p->bytes >= req->payload->len);
-    p->count--;
+    const uint32_t count = !is_exempt(req);
+
+    ASSERT(p->count >= count && p->bytes >= req->payload->len);
+    p->count -= count;
     p->bytes -= req->payload->len;
 }
 
