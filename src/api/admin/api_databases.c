@@ -134,10 +134,11 @@ static int listing_parse(struct api_request *r, struct listing *l, struct err_te
     return 0;
 }
 
+/* The client's pattern comes last: the time that it takes would tell about the names of others. */
 static bool is_listed(const struct listing *l, const char *name)
 {
-    return strcmp(name, l->after) > 0 && fnmatch(l->match, name, 0) == 0 &&
-           auth_patterns_match(buf_slice(&l->permitted), name);
+    return strcmp(name, l->after) > 0 && auth_patterns_match(buf_slice(&l->permitted), name) &&
+           fnmatch(l->match, name, 0) == 0;
 }
 
 static void listing_write(struct api_request *r, const struct listing *l, struct json_writer *w)
