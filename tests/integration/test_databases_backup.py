@@ -6,6 +6,7 @@ import shutil
 import subprocess
 
 import pytest
+
 from harness import eventually, stores, wait_leader
 
 ARCHIVE = {"archive": True, "archive_interval": "50ms", "archive_retention": "1h", "archive_snapshot_interval": "1h"}
