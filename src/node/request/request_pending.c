@@ -154,7 +154,7 @@ static void timed_out(struct env_timer *timer)
                 n, req->state == REQUEST_LEADER_INDEX ? "read tcp" : "dial tcp", "i/o timeout", &t);
         break;
     case REQUEST_OPEN:
-        (void)err_set(&t, rc, "timed out waiting for the database to be opened");
+        rc = err_set(&t, ERR_FULL, "timed out waiting for the database to be opened");
         break;
     case REQUEST_FORWARD:
         req->node->counters.asks_timed_out++;
