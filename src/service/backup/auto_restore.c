@@ -30,6 +30,7 @@ enum {
     RETRY_MS = 500,
     FETCH_RETRY_MS = 2000,
     LOAD_ATTEMPTS = 3, /* in one term */
+    PROGRESS_DATABASES = 100,
     STEP_BYTES = 1024 * 1024,
     LOAD_TIMEOUT_MS = 30 * 1000,
 };
@@ -476,7 +477,9 @@ static void catalog_changed(void *ctx, const struct node_answer *a)
         o->id = a->raft_index;
         o->step = o->catalog.by_id[o->at]->database.last_index ? OTHERS_LOAD : OTHERS_LIMIT;
     } else if (o->step == OTHERS_LIMIT) {
-        o->at++;
+        if (++o->at % PROGRESS_DATABASES == 0)
+            env_log(r->env, "rqlited", "-auto-restore: %u of %u databases are restored", o->at,
+                    o->catalog.count);
         o->step = OTHERS_CREATE;
     }
     check_after(r, a->rc ? RETRY_MS : 0);
