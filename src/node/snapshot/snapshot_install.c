@@ -83,6 +83,8 @@ void snapshot_install_on_log_reset(struct database *d)
     struct snapshot_install *install = &d->snapshot.install;
 
     ASSERT(install->step == INSTALL_RESET_LOG);
+    if (d->phase != NODE_OPEN) /* Raft takes no further step; the next start finds the snapshot */
+        return;
     entry_cache_reset(&d->node->replication.cache, install->index + 1);
     d->node->replication.confs.count = 0;
     conf_list_push(&d->node->replication.confs, install->conf_index, &install->conf);

@@ -205,6 +205,30 @@ static void test_one_database_cannot_have_all_pending_requests(void **state)
     }
 }
 
+static void stop_c(struct env *e, void *ctx)
+{
+    (void)e;
+    node_stop(t.c.node, stop_done, ctx);
+}
+
+static void test_a_member_stops_while_its_log_is_deleted(void **state)
+{
+    bool stopped = false;
+
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 2);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && t.c.node->default_db->snapshot.install.step == INSTALL_RESET_LOG);
+    assert_true(host_call(t.c.host, stop_c, &stopped));
+    RUN_UNTIL(stopped);
+    node_check(t.c.node);
+    all_restart();
+    expect_rows("one", 3);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -218,6 +242,7 @@ int main(void)
         T(test_the_log_keeps_what_a_database_has_not_saved),
         T(test_an_open_database_does_not_keep_the_entries_of_default),
         T(test_a_member_gets_only_the_changed_databases),
+        T(test_a_member_stops_while_its_log_is_deleted),
         T(test_a_catch_up_survives_power_failures),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
