@@ -270,8 +270,7 @@ static void uploaded(void *ctx)
         /* It was dropped during the round. A replay of the catalog still needs its record. */
         r->settings[WIRE_DATABASE_INCOMPLETE] = 1;
         image_next(d);
-    } else if (r && d->config.for_backup && u->outcome == ARCHIVE_FAILED && !u->was_read &&
-               record_skip(d, r)) {
+    } else if (r && d->config.for_backup && u->is_unreadable && record_skip(d, r)) {
         image_next(d);
     } else {
         d->failed_id = r ? r->id : 0;

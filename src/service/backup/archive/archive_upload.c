@@ -83,7 +83,7 @@ static void dropped(void *ctx)
 static void end(struct archive_upload *u, enum archive_outcome outcome)
 {
     u->outcome = outcome;
-    u->was_read = u->step == ARCHIVE_UPLOAD_SENDING;
+    u->is_unreadable = false;
     env_task_run(&u->task, ENV_LANE_READ, drop_run, dropped);
 }
 
@@ -139,6 +139,7 @@ static void part_received(void *ctx, const struct node_export_part *p)
         (void)err_set(&u->why, p->rc, "cannot read the %s of this node: %s",
                       is_snapshot ? "snapshot" : "log", err_text_of(p->rc));
         end(u, ARCHIVE_FAILED);
+        u->is_unreadable = true;
     } else {
         const struct buf empty = u->part;
         u->part = *p->bytes;
