@@ -11,21 +11,29 @@ static uint64_t higher(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
+/* Before a refusal because of the catalog. Returns true if the request waits for the leader's index. */
+static bool catches_up(struct request_pending *req, bool is_local)
+{
+    struct wire_forward *f = &req->args.f;
+
+    if (req->read_index.index || (is_local && req->node->view.leader == 0))
+        return false;
+    f->linearizable_timeout_ms =
+        f->linearizable_timeout_ms ? f->linearizable_timeout_ms : f->timeout_ms;
+    read_index_request(req);
+    return true;
+}
+
 static void unknown_name(struct request_pending *req, bool is_local)
 {
     const struct node *n = req->node;
     struct wire_forward *f = &req->args.f;
-    const bool is_certain =
-        req->read_index.index || (f->database_id && f->database_id <= n->catalog.index &&
-                                  !catalog_find_id(&n->catalog, f->database_id));
+    const bool is_dropped = f->database_id && f->database_id <= n->catalog.index &&
+                            !catalog_find_id(&n->catalog, f->database_id);
     struct err_text why;
 
-    if (!is_certain && (!is_local || n->view.leader != 0)) {
-        f->linearizable_timeout_ms =
-            f->linearizable_timeout_ms ? f->linearizable_timeout_ms : f->timeout_ms;
-        read_index_request(req);
+    if (!is_dropped && catches_up(req, is_local))
         return;
-    }
     if (f->database_id)
         (void)err_set(&why, 0, "the database \"%s\" was dropped or renamed", req->database_name);
     else
@@ -88,7 +96,8 @@ bool request_database_bind(struct request_pending *req, bool writes)
             req, &(struct node_answer){.database_id = record ? record->database.id : 0});
     } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] &&
                (f->kind != WIRE_LOAD || f->database_id == 0)) {
-        request_pending_fail(req, ERR_NOT_READY, "the database is still being created");
+        if (!catches_up(req, is_local))
+            request_pending_fail(req, ERR_NOT_READY, "the database is still being created");
     } else if (record->database.id > n->routed_index && record->database.local.stored_index == 0) {
         read_index_wait_routed(req, record->database.id); /* it is not fetched yet */
     } else {

@@ -205,6 +205,23 @@ static void test_one_database_cannot_have_all_pending_requests(void **state)
     }
 }
 
+static void test_a_follower_asks_before_it_calls_a_database_incomplete(void **state)
+{
+    struct wire_catalog_change body = {.operation = WIRE_CATALOG_ALTER,
+                                       .name = slice_str("one"),
+                                       .given = 1 << WIRE_DATABASE_INCOMPLETE,
+                                       .settings[WIRE_DATABASE_INCOMPLETE] = 1};
+    struct call c = {.change = &body};
+
+    (void)state;
+    submit(&c, &t.a, NULL);
+    expect_rows("one", ERR_NOT_READY);
+    body.settings[WIRE_DATABASE_INCOMPLETE] = 0;
+    submit(&c, &t.a, NULL);
+    assert_int_equal(await(&c), 0);
+    assert_int_equal(rows_of(&t.c, "one"), 1);
+}
+
 static void stop_c(struct env *e, void *ctx)
 {
     (void)e;
@@ -243,6 +260,7 @@ int main(void)
         T(test_an_open_database_does_not_keep_the_entries_of_default),
         T(test_a_member_gets_only_the_changed_databases),
         T(test_a_member_stops_while_its_log_is_deleted),
+        T(test_a_follower_asks_before_it_calls_a_database_incomplete),
         T(test_a_catch_up_survives_power_failures),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
