@@ -14,6 +14,11 @@ enum { PLACES_FOR_ENTRIES = 2, PLACE_WAIT_MS = 1000 };
 
 enum { TRIM_DATABASES = 8 }; /* the memory of fewer is not worth a search of the heap */
 
+enum {
+    ACTIVE_FACTOR = 5
+}; /* an active transaction keeps its place so much longer than an idle one */
+enum { TRIM_CLOSES = 512 }; /* memory is also returned while as many are opened as closed */
+
 static void requests_dispatch(struct database_slot *s)
 {
     for (struct list *l; (l = list_pop_front(&s->requests));) {
@@ -64,6 +69,7 @@ void database_pool_close_if_stopped(struct database *d)
     struct database_pool *p = &d->node->databases;
     d->opening.trims = p->count + TRIM_DATABASES <= p->peak && p->count <= p->peak / 2;
     p->peak = d->opening.trims ? p->count : p->peak;
+    d->opening.trims |= (d->node->counters.databases.closed + p->closing) % TRIM_CLOSES == 0;
     d->phase = NODE_STOPPED;
     d->opening.job.run = close_run;
     d->opening.job.done = close_done;
@@ -105,8 +111,8 @@ static bool close_begin(struct database *d)
 }
 
 /* Open transactions keep all places. Those of the database that was idle longest end, like one that
- * holds the writer while others wait. */
-static void place_reclaim(struct node *n)
+ * holds the writer while others wait. Returns false if none was unused for idle_ns. */
+static bool place_reclaim(struct node *n, uint64_t idle_ns)
 {
     struct database_pool *p = &n->databases;
 
@@ -116,10 +122,13 @@ static void place_reclaim(struct node *n)
         p->count);
     for (struct list *l = p->by_use.next; l != &p->by_use; l = l->next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
+        if (env_now_ns(n->env) - d->used_ns < idle_ns)
+            break;
         const bool had_snapshots = request_read_end_snapshots(d);
         if (writer_holder_expire(d, 0) || had_snapshots)
-            return;
+            return true;
     }
+    return false;
 }
 
 static void idle_close(struct node *n)
@@ -142,12 +151,12 @@ static void idle_close(struct node *n)
             break;
         freed += close_begin(d);
     }
-    if (freed > 0 || waiting == 0 || needed < n->config.limits.open_databases) {
+    const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS,
+                   waited_ns = now_ns - p->freed_ns;
+    if (freed > 0 || waiting == 0 || needed < n->config.limits.open_databases ||
+        (waited_ns >= idle_ns &&
+         place_reclaim(n, waited_ns < ACTIVE_FACTOR * idle_ns ? idle_ns : 0)))
         p->freed_ns = now_ns;
-    } else if (now_ns - p->freed_ns >= n->config.transaction.idle_ms * ENV_MS_NS) {
-        p->freed_ns = now_ns;
-        place_reclaim(n);
-    }
 }
 
 /* ---- dropping -------------------------------------------------------------------------------- */
