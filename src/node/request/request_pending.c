@@ -416,7 +416,11 @@ static void reply_call(struct request_pending *req, const struct node_answer *a)
 /* The other outcomes add nothing, because clients of rqlite compare those texts. */
 NOINLINE static void error_reply(struct request_pending *req, struct node_answer a)
 {
-    const char *consequence = a.outcome == WIRE_OUTCOME_COMMITTED     ? "; the write is committed"
+    /* The same reasons mean an unknown outcome when a write has them. */
+    const bool was_before = req->args.finds && a.rc != ERR_NO_DATABASE && a.rc != ERR_NO_LEADER &&
+                            a.rc != ERR_NOT_READY;
+    const char *consequence = was_before ? "; the request was not executed"
+                              : a.outcome == WIRE_OUTCOME_COMMITTED   ? "; the write is committed"
                               : a.outcome != WIRE_OUTCOME_ROLLED_BACK ? ""
                               : a.rc == ERR_ABORTED
                                   ? "; nothing was changed: repeat the transaction"
