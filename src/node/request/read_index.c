@@ -156,6 +156,7 @@ void read_index_request(struct request_pending *req)
     struct node *n = req->node;
     bool under_way = req->read_index.until_ns != 0;
 
+    request_pending_unbind(req); /* its name may have another database at the new index */
     req->read_index.index = req->read_index.term = 0;
     req->read_index.confirm_ns = env_now_ns(n->env);
     if (!under_way)

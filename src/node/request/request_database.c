@@ -74,7 +74,10 @@ bool request_database_bind(struct request_pending *req, bool writes)
         higher(higher(req->read_index.index, writes ? 0 : f->wait_index),
                n->view.role == RAFT_LEADER && !is_local ? n->view.term_start_index : 0);
 
-    if (req->args.finds && f->level == WIRE_LEVEL_LINEARIZABLE && req->read_index.index == 0) {
+    /* On a follower, the name may still be that of a database that was dropped. */
+    const bool needs_index = req->args.finds || (n->view.role != RAFT_LEADER &&
+                                                 f->database_id == 0 && f->step != WIRE_STEP_READ);
+    if (needs_index && f->level == WIRE_LEVEL_LINEARIZABLE && req->read_index.index == 0) {
         read_index_request(req);
         return false;
     }

@@ -15,6 +15,7 @@ struct call {
     bool waits_while_connected, is_query, is_backup;
     bool on_leader; /* a query is forwarded */
     bool is_strong; /* … and goes through the log */
+    bool is_linearizable;
     enum wire_step step;
     uint64_t transaction;
     const char *key;
@@ -87,6 +88,8 @@ static void call_submit(struct env *e, void *ctx)
         buf_truncate(&b, 0);
         assert_int_equal(wire_cmd_catalog(&b, c->change), 0);
     }
+    r.f.level = c->is_linearizable ? WIRE_LEVEL_LINEARIZABLE : r.f.level;
+    r.f.linearizable_timeout_ms = c->is_linearizable ? r.f.timeout_ms : 0;
     r.f.database = slice_str(c->database ? c->database : "");
     r.f.payload = buf_slice(&b);
     assert_int_equal(node_submit(c->at->node, &r, call_replied, c, &c->ticket), 0);

@@ -222,6 +222,22 @@ static void test_a_follower_asks_before_it_calls_a_database_incomplete(void **st
     assert_int_equal(rows_of(&t.c, "one"), 1);
 }
 
+static void test_a_linearizable_read_finds_the_new_database_of_a_name(void **state)
+{
+    struct call c = {.database = "one", .is_query = true, .is_linearizable = true};
+
+    (void)state;
+    expect_rows("one", 1);
+    links_set(&t.c, false);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
+    create("one", 2);
+    submit(&c, &t.c, "SELECT count(*) FROM t");
+    run_ms(10);
+    links_set(&t.c, true);
+    assert_int_equal(await(&c), 0);
+    assert_int_equal(c.reply.value, 2);
+}
+
 static void stop_c(struct env *e, void *ctx)
 {
     (void)e;
@@ -261,6 +277,7 @@ int main(void)
         T(test_a_member_gets_only_the_changed_databases),
         T(test_a_member_stops_while_its_log_is_deleted),
         T(test_a_follower_asks_before_it_calls_a_database_incomplete),
+        T(test_a_linearizable_read_finds_the_new_database_of_a_name),
         T(test_a_catch_up_survives_power_failures),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
