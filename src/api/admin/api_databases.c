@@ -200,10 +200,14 @@ void api_databases(struct api_request *r)
 int api_database_body(struct api_request *r, const struct json_value **first, struct err_text *why)
 {
     const struct slice body = r->message->body;
-    const struct json_value *root =
-        body.len && body.len <= BODY_BYTES_MAX ? json_value_parse(body, &r->conn->arena) : NULL;
+    struct json_value *root = NULL;
+    const int rc = body.len && body.len <= BODY_BYTES_MAX
+                       ? json_value_read(body, JSON_VALUE_WHOLE, &r->conn->arena, &root)
+                       : 0;
 
     *first = json_first(root);
+    if (rc == ERR_NOMEM)
+        return err_set(why, rc, "%s", err_text_of(rc));
     if (body.len > 0 && (!root || root->kind != JSON_VALUE_OBJECT))
         return err_set(why, ERR_INVALID, "the body must be a JSON object of at most %d bytes",
                        BODY_BYTES_MAX);
@@ -337,11 +341,12 @@ void api_database(struct api_request *r)
                                                                : WIRE_CATALOG_ALTER,
                    .name = api_database_name(r)}};
     struct err_text why;
+    const int rc = method == HTTP_METHOD_GET ? 0 : plan_parse(r, &plan, &why);
 
     if (method == HTTP_METHOD_GET)
         api_database_find(r, show);
-    else if (plan_parse(r, &plan, &why))
-        api_database_failed(r, ERR_INVALID, why.text);
+    else if (rc)
+        api_database_failed(r, rc == ERR_NOMEM ? rc : ERR_INVALID, why.text);
     else if (plan.file || plan.from.len > 0)
         api_database_create_from(r, &plan);
     else if (change_is_permitted(r, &plan.change))

@@ -100,7 +100,10 @@ static void restore_begin(struct api_request *r, const struct node_answer *a)
     const struct json_value *v;
     struct err_text why;
 
-    if (api_database_body(r, &v, &why) || !v || v->next || !slice_equal_str(v->key, "at"))
+    const int rc = api_database_body(r, &v, &why);
+    if (rc == ERR_NOMEM)
+        api_reply_text(r, 503, why.text);
+    else if (rc || !v || v->next || !slice_equal_str(v->key, "at"))
         api_reply_text(r, 400, "the body must be {\"at\": TIME} or {\"at\": INDEX}");
     else if (a->rc != 0 && a->rc != ERR_NO_DATABASE)
         api_database_failed(r, a->rc, a->text);

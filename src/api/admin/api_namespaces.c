@@ -86,7 +86,9 @@ static bool plan_parse(struct api_request *r, struct api_database_plan *plan)
     plan->change.name = api_database_name(r);
     for (; v && rc == 0; v = v->next)
         rc = field_parse(v, plan, &why);
-    if (rc)
+    if (rc == ERR_NOMEM)
+        api_reply_libsql_error(r, 503, "NOMEM", why.text);
+    else if (rc)
         api_reply_libsql_error(r, 400, "INVALID", why.text);
     return rc == 0;
 }
