@@ -238,6 +238,26 @@ static void test_a_linearizable_read_finds_the_new_database_of_a_name(void **sta
     assert_int_equal(c.reply.value, 2);
 }
 
+static void test_a_catch_up_removes_files_that_no_catalog_knows(void **state)
+{
+    char path[100];
+
+    (void)state;
+    run_ms(3000);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    create("brief", 0);
+    (void)snprintf(
+        path, sizeof(path), "data/databases/%016llx/db.sqlite",
+        (unsigned long long)catalog_find(&t.a.node->catalog, slice_str("brief"))->database.id);
+    sim_disk_file_put(host_disk(t.c.host), path, "x", 1);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "brief", ""), 0);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    expect_everywhere("SELECT count(*) FROM t", 0);
+    run_ms(3000);
+    assert_int_equal(sim_disk_inode(host_disk(t.c.host), path), 0);
+}
+
 static void stop_c(struct env *e, void *ctx)
 {
     (void)e;
@@ -278,6 +298,7 @@ int main(void)
         T(test_a_member_stops_while_its_log_is_deleted),
         T(test_a_follower_asks_before_it_calls_a_database_incomplete),
         T(test_a_linearizable_read_finds_the_new_database_of_a_name),
+        T(test_a_catch_up_removes_files_that_no_catalog_knows),
         T(test_a_catch_up_survives_power_failures),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
