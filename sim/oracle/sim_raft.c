@@ -393,7 +393,8 @@ static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index, 
         return;
     const struct sim_power_loss *x = sim_power_loss_take(s, v);
     /* An installation keeps a log that has the last entry of the snapshot. */
-    const bool keeps_log = installed && x->rc == 0 && x->first_index <= index && index <= x->last_index &&
+    const bool keeps_log = installed && x->rc == 0 && x->first_index <= index &&
+                           index <= x->last_index &&
                            x->terms[index] == raft_term_at(node_raft(v->node), index);
     sim_databases_check_compaction(s, v, keeps_log ? x->first_index - 1 : index);
     sim_evaluated(s, SIM_P5);

@@ -9,8 +9,8 @@
 #include "node_int.h"
 
 enum { OPEN_RETRY_MS = 1000, FRAMES_MAX = 64, FRAME_WAIT_MS = 10 * 1000 };
-/* Clients can keep all places in use. Entries must be applied nevertheless. */
-enum { PLACES_FOR_ENTRIES = 2, PLACE_WAIT_MS = 1000 };
+/* Clients can keep all places in use. Entries must be applied and snapshots sent nevertheless. */
+enum { EXTRA_PLACES = 2, PLACE_WAIT_MS = 1000 };
 
 enum { TRIM_DATABASES = 8 }; /* the memory of fewer is not worth a search of the heap */
 
@@ -54,7 +54,9 @@ static void close_done(struct env_job *job)
     n->databases.closing--;
     n->counters.databases.closed++;
     n->snapshot.catalog.has_dropped |= !s->record;
-    if (s->record && s->unsaved_index) /* it could not be opened */
+    s->for_transfer = false;
+    /* It could not be opened, or it had an extra place. */
+    if (s->record && (s->unsaved_index || !list_empty(&s->requests)))
         (void)database_slot_want(n, s->record);
     else if (list_empty(&s->wanted_link))
         database_slot_free(s);
@@ -285,13 +287,13 @@ static void wanted_open(struct node *n)
 
     if (p->count < places || list_empty(wanted))
         p->had_place_ns = now_ns;
-    const uint64_t more =
-        now_ns - p->had_place_ns >= PLACE_WAIT_MS * ENV_MS_NS ? PLACES_FOR_ENTRIES : 0;
+    const uint64_t more = now_ns - p->had_place_ns >= PLACE_WAIT_MS * ENV_MS_NS ? EXTRA_PLACES : 0;
     for (struct list *l = wanted->next, *next;
          l != wanted && p->count < places + more && p->opening < NODE_PARALLEL_DATABASES;
          l = next) {
         struct database_slot *s = LIST_ENTRY(l, struct database_slot, wanted_link);
-        const bool only_for_clients = !list_empty(&s->requests) && database_slot_is_empty(s);
+        const bool only_for_clients =
+            !list_empty(&s->requests) && database_slot_is_empty(s) && !s->for_transfer;
         next = l->next;
         struct database *d =
             s->database || now_ns < s->not_before_ns || (p->count >= places && only_for_clients)
@@ -300,6 +302,7 @@ static void wanted_open(struct node *n)
         if (!d)
             continue;
         list_remove(l);
+        d->is_extra = p->count >= places;
         p->count++;
         p->opening++;
         p->peak = p->peak > p->count ? p->peak : p->count;
@@ -313,15 +316,40 @@ static void wanted_open(struct node *n)
     }
 }
 
+/* Gives free places to databases that have an extra one. */
+static void extra_admit(struct node *n)
+{
+    uint64_t used = 0;
+
+    EACH_DATABASE (n, d)
+        used += d->id != 0 && !d->is_extra;
+    EACH_DATABASE (n, d) {
+        if (!d->is_extra || d->phase != NODE_OPEN)
+            continue;
+        d->is_extra = used++ >= n->config.limits.open_databases;
+        if (database_admits_requests(d))
+            requests_dispatch(d->slot);
+    }
+}
+
 /* ---- requests of other members --------------------------------------------------------------- */
 
 struct waiting_frame {
     struct list link;
     peer_conn conn;
     uint64_t id, index, until_ns;
+    uint64_t commit_index; /* when it began to wait; 0: it has not waited */
     struct wire_frame frame;
     uint8_t body[];
 };
+
+/* A snapshot contains a series of entries only as a whole. The rest of the series may not be committed
+ * without the receiver, which then has to continue without this database, as if it were damaged. */
+static bool is_series_stalled(const struct database *d, const struct waiting_frame *w)
+{
+    return d->request.apply.state.complete_index < w->index && w->index <= d->applied_index &&
+           d->node->view.commit_index == w->commit_index;
+}
 
 /* Returns false if the frame must wait for its database, or for a snapshot of it. */
 static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may_wait)
@@ -331,7 +359,7 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
     struct database *d = database_find_open(n, w->id);
 
     if (record)
-        (void)database_slot_want(n, record);
+        database_slot_want(n, record)->for_transfer = true;
     if (record && may_wait &&
         (!d || (d->snapshot.stored.index < w->index && !d->snapshot.repair.exclusive))) {
         if (d && d->request.apply.state.complete_index < w->index)
@@ -342,6 +370,9 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
     }
     if (from && w->frame.kind == WIRE_PAGE_REQ)
         page_repair_on_request(n, d, from, &w->frame);
+    else if (from && d && is_series_stalled(d, w))
+        snapshot_send_refuse(n, w->conn, w->frame.stream, ERR_CORRUPT,
+                             "the sender has a large write that is committed only in part");
     else if (from && d)
         snapshot_send_on_request(d, w->conn, &w->frame);
     else if (from)
@@ -372,6 +403,7 @@ void database_pool_on_request(struct node *n, peer_conn c, const struct wire_fra
         return;
     }
     *w = now;
+    w->commit_index = n->view.commit_index;
     w->frame.body.data = memcpy(w->body, f->body.data, f->body.len);
     list_push_back(&n->databases.frames, &w->link);
 }
@@ -395,6 +427,7 @@ static void progress(struct env_timer *timer)
     struct node *n = timer->ctx;
 
     ASSERT(n->phase == NODE_OPEN);
+    extra_admit(n);
     wanted_open(n);
     frames_retry(n);
     if (catalog_fetch_progress(n))

@@ -171,6 +171,7 @@ struct database {
     uint64_t id; /* 0: `default` */
     enum node_phase phase;
     uint32_t users; /* requests and others that keep it open; not counted for `default` */
+    bool is_extra;  /* it was opened beyond the limit, and no place has become free since */
     uint64_t used_ns;
 
     bool live;            /* SQLite's main file is the page file of the stored snapshot */

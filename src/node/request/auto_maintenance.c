@@ -18,7 +18,7 @@ enum {
 
 static bool may_check(const struct database *d)
 {
-    return d->phase == NODE_OPEN && d->node->view.role == RAFT_LEADER &&
+    return database_admits_requests(d) && d->node->view.role == RAFT_LEADER &&
            !d->node->view.transferring && !d->request.maintenance.busy &&
            !d->request.maintenance.in_lane;
 }

@@ -30,6 +30,7 @@ struct database_slot {
     struct database *database;     /* NULL: it is closed */
     struct list requests;          /* that wait until it is open */
     uint64_t not_before_ns;        /* of the next attempt to open it; 0: none has failed */
+    bool for_transfer;             /* it is wanted in order to send or receive pages */
 
     /* Its committed entries that are not applied: entries[first .. end - 1]. */
     struct queued_entry *entries;
@@ -68,6 +69,9 @@ static inline bool database_slot_is_dropped(const struct database_slot *s)
 
 /* Returns the database if it is open; else NULL. */
 struct database *database_find_open(const struct node *n, uint64_t id);
+/* A write keeps its database open until it is committed. That may need a member which first needs the
+ * snapshot of another database. So on a leader, the places beyond the limit serve no requests. */
+bool database_admits_requests(const struct database *d);
 /* Returns the index up to which the log has no entry that the database still has to apply. */
 uint64_t database_current_index(const struct database *d);
 /* The same for all databases, except those that are damaged, stalled or cannot be opened. */

@@ -133,6 +133,11 @@ void database_slot_release_payloads(struct database_slot *s)
 
 /* ---- an open database ------------------------------------------------------------------------ */
 
+bool database_admits_requests(const struct database *d)
+{
+    return d->phase == NODE_OPEN && !(d->is_extra && d->node->view.role == RAFT_LEADER);
+}
+
 struct database *database_find_open(const struct node *n, uint64_t id)
 {
     const struct catalog_record *record = id ? catalog_find_id(&n->catalog, id) : NULL;

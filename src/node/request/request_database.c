@@ -48,7 +48,7 @@ static bool record_bind(struct request_pending *req, struct catalog_record *reco
     struct database *d = s->database;
 
     ASSERT(!req->database);
-    if (!d || d->phase != NODE_OPEN) {
+    if (!d || !database_admits_requests(d)) {
         req->state = REQUEST_OPEN;
         list_remove(&req->link);
         list_push_back(&s->requests, &req->link);

@@ -8,7 +8,7 @@
  * So Raft learns of the snapshot only when all databases contain its entries durably. Until then some
  * are ahead of the log, also after a crash; they skip the entries that they contain.
  *
- * A database that is damaged on the senders does not prevent this for long: it becomes damaged here too,
+ * A database that the senders cannot provide does not prevent this for long: it becomes damaged here,
  * and repair.c continues to ask for it. */
 #include "node_int.h"
 #include <rq/util/endian.h>
@@ -40,6 +40,16 @@ bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_met
                                 .from = from,
                                 .fetched_index = f->fetched_index,
                                 .logged_ns = env_now_ns(n->env)};
+    return true;
+}
+
+bool catalog_fetch_cancel(struct node *n)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+
+    if (f->fetched_index >= f->index)
+        return false;
+    f->index = 0;
     return true;
 }
 
@@ -162,7 +172,9 @@ static bool databases_fetch(struct node *n)
             f->next_id = lacking == 0 ? r->database.id + 1 : f->next_id;
             continue;
         }
-        struct database *d = database_slot_want(n, r)->database;
+        struct database_slot *s = database_slot_want(n, r);
+        struct database *d = s->database;
+        s->for_transfer = true;
         lacking++;
         if (d && d->phase == NODE_OPEN)
             database_fetch(d, index);

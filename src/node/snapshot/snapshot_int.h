@@ -556,6 +556,9 @@ struct catalog_fetch {
 /* Returns true if this received snapshot of `default` must wait until catalog_fetch_progress returns true. */
 bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_metadata *m);
 bool catalog_fetch_progress(struct node *n);
+/* Another leader offers a snapshot. It may be unable to apply the entries of the waiting one without this
+ * node. Returns true if that one waits no longer, and must be dropped. */
+bool catalog_fetch_cancel(struct node *n);
 void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
                             const struct wire_frame *frame);
 

@@ -495,6 +495,8 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
 
 void snapshot_receive_request(struct database *d, raft_id from, uint64_t index)
 {
+    if (from != d->snapshot.receiver.from && catalog_fetch_cancel(d->node))
+        receiver_end(d, "another node is to send one");
     /* Otherwise, or if no transfer can start now, the leader offers it again. */
     if (index > d->applied_index)
         snapshot_receive_start(d, from, index);

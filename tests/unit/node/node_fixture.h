@@ -222,11 +222,13 @@ static void snapshot_taken(void *ctx, int rc, const char *why)
     t.snapshot_taken = true;
 }
 
-static UNUSED void snapshot_now(struct env *e, void *ctx)
+/* server: NULL means a. */
+static UNUSED void snapshot_now(struct env *e, void *server)
 {
+    const struct server *s = server ? server : &t.a;
+
     (void)e;
-    (void)ctx;
-    assert_int_equal(node_snapshot(t.a.node, 0, snapshot_taken, NULL), 0);
+    assert_int_equal(node_snapshot(s->node, 0, snapshot_taken, NULL), 0);
 }
 
 static void join_done(void *ctx, int rc, const char *why)

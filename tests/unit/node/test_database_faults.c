@@ -418,6 +418,38 @@ static void test_a_member_catches_up_with_many_busy_databases(void **state)
     expect_rows("d11", 8 + writes / COUNT);
 }
 
+static void default_snapshot_now(struct env *e, void *ctx)
+{
+    (void)e;
+    (void)ctx;
+    snapshot_take_request(t.a.node->default_db);
+}
+
+/* The snapshot of `default` lies within a series of `one`, whose end cannot commit without c. */
+static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
+{
+    struct call c = {.database = "one"};
+    const struct database *d = one_of(&t.a);
+
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 1);
+    log_delete();
+    submit(&c, &t.a, "INSERT INTO t VALUES(randomblob(20000000))");
+    RUN_UNTIL(d->applied_index > d->request.apply.state.complete_index);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    run_ms(20);
+    assert_true(host_call(t.a.host, default_snapshot_now, NULL));
+    RUN_UNTIL(t.a.node->default_db->snapshot.stored.index > d->request.apply.state.complete_index);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(60 * 1000);
+    rows_add("two", 1);
+    rows_add("one", 1);
+    host_start(t.b.host, boot, &t.b);
+    run_ms(20 * 1000);
+    expect_rows("one", rows_of(&t.a, "one"));
+}
+
 /* ---- peers.json ------------------------------------------------------------------------------ */
 
 static void c_recover(void)
@@ -510,6 +542,7 @@ int main(void)
         T(test_a_slow_database_makes_its_node_late),
         T(test_a_follower_does_not_store_far_more_than_it_applies),
         T(test_a_member_catches_up_with_many_busy_databases),
+        T(test_a_catch_up_does_not_wait_for_the_end_of_a_series),
         T(test_a_recovery_keeps_all_databases),
         T(test_a_node_that_was_catching_up_is_not_recovered_alone),
         T(test_damage_does_not_stop_a_single_node),

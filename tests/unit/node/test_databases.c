@@ -180,6 +180,52 @@ static void test_a_catch_up_survives_power_failures(void **state)
     expect_rows("new", 3);
 }
 
+/* After its restart, a does not know that the entries in the snapshot of b are committed, and it commits nothing without c. */
+static void test_a_catch_up_begins_again_with_a_new_leader(void **state)
+{
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("two", 1);
+    log_delete();
+    rows_add("one", 2);
+    leadership_transfer(&t.a, &t.b);
+    run_ms(200);
+    assert_true(host_call(t.b.host, snapshot_now, &t.b));
+    run_ms(2000);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.index);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    host_crash(t.a.host, HOST_CRASH_POWER);
+    host_start(t.a.host, boot, &t.a);
+    run_ms(8000);
+    rows_add("one", 1);
+    assert_int_equal(rows_of(&t.a, "one"), 4);
+}
+
+static void test_uncommitted_writes_leave_a_place_for_transfers(void **state)
+{
+    static const char *const names[] = {"a", "b", "c", "d", "e", "f", "g", "h"};
+    enum { COUNT = sizeof(names) / sizeof(names[0]) };
+    struct call writes[COUNT] = {0};
+
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    for (int i = 0; i < COUNT; i++)
+        create(names[i], 0);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.index);
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    for (int i = COUNT - 1; i >= 0; i--) {
+        writes[i] = (struct call){.database = names[i], .waits_while_connected = true};
+        submit(&writes[i], &t.a, "INSERT INTO t VALUES(1)");
+    }
+    for (int i = 0; i < COUNT; i++)
+        assert_int_equal(await(&writes[i]), 0);
+}
+
 static void test_one_database_cannot_have_all_pending_requests(void **state)
 {
     (void)state;
@@ -300,6 +346,8 @@ int main(void)
         T(test_a_linearizable_read_finds_the_new_database_of_a_name),
         T(test_a_catch_up_removes_files_that_no_catalog_knows),
         T(test_a_catch_up_survives_power_failures),
+        T(test_a_catch_up_begins_again_with_a_new_leader),
+        T(test_uncommitted_writes_leave_a_place_for_transfers),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
 
