@@ -64,7 +64,7 @@ static void watermark_note(struct node *n, struct wire_database *d, uint64_t wat
     d->local.delivered_index = watermark;
 }
 
-/* Watermarks are exchanged without opening a database. The leader repeats a request to deliver. */
+/* Watermarks are exchanged without opening a database. */
 static void record_on_message(struct node *n, struct catalog_record *record, raft_id from,
                               const struct cdc_message *m)
 {
@@ -76,7 +76,8 @@ static void record_on_message(struct node *n, struct catalog_record *record, raf
     if (!d && m->watermark < own.watermark) {
         (void)frame_send(n, record->database.id, from, &own);
     } else if (m->kind == CDC_MESSAGE_DELIVER) {
-        (void)database_slot_want(n, record);
+        database_slot_want(n, record)->delivery =
+            (struct delivery_request){from, m->until, env_now_ns(n->env)};
         if (d && d->applied_index < m->until)
             log_route_skip(d);
     }
@@ -188,6 +189,11 @@ void node_capture_start(struct database *d)
     if (d->id == 0 || !d->capture.cdc)
         return;
     node_capture_update(d);
+    if (d->slot->delivery.from && d->slot->record)
+        cdc_receive(d->capture.cdc, d->slot->delivery.from,
+                    &(struct cdc_message){CDC_MESSAGE_DELIVER,
+                                          d->slot->record->database.local.delivered_index,
+                                          d->slot->delivery.until});
     for (struct list *l = readers->next, *next; l != readers; l = next) {
         struct cdc_reader *r = LIST_ENTRY(l, struct cdc_reader, link);
         next = l->next;

@@ -150,6 +150,15 @@ static void visits_continue(struct node *n)
     }
 }
 
+/* The leader repeats its request at each interval, as long as it needs this node. */
+static bool delivers_for_leader(const struct database *d)
+{
+    const struct delivery_request *r = &d->slot->delivery;
+
+    return r->from &&
+           (env_now_ns(d->env) - r->received_ns) / 2 < d->capture.config->watermark_interval_ns;
+}
+
 void node_capture_pool_check(struct node *n)
 {
     if (!n->default_db->capture.cdc)
@@ -157,6 +166,8 @@ void node_capture_pool_check(struct node *n)
     EACH_DATABASE (n, d) {
         if (d->id == 0 || d->phase != NODE_OPEN)
             continue;
+        if (delivers_for_leader(d))
+            database_touch(d);
         node_capture_note(d);
         cdc_share_set(d->capture.cdc, n->databases.capture.share);
     }

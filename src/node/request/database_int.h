@@ -31,6 +31,11 @@ struct database_slot {
     struct list requests;          /* that wait until it is open */
     uint64_t not_before_ns;        /* of the next attempt to open it; 0: none has failed */
     bool for_transfer;             /* it is wanted in order to send or receive pages */
+    /* The leader's last request to deliver its changes up to an index; from == 0: none. */
+    struct delivery_request {
+        raft_id from;
+        uint64_t until, received_ns;
+    } delivery;
 
     /* Its committed entries that are not applied: entries[first .. end - 1]. */
     struct queued_entry *entries;

@@ -201,6 +201,11 @@ static void test_another_voter_opens_a_database_to_deliver(void **state)
     run_ms(5000);
     heal();
     assert_true(t.c.node->counters.installs > DATABASES);
+    /* They close an idle database before the leader repeats its request. */
+    k.config.watermark_interval_ns = ENV_S_NS;
+    k.config.batch_size = 100;
+    k.config.batch_delay_ns = 400 * ENV_MS_NS;
+    t.a.node->config.limits.database_idle_ms = t.b.node->config.limits.database_idle_ms = 10;
     assert_true(host_call(t.a.host, transfer_to_c, NULL));
     run_ms(5000);
     end();
