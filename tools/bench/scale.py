@@ -107,7 +107,7 @@ class Bench:
                           f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}")
 
     def rqbench(self, node, entry, seconds, *flags):
-        with open(f"{self.root}/workload", "w", encoding="ascii") as f:
+        with tempfile.NamedTemporaryFile("w", dir=self.root, delete=False) as f:
             f.write(f"1 {entry}\n")
         return self.spawn(f"{self.args.build}/rqbench", "-a", f"localhost:{node.http}", "-d", f"{seconds}s", "-workload", f.name, "-json",
                           "-k", *flags)
@@ -178,8 +178,11 @@ def cold(b):
         assert delayed, "no read was delayed: the program is linked statically, or does not call pread"
         return b.rate(process)
 
+    def cached_reads(*flags):
+        return b.rqbench(node, f"/db/query?level=none SELECT id FROM fill WHERE id=:rand(1,{HOT_ROWS})", seconds, *flags)
+
     def cached_p99(beside):
-        process = b.rqbench(node, f"/db/query?level=none SELECT id FROM fill WHERE id=:rand(1,{HOT_ROWS})", seconds, "-c", 1)
+        process = cached_reads("-c", 1)
         beside()
         result = b.result(process)
         assert not result["failed"], result["failures"]
@@ -187,9 +190,10 @@ def cold(b):
 
     with b.restarted(node, node.flags, {"LD_PRELOAD": f"{b.args.tools}/slow_reads", "SLOW_READS_MAP": f.name}):
         rate, alone, beside = cold_rate(), cached_p99(lambda: None), cached_p99(cold_rate)
+        busy = cached_p99(lambda: b.result(cached_reads("-c", 32, "-r", round(rate))))  # what sharing the processors costs
         pooled = cold_rate("&db_timeout=99ms")  # takes the path of larger queries and of reads in transactions
     return (f"{rate:.0f} reads/s, {pooled:.0f} with a connection each; p99 of cached reads {beside:.2f} ms, alone {alone:.2f} ms: "
-            f"{beside / alone:.1f} ×"), rate
+            f"{beside / alone:.1f} ×; beside as many cached reads {busy:.2f} ms"), rate
 
 
 def warm(b):

@@ -91,18 +91,27 @@ static int table_inspect(void *ctx, int count, char **values, char **names)
     return 0;
 }
 
+/* The cache is for the inner pages of large tables, which leaves displace. On disk each miss is a system call. */
+static uint32_t cache_pages(const struct db_config *c)
+{
+    const uint32_t pages = c->on_disk ? 2048 : 768;
+
+    return pages < c->cache_pages ? pages : c->cache_pages;
+}
+
 /* Reads the schema, then sets the limits. */
 static bool restrict_connection(struct db_short *s)
 {
     sqlite3 *conn = s->reader->conn;
+    char sql[128];
 
     ASSERT(s->reader->stmts.count == 0); /* all statements pass the new authorizer */
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
     db_context_query(0);
-    int rc = sqlite3_exec(conn,
-                          "PRAGMA cache_size=768;"
-                          "SELECT name, sql FROM sqlite_schema WHERE type='table'",
-                          table_inspect, s, NULL);
+    (void)snprintf(sql, sizeof(sql),
+                   "PRAGMA cache_size=%u;SELECT name, sql FROM sqlite_schema WHERE type='table'",
+                   cache_pages(&s->reader->db->config));
+    int rc = sqlite3_exec(conn, sql, table_inspect, s, NULL);
     if (rc == SQLITE_OK)
         rc = sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot, NULL);
     db_context_idle();
