@@ -49,6 +49,8 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
     const int rc = index > n->catalog.index ? catalog_apply(&n->catalog, &cmd, index, &why)
                                             : ERR_LEADERSHIP_LOST;
     n->request.route.changed = true;
+    if (!list_empty(&n->request.route.slots)) /* see entry_route */
+        n->request.route.bytes += e->len;
     advance(n, index, e->term);
     n->events->databases_changed(n);
     request_database_on_applied(n, index, rc, why.text);
