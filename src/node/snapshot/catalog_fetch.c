@@ -121,16 +121,23 @@ static void database_give_up(struct database *d, uint64_t index)
     database_slot_trim(s, index);
 }
 
-/* After a failed transfer, any member may be asked. */
+/* After a failed transfer from the leader, another member is asked: a long write delays only the
+ * leader's snapshot. */
 static raft_id source_choose(const struct database *d)
 {
     struct node *n = d->node;
     const struct wire_conf *conf = node_conf(n);
-    const raft_id id = d->snapshot.receiver.over && conf && conf->count > 0
-                           ? conf->members[env_random_u64(n->env) % conf->count].id
-                           : n->id;
+    const raft_id leader = n->snapshot.fetch.from;
 
-    return id != n->id && peer_conns_to(n, id) ? id : n->snapshot.fetch.from;
+    if (!d->snapshot.receiver.over || d->snapshot.receiver.from != leader || !conf)
+        return leader;
+    const uint64_t first = (uint32_t)env_random_u64(n->env);
+    for (uint32_t i = 0; i < conf->count; i++) {
+        const raft_id id = conf->members[(first + i) % conf->count].id;
+        if (id != n->id && id != leader && peer_conns_to(n, id))
+            return id;
+    }
+    return leader;
 }
 
 /* Takes the next step towards a stored snapshot with this index. */
