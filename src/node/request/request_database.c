@@ -11,6 +11,11 @@ static uint64_t higher(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
+static uint64_t lower(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
 /* Before a refusal because of the catalog. Returns true if the request waits for the leader's index. */
 static bool catches_up(struct request_pending *req, bool is_local)
 {
@@ -42,6 +47,15 @@ static void unknown_name(struct request_pending *req, bool is_local)
     request_pending_fail(req, ERR_NO_DATABASE, why.text);
 }
 
+/* Before this index, the database may have been incomplete or have had another name. No read may
+ * see that content, although the catalog is ahead of it. A transaction has its snapshot already. */
+static uint64_t named_index(const struct request_pending *req, const struct catalog_record *record)
+{
+    return req->args.f.step == WIRE_STEP_READ
+               ? 0
+               : lower(record->database.altered_index, record->database.last_index);
+}
+
 static bool record_bind(struct request_pending *req, struct catalog_record *record, bool writes)
 {
     struct database_slot *s = database_slot_want(req->node, record);
@@ -57,10 +71,11 @@ static bool record_bind(struct request_pending *req, struct catalog_record *reco
     }
     req->database = d;
     d->users++;
-    if (writes || database_current_index(d) >= d->opened_index ||
-        !database_access_allows(d, USE_WRITER))
+    const uint64_t index =
+        higher(d->opened_index, lower(named_index(req, record), s->routed_index));
+    if (writes || database_current_index(d) >= index || !database_access_allows(d, USE_WRITER))
         return true;
-    read_index_wait(req, d->opened_index);
+    read_index_wait(req, index);
     return false;
 }
 
@@ -103,6 +118,9 @@ bool request_database_bind(struct request_pending *req, bool writes)
             request_pending_fail(req, ERR_NOT_READY, "the database is still being created");
     } else if (record->database.id > n->routed_index && record->database.local.stored_index == 0) {
         read_index_wait_routed(req, record->database.id); /* it is not fetched yet */
+    } else if (named_index(req, record) >
+               higher(n->routed_index, record->database.local.stored_index)) {
+        read_index_wait_routed(req, named_index(req, record));
     } else {
         return record_bind(req, record, writes);
     }

@@ -112,12 +112,16 @@ static bool answered_here(const struct request_pending *req, bool leader)
 static void dispatch_reads(struct request_pending *req, bool leader)
 {
     bool classify = req->args.f.kind == WIRE_REQUEST && req->class == CLASS_UNKNOWN;
+    uint64_t index = req->args.f.wait_index;
 
     ASSERT(req->class != CLASS_WRITES);
+    /* At the other levels it has the leader's index only if that was needed to find its database. */
+    if (req->args.f.level != WIRE_LEVEL_LINEARIZABLE && req->read_index.index > index)
+        index = req->read_index.index;
     if (!answered_here(req, leader))
         request_forward(req);
-    else if (req->args.f.wait_index > database_current_index(req->database))
-        read_index_wait(req, req->args.f.wait_index);
+    else if (index > database_current_index(req->database))
+        read_index_wait(req, index);
     else if (req->args.f.level == WIRE_LEVEL_NONE && !read_freshness_check(req->node, req))
         request_pending_fail(req, ERR_STALE, NULL);
     else if (classify)

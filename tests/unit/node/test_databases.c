@@ -304,6 +304,89 @@ static void test_a_catch_up_removes_files_that_no_catalog_knows(void **state)
     assert_int_equal(sim_disk_inode(host_disk(t.c.host), path), 0);
 }
 
+/* Returns the rows that c reports under a new name, while it is late with the entries. */
+static int64_t rows_after_rename(bool knows_name)
+{
+    struct call c = {.database = "live", .is_query = true};
+
+    expect_rows("one", 1);
+    const struct database_slot *s = catalog_find(&t.c.node->catalog, slice_str("one"))->ctx;
+    links_set(&t.c, knows_name);
+    s->database->request.apply.paused = true;
+    rows_add("one", knows_name ? 2 : 0);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_ALTER, "one", "live"), 0);
+    rows_add("live", knows_name ? 0 : 2);
+    run_ms(knows_name ? 500 : 0);
+    submit(&c, &t.c, "SELECT count(*) FROM t");
+    run_ms(1);
+    links_set(&t.c, true);
+    run_ms(3000);
+    s->database->request.apply.paused = false;
+    return await(&c) ? c.reply.rc : c.reply.value;
+}
+
+static void test_a_local_read_that_asked_for_its_name_awaits_that_index(void **state)
+{
+    (void)state;
+    assert_int_equal(rows_after_rename(false), 3);
+}
+
+static void test_a_name_does_not_show_content_from_before_it_was_given(void **state)
+{
+    (void)state;
+    assert_int_equal(rows_after_rename(true), 3);
+}
+
+static void test_a_catch_up_does_not_show_a_name_before_its_content(void **state)
+{
+    (void)state;
+    log_delete();
+    run_ms(30000);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 2);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_ALTER, "one", "live"), 0);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && catalog_find(&t.c.node->catalog, slice_str("live")));
+    assert_int_equal(rows_of(&t.c, "live"), 3);
+}
+
+static void test_an_open_database_does_not_keep_changes_of_the_catalog(void **state)
+{
+    const uint64_t index = t.a.node->routed_index;
+
+    (void)state;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->request.route.bytes + 200;
+    for (int i = 0; i < 20; i++, run_ms(200))
+        assert_int_equal(change(&t.a, WIRE_CATALOG_CREATE, "one", ""), ERR_EXISTS);
+    assert_true(node_saved_index(t.a.node) > index);
+}
+
+static void test_a_catch_up_asks_another_member_during_a_long_write(void **state)
+{
+    struct call endless = {.database = "one"};
+
+    (void)state;
+    t.statements_may_fail = true;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 2);
+    log_delete();
+    rows_add("one", 1);
+    submit(&endless, &t.a, ENDLESS "INSERT INTO t SELECT i FROM c WHERE i < 0");
+    run_ms(100);
+    execute("INSERT INTO t(x) VALUES(1)");
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    run_ms(1000);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(caught_up(&t.c));
+    assert_int_equal(t.c.node->counters.snapshot_receive.failed, 1);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
+    assert_int_equal(await(&endless), ERR_NO_DATABASE);
+    RUN_UNTIL(!t.a.node->snapshot.catalog.manual.done);
+}
+
 static void stop_c(struct env *e, void *ctx)
 {
     (void)e;
@@ -345,6 +428,11 @@ int main(void)
         T(test_a_follower_asks_before_it_calls_a_database_incomplete),
         T(test_a_linearizable_read_finds_the_new_database_of_a_name),
         T(test_a_catch_up_removes_files_that_no_catalog_knows),
+        T(test_a_local_read_that_asked_for_its_name_awaits_that_index),
+        T(test_a_name_does_not_show_content_from_before_it_was_given),
+        T(test_a_catch_up_does_not_show_a_name_before_its_content),
+        T(test_an_open_database_does_not_keep_changes_of_the_catalog),
+        T(test_a_catch_up_asks_another_member_during_a_long_write),
         T(test_a_catch_up_survives_power_failures),
         T(test_a_catch_up_begins_again_with_a_new_leader),
         T(test_uncommitted_writes_leave_a_place_for_transfers),
