@@ -187,7 +187,7 @@ static void play_second_cluster(struct sim_script *g, struct sim_server *leader)
     }
     sim_membership_remove(s, leader, first);
     (void)sim_go(s, 10 * ENV_S_NS, NULL);
-    if (!answers(s, v, "/db/execute", write, 200, "{\"results\":[{"))
+    if (!answers(s, v, "/db/execute", write, 200, "}]}"))
         sim_violate(s, SIM_M1, "the second cluster refuses writes after its node was removed");
     host_crash(v->host, HOST_CRASH_POWER);
     v->host = own;

@@ -38,7 +38,7 @@ static void disconnect(struct sim_script *g, struct sim_server *v, struct sim_se
     free(sim_ask_long_end(g->sim, &status));
     sim_script_pass_ms(g, 1500);
     running_require(g, leader, "\"requests\":[]", "after its client has disconnected");
-    sim_require_post(g, v, "/db/execute", SHORT_WRITE, "\"results\":[{", "the next write");
+    sim_require_post(g, v, "/db/execute", SHORT_WRITE, "}]}", "the next write");
 }
 
 /* More reads than may run at once, so one that computes on would block the last. */
@@ -98,7 +98,7 @@ static void play_long_forwarded(struct sim_script *g, struct sim_server *leader)
 
     sim_ask_long(g->sim, follower, "/db/execute?db_timeout=2m",
                  work(body, 45000, "DELETE FROM kv WHERE -k="));
-    sim_require_long(g, 90000, "\"results\":[{", "a forwarded write of 45 s");
+    sim_require_long(g, 90000, "}]}", "a forwarded write of 45 s");
     sim_ask_long(g->sim, follower, "/db/execute?queue&wait&timeout=2m", ENDLESS_WRITE);
     sim_ask_long(g->sim, follower, "/db/execute?queue&wait&timeout=2m", SHORT_WRITE);
     sim_require_long(g, 90000, "\"error\"", "an endless queued write");
@@ -164,8 +164,8 @@ static void play_session(struct sim_script *g, struct sim_server *leader)
     sim_require_post(g, leader, "/db/execute",
                      "[\"PRAGMA foreign_keys=ON\",\"INSERT INTO child(id) VALUES(77),(78)\"]",
                      "\"last_insert_id\":78", "two rows");
-    sim_require_post(g, leader, "/db/load", "PRAGMA foreign_keys=OFF;BEGIN;COMMIT;",
-                     "\"results\":[{", "a dump");
+    sim_require_post(g, leader, "/db/load", "PRAGMA foreign_keys=OFF;BEGIN;COMMIT;", "}]}",
+                     "a dump");
     session_require(g, leader, "the shared connection after a dump");
     sim_script_pass_ms(g, 1000);
     for (uint32_t i = 0; i < g->sim->plan.node_count; i++) {

@@ -7,7 +7,7 @@
 
 #define CHILDREN "[\"SELECT count(*) FROM child\"]"
 #define LARGE_WRITE "[\"REPLACE INTO child VALUES(1,NULL,randomblob(9000))\"]"
-#define DONE "\"results\":[{"
+#define DONE "}]}" /* results, and no error after them */
 
 static void child_add(struct sim_script *g, struct sim_server *v)
 {

@@ -375,7 +375,7 @@ struct api_conn { /* api_conn.c */
     struct env_stream *stream;
     enum api_conn_state state;
     bool reading, saw_eof, busy, pumping, output_blocked, close_after;
-    bool retiring;                  /* shutdown: accept one more request if it arrives soon */
+    bool retiring;   /* shutdown: accept one more request if it arrives soon */
     uint64_t unused_ns;             /* time of the accept or of the last response */
     struct api_conn_buffers *store; /* NULL: idle; the next seven fields are empty */
     struct http_conn_parser *parser;
@@ -498,6 +498,9 @@ void api_reply_empty(struct api_request *r, int status);
 void api_reply_empty_json(struct api_request *r, int status); /* empty, with type JSON (§1.4) */
 void api_reply_json(struct api_request *r, struct slice body);
 void api_reply_location(struct api_request *r, int status, struct slice location);
+/* Writes the value of "results" for a request that failed as a whole; `[]` if error is empty.
+ * unknown: it may have been applied. */
+void api_error_results_put(struct json_writer *w, struct slice error, bool unknown);
 /* Begins the head of a response, and counts it. */
 static inline void api_status_put(struct api *a, struct buf *head, int status)
 {

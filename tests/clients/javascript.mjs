@@ -170,7 +170,7 @@ const tests = {
   },
 
   // The library tries the next host after a refused connection or a 503. Until the followers detect the crash of the leader,
-  // they return 200 with a top-level error. The library ignores that error and returns no results.
+  // they return 200 with an error, which the library sees only in the results.
   async theLeaderDies () {
     await execute('CREATE TABLE survives (n INTEGER)')
     console.log('kill the leader')
@@ -182,7 +182,8 @@ const tests = {
     const answered = async (ask) => {
       for (let i = 0; i < 100; i += 1) {
         const results = await ask()
-        if (results.getResults().length > 0) return results.toArray()
+        assert.ok(results.getResults().length > 0)
+        if (!results.hasError()) return results.toArray()
         await new Promise((resolve) => { setTimeout(resolve, 50) })
       }
       throw new Error('no results after the death of the leader')

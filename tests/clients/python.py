@@ -58,13 +58,12 @@ def rows(cursor, sql, *parameters, **named):
 
 
 def execute_with_retries(cursor, sql, done, **named):
-    """Retries a statement, which pyrqlite leaves to the application. Without a leader, a node returns 503, or 200 with a
-    top-level error that pyrqlite ignores. `done` checks whether there was a result."""
+    """Retries a statement, which pyrqlite leaves to the application. An attempt that does not raise must be `done`."""
     until = time.monotonic() + FAILOVER_LIMIT_S
     while True:
         try:
-            if done(cursor.execute(sql, **named)):
-                return cursor
+            assert done(cursor.execute(sql, **named)), f"neither a result nor an error: {sql}"
+            return cursor
         except dbapi.Error:
             pass
         assert time.monotonic() < until, f"no answer after the leader's death: {sql}"

@@ -3,6 +3,8 @@
 The package manager installs an exact version of the library. A program in this directory uses the library as an application
 would. It receives the addresses of the nodes, can request a kill of the leader, and prints the number of its library calls.
 With --slow, libsql_python also waits until transactions expire."""
+import contextlib
+import importlib
 import json
 import os
 import subprocess
@@ -11,6 +13,7 @@ import sys
 import pytest
 
 import dropping_proxy
+from common import leader_first
 from harness import packages, proxy, wait_leader
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -127,3 +130,16 @@ def test_a_database_for_each_tenant(cluster, library, program):
     for name in "abcd":
         assert leader.request("POST", f"/databases/{name}/db/query", ["SELECT v FROM t"]).rows() == [[name], [name.upper()]]
     assert leader.rows("SELECT name FROM sqlite_schema") == []
+
+
+def test_pyrqlite_raises_if_the_leader_is_lost(cluster, monkeypatch):
+    monkeypatch.syspath_prepend(packages.pip("python", PACKAGES["python"]))
+    dbapi = importlib.import_module("pyrqlite.dbapi2")
+    leader, *followers = leader_first(cluster)
+    connection = cluster.enter_context(contextlib.closing(dbapi.connect(port=leader.http)))
+    connection.execute("CREATE TABLE t(v)")
+    for node in followers:
+        node.kill()
+    # On a slow machine the leader can step down before the request arrives.
+    with pytest.raises(dbapi.Error, match="outcome unknown: leadership lost|not leader|503"):
+        connection.execute("INSERT INTO t VALUES(1)")

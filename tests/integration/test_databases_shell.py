@@ -128,6 +128,18 @@ def test_apply_is_atomic_and_reports_failures(cluster, setting):
     assert "no database matches" in shell(node, apply + "x", status=1) and "1 to 64" in shell(node, apply + " --jobs 0", status=1)
 
 
+def test_apply_repeats_after_a_lost_leader():
+    lost = {"error": "leadership lost while committing log"}
+    writes = iter([{"results": [lost], **lost}, {"results": [{}]}])
+
+    def reply(request):
+        return Reply(body=next(writes) if b"TABLE t(" in request.body else {"databases": [{"name": "a"}], "results": [{}]})
+
+    pathlib.Path("m.sql").write_text("CREATE TABLE t(v);", encoding="ascii")
+    with FakeNode({"": reply}) as node:
+        assert "1 applied" in output(start(node.port, ".apply m.sql a"))
+
+
 def test_apply_is_parallel_and_happens_once_despite_interruptions(cluster):
     nodes, names = cluster.three(["-tx-lock-idle=2m", "-tx-idle-timeout=2m"]), [f"t{i:02}" for i in range(12)]
     leader = wait_leader(nodes)

@@ -98,6 +98,7 @@ class Readers(threading.Thread):
                 answer = clients[turn % len(clients)].request(
                     "POST", "/db/query?level=none",
                     ["SELECT marker, count(*) FROM t WHERE marker IS NOT NULL GROUP BY marker"]).json()
+                assert "error" not in answer
                 values = answer["results"][0].get("values")
             except Exception:
                 time.sleep(0.01)

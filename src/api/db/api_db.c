@@ -19,6 +19,7 @@ struct envelope {
     const char *served_by;
     int status;                       /* 0: 200 */
     bool replayed;                    /* outcome of an earlier request with the same key */
+    bool unknown;                     /* despite the error, the request may have been applied */
     bool more;                        /* the results are not complete */
     const struct node_answer *phases; /* NULL: not known */
 };
@@ -43,6 +44,14 @@ static void phases_write(struct json_writer *w, const struct node_answer *a, uin
     json_object_end(w);
 }
 
+/* Only where pyrqlite and rqlite-js send statements. */
+static bool has_error_results(const struct api_request *r, const struct envelope *v)
+{
+    return v->error.len > 0 && v->status == 200 &&
+           (slice_begins_with(r->path, "/db/execute") || slice_begins_with(r->path, "/db/query") ||
+            slice_begins_with(r->path, "/db/request"));
+}
+
 /* Returns the text before the results, and from *split on the text after them. It may be in
  * c->text. */
 static struct slice envelope_text(struct api_request *r, const struct envelope *v, size_t *split)
@@ -60,7 +69,10 @@ static struct slice envelope_text(struct api_request *r, const struct envelope *
     json_writer_init(&w, text, pretty, 0);
     json_object_begin(&w);
     json_key_str(&w, "results");
-    json_raw(&w, no_text);
+    if (has_error_results(r, v))
+        api_error_results_put(&w, v->error, v->unknown);
+    else
+        json_raw(&w, no_text);
     *split = buf_len(text);
     if (v->error.len > 0)
         json_put_slice(&w, "error", v->error);
@@ -85,7 +97,8 @@ static void envelope_reply(struct api_request *r, const struct envelope *v)
         .content_type = API_TYPE_JSON,
         .replayed = v->replayed,
         .served_by = v->error.len > 0 ? NULL : v->served_by,
-        .parts = {slice_of(all.data, split), v->results.len > 0 ? v->results : slice_str("[]"),
+        .parts = {slice_of(all.data, split),
+                  v->results.len > 0 || has_error_results(r, v) ? v->results : slice_str("[]"),
                   tail},
     };
     if (r->conn->text.failed) /* status 503 would promise that nothing was executed */
@@ -171,7 +184,7 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
 
 /* The whole request failed (§11.3 to §11.5). If something may have been written, the response is
  * status 200 with a top-level error, so that clients do not repeat the request automatically. */
-static void refusal_reply(struct api_request *r, int rc, const char *text)
+static void refusal_reply(struct api_request *r, int rc, const char *text, bool unknown)
 {
     const char *error_text = text && text[0] != '\0' ? text : err_text_of(rc);
     if (api_leader_refused(r, rc) || api_not_ready_explained(r, rc, text))
@@ -206,7 +219,8 @@ static void refusal_reply(struct api_request *r, int rc, const char *text)
         api_reply_text(r, 400, error_text);
         return;
     default:
-        api_db_reply_error(r, 200, error_text);
+        envelope_reply(r, &(struct envelope){
+                              .error = slice_str(error_text), .status = 200, .unknown = unknown});
         return;
     }
 }
@@ -233,7 +247,7 @@ void api_db_reply(struct api_request *r, const struct node_answer *answer)
     if (answer->rc == 0)
         results_reply(r, answer);
     else
-        refusal_reply(r, answer->rc, answer->text);
+        refusal_reply(r, answer->rc, answer->text, answer->outcome == WIRE_OUTCOME_UNKNOWN);
 }
 
 void api_db_reply_error(struct api_request *r, int status, const char *text)
@@ -326,7 +340,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
     int rc = api_submit(c->api, &request, db_replied, c, &r->ticket);
     api_conn_buffer_return(&c->payload, &c->api->spare.payload); /* it was copied */
     if (rc != 0)
-        refusal_reply(r, rc, NULL);
+        refusal_reply(r, rc, NULL, false);
 }
 
 uint16_t api_db_cmd_flags(const struct api_request *r)
@@ -406,7 +420,7 @@ static void decoded(struct api_request *r, void *state)
 
     r->conn->api->counters[d->ask->statements] += d->count;
     if (d->rc != 0)
-        refusal_reply(r, d->rc, d->text);
+        refusal_reply(r, d->rc, d->text, false);
     else
         db_submit(r, d->ask);
 }

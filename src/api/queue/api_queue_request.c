@@ -31,7 +31,7 @@ static void envelope_reply(struct api_request *r, const char *error, uint64_t se
     json_writer_init(&w, text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
     json_object_begin(&w);
     json_key_str(&w, "results");
-    json_raw(&w, slice_str("[]"));
+    api_error_results_put(&w, slice_str(error ? error : ""), false);
     if (error)
         json_put_text(&w, "error", error);
     if (api_params_has(&r->params, API_FLAG_TIMINGS))

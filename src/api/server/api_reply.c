@@ -279,3 +279,28 @@ struct api_request *api_op_end(struct api_op *op)
     c->request.op = NULL;
     return &c->request;
 }
+
+/* pyrqlite and rqlite-js look for errors only in the results, and another status than 200 would make
+ * gorqlite and rqlite-js repeat the write. Three refusals, which the request itself causes, stay as
+ * in rqlite. */
+void api_error_results_put(struct json_writer *w, struct slice error, bool unknown)
+{
+    struct err_text marked;
+
+    if (error.len == 0 || slice_equal_str(error, "disallowed pragma") ||
+        slice_equal_str(error, "stale read") ||
+        slice_equal_str(error, "context deadline exceeded")) {
+        json_raw(w, slice_str("[]"));
+        return;
+    }
+    if (unknown) { /* the error of a statement would mean that it was rolled back */
+        (void)err_set(&marked, 0, "outcome unknown: %.*s", (int)error.len,
+                      (const char *)error.data);
+        error = slice_str(marked.text);
+    }
+    json_array_begin(w);
+    json_object_begin(w);
+    json_put_slice(w, "error", error);
+    json_object_end(w);
+    json_array_end(w);
+}

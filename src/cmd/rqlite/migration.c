@@ -137,7 +137,7 @@ static int outcome_of(const struct client_reply *reply, struct err_text *why)
     struct slice error = json_member_text(reply->json, "error");
     const int status = reply->status;
 
-    for (const struct json_value *r = first; r; r = r->next) {
+    for (const struct json_value *r = first; r && error.len == 0; r = r->next) {
         const struct json_value *e = json_member(r, "error");
         if (e)
             return err_set(why, ERR_SQL, "%.*s", (int)e->text.len, (const char *)e->text.data);

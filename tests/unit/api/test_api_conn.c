@@ -114,7 +114,8 @@ static void test_a_request_is_canceled_if_its_client_seems_disconnected(void **s
     assert_int_equal(fake.canceled, 0);
     fake_pass(100);
     assert_int_equal(fake.canceled, 1);
-    expect_has(fake_written(&conn), "{\"results\":[],\"error\":\"canceled\"}");
+    expect_has(fake_written(&conn),
+               "{\"results\":[{\"error\":\"outcome unknown: canceled\"}],\"error\":\"canceled\"}");
     assert_true(conn.finished);
 }
 
@@ -360,12 +361,14 @@ static void test_failures_of_the_whole_request(void **state)
     one_answer("/db/execute", ERR_NO_LEADER, "", "503", "leader not found\n");
     one_answer("/db/execute?redirect", ERR_NO_LEADER, "", "500", "leader not found\n");
     one_answer("/db/execute", ERR_NOT_LEADER, "", "200",
-               "{\"results\":[],\"error\":\"not leader\"}");
+               "{\"results\":[{\"error\":\"not leader\"}],\"error\":\"not leader\"}");
     one_answer("/db/execute", ERR_LEADERSHIP_LOST, NULL, "200",
-               "{\"results\":[],\"error\":\"leadership lost while committing log\"}");
+               "{\"results\":[{\"error\":\"outcome unknown: leadership lost while committing "
+               "log\"}],\"error\":\"leadership lost while committing log\"}");
     one_answer("/db/query", ERR_STALE, NULL, "200", "{\"results\":[],\"error\":\"stale read\"}");
     one_answer("/db/query", ERR_REFUSED, "dial tcp a:1: connect: connection refused", "200",
-               "{\"results\":[],\"error\":\"dial tcp a:1: connect: connection refused\"}");
+               "{\"results\":[{\"error\":\"outcome unknown: dial tcp a:1: connect: connection "
+               "refused\"}],\"error\":\"dial tcp a:1: connect: connection refused\"}");
     one_answer("/db/execute", ERR_FULL, NULL, "Retry-After: 1\r\n",
                "too many requests in progress, try again\n");
     one_answer("/db/execute", 0, "Econtext deadline exceeded", "200",
@@ -401,8 +404,9 @@ static void test_refusals_at_once(void **state)
     expect_has(get("/db/query?q=SELECT+1"), "Retry-After: 1");
     fake.submit_rc = 0;
     api_node_set(api, NULL);
-    assert_string_equal(body_of(get("/db/query?q=SELECT+1")),
-                        "{\"results\":[],\"error\":\"store not open\"}");
+    assert_string_equal(
+        body_of(get("/db/query?q=SELECT+1")),
+        "{\"results\":[{\"error\":\"store not open\"}],\"error\":\"store not open\"}");
     expect_has(get("/db/backup?noleader"), "store not open\n");
     expect_has(get("/readyz"), "[+]node ok\n[+]leader does not exist");
     expect_has(get("/nodes"), "store nodes: store not open\n");

@@ -296,7 +296,8 @@ static void test_a_permanent_failure_does_not_block_the_queue(void **state)
     fake_turn();
     fake_pass(50);
     fake_reply(ERR_TOO_BIG, "larger than the limit");
-    assert_string_equal(body_of(answer(0)), "{\"results\":[],\"error\":\"larger than the limit\"}");
+    assert_string_equal(body_of(answer(0)), "{\"results\":[{\"error\":\"larger than the "
+                                            "limit\"}],\"error\":\"larger than the limit\"}");
     post(0, "&wait", "[\"B\"]");
     fake_turn();
     fake_pass(50);
