@@ -376,6 +376,9 @@ struct api_conn { /* api_conn.c */
     enum api_conn_state state;
     bool reading, saw_eof, busy, pumping, output_blocked, close_after;
     bool retiring;   /* shutdown: accept one more request if it arrives soon */
+    bool over_share; /* api_conn_admit has refused it */
+    bool has_owner;
+    uint64_t owner;                 /* id of the database for which it was last admitted */
     uint64_t unused_ns;             /* time of the accept or of the last response */
     struct api_conn_buffers *store; /* NULL: idle; the next seven fields are empty */
     struct http_conn_parser *parser;
@@ -433,6 +436,10 @@ bool api_conn_buffers_count(struct api_conn *c, size_t more_bytes) MUST_USE;
 
 /* Create a connection. Ownership of s is transferred. */
 void api_conn_accept(struct api *a, struct env_stream *s);
+/* Counts c for the database of its authorized request, until it is used for another. Returns false
+ * if that has its share of the connections: the caller refuses the request, which is the last one. */
+bool api_conn_admit(struct api_conn *c) MUST_USE;
+#define API_CONN_SHARE_TEXT "too many connections to this database"
 /* Send the body and end the current request. The head is already in c->out. keep: the connection
  * may be used again. */
 void api_conn_answer(struct api_conn *c, const struct slice *parts, uint32_t count, bool keep);

@@ -237,7 +237,9 @@ static void route_handle(struct api_request *r)
 
 static void route_authorized(struct api_request *r, enum auth_queue_result answer)
 {
-    if (answer == AUTH_QUEUE_YES)
+    if (answer == AUTH_QUEUE_YES && r->route->scope >= DATABASE && !api_conn_admit(r->conn))
+        api_reply_text(r, 503, API_CONN_SHARE_TEXT);
+    else if (answer == AUTH_QUEUE_YES)
         route_handle(r);
     else if (answer == AUTH_QUEUE_FULL)
         api_reply_text(r, 503, "too many passwords are being checked, try again");

@@ -4,7 +4,7 @@ import contextlib
 import pytest
 
 from harness.websocket import WebSocket
-from test_databases_access import ask, begin, guarded, limited, sql
+from test_databases_access import ask, begin, guarded, limited, sql, unread
 from test_databases_api import pipeline
 from test_databases_backup import ARCHIVE, archived, configure
 
@@ -39,6 +39,26 @@ def test_stored_texts_of_one_database_leave_space(cluster):
         return "code" not in ws.response(ws.send("store_sql", sql_id=1, sql="x" * (8 << 20)))
 
     assert (sum(stores("a") for _ in range(16)), stores("b")) == (12, True)
+
+
+@pytest.mark.parametrize("kind", ["keep-alive", "websocket", "changes"])
+def test_one_database_cannot_have_all_connections(cluster, kind):
+    node = cluster.start(flags=["-cdc-config=stdout"], wrapper=["sh", "-c", 'ulimit -n 256; exec "$@"', "sh"])
+    for name in "ab":
+        assert node.request("PUT", f"/databases/{name}").status == 201
+    limit = node.status("http.connections_max")
+
+    def connects(name):
+        """The client never closes the connection, not even after a refusal."""
+        if kind == "websocket":
+            ws = cluster.enter_context(contextlib.closing(WebSocket(node, headers=f"x-namespace: {name}\r\n")))
+            return "101" in ws.head and b"hello_ok" in ws.hello().read()[1]
+        path = "changes" if kind == "changes" else "query?q=SELECT+1"
+        return unread(cluster, node, f"GET /databases/{name}/db/{path}").recv(4096).startswith(b"HTTP/1.1 200")
+
+    accepted = sum(connects("a") for _ in range(limit + 4))
+    assert connects("b") and connects("b") and connects("default")
+    assert accepted == limit * 3 // 4 or kind == "keep-alive"  # after a second, unused ones are closed instead
 
 
 def test_permissions_for_past_moments(cluster):

@@ -607,9 +607,14 @@ static uint32_t conns_open(const struct api *a)
     return a->conn_count - a->conn_closed_count;
 }
 
-static bool conn_is_unused(const struct api_conn *c)
+/* Returns true if c may be closed for another connection. */
+static bool conn_is_unused(const struct api_conn *c, uint64_t now_ns)
 {
-    return c->state == API_CONN_OPEN && !c->busy && !c->store && env_stream_pending(c->stream) == 0;
+    if (c->state == API_CONN_FINISHING)
+        return c->over_share; /* its client could keep it for FINISH_MS */
+    return c->state == API_CONN_OPEN && !c->busy && !c->store &&
+           now_ns - c->unused_ns >= LIMIT_HTTP_SPARED_MS * ENV_MS_NS &&
+           env_stream_pending(c->stream) == 0;
 }
 
 static void conns_full_log(struct api *a)
@@ -634,15 +639,69 @@ static bool conn_room_make(struct api *a)
     conns_full_log(a);
     for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
         struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
-        if (!conn_is_unused(c))
+        if (!conn_is_unused(c, now))
             continue;
-        if (now - c->unused_ns < LIMIT_HTTP_SPARED_MS * ENV_MS_NS)
-            return false; /* the following ones are newer */
         a->overflow.unused_closed++;
         api_conn_close(c);
         return true;
     }
     return false;
+}
+
+static bool conn_is_counted(const struct api_conn *c)
+{
+    return c->has_owner && c->state != API_CONN_CLOSED;
+}
+
+/* Returns true if the database may have one more connection. Closes unused ones as far as needed. */
+static bool conn_share_make(struct api *a, uint64_t owner)
+{
+    const uint64_t now = env_now_ns(a->env);
+    uint32_t own = 0, all = 0;
+
+    if (!api_has_databases(a) || catalog_share_allows(a->conn_count, a->conn_count, 1, a->conn_max))
+        return true;
+    for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
+        const struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
+        all += conn_is_counted(c);
+        own += conn_is_counted(c) && c->owner == owner;
+    }
+    for (struct list *l = a->conns.next; !catalog_share_allows(own, all, 1, a->conn_max);
+         l = l->next) {
+        if (l == &a->conns)
+            return false;
+        struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
+        if (!conn_is_counted(c) || !conn_is_unused(c, now))
+            continue;
+        all--;
+        own -= c->owner == owner;
+        a->overflow.unused_closed++;
+        api_conn_close(c);
+    }
+    return true;
+}
+
+bool api_conn_admit(struct api_conn *c)
+{
+    struct api *a = c->api;
+    uint64_t owner = c->request.database_id;
+
+    if (owner == 0 && c->request.database.len > 0) {
+        const struct catalog_record *record =
+            a->node ? catalog_find(node_catalog(a->node), c->request.database) : NULL;
+        owner = record ? record->database.id : UINT64_MAX; /* unknown names have one share */
+    }
+    if (c->has_owner && c->owner == owner)
+        return true;
+    c->has_owner = false;
+    if (!conn_share_make(a, owner)) {
+        c->over_share = c->close_after = true;
+        a->overflow.refused++;
+        return false;
+    }
+    c->has_owner = true;
+    c->owner = owner;
+    return true;
 }
 
 static struct api_conn *conn_new(struct api *a, struct env_stream *s)
