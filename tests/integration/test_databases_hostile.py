@@ -61,6 +61,24 @@ def test_one_database_cannot_have_all_connections(cluster, kind):
     assert accepted == limit * 3 // 4 or kind == "keep-alive"  # after a second, unused ones are closed instead
 
 
+@pytest.mark.parametrize("flags", [[], ["-on-disk"]])
+def test_sql_does_not_show_the_data_directory(cluster, flags):
+    node = limited(cluster, flags)
+    store = "INSERT INTO t SELECT file FROM pragma_database_list WHERE name = 'main';"
+    sql(node, "a", store).result()
+    assert load_large(node, store).json().get("error") is None
+    assert sql(node, "a", "SELECT v FROM t").rows() == [["/main"]] * 2
+    assert sql(node, "a", "PRAGMA database_list").rows()[0] == [0, "main", "/main"]
+    for pragma in "temp_store_directory", "data_store_directory", "lock_proxy_file":
+        assert "/" not in sql(node, "a", f"PRAGMA {pragma}").text
+    assert node.rows("PRAGMA database_list")[0][2].endswith("/1/db.sqlite")
+
+
+def load_large(node, text):
+    """A text of this size is converted to a file."""
+    return node.request("POST", "/databases/a/db/load", (text + f"SELECT 1 /*{' ' * 2 ** 19}*/;\n" * 130).encode(), 20)
+
+
 def test_permissions_for_past_moments(cluster):
     users = [{"username": "manager", "password": "secret", "databases": {"acme": ["databases"]}},
              {"username": "*", "perms": ["ready", "status"]}]

@@ -49,6 +49,7 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
     int len = snprintf(f->path, sizeof(f->path), "%s%s", d->config.path, suffix);
 
     f->env = d->env;
+    f->shows_path = d->config.id == 0;
     f->repairer = d->config.repairer;
     f->on_disk = d->config.on_disk;
     f->operations = d->config.on_disk ? d->config.file_operations : NULL;

@@ -241,6 +241,7 @@ struct db_files {
     struct db_repairer repairer;
     struct db_shared shared;
     char path[DB_PATH_MAX];
+    bool shows_path; /* to SQLite, and so in PRAGMA database_list */
     /* Each is held while the size or the content of its file changes. Readers do not use them. NULL: the file is not replicated. */
     sqlite3_mutex *writing[DB_SLOT_COUNT];
     /* Protects all fields below. It is never held while the disk is read or written. */
@@ -277,7 +278,11 @@ struct db_file {
 };
 
 /* Create the file unless it is open. Returns 0 or ERR_*. */
-int db_backing_open(struct db_files *files, struct db_backing *s, const char *path);
+int db_backing_open(struct db_files *files, struct db_backing *s);
+enum { DB_SLOT_PATH_BYTES = DB_PATH_MAX + 8 };
+/* s: the main file or the WAL of f. Returns out. */
+const char *db_backing_path(const struct db_files *f, const struct db_backing *s,
+                            char out[DB_SLOT_PATH_BYTES]);
 /* The same for DB_SLOT_MAIN or DB_SLOT_WAL of a replicated file, which is about to get this size. */
 int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size);
 void db_files_remove(struct db_files *f, enum db_slot slot); /* also drops it */

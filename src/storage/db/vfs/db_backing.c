@@ -187,14 +187,15 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
     return 0;
 }
 
-int db_backing_open(struct db_files *files, struct db_backing *s, const char *path)
+int db_backing_open(struct db_files *files, struct db_backing *s)
 {
+    char path[DB_SLOT_PATH_BYTES];
     int rc = 0;
 
     sqlite3_mutex_enter(files->mutex);
     bool on_disk = files->on_disk && s != &files->stores[DB_SLOT_JOURNAL];
     if (!s->exists && on_disk)
-        rc = env_file_open(files->env, path, ENV_FILE_CREATE, &s->file);
+        rc = env_file_open(files->env, db_backing_path(files, s, path), ENV_FILE_CREATE, &s->file);
     if (rc == 0 && !s->exists)
         s->exists = true;
     sqlite3_mutex_leave(files->mutex);
@@ -214,32 +215,31 @@ void db_backing_drop(struct db_backing *s)
 
 /* ---- main file and WAL of a replicated file -------------------------------------------------- */
 
-enum { SLOT_PATH_BYTES = DB_PATH_MAX + 8 };
-
-static const char *slot_path(const struct db_files *f, enum db_slot slot, char out[SLOT_PATH_BYTES])
+const char *db_backing_path(const struct db_files *f, const struct db_backing *s,
+                            char out[DB_SLOT_PATH_BYTES])
 {
-    (void)snprintf(out, SLOT_PATH_BYTES, "%s%s", f->path, slot == DB_SLOT_WAL ? "-wal" : "");
+    (void)snprintf(out, DB_SLOT_PATH_BYTES, "%s%s", f->path,
+                   s == &f->stores[DB_SLOT_WAL] ? "-wal" : "");
     return out;
 }
 
 int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size)
 {
     struct db_backing *s = &f->stores[slot];
-    char path[SLOT_PATH_BYTES];
 
     if (f->lazy && f->on_disk && size <= STORE_CHUNK_BYTES && (slot == DB_SLOT_WAL || !f->live))
         s->exists = s->sparse = true;
-    return db_backing_open(f, s, slot_path(f, slot, path));
+    return db_backing_open(f, s);
 }
 
 void db_files_remove(struct db_files *f, enum db_slot slot)
 {
     const bool on_disk = f->stores[slot].file != NULL;
-    char path[SLOT_PATH_BYTES];
+    char path[DB_SLOT_PATH_BYTES];
 
     db_backing_drop(&f->stores[slot]);
     if (on_disk) /* the content of a leftover is never read */
-        (void)!env_file_remove(f->env, slot_path(f, slot, path));
+        (void)!env_file_remove(f->env, db_backing_path(f, &f->stores[slot], path));
 }
 
 /* Only a write at the end does it: one within the WAL belongs to a restart or a repair. */
@@ -257,12 +257,12 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
 {
     struct db_backing *s = &f->stores[slot];
     struct env_file *file = NULL;
-    char path[SLOT_PATH_BYTES];
+    char path[DB_SLOT_PATH_BYTES];
     uint8_t *bytes = mem_alloc(STORE_CHUNK_BYTES);
     uint64_t size = 0;
 
-    int rc =
-        bytes ? env_file_open(f->env, slot_path(f, slot, path), ENV_FILE_CREATE, &file) : ERR_NOMEM;
+    int rc = bytes ? env_file_open(f->env, db_backing_path(f, s, path), ENV_FILE_CREATE, &file)
+                   : ERR_NOMEM;
     for (size_t got = STORE_CHUNK_BYTES; rc == 0 && got == STORE_CHUNK_BYTES; size += got) {
         sqlite3_mutex_enter(f->mutex);
         rc = db_backing_read(s, bytes, STORE_CHUNK_BYTES, size, &got);
@@ -272,7 +272,7 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
     mem_free(bytes);
     if (rc) {
         env_file_close(file);
-        (void)!env_file_remove(f->env, slot_path(f, slot, path));
+        (void)!env_file_remove(f->env, db_backing_path(f, s, path));
         return rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
     }
     sqlite3_mutex_enter(f->mutex);

@@ -238,6 +238,12 @@ static const sqlite3_io_methods file_methods = {
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
+/* SQLite's name for the main file. Any client can read it, and a tenant must not learn the path. */
+static const char *main_name(const struct db_files *files)
+{
+    return files->shows_path ? files->path : "/main";
+}
+
 /* Returns the database of a WAL or journal, from SQLite's own records. */
 static struct db_files *files_by_name(const char *name)
 {
@@ -258,7 +264,7 @@ static struct db_backing *store_by_name(const char *name, struct db_files **file
         return &(*files)->stores[DB_SLOT_WAL];
     if (len > 8 && strcmp(name + len - 8, "-journal") == 0)
         return &(*files)->stores[DB_SLOT_JOURNAL];
-    return strcmp(name, (*files)->path) == 0 ? &(*files)->stores[DB_SLOT_MAIN] : NULL;
+    return strcmp(name, main_name(*files)) == 0 ? &(*files)->stores[DB_SLOT_MAIN] : NULL;
 }
 
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags,
@@ -279,7 +285,7 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int 
                                                                  : DB_SLOT_JOURNAL];
         f->main = (flags & SQLITE_OPEN_MAIN_DB) ? f : self(sqlite3_database_file_object(name));
         f->writes = (flags & SQLITE_OPEN_MAIN_DB) && vfs->zName == db_vfs_writer_name;
-        int rc = db_backing_open(f->files, f->store, name);
+        int rc = db_backing_open(f->files, f->store);
         if (rc)
             return io_error(rc, SQLITE_CANTOPEN);
     }
@@ -302,7 +308,8 @@ static int vfs_delete(sqlite3_vfs *vfs, const char *name, int sync_dir)
     bool on_disk = store->file != NULL;
     db_backing_drop(store);
     sqlite3_mutex_leave(s->mutex);
-    int rc = on_disk ? env_file_remove(s->env, name) : 0;
+    char path[DB_SLOT_PATH_BYTES];
+    int rc = on_disk ? env_file_remove(s->env, db_backing_path(s, store, path)) : 0;
     return rc && rc != ERR_NOT_FOUND ? io_error(rc, SQLITE_IOERR_DELETE) : SQLITE_OK;
 }
 
@@ -325,7 +332,7 @@ static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
 static int vfs_full_pathname(sqlite3_vfs *vfs, const char *name, int cap, char *out)
 {
     (void)vfs;
-    int n = snprintf(out, (size_t)cap, "%s", name);
+    int n = snprintf(out, (size_t)cap, "%s", opening ? main_name(opening) : name);
     return n >= 0 && n < cap ? SQLITE_OK : SQLITE_CANTOPEN;
 }
 
