@@ -410,7 +410,7 @@ static void execute_start(struct node_upload *u)
         .temp_dir = u->database->dir,
         .settings = u->config.text ? u->database->request.apply.state.settings : 0,
         .memory_bytes = n->config.db.memory_bytes / 2,
-        .timeout_ns = n->config.write_timeout_ns,
+        .timeout_ns = node_upload_statement_ns(u),
         .canceled = &u->canceled};
     job_submit(u, node_upload_execute_run);
 }

@@ -163,13 +163,26 @@ bool node_upload_lost_database(const struct node_upload *u)
            (!record || record->database.id != id);
 }
 
+static uint64_t setting(const struct node_upload *u, enum wire_database_setting which)
+{
+    const struct catalog_record *record = catalog_find_id(&u->node->catalog, u->config.database_id);
+
+    return (record ? record->database.settings : u->config.settings)[which];
+}
+
+uint64_t node_upload_statement_ns(const struct node_upload *u)
+{
+    const uint64_t ns = u->node->config.write_timeout_ns;
+    const uint64_t max_ms = setting(u, WIRE_DATABASE_STATEMENT_MS);
+
+    return max_ms && max_ms <= (ns ? ns : INT64_MAX) / ENV_MS_NS ? max_ms * ENV_MS_NS : ns;
+}
+
 /* Only the leader enforces the exact size limit. A dump can be much larger than its database. */
 uint64_t node_upload_bytes_max(const struct node_upload *u)
 {
     enum { FACTOR = 16 };
-    const struct catalog_record *record = catalog_find_id(&u->node->catalog, u->config.database_id);
-    const uint64_t limit =
-        (record ? record->database.settings : u->config.settings)[WIRE_DATABASE_MAX_BYTES];
+    const uint64_t limit = setting(u, WIRE_DATABASE_MAX_BYTES);
 
     return limit && limit < LIMIT_LOAD_BYTES / FACTOR / 2 ? FACTOR * limit + LIMIT_LOAD_TEXT_BYTES
                                                           : LIMIT_LOAD_BYTES;

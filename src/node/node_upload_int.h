@@ -122,6 +122,7 @@ void node_upload_find(struct node_upload *u); /* sets config.database_id */
 void node_upload_complete(struct node_upload *u);
 void node_upload_drop_incomplete(struct node_upload *u);
 bool node_upload_hold(struct node_upload *u); /* sets `database`; false: not yet, or it has ended */
+uint64_t node_upload_statement_ns(const struct node_upload *u); /* in a dump; 0: no limit */
 uint64_t node_upload_bytes_max(const struct node_upload *u);
 bool node_upload_lost_database(const struct node_upload *u);
 

@@ -4,7 +4,7 @@ import contextlib
 import pytest
 
 from harness.websocket import WebSocket
-from test_databases_access import ask, begin, guarded, limited, sql, unread
+from test_databases_access import ENDLESS, ask, begin, guarded, limited, sql, unread
 from test_databases_api import pipeline
 from test_databases_backup import ARCHIVE, archived, configure
 
@@ -77,6 +77,11 @@ def test_sql_does_not_show_the_data_directory(cluster, flags):
 def load_large(node, text):
     """A text of this size is converted to a file."""
     return node.request("POST", "/databases/a/db/load", (text + f"SELECT 1 /*{' ' * 2 ** 19}*/;\n" * 130).encode(), 20)
+
+
+def test_statement_timeout_ends_the_conversion_of_a_dump(cluster):
+    node = limited(cluster, statement_timeout="50ms")
+    assert load_large(node, f"INSERT INTO t {ENDLESS};").json()["error"] == "line 1: execute timeout"
 
 
 def test_permissions_for_past_moments(cluster):
