@@ -1,4 +1,4 @@
-"""Checks the histories of the workloads bank, lists and floats. Each checker takes the results of load(), and returns a
+"""Checks the histories of the workloads bank, lists, floats and databases. Each checker takes the results of load(), and returns a
 summary or raises Violation. tests/integration/test_history_checkers.py has correct and incorrect histories."""
 import collections
 import graphlib
@@ -45,6 +45,22 @@ def applied(operations, numbers_of, stored):
             found.append(operation)
     require(not counts, f"stored, but never written: {list(counts)[:10]}")
     return found
+
+
+def databases(operations, final):
+    """The operations of a name are sequential, and no change follows one with an unknown outcome. final: [name, tables]."""
+    possible = collections.defaultdict(lambda: [None])  # the states of a name: its tables, or None if it does not exist
+    for o in [*operations, *({"type": "ok", "f": "read", "name": name, "tables": tables} for name, tables in final)]:
+        states = possible[o["name"]]
+        if o["f"] == "read" and o["type"] == "ok":
+            reason = "a database is missing" if o["tables"] is None else "a database must not exist" if states == [None] else "wrong tables"
+            require(o["tables"] in states, f"{reason}: {o}, expected one of {states}")
+            del states[:states.index(o["tables"])]  # a change that was seen stays
+        elif o["f"] != "read" and o["type"] != "fail":
+            after = [] if o["f"] == "create" else None if o["f"] == "drop" else [*states[0], o["table"]]
+            states[:] = [after] if o["type"] == "ok" else [*states, after]
+    done = collections.Counter(o["f"] for o in operations if o["type"] == "ok")
+    return f"{done['create']} creations and {done['drop']} drops of {len(possible)} names"
 
 
 def floats(operations, final):

@@ -7,7 +7,7 @@
 
     floats     results of sin() that differ between processors         every acknowledged value is stored unchanged
 
-transactions.py has the workloads with transactions over several requests.
+transactions.py has the workloads with transactions over several requests; databases.py creates and drops databases.
 
 The register and set workloads change to new keys regularly, so that a long run is checked in many small parts.
 
@@ -42,14 +42,14 @@ class Requester:
     def close(self):
         self.client.close()
 
-    def post(self, path, statements=None):
+    def post(self, path, statements=None, method="POST"):
         """Returns the status and the body of the response."""
         try:
             self.client.connect()
         except OSError as e:
             raise Refused(str(e)) from None
         try:
-            response = self.client.request("POST", self.prefix + path, statements)
+            response = self.client.request(method, self.prefix + path, statements)
         except NETWORK_ERRORS as e:
             raise Unknown(str(e)) from None
         return response.status, response.body

@@ -32,6 +32,12 @@ def floats(told, stored):
     return checkers.floats, [{"type": "ok", "number": 1, "value": told}], [[[1, stored]]]
 
 
+def databases(changes, *final):
+    """A change that ends with ? has an unknown outcome, and one with ! has failed."""
+    return checkers.databases, [{"type": {"?": "info", "!": "fail"}.get(c[-1], "ok"), "f": c.rstrip("?!"), "name": "a", "table": "t"}
+                                for c in changes.split()], [["a", tables] for tables in final]
+
+
 # name, the start of the reason (None: correct), history
 HISTORIES = [
     ("serial", None, lists({X: [1, 2]}, steps((X, 1), (X, [1]), during=(0, 1)), steps((X, [1]), (X, 2), during=(2, 3)))),
@@ -60,6 +66,13 @@ HISTORIES = [
     ("repeated transfer", "applied twice", bank("ok", [1, 1], MOVED)),
     ("overwritten balances", "wrong balances", bank("ok", [1], UNMOVED)),
     ("audit of two states", "wrong total", bank("ok", [1], MOVED, {"type": "ok", "f": "audit", "balances": [100, 105] + [100] * 4})),
+    ("name used again", None, databases("create fill drop create", [])),
+    ("late drop", None, databases("create fill drop?", ["t"], None)),
+    ("lost creation", "a database is missing", databases("create", None)),
+    ("lost drop", "a database must not exist", databases("create drop", [])),
+    ("drop taken back", "a database must not exist", databases("create drop?", None, [])),
+    ("refused creation", "a database must not exist", databases("create!", [])),
+    ("tables of the predecessor", "wrong tables", databases("create fill drop create", ["t"])),
     ("equal value", None, floats("0.5", "0.5")),
     ("changed value", "another value", floats("0.5", "0.6")),
 ]
