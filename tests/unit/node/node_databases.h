@@ -48,6 +48,19 @@ static UNUSED void create(const char *name, int rows)
     rows_add(name, rows);
 }
 
+static bool on_disk;
+static void configure(struct node_config *c); /* each test file defines it */
+
+static int set_up(void **state)
+{
+    (void)state;
+    cluster_begin(3, on_disk, configure);
+    create("one", 1);
+    create("two", 2);
+    run_ms(200);
+    return 0;
+}
+
 static UNUSED void expect_rows(const char *name, int64_t count)
 {
     run_ms(1000);

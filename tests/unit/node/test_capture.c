@@ -4,7 +4,7 @@
  *
  * Each committed write inserts the next rowid, so the first copies of the events must have the
  * rowids 1, 2, 3, … Rows that are rolled back contain "undone". */
-#include "node_fixture.h"
+#include "node_client.h"
 
 #include <rq/util/text.h>
 
@@ -113,7 +113,7 @@ static void ignore(void *ctx, const struct node_answer *a)
     (void)a;
 }
 
-static void submit(struct env *e, void *sql)
+static void write_submit(struct env *e, void *sql)
 {
     struct server *s = servers[host_index(host_of_env(e))];
     struct node_request r = {.f = {.kind = WIRE_EXECUTE, .timeout_ms = 500}};
@@ -137,7 +137,7 @@ static void write_some(int count)
 
     for (int i = 0; i < count; i++) {
         struct server *s = servers[prng_below(&k.rng, 3)];
-        (void)host_call(s->host, submit, sql[prng_below(&k.rng, 5)]);
+        (void)host_call(s->host, write_submit, sql[prng_below(&k.rng, 5)]);
         run_ms(prng_below(&k.rng, 2) * 60);
     }
 }
@@ -197,7 +197,7 @@ static void end(void)
     k.fail_percent = 0;
     for (int i = 0; i < 60 && !k.last_seen; i++) {
         run_ms(1000);
-        (void)host_call(t.a.host, submit, last);
+        (void)host_call(t.a.host, write_submit, last);
     }
     if (!k.last_seen)
         fail_msg("seed %llu: the last row has not arrived", (unsigned long long)k.seed);
@@ -247,19 +247,6 @@ static void test_changes_before_a_snapshot_survive_a_power_failure(void **state)
     end();
 }
 
-static void transferred(void *ctx, int rc, const char *why)
-{
-    (void)ctx;
-    (void)why;
-    assert_int_equal(rc, 0);
-}
-
-static void transfer_to_c(struct env *e, void *ctx)
-{
-    (void)e;
-    assert_int_equal(node_transfer(t.a.node, slice_str("c"), transferred, ctx), 0);
-}
-
 static void test_another_voter_delivers_what_a_snapshot_skipped(void **state)
 {
     (void)state;
@@ -270,7 +257,7 @@ static void test_another_voter_delivers_what_a_snapshot_skipped(void **state)
     heal();
     run_ms(5000);
     assert_true(t.c.node->counters.installs > 0);
-    assert_true(host_call(t.a.host, transfer_to_c, NULL));
+    leadership_transfer(&t.a, &t.c);
     run_ms(1000);
     assert_true(t.c.node->view.role == RAFT_LEADER && k.rows == 0);
     end();

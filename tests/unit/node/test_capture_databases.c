@@ -177,19 +177,6 @@ static void test_no_change_is_lost_or_crosses(void **state)
     }
 }
 
-static void transferred(void *ctx, int rc, const char *why)
-{
-    (void)ctx;
-    (void)why;
-    assert_int_equal(rc, 0);
-}
-
-static void transfer_to_c(struct env *e, void *ctx)
-{
-    (void)e;
-    assert_int_equal(node_transfer(t.a.node, slice_str("c"), transferred, ctx), 0);
-}
-
 static void test_another_voter_opens_a_database_to_deliver(void **state)
 {
     (void)state;
@@ -206,7 +193,7 @@ static void test_another_voter_opens_a_database_to_deliver(void **state)
     k.config.batch_size = 100;
     k.config.batch_delay_ns = 400 * ENV_MS_NS;
     t.a.node->config.limits.database_idle_ms = t.b.node->config.limits.database_idle_ms = 10;
-    assert_true(host_call(t.a.host, transfer_to_c, NULL));
+    leadership_transfer(&t.a, &t.c);
     run_ms(5000);
     end();
 }

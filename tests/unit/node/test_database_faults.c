@@ -3,23 +3,11 @@
 
 #define INSERT "INSERT INTO t VALUES(randomblob(20000))"
 
-static bool on_disk;
-
 static void configure(struct node_config *c)
 {
     c->limits.open_databases = 4;
     c->limits.database_idle_ms = 5000;
     c->segment_bytes = 64 * 1024;
-}
-
-static int set_up(void **state)
-{
-    (void)state;
-    cluster_begin(3, on_disk, configure);
-    create("one", 1);
-    create("two", 2);
-    run_ms(200);
-    return 0;
 }
 
 static int tear_down(void **state)

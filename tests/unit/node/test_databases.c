@@ -2,8 +2,6 @@
  * survive crashes, and reach a member whose entries were deleted. */
 #include "node_databases.h"
 
-static bool on_disk;
-
 static void configure(struct node_config *c)
 {
     c->limits.open_databases = 2;
@@ -11,15 +9,6 @@ static void configure(struct node_config *c)
     c->reader_jobs = 2;
     c->limits.database_idle_ms = 20000;
     c->segment_bytes = 64 * 1024;
-}
-
-static int set_up(void **state)
-{
-    (void)state;
-    cluster_begin(3, on_disk, configure);
-    create("one", 1);
-    create("two", 2);
-    return 0;
 }
 
 static int tear_down(void **state)
@@ -99,6 +88,49 @@ static void test_transactions_do_not_keep_all_places(void **state)
         assert_int_equal(await(&one), ERR_ABORTED);
         submit(&two, &t.a, "SELECT 1");
         assert_int_equal(await(&two), 0);
+    }
+}
+
+static void test_active_transactions_keep_their_places_longer(void **state)
+{
+    const uint64_t idle_ms = t.a.node->config.transaction.idle_ms;
+    struct call waiting = {.database = "three", .is_query = true};
+    uint64_t since_ns = 0;
+    int rc = 0;
+
+    (void)state;
+    create("three", 3);
+    for (uint64_t i = 0; rc == 0 && i < 100; i++) {
+        struct call c = {.database = i % 2 ? "one" : "two",
+                         .step = i < 2 ? WIRE_STEP_SNAPSHOT : WIRE_STEP_READ,
+                         .transaction = 1 + i % 2};
+        if (i == 2) {
+            since_ns = world_now_ns(t.world);
+            submit(&waiting, &t.a, "SELECT 1");
+        }
+        run_ms(idle_ms / 10);
+        submit(&c, &t.a, "SELECT 1");
+        rc = await(&c);
+    }
+    assert_int_equal(rc, ERR_ABORTED);
+    assert_in_range((world_now_ns(t.world) - since_ns) / ENV_MS_NS, 9 * idle_ms / 2, 6 * idle_ms);
+    assert_int_equal(await(&waiting), 0);
+}
+
+/* Two open databases are too few for the other reason to return memory. */
+static void test_each_512th_close_returns_memory(void **state)
+{
+    struct node *n = t.a.node;
+
+    (void)state;
+    RUN_UNTIL(n->databases.count == 0);
+    n->counters.databases.closed = 510;
+    for (int number = 511; number <= 513; number++) {
+        assert_int_equal(rows_of(&t.a, "one"), 1);
+        const struct database_slot *s = catalog_find(&n->catalog, slice_str("one"))->ctx;
+        RUN_UNTIL(s->database->phase == NODE_STOPPED);
+        assert_int_equal(s->database->opening.trims, number == 512);
+        RUN_UNTIL(n->databases.count == 0);
     }
 }
 
@@ -420,6 +452,8 @@ int main(void)
         T(test_one_database_cannot_have_all_pending_requests),
         T(test_closed_databases_keep_their_rows),
         T(test_transactions_do_not_keep_all_places),
+        T(test_active_transactions_keep_their_places_longer),
+        T(test_each_512th_close_returns_memory),
         T(test_a_database_is_not_empty_before_it_is_fetched),
         T(test_the_log_keeps_what_a_database_has_not_saved),
         T(test_an_open_database_does_not_keep_the_entries_of_default),
