@@ -233,6 +233,8 @@ static void test_a_catch_up_begins_again_with_a_new_leader(void **state)
     run_ms(8000);
     rows_add("one", 1);
     assert_int_equal(rows_of(&t.a, "one"), 4);
+    host_start(t.b.host, boot, &t.b);
+    expect_rows("one", 4);
 }
 
 static void test_uncommitted_writes_leave_a_place_for_transfers(void **state)
@@ -256,6 +258,8 @@ static void test_uncommitted_writes_leave_a_place_for_transfers(void **state)
     }
     for (int i = 0; i < COUNT; i++)
         assert_int_equal(await(&writes[i]), 0);
+    host_start(t.b.host, boot, &t.b);
+    run_ms(1000);
 }
 
 static void test_one_database_cannot_have_all_pending_requests(void **state)
