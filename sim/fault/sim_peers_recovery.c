@@ -36,14 +36,19 @@ static bool end_of(struct sim *s, struct sim_server *v, struct end_of_log *out)
     return true;
 }
 
+static bool has_log_of(struct sim *s, struct sim_server *v, struct sim_server *first)
+{
+    struct end_of_log end, best;
+
+    return end_of(s, v, &end) && end_of(s, first, &best) && end.term == best.term &&
+           end.index >= best.index;
+}
+
 /* True if v may be recovered together with `first`: a node that the recovered voters can elect must
  * have every entry. */
 static bool has_all_entries(struct sim *s, struct sim_server *v, struct sim_server *first)
 {
-    struct end_of_log end, best;
-
-    return v->plan->replica || (end_of(s, v, &end) && end_of(s, first, &best) &&
-                                end.term == best.term && end.index >= best.index);
+    return v->plan->replica || has_log_of(s, v, first);
 }
 
 /* NULL: one of the disks cannot be read. */
@@ -141,6 +146,9 @@ static void chosen_draw(struct sim *s, struct sim_server *first, bool *chosen)
         chosen[i] =
             &s->servers[i] == first || more == 2 ||
             (more == 1 && prng_chance_ppm(&r, 400000) && has_all_entries(s, &s->servers[i], first));
+    /* A node that is behind may have databases that are ahead of its log, and then refuses the file. */
+    for (uint32_t i = 0; s->plan.tenant_count > 0 && i < s->plan.node_count; i++)
+        chosen[i] = chosen[i] && has_log_of(s, &s->servers[i], first);
 }
 
 void sim_peers_recovery_play(struct sim *s)

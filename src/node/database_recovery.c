@@ -7,7 +7,7 @@
 
 struct search {
     struct node *node;
-    uint64_t index, term; /* of that entry; 0: none */
+    uint64_t index; /* of that entry; 0: none */
 };
 
 static bool log_has(const struct node *n, uint64_t index, uint64_t term)
@@ -43,10 +43,8 @@ static bool directory_visit(void *ctx, const char *name, const struct env_file_f
     if (snapshot_store_open_placed(n->env, path, &place, &store, &why) == ERR_IO)
         env_halt(n->env, "a database cannot be opened: the machine failed");
     const struct snapshot_metadata *m = store ? snapshot_store_now(store) : NULL;
-    if (m && m->index > s->index && !log_has(n, m->index, m->term)) {
+    if (m && m->index > s->index && !log_has(n, m->index, m->term))
         s->index = m->index;
-        s->term = m->term;
-    }
     snapshot_store_close(store);
     return true;
 }
@@ -67,13 +65,6 @@ int database_recovery_check(struct node *n, struct peers_recovery *r)
                        err_text_of(rc));
     if (n->catalog.index > n->start.recovered.last_index && n->catalog.index > s.index)
         s.index = n->catalog.index;
-    if (s.index == 0)
-        return 0;
-    /* The catalog has no term. One that is too high would keep this node from voting for anyone. */
-    if (s.term == 0)
-        s.term = n->start.run_count ? n->start.runs[n->start.run_count - 1].term
-                                    : n->start.recovered.compacted_term;
     r->ahead_index = s.index;
-    r->ahead_term = s.term == 0 ? 1 : s.term < r->hard.term ? s.term : r->hard.term;
     return 0;
 }

@@ -338,7 +338,7 @@ void database_pool_close_if_stopped(struct database *d);
 void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
 void database_watch_check(struct node *n); /* at intervals */
-/* LOG, at a start: sets r->ahead_index and r->ahead_term. Returns 0, or an error with start.why. */
+/* LOG, at a start: sets r->ahead_index. Returns 0, or an error with start.why. */
 int database_recovery_check(struct node *n, struct peers_recovery *r);
 
 void node_counters_add(const struct database *d, struct node_counters *out);

@@ -250,13 +250,13 @@ struct peers_recovery {
     const char *dir; /* of the log */
     raft_id self;
     uint64_t store_id;
-    const struct conf_list *confs;    /* of snapshot and log */
-    uint64_t cluster_id;              /* changed by a recovery */
-    struct raft_hard hard;            /* a recovery clears the record of missing entries */
-    uint64_t last_index;              /* of the log */
-    uint64_t ahead_index, ahead_term; /* a database has this entry, but not the log; 0: none */
-    bool forced_exists;               /* the file raft/forced */
-    bool forced;                      /* its configuration `conf` is valid */
+    const struct conf_list *confs; /* of snapshot and log */
+    uint64_t cluster_id;           /* changed by a recovery */
+    struct raft_hard hard;         /* a recovery clears the record of missing entries */
+    uint64_t last_index;           /* of the log */
+    uint64_t ahead_index;          /* a database has this entry, but not the log; 0: none */
+    bool forced_exists;            /* the file raft/forced */
+    bool forced;                   /* its configuration `conf` is valid */
     struct wire_conf conf;
     bool recovered;        /* by this start */
     bool recovered_before; /* by an earlier one */

@@ -180,30 +180,6 @@ static bool done_before(const struct peers_recovery *r, const struct wire_conf *
            !cluster_has_conf(r, r->conf.cluster_id);
 }
 
-/* A node that lacks entries of its own databases must get them from another one. */
-static int ahead_check(const struct peers_recovery *r, const struct wire_conf *conf,
-                       struct err_text *why)
-{
-    bool has_other = false;
-
-    if (r->ahead_index == 0)
-        return 0;
-    for (uint32_t i = 0; i < conf->count; i++)
-        has_other |= conf->members[i].voter && conf->members[i].id != r->self;
-    if (!has_other)
-        return err_set(
-            why, ERR_INVALID,
-            "failed to recover node: it was catching up: its databases contain entry %llu, "
-            "which its log lacks. Recover another node, or restore a backup",
-            (unsigned long long)r->ahead_index);
-    env_warn(
-        r->env, "store",
-        "this node was catching up, and votes only for a node that has entry %llu. If no recovered "
-        "node has it, leave this one out, and let it join with an empty directory",
-        (unsigned long long)r->ahead_index);
-    return 0;
-}
-
 static int force(struct peers_recovery *r, struct log_store *log, struct wire_conf *requested,
                  struct err_text *why)
 {
@@ -215,8 +191,14 @@ static int force(struct peers_recovery *r, struct log_store *log, struct wire_co
     if (!conf_member_by_id(requested, r->self))
         return err_set(why, ERR_INVALID,
                        "failed to recover node: this node's ID is not in %s/peers.json", r->dir);
-    if (ahead_check(r, requested, why))
-        return ERR_INVALID;
+    /* Also together with others: nothing tells this node whether their leader has that entry. */
+    if (r->ahead_index != 0)
+        return err_set(
+            why, ERR_INVALID,
+            "failed to recover node: it was catching up: its databases contain entry %llu, "
+            "which its log lacks. Recover the other nodes, and let this one join with an "
+            "empty directory; or restore a backup",
+            (unsigned long long)r->ahead_index);
     if (!done_before(r, requested)) {
         conf_complete(r, requested);
         former_add(r, requested);
@@ -224,9 +206,8 @@ static int force(struct peers_recovery *r, struct log_store *log, struct wire_co
         rc = forced_write(r);
     }
     /* The operator has decided that this node continues with the entries that it has. */
-    if (rc == 0 && (r->hard.missing_index != 0 || r->ahead_index != 0)) {
-        r->hard.missing_index = r->ahead_index;
-        r->hard.missing_term = r->ahead_term;
+    if (rc == 0 && r->hard.missing_index != 0) {
+        r->hard.missing_index = r->hard.missing_term = 0;
         rc = log_store_hard_save(log, &r->hard);
     }
     if (rc == 0)

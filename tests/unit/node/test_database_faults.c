@@ -504,7 +504,7 @@ static void test_a_recovery_keeps_all_databases(void **state)
     assert_int_equal(rows_of(&t.c, "two"), 2);
 }
 
-static void test_a_node_that_was_catching_up_is_not_recovered_alone(void **state)
+static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
 {
     (void)state;
     host_crash(t.c.host, HOST_CRASH_POWER);
@@ -517,18 +517,23 @@ static void test_a_node_that_was_catching_up_is_not_recovered_alone(void **state
     assert_false(t.c.open);
     assert_non_null(strstr(t.c.why, "it was catching up"));
 
-    static const char peers[] =
-        "[{\"id\": \"a\", \"address\": \"a:4002\"}, {\"id\": \"c\", \"address\": \"c:4002\"}]";
-    sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
-    sim_disk_file_put(host_disk(t.c.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
-    all_restart();
-    host_crash(t.b.host, HOST_CRASH_POWER);
-    assert_true(t.c.node->view.hard.missing_index > t.c.node->view.last_index);
+    /* It cannot know what the others have, and they can elect a leader without its vote. */
+    static const char peers[] = "[{\"id\": \"a\", \"address\": \"a:4002\"},"
+                                " {\"id\": \"b\", \"address\": \"b:4002\"},"
+                                " {\"id\": \"c\", \"address\": \"c:4002\"}]";
+    for (int i = 0; i < 3; i++)
+        sim_disk_file_put(host_disk(all[i]->host), "data/raft/peers.json", peers,
+                          sizeof(peers) - 1);
     links_set(&t.c, true);
-    run_ms(20000);
-    assert_int_equal(write_to(&t.c, "one", INSERT), 0);
-    run_ms(200);
-    assert_int_equal(rows_of(&t.c, "one"), 3);
+    all_restart();
+    assert_false(t.c.open);
+    assert_int_equal(write_to(&t.a, "one", INSERT), 0);
+
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    sim_disk_wipe(host_disk(t.c.host));
+    t.c.joined = false;
+    start_and_join(&t.c);
+    expect_rows("one", 3);
 }
 
 static void test_damage_does_not_stop_a_single_node(void **state)
@@ -573,7 +578,7 @@ int main(void)
         T(test_a_member_catches_up_with_many_busy_databases),
         T(test_a_catch_up_does_not_wait_for_the_end_of_a_series),
         T(test_a_recovery_keeps_all_databases),
-        T(test_a_node_that_was_catching_up_is_not_recovered_alone),
+        T(test_a_node_that_was_catching_up_is_not_recovered),
         T(test_damage_does_not_stop_a_single_node),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
