@@ -49,7 +49,7 @@ struct archive_databases_config { /* all borrowed */
     const char *path, *dir; /* as for archive_start */
     bool for_backup;        /* else for the log archive; a node allows one of each */
     /* Ends a round, in a later turn. rc: 0; ERR_NOT_LEADER: the term is over; else why has a text.
-     * ERR_NOT_READY: the backup has all databases but those that this node cannot read. */
+     * ERR_NOT_READY: the store has all databases but those that this node cannot read. */
     void (*done)(void *ctx, int rc, const char *why);
     void *ctx;
 };

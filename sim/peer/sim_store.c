@@ -173,7 +173,7 @@ static bool has_successor(const struct sim_store *store, const struct sim_object
         return false;
     for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++)
         if (p != o && !name_parse(p, &later) && fields_parse(p, &later) &&
-            later.cluster == old.cluster &&
+            later.cluster == old.cluster && !strstr(p->name, ".partial-") &&
             !strstr(p->name, ".backup-") == !strstr(o->name, ".backup-") &&
             (strstr(p->name, "manifest") != NULL) == is_manifest &&
             (is_manifest ? later.first >= old.first

@@ -166,6 +166,26 @@ def test_failed_rounds_of_the_archive_add_no_images(cluster):
     assert state(cluster.start("new", flags=["-auto-restore", node.flags[1], "-restore-to", "latest"])) == state(node)
 
 
+def test_an_archive_that_begins_with_a_damaged_database_has_the_others(cluster):
+    path = configure(cluster, interval="1h", **ARCHIVE)
+    restore = ["-auto-restore", path, "-restore-to", "latest"]
+    node = cluster.start("n")
+    populate(node)
+    expected = state(node)
+    put_back = lose_files(node, ["b"], ["-auto-backup", path])
+    rounds_fail(node, "the database b: cannot read")
+    index = write(node, "c", "later")
+    eventually(lambda: node.status()["auto_backups"]["archive"]["last_index"] >= index, node.tail, 60)
+    expected["c"][0].append("later")
+    del expected["b"]
+    new = cluster.start("new", flags=restore)
+    assert state(new) == expected and "the database b is not restored" in new.log()
+    assert b"could not read" in call(node, "PUT", "/fork", {"from": "b", "at": index}, 400).body
+    put_back()
+    archived(node)
+    assert state(cluster.start("complete", flags=restore)) == state(node)
+
+
 def test_a_copy_of_only_the_backup_object_causes_a_warning(cluster):
     node = cluster.start("n", flags=["-auto-backup", configure(cluster)])
     populate(node)

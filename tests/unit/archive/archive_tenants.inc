@@ -192,3 +192,97 @@ static void test_entries_stay_while_images_fail(void **state)
     check_tenants(&tenants);
     tenants_end();
 }
+
+static void test_an_unreadable_database_is_restored_from_older_objects(void **state)
+{
+    char dir[64], path[128];
+    tenants_begin(2, 6);
+    run_ms(15000); /* the image of c becomes older than all segments */
+    t.refuses_images = true;
+    tenant_write(2);
+    snapshots = SNAPSHOTS_WAIT;
+    for (int i = 0; i < NODES; i++) {
+        run_ms(50);
+        while (t.members[i].node->databases.count > 0)
+            run_ms(10);
+    }
+    catalog_database_dir("data", tenants.named[2].id, dir, sizeof(dir));
+    for (int i = 0; i < 2 * NODES; i++) {
+        (void)snprintf(path, sizeof(path), "%s/snapshot/record.%c", dir, 'a' + i % 2);
+        assert_int_equal(sim_disk_flip(host_disk(t.members[i / 2].host), path, 20, 5), 0);
+    }
+    tenant_write(3);
+    t.refuses_images = false;
+    snapshots = SNAPSHOTS_PASS;
+    run_ms(20000);
+    tenant_write(0);
+    assert_non_null(strstr(archive_error(leader()->archive), "the database c: cannot read"));
+    assert_true(settle(1).first > 100);
+    assert_in_range(objects_count(".partial", true), 2, 10);
+    check_tenants(&tenants);
+
+    /* Without the older objects, the others remain. */
+    for (size_t i = 0; i < t.object_count; i++)
+        t.objects[i].visible &= !strstr(t.objects[i].name, ".manifest");
+    t.database = slice_str("c");
+    check_refused(at_index(tenants.index), ERR_NOT_FOUND, "could not read");
+    t.database = slice_str("d");
+    assert_int_equal(restore(at_index(tenants.index)), 0);
+    assert_int_equal(value_of("data/out"), tenants.named[3].value);
+    tenants_end();
+}
+
+static struct archive_databases *backup;
+
+static void backup_done(void *ctx, int rc, const char *why)
+{
+    assert_int_equal(rc, 0);
+}
+
+static void backup_begin(struct env *e, void *node)
+{
+    const struct archive_databases_config config = {
+        .env = e, .node = node, .path = "", .dir = "data", .for_backup = true, .done = backup_done};
+    backup = backup ? backup : archive_databases_create(&config);
+    archive_databases_begin(backup, tenants.index);
+}
+
+static void backup_run(void)
+{
+    assert_true(host_call(leader()->host, backup_begin, leader()->node));
+    run_ms(3000);
+}
+
+static void test_a_database_is_dropped_during_a_restore(void **state)
+{
+    enum { AT_IMAGE, AT_MANIFEST, IMAGES_LOST, CASES };
+    char path[DB_PATH_MAX];
+    for (int c = 0; c < CASES; c++) {
+        tenants_begin(1, 3600);
+        t.writes = false;
+        run_ms(5000);
+        backup = NULL;
+        backup_run();
+        sim_disk_file_put(host_disk(t.restorer), "data/object", "", 0);
+        t.held = c == AT_MANIFEST ? ".backup-manifest" : ".backup-image";
+        t.restoring = true;
+        host_start(t.restorer, restore_boot, NULL);
+        while (!t.is_waiting)
+            run_ms(10);
+        tenant_change(WIRE_CATALOG_DROP, 1, 1);
+        backup_run();
+        for (size_t i = 0; c == IMAGES_LOST && i < t.object_count; i++)
+            t.objects[i].visible &= !strstr(t.objects[i].name, ".backup-image");
+        for (t.held = NULL; t.restoring;)
+            run_ms(100);
+        assert_int_equal(t.rc, c == IMAGES_LOST ? ERR_NOT_FOUND : 0);
+        assert_int_equal(t.others.count, TENANTS - (c == AT_MANIFEST));
+        for (const struct wire_database *d = t.records; t.rc == 0 && d < t.records + t.others.count; d++) {
+            assert_int_equal(d->settings[WIRE_DATABASE_INCOMPLETE], d->name[0] == 'b');
+            archive_restore_path("data", d->id, path, sizeof(path));
+            if (d->name[0] != 'b')
+                assert_int_equal(value_of(path), tenants.named[d->name[0] - 'a'].value);
+        }
+        tenants_end();
+    }
+}

@@ -62,6 +62,8 @@ static struct {
     size_t object_count;
     unsigned failure_percent;
     bool refuses_images;
+    const char *held; /* downloads of objects with this extension wait */
+    bool is_waiting;
     uint64_t ns_per_byte; /* of uploads */
     unsigned loads;       /* that have succeeded */
     int64_t retention_s, snapshot_s;
@@ -151,7 +153,9 @@ int objstore_archive_get(struct objstore *s, const char *name, struct env_file *
                          int64_t timeout_ns, const atomic_bool *cancel, struct err_text *why)
 {
     const struct object *o = object_find(name);
-    int rc = env_file_truncate(into, 0);
+    while ((t.is_waiting = t.held && strstr(name, t.held)))
+        (void)env_job_sleep(host_env(t.restorer), 50 * ENV_MS_NS, cancel);
+    int rc = o->visible ? env_file_truncate(into, 0) : ERR_NOT_FOUND;
     return rc ? rc : env_file_write(into, o->bytes, o->len, 0);
 }
 
@@ -810,6 +814,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_all_databases_equal_the_model_after_faults),
         cmocka_unit_test(test_only_changed_databases_are_copied),
         cmocka_unit_test(test_entries_stay_while_images_fail),
+        cmocka_unit_test(test_an_unreadable_database_is_restored_from_older_objects),
+        cmocka_unit_test(test_a_database_is_dropped_during_a_restore),
         cmocka_unit_test(test_damage_is_refused),
         cmocka_unit_test(test_entries_of_another_sqlite_are_restored),
         cmocka_unit_test(test_a_load_waits_for_a_slow_store_but_not_for_the_interval),

@@ -8,9 +8,9 @@
 
 enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX, PRUNE_MAX = 100 };
 
-static const char extensions[ARCHIVE_SETS][ARCHIVE_KINDS][16] = {
-    [ARCHIVE_SET_DATABASES] = {"manifest", "image", "dropped"},
-    [ARCHIVE_SET_BACKUP] = {"backup-manifest", "backup-image", "backup-dropped"},
+static const char extensions[ARCHIVE_SETS][ARCHIVE_KINDS][20] = {
+    [ARCHIVE_SET_DATABASES] = {"manifest", "partial-manifest", "image", "dropped"},
+    [ARCHIVE_SET_BACKUP] = {"backup-manifest", "", "backup-image", "backup-dropped"},
 };
 
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
@@ -52,7 +52,7 @@ static bool name_parse(struct slice name, struct archive_object *o)
     o->keys = *at == '-' ? (uint32_t)strtoull(at + 1, &at, 16) : 0;
     o->idle = o->base == o->last && strstr(at, ".idle") != NULL;
     for (uint8_t kind = 0; o->set != ARCHIVE_SET_LOG && kind < ARCHIVE_KINDS; kind++)
-        if (strstr(at, extensions[o->set][kind]))
+        if (extensions[o->set][kind][0] && strstr(at, extensions[o->set][kind]))
             o->kind = kind;
     o->encrypted = strstr(at, ".age") != NULL;
     return o->cluster_id != 0 && o->base > 0 && o->base <= o->last &&

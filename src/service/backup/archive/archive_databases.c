@@ -8,8 +8,9 @@
  * are current, so an unchanged database is not opened. Only names are read: a leader may have no
  * key to decrypt objects.
  *
- * The periodic backup has no log, so it does not wait for a database that this node cannot read: its
- * manifest says that this one is out of date, and the round ends with an error. */
+ * A round does not wait for a database that this node cannot read: its manifest says that this one is
+ * out of date, and it ends with an error. In the log archive such a manifest is ARCHIVE_PARTIAL and
+ * makes nothing expire, because older objects may be the only copy of that database. */
 #include "archive_int.h"
 
 #include <rq/node.h>
@@ -31,6 +32,7 @@ struct archive_databases {
     struct catalog catalog;         /* at the start of the round */
     struct archive_object manifest; /* last: UINT64_MAX until all images are stored */
     bool is_current;                /* the store has a sufficient manifest */
+    bool has_partial;               /* or an ARCHIVE_PARTIAL, so another one is of no use */
     size_t at;                      /* the next record of the catalog, then the next object */
     struct wire_database *record;   /* of the current image */
     /* Rounds begin with the database that has failed. Otherwise each attempt would add images of
@@ -77,12 +79,14 @@ static int list_run(void *ctx)
                                           .keys = age_keys_tag(&d->settings.recipients),
                                           .encrypted = d->settings.recipients.count > 0,
                                           .set = (uint8_t)d->objects.set};
-    d->is_current = false;
+    d->is_current = d->has_partial = false;
     for (size_t i = 0; i < d->objects.count; i++) {
         const struct archive_object *o = &d->objects.at[i];
         if (is_own(d, o, ARCHIVE_MANIFEST))
             d->is_current =
                 !d->is_partial && o->base >= d->wanted_index && o->keys == d->manifest.keys;
+        if (is_own(d, o, ARCHIVE_PARTIAL))
+            d->has_partial = o->base >= d->wanted_index && o->keys == d->manifest.keys;
     }
     return 0;
 }
@@ -114,7 +118,7 @@ static bool is_expired(const struct archive_databases *d, const struct archive_o
 
     if (o->cluster_id != oldest->cluster_id)
         return false;
-    if (o->kind == ARCHIVE_MANIFEST)
+    if (o->kind == ARCHIVE_MANIFEST || o->kind == ARCHIVE_PARTIAL)
         return o < oldest;
     if (dropped_index(d, i) <= oldest->base)
         return true;
@@ -252,7 +256,10 @@ static bool record_skip(struct archive_databases *d, struct wire_database *r)
         if (is_own(d, &d->objects.at[i], ARCHIVE_IMAGE) && d->objects.at[i].base == r->id)
             return false;
     r->local.stored_index = image ? image->last : ARCHIVE_NO_IMAGE;
-    d->is_partial = true;
+    if (d->config.for_backup)
+        d->is_partial = true;
+    else
+        d->manifest.kind = ARCHIVE_PARTIAL;
     if (d->unread.text[0] == '\0')
         (void)err_set(&d->unread, 0, "the database %s: %.400s", r->name, d->upload.why.text);
     return true;
@@ -270,7 +277,7 @@ static void uploaded(void *ctx)
         /* It was dropped during the round. A replay of the catalog still needs its record. */
         r->settings[WIRE_DATABASE_INCOMPLETE] = 1;
         image_next(d);
-    } else if (r && d->config.for_backup && u->is_unreadable && record_skip(d, r)) {
+    } else if (r && !d->has_partial && u->is_unreadable && record_skip(d, r)) {
         image_next(d);
     } else {
         d->failed_id = r ? r->id : 0;

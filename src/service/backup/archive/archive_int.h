@@ -41,6 +41,7 @@ enum archive_set {
 /* The objects of the last two sets. */
 enum archive_kind {
     ARCHIVE_MANIFEST, /* the catalog of databases at base; their images have indexes up to last */
+    ARCHIVE_PARTIAL,  /* a manifest of the log archive that marks databases as unread */
     ARCHIVE_IMAGE,    /* a snapshot at last of the database with the id base */
     ARCHIVE_DROPPED,  /* that database does not exist at last */
     ARCHIVE_KINDS,

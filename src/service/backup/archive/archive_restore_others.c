@@ -5,14 +5,20 @@
  *     ─► segments again: a file of entries for each database ─► for each: image, entries, save
  *
  * So one database is open at a time, and the number of downloads of a segment does not depend on how
- * many there are. A missing image or segment is an error, never a reason to omit a database. Each
- * entry has the checksum of the database after it. The periodic backup has no segments. */
+ * many there are. A missing image or segment is an error. A database is omitted, with a line in
+ * the log, only if a manifest says that it was unreadable or dropped. Each entry has the checksum of
+ * the database after it. The periodic backup has no segments. */
 #include "archive_restore_int.h"
+
+enum { ATTEMPTS = 4 }; /* to read an object that a running cluster replaces */
 
 struct restore_others {
     struct archive_catalog objects;
     struct archive_catalog later;          /* listed after an image was missing */
     const struct archive_object *manifest; /* NULL: the replay begins with an empty catalog */
+    uint64_t complete_index; /* base of the newest usable manifest that is not partial; 0: none */
+    uint64_t start_index;    /* the segments are read after it */
+    struct catalog newest;   /* of the last manifest in `later` that was read */
     struct buf encoded;
     struct catalog before;   /* of the manifest */
     struct catalog *catalog; /* at the target */
@@ -56,7 +62,7 @@ static bool manifest_is_better(const struct restore *r, const struct archive_obj
 {
     const struct archive_object *found = r->others->manifest;
 
-    if (o->kind != ARCHIVE_MANIFEST ||
+    if ((o->kind != ARCHIVE_MANIFEST && o->kind != ARCHIVE_PARTIAL) ||
         (r->target.cluster_id && o->cluster_id != r->target.cluster_id))
         return false;
     if (o->set == ARCHIVE_SET_BACKUP)
@@ -77,9 +83,14 @@ static int manifest_read(struct restore *r)
     uint64_t unused;
 
     int rc = archive_catalog_list(&s->objects, r->config->store, r->config->cancel, r->why);
-    for (size_t i = 0; i < s->objects.count; i++)
-        if (manifest_is_better(r, &s->objects.at[i]))
-            s->manifest = &s->objects.at[i];
+    s->manifest = NULL;
+    for (size_t i = 0; i < s->objects.count; i++) {
+        if (!manifest_is_better(r, &s->objects.at[i]))
+            continue;
+        s->manifest = &s->objects.at[i];
+        if (s->manifest->kind == ARCHIVE_MANIFEST)
+            s->complete_index = s->manifest->base;
+    }
     if (!s->manifest)
         return rc;
     rc = archive_restore_read(r, s->manifest, manifest_part, &unused);
@@ -143,7 +154,7 @@ static int segments_read(struct restore *r)
     uint64_t unused;
     int rc = 0;
 
-    r->index = r->others->manifest ? r->others->manifest->base : r->empty_index;
+    r->index = r->others->start_index;
     for (size_t i = 0; rc == 0 && i < r->catalog.count && r->index < r->saved_index; i++) {
         const struct archive_object *o = &r->catalog.at[i];
         if (o->cluster_id == r->range.cluster_id && o->base <= r->index && o->last > r->index)
@@ -195,10 +206,29 @@ static int entries_apply(struct restore *r, uint64_t id)
     return rc ? rc : env_file_truncate(r->others->file, 0);
 }
 
-/* A cluster that still runs removes an image of its backup when it has stored a newer one. */
+/* Returns true if a later manifest of the backup lacks the database. */
+static bool was_dropped(struct restore *r, uint64_t id)
+{
+    struct restore_others *s = r->others;
+    const struct archive_object *m = s->manifest;
+    const struct err_text reason = *r->why;
+    uint64_t unused;
+
+    for (size_t i = 0; i < s->later.count; i++)
+        if (s->later.at[i].kind == ARCHIVE_MANIFEST && s->later.at[i].cluster_id == m->cluster_id)
+            m = &s->later.at[i];
+    buf_truncate(&s->encoded, 0);
+    if (m->base > s->before.index && m->base > s->newest.index &&
+        archive_restore_read(r, m, manifest_part, &unused) == 0)
+        (void)!catalog_merge(&s->newest, buf_slice(&s->encoded), false); /* else it is unchanged */
+    *r->why = reason;
+    return s->newest.index > s->before.index && !catalog_find_id(&s->newest, id);
+}
+
+/* A cluster that still runs removes an image of its backup when it has stored a newer one, or has
+ * dropped the database: ERR_NO_DATABASE. */
 static int successor_open(struct restore *r, uint64_t id, uint64_t least_index)
 {
-    enum { ATTEMPTS = 4 };
     struct restore_others *s = r->others;
     struct archive_object newest = *s->manifest;
     struct err_text unused; /* the missing image stays the reason */
@@ -212,8 +242,17 @@ static int successor_open(struct restore *r, uint64_t id, uint64_t least_index)
         const struct archive_object *image = archive_catalog_image(&s->later, &newest, id);
         if (image && image->last >= least_index)
             rc = archive_restore_open(r, id, image);
+        else if (was_dropped(r, id))
+            rc = err_set(r->why, ERR_NO_DATABASE, "it was dropped during the restore");
     }
     return rc;
+}
+
+/* Returns the least index of the image for a record of the manifest; 0: it needs none. */
+static uint64_t image_index(const struct wire_database *d)
+{
+    const uint64_t older = d->local.stored_index;
+    return older == 0 ? d->last_index : older == ARCHIVE_NO_IMAGE ? 0 : older;
 }
 
 static int database_rebuild(struct restore *r, const struct wire_database *d)
@@ -228,12 +267,14 @@ static int database_rebuild(struct restore *r, const struct wire_database *d)
     if (c->settings)
         memcpy(c->settings, d->settings, sizeof(d->settings));
     archive_restore_path(c->dir, d->id, path, sizeof(path));
-    int rc = before && before->database.last_index > (image ? image->last : 0)
+    int rc = before && image_index(&before->database) > (image ? image->last : 0)
                  ? err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store")
                  : archive_restore_open(r, d->id, image);
     if (rc == ERR_NOT_FOUND && before && s->objects.set == ARCHIVE_SET_BACKUP && c->backup_ms == 0)
-        rc = successor_open(r, d->id, before->database.last_index);
+        rc = successor_open(r, d->id, image_index(&before->database));
     rc = rc ? rc : entries_apply(r, d->id);
+    if (rc == 0 && before && r->index < before->database.last_index)
+        rc = err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store");
     rc = rc ? rc : archive_db_save(&r->db, r->env, s->only_id ? c->path : path, c->cancel, r->why);
     (void)snprintf(r->name, sizeof(r->name), "the database %s", d->name);
     return rc;
@@ -261,15 +302,19 @@ static void outdated_report(struct restore *r)
 static int catalog_of_backup(struct restore *r)
 {
     char time[ARCHIVE_TIME_MAX];
-    const int rc = manifest_read(r);
-    const struct archive_object *m = r->others->manifest;
+    int rc = manifest_read(r);
+    const bool was_listed = r->others->manifest != NULL;
 
+    for (int i = 1; was_listed && rc == ERR_NOT_FOUND && r->config->backup_ms == 0 && i < ATTEMPTS;
+         i++)
+        rc = manifest_read(r);
+    const struct archive_object *m = r->others->manifest;
     if (m) {
         env_log(r->env, "archive", "the other databases are those of cluster %016" PRIx64 " at %s",
                 m->cluster_id, archive_time_text(m->ms, time));
         if (rc == 0)
             outdated_report(r);
-    } else if (r->config->may_be_absent) {
+    } else if (r->config->may_be_absent && !was_listed) {
         if (rc != 0)
             env_warn(r->env, "archive",
                      "cannot tell if the backup has other databases than \"default\": %s",
@@ -296,6 +341,7 @@ static int catalog_of_archive(struct restore *r)
         r->empty_index = r->config->first_index - 1;
     if (rc == 0 && !r->others->manifest && r->empty_index == 0)
         rc = archive_restore_open_default(r);
+    r->others->start_index = r->others->manifest ? r->others->manifest->base : r->empty_index;
     r->saved_index = r->target.kind == ARCHIVE_TARGET_TIME ? r->range.last : r->target.value;
     return rc ? rc : segments_read(r);
 }
@@ -313,6 +359,42 @@ static int database_choose(struct restore *r)
                    (int)c->database.len, (const char *)c->database.data);
 }
 
+/* r->why has the reason. Returns rc if the database is the only one that is wanted. */
+static int database_omit(struct restore *r, uint64_t id, int rc)
+{
+    struct wire_database *d = &catalog_find_id(r->others->catalog, id)->database;
+
+    if (r->others->only_id != 0)
+        return rc;
+    env_error(r->env, "archive", "the database %s is not restored: %s", d->name, r->why->text);
+    d->settings[WIRE_DATABASE_INCOMPLETE] = 1;
+    r->why->text[0] = '\0';
+    return 0;
+}
+
+/* A database that the leader could not read needs the entries since its image was last current. */
+static int unread_plan(struct restore *r)
+{
+    struct restore_others *s = r->others;
+    int rc = 0;
+
+    for (uint32_t i = 0; rc == 0 && i < s->before.count; i++) {
+        const struct wire_database *d = &s->before.by_id[i]->database;
+        if (d->local.stored_index == 0 || !is_wanted(s, d->id))
+            continue;
+        uint64_t index = image_index(d) ? image_index(d) : d->id;
+        index = s->complete_index > index ? s->complete_index : index;
+        if (index < r->range.first)
+            rc = database_omit(r, d->id,
+                               err_set(r->why, ERR_NOT_FOUND,
+                                       "the leader could not read the database, and the archive "
+                                       "lacks its earlier entries"));
+        else if (index < s->start_index)
+            s->start_index = index;
+    }
+    return rc;
+}
+
 static int all_rebuild(struct restore *r)
 {
     struct restore_others *s = r->others;
@@ -321,12 +403,16 @@ static int all_rebuild(struct restore *r)
     (void)snprintf(dir, sizeof(dir), ARCHIVE_OTHERS_DIR, r->config->dir);
     int rc = env_dir_create(r->env, r->dir);
     rc = rc ? rc : env_dir_create(r->env, dir);
+    if (rc == 0 && s->manifest && s->manifest->kind == ARCHIVE_PARTIAL)
+        rc = unread_plan(r);
     s->sorts = true;
     rc = rc ? rc : segments_read(r);
     for (uint32_t i = 0; rc == 0 && i < s->catalog->count; i++) {
         const struct wire_database *d = &s->catalog->by_id[i]->database;
         if (is_wanted(s, d->id) && (d->last_index != 0 || s->only_id != 0))
             rc = database_rebuild(r, d);
+        if (rc == ERR_NO_DATABASE)
+            rc = database_omit(r, d->id, rc);
     }
     return rc;
 }
@@ -350,6 +436,7 @@ int archive_restore_others(struct restore *r)
     env_file_close(s.file);
     buf_fini(&s.encoded);
     catalog_fini(&s.before);
+    catalog_fini(&s.newest);
     catalog_fini(&own);
     mem_free(s.objects.at);
     mem_free(s.later.at);
