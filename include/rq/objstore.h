@@ -162,5 +162,8 @@ struct objstore_visitor {
 };
 int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
                           struct err_text *why) MUST_USE;
+/* Returns the Unix time, in seconds, in the name of the oldest backup that was made with `timestamp`;
+ * 0: there is none, or their folder cannot be listed. */
+int64_t objstore_oldest_stamp(struct objstore *s, const atomic_bool *cancel);
 
 #endif

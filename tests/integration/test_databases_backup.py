@@ -219,6 +219,20 @@ def test_backups_with_times(cluster):
     write(node, "a", "later")
     backed_up(node)
     assert state(cluster.start("new", flags=["-auto-restore", configure(cluster, name)])) == expected
+    assert "completed auto upload of other databases: 1 of 4 copied" in node.log()
+
+    # What only the removed backups need is removed too.
+    backed_up(node)
+    write(node, "default", "x")
+    backed_up(node)
+    backed_up(node)
+    (*old, kept), expected = sorted(glob.glob(os.path.join(cluster.root, "store", "2*_db"))), state(node)
+    for path in old:
+        os.rename(path, path + "2")  # the backups of another name do not count
+    write(node, "a", "last")
+    backed_up(node)
+    assert (len(objects(cluster, "*manifest")), len(objects(cluster, "*image"))) == (2, 4)
+    assert state(cluster.start("kept", flags=["-auto-restore", configure(cluster, os.path.basename(kept))])) == expected
 
 
 def test_an_interrupted_restore_is_repeated(cluster):

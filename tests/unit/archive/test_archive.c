@@ -168,6 +168,11 @@ int objstore_archive_remove(struct objstore *s, const char *name, const atomic_b
     return chance(t.failure_percent) ? ERR_TIMEOUT : 0;
 }
 
+int64_t objstore_oldest_stamp(struct objstore *s, const atomic_bool *cancel)
+{
+    return 0;
+}
+
 int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
                           struct err_text *why)
 {

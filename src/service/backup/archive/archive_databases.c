@@ -38,6 +38,7 @@ struct archive_databases {
     /* Rounds begin with the database that has failed. Otherwise each attempt would add images of
      * those before it, which nothing removes. */
     uint64_t failed_id;
+    uint64_t images, bytes; /* that this round has stored */
     struct err_text unread; /* about the first database that this round has skipped */
     bool is_partial;        /* the newest manifest may be of such a round */
 };
@@ -130,17 +131,24 @@ static bool is_expired(const struct archive_databases *d, const struct archive_o
                                  : o->term < oldest->term && oldest->keys == d->manifest.keys;
 }
 
+/* Returns the earliest time that a restore can ask for; 0: unknown. Backups with a time in their name
+ * are removed by the operator. */
+static uint64_t oldest_target_ms(struct archive_databases *d)
+{
+    if (!d->config.for_backup)
+        return archive_ms(env_wall_ns(d->config.env) - d->settings.archive_retention_ns);
+    return d->settings.timestamp ? (uint64_t)objstore_oldest_stamp(d->store, &d->task.cancel) * 1000
+                                 : UINT64_MAX;
+}
+
 static int prune_run(void *ctx)
 {
     struct archive_databases *d = ctx;
-    const uint64_t since_ms =
-        d->config.for_backup
-            ? UINT64_MAX
-            : archive_ms(env_wall_ns(d->config.env) - d->settings.archive_retention_ns);
+    const uint64_t since_ms = oldest_target_ms(d);
     const struct archive_object *oldest = NULL;
     char name[ARCHIVE_NAME_MAX];
 
-    if (d->config.for_backup && d->settings.timestamp)
+    if (since_ms == 0)
         return 0;
     int rc = archive_catalog_list(&d->objects, d->store, &d->task.cancel, &d->task.why);
     for (size_t i = 0; i < d->objects.count; i++)
@@ -272,6 +280,13 @@ static void uploaded(void *ctx)
     struct wire_database *r = u->object.kind == ARCHIVE_IMAGE ? d->record : NULL;
 
     if (u->outcome == ARCHIVE_STORED) {
+        d->images += r != NULL;
+        d->bytes += u->bytes;
+        if (d->config.for_backup && u->object.kind == ARCHIVE_MANIFEST)
+            env_log(d->config.env, "uploader",
+                    "completed auto upload of other databases: %" PRIu64 " of %u copied, %" PRIu64
+                    " bytes",
+                    d->images, d->catalog.count, d->bytes);
         (r ? image_next : marker_next)(d);
     } else if (r && !record_of(node_catalog(d->config.node), r->id)) {
         /* It was dropped during the round. A replay of the catalog still needs its record. */
@@ -305,6 +320,7 @@ void archive_databases_begin(struct archive_databases *d, uint64_t index)
 {
     d->position = node_export_position(d->config.node);
     d->wanted_index = index;
+    d->images = d->bytes = 0;
     d->unread.text[0] = '\0';
     (void)!catalog_encode(node_catalog(d->config.node), 0, &d->encoded); /* list_run reports it */
     env_task_run(&d->task, ENV_LANE_READ, list_run, listed);

@@ -161,6 +161,7 @@ struct archive_upload {
     enum { ARCHIVE_UPLOAD_IDLE, ARCHIVE_UPLOAD_READING, ARCHIVE_UPLOAD_SENDING } step;
     struct archive_object object; /* final from SENDING on */
     enum archive_outcome outcome;
+    uint64_t bytes;     /* of the stored object */
     bool is_unreadable; /* it has failed because the node cannot read its source */
     struct err_text why;
 

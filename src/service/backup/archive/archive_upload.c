@@ -64,6 +64,7 @@ static int send_run(void *ctx)
         rc = record_put(u, ARCHIVE_RECORD_PART, slice_of(u->content.data + at, len));
     }
     rc = rc ? rc : record_put(u, ARCHIVE_RECORD_END, slice_of(end, 8 + name_len));
+    u->bytes = u->file.offset;
     return rc ? rc
               : objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
                                      u->file.offset, &u->task.cancel, &u->task.why);

@@ -9,20 +9,33 @@ enum { NAME_BYTES = 2 * OBJSTORE_DESTINATION_MAX, TOKEN_MAX = 4096, PAGES_MAX = 
 
 enum { STAMP_DIGITS = 14 };
 
-int64_t objstore_archive_unstamp(struct objstore *s)
+static const char *last_element(const char *name)
 {
-    const char *slash = strrchr(s->name, '/'), *at = slash ? slash + 1 : s->name;
+    const char *slash = strrchr(name, '/');
+    return slash ? slash + 1 : name;
+}
+
+/* Returns the Unix time at the start of a name; 0: it has none. */
+static int64_t stamp_parse(struct slice name)
+{
+    const char *at = (const char *)name.data;
     char text[DATE_TEXT_MAX];
     struct date date;
 
-    if (strlen(at) <= STAMP_DIGITS || at[STAMP_DIGITS] != '_')
+    if (name.len <= STAMP_DIGITS || at[STAMP_DIGITS] != '_')
         return 0;
     (void)snprintf(text, sizeof(text), "%.4s-%.2s-%.2sT%.2s:%.2s:%.2s", at, at + 4, at + 6, at + 8,
                    at + 10, at + 12);
-    if (!date_parse(text, &date))
-        return 0;
-    s->stamp = at;
-    return date_seconds(&date);
+    return date_parse(text, &date) ? date_seconds(&date) : 0;
+}
+
+int64_t objstore_archive_unstamp(struct objstore *s)
+{
+    const int64_t seconds = stamp_parse(slice_str(last_element(s->name)));
+
+    if (seconds != 0)
+        s->stamp = last_element(s->name);
+    return seconds;
 }
 
 static int name_make(const struct objstore *s, const char *name, char out[NAME_BYTES],
@@ -79,18 +92,54 @@ static void visit_last_element(void *ctx, struct slice name)
         v->visit(v->ctx, slice_of(name.data + at, name.len - at));
 }
 
-int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
-                          struct err_text *why)
+static int folder_list(struct objstore *s, const char *folder, struct objstore_visitor v,
+                       const atomic_bool *cancel, struct err_text *why)
 {
     const struct objstore_limits l = {.env = s->env, .cancel = cancel};
     const struct objstore_visitor outer = {visit_last_element, &v};
-    char folder[NAME_BYTES];
     struct buf token;
     buf_init(&token, TOKEN_MAX);
-    int rc = name_make(s, "", folder, why);
+    int rc = 0;
     for (uint32_t page = 0; rc == 0 && (page == 0 || buf_len(&token) > 0); page++)
         rc = page < PAGES_MAX ? s->kind->list(s, folder, &token, outer, &l, why)
                               : err_set(why, ERR_TOO_BIG, "the list of objects is too long");
     buf_fini(&token);
     return rc;
+}
+
+int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
+                          struct err_text *why)
+{
+    char folder[NAME_BYTES];
+    const int rc = name_make(s, "", folder, why);
+    return rc ? rc : folder_list(s, folder, v, cancel, why);
+}
+
+struct stamp_search {
+    const char *name;
+    int64_t oldest_s;
+};
+
+static void stamp_visit(void *ctx, struct slice name)
+{
+    struct stamp_search *f = ctx;
+    const int64_t seconds = stamp_parse(name);
+
+    if (seconds > 0 && (f->oldest_s == 0 || seconds < f->oldest_s) &&
+        slice_equal_str(slice_of(name.data + STAMP_DIGITS + 1, name.len - STAMP_DIGITS - 1),
+                        f->name))
+        f->oldest_s = seconds;
+}
+
+int64_t objstore_oldest_stamp(struct objstore *s, const atomic_bool *cancel)
+{
+    const char *backup = s->name + strspn(s->name, "/");
+    struct stamp_search f = {.name = last_element(backup)};
+    char folder[NAME_BYTES];
+    struct err_text unused = {""};
+
+    (void)snprintf(folder, sizeof(folder), "%.*s", (int)(f.name - backup), backup);
+    return folder_list(s, folder, (struct objstore_visitor){stamp_visit, &f}, cancel, &unused)
+               ? 0
+               : f.oldest_s;
 }

@@ -209,7 +209,7 @@ struct objstore_kind {
                struct err_text *why);
     int (*remove)(struct objstore *s, const char *name, const struct objstore_limits *l,
                   struct err_text *why);
-    /* Visit one page of the names in folder, which ends with '/'. The names may include the folder.
+    /* Visit one page of the names in folder, which is empty or ends with '/'. They may include it.
      * token: empty for the first page; replaced by that of the next one, empty after the last. */
     int (*list)(struct objstore *s, const char *folder, struct buf *token,
                 struct objstore_visitor v, const struct objstore_limits *l, struct err_text *why);
