@@ -6,6 +6,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
+#include <rq/util/search.h>
 #include <stdlib.h>
 
 enum { HEAD_BYTES = 20, FIRST_CAP = 16, POINTER_BYTES = sizeof(struct catalog_record *) };
@@ -20,32 +21,27 @@ void catalog_fini(struct catalog *c)
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
+static bool name_is_below(const void *catalog, size_t at, const void *key)
+{
+    const struct catalog *c = catalog;
+    const struct slice *name = key;
+
+    return strncmp(c->by_name[at]->database.name, (const char *)name->data, name->len) < 0;
+}
+
 uint32_t catalog_seek(const struct catalog *c, struct slice name)
 {
-    uint32_t low = 0, high = name.len > 0 ? c->count : 0;
+    return (uint32_t)search_lower_bound(c, name.len > 0 ? c->count : 0, &name, name_is_below);
+}
 
-    while (low < high) {
-        const uint32_t middle = low + (high - low) / 2;
-        if (strncmp(c->by_name[middle]->database.name, (const char *)name.data, name.len) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+static bool id_is_below(const void *catalog, size_t at, const void *id)
+{
+    return ((const struct catalog *)catalog)->by_id[at]->database.id < *(const uint64_t *)id;
 }
 
 uint32_t catalog_seek_id(const struct catalog *c, uint64_t id)
 {
-    uint32_t low = 0, high = c->count;
-
-    while (low < high) {
-        const uint32_t middle = low + (high - low) / 2;
-        if (c->by_id[middle]->database.id < id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return (uint32_t)search_lower_bound(c, c->count, &id, id_is_below);
 }
 
 struct catalog_record *catalog_find(const struct catalog *c, struct slice name)

@@ -14,6 +14,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/hex.h>
 #include <rq/util/mem.h>
+#include <rq/util/search.h>
 #include <stdio.h>
 
 enum {
@@ -155,21 +156,19 @@ struct pruning {
     int rc;
 };
 
+static bool is_below(const void *ids, size_t at, const void *id)
+{
+    return ((const uint64_t *)ids)[at] < *(const uint64_t *)id;
+}
+
 static bool is_dropped(const struct pruning *p, const char *name)
 {
-    uint32_t low = 0, high = p->count;
     uint64_t id;
 
     if (strlen(name) != ID_DIGITS || !hex_parse(slice_str(name), &id) || id > p->index)
         return false;
-    while (low < high) {
-        const uint32_t middle = low + (high - low) / 2;
-        if (p->ids[middle] < id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low == p->count || p->ids[low] != id;
+    const size_t at = search_lower_bound(p->ids, p->count, &id, is_below);
+    return at == p->count || p->ids[at] != id;
 }
 
 static bool name_prune(void *ctx, const char *name, const struct env_file_facts *facts)

@@ -4,6 +4,7 @@
 #include "archive_int.h"
 
 #include <rq/util/prng.h>
+#include <rq/util/search.h>
 #include <stdlib.h>
 
 enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX, PRUNE_MAX = 100 };
@@ -210,21 +211,19 @@ int archive_catalog_check_history(const struct archive_catalog *c, struct env *e
     return err_set(why, ERR_STALE, ARCHIVE_AHEAD_TEXT);
 }
 
+static bool is_below(const void *objects, size_t at, const void *key)
+{
+    return compare((const struct archive_object *)objects + at, key) < 0;
+}
+
 const struct archive_object *archive_catalog_image(const struct archive_catalog *c,
                                                    const struct archive_object *manifest,
                                                    uint64_t id)
 {
     const struct archive_object first = {.cluster_id = manifest->cluster_id, .base = id};
     const struct archive_object *found = NULL;
-    size_t low = 0, high = c->count;
+    size_t low = search_lower_bound(c->at, c->count, &first, is_below);
 
-    while (low < high) {
-        const size_t middle = low + (high - low) / 2;
-        if (compare(&c->at[middle], &first) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
     for (; low < c->count && c->at[low].base == id; low++) {
         const struct archive_object *o = &c->at[low];
         if (o->cluster_id == manifest->cluster_id && o->kind == ARCHIVE_IMAGE &&
