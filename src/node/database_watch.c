@@ -1,45 +1,9 @@
 /* database_watch.c — tells the operator which databases other than `default` are damaged, and which
- * one keeps the log from being compacted. /status has ids, because its reader may not be allowed to know
- * the names.
- *
- * The log may have the only copy of acknowledged writes. It is given up only if no member has an intact
- * snapshot to apply them to, the operator has had time, and its size endangers the other databases. */
+ * one keeps the log from being compacted. The log is never given up for it: it may have the only copy
+ * of acknowledged writes. /status has ids, because its reader may not be allowed to know the names. */
 #include "node_int.h"
 
-enum { IDS_MAX = 8, ID_BYTES = 24, LOG_MS = 60 * 1000, LONG_LOG_FACTOR = 4 };
-
-static bool is_beyond_repair(const struct database *d)
-{
-    struct node *n = d->node;
-    const struct wire_conf *conf = node_conf(n);
-
-    if (!conf || !repair_may_pause(d) || env_now_ns(n->env) < d->snapshot.repair.keep_log_ns ||
-        d->snapshot.replace.step != REPLACE_IDLE)
-        return false;
-    for (uint32_t i = 0; i < conf->count; i++)
-        if (conf->members[i].id != n->id && !peer_conns_to(n, conf->members[i].id))
-            return false;
-    /* Otherwise the stored snapshot may be intact, and a restart would apply the entries to it. */
-    return !d->db || d->snapshot.receiver.met_damage || d->snapshot.repair.lacks_pages;
-}
-
-static void log_release(struct database *d)
-{
-    struct node *n = d->node;
-    const uint64_t first = d->slot->unsaved_index, last = d->slot->routed_index;
-    const bool is_long =
-        disk_reserve_is_near(n) || n->replication.log.stat.disk_bytes / LONG_LOG_FACTOR >=
-                                       n->config.limits.databases_log_bytes;
-
-    if (!is_long || !is_beyond_repair(d) || !catalog_fetch_give_up(d, last))
-        return;
-    env_error(
-        n->env, "store",
-        "the entries %llu to %llu are no longer kept for the database %s, which no member can "
-        "repair: drop it, and restore it from the archive or a backup",
-        (unsigned long long)first, (unsigned long long)last, database_name(d));
-    catalog_save_demand(n);
-}
+enum { IDS_MAX = 8, ID_BYTES = 24, LOG_MS = 60 * 1000 };
 
 static void holder_report(struct node *n, const struct database_slot *s)
 {
@@ -78,8 +42,6 @@ void database_watch_check(struct node *n)
             s->database && s->database->phase == NODE_OPEN ? s->database : NULL;
         if (!s->record)
             continue;
-        if (d && s->unsaved_index)
-            log_release(s->database);
         w->refuses_entries |= d && wal_pace_refuses_entries(d);
         if (d && d->snapshot.repair.text.text[0] && w->damaged++ < IDS_MAX)
             (void)snprintf(ids + strlen(ids), ID_BYTES, " %llu", (unsigned long long)s->id);

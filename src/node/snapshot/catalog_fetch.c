@@ -107,19 +107,18 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
 /* ---- the databases --------------------------------------------------------------------------- */
 
 /* The record then demands a snapshot that the files do not have, so a restart also finds the damage. */
-bool catalog_fetch_give_up(struct database *d, uint64_t index)
+static void database_give_up(struct database *d, uint64_t index)
 {
     struct database_slot *s = d->slot;
 
     if (d->snapshot.receiver.active || d->request.apply.busy || d->request.apply.load.busy ||
         d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE)
-        return false;
+        return;
     (void)d->events->damaged(d, "it is out of date, and no member has sent an intact copy");
     d->snapshot.repair.sender_damaged = false;
     s->record->database.local.stored_index = d->opening.least_index = index;
     s->unsaved_index = s->routed_index > index ? index + 1 : 0;
     database_slot_trim(s, index);
-    return true;
 }
 
 /* After a failed transfer from the leader, another member is asked: a long write delays only the
@@ -156,7 +155,7 @@ static void database_fetch(struct database *d, uint64_t index)
     if (is_usable && a->state.complete_index >= index) {
         (void)catalog_save_snapshot(d);
     } else if (receiver->met_damage && now_ns - f->damage_ns >= DAMAGE_WAIT_MS * ENV_MS_NS) {
-        (void)catalog_fetch_give_up(d, index);
+        database_give_up(d, index);
     } else if ((!is_usable || database_slot_is_empty(d->slot) || a->obstacle.text[0]) &&
                now_ns - receiver->began_ns >= again_ms * ENV_MS_NS) {
         snapshot_receive_start(d, source_choose(d),

@@ -16,7 +16,7 @@
  * writer, and receives a snapshot that contains all its proposals. */
 #include "node_int.h"
 
-enum { REPAIR_TRY_MS = 500, FOLLOWER_TRIES = 6, KEEP_LOG_S = 3600 };
+enum { REPAIR_TRY_MS = 500, FOLLOWER_TRIES = 6 };
 enum { YIELD_PAUSE_MS = 10 * 1000, YIELD_PAUSE_MAX_MS = 3600 * 1000, YIELD_PAUSE_FACTOR = 4 };
 
 /* ---- choosing a node ------------------------------------------------------------------------- */
@@ -199,9 +199,8 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
     access_state_update(d);
     r->tries = r->led_tries = r->offers = 0;
     r->quiet_term = r->quiet_index = 0;
-    r->sender_damaged = r->lacks_pages = false;
+    r->sender_damaged = false;
     r->since_ns = env_wall_ns(d->env);
-    r->keep_log_ns = env_now_ns(d->env) + KEEP_LOG_S * ENV_S_NS;
     (void)err_set(&r->text, ERR_CORRUPT, "%s", text);
     if (d->id != 0)
         env_error(d->env, "repair", "the database %s is damaged", database_name(d));

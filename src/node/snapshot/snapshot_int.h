@@ -413,8 +413,6 @@ struct repair {
     bool exclusive; /* the database must not be used; else only the stored snapshot is damaged */
     struct err_text text; /* the damage; if not active: damage that cannot be repaired */
     int64_t since_ns;     /* wall clock */
-    bool lacks_pages;     /* the intact pages of this node and a damaged sender were not enough */
-    uint64_t keep_log_ns; /* until then its entries stay in the log, however long that is */
     uint32_t tries;
     uint32_t led_tries;  /* `tries` when this node was last the leader */
     uint32_t offers;     /* of its leadership, in this term */
@@ -558,9 +556,6 @@ struct catalog_fetch {
 /* Returns true if this received snapshot of `default` must wait until catalog_fetch_progress returns true. */
 bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_metadata *m);
 bool catalog_fetch_progress(struct node *n);
-/* Not for `default`: stops keeping its entries up to index, so that only a snapshot that has them can
- * repair it. Returns false, and does nothing, while the database is busy. */
-bool catalog_fetch_give_up(struct database *d, uint64_t index);
 /* Another leader offers a snapshot. It may be unable to apply the entries of the waiting one without this
  * node. Returns true if that one waits no longer, and must be dropped. */
 bool catalog_fetch_cancel(struct node *n);

@@ -215,7 +215,6 @@ static bool job_succeeded(struct snapshot_task *t)
     receiver->storing = false;
     if (t->database->phase != NODE_OPEN)
         return false;
-    t->database->snapshot.repair.lacks_pages |= receiver->last_resort && t->rc == ERR_PROTOCOL;
     if (receiver->over)
         receiver_drop(t->database);
     else if (t->rc)

@@ -219,46 +219,6 @@ static void test_the_database_that_keeps_the_log_is_named(void **state)
     assert_true(was_logged("grows until the database one"));
 }
 
-static void test_a_database_that_nobody_can_repair_releases_the_log(void **state)
-{
-    (void)state;
-    all_close();
-    rows_add("one", 1);
-    run_ms(200);
-    const uint64_t index = t.a.node->view.last_index;
-    for (int i = 0; i < 3; i++) {
-        flip(all[i], main_file(), 3 * 4096 + 100);
-        assert_true(host_call(all[i]->host, damage_now, one_of(all[i])));
-    }
-    if (!on_disk) /* it then cannot be opened */
-        all_restart();
-    run_ms(40000);
-    rows_add("two", 5);
-
-    /* Not while the damage is recent, the log is short, or a member that may have a copy is away. */
-    const struct node_config config = t.a.node->config;
-    t.a.node->config.limits.databases_log_bytes = 1000;
-    run_ms(2000);
-    t.a.node->config = config;
-    one_of(&t.a)->snapshot.repair.keep_log_ns = 0;
-    host_crash(t.c.host, HOST_CRASH_PROCESS);
-    run_ms(5000);
-    t.a.node->config.limits.databases_log_bytes = 1000;
-    run_ms(2000);
-    t.a.node->config = config;
-    host_start(t.c.host, boot, &t.c);
-    run_ms(10000);
-    assert_int_equal(snapshot(), ERR_BUSY);
-    assert_true(t.a.node->view.snapshot_index < index);
-
-    t.a.node->config.limits.databases_log_bytes = 1000;
-    RUN_UNTIL(t.a.node->view.snapshot_index >= index);
-    assert_true(was_logged("no longer kept for the database one"));
-    all_restart();
-    assert_int_equal(rows_of(&t.a, "one"), ERR_NOT_READY); /* not its older files */
-    expect_rows("two", 7);
-}
-
 static void test_damaged_databases_give_their_places_to_others(void **state)
 {
     (void)state;
@@ -564,7 +524,6 @@ int main(void)
         T(test_lost_records_and_files_come_from_a_member),
         T(test_a_database_that_nobody_has_stops_no_other),
         T(test_the_database_that_keeps_the_log_is_named),
-        T(test_a_database_that_nobody_can_repair_releases_the_log),
         T(test_damaged_databases_give_their_places_to_others),
         T(test_the_scrub_reads_closed_databases),
         T(test_maintenance_reaches_a_database_that_is_open_briefly),
