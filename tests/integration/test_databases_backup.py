@@ -35,8 +35,8 @@ def write(node, name, value):
 def state(node):
     def values(name):
         answer = call(node, "POST", f"/{name}/db/query", ["SELECT v FROM t"]).json()
-    assert "error" not in answer, answer
-    return [v for v, in answer["results"][0].get("values", [])]
+        assert "error" not in answer, answer
+        return [v for v, in answer["results"][0].get("values", [])]
     return {d["name"]: (values(d["name"]), d["limits"]) for d in call(node, "GET", "").json()["databases"]}
 
 
