@@ -12,7 +12,7 @@ static uint32_t crc_byte(uint32_t crc, uint8_t byte)
 }
 
 #if defined(__x86_64__)
-#include <wmmintrin.h>
+#include <immintrin.h>
 
 __attribute__((target("sse4.2,crc32"))) static uint32_t crc_hw(uint32_t crc, const uint8_t *p,
                                                                size_t len)
@@ -60,6 +60,60 @@ crc_blocks(uint32_t crc, const uint8_t *p, const uint8_t *next)
                                         _mm_clmulepi64_si128(both, factors, 0x11));
     return (uint32_t)(__builtin_ia32_crc32di(0, (uint64_t)_mm_cvtsi128_si64(moved)) ^ c[2]);
 }
+
+/* The multiplier is as fast as the CRC instruction, and runs beside it. So it folds the first part of
+ * 4096 bytes (Gopal et al., "Fast CRC Computation for Generic Polynomials Using PCLMULQDQ
+ * Instruction", 2009), while the instruction takes the three blocks that follow. */
+enum { ROUNDS = 16, FOLD_STEP = 128, BLOCK_STEP = 40 };
+enum { FOLD_BYTES = (ROUNDS + 1) * FOLD_STEP, WIDE_BYTES = FOLD_BYTES + 3 * ROUNDS * BLOCK_STEP };
+
+#define WIDE __attribute__((target("avx2,crc32,pclmul,vpclmulqdq")))
+
+/* Moves `sum` over n bytes, and adds `next`. low, high: x^(8n + 31) and x^(8n − 33). */
+WIDE static inline __m256i fold(__m256i sum, uint32_t low, uint32_t high, __m256i next)
+{
+    const __m256i factors = _mm256_set_epi64x(high, low, high, low);
+
+    return _mm256_clmulepi64_epi128(sum, factors, 0x00) ^
+           _mm256_clmulepi64_epi128(sum, factors, 0x11) ^ next;
+}
+
+WIDE static inline uint64_t multiply(uint64_t crc, uint32_t factor)
+{
+    return (uint64_t)_mm_clmulepi64_si128(_mm_cvtsi64_si128((long long)crc),
+                                          _mm_cvtsi64_si128(factor), 0)[0];
+}
+
+WIDE static uint32_t crc_wide(uint32_t crc, const uint8_t *p, const uint8_t *next)
+{
+    const __m256i_u *in = (const void *)p;
+    __m256i sums[4] = {in[0], in[1], in[2], in[3]};
+    uint64_t c[3] = {0}, folded = 0, word;
+
+    for (size_t round = 0; round < ROUNDS; round++) {
+        const uint8_t *words = p + FOLD_BYTES + round * BLOCK_STEP;
+#pragma GCC unroll 4
+        for (size_t i = 0; i < 4; i++) {
+            __builtin_prefetch(next + (4 * round + i) * 64);
+            sums[i] = fold(sums[i], 0x6992cea2, 0xd3b6092, in[4 * (round + 1) + i]); /* 128 bytes */
+        }
+#pragma GCC unroll 15
+        for (size_t i = 0; i < 3 * (BLOCK_STEP / sizeof(word)); i++) {
+            memcpy(&word, words + i % 3 * ROUNDS * BLOCK_STEP + i / 3 * sizeof(word), sizeof(word));
+            c[i % 3] = __builtin_ia32_crc32di(c[i % 3], word);
+        }
+    }
+#pragma GCC unroll 3
+    for (size_t i = 1; i < 4; i++)
+        sums[0] = fold(sums[0], 0x3da6d0cb, 0xba4fc28e, sums[i]); /* 32 bytes */
+#pragma GCC unroll 4
+    for (size_t i = 0; i < 4; i++)
+        folded = __builtin_ia32_crc32di(folded, (uint64_t)sums[0][i]);
+    /* Over all bytes, and over three, two and one blocks. */
+    word = multiply(crc, 0x82f89c77) ^ multiply(folded, 0xf48642e9) ^ multiply(c[0], 0xdd66cbbb) ^
+           multiply(c[1], 0x6b749fb2);
+    return (uint32_t)(__builtin_ia32_crc32di(0, word) ^ c[2]);
+}
 #elif defined(__ARM_FEATURE_CRC32)
 #include <arm_acle.h>
 
@@ -99,6 +153,10 @@ uint32_t crc32c(uint32_t seed, const void *data, size_t len)
     if (len == 1)
         return ~crc_byte(crc, *p);
 #if defined(__x86_64__)
+    for (; len >= WIDE_BYTES && __builtin_cpu_supports("vpclmulqdq") &&
+           __builtin_cpu_supports("avx2");
+         p += WIDE_BYTES, len -= WIDE_BYTES)
+        crc = crc_wide(crc, p, len >= 2 * (size_t)WIDE_BYTES ? p + WIDE_BYTES : p);
     for (; len >= BLOCKS_BYTES && __builtin_cpu_supports("pclmul") &&
            __builtin_cpu_supports("sse4.2");
          p += BLOCKS_BYTES, len -= BLOCKS_BYTES)
