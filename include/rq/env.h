@@ -244,6 +244,10 @@ int env_stream_connect(struct env *e, const char *addr, const struct env_stream_
 void env_stream_read_start(struct env_stream *s);
 /* No data() from now on; the kernel buffers further input. */
 void env_stream_read_stop(struct env_stream *s);
+/* A hint for an owner that expects much input: one data() may have up to ENV_BULK_BYTES instead of
+ * 64 KB. */
+enum { ENV_BULK_BYTES = 1024 * 1024 };
+void env_stream_read_bulk(struct env_stream *s, bool bulk);
 /* Send several parts; they are sent or copied before the call returns. Returns 0: sent or buffered,
  * not necessarily received; ERR_FULL: pending output would exceed pending_max, nothing was
  * accepted; ERR_RESET: the connection has failed. */

@@ -32,6 +32,7 @@ struct env_stream {
     struct env *env;
     const struct env_stream_events *events; /* NULL before env_stream_attach */
     void *ctx;
+    bool bulk; /* see env_stream_read_bulk */
 };
 struct env_listener {
     struct env *env;

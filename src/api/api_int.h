@@ -286,6 +286,7 @@ struct api_request { /* part of its connection; valid until the response */
     uint32_t parts_given, parts_seen; /* parts_seen: value at the last check by api_conn.c */
     bool body_open;                   /* the body is streamed and not complete yet */
     bool body_wanted;                 /* set by api_conn_body_want */
+    bool body_is_fast;                /* its last piece was large */
     /* Receives the next bytes of the body (borrowed). last: the body is complete. */
     void (*body)(struct api_request *r, struct slice bytes, bool last);
     struct api_op *op; /* NULL: none */

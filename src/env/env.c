@@ -342,6 +342,11 @@ void env_stream_read_start(struct env_stream *s)
     ops_of_owned(s)->stream_read_start(s);
 }
 
+void env_stream_read_bulk(struct env_stream *s, bool bulk)
+{
+    s->bulk = bulk;
+}
+
 void env_stream_read_stop(struct env_stream *s)
 {
     ops_of_owned(s)->stream_read_stop(s);

@@ -29,6 +29,7 @@
 enum {
     OUT_GATHER_BYTES = 32 * 1024, /* responses up to this size are copied and sent together */
     KEEP_BYTES = 64 * 1024,       /* an idle connection keeps no buffers above this size */
+    FAST_BODY_BYTES = 32 * 1024,  /* of one piece of a body that is passed on */
     FINISH_MS = 5 * 1000,         /* limit for the client to read some of the last response */
     /* When the server stops: limit for the client's FIN after the response was sent. */
     SHUTDOWN_FIN_MS = 500,
@@ -253,9 +254,15 @@ static void conn_closed(void *ctx)
 
 static void conn_reading_set(struct api_conn *c)
 {
+    /* A body that arrives fast waits in the kernel, and is then read in one piece. */
+    const bool bulk = c->busy && c->request.body_open && c->request.body_is_fast;
     bool want = c->state == API_CONN_OPEN && !c->saw_eof && !c->output_blocked &&
-                buf_len(&c->in) < c->api->limits.http_waiting_bytes;
-    if (want == c->reading || c->state == API_CONN_CLOSED)
+                buf_len(&c->in) < c->api->limits.http_waiting_bytes &&
+                (!bulk || c->request.body_wanted);
+    if (c->state == API_CONN_CLOSED)
+        return;
+    env_stream_read_bulk(c->stream, bulk);
+    if (want == c->reading)
         return;
     c->reading = want;
     if (want)
@@ -387,6 +394,7 @@ static void conn_body_give(struct api_conn *c)
            (r->message->body.len > 0 || !r->body_open)) {
         const struct slice bytes = r->message->body;
         r->body_wanted = false;
+        r->body_is_fast = bytes.len >= FAST_BODY_BYTES;
         http_parser_take(c->parser, bytes.len);
         r->body(r, bytes, !r->body_open);
     }

@@ -143,7 +143,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     list_init(&u->streams);
     list_init(&u->listeners);
     list_init(&u->signals);
-    u->read_bytes = mem_must_alloc(UV_READ_BYTES);
+    u->read_bytes = mem_must_alloc(ENV_BULK_BYTES);
     int rc = uv_loop_init(&u->loop);
     if (rc != 0) {
         mem_free(u->read_bytes);

@@ -167,7 +167,7 @@ struct uv_env {
     struct list listeners;
     struct uv_load load;
     struct uv_batches batches;
-    uint8_t *read_bytes; /* UV_READ_BYTES; borrowed by data() */
+    uint8_t *read_bytes; /* ENV_BULK_BYTES; borrowed by data() */
 
     struct env_uv_log log; /* constant */
     struct fetch *fetch;   /* constant; jobs use it */

@@ -211,7 +211,9 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
 
     (void)suggested;
     out->base = (char *)s->u->read_bytes;
-    out->len = s->short_input && uv_env_batches_wanted(s->u) ? 0 : UV_READ_BYTES;
+    out->len = s->short_input && uv_env_batches_wanted(s->u) ? 0
+               : s->base.bulk                                ? ENV_BULK_BYTES
+                                                             : UV_READ_BYTES;
 }
 
 static void on_read(uv_stream_t *handle, ssize_t count, const uv_buf_t *bytes)
@@ -502,7 +504,7 @@ struct uv_stream *uv_env_stream_new(struct uv_env *u)
     list_init(&s->deferred.link);
     s->resume.run = deliver_unread;
     list_init(&s->resume.link);
-    buf_init(&s->unread, UV_READ_BYTES);
+    buf_init(&s->unread, ENV_BULK_BYTES);
     env_timer_init(&s->linger, &u->base, on_lingered, s);
     buf_init(&s->sending, SIZE_MAX / 4); /* each write has its limit in pending_max */
     buf_init(&s->waiting, SIZE_MAX / 4);

@@ -334,7 +334,7 @@ static int frame_complete(struct peer_conn_state *conn, struct slice bytes, size
         rc = frames_take(conn, buf_slice(&conn->in), &done);
     if (!rc && done > 0 && conn->state != PEER_CLOSING) {
         ASSERT(done == buf_len(&conn->in));
-        buf_reset(&conn->in, PEER_BUF_KEEP_BYTES);
+        peer_buffer_reset(conn, &conn->in);
     }
     return rc;
 }

@@ -21,6 +21,9 @@ enum {
     PEER_HELLO_BYTES_MAX = 4096, /* limit for received data before the handshake */
     PEER_CHALLENGE_BYTES = 16,
     PEER_BUF_KEEP_BYTES = 64 * 1024,
+    /* Larger buffers are kept up to this size, for so long after they were needed. */
+    PEER_BULK_KEEP_BYTES = 2 * 1024 * 1024,
+    PEER_BULK_MS = 200,
     PEER_LEAVING_MS = 1000, /* maximum duration of sending a BYE */
     PEER_NO_REPLY_MAX = 5,
     PEER_NO_REPLY_MS = 10,
@@ -65,6 +68,7 @@ struct peer_conn_state {
     struct env_timer timer; /* limits the duration of the current state */
     struct buf in;          /* an incomplete frame */
     size_t in_need;         /* size of that frame, as far as known */
+    uint64_t bulk_ns;       /* when a large buffer was last needed; 0: none is kept */
     struct buf out;         /* frames of this turn */
     size_t out_ready;       /* bytes of complete frames; the rest is under construction */
 };
@@ -180,5 +184,8 @@ void peer_conn_send_bye(struct peer_conn_state *conn); /* send BYE, then close *
 
 void peer_dial_stop(struct peer_set *s); /* remove all targets; their connections remain open */
 void peer_accept_stop(struct peer_set *s);
+
+/* Empties conn->in or conn->out after its use. */
+void peer_buffer_reset(struct peer_conn_state *conn, struct buf *b);
 
 #endif

@@ -44,6 +44,21 @@ int peer_output_frame(struct peer_conn_state *conn, enum wire_kind kind, uint32_
     return peer_output_commit(conn);
 }
 
+/* A new buffer for each large frame would cost page faults, and copies while it grows. */
+void peer_buffer_reset(struct peer_conn_state *conn, struct buf *b)
+{
+    if (buf_len(b) > PEER_BUF_KEEP_BYTES) {
+        conn->bulk_ns = env_now_ns(conn->set->env);
+    } else if (conn->bulk_ns &&
+               env_now_ns(conn->set->env) - conn->bulk_ns > PEER_BULK_MS * ENV_MS_NS) {
+        conn->bulk_ns = 0;
+        if (buf_len(&conn->in) == 0) /* small frames do not pass through it */
+            buf_reset(&conn->in, PEER_BUF_KEEP_BYTES);
+    }
+    buf_reset(b, conn->bulk_ns ? PEER_BULK_KEEP_BYTES : PEER_BUF_KEEP_BYTES);
+    env_stream_read_bulk(conn->stream, conn->bulk_ns != 0);
+}
+
 int peer_output_flush(struct peer_conn_state *conn)
 {
     struct slice ready = slice_of(buf_slice(&conn->out).data, conn->out_ready);
@@ -54,7 +69,7 @@ int peer_output_flush(struct peer_conn_state *conn)
     ASSERT(conn->state != PEER_CONNECTING);
     /* The size was checked by peer_send. */
     int rc = env_stream_write(conn->stream, &ready, 1, SIZE_MAX);
-    buf_reset(&conn->out, PEER_BUF_KEEP_BYTES);
+    peer_buffer_reset(conn, &conn->out);
     conn->out_ready = 0;
     return rc;
 }

@@ -120,6 +120,8 @@ static void test_client_that_sends_faster_waits(void **state)
     assert_false(conn.reading); /* 300 KB wait */
     fake.upload.taken(fake.upload.ctx);
     fake.upload.taken(fake.upload.ctx);
+    assert_false(conn.reading); /* after a large piece, the next one waits in the kernel */
+    fake.upload.taken(fake.upload.ctx);
     assert_true(conn.reading);
     assert_int_equal(buf_len(&fake.uploaded), 300047);
 }
