@@ -9,8 +9,8 @@
  *
  * The file is decompressed and written to disk while it arrives, so memory does not depend on its
  * size, and is validated completely before anything is proposed. Then it is read back in chunks,
- * one log entry each. Up to LIMIT_LOAD_WINDOW of them are pending at a time, so other writes are
- * proposed between them. The file itself becomes part of the stored snapshot of this node (snapshot_load.c). The first chunk is proposed alone, with
+ * one log entry each. LIMIT_LOAD_WINDOW of them are proposed at a time, and other writes
+ * between them. The file itself becomes part of the stored snapshot of this node (snapshot_load.c). The first chunk is proposed alone, with
  * the client's credentials. If this node is not the leader, chunks are forwarded like all writes.
  * If the leader is lost, the unconfirmed chunks are repeated. Only if the
  * outcome of the installation is unknown, the client does not know if the database was replaced.
@@ -333,14 +333,17 @@ static void propose(struct node_upload *u, enum wire_cmd_kind kind, const struct
 
 static void chunk_send(struct node_upload *u)
 {
-    const struct wire_load load = {.id = u->id, .at = u->sent, .bytes = buf_slice(&u->bytes)};
+    const struct slice rest = buf_slice(&u->bytes);
+    const size_t max = u->node->config.load.chunk_bytes;
+    const struct wire_load load = {
+        .id = u->id, .at = u->sent, .bytes = slice_of(rest.data, rest.len < max ? rest.len : max)};
 
     ASSERT(u->state == UPLOAD_SENDING);
     ASSERT(load.bytes.len <= u->total - u->sent);
     u->sent += load.bytes.len;
     propose(u, WIRE_CMD_LOAD_CHUNK, &load);
     u->proposed = true;
-    buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
+    buf_consume(&u->bytes, load.bytes.len);
 }
 
 static bool is_ahead(struct node_upload *u)
@@ -375,8 +378,10 @@ static void upload_send(struct node_upload *u)
     ASSERT(u->sent <= u->total);
     if (u->flow == UPLOAD_REWINDING && !upload_rewind(u))
         return;
-    if (buf_len(&u->bytes) > 0 && u->in_flight < window && !is_ahead(u))
-        chunk_send(u);
+    /* Chunks that are proposed together share their messages, syncs and jobs. */
+    if (buf_len(&u->bytes) > 0 && u->in_flight == 0 && !is_ahead(u))
+        while (buf_len(&u->bytes) > 0 && u->in_flight < window && !u->over)
+            chunk_send(u);
     if (u->over)
         return;
     if (buf_len(&u->bytes) == 0 && (u->sent < u->total || (u->in_flight == 0 && u->file))) {
@@ -616,7 +621,7 @@ static void upload_offered(struct node_upload *u)
         return;
     u->state = UPLOAD_SENDING;
     u->confirmed.ns = env_now_ns(u->node->env);
-    buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
+    buf_reset(&u->bytes, ENV_BULK_BYTES);
     upload_send(u);
 }
 
@@ -655,7 +660,7 @@ static void upload_step(struct node_upload *u)
             upload_opened(u);
         return;
     case UPLOAD_WRITING:
-        buf_reset(&u->bytes, LIMIT_LOAD_CHUNK_BYTES);
+        buf_reset(&u->bytes, ENV_BULK_BYTES);
         if (!u->last) {
             upload_opened(u);
             return;

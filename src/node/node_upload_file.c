@@ -305,7 +305,8 @@ void node_upload_read_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
     uint64_t left = u->total - u->sent;
-    size_t max = u->node->config.load.chunk_bytes, len = left < max ? (size_t)left : max;
+    size_t max = (size_t)LIMIT_LOAD_WINDOW * u->node->config.load.chunk_bytes,
+           len = left < max ? (size_t)left : max;
 
     ASSERT(u->sent <= u->checksum.bytes);
     if (len == 0) { /* the database will lock this file */
@@ -314,8 +315,10 @@ void node_upload_read_run(struct env_job *job)
         return;
     }
     file_read(u, u->sent, len);
-    if (u->rc || u->sent < u->checksum.bytes) /* a repeated chunk is counted already */
+    const uint64_t counted = u->checksum.bytes - u->sent; /* of repeated chunks */
+    if (u->rc || counted >= len)
         return;
-    u->digest = crc32c(u->digest, buf_slice(&u->bytes).data, len);
-    db_checksum_add(&u->checksum, buf_slice(&u->bytes));
+    const struct slice fresh = slice_of(buf_slice(&u->bytes).data + counted, len - (size_t)counted);
+    u->digest = crc32c(u->digest, fresh.data, fresh.len);
+    db_checksum_add(&u->checksum, fresh);
 }

@@ -64,7 +64,7 @@ struct node_upload {
     struct env_job job;
     bool job_out, job_waits; /* job_waits: for the long jobs of other loads */
     struct env_file *file;
-    struct buf bytes; /* received bytes that are being written, or the chunk that is being read */
+    struct buf bytes; /* received bytes that are being written, or the next chunks */
     bool last;
     struct gunzip *gunzip; /* NULL: the file is not compressed */
     struct db_import file_facts;
@@ -135,7 +135,7 @@ void node_upload_copy_run(struct env_job *job);    /* appends `bytes` to the cop
 void node_upload_execute_run(struct env_job *job); /* executes the SQL text on that copy */
 void node_upload_offer_run(
     struct env_job *job); /* opens the database, and offers it to the stored snapshot */
-void node_upload_read_run(struct env_job *job);  /* the next chunk into `bytes`; none: closes */
+void node_upload_read_run(struct env_job *job);  /* the next chunks into `bytes`; none: closes */
 void node_upload_close_run(struct env_job *job); /* removes the files */
 
 #endif
