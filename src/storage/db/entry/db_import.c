@@ -146,6 +146,59 @@ static bool digits_convert(sqlite3 *conn)
     return valid && db_exec(conn, "PRAGMA journal_mode=OFF;REINDEX", NULL) == 0;
 }
 
+enum { WINDOW_BYTES = 64 * 1024, NEAR_READS = 8 };
+
+struct read_ahead {
+    struct env_file *file;
+    uint64_t last;       /* offset of the previous read */
+    uint32_t near_reads; /* consecutive reads, each close to the one before */
+    uint64_t from;       /* offset of `window` */
+    size_t len;
+    uint8_t window[WINDOW_BYTES];
+};
+
+/* SQLite checks a b-tree from its last page to its first, and then its rows in the other direction.
+ * An aligned window serves both. Lookups in indexes read single pages. */
+static int ahead_read(void *ctx, void *dst, size_t len, uint64_t offset)
+{
+    struct read_ahead *a = ctx;
+    const size_t at = (size_t)(offset % WINDOW_BYTES);
+    const uint64_t distance = offset > a->last ? offset - a->last : a->last - offset;
+    size_t got = 0;
+    int rc = 0;
+
+    a->near_reads = distance <= 2 * (uint64_t)len ? a->near_reads + 1 : 0;
+    a->last = offset;
+    if (a->near_reads >= NEAR_READS && (a->from != offset - at || a->len == 0)) {
+        a->from = offset - at;
+        rc = env_file_read(a->file, a->window, WINDOW_BYTES, a->from, &got);
+        a->len = rc ? 0 : got;
+    }
+    if (a->from == offset - at && at + len <= a->len) {
+        memcpy(dst, a->window + at, len);
+        return 0;
+    }
+    rc = rc ? rc : env_file_read(a->file, dst, len, offset, &got);
+    return rc == 0 && got != len ? ERR_IO : rc;
+}
+
+static int check_reading_ahead(struct db_import_file *i, struct err_text *why)
+{
+    struct db_backing *store = &i->files.stores[DB_SLOT_MAIN];
+    struct read_ahead *a = mem_zalloc(sizeof(*a));
+
+    if (!a)
+        return err_set(why, ERR_NOMEM, "no memory for loading");
+    a->file = store->file;
+    store->read = ahead_read;
+    store->read_ctx = a;
+    int rc = db_check(i->conn, DB_CHECK_ALL, why);
+    store->read = NULL;
+    store->read_ctx = NULL;
+    mem_free(a);
+    return rc;
+}
+
 static int content_check(struct env *e, const char *path, struct db_import *out,
                          struct err_text *why)
 {
@@ -157,7 +210,7 @@ static int content_check(struct env *e, const char *path, struct db_import *out,
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
     if (rc == 0) {
         (void)sqlite3_drop_modules(i->conn, NULL);
-        rc = db_check(i->conn, DB_CHECK_ALL, why);
+        rc = check_reading_ahead(i, why);
         if (rc && strstr(why->text, "index") && digits_convert(i->conn)) {
             out->rewrite = true; /* its size may have changed */
             rc = 0;

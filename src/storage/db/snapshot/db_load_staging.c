@@ -332,12 +332,17 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
     while (rc == 0 && p->from + (uint64_t)*given * DB_PAGE_BYTES < p->to) {
         uint64_t at = (uint64_t)*given * DB_PAGE_BYTES;
         uint32_t number = (uint32_t)((p->from + at) / DB_PAGE_BYTES) + 1;
-        size_t len;
-        rc = part_read(d, p, p->from + at, bytes, &len);
-        memset(bytes + len, 0, sizeof(bytes) - len);
+        const uint8_t *from = bytes;
+        if (p->from + at + DB_PAGE_BYTES <= p->to && in_memory(d, at, DB_PAGE_BYTES)) {
+            from = p->memory.chunks[at / STORE_CHUNK_BYTES] + at % STORE_CHUNK_BYTES;
+        } else {
+            size_t len;
+            rc = part_read(d, p, p->from + at, bytes, &len);
+            memset(bytes + len, 0, sizeof(bytes) - len);
+        }
         ++*given;
         if (rc == 0 && number != DB_LOCK_PAGE)
-            rc = page(ctx, DB_SET_LOAD, number, bytes);
+            rc = page(ctx, DB_SET_LOAD, number, from);
     }
     return rc;
 }
