@@ -64,6 +64,15 @@ def test_only_the_right_continuation_is_loaded(node, file, encode):
     assert post(b"", 0).headers["Upload-Offset"] == "0"
 
 
+def restore_through(handler, file):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        done = subprocess.run([program("rqlite"), "-p", str(proxy.server_address[1]), "-e", f".restore {file}"],
+                              capture_output=True, text=True, timeout=100, check=False)
+        proxy.shutdown()
+    return done
+
+
 def test_the_shell_continues_by_itself(node, file):
     class Breaking(socketserver.BaseRequestHandler):
         """No connection carries the whole file."""
@@ -79,10 +88,36 @@ def test_the_shell_continues_by_itself(node, file):
                     left -= len(data)
                 drain(far)
 
-    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Breaking) as proxy:
-        threading.Thread(target=proxy.serve_forever, daemon=True).start()
-        done = subprocess.run([program("rqlite"), "-p", str(proxy.server_address[1]), "-e", f".restore {file}"],
-                              capture_output=True, text=True, timeout=100, check=False)
-        proxy.shutdown()
+    done = restore_through(Breaking, file)
     assert done.returncode == 0 and done.stderr.count("continuing") >= 2, done
     assert node.rows("SELECT length(b) FROM t") == [[SIZE]]
+
+
+@pytest.mark.parametrize("complete", [False, True])
+def test_after_a_restart_the_shell_repeats_only_an_incomplete_upload(node, file, complete):
+    if not complete:  # more than the buffers of the sockets hold
+        with contextlib.closing(sqlite3.connect(file)) as conn:
+            conn.execute("CREATE TABLE more AS SELECT zeroblob(64000000)")
+    restarted, end = threading.Event(), file.read_bytes()[-8192:]
+
+    class Restarting(socketserver.BaseRequestHandler):
+        def handle(self):
+            with socket.create_connection(("localhost", node.http)) as far, contextlib.suppress(OSError):
+                sent = b""
+                while not sent.endswith(end) if complete else len(sent) < CUT:
+                    source = select.select([self.request, far], [], [])[0][0]
+                    if not (data := source.recv(65536)):
+                        return
+                    (self.request if source is far else far).sendall(data)
+                    if source is not far and not restarted.is_set():
+                        sent += data
+                restarted.set()
+                node.kill()
+                node.start().wait_ready()
+
+    done = restore_through(Restarting, file)
+    assert restarted.is_set() and ("beginning again" in done.stderr) != complete, done
+    if complete:
+        assert done.returncode != 0 and "may or may not" in done.stdout + done.stderr, done
+    else:
+        assert done.returncode == 0 and node.rows("SELECT length(b) FROM t") == [[SIZE]], done

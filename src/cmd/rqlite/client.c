@@ -28,6 +28,7 @@ struct client {
     struct slice prefix; /* without the database, and without slashes at its ends */
     char database[WIRE_DATABASE_MAX + 1];
     struct client_reply reply;
+    bool upload_ended;        /* the node may have the last byte of the current upload */
     struct arena json;        /* of the reply */
     struct buf url, location; /* of the current request; the header Location of its response */
 };
@@ -215,6 +216,7 @@ static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
         pread(fileno(x->request->upload), dst, wanted, (off_t)(x->request->upload_offset + at));
     x->io_error = len < 0 ? errno : EIO; /* or the file has become shorter */
     *got = len > 0 ? (size_t)len : 0;
+    x->client->upload_ended |= at + *got == x->upload_bytes;
     return len > 0 ? 0 : ERR_IO;
 }
 
@@ -293,6 +295,7 @@ static int exchange(struct client *c, const struct client_request *r, struct err
     if (r->upload_offset > (uint64_t)upload.st_size)
         return err_set(why, ERR_IO, "read: the file has become shorter");
     upload.st_size -= (off_t)r->upload_offset;
+    c->upload_ended |= r->upload && upload.st_size == 0;
     char offset[24] = "";
     if (r->upload_offset)
         (void)snprintf(offset, sizeof(offset), "%llu", (unsigned long long)r->upload_offset);
@@ -426,22 +429,23 @@ static uint64_t upload_offset(struct client *c, const struct client_request *r, 
     struct err_text why;
     int rc;
 
-    while (
-        ((rc = ask_node(c, &ask, client_address(c), &why)) == ERR_UNREACHABLE || rc == ERR_RESET) &&
-        progress_clock_ms() < until_ms)
+    while (((rc = ask_node(c, &ask, client_address(c), &why)) == ERR_UNREACHABLE ||
+            rc == ERR_RESET || (rc == 0 && c->reply.status >= 500)) &&
+           progress_clock_ms() < until_ms)
         (void)poll(NULL, 0, AGAIN_MS);
     return rc ? 0 : c->reply.upload_offset;
 }
 
 int client_send(struct client *c, const struct client_request *r, struct err_text *why)
 {
-    enum { RECONNECT_MS = 60 * 1000, WITHOUT_PROGRESS_MAX = 100 };
+    enum { RECONNECT_MS = 60 * 1000, WITHOUT_PROGRESS_MAX = 100, RESTARTS_MAX = 3 };
     struct client_request rest = *r;
 
     if (!r->digest)
         return ask_nodes(c, r, why);
     rest.upload_offset = upload_offset(c, r, 0);
-    for (int idle = 0;;) {
+    c->upload_ended = false;
+    for (int idle = 0, restarts = 0;;) {
         const uint64_t before = rest.upload_offset;
         if (before)
             log_line("continuing the interrupted upload to '", client_host(c), "'");
@@ -452,9 +456,18 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
         idle = rest.upload_offset > before ? 0 : idle + 1;
         if (interrupt_pending())
             return err_set(why, ERR_CANCELED, "interrupted");
-        /* A load that the node no longer has may be installed, so it does not begin again. */
-        if (rest.upload_offset == 0 || idle == WITHOUT_PROGRESS_MAX)
+        if (idle == WITHOUT_PROGRESS_MAX)
             return rc;
+        if (rest.upload_offset > 0)
+            continue;
+        /* A complete file that the node no longer has may be installed. */
+        if (c->upload_ended)
+            return rc;
+        if (c->reply.status != 200 || restarts++ == RESTARTS_MAX)
+            return err_set(why, ERR_UNREACHABLE,
+                           "the upload to %s was interrupted, and nothing was loaded",
+                           client_host(c));
+        log_line("'", client_host(c), "' no longer has the interrupted upload, beginning again");
     }
 }
 
