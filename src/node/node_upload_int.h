@@ -109,8 +109,21 @@ struct node_upload {
 /* The paths of the received file, and of the database that is made from it. */
 void node_upload_paths(const struct node *n, uint32_t place, char *body, char *pages, size_t cap);
 
+/* node_upload.c */
+void node_upload_start(struct node_upload *u);    /* takes its place, which must be free */
+void node_upload_progress(struct node_upload *u); /* continues after any event */
+void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *job));
+const char *node_upload_label(const struct node_upload *u); /* begins its lines in the log */
+
+/* node_upload_send.c */
+/* Proposes what is due. Returns true if node_upload_read_run must follow. */
+bool node_upload_send(struct node_upload *u);
+void node_upload_drop_chunks(const struct node_upload *u);
+uint64_t node_upload_interruption_ns(const struct node_upload *u); /* how long one may last */
 /* Sets the outcome; only the first one counts. */
 void node_upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, const char *why);
+void node_upload_fail(struct node_upload *u, int rc, const char *why); /* nothing was loaded */
+void node_upload_notify(struct node_upload *u); /* tells the client the outcome, once */
 /* Returns true if a proposal that has failed or was refused is sent again. */
 bool node_upload_repeats(const struct node_upload *u, const struct node_answer *a);
 

@@ -1,0 +1,256 @@
+/* node_upload_send.c — proposes the chunks and the installation of a load, and sets its outcome.
+ *
+ * Each chunk is a log entry. LIMIT_LOAD_WINDOW of them are proposed at a time, and other writes
+ * between them. The first chunk is proposed alone, with the client's credentials. If this node is
+ * not the leader, chunks are forwarded like all writes. If the leader is lost, the unconfirmed
+ * chunks are repeated. Only if the outcome of the installation is unknown, the client does not know
+ * if the database was replaced. */
+#include "node_upload_int.h"
+
+enum { INSTALL_BYTES_PER_MS = 10 * 1024, INTERRUPTION_MS = 15 * 60 * 1000 };
+
+/* ---- the outcome ----------------------------------------------------------------------------- */
+
+void node_upload_notify(struct node_upload *u)
+{
+    ASSERT(u->over);
+    if (u->notified)
+        return;
+    u->notified = true;
+    if (u->result.rc == 0 && u->pass_text)
+        u->config.text(u->config.ctx, buf_slice(&u->bytes));
+    else
+        u->config.done(u->config.ctx, u->result.rc, u->result.outcome, u->result.message,
+                       u->result.served_by);
+}
+
+/* done() is called when the next load may start, or at once if it would otherwise wait for other
+ * nodes. A failed creation first frees its name. */
+void node_upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, const char *why)
+{
+    if (u->over)
+        return;
+    u->over = true;
+    atomic_store(&u->canceled, true);
+    u->result.rc = rc;
+    u->result.outcome = outcome;
+    (void)snprintf(u->result.message, sizeof(u->result.message), "%s",
+                   why && why[0] != '\0' ? why : err_text_of(rc));
+    if (u->in_flight > 0 && !u->config.creates)
+        node_upload_notify(u);
+}
+
+void node_upload_fail(struct node_upload *u, int rc, const char *why)
+{
+    node_upload_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
+}
+
+static void dropped(void *ctx, const struct node_answer *a)
+{
+    (void)ctx; /* if this failed, the chunks expire */
+    (void)a;
+}
+
+/* Drops the chunks of a failed load, so that they do not stay until they expire. */
+void node_upload_drop_chunks(const struct node_upload *u)
+{
+    const struct wire_load load = {.id = u->id};
+    struct node_request r = node_upload_request(u, WIRE_LOAD);
+    struct buf payload;
+
+    r.f.further = true;
+    r.retries = 0;
+    r.waits_while_connected = false;
+    buf_init(&payload, 1024);
+    if (wire_cmd_load(&payload, WIRE_CMD_LOAD_DROP, &load) == 0) {
+        r.f.payload = buf_slice(&payload);
+        (void)!node_submit(u->node, &r, dropped, NULL, NULL);
+    }
+    buf_fini(&payload);
+}
+
+/* ---- proposing ------------------------------------------------------------------------------- */
+
+static void leader_lost(struct node_upload *u)
+{
+    enum { RECENT_S = 30 };
+    const struct node *n = u->node;
+    const struct log_writer *l = &n->replication.log;
+    uint64_t now_ns = env_now_ns(n->env);
+    bool slow = (l->slow_ns && now_ns - l->slow_ns < RECENT_S * ENV_S_NS) ||
+                (l->busy && now_ns - l->started_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS);
+    struct err_text why;
+
+    (void)err_set(
+        &why, ERR_NOT_READY,
+        "store not ready: the leader was lost during the load, and nothing was loaded; %s",
+        l->full ? "the disk of this node is full"
+        : slow ? "the disk of this node has needed longer than -raft-heartbeat-timeout for one sync"
+               : "the logs of the nodes have the cause. Repeat the load");
+    node_upload_fail(u, ERR_NOT_READY, why.text);
+}
+
+uint64_t node_upload_interruption_ns(const struct node_upload *u)
+{
+    const bool shorter = !u->config.waits_while_connected && u->config.timeout_ms < INTERRUPTION_MS;
+
+    return (shorter ? u->config.timeout_ms : INTERRUPTION_MS) * ENV_MS_NS;
+}
+
+bool node_upload_repeats(const struct node_upload *u, const struct node_answer *a)
+{
+    /* The next leader begins its own automatic restore. */
+    if ((u->notified && !u->client.suspended) || u->config.origin ||
+        env_now_ns(u->node->env) - u->confirmed.ns >= node_upload_interruption_ns(u))
+        return false;
+    if (a->rc == 0)
+        return u->flow != UPLOAD_ALONE;
+    /* A second first chunk could revive a load after another one has overwritten its file. */
+    if ((u->confirmed.bytes == 0 || u->state == UPLOAD_INSTALLING) &&
+        !wire_changed_nothing(a->outcome))
+        return false;
+    return a->rc == ERR_NO_LEADER || a->rc == ERR_NOT_LEADER || a->rc == ERR_LEADERSHIP_LOST ||
+           a->rc == ERR_RESET || a->rc == ERR_UNREACHABLE || a->rc == ERR_REFUSED ||
+           a->rc == ERR_TIMEOUT || a->rc == ERR_CANCELED;
+}
+
+/* Chunks are accepted without gaps, so it does not matter which of the pending ones this was. */
+static void proposal_confirmed(struct node_upload *u)
+{
+    const uint64_t next = u->confirmed.bytes + u->node->config.load.chunk_bytes;
+
+    u->confirmed.bytes = next < u->total ? next : u->total;
+    u->confirmed.ns = env_now_ns(u->node->env);
+    ASSERT(u->confirmed.bytes <= u->sent);
+    if (u->flow == UPLOAD_ALONE)
+        u->flow = UPLOAD_PIPELINED;
+}
+
+static void proposal_answered(void *ctx, const struct node_answer *a)
+{
+    struct node_upload *u = ctx;
+    char message[WIRE_TEXT_MAX + 1] = "";
+    struct slice error = a->rc ? slice_of(NULL, 0) : u->node->config.codec->error_of(a->body);
+
+    ASSERT(u->in_flight > 0);
+    ASSERT(u->state == UPLOAD_SENDING || u->state == UPLOAD_INSTALLING);
+    u->in_flight--;
+    if (a->served_by) {
+        (void)snprintf(u->result.served_text, sizeof(u->result.served_text), "%s", a->served_by);
+        u->result.served_by = u->result.served_text;
+    }
+    if (error.len > 0)
+        (void)snprintf(message, sizeof(message), "%.*s", (int)error.len, (const char *)error.data);
+    if (a->rc == 0 && error.len == 0) {
+        proposal_confirmed(u);
+    } else if (node_upload_repeats(u, a)) {
+        u->state = UPLOAD_SENDING;
+        u->flow = UPLOAD_REWINDING;
+        u->again_ns = env_now_ns(u->node->env) + UPLOAD_AGAIN_MS * ENV_MS_NS;
+    } else if (a->rc && u->state == UPLOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
+        node_upload_over(u, a->rc, a->outcome, a->text);
+    } else if (a->rc == ERR_NO_LEADER || a->rc == ERR_LEADERSHIP_LOST) {
+        leader_lost(u);
+    } else if (a->rc) {
+        node_upload_fail(u, a->rc, a->text);
+    } else {
+        node_upload_fail(u, ERR_INVALID, message);
+    }
+    /* In a later turn: this function can run while other requests are being failed. */
+    env_turn_schedule(&u->turn);
+}
+
+static void propose(struct node_upload *u, enum wire_cmd_kind kind, const struct wire_load *load)
+{
+    bool first = kind == WIRE_CMD_LOAD_CHUNK && load->at == 0;
+    struct buf payload;
+    struct node_request r = node_upload_request(u, WIRE_LOAD);
+
+    ASSERT(!u->over);
+    ASSERT(u->in_flight < LIMIT_LOAD_WINDOW);
+    ASSERT(u->checksum.bytes >= u->sent);
+    r.f.further = !first;
+    if (kind == WIRE_CMD_LOAD_INSTALL)
+        r.f.timeout_ms += u->total / INSTALL_BYTES_PER_MS;
+    buf_init(&payload, LIMIT_LOAD_CHUNK_BYTES + 1024);
+    int rc = wire_cmd_load(&payload, kind, load);
+    r.f.payload = buf_slice(&payload);
+    u->in_flight++;
+    if (rc == 0)
+        rc = node_submit(u->node, &r, proposal_answered, u, NULL);
+    buf_fini(&payload);
+    if (rc == 0)
+        return;
+    u->in_flight--;
+    node_upload_fail(u, rc, NULL);
+}
+
+static void chunk_send(struct node_upload *u)
+{
+    const struct slice rest = buf_slice(&u->bytes);
+    const size_t max = u->node->config.load.chunk_bytes;
+    const struct wire_load load = {
+        .id = u->id, .at = u->sent, .bytes = slice_of(rest.data, rest.len < max ? rest.len : max)};
+
+    ASSERT(u->state == UPLOAD_SENDING);
+    ASSERT(load.bytes.len <= u->total - u->sent);
+    u->sent += load.bytes.len;
+    propose(u, WIRE_CMD_LOAD_CHUNK, &load);
+    u->proposed = true;
+    buf_consume(&u->bytes, load.bytes.len);
+}
+
+static bool is_ahead(struct node_upload *u)
+{
+    bool ahead = load_pace_awaits_snapshot(u->database);
+
+    if (ahead && !env_timer_armed(&u->timer))
+        env_timer_arm(&u->timer, UPLOAD_POLL_MS * ENV_MS_NS);
+    return ahead;
+}
+
+/* Returns false while it is too early. */
+static bool upload_rewind(struct node_upload *u)
+{
+    if (u->in_flight > 0)
+        return false;
+    if (env_now_ns(u->node->env) < u->again_ns) {
+        env_timer_arm_at(&u->timer, u->again_ns);
+        return false;
+    }
+    u->flow = UPLOAD_ALONE;
+    u->sent = u->confirmed.bytes;
+    buf_truncate(&u->bytes, 0);
+    return true;
+}
+
+bool node_upload_send(struct node_upload *u)
+{
+    const uint32_t window = u->flow == UPLOAD_PIPELINED ? LIMIT_LOAD_WINDOW : 1;
+
+    ASSERT(!u->job_out);
+    ASSERT(u->sent <= u->total);
+    if (u->flow == UPLOAD_REWINDING && !upload_rewind(u))
+        return false;
+    /* Chunks that are proposed together share their messages, syncs and jobs. */
+    if (buf_len(&u->bytes) > 0 && u->in_flight == 0 && !is_ahead(u))
+        while (buf_len(&u->bytes) > 0 && u->in_flight < window && !u->over)
+            chunk_send(u);
+    if (u->over)
+        return false;
+    if (buf_len(&u->bytes) == 0 && (u->sent < u->total || (u->in_flight == 0 && u->file)))
+        return true;
+    if (u->sent == u->total && u->in_flight == 0) {
+        ASSERT(u->confirmed.bytes == u->total);
+        u->flow = UPLOAD_ALONE;
+        const struct wire_load load = {.id = u->id,
+                                       .origin = u->config.origin,
+                                       .at = u->total,
+                                       .digest = u->digest,
+                                       .sum = u->checksum.sum,
+                                       .if_index = u->copy.index};
+        u->state = UPLOAD_INSTALLING;
+        propose(u, WIRE_CMD_LOAD_INSTALL, &load);
+    }
+    return false;
+}
