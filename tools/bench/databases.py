@@ -170,7 +170,11 @@ def create_here(name, client):
 def create_in_sqld(name, client, admin):
     send(admin, "POST", f"/v1/namespaces/{name}/create", {"durability_mode": "strong"})
     requests = [*({"type": "execute", "stmt": {"sql": sql}} for sql in SCHEMA), {"type": "close"}]
-    send(client, "POST", "/v2/pipeline", {"requests": requests}, headers={"x-namespace": name})
+    for _ in range(1000):  # sqld 0.24.33 sometimes does not know a namespace right after its creation
+        reply = client.request("POST", "/v2/pipeline", {"requests": requests}, headers={"x-namespace": name})
+        if reply.status != 404:
+            break
+    assert reply.status == 200 and all(result["type"] == "ok" for result in reply.json()["results"]), reply.text
 
 
 def create(b):
