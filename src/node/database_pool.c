@@ -49,6 +49,7 @@ static void close_done(struct env_job *job)
     node_counters_add(d, &n->counters);
     if (s->record)
         s->record->clean = d->clean && d->opening.rc == 0;
+    n->databases.extra -= d->is_extra;
     database_free(d);
     n->databases.count--;
     n->databases.closing--;
@@ -303,6 +304,7 @@ static void wanted_open(struct node *n)
             continue;
         list_remove(l);
         d->is_extra = p->count >= places;
+        p->extra += d->is_extra;
         p->count++;
         p->opening++;
         p->peak = p->peak > p->count ? p->peak : p->count;
@@ -319,14 +321,15 @@ static void wanted_open(struct node *n)
 /* Gives free places to databases that have an extra one. */
 static void extra_admit(struct node *n)
 {
-    uint64_t used = 0;
+    struct database_pool *p = &n->databases;
 
-    EACH_DATABASE (n, d)
-        used += d->id != 0 && !d->is_extra;
+    if (p->extra == 0)
+        return;
     EACH_DATABASE (n, d) {
         if (!d->is_extra || d->phase != NODE_OPEN)
             continue;
-        d->is_extra = used++ >= n->config.limits.open_databases;
+        d->is_extra = p->count - p->extra >= n->config.limits.open_databases;
+        p->extra -= !d->is_extra;
         if (database_admits_requests(d))
             requests_dispatch(d->slot);
     }

@@ -205,6 +205,7 @@ struct database_pool {
     struct list by_use;      /* the other open ones, longest idle first */
     uint32_t count, opening; /* without `default`; those of them whose first job runs */
     uint32_t closing;        /* those of them that are stopping or stopped */
+    uint32_t extra;          /* those of them with is_extra */
     uint32_t peak;           /* of count, since memory was last returned to the system */
     uint64_t freed_ns;       /* when a place was last freed, or none was needed */
     uint64_t had_place_ns;   /* when no database last waited for a place */
