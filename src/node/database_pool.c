@@ -134,6 +134,15 @@ static bool place_reclaim(struct node *n, uint64_t idle_ns)
     return false;
 }
 
+/* A load or a transfer keeps a database in its extra place, so it is not among the wanted ones. */
+static bool extra_has_requests(struct node *n)
+{
+    EACH_DATABASE (n, d)
+        if (d->is_extra && d->phase == NODE_OPEN && !list_empty(&d->slot->requests))
+            return true;
+    return false;
+}
+
 static void idle_close(struct node *n)
 {
     struct database_pool *p = &n->databases;
@@ -156,7 +165,8 @@ static void idle_close(struct node *n)
     }
     const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS,
                    waited_ns = now_ns - p->freed_ns;
-    if (freed > 0 || waiting == 0 || needed < n->config.limits.open_databases ||
+    if (freed > 0 || needed < n->config.limits.open_databases ||
+        (waiting == 0 && !extra_has_requests(n)) ||
         (waited_ns >= idle_ns &&
          place_reclaim(n, waited_ns < ACTIVE_FACTOR * idle_ns ? idle_ns : 0)))
         p->freed_ns = now_ns;

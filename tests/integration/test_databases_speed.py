@@ -90,6 +90,17 @@ def test_a_read_of_a_closed_database_writes_no_file(cluster):
     assert files() == before
 
 
+def test_a_load_gets_the_place_of_an_idle_transaction(cluster):
+    """The load opens its database in an extra place, where the leader executes no request."""
+    node = cluster.start(flags=["-db-max-open=1", "-tx-idle-timeout=5m", "-tx-timeout=5m"])
+    create(node, "a")
+    file = node.request("GET", "/databases/a/db/backup").body
+    reader = node.request("POST", "/databases/a/db/transaction?mode=read").json()["transaction"]
+    run(node, "a", "SELECT * FROM t", f"transaction/{reader}")
+    response = node.request("PUT", "/databases/b?timeout=20s", file, 60)
+    assert response.status == 201, response.text
+
+
 def test_a_wal_needs_a_file_only_for_frames_that_can_be_read(cluster):
     node = cluster.start(flags=["-on-disk", "-tx-timeout", "10m", "-db-idle-timeout", "0"])
     create(node, "a")
