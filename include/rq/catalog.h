@@ -69,11 +69,17 @@ int catalog_merge(struct catalog *c, struct slice encoded, bool own) MUST_USE;
 
 /* ---- files: in run(), one call at a time ------------------------------------------------------ */
 
+/* The last entry of the snapshot for which a catalog was fetched from another node; zeros: none. */
+struct catalog_origin {
+    uint64_t index, term;
+};
+
 struct catalog_files {
     struct env *env;
-    const char *data_dir; /* borrowed */
-    uint64_t number;      /* of the last version; 0: none was stored */
-    unsigned weak_copy;   /* the other copy has that version durably */
+    const char *data_dir;         /* borrowed */
+    uint64_t number;              /* of the last version; 0: none was stored */
+    unsigned weak_copy;           /* the other copy has that version durably */
+    struct catalog_origin origin; /* is loaded and stored with the catalog */
 };
 
 /* Write the directory of a database to out. id: not 0. Any thread. */

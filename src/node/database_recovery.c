@@ -65,6 +65,10 @@ int database_recovery_check(struct node *n, struct peers_recovery *r)
                        err_text_of(rc));
     if (n->catalog.index > n->start.recovered.last_index && n->catalog.index > s.index)
         s.index = n->catalog.index;
+    /* Entries that were never committed can make the log longer than a fetched catalog. */
+    const struct catalog_origin *origin = &n->snapshot.catalog.origin;
+    if (origin->index > s.index && !log_has(n, origin->index, origin->term))
+        s.index = origin->index;
     r->ahead_index = s.index;
     return 0;
 }

@@ -137,6 +137,7 @@ static int open_catalog(struct node *n)
     s->has_dropped = true;
     int rc =
         catalog_files_load(&s->files, &n->catalog, &n->request.route.saved_index, &n->start.why);
+    s->origin = s->files.origin;
     if (n->catalog.first_index)
         atomic_store(&n->first_database_index, n->catalog.first_index);
     return rc;

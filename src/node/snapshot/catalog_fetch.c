@@ -97,6 +97,8 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
         PROBE(CATALOG_FETCHED, true);
         if (catalog_merge(&n->catalog, frame->body, false))
             env_warn(n->env, "snapshot", "the received catalog of databases is malformed");
+        n->snapshot.catalog.origin =
+            (struct catalog_origin){n->snapshot.fetch.index, n->snapshot.fetch.term};
         /* Before a crash, this node may have opened a database that neither catalog has. */
         n->snapshot.catalog.has_dropped = true;
         n->request.route.changed = true;

@@ -223,6 +223,7 @@ static void store_start(struct node *n, uint64_t saved_index)
         s->total_bytes += n->catalog.by_id[i]->database.local.bytes;
     n->request.route.changed = false;
     s->run_saved_index = saved_index;
+    s->files.origin = s->origin;
     s->busy = true;
     s->job.run = store_run;
     s->job.done = store_done;

@@ -503,6 +503,9 @@ enum {
 
 struct catalog_save {
     struct catalog_files files;
+    /* For the next job, because a running one uses `files`. */
+    struct catalog_origin origin;
+
     uint64_t durable_index;  /* the saved index that this process has stored; 0: none yet */
     uint64_t demanded_index; /* it must reach this soon */
     uint64_t default_index;  /* the same for the snapshot of `default` */

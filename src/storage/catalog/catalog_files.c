@@ -6,6 +6,7 @@
  *   copy:  | 'RQC1' | crc32c | number | saved index | length | encoded catalog … |
  *            u32      u32      u64      u64           u64
  *
+ * With 'RQC2', the index and the term of the origin (u64 each) follow the length.
  * The checksum covers what follows it. A copy is overwritten only while the other one is durable.
  * The number of a version is even if catalog.a got it first. */
 #include <rq/catalog.h>
@@ -19,11 +20,13 @@
 
 enum {
     MAGIC = 0x31435152,
+    MAGIC_ORIGIN = 0x32435152,
     AT_CRC = 4,
     AT_NUMBER = 8,
     AT_SAVED = 16,
     AT_LENGTH = 24,
-    HEAD_BYTES = 32
+    AT_ORIGIN = 32,
+    HEAD_BYTES = 48 /* at most; no valid file is shorter */
 };
 enum { PATH_BYTES = 1400, ID_DIGITS = 16, DEPTH_MAX = 4 };
 
@@ -63,9 +66,15 @@ static int copy_open(const struct catalog_files *f, unsigned copy, unsigned flag
     return env_file_open(f->env, path.text, flags, out);
 }
 
+static size_t head_bytes(const uint8_t *head)
+{
+    return get_u32(head) == MAGIC_ORIGIN ? HEAD_BYTES : AT_ORIGIN;
+}
+
 static uint32_t copy_crc(const uint8_t *head, struct slice encoded)
 {
-    return crc32c(crc32c(0, head + AT_NUMBER, HEAD_BYTES - AT_NUMBER), encoded.data, encoded.len);
+    return crc32c(crc32c(0, head + AT_NUMBER, head_bytes(head) - AT_NUMBER), encoded.data,
+                  encoded.len);
 }
 
 /* A copy that cannot be read counts as damaged. */
@@ -79,10 +88,12 @@ static int copy_read(const struct catalog_files *f, unsigned copy, struct copy *
         return rc == ERR_NOT_FOUND ? 0 : rc;
     c->exists = true;
     if (env_file_read(file, c->head, HEAD_BYTES, 0, &got) == 0 && got == HEAD_BYTES &&
-        get_u32(c->head) == MAGIC && get_u64(c->head + AT_LENGTH) <= CATALOG_BYTES_MAX) {
+        (get_u32(c->head) == MAGIC || get_u32(c->head) == MAGIC_ORIGIN) &&
+        get_u64(c->head + AT_LENGTH) <= CATALOG_BYTES_MAX) {
         c->len = (size_t)get_u64(c->head + AT_LENGTH);
         c->bytes = mem_must_alloc(c->len);
-        if (env_file_read(file, c->bytes, c->len, HEAD_BYTES, &got) == 0 && got == c->len &&
+        if (env_file_read(file, c->bytes, c->len, head_bytes(c->head), &got) == 0 &&
+            got == c->len &&
             copy_crc(c->head, slice_of(c->bytes, c->len)) == get_u32(c->head + AT_CRC))
             c->number = get_u64(c->head + AT_NUMBER);
     }
@@ -108,6 +119,9 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *sav
     f->number = copy->number;
     f->weak_copy = copies[1].exists ? !chosen : 0; /* the first sync of a may have failed */
     *saved_index = copy->number ? get_u64(copy->head + AT_SAVED) : 0;
+    if (copy->number && get_u32(copy->head) == MAGIC_ORIGIN)
+        f->origin = (struct catalog_origin){get_u64(copy->head + AT_ORIGIN),
+                                            get_u64(copy->head + AT_ORIGIN + 8)};
     if (rc == 0 && (copy->number ? catalog_merge(c, slice_of(copy->bytes, copy->len), true) != 0
                                  : copies[1].exists))
         rc = ERR_CORRUPT;
@@ -125,17 +139,19 @@ int catalog_files_store(struct catalog_files *f, struct slice encoded, uint64_t 
     int rc = env_dir_create(f->env, dir.text);
 
     ASSERT(saved_index > 0 && encoded.len <= CATALOG_BYTES_MAX);
-    put_u32(head, MAGIC);
+    put_u32(head, f->origin.index ? MAGIC_ORIGIN : MAGIC);
     f->number += f->number % 2 == f->weak_copy ? 2 : 1;
     put_u64(head + AT_NUMBER, f->number);
     put_u64(head + AT_SAVED, saved_index);
     put_u64(head + AT_LENGTH, encoded.len);
+    put_u64(head + AT_ORIGIN, f->origin.index);
+    put_u64(head + AT_ORIGIN + 8, f->origin.term);
     put_u32(head + AT_CRC, copy_crc(head, encoded));
     for (unsigned i = 0; rc == 0 && i < 2; i++) {
         struct env_file *file = NULL;
         rc = copy_open(f, f->weak_copy, ENV_FILE_CREATE, &file);
-        rc = rc ? rc : env_file_write(file, encoded.data, encoded.len, HEAD_BYTES);
-        rc = rc ? rc : env_file_write(file, head, sizeof(head), 0);
+        rc = rc ? rc : env_file_write(file, encoded.data, encoded.len, head_bytes(head));
+        rc = rc ? rc : env_file_write(file, head, head_bytes(head), 0);
         rc = rc ? rc : env_file_sync(file);
         env_file_close(file);
         rc = rc ? rc : env_dir_sync(f->env, dir.text);

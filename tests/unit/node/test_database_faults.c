@@ -496,6 +496,53 @@ static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
     expect_rows("one", 3);
 }
 
+/* The log of c reaches beyond the fetched catalog, but with entries that were never committed. */
+static void test_a_stale_log_does_not_hide_a_fetched_catalog(void **state)
+{
+    const struct wire_catalog_change body = {.operation = WIRE_CATALOG_CREATE,
+                                             .name = slice_str("stale")};
+    struct call calls[12];
+
+    (void)state;
+    all_close();
+    leadership_transfer(&t.a, &t.c);
+    run_ms(200);
+    links_set(&t.c, false);
+    for (size_t i = 0; i < sizeof(calls) / sizeof(calls[0]); i++) {
+        calls[i] = (struct call){.change = &body};
+        submit(&calls[i], &t.c, NULL);
+    }
+    run_ms(100);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    run_ms(8000);
+    if (t.b.node->view.role == RAFT_LEADER)
+        leadership_transfer(&t.b, &t.a);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "two", ""), 0);
+    log_delete();
+    links_set(&t.c, true);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open &&
+              t.c.node->snapshot.catalog.durable_index >= t.a.node->view.snapshot_index);
+    assert_true(t.c.node->catalog.index < t.c.node->view.last_index);
+
+    host_crash(t.c.host, HOST_CRASH_POWER); /* the next start stores the catalog again */
+    links_set(&t.c, false);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(3000);
+    c_recover();
+    assert_false(t.c.open);
+    assert_non_null(strstr(t.c.why, "it was catching up"));
+
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    sim_disk_file_erase(host_disk(t.c.host), "data/raft/peers.json");
+    links_set(&t.c, true);
+    host_start(t.c.host, boot, &t.c);
+    run_ms(8000);
+    c_recover();
+    assert_int_equal(write_to(&t.c, "one", INSERT), 0);
+}
+
 static void test_damage_does_not_stop_a_single_node(void **state)
 {
     (void)state;
@@ -538,6 +585,7 @@ int main(void)
         T(test_a_catch_up_does_not_wait_for_the_end_of_a_series),
         T(test_a_recovery_keeps_all_databases),
         T(test_a_node_that_was_catching_up_is_not_recovered),
+        T(test_a_stale_log_does_not_hide_a_fetched_catalog),
         T(test_damage_does_not_stop_a_single_node),
     };
     const int failed = cmocka_run_group_tests_name("in memory", tests, NULL, NULL);
