@@ -129,10 +129,11 @@ struct sim_server {
     raft_id old_id;                /* member id before the replacement; 0: none */
     const char *build;             /* reported as the build of its SQLite; NULL: the real one */
     bool rejoins;                  /* it starts with -join until it has joined */
-    bool stays_down; /* damaged beyond its own repair: stays down, within the fault budget */
-    bool wiped;      /* its disk was replaced by an empty one; false again when it can vote */
-    bool damaged;    /* bits of its durable log were flipped: recovery may refuse to start */
-    bool corrupted;  /* the nemesis changed its stored snapshot or its pages: it may find damage */
+    bool stays_down;    /* damaged beyond its own repair: stays down, within the fault budget */
+    bool wiped;         /* its disk was replaced by an empty one; false again when it can vote */
+    bool damaged;       /* bits of its durable log were flipped: recovery may refuse to start */
+    bool has_postponed; /* a catch-up has left a database to a repair; implies `corrupted` */
+    bool corrupted; /* the nemesis changed its stored snapshot or its pages: it may find damage */
     unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
     bool halt_expected;          /* its disk was made to fail: a halt is correct */
     uint64_t io_errors_before;   /* sim_server_io_errors() at its last start */

@@ -41,20 +41,22 @@ struct recovery {
     int rc;
 };
 
-static int database_recover(struct recovery *r, uint64_t id, uint64_t saved_index)
+static int database_recover(struct recovery *r, const struct wire_database *d, uint64_t saved_index)
 {
-    const uint64_t needed = last_change(&r->server->sim->owners, id, saved_index);
+    const uint64_t needed = last_change(&r->server->sim->owners, d->id, saved_index);
     char dir[64], path[96], main_path[96];
     const struct snapshot_place place = {.main_path = main_path, .live = r->server->plan->on_disk};
     struct snapshot_store *store = NULL;
 
     if (needed == 0)
         return 0;
-    catalog_database_dir("data", id, dir, sizeof(dir));
+    catalog_database_dir("data", d->id, dir, sizeof(dir));
     (void)snprintf(path, sizeof(path), "%s/snapshot", dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", dir);
     int rc = snapshot_store_open_placed(r->env, path, &place, &store, &r->why);
-    if (rc == 0 && snapshot_store_now(store)->index < needed)
+    /* With such a record, the node would not use older files. */
+    const bool awaits_repair = r->server->has_postponed && d->local.stored_index >= needed;
+    if (rc == 0 && snapshot_store_now(store)->index < needed && !awaits_repair)
         rc = err_set(&r->why, ERR_CORRUPT, "%s would lack entry %llu", dir, (ULL)needed);
     else if (rc == ERR_CORRUPT && r->server->corrupted)
         rc = 0;
@@ -73,7 +75,7 @@ static void recovery_run(void *ctx)
     if (r->rc == 0 && saved_index < r->compacted_index)
         r->rc = err_set(&r->why, ERR_CORRUPT, "its catalog would end at %llu", (ULL)saved_index);
     for (uint32_t i = 0; r->rc == 0 && i < c.count; i++)
-        r->rc = database_recover(r, c.by_id[i]->database.id, saved_index);
+        r->rc = database_recover(r, &c.by_id[i]->database, saved_index);
     catalog_fini(&c);
 }
 

@@ -495,6 +495,20 @@ static void check_quorum_contact(struct sim *s, struct sim_server *v, const stru
 
 /* ---- S5 -------------------------------------------------------------------------------------- */
 
+/* The leader waits for 10 s; its clock may be fast. */
+static bool commits_have_stalled(const struct sim *s)
+{
+    const uint64_t *times_ns = s->watch->committed_ns, now_ns = world_now_ns(s->world);
+    uint64_t next_ns = now_ns;
+
+    /* They may have resumed while the leader's reply was on its way. */
+    for (uint64_t i = s->watch->committed_last; i > 0 && now_ns - next_ns < 2 * ENV_S_NS;
+         next_ns = times_ns[i--])
+        if (next_ns >= times_ns[i] + 8 * ENV_S_NS)
+            return true;
+    return false;
+}
+
 /* A repair from another node would hide a wrong page from all other oracles. */
 static void check_counters(struct sim *s, struct sim_server *v)
 {
@@ -503,6 +517,8 @@ static void check_counters(struct sim *s, struct sim_server *v)
     node_counters_get(v->node, &counters);
     sim_bounds_note_snapshots(v, &counters);
     sim_evaluated(s, SIM_S5);
+    if (counters.databases.postponed && !v->has_postponed && commits_have_stalled(s))
+        v->has_postponed = v->corrupted = true;
     if ((counters.repairs_begun || counters.repaired_pages) && !v->corrupted && !v->damaged)
         sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
 }

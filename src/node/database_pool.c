@@ -361,7 +361,7 @@ struct waiting_frame {
 static bool is_series_stalled(const struct database *d, const struct waiting_frame *w)
 {
     return d->request.apply.state.complete_index < w->index && w->index <= d->applied_index &&
-           d->node->view.commit_index == w->commit_index;
+           d->node->view.role == RAFT_LEADER && d->node->view.commit_index == w->commit_index;
 }
 
 /* Returns false if the frame must wait for its database, or for a snapshot of it. */
@@ -384,7 +384,7 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
     if (from && w->frame.kind == WIRE_PAGE_REQ)
         page_repair_on_request(n, d, from, &w->frame);
     else if (from && d && is_series_stalled(d, w))
-        snapshot_send_refuse(n, w->conn, w->frame.stream, ERR_CORRUPT,
+        snapshot_send_refuse(n, w->conn, w->frame.stream, ERR_ABORTED,
                              "the sender has a large write that is committed only in part");
     else if (from && d)
         snapshot_send_on_request(d, w->conn, &w->frame);

@@ -116,7 +116,11 @@ static void database_give_up(struct database *d, uint64_t index)
     if (d->snapshot.receiver.active || d->request.apply.busy || d->request.apply.load.busy ||
         d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE)
         return;
-    (void)d->events->damaged(d, "it is out of date, and no member has sent an intact copy");
+    d->node->counters.databases.postponed += d->snapshot.receiver.met_stall;
+    (void)d->events->damaged(
+        d, d->snapshot.receiver.met_stall
+               ? "it is out of date, and the leader must first commit a large write"
+               : "it is out of date, and no member has sent an intact copy");
     d->snapshot.repair.sender_damaged = false;
     s->record->database.local.stored_index = d->opening.least_index = index;
     s->unsaved_index = s->routed_index > index ? index + 1 : 0;
@@ -156,7 +160,8 @@ static void database_fetch(struct database *d, uint64_t index)
         f->damage_ns = now_ns;
     if (is_usable && a->state.complete_index >= index) {
         (void)catalog_save_snapshot(d);
-    } else if (receiver->met_damage && now_ns - f->damage_ns >= DAMAGE_WAIT_MS * ENV_MS_NS) {
+    } else if (receiver->met_stall ||
+               (receiver->met_damage && now_ns - f->damage_ns >= DAMAGE_WAIT_MS * ENV_MS_NS)) {
         database_give_up(d, index);
     } else if ((!is_usable || database_slot_is_empty(d->slot) || a->obstacle.text[0]) &&
                now_ns - receiver->began_ns >= again_ms * ENV_MS_NS) {

@@ -263,6 +263,7 @@ struct snapshot_receiver {
     bool last_resort;       /* see struct wire_snapshot_req */
     bool may_revert;        /* the stored snapshot would be recent enough, if it were intact */
     bool met_damage;        /* the sender has ended the last transfer, because it is damaged */
+    bool met_stall;         /* the leader has no such snapshot, and can commit nothing */
     bool needs_new_files;   /* another process has prevented a patch */
     bool complete, ready;   /* results of the job: all chunks are stored; it can be installed */
     uint64_t repairs_begun; /* the counter of the node, before the first page was described */

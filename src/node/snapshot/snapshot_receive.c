@@ -353,6 +353,7 @@ void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wir
         d->snapshot.repair.sender_damaged |=
             res.rc == ERR_CORRUPT && d->snapshot.stored.index >= d->opening.least_index;
         receiver->met_damage = res.rc == ERR_CORRUPT;
+        receiver->met_stall = res.rc == ERR_ABORTED;
         receiver_end(d, text);
         return;
     }
@@ -478,7 +479,7 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
     ASSERT(from != d->node->id);
     ASSERT(!receiver->receive);
     receiver->active = true;
-    receiver->met_damage = false;
+    receiver->met_damage = receiver->met_stall = false;
     receiver->complete = receiver->over = receiver->storing = receiver->described = false;
     receiver->last_resort = repair_is_last_resort(&d->snapshot.repair);
     receiver->may_revert = receiver->last_resort && index == d->snapshot.stored.index;
