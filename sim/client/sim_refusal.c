@@ -51,6 +51,7 @@ static const struct refusal refusals[] = {
     REFUSED("leader not found"),
     REFUSED("not leader"),
     REFUSED("dial tcp "),
+    {503, SIM_NOT_EXECUTED, "the node is stopping", ALWAYS}, /* a change of the catalog */
     REFUSED("store not open"),
     REFUSED("store not ready"),
     REFUSED("the restore of a backup is not finished"),
