@@ -151,6 +151,19 @@ static bool name_parse(const struct sim_object *o, struct sim_range *out)
            fields_parse(o, out);
 }
 
+/* A restore ends before the first entry that is too late, even if the clock was set back after it. */
+static bool has_late_segment(const struct sim_store *store, const struct sim_range *within,
+                             uint64_t last)
+{
+    struct sim_range r;
+
+    for (const struct sim_object *o = store->objects; o < store->objects + store->count; o++)
+        if (strstr(o->name, ".log") && fields_parse(o, &r) && r.cluster == within->cluster &&
+            r.last > within->first && r.last <= last && r.first_ms > within->last_ms)
+            return true;
+    return false;
+}
+
 bool sim_store_has_manifest(const struct sim_store *store, const char *extension,
                             const struct sim_range *within)
 {
@@ -158,7 +171,8 @@ bool sim_store_has_manifest(const struct sim_store *store, const char *extension
 
     for (const struct sim_object *o = store->objects; o < store->objects + store->count; o++)
         if (strstr(o->name, extension) && fields_parse(o, &m) && m.cluster == within->cluster &&
-            m.first >= within->first && m.last <= within->last && m.first_ms <= within->last_ms)
+            m.first >= within->first && m.last <= within->last && m.first_ms <= within->last_ms &&
+            !has_late_segment(store, within, m.last))
             return true;
     return false;
 }
