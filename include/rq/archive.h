@@ -56,8 +56,8 @@ struct archive_databases_config { /* all borrowed */
 /* Opens nothing yet. Returns NULL without memory. */
 struct archive_databases *archive_databases_create(const struct archive_databases_config *config);
 /* On the leader of a cluster with a catalog: begin a round, after which the store has all these
- * databases as of `index` or later. One round at a time. */
-void archive_databases_begin(struct archive_databases *d, uint64_t index);
+ * databases as of `index` or later. One round at a time. Nothing is removed that a restore to retained_index or later needs, whatever its time is. */
+void archive_databases_begin(struct archive_databases *d, uint64_t index, uint64_t retained_index);
 struct env_task;
 /* Stop as a part of a stopping task. It also calls node_export_cancel. */
 void archive_databases_stop(struct archive_databases *d, struct env_task *owner);

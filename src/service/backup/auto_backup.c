@@ -558,7 +558,7 @@ static void check(void *ctx)
     }
     o->copier = o->copier ? o->copier : archive_databases_create(&config);
     if (o->copier)
-        archive_databases_begin(o->copier, o->wanted_index);
+        archive_databases_begin(o->copier, o->wanted_index, UINT64_MAX);
     else
         others_done(b, ERR_NOMEM, err_text_of(ERR_NOMEM));
 }

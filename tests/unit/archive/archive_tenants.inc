@@ -156,6 +156,50 @@ static void test_all_databases_equal_the_model_after_faults(void **state)
     }
 }
 
+static void clocks_jump(int64_t seconds)
+{
+    for (int i = 0; i < NODES; i++)
+        host_wall_jump(t.members[i].host, seconds * (int64_t)ENV_S_NS);
+}
+
+/* The time is the last field but one in a name. Its second digit counts about three years. */
+static void newest_backdate(const char *extension)
+{
+    enum { TIME_DIGITS = 13 };
+    struct object *o = &t.objects[t.object_count - 1];
+
+    assert_true(objects_count(extension, true) > 1);
+    while (!strstr(o->name, extension))
+        o--;
+    strrchr(o->name, '-')[1 - TIME_DIGITS]--;
+}
+
+static void tenants_write_for(int seconds)
+{
+    for (int i = 0; i < seconds; i++, run_ms(1000))
+        tenant_write(0);
+}
+
+/* A snapshot or manifest from a clock that was behind looks older than the retention period. */
+static void test_a_wrong_clock_expires_nothing_early(void **state)
+{
+    static const char *const extensions[] = {".snapshot", ".manifest", ".log", ".image"};
+
+    tenants_begin(1, 3600);
+    t.writes = false;
+    tenants_write_for(8);
+    newest_backdate(".snapshot");
+    newest_backdate(".manifest");
+    tenants_write_for(20);
+    for (size_t i = 0; i < 4; i++)
+        assert_int_equal(objects_count(extensions[i], false), 0);
+    clocks_jump(7200);
+    tenants_write_for(12);
+    for (size_t i = 0; i < 4; i++)
+        assert_true(objects_count(extensions[i], false) > 0);
+    tenants_end();
+}
+
 static void test_only_changed_databases_are_copied(void **state)
 {
     tenants_begin(1, 6);
@@ -244,7 +288,7 @@ static void backup_begin(struct env *e, void *node)
     const struct archive_databases_config config = {
         .env = e, .node = node, .path = "", .dir = "data", .for_backup = true, .done = backup_done};
     backup = backup ? backup : archive_databases_create(&config);
-    archive_databases_begin(backup, tenants.index);
+    archive_databases_begin(backup, tenants.index, UINT64_MAX);
 }
 
 static void backup_run(void)

@@ -817,6 +817,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_retention_keeps_its_period),
         cmocka_unit_test(test_a_time_after_the_last_write_is_restored),
         cmocka_unit_test(test_all_databases_equal_the_model_after_faults),
+        cmocka_unit_test(test_a_wrong_clock_expires_nothing_early),
         cmocka_unit_test(test_only_changed_databases_are_copied),
         cmocka_unit_test(test_entries_stay_while_images_fail),
         cmocka_unit_test(test_an_unreadable_database_is_restored_from_older_objects),

@@ -26,7 +26,7 @@ struct archive_databases {
     struct objstore *store;
     struct objstore_config settings;
     struct node_export_position position;
-    uint64_t checked_term, wanted_index, oldest_index;
+    uint64_t checked_term, wanted_index, retained_index, oldest_index;
     struct archive_catalog objects;
     struct buf encoded;
     struct catalog catalog;         /* at the start of the round */
@@ -152,7 +152,8 @@ static int prune_run(void *ctx)
         return 0;
     int rc = archive_catalog_list(&d->objects, d->store, &d->task.cancel, &d->task.why);
     for (size_t i = 0; i < d->objects.count; i++)
-        if (is_own(d, &d->objects.at[i], ARCHIVE_MANIFEST) && d->objects.at[i].ms <= since_ms)
+        if (is_own(d, &d->objects.at[i], ARCHIVE_MANIFEST) && d->objects.at[i].ms <= since_ms &&
+            d->objects.at[i].last < d->retained_index)
             oldest = &d->objects.at[i];
     d->oldest_index = oldest ? oldest->base : 0;
     /* In this order, an interruption leaves no manifest without its images. */
@@ -316,8 +317,9 @@ static void listed(void *ctx)
         image_next(d);
 }
 
-void archive_databases_begin(struct archive_databases *d, uint64_t index)
+void archive_databases_begin(struct archive_databases *d, uint64_t index, uint64_t retained_index)
 {
+    d->retained_index = retained_index;
     d->position = node_export_position(d->config.node);
     d->wanted_index = index;
     d->images = d->bytes = 0;

@@ -30,6 +30,9 @@ struct summary {
     uint64_t index; /* the next segment continues after it; 0: there is no object */
     uint64_t restorable, restorable_ms; /* end of the last range */
     uint64_t gaps;
+    /* Last index of the first object within the retention period; UINT64_MAX: none. Nothing from there on has
+     * expired, although a clock that was behind may have given it an older time. */
+    uint64_t retained_index;
     uint64_t mismatched;            /* last index in an object whose keys are not as configured */
     struct archive_object snapshot; /* the newest; last 0: none */
     uint64_t ms;                    /* time of the last listing or upload */
@@ -98,11 +101,16 @@ static void summarize(struct archive *a)
     struct summary *s = &a->found;
     struct archive_range g;
     const uint32_t keys = age_keys_tag(&a->settings.recipients);
-    *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env))};
+    const uint64_t retention_ms = (uint64_t)a->settings.archive_retention_ns / ENV_MS_NS;
+    *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env)), .retained_index = UINT64_MAX};
     for (size_t i = 0; i < a->catalog.count; i++) {
         const struct archive_object *o = &a->catalog.at[i];
         if (o->cluster_id != a->position.cluster_id || o->idle)
             continue;
+        /* A time far in the future must not keep the archive for ever. */
+        if (o->ms + retention_ms > s->ms && o->ms < s->ms + retention_ms &&
+            o->last < s->retained_index)
+            s->retained_index = o->last;
         /* Only the first snapshot makes the entries before it unnecessary. */
         if (o->last > s->index &&
             (!archive_is_snapshot(o) || s->snapshot.last == 0 || o->last == a->resume_index))
@@ -202,6 +210,9 @@ static int prune_run(void *ctx)
 {
     struct archive *a = ctx;
     uint64_t since_ms = archive_ms(env_wall_ns(a->env) - a->settings.archive_retention_ns);
+    summarize(a);
+    if (a->catalog.keep_index == 0 || a->catalog.keep_index >= a->found.retained_index)
+        a->catalog.keep_index = a->found.retained_index > 1 ? a->found.retained_index - 1 : 1;
     int rc = archive_catalog_prune(&a->catalog, a->store, a->position.cluster_id, since_ms,
                                    &a->task.cancel, &a->task.why);
     summarize(a);
@@ -370,7 +381,7 @@ static void others_begin(struct archive *a)
     o->wanted_index = a->summary.snapshot.last;
     o->copier = o->copier ? o->copier : archive_databases_create(&config);
     if (o->copier)
-        archive_databases_begin(o->copier, o->wanted_index);
+        archive_databases_begin(o->copier, o->wanted_index, a->summary.retained_index);
     else
         others_done(a, ERR_NOMEM, err_text_of(ERR_NOMEM));
 }
