@@ -131,7 +131,9 @@ static void disk_check(struct idle_check *c)
     raft_view_get(node_raft(c->server->node), &view);
     const uint64_t max = 2 * p->snapshot_trailing + p->segment_bytes / ENTRY_BYTES_MIN;
     if (c->segments <= 2 + x->log.last_index - x->snapshot_index ||
-        x->snapshot_index <= x->log.first_index + max)
+        x->snapshot_index <= x->log.first_index + max ||
+        x->snapshot_index <=
+            x->log.first_index + x->log.oldest_segment_entries + p->snapshot_trailing)
         return;
     c->log_excused = c->counters.snapshots == 0 || c->server->sim->plan.services.archive ||
                      view.snapshot_index + p->snapshot_trailing > x->snapshot_index;

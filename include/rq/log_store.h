@@ -113,6 +113,7 @@ void log_store_keep_free(struct log_store *l, uint64_t bytes);
 
 struct log_store_stat {
     uint64_t first_index, last_index, disk_bytes, sync_count, batch_count;
+    uint64_t oldest_segment_entries; /* they can only be deleted together */
 };
 void log_store_stat(const struct log_store *l, struct log_store_stat *out);
 void log_store_check(const struct log_store *l); /* asserts the invariants of the in-memory index */

@@ -519,7 +519,7 @@ struct node_status {
     struct db_state db;                     /* after the last completed batch */
     struct db_settings db_settings;
     struct {
-        uint64_t first_index, last_index, disk_bytes, sync_count;
+        uint64_t first_index, last_index, disk_bytes, sync_count, oldest_segment_entries;
         uint64_t durable_index; /* the last entry that is synced, or in a snapshot */
         bool recovered;         /* by raft/peers.json, at this start or an earlier one */
     } log;

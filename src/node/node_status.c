@@ -217,6 +217,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->db = n->default_db->request.apply.state;
     out->db_settings = n->default_db->db_settings;
     out->log.first_index = n->replication.log.stat.first_index;
+    out->log.oldest_segment_entries = n->replication.log.stat.oldest_segment_entries;
     out->log.last_index = n->replication.log.stat.last_index;
     out->log.durable_index = v->durable_index;
     out->log.disk_bytes = n->replication.log.stat.disk_bytes;

@@ -253,6 +253,7 @@ void log_store_stat(const struct log_store *l, struct log_store_stat *out)
         .disk_bytes = 2 * LOG_STORE_HARD_BYTES,
         .sync_count = l->sync_count,
         .batch_count = l->batch_count,
+        .oldest_segment_entries = l->segment_count ? l->segments[0]->count : 0,
     };
     for (uint32_t i = 0; i < l->segment_count; i++)
         out->disk_bytes += l->segments[i]->head.file_bytes;
