@@ -115,6 +115,7 @@ static const struct refusal refusals[] = {
 
     /* Transactions and streams. */
     {404, SIM_NOT_EXECUTED, "no such transaction", ALWAYS},
+    REFUSED("the snapshot of the transaction has ended"),
     REFUSED("STREAM_NOT_OPEN"),
     REFUSED("is not a member of the cluster"),
     REFUSED("the request was not executed"),
