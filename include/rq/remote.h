@@ -67,6 +67,24 @@ int remote_page_write(struct remote *r, uint32_t number, const uint8_t *bytes) M
  * ERR_ABORTED: the writer was lost, and another client has written; ERR_NOSPC; ERR_INVALID: the
  * pages were refused. */
 int remote_commit(struct remote *r, uint64_t now_ns, uint32_t page_count) MUST_USE;
+
+struct remote_change {
+    uint32_t number;
+    const uint8_t *old /* NULL: unknown or new */, *now;
+};
+struct remote_changes {
+    uint32_t count;
+    /* Gets the changed page at position `at`, from 0; it is borrowed until the next call. Numbers
+     * ascend, up to page_count. A position may be requested again until the commit has ended.
+     * Returns 0, or an error that fails the commit. */
+    int (*get)(void *ctx, uint32_t at, struct remote_change *out);
+    void *ctx;
+};
+/* Like remote_commit, for pages that the caller stores. `base` replaces the snapshot. With or without
+ * the writer, it succeeds only if base is current, and has its checksum. If no page differs, it only
+ * frees the writer. changes: copied. After an error call remote_end. */
+int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_version *base,
+                          uint32_t page_count, const struct remote_changes *changes) MUST_USE;
 /* Discards the changed pages, and frees the writer. It also ends an operation that is pending,
  * except a commit. The snapshot stays. It cannot fail. */
 int remote_end(struct remote *r, uint64_t now_ns) MUST_USE;

@@ -31,6 +31,7 @@ struct remote {
     uint32_t generation, replacements;
     uint64_t fresh_until_ns;
     struct remote_pages cache, changed;
+    uint32_t *numbers;    /* of `changed`, ascending, for remote_commit */
     uint64_t transaction; /* not 0: it has the writer, or may get it */
     bool locked;          /* … it has got it, with this version */
 
@@ -76,6 +77,7 @@ void remote_destroy(struct remote *r)
         return;
     remote_pages_fini(&r->cache);
     remote_pages_fini(&r->changed);
+    mem_free(r->numbers);
     buf_fini(&r->body);
     mem_free(r);
 }
@@ -369,44 +371,70 @@ static int compare(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Returns true if a page differs from the snapshot, or memory is short. */
-static bool changes_put(struct remote *r)
+static int commit_begin(struct remote *r, uint64_t now_ns, uint32_t page_count,
+                        const struct remote_changes *changes)
 {
-    uint32_t *numbers = mem_alloc(r->changed.count * sizeof(*numbers)), count = 0;
-    bool differs = false;
+    bool differs = page_count != r->version.page_count;
+    const uint64_t held = r->transaction;
 
-    if (!numbers) {
-        r->body.failed = ERR_NOMEM;
-        return true;
+    if (page_count > r->version.page_count + WIRE_PAGES_COMMIT_MAX ||
+        changes->count > WIRE_PAGES_COMMIT_MAX)
+        return too_big(r);
+    r->number = page_count;
+    r->transaction = held ? held : prng_u64(&r->random) | 1;
+    body_begin(r, WIRE_PAGES_COMMIT);
+    for (uint32_t at = 0; at < changes->count; at++) {
+        struct remote_change c;
+        int rc = changes->get(changes->ctx, at, &c);
+        if (rc)
+            return err_set(&r->error, rc, "cannot read a changed page: %s", err_text_of(rc));
+        const struct wire_page p = {.file = c.old ? WIRE_PAGE_FROM_BASE : WIRE_PAGE_FROM_ZEROS,
+                                    .number = c.number,
+                                    .crc = crc32c(0, c.now, WIRE_PAGE_BYTES)};
+        differs |= wire_delta_page(&r->body, &p, c.old, c.now);
     }
-    for (struct list *l = r->changed.by_use.next; l != &r->changed.by_use; l = l->next)
-        numbers[count++] = LIST_ENTRY(l, struct remote_page, link)->number;
-    qsort(numbers, count, sizeof(*numbers), compare);
-    for (uint32_t i = 0; i < count; i++) {
-        const uint8_t *now = remote_pages_find(&r->changed, numbers[i])->bytes;
-        const struct remote_page *old = remote_pages_find(&r->cache, numbers[i]);
-        const struct wire_page p = {.file = old ? WIRE_PAGE_FROM_BASE : WIRE_PAGE_FROM_ZEROS,
-                                    .number = numbers[i],
-                                    .crc = crc32c(0, now, WIRE_PAGE_BYTES)};
-        differs |= wire_delta_page(&r->body, &p, old ? old->bytes : NULL, now);
-    }
-    mem_free(numbers);
-    return differs;
+    if (differs || r->body.failed)
+        return operation_begin(r, now_ns);
+    r->transaction = held;
+    r->generation++;
+    return remote_end(r, now_ns);
+}
+
+int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_version *base,
+                          uint32_t page_count, const struct remote_changes *changes)
+{
+    ASSERT(r->changed.count == 0);
+    remote_pages_truncate(&r->cache, 0);
+    r->version = *base;
+    r->fresh_until_ns = 0;
+    return commit_begin(r, now_ns, page_count, changes);
+}
+
+static int own_change_get(void *ctx, uint32_t at, struct remote_change *out)
+{
+    struct remote *r = ctx;
+    const uint32_t number = r->numbers[at];
+    const struct remote_page *old = remote_pages_find(&r->cache, number);
+
+    *out = (struct remote_change){number, old ? old->bytes : NULL, remote_page(r, number)};
+    return 0;
 }
 
 int remote_commit(struct remote *r, uint64_t now_ns, uint32_t page_count)
 {
+    struct remote_changes changes = {.get = own_change_get, .ctx = r};
+
     if (!r->locked)
         return err_set(&r->error, ERR_INVALID, "a transaction cannot continue after fork()");
-    if (page_count > r->version.page_count + WIRE_PAGES_COMMIT_MAX)
-        return too_big(r);
     remote_pages_truncate(&r->changed, page_count);
-    r->number = page_count;
-    body_begin(r, WIRE_PAGES_COMMIT);
-    if (changes_put(r) || page_count != r->version.page_count)
-        return operation_begin(r, now_ns);
-    r->generation++;
-    return remote_end(r, now_ns);
+    mem_free(r->numbers);
+    r->numbers = mem_alloc(r->changed.count * sizeof(*r->numbers));
+    if (!r->numbers)
+        return err_set(&r->error, ERR_NOMEM, "out of memory");
+    for (struct list *l = r->changed.by_use.next; l != &r->changed.by_use; l = l->next)
+        r->numbers[changes.count++] = LIST_ENTRY(l, struct remote_page, link)->number;
+    qsort(r->numbers, changes.count, sizeof(*r->numbers), compare);
+    return commit_begin(r, now_ns, page_count, &changes);
 }
 
 static int commit_replied(struct remote *r, const struct wire_pages_reply *reply)
