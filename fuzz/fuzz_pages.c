@@ -25,6 +25,10 @@ static int operation_begin(struct remote *r, uint64_t now_ns, uint8_t choice)
     const uint8_t page[WIRE_PAGE_BYTES] = {choice};
     const uint32_t number = 1 + choice / 4U, count = remote_page_count(r);
 
+    if (choice >= 254)
+        return remote_call(r, now_ns,
+                           &(struct wire_pages_request){
+                               .operation = choice % 2 ? WIRE_PAGES_WAIT : WIRE_PAGES_COMPARE});
     if (choice % 4 == 2 && number <= count && !remote_page(r, number))
         return remote_fetch(r, now_ns, number);
     if (choice % 4 == 3 && count > 0 && remote_page_write(r, number, page) == 0)

@@ -683,8 +683,8 @@ void db_reader_counts(const struct db_reader *r, struct db_query_counts *out);
  * again in a job. Errors of out are stored in it. READ; without may_wait also LOOP. */
 int db_pages_sync(struct db *d, const struct wire_version *known, const struct wire_version *now,
                   bool may_wait, struct buf *out) MUST_USE;
-/* The same for a READ, whose version must be applied. Pages that do not fit into out, or are not
- * kept any more, are omitted. Returns 0; ERR_IO, ERR_NOMEM, ERR_CORRUPT, ERR_SQL. READ. */
+/* The same for a READ or COMPARE, whose version must be applied. A READ omits pages that do not fit
+ * into out, or are not kept any more. Returns 0; ERR_IO, ERR_NOMEM, ERR_CORRUPT, ERR_SQL. READ. */
 int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
                   const struct wire_version *now, struct buf *out, struct err_text *why) MUST_USE;
 

@@ -10,6 +10,7 @@
 #include <rq/peer.h>
 #include <rq/raft.h>
 #include <rq/util/histogram.h>
+#include <rq/util/list.h>
 #include <rq/wire.h>
 
 struct node;
@@ -283,6 +284,19 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
 /* End the read transaction of WIRE_STEP_SNAPSHOT. No effect if it has ended, or if one of its
  * requests is pending: abandon that one instead. LOOP; may be called inside of reply. */
 void node_snapshot_release(struct node *n, uint64_t transaction);
+
+/* Waits for a change of a database. It is no request: it has no timeout, counts for no limit, and
+ * does not keep the database open. In memory of the caller, who ends it with list_remove(&link). */
+struct node_watch {
+    struct list link;
+    uint64_t database_id;
+    uint64_t index; /* wire_version.index that this node has reported */
+    /* Called once, when this node has applied another transaction, the database is dropped or
+     * altered, or the node stops. */
+    void (*changed)(struct node_watch *w);
+};
+/* Returns false instead if that may have happened already. LOOP; may be called inside of reply. */
+bool node_watch_begin(struct node *n, struct node_watch *w) MUST_USE;
 
 /* Request the next part after a reply with `more`. It arrives in another reply, later. May be
  * called inside of reply. An error after some parts is reported in rc. If this is not called within

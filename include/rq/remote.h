@@ -35,7 +35,7 @@ const char *remote_error(const struct remote *r);
 
 /* Takes a new snapshot, which has all writes that were acknowledged before, or before the allowed
  * staleness. for_writing: first waits for the writer, and is never stale. After an error call
- * remote_end. now_ns: of a monotonic clock. */
+ * remote_end. now_ns: of a monotonic clock. Also fails with ERR_NO_DATABASE. */
 int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing) MUST_USE;
 /* Returns the size of the snapshot; 0 before the first one. */
 uint32_t remote_page_count(const struct remote *r);
@@ -88,6 +88,18 @@ int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_v
 /* Discards the changed pages, and frees the writer. It also ends an operation that is pending,
  * except a commit. The snapshot stays. It cannot fail. */
 int remote_end(struct remote *r, uint64_t now_ns) MUST_USE;
+
+/* ---- for a client that stores the pages itself ----------------------------------------------- */
+
+const struct wire_version *remote_version(const struct remote *r); /* of the snapshot; borrowed */
+/* Replaces the snapshot and drops the cache, so that remote_begin asks for the changes since v. */
+void remote_version_set(struct remote *r, const struct wire_version *v);
+/* Sends a SYNC, WAIT, READ or COMPARE; q is copied. It leaves cache, snapshot and writer as they
+ * are. A READ also succeeds if pages are omitted. Also fails with ERR_NO_DATABASE. */
+int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_request *q) MUST_USE;
+/* Returns the reply after remote_call or remote_begin has succeeded. Borrowed until the next
+ * operation begins, whose request may refer to it. */
+const struct wire_pages_reply *remote_reply(const struct remote *r);
 
 /* ---- requests -------------------------------------------------------------------------------- */
 

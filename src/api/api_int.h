@@ -247,6 +247,8 @@ struct api_op {
      * when there may be input, when output was sent, and when the server stops. It must not close
      * the connection before it returns. */
     void (*upgraded)(struct api_op *op);
+    /* Called when the server stops. It must not respond before it returns. May be NULL. */
+    void (*stopping)(struct api_op *op);
 };
 
 struct api_request;

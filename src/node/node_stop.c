@@ -111,6 +111,7 @@ static void stop_now(struct node *n)
     request_pending_cancel_all(&n->request.submitted);
     request_pending_cancel_all(&n->request.confirming);
     read_long_stop(n);
+    change_watch_check(n);
     request_pending_cancel_all(&n->request.read_queue);
     request_pending_cancel_all(&n->request.reading.waiting);
     request_pending_cancel_all(&n->request.paused);

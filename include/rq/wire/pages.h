@@ -13,6 +13,8 @@
  *   LOCK       - or u64 transaction to UNLOCK      as for SYNC, after the writer was obtained
  *   UNLOCK     -                                   -
  *   COMMIT     pages as in rq/wire/delta.h         -
+ *   WAIT       -                                   as for SYNC
+ *   COMPARE    -                                   u32 number and digest of pages, ascending
  *
  * The pages of a COMMIT are in ascending order and have no neighbors. */
 #ifndef RQ_WIRE_PAGES_H
@@ -24,6 +26,11 @@ enum {
     WIRE_PAGES_READ_MAX = 256,     /* pages in one READ */
     WIRE_PAGES_COMMIT_MAX = 15000, /* pages that one COMMIT changes; pages that it adds */
     WIRE_PAGES_CHANGED_MAX = 16384 /* numbers in the reply to a SYNC */
+};
+enum {
+    WIRE_PAGES_WAIT_MS_MAX = 2000, /* a longer WAIT is shortened */
+    WIRE_PAGES_COMPARE_MAX = 2048, /* digests in one reply */
+    WIRE_PAGE_DIGEST_BYTES = 16,
 };
 /* wire_page.file in a COMMIT: what the edits of the page change. */
 enum { WIRE_PAGE_FROM_BASE, WIRE_PAGE_FROM_ZEROS };
@@ -42,11 +49,31 @@ enum wire_pages_operation {
     WIRE_PAGES_LOCK,     /* wait for the writer and hold it; then SYNC */
     WIRE_PAGES_UNLOCK,   /* free the writer, or stop waiting for it */
     WIRE_PAGES_COMMIT,   /* change pages if `version` is current, and free the writer */
+
+    /* A SYNC whose reply is held while the database has the pages of `version`, for at most
+     * `page_count` milliseconds. It is known to be current only as of the start of the request. */
+    WIRE_PAGES_WAIT = 16,
+    /* Get the digests of the pages of `version`, from number `page_count` on, that may have changed
+     * after the index `transaction` (0: of all), except the lock page. Zeros: the node no longer has
+     * that version of the page. The node cannot verify that the client's pages are those of that
+     * index, so the client checks its result against version.sum. */
+    WIRE_PAGES_COMPARE,
 };
+/* Returns true for the operations of /db/pages/write. */
+static inline bool wire_pages_writes(enum wire_pages_operation operation)
+{
+    return operation >= WIRE_PAGES_LOCK && operation < WIRE_PAGES_WAIT;
+}
+/* Returns true for those that read the pages of the request's version. */
+static inline bool wire_pages_reads_version(enum wire_pages_operation operation)
+{
+    return operation == WIRE_PAGES_READ || operation == WIRE_PAGES_COMPARE;
+}
+
 struct wire_pages_request {
     enum wire_pages_operation operation;
     struct wire_version version;
-    uint64_t transaction; /* from LOCK on: a random number, not 0. It is also the key of COMMIT. */
+    uint64_t transaction; /* of a write: a random number, not 0. It is also the key of COMMIT. */
     uint32_t page_count;  /* COMMIT: of the database afterwards */
     struct slice list;    /* borrowed */
 };
@@ -64,7 +91,8 @@ enum {                             /* flags of a reply to SYNC or LOCK */
 struct wire_pages_reply {
     uint8_t flags;
     /* SYNC, LOCK: the current one. COMMIT: only index and checksum of the new one; the checksum is
-     * unknown if an earlier attempt has committed. */
+     * unknown if an earlier attempt has committed. COMPARE: that of the request, but page_count is the
+     * next number to ask for, or 0 at the end. */
     struct wire_version version;
     struct slice list; /* borrowed */
 };
@@ -72,5 +100,12 @@ void wire_pages_reply_put(struct buf *out, const struct wire_pages_reply *r); /*
 /* Validates the reply to this operation. Returns as wire_pages_request_get. */
 int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation,
                          struct wire_pages_reply *r) MUST_USE;
+/* Returns true if the reply to a SYNC, WAIT or LOCK with the version `known` has the same pages. */
+bool wire_pages_unchanged(const struct wire_version *known, const struct wire_pages_reply *r);
+
+/* Returns what a page with this CRC-32C adds to wire_version.sum; 0 for the lock page. */
+uint64_t wire_page_share(uint32_t number, uint32_t crc);
+/* Writes the first WIRE_PAGE_DIGEST_BYTES of the page's SHA-256. librqlite.so lacks it. */
+void wire_page_digest(const uint8_t *page, uint8_t *digest);
 
 #endif

@@ -223,6 +223,8 @@ void api_conn_retire(struct api_conn *c)
         conn_finish(c);
     else if (conn_is_upgraded(c))
         c->request.op->upgraded(c->request.op);
+    else if (c->request.op && c->request.op->stopping)
+        c->request.op->stopping(c->request.op);
     /* The client reads the rest of a large result, or the request is canceled. */
     else if (c->request.part_due)
         conn_deadline_output(c, FINISH_MS);

@@ -2,7 +2,8 @@
  * docs/decisions/0036). The node keeps nothing for a client, so each request may go to any node.
  *
  *   SYNC     a linearizable read
- *   READ     a read that waits for the index of its version
+ *   WAIT     a SYNC; while nothing has changed, a node_watch and then a SYNC of this node alone
+ *   READ     a read that waits for the index of its version; so is COMPARE
  *   LOCK     step BEGIN, then a SYNC that waits for all that the writer has done before
  *   UNLOCK   step ROLLBACK
  *   COMMIT   step COMMIT, whose idempotency key is the number of the transaction
@@ -18,6 +19,11 @@ struct pages {
     struct wire_pages_request request;
     struct api_request *owner;
     bool locked; /* LOCK: the writer was obtained */
+
+    /* WAIT */
+    struct node_watch watch; /* `changed` is set after the first SYNC */
+    struct env_timer timer;  /* armed together with the watch */
+    uint64_t until_ns;
 };
 
 static void writer_release(const struct api_request *r, const struct pages *p)
@@ -26,10 +32,19 @@ static void writer_release(const struct api_request *r, const struct pages *p)
         api_writer_release(r, p->request.transaction);
 }
 
+static void watch_end(struct pages *p)
+{
+    if (!p->watch.changed)
+        return;
+    list_remove(&p->watch.link);
+    env_timer_disarm(&p->timer);
+}
+
 static void disconnected(struct api_op *op)
 {
     struct pages *p = LIST_ENTRY(op, struct pages, op);
 
+    watch_end(p);
     writer_release(p->owner, p);
     mem_free(p);
 }
@@ -88,7 +103,7 @@ static void submit(struct api_request *r, struct pages *p, enum wire_step step, 
 {
     struct api_conn *c = r->conn;
     struct node_request request = api_node_request(r, WIRE_PAGES, r->message->body);
-    if (p->request.operation == WIRE_PAGES_READ)
+    if (wire_pages_reads_version(p->request.operation) || p->watch.changed)
         request.f.level = WIRE_LEVEL_NONE;
     request.f.wait_index = wait_index;
     request.f.repeated = step == WIRE_STEP_COMMIT;
@@ -102,6 +117,52 @@ static void submit(struct api_request *r, struct pages *p, enum wire_step step, 
         respond(r, p, &(struct node_answer){.rc = rc});
 }
 
+static void watch_changed(struct node_watch *w)
+{
+    struct pages *p = LIST_ENTRY(w, struct pages, watch);
+
+    watch_end(p);
+    submit(p->owner, p, WIRE_STEP_NONE, w->index);
+}
+
+static void watch_timed_out(struct env_timer *t)
+{
+    watch_changed(t->ctx);
+}
+
+static void watch_shorten(struct api_op *op)
+{
+    struct pages *p = LIST_ENTRY(op, struct pages, op);
+
+    if (env_timer_armed(&p->timer))
+        env_timer_arm(&p->timer, 0);
+}
+
+/* Returns true if this reply to a WAIT is withheld, and another one will follow. */
+static bool watch_begin(struct pages *p, const struct node_answer *a)
+{
+    const struct api *api = p->owner->conn->api;
+    const struct wire_pages_request *q = &p->request;
+    const uint64_t now_ns = env_now_ns(api->env);
+    struct wire_pages_reply reply;
+
+    if (!p->watch.changed)
+        p->until_ns =
+            now_ns + ENV_MS_NS * (q->page_count < WIRE_PAGES_WAIT_MS_MAX ? q->page_count
+                                                                         : WIRE_PAGES_WAIT_MS_MAX);
+    if (api->stopping || !api->node || now_ns >= p->until_ns ||
+        wire_pages_reply_get(a->body, q->operation, &reply) ||
+        reply.version.cluster != q->version.cluster || !wire_pages_unchanged(&q->version, &reply))
+        return false;
+    p->op.stopping = watch_shorten;
+    p->watch = (struct node_watch){
+        .database_id = a->database_id, .index = reply.version.index, .changed = watch_changed};
+    list_init(&p->watch.link);
+    env_timer_init(&p->timer, api->env, watch_timed_out, &p->watch);
+    env_timer_arm_at(&p->timer, node_watch_begin(api->node, &p->watch) ? p->until_ns : now_ns);
+    return true;
+}
+
 static void replied(void *ctx, const struct node_answer *a)
 {
     struct api_request *r = &((struct api_conn *)ctx)->request;
@@ -109,6 +170,8 @@ static void replied(void *ctx, const struct node_answer *a)
     struct wire_pages_reply tip;
 
     r->ticket = 0;
+    if (a->rc == 0 && p->request.operation == WIRE_PAGES_WAIT && watch_begin(p, a))
+        return;
     if (a->rc || p->request.operation != WIRE_PAGES_LOCK || p->locked) {
         respond(r, p, a);
     } else if (wire_pages_reply_get(a->body, WIRE_PAGES_COMMIT, &tip)) {
@@ -126,8 +189,7 @@ static void handle(struct api_request *r, bool writes)
                                            [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT};
     struct wire_pages_request q;
 
-    if (wire_pages_request_get(r->message->body, &q) ||
-        (q.operation >= WIRE_PAGES_LOCK) != writes) {
+    if (wire_pages_request_get(r->message->body, &q) || wire_pages_writes(q.operation) != writes) {
         api_reply_text(r, 400, "this is no request of librqlite, or one of another version");
         return;
     }
@@ -140,7 +202,8 @@ static void handle(struct api_request *r, bool writes)
     p->owner = r;
     p->request = q;
     api_conn_cancelable(r->conn);
-    submit(r, p, steps[q.operation], q.operation == WIRE_PAGES_READ ? q.version.index : 0);
+    submit(r, p, writes ? steps[q.operation] : WIRE_STEP_NONE,
+           wire_pages_reads_version(q.operation) ? q.version.index : 0);
 }
 
 void api_pages_read(struct api_request *r)

@@ -2,7 +2,9 @@
  * format. */
 #include "wire_int.h"
 
+#include <rq/util/prng.h>
 #include <rq/wire/pages.h>
+#include <rq/wire/sqlite_file.h>
 
 enum { FORMAT = 1, PAGE_COUNT_MAX = 1 << 30 };
 
@@ -67,10 +69,12 @@ NOINLINE int wire_pages_request_get(struct slice bytes, struct wire_pages_reques
     q->transaction = wire_take_u64(&r);
     q->page_count = wire_take_u32(&r);
     q->list = wire_take_slice(&r, r.left);
+    q->operation = (enum wire_pages_operation)operation;
+    if (operation == WIRE_PAGES_WAIT || operation == WIRE_PAGES_COMPARE)
+        return r.bad || q->list.len > 0 ? ERR_PROTOCOL : 0;
     if (r.bad || operation < WIRE_PAGES_SYNC || operation > WIRE_PAGES_COMMIT ||
         (operation >= WIRE_PAGES_LOCK && q->transaction == 0))
         return ERR_PROTOCOL;
-    q->operation = (enum wire_pages_operation)operation;
     if (operation == WIRE_PAGES_LOCK && q->list.len == 8)
         return get_u64(q->list.data) != 0 ? 0 : ERR_PROTOCOL;
     const bool valid =
@@ -87,11 +91,28 @@ void wire_pages_reply_put(struct buf *out, const struct wire_pages_reply *r)
     version_give(out, &r->version);
 }
 
+static bool digests_are_valid(const struct wire_pages_reply *r)
+{
+    enum { ELEMENT_BYTES = 4 + WIRE_PAGE_DIGEST_BYTES };
+    uint32_t last = 0;
+
+    if (!list_is_valid(r->list, ELEMENT_BYTES, WIRE_PAGES_COMPARE_MAX))
+        return false;
+    for (size_t at = 0; at < r->list.len; at += ELEMENT_BYTES) {
+        const uint32_t number = get_u32(r->list.data + at);
+        if (number <= last || number == FILE_LOCK_PAGE)
+            return false;
+        last = number;
+    }
+    return r->version.page_count == 0 || r->version.page_count > last;
+}
+
 int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation,
                          struct wire_pages_reply *reply)
 {
     struct wire_reader r = wire_reader_of(bytes);
-    const bool syncs = operation == WIRE_PAGES_SYNC || operation == WIRE_PAGES_LOCK;
+    const bool syncs = operation == WIRE_PAGES_SYNC || operation == WIRE_PAGES_LOCK ||
+                       operation == WIRE_PAGES_WAIT;
 
     if (wire_take_u8(&r) != FORMAT)
         return ERR_VERSION;
@@ -100,8 +121,23 @@ int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation
     reply->list = wire_take_slice(&r, r.left);
     if (r.bad || (syncs && reply->version.page_count == 0))
         return ERR_PROTOCOL;
+    if (operation == WIRE_PAGES_COMPARE)
+        return digests_are_valid(reply) ? 0 : ERR_PROTOCOL;
     const bool valid = operation == WIRE_PAGES_READ
                            ? list_is_valid(reply->list, 4 + WIRE_PAGE_BYTES, WIRE_PAGES_READ_MAX)
                            : list_is_valid(reply->list, 4, syncs ? WIRE_PAGES_CHANGED_MAX : 0);
     return valid ? 0 : ERR_PROTOCOL;
+}
+
+/* A node that has restarted does not know the changes, but the checksum shows if there are none. */
+bool wire_pages_unchanged(const struct wire_version *known, const struct wire_pages_reply *r)
+{
+    if (r->version.page_count != known->page_count)
+        return false;
+    return r->flags & WIRE_PAGES_ALL_CHANGED ? r->version.sum == known->sum : r->list.len == 0;
+}
+
+uint64_t wire_page_share(uint32_t number, uint32_t crc)
+{
+    return number == FILE_LOCK_PAGE ? 0 : prng_mix(number, crc);
 }

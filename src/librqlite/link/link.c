@@ -118,6 +118,11 @@ const char *remote_link_url(const struct remote_link *l)
 
 /* ---- one request ----------------------------------------------------------------------------- */
 
+static bool is_canceled(const struct remote_link *l)
+{
+    return l->socket.condition && l->socket.condition->ended;
+}
+
 static bool connect_now(struct remote_link *l)
 {
     const struct link_node *node = &l->options.nodes[l->node];
@@ -209,17 +214,25 @@ static int response_receive(struct remote_link *l, bool waits,
                : err_set(&l->socket.why, REMOTE_NO_RESPONSE, "the response is not HTTP");
 }
 
+static void node_leave(struct remote_link *l)
+{
+    disconnect(l);
+    l->node = (l->node + 1) % l->options.config.node_count;
+}
+
 /* Returns 200 if the request was sent, REMOTE_NOT_SENT or REMOTE_NO_RESPONSE. */
 static int attempt_begin(struct remote_link *l)
 {
     const struct remote_request *q = remote_request(l->remote);
 
-    if (q->other_node) {
-        disconnect(l);
-        l->node = (l->node + 1) % l->options.config.node_count;
-    }
+    if (q->other_node)
+        node_leave(l);
     if (q->delay_ns)
-        (void)link_socket_is_readable(&(struct link_socket){.fd = -1}, (int)(q->delay_ns / MS_NS));
+        (void)link_socket_is_readable(
+            &(struct link_socket){.fd = -1, .condition = l->socket.condition},
+            (int)(q->delay_ns / MS_NS));
+    if (is_canceled(l))
+        return REMOTE_NOT_SENT;
     l->sent_ns = remote_link_now_ns();
     if (l->parser && l->sent_ns - l->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS &&
         link_socket_is_readable(&l->socket, 0))
@@ -241,7 +254,7 @@ static int attempt_end(struct remote_link *l, int status, const struct remote_bu
     if (status == 200 && !q->waits && !l->ahead && q->body.len < JOINED_BYTES)
         l->round_trip_ns = (3 * l->round_trip_ns + l->used_ns - l->sent_ns) / 4;
     status = status == OUT_OF_PATIENCE ? 423 : status; /* the busy handler limits this wait */
-    int rc = status == GIVEN_UP
+    int rc = status == GIVEN_UP || (!answered && is_canceled(l))
                  ? ERR_BUSY
                  : remote_replied(l->remote, l->used_ns, status,
                                   answered ? response->body : slice_str(l->socket.why.text));
@@ -277,9 +290,29 @@ bool remote_link_is_ahead(const struct remote_link *l)
 int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_handler *busy)
 {
     l->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
-    while (rc == REMOTE_PENDING)
+    while (rc == REMOTE_PENDING) {
         rc = attempt_end(l, attempt_begin(l), busy);
+        if (rc == REMOTE_PENDING && !link_condition_holds(l->socket.condition))
+            rc = ERR_BUSY;
+    }
     if (rc == ERR_BUSY) /* the node may have stopped */
-        l->node = (l->node + 1) % l->options.config.node_count;
+        node_leave(l);
+    return rc;
+}
+
+static int wait_unless_canceled(void *ctx)
+{
+    (void)remote_link_sleep(GRACE_MS);
+    return !is_canceled(ctx);
+}
+
+int remote_link_run_while(struct remote_link *l, int rc, bool (*continues)(void *argument),
+                          void *argument)
+{
+    struct link_condition condition = {.continues = continues, .argument = argument};
+
+    l->socket.condition = continues ? &condition : NULL;
+    rc = remote_link_run(l, rc, &(struct remote_busy_handler){wait_unless_canceled, l});
+    l->socket.condition = NULL;
     return rc;
 }

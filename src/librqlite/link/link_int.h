@@ -25,10 +25,19 @@ int link_options_parse(const struct remote_options *o, struct link_options *out,
 
 /* ---- link_socket.c, link_tls.c --------------------------------------------------------------- */
 
+struct link_condition { /* of remote_link_run_while */
+    bool (*continues)(void *argument);
+    void *argument;
+    uint64_t due_ns; /* of the next call during a wait */
+    bool ended;      /* it has returned false, so all waits fail */
+};
+bool link_condition_holds(struct link_condition *c); /* calls it now; c may be NULL */
+
 /* The functions return false, or -1, with the reason in `why`. Each wait has a time limit. */
 struct link_socket {
-    int fd;               /* -1: not connected */
-    struct link_tls *tls; /* NULL: none */
+    int fd;                           /* -1: not connected */
+    struct link_tls *tls;             /* NULL: none */
+    struct link_condition *condition; /* NULL: none */
     struct err_text why;
 };
 bool link_socket_connect(struct link_socket *s, const struct link_node *node);

@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { CONNECT_MS = 2000, SILENCE_MS = 5000, MS_NS = 1000 * 1000 };
+enum { CONNECT_MS = 2000, SILENCE_MS = 5000, CONDITION_MS = 50, MS_NS = 1000 * 1000 };
 
 uint64_t remote_link_now_ns(void)
 {
@@ -22,24 +22,42 @@ uint64_t remote_link_now_ns(void)
     return (uint64_t)t.tv_sec * 1000 * MS_NS + (uint64_t)t.tv_nsec;
 }
 
-/* Returns false with ETIMEDOUT. A negative fd only sleeps. */
-static bool wait_for(int fd, short events, int milliseconds)
+bool link_condition_holds(struct link_condition *c)
 {
-    const uint64_t end_ns = remote_link_now_ns() + (uint64_t)milliseconds * MS_NS;
-    struct pollfd p = {.fd = fd, .events = events};
-    int rc;
+    if (!c)
+        return true;
+    c->ended = c->ended || !c->continues(c->argument);
+    c->due_ns = remote_link_now_ns() + (uint64_t)CONDITION_MS * MS_NS;
+    return !c->ended;
+}
 
-    while ((rc = poll(&p, 1, milliseconds)) < 0 && errno == EINTR) {
-        const uint64_t now_ns = remote_link_now_ns();
-        milliseconds = now_ns < end_ns ? (int)((end_ns - now_ns) / MS_NS) : 0;
+/* Returns false with ETIMEDOUT or ECANCELED. A negative fd only sleeps. */
+static bool wait_for(const struct link_socket *s, short events, int milliseconds)
+{
+    struct link_condition *c = s->condition;
+    struct pollfd p = {.fd = s->fd, .events = events};
+    uint64_t now_ns = remote_link_now_ns();
+    const uint64_t end_ns = now_ns + (uint64_t)milliseconds * MS_NS;
+
+    if (c && c->due_ns == 0)
+        c->due_ns = now_ns + (uint64_t)CONDITION_MS * MS_NS;
+    while (!c || (now_ns < c->due_ns ? !c->ended : link_condition_holds(c))) {
+        const uint64_t until_ns = c && c->due_ns < end_ns ? c->due_ns : end_ns;
+        const int rc =
+            poll(&p, 1, now_ns < until_ns ? (int)((until_ns - now_ns + MS_NS - 1) / MS_NS) : 0);
+        if (rc > 0 || (rc < 0 && errno != EINTR))
+            return rc > 0;
+        if (rc == 0 && until_ns == end_ns)
+            break;
+        now_ns = remote_link_now_ns();
     }
-    errno = rc == 0 ? ETIMEDOUT : errno;
-    return rc > 0;
+    errno = c && c->ended ? ECANCELED : ETIMEDOUT;
+    return false;
 }
 
 bool link_socket_is_readable(const struct link_socket *s, int milliseconds)
 {
-    return wait_for(s->fd, POLLIN, milliseconds);
+    return wait_for(s, POLLIN, milliseconds);
 }
 
 static bool failed(struct link_socket *s, int error)
@@ -64,7 +82,7 @@ static bool address_connect(struct link_socket *s, const struct addrinfo *a)
 #endif
     if (s->fd < 0 || fcntl(s->fd, F_SETFL, O_NONBLOCK) != 0 ||
         (connect(s->fd, a->ai_addr, a->ai_addrlen) != 0 && errno != EINPROGRESS) ||
-        !wait_for(s->fd, POLLOUT, CONNECT_MS) ||
+        !wait_for(s, POLLOUT, CONNECT_MS) ||
         getsockopt(s->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
         error = errno;
     if (error) {
@@ -104,7 +122,7 @@ bool link_socket_send(struct link_socket *s, struct slice bytes)
         const ssize_t sent = send(s->fd, bytes.data + at, bytes.len - at, MSG_NOSIGNAL);
         if (sent >= 0)
             at += (size_t)sent;
-        else if (errno != EINTR && (errno != EAGAIN || !wait_for(s->fd, POLLOUT, SILENCE_MS)))
+        else if (errno != EINTR && (errno != EAGAIN || !wait_for(s, POLLOUT, SILENCE_MS)))
             return failed(s, errno);
     }
     return true;
@@ -114,7 +132,7 @@ long link_socket_receive(struct link_socket *s, void *dst, size_t cap)
 {
     ssize_t got = -1;
 
-    while (wait_for(s->fd, POLLIN, SILENCE_MS) && (got = recv(s->fd, dst, cap, 0)) < 0 &&
+    while (wait_for(s, POLLIN, SILENCE_MS) && (got = recv(s->fd, dst, cap, 0)) < 0 &&
            (errno == EINTR || errno == EAGAIN))
         continue;
     if (got < 0)

@@ -52,6 +52,11 @@ struct remote {
     bool in_doubt;       /* an attempt may have reached a node */
     int result;          /* UNLOCK: of the operation that it ends */
     struct err_text error;
+
+    bool is_call;     /* the operation is that of remote_call */
+    bool has_replied; /* any node, to any request */
+    struct wire_pages_reply reply;
+    struct buf reply_list;
 };
 
 struct remote *remote_create(const struct remote_config *config, uint64_t seed)
@@ -64,6 +69,7 @@ struct remote *remote_create(const struct remote_config *config, uint64_t seed)
     r->config = *config;
     prng_init(&r->random, seed);
     buf_init(&r->body, LIMIT_ENTRY_BYTES);
+    buf_init(&r->reply_list, LIMIT_ENTRY_BYTES);
     const bool has_cache = remote_pages_init(&r->cache, config->cache_pages);
     if (remote_pages_init(&r->changed, WIRE_PAGES_COMMIT_MAX) && has_cache)
         return r;
@@ -79,6 +85,7 @@ void remote_destroy(struct remote *r)
     remote_pages_fini(&r->changed);
     mem_free(r->numbers);
     buf_fini(&r->body);
+    buf_fini(&r->reply_list);
     mem_free(r);
 }
 
@@ -120,6 +127,7 @@ const struct remote_request *remote_request(const struct remote *r)
 static void body_begin(struct remote *r, enum wire_pages_operation operation)
 {
     r->operation = operation;
+    r->is_call = false;
     buf_reset(&r->body, BODY_KEEP_BYTES);
     wire_pages_request_put(&r->body, &(struct wire_pages_request){.operation = operation,
                                                                   .version = r->version,
@@ -129,7 +137,7 @@ static void body_begin(struct remote *r, enum wire_pages_operation operation)
 
 static int body_send(struct remote *r)
 {
-    r->request = (struct remote_request){.path = r->operation >= WIRE_PAGES_LOCK ? "/db/pages/write"
+    r->request = (struct remote_request){.path = wire_pages_writes(r->operation) ? "/db/pages/write"
                                                                                  : "/db/pages/read",
                                          .body = buf_slice(&r->body),
                                          .waits = r->operation == WIRE_PAGES_LOCK};
@@ -173,12 +181,65 @@ static int unlock(struct remote *r, uint64_t now_ns, int result)
     return operation_begin(r, now_ns) == REMOTE_PENDING ? REMOTE_PENDING : result;
 }
 
+/* ---- for a client that stores the pages itself ----------------------------------------------- */
+
+const struct wire_version *remote_version(const struct remote *r)
+{
+    return &r->version;
+}
+
+void remote_version_set(struct remote *r, const struct wire_version *v)
+{
+    remote_pages_truncate(&r->cache, 0);
+    r->version = *v;
+    r->generation++;
+    r->wanted_count = 0;
+    r->fresh_until_ns = 0;
+}
+
+const struct wire_pages_reply *remote_reply(const struct remote *r)
+{
+    return &r->reply;
+}
+
+static void reply_reset(struct remote *r)
+{
+    buf_reset(&r->reply_list, BODY_KEEP_BYTES);
+    r->reply = (struct wire_pages_reply){.version = r->version};
+}
+
+/* remote_begin can need two requests, whose changes add up. */
+static int reply_add(struct remote *r, const struct wire_pages_reply *reply)
+{
+    r->reply.flags |= reply->flags;
+    r->reply.version = reply->version;
+    if (r->reply.flags & WIRE_PAGES_ALL_CHANGED)
+        buf_reset(&r->reply_list, BODY_KEEP_BYTES);
+    else if (buf_append_slice(&r->reply_list, reply->list))
+        return err_set(&r->error, ERR_NOMEM, "out of memory");
+    r->reply.list = buf_slice(&r->reply_list);
+    return 0;
+}
+
+int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_request *q)
+{
+    ASSERT(!wire_pages_writes(q->operation));
+    r->operation = q->operation;
+    r->is_call = true;
+    buf_reset(&r->body, BODY_KEEP_BYTES);
+    wire_pages_request_put(&r->body, q);
+    (void)buf_append_slice(&r->body, q->list);
+    reply_reset(r);
+    return operation_begin(r, now_ns);
+}
+
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
 int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
 {
     ASSERT(r->changed.count == 0 && r->transaction == 0);
     r->keeps_snapshot = r->scans = false;
+    reply_reset(r);
     if (for_writing)
         lock_body(r);
     else if (now_ns < r->fresh_until_ns)
@@ -195,15 +256,6 @@ int remote_lock(struct remote *r, uint64_t now_ns)
     r->keeps_snapshot = true;
     lock_body(r);
     return operation_begin(r, now_ns);
-}
-
-/* A node that has restarted does not know the changes, but the checksum shows if there are none. */
-static bool is_unchanged(const struct remote *r, const struct wire_pages_reply *reply)
-{
-    if (reply->version.page_count != r->version.page_count)
-        return false;
-    return reply->flags & WIRE_PAGES_ALL_CHANGED ? reply->version.sum == r->version.sum
-                                                 : reply->list.len == 0;
 }
 
 static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
@@ -224,7 +276,7 @@ static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
 
 static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire_pages_reply *reply)
 {
-    const bool unchanged = is_unchanged(r, reply);
+    const bool unchanged = wire_pages_unchanged(&r->version, reply);
 
     if (r->keeps_snapshot && !unchanged) {
         r->fresh_until_ns = 0;
@@ -232,6 +284,8 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
                       err_set(&r->error, ERR_ABORTED,
                               "another client has written since this transaction began"));
     }
+    if (!r->keeps_snapshot && reply_add(r, reply))
+        return ERR_NOMEM;
     if (!unchanged)
         cache_update(r, reply);
     r->version = reply->version;
@@ -478,7 +532,7 @@ static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
     const uint32_t rounds = ++r->failures / r->config.node_count;
 
     if (now_ns - r->began_ns >= r->config.timeout_ns ||
-        (r->version.page_count == 0 && !r->in_doubt && rounds > 0))
+        (r->version.page_count == 0 && !r->has_replied && !r->in_doubt && rounds > 0))
         return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
                                                                 : ERR_UNREACHABLE;
     if (r->operation == WIRE_PAGES_LOCK && was_sent)
@@ -512,6 +566,12 @@ static int refusal_of(int status)
     }
 }
 
+/* A proxy, or another kind of server, can respond with the same status. */
+static bool lacks_database(int status, struct slice text)
+{
+    return (status == 404 || status == 410) && text_contains(text, "the database");
+}
+
 static void error_note(struct remote *r, int status, struct slice text)
 {
     const int len = (int)slice_trim(slice_of(text.data, text.len < 300 ? text.len : 300)).len;
@@ -527,8 +587,7 @@ static void error_note(struct remote *r, int status, struct slice text)
     else if (status / 100 == 3)
         (void)err_set(&r->error, 0,
                       "the server redirects (status %d): check the URL and its scheme", status);
-    else if (refusal_of(status) == ERR_PROTOCOL &&
-             !(status == 404 && text_contains(text, "the database")))
+    else if (refusal_of(status) == ERR_PROTOCOL && !lacks_database(status, text))
         (void)err_set(&r->error, 0, "the server is no rqlited that supports librqlite (status %d)",
                       status);
     else
@@ -540,10 +599,14 @@ static void error_note(struct remote *r, int status, struct slice text)
 static int attempt_failed(struct remote *r, uint64_t now_ns, int status, struct slice body)
 {
     const bool commits = r->operation == WIRE_PAGES_COMMIT;
+    const bool begins =
+        !r->keeps_snapshot && (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_LOCK);
     const int refusal = refusal_of(status);
 
     error_note(r, status, body);
     r->fresh_until_ns = 0;
+    if (lacks_database(status, body) && (r->is_call || (begins && status == 404)))
+        return ERR_NO_DATABASE;
     if (commits && r->in_doubt && status == 410)
         return outcome_unknown(r);
     if (refusal && (!commits || !r->in_doubt || status == 409))
@@ -563,11 +626,14 @@ int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice b
         return status > REMOTE_NO_RESPONSE || r->failures++ > 0 ? r->result : REMOTE_PENDING;
     }
     if (status != 200 || wire_pages_reply_get(body, r->operation, &reply)) {
-        if (r->operation == WIRE_PAGES_READ && r->number == 0)
+        if (r->operation == WIRE_PAGES_READ && r->number == 0 && !r->is_call)
             return 0;
         r->in_doubt |= status == 200;
         return attempt_failed(r, now_ns, status, body);
     }
+    r->has_replied = true;
+    if (r->is_call)
+        return reply_add(r, &reply);
     if (r->operation == WIRE_PAGES_READ)
         return pages_replied(r, &reply);
     return r->operation == WIRE_PAGES_COMMIT ? commit_replied(r, &reply)

@@ -110,6 +110,7 @@ static void applied_notify(struct database *d)
     ASSERT(rc == 0);
     log_apply_start_next(d);
     read_index_on_applied(d);
+    change_watch_on_applied(d);
 }
 
 /* The entries are applied again later. A snapshot or other programs may free space meanwhile. */

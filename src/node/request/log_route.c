@@ -54,6 +54,7 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
     advance(n, index, e->term);
     n->events->databases_changed(n);
     request_database_on_applied(n, index, rc, why.text);
+    change_watch_check(n);
 }
 
 /* An entry that was proposed while its database was being dropped has no effect. */

@@ -329,6 +329,14 @@ bool request_pages_grow(const struct request_pending *req); /* the database woul
 /* Returns the id of the database in which its transaction began; 0: it begins one. */
 uint64_t request_pages_database_id(const struct request_pending *req);
 
+/* ---- change_watch.c -------------------------------------------------------------------------- */
+
+enum { WATCH_BUCKETS = 61 };
+
+void change_watch_init(struct node *n);
+void change_watch_on_applied(struct database *d);
+void change_watch_check(struct node *n); /* the catalog has changed, or the node stops */
+
 /* ---- read_short.c ---------------------------------------------------------------------------- */
 
 struct read_short {
@@ -536,6 +544,7 @@ struct request_module {
     uint32_t reads_running; /* short reads in a job */
     uint32_t parts_count;   /* reads that keep their connection between two jobs */
     struct read_long reading;
+    struct list watches[WATCH_BUCKETS]; /* struct node_watch, by the id of its database */
     struct read_index_state read_index;
     struct read_freshness freshness;
     struct err_text read_timeout_text;   /* error of a read that exceeds config.read_timeout_ns */

@@ -23,7 +23,7 @@ bool request_pages_start(struct request_pending *req)
     req->read.version = (struct wire_version){d->node->cluster_id ^ d->id, s->transaction_index,
                                               s->main_sum, (uint32_t)s->page_count};
     req->read.run_started_ns = env_now_ns(d->env);
-    return q.operation != WIRE_PAGES_READ && d->phase == NODE_OPEN &&
+    return !wire_pages_reads_version(q.operation) && d->phase == NODE_OPEN &&
            database_access_allows(d, USE_READ_START) &&
            db_pages_sync(d->db, &q.version, &req->read.version, false, &req->out) == 0;
 }
@@ -31,7 +31,8 @@ bool request_pages_start(struct request_pending *req)
 uint64_t request_pages_database_id(const struct request_pending *req)
 {
     const struct wire_pages_request q = decode(req);
-    const bool continues = q.operation == WIRE_PAGES_READ || q.operation == WIRE_PAGES_COMMIT;
+    const bool continues =
+        wire_pages_reads_version(q.operation) || q.operation == WIRE_PAGES_COMMIT;
 
     return continues && q.version.cluster ? q.version.cluster ^ req->node->cluster_id : 0;
 }
@@ -41,7 +42,7 @@ void request_pages_read(struct request_pending *req)
     const struct wire_pages_request q = decode(req);
 
     req->rc =
-        q.operation == WIRE_PAGES_READ
+        wire_pages_reads_version(q.operation)
             ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
             : db_pages_sync(req->database->db, &q.version, &req->read.version, true, &req->out);
 }

@@ -371,6 +371,7 @@ static void long_timer_fired(struct env_timer *t)
 
 void request_read_init(struct node *n)
 {
+    change_watch_init(n);
     list_init(&n->request.read_queue);
     list_init(&n->request.paused);
     list_init(&n->request.reading.running);

@@ -72,6 +72,7 @@ static void notify_raft(struct database *d)
     d->events->captured(d);
     request_write_on_applied(d, NULL, 0);
     read_index_on_applied(d);
+    change_watch_on_applied(d);
     env_log(d->env, "snapshot", "%sinstalled the snapshot of index %llu", d->label,
             (unsigned long long)install->index);
     d->events->repaired(d);

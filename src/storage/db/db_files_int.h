@@ -353,8 +353,6 @@ void db_page_sums_drop(struct db_page_sums *s, uint32_t frames); /* the WAL rest
 bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t number,
                        uint32_t *frame, uint32_t *crc);
 int db_page_sums_damaged(const struct db_files *f); /* logs it, and returns ERR_CORRUPT */
-/* Returns what a page adds to the checksum of its file. */
-uint64_t db_page_share(uint32_t number, uint32_t crc);
 
 /* db_pin.c. Any thread. */
 void db_pin_begin(struct db_pin *p, struct db_files *f); /* at the published state */

@@ -55,7 +55,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
         int rc = db_wal_read(f, base, p->number, old, &crc);
         if (rc)
             return rc;
-        s->sum -= db_page_share(p->number, crc);
+        s->sum -= wire_page_share(p->number, crc);
     } else {
         memset(old, 0, DB_PAGE_BYTES);
         s->added++;
@@ -68,7 +68,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
     wire_page_apply(p, old, now);
     if (crc32c(0, now, DB_PAGE_BYTES) != p->crc)
         return ERR_CORRUPT;
-    s->sum += db_page_share(p->number, p->crc);
+    s->sum += wire_page_share(p->number, p->crc);
     return db_wal_append(f, p->number, frame, p->crc);
 }
 

@@ -270,25 +270,90 @@ static enum source page_find(struct db_versions *v, uint64_t index, uint32_t num
     return source;
 }
 
-static int pages_put(struct db_versions *v, const struct db_pin *pin,
-                     const struct wire_pages_request *q, struct buf *out)
+struct version_read { /* of one request */
+    struct db_versions *versions;
+    const struct wire_pages_request *request;
+    struct db_pin pin;
+    bool known; /* the version may be one of this database */
+};
+
+/* Returns 0; ERR_NOT_FOUND: that version of the page is not kept; an error of db_pin_read. */
+static int page_read(const struct version_read *r, uint32_t number, uint8_t *page)
+{
+    const enum source source =
+        r->known ? page_find(r->versions, r->request->version.index, number, page) : SOURCE_NONE;
+    int rc = source == SOURCE_FILE ? db_pin_read(&r->pin, number, page, NULL) : 0;
+
+    return source == SOURCE_NONE || rc == ERR_EOF || rc == ERR_ABORTED ? ERR_NOT_FOUND : rc;
+}
+
+static int pages_put(const struct version_read *r, struct buf *out)
 {
     enum { ELEMENT_BYTES = 4 + DB_PAGE_BYTES };
-    size_t count = q->list.len / 4, room = (out->max_bytes - buf_len(out)) / ELEMENT_BYTES;
+    const struct wire_pages_request *q = r->request;
 
+    wire_pages_reply_put(out, &(struct wire_pages_reply){.version = q->version});
+    if (!r->known || out->failed)
+        return 0;
+    size_t count = q->list.len / 4, room = (out->max_bytes - buf_len(out)) / ELEMENT_BYTES;
     count = count < room ? count : room;
     (void)!buf_reserve(out, count * ELEMENT_BYTES);
     for (size_t i = 0; i < count; i++) {
         const uint32_t number = get_u32(q->list.data + 4 * i);
         uint8_t *element = buf_reserve(out, ELEMENT_BYTES);
-        if (!element)
-            return ERR_NOMEM;
-        enum source source = page_find(v, q->version.index, number, element + 4);
-        int rc = source == SOURCE_FILE ? db_pin_read(pin, number, element + 4, NULL) : 0;
-        if (rc && rc != ERR_EOF && rc != ERR_ABORTED)
+        int rc = element ? page_read(r, number, element + 4) : ERR_NOMEM;
+        if (rc && rc != ERR_NOT_FOUND)
             return rc;
         put_u32(element, number);
-        buf_commit(out, rc == 0 && source != SOURCE_NONE ? ELEMENT_BYTES : 0);
+        buf_commit(out, rc == 0 ? ELEMENT_BYTES : 0);
+    }
+    return 0;
+}
+
+/* Returns the first page from `number` on that may have changed after that index; `end` if there is
+ * none before it. */
+static uint32_t changed_next(struct db_versions *v, uint64_t after, uint32_t number, uint32_t end)
+{
+    enum { STEP_PAGES = 16384 }; /* lane APPLY waits for no more than one step */
+
+    for (bool found = false; !found && number < end;) {
+        sqlite3_mutex_enter(v->mutex);
+        const bool all = after == 0 || after < v->from;
+        for (uint32_t i = 0; !found && number < end && i < STEP_PAGES; i++) {
+            found = number != DB_LOCK_PAGE && (all || may_have_changed(v, number, after));
+            number += !found;
+        }
+        sqlite3_mutex_leave(v->mutex);
+    }
+    return number < end ? number : end;
+}
+
+static int digests_put(const struct version_read *r, struct buf *out)
+{
+    enum { ELEMENT_BYTES = 4 + WIRE_PAGE_DIGEST_BYTES, HEAD_BYTES = 64, RANGE_PAGES = 1 << 22 };
+    const struct wire_pages_request *q = r->request;
+    const uint64_t after = r->known && q->transaction <= q->version.index ? q->transaction : 0;
+    const size_t room = (out->max_bytes - HEAD_BYTES) / ELEMENT_BYTES;
+    struct wire_pages_reply reply = {.version = q->version};
+    uint32_t numbers[WIRE_PAGES_COMPARE_MAX], count = 0;
+    uint32_t next = q->page_count ? q->page_count : 1, end = q->version.page_count + 1;
+
+    ASSERT(out->max_bytes >= HEAD_BYTES + ELEMENT_BYTES);
+    end = next < end && end - next > RANGE_PAGES ? next + RANGE_PAGES : end;
+    while ((next = changed_next(r->versions, after, next, end)) < end &&
+           count < WIRE_PAGES_COMPARE_MAX && count < room)
+        numbers[count++] = next++;
+    reply.version.page_count = next <= q->version.page_count ? next : 0;
+    wire_pages_reply_put(out, &reply);
+    for (uint32_t i = 0; i < count; i++) {
+        uint8_t page[DB_PAGE_BYTES], element[ELEMENT_BYTES] = {0};
+        int rc = page_read(r, numbers[i], page);
+        if (rc && rc != ERR_NOT_FOUND)
+            return rc;
+        put_u32(element, numbers[i]);
+        if (rc == 0)
+            wire_page_digest(page, element + 4);
+        (void)buf_append(out, element, sizeof(element));
     }
     return 0;
 }
@@ -297,18 +362,15 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
                   const struct wire_version *now, struct buf *out, struct err_text *why)
 {
     struct db_versions *v = &r->db->versions;
+    struct version_read read = {.versions = v, .request = q};
 
     ASSERT(!r->under_way && !r->holds);
     sqlite3_mutex_enter(v->mutex);
-    const bool known = version_match(v, &q->version, now) != MATCH_NO;
+    read.known = version_match(v, &q->version, now) != MATCH_NO;
     v->keeps_pages = true;
     sqlite3_mutex_leave(v->mutex);
-    wire_pages_reply_put(out, &(struct wire_pages_reply){.version = q->version});
-    if (!known || out->failed)
-        return 0;
-    struct db_pin pin;
-    db_pin_begin(&pin, &r->db->files);
-    int rc = pages_put(v, &pin, q, out);
-    db_pin_end(&pin);
+    db_pin_begin(&read.pin, &r->db->files);
+    int rc = q->operation == WIRE_PAGES_COMPARE ? digests_put(&read, out) : pages_put(&read, out);
+    db_pin_end(&read.pin);
     return rc ? err_set(why, rc, "%s", err_text_of(rc)) : 0;
 }

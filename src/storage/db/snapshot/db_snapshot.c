@@ -86,7 +86,7 @@ int db_snapshot_check(const struct db_snapshot_metadata *m, const uint32_t *cons
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         uint64_t sum = 0;
         for (uint32_t page = 0; page < m->page_count[i]; page++)
-            sum += db_page_share(page + 1, sums[i][page]);
+            sum += wire_page_share(page + 1, sums[i][page]);
         rc = sum == r.files[i].sum ? 0 : ERR_CORRUPT;
     }
     return rc;
@@ -312,7 +312,7 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
         if (rc)
             return rc;
         const uint32_t crc = adopts ? source->main_sums[number - 1] : crc32c(0, page, sizeof(page));
-        *sum += db_page_share(number, crc);
+        *sum += wire_page_share(number, crc);
         rc = db_page_sums_set(&f->wal.sums, number, crc);
     }
     return rc;

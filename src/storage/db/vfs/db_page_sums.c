@@ -8,16 +8,11 @@
  * fails if the page, the WAL index or the tables are damaged, even if it finds an intact older
  * version. Checkpoints do not change the tables, so their mistakes are found too.
  *
- * The checksum of a whole file is the sum of db_page_share() over its pages. Each entry of the log
+ * The checksum of a whole file is the sum of wire_page_share() over its pages. Each entry of the log
  * contains it. */
 #include "db_int.h"
 
 #include <rq/util/crc.h>
-
-uint64_t db_page_share(uint32_t number, uint32_t crc)
-{
-    return number == DB_LOCK_PAGE ? 0 : prng_mix(number, crc);
-}
 
 void db_checksum_add(struct db_checksum *c, struct slice bytes)
 {
@@ -29,7 +24,7 @@ void db_checksum_add(struct db_checksum *c, struct slice bytes)
         c->bytes += len;
         at += len;
         if (c->bytes % DB_PAGE_BYTES == 0) {
-            c->sum += db_page_share((uint32_t)(c->bytes / DB_PAGE_BYTES), c->crc);
+            c->sum += wire_page_share((uint32_t)(c->bytes / DB_PAGE_BYTES), c->crc);
             c->crc = 0;
         }
     }

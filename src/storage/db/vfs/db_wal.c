@@ -342,8 +342,8 @@ int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, 
             (void)db_page_sums_find(&f->wal.sums, frame_of(f, at), number, &frame, &crc);
         else if (number != DB_LOCK_PAGE)
             rc = db_wal_read(f, at, number, page, &crc);
-        sum -= db_page_share(number, crc);
-        *share += number > page_count ? db_page_share(number, crc) : 0;
+        sum -= wire_page_share(number, crc);
+        *share += number > page_count ? wire_page_share(number, crc) : 0;
     }
     return reads || sum == 0 ? rc : db_page_sums_damaged(f);
 }

@@ -122,9 +122,9 @@ static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out
     writer->changed.differs |= differs;
     if (set == DB_SET_MAIN && (differs || !existed))
         db_versions_note(d, &writer->base.state, p.number, existed ? old : NULL);
-    writer->state.files[set].sum += db_page_share(p.number, p.crc);
+    writer->state.files[set].sum += wire_page_share(p.number, p.crc);
     if (existed)
-        writer->state.files[set].sum -= db_page_share(p.number, old_crc);
+        writer->state.files[set].sum -= wire_page_share(p.number, old_crc);
     if (set == DB_SET_MAIN && p.number == 1)
         writer->state.freelist_count = get_be32(now + FILE_FREELIST_COUNT_AT);
     return out->failed;
@@ -248,7 +248,7 @@ static int chunk_put(struct db *d, struct buf *out)
             rc = db_wal_read(&d->files, tip, number, pages + len, &crc);
         if (number == 1)
             writer->state.freelist_count = get_be32(pages + FILE_FREELIST_COUNT_AT);
-        writer->file.sum += db_page_share(number, crc);
+        writer->file.sum += wire_page_share(number, crc);
     }
     chunk.bytes = slice_of(pages, len);
     if (rc == 0)
