@@ -141,6 +141,7 @@ struct peer {
     bool sent_all;         /* they ended with the last entry of the log */
     bool in_quorum;        /* its reply counted for the last commit or read round */
     uint64_t commit_sent;  /* newest commit index that was sent to the peer */
+    uint64_t urgent_index; /* as raft.urgent_index, for this peer alone */
     uint64_t offered;      /* SNAPSHOT: index of the offered snapshot */
     struct flight *window; /* ring buffer of config.window_msgs, in raft.windows */
     uint32_t flight_head, flight_count;

@@ -240,7 +240,7 @@ static uint64_t peer_due_ms(const struct raft *r, const struct peer *p)
     if (r->deferred_ms)
         return r->deferred_ms;
     if (r->commit_streak < COMMIT_STREAK || r->transfer_to || r->confs.pending_count > 0 ||
-        p->commit_sent < r->urgent_index)
+        p->commit_sent < max_u64(r->urgent_index, p->urgent_index))
         return r->now_ms;
     if (!has_entries)
         return pause_ms;

@@ -33,6 +33,10 @@ int read_add(struct raft *r, uint64_t token, raft_id reader)
     ASSERT(r->role == RAFT_LEADER);
     if (q->count == RAFT_READS_MAX)
         return ERR_FULL;
+    /* The reader may go on to wait for the next change. */
+    for (uint32_t i = 0; reader != 0 && i < r->peer_count; i++)
+        if (r->peers[i].id == reader)
+            r->peers[i].urgent_index = r->commit_index + 1;
     if (is_quorum_with(r, reader) && commit_in_term(r)) {
         r->urgent_index = r->commit_index;
         r->output.reads[r->output.read_count++] =
