@@ -678,15 +678,18 @@ void db_query_end(struct db_reader *r);
 /* Returns the totals of this connection since it was opened. READ. */
 void db_reader_counts(const struct db_reader *r, struct db_query_counts *out);
 
-/* Write the reply to a SYNC of librqlite (rq/wire/pages.h) to out. known: the client's version.
+/* Write the reply to a SYNC, WAIT or LOCK of librqlite (rq/wire/pages.h) to out.
  * now: from a db_state. Returns 0; without may_wait also ERR_BUSY: nothing was written, call it
  * again in a job. Errors of out are stored in it. READ; without may_wait also LOOP. */
-int db_pages_sync(struct db *d, const struct wire_version *known, const struct wire_version *now,
+int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct wire_version *now,
                   bool may_wait, struct buf *out) MUST_USE;
 /* The same for a READ or COMPARE, whose version must be applied. A READ omits pages that do not fit
  * into out, or are not kept any more. Returns 0; ERR_IO, ERR_NOMEM, ERR_CORRUPT, ERR_SQL. READ. */
 int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
                   const struct wire_version *now, struct buf *out, struct err_text *why) MUST_USE;
+/* Ends the snapshots of librqlite that were unused for LIMIT_TRANSACTION_MS, and frees their pages.
+ * READ. */
+void db_pages_expire(struct db *d);
 
 /* A read connection for queries that are complete within microseconds (docs/decisions/0015). One
  * thread at a time may use it. Close it before the database, like a db_reader. */

@@ -148,6 +148,7 @@ static void idle_close(struct node *n)
     struct database_pool *p = &n->databases;
     const struct list *wanted = &n->request.route.wanted;
     const uint64_t now_ns = env_now_ns(n->env);
+    const uint64_t idle_ms = disk_reserve_idle_ms(n);
     const uint32_t needed = p->count - p->closing;
     uint32_t freed = 0, waiting = 0;
 
@@ -158,10 +159,13 @@ static void idle_close(struct node *n)
          l = next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         next = l->next;
-        if (needed + waiting - freed <= n->config.limits.open_databases &&
-            now_ns - d->used_ns < disk_reserve_idle_ms(n) * ENV_MS_NS)
+        const bool has_places = needed + waiting - freed <= n->config.limits.open_databases;
+        if (has_places && now_ns - d->used_ns < idle_ms * ENV_MS_NS)
             break;
-        freed += close_begin(d);
+        /* A program may still read its snapshot, which is kept unless a resource is short. */
+        if (!has_places || !d->request.leased_until_ns ||
+            idle_ms < n->config.limits.database_idle_ms)
+            freed += close_begin(d);
     }
     const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS,
                    waited_ns = now_ns - p->freed_ns;
@@ -487,6 +491,7 @@ static void check(struct env_timer *timer)
         if (d->id == 0 || d->phase != NODE_OPEN)
             continue;
         page_repair_check(d);
+        lease_expiry_check(d);
         request_write_resume(d);
         log_apply_start_next(d);
     }

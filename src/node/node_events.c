@@ -136,6 +136,7 @@ static void tick(struct node *n)
     cluster_conflict_check(n);
     member_lag_check(n);
     catch_up_tick(n);
+    lease_expiry_check(n->default_db);
     request_write_resume(n->default_db); /* a leadership transfer may have failed */
     member_advice_check(n);
 }

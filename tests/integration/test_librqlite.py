@@ -180,6 +180,21 @@ def test_a_snapshot_that_begins_after_a_strong_read_survives_a_write(cluster):
     assert [value(db.execute("COMMIT"), "SELECT sum(n) FROM t") for db in readers] == [100] * 3
 
 
+@pytest.mark.parametrize("flags", [[], ["-on-disk"]])
+def test_a_snapshot_and_a_cache_survive_large_changes(cluster, flags):
+    node = cluster.start(flags=flags)
+    node.execute(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(1000, 3000)}; CREATE TABLE u(n)")
+    reader, version = connect(cluster, [node]), pages_send(node, 1, count=7).body[2:30]
+    reader.executescript("BEGIN; SELECT * FROM u")
+    for _ in range(10):
+        node.execute("UPDATE t SET n = -abs(n) - 1 WHERE rowid > 1")
+    reply = pages_send(node, 1, version, count=7).body
+    assert reply[1] == 0 and len(reply) == 30 + 4 * 999, "it names the changed pages"
+    node.execute("DROP TABLE t")
+    node.request("POST", "/snapshot")
+    assert value(reader, "SELECT sum(n) FROM t") == 500500 and value(reader, "PRAGMA integrity_check") == "ok"
+
+
 def test_a_snapshot_survives_a_smaller_file(cluster):
     nodes = cluster.three()
     connect(cluster, nodes).executescript(f"PRAGMA auto_vacuum=FULL; VACUUM; CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(50, 3000)}")
@@ -268,6 +283,8 @@ def test_limits(cluster, capfd):
     db.execute(f"INSERT INTO t {ROWS.format(9000, 4000)}")
     reader.executescript("CREATE TEMP TABLE copy(n); BEGIN; SELECT count(*) FROM (SELECT n FROM t LIMIT 5)")
     node.execute("UPDATE t SET n = -n")
+    for number in range(1, 257):  # these readers take all leases
+        pages_send(node, 1, count=number)
     assert error(reader, "SELECT sum(n) FROM t") == "SQLITE_BUSY_SNAPSHOT"
     assert error(reader, "INSERT INTO copy SELECT n FROM t") == "SQLITE_IOERR_READ" and value(reader, "SELECT count(*) FROM copy") == 0
     db.executescript("DELETE FROM t WHERE n < -100; VACUUM")

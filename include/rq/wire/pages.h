@@ -74,8 +74,10 @@ struct wire_pages_request {
     enum wire_pages_operation operation;
     struct wire_version version;
     uint64_t transaction; /* of a write: a random number, not 0. It is also the key of COMMIT. */
-    uint32_t page_count;  /* COMMIT: of the database afterwards */
-    struct slice list;    /* borrowed */
+    /* COMMIT: of the database afterwards. SYNC, READ: 0, or a random number of the client, for which
+     * the node keeps that snapshot readable in place of the one before. LOCK: it releases that. */
+    uint32_t page_count;
+    struct slice list; /* borrowed */
 };
 /* Appends all but the list, which the caller appends then. Errors are stored in out->failed. */
 void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q);

@@ -28,6 +28,7 @@ struct remote {
     struct remote_config config;
     struct prng random;
     struct wire_version version;
+    uint32_t reader; /* a node keeps the last snapshot for this number */
     uint32_t generation, replacements;
     uint64_t fresh_until_ns;
     struct remote_pages cache, changed;
@@ -68,6 +69,7 @@ struct remote *remote_create(const struct remote_config *config, uint64_t seed)
         return NULL;
     r->config = *config;
     prng_init(&r->random, seed);
+    r->reader = (uint32_t)prng_mix(seed, 1) | 1;
     buf_init(&r->body, LIMIT_ENTRY_BYTES);
     buf_init(&r->reply_list, LIMIT_ENTRY_BYTES);
     const bool has_cache = remote_pages_init(&r->cache, config->cache_pages);
@@ -92,6 +94,7 @@ void remote_destroy(struct remote *r)
 void remote_forked(struct remote *r, uint64_t seed)
 {
     prng_init(&r->random, seed);
+    r->reader = (uint32_t)prng_mix(seed, 1) | 1;
     r->transaction = 0;
     r->locked = false;
 }
@@ -123,6 +126,15 @@ const struct remote_request *remote_request(const struct remote *r)
     return &r->request;
 }
 
+/* No other client changes the snapshot of a transaction that has the writer. One that asks for it
+ * after reading may be refused, and then reads on. */
+static uint32_t page_count_of(const struct remote *r)
+{
+    if (r->operation > WIRE_PAGES_LOCK)
+        return r->number;
+    return r->locked || (r->operation == WIRE_PAGES_LOCK && r->keeps_snapshot) ? 0 : r->reader;
+}
+
 /* The caller appends the list. */
 static void body_begin(struct remote *r, enum wire_pages_operation operation)
 {
@@ -132,7 +144,7 @@ static void body_begin(struct remote *r, enum wire_pages_operation operation)
     wire_pages_request_put(&r->body, &(struct wire_pages_request){.operation = operation,
                                                                   .version = r->version,
                                                                   .transaction = r->transaction,
-                                                                  .page_count = r->number});
+                                                                  .page_count = page_count_of(r)});
 }
 
 static int body_send(struct remote *r)

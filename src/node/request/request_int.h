@@ -318,6 +318,8 @@ void read_long_wait(struct request_pending *req);
 
 /* ---- request_pages.c ------------------------------------------------------------------------- */
 
+enum { LEASE_CHECK_MS = 10 * 1000 }; /* lease_expiry.c */
+
 /* Starts a request of kind PAGES without a step, after its index is applied. Returns true if `out`
  * has the result already; otherwise request_pages_read must run in a job with a read connection. */
 bool request_pages_start(struct request_pending *req);
@@ -514,6 +516,7 @@ struct database_requests {
     uint32_t readers_busy;                          /* with a running or paused query */
     uint32_t backup_count, parts_count, long_count; /* its part of those of the node */
     struct read_short short_reads;
+    uint64_t leased_until_ns; /* snapshots of librqlite may be kept until then; 0: none is */
 
     /* Writes. */
     struct disk_use counted; /* its part of space.others */

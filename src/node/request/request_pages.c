@@ -23,9 +23,12 @@ bool request_pages_start(struct request_pending *req)
     req->read.version = (struct wire_version){d->node->cluster_id ^ d->id, s->transaction_index,
                                               s->main_sum, (uint32_t)s->page_count};
     req->read.run_started_ns = env_now_ns(d->env);
+    if (q.operation <= WIRE_PAGES_READ && q.page_count != 0) /* its job may start late */
+        d->request.leased_until_ns = req->read.run_started_ns +
+                                     (LIMIT_TRANSACTION_MS + (uint64_t)LEASE_CHECK_MS) * ENV_MS_NS;
     return !wire_pages_reads_version(q.operation) && d->phase == NODE_OPEN &&
            database_access_allows(d, USE_READ_START) &&
-           db_pages_sync(d->db, &q.version, &req->read.version, false, &req->out) == 0;
+           db_pages_sync(d->db, &q, &req->read.version, false, &req->out) == 0;
 }
 
 uint64_t request_pages_database_id(const struct request_pending *req)
@@ -41,10 +44,9 @@ void request_pages_read(struct request_pending *req)
 {
     const struct wire_pages_request q = decode(req);
 
-    req->rc =
-        wire_pages_reads_version(q.operation)
-            ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
-            : db_pages_sync(req->database->db, &q.version, &req->read.version, true, &req->out);
+    req->rc = wire_pages_reads_version(q.operation)
+                  ? db_pages_read(req->reader->reader, &q, &req->read.version, &req->out, &req->why)
+                  : db_pages_sync(req->database->db, &q, &req->read.version, true, &req->out);
 }
 
 void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,

@@ -235,6 +235,15 @@ bool wal_pace_is_exceeded(const struct database *d);
 /* Returns true if this follower must apply some of its entries before it accepts more. */
 bool wal_pace_refuses_entries(const struct database *d);
 
+/* ---- lease_expiry.c -------------------------------------------------------------------------- */
+
+struct lease_expiry {
+    struct snapshot_task task;
+    uint64_t began_ns; /* of the last one */
+};
+
+void lease_expiry_check(struct database *d); /* at intervals */
+
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
 
 struct wal_truncate {
@@ -576,6 +585,7 @@ struct database_snapshots {
     struct snapshot_policy policy;
     struct wal_pace wal_pace;
     struct wal_truncate wal_truncate;
+    struct lease_expiry lease_expiry;
     struct list senders; /* transfers to other nodes */
     uint32_t sender_count;
     struct snapshot_receiver receiver;

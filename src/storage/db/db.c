@@ -161,6 +161,8 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     if (rc == 0)
         rc = db_source_fill(d, source, why);
     db_versions_reset(d);
+    db_lease_publish(&d->files, db_wal_published(&d->files), d->view.state.last_index,
+                     d->view.state.files[DB_SET_MAIN].sum);
     atomic_store(&d->reader_settings, db_settings_shared(&d->config, &d->view.state));
     return rc ? rc : db_load_staging_open(d, source);
 }
@@ -193,6 +195,7 @@ void db_disconnect(struct db *d)
     ASSERT(!d->stage.in_snapshot);
     db_writer_end(d);
     db_versions_reset(d);
+    db_lease_fini(&d->files);
     db_load_staging_close(d);
     files_close(&d->files);
     files_close(&d->keys.files);

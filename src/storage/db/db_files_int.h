@@ -155,6 +155,13 @@ struct db_pin {
     struct db_files *files; /* NULL: it has ended */
     struct db_position at;
     bool expired; /* its pages could not be kept */
+    bool leased;  /* its reader may be gone, so it expires before the others */
+};
+struct db_leases {         /* db_lease.c */
+    struct db_position at; /* the published state … */
+    uint64_t index, sum;   /* … and its struct wire_version */
+    struct list by_use;    /* the most recently used is first */
+    uint32_t count;
 };
 struct db_retained {
     sqlite3_mutex *changing;
@@ -189,6 +196,7 @@ struct db_wal {
     struct db_page_sums sums;
     struct list pins; /* oldest first */
     struct db_retained retained;
+    struct db_leases leases;
     bool in_snapshot; /* its pin must not expire, so there is no checkpoint */
     /* The space that the current writes may use. */
     struct db_wal_room {
@@ -368,6 +376,19 @@ int db_published_read(struct db_files *f, uint32_t number,
  * may be NULL. Returns 0; ERR_CORRUPT: it is not the version as of frame `last`; a system error. */
 int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t frame, uint8_t *page,
                  uint32_t *crc);
+
+/* db_lease.c. Any thread. reader: the number of a client of librqlite; 0: it wants no lease. */
+void db_lease_publish(struct db_files *f, struct db_position at, uint64_t index, uint64_t sum);
+/* Moves the reader's lease to the published state, and advances *now to that. */
+void db_lease_take(struct db_files *f, uint32_t reader, struct wire_version *now);
+void db_lease_release(struct db_files *f, uint32_t reader);
+/* Returns true if a lease shows that the file had this version, even if its pages are gone. */
+bool db_lease_verifies(struct db_files *f, const struct wire_version *v);
+/* Begins a pin at that version, and renews the reader's lease. Returns false if no lease keeps it. */
+bool db_lease_pin(struct db_pin *p, struct db_files *f, uint32_t reader,
+                  const struct wire_version *v);
+void db_lease_expire(struct db_files *f);
+void db_lease_fini(struct db_files *f);
 
 /* db_retained.c. Any lane. */
 int db_retained_init(struct db_files *f, struct db_temp *temp, const struct db_config *config);

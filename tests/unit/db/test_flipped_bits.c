@@ -276,7 +276,7 @@ static uint64_t reply_of(struct node_db *n, struct wire_version known, uint32_t 
     buf_init(&out, 1 << 20);
     assert_int_equal(db_reader_open(n->db, &r, &n->why), 0);
     assert_int_equal(number ? db_pages_read(r, &q, &now, &out, &n->why)
-                            : db_pages_sync(n->db, &known, &now, true, &out),
+                            : db_pages_sync(n->db, &q, &now, true, &out),
                      0);
     db_reader_close(r);
     assert_int_equal(

@@ -156,6 +156,74 @@ static void test_only_the_oldest_readers_end_at_the_limit(void **state)
     finish();
 }
 
+static struct wire_version lease(uint32_t reader)
+{
+    struct wire_version v = {0};
+
+    db_lease_take(&node.db->files, reader, &v);
+    apply(&node, 'e', REWRITE);
+    return v;
+}
+
+static bool is_readable(uint32_t reader, struct wire_version v)
+{
+    struct held h = {.sum = v.sum};
+
+    if (!db_lease_pin(&h.pin, &node.db->files, reader, &v))
+        return false;
+    assert_int_equal(read_all(&h), 0);
+    db_pin_end(&h.pin);
+    return true;
+}
+
+static void test_a_lease_moves_and_ends_before_other_readers(void **state)
+{
+    struct wire_version versions[6];
+
+    (void)state;
+    start(false, 70);
+    hold(held);
+    for (uint32_t i = 0; i < 6; i++)
+        versions[i] = lease(1 + i);
+    assert_int_equal(read_all(held), 0);
+    assert_true(!is_readable(2, versions[1]) && db_lease_verifies(&node.db->files, &versions[1]));
+    assert_true(is_readable(5, versions[4]) && is_readable(6, versions[5]));
+    assert_true(is_readable(6, lease(6)) && !is_readable(6, versions[5]));
+    assert_int_equal(state_of(&node).counters.readers_ended, 0);
+    for (uint32_t i = 0; i < 6; i++)
+        db_lease_release(&node.db->files, 1 + i);
+    finish();
+}
+
+static uint64_t clock_ns;
+
+static uint64_t clock_read(struct env *e)
+{
+    (void)e;
+    return clock_ns;
+}
+
+static void test_an_unused_lease_expires(void **state)
+{
+    (void)state;
+    start(false, 70);
+    const struct env_ops *own = node.env->ops;
+    struct env_ops ops = *own;
+    clock_ns = env_now_ns(node.env);
+    ops.now_ns = clock_read;
+    node.env->ops = &ops;
+    const struct wire_version used = lease(1), unused = lease(2);
+    for (int i = 0; i < 4; i++) {
+        clock_ns += LIMIT_TRANSACTION_MS / 2 * ENV_MS_NS;
+        db_pages_expire(node.db);
+        assert_int_equal(is_readable(i == 0, used), i < 2);
+        assert_int_equal(is_readable(0, unused), i < 1);
+        assert_int_equal(state_of(&node).retained_bytes > 0, i < 2);
+    }
+    node.env->ops = own;
+    finish();
+}
+
 static void test_a_full_disk_ends_the_reader_and_not_the_write(void **state)
 {
     (void)state;
@@ -287,6 +355,8 @@ int main(void)
         cmocka_unit_test(test_overlapping_readers_keep_their_states_and_the_wal_stays_short),
         cmocka_unit_test(test_one_reader_needs_one_copy_of_each_page),
         cmocka_unit_test(test_only_the_oldest_readers_end_at_the_limit),
+        cmocka_unit_test(test_a_lease_moves_and_ends_before_other_readers),
+        cmocka_unit_test(test_an_unused_lease_expires),
         cmocka_unit_test(test_a_full_disk_ends_the_reader_and_not_the_write),
         cmocka_unit_test(test_a_page_moves_while_it_is_read),
         cmocka_unit_test(test_no_flipped_bit_leads_to_another_version),

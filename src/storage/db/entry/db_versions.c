@@ -4,6 +4,8 @@
  *   changed_at[page]   the last transaction that changed it; complete for those after `from`
  *   ring               former content, oldest first; complete for transactions after `floor`
  *
+ * The ring serves the snapshots that have no lease on this node (db_lease.c).
+ *
  * Both contain commit numbers, because the leader notes a change before its entry has an index. A
  * version is the index of a transaction, so it contains a change if it is not below that number.
  *
@@ -215,9 +217,38 @@ static void changes_put(const struct db_versions *v, const struct wire_version *
             db_append_u32(out, ring_at(v, i)->number);
 }
 
-int db_pages_sync(struct db *d, const struct wire_version *known, const struct wire_version *now,
+/* Returns the first page from `number` on that may have changed after that index; `end` if there is
+ * none before it. */
+static uint32_t changed_next(struct db_versions *v, uint64_t after, uint32_t number, uint32_t end)
+{
+    enum { STEP_PAGES = 16384 }; /* lane APPLY waits for no more than one step */
+
+    for (bool found = false; !found && number < end;) {
+        sqlite3_mutex_enter(v->mutex);
+        const bool all = after == 0 || after < v->from;
+        for (uint32_t i = 0; !found && number < end && i < STEP_PAGES; i++) {
+            found = number != DB_LOCK_PAGE && (all || may_have_changed(v, number, after));
+            number += !found;
+        }
+        sqlite3_mutex_leave(v->mutex);
+    }
+    return number < end ? number : end;
+}
+
+/* For a version that is older than the ring. Its work grows with the database. */
+static void changes_search(struct db_versions *v, uint64_t after, uint32_t page_count,
+                           struct buf *out)
+{
+    for (uint32_t number = 1;
+         !out->failed && (number = changed_next(v, after, number, page_count + 1)) <= page_count;
+         number++)
+        db_append_u32(out, number);
+}
+
+int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct wire_version *now,
                   bool may_wait, struct buf *out)
 {
+    const struct wire_version *known = &q->version;
     struct db_versions *v = &d->versions;
     struct wire_pages_reply reply = {.version = *now};
     struct buf list;
@@ -226,14 +257,28 @@ int db_pages_sync(struct db *d, const struct wire_version *known, const struct w
         sqlite3_mutex_enter(v->mutex);
     else if (sqlite3_mutex_try(v->mutex) != SQLITE_OK)
         return ERR_BUSY;
-    const bool follows = version_match(v, known, now) == MATCH_VERIFIED;
+    const bool searches = known->index < v->floor && known->sum != now->sum &&
+                          version_match(v, known, now) == MATCH_POSSIBLE &&
+                          db_lease_verifies(&d->files, known);
+    if (searches && !may_wait) {
+        sqlite3_mutex_leave(v->mutex);
+        return ERR_BUSY;
+    }
+    if (q->operation == WIRE_PAGES_SYNC)
+        db_lease_take(&d->files, q->page_count, &reply.version);
+    else if (q->operation == WIRE_PAGES_LOCK)
+        db_lease_release(&d->files, q->page_count);
+    const bool follows = version_match(v, known, &reply.version) == MATCH_VERIFIED;
     buf_init(&list, 4 * WIRE_PAGES_CHANGED_MAX);
     if (follows)
-        changes_put(v, known, now, &list);
-    reply.flags = (follows && !list.failed ? 0 : WIRE_PAGES_ALL_CHANGED) |
-                  (v->keeps_pages ? 0 : WIRE_PAGES_VERSIONS_BEGUN);
+        changes_put(v, known, &reply.version, &list);
+    reply.flags = v->keeps_pages ? 0 : WIRE_PAGES_VERSIONS_BEGUN;
     v->keeps_pages = true;
     sqlite3_mutex_leave(v->mutex);
+    if (searches)
+        changes_search(v, known->index, reply.version.page_count, &list);
+    if (!(follows || searches) || list.failed)
+        reply.flags |= WIRE_PAGES_ALL_CHANGED;
     wire_pages_reply_put(out, &reply);
     if (!list.failed)
         (void)buf_append_slice(out, buf_slice(&list));
@@ -281,7 +326,9 @@ struct version_read { /* of one request */
 static int page_read(const struct version_read *r, uint32_t number, uint8_t *page)
 {
     const enum source source =
-        r->known ? page_find(r->versions, r->request->version.index, number, page) : SOURCE_NONE;
+        !r->known       ? SOURCE_NONE
+        : r->pin.leased ? SOURCE_FILE
+                        : page_find(r->versions, r->request->version.index, number, page);
     int rc = source == SOURCE_FILE ? db_pin_read(&r->pin, number, page, NULL) : 0;
 
     return source == SOURCE_NONE || rc == ERR_EOF || rc == ERR_ABORTED ? ERR_NOT_FOUND : rc;
@@ -308,24 +355,6 @@ static int pages_put(const struct version_read *r, struct buf *out)
         buf_commit(out, rc == 0 ? ELEMENT_BYTES : 0);
     }
     return 0;
-}
-
-/* Returns the first page from `number` on that may have changed after that index; `end` if there is
- * none before it. */
-static uint32_t changed_next(struct db_versions *v, uint64_t after, uint32_t number, uint32_t end)
-{
-    enum { STEP_PAGES = 16384 }; /* lane APPLY waits for no more than one step */
-
-    for (bool found = false; !found && number < end;) {
-        sqlite3_mutex_enter(v->mutex);
-        const bool all = after == 0 || after < v->from;
-        for (uint32_t i = 0; !found && number < end && i < STEP_PAGES; i++) {
-            found = number != DB_LOCK_PAGE && (all || may_have_changed(v, number, after));
-            number += !found;
-        }
-        sqlite3_mutex_leave(v->mutex);
-    }
-    return number < end ? number : end;
 }
 
 static int digests_put(const struct version_read *r, struct buf *out)
@@ -369,8 +398,20 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
     read.known = version_match(v, &q->version, now) != MATCH_NO;
     v->keeps_pages = true;
     sqlite3_mutex_leave(v->mutex);
-    db_pin_begin(&read.pin, &r->db->files);
+    const uint32_t reader = q->operation == WIRE_PAGES_READ ? q->page_count : 0;
+    if (!read.known || !db_lease_pin(&read.pin, &r->db->files, reader, &q->version))
+        db_pin_begin(&read.pin, &r->db->files);
     int rc = q->operation == WIRE_PAGES_COMPARE ? digests_put(&read, out) : pages_put(&read, out);
     db_pin_end(&read.pin);
     return rc ? err_set(why, rc, "%s", err_text_of(rc)) : 0;
+}
+
+void db_pages_expire(struct db *d)
+{
+    if (!d->keys.files.shm[0])
+        return; /* replacing the main file has failed */
+    db_context_query(0);
+    db_lease_expire(&d->files);
+    db_retained_trim(&d->files);
+    db_context_idle();
 }

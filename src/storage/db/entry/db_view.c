@@ -107,6 +107,7 @@ void db_view_publish(struct db *d, const struct db_entry *e, const struct db_pos
     v->state = *state;
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         db_wal_publish(db_files_of(d, i), at[i]);
+    db_lease_publish(&d->files, at[DB_SET_MAIN], state->last_index, state->files[DB_SET_MAIN].sum);
     if (plans) {
         atomic_store(&d->reader_settings, db_settings_shared(&d->config, state));
         atomic_fetch_add(&d->plans, 1);

@@ -120,12 +120,23 @@ static struct db_pin *oldest_pin(const struct db_files *f)
     return pin_of(f, &(struct db_retained_page){.until = f->wal.retained.through.frames});
 }
 
+/* The same, but leases come first. */
+static struct db_pin *least_needed_pin(const struct db_files *f)
+{
+    for (struct list *l = f->wal.pins.next; l != &f->wal.pins; l = l->next) {
+        struct db_pin *pin = LIST_ENTRY(l, struct db_pin, link);
+        if (pin->leased && pin->at.frames < f->wal.retained.through.frames)
+            return pin;
+    }
+    return oldest_pin(f);
+}
+
 static void pin_expire(struct db_pin *p)
 {
     ASSERT(!p->expired);
     p->expired = true;
     list_remove(&p->link);
-    p->files->wal.retained.expired_pins++;
+    p->files->wal.retained.expired_pins += !p->leased;
 }
 
 static int table_grow(struct db_retained *r)
@@ -261,11 +272,13 @@ static bool oldest_expire(struct db_files *f, const struct db_retained_page *ver
 {
     sqlite3_mutex_enter(f->mutex);
     struct db_pin *pin = pin_of(f, version);
+    pin = pin && of_all ? least_needed_pin(f) : pin;
     if (pin)
-        pin_expire(of_all ? oldest_pin(f) : pin);
+        pin_expire(pin);
+    const bool ends_reader = pin && !pin->leased;
     const bool needed = pin_of(f, version) != NULL;
     sqlite3_mutex_leave(f->mutex);
-    if (pin)
+    if (ends_reader)
         env_warn(f->env, "db",
                  "ended the oldest query or backup: its older versions of pages cannot be kept: %s",
                  reason == ERR_FULL ? "they have reached their limit" : err_text_of(reason));

@@ -734,6 +734,7 @@ int db_wal_init(struct db_files *f)
                              .readers = mem_zalloc(sizeof(struct index_start)),
                              .room.dir = ""};
     list_init(&f->wal.pins);
+    list_init(&f->wal.leases.by_use);
     f->writing[DB_SLOT_MAIN] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     f->writing[DB_SLOT_WAL] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     return f->wal.tip && f->wal.readers && f->writing[DB_SLOT_MAIN] && f->writing[DB_SLOT_WAL]
