@@ -318,15 +318,8 @@ static int database_write(sqlite3_file *file, const void *src, int len, sqlite3_
         d->written_counter = get_be32((const uint8_t *)src + FILE_CHANGE_COUNTER_AT);
         src = memcpy(first, src, PAGE);
         d->drops_cache |= first[FILE_WRITE_VERSION_AT] != 1; /* a restored file was in WAL mode */
-        put_be32(first + FILE_SCHEMA_COOKIE_AT,
-                 get_be32(first + FILE_SCHEMA_COOKIE_AT) - cookie_shift(d));
-        memcpy(first + FILE_WRITE_VERSION_AT, d->header + FILE_WRITE_VERSION_AT, 2);
-        memcpy(first + FILE_CHANGE_COUNTER_AT, d->header + FILE_CHANGE_COUNTER_AT, 4);
-        memcpy(first + FILE_VALID_FOR_AT, d->header + FILE_VALID_FOR_AT,
-               FILE_HEADER_BYTES - FILE_VALID_FOR_AT);
-        const uint32_t own = (uint32_t)sqlite3_libversion_number();
-        const uint32_t oldest = get_be32(d->header + FILE_PROGRAM_VERSION_AT);
-        put_be32(first + FILE_PROGRAM_VERSION_AT, oldest && oldest < own ? oldest : own);
+        file_header_restore(first, d->header, cookie_shift(d));
+        file_header_note_program(first, (uint32_t)sqlite3_libversion_number());
     }
     int rc = remote_page_write(d->remote, number, src);
     if (rc) {

@@ -3,6 +3,7 @@
 #ifndef RQ_WIRE_SQLITE_FILE_H
 #define RQ_WIRE_SQLITE_FILE_H
 
+#include <rq/util/endian.h>
 #include <rq/wire/delta.h>
 
 /* Offsets in the header (fileformat2.html §1.3). Its numbers are big-endian. */
@@ -21,6 +22,7 @@ enum {
      * has written with librqlite; 0: none. */
     FILE_PROGRAM_VERSION_AT = 80,
     FILE_VALID_FOR_AT = 92,
+    FILE_LIBRARY_VERSION_AT = 96,
     FILE_HEADER_BYTES = 100,
 };
 /* SQLite never uses the page that contains this byte (fileformat2.html §1.4). */
@@ -29,5 +31,27 @@ enum { FILE_LOCK_PAGE = 0x40000000 / WIRE_PAGE_BYTES + 1 };
  * use another number (docs/decisions/0036). The option is SQLITE_DBCONFIG_FP_DIGITS; those versions
  * refuse it without an effect. */
 enum { FILE_REAL_DIGITS = 15, FILE_REAL_DIGITS_OPTION = 1023 };
+
+/* Programs get a header with their own journal mode and change counter, and with cookie_shift added
+ * to the schema cookie. This gives such a header the values of `stored`, that of the cluster. */
+static inline void file_header_restore(uint8_t *header, const uint8_t *stored,
+                                       uint32_t cookie_shift)
+{
+    put_be32(header + FILE_SCHEMA_COOKIE_AT,
+             get_be32(header + FILE_SCHEMA_COOKIE_AT) - cookie_shift);
+    memcpy(header + FILE_WRITE_VERSION_AT, stored + FILE_WRITE_VERSION_AT, 2);
+    memcpy(header + FILE_CHANGE_COUNTER_AT, stored + FILE_CHANGE_COUNTER_AT, 4);
+    memcpy(header + FILE_PROGRAM_VERSION_AT, stored + FILE_PROGRAM_VERSION_AT, 4);
+    memcpy(header + FILE_VALID_FOR_AT, stored + FILE_VALID_FOR_AT,
+           FILE_HEADER_BYTES - FILE_VALID_FOR_AT);
+}
+
+/* Records that a program with this SQLITE_VERSION_NUMBER writes. */
+static inline void file_header_note_program(uint8_t *header, uint32_t version)
+{
+    const uint32_t oldest = get_be32(header + FILE_PROGRAM_VERSION_AT);
+
+    put_be32(header + FILE_PROGRAM_VERSION_AT, oldest && oldest < version ? oldest : version);
+}
 
 #endif

@@ -20,6 +20,7 @@
 #include <rq/db.h>
 #include <rq/util/list.h>
 #include <rq/wire/sqlite_file.h>
+#include <rq/wire/sqlite_wal.h>
 
 /* ---- content of a file (db_backing.c) -------------------------------------------------------- */
 
@@ -90,19 +91,6 @@ struct db_dirty {
 
 /* ---- the WAL of a replicated file (db_wal.c, db_page_sums.c) --------------------------------- */
 
-enum { DB_WAL_HEADER_BYTES = 32, DB_FRAME_HEADER_BYTES = 24 };
-enum { DB_FRAME_BYTES = DB_FRAME_HEADER_BYTES + DB_PAGE_BYTES };
-
-static inline uint64_t db_frame_offset(uint32_t frame) /* frames are numbered from 1 */
-{
-    return DB_WAL_HEADER_BYTES + (uint64_t)(frame - 1) * DB_FRAME_BYTES;
-}
-
-static inline uint32_t db_frame_at(uint64_t offset)
-{
-    return (uint32_t)((offset - DB_WAL_HEADER_BYTES) / DB_FRAME_BYTES) + 1;
-}
-
 /* A link is the number of an element with a parity bit. A flipped bit must not lead to an intact
  * older version of a page. */
 enum { DB_LINK_MAX = INT32_MAX };
@@ -120,7 +108,7 @@ static inline uint32_t db_link_get(uint32_t link) /* UINT32_MAX: it is damaged *
 /* Returns where a page is in the WAL, or in the main file if frame is 0. */
 static inline uint64_t db_page_offset(uint32_t number, uint32_t frame)
 {
-    return frame ? db_frame_offset(frame) + DB_FRAME_HEADER_BYTES
+    return frame ? wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES
                  : (uint64_t)(number - 1) * DB_PAGE_BYTES;
 }
 
@@ -231,8 +219,6 @@ enum { DB_SHM_REGIONS_FIRST = 2, DB_SHM_REGIONS_MAX = 8192, DB_SHM_LOCKS = 8 };
 /* sqlite.org/walformat.html §2.3.1. There are five read locks; with the first, a reader ignores
  * the WAL. */
 enum { DB_SHM_LOCK_WRITE = 0, DB_SHM_LOCK_CHECKPOINT = 1, DB_SHM_LOCK_READ = 3 };
-
-enum { DB_SHM_REGION_BYTES = 32768 };
 
 struct db_shared { /* state of the files that other processes can open */
     bool on;
@@ -430,7 +416,7 @@ int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struc
 /* *share: what `sum`, the checksum of that state, loses if the file shrinks to page_count. */
 int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, uint32_t page_count,
                        uint64_t *share);
-/* Append a frame to the tip. frame: DB_FRAME_BYTES, with the page at its end. crc: of the page. */
+/* Append a frame to the tip. frame: WAL_FRAME_BYTES, with the page at its end. crc: of the page. */
 int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t crc);
 /* Set the tip to a state that is not older than the published one. The writer has no transaction.
  */

@@ -364,7 +364,7 @@ static void last_frame_damage(struct node_db *n)
 {
     const struct db_files *f = &n->db->files;
     uint32_t frame = (uint32_t)(db_wal_tip(f).frames - f->wal.dropped);
-    uint64_t offset = db_frame_offset(frame) + DB_FRAME_HEADER_BYTES + DB_PAGE_BYTES / 2;
+    uint64_t offset = wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES + DB_PAGE_BYTES / 2;
 
     assert_int_equal(sim_disk_flip_cached(n->disk, WAL_PATH, offset, 3), 0);
 }
@@ -445,7 +445,7 @@ static void test_a_backup_does_not_use_the_headers_of_frames(void **state)
     (void)state;
     apply(&a, 'e', "INSERT INTO t VALUES(1, 0)");
     uint64_t before = backup_hash(&a);
-    uint64_t number_at = db_frame_offset(db_wal_frames(&a.db->files, NULL));
+    uint64_t number_at = wal_frame_offset(db_wal_frames(&a.db->files, NULL));
     assert_int_equal(sim_disk_flip_cached(a.disk, WAL_PATH, number_at + 3, 6), 0);
     assert_int_equal(backup_hash(&a), before);
 }

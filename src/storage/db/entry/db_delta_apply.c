@@ -29,14 +29,14 @@ static bool lacks_space(struct db *d)
 {
     enum { CHECK_FRAMES = 64 };
     const struct db_position base = db_wal_published(&d->files), tip = db_wal_tip(&d->files);
-    uint64_t earlier = d->files.dirty.bytes / DB_FRAME_BYTES, free_bytes = 0;
+    uint64_t earlier = d->files.dirty.bytes / WAL_FRAME_BYTES, free_bytes = 0;
 
     if (!d->config.live || (tip.frames + 1) % CHECK_FRAMES != 0)
         return false;
     uint64_t pages = 2 * (earlier < base.page_count ? earlier : base.page_count) + tip.frames -
                      base.frames + d->series.files[DB_SET_MAIN].added;
     return env_disk_free(d->env, d->temp.dir, &free_bytes) == 0 &&
-           free_bytes < pages * DB_FRAME_BYTES;
+           free_bytes < pages * WAL_FRAME_BYTES;
 }
 
 static int page_apply(struct db *d, const struct wire_page *p)
@@ -44,7 +44,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
     struct db_files *f = db_files_of(d, p->file);
     const struct db_position base = db_wal_published(f);
     struct db_series_file *s = &d->series.files[p->file];
-    uint8_t old[WIRE_BASE_BYTES], frame[DB_FRAME_BYTES], *now = frame + DB_FRAME_HEADER_BYTES;
+    uint8_t old[WIRE_BASE_BYTES], frame[WAL_FRAME_BYTES], *now = frame + WAL_FRAME_HEADER_BYTES;
 
     ASSERT(d->series.on);
     if (p->number <= s->last || p->number == DB_LOCK_PAGE)

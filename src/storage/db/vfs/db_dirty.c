@@ -26,7 +26,7 @@ void db_dirty_note(struct db_dirty *d, uint32_t page)
         d->page[page] = CHANGED;
     else
         d->all = true; /* no memory for the record */
-    d->bytes += DB_FRAME_BYTES;
+    d->bytes += WAL_FRAME_BYTES;
 }
 
 void db_dirty_merge(struct db_dirty *into, struct db_dirty *from)

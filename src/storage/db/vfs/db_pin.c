@@ -98,7 +98,7 @@ static void damage_log(const struct db_files *f, uint32_t number, const struct d
 
     env_error(f->env, "store", "%s%s: offset %llu: %s %u is damaged%s", f->path,
               in_wal ? "-wal" : "", (unsigned long long)place->offset, in_wal ? "frame" : "page",
-              in_wal ? db_frame_at(place->offset) : number, more);
+              in_wal ? wal_frame_at(place->offset) : number, more);
 }
 
 /* Fetches the page, and writes it to its place. p: the pin that has led there; NULL: the version cannot

@@ -60,8 +60,8 @@ void db_shared_unlock(struct db_files *f, unsigned first, unsigned count)
 /* The zeros allocate the disk space. Without them, a full disk would raise SIGBUS. */
 int db_shared_map(struct db_files *f, uint32_t region, uint8_t **out)
 {
-    static const uint8_t zeros[DB_SHM_REGION_BYTES];
-    uint64_t offset = (uint64_t)region * DB_SHM_REGION_BYTES;
+    static const uint8_t zeros[WAL_REGION_BYTES];
+    uint64_t offset = (uint64_t)region * WAL_REGION_BYTES;
     void *mapped = NULL;
 
     ASSERT(f->shared.index);

@@ -25,7 +25,7 @@ int db_shm_region_create(struct db_files *s, uint32_t region)
     uint8_t *created = NULL;
     if (s->shared.on)
         rc = db_shared_map(s, region, &created);
-    else if (!(created = mem_zalloc(DB_SHM_REGION_BYTES)))
+    else if (!(created = mem_zalloc(WAL_REGION_BYTES)))
         rc = ERR_NOMEM;
     (region < DB_SHM_REGIONS_FIRST ? s->shm : s->more_shm)[region] = created;
     return rc;
@@ -38,7 +38,7 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
     (void)extend;
     ASSERT(s);
     ASSERT(region >= 0);
-    ASSERT(bytes == DB_SHM_REGION_BYTES);
+    ASSERT(bytes == WAL_REGION_BYTES);
     uint8_t *own = !self(f)->writes ? s->wal.readers : region == 0 ? s->wal.tip : NULL;
     int rc = own ? 0 : db_shm_region_create(s, (uint32_t)region);
     *out = rc ? NULL : own ? own : db_shm_region(s, (size_t)region);

@@ -5,11 +5,11 @@
  * needs no file operation between its snapshots. */
 #include "db_int.h"
 
-enum { SHIFT = DB_FRAME_BYTES - DB_WAL_HEADER_BYTES }; /* chunk 0 ends with the header */
+enum { SHIFT = WAL_FRAME_BYTES - WAL_HEADER_BYTES }; /* chunk 0 ends with the header */
 
 static size_t chunk_at(uint64_t offset)
 {
-    return (size_t)((offset + SHIFT) / DB_FRAME_BYTES);
+    return (size_t)((offset + SHIFT) / WAL_FRAME_BYTES);
 }
 
 /* Memory is limited by DB_SPARSE_CHUNKS, and a restart of the WAL must not fail. */
@@ -25,7 +25,7 @@ static uint8_t *chunk_create(struct db_backing *s, size_t i)
         s->chunk_count = s->chunk_cap = count;
     }
     s->sparse_count++;
-    return s->chunks[i] = mem_must_zalloc(DB_FRAME_BYTES);
+    return s->chunks[i] = mem_must_zalloc(WAL_FRAME_BYTES);
 }
 
 static void chunk_free(struct db_backing *s, size_t i)
@@ -41,9 +41,9 @@ void db_sparse_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t o
 {
     ASSERT(s->sparse && !s->file);
     for (size_t n; len > 0; bytes += n, offset += n, len -= n) {
-        const size_t i = chunk_at(offset), at = (size_t)((offset + SHIFT) % DB_FRAME_BYTES);
+        const size_t i = chunk_at(offset), at = (size_t)((offset + SHIFT) % WAL_FRAME_BYTES);
         uint8_t *chunk = i < s->chunk_count ? s->chunks[i] : NULL;
-        n = DB_FRAME_BYTES - at < len ? DB_FRAME_BYTES - at : len;
+        n = WAL_FRAME_BYTES - at < len ? WAL_FRAME_BYTES - at : len;
         if (!out)
             memcpy((chunk ? chunk : chunk_create(s, i)) + at, bytes, n);
         else if (chunk)
@@ -55,12 +55,12 @@ void db_sparse_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t o
 
 void db_sparse_truncate(struct db_backing *s, uint64_t size)
 {
-    const size_t last = chunk_at(size), at = (size_t)((size + SHIFT) % DB_FRAME_BYTES);
+    const size_t last = chunk_at(size), at = (size_t)((size + SHIFT) % WAL_FRAME_BYTES);
 
     for (size_t i = at ? last + 1 : last; i < s->chunk_count; i++)
         chunk_free(s, i);
     if (last < s->chunk_count && s->chunks[last])
-        memset(s->chunks[last] + at, 0, DB_FRAME_BYTES - at);
+        memset(s->chunks[last] + at, 0, WAL_FRAME_BYTES - at);
     s->size = size;
 }
 

@@ -151,7 +151,7 @@ static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t 
     /* Without a header, no other process recovers unpublished frames after a crash. */
     if (offset == 0)
         return 0;
-    const uint32_t page = len == DB_FRAME_HEADER_BYTES ? get_be32(src) : 0;
+    const uint32_t page = len == WAL_FRAME_HEADER_BYTES ? get_be32(src) : 0;
     int rc = db_vfs_room_check(f->files, offset + len, page);
     return rc ? rc : db_wal_sqlite_write(f->files, src, len, offset);
 }

@@ -26,31 +26,9 @@
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
-enum {
-    REGION_FRAMES = 4096,
-    HASH_SLOTS = 2 * REGION_FRAMES,
-    HASH_FACTOR = 383,
-    INDEX_VERSION = 3007000,
-    READ_MARKS = 5,
-};
-
-struct index_header {
-    uint32_t version, unused, change;
-    uint8_t is_initialized, big_endian;
-    uint16_t page_bytes;
-    uint32_t frames, page_count, frame_checksum[2], salt[2], checksum[2];
-};
-struct index_start {
-    struct index_header header[2];
-    uint32_t copied, read_mark[READ_MARKS], locks[2], copy_attempted, unused;
-};
-/* In the first region, struct index_start replaces so many page numbers. */
-enum { START_WORDS = sizeof(struct index_start) / sizeof(uint32_t) };
-_Static_assert(sizeof(struct index_start) == 136, "walformat.html §2.1");
-
-static struct index_start *start_of(uint8_t *region)
+static struct wal_index_start *start_of(uint8_t *region)
 {
-    return (struct index_start *)(void *)region;
+    return (struct wal_index_start *)(void *)region;
 }
 
 static int index_damaged(const struct db_files *f, const char *part)
@@ -61,14 +39,14 @@ static int index_damaged(const struct db_files *f, const char *part)
 
 /* ---- headers --------------------------------------------------------------------------------- */
 
-enum { HEADER_WORDS = sizeof(struct index_header) / sizeof(uint32_t) };
+enum { HEADER_WORDS = sizeof(struct wal_index_header) / sizeof(uint32_t) };
 
 /* copy: 0 or 1. The result is torn if another thread writes the header meanwhile. */
-static struct index_header header_load(const uint8_t *region, size_t copy)
+static struct wal_index_header header_load(const uint8_t *region, size_t copy)
 {
     const uint32_t *from = (const uint32_t *)(const void *)region + copy * HEADER_WORDS;
     uint32_t words[HEADER_WORDS];
-    struct index_header h;
+    struct wal_index_header h;
 
     for (size_t i = 0; i < HEADER_WORDS; i++)
         words[i] = __atomic_load_n(&from[i], __ATOMIC_RELAXED);
@@ -76,7 +54,7 @@ static struct index_header header_load(const uint8_t *region, size_t copy)
     return h;
 }
 
-static void header_store(uint8_t *region, size_t copy, const struct index_header *h)
+static void header_store(uint8_t *region, size_t copy, const struct wal_index_header *h)
 {
     uint32_t words[HEADER_WORDS], *to = (uint32_t *)(void *)region + copy * HEADER_WORDS;
 
@@ -86,29 +64,17 @@ static void header_store(uint8_t *region, size_t copy, const struct index_header
         __atomic_store_n(&to[i], words[i], __ATOMIC_RELAXED);
 }
 
-static void header_checksum(const struct index_header *h, uint32_t sum[2])
+static bool header_is_valid(const struct wal_index_header *h)
 {
-    uint32_t words[offsetof(struct index_header, checksum) / sizeof(uint32_t)];
+    uint32_t sum[2] = {0};
 
-    memcpy(words, h, sizeof(words));
-    sum[0] = sum[1] = 0;
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i += 2) {
-        sum[0] += words[i] + sum[1];
-        sum[1] += words[i + 1] + sum[0];
-    }
-}
-
-static bool header_is_valid(const struct index_header *h)
-{
-    uint32_t sum[2];
-
-    header_checksum(h, sum);
+    wal_checksum(h, offsetof(struct wal_index_header, checksum), sum);
     return h->is_initialized && sum[0] == h->checksum[0] && sum[1] == h->checksum[1];
 }
 
 static bool headers_are_valid(const uint8_t *region)
 {
-    const struct index_header first = header_load(region, 0), second = header_load(region, 1);
+    const struct wal_index_header first = header_load(region, 0), second = header_load(region, 1);
 
     return memcmp(&first, &second, sizeof(first)) == 0 && header_is_valid(&first);
 }
@@ -117,15 +83,12 @@ static bool headers_are_valid(const uint8_t *region)
  * header than before empties its cache. The salt is free for the position. */
 static void header_write(uint8_t *region, uint32_t change, uint32_t frames, struct db_position at)
 {
-    struct index_header h = {.version = INDEX_VERSION,
-                             .change = change,
-                             .is_initialized = 1,
-                             .page_bytes = DB_PAGE_BYTES,
-                             .frames = frames,
-                             .page_count = at.page_count,
-                             .salt = {(uint32_t)at.frames, (uint32_t)(at.frames >> 32)}};
+    struct wal_index_header h = {.change = change,
+                                 .frames = frames,
+                                 .page_count = at.page_count,
+                                 .salt = {(uint32_t)at.frames, (uint32_t)(at.frames >> 32)}};
 
-    header_checksum(&h, h.checksum);
+    wal_index_header_seal(&h);
     header_store(region, 1, &h);
     header_store(region, 0, &h);
 }
@@ -163,88 +126,47 @@ static int readers_check(const struct db_files *f)
                : index_damaged(f, "the header");
 }
 
-static void read_marks_reset(struct index_start *s)
+static void read_marks_reset(struct wal_index_start *s)
 {
     __atomic_store_n(&s->copied, 0, __ATOMIC_RELAXED);
     s->copy_attempted = 0;
-    for (int i = 1; i < READ_MARKS; i++)
+    for (int i = 1; i < WAL_READ_MARKS; i++)
         __atomic_store_n(&s->read_mark[i], i == 1 ? 0 : UINT32_MAX, __ATOMIC_RELAXED);
 }
 
 /* ---- the index of the frames ----------------------------------------------------------------- */
 
-struct segment {     /* the index in one region */
-    uint32_t *pages; /* pages[i]: the page of frame before + 1 + i */
-    uint16_t *slots; /* a hash table by page: i + 1; 0: free */
-    uint32_t before;
-};
-
-static uint32_t region_of(uint32_t frame)
-{
-    return (frame - 1 + START_WORDS) / REGION_FRAMES;
-}
-
 /* first: the first region of a view. The region of the frame exists. */
-static struct segment segment_of(const struct db_files *f, uint8_t *first, uint32_t frame)
+static struct wal_segment segment_of(const struct db_files *f, uint8_t *first, uint32_t frame)
 {
-    uint32_t region = region_of(frame);
-    uint32_t *words = (uint32_t *)(void *)(region ? db_shm_region(f, region) : first);
+    uint32_t region = wal_region_of(frame);
 
     ASSERT(frame > 0);
-    ASSERT(words);
-    return (struct segment){.pages = words + (region ? 0 : START_WORDS),
-                            .slots = (uint16_t *)(void *)(words + REGION_FRAMES),
-                            .before = region ? region * REGION_FRAMES - START_WORDS : 0};
-}
-
-static void segment_clear(struct segment s)
-{
-    memset(s.pages, 0, (size_t)((uint8_t *)(s.slots + HASH_SLOTS) - (uint8_t *)s.pages));
-}
-
-/* Returns the slot number `step` of a search. A search ends after HASH_SLOTS steps, because a
- * damaged table may have no free slot. */
-static uint16_t *slot_of(struct segment s, uint32_t page, uint32_t step)
-{
-    return &s.slots[(page * HASH_FACTOR + step) % HASH_SLOTS];
-}
-
-static void segment_add(struct segment s, uint32_t frame, uint32_t page)
-{
-    uint32_t step = 0, count = frame - s.before;
-
-    ASSERT(frame > s.before);
-    ASSERT(count <= REGION_FRAMES);
-    if (count == 1) /* frames of the time before a restart or a rewind */
-        segment_clear(s);
-    while (step < HASH_SLOTS && *slot_of(s, page, step))
-        step++;
-    s.pages[count - 1] = page;
-    __atomic_store_n(slot_of(s, page, step), (uint16_t)count, __ATOMIC_RELEASE);
+    return wal_segment_of(region ? db_shm_region(f, region) : first, region);
 }
 
 /* Returns true if a search of the writer for the page of this frame passes the frame's slot. */
 static bool has_slot(const struct db_files *f, uint32_t frame)
 {
-    const struct segment s = segment_of(f, f->wal.tip, frame);
+    const struct wal_segment s = segment_of(f, f->wal.tip, frame);
     ASSERT(frame <= f->wal.sums.frame_count);
     const uint32_t page = db_page_sums_page(&f->wal.sums, frame);
 
-    for (uint32_t step = 0; step < HASH_SLOTS && *slot_of(s, page, step); step++)
-        if (*slot_of(s, page, step) == frame - s.before)
+    for (uint32_t step = 0; step < WAL_HASH_SLOTS && *wal_slot_of(s, page, step); step++)
+        if (*wal_slot_of(s, page, step) == frame - s.before)
             return true;
     return false;
 }
 
 /* Removes the frames after this one. They were added later, so no search passes their slots. */
-static void segment_truncate(struct segment s, uint32_t frame)
+static void segment_truncate(struct wal_segment s, uint32_t frame)
 {
     uint32_t count = frame - s.before;
 
     ASSERT(frame > s.before);
     if (s.pages + count == (uint32_t *)(void *)s.slots || s.pages[count] == 0)
         return;
-    for (uint32_t slot = 0; slot < HASH_SLOTS; slot++)
+    for (uint32_t slot = 0; slot < WAL_HASH_SLOTS; slot++)
         if (s.slots[slot] > count)
             __atomic_store_n(&s.slots[slot], 0, __ATOMIC_RELAXED);
     memset(s.pages + count, 0, (size_t)((uint8_t *)s.slots - (uint8_t *)(s.pages + count)));
@@ -258,7 +180,7 @@ static uint32_t frame_of(const struct db_files *f, struct db_position at)
 
 static uint32_t page_of(const struct db_files *f, uint8_t *first, uint32_t frame)
 {
-    const struct segment s = segment_of(f, first, frame);
+    const struct wal_segment s = segment_of(f, first, frame);
 
     return s.pages[frame - s.before - 1];
 }
@@ -283,9 +205,9 @@ static uint32_t frame_find(const struct db_files *f, uint32_t last, uint32_t num
     uint32_t found = 0;
 
     while (last > 0 && found == 0) {
-        const struct segment s = segment_of(f, f->wal.tip, last);
-        for (uint32_t step = 0; step < HASH_SLOTS; step++) {
-            const uint32_t i = __atomic_load_n(slot_of(s, number, step), __ATOMIC_ACQUIRE);
+        const struct wal_segment s = segment_of(f, f->wal.tip, last);
+        for (uint32_t step = 0; step < WAL_HASH_SLOTS; step++) {
+            const uint32_t i = __atomic_load_n(wal_slot_of(s, number, step), __ATOMIC_ACQUIRE);
             if (i == 0)
                 break;
             if (s.before + i <= last && s.pages[i - 1] == number)
@@ -351,10 +273,10 @@ int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, 
 static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint8_t *bytes)
 {
     ASSERT(frame > 0);
-    memset(bytes, 0, DB_FRAME_HEADER_BYTES);
+    memset(bytes, 0, WAL_FRAME_HEADER_BYTES);
     put_be32(bytes, number);
     db_files_count_operation(f->operations);
-    int rc = db_files_write(f, DB_SLOT_WAL, bytes, DB_FRAME_BYTES, db_frame_offset(frame));
+    int rc = db_files_write(f, DB_SLOT_WAL, bytes, WAL_FRAME_BYTES, wal_frame_offset(frame));
     db_files_count_operation(f->operations);
     return rc;
 }
@@ -364,7 +286,7 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
     const uint32_t next = f->wal.tip_frames + 1;
 
     ASSERT(f->wal.sums.frame_count == f->wal.tip_frames);
-    int rc = db_shm_region_create(f, region_of(next));
+    int rc = db_shm_region_create(f, wal_region_of(next));
     if (rc)
         return rc;
     rc = frame_write(f, next, number, frame);
@@ -374,7 +296,7 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
     sqlite3_mutex_leave(f->mutex);
     if (rc)
         return rc;
-    segment_add(segment_of(f, f->wal.tip, next), next, number);
+    wal_segment_add(segment_of(f, f->wal.tip, next), next, number);
     tip_write(f, next, f->wal.tip_page_count);
     return 0;
 }
@@ -386,7 +308,7 @@ int db_wal_append(struct db_files *f, uint32_t number, uint8_t *frame, uint32_t 
  * removed. Damage changes only one of them. */
 static bool is_rolled_back(const struct db_files *f, uint32_t frame, uint32_t number)
 {
-    if (!db_shm_region(f, region_of(frame)))
+    if (!db_shm_region(f, wal_region_of(frame)))
         return true; /* SQLite has failed to add it */
     if (start_of(f->wal.tip)->copied != 0)
         return false;
@@ -410,7 +332,7 @@ int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offse
 {
     struct db_files *f = file->files;
     const struct db_file *conn = file->main;
-    const uint32_t frame = file == conn ? 0 : db_frame_at(offset);
+    const uint32_t frame = file == conn ? 0 : wal_frame_at(offset);
     const uint32_t number =
         frame ? db_exec_context()->fetched_page : (uint32_t)(offset / DB_PAGE_BYTES) + 1;
 
@@ -428,11 +350,11 @@ static void frames_forget(struct db_files *f, uint32_t frame)
 {
     ASSERT(frame > 0);
     db_page_sums_truncate(&f->wal.sums, frame - 1);
-    if (!db_shm_region(f, region_of(frame)))
+    if (!db_shm_region(f, wal_region_of(frame)))
         return;
-    const struct segment s = segment_of(f, f->wal.tip, frame);
+    const struct wal_segment s = segment_of(f, f->wal.tip, frame);
     if (frame - 1 == s.before)
-        segment_clear(s);
+        wal_segment_clear(s);
     else
         segment_truncate(s, frame - 1);
 }
@@ -444,7 +366,7 @@ static int overwrite_check(const struct db_files *f, uint32_t frame)
 {
     int rc = db_wal_index_check(f, true, frame, frame);
 
-    for (uint32_t bit = REGION_FRAMES; rc == 0 && bit <= UINT16_MAX && bit < frame; bit *= 2)
+    for (uint32_t bit = WAL_REGION_FRAMES; rc == 0 && bit <= UINT16_MAX && bit < frame; bit *= 2)
         if (!has_slot(f, frame - bit))
             rc = index_damaged(f, "a hash table");
     return rc;
@@ -455,10 +377,10 @@ static int overwrite_check(const struct db_files *f, uint32_t frame)
 int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset)
 {
     struct db_wal *w = &f->wal;
-    const uint32_t frame = db_frame_at(offset);
+    const uint32_t frame = wal_frame_at(offset);
     const bool appends = frame == w->next_frame;
 
-    ASSERT(len == DB_FRAME_HEADER_BYTES || len == DB_PAGE_BYTES);
+    ASSERT(len == WAL_FRAME_HEADER_BYTES || len == DB_PAGE_BYTES);
     w->next_frame = 0;
     if (frame <= w->tip_frames || frame > w->sums.frame_count + 1)
         return index_damaged(f, "the writer's header");
@@ -467,8 +389,8 @@ int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint
         rc = db_files_write(f, DB_SLOT_WAL, src, len, offset);
     if (rc)
         return rc;
-    if (len == DB_FRAME_HEADER_BYTES) {
-        ASSERT(offset == db_frame_offset(frame));
+    if (len == WAL_FRAME_HEADER_BYTES) {
+        ASSERT(offset == wal_frame_offset(frame));
         w->next_frame = frame;
         w->next_page = get_be32(src);
         return 0;
@@ -490,8 +412,8 @@ int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint
  * index, which are not verified. The rewind makes it empty the cache. */
 static void writer_transaction_ended(struct db_files *f)
 {
-    const struct index_header *both = start_of(f->wal.tip)->header;
-    const struct index_header *h = header_is_valid(&both[0]) ? &both[0] : &both[1];
+    const struct wal_index_header *both = start_of(f->wal.tip)->header;
+    const struct wal_index_header *h = header_is_valid(&both[0]) ? &both[0] : &both[1];
 
     if (header_is_valid(h)) {
         f->wal.tip_frames = h->frames;
@@ -532,7 +454,7 @@ int db_wal_reader_lock(struct db_file *reader, int offset, int flags)
         return 0;
     ASSERT(!reader->pin.files);
     sqlite3_mutex_enter(f->mutex);
-    const struct index_header h = header_load(f->wal.readers, 0);
+    const struct wal_index_header h = header_load(f->wal.readers, 0);
     const bool valid = header_is_valid(&h);
     if (valid)
         db_pin_begin_at(&reader->pin, f,
@@ -580,8 +502,8 @@ void db_wal_publish(struct db_files *f, struct db_position to)
         return; /* readers keep their caches */
     for (uint32_t frame = from + 1; frame <= last; frame++) {
         uint32_t number = db_wal_page_of(f, frame);
-        if (region_of(frame) == 0)
-            segment_add(segment_of(f, f->shm[0], frame), frame, number);
+        if (wal_region_of(frame) == 0)
+            wal_segment_add(segment_of(f, f->shm[0], frame), frame, number);
         db_dirty_note(&f->dirty, number <= to.page_count ? number : 0);
     }
     published_write(f, last, to.page_count);
@@ -594,10 +516,10 @@ void db_wal_publish(struct db_files *f, struct db_position to)
  * SQLite does (walformat.html §3.2). A later reader gets at least that state. */
 static bool other_readers_are_after(struct db_files *f, uint32_t frame)
 {
-    struct index_start *s = start_of(f->shm[0]);
+    struct wal_index_start *s = start_of(f->shm[0]);
     bool after = true;
 
-    for (unsigned i = READ_MARKS; i-- > 0;) {
+    for (unsigned i = WAL_READ_MARKS; i-- > 0;) {
         if (i > 0 && __atomic_load_n(&s->read_mark[i], __ATOMIC_RELAXED) >= frame)
             continue;
         if (!db_shared_lock(f, i, 1)) {
@@ -662,10 +584,10 @@ static void views_restart(struct db_files *f, uint32_t dropped, uint32_t count)
     f->wal.dropped += dropped;
     db_page_sums_drop(&f->wal.sums, dropped);
     for (uint32_t frame = 1; frame <= count; frame++)
-        segment_add(segment_of(f, f->wal.tip, frame), frame,
-                    db_page_sums_page(&f->wal.sums, frame));
+        wal_segment_add(segment_of(f, f->wal.tip, frame), frame,
+                        db_page_sums_page(&f->wal.sums, frame));
     tip_write(f, count, f->wal.tip_page_count);
-    f->wal_end = db_frame_offset(count + 1);
+    f->wal_end = wal_frame_offset(count + 1);
     if (f->stores[DB_SLOT_WAL].sparse)
         db_sparse_truncate(&f->stores[DB_SLOT_WAL], f->wal_end);
 }
@@ -673,7 +595,7 @@ static void views_restart(struct db_files *f, uint32_t dropped, uint32_t count)
 /* The frames after `dropped` move to the start. They do not overlap their new places. */
 static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
 {
-    uint8_t bytes[DB_FRAME_BYTES];
+    uint8_t bytes[WAL_FRAME_BYTES];
 
     ASSERT(dropped > 0);
     ASSERT(count <= dropped);
@@ -682,7 +604,7 @@ static int frames_move(struct db_files *f, uint32_t dropped, uint32_t count)
     for (uint32_t i = 1; rc == 0 && i <= count; i++) {
         const struct db_position at = {.frames = f->wal.dropped + dropped + i};
         const uint32_t number = db_wal_page_of(f, dropped + i);
-        rc = db_wal_read(f, at, number, bytes + DB_FRAME_HEADER_BYTES, NULL);
+        rc = db_wal_read(f, at, number, bytes + WAL_FRAME_HEADER_BYTES, NULL);
         rc = rc ? rc : frame_write(f, i, number, bytes);
     }
     sqlite3_mutex_enter(f->mutex);
@@ -702,10 +624,10 @@ int db_wal_drop_copied(struct db_files *f, bool *done)
     ASSERT(copied <= published);
     *done = published == 0;
     if (*done || copied != published || unpublished > published ||
-        !db_shared_lock(f, 1, READ_MARKS - 1))
+        !db_shared_lock(f, 1, WAL_READ_MARKS - 1))
         return 0;
     int rc = frames_move(f, published, unpublished);
-    db_shared_unlock(f, 1, READ_MARKS - 1);
+    db_shared_unlock(f, 1, WAL_READ_MARKS - 1);
     *done = rc == 0;
     return rc;
 }
@@ -730,8 +652,8 @@ int db_wal_open(struct db_files *f, uint32_t page_count)
 int db_wal_init(struct db_files *f)
 {
     ASSERT(!f->wal.tip);
-    f->wal = (struct db_wal){.tip = mem_zalloc(DB_SHM_REGION_BYTES),
-                             .readers = mem_zalloc(sizeof(struct index_start)),
+    f->wal = (struct db_wal){.tip = mem_zalloc(WAL_REGION_BYTES),
+                             .readers = mem_zalloc(sizeof(struct wal_index_start)),
                              .room.dir = ""};
     list_init(&f->wal.pins);
     list_init(&f->wal.leases.by_use);

@@ -57,7 +57,7 @@ static int gaps_fill(struct db_files *f, struct db_position base, const struct d
                      bool *appended)
 {
     uint32_t page_count = db_wal_tip(f).page_count, i = c->count;
-    uint8_t frame[DB_FRAME_BYTES];
+    uint8_t frame[WAL_FRAME_BYTES];
     int rc = 0;
 
     *appended = false;

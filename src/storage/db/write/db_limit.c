@@ -17,7 +17,7 @@ static uint64_t memory_max(struct db *d)
 
 uint64_t db_limit_wal_end(const struct db *d)
 {
-    return db_frame_offset((uint32_t)(db_wal_tip(&d->files).frames - d->files.wal.dropped) + 1);
+    return wal_frame_offset((uint32_t)(db_wal_tip(&d->files).frames - d->files.wal.dropped) + 1);
 }
 
 void db_limit_wal_release(struct db *d)

@@ -68,7 +68,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
                        uint32_t page_count, struct changes *c, struct err_text *why)
 {
     static const uint8_t zeros[DB_PAGE_BYTES];
-    uint8_t old[DB_PAGE_BYTES], frame[DB_FRAME_BYTES], *now = frame + DB_FRAME_HEADER_BYTES;
+    uint8_t old[DB_PAGE_BYTES], frame[WAL_FRAME_BYTES], *now = frame + WAL_FRAME_HEADER_BYTES;
     const bool from_base = p->file == WIRE_PAGE_FROM_BASE;
 
     if (p->number == DB_LOCK_PAGE || (from_base && p->number > base.page_count))
@@ -111,7 +111,7 @@ static int pages_append(struct db *d, const struct wire_pages_request *q, struct
     for (struct wire_page p; rc == 0 && wire_delta_next_page(&rest, &p);) {
         has_header |= p.number == 1;
         count += p.number <= base.page_count;
-        rc = memory_bytes && count * DB_FRAME_BYTES > memory_bytes
+        rc = memory_bytes && count * WAL_FRAME_BYTES > memory_bytes
                  ? ERR_TOO_BIG
                  : page_append(d, base, &p, q->page_count, c, why);
     }
