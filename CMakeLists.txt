@@ -157,6 +157,7 @@ rq_module(daemon DEPS rq_backup rq_history rq_cluster rq_capture rq_monitor rq_e
 rq_module(process DIR src/cmd/rqlited DEPS rq_daemon rq_env_uv rq_platform)
 rq_module(remote DIR src/librqlite/remote DEPS rq_wire rq_util)
 rq_module(remote_link DIR src/librqlite/link DEPS rq_remote rq_http rq_util PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS})
+rq_module(mount DIR src/librqlite/mount DEPS rq_remote rq_env rq_wire rq_util)
 rq_module(vfs DIR src/librqlite DEPS rq_remote_link rq_sqlite)
 rq_module(shell_text DIR src/cmd/rqlite/text DEPS rq_http rq_json rq_sql rq_util rq_sqlite)
 rq_module(shell DIR src/cmd/rqlite DEPS rq_shell_text rq_fetch rq_remote_link rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)

@@ -1,0 +1,273 @@
+/* mount.c — the replicas of a mount, and their open files. */
+#include "mount_int.h"
+
+enum { REPLICAS_MAX = 1024, POLL_MS = 100 };
+
+struct mount *mount_create(const struct mount_config *config)
+{
+    struct mount *m = mem_zalloc(sizeof(*m));
+
+    ASSERT(config->checkpoint_frames > 0);
+    if (!m)
+        return NULL;
+    m->config = *config;
+    list_init(&m->replicas);
+    list_init(&m->files);
+    return m;
+}
+
+void mount_stop(struct mount *m)
+{
+    mount_enter(m);
+    m->stopping = true;
+    mount_wake(m, m);
+    for (struct list *l = m->replicas.next; l != &m->replicas; l = l->next)
+        mount_wake(m, LIST_ENTRY(l, struct replica, link));
+    mount_leave(m);
+}
+
+void mount_destroy(struct mount *m)
+{
+    mount_enter(m);
+    m->stopping = m->ending = true;
+    while (!list_empty(&m->replicas))
+        (void)mount_wait(m, m, mount_time(m, POLL_MS));
+    mount_leave(m);
+    while (!list_empty(&m->files))
+        mount_close(LIST_ENTRY(m->files.next, struct mount_file, link));
+    mem_free(m);
+}
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
+static struct replica *replica_find(const struct mount *m, const char *name)
+{
+    for (struct list *l = m->replicas.next; l != &m->replicas; l = l->next)
+        if (strcmp(LIST_ENTRY(l, struct replica, link)->name, name) == 0)
+            return LIST_ENTRY(l, struct replica, link);
+    return NULL;
+}
+
+static struct replica *replica_find_open(const struct mount *m, const char *name)
+{
+    struct replica *r = replica_find(m, name);
+
+    return r && r->phase == REPLICA_OPEN ? r : NULL;
+}
+
+static struct replica *replica_create(struct mount *m, const char *name)
+{
+    struct replica *r = mem_zalloc(sizeof(*r));
+
+    if (!r)
+        return NULL;
+    r->mount = m;
+    r->references = 1;
+    list_init(&r->owners);
+    if (!(r->name = mem_strdup(name)) ||
+        m->config.host.spawn(m->config.host.ctx, replica_follow, r)) {
+        replica_release(r);
+        return NULL;
+    }
+    list_push_back(&m->replicas, &r->link);
+    return r;
+}
+
+/* Closes the oldest unused replicas early. Returns false if programs use all of them. */
+static bool room_make(struct mount *m)
+{
+    unsigned count = 0;
+
+    for (struct list *l = m->replicas.next; l != &m->replicas && count < REPLICAS_MAX / 8;
+         l = l->next) {
+        struct replica *r = LIST_ENTRY(l, struct replica, link);
+        r->phase = r->users == 0 && r->phase == REPLICA_OPEN ? REPLICA_CLOSING : r->phase;
+        count += r->phase == REPLICA_CLOSING;
+    }
+    if (count == 0)
+        env_warn(m->config.env, "mount", "at most %d databases can be open at once", REPLICAS_MAX);
+    return count > 0;
+}
+
+static void file_attach(struct mount_file *f, struct replica *r)
+{
+    f->replica = r;
+    r->references++;
+    r->users += !f->for_cache;
+    r->journal_users += f->kind == MOUNT_JOURNAL;
+    list_push_back(&r->mount->files, &f->link);
+}
+
+static void file_free(struct mount_file *f)
+{
+    struct replica *r = f->replica;
+
+    if (r) {
+        if (r->transaction.file_of[f->kind] == f) {
+            r->transaction.file_of[f->kind] = NULL;
+            r->transaction.journal_is_closed |= f->kind == MOUNT_JOURNAL;
+        }
+        r->users -= !f->for_cache;
+        r->journal_users -= f->kind == MOUNT_JOURNAL;
+        r->used_ns = f->for_cache ? r->used_ns : mount_time(r->mount, 0);
+        list_remove(&f->link);
+        replica_release(r);
+    }
+    mem_free(f);
+}
+
+/* Returns ERR_BUSY while the replica closes or opens. */
+static int open_attempt(struct mount *m, const char *name, struct mount_file *f)
+{
+    struct replica *r = f->replica ? f->replica : replica_find(m, name);
+
+    if (f->for_cache ? !r || r->phase != REPLICA_OPEN : m->stopping)
+        return ERR_CANCELED;
+    if (!r && list_length(&m->replicas) >= REPLICAS_MAX)
+        return room_make(m) ? ERR_BUSY : ERR_OPEN_FILES;
+    if (!r && !(r = replica_create(m, name)))
+        return ERR_NOMEM;
+    if (!f->replica && r->phase != REPLICA_CLOSING)
+        file_attach(f, r);
+    if (!f->replica || r->phase == REPLICA_OPENING)
+        return ERR_BUSY;
+    return r->phase == REPLICA_OPEN ? 0 : r->refusal ? r->refusal : ERR_CANCELED;
+}
+
+int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsigned flags,
+               bool (*continues)(void *argument), void *argument, struct mount_file **out)
+{
+    struct mount_file *f = mem_alloc(sizeof(*f));
+    int rc;
+
+    if (!f)
+        return ERR_NOMEM;
+    *f = (struct mount_file){.kind = kind, .for_cache = flags & MOUNT_OPEN_CACHE};
+    mount_enter(m);
+    while ((rc = open_attempt(m, database, f)) == ERR_BUSY && (!continues || continues(argument)))
+        (void)mount_wait(m, m, mount_time(m, POLL_MS));
+    if (rc == 0) {
+        f->keeps_cache = kind == MOUNT_SHM || (kind == MOUNT_MAIN && f->replica->cache.is_known);
+        f->replica->transaction.wal_is_removed &= kind != MOUNT_WAL;
+    } else {
+        file_free(f);
+    }
+    mount_leave(m);
+    *out = rc ? NULL : f;
+    return rc == ERR_BUSY ? ERR_CANCELED : rc;
+}
+
+bool mount_keeps_cache(const struct mount_file *f)
+{
+    return f->keeps_cache;
+}
+
+void mount_close(struct mount_file *f)
+{
+    const struct mount *m = f->replica->mount;
+
+    mount_enter(m);
+    file_free(f);
+    mount_leave(m);
+}
+
+/* ---- sizes and reads ------------------------------------------------------------------------- */
+
+static uint64_t size_of(const struct replica *r, enum mount_kind kind)
+{
+    const uint32_t staged = r->transaction.last_page;
+
+    if (kind == MOUNT_MAIN)
+        return (uint64_t)(staged > r->cache.page_count ? staged : r->cache.page_count) * PAGE;
+    return kind == MOUNT_WAL   ? r->wal.bytes
+           : kind == MOUNT_SHM ? SHM_REGIONS * WAL_REGION_BYTES
+                               : r->transaction.journal_bytes;
+}
+
+int mount_size(struct mount *m, const char *database, enum mount_kind kind, uint64_t *bytes)
+{
+    mount_enter(m);
+    const struct replica *r = replica_find_open(m, database);
+    const bool exists =
+        kind == MOUNT_WAL
+            ? r && !r->uses_journal && !r->transaction.wal_is_removed
+            : kind != MOUNT_JOURNAL || (r && (r->journal_users || r->transaction.journal_bytes));
+
+    *bytes = r                    ? size_of(r, kind)
+             : kind == MOUNT_MAIN ? replica_stored_bytes(m, database)
+                                  : SHM_REGIONS * WAL_REGION_BYTES;
+    mount_leave(m);
+    *bytes = !exists ? 0 : kind == MOUNT_MAIN && *bytes < PAGE ? PAGE : *bytes;
+    return exists ? 0 : ERR_NOT_FOUND;
+}
+
+int mount_remove(struct mount *m, const char *database, enum mount_kind kind)
+{
+    mount_enter(m);
+    struct replica *r = replica_find_open(m, database);
+    int rc = r ? replica_remove(r, kind) : ERR_PERMISSION;
+
+    if (!r)
+        env_warn(m->config.env, "mount",
+                 "%s: its files cannot be removed; the rqlite shell can drop a database", database);
+    mount_leave(m);
+    return rc;
+}
+
+static void shm_read(const struct replica *r, uint8_t *dst, size_t len, uint64_t offset)
+{
+    memset(dst, 0, len);
+    for (size_t done = 0, part; done < len; done += part) {
+        const uint8_t *region = r->wal.shm[(offset + done) / WAL_REGION_BYTES];
+        const size_t at = (size_t)((offset + done) % WAL_REGION_BYTES);
+        part = len - done < WAL_REGION_BYTES - at ? len - done : WAL_REGION_BYTES - at;
+        if (region)
+            memcpy(dst + done, region + at, part);
+    }
+}
+
+/* A transaction with a journal reads its own pages from MAIN. */
+static int staged_read(struct replica *r, uint8_t *dst, size_t len, uint64_t offset)
+{
+    uint8_t page[PAGE];
+    int rc = 0;
+
+    for (size_t done = 0, part; rc == 0 && done < len; done += part) {
+        const size_t at = (size_t)((offset + done) % PAGE);
+        part = len - done < PAGE - at ? len - done : PAGE - at;
+        rc = page_read(r, (uint32_t)((offset + done) / PAGE) + 1, true, page);
+        memcpy(dst + done, page + at, part);
+    }
+    return rc;
+}
+
+/* The kernel's read-ahead can outlast the transaction, and then its frames may be used again. */
+static int main_read(struct replica *r, uint8_t *dst, size_t len, uint64_t offset)
+{
+    while (r->transaction.last_page) {
+        const uint32_t generation = r->wal.generation;
+        int rc = staged_read(r, dst, len, offset);
+        if (r->transaction.last_page && r->wal.tail > 0 && generation == r->wal.generation)
+            return rc;
+    }
+    return r->cache.is_unreadable ? ERR_IO : replica_read(r, MOUNT_MAIN, dst, len, offset);
+}
+
+int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
+{
+    struct replica *r = f->replica;
+    int rc = 0;
+
+    mount_enter(r->mount);
+    const uint64_t size = size_of(r, f->kind), left = offset < size ? size - offset : 0;
+    *got = len < left ? len : (size_t)left;
+    if (f->kind == MOUNT_SHM)
+        shm_read(r, dst, *got, offset);
+    else if (r->phase != REPLICA_OPEN)
+        rc = ERR_IO;
+    else if (*got > 0)
+        rc = f->kind == MOUNT_MAIN ? main_read(r, dst, *got, offset)
+                                   : replica_read(r, f->kind, dst, *got, offset);
+    mount_leave(r->mount);
+    return rc;
+}

@@ -1,0 +1,114 @@
+/* mount_follow.c — the life of a replica: one thread opens it, follows the commits of other clients,
+ * and closes it when no program has used it for some time. */
+#include "mount_int.h"
+
+enum {
+    FIRST_CONTACT_MS = 2000, /* then a stored replica is used as it is */
+    RETRY_MS = 200,
+    READERS_MS = 100,
+    /* The reply to each LOCK also updates the replica. So while programs commit this often, it is
+     * not followed, at most for the longer time. */
+    WRITING_MS = 2,
+    WRITING_MAX_MS = 20,
+};
+
+static bool is_refusal(int rc)
+{
+    return rc == ERR_DENIED || rc == ERR_NO_DATABASE;
+}
+
+static int replica_open(struct replica *r, struct replica_link *link)
+{
+    int rc = replica_load(r);
+
+    rc = rc ? rc : link_open(r, link);
+    rc = rc ? rc : link_open(r, &r->writer.link);
+    if (rc)
+        return rc;
+    const uint64_t end_ns = mount_time(r->mount, FIRST_CONTACT_MS);
+    rc = replica_update(r, link, WIRE_PAGES_SYNC, r->is_complete ? &end_ns : NULL);
+    if (!r->is_complete || is_refusal(rc))
+        return rc == ERR_BUSY ? ERR_CANCELED : rc;
+    if (rc)
+        (void)replica_fail(r, rc, "programs read the stored replica until the cluster answers");
+    r->busy = true;
+    rc = wal_copy(r, r->wal.committed);
+    if (rc == 0)
+        wal_reset(r);
+    r->cache.first = r->cache.last = 0; /* the first open(2) drops the cache */
+    r->wal.index_is_old = true;
+    replica_mark_published(r);
+    replica_give(r);
+    return rc;
+}
+
+/* The WAL can restart only if all readers have its last frame. With overlapping readers that needs
+ * a pause in the updates. Returns true if the next frame can be the first one. */
+static bool readers_await(struct replica *r)
+{
+    const uint64_t end_ns = mount_time(r->mount, READERS_MS);
+
+    do {
+        replica_checkpoint(r);
+        if (r->wal.copied == r->wal.committed && !(r->held & LOCK_READ_WAL))
+            return true;
+    } while (r->wal.committed >= r->mount->config.checkpoint_frames &&
+             mount_wait(r->mount, r, end_ns));
+    return false;
+}
+
+static void changes_follow(struct replica *r, const struct replica_link *link)
+{
+    const struct mount *m = r->mount;
+    const uint32_t frames = m->config.checkpoint_frames;
+    uint32_t pause_at = 0;
+    int rc = 0;
+
+    while (replica_is_needed(r)) {
+        const uint64_t end_ns = mount_time(m, WRITING_MAX_MS);
+        while (mount_time(m, 0) < end_ns &&
+               mount_wait(m, link, r->writer.committed_ns + WRITING_MS * ENV_MS_NS))
+            continue;
+        rc = replica_update(r, link, rc ? WIRE_PAGES_SYNC : WIRE_PAGES_WAIT, NULL);
+        if (rc == 0 || is_refusal(rc))
+            r->refusal = rc;
+        if (rc && rc != ERR_BUSY && replica_is_needed(r))
+            (void)mount_wait(m, link, mount_time(m, RETRY_MS));
+        if (r->wal.committed < frames || r->uses_journal)
+            pause_at = 0;
+        else if (r->wal.committed < 2 * frames || r->wal.committed < pause_at)
+            replica_checkpoint(r);
+        else
+            pause_at = readers_await(r) ? 0 : r->wal.committed + frames;
+    }
+}
+
+void replica_follow(void *replica)
+{
+    struct replica *r = replica;
+    struct mount *m = r->mount;
+    struct replica_link link = {0};
+
+    mount_enter(m);
+    r->refusal = replica_open(r, &link);
+    mount_wake(m, m);
+    if (r->refusal == 0) {
+        r->phase = REPLICA_OPEN;
+        changes_follow(r, &link);
+    }
+    r->phase = REPLICA_CLOSING;
+    mount_wake(m, &r->writer);
+    while (r->writer.has_thread || !replica_take(r, 0))
+        (void)mount_wait(m, r, mount_time(m, RETRY_MS));
+    link_close(r, &link);
+    link_close(r, &r->writer.link);
+    mount_leave(m);
+    m->config.host.cache_close(m->config.host.ctx, r->name);
+    mount_enter(m);
+    replica_save(r);
+    list_remove(&r->link);
+    replica_release(r);
+    mount_wake(m, m);
+    /* mount_destroy may free m as soon as the mutex is free. */
+    mount_leave(m);
+}

@@ -1,0 +1,52 @@
+/* mount_frames.c — the parser of mount_frames.h. */
+#include "mount_frames.h"
+
+#include <rq/util/endian.h>
+
+void mount_frames_rewind(struct mount_frames *p, uint32_t committed)
+{
+    *p = (struct mount_frames){.order = p->order, .committed = committed, .tail = committed};
+}
+
+static enum mount_frames_result part_written(struct mount_frames *p, bool is_header,
+                                             const struct mount_frame *f)
+{
+    if (f->frame <= p->committed)
+        return is_header && p->order && !p->begun ? FRAMES_HEADER_AGAIN : FRAMES_REFUSED;
+    if (p->order == FRAMES_ORDER_UNKNOWN)
+        p->order = is_header ? FRAMES_HEADER_FIRST : FRAMES_PAGE_FIRST;
+    const bool is_first = is_header == (p->order == FRAMES_HEADER_FIRST);
+
+    if (!is_first && p->begun == f->frame) {
+        p->begun = 0;
+        p->tail = f->frame;
+        p->committed = f->page_count ? f->frame : p->committed;
+        return f->page ? FRAMES_COMPLETE : FRAMES_REFUSED;
+    }
+    /* Only the page of an existing frame may stay without its other part. */
+    if (p->begun > p->tail || (p->begun && p->order == FRAMES_HEADER_FIRST))
+        return FRAMES_REFUSED;
+    p->begun = is_first ? f->frame : 0;
+    return is_first || (!is_header && f->frame <= p->tail) ? FRAMES_NOTHING : FRAMES_REFUSED;
+}
+
+enum mount_frames_result mount_frames_write(struct mount_frames *p, struct slice bytes,
+                                            uint64_t offset, struct mount_frame *out)
+{
+    if (offset < WAL_HEADER_BYTES || offset >= wal_frame_offset(p->tail + 2) || bytes.len == 0)
+        return FRAMES_REFUSED;
+    const uint32_t frame = wal_frame_at(offset);
+    const size_t at = (size_t)(offset - wal_frame_offset(frame));
+    const bool is_header = at < WAL_FRAME_HEADER_BYTES;
+    const size_t left = (is_header ? WAL_FRAME_HEADER_BYTES : WAL_FRAME_BYTES) - at;
+
+    /* SQLite divides a part only in the frames that fill a sector after a commit. */
+    if (bytes.len > left || (bytes.len < left && frame <= p->tail) ||
+        p->continues_at != (at == 0 || at == WAL_FRAME_HEADER_BYTES ? 0 : offset))
+        return FRAMES_REFUSED;
+    if (is_header)
+        memcpy(p->header + at, bytes.data, bytes.len);
+    p->continues_at = bytes.len < left ? offset + bytes.len : 0;
+    *out = (struct mount_frame){frame, get_be32(p->header), get_be32(p->header + 4)};
+    return p->continues_at ? FRAMES_NOTHING : part_written(p, is_header, out);
+}

@@ -1,0 +1,249 @@
+/* mount_int.h — the replica of one database (docs/internals/mount.md).
+ *
+ *   WAL   | also in the main file | visible to programs | on a quorum | staged |
+ *                                 ▲ copied              ▲ published   ▲ committed
+ *
+ * Frames are staged by the program that has the write lock, or by a transfer from the cluster.
+ *
+ * All functions are called with the mutex. They release it for the disk, the network and the cache,
+ * so a thread that changes files, pages or frames first sets `busy`. */
+#ifndef RQ_MOUNT_INT_H
+#define RQ_MOUNT_INT_H
+
+#include "mount_frames.h"
+
+#include <rq/mount.h>
+#include <rq/util/assert.h>
+#include <rq/util/endian.h>
+#include <rq/util/list.h>
+#include <rq/util/mem.h>
+#include <rq/wire/sqlite_file.h>
+
+enum {
+    PAGE = WIRE_PAGE_BYTES,
+    SHM_REGIONS = 8192, /* for a WAL of 128 GB */
+    /* SQLite holds a mutex of its process during a lock, so it must not wait for long. */
+    LOCK_PATIENCE_MS = 250,
+};
+
+enum { /* SQLite's locks: the bytes 120 to 128 of SHM, and three ranges of MAIN */
+       LOCK_WRITE = 1 << 0,
+       LOCK_CHECKPOINT = 1 << 1,
+       LOCK_RECOVER = 1 << 2,
+       LOCK_READ_MAIN = 1 << 3,  /* of readers that ignore the WAL */
+       LOCK_READ_WAL = 0xF << 4, /* of the others */
+       LOCK_READ = LOCK_READ_MAIN | LOCK_READ_WAL,
+       LOCK_INDEX_IN_USE = 1 << 8,
+       LOCK_PENDING = 1 << 9,
+       LOCK_RESERVED = 1 << 10,
+       LOCK_FILE = 1 << 11, /* SHARED or EXCLUSIVE */
+};
+
+struct lock_owner {
+    struct list link;
+    uint64_t id;
+    unsigned held, exclusive;
+    uint32_t frames[WAL_READ_MARKS]; /* each reader with that lock sees at least so many */
+    uint32_t generation;             /* of the WAL at its last read lock */
+    bool has_written;                /* since it last had no read lock */
+};
+
+struct replica_page {
+    uint32_t crc, frame;         /* as committed; frame 0: only the main file has it */
+    uint32_t staged_crc, staged; /* frame 0: it is not staged */
+    bool cache_is_old;
+};
+
+struct replica_wal {
+    uint32_t copied, published, committed, tail;
+    uint32_t *page_of, cap; /* by frame */
+    uint32_t generation;    /* counts publications */
+    uint64_t committed_ns;
+    uint64_t bytes;            /* as programs see it */
+    uint32_t salt[2], sum[2];  /* of wal_chain_load, and of the frames that a transfer stages */
+    bool index_is_old;         /* no read may begin until it is stored again */
+    uint8_t *shm[SHM_REGIONS]; /* what the kernel has written back; NULL: zeros */
+};
+
+struct replica_cache {    /* the main file as programs see it */
+    uint32_t page_count;  /* its size */
+    uint32_t first, last; /* contain all pages with cache_is_old; 0: none */
+    bool is_torn;         /* no SHARED lock until those are stored */
+    bool is_known;        /* it has nothing of an earlier replica */
+    bool is_unreadable;   /* a commit with a journal could not be copied */
+};
+
+/* Of the program that may write. Zeroed when it has released its locks. */
+struct replica_transaction {
+    struct mount_frames frames;
+    const struct mount_file *file_of[MOUNT_JOURNAL + 1]; /* others must not write */
+    uint64_t journal_bytes;
+    uint32_t last_page; /* staged with a journal */
+    bool journal_is_closed, wal_is_removed, may_restart;
+};
+
+struct replica_link {
+    struct mount_link *link;
+    struct remote *remote;
+};
+
+struct replica_writer { /* the cluster's write lock */
+    struct replica_link link;
+    bool link_in_use, has_thread, wanted, held;
+    uint32_t waiters, failures;
+    uint64_t wanted_ns, wanted_until_ns;
+    uint64_t confirm_ns;    /* a program needs confirmed_ns to reach this */
+    uint64_t kept_until_ns; /* if no program uses it */
+    uint64_t committed_ns;
+};
+
+struct replica {
+    struct list link;
+    struct mount *mount;
+    char *name;
+    enum { REPLICA_OPENING, REPLICA_OPEN, REPLICA_CLOSING } phase;
+    int refusal; /* why it cannot be used */
+    uint32_t references, users, journal_users;
+    uint64_t used_ns;
+    bool busy;
+    struct env_log_limit log_limit;
+
+    struct env_file *files[MOUNT_JOURNAL + 1]; /* none for SHM */
+    bool is_complete;                          /* it has the pages of `version` */
+    bool is_suspect;                           /* compare all of them with the cluster */
+    struct wire_version version;
+    /* The committed and the published frames have all writes that were acknowledged before. */
+    uint64_t confirmed_ns, fresh_ns;
+    struct replica_page *pages; /* by number */
+    uint32_t page_cap;
+    /* The first page as the cluster has it, and how that of the programs differs. */
+    uint8_t first[PAGE];
+    bool uses_journal;
+    uint32_t change_counter, cookie_shift;
+
+    struct replica_wal wal;
+    struct replica_cache cache;
+    struct replica_transaction transaction;
+    struct replica_writer writer;
+    struct list owners;
+    unsigned held, exclusive; /* by any of them */
+};
+
+struct mount_file {
+    struct list link;
+    struct replica *replica;
+    enum mount_kind kind;
+    bool for_cache, keeps_cache;
+};
+
+struct mount {
+    struct mount_config config;
+    struct list replicas, files;
+    bool stopping, ending;
+};
+
+static inline void mount_enter(const struct mount *m)
+{
+    m->config.host.lock(m->config.host.ctx);
+}
+static inline void mount_leave(const struct mount *m)
+{
+    m->config.host.unlock(m->config.host.ctx);
+}
+static inline void mount_wake(const struct mount *m, const void *channel)
+{
+    m->config.host.wake(m->config.host.ctx, channel);
+}
+/* Returns the time so many milliseconds from now. */
+static inline uint64_t mount_time(const struct mount *m, uint64_t ms)
+{
+    return env_now_ns(m->config.env) + ms * ENV_MS_NS;
+}
+/* Waits once. Returns false at once if end_ns has passed. */
+static inline bool mount_wait(const struct mount *m, const void *channel, uint64_t end_ns)
+{
+    const uint64_t now_ns = mount_time(m, 0);
+
+    if (now_ns < end_ns)
+        m->config.host.wait(m->config.host.ctx, channel, end_ns - now_ns);
+    return now_ns < end_ns;
+}
+
+static inline bool program_may_write(const struct replica *r)
+{
+    return r->exclusive & (LOCK_WRITE | LOCK_RESERVED | LOCK_FILE);
+}
+static inline bool replica_is_published(const struct replica *r)
+{
+    return r->wal.published == r->wal.committed && !r->wal.index_is_old && !r->cache.is_torn;
+}
+
+/* mount_pages.c */
+/* Logs the reason, and returns rc. */
+int replica_fail(struct replica *r, int rc, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void replica_release(struct replica *r);               /* one reference */
+bool replica_take(struct replica *r, uint64_t end_ns); /* sets `busy`; false: not in time */
+void replica_give(struct replica *r);
+/* Bytes beyond the end of the file are zeros. */
+int replica_read(struct replica *r, enum mount_kind kind, void *dst, size_t len, uint64_t offset);
+int replica_write(struct replica *r, enum mount_kind kind, struct slice bytes, uint64_t offset);
+int replica_truncate(struct replica *r, enum mount_kind kind, uint64_t bytes);
+int pages_reserve(struct replica *r, uint32_t page_count);
+int page_read(struct replica *r, uint32_t number, bool staged, uint8_t *page);
+int page_write(struct replica *r, uint32_t number, const uint8_t *page); /* to the main file */
+void page_cache_outdate(struct replica *r, uint32_t number);
+/* Translate the first page in place. */
+void header_for_programs(struct replica *r, uint8_t *page, uint32_t page_count);
+void header_for_cluster(const struct replica *r, uint8_t *page);
+/* A list of page numbers is an array of uint32_t in a struct buf. This adds those after `from`,
+ * sorts it, and keeps each page of a file with page_count pages once. */
+int numbers_complete(struct buf *list, uint32_t from, uint32_t page_count);
+static inline uint32_t numbers_at(const struct buf *list, size_t at)
+{
+    return ((const uint32_t *)(const void *)list->data)[at];
+}
+int frame_note(struct replica *r, uint32_t frame, uint32_t number); /* as the last one */
+/* Returns the checksum of the database if these staged pages were committed. */
+uint64_t staged_sum(const struct replica *r, const struct buf *numbers, uint32_t page_count);
+void staged_accept(struct replica *r, const struct buf *numbers, const struct wire_version *v);
+void staged_discard(struct replica *r);
+
+/* mount_publish.c. The caller has set `busy`, except for replica_settle and replica_checkpoint. */
+int wal_chain_load(struct replica *r);
+int wal_copy(struct replica *r, uint32_t frames); /* to the main file; `copied` stays */
+void wal_reset(struct replica *r);                /* after all frames were copied */
+int wal_restart(struct replica *r); /* that, and the index, if no reader prevents it */
+int cache_refresh(struct replica *r);
+void replica_confirm(struct replica *r, uint64_t ns);
+void replica_mark_published(struct replica *r);
+void replica_settle(struct replica *r);     /* publishes, unless locks prevent that */
+void replica_checkpoint(struct replica *r); /* as far as readers allow */
+
+/* mount_disk.c */
+int replica_load(struct replica *r);
+void replica_save(struct replica *r); /* and closes its files */
+uint64_t replica_stored_bytes(struct mount *m, const char *name);
+
+/* mount_transfer.c */
+int link_open(struct replica *r, struct replica_link *l);
+void link_close(struct replica *r, struct replica_link *l);
+bool replica_is_needed(const struct replica *r);
+/* Sends a SYNC, WAIT or LOCK, and brings the replica to the version of the reply. It waits for the
+ * reply until *end_ns, which may change, and then returns ERR_BUSY. */
+int replica_update(struct replica *r, const struct replica_link *l,
+                   enum wire_pages_operation operation, const uint64_t *end_ns);
+
+/* mount_follow.c: the thread that opens, updates and closes a replica. It owns a reference. */
+void replica_follow(void *replica);
+
+/* mount_writer.c */
+/* Returns 0 if a program may take the write lock now; ERR_BUSY; ERR_NOMEM. */
+int writer_request(struct replica *r);
+/* Commits the staged frames. The caller has set `busy`. Returns as mount_write. */
+int writer_commit(struct replica *r, uint32_t page_count);
+
+/* mount_write.c */
+void transaction_discard(struct replica *r);
+int replica_remove(struct replica *r, enum mount_kind kind);
+
+#endif

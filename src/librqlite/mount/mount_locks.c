@@ -1,0 +1,264 @@
+/* mount_locks.c — the fcntl(2) locks of programs. They conflict as in the kernel, and they tell the
+ * mount where transactions begin and end (https://sqlite.org/walformat.html §2.3, lockingv3.html).
+ * The mount itself counts as a connection that keeps the WAL index, and does all copying.
+ *
+ * SQLite merges the locks of the connections in one process. So a read lock can stand for several
+ * transactions, of which only the first one is seen to begin. */
+#include "mount_int.h"
+
+enum { SHM_LOCKS_AT = 120, SHM_LOCKS = 9, MAIN_LOCKS_AT = 0x40000000, MAIN_LOCK_BYTES = 512 };
+enum { OWNERS_MAX = 4096, READERS_MS = 100 };
+
+static unsigned locks_of(enum mount_kind kind, uint64_t first, uint64_t last)
+{
+    unsigned locks = 0;
+
+    for (uint64_t i = 0; kind == MOUNT_SHM && i < SHM_LOCKS; i++)
+        if (first <= SHM_LOCKS_AT + i && last >= SHM_LOCKS_AT + i)
+            locks |= 1U << i;
+    for (uint64_t i = 0; kind == MOUNT_MAIN && i < 3; i++)
+        if (first <= MAIN_LOCKS_AT + (i == 2 ? MAIN_LOCK_BYTES - 1 : i) &&
+            last >= MAIN_LOCKS_AT + i)
+            locks |= (unsigned)LOCK_PENDING << i;
+    return locks;
+}
+
+static struct lock_owner *owner_find(const struct replica *r, uint64_t id)
+{
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next)
+        if (LIST_ENTRY(l, struct lock_owner, link)->id == id)
+            return LIST_ENTRY(l, struct lock_owner, link);
+    return NULL;
+}
+
+static enum env_file_lock conflict_of(const struct replica *r, uint64_t id, enum env_file_lock lock,
+                                      unsigned locks)
+{
+    unsigned held = LOCK_INDEX_IN_USE;
+
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
+        const struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
+        if (o->id != id && o->exclusive & locks)
+            return ENV_LOCKED_EXCLUSIVE;
+        held |= o->id != id ? o->held : 0;
+    }
+    return lock == ENV_LOCKED_EXCLUSIVE && held & locks ? ENV_LOCKED_SHARED : ENV_UNLOCKED;
+}
+
+/* ---- may a lock be granted? ------------------------------------------------------------------ */
+
+static bool idle_await(struct replica *r)
+{
+    const uint64_t end_ns = mount_time(r->mount, LOCK_PATIENCE_MS);
+
+    while (r->busy && mount_wait(r->mount, r, end_ns))
+        continue;
+    return !r->busy;
+}
+
+static int freshness_check(struct replica *r)
+{
+    const uint64_t limit_ns = r->mount->config.staleness_ns;
+
+    if (r->refusal)
+        return replica_fail(r, ERR_BUSY, "reads are refused: %s", err_text_of(r->refusal));
+    if (limit_ns && (r->fresh_ns == 0 || mount_time(r->mount, 0) - r->fresh_ns > limit_ns))
+        return replica_fail(r, ERR_BUSY,
+                            "reads are refused: the replica may be older than --max-staleness");
+    return 0;
+}
+
+/* With a journal, new readers wait for a moment so that a commit can be published. */
+static int shared_admit(struct replica *r)
+{
+    const uint64_t end_ns = mount_time(r->mount, LOCK_PATIENCE_MS);
+
+    while (r->cache.is_torn || (r->uses_journal && r->wal.committed > 0)) {
+        const uint64_t readers_ns = r->wal.committed_ns + READERS_MS * ENV_MS_NS;
+        if (!mount_wait(r->mount, r, r->cache.is_torn || end_ns < readers_ns ? end_ns : readers_ns))
+            break;
+    }
+    return r->cache.is_torn ? ERR_BUSY : r->uses_journal || r->refusal ? freshness_check(r) : 0;
+}
+
+/* In WAL mode, the last connection closes, or changes its journal mode or its locking mode. It would
+ * copy or recover the frames, so it gets an empty WAL, unless it is in a transaction. */
+static int exclusive_admit(struct replica *r)
+{
+    if (!idle_await(r))
+        return ERR_BUSY;
+    if (!r->uses_journal && !(r->held & LOCK_READ)) {
+        replica_checkpoint(r);
+        if (program_may_write(r) || !replica_take(r, 0))
+            return ERR_BUSY;
+        int rc = wal_restart(r);
+        replica_give(r);
+        if (rc || r->wal.committed > 0)
+            return ERR_BUSY;
+    }
+    return replica_is_published(r) ? 0 : ERR_BUSY;
+}
+
+static int write_admit(struct replica *r, unsigned held, unsigned locks)
+{
+    if (locks & LOCK_RECOVER) { /* the program has found the index damaged */
+        r->wal.index_is_old = true;
+        return ERR_BUSY;
+    }
+    if (locks == LOCK_RESERVED || (locks == LOCK_WRITE && held & LOCK_READ))
+        return writer_request(r);
+    if (locks == LOCK_WRITE) /* to read the header of the index, or for a checkpoint */
+        return !r->busy && replica_is_published(r) ? 0 : ERR_BUSY;
+    if (locks == LOCK_FILE)
+        return exclusive_admit(r);
+    if (locks == LOCK_CHECKPOINT && idle_await(r))
+        replica_checkpoint(r);
+    if (locks == LOCK_CHECKPOINT || locks == LOCK_READ_WAL) /* the latter: to restart the WAL */
+        return !r->busy && r->wal.copied == r->wal.committed ? 0 : ERR_BUSY;
+    return locks & ~(unsigned)(LOCK_READ_WAL | LOCK_PENDING) ? ERR_BUSY : 0;
+}
+
+static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, unsigned locks)
+{
+    r->cache.is_known = true;
+    replica_settle(r);
+    const struct lock_owner *o = owner_find(r, id);
+    const unsigned held = o ? o->held : 0, exclusive = o ? o->exclusive : 0;
+
+    if (exclusive & LOCK_FILE || (locks & ~(lock == ENV_LOCKED_SHARED ? held : exclusive)) == 0)
+        return 0;
+    if (r->mount->stopping || conflict_of(r, id, lock, locks))
+        return ERR_BUSY;
+    if (lock == ENV_LOCKED_EXCLUSIVE)
+        return write_admit(r, held, locks);
+    if (locks & LOCK_FILE)
+        return shared_admit(r);
+    return !(locks & LOCK_READ) ? 0 : r->wal.index_is_old ? ERR_BUSY : freshness_check(r);
+}
+
+/* ---- changing a lock ------------------------------------------------------------------------- */
+
+/* A program that was killed may not have entered its commit into the index. One whose snapshot was
+ * outdated will try again, so the writer is kept for it. */
+static void write_end(struct replica *r, struct lock_owner *o, bool closes)
+{
+    const bool tries_again =
+        !r->uses_journal && (o->generation != r->wal.generation || !(o->held & LOCK_READ));
+
+    transaction_discard(r);
+    r->transaction = (struct replica_transaction){0};
+    r->wal.index_is_old |= closes;
+    o->has_written = r->wal.published < r->wal.committed;
+    if (o->has_written && !r->wal.index_is_old && !r->uses_journal)
+        replica_mark_published(r);
+    if (closes || !tries_again)
+        r->writer.kept_until_ns = 0;
+    if (r->writer.held)
+        mount_wake(r->mount, &r->writer);
+}
+
+static void owner_change(struct replica *r, struct lock_owner *o, enum env_file_lock lock,
+                         unsigned locks)
+{
+    for (unsigned i = 0; lock == ENV_LOCKED_SHARED && i < WAL_READ_MARKS; i++) {
+        if (locks & (~o->held | o->exclusive) & (unsigned)LOCK_READ_MAIN << i) {
+            o->frames[i] = r->wal.published;
+            o->generation = r->wal.generation;
+        }
+    }
+    o->held = lock == ENV_UNLOCKED ? o->held & ~locks : o->held | locks;
+    o->exclusive = lock == ENV_LOCKED_EXCLUSIVE ? o->exclusive | locks : o->exclusive & ~locks;
+    r->held = r->exclusive = 0;
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
+        r->held |= LIST_ENTRY(l, struct lock_owner, link)->held;
+        r->exclusive |= LIST_ENTRY(l, struct lock_owner, link)->exclusive;
+    }
+    mount_wake(r->mount, r);
+}
+
+/* Also takes a shared lock. It waits for a write of another thread of the owner, which has a
+ * timeout. */
+static void lock_lower(struct replica *r, uint64_t id, enum env_file_lock lock, unsigned locks)
+{
+    struct lock_owner *o;
+
+    while ((o = owner_find(r, id)) && r->busy &&
+           o->exclusive & locks & (LOCK_WRITE | LOCK_RESERVED | LOCK_FILE))
+        (void)mount_wait(r->mount, r, mount_time(r->mount, LOCK_PATIENCE_MS));
+    if (!o)
+        return;
+    const bool could_write = program_may_write(r);
+    owner_change(r, o, lock, locks);
+    if (could_write && !program_may_write(r))
+        write_end(r, o, locks & LOCK_INDEX_IN_USE);
+    const bool checkpoints = o->has_written && !(o->held & LOCK_READ);
+    o->has_written &= !checkpoints;
+    if (o->held == 0) {
+        list_remove(&o->link);
+        mem_free(o);
+    }
+    if (checkpoints && r->wal.committed >= r->mount->config.checkpoint_frames)
+        replica_checkpoint(r);
+    replica_settle(r);
+}
+
+static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock, unsigned locks)
+{
+    struct replica *r = f->replica;
+    int rc = lock_admit(r, id, lock, locks);
+
+    if (rc || conflict_of(r, id, lock, locks))
+        return rc ? rc : ERR_BUSY;
+    struct lock_owner *o = owner_find(r, id);
+    if (!o) {
+        if (list_length(&r->owners) >= OWNERS_MAX || !(o = mem_zalloc(sizeof(*o))))
+            return replica_fail(r, ERR_NOMEM, "too many processes have locks");
+        o->id = id;
+        list_push_back(&r->owners, &o->link);
+    }
+    if (lock == ENV_LOCKED_SHARED) {
+        lock_lower(r, id, lock, locks);
+        return 0;
+    }
+    if (!program_may_write(r))
+        mount_frames_rewind(&r->transaction.frames, r->wal.committed);
+    owner_change(r, o, lock, locks);
+    r->transaction.may_restart |= locks == LOCK_READ_WAL && o->exclusive & LOCK_WRITE;
+    if (locks == LOCK_FILE)
+        r->transaction.file_of[MOUNT_MAIN] = f;
+    return 0;
+}
+
+int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, uint64_t first,
+               uint64_t last)
+{
+    struct replica *r = f->replica;
+    const unsigned locks = locks_of(f->kind, first, last);
+    int rc = 0;
+
+    mount_enter(r->mount);
+    if (lock != ENV_UNLOCKED && (locks == 0 || f->for_cache || last - first >= MAIN_LOCK_BYTES))
+        rc = replica_fail(r, ERR_PERMISSION, "a lock was refused, because it is not one of SQLite");
+    else if (lock != ENV_UNLOCKED)
+        rc = lock_take(f, owner, lock, locks);
+    else if (locks)
+        lock_lower(r, owner, lock, locks);
+    else if (f == r->transaction.file_of[MOUNT_JOURNAL] && owner_find(r, owner))
+        r->transaction.journal_is_closed = true;
+    mount_leave(r->mount);
+    return rc;
+}
+
+void mount_flush(struct mount_file *f, uint64_t owner)
+{
+    (void)!mount_lock(f, owner, ENV_UNLOCKED, 0, UINT64_MAX);
+}
+
+enum env_file_lock mount_lock_test(struct mount_file *f, uint64_t owner, enum env_file_lock lock,
+                                   uint64_t first, uint64_t last)
+{
+    mount_enter(f->replica->mount);
+    lock = conflict_of(f->replica, owner, lock, locks_of(f->kind, first, last));
+    mount_leave(f->replica->mount);
+    return lock;
+}

@@ -1,0 +1,247 @@
+/* mount_publish.c — shows committed frames to programs, and copies them to the main file. It follows
+ * the rules of SQLite's own writers and checkpoints (https://sqlite.org/walformat.html), so no open
+ * transaction sees a change.
+ *
+ * It never reads the WAL index. The index follows from the frames, and a reader's snapshot has at
+ * least the frames that were published when it got its lock. */
+#include "mount_int.h"
+
+enum { STORE_PAGES = 64 };
+
+static int cache_store(struct replica *r, enum mount_kind kind, const struct mount_store *parts,
+                       size_t count)
+{
+    const struct mount_host *host = &r->mount->config.host;
+
+    if (r->mount->ending)
+        return ERR_CANCELED;
+    mount_leave(r->mount);
+    int rc = host->cache_store(host->ctx, r->name, kind, parts, count);
+    mount_enter(r->mount);
+    return rc ? replica_fail(r, rc, "the kernel's cache could not be updated") : 0;
+}
+
+int cache_refresh(struct replica *r)
+{
+    struct replica_cache *c = &r->cache;
+    uint8_t *pages = c->first ? mem_alloc(STORE_PAGES * PAGE) : NULL;
+    int rc = c->first && !pages ? ERR_NOMEM : 0;
+
+    while (rc == 0 && c->first) {
+        struct mount_store parts[STORE_PAGES];
+        size_t count = 0;
+        for (; c->first <= c->last && count < STORE_PAGES; c->first++) {
+            if (r->pages[c->first].cache_is_old && c->first <= c->page_count)
+                parts[count++].offset = (uint64_t)(c->first - 1) * PAGE;
+            r->pages[c->first].cache_is_old = false;
+        }
+        if (c->first > c->last)
+            c->first = c->last = 0;
+        for (size_t i = 0; rc == 0 && i < count; i++) {
+            parts[i].bytes = slice_of(pages + i * PAGE, PAGE);
+            rc = replica_read(r, MOUNT_MAIN, pages + i * PAGE, PAGE, parts[i].offset);
+        }
+        rc = rc || count == 0 ? rc : cache_store(r, MOUNT_MAIN, parts, count);
+        for (size_t i = 0; rc && i < count; i++)
+            page_cache_outdate(r, (uint32_t)(parts[i].offset / PAGE) + 1);
+    }
+    mem_free(pages);
+    return rc;
+}
+
+/* ---- the WAL index --------------------------------------------------------------------------- */
+
+int wal_chain_load(struct replica *r)
+{
+    struct replica_wal *w = &r->wal;
+    uint8_t sum[8] = {0};
+    int rc = 0;
+
+    if (w->committed > 0)
+        rc = replica_read(r, MOUNT_WAL, w->salt, sizeof(w->salt), WAL_SALT_AT);
+    if (w->committed > 0 && rc == 0)
+        rc = replica_read(r, MOUNT_WAL, sum, 8, wal_frame_offset(w->committed) + WAL_FRAME_SUM_AT);
+    w->sum[0] = get_be32(sum);
+    w->sum[1] = get_be32(sum + 4);
+    return rc;
+}
+
+/* The entries of published frames get the values that they already have. */
+static struct mount_store region_make(const struct replica_wal *w, uint32_t region, uint8_t *bytes)
+{
+    const struct wal_segment s = wal_segment_of(bytes, region);
+    const size_t start = (size_t)((uint8_t *)s.pages - bytes);
+
+    wal_segment_clear(s);
+    for (uint32_t frame = s.before + 1; frame <= w->committed && wal_region_of(frame) == region;
+         frame++)
+        wal_segment_add(s, frame, w->page_of[frame]);
+    return (struct mount_store){(uint64_t)region * WAL_REGION_BYTES + start,
+                                slice_of(s.pages, WAL_REGION_BYTES - start)};
+}
+
+static struct mount_store copied_part(const uint32_t *frames)
+{
+    return (struct mount_store){offsetof(struct wal_index_start, copied), slice_of(frames, 4)};
+}
+
+static int index_store(struct replica *r)
+{
+    struct replica_wal *w = &r->wal;
+    uint32_t region = w->index_is_old ? 0 : wal_region_of(w->published + 1);
+    uint8_t *bytes = mem_alloc(WAL_REGION_BYTES);
+    int rc = bytes ? wal_chain_load(r) : ERR_NOMEM;
+    struct wal_index_header h = {.change = (uint32_t)env_random_u64(r->mount->config.env),
+                                 .big_endian = WAL_BIG_ENDIAN,
+                                 .frames = w->committed,
+                                 .page_count = r->version.page_count,
+                                 .frame_checksum = {w->sum[0], w->sum[1]},
+                                 .salt = {w->salt[0], w->salt[1]}};
+
+    wal_index_header_seal(&h);
+    for (bool is_last = false; rc == 0 && !is_last; region++) {
+        const struct mount_store parts[] = {region_make(w, region, bytes),
+                                            {sizeof(h), slice_of(&h, sizeof(h))},
+                                            {0, slice_of(&h, sizeof(h))},
+                                            copied_part(&w->copied)};
+        is_last = region >= wal_region_of(w->committed);
+        rc = cache_store(r, MOUNT_SHM, parts, is_last ? 4 : 1);
+    }
+    mem_free(bytes);
+    w->index_is_old = rc != 0;
+    return rc;
+}
+
+/* ---- checkpoints ----------------------------------------------------------------------------- */
+
+int wal_copy(struct replica *r, uint32_t frames)
+{
+    uint8_t page[PAGE];
+    int rc = 0;
+
+    ASSERT(r->busy && frames <= r->wal.committed);
+    for (uint32_t frame = r->wal.copied + 1; rc == 0 && frame <= frames; frame++) {
+        const uint32_t number = r->wal.page_of[frame];
+        if (r->pages[number].frame != frame)
+            continue;
+        rc = page_read(r, number, false, page);
+        rc = rc ? rc : page_write(r, number, page);
+        if (!r->transaction.last_page) /* otherwise the program has written it to the cache */
+            page_cache_outdate(r, number);
+    }
+    if (rc == 0 && frames == r->wal.committed && r->cache.page_count != r->version.page_count) {
+        rc = replica_truncate(r, MOUNT_MAIN, (uint64_t)r->version.page_count * PAGE);
+        r->cache.page_count = rc ? r->cache.page_count : r->version.page_count;
+    }
+    return rc;
+}
+
+void wal_reset(struct replica *r)
+{
+    struct replica_wal *w = &r->wal;
+    const bool is_large = w->cap > 256 + 4 * r->mount->config.checkpoint_frames;
+
+    staged_discard(r);
+    for (uint32_t frame = 1; frame <= w->committed; frame++)
+        r->pages[w->page_of[frame]].frame = 0;
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next)
+        memset(LIST_ENTRY(l, struct lock_owner, link)->frames, 0, 4 * WAL_READ_MARKS);
+    w->copied = w->published = w->committed = w->tail = 0;
+    w->bytes = 0;
+    if (!is_large)
+        return;
+    mem_free(w->page_of);
+    w->page_of = NULL;
+    w->cap = 0;
+    (void)replica_truncate(r, MOUNT_WAL, 0);
+    (void)replica_truncate(r, MOUNT_JOURNAL, r->transaction.journal_bytes);
+}
+
+int wal_restart(struct replica *r)
+{
+    if (r->wal.committed == 0 || r->wal.copied < r->wal.committed || r->held & LOCK_READ_WAL)
+        return 0;
+    wal_reset(r);
+    return index_store(r);
+}
+
+static uint32_t frames_of_all_readers(const struct replica *r)
+{
+    uint32_t frames = r->held & LOCK_READ_MAIN ? 0 : r->wal.published;
+
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
+        const struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
+        for (unsigned i = 1; i < WAL_READ_MARKS; i++)
+            if (o->held & (unsigned)LOCK_READ_MAIN << i && o->frames[i] < frames)
+                frames = o->frames[i];
+    }
+    return frames;
+}
+
+void replica_checkpoint(struct replica *r)
+{
+    replica_settle(r);
+    const uint32_t frames = frames_of_all_readers(r);
+    const struct mount_store part = copied_part(&frames);
+
+    if (r->uses_journal || program_may_write(r) || !replica_is_published(r) ||
+        frames <= r->wal.copied || !replica_take(r, 0))
+        return;
+    if (wal_copy(r, frames) == 0 && cache_refresh(r) == 0) {
+        r->wal.copied = frames;
+        r->wal.index_is_old |= cache_store(r, MOUNT_SHM, &part, 1) != 0;
+    }
+    replica_give(r);
+}
+
+/* ---- publishing ------------------------------------------------------------------------------ */
+
+void replica_confirm(struct replica *r, uint64_t ns)
+{
+    r->confirmed_ns = ns > r->confirmed_ns ? ns : r->confirmed_ns;
+    if (r->wal.published == r->wal.committed)
+        r->fresh_ns = r->confirmed_ns;
+    mount_wake(r->mount, r);
+}
+
+void replica_mark_published(struct replica *r)
+{
+    r->wal.published = r->wal.committed;
+    r->wal.generation++;
+    replica_confirm(r, 0);
+}
+
+/* Programs with a journal read only the main file, so it can change only between transactions. */
+static void main_publish(struct replica *r)
+{
+    r->cache.is_torn = true;
+    if (wal_copy(r, r->wal.committed) || cache_refresh(r))
+        return;
+    wal_reset(r);
+    r->cache.is_torn = r->cache.is_unreadable = r->wal.index_is_old = false;
+    replica_mark_published(r);
+}
+
+static void wal_publish(struct replica *r)
+{
+    if (cache_refresh(r))
+        return;
+    r->cache.is_torn = false;
+    if (!replica_is_published(r) && index_store(r) == 0)
+        replica_mark_published(r);
+}
+
+/* A program's checkpoint must not find frames that were not copied: it would wait for them. */
+void replica_settle(struct replica *r)
+{
+    const bool has_readers = r->uses_journal && r->wal.committed > 0 && r->held & LOCK_FILE;
+
+    if ((replica_is_published(r) && !r->cache.first) || has_readers || r->phase != REPLICA_OPEN ||
+        program_may_write(r) || r->exclusive & LOCK_CHECKPOINT || !replica_take(r, 0))
+        return;
+    if (r->uses_journal)
+        main_publish(r);
+    else
+        wal_publish(r);
+    replica_give(r);
+}

@@ -1,0 +1,376 @@
+/* mount_transfer.c — brings a replica to a version of the cluster. Programs see nothing of it until
+ * all pages together have the checksum of that version.
+ *
+ *   which pages? ─► READ them ─► all there? ─► commit frame
+ *        ▲                          │ no
+ *        └────────── SYNC ◄─────────┘
+ *
+ * The reply to a SYNC names the changed pages, or else digests are compared. A node omits a page
+ * that has changed again long ago; the next round gets it. A replica that is not complete has no
+ * readers, so its pages go directly to the main file. */
+#include "mount_int.h"
+
+#include <rq/util/crc.h>
+
+enum { ROUNDS_MAX = 32, PROGRESS_MS = 5000, WAIT_MS = 1000 };
+
+struct transfer {
+    struct replica *replica;
+    const struct replica_link *link;
+    const uint64_t *end_ns;       /* NULL: no limit */
+    struct wire_version from, to; /* of this round */
+    struct buf staged;            /* numbers */
+    uint64_t progress_ns;
+    uint32_t received;
+    bool has_compared, lacks_pages;
+    uint8_t first[PAGE]; /* it is written last, as the commit frame */
+};
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+int link_open(struct replica *r, struct replica_link *l)
+{
+    const struct mount_host *host = &r->mount->config.host;
+
+    mount_leave(r->mount);
+    l->link = host->link_create(host->ctx, r->name, &l->remote);
+    mount_enter(r->mount);
+    return l->link ? 0 : ERR_NOMEM;
+}
+
+void link_close(struct replica *r, struct replica_link *l)
+{
+    mount_leave(r->mount);
+    if (l->link)
+        r->mount->config.host.link_destroy(l->link);
+    mount_enter(r->mount);
+}
+
+bool replica_is_needed(const struct replica *r)
+{
+    const struct mount *m = r->mount;
+
+    return r->phase != REPLICA_CLOSING && !m->ending &&
+           (r->users > 0 || (!r->refusal && mount_time(m, 0) - r->used_ns < m->config.idle_ns));
+}
+
+static bool continues(void *argument)
+{
+    const struct transfer *t = argument;
+    const struct mount *m = t->replica->mount;
+
+    mount_enter(m);
+    const bool result =
+        replica_is_needed(t->replica) && (!t->end_ns || mount_time(m, 0) < *t->end_ns);
+    mount_leave(m);
+    return result;
+}
+
+static int call(struct transfer *t, const struct wire_pages_request *q)
+{
+    struct replica *r = t->replica;
+    struct remote *remote = t->link->remote;
+    const uint64_t now_ns = mount_time(r->mount, 0);
+    const bool locks = q->operation == WIRE_PAGES_LOCK;
+
+    if (!replica_is_needed(r))
+        return ERR_CANCELED;
+    mount_leave(r->mount);
+    if (locks)
+        remote_version_set(remote, &q->version);
+    int rc = locks ? remote_begin(remote, now_ns, true) : remote_call(remote, now_ns, q);
+    rc = r->mount->config.host.link_run(t->link->link, rc, continues, t);
+    mount_enter(r->mount);
+    if (rc && rc != ERR_BUSY)
+        (void)replica_fail(r, rc, "%s: %s",
+                           locks ? "programs cannot write" : "the replica is not updated",
+                           remote_error(remote));
+    return rc;
+}
+
+/* ---- frames ---------------------------------------------------------------------------------- */
+
+static void sum_put(uint8_t *at, const uint32_t sum[2])
+{
+    put_be32(at, sum[0]);
+    put_be32(at + 4, sum[1]);
+}
+
+static int frames_begin(struct replica *r)
+{
+    struct replica_wal *w = &r->wal;
+    const uint64_t salt = env_random_u64(r->mount->config.env);
+    uint8_t header[WAL_HEADER_BYTES] = {0};
+    int rc = wal_restart(r);
+
+    rc = rc ? rc : wal_chain_load(r);
+    if (rc || w->committed > 0)
+        return rc;
+    put_be32(header, WAL_MAGIC);
+    put_be32(header + 4, WAL_VERSION);
+    put_be32(header + WAL_PAGE_SIZE_AT, PAGE);
+    memcpy(header + WAL_SALT_AT, memcpy(w->salt, &salt, 8), 8);
+    wal_checksum(header, WAL_SUM_AT, w->sum);
+    sum_put(header + WAL_SUM_AT, w->sum);
+    return replica_write(r, MOUNT_WAL, slice_of(header, sizeof(header)), 0);
+}
+
+/* page_count: not 0 for a commit frame. */
+static int page_stage(struct replica *r, uint32_t number, const uint8_t *page, uint32_t page_count)
+{
+    struct replica_wal *w = &r->wal;
+    uint8_t frame[WAL_FRAME_BYTES];
+
+    if (!r->is_complete)
+        return page_write(r, number, page);
+    int rc = w->tail == w->committed ? frames_begin(r) : 0;
+    rc = rc ? rc : frame_note(r, w->tail + 1, number);
+    if (rc)
+        return rc;
+    r->pages[number].staged = w->tail;
+    w->bytes = wal_frame_offset(w->tail + 1);
+    put_be32(frame, number);
+    put_be32(frame + 4, page_count);
+    memcpy(frame + 8, w->salt, sizeof(w->salt));
+    wal_checksum(frame, 8, w->sum);
+    wal_checksum(page, PAGE, w->sum);
+    sum_put(frame + WAL_FRAME_SUM_AT, w->sum);
+    memcpy(frame + WAL_FRAME_HEADER_BYTES, page, PAGE);
+    return replica_write(r, MOUNT_WAL, slice_of(frame, sizeof(frame)), wal_frame_offset(w->tail));
+}
+
+/* ---- one round ------------------------------------------------------------------------------- */
+
+static int page_note(struct transfer *t, uint32_t number, const uint8_t *page)
+{
+    t->replica->pages[number].staged_crc = crc32c(0, page, PAGE);
+    return buf_append(&t->staged, &number, sizeof(number));
+}
+
+static int page_receive(struct transfer *t, uint32_t number, const uint8_t *page)
+{
+    if (number > t->to.page_count)
+        return ERR_PROTOCOL;
+    t->received++;
+    if (number == 1)
+        memcpy(t->first, page, PAGE);
+    int rc = number == 1 ? 0 : page_stage(t->replica, number, page, 0);
+    return rc ? rc : page_note(t, number, page);
+}
+
+static int pages_fetch(struct transfer *t, const struct buf *numbers)
+{
+    int rc = numbers->failed;
+
+    for (size_t at = 0; rc == 0 && at < buf_len(numbers) / 4;) {
+        uint8_t list[4 * WIRE_PAGES_READ_MAX];
+        size_t count = 0;
+        for (; count < WIRE_PAGES_READ_MAX && at + count < buf_len(numbers) / 4; count++)
+            put_u32(list + 4 * count, numbers_at(numbers, at + count));
+        rc = call(t, &(struct wire_pages_request){.operation = WIRE_PAGES_READ,
+                                                  .version = t->to,
+                                                  .list = slice_of(list, 4 * count)});
+        const struct slice got = rc ? slice_str("") : remote_reply(t->link->remote)->list;
+        for (size_t i = 0; rc == 0 && i < got.len; i += 4 + PAGE)
+            rc = page_receive(t, get_u32(got.data + i), got.data + i + 4);
+        /* A reply also ends at the node's limit for responses. */
+        while (got.len > 0 && count > 1 &&
+               numbers_at(numbers, at + count - 1) > get_u32(got.data + got.len - 4 - PAGE))
+            count--;
+        t->lacks_pages |= got.len < count * (4 + PAGE);
+        at += count;
+    }
+    return rc;
+}
+
+/* Adds the page to `wanted` unless the replica has it. */
+static int page_compare(struct transfer *t, uint32_t number, const uint8_t *digest,
+                        struct buf *wanted)
+{
+    struct replica *r = t->replica;
+    uint8_t page[PAGE], own[WIRE_PAGE_DIGEST_BYTES];
+
+    if (number > t->to.page_count)
+        return ERR_PROTOCOL;
+    if (number > (r->is_complete ? r->version.page_count : r->cache.page_count) &&
+        !r->pages[number].staged)
+        return buf_append(wanted, &number, sizeof(number));
+    int rc = page_read(r, number, true, page);
+    if (rc)
+        return rc;
+    if (number == 1)
+        memcpy(page, t->first, FILE_HEADER_BYTES);
+    mount_leave(r->mount);
+    wire_page_digest(page, own);
+    mount_enter(r->mount);
+    if (memcmp(own, digest, sizeof(own)) != 0 || (number == 1 && memcmp(page, t->first, PAGE) != 0))
+        return buf_append(wanted, &number, sizeof(number));
+    return page_note(t, number, page);
+}
+
+static void progress_log(struct transfer *t, uint32_t number)
+{
+    const struct mount *m = t->replica->mount;
+
+    if (mount_time(m, 0) < t->progress_ns)
+        return;
+    t->progress_ns = mount_time(m, PROGRESS_MS);
+    env_log(m->config.env, "mount", "%s: updating the replica: %u of %u MB", t->replica->name,
+            number / 256, t->to.page_count / 256);
+}
+
+static int pages_compare(struct transfer *t, struct buf *wanted)
+{
+    const bool follows = t->from.cluster == t->to.cluster && t->from.index <= t->to.index;
+    struct wire_pages_request q = {.operation = WIRE_PAGES_COMPARE,
+                                   .version = t->to,
+                                   .transaction = follows ? t->from.index : 0,
+                                   .page_count = 1};
+    int rc = 0;
+
+    t->has_compared = true;
+    while (rc == 0 && q.page_count > 0) {
+        progress_log(t, q.page_count);
+        if ((rc = call(t, &q)))
+            return rc;
+        const struct wire_pages_reply *reply = remote_reply(t->link->remote);
+        if (reply->version.page_count > 0 && reply->version.page_count <= q.page_count)
+            return ERR_PROTOCOL;
+        q.page_count = reply->version.page_count;
+        buf_truncate(wanted, 0);
+        for (size_t at = 0; rc == 0 && at < reply->list.len; at += 4 + WIRE_PAGE_DIGEST_BYTES)
+            rc = page_compare(t, get_u32(reply->list.data + at), reply->list.data + at + 4, wanted);
+        rc = rc ? rc : pages_fetch(t, wanted);
+    }
+    return rc;
+}
+
+/* The link has the reply to a request with the version t->from. */
+static int round_run(struct transfer *t)
+{
+    const struct wire_pages_reply *reply = remote_reply(t->link->remote);
+    struct buf wanted;
+
+    t->to = reply->version;
+    t->lacks_pages = false;
+    buf_init(&wanted, UINT32_MAX);
+    for (size_t at = 0; at < reply->list.len; at += 4)
+        (void)buf_append(&wanted, &(uint32_t){get_u32(reply->list.data + at)}, 4);
+    int rc = pages_reserve(t->replica, t->to.page_count);
+    if (reply->flags & WIRE_PAGES_ALL_CHANGED) {
+        rc = rc ? rc : pages_compare(t, &wanted);
+    } else {
+        rc = rc ? rc : numbers_complete(&wanted, t->from.page_count, t->to.page_count);
+        rc = rc ? rc : pages_fetch(t, &wanted);
+    }
+    buf_fini(&wanted);
+    return rc ? rc : numbers_complete(&t->staged, t->to.page_count, t->to.page_count);
+}
+
+/* ---- the whole transfer ---------------------------------------------------------------------- */
+
+static int transfer_commit(struct transfer *t)
+{
+    struct replica *r = t->replica;
+    /* A loaded database can have the same schema cookie, and SQLite would keep the former schema. */
+    const uint32_t shift = t->has_compared && r->phase == REPLICA_OPEN ? 1 << 16 : 0;
+    uint8_t first[PAGE];
+
+    if (t->received > 0 || t->to.page_count != r->version.page_count) {
+        r->cookie_shift += shift;
+        header_for_programs(r, memcpy(first, t->first, PAGE), t->to.page_count);
+        int rc = page_stage(r, 1, first, t->to.page_count);
+        if (rc) {
+            r->cookie_shift -= shift;
+            return rc;
+        }
+    }
+    if (t->has_compared)
+        env_log(r->mount->config.env, "mount", "%s: copied %u of %u pages", r->name, t->received,
+                t->to.page_count);
+    memcpy(r->first, t->first, PAGE);
+    staged_accept(r, &t->staged, &t->to);
+    r->is_complete = true;
+    return 0;
+}
+
+static int transfer_run(struct transfer *t)
+{
+    struct replica *r = t->replica;
+
+    memcpy(t->first, r->first, PAGE);
+    t->progress_ns = mount_time(r->mount, PROGRESS_MS);
+    for (int round = 0; round < ROUNDS_MAX; round++) {
+        int rc = round_run(t);
+        if (rc)
+            return rc;
+        if (!t->lacks_pages && staged_sum(r, &t->staged, t->to.page_count) == t->to.sum)
+            return transfer_commit(t);
+        t->from = t->lacks_pages ? t->to : (struct wire_version){0};
+        if ((rc = call(t, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC,
+                                                       .version = t->from})))
+            return rc;
+    }
+    return replica_fail(r, ERR_STALE, "the database changes faster than it can be copied");
+}
+
+static bool version_equal(const struct wire_version *a, const struct wire_version *b)
+{
+    return a->cluster == b->cluster && a->index == b->index && a->sum == b->sum &&
+           a->page_count == b->page_count;
+}
+
+/* Returns true if the replica has that version or a later one. before: its version at the request. */
+static bool replica_has(const struct replica *r, const struct wire_version *before,
+                        const struct wire_version *v)
+{
+    return version_equal(&r->version, v) ||
+           (!version_equal(&r->version, before) && r->version.cluster == v->cluster &&
+            r->version.index > v->index);
+}
+
+static bool may_stage(struct replica *r)
+{
+    replica_settle(r);
+    return !r->busy && !program_may_write(r) &&
+           (r->phase == REPLICA_OPENING || replica_is_published(r));
+}
+
+int replica_update(struct replica *r, const struct replica_link *l,
+                   enum wire_pages_operation operation, const uint64_t *end_ns)
+{
+    const struct wire_version before = r->version, none = {0};
+    const bool repairs = r->is_suspect;
+    struct transfer t = {
+        .replica = r, .link = l, .end_ns = end_ns, .from = repairs ? none : before};
+    const uint64_t sent_ns = mount_time(r->mount, 0),
+                   ms = r->mount->config.staleness_ns / 4 / ENV_MS_NS;
+    const uint32_t wait_ms = operation != WIRE_PAGES_WAIT ? 0
+                             : ms && ms < WAIT_MS         ? (uint32_t)ms
+                                                          : WAIT_MS;
+    int rc = call(&t, &(struct wire_pages_request){
+                          .operation = operation, .version = t.from, .page_count = wait_ms});
+
+    if (rc)
+        return rc;
+    const struct wire_version v = remote_reply(l->remote)->version;
+    const uint64_t limit_ns = mount_time(r->mount, WAIT_MS);
+    while ((repairs || !replica_has(r, &before, &v)) && !may_stage(r))
+        if (!mount_wait(r->mount, r, limit_ns))
+            return ERR_BUSY;
+    if (r->version.cluster != before.cluster || (repairs && !version_equal(&r->version, &before)))
+        return ERR_BUSY; /* the other thread may have a later reply */
+    if (repairs || !replica_has(r, &before, &v)) {
+        r->busy = true;
+        t.end_ns = NULL;
+        buf_init(&t.staged, UINT32_MAX);
+        rc = transfer_run(&t);
+        r->is_suspect &= rc || !repairs;
+        buf_fini(&t.staged);
+        staged_discard(r);
+        replica_give(r);
+    }
+    replica_settle(r);
+    replica_confirm(r, rc ? 0 : sent_ns);
+    return rc;
+}

@@ -1,0 +1,304 @@
+/* mount_write.c — what programs may write. A change is only staged until the call at which SQLite
+ * commits it; that call returns the result of the cluster. All else is refused.
+ *
+ *   WAL mode           the write that completes a commit frame
+ *   rollback journal   removing or truncating the journal, or clearing its header
+ *
+ * Without a journal (MEMORY, OFF), no call marks a commit in every locking mode. */
+#include "mount_int.h"
+
+enum {
+    JOURNAL_HEADER_BYTES = 28,
+    GROWTH_MAX = 1 << 22, /* pages that a transaction has added, but not written yet */
+};
+
+static int refuse(struct replica *r, const char *reason)
+{
+    return replica_fail(r, ERR_PERMISSION, "a change was refused: %s", reason);
+}
+
+static int refuse_other_program(struct replica *r)
+{
+    return refuse(r, "only SQLite with its locks can change these files; the rqlite shell can "
+                     "replace or drop a database");
+}
+
+static bool is_plausible(const struct replica *r, uint64_t number)
+{
+    return number <= (uint64_t)r->version.page_count + r->wal.tail + GROWTH_MAX;
+}
+
+void transaction_discard(struct replica *r)
+{
+    struct replica_transaction *t = &r->transaction;
+
+    for (uint32_t frame = r->wal.tail; t->last_page && frame > r->wal.committed; frame--) {
+        page_cache_outdate(r, r->wal.page_of[frame]);
+        r->cache.is_torn = true;
+    }
+    staged_discard(r);
+    mount_frames_rewind(&t->frames, r->wal.committed);
+    t->file_of[MOUNT_WAL] = t->file_of[MOUNT_JOURNAL] = NULL;
+    t->journal_bytes = t->last_page = 0;
+    t->journal_is_closed = false;
+}
+
+/* ---- WAL mode -------------------------------------------------------------------------------- */
+
+static int wal_empty(struct replica *r)
+{
+    if (r->wal.committed > 0 && !r->transaction.may_restart && !(r->exclusive & LOCK_FILE))
+        return refuse_other_program(r);
+    int rc = wal_copy(r, r->wal.committed);
+    if (rc)
+        return rc;
+    wal_reset(r);
+    r->transaction.may_restart = false;
+    mount_frames_rewind(&r->transaction.frames, 0);
+    return 0;
+}
+
+static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
+{
+    struct mount_frame f = {0};
+    const enum mount_frames_result result =
+        mount_frames_write(&r->transaction.frames, bytes, offset, &f);
+
+    if (result == FRAMES_REFUSED ||
+        (result == FRAMES_HEADER_AGAIN && r->wal.page_of[f.frame] != f.page) ||
+        (result == FRAMES_COMPLETE && !(is_plausible(r, f.page) && is_plausible(r, f.page_count))))
+        return refuse(r, "the WAL was written in an order that no known version of SQLite uses");
+    int rc = replica_write(r, MOUNT_WAL, bytes, offset);
+    if (rc == 0 && result == FRAMES_COMPLETE)
+        rc = frame_note(r, f.frame, f.page);
+    if (rc || result != FRAMES_COMPLETE || f.page_count == 0)
+        return rc;
+    r->wal.index_is_old |= (r->exclusive & LOCK_FILE) != 0; /* the program may have a private one */
+    return writer_commit(r, f.page_count);
+}
+
+static int wal_write(struct replica *r, struct slice bytes, uint64_t offset)
+{
+    const bool is_header = offset == 0 && bytes.len == WAL_HEADER_BYTES &&
+                           get_be32(bytes.data) == WAL_MAGIC &&
+                           get_be32(bytes.data + WAL_PAGE_SIZE_AT) == PAGE;
+    int rc = is_header ? wal_empty(r) : frame_write(r, bytes, offset);
+
+    if (rc == 0 && is_header)
+        rc = replica_write(r, MOUNT_WAL, bytes, 0);
+    if (rc == 0) {
+        r->wal.bytes = offset + bytes.len > r->wal.bytes ? offset + bytes.len : r->wal.bytes;
+        return 0;
+    }
+    /* SQLite may have been completing a transaction that has committed. */
+    const bool has_committed = r->wal.published < r->wal.committed;
+    transaction_discard(r);
+    r->wal.index_is_old |= has_committed || is_header || rc == ERR_PERMISSION;
+    return has_committed ? ERR_TIMEOUT : rc;
+}
+
+/* With exclusive locking, SQLite checkpoints without further locks. A change to journal_mode MEMORY
+ * or OFF is accepted but not kept, so the next transaction returns to WAL mode. */
+static int unchanged_page_write(struct replica *r, uint32_t number, const uint8_t *page)
+{
+    uint8_t own[PAGE];
+
+    if (!r->uses_journal && number <= r->version.page_count) {
+        int rc = page_read(r, number, false, own);
+        if (rc || memcmp(own, page, PAGE) == 0)
+            return rc ? rc : page_write(r, number, page);
+        header_for_cluster(r, memcpy(own, page, PAGE));
+        if (number == 1 && memcmp(own, r->first, PAGE) == 0) {
+            page_cache_outdate(r, 1);
+            r->cache.is_torn = true;
+            r->change_counter++;
+            return 0;
+        }
+    }
+    return refuse(r, "it has no journal; use journal_mode WAL, DELETE, TRUNCATE or PERSIST");
+}
+
+/* ---- rollback journal ------------------------------------------------------------------------ */
+
+static int main_write(struct replica *r, struct slice bytes, uint64_t offset)
+{
+    struct replica_transaction *t = &r->transaction;
+    const uint32_t number = (uint32_t)(offset / PAGE) + 1;
+
+    if (bytes.len != PAGE || offset % PAGE != 0 || !is_plausible(r, offset / PAGE))
+        return refuse(r, "the page size must be 4096");
+    if (t->journal_bytes == 0)
+        return unchanged_page_write(r, number, bytes.data);
+    if (t->last_page == 0)
+        staged_discard(r); /* frames of a transaction in WAL mode that was rolled back */
+    const bool is_new = number >= r->page_cap || !r->pages[number].staged;
+    const uint32_t frame = is_new ? r->wal.tail + 1 : r->pages[number].staged;
+    int rc = replica_write(r, MOUNT_WAL, bytes, wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES);
+    if (rc || (is_new && (rc = frame_note(r, frame, number))))
+        return rc;
+    r->pages[number].staged = frame;
+    t->last_page = number > t->last_page ? number : t->last_page;
+    return 0;
+}
+
+/* A ROLLBACK has written the former pages back. SQLite shortens the file only after the commit, so
+ * its size is taken from the header. */
+static int journal_commit(struct replica *r)
+{
+    uint8_t first[PAGE];
+    int rc = page_read(r, 1, true, first);
+    const uint32_t page_count = rc ? 0 : get_be32(first + FILE_PAGE_COUNT_AT);
+
+    if (rc == 0 && (page_count == 0 || !is_plausible(r, page_count)))
+        rc = refuse(r, "the header has no valid size");
+    if (rc || (rc = writer_commit(r, page_count)))
+        return rc;
+    r->uses_journal = first[FILE_WRITE_VERSION_AT] == 1;
+    r->wal.index_is_old = !r->uses_journal;
+    if (wal_copy(r, r->wal.committed)) {
+        r->cache.is_torn = true;
+        r->cache.is_unreadable = r->uses_journal;
+        return 0;
+    }
+    wal_reset(r);
+    replica_mark_published(r);
+    return 0;
+}
+
+/* With exclusive locking, the program reads on without a new lock. A journal is not removed then. */
+static int journal_end(struct replica *r, bool removes)
+{
+    int rc = r->transaction.last_page ? journal_commit(r) : 0;
+
+    transaction_discard(r);
+    if (rc && !removes)
+        (void)cache_refresh(r);
+    return rc;
+}
+
+static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
+{
+    static const uint8_t zeros[JOURNAL_HEADER_BYTES];
+    static const uint8_t magic[] = {0xD9, 0xD5, 0x05, 0xF9, 0x20, 0xA1, 0x63, 0xD7};
+    struct replica_transaction *t = &r->transaction;
+
+    if (offset == 0 && slice_equal(bytes, slice_of(zeros, sizeof(zeros))))
+        return journal_end(r, false);
+    /* It ends the name of a super-journal. SQLite would then ignore an error of the commit. */
+    if (slice_equal(bytes, slice_of(magic, sizeof(magic))))
+        return refuse(r, "a transaction cannot be atomic over several files");
+    if (t->journal_bytes == 0 && offset > 0)
+        return refuse(r, "its transaction has lost its locks");
+    int rc = replica_write(r, MOUNT_JOURNAL, bytes, offset);
+    if (rc == 0 && offset + bytes.len > t->journal_bytes)
+        t->journal_bytes = offset + bytes.len;
+    return rc;
+}
+
+/* ---- the calls ------------------------------------------------------------------------------- */
+
+/* Sets `busy` if the transaction that has the write lock uses this file. */
+static bool write_begin(struct mount_file *f)
+{
+    struct replica *r = f->replica;
+    const struct replica_transaction *t = &r->transaction;
+    const bool has_lock =
+        f->kind == MOUNT_WAL
+            ? r->exclusive & (LOCK_WRITE | LOCK_FILE) && !r->uses_journal && !t->last_page
+        : f->kind == MOUNT_MAIN
+            ? r->exclusive & LOCK_FILE && t->file_of[MOUNT_MAIN]
+            : f->kind == MOUNT_JOURNAL && r->exclusive & (LOCK_RESERVED | LOCK_FILE);
+
+    return has_lock && (!t->file_of[f->kind] || t->file_of[f->kind] == f) && replica_take(r, 0);
+}
+
+static int shm_write(struct replica *r, struct slice bytes, uint64_t offset)
+{
+    if (offset / WAL_REGION_BYTES >= SHM_REGIONS ||
+        bytes.len > (uint64_t)SHM_REGIONS * WAL_REGION_BYTES - offset)
+        return ERR_NOSPC;
+    for (size_t done = 0, len; done < bytes.len; done += len) {
+        uint8_t **region = &r->wal.shm[(offset + done) / WAL_REGION_BYTES];
+        const size_t at = (size_t)((offset + done) % WAL_REGION_BYTES);
+        len = bytes.len - done < WAL_REGION_BYTES - at ? bytes.len - done : WAL_REGION_BYTES - at;
+        if (!*region) /* the kernel would drop the page after an error */
+            *region = mem_must_zalloc(WAL_REGION_BYTES);
+        memcpy(*region + at, bytes.data + done, len);
+    }
+    return 0;
+}
+
+static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
+{
+    struct replica *r = f->replica;
+
+    if (!write_begin(f))
+        return refuse_other_program(r);
+    r->transaction.file_of[f->kind] = f;
+    int rc = f->kind == MOUNT_WAL    ? wal_write(r, bytes, offset)
+             : f->kind == MOUNT_MAIN ? main_write(r, bytes, offset)
+                                     : journal_write(r, bytes, offset);
+    replica_give(r);
+    return rc;
+}
+
+int mount_write(struct mount_file *f, struct slice bytes, uint64_t offset)
+{
+    struct replica *r = f->replica;
+
+    mount_enter(r->mount);
+    int rc = f->kind == MOUNT_SHM ? shm_write(r, bytes, offset)
+             : f->for_cache       ? 0
+                                  : file_write(f, bytes, offset);
+    /* The kernel has put the bytes into its cache before this call. */
+    for (uint64_t i = offset / PAGE;
+         rc && f->kind == MOUNT_MAIN && i < r->cache.page_count && i * PAGE < offset + bytes.len;
+         i++)
+        page_cache_outdate(r, (uint32_t)i + 1);
+    mount_leave(r->mount);
+    return rc;
+}
+
+/* The size of MAIN follows from the commits, and the WAL is shortened when it restarts. */
+static int file_truncate(struct mount_file *f, uint64_t bytes)
+{
+    struct replica *r = f->replica;
+    int rc = 0;
+
+    if (f->kind == MOUNT_WAL && bytes >= r->wal.bytes)
+        return 0;
+    if (!write_begin(f))
+        return refuse_other_program(r);
+    if (f->kind == MOUNT_WAL && bytes < wal_frame_offset(r->wal.tail + 1))
+        rc = wal_empty(r);
+    else if (f->kind == MOUNT_JOURNAL && bytes == 0)
+        rc = journal_end(r, false);
+    replica_give(r);
+    return rc;
+}
+
+int mount_truncate(struct mount_file *f, uint64_t bytes)
+{
+    mount_enter(f->replica->mount);
+    int rc = file_truncate(f, bytes);
+    mount_leave(f->replica->mount);
+    return rc;
+}
+
+int replica_remove(struct replica *r, enum mount_kind kind)
+{
+    if (kind == MOUNT_SHM && r->exclusive & LOCK_FILE)
+        return ERR_PERMISSION; /* SQLite ignores that */
+    if (kind == MOUNT_WAL && r->exclusive & LOCK_FILE) {
+        r->transaction.wal_is_removed = true;
+        r->transaction.file_of[MOUNT_WAL] = NULL;
+        return 0;
+    }
+    if (kind == MOUNT_JOURNAL && r->transaction.journal_bytes == 0)
+        return ERR_NOT_FOUND; /* it must not look like a commit */
+    if (kind != MOUNT_JOURNAL || !r->transaction.journal_is_closed || !replica_take(r, 0))
+        return refuse_other_program(r);
+    int rc = journal_end(r, true);
+    replica_give(r);
+    return rc;
+}

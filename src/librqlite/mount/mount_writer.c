@@ -1,0 +1,225 @@
+/* mount_writer.c — gets the cluster's writer for the programs of this mount, and commits for them.
+ * As in librqlite, the writer only avoids conflicts: a COMMIT succeeds if its version is current.
+ *
+ * A program that has to wait gets SQLITE_BUSY, so that its own busy handler decides for how long.
+ * Meanwhile a thread keeps its place in the queue, and then keeps the writer for its next attempt. */
+#include "mount_int.h"
+
+#include <rq/util/crc.h>
+
+enum {
+    KEPT_MS = 120,    /* SQLite's busy handler sleeps for at most 100 ms */
+    WANTED_MS = 1200, /* without another attempt, the program has given up */
+    LINK_MS = 10000,
+};
+
+/* ---- the thread ------------------------------------------------------------------------------ */
+
+static void writer_free(struct replica *r)
+{
+    const struct replica_link *l = &r->writer.link;
+
+    r->writer.held = false;
+    mount_leave(r->mount);
+    (void)r->mount->config.host.link_run(l->link, remote_end(l->remote, mount_time(r->mount, 0)),
+                                         NULL, NULL);
+    mount_enter(r->mount);
+}
+
+/* The writer may have been lost since it was obtained. So a later transaction needs a SYNC, in case
+ * it changes nothing. */
+static void writer_obtain(struct replica *r)
+{
+    struct replica_writer *w = &r->writer;
+    const uint32_t generation = r->wal.generation;
+    int rc = replica_update(r, &w->link, w->held ? WIRE_PAGES_SYNC : WIRE_PAGES_LOCK,
+                            &w->wanted_until_ns);
+
+    if (!w->held || generation != r->wal.generation)
+        w->kept_until_ns = mount_time(r->mount, KEPT_MS);
+    w->wanted = false;
+    w->held = rc == 0;
+    if (rc) {
+        w->failures++;
+        mount_wake(r->mount, r);
+        writer_free(r);
+    }
+}
+
+static void writer_run(void *replica)
+{
+    struct replica *r = replica;
+    struct replica_writer *w = &r->writer;
+    const struct mount *m = r->mount;
+
+    mount_enter(m);
+    while (r->phase == REPLICA_OPEN) {
+        const bool is_unused = w->held && !program_may_write(r) && w->waiters == 0;
+        const bool frees = is_unused && mount_time(m, 0) >= w->kept_until_ns;
+        const bool obtains =
+            w->held ? w->confirm_ns > r->confirmed_ns && !program_may_write(r) : w->wanted;
+        if (w->link_in_use || !(frees || obtains)) {
+            (void)mount_wait(m, w,
+                             is_unused && !frees ? w->kept_until_ns
+                                                 : mount_time(m, w->held ? KEPT_MS : LINK_MS));
+            continue;
+        }
+        w->link_in_use = true;
+        if (frees)
+            writer_free(r);
+        else
+            writer_obtain(r);
+        w->link_in_use = false;
+        mount_wake(m, r);
+    }
+    writer_free(r);
+    w->has_thread = false;
+    mount_wake(m, r);
+    mount_leave(m);
+}
+
+/* Returns until when a program waits within its lock. */
+static uint64_t writer_ask(struct replica *r, uint64_t began_ns)
+{
+    struct replica_writer *w = &r->writer;
+
+    if (w->held && r->confirmed_ns < began_ns && w->confirm_ns < began_ns) {
+        w->confirm_ns = began_ns;
+        mount_wake(r->mount, w);
+    } else if (!w->held && !w->wanted) {
+        w->wanted = true;
+        w->wanted_ns = began_ns;
+        mount_wake(r->mount, w);
+    }
+    return w->held ? began_ns + WANTED_MS * ENV_MS_NS : w->wanted_ns + LOCK_PATIENCE_MS * ENV_MS_NS;
+}
+
+int writer_request(struct replica *r)
+{
+    struct replica_writer *w = &r->writer;
+    const struct mount *m = r->mount;
+    const uint64_t began_ns = mount_time(m, 0);
+    const uint32_t failures = w->failures;
+    int rc = ERR_BUSY;
+
+    if (!w->has_thread && m->config.host.spawn(m->config.host.ctx, writer_run, r))
+        return replica_fail(r, ERR_NOMEM, "a thread could not be started");
+    w->has_thread = true;
+    w->wanted_until_ns = mount_time(m, WANTED_MS);
+    w->waiters++;
+    while (rc && w->failures == failures && !program_may_write(r) && !m->stopping) {
+        const uint64_t end_ns = writer_ask(r, began_ns);
+        if (!r->busy && !replica_is_published(r)) /* the program's own locks may prevent that */
+            break;
+        if (w->held && !w->link_in_use && !r->busy && r->confirmed_ns >= began_ns)
+            rc = 0;
+        else if (!mount_wait(m, r, end_ns))
+            break;
+    }
+    w->waiters--;
+    return rc;
+}
+
+/* ---- commits --------------------------------------------------------------------------------- */
+
+struct commit {
+    struct replica *replica;
+    struct buf numbers;
+    uint32_t change_counter;
+    uint8_t first[PAGE], old[PAGE], now[PAGE];
+};
+
+static int first_page_get(struct commit *c, struct remote_change *out)
+{
+    struct replica *r = c->replica;
+    int rc = page_read(r, 1, true, c->first);
+    const uint32_t version = get_be32(c->first + FILE_LIBRARY_VERSION_AT);
+
+    c->change_counter = get_be32(c->first + FILE_CHANGE_COUNTER_AT);
+    header_for_cluster(r, c->first);
+    if (memcmp(c->first, r->first, PAGE) != 0)
+        file_header_note_program(c->first, version);
+    *out = (struct remote_change){1, r->first, c->first};
+    return rc;
+}
+
+static int page_get(struct commit *c, uint32_t number, struct remote_change *out)
+{
+    struct replica *r = c->replica;
+    int rc = page_read(r, number, true, c->now);
+
+    *out = (struct remote_change){number, number <= r->version.page_count ? c->old : NULL, c->now};
+    if (rc || !out->old || (rc = page_read(r, number, false, c->old)) ||
+        crc32c(0, c->old, PAGE) == r->pages[number].crc)
+        return rc;
+    r->is_suspect = true;
+    return replica_fail(r, ERR_IO, "page %u of the replica is damaged, and will be repaired",
+                        number);
+}
+
+static int change_get(void *ctx, uint32_t at, struct remote_change *out)
+{
+    struct commit *c = ctx;
+    const uint32_t number = numbers_at(&c->numbers, at);
+
+    mount_enter(c->replica->mount);
+    int rc = number == 1 ? first_page_get(c, out) : page_get(c, number, out);
+    c->replica->pages[number].staged_crc = rc ? 0 : crc32c(0, out->now, PAGE);
+    mount_leave(c->replica->mount);
+    return rc;
+}
+
+static int commit_send(struct commit *c, uint32_t page_count)
+{
+    struct replica *r = c->replica;
+    const struct replica_link *l = &r->writer.link;
+    const struct remote_changes changes = {(uint32_t)(buf_len(&c->numbers) / 4), change_get, c};
+
+    mount_leave(r->mount);
+    int rc = remote_commit_changes(l->remote, mount_time(r->mount, 0), &r->version, page_count,
+                                   &changes);
+    rc = r->mount->config.host.link_run(l->link, rc, NULL, NULL);
+    mount_enter(r->mount);
+    if (rc)
+        return replica_fail(r, rc == ERR_TIMEOUT || rc == ERR_NOSPC ? rc : ERR_IO, "%s: %s",
+                            rc == ERR_TIMEOUT ? "COMMIT has no result"
+                                              : "COMMIT has failed, and changed nothing",
+                            remote_error(l->remote));
+    struct wire_version v = *remote_version(l->remote);
+    const uint64_t sum = staged_sum(r, &c->numbers, page_count);
+    r->is_suspect |= v.sum != 0 && v.sum != sum;
+    v.sum = sum;
+    if (r->pages[1].staged) {
+        memcpy(r->first, c->first, PAGE);
+        r->change_counter = c->change_counter;
+    }
+    staged_accept(r, &c->numbers, &v);
+    return 0;
+}
+
+/* New pages that SQLite has not written are sent too, so that the replica equals the cluster. */
+int writer_commit(struct replica *r, uint32_t page_count)
+{
+    struct replica_writer *w = &r->writer;
+    const uint64_t end_ns = mount_time(r->mount, LINK_MS);
+    struct commit c = {.replica = r};
+
+    while (w->link_in_use)
+        if (!mount_wait(r->mount, r, end_ns))
+            return replica_fail(r, ERR_IO, "COMMIT has failed: the cluster does not answer");
+    w->link_in_use = true;
+    buf_init(&c.numbers, UINT32_MAX);
+    for (uint32_t frame = r->wal.committed + 1; frame <= r->wal.tail; frame++) {
+        r->pages[r->wal.page_of[frame]].staged = frame;
+        (void)buf_append(&c.numbers, &r->wal.page_of[frame], 4);
+    }
+    int rc = pages_reserve(r, page_count);
+    rc = rc ? rc : numbers_complete(&c.numbers, r->version.page_count, page_count);
+    rc = rc ? rc : commit_send(&c, page_count);
+    buf_fini(&c.numbers);
+    if (rc)
+        writer_free(r);
+    w->held = w->wanted = w->link_in_use = false;
+    w->committed_ns = mount_time(r->mount, 0);
+    return rc;
+}
