@@ -1,5 +1,5 @@
 /* platform.h — everything that only Linux offers, each with a fallback in libuv and POSIX
- * (docs/decisions/0031). Only the libuv driver and the main() of rqlited use it. Any thread, unless
+ * (docs/decisions/0031). Only the libuv driver and the programs use it. Any thread, unless
  * stated otherwise. */
 #ifndef RQ_PLATFORM_H
 #define RQ_PLATFORM_H
@@ -24,6 +24,9 @@ struct stat;
         while (result_ == -1 && errno == EINTR);                                                   \
         result_;                                                                                   \
     })
+
+/* Sends a state such as "READY=1" to systemd, if it has started this process. */
+void platform_notify_service_manager(const char *state);
 
 /* ---- idle threads (docs/decisions/0019) ------------------------------------------------------ */
 

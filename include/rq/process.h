@@ -13,9 +13,6 @@ void banner_print(void); /* to stdout (daemon.md §1.8) */
  * before the first thread starts. Returns 0; ERR_INVALID or ERR_NOMEM with `why`. */
 int log_options_of(const struct flags *f, struct env_uv_log *out, struct err_text *why) MUST_USE;
 
-/* Sends a state such as "READY=1" to systemd, if it has started this process. Any thread. */
-void service_manager_notify(const char *state);
-
 /* ---- signals (daemon.md §1.10) --------------------------------------------------------------- */
 
 /* The receiver of signals; both pointers are borrowed until the environment is destroyed. */

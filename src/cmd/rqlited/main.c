@@ -137,7 +137,7 @@ static void finished(void *ctx, int status)
 static void started(void *ctx)
 {
     (void)ctx;
-    service_manager_notify("READY=1");
+    platform_notify_service_manager("READY=1");
 }
 
 static void state_changed(void *ctx, const struct daemon_parts *parts)
@@ -145,7 +145,7 @@ static void state_changed(void *ctx, const struct daemon_parts *parts)
     struct program *p = ctx;
 
     if (parts->stopping && !p->stopping)
-        service_manager_notify("STOPPING=1");
+        platform_notify_service_manager("STOPPING=1");
     p->stopping = parts->stopping;
 }
 

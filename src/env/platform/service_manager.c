@@ -1,6 +1,6 @@
 /* service_manager.c — reports the state of the node to systemd (sd_notify(3)). The protocol is one
  * datagram, which its manual suggests to send without libsystemd. */
-#include <rq/process.h>
+#include <rq/platform.h>
 
 #include <stddef.h>
 #include <stdlib.h>
@@ -9,7 +9,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-void service_manager_notify(const char *state)
+void platform_notify_service_manager(const char *state)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un to = {.sun_family = AF_UNIX};
