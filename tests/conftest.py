@@ -9,6 +9,7 @@ import pytest
 
 pytest.register_assert_rewrite("harness")
 import harness  # noqa: E402
+import harness.mount  # noqa: E402
 
 CLONE_NEWNET = 0x40000000
 
@@ -53,6 +54,8 @@ def pytest_runtest_setup(item):
         pytest.skip("it must run alone, without -n")
     if item.get_closest_marker("root") and os.geteuid() != 0:
         pytest.skip("it needs root")
+    if item.get_closest_marker("fuse") and (reason := harness.mount.unavailable()):
+        pytest.skip(f"FUSE is not available: {reason}")
     for name in (name for marker in item.iter_markers("needs") for name in marker.args):
         if not shutil.which(name):
             pytest.skip(f"the program {name} is not installed")

@@ -37,8 +37,8 @@ TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 ONLY_FOR = {
     "rq/fetch.h": {"env_uv", "fetch", "shell"},
     "rq/env_impl.h": {"env", "fetch", "env_uv", "env_sim", "tls", "node"},
-    "rq/platform.h": {"platform", "env_uv", "process"},
-    "rq/env_uv.h": {"env_uv", "process", "bench"},
+    "rq/platform.h": {"platform", "env_uv", "process", "mount_fs"},
+    "rq/env_uv.h": {"env_uv", "process", "mount_fs", "bench"},
 }
 
 
@@ -83,7 +83,7 @@ def after(words, key):
 def modules_from_cmake():
     """{name: Module}"""
     modules, direct = {}, {}
-    for args in re.findall(r"^rq_module\(([^)]*)\)", read("CMakeLists.txt"), re.M):
+    for args in re.findall(r"^ *rq_module\(([^)]*)\)", read("CMakeLists.txt"), re.M):
         words = args.split()
         name = words[0]
         modules[name] = Module((after(words, "DIR") or ["src/" + name])[0], after(words, "SUBDIRS"))

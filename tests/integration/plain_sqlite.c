@@ -1,5 +1,5 @@
 /* plain_sqlite.c — the reference of differential.py: the SQLite of this build with its defaults, on
- * one connection to a database in memory.
+ * one connection to a database in memory, or to the file that its argument names.
  *
  * Each line of the input is a statement in hexadecimal digits. Each line of the output is a JSON
  * object: {"rows":[…],"changes":N,"rowid":N,"error":"HEX"|null,"autocommit":0|1}. A value is null,
@@ -61,13 +61,13 @@ static void run(sqlite3 *conn, const char *sql)
     (void)fflush(stdout);
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     sqlite3 *conn;
     char *line = NULL;
     size_t cap = 0;
 
-    if (sqlite3_open(":memory:", &conn) != SQLITE_OK)
+    if (sqlite3_open(argc > 1 ? argv[1] : ":memory:", &conn) != SQLITE_OK)
         return 1;
 #ifdef SQLITE_DBCONFIG_FP_DIGITS
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_FP_DIGITS, 15, NULL); /* as the nodes */

@@ -29,6 +29,8 @@ LIBRARIES = {
 }
 # Compiled here: Debian has no static cJSON or wslay, and its libcurl needs a dozen other libraries.
 SOURCES = {"cjson": "MIT", "curl": "curl", "wslay": "MIT"}
+# Only its headers are used; the program loads the library of the system.
+HEADERS = ["libfuse3-dev"]
 # Only in the image.
 IMAGE = {"busybox": "GPL-2.0-only", "ca-certificates": "MPL-2.0", "libc6": "LGPL-2.1-or-later", "ncurses-base": "X11"}
 # Other packages have only a link to the copyright file of these.
@@ -70,7 +72,7 @@ class Root:
         suites = [f"{mirror('Debian')} bookworm", f"{mirror('Debian-Security')} bookworm-security"]
         (self.folder / "sources.list").write_text("".join(f"{kind} {key} {suite} main\n" for kind in ("deb", "deb-src") for suite in suites))
         self.apt("update", "--error-on=any")
-        self.apt("download", *LIBRARIES, *IMAGE, *DOCUMENTED_BY.values())
+        self.apt("download", *LIBRARIES, *HEADERS, *IMAGE, *DOCUMENTED_BY.values())
         self.apt("source", *(name for name in SOURCES if name != "wslay"))
         self.apt("source", "--tar-only", "wslay")  # the release of its authors
         run("tar", "-xf", next(self.folder.glob("wslay_*.orig.tar.*")), cwd=self.folder)

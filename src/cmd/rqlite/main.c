@@ -10,6 +10,7 @@
 #include "settings.h"
 
 #include <limits.h>
+#include <rq/mount_fs.h>
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
 #include <rq/util/text.h>
@@ -191,6 +192,16 @@ static int shell_run(struct session *s, struct options *o)
     return !s->interactive || o->run_count > 0 ? (int)s->outcome : 0;
 }
 
+#ifndef RQ_HAS_MOUNT
+int mount_fs_main(int argc, char **argv)
+{
+    (void)argc;
+    (void)argv;
+    (void)fputs("rqlite mount: this command is only supported on Linux\n", stderr);
+    return 125;
+}
+#endif
+
 static const char release[] = "release " RQ_RELEASE ", compatible with rqlite " RQ_VERSION;
 
 int main(int argc, char **argv)
@@ -202,6 +213,8 @@ int main(int argc, char **argv)
 
     if (argc > 1 && strcmp(argv[1], "run") == 0)
         return launch_main(argv + 2);
+    if (argc > 1 && strcmp(argv[1], "mount") == 0)
+        return mount_fs_main(argc - 2, argv + 2);
     width_locale_init();
     (void)signal(SIGPIPE, SIG_IGN);
     if (options_parse(&o, argc, (const char *const *)argv, &why) != 0)

@@ -1,0 +1,283 @@
+/* fs_cache.c — the cache process, which stores bytes in the kernel's page cache by using the mount
+ * like a program, and the calls that the serving process makes to it (docs/decisions/0058).
+ *
+ * It works in the mount's hidden directory, where the files of a database are called KIND NAME,
+ * such as "0app". In their own directory a lookup could wait for a lock of a program whose call
+ * waits for this store. Each open file has a thread and a socket, the channel:
+ *
+ *   name of the file, then repeatedly: (struct part, its bytes)…, an empty part ─► ◄─ one byte
+ *
+ * After any error the thread closes the channel. */
+#include "fs_int.h"
+
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+
+enum { BUFFER_BYTES = 256 * 1024, FILE_NAME_BYTES = 1 + FS_NAME_BYTES, SILENCE_S = 60 };
+
+struct part {
+    uint64_t offset, len;
+};
+
+/* A message of one byte with one descriptor (unix(7)). */
+struct transfer {
+    _Alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
+    struct msghdr message;
+    struct iovec vector;
+    uint8_t byte;
+};
+
+static struct cmsghdr *transfer_init(struct transfer *t)
+{
+    *t = (struct transfer){.vector = {&t->byte, 1},
+                           .message = {.msg_iov = &t->vector,
+                                       .msg_iovlen = 1,
+                                       .msg_control = t->control,
+                                       .msg_controllen = sizeof(t->control)}};
+    return (struct cmsghdr *)(void *)t->control;
+}
+
+static bool bytes_send(int socket, const void *bytes, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        const ssize_t sent = send(socket, (const uint8_t *)bytes + at, len - at, MSG_NOSIGNAL);
+        if (sent < 0 && errno != EINTR)
+            return false;
+        at += sent > 0 ? (size_t)sent : 0;
+    }
+    return true;
+}
+
+static bool byte_receive(int socket)
+{
+    uint8_t byte;
+
+    return TEMP_FAILURE_RETRY(recv(socket, &byte, 1, 0)) == 1;
+}
+
+/* ---- the cache process ----------------------------------------------------------------------- */
+
+struct target {
+    int fd;
+    _Atomic uint32_t *mapping; /* of SHM; NULL for MAIN */
+    size_t mapped_bytes;
+    uint32_t words[BUFFER_BYTES / 4];
+};
+
+static bool target_open(struct target *t, const char *name)
+{
+    struct stat st;
+
+    t->fd = open(name, O_RDWR | O_CLOEXEC);
+    if (t->fd < 0 || name[0] != '0' + MOUNT_SHM)
+        return t->fd >= 0;
+    void *at = fstat(t->fd, &st)
+                   ? MAP_FAILED
+                   : mmap(NULL, (size_t)st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, t->fd, 0);
+    if (at == MAP_FAILED)
+        return false;
+    t->mapping = at;
+    t->mapped_bytes = (size_t)st.st_size;
+    (void)madvise(at, t->mapped_bytes, MADV_RANDOM); /* most of the file is never used */
+    return true;
+}
+
+static bool part_store(struct target *t, FILE *in, struct part p)
+{
+    if (t->mapping && p.offset + p.len > t->mapped_bytes)
+        return false;
+    for (size_t len; p.len > 0; p.offset += len, p.len -= len) {
+        len = p.len < BUFFER_BYTES ? (size_t)p.len : BUFFER_BYTES;
+        if (fread(t->words, len, 1, in) != 1 ||
+            (!t->mapping && pwrite(t->fd, t->words, len, (off_t)p.offset) != (ssize_t)len))
+            return false;
+        for (size_t i = 0; t->mapping && i < len / 4; i++)
+            atomic_store_explicit(&t->mapping[p.offset / 4 + i], t->words[i], memory_order_release);
+    }
+    return true;
+}
+
+static void channel_serve(void *argument)
+{
+    FILE *in = argument;
+    struct target *t = mem_must_alloc(sizeof(*t));
+    char name[FILE_NAME_BYTES];
+    struct part p;
+
+    t->fd = -1;
+    t->mapping = NULL;
+    bool good = fread(name, sizeof(name), 1, in) == 1 && target_open(t, name);
+    while (good && fread(&p, sizeof(p), 1, in) == 1)
+        good = p.len > 0 ? part_store(t, in, p) : bytes_send(fileno(in), "", 1);
+    if (t->mapping)
+        (void)munmap((void *)t->mapping, t->mapped_bytes);
+    if (t->fd >= 0)
+        (void)close(t->fd);
+    mem_free(t);
+    (void)fclose(in);
+}
+
+/* FUSE can only lower the default of 128 KB. This needs root. */
+static void readahead_raise(void)
+{
+    char path[80];
+    struct stat st;
+
+    if (stat(".", &st))
+        return;
+    (void)snprintf(path, sizeof(path), "/sys/class/bdi/0:%u/read_ahead_kb", minor(st.st_dev));
+    const int fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    (void)!write(fd, "1024", 4);
+    (void)close(fd);
+}
+
+/* Returns when the serving process has ended. */
+static void process_run(const struct fs *fs, int socket)
+{
+    if (!byte_receive(socket) || chdir(fs->path) || chdir(FS_HIDDEN))
+        return;
+    readahead_raise();
+    (void)bytes_send(socket, "", 1);
+    for (;;) {
+        struct transfer t;
+        const struct cmsghdr *control = transfer_init(&t);
+        int channel;
+        if (TEMP_FAILURE_RETRY(recvmsg(socket, &t.message, 0)) != 1)
+            return;
+        if (control->cmsg_len != CMSG_LEN(sizeof(channel))) /* no descriptor was free */
+            continue;
+        memcpy(&channel, t.control + CMSG_LEN(0), sizeof(channel));
+        FILE *in = fdopen(channel, "rb");
+        if (!in || !fs_thread_start(channel_serve, in))
+            (void)(in ? fclose(in) : close(channel));
+    }
+}
+
+/* ---- the serving process --------------------------------------------------------------------- */
+
+int fs_cache_fork(struct fs *fs, struct err_text *why)
+{
+    int pair[2];
+
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) || (fs->cache_pid = fork()) < 0)
+        return fs_system_error(why, "cannot start the cache process");
+    (void)close(pair[fs->cache_pid != 0]);
+    fs->cache_socket = pair[0];
+    if (fs->cache_pid != 0)
+        return 0;
+    (void)prctl(PR_SET_NAME, "rqlite-cache");
+    (void)signal(SIGBUS, SIG_DFL); /* a store after the mount has ended is no bug */
+    process_run(fs, pair[1]);
+    if (fs->program_pid > 0) /* PR_SET_PDEATHSIG is lost if the program changes its user */
+        (void)kill(fs->program_pid, SIGKILL);
+    _exit(FS_FAILED);
+}
+
+int fs_cache_attach(struct fs *fs, struct err_text *why)
+{
+    return bytes_send(fs->cache_socket, "", 1) && byte_receive(fs->cache_socket)
+               ? 0
+               : err_set(why, ERR_IO, "the cache process cannot use %s", fs->path);
+}
+
+bool fs_cache_is_caller(const struct fs *fs, pid_t thread)
+{
+    return syscall(SYS_tgkill, fs->cache_pid, thread, 0) == 0;
+}
+
+/* Returns a descriptor, or -1. */
+static int channel_open(const struct fs_database *d, enum mount_kind kind)
+{
+    const struct timeval limit = {.tv_sec = SILENCE_S};
+    char name[FILE_NAME_BYTES] = {(char)('0' + kind)};
+    struct transfer t;
+    int pair[2];
+
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair))
+        return -1;
+    (void)setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
+    (void)setsockopt(pair[0], SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
+    memcpy(name + 1, d->name, FS_NAME_BYTES);
+    *transfer_init(&t) = (struct cmsghdr){
+        .cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+    memcpy(t.control + CMSG_LEN(0), &pair[1], sizeof(int));
+    const bool sent = bytes_send(pair[0], name, sizeof(name)) &&
+                      sendmsg(d->fs->cache_socket, &t.message, MSG_NOSIGNAL | MSG_DONTWAIT) == 1;
+    (void)close(pair[1]);
+    if (!sent)
+        (void)close(pair[0]);
+    return sent ? pair[0] : -1;
+}
+
+/* Adjacent parts are joined, because each write to MAIN is a request of FUSE. */
+static bool parts_send(int channel, const struct mount_store *parts, size_t count)
+{
+    struct buf out;
+    bool good = true;
+
+    buf_init(&out, SIZE_MAX / 4);
+    for (size_t i = 0, end = 0; good && i < count; i++) {
+        struct part joined = {.offset = parts[i].offset};
+        for (const bool begins = i == end;
+             begins && end < count && parts[end].offset == joined.offset + joined.len; end++)
+            joined.len += parts[end].bytes.len;
+        good = buf_append(&out, &joined, joined.len ? sizeof(joined) : 0) == 0 &&
+               buf_append_slice(&out, parts[i].bytes) == 0;
+        if (good && buf_len(&out) >= BUFFER_BYTES) {
+            good = bytes_send(channel, out.data, buf_len(&out));
+            buf_truncate(&out, 0);
+        }
+    }
+    good = good && buf_append(&out, &(struct part){0}, sizeof(struct part)) == 0 &&
+           bytes_send(channel, out.data, buf_len(&out));
+    buf_fini(&out);
+    return good;
+}
+
+/* Waits until the file is closed, so that no store can happen later. */
+static void channel_close(const struct fs *fs, int *channel)
+{
+    if (*channel < 0)
+        return;
+    (void)shutdown(*channel, SHUT_WR);
+    do
+        errno = 0;
+    while (byte_receive(*channel));
+    if (errno == EAGAIN) /* it does not respond; this ends the mount */
+        (void)kill(fs->cache_pid, SIGKILL);
+    (void)close(*channel);
+    *channel = -1;
+}
+
+int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mount_store *parts,
+                   size_t count)
+{
+    const bool keeps = kind == MOUNT_SHM;
+    int once = -1, *channel = keeps ? &d->channel : &once;
+
+    d->fs->changes++;
+    if (keeps)
+        pthread_mutex_lock(&d->channel_mutex);
+    if (*channel < 0)
+        *channel = channel_open(d, kind);
+    const bool stored =
+        *channel >= 0 && parts_send(*channel, parts, count) && byte_receive(*channel);
+    if (!stored || !keeps)
+        channel_close(d->fs, channel);
+    if (keeps)
+        pthread_mutex_unlock(&d->channel_mutex);
+    d->fs->changes--;
+    return stored ? 0 : ERR_IO;
+}
+
+void fs_cache_close(struct fs_database *d)
+{
+    pthread_mutex_lock(&d->channel_mutex);
+    channel_close(d->fs, &d->channel);
+    pthread_mutex_unlock(&d->channel_mutex);
+}

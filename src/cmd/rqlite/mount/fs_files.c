@@ -1,0 +1,234 @@
+/* fs_files.c — the operations of FUSE on the content and the attributes of a file. The kernel has
+ * checked the permissions (default_permissions). */
+#include "fs_int.h"
+
+/* ---- attributes ------------------------------------------------------------------------------ */
+
+double fs_files_cached_s(const struct fs_node *n, const struct stat *st)
+{
+    /* An empty file can become a database. */
+    return n->database || (S_ISREG(st->st_mode) && st->st_size == 0) ? 0 : FS_CACHED_S;
+}
+
+static int local_stat(struct fs *fs, struct fs_node *n, struct stat *st)
+{
+    const int fd = fs_node_open(fs, n, O_PATH), error = fs_errno_if(fd < 0 || fstat(fd, st));
+
+    if (fd >= 0)
+        (void)close(fd);
+    return error;
+}
+
+static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, number);
+    struct stat st = fs->hidden_facts;
+    int error = n->database || n == &fs->hidden ? 0 : local_stat(fs, n, &st);
+
+    (void)fi;
+    if (n->database && (error = fs_database_stat(n, &st)) == ENOENT)
+        error = 0; /* it is open, and still empty */
+    (void)(error ? libfuse.reply_err(req, error)
+                 : libfuse.reply_attr(req, &st, fs_files_cached_s(n, &st)));
+}
+
+static int size_set(struct fs *fs, struct fs_node *n, struct fs_handle *h, off_t bytes)
+{
+    struct mount_file *f = NULL;
+    int error = h ? fs_handle_file(h, &f) : 0;
+
+    if (error)
+        return error;
+    if (f) {
+        fs->changes++;
+        error = fs_errno_of(mount_truncate(f, (uint64_t)bytes));
+        fs->changes--;
+        return error;
+    }
+    if (n->database)
+        return fs_refuse(fs, EPERM, "%s: the files of a database cannot be truncated",
+                         n->database->name);
+    const int fd = h ? h->fd : fs_node_open(fs, n, O_WRONLY);
+    error = fs_errno_if(fd < 0 || ftruncate(fd, bytes));
+    if (!h && fd >= 0)
+        (void)close(fd);
+    return error;
+}
+
+static struct timespec time_of(struct timespec given, bool set, bool now)
+{
+    return set && !now ? given : (struct timespec){.tv_nsec = now ? UTIME_NOW : UTIME_OMIT};
+}
+
+/* For a database it changes the placeholder. */
+static int facts_set(struct fs *fs, struct fs_node *n, const struct stat *to, int which)
+{
+    const struct timespec times[] = {
+        time_of(to->st_atim, which & FUSE_SET_ATTR_ATIME, which & FUSE_SET_ATTR_ATIME_NOW),
+        time_of(to->st_mtim, which & FUSE_SET_ATTR_MTIME, which & FUSE_SET_ATTR_MTIME_NOW)};
+    const int fd = fs_node_open(fs, n, O_PATH);
+    struct stat st;
+
+    if (fd < 0)
+        return errno;
+    const int error =
+        fs_errno_if((which & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID) &&
+                     fchownat(fd, "", which & FUSE_SET_ATTR_UID ? to->st_uid : (uid_t)-1,
+                              which & FUSE_SET_ATTR_GID ? to->st_gid : (gid_t)-1, AT_EMPTY_PATH)) ||
+                    (which & FUSE_SET_ATTR_MODE && chmod(fs_fd_path(fd).text, to->st_mode)) ||
+                    utimensat(AT_FDCWD, fs_fd_path(fd).text, times, 0));
+    if (n->database && fstat(fd, &st) == 0) {
+        pthread_mutex_lock(&fs->mutex);
+        n->database->facts = st;
+        pthread_mutex_unlock(&fs->mutex);
+    }
+    (void)close(fd);
+    return error;
+}
+
+static void on_setattr(fuse_req_t req, fuse_ino_t number, struct stat *to, int which,
+                       struct fuse_file_info *fi)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, number);
+    int error =
+        which & FUSE_SET_ATTR_SIZE ? size_set(fs, n, fi ? fs_handle_of(fi) : NULL, to->st_size) : 0;
+
+    /* The other files of a database have the attributes of its main file. */
+    if (!error && n->kind == MOUNT_MAIN && which != FUSE_SET_ATTR_SIZE)
+        error = facts_set(fs, n, to, which);
+    if (error)
+        libfuse.reply_err(req, error);
+    else
+        on_getattr(req, number, fi);
+}
+
+static void on_statfs(fuse_req_t req, fuse_ino_t number)
+{
+    const struct fs *fs = libfuse.req_userdata(req);
+    struct statvfs st;
+
+    (void)number;
+    (void)(fstatvfs(fs->root.pinned, &st) ? libfuse.reply_err(req, errno)
+                                          : libfuse.reply_statfs(req, &st));
+}
+
+/* ---- content --------------------------------------------------------------------------------- */
+
+static void on_open(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    const int error = fs_handle_open(req, fs_node_of(fs, number), -1, fi);
+
+    if (error)
+        libfuse.reply_err(req, error);
+    else if (libfuse.reply_open(req, fi))
+        fs_handle_close(fs, fs_handle_of(fi));
+}
+
+static void on_release(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+
+    (void)number;
+    fs_locks_release(fs, fs_handle_of(fi));
+    fs_handle_close(fs, fs_handle_of(fi));
+    libfuse.reply_err(req, 0);
+}
+
+static void on_read(fuse_req_t req, fuse_ino_t number, size_t len, off_t offset,
+                    struct fuse_file_info *fi)
+{
+    struct fs_handle *h = fs_handle_of(fi);
+    struct mount_file *f = NULL;
+    char *bytes = mem_alloc(len);
+    size_t got = 0;
+    int error = bytes ? 0 : ENOMEM;
+
+    (void)number;
+    if (!error && !h->node->database)
+        error = fs_errno_if((got = (size_t)pread(h->fd, bytes, len, offset)) == SIZE_MAX);
+    /* It may have become a database meanwhile. */
+    error = error ? error : fs_handle_file(h, &f);
+    if (f)
+        error = fs_errno_of(mount_read(f, bytes, len, (uint64_t)offset, &got));
+    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_buf(req, bytes, got));
+    mem_free(bytes);
+}
+
+int fs_files_refuse_copy(struct fs *fs, const char *path)
+{
+    char name[FS_NAME_BYTES];
+
+    if (!fs_options_database(&fs->options, slice_str(path), name))
+        return 0;
+    return fs_refuse(
+        fs, EPERM,
+        "%s: a SQLite file that is copied, moved or written without locks would not be "
+        "replicated; load it with --import or .restore, or use --local GLOB",
+        path);
+}
+
+static int local_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset)
+{
+    char path[PATH_MAX];
+
+    if (offset == 0 && fs_content_of(*bytes) == FS_SQLITE &&
+        fs_node_path(fs, h->node, NULL, path) == 0 && fs_files_refuse_copy(fs, path))
+        return EPERM;
+    bytes->len = (size_t)pwrite(h->fd, bytes->data, bytes->len, offset);
+    return fs_errno_if(bytes->len == SIZE_MAX);
+}
+
+static void on_write(fuse_req_t req, fuse_ino_t number, const char *data, size_t len, off_t offset,
+                     struct fuse_file_info *fi)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    struct slice bytes = slice_of(data, len);
+    struct mount_file *f;
+    int error = fs_handle_file(fs_handle_of(fi), &f);
+
+    (void)number;
+    fs->changes += f != NULL;
+    if (!error)
+        error = f ? fs_errno_of(mount_write(f, bytes, (uint64_t)offset))
+                  : local_write(fs, fs_handle_of(fi), &bytes, offset);
+    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_write(req, bytes.len));
+    fs->changes -= f != NULL;
+}
+
+static void on_fsync(fuse_req_t req, fuse_ino_t number, int only_data, struct fuse_file_info *fi)
+{
+    const struct fs_handle *h = fs_handle_of(fi);
+
+    (void)number;
+    libfuse.reply_err(
+        req, fs_errno_if(!h->node->database && (only_data ? fdatasync(h->fd) : fsync(h->fd))));
+}
+
+static void on_fallocate(fuse_req_t req, fuse_ino_t number, int mode, off_t offset, off_t len,
+                         struct fuse_file_info *fi)
+{
+    const struct fs_handle *h = fs_handle_of(fi);
+    struct fs_database *d = h->node->database;
+
+    (void)number;
+    /* SQLite accepts EINVAL. After EOPNOTSUPP the C library would write zeros instead. */
+    libfuse.reply_err(
+        req, d ? fs_refuse(d->fs, EINVAL, "%s: fallocate is not possible for a database", d->name)
+               : fs_errno_if(fallocate(h->fd, mode, offset, len)));
+}
+
+void fs_files_register(struct fuse_lowlevel_ops *ops)
+{
+    ops->getattr = on_getattr;
+    ops->setattr = on_setattr;
+    ops->statfs = on_statfs;
+    ops->open = ops->opendir = on_open;
+    ops->release = ops->releasedir = on_release;
+    ops->read = on_read;
+    ops->write = on_write;
+    ops->fsync = ops->fsyncdir = on_fsync;
+    ops->fallocate = on_fallocate;
+}

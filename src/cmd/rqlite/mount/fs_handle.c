@@ -1,0 +1,92 @@
+/* fs_handle.c — opens and closes files, and chooses how the kernel caches them. */
+#include "fs_int.h"
+
+static bool open_continues(void *req)
+{
+    return !req || !libfuse.req_interrupted(req);
+}
+
+/* req: NULL if a signal shall not end the wait. */
+static int file_attach(struct fs_handle *h, fuse_req_t req)
+{
+    struct fs_database *d = h->node->database;
+    struct mount_file *f, *none = NULL;
+
+    d->handle_count += !h->of_cache;
+    const int rc = h->node->kind == MOUNT_MAIN && d->main != h->node
+                       ? ERR_STALE
+                       : mount_open(d->fs->mount, d->name, h->node->kind,
+                                    h->of_cache ? MOUNT_OPEN_CACHE : 0, open_continues, req, &f);
+    if (rc == 0 && atomic_compare_exchange_strong(&h->file, &none, f))
+        return 0;
+    if (rc == 0) /* another thread was first */
+        mount_close(f);
+    d->handle_count -= !h->of_cache;
+    if (rc == ERR_STALE || (rc == ERR_NO_DATABASE && !h->of_cache && fs_database_dropped(d)))
+        return ESTALE; /* the kernel looks the name up again */
+    return rc == ERR_CANCELED && !d->fs->stopping ? EINTR : fs_errno_of(rc);
+}
+
+static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_info *fi)
+{
+    struct fs_database *d = h->node->database;
+    const enum mount_kind kind = h->node->kind;
+
+    if (fi->flags & (O_TRUNC | O_APPEND))
+        return fs_refuse(d->fs, EPERM,
+                         "%s: the files of a database cannot be overwritten or appended to; to "
+                         "replace its content, use .restore in the shell",
+                         d->name);
+    h->of_cache = fs_cache_is_caller(d->fs, libfuse.req_ctx(req)->pid);
+    const int error = file_attach(h, req);
+    if (error)
+        return error;
+    fi->direct_io = kind == MOUNT_WAL || kind == MOUNT_JOURNAL;
+    fi->keep_cache = mount_keeps_cache(h->file);
+    return 0;
+}
+
+int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_info *fi)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    struct fs_handle *h = mem_must_alloc(sizeof(*h));
+    int error = 0;
+
+    *h = (struct fs_handle){.node = n, .fd = fd};
+    fs_node_hold(fs, n);
+    pthread_mutex_lock(&fs->mutex);
+    list_push_back(&fs->handles, &h->link);
+    pthread_mutex_unlock(&fs->mutex);
+    fi->fh = (uintptr_t)h;
+    fi->keep_cache = true; /* all changes of a local file go through the mount */
+    if (n->database)
+        error = database_open(req, h, fi);
+    else if (fd < 0) /* the kernel implements O_APPEND and O_SYNC */
+        error = fs_errno_if((h->fd = fs_node_open(fs, n, fi->flags & (O_ACCMODE | O_TRUNC))) < 0);
+    if (error)
+        fs_handle_close(fs, h);
+    return error;
+}
+
+int fs_handle_file(struct fs_handle *h, struct mount_file **out)
+{
+    const int error = h->node->database && !h->file ? file_attach(h, NULL) : 0;
+
+    *out = h->file;
+    return error;
+}
+
+void fs_handle_close(struct fs *fs, struct fs_handle *h)
+{
+    pthread_mutex_lock(&fs->mutex);
+    list_remove(&h->link);
+    pthread_mutex_unlock(&fs->mutex);
+    if (h->file) {
+        h->node->database->handle_count -= !h->of_cache;
+        mount_close(h->file);
+    }
+    if (h->fd >= 0)
+        (void)close(h->fd);
+    fs_node_forget(fs, h->node, 1);
+    mem_free(h);
+}

@@ -1,0 +1,123 @@
+/* fs_host.c — struct mount_host, with POSIX threads, remote_link and the cache process. */
+#include "fs_int.h"
+
+enum { IDLE_S = 60, CHECKPOINT_FRAMES = 1000, CONDITION_COUNT = 251 };
+
+struct fs_host {
+    struct fs *fs;
+    pthread_mutex_t mutex;
+    pthread_cond_t conditions[CONDITION_COUNT]; /* channels share them: a wait may end early */
+};
+
+static void host_lock(void *ctx)
+{
+    pthread_mutex_lock(&((struct fs_host *)ctx)->mutex);
+}
+
+static void host_unlock(void *ctx)
+{
+    pthread_mutex_unlock(&((struct fs_host *)ctx)->mutex);
+}
+
+static pthread_cond_t *condition_of(struct fs_host *h, const void *channel)
+{
+    return &h->conditions[(uintptr_t)channel % CONDITION_COUNT];
+}
+
+static void host_wait(void *ctx, const void *channel, uint64_t ns)
+{
+    struct fs_host *h = ctx;
+    const uint64_t end_ns = remote_link_now_ns() + (ns < INT64_MAX ? ns : INT64_MAX);
+    const struct timespec end = {(time_t)(end_ns / ENV_S_NS), (long)(end_ns % ENV_S_NS)};
+
+    (void)pthread_cond_timedwait(condition_of(h, channel), &h->mutex, &end);
+}
+
+static void host_wake(void *ctx, const void *channel)
+{
+    pthread_cond_broadcast(condition_of(ctx, channel));
+}
+
+static int host_spawn(void *ctx, void (*run)(void *argument), void *argument)
+{
+    (void)ctx;
+    return fs_thread_start(run, argument) ? 0 : ERR_NOMEM;
+}
+
+static struct mount_link *link_create(void *ctx, const char *database, struct remote **remote)
+{
+    const struct fs_options *all = &((struct fs_host *)ctx)->fs->options;
+    struct remote_options o = all->remote;
+    struct remote_link *link;
+    char urls[FS_URLS_BYTES];
+
+    fs_options_urls(all, database, urls);
+    o.url = urls;
+    if (remote_link_create(&o, &link, NULL))
+        return NULL;
+    *remote = remote_link_remote(link);
+    return (struct mount_link *)link;
+}
+
+static void link_destroy(struct mount_link *link)
+{
+    remote_link_destroy((struct remote_link *)link);
+}
+
+static int link_run(struct mount_link *link, int rc, bool (*continues)(void *argument),
+                    void *argument)
+{
+    return remote_link_run_while((struct remote_link *)link, rc, continues, argument);
+}
+
+static int cache_store(void *ctx, const char *database, enum mount_kind kind,
+                       const struct mount_store *parts, size_t count)
+{
+    return fs_cache_store(fs_database_known(((struct fs_host *)ctx)->fs, database), kind, parts,
+                          count);
+}
+
+static void cache_close(void *ctx, const char *database)
+{
+    fs_cache_close(fs_database_known(((struct fs_host *)ctx)->fs, database));
+}
+
+int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
+{
+    struct fs_host *h = fs->host = mem_must_alloc(sizeof(*h));
+    pthread_condattr_t monotonic;
+
+    h->fs = fs;
+    pthread_mutex_init(&h->mutex, NULL);
+    pthread_condattr_init(&monotonic);
+    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    for (size_t i = 0; i < CONDITION_COUNT; i++)
+        pthread_cond_init(&h->conditions[i], &monotonic);
+    pthread_condattr_destroy(&monotonic);
+    fs->mount = mount_create(&(struct mount_config){
+        .env = fs->env,
+        .host = {.ctx = h,
+                 .lock = host_lock,
+                 .unlock = host_unlock,
+                 .wait = host_wait,
+                 .wake = host_wake,
+                 .spawn = host_spawn,
+                 .link_create = link_create,
+                 .link_destroy = link_destroy,
+                 .link_run = link_run,
+                 .cache_store = cache_store,
+                 .cache_close = cache_close},
+        .directory = directory,
+        .staleness_ns = (uint64_t)fs->options.staleness_ns,
+        .idle_ns = IDLE_S * ENV_S_NS,
+        .checkpoint_frames = CHECKPOINT_FRAMES,
+    });
+    return fs->mount ? 0 : err_set(why, ERR_NOMEM, "out of memory");
+}
+
+void fs_host_destroy(struct fs *fs)
+{
+    if (fs->mount)
+        mount_destroy(fs->mount);
+    mem_free(fs->host);
+}

@@ -1,0 +1,343 @@
+/* fs_names.c — the operations of FUSE on directories. The kernel has checked the permissions, and
+ * locks a directory while one of its names changes. */
+#include "fs_int.h"
+
+#include <dirent.h>
+#include <sys/syscall.h>
+
+struct call { /* a request about one name */
+    fuse_req_t req;
+    struct fs *fs;
+    struct fs_place place;
+    struct fs_node *node; /* with a reference; NULL: the name does not exist */
+    struct stat st;
+};
+
+/* Call call_end also after an error. asks: as for fs_databases_find. */
+static int call_begin(struct call *c, fuse_req_t req, fuse_ino_t parent, const char *name,
+                      bool asks)
+{
+    c->req = req;
+    c->fs = libfuse.req_userdata(req);
+    c->node = NULL;
+    int error = fs_place_open(c->fs, fs_node_of(c->fs, parent), name, &c->place);
+    if (error)
+        return error;
+    error = fs_databases_find(c->fs, &c->place, asks, &c->node, &c->st);
+    return error == ENOENT ? 0 : error;
+}
+
+static void call_end(struct call *c)
+{
+    fs_node_forget(c->fs, c->node, 1);
+    fs_place_close(c->fs, &c->place);
+}
+
+/* Replies with the error or the node, and ends the call. fi: opens it too, with fd if that is >= 0. */
+static void entry_reply(struct call *c, int error, struct fuse_file_info *fi, int fd)
+{
+    struct fs_node *n = c->node;
+
+    error = error ? error : n ? 0 : ENOENT;
+    if (!error && n->database && (error = fs_database_stat(n, &c->st)) == ENOENT && fi)
+        error = 0;
+    if (!error && fi)
+        error = fs_handle_open(c->req, n, fd, fi);
+    else if (fd >= 0)
+        (void)close(fd);
+    if (error) {
+        libfuse.reply_err(c->req, error);
+    } else {
+        const struct fuse_entry_param e = {.ino = (uintptr_t)n,
+                                           .attr = c->st,
+                                           .attr_timeout = fs_files_cached_s(n, &c->st),
+                                           .entry_timeout =
+                                               n->kind == MOUNT_WAL || n->kind == MOUNT_JOURNAL ||
+                                                       c->place.parent == &c->fs->hidden
+                                                   ? 0
+                                                   : FS_CACHED_S};
+        if ((fi ? libfuse.reply_create(c->req, &e, fi) : libfuse.reply_entry(c->req, &e)) == 0)
+            c->node = NULL; /* the kernel has the reference */
+        else if (fi)
+            fs_handle_close(c->fs, fs_handle_of(fi));
+    }
+    call_end(c);
+}
+
+static int database_refuse(const struct call *c, const char *action)
+{
+    if (!c->node || !c->node->database)
+        return 0;
+    return fs_refuse(
+        c->fs, EPERM,
+        "%s: the files of a database cannot be %s; use .database or .restore in the shell",
+        c->place.path, action);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* Returns the file that the cache process means, with a reference; or NULL. */
+static struct fs_node *hidden_find(struct fs *fs, fuse_req_t req, const char *name)
+{
+    struct fs_database *d = fs_database_known(fs, name + 1);
+
+    if (!d || !fs_cache_is_caller(fs, libfuse.req_ctx(req)->pid))
+        return NULL;
+    pthread_mutex_lock(&fs->tree_mutex);
+    struct fs_node *n = name[0] == '0' + MOUNT_SHM ? &d->nodes[MOUNT_SHM] : d->main;
+    if (n)
+        n->references++;
+    pthread_mutex_unlock(&fs->tree_mutex);
+    return n;
+}
+
+static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    struct call c = {.req = req,
+                     .fs = fs,
+                     .place = {.parent = fs_node_of(fs, parent), .fd = -1},
+                     .st = fs->hidden_facts};
+    int error = 0;
+
+    if (c.place.parent == &fs->hidden)
+        c.node = hidden_find(fs, req, name);
+    else if (c.place.parent == &fs->root && strcmp(name, FS_HIDDEN) == 0)
+        c.node = &fs->hidden;
+    else
+        error = call_begin(&c, req, parent, name, true);
+    entry_reply(&c, error, NULL, -1);
+}
+
+static void on_forget(fuse_req_t req, fuse_ino_t number, uint64_t count)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+
+    fs_node_forget(fs, fs_node_of(fs, number), count);
+    libfuse.reply_none(req);
+}
+
+static void on_readlink(fuse_req_t req, fuse_ino_t number)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    const int fd = fs_node_open(fs, fs_node_of(fs, number), O_PATH);
+    char target[PATH_MAX + 1] = "";
+
+    if (fd < 0 || readlinkat(fd, "", target, PATH_MAX) < 0)
+        libfuse.reply_err(req, errno);
+    else
+        libfuse.reply_readlink(req, target);
+    if (fd >= 0)
+        (void)close(fd);
+}
+
+static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offset,
+                       struct fuse_file_info *fi)
+{
+    enum { BYTES = 4096 };
+    _Alignas(struct dirent64) char in[BYTES + sizeof(struct dirent64)];
+    char out[BYTES];
+    const int fd = fs_handle_of(fi)->fd;
+    size_t len = 0;
+
+    cap = cap < BYTES ? cap : BYTES;
+    if (number == FUSE_ROOT_ID && offset == 0)
+        fs_databases_refresh(libfuse.req_userdata(req));
+    const long got = lseek(fd, offset, SEEK_SET) < 0 ? -1 : syscall(SYS_getdents64, fd, in, BYTES);
+    for (long at = 0; at < got;) {
+        const struct dirent64 *e = (const void *)(in + at);
+        const struct stat st = {.st_ino = e->d_ino, .st_mode = (mode_t)DTTOIF(e->d_type)};
+        at += e->d_reclen;
+        if (number == FUSE_ROOT_ID && strcmp(e->d_name, FS_HIDDEN) == 0)
+            continue;
+        const size_t needed =
+            libfuse.add_direntry(req, out + len, cap - len, e->d_name, &st, e->d_off);
+        if (needed > cap - len)
+            break;
+        len += needed;
+    }
+    (void)(got < 0 ? libfuse.reply_err(req, errno) : libfuse.reply_buf(req, out, len));
+}
+
+/* ---- creating -------------------------------------------------------------------------------- */
+
+/* Gives a new file to the caller, which only root can do, and finds its node. */
+static int created(struct call *c)
+{
+    const struct fuse_ctx *caller = libfuse.req_ctx(c->req);
+    const struct fs_place *p = &c->place;
+    struct stat parent;
+
+    if (c->fs->options.allow_other && fstat(p->fd, &parent) == 0)
+        (void)!fchownat(p->fd, p->name, caller->uid,
+                        parent.st_mode & S_ISGID ? (gid_t)-1 : caller->gid, AT_SYMLINK_NOFOLLOW);
+    return fs_tree_find(c->fs, p, &c->node, &c->st);
+}
+
+/* A new file belongs to the user of the mount at first, so it gets no set-ID bits. */
+static mode_t mode_of(mode_t wanted)
+{
+    return wanted & ~(mode_t)(S_ISUID | S_ISGID);
+}
+
+static void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
+                      struct fuse_file_info *fi)
+{
+    struct call c;
+    int fd = -1, error = call_begin(&c, req, parent, name, false);
+
+    if (!error && !c.node) {
+        fd = openat(c.place.fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode_of(mode));
+        error = fd < 0 ? errno : created(&c);
+    } else if (!error && c.node->kind == MOUNT_MAIN) {
+        error = ESTALE; /* the kernel looks it up again, and checks its permissions */
+    }
+    entry_reply(&c, error, fi, fd);
+}
+
+/* Begins a call that makes a local file. */
+static int making_begin(struct call *c, fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    int error = call_begin(c, req, parent, name, false);
+
+    error = error ? error : database_refuse(c, "replaced");
+    return error ? error : c->node ? EEXIST : 0;
+}
+
+static void on_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t device)
+{
+    struct call c;
+    int error = making_begin(&c, req, parent, name);
+
+    error = error ? error : fs_errno_if(mknodat(c.place.fd, name, mode_of(mode), device));
+    entry_reply(&c, error ? error : created(&c), NULL, -1);
+}
+
+static void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
+{
+    struct call c;
+    int error = making_begin(&c, req, parent, name);
+
+    error = error ? error : fs_errno_if(mkdirat(c.place.fd, name, mode));
+    entry_reply(&c, error ? error : created(&c), NULL, -1);
+}
+
+static void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
+{
+    struct call c;
+    int error = making_begin(&c, req, parent, name);
+
+    error = error ? error : fs_errno_if(symlinkat(target, c.place.fd, name));
+    entry_reply(&c, error ? error : created(&c), NULL, -1);
+}
+
+/* Checks that a file may get the name of `to`. */
+static int arrival_check(struct fs_node *n, const struct call *to)
+{
+    char name[FS_NAME_BYTES];
+
+    if (n->database)
+        return fs_refuse(
+            to->fs, EPERM,
+            "%s: the files of a database cannot be renamed or linked; use .database or "
+            ".backup in the shell",
+            n->database->name);
+    if (fs_options_database(&to->fs->options, slice_str(to->place.path), name) &&
+        fs_content_take(fs_node_open(to->fs, n, O_RDONLY | O_NONBLOCK)) != FS_OTHER)
+        return fs_files_refuse_copy(to->fs, to->place.path);
+    return database_refuse(to, "replaced");
+}
+
+static void on_link(fuse_req_t req, fuse_ino_t number, fuse_ino_t parent, const char *name)
+{
+    struct call c;
+    int fd = -1, error = making_begin(&c, req, parent, name);
+    struct fs_node *n = fs_node_of(c.fs, number);
+
+    error = error ? error : arrival_check(n, &c);
+    if (!error)
+        error =
+            fs_errno_if((fd = fs_node_open(c.fs, n, O_PATH)) < 0 ||
+                        linkat(AT_FDCWD, fs_fd_path(fd).text, c.place.fd, name, AT_SYMLINK_FOLLOW));
+    entry_reply(&c, error ? error : fs_tree_find(c.fs, &c.place, &c.node, &c.st), NULL, fd);
+}
+
+/* ---- removing and renaming ------------------------------------------------------------------- */
+
+static int name_remove(struct call *c, int flags)
+{
+    const struct fs_node *n = c->node;
+
+    if (!n || !n->database)
+        return fs_tree_remove(c->fs, &c->place, flags);
+    if (n->kind == MOUNT_MAIN)
+        return database_refuse(c, "removed");
+    if (n->kind == MOUNT_SHM) /* SQLite tries that, and ignores the result */
+        return EPERM;
+    c->fs->changes++;
+    const int rc = mount_remove(c->fs->mount, n->database->name, n->kind);
+    c->fs->changes--;
+    return fs_errno_of(rc);
+}
+
+static void removal_reply(fuse_req_t req, fuse_ino_t parent, const char *name, int flags)
+{
+    struct call c;
+    int error = call_begin(&c, req, parent, name, false);
+
+    error = error ? error : name_remove(&c, flags);
+    call_end(&c);
+    libfuse.reply_err(req, error);
+}
+
+static void on_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    removal_reply(req, parent, name, 0);
+}
+
+static void on_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    removal_reply(req, parent, name, AT_REMOVEDIR);
+}
+
+static int rename_check(const struct call *from, const struct call *to, unsigned flags)
+{
+    const struct fs_options *o = &from->fs->options;
+
+    if (fs_options_is_parent(o, from->place.path) || fs_options_is_parent(o, to->place.path))
+        return fs_refuse(from->fs, EPERM, "%s cannot be renamed to %s: --db names a file below it",
+                         from->place.path, to->place.path);
+    const int error = from->node ? arrival_check(from->node, to) : ENOENT;
+    return !error && to->node && flags & FS_RENAME_EXCHANGE ? arrival_check(to->node, from) : error;
+}
+
+static void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
+                      const char *new_name, unsigned flags)
+{
+    struct call from, to;
+    const int from_error = call_begin(&from, req, parent, name, false);
+    const int to_error = call_begin(&to, req, new_parent, new_name, false);
+    int error = from_error ? from_error : to_error;
+
+    error = error ? error : rename_check(&from, &to, flags);
+    error = error ? error : fs_tree_rename(from.fs, &from.place, &to.place, flags);
+    call_end(&from);
+    call_end(&to);
+    libfuse.reply_err(req, error);
+}
+
+void fs_names_register(struct fuse_lowlevel_ops *ops)
+{
+    ops->lookup = on_lookup;
+    ops->forget = on_forget;
+    ops->readlink = on_readlink;
+    ops->readdir = on_readdir;
+    ops->create = on_create;
+    ops->mknod = on_mknod;
+    ops->mkdir = on_mkdir;
+    ops->symlink = on_symlink;
+    ops->link = on_link;
+    ops->unlink = on_unlink;
+    ops->rmdir = on_rmdir;
+    ops->rename = on_rename;
+}

@@ -1,0 +1,199 @@
+/* fs_options.c — the command line, and which paths it makes those of databases. */
+#include "fs_int.h"
+
+#include <fnmatch.h>
+#include <rq/cli.h>
+#include <rq/http.h>
+
+const char fs_usage[] =
+    "Usage: rqlite mount [OPTIONS] --url URL[,URL...] DIR [-- PROGRAM [ARGUMENTS]]\n\n"
+    "Shows each database of a cluster as the file DIR/NAME.db, which any SQLite can use.\n"
+    "Other files in DIR stay local. With PROGRAM, the mount lasts as long as that runs.\n\n"
+    "  rqlite mount --url http://node1:4001,http://node2:4001 /data -- gitea web\n\n"
+    "  --url URLS               the nodes are tried in this order\n"
+    "  --user NAME:PASSWORD     or set RQLITE_USER\n"
+    "  --ca-cert FILE           the authority of an https:// URL (default: those of the system)\n"
+    "  --suffix TEXT            of the files of databases (default .db)\n"
+    "  --db FILE=NAME           another path below DIR for a database; can be repeated\n"
+    "  --local GLOB             SQLite files that stay local; can be repeated\n"
+    "  --import                 first load each existing FILE into a new or empty database, and\n"
+    "                           rename it to FILE.imported\n"
+    "  --max-staleness DURATION refuse reads if the replica may be older (default: no limit)\n"
+    "  --timeout DURATION       how long a request is repeated during a failover (default 30s)\n"
+    "  --state DIRECTORY        for the replicas (default: DIR/" FS_HIDDEN
+    ", hidden by the mount)\n"
+    "  --allow-other            other users have access, as the modes of the files allow\n\n"
+    "The exit status is that of PROGRAM; 125 if this command fails; 127 if PROGRAM cannot start.\n";
+
+struct parsed {
+    struct fs_options o;
+    const char *mapping, *local;
+};
+#define FLAG(name, kind, field) {name, kind, offsetof(struct parsed, field)}
+static const struct cli_flag table[] = {
+    FLAG("url", CLI_TEXT, o.remote.url),
+    FLAG("user", CLI_TEXT, o.remote.user),
+    FLAG("ca-cert", CLI_TEXT, o.remote.ca_cert),
+    FLAG("timeout", CLI_TEXT, o.remote.timeout),
+    FLAG("suffix", CLI_TEXT, o.suffix),
+    FLAG("db", CLI_TEXT, mapping),
+    FLAG("local", CLI_TEXT, local),
+    FLAG("import", CLI_BOOL, o.imports),
+    FLAG("max-staleness", CLI_TIME, o.staleness_ns),
+    FLAG("state", CLI_TEXT, o.state),
+    FLAG("allow-other", CLI_BOOL, o.allow_other),
+};
+
+/* Removes the directory from the start of an absolute path. */
+static struct slice relative(const struct fs_options *o, struct slice path)
+{
+    struct slice rest = path;
+
+    return o->directory[0] == '/' && text_take(&rest, o->directory) &&
+                   (text_take(&rest, "/") || rest.data[-1] == '/')
+               ? rest
+               : path;
+}
+
+static int mapping_check(struct fs_options *o, struct fs_mapping *m, struct err_text *why)
+{
+    m->path = relative(o, m->path);
+    bool valid = m->path.len > 0 && m->path.len < PATH_MAX &&
+                 m->path.data[m->path.len - 1] != '/' &&
+                 wire_database_name_is_valid(slice_str(m->name));
+    for (struct slice rest = m->path; rest.len > 0;) {
+        const struct slice part = text_cut(&rest, '/');
+        valid &= part.len > 0 && !text_is_one_of(part, ". .. " FS_HIDDEN);
+    }
+    if (!valid)
+        return err_set(why, ERR_INVALID,
+                       "--db needs FILE=NAME: a path below DIR, and 1 to 63 lower case letters, "
+                       "digits, '-' and '_'");
+    for (const struct fs_mapping *other = o->mappings; other < m; other++)
+        if (slice_equal(other->path, m->path) || strcmp(other->name, m->name) == 0)
+            return err_set(why, ERR_INVALID, "--db has the same file or database twice");
+    return 0;
+}
+
+static int options_check(struct fs_options *o, struct err_text *why)
+{
+    struct remote_link *link = NULL;
+
+    if (!o->remote.url || !text_or(o->directory, NULL))
+        return err_set(why, ERR_INVALID, "name the cluster with --url, and a directory; see -h");
+    if (strstr(o->remote.url, "/databases/") || strlen(o->remote.url) > FS_URLS_BYTES / 2)
+        return err_set(why, ERR_INVALID, "--url names only nodes; --db FILE=NAME names a database");
+    if (o->suffix[0] != '.' || strchr(o->suffix, '/') || strlen(o->suffix) > FS_NAME_BYTES)
+        return err_set(why, ERR_INVALID, "--suffix needs a value such as .sqlite");
+    if (o->staleness_ns != 0 && o->staleness_ns < 100 * (int64_t)ENV_MS_NS)
+        return err_set(why, ERR_INVALID, "--max-staleness must be at least 100ms");
+    int rc = remote_link_create(&o->remote, &link, why);
+    remote_link_destroy(link);
+    rc = rc ? rc : http_duration_parse(slice_str(o->remote.timeout), &o->timeout_ns);
+    for (size_t i = 0; rc == 0 && i < o->mapping_count; i++)
+        rc = mapping_check(o, &o->mappings[i], why);
+    for (size_t i = 0; i < o->local_count; i++)
+        o->locals[i] = (const char *)relative(o, slice_str(o->locals[i])).data;
+    return rc;
+}
+
+/* Moves the value of a flag that can be repeated to its list. */
+static int rule_add(struct parsed *p, struct err_text *why)
+{
+    const char *equals = p->mapping ? strrchr(p->mapping, '=') : NULL;
+
+    if ((p->mapping && p->o.mapping_count == FS_RULES_MAX) ||
+        (p->local && p->o.local_count == FS_RULES_MAX))
+        return err_set(why, ERR_INVALID, "--db and --local can be given %d times", FS_RULES_MAX);
+    if (p->mapping)
+        p->o.mappings[p->o.mapping_count++] =
+            (struct fs_mapping){slice_of(p->mapping, equals ? (size_t)(equals - p->mapping) : 0),
+                                equals ? equals + 1 : ""};
+    if (p->local)
+        p->o.locals[p->o.local_count++] = p->local;
+    p->mapping = p->local = NULL;
+    return 0;
+}
+
+int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_text *why)
+{
+    const struct cli_flags flags = {table, sizeof(table) / sizeof(table[0])};
+    struct parsed p = {.o = {.suffix = ".db", .remote = {.cache_mb = "1", .staleness = "0s"}}};
+    const struct cli_flag *taken;
+    int at = 0;
+
+    while (at < argc && strcmp(argv[at], "--") != 0 && !p.o.help) {
+        const enum cli_outcome outcome =
+            cli_flag_parse(&flags, argc, (const char *const *)argv, &at, &p, &taken, why);
+        if (outcome == CLI_BAD || rule_add(&p, why))
+            return ERR_INVALID;
+        if (outcome == CLI_REST && p.o.directory)
+            return err_set(why, ERR_INVALID, "name one directory, and write -- before a program");
+        if (outcome == CLI_REST)
+            p.o.directory = argv[at++];
+        p.o.help = outcome == CLI_HELP;
+    }
+    *o = p.o;
+    o->program = argv + at + (at < argc);
+    o->remote.user = text_or(o->remote.user, text_or(getenv("RQLITE_USER"), NULL));
+    o->remote.timeout = text_or(o->remote.timeout, text_or(getenv("RQLITE_TIMEOUT"), "30s"));
+    if (o->remote.url && strstr(o->remote.url, "https://"))
+        o->remote.ca_cert = text_or(o->remote.ca_cert, text_or(getenv("RQLITE_CA_CERT"), NULL));
+    return o->help ? 0 : options_check(o, why);
+}
+
+/* ---- names ----------------------------------------------------------------------------------- */
+
+void fs_options_path(const struct fs_options *o, const char *name, char path[PATH_MAX])
+{
+    (void)snprintf(path, PATH_MAX, "%s%s", name, o->suffix);
+    for (size_t i = 0; i < o->mapping_count; i++)
+        if (strcmp(o->mappings[i].name, name) == 0)
+            (void)text_copy(path, PATH_MAX, o->mappings[i].path);
+}
+
+bool fs_options_database(const struct fs_options *o, struct slice path, char name[FS_NAME_BYTES])
+{
+    struct slice rest = path;
+    const struct slice stem = text_cut(&rest, '.');
+    char expected[PATH_MAX];
+
+    for (size_t i = 0; i < o->mapping_count; i++)
+        if (slice_equal(o->mappings[i].path, path))
+            return text_copy(name, FS_NAME_BYTES, slice_str(o->mappings[i].name));
+    if (!wire_database_name_is_valid(stem) || !text_copy(name, FS_NAME_BYTES, stem))
+        return false;
+    fs_options_path(o, name, expected);
+    return slice_equal_str(path, expected) && !fs_options_is_local(o, expected);
+}
+
+bool fs_options_is_local(const struct fs_options *o, const char *path)
+{
+    for (size_t i = 0; i < o->local_count; i++)
+        if (fnmatch(o->locals[i], path, 0) == 0)
+            return true;
+    return false;
+}
+
+bool fs_options_is_parent(const struct fs_options *o, const char *path)
+{
+    for (size_t i = 0; i < o->mapping_count; i++) {
+        struct slice rest = o->mappings[i].path;
+        if (text_take(&rest, path) && text_take(&rest, "/"))
+            return true;
+    }
+    return false;
+}
+
+void fs_options_urls(const struct fs_options *o, const char *name, char urls[FS_URLS_BYTES])
+{
+    size_t len = 0;
+
+    for (struct slice rest = slice_str(o->remote.url); rest.len > 0;) {
+        const struct slice url = text_cut(&rest, ',');
+        len += (size_t)snprintf(urls + len, FS_URLS_BYTES - len, "%s%.*s/databases%s%s",
+                                len ? "," : "", (int)url.len - (url.data[url.len - 1] == '/'),
+                                (const char *)url.data, name[0] ? "/" : "", name);
+        ASSERT(len < FS_URLS_BYTES);
+    }
+}

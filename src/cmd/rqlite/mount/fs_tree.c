@@ -1,0 +1,250 @@
+/* fs_tree.c — the files of the covered directory that the kernel knows.
+ *
+ * A node is found by its last name, because the kernel may know more files than a process can have
+ * descriptors. Only a node whose name was removed keeps one. Each opened file is compared with its
+ * node, so a symbolic link never leads this process out of the directory. */
+#include "fs_int.h"
+
+#include <search.h>
+#include <sys/syscall.h>
+
+static int node_compare(const void *left, const void *right)
+{
+    const struct fs_node *a = left, *b = right;
+
+    if (a->device != b->device)
+        return a->device < b->device ? -1 : 1;
+    return a->inode < b->inode ? -1 : a->inode > b->inode;
+}
+
+struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t number)
+{
+    return number == FUSE_ROOT_ID ? &fs->root : (struct fs_node *)(uintptr_t)number;
+}
+
+/* ---- with tree_mutex ------------------------------------------------------------------------- */
+
+static void node_free(void *node)
+{
+    struct fs_node *n = node;
+
+    if (n->pinned >= 0)
+        (void)close(n->pinned);
+    mem_free(n->name);
+    mem_free(n);
+}
+
+static void node_release(struct fs *fs, struct fs_node *n, uint64_t count)
+{
+    for (struct fs_node *parent; n && !n->embedded; n = parent, count = 1) {
+        ASSERT(n->references >= count);
+        if ((n->references -= count) > 0)
+            return;
+        parent = n->parent;
+        (void)tdelete(n, &fs->nodes, node_compare);
+        node_free(n);
+    }
+}
+
+static void node_move(struct fs *fs, struct fs_node *n, const struct fs_place *p)
+{
+    struct fs_node *former = n->parent;
+
+    if (n->pinned >= 0)
+        (void)close(n->pinned);
+    n->pinned = -1;
+    mem_free(n->name);
+    n->name = mem_must_strdup(p->name);
+    n->parent = p->parent;
+    n->parent->references++;
+    node_release(fs, former, 1);
+}
+
+/* Sets *out to NULL if the file has no node. */
+static int node_at(struct fs *fs, const struct fs_place *p, struct fs_node **out, struct stat *st)
+{
+    *out = NULL;
+    if (fstatat(p->fd, p->name, st, AT_SYMLINK_NOFOLLOW))
+        return errno;
+    const struct fs_node key = {.device = st->st_dev, .inode = st->st_ino};
+    struct fs_node **found = tfind(&key, &fs->nodes, node_compare);
+    *out = found ? *found : NULL;
+    return 0;
+}
+
+/* Before a name is removed. *out: its node, or NULL. */
+static int node_pin(struct fs *fs, const struct fs_place *p, struct fs_node **out)
+{
+    struct stat st;
+
+    if (node_at(fs, p, out, &st) || !*out || (*out)->pinned >= 0)
+        return 0;
+    (*out)->pinned = openat(p->fd, p->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    return fs_errno_if((*out)->pinned < 0);
+}
+
+static int path_build(const struct fs_node *n, const char *name, char path[PATH_MAX])
+{
+    size_t at = PATH_MAX;
+
+    path[0] = '\0';
+    for (; n; name = n->name, n = n->parent) {
+        if (!name)
+            continue;
+        const size_t len = strlen(name);
+        if (len >= at)
+            return ENAMETOOLONG;
+        path[at - 1] = at == PATH_MAX ? '\0' : '/';
+        at -= len + 1;
+        memcpy(path + at, name, len);
+    }
+    memmove(path, path + at, PATH_MAX - at);
+    return 0;
+}
+
+static int node_resolve(struct fs *fs, const struct fs_node *n)
+{
+    char path[PATH_MAX];
+    struct stat st;
+
+    if (n->pinned >= 0)
+        return fcntl(n->pinned, F_DUPFD_CLOEXEC, 0);
+    if ((errno = n->embedded ? EACCES : path_build(n, NULL, path)))
+        return -1;
+    const int fd = openat(fs->root.pinned, path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0 || (fstat(fd, &st) == 0 && st.st_dev == n->device && st.st_ino == n->inode))
+        return fd;
+    (void)close(fd);
+    errno = ESTALE;
+    return -1;
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+int fs_node_open(struct fs *fs, struct fs_node *n, int flags)
+{
+    pthread_mutex_lock(&fs->tree_mutex);
+    const int found = node_resolve(fs, n);
+    pthread_mutex_unlock(&fs->tree_mutex);
+    if (found < 0 || flags == O_PATH)
+        return found;
+    const int fd = open(fs_fd_path(found).text, flags | O_CLOEXEC, 0), error = errno;
+    (void)close(found);
+    errno = error;
+    return fd;
+}
+
+int fs_node_path(struct fs *fs, struct fs_node *n, const char *name, char path[PATH_MAX])
+{
+    pthread_mutex_lock(&fs->tree_mutex);
+    const int error = path_build(n, name, path);
+    pthread_mutex_unlock(&fs->tree_mutex);
+    return error;
+}
+
+void fs_node_hold(struct fs *fs, struct fs_node *n)
+{
+    pthread_mutex_lock(&fs->tree_mutex);
+    n->references++;
+    pthread_mutex_unlock(&fs->tree_mutex);
+}
+
+void fs_node_forget(struct fs *fs, struct fs_node *n, uint64_t count)
+{
+    int last = -1;
+
+    pthread_mutex_lock(&fs->tree_mutex);
+    if (n && !n->embedded && n->references == count) {
+        last = n->pinned;
+        n->pinned = -1;
+    }
+    node_release(fs, n, count);
+    pthread_mutex_unlock(&fs->tree_mutex);
+    if (last >= 0) /* this deletes a removed file, which can take long */
+        (void)close(last);
+}
+
+/* ---- names ----------------------------------------------------------------------------------- */
+
+int fs_place_open(struct fs *fs, struct fs_node *parent, const char *name, struct fs_place *p)
+{
+    p->parent = parent;
+    p->name = name;
+    p->fd = parent == &fs->root ? parent->pinned : fs_node_open(fs, parent, O_PATH);
+    if (p->fd < 0)
+        return errno;
+    if (parent == &fs->root && strcmp(name, FS_HIDDEN) == 0)
+        return EPERM;
+    return fs_node_path(fs, parent, name, p->path);
+}
+
+void fs_place_close(struct fs *fs, struct fs_place *p)
+{
+    if (p->fd >= 0 && p->parent != &fs->root)
+        (void)close(p->fd);
+}
+
+static struct fs_node *node_create(struct fs *fs, const struct stat *st)
+{
+    struct fs_node *n = mem_alloc(sizeof(*n));
+
+    if (!n)
+        return NULL;
+    *n = (struct fs_node){.device = st->st_dev, .inode = st->st_ino, .pinned = -1};
+    list_init(&n->lockers);
+    if (tsearch(n, &fs->nodes, node_compare))
+        return n;
+    mem_free(n);
+    return NULL;
+}
+
+int fs_tree_find(struct fs *fs, const struct fs_place *p, struct fs_node **out, struct stat *st)
+{
+    pthread_mutex_lock(&fs->tree_mutex);
+    int error = node_at(fs, p, out, st);
+    if (!error && !*out && !(*out = node_create(fs, st)))
+        error = ENOMEM;
+    if (!error) {
+        (*out)->references++;
+        node_move(fs, *out, p);
+    }
+    pthread_mutex_unlock(&fs->tree_mutex);
+    return error;
+}
+
+int fs_tree_remove(struct fs *fs, const struct fs_place *p, int flags)
+{
+    struct fs_node *n;
+
+    pthread_mutex_lock(&fs->tree_mutex);
+    int error = node_pin(fs, p, &n);
+    error = error ? error : fs_errno_if(unlinkat(p->fd, p->name, flags));
+    if (error && n)
+        node_move(fs, n, p);
+    pthread_mutex_unlock(&fs->tree_mutex);
+    return error;
+}
+
+int fs_tree_rename(struct fs *fs, const struct fs_place *from, const struct fs_place *to,
+                   unsigned flags)
+{
+    struct fs_node *moved, *replaced = NULL;
+    struct stat st;
+
+    pthread_mutex_lock(&fs->tree_mutex);
+    int error = node_at(fs, from, &moved, &st);
+    error = error ? error : node_pin(fs, to, &replaced);
+    if (!error)
+        error = fs_errno_if(syscall(SYS_renameat2, from->fd, from->name, to->fd, to->name, flags));
+    if (replaced && (error || flags & FS_RENAME_EXCHANGE))
+        node_move(fs, replaced, error ? to : from);
+    if (moved && !error)
+        node_move(fs, moved, to);
+    pthread_mutex_unlock(&fs->tree_mutex);
+    return error;
+}
+
+void fs_tree_fini(struct fs *fs)
+{
+    tdestroy(fs->nodes, node_free);
+}
