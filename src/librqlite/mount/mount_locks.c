@@ -87,7 +87,7 @@ static int exclusive_admit(struct replica *r)
 {
     if (!idle_await(r))
         return ERR_BUSY;
-    if (!r->uses_journal && !(r->held & LOCK_READ)) {
+    if (!r->uses_journal && !(r->held & LOCK_READ) && r->wal.committed > 0) {
         replica_checkpoint(r);
         if (program_may_write(r) || !replica_take(r, 0))
             return ERR_BUSY;
