@@ -13,11 +13,20 @@ static void request_check(struct slice bytes)
     uint8_t now[WIRE_PAGE_BYTES];
     struct wire_pages_request q;
 
-    if (wire_pages_request_get(bytes, &q) || q.operation != WIRE_PAGES_COMMIT)
+    if (wire_pages_request_get(bytes, &q) || !wire_pages_has_changes(q.operation))
         return;
     for (struct wire_page p; wire_delta_next_page(&q.list, &p);)
         if (wire_page_edits_are_valid(&p))
             wire_page_apply(&p, old, now);
+}
+
+static int change_get(void *ctx, uint32_t at, struct remote_change *out)
+{
+    static const uint8_t page[WIRE_PAGE_BYTES] = {1};
+
+    (void)ctx;
+    *out = (struct remote_change){.number = at + 1, .old = at == 3 ? page : NULL, .now = page};
+    return at < 5 ? 0 : ERR_IO;
 }
 
 static int operation_begin(struct remote *r, uint64_t now_ns, uint8_t choice)
@@ -34,6 +43,9 @@ static int operation_begin(struct remote *r, uint64_t now_ns, uint8_t choice)
     if (choice % 4 == 3 && count > 0 && remote_page_write(r, number, page) == 0)
         return remote_commit(r, now_ns, count > number ? count : number);
     int rc = remote_end(r, now_ns);
+    if (rc == 0 && choice % 8 == 4)
+        return remote_commit_changes(r, now_ns, &(struct wire_version){.page_count = 8}, 8,
+                                     &(struct remote_changes){choice / 8U % 8, change_get, NULL});
     return rc                         ? rc
            : choice == 5 && count > 0 ? remote_lock(r, now_ns)
                                       : remote_begin(r, now_ns, choice % 2);
@@ -43,7 +55,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     static const int statuses[] = {
         200, 200, REMOTE_NOT_SENT, REMOTE_NO_RESPONSE, 400, 401, 409, 410, 423, 503};
-    struct remote *r = remote_create(&(struct remote_config){2, REMOTE_CACHE_PAGES_MIN, 0, 3}, 1);
+    struct remote *r =
+        remote_create(&(struct remote_config){2, REMOTE_CACHE_PAGES_MIN, 0, 3, 1}, 1);
     struct wire_pages_request q;
     int rc = 0;
 
@@ -57,6 +70,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             rc = remote_replied(r, now_ns, statuses[data[at + 1] % 10],
                                 slice_of(data + at + 4, len));
         }
+        if (remote_hold_request(r))
+            ASSERT(wire_pages_request_get(remote_hold_request(r)->body, &q) == 0);
         at += 4 + len;
     }
     remote_destroy(r);

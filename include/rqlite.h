@@ -20,7 +20,7 @@
  *   SQLITE_BUSY_SNAPSHOT  the snapshot is outdated; nothing was changed: do the same
  *   SQLITE_FULL           the leader has no space; nothing was changed
  *   SQLITE_IOERR_FSYNC    no node has answered a COMMIT within `timeout`: it may have committed
- *   another SQLITE_IOERR  the cluster has failed, the transaction is too large, or a failed COMMIT
+ *   another SQLITE_IOERR  the cluster or a temporary file has failed, or a failed COMMIT
  *                         was repeated; nothing was changed
  *
  * The reason goes to sqlite3_log() and, except for SQLITE_BUSY, to standard error. The library is

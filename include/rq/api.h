@@ -103,6 +103,7 @@ struct api_config {
      * rq/limits.h. */
     struct api_transaction_config {
         uint64_t idle_ms, age_ms; /* without a request; in all */
+        uint64_t lock_idle_ms;    /* node_config.transaction.idle_ms */
         uint32_t open_max;
     } transactions;
     /* Limit for open connections, up to LIMIT_HTTP_CONNECTIONS; 0: LIMIT_HTTP_CONNECTIONS. */

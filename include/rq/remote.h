@@ -21,6 +21,7 @@ struct remote_config {
     uint32_t cache_pages;  /* at least REMOTE_CACHE_PAGES_MIN */
     uint64_t staleness_ns; /* a snapshot is used for new reads for so long; 0: never */
     uint64_t timeout_ns;   /* no attempt of an operation begins later than this after the first */
+    uint32_t part_bytes;   /* a larger commit is sent in parts; 0: just below 1 MiB */
 };
 struct remote;
 /* seed: random; the numbers of transactions follow from it. Returns NULL if memory is short. */
@@ -59,8 +60,18 @@ int remote_fetch_ahead(struct remote *r, uint64_t now_ns, uint32_t number) MUST_
 /* Waits for the writer, unless the transaction has it. Also fails with ERR_ABORTED: the snapshot is
  * outdated. It can still be read. */
 int remote_lock(struct remote *r, uint64_t now_ns) MUST_USE;
-/* Changes a page. bytes: WIRE_PAGE_BYTES, copied. Returns 0; ERR_TOO_BIG: the transaction would
- * exceed WIRE_PAGES_COMMIT_MAX; ERR_NOMEM. */
+/* A temporary file for the changed pages of a large transaction. read and write return 0 or an error,
+ * and use WIRE_PAGE_BYTES. */
+struct remote_spill {
+    uint32_t memory_pages; /* so many stay in memory; 2 to WIRE_PAGES_COMMIT_MAX */
+    int (*read)(void *ctx, uint32_t number, uint8_t *page);
+    int (*write)(void *ctx, uint32_t number, const uint8_t *page);
+    void *ctx;
+};
+/* spill: copied; NULL: none. No page may be changed. After remote_end the file is not needed. */
+void remote_spill_set(struct remote *r, const struct remote_spill *spill);
+/* Changes a page. bytes: WIRE_PAGE_BYTES, copied. Returns 0; ERR_NOMEM; an error of the temporary
+ * file; without one, ERR_TOO_BIG beyond WIRE_PAGES_COMMIT_MAX pages. */
 int remote_page_write(struct remote *r, uint32_t number, const uint8_t *bytes) MUST_USE;
 /* Commits the changed pages up to page_count, and frees the writer. After success the snapshot is
  * the new state. ERR_TIMEOUT: the outcome is unknown. After all other errors nothing was changed:
@@ -107,10 +118,17 @@ struct remote_request { /* a POST; borrowed until the next call */
     const char *path;
     struct slice body;
     uint64_t delay_ns; /* wait for so long first */
+    uint64_t work_ns;  /* the response can take so much longer than usual */
     bool other_node;   /* the last node has failed */
     bool waits;        /* the response comes when the writer is free, which can take long */
 };
 const struct remote_request *remote_request(const struct remote *r);
+/* Returns the request that keeps the writer while the caller is idle; NULL: it has no writer. Call it
+ * after each response, and send it on a second connection, unless one with the same body is still open
+ * there. Its response has no meaning. Closing that connection earlier frees the writer: do that
+ * if another request has failed, and this returns NULL. Without this request, the writer is kept for
+ * -tx-lock-idle. */
+const struct remote_request *remote_hold_request(const struct remote *r);
 
 enum { REMOTE_NOT_SENT = 0, REMOTE_NO_RESPONSE = 1 };
 /* status: of HTTP, or one of the two above with the reason in body. body: borrowed for the call. */

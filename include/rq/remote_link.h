@@ -1,5 +1,6 @@
 /* remote_link.h — sends the requests of a struct remote to the nodes of a cluster, over one
- * blocking HTTP connection. It starts no thread and causes no signal. One thread at a time.
+ * blocking HTTP connection; a second one keeps the writer for as long as the process lives. It starts
+ * no thread and causes no signal. One thread at a time.
  *
  * The VFS of librqlite and `rqlite run` call it. It connects when a request needs that, and
  * drops the connection after any failure, so a late response is never taken for that of another

@@ -24,7 +24,10 @@ struct sim_page_client {
     uint32_t pages_read, page_count_after;
     struct sim_client_op op;
     size_t op_at, history_at;
-    uint32_t process, attempts;
+    uint32_t process, attempts, parts;
+    struct sim_http_client hold; /* for remote_hold_request */
+    struct sim_text hold_body, hold_request;
+    struct env_timer hold_cut;
 };
 
 static uint64_t now_of(const struct sim_page_client *c)
@@ -115,6 +118,7 @@ static void op_end(struct sim_page_client *c, enum sim_op_end end)
     sim_history_end(s->histories[c->op.key], c->history_at, end, c->op.return_ns, c->op.value,
                     false);
     sim_probe(s, SIM_PROBE_PAGES_COMMIT, end == SIM_END_OK);
+    sim_probe(s, SIM_PROBE_PAGES_IN_PARTS, end == SIM_END_OK && c->parts > 0);
     sim_probe(s, SIM_PROBE_PAGES_REPEATED, end == SIM_END_OK && c->attempts > 1);
 }
 
@@ -128,7 +132,7 @@ static int commit_begin(struct sim_page_client *c)
         if (i >= c->pages_read || memcmp(c->before + i * PAGE, c->after + i * PAGE, PAGE) != 0)
             ASSERT(remote_page_write(c->remote, (uint32_t)i + 1, c->after + i * PAGE) == 0);
     c->phase = PHASE_COMMIT;
-    c->attempts = 0;
+    c->attempts = c->parts = 0;
     c->op.attempts = 1;
     c->op.invoke_ns = c->op.return_ns = now_of(c);
     unknown = c->op;
@@ -210,6 +214,41 @@ static void transaction_begin(struct sim_page_client *c)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+static void hold_answered(void *ctx, const struct sim_answer *answer)
+{
+    (void)ctx, (void)answer;
+}
+
+static void hold_broken(void *ctx, bool sent)
+{
+    (void)ctx, (void)sent;
+}
+
+static void hold_cut(struct env_timer *t)
+{
+    sim_http_client_break(t->ctx);
+}
+
+/* Its connection breaks at any time, which frees the writer, also between two parts. */
+static void hold_renew(struct sim_page_client *c)
+{
+    const struct remote_request *q = remote_hold_request(c->remote);
+    struct sim_actor *a = &c->actor;
+    struct sim *s = a->sim;
+
+    if (!q || (c->hold.due && slice_equal(q->body, sim_text_slice(&c->hold_body))))
+        return;
+    sim_http_client_break(&c->hold);
+    sim_text_truncate(&c->hold_body, 0);
+    sim_text_put(&c->hold_body, q->body);
+    sim_text_truncate(&c->hold_request, 0);
+    sim_http_request_add(&c->hold_request, &c->hold, "POST", q->path, "", q->body);
+    sim_http_client_ask(&c->hold, &s->servers[prng_below(&a->rng, s->plan.node_count)],
+                        sim_text_slice(&c->hold_request), 1);
+    env_timer_arm(&c->hold_cut,
+                  prng_range(&a->rng, 1, (sim_actor_chance(a, 20) ? 10 : 500) * ENV_MS_NS));
+}
+
 static uint64_t answered(struct sim_actor *a, const struct sim_answer *answer)
 {
     struct sim_page_client *c = (struct sim_page_client *)a;
@@ -219,21 +258,43 @@ static uint64_t answered(struct sim_actor *a, const struct sim_answer *answer)
 
     advance(c, remote_replied(c->remote, now_of(c), status,
                               answer ? slice_of(answer->body, answer->len) : slice_str("broken")));
+    if (status == 200)
+        hold_renew(c);
     if (c->phase == PHASE_NONE || sim_actor_chance(a, 3))
         return prng_range(&a->rng, 1, 4 * a->sim->plan.think_ns);
     return remote_request(c->remote)->delay_ns;
 }
 
+/* `after` serves as the temporary file. */
+static int spill_read(void *ctx, uint32_t number, uint8_t *page)
+{
+    memcpy(page, ((struct sim_page_client *)ctx)->after + (size_t)(number - 1) * PAGE, PAGE);
+    return 0;
+}
+
+static int spill_write(void *ctx, uint32_t number, const uint8_t *page)
+{
+    memmove(((struct sim_page_client *)ctx)->after + (size_t)(number - 1) * PAGE, page, PAGE);
+    return 0;
+}
+
 /* Its memory belongs to the host, and ends with the world. */
 static void remote_start(struct sim_page_client *c)
 {
+    static const uint32_t part_bytes[] = {0, 1, 200};
+    struct env *e = c->actor.http.env;
     const struct remote_config config = {
+        .part_bytes = part_bytes[prng_mix(c->actor.sim->plan.seed, 1) % 3],
         .node_count = c->actor.sim->plan.node_count,
         .cache_pages = sim_actor_chance(&c->actor, 30) ? REMOTE_CACHE_PAGES_MIN : 1000,
         .timeout_ns = (uint64_t)2 * TIMEOUT_MS * ENV_MS_NS};
 
     c->remote = remote_create(&config, prng_u64(&c->actor.rng));
     ASSERT(c->remote);
+    remote_spill_set(c->remote, &(struct remote_spill){3, spill_read, spill_write, c});
+    c->hold = (struct sim_http_client){
+        .sim = c->actor.sim, .env = e, .answered = hold_answered, .broken = hold_broken};
+    env_timer_init(&c->hold_cut, e, hold_cut, &c->hold);
 }
 
 static void next(struct sim_actor *a)
@@ -245,8 +306,11 @@ static void next(struct sim_actor *a)
     if (c->phase == PHASE_NONE)
         transaction_begin(c);
     const struct remote_request *q = remote_request(c->remote);
-    const bool loses_response =
-        c->phase == PHASE_COMMIT && c->attempts++ == 0 && sim_actor_chance(a, 25);
+    const uint8_t operation = q->body.data[WIRE_PAGES_OPERATION_AT];
+    const bool loses_response = operation == WIRE_PAGES_COMMIT
+                                    ? c->attempts++ == 0 && sim_actor_chance(a, 25)
+                                    : operation == WIRE_PAGES_PART && sim_actor_chance(a, 10);
+    c->parts += operation == WIRE_PAGES_PART;
     a->timeout_ns = loses_response ? prng_range(&a->rng, 1, 5 * ENV_MS_NS) : TIMEOUT_MS * ENV_MS_NS;
     a->server = q->other_node ? NULL : a->server;
     sim_actor_build(a, "POST", q->path, "", q->body);
@@ -279,5 +343,7 @@ void sim_page_client_destroy(struct sim *s)
     if (!c)
         return;
     sim_actor_fini(&c->actor);
+    sim_text_free(&c->hold_body);
+    sim_text_free(&c->hold_request);
     free(c);
 }

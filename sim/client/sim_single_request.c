@@ -154,7 +154,7 @@ static struct sim_requester *requester_new(struct sim *s, const char *name)
     return k;
 }
 
-void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const char *body)
+void sim_ask_long_bytes(struct sim *s, struct sim_server *v, const char *target, struct slice body)
 {
     struct sim_long_requests *all = s->long_requests;
     uint32_t at = all->first + all->count++;
@@ -164,7 +164,12 @@ void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const
     (void)snprintf(name, sizeof(name), "long%u", at);
     if (!all->at[at])
         all->at[at] = requester_new(s, name);
-    (void)ask_begin(all->at[at], v, "POST", target, slice_str(body));
+    (void)ask_begin(all->at[at], v, "POST", target, body);
+}
+
+void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const char *body)
+{
+    sim_ask_long_bytes(s, v, target, slice_str(body));
 }
 
 bool sim_ask_long_done(struct sim *s)

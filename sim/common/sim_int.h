@@ -426,6 +426,7 @@ size_t sim_single_request_len(const struct sim *s); /* of the body that it retur
  * returns true when each has its response or has lost its connection. sim_ask_long_end before the
  * response closes the connection; it returns the same as sim_single_request. */
 void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const char *body);
+void sim_ask_long_bytes(struct sim *s, struct sim_server *v, const char *target, struct slice body);
 bool sim_ask_long_done(struct sim *s);
 char *sim_ask_long_end(struct sim *s, int *status);
 

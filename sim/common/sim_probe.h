@@ -20,6 +20,7 @@
     X(SOCKET_COMMIT, "client: a stream on a WebSocket commits")                                    \
     X(PAGES_COMMIT, "client: librqlite commits")                                                   \
     X(PAGES_REPEATED, "client: a repeated commit of librqlite succeeds")                           \
+    X(PAGES_IN_PARTS, "client: librqlite commits in parts")                                        \
     X(PAGES_TOO_OLD, "client: a snapshot of librqlite is too old")                                 \
     X(TENANT_FORK, "client: a database is forked")                                                 \
     X(TENANT_LOAD, "client: a file is loaded into a further database")                             \

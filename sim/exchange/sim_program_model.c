@@ -173,6 +173,35 @@ static void commit_check(struct program *g, const struct commit *c)
     sim_player_run(g->player, "%s", c->then ? c->then : "");
 }
 
+/* ---- keeping the writer ---------------------------------------------------------------------- */
+
+static void hold_check(struct program *g)
+{
+    static const struct {
+        bool disconnects;
+        const char *wait;
+    } cases[] = {{false, "24s 26s"}, {true, "0s 1s"}};
+    struct sim *s = g->player->sim;
+    int status = 0;
+
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        begin(g, true);
+        if (!continues(g))
+            return;
+        const struct remote_request *q = remote_hold_request(g->remote);
+        sim_ask_long_bytes(s, sim_player_server(g->player, "self"), q->path, q->body);
+        sim_player_run(g->player, "wait 5s");
+        if (cases[i].disconnects)
+            free(sim_ask_long_end(s, &status));
+        sim_player_run(g->player, "{write DELETE FROM first}\n{done}\ntakes %s\nwait 1s",
+                       cases[i].wait);
+        if (!cases[i].disconnects)
+            free(sim_ask_long_end(s, &status));
+        if (!cases[i].disconnects && status != 200)
+            sim_player_fail(g->player, "HOLD without the writer", "its end", "none");
+    }
+}
+
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
 static void snapshots_check(struct program *g)
@@ -209,13 +238,15 @@ void sim_program_model_run(struct sim_player *p)
                                          .cache_pages =
                                              p->sim->plan.seed % 2 ? 1000 : REMOTE_CACHE_PAGES_MIN,
                                          .staleness_ns = ENV_S_NS,
-                                         .timeout_ns = 10 * ENV_S_NS};
+                                         .timeout_ns = 10 * ENV_S_NS,
+                                         .part_bytes = p->sim->plan.seed % 3 != 0};
     struct program g = {.player = p, .remote = remote_create(&config, prng_u64(&p->rng))};
 
     ASSERT(g.remote);
     sim_player_run(p, "{write CREATE TABLE first(a)}\n{done}\nGET /db/backup\n200\nkeep blank");
     for (size_t i = 0; i < sizeof(commits) / sizeof(commits[0]); i++)
         commit_check(&g, &commits[i]);
+    hold_check(&g);
     snapshots_check(&g);
     remote_destroy(g.remote);
     sim_text_free(&g.file);

@@ -650,6 +650,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
                   .timeout_ns = f->write_queue_timeout > 0 ? (uint64_t)f->write_queue_timeout : 0,
                   .transaction = f->write_queue_tx},
         .transactions = {.idle_ms = flags_ms(f->tx_idle_timeout),
+                         .lock_idle_ms = flags_ms(f->tx_lock_idle),
                          .age_ms = flags_ms(f->tx_timeout),
                          .open_max = count_of(f->tx_max_open)},
         .auth_queue = d->secrets.auth_queue,

@@ -88,7 +88,7 @@ static int journal_open(const char *name, sqlite3_file *file)
     return other ? vfs_report(SQLITE_IOERR_WRITE, other, NULL,
                               "a transaction cannot change two databases of a cluster: commit "
                               "this one before changing the next")
-                 : vfs_journal_open(file);
+                 : vfs_journal_open(base, file);
 }
 
 static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int flags,
@@ -111,7 +111,7 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
     if (out_flags)
         *out_flags = flags;
     return journal ? journal_open(name, file)
-                   : vfs_database_open(file, name, &options, flags & SQLITE_OPEN_READONLY);
+                   : vfs_database_open(base, file, name, &options, flags & SQLITE_OPEN_READONLY);
 }
 
 static int vfs_delete(sqlite3_vfs *self, const char *name, int sync)

@@ -28,6 +28,7 @@ struct database {
     struct vfs_link link;
     struct remote *remote;
     struct remote_busy_handler busy;
+    struct vfs_temp changed;
     enum state state;
     bool read_only;
     bool has_digits; /* FILE_REAL_DIGITS was set */
@@ -116,6 +117,7 @@ static int page_get(struct database *d, uint32_t number, const uint8_t **page)
 static void writer_free(struct database *d)
 {
     (void)!run(d, remote_end(d->remote, settled_now(d)));
+    vfs_temp_close(&d->changed);
     d->page_count = remote_page_count(d->remote);
     d->expects_write = false;
 }
@@ -237,10 +239,10 @@ static int commit(struct database *d)
     /* Programs rely on an open transaction after "database is locked". SQLite keeps it open only
      * after SQLITE_BUSY itself. */
     return fail(d,
-                rc == ERR_ABORTED                      ? SQLITE_BUSY
-                : rc == ERR_TIMEOUT                    ? SQLITE_IOERR_FSYNC
-                : rc == ERR_NOSPC || rc == ERR_TOO_BIG ? SQLITE_FULL
-                                                       : SQLITE_IOERR_WRITE,
+                rc == ERR_ABORTED   ? SQLITE_BUSY
+                : rc == ERR_TIMEOUT ? SQLITE_IOERR_FSYNC
+                : rc == ERR_NOSPC   ? SQLITE_FULL
+                                    : SQLITE_IOERR_WRITE,
                 NULL);
 }
 
@@ -324,7 +326,7 @@ static int database_write(sqlite3_file *file, const void *src, int len, sqlite3_
     int rc = remote_page_write(d->remote, number, src);
     if (rc) {
         d->state = STATE_FAILED;
-        return fail(d, rc == ERR_TOO_BIG ? SQLITE_IOERR_WRITE : SQLITE_IOERR_NOMEM, NULL);
+        return fail(d, rc == ERR_NOMEM ? SQLITE_IOERR_NOMEM : SQLITE_IOERR_WRITE, NULL);
     }
     d->page_count = number > d->page_count ? number : d->page_count;
     return SQLITE_OK;
@@ -395,6 +397,7 @@ static int database_close(sqlite3_file *file)
     struct database *d = database_of(file);
 
     writer_free(d);
+    remote_spill_set(d->remote, NULL);
     vfs_link_give(&d->link, true);
     sqlite3_free(d);
     return SQLITE_OK;
@@ -427,6 +430,7 @@ static int database_connect(struct database *d, const char *name, const struct r
     if (vfs_link_take(&d->link, name, o, &why))
         return vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);
     d->remote = remote_link_remote(d->link.link);
+    vfs_temp_attach(&d->changed, d->remote);
     int rc = remote_page_count(d->remote) == 0 ? snapshot_take(d, false) : 0;
     d->state = STATE_IDLE;
     d->first_replacement = remote_replacements(d->remote);
@@ -437,8 +441,8 @@ static int database_connect(struct database *d, const char *name, const struct r
     return rc;
 }
 
-int vfs_database_open(sqlite3_file *file, const char *name, const struct remote_options *o,
-                      bool read_only)
+int vfs_database_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
+                      const struct remote_options *o, bool read_only)
 {
     static const sqlite3_io_methods methods = {.iVersion = 1,
                                                .xClose = database_close,
@@ -456,7 +460,7 @@ int vfs_database_open(sqlite3_file *file, const char *name, const struct remote_
 
     if (!d)
         return SQLITE_NOMEM;
-    *d = (struct database){.read_only = read_only, .journal_mode = "wal"};
+    *d = (struct database){.changed.vfs = base, .read_only = read_only, .journal_mode = "wal"};
     int rc = database_connect(d, name, o);
     if (rc)
         sqlite3_free(d);

@@ -1,62 +1,83 @@
-/* vfs_journal.c — a rollback journal in memory. SQLite needs it only for ROLLBACK and savepoints,
- * because nothing reaches the cluster before COMMIT. */
+/* vfs_journal.c — a rollback journal. SQLite needs it only for ROLLBACK and savepoints, because
+ * nothing reaches the cluster before COMMIT. Its start is in memory, and the rest in a temporary file. */
 #include "vfs_int.h"
 
 struct journal {
     sqlite3_file base;
-    struct buf bytes;
+    struct buf start; /* up to VFS_MEMORY_BYTES */
+    struct vfs_temp rest;
+    sqlite3_int64 size;
 };
 const size_t vfs_journal_bytes = sizeof(struct journal);
 
-static struct buf *bytes_of(sqlite3_file *file)
+/* Returns how many bytes of the range are before `end`. */
+static int bytes_before(sqlite3_int64 end, int len, sqlite3_int64 offset)
 {
-    return &((struct journal *)file)->bytes;
+    return offset >= end ? 0 : end - offset < len ? (int)(end - offset) : len;
 }
 
 static int journal_close(sqlite3_file *file)
 {
-    buf_fini(bytes_of(file));
+    struct journal *j = (struct journal *)file;
+
+    buf_fini(&j->start);
+    vfs_temp_close(&j->rest);
     return SQLITE_OK;
 }
 
 static int journal_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offset)
 {
-    const struct slice all = buf_slice(bytes_of(file));
-    const size_t rest = (size_t)offset < all.len ? all.len - (size_t)offset : 0;
-    const size_t got = rest < (size_t)len ? rest : (size_t)len;
+    struct journal *j = (struct journal *)file;
+    const int got = bytes_before(j->size, len, offset),
+              head = bytes_before(VFS_MEMORY_BYTES, got, offset);
 
-    if (got > 0)
-        memcpy(dst, all.data + offset, got);
-    memset((uint8_t *)dst + got, 0, (size_t)len - got);
-    return got == (size_t)len ? SQLITE_OK : SQLITE_IOERR_SHORT_READ;
+    if (head > 0)
+        memcpy(dst, j->start.data + offset, (size_t)head);
+    if (got > head && vfs_temp_read(&j->rest, (uint8_t *)dst + head, got - head, offset + head))
+        return SQLITE_IOERR_READ;
+    memset((uint8_t *)dst + got, 0, (size_t)(len - got));
+    return got == len ? SQLITE_OK : SQLITE_IOERR_SHORT_READ;
 }
 
 static int journal_write(sqlite3_file *file, const void *src, int len, sqlite3_int64 offset)
 {
-    struct buf *b = bytes_of(file);
-    const size_t end = (size_t)offset + (size_t)len;
+    struct journal *j = (struct journal *)file;
+    struct buf *b = &j->start;
+    const int head = bytes_before(VFS_MEMORY_BYTES, len, offset);
+    const size_t end = head < len ? VFS_MEMORY_BYTES : (size_t)(offset + len);
 
     if (end > buf_len(b)) {
         uint8_t *added = buf_reserve(b, end - buf_len(b));
         if (!added)
-            return b->failed == ERR_TOO_BIG ? SQLITE_FULL : SQLITE_IOERR_NOMEM;
+            return SQLITE_IOERR_NOMEM;
         memset(added, 0, end - buf_len(b));
         buf_commit(b, end - buf_len(b));
     }
-    memcpy(b->data + offset, src, (size_t)len);
-    return SQLITE_OK;
+    if (head > 0)
+        memcpy(b->data + offset, src, (size_t)head);
+    int rc = head < len
+                 ? vfs_temp_write(&j->rest, (const uint8_t *)src + head, len - head, offset + head)
+                 : SQLITE_OK;
+    if (rc == SQLITE_OK && offset + len > j->size)
+        j->size = offset + len;
+    return rc;
 }
 
 static int journal_truncate(sqlite3_file *file, sqlite3_int64 size)
 {
-    if ((size_t)size < buf_len(bytes_of(file)))
-        buf_truncate(bytes_of(file), (size_t)size);
+    struct journal *j = (struct journal *)file;
+
+    j->size = size < j->size ? size : j->size;
+    if (size < (sqlite3_int64)buf_len(&j->start)) {
+        buf_truncate(&j->start, (size_t)size);
+        vfs_temp_close(&j->rest);
+    }
     return SQLITE_OK;
 }
 
 static int journal_size(sqlite3_file *file, sqlite3_int64 *size)
 {
-    *size = (sqlite3_int64)buf_len(bytes_of(file));
+    *size = ((struct journal *)file)->size;
     return SQLITE_OK;
 }
 
@@ -78,7 +99,7 @@ static int journal_characteristics(sqlite3_file *file)
     return 0;
 }
 
-int vfs_journal_open(sqlite3_file *file)
+int vfs_journal_open(sqlite3_vfs *base, sqlite3_file *file)
 {
     static const sqlite3_io_methods methods = {.iVersion = 1,
                                                .xClose = journal_close,
@@ -91,8 +112,9 @@ int vfs_journal_open(sqlite3_file *file)
                                                .xUnlock = journal_ignore,
                                                .xFileControl = journal_control,
                                                .xDeviceCharacteristics = journal_characteristics};
+    struct journal *j = (struct journal *)file;
 
-    buf_init(bytes_of(file), (size_t)4 * WIRE_PAGES_COMMIT_MAX * WIRE_PAGE_BYTES);
-    file->pMethods = &methods;
+    *j = (struct journal){.base = {&methods}, .rest.vfs = base};
+    buf_init(&j->start, VFS_MEMORY_BYTES);
     return SQLITE_OK;
 }

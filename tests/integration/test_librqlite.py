@@ -72,7 +72,7 @@ def test_transactions_follow_the_rules_of_wal_mode(cluster):
 
 
 def test_a_transaction_that_loses_the_writer(cluster):
-    nodes = cluster.three(["-tx-lock-idle=200ms"])
+    nodes = cluster.three(["-tx-lock-timeout=200ms"])
     db = connect(cluster, nodes)
     db.executescript("CREATE TABLE t(n); BEGIN; INSERT INTO t VALUES(1)")
     nodes[1].execute("INSERT INTO t VALUES(2)")
@@ -140,7 +140,7 @@ def test_a_write_leaves_a_node_that_has_stopped(cluster):
 
 def test_a_long_wait_for_the_writer_is_no_failure(cluster):
     """The library repeats its request after 3 s. HAProxy keeps the first one, which must not get the writer."""
-    node = cluster.start(flags=["-tx-lock-idle=4s"])
+    node = cluster.start(flags=["-tx-lock-timeout=4s"])
     db = cluster.enter_context(contextlib.closing(librqlite.connect(f"http://127.0.0.1:{proxy.round_robin(cluster, [node])}", timeout="1s")))
     connect(cluster, [node]).executescript("CREATE TABLE t(n); BEGIN IMMEDIATE")
     db.execute("INSERT INTO t VALUES(1)")
@@ -209,7 +209,7 @@ def test_a_snapshot_survives_a_smaller_file(cluster):
 @pytest.mark.parametrize("journal_mode", ["DELETE", "OFF", "WAL"])
 def test_exclusive_locking_loses_no_acknowledged_write(cluster, journal_mode):
     """SQLite then never releases a lock, and would use a WAL without shared memory."""
-    node = cluster.start(flags=["-tx-lock-idle=100ms"])
+    node = cluster.start(flags=["-tx-lock-timeout=100ms"])
     node.execute("CREATE TABLE t(n)")
     librqlite.load()
     db = cluster.enter_context(contextlib.closing(sqlite3.connect(f"file:{cluster.root}/local.db", isolation_level=None, uri=True)))
@@ -275,11 +275,10 @@ def test_no_parameter_is_ignored(cluster, capfd):
         assert message in capfd.readouterr().err
 
 
-def test_limits(cluster, capfd):
+def test_limits(cluster):
     node = cluster.start()
     db, reader = connect(cluster, [node], cache_mb=1), connect(cluster, [node])
     db.execute("CREATE TABLE t(n, b)")
-    assert error(db, f"INSERT INTO t {ROWS.format(16000, 4000)}") == "SQLITE_IOERR_WRITE" and "at most 15000 pages" in capfd.readouterr().err
     db.execute(f"INSERT INTO t {ROWS.format(9000, 4000)}")
     reader.executescript("CREATE TEMP TABLE copy(n); BEGIN; SELECT count(*) FROM (SELECT n FROM t LIMIT 5)")
     node.execute("UPDATE t SET n = -n")
@@ -469,7 +468,7 @@ def pages_send(node, operation, version=bytes(28), transaction=0, count=0, rest=
 def commit(node, pages, grows=0, damage=0, offset=0):
     version = pages_send(node, 1).body[2:30]
     rest = b"".join(struct.pack("<BIIHHH", 1, n, crc32c(page) ^ damage, 4100, offset, 4096) + page for n, page in sorted(pages.items()))
-    return pages_send(node, 5, version, random.getrandbits(60) | 1, struct.unpack("<I", version[24:])[0] + grows, rest)
+    return pages_send(node, 5, version, random.getrandbits(60) | 1, struct.unpack("<I", version[24:])[0] + grows, bytes(4) + rest)
 
 
 def table_damage(node, table):
@@ -485,7 +484,25 @@ def test_invalid_pages_are_refused(cluster):
                            ({1: bytes(4096)}, {}), ({1: first[:16] + b"\x20" + first[17:]}, {}), ({1: first.replace(b"CREATE", b"CRUSTY")}, {})]:
         assert commit(node, pages, **options).status == 400, options
     assert "the edits of a page are malformed" in commit(node, {2: bytes(4096)}, offset=1).text
+    assert "not enough" in commit(node, {1: first[:28] + struct.pack(">I", 2 ** 30) + first[32:]}, grows=2 ** 30 - 2).text
     node.execute("INSERT INTO t VALUES(1)")
+
+
+def test_parts_take_effect_only_with_their_commit(cluster):
+    node = cluster.start(flags=["-tx-lock-idle=1m"])
+    node.execute("CREATE TABLE t AS SELECT 'old'")
+    page = node.request("GET", "/db/backup").body[4096:8192].replace(b"old", b"new")
+    edit = struct.pack("<BIIHHH", 1, 2, crc32c(page), 4100, 0, 4096) + page
+    lock, unlock, end, part = 3, 4, 5, 6
+    for number, (steps, expected) in enumerate([
+            ([(unlock, None, b"", 200), (end, 1, b"", 409)], "old"), ([(end, 0, b"", 409)], "old"), ([(end, 2, b"", 409)], "old"),
+            ([(part, 2, b"", 409), (end, 1, b"", 409)], "old"), ([(end, 1, edit, 400)], "old"),
+            ([(part, 0, edit, 200), (end, 1, b"", 200), (end, 1, b"", 200), (part, 0, edit, 409)], "new")], 1):
+        version = pages_send(node, lock, transaction=number).body[2:30]
+        for operation, position, rest, status in [(part, 0, edit, 200), *steps]:
+            assert pages_send(node, operation, version, number, 2, b"" if position is None else struct.pack("<I", position) + rest).status == status, number
+        node.execute(f"PRAGMA user_version={number}")
+        assert node.rows("SELECT * FROM t") == [[expected]], number
 
 
 def test_a_load_repairs_what_a_client_has_damaged(cluster):

@@ -6,6 +6,7 @@
 Both sides take turns, and use the leader. It prints medians, and the median, lowest and highest ratio. The HTTP client is a
 bare socket, which costs Python about as much as a call of its module sqlite3."""
 import argparse
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -25,6 +26,10 @@ INSERT, SELECT = "INSERT INTO plain(name) VALUES(?)", "SELECT balance FROM accou
 SCAN = """import resource, sqlite3, time
 db = sqlite3.connect('scan.db'); began = time.monotonic(); db.execute('SELECT sum(length(b)) FROM large').fetchall()
 print(time.monotonic() - began, resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024)"""
+TRANSACTION = """import sqlite3, sys, time
+db = sqlite3.connect('long.db', 60, isolation_level=None); began = time.monotonic()
+db.execute('BEGIN IMMEDIATE'); db.execute(sys.argv[1]); time.sleep(float(sys.argv[2])); db.execute('COMMIT')
+print(time.monotonic() - began, open('/proc/self/status').read().split('VmHWM:')[1].split()[0])"""
 
 
 def rate(seconds, action):
@@ -110,8 +115,32 @@ def scan(cluster, leader, o):
     print(f"memory of the program: {max(memory)} MB, with a cache of 32 MB")
 
 
+def transactions(cluster, leader, o):
+    def run(name, sql, pause_s=0):
+        command = librqlite.run_command("long.db", librqlite.urls([leader]), sys.executable, "-c", TRANSACTION, sql, pause_s)
+        seconds, peak_kb = subprocess.check_output(command, cwd=cluster.root).split()
+        with open(f"/proc/{leader.process.pid}/status", encoding="ascii") as f:
+            leader_kb = f.read().split("VmHWM:")[1].split()[0]
+        print(f"{name}: committed after {float(seconds):.1f} s; peak memory of the program {int(peak_kb) // 1024} MB, "
+              f"of the leader {int(leader_kb) // 1024} MB", flush=True)
+
+    leader.execute("CREATE TABLE steady(n); CREATE TABLE bulk(b)")
+    write, count = by_http(cluster, leader, "/db/execute", "INSERT INTO steady VALUES(?)"), 0
+    with concurrent.futures.ThreadPoolExecutor(1) as threads:
+        long = threads.submit(run, "a transaction of 20 s beside a steady writer", "INSERT INTO steady VALUES(0)", 20)
+        while not long.done():
+            write(count := count + 1)
+            time.sleep(0.01)
+        long.result()
+    assert leader.rows("SELECT count(*) FROM steady") == [[count + 1]]
+    rows = o.mb * 250
+    run(f"a transaction of {o.mb} MB", f"INSERT INTO bulk WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT {rows}) SELECT randomblob(4000) FROM c")
+    assert leader.rows("SELECT count(*) FROM bulk") == [[rows]]
+    run("DROP TABLE of these rows", "DROP TABLE bulk")
+
+
 def main():
-    parts = {"statements": statements, "django": django, "scan": scan}
+    parts = {"statements": statements, "django": django, "scan": scan, "transactions": transactions}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rqlited")
     parser.add_argument("--only", choices=parts)

@@ -12,26 +12,31 @@
  *   READ       u32 number of each page             u32 number and content of each available page
  *   LOCK       - or u64 transaction to UNLOCK      as for SYNC, after the writer was obtained
  *   UNLOCK     -                                   -
- *   COMMIT     pages as in rq/wire/delta.h         -
+ *   COMMIT     u32 part, pages of rq/wire/delta.h  -
+ *   PART       the same                            -
+ *   HOLD       -                                   the body is no reply, and has no meaning
  *   WAIT       -                                   as for SYNC
  *   COMPARE    -                                   u32 number and digest of pages, ascending
  *
- * The pages of a COMMIT are in ascending order and have no neighbors. */
+ * A large commit is a series of PARTs and a COMMIT with the same version and page count. Its pages
+ * are in ascending order and have no neighbors. */
 #ifndef RQ_WIRE_PAGES_H
 #define RQ_WIRE_PAGES_H
 
 #include <rq/wire/delta.h>
 
 enum {
-    WIRE_PAGES_READ_MAX = 256,     /* pages in one READ */
-    WIRE_PAGES_COMMIT_MAX = 15000, /* pages that one COMMIT changes; pages that it adds */
-    WIRE_PAGES_CHANGED_MAX = 16384 /* numbers in the reply to a SYNC */
+    WIRE_PAGES_COUNT_MAX = 1 << 30, /* pages of a database */
+    WIRE_PAGES_READ_MAX = 256,      /* pages in one READ */
+    WIRE_PAGES_COMMIT_MAX = 15000,  /* pages in one COMMIT or PART */
+    WIRE_PAGES_CHANGED_MAX = 16384  /* numbers in the reply to a SYNC */
 };
 enum {
     WIRE_PAGES_WAIT_MS_MAX = 2000, /* a longer WAIT is shortened */
     WIRE_PAGES_COMPARE_MAX = 2048, /* digests in one reply */
     WIRE_PAGE_DIGEST_BYTES = 16,
 };
+enum { WIRE_PAGES_OPERATION_AT = 1 }; /* offset in a request */
 /* wire_page.file in a COMMIT: what the edits of the page change. */
 enum { WIRE_PAGE_FROM_BASE, WIRE_PAGE_FROM_ZEROS };
 
@@ -49,6 +54,10 @@ enum wire_pages_operation {
     WIRE_PAGES_LOCK,     /* wait for the writer and hold it; then SYNC */
     WIRE_PAGES_UNLOCK,   /* free the writer, or stop waiting for it */
     WIRE_PAGES_COMMIT,   /* change pages if `version` is current, and free the writer */
+    WIRE_PAGES_PART,     /* pages for the COMMIT; they are discarded if the writer is lost */
+    /* While this request is open, a transaction of the same group keeps the writer. A disconnect
+     * frees it. The response ends some time after the group has no writer. */
+    WIRE_PAGES_HOLD,
 
     /* A SYNC whose reply is held while the database has the pages of `version`, for at most
      * `page_count` milliseconds. It is known to be current only as of the start of the request. */
@@ -74,11 +83,22 @@ struct wire_pages_request {
     enum wire_pages_operation operation;
     struct wire_version version;
     uint64_t transaction; /* of a write: a random number, not 0. It is also the key of COMMIT. */
-    /* COMMIT: of the database afterwards. SYNC, READ: 0, or a random number of the client, for which
-     * the node keeps that snapshot readable in place of the one before. LOCK: it releases that. */
+    /* COMMIT, PART: of the database afterwards. SYNC, READ: 0, or a random number of the client,
+     * for which the node keeps that snapshot readable in place of the one before. LOCK: it
+     * releases that. */
     uint32_t page_count;
+    uint32_t part;     /* COMMIT, PART: how many PARTs precede it */
     struct slice list; /* borrowed */
 };
+/* Consecutive transactions of a client have the same group, so that one HOLD serves many. */
+static inline uint32_t wire_pages_group(uint64_t transaction)
+{
+    return (uint32_t)(transaction >> 32);
+}
+static inline bool wire_pages_has_changes(enum wire_pages_operation operation)
+{
+    return operation == WIRE_PAGES_COMMIT || operation == WIRE_PAGES_PART;
+}
 /* Appends all but the list, which the caller appends then. Errors are stored in out->failed. */
 void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q);
 /* Validates the request with its list, except for the edits of its pages, which can be millions

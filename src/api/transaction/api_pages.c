@@ -7,6 +7,8 @@
  *   LOCK     step BEGIN, then a SYNC that waits for all that the writer has done before
  *   UNLOCK   step ROLLBACK
  *   COMMIT   step COMMIT, whose idempotency key is the number of the transaction
+ *   PART     step CONTINUE
+ *   HOLD     api_pages_hold.c
  *
  * Called by api_route.c. LOOP. */
 #include "api_transaction.h"
@@ -186,11 +188,16 @@ static void handle(struct api_request *r, bool writes)
 {
     static const enum wire_step steps[] = {[WIRE_PAGES_LOCK] = WIRE_STEP_BEGIN,
                                            [WIRE_PAGES_UNLOCK] = WIRE_STEP_ROLLBACK,
-                                           [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT};
+                                           [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT,
+                                           [WIRE_PAGES_PART] = WIRE_STEP_CONTINUE};
     struct wire_pages_request q;
 
     if (wire_pages_request_get(r->message->body, &q) || wire_pages_writes(q.operation) != writes) {
         api_reply_text(r, 400, "this is no request of librqlite, or one of another version");
+        return;
+    }
+    if (q.operation == WIRE_PAGES_HOLD) {
+        api_pages_hold(r, q.transaction);
         return;
     }
     if (q.operation == WIRE_PAGES_LOCK && q.list.len > 0) /* an earlier attempt */

@@ -102,6 +102,8 @@ int api_transaction_submit(const struct api_transaction_request *ask, uint64_t n
 /* Sends ROLLBACK for that transaction, and does not wait. If this fails, the leader ends the
  * transaction when another write waits (-tx-lock-idle). */
 void api_writer_release(const struct api_request *r, uint64_t number);
+/* api_pages_hold.c: handles a valid HOLD with this transaction. */
+void api_pages_hold(struct api_request *r, uint64_t number);
 
 const char *api_transaction_state_name(const struct api_transaction *t); /* if open; static */
 

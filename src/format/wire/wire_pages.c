@@ -6,7 +6,7 @@
 #include <rq/wire/pages.h>
 #include <rq/wire/sqlite_file.h>
 
-enum { FORMAT = 1, PAGE_COUNT_MAX = 1 << 30 };
+enum { FORMAT = 1 };
 
 static void version_give(struct buf *out, const struct wire_version *v)
 {
@@ -22,7 +22,7 @@ static void version_take(struct wire_reader *r, struct wire_version *v)
     v->index = wire_take_u64(r);
     v->sum = wire_take_u64(r);
     v->page_count = wire_take_u32(r);
-    r->bad |= v->index > INT64_MAX || v->page_count > PAGE_COUNT_MAX;
+    r->bad |= v->index > INT64_MAX || v->page_count > WIRE_PAGES_COUNT_MAX;
 }
 
 /* Checks a list of elements that begin with the number of a page. */
@@ -45,8 +45,7 @@ static bool commit_is_valid(const struct wire_pages_request *q)
         if (p.number <= last || p.number > q->page_count || p.file > WIRE_PAGE_FROM_ZEROS ||
             p.neighbor_count > 0 || ++count > WIRE_PAGES_COMMIT_MAX)
             return false;
-    return rest.len == 0 && q->page_count > 0 && q->page_count <= PAGE_COUNT_MAX &&
-           q->page_count <= q->version.page_count + WIRE_PAGES_COMMIT_MAX;
+    return rest.len == 0 && q->page_count > 0 && q->page_count <= WIRE_PAGES_COUNT_MAX;
 }
 
 void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q)
@@ -56,6 +55,8 @@ void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q)
     version_give(out, &q->version);
     wire_give_u64(out, q->transaction);
     wire_give_u32(out, q->page_count);
+    if (wire_pages_has_changes(q->operation))
+        wire_give_u32(out, q->part);
 }
 
 NOINLINE int wire_pages_request_get(struct slice bytes, struct wire_pages_request *q)
@@ -68,17 +69,18 @@ NOINLINE int wire_pages_request_get(struct slice bytes, struct wire_pages_reques
     version_take(&r, &q->version);
     q->transaction = wire_take_u64(&r);
     q->page_count = wire_take_u32(&r);
+    q->part = wire_pages_has_changes(operation) ? wire_take_u32(&r) : 0;
     q->list = wire_take_slice(&r, r.left);
     q->operation = (enum wire_pages_operation)operation;
     if (operation == WIRE_PAGES_WAIT || operation == WIRE_PAGES_COMPARE)
         return r.bad || q->list.len > 0 ? ERR_PROTOCOL : 0;
-    if (r.bad || operation < WIRE_PAGES_SYNC || operation > WIRE_PAGES_COMMIT ||
+    if (r.bad || operation < WIRE_PAGES_SYNC || operation > WIRE_PAGES_HOLD ||
         (operation >= WIRE_PAGES_LOCK && q->transaction == 0))
         return ERR_PROTOCOL;
     if (operation == WIRE_PAGES_LOCK && q->list.len == 8)
         return get_u64(q->list.data) != 0 ? 0 : ERR_PROTOCOL;
     const bool valid =
-        operation == WIRE_PAGES_COMMIT
+        wire_pages_has_changes(q->operation)
             ? commit_is_valid(q)
             : list_is_valid(q->list, 4, operation == WIRE_PAGES_READ ? WIRE_PAGES_READ_MAX : 0);
     return valid ? 0 : ERR_PROTOCOL;

@@ -1,4 +1,5 @@
-/* link.c — sends one HTTP request after the other, and keeps the connection between them. */
+/* link.c — sends one HTTP request after the other, and keeps the connection between them. A
+ * second connection has the request that keeps the writer. */
 #include "link_int.h"
 
 #include <fcntl.h>
@@ -12,19 +13,27 @@ enum {
     GRACE_MS = 250,
     PATIENCE_MS = 3000,
     IDLE_CHECK_MS = 100, /* after so long, a connection is checked before it is used */
+    HOLD_AGAIN_MS = 250,
     INPUT_BYTES = 128 * 1024,
     JOINED_BYTES = 16 * 1024, /* a shorter body is sent together with the head */
     GIVEN_UP = -1,            /* by the busy handler */
     OUT_OF_PATIENCE = -2,
 };
 
+struct connection {
+    struct link_socket socket;
+    struct http_conn_parser *parser; /* NULL: not connected */
+};
+
 struct remote_link {
     struct link_options options;
     struct remote *remote;
     uint32_t node;
-    struct link_socket socket;
-    struct http_conn_parser *parser; /* NULL: not connected */
-    bool ahead;                      /* remote_link_settle has a response to receive */
+    struct connection main, hold;
+    struct buf held; /* the body of the open request on `hold`; empty: none */
+    uint32_t hold_node;
+    uint64_t hold_again_ns; /* `hold` does not connect again for the same body before */
+    bool ahead;             /* remote_link_settle has a response to receive */
     uint64_t sent_ns, used_ns, round_trip_ns, patience_ns;
     struct buf head;
     uint8_t input[INPUT_BYTES];
@@ -44,13 +53,18 @@ static uint64_t seed_draw(void)
     return prng_mix(seed, prng_mix(remote_link_now_ns(), (uint64_t)getpid()));
 }
 
+static void connection_close(struct connection *c)
+{
+    link_tls_free(&c->socket);
+    link_socket_close(&c->socket);
+    if (c->parser)
+        http_parser_destroy(c->parser);
+    c->parser = NULL;
+}
+
 static void disconnect(struct remote_link *l)
 {
-    link_tls_free(&l->socket);
-    link_socket_close(&l->socket);
-    if (l->parser)
-        http_parser_destroy(l->parser);
-    l->parser = NULL;
+    connection_close(&l->main);
     l->ahead = false;
 }
 
@@ -62,7 +76,8 @@ int remote_link_create(const struct remote_options *o, struct remote_link **out,
     if (!l)
         return err_set(why, ERR_NOMEM, "out of memory");
     memset(l, 0, offsetof(struct remote_link, input));
-    l->socket.fd = -1;
+    l->main.socket.fd = l->hold.socket.fd = -1;
+    buf_init(&l->held, JOINED_BYTES);
     buf_init(&l->head, 2 * JOINED_BYTES);
     int rc = link_options_parse(o, &l->options, why);
     if (rc == 0 && !(l->remote = remote_create(&l->options.config, seed_draw())))
@@ -78,6 +93,8 @@ void remote_link_destroy(struct remote_link *l)
     if (!l)
         return;
     disconnect(l);
+    connection_close(&l->hold);
+    buf_fini(&l->held);
     remote_destroy(l->remote);
     buf_wipe(&l->head);
     mem_wipe(l->options.authorization, sizeof(l->options.authorization));
@@ -93,12 +110,14 @@ bool remote_link_equal(const struct remote_link *a, const struct remote_link *b)
 void remote_link_forked(struct remote_link *l)
 {
     disconnect(l);
+    connection_close(&l->hold);
     remote_forked(l->remote, seed_draw());
 }
 
 void remote_link_socket_close(struct remote_link *l)
 {
-    link_socket_close(&l->socket);
+    link_socket_close(&l->main.socket);
+    link_socket_close(&l->hold.socket);
 }
 
 struct remote *remote_link_remote(struct remote_link *l)
@@ -120,28 +139,29 @@ const char *remote_link_url(const struct remote_link *l)
 
 static bool is_canceled(const struct remote_link *l)
 {
-    return l->socket.condition && l->socket.condition->ended;
+    return l->main.socket.condition && l->main.socket.condition->ended;
 }
 
-static bool connect_now(struct remote_link *l)
+static bool connect_now(struct remote_link *l, struct connection *c)
 {
     const struct link_node *node = &l->options.nodes[l->node];
     const struct http_parser_limits limits = {.header_bytes_max = 64 * 1024,
                                               .body_bytes_max = 2 * 1024 * 1024};
 
-    if (!link_socket_connect(&l->socket, node) ||
-        (node->tls && !link_tls_connect(&l->socket, node->host, l->options.ca_cert)))
+    if (!link_socket_connect(&c->socket, node) ||
+        (node->tls && !link_tls_connect(&c->socket, node->host, l->options.ca_cert)))
         return false;
-    return http_parser_create(HTTP_CLIENT, &limits, &l->parser) == 0 ||
-           err_set(&l->socket.why, false, "out of memory");
+    return http_parser_create(HTTP_CLIENT, &limits, &c->parser) == 0 ||
+           err_set(&c->socket.why, false, "out of memory");
 }
 
-static bool bytes_send(struct remote_link *l, struct slice bytes)
+static bool bytes_send(struct connection *c, struct slice bytes)
 {
-    return l->socket.tls ? link_tls_send(&l->socket, bytes) : link_socket_send(&l->socket, bytes);
+    return c->socket.tls ? link_tls_send(&c->socket, bytes) : link_socket_send(&c->socket, bytes);
 }
 
-static bool request_send(struct remote_link *l, const struct remote_request *q)
+static bool request_send(struct remote_link *l, struct connection *c,
+                         const struct remote_request *q)
 {
     const struct link_node *node = &l->options.nodes[l->node];
     const bool joined = q->body.len <= JOINED_BYTES;
@@ -152,9 +172,78 @@ static bool request_send(struct remote_link *l, const struct remote_request *q)
                      "Content-Type: application/octet-stream\r\nContent-Length: %zu\r\n\r\n",
                      node->prefix, q->path, node->authority, l->options.authorization, q->body.len);
     if (buf_append(&l->head, q->body.data, joined ? q->body.len : 0))
-        return err_set(&l->socket.why, false, "out of memory");
-    return bytes_send(l, buf_slice(&l->head)) && (joined || bytes_send(l, q->body));
+        return err_set(&c->socket.why, false, "out of memory");
+    return bytes_send(c, buf_slice(&l->head)) && (joined || bytes_send(c, q->body));
 }
+
+/* Receives some input. Returns HTTP_NEED_MORE; HTTP_MESSAGE and *response; or HTTP_BAD. */
+static enum http_progress input_receive(struct remote_link *l, struct connection *c,
+                                        const struct http_message **response)
+{
+    const long got = c->socket.tls ? link_tls_receive(&c->socket, l->input, INPUT_BYTES)
+                                   : link_socket_receive(&c->socket, l->input, INPUT_BYTES);
+    struct http_refusal refusal;
+    size_t used;
+
+    if (got < 0)
+        return got == LINK_AGAIN ? HTTP_NEED_MORE : HTTP_BAD;
+    const enum http_progress progress =
+        got == 0 ? http_parser_eof(c->parser, response)
+                 : http_parser_feed(c->parser, slice_of(l->input, (size_t)got), &used, response,
+                                    &refusal);
+    if (progress == HTTP_MESSAGE || (progress == HTTP_NEED_MORE && got > 0))
+        return progress;
+    (void)err_set(&c->socket.why, 0,
+                  got ? "the response is not HTTP" : "the connection was closed");
+    return HTTP_BAD;
+}
+
+/* ---- keeping the writer ---------------------------------------------------------------------- */
+
+/* Notices, without waiting, if the response or the connection has ended. */
+static void hold_poll(struct remote_link *l)
+{
+    const struct http_message *response = NULL;
+
+    while (l->hold.parser && link_socket_is_readable(&l->hold.socket, 0)) {
+        const enum http_progress progress =
+            buf_len(&l->held) ? input_receive(l, &l->hold, &response) : HTTP_BAD;
+        if (progress == HTTP_MESSAGE && response->status == 200) {
+            const bool keep = response->keep_alive;
+            buf_truncate(&l->held, 0);
+            http_parser_next(l->hold.parser);
+            if (keep)
+                continue;
+        }
+        if (progress != HTTP_NEED_MORE)
+            connection_close(&l->hold);
+    }
+}
+
+/* The node has just responded. After a failure here, the transaction only may lose the writer. */
+static void hold_renew(struct remote_link *l)
+{
+    const struct remote_request *q = remote_hold_request(l->remote);
+
+    if (!q)
+        return;
+    hold_poll(l);
+    if (slice_equal(q->body, buf_slice(&l->held)) &&
+        (l->hold.parser || (l->hold_node == l->node && l->used_ns < l->hold_again_ns)))
+        return;
+    if (buf_len(&l->held) > 0 || l->hold_node != l->node)
+        connection_close(&l->hold);
+    buf_reset(&l->held, JOINED_BYTES);
+    l->hold_node = l->node;
+    if (buf_append_slice(&l->held, q->body) == 0 && (l->hold.parser || connect_now(l, &l->hold)) &&
+        request_send(l, &l->hold, q))
+        link_socket_reset_on_close(&l->hold.socket);
+    else
+        connection_close(&l->hold);
+    l->hold_again_ns = remote_link_now_ns() + (uint64_t)HOLD_AGAIN_MS * MS_NS;
+}
+
+/* ---- attempts -------------------------------------------------------------------------------- */
 
 bool remote_link_sleep(int milliseconds)
 {
@@ -171,13 +260,13 @@ static int writer_await(struct remote_link *l, const struct remote_busy_handler 
     const uint64_t end_ns = remote_link_now_ns() + l->patience_ns;
     int status = 200;
 
-    awaited = &l->socket;
+    awaited = &l->main.socket;
     for (int ms = GRACE_MS + (int)(4 * l->round_trip_ns / MS_NS);
-         status == 200 && !link_socket_is_readable(&l->socket, ms); ms = 0) {
+         status == 200 && !link_socket_is_readable(&l->main.socket, ms); ms = 0) {
         if (!busy || !busy->wait(busy->ctx))
             status = GIVEN_UP;
-        else if (remote_link_now_ns() >= end_ns && !link_socket_is_readable(&l->socket, 0))
-            status = err_set(&l->socket.why, OUT_OF_PATIENCE, "no response");
+        else if (remote_link_now_ns() >= end_ns && !link_socket_is_readable(&l->main.socket, 0))
+            status = err_set(&l->main.socket.why, OUT_OF_PATIENCE, "no response");
     }
     awaited = NULL;
     l->patience_ns *= status == OUT_OF_PATIENCE ? 2 : 1;
@@ -190,28 +279,14 @@ static int response_receive(struct remote_link *l, bool waits,
                             const struct http_message **response)
 {
     enum http_progress progress = HTTP_NEED_MORE;
-    struct http_refusal refusal;
-    size_t used;
 
     while (progress == HTTP_NEED_MORE) {
-        const int status = waits && http_parser_idle(l->parser) ? writer_await(l, busy) : 200;
+        const int status = waits && http_parser_idle(l->main.parser) ? writer_await(l, busy) : 200;
         if (status != 200)
             return status;
-        const long got = l->socket.tls ? link_tls_receive(&l->socket, l->input, INPUT_BYTES)
-                                       : link_socket_receive(&l->socket, l->input, INPUT_BYTES);
-        if (got == LINK_AGAIN)
-            continue;
-        if (got < 0)
-            return REMOTE_NO_RESPONSE;
-        if (got == 0 && http_parser_eof(l->parser, response) != HTTP_MESSAGE)
-            return err_set(&l->socket.why, REMOTE_NO_RESPONSE, "the connection was closed");
-        progress = got == 0 ? HTTP_MESSAGE
-                            : http_parser_feed(l->parser, slice_of(l->input, (size_t)got), &used,
-                                               response, &refusal);
+        progress = input_receive(l, &l->main, response);
     }
-    return progress == HTTP_MESSAGE
-               ? (*response)->status
-               : err_set(&l->socket.why, REMOTE_NO_RESPONSE, "the response is not HTTP");
+    return progress == HTTP_MESSAGE ? (*response)->status : REMOTE_NO_RESPONSE;
 }
 
 static void node_leave(struct remote_link *l)
@@ -229,17 +304,17 @@ static int attempt_begin(struct remote_link *l)
         node_leave(l);
     if (q->delay_ns)
         (void)link_socket_is_readable(
-            &(struct link_socket){.fd = -1, .condition = l->socket.condition},
+            &(struct link_socket){.fd = -1, .condition = l->main.socket.condition},
             (int)(q->delay_ns / MS_NS));
     if (is_canceled(l))
         return REMOTE_NOT_SENT;
     l->sent_ns = remote_link_now_ns();
-    if (l->parser && l->sent_ns - l->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS &&
-        link_socket_is_readable(&l->socket, 0))
+    if (l->main.parser && l->sent_ns - l->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS &&
+        link_socket_is_readable(&l->main.socket, 0))
         disconnect(l);
-    return !l->parser && !connect_now(l) ? REMOTE_NOT_SENT
-           : request_send(l, q)          ? 200
-                                         : REMOTE_NO_RESPONSE;
+    return !l->main.parser && !connect_now(l, &l->main) ? REMOTE_NOT_SENT
+           : request_send(l, &l->main, q)               ? 200
+                                                        : REMOTE_NO_RESPONSE;
 }
 
 /* status: of attempt_begin. Returns as remote_link_run, or REMOTE_PENDING. */
@@ -248,21 +323,28 @@ static int attempt_end(struct remote_link *l, int status, const struct remote_bu
     const struct remote_request *q = remote_request(l->remote);
     const struct http_message *response = NULL;
 
+    l->main.socket.extra_ms = (int)(q->work_ns / MS_NS);
     status = status == 200 ? response_receive(l, q->waits, busy, &response) : status;
+    l->main.socket.extra_ms = 0;
     const bool answered = status > REMOTE_NO_RESPONSE;
     l->used_ns = remote_link_now_ns();
-    if (status == 200 && !q->waits && !l->ahead && q->body.len < JOINED_BYTES)
+    if (status == 200 && !q->waits && !l->ahead && q->body.len < JOINED_BYTES &&
+        q->work_ns < (uint64_t)GRACE_MS * MS_NS)
         l->round_trip_ns = (3 * l->round_trip_ns + l->used_ns - l->sent_ns) / 4;
     status = status == OUT_OF_PATIENCE ? 423 : status; /* the busy handler limits this wait */
     int rc = status == GIVEN_UP || (!answered && is_canceled(l))
                  ? ERR_BUSY
                  : remote_replied(l->remote, l->used_ns, status,
-                                  answered ? response->body : slice_str(l->socket.why.text));
+                                  answered ? response->body : slice_str(l->main.socket.why.text));
     if (answered && response->keep_alive)
-        http_parser_next(l->parser);
+        http_parser_next(l->main.parser);
     else
         disconnect(l);
     l->ahead = false;
+    if (status == 200)
+        hold_renew(l);
+    else if (!remote_hold_request(l->remote)) /* an UNLOCK may be lost */
+        connection_close(&l->hold);
     return rc;
 }
 
@@ -292,7 +374,7 @@ int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_hand
     l->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
     while (rc == REMOTE_PENDING) {
         rc = attempt_end(l, attempt_begin(l), busy);
-        if (rc == REMOTE_PENDING && !link_condition_holds(l->socket.condition))
+        if (rc == REMOTE_PENDING && !link_condition_holds(l->main.socket.condition))
             rc = ERR_BUSY;
     }
     if (rc == ERR_BUSY) /* the node may have stopped */
@@ -311,8 +393,8 @@ int remote_link_run_while(struct remote_link *l, int rc, bool (*continues)(void 
 {
     struct link_condition condition = {.continues = continues, .argument = argument};
 
-    l->socket.condition = continues ? &condition : NULL;
+    l->main.socket.condition = continues ? &condition : NULL;
     rc = remote_link_run(l, rc, &(struct remote_busy_handler){wait_unless_canceled, l});
-    l->socket.condition = NULL;
+    l->main.socket.condition = NULL;
     return rc;
 }

@@ -36,12 +36,15 @@ bool link_condition_holds(struct link_condition *c); /* calls it now; c may be N
 /* The functions return false, or -1, with the reason in `why`. Each wait has a time limit. */
 struct link_socket {
     int fd;                           /* -1: not connected */
+    int extra_ms;                     /* a receive waits so much longer */
     struct link_tls *tls;             /* NULL: none */
     struct link_condition *condition; /* NULL: none */
     struct err_text why;
 };
 bool link_socket_connect(struct link_socket *s, const struct link_node *node);
 void link_socket_close(struct link_socket *s); /* sends nothing */
+/* Makes the end of the process send RST. After FIN, a server may still try to respond. */
+void link_socket_reset_on_close(const struct link_socket *s);
 bool link_socket_send(struct link_socket *s, struct slice bytes);
 /* Returns the number of bytes; 0: the connection has ended. */
 long link_socket_receive(struct link_socket *s, void *dst, size_t cap);

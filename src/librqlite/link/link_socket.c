@@ -116,6 +116,13 @@ void link_socket_close(struct link_socket *s)
         (void)close(fd);
 }
 
+void link_socket_reset_on_close(const struct link_socket *s)
+{
+    const struct linger none = {.l_onoff = 1};
+
+    (void)setsockopt(s->fd, SOL_SOCKET, SO_LINGER, &none, sizeof(none));
+}
+
 bool link_socket_send(struct link_socket *s, struct slice bytes)
 {
     for (size_t at = 0; at < bytes.len;) {
@@ -132,7 +139,7 @@ long link_socket_receive(struct link_socket *s, void *dst, size_t cap)
 {
     ssize_t got = -1;
 
-    while (wait_for(s, POLLIN, SILENCE_MS) && (got = recv(s->fd, dst, cap, 0)) < 0 &&
+    while (wait_for(s, POLLIN, SILENCE_MS + s->extra_ms) && (got = recv(s->fd, dst, cap, 0)) < 0 &&
            (errno == EINTR || errno == EAGAIN))
         continue;
     if (got < 0)

@@ -170,5 +170,9 @@ long link_tls_receive(struct link_socket *s, void *dst, size_t cap)
         return -1;
     if (rc <= 0)
         rc = openssl.SSL_read(s->tls->ssl, dst, (int)cap);
+    /* poll() does not show further records that were received already. */
+    for (int more; rc > 0 && (size_t)rc < cap &&
+                   (more = openssl.SSL_read(s->tls->ssl, (uint8_t *)dst + rc, (int)cap - rc)) > 0;)
+        rc += more;
     return rc > 0 ? rc : LINK_AGAIN;
 }

@@ -2,8 +2,14 @@
  * repeated at other nodes until it has a final response.
  *
  * The cache has pages of one version only. A new snapshot removes those that have changed. The
- * writer only spares the client conflicts: a COMMIT succeeds exactly if its version is current. */
-#include "remote_pages.h"
+ * writer only spares the client conflicts: a COMMIT succeeds exactly if its version is current.
+ *
+ * A large commit has several requests, and needs the writer. If that is lost, the leader discards the
+ * parts, and this transaction number can never commit. The commit then starts again with a new one:
+ *
+ *   ┌─► LOCK ─► PART ─► … ─► COMMIT
+ *   └────────────┴── 409 ──────┘ */
+#include "remote_changed.h"
 
 #include <rq/limits.h>
 #include <rq/remote.h>
@@ -14,7 +20,6 @@
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
 #include <rq/wire/sqlite_file.h>
-#include <stdlib.h>
 
 enum {
     MS_NS = 1000 * 1000,
@@ -22,6 +27,11 @@ enum {
     WANTED_MAX = 32,
     READ_ATTEMPTS_MIN = 4, /* one address may be a load balancer */
     BODY_KEEP_BYTES = 64 * 1024,
+    PART_BYTES = 1000 * 1000, /* with one more page, it is below the default limit of nginx */
+    PART_PAGES = 2048,
+    PAGE_WORK_NS = MS_NS / 2, /* allowed for the replication of a page */
+    COMMIT_LOCKS_MAX = 5,
+    GROUP_MS = 10 * 1000, /* limits the use of a HOLD whose node has stopped unnoticed */
 };
 
 struct remote {
@@ -31,10 +41,24 @@ struct remote {
     uint32_t reader; /* a node keeps the last snapshot for this number */
     uint32_t generation, replacements;
     uint64_t fresh_until_ns;
-    struct remote_pages cache, changed;
-    uint32_t *numbers;    /* of `changed`, ascending, for remote_commit */
+    struct remote_pages cache;
+    struct remote_changed changed;
     uint64_t transaction; /* not 0: it has the writer, or may get it */
     bool locked;          /* … it has got it, with this version */
+
+    struct {
+        uint64_t last;     /* the last number of a transaction */
+        uint64_t until_ns; /* the next one begins a new group from then on */
+        struct buf body;
+        struct remote_request request;
+    } hold;
+
+    struct remote_commit {
+        struct remote_changes changes; /* zeros: no commit is pending */
+        uint32_t page_count;
+        uint32_t part, next; /* of the request; the position in `changes` after it */
+        uint32_t locks;
+    } commit;
 
     /* Read-ahead. */
     uint32_t wanted[WANTED_MAX], wanted_count; /* were in the cache until they changed */
@@ -48,7 +72,7 @@ struct remote {
     struct buf body;
     uint64_t began_ns;
     uint32_t failures, omissions;
-    uint32_t number;     /* READ: the page that is needed, or 0; COMMIT: the new size */
+    uint32_t number;     /* READ: the page that is needed, or 0 */
     bool keeps_snapshot; /* LOCK */
     bool in_doubt;       /* an attempt may have reached a node */
     int result;          /* UNLOCK: of the operation that it ends */
@@ -68,12 +92,14 @@ struct remote *remote_create(const struct remote_config *config, uint64_t seed)
     if (!r)
         return NULL;
     r->config = *config;
+    r->config.part_bytes = config->part_bytes ? config->part_bytes : PART_BYTES;
     prng_init(&r->random, seed);
     r->reader = (uint32_t)prng_mix(seed, 1) | 1;
+    buf_init(&r->hold.body, BODY_KEEP_BYTES);
     buf_init(&r->body, LIMIT_ENTRY_BYTES);
     buf_init(&r->reply_list, LIMIT_ENTRY_BYTES);
     const bool has_cache = remote_pages_init(&r->cache, config->cache_pages);
-    if (remote_pages_init(&r->changed, WIRE_PAGES_COMMIT_MAX) && has_cache)
+    if (remote_changed_init(&r->changed) && has_cache)
         return r;
     remote_destroy(r);
     return NULL;
@@ -84,8 +110,8 @@ void remote_destroy(struct remote *r)
     if (!r)
         return;
     remote_pages_fini(&r->cache);
-    remote_pages_fini(&r->changed);
-    mem_free(r->numbers);
+    remote_changed_fini(&r->changed);
+    buf_fini(&r->hold.body);
     buf_fini(&r->body);
     buf_fini(&r->reply_list);
     mem_free(r);
@@ -95,7 +121,7 @@ void remote_forked(struct remote *r, uint64_t seed)
 {
     prng_init(&r->random, seed);
     r->reader = (uint32_t)prng_mix(seed, 1) | 1;
-    r->transaction = 0;
+    r->transaction = r->hold.until_ns = 0;
     r->locked = false;
 }
 
@@ -131,7 +157,7 @@ const struct remote_request *remote_request(const struct remote *r)
 static uint32_t page_count_of(const struct remote *r)
 {
     if (r->operation > WIRE_PAGES_LOCK)
-        return r->number;
+        return r->commit.page_count;
     return r->locked || (r->operation == WIRE_PAGES_LOCK && r->keeps_snapshot) ? 0 : r->reader;
 }
 
@@ -144,15 +170,19 @@ static void body_begin(struct remote *r, enum wire_pages_operation operation)
     wire_pages_request_put(&r->body, &(struct wire_pages_request){.operation = operation,
                                                                   .version = r->version,
                                                                   .transaction = r->transaction,
-                                                                  .page_count = page_count_of(r)});
+                                                                  .page_count = page_count_of(r),
+                                                                  .part = r->commit.part});
 }
 
 static int body_send(struct remote *r)
 {
-    r->request = (struct remote_request){.path = wire_pages_writes(r->operation) ? "/db/pages/write"
-                                                                                 : "/db/pages/read",
-                                         .body = buf_slice(&r->body),
-                                         .waits = r->operation == WIRE_PAGES_LOCK};
+    r->request = (struct remote_request){
+        .path = wire_pages_writes(r->operation) ? "/db/pages/write" : "/db/pages/read",
+        .body = buf_slice(&r->body),
+        .work_ns = r->operation == WIRE_PAGES_COMMIT
+                       ? (uint64_t)r->commit.changes.count * PAGE_WORK_NS
+                       : 0,
+        .waits = r->operation == WIRE_PAGES_LOCK && !r->commit.changes.get};
     return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : REMOTE_PENDING;
 }
 
@@ -164,20 +194,42 @@ static int operation_begin(struct remote *r, uint64_t now_ns)
     return body_send(r);
 }
 
-static void lock_body(struct remote *r)
+const struct remote_request *remote_hold_request(const struct remote *r)
 {
-    r->transaction = prng_u64(&r->random) | 1;
+    return r->locked && !r->hold.body.failed ? &r->hold.request : NULL;
+}
+
+static void hold_prepare(struct remote *r)
+{
+    const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
+                                         .version.cluster = r->version.cluster,
+                                         .transaction = r->transaction | UINT32_MAX};
+
+    buf_reset(&r->hold.body, BODY_KEEP_BYTES);
+    wire_pages_request_put(&r->hold.body, &q);
+    r->hold.request =
+        (struct remote_request){.path = r->request.path, .body = buf_slice(&r->hold.body)};
+}
+
+static void lock_body(struct remote *r, uint64_t now_ns)
+{
+    if (now_ns >= r->hold.until_ns) {
+        r->hold.last = prng_u64(&r->random) | 1;
+        r->hold.until_ns = now_ns + (uint64_t)GROUP_MS * MS_NS;
+    }
+    r->hold.last += 2;
+    r->transaction = r->hold.last;
     body_begin(r, WIRE_PAGES_LOCK);
 }
 
 /* Each attempt has a new number, because the leader may still have the last one: a proxy may keep a
  * request whose client has disconnected. That request must not get the writer. */
-static void lock_repeat(struct remote *r)
+static void lock_repeat(struct remote *r, uint64_t now_ns)
 {
     uint8_t earlier[8];
 
     put_u64(earlier, r->transaction);
-    lock_body(r);
+    lock_body(r, now_ns);
     (void)buf_append(&r->body, earlier, sizeof(earlier));
 }
 
@@ -187,6 +239,8 @@ static int unlock(struct remote *r, uint64_t now_ns, int result)
     if (r->transaction == 0)
         return result;
     body_begin(r, WIRE_PAGES_UNLOCK);
+    if (!r->locked) /* the node may have stopped */
+        r->hold.until_ns = 0;
     r->transaction = 0;
     r->locked = false;
     r->result = result;
@@ -249,11 +303,12 @@ int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_reque
 
 int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
 {
-    ASSERT(r->changed.count == 0 && r->transaction == 0);
+    ASSERT(r->changed.memory.count == 0 && r->transaction == 0);
     r->keeps_snapshot = r->scans = false;
     reply_reset(r);
+    r->commit = (struct remote_commit){.part = 0};
     if (for_writing)
-        lock_body(r);
+        lock_body(r, now_ns);
     else if (now_ns < r->fresh_until_ns)
         return 0;
     else
@@ -266,7 +321,7 @@ int remote_lock(struct remote *r, uint64_t now_ns)
     if (r->locked)
         return 0;
     r->keeps_snapshot = true;
-    lock_body(r);
+    lock_body(r, now_ns);
     return operation_begin(r, now_ns);
 }
 
@@ -290,7 +345,7 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
 {
     const bool unchanged = wire_pages_unchanged(&r->version, reply);
 
-    if (r->keeps_snapshot && !unchanged) {
+    if (r->keeps_snapshot && (!unchanged || reply->version.cluster != r->version.cluster)) {
         r->fresh_until_ns = 0;
         return unlock(r, now_ns,
                       err_set(&r->error, ERR_ABORTED,
@@ -303,6 +358,8 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
     r->version = reply->version;
     r->fresh_until_ns = r->config.staleness_ns ? r->began_ns + r->config.staleness_ns : 0;
     r->locked = r->operation == WIRE_PAGES_LOCK;
+    if (r->locked)
+        hold_prepare(r);
     if (r->locked || !(reply->flags & WIRE_PAGES_VERSIONS_BEGUN) || r->omissions++ > 0)
         return 0;
     body_begin(r, WIRE_PAGES_SYNC);
@@ -316,13 +373,12 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
 const uint8_t *remote_page(struct remote *r, uint32_t number)
 {
     static const uint8_t zeros[WIRE_PAGE_BYTES];
-    struct remote_page *p = remote_pages_find(&r->changed, number);
 
-    if (p)
-        return p->bytes;
+    if (remote_changed_has(&r->changed, number))
+        return remote_changed_get(&r->changed, number);
     if (number > r->version.page_count || number == FILE_LOCK_PAGE)
         return zeros;
-    p = remote_pages_find(&r->cache, number);
+    struct remote_page *p = remote_pages_find(&r->cache, number);
     if (p)
         remote_pages_touch(&r->cache, p);
     return p ? p->bytes : NULL;
@@ -364,6 +420,8 @@ int remote_fetch(struct remote *r, uint64_t now_ns, uint32_t number)
 {
     const uint32_t first = range_next(r, number), length = first ? r->run_length : 1;
 
+    if (remote_changed_has(&r->changed, number))
+        return err_set(&r->error, ERR_IO, "cannot read the temporary file of the transaction");
     ASSERT(number >= 1 && number <= r->version.page_count);
     r->number = number;
     r->scans = first ? length == range_max(r) : r->scans;
@@ -412,64 +470,92 @@ static int pages_replied(struct remote *r, const struct wire_pages_reply *reply)
 
 /* ---- commits --------------------------------------------------------------------------------- */
 
-static int too_big(struct remote *r)
+void remote_spill_set(struct remote *r, const struct remote_spill *spill)
 {
-    return err_set(&r->error, ERR_TOO_BIG,
-                   "a transaction can change at most %d pages (60 MB): divide it, or send it to "
-                   "the HTTP API",
-                   WIRE_PAGES_COMMIT_MAX);
+    ASSERT(r->changed.memory.count == 0);
+    ASSERT(!spill || (spill->memory_pages >= 2 && spill->memory_pages <= WIRE_PAGES_COMMIT_MAX));
+    r->changed.spill = spill ? *spill : (struct remote_spill){0};
 }
 
 int remote_page_write(struct remote *r, uint32_t number, const uint8_t *bytes)
 {
-    if (number > r->version.page_count + WIRE_PAGES_COMMIT_MAX ||
-        (r->changed.count == r->changed.max && !remote_pages_find(&r->changed, number)))
-        return too_big(r);
-    return remote_pages_put(&r->changed, number, bytes)
-               ? 0
-               : err_set(&r->error, ERR_NOMEM, "out of memory");
+    int rc = remote_changed_put(&r->changed, number, bytes);
+
+    return rc ? err_set(&r->error, rc,
+                        "cannot keep the changed pages in memory or in a temporary file "
+                        "(SQLITE_TMPDIR): %s",
+                        err_text_of(rc))
+              : 0;
 }
 
-static int compare(const void *a, const void *b)
+static int commit_lock(struct remote *r, uint64_t now_ns)
 {
-    const uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+    if (++r->commit.locks > COMMIT_LOCKS_MAX)
+        return ERR_ABORTED;
+    r->commit.part = r->commit.next = 0;
+    r->keeps_snapshot = true;
+    r->locked = false;
+    lock_repeat(r, now_ns);
+    return operation_begin(r, now_ns);
+}
 
-    return (x > y) - (x < y);
+/* Appends the next pages that differ, and counts them. */
+static int part_fill(struct remote *r, uint32_t *count)
+{
+    struct remote_commit *c = &r->commit;
+
+    while (c->next < c->changes.count && *count < PART_PAGES &&
+           (*count == 0 || buf_len(&r->body) < r->config.part_bytes)) {
+        struct remote_change change;
+        int rc = c->changes.get(c->changes.ctx, c->next++, &change);
+        if (rc)
+            return err_set(&r->error, rc, "cannot read a changed page: %s", err_text_of(rc));
+        const struct wire_page p = {.file = change.old ? WIRE_PAGE_FROM_BASE : WIRE_PAGE_FROM_ZEROS,
+                                    .number = change.number,
+                                    .crc = crc32c(0, change.now, WIRE_PAGE_BYTES)};
+        *count += wire_delta_page(&r->body, &p, change.old, change.now);
+    }
+    return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : 0;
+}
+
+static int part_send(struct remote *r, uint64_t now_ns)
+{
+    const struct remote_commit *c = &r->commit;
+    const uint64_t held = r->transaction;
+    uint32_t count = 0;
+
+    r->transaction = held ? held : prng_u64(&r->random) | 1;
+    body_begin(r, WIRE_PAGES_COMMIT);
+    int rc = part_fill(r, &count);
+    if (rc)
+        return rc;
+    if (count == 0 && c->part == 0 && c->page_count == r->version.page_count) {
+        r->transaction = held;
+        r->generation++;
+        return remote_end(r, now_ns);
+    }
+    if (c->next < c->changes.count) {
+        if (!r->locked)
+            return commit_lock(r, now_ns);
+        r->operation = WIRE_PAGES_PART;
+        r->body.data[WIRE_PAGES_OPERATION_AT] = WIRE_PAGES_PART;
+    }
+    return operation_begin(r, now_ns);
 }
 
 static int commit_begin(struct remote *r, uint64_t now_ns, uint32_t page_count,
                         const struct remote_changes *changes)
 {
-    bool differs = page_count != r->version.page_count;
-    const uint64_t held = r->transaction;
-
-    if (page_count > r->version.page_count + WIRE_PAGES_COMMIT_MAX ||
-        changes->count > WIRE_PAGES_COMMIT_MAX)
-        return too_big(r);
-    r->number = page_count;
-    r->transaction = held ? held : prng_u64(&r->random) | 1;
-    body_begin(r, WIRE_PAGES_COMMIT);
-    for (uint32_t at = 0; at < changes->count; at++) {
-        struct remote_change c;
-        int rc = changes->get(changes->ctx, at, &c);
-        if (rc)
-            return err_set(&r->error, rc, "cannot read a changed page: %s", err_text_of(rc));
-        const struct wire_page p = {.file = c.old ? WIRE_PAGE_FROM_BASE : WIRE_PAGE_FROM_ZEROS,
-                                    .number = c.number,
-                                    .crc = crc32c(0, c.now, WIRE_PAGE_BYTES)};
-        differs |= wire_delta_page(&r->body, &p, c.old, c.now);
-    }
-    if (differs || r->body.failed)
-        return operation_begin(r, now_ns);
-    r->transaction = held;
-    r->generation++;
-    return remote_end(r, now_ns);
+    if (page_count == 0 || page_count > WIRE_PAGES_COUNT_MAX)
+        return err_set(&r->error, ERR_NOSPC, "a database cannot have %u pages", page_count);
+    r->commit = (struct remote_commit){.changes = *changes, .page_count = page_count};
+    return part_send(r, now_ns);
 }
 
 int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_version *base,
                           uint32_t page_count, const struct remote_changes *changes)
 {
-    ASSERT(r->changed.count == 0);
+    ASSERT(r->changed.memory.count == 0);
     remote_pages_truncate(&r->cache, 0);
     r->version = *base;
     r->fresh_until_ns = 0;
@@ -479,43 +565,47 @@ int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_v
 static int own_change_get(void *ctx, uint32_t at, struct remote_change *out)
 {
     struct remote *r = ctx;
-    const uint32_t number = r->numbers[at];
+    const uint32_t number = r->changed.numbers[at];
     const struct remote_page *old = remote_pages_find(&r->cache, number);
 
     *out = (struct remote_change){number, old ? old->bytes : NULL, remote_page(r, number)};
-    return 0;
+    return out->now ? 0 : ERR_IO;
 }
 
 int remote_commit(struct remote *r, uint64_t now_ns, uint32_t page_count)
 {
-    struct remote_changes changes = {.get = own_change_get, .ctx = r};
-
     if (!r->locked)
         return err_set(&r->error, ERR_INVALID, "a transaction cannot continue after fork()");
-    remote_pages_truncate(&r->changed, page_count);
-    mem_free(r->numbers);
-    r->numbers = mem_alloc(r->changed.count * sizeof(*r->numbers));
-    if (!r->numbers)
+    if (!remote_changed_list(&r->changed, page_count))
         return err_set(&r->error, ERR_NOMEM, "out of memory");
-    for (struct list *l = r->changed.by_use.next; l != &r->changed.by_use; l = l->next)
-        r->numbers[changes.count++] = LIST_ENTRY(l, struct remote_page, link)->number;
-    qsort(r->numbers, changes.count, sizeof(*r->numbers), compare);
-    return commit_begin(r, now_ns, page_count, &changes);
+    return commit_begin(r, now_ns, page_count,
+                        &(struct remote_changes){r->changed.count, own_change_get, r});
+}
+
+static void changes_forget(struct remote *r)
+{
+    remote_changed_reset(&r->changed);
+    r->commit = (struct remote_commit){.part = 0};
 }
 
 static int commit_replied(struct remote *r, const struct wire_pages_reply *reply)
 {
-    if (r->number < r->version.page_count)
-        remote_pages_truncate(&r->cache, r->number);
-    for (struct list *l = r->changed.by_use.next; l != &r->changed.by_use; l = l->next) {
-        const struct remote_page *p = LIST_ENTRY(l, struct remote_page, link);
-        (void)remote_pages_put(&r->cache, p->number, p->bytes);
+    const uint32_t page_count = r->commit.page_count;
+
+    if (page_count < r->version.page_count)
+        remote_pages_truncate(&r->cache, page_count);
+    for (uint32_t i = 0; i < r->changed.count; i++) {
+        const struct remote_page *p = remote_pages_find(&r->changed.memory, r->changed.numbers[i]);
+        if (p)
+            (void)remote_pages_put(&r->cache, p->number, p->bytes);
+        else
+            (void)remote_pages_remove(&r->cache, r->changed.numbers[i]);
     }
-    remote_pages_truncate(&r->changed, 0);
+    changes_forget(r);
     r->version = (struct wire_version){.cluster = r->version.cluster,
                                        .index = reply->version.index,
                                        .sum = reply->version.sum,
-                                       .page_count = r->number};
+                                       .page_count = page_count};
     r->generation++;
     r->transaction = 0;
     r->locked = false;
@@ -524,7 +614,7 @@ static int commit_replied(struct remote *r, const struct wire_pages_reply *reply
 
 int remote_end(struct remote *r, uint64_t now_ns)
 {
-    remote_pages_truncate(&r->changed, 0);
+    changes_forget(r);
     return unlock(r, now_ns, 0);
 }
 
@@ -543,12 +633,12 @@ static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
 {
     const uint32_t rounds = ++r->failures / r->config.node_count;
 
-    if (now_ns - r->began_ns >= r->config.timeout_ns ||
+    if (now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns ||
         (r->version.page_count == 0 && !r->has_replied && !r->in_doubt && rounds > 0))
         return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
                                                                 : ERR_UNREACHABLE;
     if (r->operation == WIRE_PAGES_LOCK && was_sent)
-        lock_repeat(r);
+        lock_repeat(r, now_ns);
     int rc = body_send(r);
     r->request.other_node = true;
     if (r->failures % r->config.node_count == 0)
@@ -621,10 +711,13 @@ static int attempt_failed(struct remote *r, uint64_t now_ns, int status, struct 
         return ERR_NO_DATABASE;
     if (commits && r->in_doubt && status == 410)
         return outcome_unknown(r);
+    if (refusal == ERR_ABORTED &&
+        (r->operation == WIRE_PAGES_PART || (commits && r->commit.part > 0)))
+        return commit_lock(r, now_ns);
     if (refusal && (!commits || !r->in_doubt || status == 409))
         return refusal;
     r->in_doubt |= status != REMOTE_NOT_SENT;
-    if (status == 423 && !commits) /* the caller limits the wait for the writer */
+    if (status == 423 && !r->commit.changes.get) /* the caller limits the wait for the writer */
         r->began_ns = now_ns;
     return attempt_repeat(r, now_ns, status != REMOTE_NOT_SENT);
 }
@@ -633,6 +726,9 @@ int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice b
 {
     struct wire_pages_reply reply;
 
+    /* The HOLD may be at the failed node, which must not free the writer of a later transaction. */
+    if (status != 200)
+        r->hold.until_ns = 0;
     if (r->operation == WIRE_PAGES_UNLOCK) { /* otherwise the leader frees the writer later */
         r->request.other_node = true;
         return status > REMOTE_NO_RESPONSE || r->failures++ > 0 ? r->result : REMOTE_PENDING;
@@ -648,6 +744,12 @@ int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice b
         return reply_add(r, &reply);
     if (r->operation == WIRE_PAGES_READ)
         return pages_replied(r, &reply);
-    return r->operation == WIRE_PAGES_COMMIT ? commit_replied(r, &reply)
-                                             : snapshot_replied(r, now_ns, &reply);
+    if (r->operation == WIRE_PAGES_COMMIT)
+        return commit_replied(r, &reply);
+    if (r->operation == WIRE_PAGES_PART) {
+        r->commit.part++;
+        return part_send(r, now_ns);
+    }
+    int rc = snapshot_replied(r, now_ns, &reply);
+    return rc == 0 && r->commit.changes.get ? part_send(r, now_ns) : rc;
 }

@@ -168,9 +168,11 @@ enum { HOLDER_ENDED_MAX = 64 };
 struct writer_holder {
     uint64_t transaction;       /* the one that holds the writer; 0: none */
     uint64_t began_ns, idle_ns; /* its first job; the end of its last one */
-    const char *ending;         /* not NULL: it must be rolled back, for this reason */
-    struct list steps;          /* its requests that wait */
-    struct list waiting;        /* first requests of other transactions, in order of arrival */
+    uint64_t alive_ns;          /* the last HOLD of its program */
+    bool of_program;
+    const char *ending;  /* not NULL: it must be rolled back, for this reason */
+    struct list steps;   /* its requests that wait */
+    struct list waiting; /* first requests of other transactions, in order of arrival */
     struct env_timer timer;
     struct {
         uint64_t transaction;
@@ -182,7 +184,7 @@ struct writer_holder {
 void writer_holder_init(struct database *d);
 /* On the leader: queues or answers a request with a step up to WIRE_STEP_ROLLBACK. */
 void writer_holder_dispatch(struct request_pending *req);
-void writer_holder_begin(struct database *d, uint64_t transaction);
+void writer_holder_begin(struct database *d, const struct db_write *first);
 void writer_holder_end(struct database *d); /* frees the lock */
 /* Sets `ending` if the transaction has made others wait for too long. */
 void writer_holder_check(struct database *d);

@@ -34,8 +34,8 @@ bool request_pages_start(struct request_pending *req)
 uint64_t request_pages_database_id(const struct request_pending *req)
 {
     const struct wire_pages_request q = decode(req);
-    const bool continues =
-        wire_pages_reads_version(q.operation) || q.operation == WIRE_PAGES_COMMIT;
+    const bool continues = wire_pages_reads_version(q.operation) ||
+                           wire_pages_has_changes(q.operation) || q.operation == WIRE_PAGES_HOLD;
 
     return continues && q.version.cluster ? q.version.cluster ^ req->node->cluster_id : 0;
 }
@@ -62,9 +62,14 @@ void request_pages_result(struct request_pending *req, const struct db_write *do
     wire_pages_reply_put(&req->out, &reply);
 }
 
+bool request_pages_is_hold(const struct request_pending *req)
+{
+    return decode(req).operation == WIRE_PAGES_HOLD;
+}
+
 bool request_pages_grow(const struct request_pending *req)
 {
     const struct wire_pages_request q = decode(req);
 
-    return q.page_count > q.version.page_count;
+    return wire_pages_has_changes(q.operation) && q.page_count > q.version.page_count;
 }

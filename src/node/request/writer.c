@@ -369,7 +369,7 @@ static void transaction_start(struct database *d)
     if (writer->count == 0)
         return;
     if (writer->writes[0].step == WIRE_STEP_BEGIN)
-        writer_holder_begin(d, writer->writes[0].transaction);
+        writer_holder_begin(d, writer->writes);
     batch_submit(d, 1);
 }
 

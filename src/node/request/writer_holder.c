@@ -3,7 +3,8 @@
  * transaction is on its client's node (api_transaction.h).
  *
  * A holder may be idle or slow as long as no other write waits. Otherwise it is rolled back after
- * config.transaction.idle_ms without a request, or after hold_ms in total. */
+ * config.transaction.idle_ms without a request, or after hold_ms in total. For a program that is
+ * connected, its node sends such requests (api_pages_hold.c). */
 #include "node_int.h"
 
 static const char unknown_text[] = "the transaction has ended, or the leader has changed";
@@ -57,6 +58,25 @@ static void roll_back(struct request_pending *req)
     request_pending_reply(req, &a);
 }
 
+/* The program is still connected; or, with the step ROLLBACK, it has disconnected. */
+static void program_report(struct request_pending *req)
+{
+    struct database *d = req->database;
+    struct writer_holder *holder = &d->request.holder;
+
+    if (!holder->transaction || !holder->of_program || holder->ending ||
+        wire_pages_group(holder->transaction) != wire_pages_group(req->args.f.transaction)) {
+        request_pending_abort(req, ERR_ABORTED, unknown_text);
+        return;
+    }
+    holder->alive_ns = env_now_ns(d->env);
+    if (req->args.f.step == WIRE_STEP_ROLLBACK && d->request.writer.state == WRITER_IDLE)
+        ending_set(d, unknown_text);
+    else if (req->args.f.step == WIRE_STEP_ROLLBACK) /* a COMMIT is not interrupted */
+        holder->ending = unknown_text;
+    request_pending_reply(req, &(struct node_answer){.session = req->args.f.session});
+}
+
 void writer_holder_dispatch(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -66,8 +86,11 @@ void writer_holder_dispatch(struct request_pending *req)
     bool holds = holder->transaction == req->args.f.transaction;
 
     ASSERT(d->node->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
-    if ((!of_program && request_command(req) != WIRE_CMD_REQUEST) ||
-        (holds && step == WIRE_STEP_BEGIN)) {
+    if (of_program && request_pages_is_hold(req)) {
+        program_report(req);
+    } else if ((!of_program && request_command(req) != WIRE_CMD_REQUEST) ||
+               (holds && step == WIRE_STEP_BEGIN) ||
+               (holds && step != WIRE_STEP_ROLLBACK && of_program != holder->of_program)) {
         request_pending_fail(req, ERR_PROTOCOL, NULL);
     } else if (step == WIRE_STEP_ROLLBACK) {
         roll_back(req);
@@ -86,13 +109,14 @@ void writer_holder_dispatch(struct request_pending *req)
 
 /* ---- the holder ------------------------------------------------------------------------------ */
 
-void writer_holder_begin(struct database *d, uint64_t transaction)
+void writer_holder_begin(struct database *d, const struct db_write *first)
 {
     struct writer_holder *holder = &d->request.holder;
 
-    ASSERT(transaction != 0 && d->node->view.role == RAFT_LEADER);
+    ASSERT(first->transaction != 0 && d->node->view.role == RAFT_LEADER);
     ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
-    holder->transaction = transaction;
+    holder->transaction = first->transaction;
+    holder->of_program = first->of_program;
     holder->began_ns = holder->idle_ns = env_now_ns(d->env);
 }
 
@@ -134,8 +158,9 @@ void writer_holder_check(struct database *d)
         return;
     bool idle = d->request.writer.state == WRITER_IDLE && list_empty(&holder->steps);
     uint64_t long_ns = holder->began_ns + d->node->config.transaction.hold_ms * ENV_MS_NS;
+    uint64_t seen_ns = holder->alive_ns > holder->idle_ns ? holder->alive_ns : holder->idle_ns;
     uint64_t idle_ns =
-        idle ? holder->idle_ns + d->node->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
+        idle ? seen_ns + d->node->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
     uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(d->env);
     if (now_ns < end_ns) {
         env_timer_arm_at(&holder->timer, end_ns);

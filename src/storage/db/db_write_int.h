@@ -130,6 +130,15 @@ struct db_page_checks {
     struct buf indexes;      /* of db_index_check.c */
 };
 
+/* What db_page_commit.c has appended for the open transaction of a program. */
+struct db_page_parts {
+    uint32_t count;
+    uint32_t page_count;           /* of the database afterwards */
+    uint32_t last_page, new_pages; /* the highest number; how many are beyond the former end */
+    bool has_header, changes_schema;
+    struct buf rowids; /* only if there are computed indexes; ERR_TOO_BIG: too many to list */
+};
+
 struct db_writer {
     uint64_t term; /* of the writes on the tip; 0: none */
     enum db_next_entry next_entry;
@@ -166,6 +175,7 @@ struct db_writer {
     uint32_t command_count;
     struct db_changed changed;
     struct db_page_checks checks;
+    struct db_page_parts parts;
 };
 
 /* Between two calls of db_write, only the transaction of a client can be open. */
@@ -217,10 +227,9 @@ void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf 
 
 /* db_index_check.c: fills writer.checks.indexes. Returns 0 or a system error. */
 int db_index_check_prepare(struct db *d);
-/* Verifies computed indexes after the list `pages` of a COMMIT was appended. Returns 0; ERR_SQL
+/* Verifies computed indexes after all of writer.parts were appended. Returns 0; ERR_SQL
  * with why; a system error, or that of the writer's limit. */
-int db_index_check(struct db *d, struct slice pages, struct slice rowids, bool schema_changed,
-                   struct err_text *why);
+int db_index_check(struct db *d, struct err_text *why);
 
 /* db_program_syntax.c: returns ERR_SQL with why if the SQLite of a program could not read the
  * schema after this command; else 0 or a system error. */
@@ -254,7 +263,9 @@ int db_request_commit(struct db *d, struct db_write *req, const struct wire_cmd 
 
 /* db_page_commit.c: execute the COMMIT of a program, with or without an open transaction.
  * Returns as db_request_run; ERR_SQL with why: the pages are refused. */
-int db_page_commit(struct db *d, struct db_write *req, bool *schema_changed, struct err_text *why);
+int db_page_commit(struct db *d, struct db_write *req, struct err_text *why);
+/* The same for a PART, within the transaction. ERR_ABORTED: its version is not the tip. */
+int db_page_commit_part(struct db *d, const struct db_write *req, struct err_text *why);
 
 /* Evaluate the condition with the connection of `run`. If it is not met, run->sink has the request
  * error. Returns 0 or a system error. */

@@ -298,17 +298,17 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
 
 /* ---- transactions of clients ----------------------------------------------------------------- */
 
-/* Before its COMMIT, a program only holds the writer. */
 static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
-    bool schema_changed = false;
-
+    if (b->writes->step == WIRE_STEP_CONTINUE)
+        return db_page_commit_part(d, b->writes, why);
     b->has_entry = b->writes->step == WIRE_STEP_COMMIT;
-    int rc = b->has_entry ? db_page_commit(d, b->writes, &schema_changed, why) : 0;
+    int rc = b->has_entry ? db_page_commit(d, b->writes, why) : 0;
     if (d->writer.of_program)
         command_note(&d->writer, b->writes->user,
-                     slice_str(schema_changed ? "-- pages from librqlite that change the schema"
-                                              : "-- pages from librqlite"));
+                     slice_str(d->writer.parts.changes_schema
+                                   ? "-- pages from librqlite that change the schema"
+                                   : "-- pages from librqlite"));
     return rc;
 }
 

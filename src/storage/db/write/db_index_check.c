@@ -172,21 +172,23 @@ static bool index_agrees(struct db *d, const char *const field[FIELD_COUNT], boo
     return agrees;
 }
 
-static bool has_page(struct slice pages, const char *digits)
+static bool has_page(const struct db *d, const char *digits)
 {
+    const struct db_files *f = &d->files;
     uint32_t number = 0;
 
     for (; *digits; digits++)
         number = number * 10 + (uint32_t)(*digits - '0');
-    for (struct wire_page p; wire_delta_next_page(&pages, &p) && p.number <= number;)
-        if (p.number == number)
+    for (uint64_t at = d->writer.held.at[DB_SET_MAIN].frames; at < db_wal_tip(f).frames; at++)
+        if (db_wal_page_of(f, (uint32_t)(at - f->wal.dropped) + 1) == number)
             return true;
     return false;
 }
 
-int db_index_check(struct db *d, struct slice pages, struct slice rowids, bool schema_changed,
-                   struct err_text *why)
+int db_index_check(struct db *d, struct err_text *why)
 {
+    const struct db_page_parts *parts = &d->writer.parts;
+    const struct slice rowids = buf_slice(&parts->rowids);
     const struct slice list = buf_slice(&d->writer.checks.indexes);
     const char *field[FIELD_COUNT];
     bool agrees = true;
@@ -196,7 +198,8 @@ int db_index_check(struct db *d, struct slice pages, struct slice rowids, bool s
         for (int i = 0; i < FIELD_COUNT; at += strlen(field[i++]) + 1)
             field[i] = (const char *)list.data + at;
         /* The index may be new, or its changed rows are not known. */
-        const bool all = (schema_changed || !field[ROWID][0]) && has_page(pages, field[ROOT_PAGE]);
+        const bool all = parts->rowids.failed || ((parts->changes_schema || !field[ROWID][0]) &&
+                                                  has_page(d, field[ROOT_PAGE]));
         if (all || (field[ROWID][0] && rowids.len > 0))
             agrees = index_agrees(d, field, all, rowids);
     }

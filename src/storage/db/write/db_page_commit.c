@@ -4,6 +4,9 @@
  *   its key ─► is its version the tip? ─► each page, with its checksum ─► header ─► schema
  *           ─► computed indexes
  *
+ * The parts of a large commit are appended as they arrive, while the transaction holds the writer.
+ * Its rollback rewinds the tip, and only its COMMIT makes entries.
+ *
  * The content of other pages is not checked: that would mean to read the whole database. */
 #include "db_int.h"
 
@@ -28,13 +31,8 @@ static int header_check(const uint8_t *old, const uint8_t *now, uint32_t page_co
     return 0;
 }
 
-struct changes {
-    bool schema;
-    struct buf rowids; /* only if there are computed indexes */
-};
-
 /* Brings writer.checks up to the tip. With auto_vacuum, pages move without a new schema cookie. */
-static int checks_renew(struct db *d, struct changes *c)
+static int checks_renew(struct db *d, struct db_page_parts *c)
 {
     struct db_page_checks *k = &d->writer.checks;
     uint8_t first[DB_PAGE_BYTES];
@@ -50,7 +48,7 @@ static int checks_renew(struct db *d, struct changes *c)
     rc = known ? 0 : db_index_check_prepare(d);
     rc = rc ? rc : db_btree_schema_pages(d, &k->schema_pages);
     k->known = rc == 0;
-    c->schema |= rc == ERR_INVALID;
+    c->changes_schema |= rc == ERR_INVALID;
     return rc == ERR_INVALID ? 0 : rc;
 }
 
@@ -65,7 +63,7 @@ static bool schema_has_page(const struct db *d, uint32_t from, uint32_t to)
 }
 
 static int page_append(struct db *d, struct db_position base, const struct wire_page *p,
-                       uint32_t page_count, struct changes *c, struct err_text *why)
+                       uint32_t page_count, struct db_page_parts *c, struct err_text *why)
 {
     static const uint8_t zeros[DB_PAGE_BYTES];
     uint8_t old[DB_PAGE_BYTES], frame[WAL_FRAME_BYTES], *now = frame + WAL_FRAME_HEADER_BYTES;
@@ -84,10 +82,10 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
     if (p->number == 1) {
         rc = header_check(old, now, page_count, why);
         memcpy(old + FILE_PROGRAM_VERSION_AT, now + FILE_PROGRAM_VERSION_AT, 4);
-        c->schema |= memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
-                            DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
+        c->changes_schema |= memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
+                                    DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
     } else {
-        c->schema = c->schema || schema_has_page(d, p->number, p->number);
+        c->changes_schema = c->changes_schema || schema_has_page(d, p->number, p->number);
         if (buf_len(&d->writer.checks.indexes) > 0)
             db_btree_changed_rowids(from_base ? old : zeros, now, &c->rowids);
     }
@@ -96,30 +94,43 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
     return rc ? rc : db_wal_append(&d->files, p->number, frame, p->crc);
 }
 
-static int pages_append(struct db *d, const struct wire_pages_request *q, struct changes *c,
-                        struct err_text *why)
+static int part_append(struct db *d, const struct wire_pages_request *q, struct err_text *why)
 {
-    const struct db_position base = db_wal_tip(&d->files);
-    const uint64_t memory_bytes = d->files.wal.room.memory_bytes;
-    uint64_t count = q->page_count > base.page_count ? q->page_count - base.page_count : 0;
+    const struct db_position base = d->writer.held.at[DB_SET_MAIN];
+    struct db_page_parts *c = &d->writer.parts;
     struct slice rest = q->list;
-    bool has_header = false;
-    /* The file can grow by pages that are not sent. */
-    int rc = d->files.wal.room.pages_max ? db_vfs_room_check(&d->files, 0, q->page_count) : 0;
+
+    ASSERT(q->part == c->count);
+    ASSERT(c->count > 0 || db_wal_tip(&d->files).frames == base.frames);
+    int rc = c->count++ == 0 ? checks_renew(d, c) : 0;
+    if (q->part > 0 && q->page_count != c->page_count)
+        return refuse(why, "the parts have different sizes of the database");
+    c->page_count = q->page_count;
+    for (struct wire_page p; rc == 0 && wire_delta_next_page(&rest, &p); c->last_page = p.number) {
+        c->has_header |= p.number == 1;
+        c->new_pages += p.number > base.page_count;
+        rc = p.number > c->last_page ? page_append(d, base, &p, q->page_count, c, why)
+                                     : refuse(why, "the pages are not in ascending order");
+    }
+    return rc;
+}
+
+/* The file can grow by pages that are not sent. They will be appended as zeros. */
+static int size_set(struct db *d, struct err_text *why)
+{
+    struct db_page_parts *c = &d->writer.parts;
+    const struct db_position tip = db_wal_tip(&d->files);
+    const uint64_t unsent =
+        c->page_count > tip.page_count ? c->page_count - tip.page_count - c->new_pages : 0;
 
     ASSERT(!db_writer_in_transaction(&d->writer));
-    for (struct wire_page p; rc == 0 && wire_delta_next_page(&rest, &p);) {
-        has_header |= p.number == 1;
-        count += p.number <= base.page_count;
-        rc = memory_bytes && count * WAL_FRAME_BYTES > memory_bytes
-                 ? ERR_TOO_BIG
-                 : page_append(d, base, &p, q->page_count, c, why);
-    }
-    c->schema = c->schema || schema_has_page(d, q->page_count + 1, UINT32_MAX);
-    if (rc == 0 && !has_header && q->page_count != base.page_count)
-        rc = refuse(why, "the header has another size than the database");
+    c->changes_schema = c->changes_schema || schema_has_page(d, c->page_count + 1, UINT32_MAX);
+    if (!c->has_header && c->page_count != tip.page_count)
+        return refuse(why, "the header has another size than the database");
+    int rc =
+        db_vfs_room_check(&d->files, db_limit_wal_end(d) + unsent * WAL_FRAME_BYTES, c->page_count);
     if (rc == 0)
-        db_wal_rewind(&d->files, (struct db_position){db_wal_tip(&d->files).frames, q->page_count});
+        db_wal_rewind(&d->files, (struct db_position){tip.frames, c->page_count});
     return rc;
 }
 
@@ -136,35 +147,28 @@ static int schema_check(struct db *d, struct err_text *why)
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 
-static int indexes_check(struct db *d, const struct db_write *req, struct slice pages,
-                         const struct changes *c, struct err_text *why)
+static int indexes_check(struct db *d, const struct db_write *req, struct err_text *why)
 {
     struct err_text reason;
 
     db_limit_set(d, &req->limit);
-    int rc = db_index_check(d, pages, buf_slice(&c->rowids), c->schema, &reason);
+    int rc = db_index_check(d, &reason);
     db_limit_set(d, NULL);
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 
 static int pages_commit(struct db *d, const struct db_write *req,
-                        const struct wire_pages_request *q, bool *schema_changed,
-                        struct err_text *why)
+                        const struct wire_pages_request *q, struct err_text *why)
 {
-    struct changes c = {.schema = false};
+    struct db_page_parts *c = &d->writer.parts;
+    int rc = part_append(d, q, why);
 
-    buf_init(&c.rowids, LIMIT_ENTRY_BYTES);
-    int rc = checks_renew(d, &c);
-    rc = rc ? rc : pages_append(d, q, &c, why);
-    if (rc == 0 && c.schema)
+    rc = rc ? rc : size_set(d, why);
+    if (rc == 0 && c->changes_schema)
         rc = schema_check(d, why);
-    if (rc == 0 && c.schema)
-        rc = checks_renew(d, &c);
-    rc = rc ? rc : c.rowids.failed;
-    rc = rc ? rc : indexes_check(d, req, q->list, &c, why);
-    buf_fini(&c.rowids);
-    *schema_changed = c.schema;
-    return rc;
+    if (rc == 0 && c->changes_schema)
+        rc = checks_renew(d, c);
+    return rc ? rc : indexes_check(d, req, why);
 }
 
 /* The checksum also covers automatic maintenance, which does not set changed_index. */
@@ -177,8 +181,33 @@ static bool is_tip(const struct db *d, const struct wire_version *v)
            tip->files[DB_SET_MAIN].page_count == v->page_count;
 }
 
+static bool is_next(const struct db *d, const struct wire_pages_request *q)
+{
+    return q->part == d->writer.parts.count && is_tip(d, &q->version);
+}
+
+/* A COMMIT that changes nothing also makes an entry, which must not have their pages. Returns rc. */
+static int parts_discard(struct db *d, int rc)
+{
+    if (d->writer.parts.count > 0)
+        db_undo_restore(d, &d->writer.held);
+    return rc;
+}
+
+int db_page_commit_part(struct db *d, const struct db_write *req, struct err_text *why)
+{
+    struct wire_pages_request q;
+
+    ASSERT(req->of_program && db_writer_in_transaction(&d->writer));
+    if (wire_pages_request_get(req->payload, &q) || q.operation != WIRE_PAGES_PART)
+        return refuse(why, "the request is no PART");
+    if (q.part < d->writer.parts.count) /* it was repeated */
+        return 0;
+    return is_next(d, &q) ? part_append(d, &q, why) : ERR_ABORTED;
+}
+
 /* The idempotency key is the number of the transaction. */
-int db_page_commit(struct db *d, struct db_write *req, bool *schema_changed, struct err_text *why)
+int db_page_commit(struct db *d, struct db_write *req, struct err_text *why)
 {
     const uint64_t print = prng_hash(req->transaction, req->payload.data, req->payload.len);
     uint8_t key[2 + 8] = {WIRE_KEY_OF_NODE, 'p'};
@@ -196,11 +225,12 @@ int db_page_commit(struct db *d, struct db_write *req, bool *schema_changed, str
         return rc;
     if (found.known) {
         req->replayed_index = found.index;
-        return found.print == print ? 0 : refuse(why, "this transaction has committed other pages");
+        return found.print == print ? parts_discard(d, 0)
+                                    : refuse(why, "this transaction has committed other pages");
     }
-    if (!is_tip(d, &q.version))
-        return db_idempotency_abort(d, req, &found);
-    rc = pages_commit(d, req, &q, schema_changed, why);
+    if (!is_next(d, &q))
+        return parts_discard(d, db_idempotency_abort(d, req, &found));
+    rc = pages_commit(d, req, &q, why);
     d->writer.of_program = true;
     d->counters.requests.transactions += rc == 0;
     found.print = print;

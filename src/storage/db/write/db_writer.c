@@ -5,7 +5,7 @@
  * they have read. */
 #include "db_int.h"
 
-enum { KEEP_BYTES = 64 * 1024 };
+enum { KEEP_BYTES = 64 * 1024, ROWIDS_BYTES_MAX = 8 * 1024 * 1024 };
 
 /* ---- the connection -------------------------------------------------------------------------- */
 
@@ -172,6 +172,8 @@ void db_writer_entry_reset(struct db *d)
     buf_reset(&writer->keys, KEEP_BYTES);
     buf_reset(&writer->commands, KEEP_BYTES);
     writer->command_count = 0;
+    buf_reset(&writer->parts.rowids, 0);
+    writer->parts = (struct db_page_parts){.rowids = writer->parts.rowids};
     writer->file = (struct db_writer_file){.on = false};
     writer->shared = writer->maintenance = writer->of_program = false;
     if (d->capture)
@@ -214,6 +216,7 @@ void db_writer_init(struct db_writer *writer)
     db_outcome_init(&writer->record);
     buf_init(&writer->checks.schema_pages, LIMIT_ENTRY_BYTES);
     buf_init(&writer->checks.indexes, LIMIT_ENTRY_BYTES);
+    buf_init(&writer->parts.rowids, ROWIDS_BYTES_MAX);
     buf_init(&writer->keys, LIMIT_ENTRY_BYTES);
     buf_init(&writer->commands, LIMIT_ENTRY_BYTES);
 }
@@ -224,6 +227,7 @@ void db_writer_fini(struct db_writer *writer)
     db_outcome_fini(&writer->record);
     buf_fini(&writer->checks.schema_pages);
     buf_fini(&writer->checks.indexes);
+    buf_fini(&writer->parts.rowids);
     buf_fini(&writer->keys);
     buf_fini(&writer->commands);
     mem_free(writer->params.at);
