@@ -120,6 +120,7 @@ struct remote_request { /* a POST; borrowed until the next call */
     uint64_t delay_ns; /* wait for so long first */
     uint64_t work_ns;  /* the response can take so much longer than usual */
     bool other_node;   /* the last node has failed */
+    bool any_node;     /* it needs nothing that the last node keeps for this client */
     bool waits;        /* the response comes when the writer is free, which can take long */
 };
 const struct remote_request *remote_request(const struct remote *r);

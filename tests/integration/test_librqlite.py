@@ -6,6 +6,7 @@ import pathlib
 import random
 import shutil
 import signal
+import socket
 import sqlite3
 import struct
 import subprocess
@@ -136,6 +137,17 @@ def test_a_write_leaves_a_node_that_has_stopped(cluster):
     nodes[1].process.send_signal(signal.SIGSTOP)
     db.execute("CREATE TABLE t(n)")
     nodes[1].kill()
+
+
+def test_a_process_waits_only_once_for_a_silent_node(cluster):
+    node, silent = cluster.start(), cluster.enter_context(socket.create_server(("127.0.0.1", 0)))
+    name = f"file:app?vfs=rqlite&url=http://127.0.0.1:{silent.getsockname()[1]},{urls([node])}"
+    script = f"import sqlite3; kept = [sqlite3.connect('{name}', uri=True) for _ in range(3)]; kept[2].execute('CREATE TABLE t(n)')"
+    assert run(cluster, urls([node]), sys.executable, "-c", script).returncode == 0
+    silent.setblocking(False)
+    silent.accept()[0].close()
+    with pytest.raises(BlockingIOError):
+        silent.accept()
 
 
 def test_a_long_wait_for_the_writer_is_no_failure(cluster):

@@ -12,6 +12,7 @@ enum {
     /* A wait for the writer that is shorter, beside the round trips, does not count as busy. */
     GRACE_MS = 250,
     PATIENCE_MS = 3000,
+    SILENT_MS = 1500,    /* an attempt that fails sooner is cheap to repeat */
     IDLE_CHECK_MS = 100, /* after so long, a connection is checked before it is used */
     HOLD_AGAIN_MS = 250,
     INPUT_BYTES = 128 * 1024,
@@ -331,6 +332,9 @@ static int attempt_end(struct remote_link *l, int status, const struct remote_bu
     if (status == 200 && !q->waits && !l->ahead && q->body.len < JOINED_BYTES &&
         q->work_ns < (uint64_t)GRACE_MS * MS_NS)
         l->round_trip_ns = (3 * l->round_trip_ns + l->used_ns - l->sent_ns) / 4;
+    if (answered || (status >= REMOTE_NOT_SENT && !is_canceled(l) && !l->ahead &&
+                     l->used_ns - l->sent_ns >= (uint64_t)SILENT_MS * MS_NS))
+        link_silent_note(&l->options.nodes[l->node], !answered);
     status = status == OUT_OF_PATIENCE ? 423 : status; /* the busy handler limits this wait */
     int rc = status == GIVEN_UP || (!answered && is_canceled(l))
                  ? ERR_BUSY
@@ -372,6 +376,9 @@ bool remote_link_is_ahead(const struct remote_link *l)
 int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_handler *busy)
 {
     l->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
+    if (rc == REMOTE_PENDING && remote_request(l->remote)->any_node)
+        for (const uint32_t node = link_silent_skip(&l->options, l->node); l->node != node;)
+            node_leave(l);
     while (rc == REMOTE_PENDING) {
         rc = attempt_end(l, attempt_begin(l), busy);
         if (rc == REMOTE_PENDING && !link_condition_holds(l->main.socket.condition))

@@ -23,6 +23,12 @@ struct link_options { /* unused bytes are zero */
 int link_options_parse(const struct remote_options *o, struct link_options *out,
                        struct err_text *why) MUST_USE;
 
+/* ---- link_silent.c; any thread --------------------------------------------------------------- */
+
+void link_silent_note(const struct link_node *node, bool silent);
+/* Returns the next node from `first` on that is not silent; `first` if all are. */
+uint32_t link_silent_skip(const struct link_options *o, uint32_t first);
+
 /* ---- link_socket.c, link_tls.c --------------------------------------------------------------- */
 
 struct link_condition { /* of remote_link_run_while */

@@ -183,6 +183,9 @@ static int body_send(struct remote *r)
                        ? (uint64_t)r->commit.changes.count * PAGE_WORK_NS
                        : 0,
         .waits = r->operation == WIRE_PAGES_LOCK && !r->commit.changes.get};
+    r->request.any_node =
+        !r->locked && (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT ||
+                       (r->operation == WIRE_PAGES_LOCK && !r->keeps_snapshot));
     return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : REMOTE_PENDING;
 }
 
