@@ -15,6 +15,11 @@
 struct remote_options {
     const char *url, *user, *ca_cert, *cache_mb, *staleness, *timeout;
 };
+/* Copies the library's variables, because the program may clear its environment. Call it once, before
+ * other threads exist. */
+void remote_link_variables_save(void);
+const char *remote_link_variable(const char *name); /* getenv, or else that copy; or NULL */
+
 struct remote_link;
 /* Checks the options; it does not connect. Returns 0 and *out; ERR_INVALID or ERR_NOMEM with why.
  */

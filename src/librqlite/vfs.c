@@ -141,7 +141,7 @@ static int larger(int bytes, size_t other)
 
 static int vfs_create(const sqlite3_api_routines *api)
 {
-    const char *variable = getenv("RQLITE_DATABASES");
+    const char *variable = remote_link_variable("RQLITE_DATABASES");
 
     if (api->libversion_number() < 3031000 || !(base = api->vfs_find(NULL)) ||
         (variable && !(databases = strdup(variable))))

@@ -573,6 +573,15 @@ def test_run_never_falls_back_to_a_local_file(cluster):
     assert node.rows("SELECT name FROM sqlite_schema") == [["t"]] and "placeholder" in path.read_text()
 
 
+def test_the_options_survive_a_cleared_environment(cluster):
+    users = {"username": "app", "password": "secret", "perms": ["all"]}, {"username": "*", "perms": ["ready", "status", "query"]}
+    node = cluster.start(flags=cluster.credentials("users.json", *users))
+    script = "import os, sqlite3; os.environ.clear(); sqlite3.connect('db.sqlite3').execute('CREATE TABLE t AS SELECT 7')"
+    done = run(cluster, urls([node]), "--user=app:secret", sys.executable, "-c", script)
+    assert done.returncode == 0 and node.rows("SELECT * FROM t") == [[7]], done.stderr
+    assert "secret" not in pathlib.Path(cluster.root, "db.sqlite3").read_text()
+
+
 def test_import(cluster):
     node, path = cluster.start(), pathlib.Path(cluster.root, "db.sqlite3")
     script = "import os, sqlite3; db = sqlite3.connect('db.sqlite3'); db.executescript('PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 7'); os._exit(0)"

@@ -6,9 +6,35 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+static struct {
+    const char *name;
+    char *saved; /* NULL: none */
+} variables[] = {{.name = "RQLITE_DATABASES"}, {.name = "RQLITE_USER"},
+                 {.name = "RQLITE_CA_CERT"},   {.name = "RQLITE_CACHE_MB"},
+                 {.name = "RQLITE_STALENESS"}, {.name = "RQLITE_TIMEOUT"}};
+
+/* Servers also overwrite the original strings, to change the title of their process. */
+void remote_link_variables_save(void)
+{
+    for (size_t i = 0; i < sizeof(variables) / sizeof(variables[0]); i++) {
+        const char *value = getenv(variables[i].name);
+        variables[i].saved = value ? strdup(value) : NULL;
+    }
+}
+
+const char *remote_link_variable(const char *name)
+{
+    const char *value = getenv(name);
+
+    for (size_t i = 0; !value && i < sizeof(variables) / sizeof(variables[0]); i++)
+        if (strcmp(name, variables[i].name) == 0)
+            value = variables[i].saved;
+    return value;
+}
+
 static const char *option(const char *given, const char *variable, const char *otherwise)
 {
-    const char *value = given ? given : getenv(variable);
+    const char *value = given ? given : remote_link_variable(variable);
 
     return value && value[0] ? value : otherwise;
 }

@@ -21,6 +21,12 @@ struct sqlite { /* the functions of the SQLite that the caller is linked with */
     int (*add_extension)(void (*entry)(void));
 };
 
+/* php-fpm, for example, clears the environment of its workers before they open a database. */
+__attribute__((constructor)) static void before_main(void)
+{
+    remote_link_variables_save();
+}
+
 static void function_find(void *library, const char *name, void *field)
 {
     void *function = dlsym(library, name);
