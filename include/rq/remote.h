@@ -112,9 +112,17 @@ int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_reque
  * operation begins, whose request may refer to it. */
 const struct wire_pages_reply *remote_reply(const struct remote *r);
 
+/* ---- databases ------------------------------------------------------------------------------- */
+
+/* Creates the database that the URLs name, unless it exists. Also fails with ERR_NOSPC, ERR_INVALID. */
+int remote_database_create(struct remote *r, uint64_t now_ns) MUST_USE;
+/* Sends a GET; path: borrowed until it ends. remote_reply()->list is then the body of the response. */
+int remote_get(struct remote *r, uint64_t now_ns, const char *path) MUST_USE;
+
 /* ---- requests -------------------------------------------------------------------------------- */
 
-struct remote_request { /* a POST; borrowed until the next call */
+struct remote_request { /* borrowed until the next call */
+    const char *method; /* NULL: a POST of rq/wire/pages.h */
     const char *path;
     struct slice body;
     uint64_t delay_ns; /* wait for so long first */

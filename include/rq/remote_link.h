@@ -63,4 +63,23 @@ bool remote_link_is_ahead(const struct remote_link *l);
  * returns true. Otherwise returns false at once. */
 bool remote_link_sleep(int milliseconds);
 
+/* ---- the paths of `rqlite run`; any thread --------------------------------------------------- */
+
+enum { REMOTE_URLS_BYTES = 4096 };
+enum remote_path {
+    REMOTE_PATH_LOCAL,
+    REMOTE_PATH_FILE,         /* of --db */
+    REMOTE_PATH_IN_DIRECTORY, /* of --dir; its database may not exist yet */
+    REMOTE_PATH_REFUSED,      /* below such a directory, but neither a database nor --local */
+};
+/* Tells what an absolute path without links is, and sets urls for a database. files: lines of
+ * PATH=URLS. directories: lines of PATH/, suffix, URLs and any globs, with tabs between them. Both may
+ * be NULL. */
+enum remote_path remote_path_find(const char *files, const char *directories, const char *path,
+                                  char urls[REMOTE_URLS_BYTES]);
+bool remote_path_has_data(const char *path); /* other content than a placeholder */
+/* Writes a placeholder, unless the file has content. It is no error if the file cannot be written: then
+ * SQLite cannot write it either. */
+void remote_path_reserve(const char *path);
+
 #endif

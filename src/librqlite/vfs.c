@@ -1,5 +1,5 @@
 /* vfs.c — the VFS "rqlite". A database is on a cluster if its URI names this VFS, or if
- * RQLITE_DATABASES lists its path. That variable has lines of the form PATH=URLS.
+ * RQLITE_DATABASES or RQLITE_DIRECTORIES maps its path (remote_path_find).
  *
  * Under `rqlite run` a copy of it is the default VFS. Only that opens a local main database. */
 #include "vfs_int.h"
@@ -11,30 +11,15 @@
 
 SQLITE_EXTENSION_INIT1
 
-enum { URLS_MAX = 4096 };
-
 static sqlite3_vfs vfs; /* a copy of *base, with some other methods */
 static sqlite3_vfs default_vfs;
 static sqlite3_vfs *base; /* the default before this one was registered */
 static char *databases;   /* RQLITE_DATABASES at that time; NULL: none */
-
-static bool path_is_mapped(const char *path, char urls[URLS_MAX])
-{
-    const size_t len = strlen(path);
-
-    for (const char *line = databases; line && *line; line += strcspn(line, "\n")) {
-        line += *line == '\n';
-        if (strncmp(line, path, len) == 0 && strncmp(line + len, "=http", 5) == 0) {
-            line += len + 1;
-            (void)snprintf(urls, URLS_MAX, "%.*s", (int)strcspn(line, "\n"), line);
-            return true;
-        }
-    }
-    return false;
-}
+static char *directories; /* the same for RQLITE_DIRECTORIES */
 
 /* An attached database inherits the VFS without naming it, and is a local file. */
-static bool is_remote(const char *name, char urls[URLS_MAX], struct remote_options *o)
+static enum remote_path kind_of(const char *name, char urls[REMOTE_URLS_BYTES],
+                                struct remote_options *o)
 {
     const char *named = sqlite3_uri_parameter(name, "vfs");
 
@@ -44,9 +29,32 @@ static bool is_remote(const char *name, char urls[URLS_MAX], struct remote_optio
                                  .cache_mb = sqlite3_uri_parameter(name, "cache_mb"),
                                  .staleness = sqlite3_uri_parameter(name, "staleness"),
                                  .timeout = sqlite3_uri_parameter(name, "timeout")};
-    if (!o->url && path_is_mapped(name, urls))
-        o->url = urls;
-    return o->url || (named && strcmp(named, vfs.zName) == 0);
+    const enum remote_path kind =
+        o->url ? REMOTE_PATH_FILE : remote_path_find(databases, directories, name, urls);
+    if (kind == REMOTE_PATH_LOCAL)
+        return named && strcmp(named, vfs.zName) == 0 ? REMOTE_PATH_FILE : kind;
+    o->url = o->url ? o->url : urls;
+    return kind;
+}
+
+static int database_open(sqlite3_file *file, const char *name, enum remote_path kind,
+                         const struct remote_options *o, int flags)
+{
+    if (kind == REMOTE_PATH_FILE) /* its database must exist */
+        return vfs_database_open(base, file, name, o, flags & ~SQLITE_OPEN_CREATE);
+    if (kind == REMOTE_PATH_REFUSED)
+        return vfs_report(
+            SQLITE_CANTOPEN, name, NULL,
+            "with --dir, a database is DIR/NAME.db, and NAME has only a-z, 0-9, - and _: "
+            "change --suffix, map this file with --db, or keep it here with --local");
+    if (remote_path_has_data(name))
+        return vfs_report(SQLITE_CANTOPEN, name, NULL,
+                          "this is a local file: add --import to load it into the cluster, or "
+                          "--local to keep it here");
+    int rc = vfs_database_open(base, file, name, o, flags);
+    if (rc == SQLITE_OK)
+        remote_path_reserve(name);
+    return rc;
 }
 
 /* Drivers for Go have parameters that begin with "_". No message has a value, or a key that may be
@@ -96,13 +104,14 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
 {
     const bool journal = (flags & SQLITE_OPEN_MAIN_JOURNAL) && vfs_link_owns(name);
     struct remote_options options;
-    char urls[URLS_MAX];
+    char urls[REMOTE_URLS_BYTES];
 
     /* With locking_mode=EXCLUSIVE, SQLite could use a WAL, and commit to that local file. */
     if ((flags & SQLITE_OPEN_WAL) && vfs_link_owns(name))
         return SQLITE_CANTOPEN;
     const bool database = name && (flags & SQLITE_OPEN_MAIN_DB);
-    if (!journal && !(database && is_remote(name, urls, &options)))
+    const enum remote_path kind = database ? kind_of(name, urls, &options) : REMOTE_PATH_LOCAL;
+    if (!journal && kind == REMOTE_PATH_LOCAL)
         return database && self == &vfs ? vfs_local_open(base, name, file, flags, out_flags)
                                         : base->xOpen(base, name, file, flags, out_flags);
     /* The parameters of a mapped path belong to an unchanged program. */
@@ -110,8 +119,7 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
         return SQLITE_CANTOPEN;
     if (out_flags)
         *out_flags = flags;
-    return journal ? journal_open(name, file)
-                   : vfs_database_open(base, file, name, &options, flags & SQLITE_OPEN_READONLY);
+    return journal ? journal_open(name, file) : database_open(file, name, kind, &options, flags);
 }
 
 static int vfs_delete(sqlite3_vfs *self, const char *name, int sync)
@@ -139,12 +147,21 @@ static int larger(int bytes, size_t other)
     return (size_t)bytes > other ? bytes : (int)other;
 }
 
+/* Returns false if memory is short. */
+static bool variable_copy(const char *name, char **copy)
+{
+    const char *value = remote_link_variable(name);
+
+    free(*copy);
+    *copy = value ? strdup(value) : NULL;
+    return *copy || !value;
+}
+
 static int vfs_create(const sqlite3_api_routines *api)
 {
-    const char *variable = remote_link_variable("RQLITE_DATABASES");
-
     if (api->libversion_number() < 3031000 || !(base = api->vfs_find(NULL)) ||
-        (variable && !(databases = strdup(variable))))
+        !variable_copy("RQLITE_DATABASES", &databases) ||
+        !variable_copy("RQLITE_DIRECTORIES", &directories))
         return SQLITE_ERROR;
     sqlite3_api = api;
     vfs = *base;

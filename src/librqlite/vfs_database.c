@@ -421,7 +421,8 @@ static int database_characteristics(sqlite3_file *file)
     return SQLITE_IOCAP_SAFE_APPEND | SQLITE_IOCAP_SEQUENTIAL | SQLITE_IOCAP_POWERSAFE_OVERWRITE;
 }
 
-static int database_connect(struct database *d, const char *name, const struct remote_options *o)
+static int database_connect(struct database *d, const char *name, const struct remote_options *o,
+                            bool creates)
 {
     struct err_text why;
 
@@ -432,6 +433,10 @@ static int database_connect(struct database *d, const char *name, const struct r
     d->remote = remote_link_remote(d->link.link);
     vfs_temp_attach(&d->changed, d->remote);
     int rc = remote_page_count(d->remote) == 0 ? snapshot_take(d, false) : 0;
+    if (rc == ERR_NO_DATABASE && creates) {
+        rc = run(d, remote_database_create(d->remote, settled_now(d)));
+        rc = rc ? rc : snapshot_take(d, false);
+    }
     d->state = STATE_IDLE;
     d->first_replacement = remote_replacements(d->remote);
     if (rc) {
@@ -442,7 +447,7 @@ static int database_connect(struct database *d, const char *name, const struct r
 }
 
 int vfs_database_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
-                      const struct remote_options *o, bool read_only)
+                      const struct remote_options *o, int flags)
 {
     static const sqlite3_io_methods methods = {.iVersion = 1,
                                                .xClose = database_close,
@@ -460,8 +465,9 @@ int vfs_database_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
 
     if (!d)
         return SQLITE_NOMEM;
-    *d = (struct database){.changed.vfs = base, .read_only = read_only, .journal_mode = "wal"};
-    int rc = database_connect(d, name, o);
+    *d = (struct database){
+        .changed.vfs = base, .read_only = flags & SQLITE_OPEN_READONLY, .journal_mode = "wal"};
+    int rc = database_connect(d, name, o, flags & SQLITE_OPEN_CREATE);
     if (rc)
         sqlite3_free(d);
     else

@@ -74,7 +74,7 @@ int vfs_report(int code, const char *name, const char *url, const char *text);
 int vfs_local_open(sqlite3_vfs *base, const char *name, sqlite3_file *file, int flags,
                    int *out_flags);
 int vfs_database_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
-                      const struct remote_options *o, bool read_only);
+                      const struct remote_options *o, int flags); /* of xOpen */
 int vfs_journal_open(sqlite3_vfs *base, sqlite3_file *file);
 
 #endif

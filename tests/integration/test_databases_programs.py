@@ -1,12 +1,14 @@
 """librqlite and `rqlite run` with several databases of one cluster."""
 import contextlib
+import json
+import os
 import sqlite3
 import subprocess
 import sys
 
 import pytest
 
-from harness import librqlite
+from harness import librqlite, program
 from harness.librqlite import urls
 
 
@@ -89,3 +91,54 @@ def test_a_commit_does_not_reach_an_equal_database_with_the_same_name(cluster):
     with pytest.raises(sqlite3.OperationalError):
         db.execute("COMMIT")
     assert rows(node, "a", "SELECT * FROM sqlite_schema") == []
+
+
+def run_in(cluster, node, folder, script, *options):
+    os.makedirs(f"{cluster.root}/{folder}/sub", exist_ok=True)
+    script = f"import os, sqlite3; os.environ.clear(); os.chdir('{folder}')\n{script}"
+    command = [program("rqlite"), "run", "--dir", f"{folder}=http://127.0.0.1:1,{urls([node])}/", *options, sys.executable, "-c", script]
+    return subprocess.run(command, cwd=cluster.root, capture_output=True, text=True, timeout=60, check=False)
+
+
+def names(node):
+    return [d["name"] for d in json.loads(node.request("GET", "/databases").body)["databases"]]
+
+
+def test_each_file_of_a_directory_is_a_database(cluster):
+    node = cluster.start()
+    script = """
+for name in "a.sqlite", "sub/../b-2.sqlite", "cache.sqlite", "sub/x.tmp", "../one.sqlite", "Main":
+    sqlite3.connect(name).execute(f"CREATE TABLE t AS SELECT '{name}'")
+for name in "c.db", "C.sqlite", "sub/c.sqlite", "file:c.sqlite?mode=rw":
+    try:
+        sqlite3.connect(name, uri=True)
+        assert False, name
+    except sqlite3.OperationalError:
+        pass
+assert sorted(os.listdir()) == ["Main", "a.sqlite", "b-2.sqlite", "cache.sqlite", "default.sqlite", "sub"]
+"""
+    done = run_in(cluster, node, "one", script, "--suffix=.sqlite", "--local", "cache.*", "--local=*.tmp", f"--db=one/Main={urls([node])}")
+    assert done.returncode == 0 and done.stderr.count("--local") == 3 and "does not exist" in done.stderr, done.stderr
+    assert names(node) == ["a", "b-2", "default"] and rows(node, "a", "SELECT * FROM t") == [["a.sqlite"]] and node.rows("SELECT * FROM t") == [["Main"]]
+    done = run_in(cluster, node, "two", "assert 'placeholder' in open('a.db').read(); print(*sqlite3.connect('a.db').execute('SELECT * FROM t'))")
+    assert done.stdout == "('a.sqlite',)\n", done.stderr
+    for option in "--suffix=db", "--suffix=./x", "--local=a\tb", f"--dir=missing={urls([node])}", f"--dir=one={urls([node], 'a')}", "--dir=one=http://127.0.0.1:1":
+        assert run_in(cluster, node, "two", "", option).returncode == 125, option
+
+
+def test_a_directory_hides_no_local_data(cluster):
+    node = cluster.start()
+    script = "open('bolt.db', 'w').write('other'); sqlite3.connect('file:a.db?vfs=unix', uri=True).execute('CREATE TABLE t AS SELECT 7'); sqlite3.connect('a.db')"
+    for status in 1, 125:
+        done = run_in(cluster, node, "data", script)
+        assert done.returncode == status and "add --import" in done.stderr and names(node) == ["default"], done.stderr
+    for _ in range(2):
+        assert run_in(cluster, node, "data", "assert open('bolt.db').read() == 'other'", "--import").returncode == 0
+    assert rows(node, "a", "SELECT * FROM t") == [[7]] and names(node) == ["a", "default"]
+
+
+def test_a_file_is_created_only_with_the_permission(cluster):
+    users = {"username": "app", "password": "secret", "databases": {"*": ["all"], "own-*": ["databases"]}}, {"username": "*", "perms": ["ready", "status"]}
+    node = cluster.start(flags=cluster.credentials("users.json", *users))
+    done = run_in(cluster, node, "data", "sqlite3.connect('own-1.db').execute('CREATE TABLE t(n)'); sqlite3.connect('b.db')", "--user=app:secret")
+    assert "permission `databases`" in done.stderr and sorted(os.listdir(f"{cluster.root}/data")) == ["default.db", "own-1.db", "sub"], done.stderr

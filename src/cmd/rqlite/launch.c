@@ -6,10 +6,14 @@
 #include "launch.h"
 #include "reason.h"
 
+#include <rq/json/value.h>
 #include <rq/remote_link.h>
 #include <rq/util/endian.h>
+#include <rq/util/text.h>
+#include <rq/wire/catalog.h>
 #include <sqlite3.h>
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -20,16 +24,21 @@
 #include <unistd.h>
 
 enum { FAILED = 125, NOT_STARTED = 127 }; /* as env(1) and timeout(1) */
-enum { DATABASES_MAX = 16, TEXT_MAX = 64 * 1024, COMMAND_MAX = 5 * PATH_MAX + 16 };
+enum { VALUES_MAX = 16, TARGET_MAX = 128, TEXT_MAX = 64 * 1024, COMMAND_MAX = 5 * PATH_MAX + 16 };
 
 static const char usage[] =
-    "Usage: rqlite run [OPTIONS] --db FILE=URL[,URL...] [--] PROGRAM [ARGUMENTS]\n\n"
+    "Usage: rqlite run [OPTIONS] --db FILE=URL[,URL...] [--] PROGRAM [ARGUMENTS]\n"
+    "       rqlite run [OPTIONS] --dir DIR=URL[,URL...] [--] PROGRAM [ARGUMENTS]\n\n"
     "Runs an unchanged SQLite program. When it opens FILE, it uses the database of the cluster.\n\n"
     "  rqlite run --db db.sqlite3=http://node1:4001,http://node2:4001 -- python manage.py "
     "runserver\n\n"
     "  --db FILE=URLS       the nodes are tried in this order; repeat it for other files.\n"
     "                       http://HOST:PORT/databases/NAME chooses a database\n"
-    "  --import             first load the existing FILE into the empty database, and rename it\n"
+    "  --dir DIR=URLS       each file DIR/NAME.db is the database NAME, which is created if the\n"
+    "                       user may do that. Other SQLite files below DIR are refused\n"
+    "  --suffix TEXT        of those files (default .db)\n"
+    "  --local GLOB         SQLite files below DIR that stay local; can be repeated\n"
+    "  --import             first load each existing file into its empty database, and rename it\n"
     "                       to FILE.imported; PROGRAM may be omitted\n"
     "  --user NAME:PASSWORD or set RQLITE_USER\n"
     "  --ca-cert FILE       the authority of an https:// URL (default: those of the system)\n"
@@ -38,18 +47,19 @@ static const char usage[] =
     "  --timeout DURATION   how long a request is repeated during a failover (default 30s)\n\n"
     "The exit status is that of PROGRAM; 125 if this command fails; 127 if PROGRAM cannot start.\n";
 
-static const char placeholder[] =
-    "This file is a placeholder. Its database is on a cluster of rqlited.\n"
-    "Start the program with `rqlite run`. If it has its own copy of SQLite, it must load the\n"
-    "extension librqlite and open file:NAME?vfs=rqlite&url=... instead.\n";
+struct values { /* of an option that can be repeated */
+    char *at[VALUES_MAX];
+    size_t count;
+};
 
 struct launch {
-    char *databases[DATABASES_MAX]; /* FILE=URLS */
-    size_t count;
+    struct values files, directories; /* PATH=URLS */
+    struct values locals;
+    const char *suffix;
     bool imports;
     char **program;
     char self[PATH_MAX];
-    struct buf mapping;
+    struct buf mapping, rules; /* the files and the directories for remote_path_find */
     struct err_text why;
 };
 
@@ -59,6 +69,16 @@ static int system_error(struct launch *l, const char *what)
 }
 
 /* ---- options --------------------------------------------------------------------------------- */
+
+static int value_add(struct launch *l, struct values *values, char *value, const char *form)
+{
+    const bool lacks_urls = values != &l->locals && (!strstr(value, "=http") || value[0] == '=');
+
+    if (lacks_urls || strpbrk(value, "\t\n") || values->count == VALUES_MAX)
+        return err_set(&l->why, ERR_INVALID, "%s, at most %d times", form, VALUES_MAX);
+    values->at[values->count++] = value;
+    return 0;
+}
 
 static int option_set(struct launch *l, struct slice name, char *value)
 {
@@ -74,13 +94,18 @@ static int option_set(struct launch *l, struct slice name, char *value)
     for (size_t i = 0; value && i < sizeof(variables) / sizeof(variables[0]); i++)
         if (slice_equal_str(name, variables[i][0]))
             return setenv(variables[i][1], value, 1) ? system_error(l, "setenv") : 0;
-    if (!value || !slice_equal_str(name, "--db"))
+    if (value && slice_equal_str(name, "--db"))
+        return value_add(l, &l->files, value, "--db needs FILE=http://HOST:PORT");
+    if (value && slice_equal_str(name, "--dir"))
+        return value_add(l, &l->directories, value, "--dir needs DIR=http://HOST:PORT");
+    if (value && slice_equal_str(name, "--local"))
+        return value_add(l, &l->locals, value, "--local needs a pattern such as 'cache/*'");
+    if (!value || !slice_equal_str(name, "--suffix"))
         return err_set(&l->why, ERR_INVALID, "%.*s is no option, or lacks its value; see -h",
                        (int)name.len, (const char *)name.data);
-    if (!strstr(value, "=http") || value[0] == '=' || strchr(value, '\n') ||
-        l->count == DATABASES_MAX)
-        return err_set(&l->why, ERR_INVALID, "--db needs FILE=http://HOST:PORT, at most 16 times");
-    l->databases[l->count++] = value;
+    if (value[0] != '.' || strpbrk(value, "/\t\n") || strlen(value) > WIRE_DATABASE_MAX)
+        return err_set(&l->why, ERR_INVALID, "--suffix needs a value such as .sqlite");
+    l->suffix = value;
     return 0;
 }
 
@@ -104,8 +129,12 @@ static int options_read(struct launch *l, char **argv)
                                     : NULL);
     }
     l->program = argv;
-    if (rc == 0 && (l->count == 0 || (!*argv && !l->imports)))
-        return err_set(&l->why, ERR_INVALID, "name a database with --db, and a program; see -h");
+    if (rc == 0 && l->directories.count == 0 && (l->suffix || l->locals.count > 0))
+        return err_set(&l->why, ERR_INVALID, "--suffix and --local need --dir");
+    l->suffix = l->suffix ? l->suffix : ".db";
+    if (rc == 0 && (l->files.count + l->directories.count == 0 || (!*argv && !l->imports)))
+        return err_set(&l->why, ERR_INVALID,
+                       "name a database with --db or --dir, and a program; see -h");
     return rc;
 }
 
@@ -190,36 +219,17 @@ static int path_resolve(struct launch *l, char *file, char path[PATH_MAX])
                : err_set(&l->why, ERR_INVALID, "the path is too long: %s", file);
 }
 
-/* Returns true if the file has other content than a placeholder. */
-static bool has_data(const char *path)
-{
-    char start[24];
-    FILE *f = fopen(path, "rb");
-    const size_t got = f ? fread(start, 1, sizeof(start), f) : 0;
-
-    if (f)
-        (void)fclose(f);
-    return got > 0 && memcmp(start, placeholder, got) != 0;
-}
-
-/* It is no error if the file cannot be written: then SQLite cannot write it either. */
-static void placeholder_write(const char *path)
-{
-    const int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
-
-    if (fd < 0)
-        return;
-    (void)!write(fd, placeholder, strlen(placeholder));
-    (void)close(fd);
-}
-
 /* *empty: the cluster has no table. */
-static int cluster_check(struct launch *l, struct remote_link *link, bool *empty)
+static int cluster_check(struct launch *l, struct remote_link *link, bool creates, bool *empty)
 {
     enum { KIND_AT = 100, CELL_COUNT_AT = 103, LEAF = 13 }; /* fileformat2.html §1.6 */
     struct remote *r = remote_link_remote(link);
     int rc = remote_link_run(link, remote_begin(r, remote_link_now_ns(), false), NULL);
 
+    if (rc == ERR_NO_DATABASE && creates) {
+        rc = remote_link_run(link, remote_database_create(r, remote_link_now_ns()), NULL);
+        rc = rc ? rc : remote_link_run(link, remote_begin(r, remote_link_now_ns(), false), NULL);
+    }
     if (rc == 0 && l->imports)
         rc = remote_link_run(link, remote_fetch(r, remote_link_now_ns(), 1), NULL);
     if (rc)
@@ -282,21 +292,20 @@ static int file_import(struct launch *l, const char *path, const char *url)
     return rename(path, renamed) ? system_error(l, renamed) : 0;
 }
 
-static int database_map(struct launch *l, char *text)
+/* Leaves a placeholder at the path, after the import of its file. text: the path for messages. */
+static int database_prepare(struct launch *l, const char *text, const char *path, const char *urls,
+                            bool creates)
 {
-    char *urls = strstr(text, "=http"), path[PATH_MAX];
     struct remote_link *link = NULL;
     bool empty = false;
 
-    *urls++ = '\0';
-    int rc = path_resolve(l, text, path);
-    rc = rc ? rc : remote_link_create(&(struct remote_options){.url = urls}, &link, &l->why);
-    rc = rc ? rc : cluster_check(l, link, &empty);
+    int rc = remote_link_create(&(struct remote_options){.url = urls}, &link, &l->why);
+    rc = rc ? rc : cluster_check(l, link, creates, &empty);
     const char *reachable = urls;
     for (uint32_t i = rc ? 0 : remote_link_node(link); i > 0; i--)
         reachable += strcspn(reachable, ",") + 1;
     remote_link_destroy(link);
-    if (rc == 0 && has_data(path))
+    if (rc == 0 && remote_path_has_data(path))
         rc = empty ? file_import(l, path, reachable)
                    : err_set(&l->why, ERR_EXISTS, "%s is a local file%s", text,
                              l->imports
@@ -308,10 +317,20 @@ static int database_map(struct launch *l, char *text)
                       text);
     else if (rc == 0 && l->imports && empty)
         rc = err_set(&l->why, ERR_NOT_FOUND, "%s has no data to import", text);
-    if (rc)
-        return rc;
-    placeholder_write(path);
-    rc = path_resolve(l, text, path); /* a symbolic link may have had no target until now */
+    if (rc == 0)
+        remote_path_reserve(path);
+    return rc;
+}
+
+static int database_map(struct launch *l, char *text)
+{
+    char *urls = strstr(text, "=http"), path[PATH_MAX];
+
+    *urls++ = '\0';
+    int rc = path_resolve(l, text, path);
+    rc = rc ? rc : database_prepare(l, text, path, urls, false);
+    rc = rc ? rc
+            : path_resolve(l, text, path); /* a symbolic link may have had no target until now */
     if (rc)
         return rc;
     return buf_printf(&l->mapping, "%s=%s\n", path, urls)
@@ -319,23 +338,163 @@ static int database_map(struct launch *l, char *text)
                : 0;
 }
 
+/* ---- a directory ----------------------------------------------------------------------------- */
+
+struct directory {
+    char path[PATH_MAX + 1]; /* without links; it ends with a slash */
+    const char *urls;
+};
+
+static int directory_map(struct launch *l, char *text, struct directory *d)
+{
+    char *equals = strstr(text, "=http");
+
+    *equals = '\0';
+    d->urls = equals + 1;
+    if (!realpath(text, d->path))
+        return system_error(l, text);
+    if (strpbrk(d->path, "\t\n") || strstr(d->urls, "/databases/") ||
+        strlen(d->urls) > REMOTE_URLS_BYTES / 2)
+        return err_set(&l->why, ERR_INVALID,
+                       "--dir needs DIR=http://HOST:PORT, without /databases/NAME");
+    (void)stpcpy(d->path + strlen(d->path), d->path[1] ? "/" : "");
+    (void)buf_printf(&l->rules, "%s\t%s\t%s", d->path, l->suffix, d->urls);
+    for (size_t i = 0; i < l->locals.count; i++)
+        (void)buf_printf(&l->rules, "\t%s", l->locals.at[i]);
+    (void)buf_append_byte(&l->rules, '\n');
+    return 0;
+}
+
+static bool is_of_directory(const struct launch *l, const char *path, char urls[REMOTE_URLS_BYTES])
+{
+    return remote_path_find((const char *)l->mapping.data, (const char *)l->rules.data, path,
+                            urls) == REMOTE_PATH_IN_DIRECTORY;
+}
+
+static bool is_sqlite_file(const char *path)
+{
+    static const char magic[] = "SQLite format 3";
+    char start[sizeof(magic)];
+    struct stat s;
+    FILE *f = stat(path, &s) == 0 && S_ISREG(s.st_mode) ? fopen(path, "rb") : NULL;
+    const bool found =
+        f && fread(start, sizeof(start), 1, f) == 1 && memcmp(start, magic, sizeof(magic)) == 0;
+
+    if (f)
+        (void)fclose(f);
+    return found;
+}
+
+/* Imports or refuses the local databases in it. SQLite opens the target of a link, not its name. */
+static int directory_check(struct launch *l, const struct directory *d)
+{
+    char path[2 * PATH_MAX], urls[REMOTE_URLS_BYTES];
+    DIR *entries = opendir(d->path);
+    struct stat s;
+    int rc = 0;
+
+    if (!entries)
+        return system_error(l, d->path);
+    for (const struct dirent *e; rc == 0 && (e = readdir(entries));) {
+        if (snprintf(path, sizeof(path), "%s%s", d->path, e->d_name) >= PATH_MAX ||
+            !is_of_directory(l, path, urls))
+            continue;
+        if (lstat(path, &s) == 0 && S_ISLNK(s.st_mode))
+            rc = err_set(&l->why, ERR_INVALID,
+                         "%s is a link: name it with --local, and its target with --db if that is "
+                         "on the cluster",
+                         path);
+        else if (is_sqlite_file(path))
+            rc = l->imports ? database_prepare(l, path, path, urls, true)
+                            : err_set(&l->why, ERR_EXISTS,
+                                      "%s is a local file: add --import to load it into the "
+                                      "cluster, or --local to keep it here",
+                                      path);
+    }
+    (void)closedir(entries);
+    return rc;
+}
+
+/* body: of GET /databases. Sets `target` to that of the next request; "": the list is complete. */
+static int listed_reserve(struct launch *l, const struct directory *d, struct slice body,
+                          char target[TARGET_MAX])
+{
+    char path[2 * PATH_MAX], urls[REMOTE_URLS_BYTES];
+    struct arena arena;
+
+    arena_init(&arena, 64 * 1024 * 1024);
+    const struct json_value *page = json_value_parse(body, &arena),
+                            *list = json_member(page, "databases");
+    for (const struct json_value *v = json_first(list); v; v = v->next) {
+        const struct slice name = json_member_text(v, "name");
+        if (wire_database_name_is_valid(name) &&
+            snprintf(path, sizeof(path), "%s%.*s%s", d->path, (int)name.len,
+                     (const char *)name.data, l->suffix) < PATH_MAX &&
+            is_of_directory(l, path, urls))
+            remote_path_reserve(path);
+    }
+    const struct slice next = json_member_text(page, "next");
+    const int rc = list ? 0 : err_set(&l->why, ERR_PROTOCOL, "the server of --dir is no rqlited");
+    target[0] = '\0';
+    if (wire_database_name_is_valid(next))
+        (void)snprintf(target, TARGET_MAX, "/databases?after=%.*s", (int)next.len,
+                       (const char *)next.data);
+    arena_fini(&arena);
+    return rc;
+}
+
+/* On a further host, the program must find the files of the databases that exist. */
+static int directory_fill(struct launch *l, const struct directory *d)
+{
+    enum { REQUESTS_MAX = 1000 };
+    char target[TARGET_MAX] = "/databases";
+    struct remote_link *link = NULL;
+    int rc = remote_link_create(&(struct remote_options){.url = d->urls}, &link, &l->why);
+
+    for (int i = 0; rc == 0 && target[0] && i < REQUESTS_MAX; i++) {
+        struct remote *r = remote_link_remote(link);
+        rc = remote_link_run(link, remote_get(r, remote_link_now_ns(), target), NULL);
+        rc = rc ? err_set(&l->why, rc, "%s: %s", remote_link_url(link), remote_error(r))
+                : listed_reserve(l, d, remote_reply(r)->list, target);
+    }
+    remote_link_destroy(link);
+    return rc;
+}
+
+/* ---- all of it ------------------------------------------------------------------------------- */
+
+/* The lines of an enclosing `rqlite run` stay, after the new ones. */
+static int lines_export(struct launch *l, const char *variable, struct buf *lines)
+{
+    const char *outer = getenv(variable);
+
+    if (lines->failed || buf_append_str(lines, outer ? outer : "") ||
+        buf_append_byte(lines, '\0') || setenv(variable, (const char *)lines->data, 1))
+        return err_set(&l->why, ERR_TOO_BIG, "--db or --dir is too long");
+    return 0;
+}
+
 static int prepare(struct launch *l, char **argv)
 {
+    struct directory directories[VALUES_MAX];
     int rc = options_read(l, argv);
 
     if (rc == 0 && readlink("/proc/self/exe", l->self, sizeof(l->self) - 1) <= 0)
         rc = err_set(&l->why, ERR_NOT_SUPPORTED, "this command is only supported on Linux");
     if (rc == 0 && *l->program)
         rc = program_check(l, *l->program);
-    for (size_t i = 0; rc == 0 && i < l->count; i++)
-        rc = database_map(l, l->databases[i]);
-    if (rc || !*l->program)
-        return rc;
-    const char *outer = getenv("RQLITE_DATABASES"); /* of an enclosing `rqlite run` */
-    if (buf_append_str(&l->mapping, outer ? outer : "") || buf_append_byte(&l->mapping, '\0') ||
-        setenv("RQLITE_DATABASES", (const char *)l->mapping.data, 1))
-        return err_set(&l->why, ERR_TOO_BIG, "--db is too long");
-    return library_preload(l);
+    const size_t count = l->directories.count;
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        rc = directory_map(l, l->directories.at[i], &directories[i]);
+    for (size_t i = 0; rc == 0 && i < l->files.count; i++)
+        rc = database_map(l, l->files.at[i]);
+    rc = rc ? rc : lines_export(l, "RQLITE_DATABASES", &l->mapping);
+    rc = rc ? rc : lines_export(l, "RQLITE_DIRECTORIES", &l->rules);
+    for (size_t i = 0; rc == 0 && i < count; i++) {
+        rc = directory_check(l, &directories[i]);
+        rc = rc ? rc : directory_fill(l, &directories[i]);
+    }
+    return rc || !*l->program ? rc : library_preload(l);
 }
 
 int launch_main(char **argv)
@@ -347,6 +506,7 @@ int launch_main(char **argv)
         return *argv ? 0 : FAILED;
     }
     buf_init(&l.mapping, TEXT_MAX);
+    buf_init(&l.rules, TEXT_MAX);
     int status = prepare(&l, argv) ? FAILED : 0;
     if (status == 0 && *l.program) {
         execvp(*l.program, l.program);

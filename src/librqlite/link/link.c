@@ -169,9 +169,10 @@ static bool request_send(struct remote_link *l, struct connection *c,
 
     buf_reset(&l->head, 2 * JOINED_BYTES);
     (void)buf_printf(&l->head,
-                     "POST %s%s HTTP/1.1\r\nHost: %s\r\n%s"
-                     "Content-Type: application/octet-stream\r\nContent-Length: %zu\r\n\r\n",
-                     node->prefix, q->path, node->authority, l->options.authorization, q->body.len);
+                     "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s"
+                     "Content-Type: application/%s\r\nContent-Length: %zu\r\n\r\n",
+                     q->method ? q->method : "POST", node->prefix, q->path, node->authority,
+                     l->options.authorization, q->method ? "json" : "octet-stream", q->body.len);
     if (buf_append(&l->head, q->body.data, joined ? q->body.len : 0))
         return err_set(&c->socket.why, false, "out of memory");
     return bytes_send(c, buf_slice(&l->head)) && (joined || bytes_send(c, q->body));

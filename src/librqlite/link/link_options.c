@@ -9,9 +9,10 @@
 static struct {
     const char *name;
     char *saved; /* NULL: none */
-} variables[] = {{.name = "RQLITE_DATABASES"}, {.name = "RQLITE_USER"},
-                 {.name = "RQLITE_CA_CERT"},   {.name = "RQLITE_CACHE_MB"},
-                 {.name = "RQLITE_STALENESS"}, {.name = "RQLITE_TIMEOUT"}};
+} variables[] = {{.name = "RQLITE_DATABASES"}, {.name = "RQLITE_DIRECTORIES"},
+                 {.name = "RQLITE_USER"},      {.name = "RQLITE_CA_CERT"},
+                 {.name = "RQLITE_CACHE_MB"},  {.name = "RQLITE_STALENESS"},
+                 {.name = "RQLITE_TIMEOUT"}};
 
 /* Servers also overwrite the original strings, to change the title of their process. */
 void remote_link_variables_save(void)

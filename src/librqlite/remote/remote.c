@@ -302,6 +302,28 @@ int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_reque
     return operation_begin(r, now_ns);
 }
 
+/* ---- databases ------------------------------------------------------------------------------- */
+
+/* It is repeated like a SYNC. */
+static int plain_begin(struct remote *r, uint64_t now_ns, const char *method, const char *path)
+{
+    int rc = remote_call(r, now_ns, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
+
+    r->request = (struct remote_request){
+        .method = method, .path = path, .body = slice_str(""), .any_node = true};
+    return rc;
+}
+
+int remote_database_create(struct remote *r, uint64_t now_ns)
+{
+    return plain_begin(r, now_ns, "PUT", "");
+}
+
+int remote_get(struct remote *r, uint64_t now_ns, const char *path)
+{
+    return plain_begin(r, now_ns, "GET", path);
+}
+
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
 int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
@@ -725,10 +747,30 @@ static int attempt_failed(struct remote *r, uint64_t now_ns, int status, struct 
     return attempt_repeat(r, now_ns, status != REMOTE_NOT_SENT);
 }
 
+static int plain_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
+{
+    const struct remote_request sent = r->request;
+    const bool creates = sent.path[0] == '\0';
+
+    if (status / 100 == 2 || (creates && status == 409))
+        return reply_add(r, &(struct wire_pages_reply){.list = body});
+    if (creates && refusal_of(status) == ERR_DENIED)
+        return err_set(
+            &r->error, ERR_DENIED,
+            "the database does not exist, and creating it needs the permission `databases`");
+    int rc = attempt_failed(r, now_ns, status, body);
+    r->request.method = sent.method;
+    r->request.path = sent.path;
+    r->request.body = sent.body;
+    return rc;
+}
+
 int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
 {
     struct wire_pages_reply reply;
 
+    if (r->request.method)
+        return plain_replied(r, now_ns, status, body);
     /* The HOLD may be at the failed node, which must not free the writer of a later transaction. */
     if (status != 200)
         r->hold.until_ns = 0;
