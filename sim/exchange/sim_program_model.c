@@ -232,6 +232,26 @@ static void snapshots_check(struct program *g)
     pages_check(g);
 }
 
+/* The node that gave a snapshot keeps it beyond limits.former_pages, but not for ever. */
+static void lease_check(struct program *g)
+{
+    static const char change[] = "{write UPDATE first SET a=randomblob(200000)}\n{done}\n";
+
+    g->player->self = sim_player_server(g->player, "self");
+    sim_player_run(g->player, "{write INSERT INTO first VALUES(0)}\n{done}\n%swait 1.1s", change);
+    for (int expires = 0; expires < 2; expires++) {
+        backup_keep(g);
+        begin(g, false);
+        sim_player_run(g->player, "%s%s%s%ssettle\nPOST /snapshot\n200\nwait %s", change, change,
+                       change, change, expires ? "315s" : "65s");
+        if (expires)
+            EXPECT(g, ERR_STALE, remote_fetch(g->remote, now(g), 10));
+        else
+            pages_check(g);
+    }
+    g->player->self = NULL;
+}
+
 void sim_program_model_run(struct sim_player *p)
 {
     const struct remote_config config = {.node_count = p->sim->plan.node_count,
@@ -248,6 +268,7 @@ void sim_program_model_run(struct sim_player *p)
         commit_check(&g, &commits[i]);
     hold_check(&g);
     snapshots_check(&g);
+    lease_check(&g);
     remote_destroy(g.remote);
     sim_text_free(&g.file);
 }

@@ -122,6 +122,7 @@ static void step_ended(struct node *n)
 {
     log_route_start_next(n);
     page_repair_check(n->default_db);
+    lease_expiry_check(n->default_db);
 }
 
 static void tick(struct node *n)
@@ -136,7 +137,6 @@ static void tick(struct node *n)
     cluster_conflict_check(n);
     member_lag_check(n);
     catch_up_tick(n);
-    lease_expiry_check(n->default_db);
     request_write_resume(n->default_db); /* a leadership transfer may have failed */
     member_advice_check(n);
 }
