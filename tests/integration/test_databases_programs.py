@@ -128,7 +128,8 @@ assert sorted(os.listdir()) == ["Main", "a.sqlite", "b-2.sqlite", "cache.sqlite"
 
 def test_a_directory_hides_no_local_data(cluster):
     node = cluster.start()
-    script = "open('bolt.db', 'w').write('other'); sqlite3.connect('file:a.db?vfs=unix', uri=True).execute('CREATE TABLE t AS SELECT 7'); sqlite3.connect('a.db')"
+    script = "open('bolt.db', 'w').write('other'); sqlite3.connect('file:a.db?vfs=unix', uri=True).execute('CREATE TABLE t AS SELECT 7')"
+    script += "; sqlite3.connect('a.db')"
     for status in 1, 125:
         done = run_in(cluster, node, "data", script)
         assert done.returncode == status and "add --import" in done.stderr and names(node) == ["default"], done.stderr

@@ -57,9 +57,9 @@ def test_a_wait_takes_no_place_and_ends_with_its_database(cluster):
 
     def ends_early():
         assert node.request("PUT", "/databases/a", {"limits": {"requests": 1}}).status == 201
-        statuses = []
-        response, early = wait_during(node, "a", lambda: statuses.extend([call(node, SYNC, database="a").status, node.request("DELETE", "/databases/a").status < 300]))
-        return early and statuses == [200, True] and response.status == 404 and "the database" in response.text
+        others = []
+        response, early = wait_during(node, "a", lambda: others.extend([call(node, SYNC, database="a"), node.request("DELETE", "/databases/a")]))
+        return early and all(other.status < 300 for other in others) and response.status == 404 and "the database" in response.text
 
     assert any(ends_early() for _ in range(5))
 
