@@ -154,11 +154,12 @@ static void idle_inspect(struct env *e, void *ctx)
     databases_check(c);
 }
 
-/* Abandoned transactions and results expire (LIMIT_PARTS_STALL_MS), and a snapshot may be due. */
+/* Abandoned transactions and results expire (LIMIT_PARTS_STALL_MS), and a snapshot may be due. The last
+ * snapshot of a program is leased for longer. */
 void sim_bounds_check_idle(struct sim *s)
 {
-    enum { WAIT_S = 90 };
-    uint64_t until_ns = world_now_ns(s->world) + WAIT_S * ENV_S_NS;
+    const unsigned wait_s = 90 + (s->page_client ? LIMIT_TRANSACTION_MS / 1000 : 0);
+    uint64_t until_ns = world_now_ns(s->world) + wait_s * ENV_S_NS;
 
     for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated;) {
         struct idle_check c = {.server = &s->servers[i]};
@@ -171,7 +172,7 @@ void sim_bounds_check_idle(struct sim *s)
         else if (world_now_ns(s->world) < until_ns)
             (void)sim_go(s, 130 * ENV_MS_NS, NULL);
         else
-            sim_violate(s, c.oracle, "%s, %d s after the last request: %s", c.server->name, WAIT_S,
+            sim_violate(s, c.oracle, "%s, %u s after the last request: %s", c.server->name, wait_s,
                         c.excess.text);
     }
 }
