@@ -74,6 +74,10 @@ static int directories_open(struct fs *fs, int *state_fd, struct err_text *why)
                        strerror(errno));
     if (given && realpath(given, path) && below(fs, path))
         return err_set(why, ERR_INVALID, "--state must be outside of %s", fs->path);
+    /* Its owner could make this process write to other files, with symbolic links. */
+    if (!given && (fstat(*state_fd, &st) || st.st_uid != geteuid()))
+        return err_set(why, ERR_PERMISSION,
+                       "%s/%s belongs to another user; delete it, or use --state", fs->path, state);
     if (flock(*state_fd, LOCK_EX | LOCK_NB))
         return err_set(why, ERR_BUSY, "another mount uses the replicas in %s",
                        given ? given : fs->path);
