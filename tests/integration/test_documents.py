@@ -98,3 +98,11 @@ def test_a_database_for_each_tenant(shell):
     printed = "".join(shell.run('curl() { command curl -sS --fail-with-body "$@"; }\n' + commands) for commands in examples)
     assert '"error"' not in printed and "002-price.sql: 2 applied, 0 had it already, 0 failed" in printed, printed
     assert "lamp|NULL" in shell.run("rqlite -m list -D shop-bob -e 'SELECT item, price FROM orders'")
+
+
+@pytest.mark.fuse
+@pytest.mark.needs("sqlite3")
+def test_mounting_a_directory(shell):
+    shell.start("rqlited -node-id 1 -http-addr localhost:4001 -raft-addr localhost:4002 data &")
+    shell.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
+    assert "| rex " in shell.run(*examples_of("Mounting a directory"))

@@ -1,6 +1,7 @@
 """Builds name their commit, and the real tools accept the files that we ship."""
 import glob
 import os
+import pathlib
 import re
 import shutil
 
@@ -68,6 +69,18 @@ def test_tools_accept_alerts_unit_manual_pages_and_completion(cluster):
     output_of("systemd-analyze", "security", "--offline=true", "--threshold=25", unit)
     complete = '. tools/completion/rqlite && COMP_WORDS=(rqlite --level lin) COMP_CWORD=2 && _rqlite && echo "${COMPREPLY[@]}"'
     assert output_of("bash", "-c", complete, cwd=ROOT) == "linearizable\n", "bash"
+
+
+def test_tools_accept_the_files_of_the_mount(cluster):
+    assert output_of("kubectl", "label", "--local", "-f", f"{ROOT}/docs/use/deploy/mount-kubernetes.yaml", "a=b", "-o", "jsonpath={.kind}",
+                     env=dict(os.environ, HOME=cluster.root, KUBECONFIG=os.devnull)) == "StatefulSet"
+    unit = pathlib.Path(cluster.root, "rqlite-mount@app.service")
+    unit.write_text(pathlib.Path(ROOT, "tools/deploy/rqlite-mount@.service").read_text().replace("/usr/bin/rqlite", program("rqlite")))
+    assert "rqlite" not in output_of("systemd-analyze", "verify", "--man=false", unit)
+    options = set(re.findall(r"^  (--[a-z-]+)", output_of(program("rqlite"), "mount", "-h"), re.M))
+    complete = '. tools/completion/rqlite && COMP_WORDS=(rqlite mount -) COMP_CWORD=2 && _rqlite && echo "${COMPREPLY[@]}"'
+    assert set(output_of("bash", "-c", complete, cwd=ROOT).split()) == options
+    assert options <= set(re.findall(r"--[a-z-]+", pathlib.Path(ROOT, "docs/man/rqlite-mount.1").read_text().replace("\\", "")))
 
 
 def test_release_preset_compiles_for_arm64(cluster):

@@ -219,4 +219,10 @@ def test_mixed_architectures(cluster):
 def test_manifest_has_the_schema_of_kubernetes():
     folder = packages.pip("kubernetes", "kubernetes-validate==1.37.0 attrs==26.1.0 importlib_resources==7.1.0 jsonschema==4.26.0 packaging==26.4 pyyaml==6.0.5 "
                           "jsonschema_specifications==2025.9.1 referencing==0.37.0 rpds_py==2026.9.1 typing_extensions==4.16.0".split())
-    sh("/usr/bin/python3", "-m", "kubernetes_validate", "--strict", f"{ROOT}/docs/use/deploy/kubernetes.yaml", env={**os.environ, "PYTHONPATH": folder})
+    for name in ("kubernetes.yaml", "mount-kubernetes.yaml"):
+        sh("/usr/bin/python3", "-m", "kubernetes_validate", "--strict", f"{ROOT}/docs/use/deploy/{name}", env={**os.environ, "PYTHONPATH": folder})
+
+
+def test_compose_accepts_the_example():
+    folder = pathlib.Path(packages.conda("compose", ["docker-compose=5.5.1"])).parent
+    sh(next(path for path in folder.rglob("docker-compose") if path.is_file()), "-f", f"{ROOT}/docs/use/deploy/mount-compose.yaml", "config")

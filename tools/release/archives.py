@@ -101,7 +101,8 @@ def installed_files(release, root, binaries):
         "lib/librqlite.so": Entry(link="librqlite.so.1"),
         "lib/pkgconfig/rqlite.pc": file_entry(binaries / "rqlite.pc"),
         "include/rqlite.h": file_entry(source / "include/rqlite.h"),
-        **{f"share/man/man1/{name}.1.gz": Entry(compressed((source / f"docs/man/{name}.1").read_bytes())) for name in PROGRAMS},
+        **{f"share/man/man1/{name}.1.gz": Entry(compressed((source / f"docs/man/{name}.1").read_bytes()))
+           for name in (*PROGRAMS, "rqlite-mount")},
         **{f"share/doc/rqlited/{name}": file_entry(source / name) for name in ("README.md", "CHANGELOG.md", "SECURITY.md")},
         **{f"share/doc/rqlited/licenses/{name}": Entry(text) for name, text in notices.items()},
         "share/doc/rqlited/copyright": file_entry(source / "LICENSE"),
@@ -131,7 +132,8 @@ def system_packages(release, arch, files):
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     contents = [
-        {"src": "tools/deploy/rqlited.service", "dst": "/usr/lib/systemd/system/rqlited.service", "file_info": {"mode": 0o644}},
+        *({"src": f"tools/deploy/{unit}", "dst": f"/usr/lib/systemd/system/{unit}", "file_info": {"mode": 0o644}}
+          for unit in ("rqlited.service", "rqlite-mount@.service")),
         {"src": "tools/deploy/rqlited.env", "dst": "/etc/rqlited/rqlited.env", "type": "config|noreplace", "file_info": {"mode": 0o644}},
     ]
     for number, (path, entry) in enumerate(files.items()):

@@ -293,5 +293,6 @@ void options_usage(struct buf *out, bool color)
         out, "\nAn address can also be given as rqlite://user@host:port,host:port/prefix?level=L, "
              "\nor in the variable RQLITE_HOST as http://host:port.\n"
              "A path that ends with /databases/NAME chooses that database.\n"
-             "\nrqlite run -h: how to run a SQLite program with its database on a cluster.\n");
+             "\nrqlite run -h: how to run a SQLite program with its database on a cluster.\n"
+             "rqlite mount -h: how to use the databases of a cluster as files.\n");
 }
