@@ -45,7 +45,9 @@ struct lock_owner {
     unsigned held, exclusive;
     uint32_t frames[WAL_READ_MARKS]; /* each reader with that lock sees at least so many */
     uint32_t generation;             /* of the WAL at its last read lock */
-    bool has_written;                /* since it last had no read lock */
+    unsigned lone_attempts; /* for the write lock without a read lock, since its last read lock */
+    bool locks_write_first; /* its transactions begin with the write lock */
+    bool has_written;       /* since it last had no read lock */
 };
 
 struct replica_page {

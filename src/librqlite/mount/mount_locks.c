@@ -99,6 +99,17 @@ static int exclusive_admit(struct replica *r)
     return replica_is_published(r) ? 0 : ERR_BUSY;
 }
 
+/* A reader asks for the write lock if the header of the index is changing or damaged; after a refusal
+ * it reads the header again. With SQLITE_ENABLE_SETLK_TIMEOUT, a write transaction begins in the same
+ * way. Only that keeps asking although the header is intact, and it needs the cluster's writer. */
+static int lone_write_admit(struct replica *r, struct lock_owner *o)
+{
+    if (o->locks_write_first || o->lone_attempts == 2)
+        return writer_request(r);
+    r->wal.index_is_old |= ++o->lone_attempts == 2;
+    return ERR_BUSY;
+}
+
 static int write_admit(struct replica *r, unsigned held, unsigned locks)
 {
     if (locks & LOCK_RECOVER) { /* the program has found the index damaged */
@@ -107,7 +118,7 @@ static int write_admit(struct replica *r, unsigned held, unsigned locks)
     }
     if (locks == LOCK_RESERVED || (locks == LOCK_WRITE && held & LOCK_READ))
         return writer_request(r);
-    if (locks == LOCK_WRITE) /* to read the header of the index, or for a checkpoint */
+    if (locks == LOCK_WRITE) /* for a checkpoint */
         return !r->busy && replica_is_published(r) ? 0 : ERR_BUSY;
     if (locks == LOCK_FILE)
         return exclusive_admit(r);
@@ -122,13 +133,16 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
 {
     r->cache.is_known = true;
     replica_settle(r);
-    const struct lock_owner *o = owner_find(r, id);
+    struct lock_owner *o = owner_find(r, id);
     const unsigned held = o ? o->held : 0, exclusive = o ? o->exclusive : 0;
 
     if (exclusive & LOCK_FILE || (locks & ~(lock == ENV_LOCKED_SHARED ? held : exclusive)) == 0)
         return 0;
     if (r->mount->stopping || conflict_of(r, id, lock, locks))
         return ERR_BUSY;
+    if (lock == ENV_LOCKED_EXCLUSIVE && locks == LOCK_WRITE && o &&
+        !(held & (LOCK_READ | LOCK_CHECKPOINT)))
+        return lone_write_admit(r, o);
     if (lock == ENV_LOCKED_EXCLUSIVE)
         return write_admit(r, held, locks);
     if (locks & LOCK_FILE)
@@ -164,6 +178,8 @@ static void owner_change(struct replica *r, struct lock_owner *o, enum env_file_
         if (locks & (~o->held | o->exclusive) & (unsigned)LOCK_READ_MAIN << i) {
             o->frames[i] = r->wal.published;
             o->generation = r->wal.generation;
+            o->locks_write_first |= o->lone_attempts > 0 && o->exclusive & LOCK_WRITE;
+            o->lone_attempts = 0;
         }
     }
     o->held = lock == ENV_UNLOCKED ? o->held & ~locks : o->held | locks;
