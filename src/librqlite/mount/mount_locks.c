@@ -233,7 +233,10 @@ static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock,
         list_push_back(&r->owners, &o->link);
     }
     if (lock == ENV_LOCKED_SHARED) {
-        lock_lower(r, id, lock, locks);
+        /* To leave WAL mode, SQLite removes the WAL, lowers its lock, and then changes the header.
+         * It would not see frames that are published in between, so its lock stays exclusive. */
+        if (!(locks == LOCK_FILE && r->transaction.wal_is_removed && !r->uses_journal))
+            lock_lower(r, id, lock, locks);
         return 0;
     }
     if (!program_may_write(r))
