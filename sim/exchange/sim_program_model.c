@@ -13,7 +13,8 @@ enum { PAGE = WIRE_PAGE_BYTES };
 struct program {
     struct sim_player *player;
     struct remote *remote;
-    struct sim_text file; /* the pages that it has read last */
+    struct sim_text file;         /* the pages that it has read last */
+    const char *before_last_part; /* lines of an exchange, run once; NULL: none */
 };
 
 static uint64_t now(const struct program *g)
@@ -30,6 +31,10 @@ static void finish(struct program *g, int rc, int expected, const char *what)
         const struct remote_request *q = remote_request(g->remote);
         int status = 0;
         (void)sim_go(s, q->delay_ns, NULL);
+        if (g->before_last_part && q->body.data[WIRE_PAGES_OPERATION_AT] == WIRE_PAGES_COMMIT) {
+            sim_player_run(g->player, "%s", g->before_last_part);
+            g->before_last_part = NULL;
+        }
         char *body = sim_single_request_bytes(s, sim_player_server(g->player, "self"), "POST",
                                               q->path, q->body, SIM_RESPONSE_LIMIT_NS, &status);
         rc = remote_replied(g->remote, now(g), body ? status : REMOTE_NO_RESPONSE,
@@ -87,6 +92,7 @@ static const struct commit {
     const char *sql;
     const char *meanwhile; /* lines of an exchange, before the commit */
     const char *then;      /* and after it */
+    const char *before_last_part;
     int result;
     uint8_t header_at, header_value; /* a byte that the program changes; 0: none */
 } commits[] = {
@@ -111,6 +117,11 @@ static const struct commit {
      .then = "{read SELECT sum(w+0) FROM p}\n{rows [10]}\nsettle\n"
              "GET /db/history?limit=1\n200\nhas \"index\":<int:index>\n"
              "GET /db/changes?nofollow&tables=x&after={index-1}\n200\nhas \"op\":\"GAP\""},
+    {"UPDATE p SET w=printf('%30000d',2*v)", .before_last_part = "elect leader",
+     .then = "{read SELECT sum(w+0) FROM p}\n{rows [20]}"},
+    {"UPDATE p SET w=printf('%30000d',3*v)", .result = ERR_ABORTED,
+     .before_last_part = "{write INSERT INTO first VALUES(1)}\n{done}",
+     .then = "{read SELECT sum(w+0) FROM p}\n{rows [20]}"},
     {"UPDATE p SET w=NULL WHERE v>1; VACUUM",
      .then = "{read PRAGMA integrity_check}\n{rows [\"ok\"]}"},
     /* 0x2e0000 is a version of SQLite before 3.31. */
@@ -168,6 +179,7 @@ static void commit_check(struct program *g, const struct commit *c)
     pages_check(g);
     const uint32_t page_count = continues(g) ? pages_change(g, c) : 0;
     sim_player_run(g->player, "%s", c->meanwhile ? c->meanwhile : "");
+    g->before_last_part = c->before_last_part;
     if (continues(g))
         finish(g, remote_commit(g->remote, now(g), page_count), c->result, c->sql);
     sim_player_run(g->player, "%s", c->then ? c->then : "");
