@@ -134,7 +134,8 @@ def transactions(cluster, leader, o):
         long.result()
     assert leader.rows("SELECT count(*) FROM steady") == [[count + 1]]
     rows = o.mb * 250
-    run(f"a transaction of {o.mb} MB", f"INSERT INTO bulk WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT {rows}) SELECT randomblob(4000) FROM c")
+    run(f"a transaction of {o.mb} MB",
+        f"INSERT INTO bulk WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT {rows}) SELECT randomblob(4000) FROM c")
     assert leader.rows("SELECT count(*) FROM bulk") == [[rows]]
     run("DROP TABLE of these rows", "DROP TABLE bulk")
 
