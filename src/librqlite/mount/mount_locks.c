@@ -34,7 +34,7 @@ static struct lock_owner *owner_find(const struct replica *r, uint64_t id)
 static enum env_file_lock conflict_of(const struct replica *r, uint64_t id, enum env_file_lock lock,
                                       unsigned locks)
 {
-    unsigned held = LOCK_INDEX_IN_USE;
+    unsigned held = 0;
 
     for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
         const struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
@@ -273,11 +273,19 @@ void mount_flush(struct mount_file *f, uint64_t owner)
     (void)!mount_lock(f, owner, ENV_UNLOCKED, 0, UINT64_MAX);
 }
 
+/* SQLite asks for other users of the index when it opens it, and discards the content if there are
+ * none. Recent versions ask again before an exclusive lock, which the mount must not prevent. */
 enum env_file_lock mount_lock_test(struct mount_file *f, uint64_t owner, enum env_file_lock lock,
                                    uint64_t first, uint64_t last)
 {
-    mount_enter(f->replica->mount);
-    lock = conflict_of(f->replica, owner, lock, locks_of(f->kind, first, last));
-    mount_leave(f->replica->mount);
-    return lock;
+    const struct replica *r = f->replica;
+    const unsigned locks = locks_of(f->kind, first, last);
+
+    mount_enter(r->mount);
+    const struct lock_owner *o = owner_find(r, owner);
+    enum env_file_lock held = conflict_of(r, owner, lock, locks);
+    if (!held && lock == ENV_LOCKED_EXCLUSIVE && locks & ~(o ? o->held : 0) & LOCK_INDEX_IN_USE)
+        held = ENV_LOCKED_SHARED;
+    mount_leave(r->mount);
+    return held;
 }
