@@ -122,6 +122,7 @@ struct replica {
     uint8_t first[PAGE];
     bool uses_journal;
     uint32_t change_counter, cookie_shift;
+    uint32_t counted_generation; /* of the WAL, when the main file last got a new change counter */
 
     struct replica_wal wal;
     struct replica_cache cache;

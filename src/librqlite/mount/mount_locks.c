@@ -81,6 +81,31 @@ static int shared_admit(struct replica *r)
     return r->cache.is_torn ? ERR_BUSY : r->uses_journal || r->refusal ? freshness_check(r) : 0;
 }
 
+/* A connection that leaves WAL mode keeps its cached pages if the change counter is the same, but a
+ * commit in WAL mode does not change that. Its next write would undo the commits that it has not
+ * seen. Within a transaction the counter cannot change, so that one must have seen all. */
+static int program_cache_outdate(struct replica *r)
+{
+    uint8_t first[PAGE];
+
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
+        const struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
+        if (o->held & LOCK_READ)
+            return o->generation == r->wal.generation ? 0 : ERR_BUSY;
+    }
+    if (r->counted_generation == r->wal.generation)
+        return 0;
+    if (program_may_write(r) || !replica_take(r, 0))
+        return ERR_BUSY;
+    header_for_programs(r, memcpy(first, r->first, PAGE), r->version.page_count);
+    int rc = page_write(r, 1, first);
+    page_cache_outdate(r, 1);
+    rc = rc ? rc : cache_refresh(r);
+    r->counted_generation = rc ? r->counted_generation : r->wal.generation;
+    replica_give(r);
+    return rc ? ERR_BUSY : 0;
+}
+
 /* In WAL mode, the last connection closes, or changes its journal mode or its locking mode. It would
  * copy or recover the frames, so it gets an empty WAL, unless it is in a transaction. */
 static int exclusive_admit(struct replica *r)
@@ -96,7 +121,9 @@ static int exclusive_admit(struct replica *r)
         if (rc || r->wal.committed > 0)
             return ERR_BUSY;
     }
-    return replica_is_published(r) ? 0 : ERR_BUSY;
+    if (!replica_is_published(r))
+        return ERR_BUSY;
+    return r->uses_journal ? 0 : program_cache_outdate(r);
 }
 
 /* A reader asks for the write lock if the header of the index is changing or damaged; after a refusal
