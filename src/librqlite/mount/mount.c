@@ -241,16 +241,21 @@ static int staged_read(struct replica *r, uint8_t *dst, size_t len, uint64_t off
     return rc;
 }
 
+static bool main_has_frames(const struct replica *r)
+{
+    return r->transaction.last_page || r->cache.has_frames;
+}
+
 /* The kernel's read-ahead can outlast the transaction, and then its frames may be used again. */
 static int main_read(struct replica *r, uint8_t *dst, size_t len, uint64_t offset)
 {
-    while (r->transaction.last_page) {
+    while (main_has_frames(r)) {
         const uint32_t generation = r->wal.generation;
         int rc = staged_read(r, dst, len, offset);
-        if (r->transaction.last_page && r->wal.tail > 0 && generation == r->wal.generation)
+        if (main_has_frames(r) && r->wal.tail > 0 && generation == r->wal.generation)
             return rc;
     }
-    return r->cache.is_unreadable ? ERR_IO : replica_read(r, MOUNT_MAIN, dst, len, offset);
+    return replica_read(r, MOUNT_MAIN, dst, len, offset);
 }
 
 int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, size_t *got)

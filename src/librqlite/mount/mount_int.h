@@ -72,7 +72,7 @@ struct replica_cache {    /* the main file as programs see it */
     uint32_t first, last; /* contain all pages with cache_is_old; 0: none */
     bool is_torn;         /* no SHARED lock until those are stored */
     bool is_known;        /* it has nothing of an earlier replica */
-    bool is_unreadable;   /* a commit with a journal could not be copied */
+    bool has_frames; /* a commit with a journal could not be copied, and is read from the WAL */
 };
 
 /* Of the program that may write. Zeroed when it has released its locks. */
@@ -82,6 +82,7 @@ struct replica_transaction {
     uint64_t journal_bytes;
     uint32_t last_page; /* staged with a journal */
     bool journal_is_closed, wal_is_removed, may_restart;
+    bool may_lack_commit; /* SQLite may have rolled back what the cluster has committed */
 };
 
 struct replica_link {

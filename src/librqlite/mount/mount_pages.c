@@ -50,8 +50,12 @@ void replica_give(struct replica *r)
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
+/* SQLite may still correct the checksums of frames after their commit. If that fails, a program with
+ * exclusive locking continues on the former state. */
 static int disk_result(struct replica *r, int rc)
 {
+    r->transaction.may_lack_commit |=
+        rc && r->exclusive & LOCK_FILE && !r->uses_journal && r->wal.published < r->wal.committed;
     return rc ? replica_fail(r, rc, "the disk of the replica has failed: %s", err_text_of(rc)) : 0;
 }
 

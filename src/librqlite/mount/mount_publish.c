@@ -39,7 +39,9 @@ int cache_refresh(struct replica *r)
             c->first = c->last = 0;
         for (size_t i = 0; rc == 0 && i < count; i++) {
             parts[i].bytes = slice_of(pages + i * PAGE, PAGE);
-            rc = replica_read(r, MOUNT_MAIN, pages + i * PAGE, PAGE, parts[i].offset);
+            rc = c->has_frames
+                     ? page_read(r, (uint32_t)(parts[i].offset / PAGE) + 1, false, pages + i * PAGE)
+                     : replica_read(r, MOUNT_MAIN, pages + i * PAGE, PAGE, parts[i].offset);
         }
         rc = rc || count == 0 ? rc : cache_store(r, MOUNT_MAIN, parts, count);
         for (size_t i = 0; rc && i < count; i++)
@@ -129,7 +131,8 @@ int wal_copy(struct replica *r, uint32_t frames)
         if (!r->transaction.last_page) /* otherwise the program has written it to the cache */
             page_cache_outdate(r, number);
     }
-    if (rc == 0 && frames == r->wal.committed && r->cache.page_count != r->version.page_count) {
+    if (rc == 0 && frames == r->wal.committed &&
+        (r->cache.page_count != r->version.page_count || r->cache.has_frames)) {
         rc = replica_truncate(r, MOUNT_MAIN, (uint64_t)r->version.page_count * PAGE);
         r->cache.page_count = rc ? r->cache.page_count : r->version.page_count;
     }
@@ -148,6 +151,7 @@ void wal_reset(struct replica *r)
         memset(LIST_ENTRY(l, struct lock_owner, link)->frames, 0, 4 * WAL_READ_MARKS);
     w->copied = w->published = w->committed = w->tail = 0;
     w->bytes = 0;
+    r->cache.has_frames = false;
     if (!is_large)
         return;
     mem_free(w->page_of);
@@ -161,6 +165,8 @@ int wal_restart(struct replica *r)
 {
     if (r->wal.committed == 0 || r->wal.copied < r->wal.committed || r->held & LOCK_READ_WAL)
         return 0;
+    /* A reader with the new header and the former count of copied frames would ignore its own. */
+    r->wal.index_is_old = true;
     wal_reset(r);
     return index_store(r);
 }
@@ -218,7 +224,8 @@ static void main_publish(struct replica *r)
     if (wal_copy(r, r->wal.committed) || cache_refresh(r))
         return;
     wal_reset(r);
-    r->cache.is_torn = r->cache.is_unreadable = r->wal.index_is_old = false;
+    r->cache.is_torn = false;
+    r->wal.index_is_old = !r->uses_journal;
     replica_mark_published(r);
 }
 
@@ -239,9 +246,9 @@ void replica_settle(struct replica *r)
     if ((replica_is_published(r) && !r->cache.first) || has_readers || r->phase != REPLICA_OPEN ||
         program_may_write(r) || r->exclusive & LOCK_CHECKPOINT || !replica_take(r, 0))
         return;
-    if (r->uses_journal)
+    if (r->uses_journal || r->cache.has_frames)
         main_publish(r);
-    else
+    if (!r->uses_journal && !r->cache.has_frames)
         wal_publish(r);
     replica_give(r);
 }

@@ -23,6 +23,13 @@ static int refuse_other_program(struct replica *r)
                      "replace or drop a database");
 }
 
+static int refuse_after_error(struct replica *r)
+{
+    return replica_fail(r, ERR_IO,
+                        "after an error of the disk, a program with exclusive locking must open "
+                        "the database again");
+}
+
 static bool is_plausible(const struct replica *r, uint64_t number)
 {
     return number <= (uint64_t)r->version.page_count + r->wal.tail + GROWTH_MAX;
@@ -156,8 +163,8 @@ static int journal_commit(struct replica *r)
     r->uses_journal = first[FILE_WRITE_VERSION_AT] == 1;
     r->wal.index_is_old = !r->uses_journal;
     if (wal_copy(r, r->wal.committed)) {
-        r->cache.is_torn = true;
-        r->cache.is_unreadable = r->uses_journal;
+        r->cache.is_torn = r->cache.has_frames = true;
+        r->cache.page_count = page_count;
         return 0;
     }
     wal_reset(r);
@@ -232,6 +239,8 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
 {
     struct replica *r = f->replica;
 
+    if (r->transaction.may_lack_commit)
+        return refuse_after_error(r);
     if (!write_begin(f))
         return refuse_other_program(r);
     r->transaction.file_of[f->kind] = f;
@@ -267,6 +276,8 @@ static int file_truncate(struct mount_file *f, uint64_t bytes)
 
     if (f->kind == MOUNT_WAL && bytes >= r->wal.bytes)
         return 0;
+    if (r->transaction.may_lack_commit)
+        return refuse_after_error(r);
     if (!write_begin(f))
         return refuse_other_program(r);
     if (f->kind == MOUNT_WAL && bytes < wal_frame_offset(r->wal.tail + 1))
