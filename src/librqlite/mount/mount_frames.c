@@ -41,7 +41,8 @@ enum mount_frames_result mount_frames_write(struct mount_frames *p, struct slice
     const size_t left = (is_header ? WAL_FRAME_HEADER_BYTES : WAL_FRAME_BYTES) - at;
 
     /* SQLite divides a part only in the frames that fill a sector after a commit. */
-    if (bytes.len > left || (bytes.len < left && frame <= p->tail) ||
+    if (bytes.len > left ||
+        (bytes.len < left && (frame <= p->tail || (p->begun && p->begun != frame))) ||
         p->continues_at != (at == 0 || at == WAL_FRAME_HEADER_BYTES ? 0 : offset))
         return FRAMES_REFUSED;
     if (is_header)
