@@ -220,6 +220,7 @@ int wal_restart(struct replica *r); /* that, and the index, if no reader prevent
 int cache_refresh(struct replica *r);
 void replica_confirm(struct replica *r, uint64_t ns);
 void replica_mark_published(struct replica *r);
+void replica_publish(struct replica *r);
 void replica_settle(struct replica *r);     /* publishes, unless locks prevent that */
 void replica_checkpoint(struct replica *r); /* as far as readers allow */
 

@@ -156,6 +156,16 @@ static int write_admit(struct replica *r, unsigned held, unsigned locks)
     return locks & ~(unsigned)(LOCK_READ_WAL | LOCK_PENDING) ? ERR_BUSY : 0;
 }
 
+/* A program can enter WAL mode and open the index without releasing its exclusive lock. */
+static int index_admit(struct replica *r)
+{
+    if (!r->uses_journal && replica_take(r, 0)) {
+        replica_publish(r);
+        replica_give(r);
+    }
+    return replica_is_published(r) ? 0 : ERR_BUSY;
+}
+
 static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, unsigned locks)
 {
     r->cache.is_known = true;
@@ -163,6 +173,8 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
     struct lock_owner *o = owner_find(r, id);
     const unsigned held = o ? o->held : 0, exclusive = o ? o->exclusive : 0;
 
+    if (exclusive & LOCK_FILE && lock == ENV_LOCKED_SHARED && locks == LOCK_INDEX_IN_USE)
+        return index_admit(r);
     if (exclusive & LOCK_FILE || (locks & ~(lock == ENV_LOCKED_SHARED ? held : exclusive)) == 0)
         return 0;
     if (r->mount->stopping || conflict_of(r, id, lock, locks))

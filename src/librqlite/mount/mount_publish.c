@@ -238,6 +238,14 @@ static void wal_publish(struct replica *r)
         replica_mark_published(r);
 }
 
+void replica_publish(struct replica *r)
+{
+    if (r->uses_journal || r->cache.has_frames)
+        main_publish(r);
+    if (!r->uses_journal && !r->cache.has_frames)
+        wal_publish(r);
+}
+
 /* A program's checkpoint must not find frames that were not copied: it would wait for them. */
 void replica_settle(struct replica *r)
 {
@@ -246,9 +254,6 @@ void replica_settle(struct replica *r)
     if ((replica_is_published(r) && !r->cache.first) || has_readers || r->phase != REPLICA_OPEN ||
         program_may_write(r) || r->exclusive & LOCK_CHECKPOINT || !replica_take(r, 0))
         return;
-    if (r->uses_journal || r->cache.has_frames)
-        main_publish(r);
-    if (!r->uses_journal && !r->cache.has_frames)
-        wal_publish(r);
+    replica_publish(r);
     replica_give(r);
 }
