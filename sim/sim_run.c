@@ -125,6 +125,7 @@ static void phase_faults(struct sim *s)
     sim_change_client_create(s);
     sim_permission_client_create(s);
     sim_tenants_create(s);
+    sim_mounts_create(s);
     if (s->plan.scenario) {
         sim_script_play(s, s->plan.scenario);
         return;
@@ -149,6 +150,7 @@ static void phase_heal(struct sim *s)
     (void)sim_go(s, s->plan.client_timeout_ns + ENV_S_NS, NULL);
     sim_members_heal(s); /* a removal may have waited for a stalled disk until now */
     sim_storage_case_quiet(s);
+    sim_mounts_check_final(s);
     sim_final_check_final(s);
 }
 
@@ -176,6 +178,7 @@ static void finish(struct sim *s)
     free(s->change_client);
     sim_permission_client_destroy(s);
     sim_tenants_destroy(s);
+    sim_mounts_destroy(s);
     free(s->owners.ids);
     sim_loader_destroy(s);
     sim_saver_destroy(s);

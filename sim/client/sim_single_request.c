@@ -107,7 +107,7 @@ char *sim_single_request_bytes(struct sim *s, struct sim_server *v, const char *
                                const char *target, struct slice body, uint64_t timeout_ns,
                                int *status)
 {
-    struct sim_requester *k = s->requester;
+    struct sim_requester *k = s->requesters.single;
 
     if (!ask_begin(k, v, method, target, body))
         return NULL;
@@ -127,9 +127,9 @@ char *sim_single_request_socket(struct sim *s, struct sim_server *v, const char 
     struct sim_text bytes = {0};
     int status = 0;
 
-    sim_socket_open_add(&bytes, &s->requester->http);
+    sim_socket_open_add(&bytes, &s->requesters.single->http);
     for (; *messages; messages++)
-        sim_socket_message_add(&bytes, &s->requester->http, *messages);
+        sim_socket_message_add(&bytes, &s->requesters.single->http, *messages);
     char *answer =
         sim_single_request_bytes(s, v, NULL, NULL, sim_text_slice(&bytes), timeout_ns, &status);
     sim_text_free(&bytes);
@@ -138,7 +138,7 @@ char *sim_single_request_socket(struct sim *s, struct sim_server *v, const char 
 
 size_t sim_single_request_len(const struct sim *s)
 {
-    return s->requester->body_len;
+    return s->requesters.single->body_len;
 }
 
 static struct sim_requester *requester_new(struct sim *s, const char *name)
@@ -156,7 +156,7 @@ static struct sim_requester *requester_new(struct sim *s, const char *name)
 
 void sim_ask_long_bytes(struct sim *s, struct sim_server *v, const char *target, struct slice body)
 {
-    struct sim_long_requests *all = s->long_requests;
+    struct sim_long_requests *all = s->requesters.long_requests;
     uint32_t at = all->first + all->count++;
     char name[16];
 
@@ -174,7 +174,7 @@ void sim_ask_long(struct sim *s, struct sim_server *v, const char *target, const
 
 bool sim_ask_long_done(struct sim *s)
 {
-    const struct sim_long_requests *all = s->long_requests;
+    const struct sim_long_requests *all = s->requesters.long_requests;
 
     for (uint32_t i = 0; i < all->count; i++)
         if (!all->at[all->first + i]->done)
@@ -184,7 +184,7 @@ bool sim_ask_long_done(struct sim *s)
 
 char *sim_ask_long_end(struct sim *s, int *status)
 {
-    struct sim_long_requests *all = s->long_requests;
+    struct sim_long_requests *all = s->requesters.long_requests;
     struct sim_requester *k = all->at[all->first];
 
     all->first = --all->count ? all->first + 1 : 0;
@@ -193,8 +193,8 @@ char *sim_ask_long_end(struct sim *s, int *status)
 
 void sim_requester_create(struct sim *s)
 {
-    s->requester = requester_new(s, "c0");
-    s->long_requests = calloc(1, sizeof(*s->long_requests));
+    s->requesters.single = requester_new(s, "c0");
+    s->requesters.long_requests = calloc(1, sizeof(*s->requesters.long_requests));
 }
 
 static void requester_free(struct sim_requester *k)
@@ -208,13 +208,13 @@ static void requester_free(struct sim_requester *k)
 
 void sim_requester_destroy(struct sim *s)
 {
-    requester_free(s->requester);
+    requester_free(s->requesters.single);
     for (uint32_t i = 0; i < LONG_MAX_COUNT; i++)
-        requester_free(s->long_requests->at[i]);
-    free(s->long_requests);
+        requester_free(s->requesters.long_requests->at[i]);
+    free(s->requesters.long_requests);
 }
 
 struct host *sim_requester_host(const struct sim *s)
 {
-    return s->requester->host;
+    return s->requesters.single->host;
 }

@@ -21,6 +21,7 @@
  *      sim_node_leave.c              nodes that change their address, are reaped, or leave at
  *                                    shutdown
  *      sim_membership.c              removes and adds members
+ *      mount/                        hosts with a mount and SQLite programs (sim_mount.h)
  *      sim_transaction_client.c      clients that run transactions over several requests
  *      sim_workload.c                HTTP clients: operations and histories (sim_workload_int.h)
  *      sim_load_client.c             a client that loads databases
@@ -207,6 +208,7 @@ struct sim {
                                                                 * operations that they are given */
     struct sim_transaction_client *transaction_clients[SIM_TRANSACTION_CLIENTS_MAX];
     struct sim_server outsiders[SIM_ROLE_STRANGER]; /* by role - 1; no oracle inspects them */
+    struct sim_mount *mounts[SIM_MOUNTS_MAX];
     struct sim_changes *changes;
     struct sim_copies *copies;
     struct sim_peers *peers;
@@ -235,8 +237,10 @@ struct sim {
     struct sim_entry_owners {
         uint64_t *ids, cap; /* by index: the database that the entry has changed; 0: not known */
     } owners;
-    struct sim_requester *requester;
-    struct sim_long_requests *long_requests;
+    struct sim_requesters { /* sim_single_request.c */
+        struct sim_requester *single;
+        struct sim_long_requests *long_requests;
+    } requesters;
     struct sim_history *histories[SIM_KEYS_MAX];
     struct sim_result *result;
     struct sim_callbacks on;
@@ -359,6 +363,11 @@ void sim_saver_destroy(struct sim *s);
 /* sim_page_client.c */
 void sim_page_client_create(struct sim *s);
 void sim_page_client_destroy(struct sim *s);
+
+/* sim_mount.c */
+void sim_mounts_create(struct sim *s);
+void sim_mounts_check_final(struct sim *s); /* oracle L8; then they stop */
+void sim_mounts_destroy(struct sim *s);
 
 /* sim_copy.c */
 void sim_copies_create(struct sim *s);

@@ -314,6 +314,15 @@ static void draw_tenants(struct sim_plan *p)
         p->think_ns += p->think_ns / 2;
 }
 
+static void draw_mounts(struct sim_plan *p)
+{
+    struct prng r;
+
+    prng_init(&r, prng_mix(p->world.seed, 0x6d6f756eU));
+    if (p->world.net.cut != SIM_SPLIT_BYTE && prng_chance_ppm(&r, 200000))
+        p->mount_count = (uint32_t)PICK(&r, 1, 1, SIM_MOUNTS_MAX);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -375,6 +384,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_clients(p);
     sim_bounds_draw(p);
     draw_tenants(p);
+    draw_mounts(p);
     sim_services_draw(p);
     /* The server notices only after seconds that the client of a change stream has left. */
     if (p->captures && p->services.streams)

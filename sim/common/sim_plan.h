@@ -23,7 +23,7 @@ const char *sim_profile_name(enum sim_profile p);
 bool sim_profile_parse(const char *text, enum sim_profile *out);
 
 enum { SIM_NODES_MAX = 7, SIM_CLIENTS_MAX = 8, SIM_SCRIPTED_CLIENTS = 4, SIM_KEYS_MAX = 8 };
-enum { SIM_TRANSACTION_CLIENTS_MAX = 4, SIM_TENANTS_MAX = 3 };
+enum { SIM_TRANSACTION_CLIENTS_MAX = 4, SIM_TENANTS_MAX = 3, SIM_MOUNTS_MAX = 2 };
 
 /* Families of faults; each on or off per seed. */
 enum sim_family {
@@ -130,6 +130,7 @@ struct sim_plan {
     uint64_t client_timeout_ns;
     uint32_t transaction_client_count;
     uint32_t tenant_count; /* clients of databases other than `default` */
+    uint32_t mount_count;  /* hosts with a mount of `default` */
     uint64_t holder_idle_ms, holder_ms, writer_wait_ms; /* node_config.transaction of all nodes */
     uint32_t bulk_rows_max;                             /* of a large write, with 1 KB each; >= 1 */
     bool captures;           /* the voters capture the changes of the ledger */

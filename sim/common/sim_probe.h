@@ -22,6 +22,14 @@
     X(PAGES_REPEATED, "client: a repeated commit of librqlite succeeds")                           \
     X(PAGES_IN_PARTS, "client: librqlite commits in parts")                                        \
     X(PAGES_TOO_OLD, "client: a snapshot of librqlite is too old")                                 \
+    X(MOUNT_WAL_COMMIT, "mount: a program commits in WAL mode")                                    \
+    X(MOUNT_JOURNAL_COMMIT, "mount: a program commits with a rollback journal")                    \
+    X(MOUNT_EXCLUSIVE_COMMIT, "mount: a program commits with exclusive locking")                   \
+    X(MOUNT_UNKNOWN, "mount: the outcome of a commit is unknown")                                  \
+    X(MOUNT_KILLED_COMMIT, "mount: a program is killed during COMMIT")                             \
+    X(MOUNT_CRASH, "mount: it starts after a crash or a power failure")                            \
+    X(MOUNT_RESTART, "mount: it starts after an orderly stop")                                     \
+    X(MOUNT_FULL, "mount: a write fails for lack of space")                                        \
     X(TENANT_FORK, "client: a database is forked")                                                 \
     X(TENANT_LOAD, "client: a file is loaded into a further database")                             \
     X(TENANT_COMMIT, "client: a transaction commits in a further database")                        \

@@ -20,6 +20,7 @@ struct running_job {
     struct event *event;          /* that continues it; NULL: it runs, or waits for a mutex */
     struct sim_mutex *waits_for;  /* NULL: none */
     struct sim_mutex *loop_wants; /* the loop waits until this job unlocks it; NULL: no */
+    const void *channel;          /* of sim_mutex_wait; NULL: none, or it was woken */
     uint64_t used_until_ns;       /* its time when it was suspended, which must not go back */
     unsigned locked_count;
     bool preempted;
@@ -343,6 +344,34 @@ void sim_mutex_unlock(struct sim_mutex *m)
         host_job_wait(r->host, 0);
     } else {
         host_job_switch_point(r->host);
+    }
+}
+
+void sim_mutex_wait(struct sim_mutex *m, const void *channel, uint64_t ns)
+{
+    struct running_job *r = current;
+
+    r->channel = channel;
+    if (m)
+        sim_mutex_unlock(m);
+    if (r->channel)
+        host_job_wait(r->host, ns);
+    r->channel = NULL;
+    if (m)
+        sim_mutex_lock(m);
+}
+
+void sim_mutex_wake(struct host *h, const void *channel)
+{
+    for (struct list *l = h->jobs.next; l != &h->jobs; l = l->next) {
+        struct running_job *r = LIST_ENTRY(l, struct running_job, in_host);
+        if (r->channel != channel)
+            continue;
+        const uint64_t waker_ns = h->job ? h->job_ns : 0;
+        r->channel = NULL;
+        event_cancel(h->world, r->event);
+        r->event = NULL;
+        continue_after(r, waker_ns > ahead_ns(r) ? waker_ns : ahead_ns(r));
     }
 }
 

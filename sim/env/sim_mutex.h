@@ -9,6 +9,9 @@
 #define SIM_MUTEX_H
 
 #include <stdbool.h>
+#include <stdint.h>
+
+struct host;
 
 /* Zeroed: unlocked. Not recursive. The end of an incarnation does not access it. */
 struct sim_mutex {
@@ -19,5 +22,10 @@ struct sim_mutex {
 void sim_mutex_lock(struct sim_mutex *m);
 bool sim_mutex_try(struct sim_mutex *m); /* false: it is locked */
 void sim_mutex_unlock(struct sim_mutex *m);
+
+/* Call in a job: unlocks m, which may be NULL, until sim_mutex_wake for the same channel, at most
+ * for ns. */
+void sim_mutex_wait(struct sim_mutex *m, const void *channel, uint64_t ns);
+void sim_mutex_wake(struct host *h, const void *channel); /* all jobs of h that wait for it */
 
 #endif

@@ -309,7 +309,7 @@ static bool check_times(struct sight *s, const struct sim_client_op **by_start,
 static bool is_local(const struct sim_client_op *d)
 {
     return !sim_client_op_writes(d->kind) && d->level == SIM_NONE && d->end == SIM_END_OK &&
-           !d->forwarded;
+           !d->forwarded && !d->mount;
 }
 
 /* Within one incarnation of one node, reads must not return older states than before. */
@@ -396,13 +396,31 @@ static bool check_index(struct sight *s, const struct sim_client_op *d, enum sim
                         (ULL)rows);
 }
 
+static bool check_mount(struct sight *s, const struct sim_client_op *d)
+{
+    evaluated(s, SIM_C19);
+    for (size_t i = 0; i < s->o->count; i++) {
+        const struct sim_client_op *a = &s->o->client_ops[i];
+        const bool same = a->mount == d->mount;
+        if (a->return_ns < (same ? d->invoke_ns : d->fresh_ns) && binds(a) &&
+            row_of(s, a) > d->position)
+            return REFUSE(
+                s, SIM_C19,
+                "read %llu of mount %u saw %llu rows, %llu us after %s %llu of %s had shown %llu",
+                (ULL)d->number, d->mount, (ULL)d->position,
+                (ULL)((d->invoke_ns - a->return_ns) / 1000), sim_client_op_name(a->kind),
+                (ULL)a->number, same ? "that mount" : "another client", (ULL)row_of(s, a));
+    }
+    return true;
+}
+
 static bool check_reads(struct sight *s)
 {
     for (size_t i = 0; i < s->o->count; i++) {
         const struct sim_client_op *d = &s->o->client_ops[i];
         if (sim_client_op_writes(d->kind) || d->end != SIM_END_OK)
             continue;
-        if (!check_read(s, d))
+        if (!check_read(s, d) || (d->mount && !check_mount(s, d)))
             return false;
         if (d->level == SIM_WEAK && !check_index(s, d, SIM_C4, d->leader_index))
             return false;

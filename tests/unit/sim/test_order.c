@@ -114,6 +114,10 @@ static void set(struct sim_client_op *d, const char *name, const char *value)
         d->attempts = (uint32_t)number;
     else if (strcmp(name, "leader") == 0)
         d->leader_index = number;
+    else if (strcmp(name, "mount") == 0)
+        d->mount = (uint32_t)number;
+    else if (strcmp(name, "fresh") == 0)
+        d->fresh_ns = number;
     else if (strcmp(name, "wait") == 0)
         d->wait_index = number;
     else
