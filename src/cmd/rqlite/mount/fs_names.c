@@ -272,8 +272,6 @@ static int name_remove(struct call *c, int flags)
         return fs_tree_remove(c->fs, &c->place, flags);
     if (n->kind == MOUNT_MAIN)
         return database_refuse(c, "removed");
-    if (n->kind == MOUNT_SHM) /* SQLite tries that, and ignores the result */
-        return EPERM;
     c->fs->changes++;
     const int rc = mount_remove(c->fs->mount, n->database->name, n->kind);
     c->fs->changes--;
