@@ -5,15 +5,16 @@
 #include <rq/env_fetch.h>
 #include <rq/json/value.h>
 
-enum { LOOKUP_MS = 2000, CREATE_MS = 5000, PAUSE_MS = 200, RESPONSE_BYTES = 16 << 20 };
+enum { LOOKUP_MS = 6000, CREATE_MS = 15000, PAUSE_MS = 200, RESPONSE_BYTES = 16 << 20 };
 
 struct request {
     const char *method, *name, *query;
-    uint64_t timeout_ms;
-    struct buf body; /* of the response */
+    uint64_t timeout_ms; /* up to three nodes share it */
+    struct buf body;     /* of the response */
 };
 
-static int node_ask(struct fs *fs, struct slice base, struct request *r, struct err_text *why)
+static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struct request *r,
+                    struct err_text *why)
 {
     const struct remote_options *o = &fs->options.remote;
     struct slice password = slice_str(text_or(o->user, ""));
@@ -26,7 +27,7 @@ static int node_ask(struct fs *fs, struct slice base, struct request *r, struct 
                           .user = o->user ? user : NULL,
                           .password = (const char *)password.data,
                           .tls.ca_file = o->ca_cert,
-                          .timeout_ms = r->timeout_ms,
+                          .timeout_ms = timeout_ms,
                           .http1 = true,
                           .answer = &r->body};
     buf_reset(&r->body, 0);
@@ -53,7 +54,8 @@ static int nodes_ask(struct fs *fs, struct request *r, struct err_text *why)
     for (struct slice rest = slice_str(text); rest.len > 0 && count < FS_RULES_MAX;)
         urls[count++] = text_cut(&rest, ',');
     for (unsigned i = 0, first = fs->url_index; rc == ERR_UNREACHABLE && i < count; i++) {
-        rc = node_ask(fs, urls[(first + i) % count], r, why);
+        rc = node_ask(fs, urls[(first + i) % count], r->timeout_ms / (count < 3 ? count : 3), r,
+                      why);
         if (rc != ERR_UNREACHABLE)
             fs->url_index = (first + i) % count;
     }
