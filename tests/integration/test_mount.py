@@ -1,0 +1,415 @@
+"""`rqlite mount`: names, local files, refusals, processes and failures. test_mount_sqlite.py has the modes of SQLite."""
+import concurrent.futures
+import contextlib
+import fcntl
+import json
+import mmap
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import sqlite3
+import struct
+import subprocess
+import sys
+
+import pytest
+
+from harness import ROOT, program, until, wait_leader
+from harness.certificates import Certificates
+from harness.mount import Mount, SqlError
+
+pytestmark = pytest.mark.fuse
+
+TABLE, ROWS = "CREATE TABLE t AS SELECT 1 AS n", "SELECT n FROM t"
+NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+
+
+@pytest.fixture
+def node(cluster):
+    return cluster.start()
+
+
+@pytest.fixture
+def mount(cluster, node):
+    return Mount(cluster, [node]).start()
+
+
+def rows(node, name):
+    return node.request("POST", f"/databases/{name}/db/request", [ROWS]).rows()
+
+
+def names(node):
+    return [d["name"] for d in node.request("GET", "/databases").json()["databases"]]
+
+
+def sh(script, folder, wrapper=()):
+    return subprocess.run([*wrapper, "sh", "-ec", script], cwd=folder, capture_output=True, text=True, check=False)
+
+
+def sqlite_file(path, value=7):
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.execute(f"CREATE TABLE t AS SELECT 0 AS other, {value} AS n")
+    return pathlib.Path(path)
+
+
+def has_ended(pid):
+    with contextlib.suppress(OSError):
+        return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
+    return True
+
+
+# ---- names
+
+
+@pytest.mark.quick
+def test_databases_are_files(node, mount):
+    mount.connect("app.db")(TABLE)
+    assert rows(node, "app") == [[1]]
+    for name in ("found", "listed"):
+        assert node.request("PUT", f"/databases/{name}").status == 201
+    assert (mount.path / "found.db").read_bytes().startswith(b"SQLite format 3") and not (mount.path / "missing.db").exists()
+    (mount.path / "bolt.db").write_text("no SQLite")
+    assert sorted(os.listdir(mount.path)) == ["app.db", "bolt.db", "default.db", "found.db", "listed.db"]
+    assert names(node) == ["app", "default", "found", "listed"]
+    mount.terminate()
+    assert mount.process.returncode == 0 and not mount.mounted() and (mount.path / "bolt.db").read_text() == "no SQLite"
+    with pytest.raises(SqlError, match="not a database"):
+        mount.connect("app.db")(TABLE)
+
+
+def test_other_names(cluster, node):
+    mount = Mount(cluster, [node], flags=["--suffix", ".sqlite", "--db", "data/Main=app", "--local", "cache*"]).start()
+    (mount.path / "data").mkdir()
+    for file in ("a.sqlite", "data/Main", "cache.sqlite"):
+        assert mount.connect(file)("PRAGMA journal_mode=WAL", TABLE, ROWS) == [[1]]
+    for file in ("a.db", "app.sqlite", "data/b.sqlite", "Capital.sqlite"):
+        with pytest.raises(SqlError, match="permission denied"):
+            mount.connect(file)(TABLE)
+        assert f"{file}: SQLite may not use this file" in mount.log()
+    with pytest.raises(PermissionError):
+        (mount.path / "data").rename(mount.path / "moved")
+    assert names(node) == ["a", "app", "default"] and rows(node, "app") == [[1]]
+
+
+def test_two_hosts_create_one_database(cluster, node, mount):
+    programs = [each.connect("app.db") for each in (mount, mount, Mount(cluster, [node], "second").start())]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(lambda sql: sql("BEGIN IMMEDIATE", "CREATE TABLE IF NOT EXISTS t(n)", "INSERT INTO t VALUES(1)", "COMMIT"), programs))
+    assert rows(node, "app") == [[1]] * 3
+
+
+def test_import(cluster, node):
+    mount = Mount(cluster, [node])
+    sqlite_file(mount.path / "app.db").chmod(0o640)
+    mount.launch().exits_with(125, "app.db is a local SQLite file: add --import")
+    mount.flags = ["--import"]
+    for _ in range(2):
+        assert mount.start().connect("app.db")(ROWS) == rows(node, "app") == [[7]]
+        assert (mount.path / "app.db.imported").exists() and (mount.path / "app.db").stat().st_mode & 0o777 == 0o640
+        mount.terminate()
+
+
+def test_load_and_drop(cluster, node, mount):
+    sql = mount.connect("app.db")
+    sql(TABLE)
+    assert node.send("POST", "/databases/app/db/load", sqlite_file(f"{cluster.root}/loaded").read_bytes(), "application/octet-stream").status == 200
+    assert sql("BEGIN IMMEDIATE", "COMMIT", ROWS) == [[7]]
+    assert node.request("DELETE", "/databases/app").status == 200
+    with pytest.raises(SqlError):
+        sql("PRAGMA busy_timeout=0", "DELETE FROM t")
+    sql.close()
+    until(lambda: "app.db" not in os.listdir(mount.path), "the file disappears")
+    assert not (mount.path / "app.db").exists()
+    mount.connect("app.db")("BEGIN IMMEDIATE", TABLE, "COMMIT")
+    assert rows(node, "app") == [[1]]
+
+
+def test_credentials_and_tls(cluster):
+    authority = Certificates(cluster.root)
+    certificate, key = authority.make("node", authority.ca)
+    users = cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status"]},
+                                {"username": "app", "password": "a:b", "databases": {"*": ["all"], "new*": ["databases"]}})
+    node = cluster.node("1", flags=[*users, "-http-cert", certificate, "-http-key", key])
+    node.tls = authority.client()
+    node.start().wait_ready()
+    mount = Mount(cluster, f"https://localhost:{node.http}")
+    mount.flags = ["--ca-cert", shutil.copy(authority.ca[0], mount.path), "--user", "app:a:b"]
+    assert mount.start().connect("new.db")(TABLE, ROWS) == [[1]]
+    with pytest.raises(SqlError, match="permission denied"):
+        mount.connect("other.db")(TABLE)
+    assert "cannot create the database other: the cluster denies access" in mount.log()
+
+
+def test_bad_options(cluster, node, mount):
+    for flags, message in (([], "is mounted already"), (["--db", "../a=b"], "--db needs"), (["--db", "a=b", "--db", "c=b"], "twice"),
+                           (["--suffix", "db"], "--suffix needs"), (["--max-staleness", "1ms"], "at least 100ms"), (["true"], "write --"),
+                           (["--url", "http://a/databases/b"], "only nodes"), (["--timeout", "1"], "must be a duration"), (["-x"], "-x")):
+        Mount(cluster, [node], flags=flags).launch().exits_with(125, message)
+    state = ["--state", f"{cluster.root}/state"]
+    Mount(cluster, [node], "first", state).start()
+    Mount(cluster, [node], "second", state).launch().exits_with(125, "another mount uses the replicas")
+    Mount(cluster, "http://127.0.0.1:1", "third", ["--timeout", "100ms"]).launch().exits_with(125, "waiting for the cluster")
+
+
+# ---- no change bypasses the cluster
+
+MAPPED_WRITE = "import mmap; f = open('app.db', 'r+b'); m = mmap.mmap(f.fileno(), 0); m[4096:8192] = bytes(4096); m.flush()"
+
+
+@pytest.mark.parametrize("commands", [
+    ["cp ../other app.db", "echo >> app.db", "rm app.db", "mv app.db b", "ln app.db b", "cp ../other b; mv b app.db", "ln -sf b app.db",
+     "rm app.db-shm"],
+    ["cp ../other new.db", "cp ../other b; mv b moved.db", "ln b linked.db", "fallocate -l 1M app.db", "fallocate -p -l 8K app.db"],
+    ["truncate -s 0 app.db", "truncate -s 1M app.db", "dd if=../other of=app.db bs=4096 conv=notrunc", "dd if=../other of=app.db conv=notrunc",
+     f'{sys.executable} -c "{MAPPED_WRITE}"', f"{sys.executable} -c \"import os; os.truncate('app.db', 0)\""],
+    ["rm app.db-wal", ": > app.db-wal", "truncate -s 0 app.db-wal", "dd if=../other of=app.db-wal conv=notrunc", "mv app.db-wal b",
+     "cp ../other app.db-journal", "mkdir app.db-journal", "truncate -s 0 app.db-shm", "touch b; mv b app.db-shm"],
+], ids=["names", "copies", "content", "other_files"])  # each stays below the limit of log lines
+def test_other_writes_are_refused(cluster, node, mount, commands):
+    sqlite_file(f"{cluster.root}/other")
+    sql = mount.connect("app.db")
+    sql(TABLE, "PRAGMA wal_checkpoint", "CREATE TABLE u(n)")
+    for command in commands:
+        logged = mount.log().count("[WARN]")
+        assert sh(command, mount.path).returncode != 0 and mount.log().count("[WARN]") > logged, command
+        assert sql("PRAGMA shrink_memory", ROWS) == [[1]], command
+    assert sql("UPDATE t SET n = n + 1", "PRAGMA integrity_check") == [["ok"]] and rows(node, "app") == [[2]]
+
+
+@pytest.mark.parametrize("parameter", ["nolock=1", "vfs=unix-none", "vfs=unix-dotfile"])
+def test_sqlite_without_locks_is_refused(node, mount, parameter):
+    for file in ("default.db", "new.db"):
+        logged = mount.log().count("[WARN]")
+        with pytest.raises(SqlError):
+            mount.connect(f"{file}?{parameter}")("PRAGMA locking_mode=EXCLUSIVE", TABLE)
+        # With nolock, SQLite itself refuses to open a file in WAL mode.
+        assert mount.log().count("[WARN]") > logged or (file, parameter) == ("default.db", "nolock=1")
+    assert node.rows("SELECT * FROM sqlite_schema") == [] and (mount.path / "new.db").stat().st_size == 0
+
+
+def test_sqlite_with_one_lock_is_replicated(node, mount):
+    mount.connect("app.db?vfs=unix-excl")(TABLE, "UPDATE t SET n = 2")
+    assert rows(node, "app") == [[2]]
+
+
+# ---- local files
+
+
+@pytest.mark.needs("git")
+def test_local_files_behave_as_without_the_mount(cluster, mount):
+    script = """
+        mkdir top; cd top; mkdir -p a/b; echo one > a/b/f; ln a/b/f hard; ln -s a/b/f soft; mkfifo fifo
+        exec 3< hard; echo two >> soft; cat hard; rm a/b/f hard; cat <&3; stat -Lc %h,%s /dev/fd/3
+        (cd a/b; mv ../../a ../../c; echo moved > g); rmdir c || echo refused
+        echo old > x; exec 4< x; echo new > y; mv y x; cat - x <&4; echo shorter > z; echo s > z; truncate -s 5 z; fallocate -l 9 z
+        chmod 604 x; touch -d @86400 x; touch -hd @7 soft; stat -c %Y x soft; cp /bin/true .; ./true; flock x flock -n x true || echo locked
+        mkdir many; cd many; seq 300 | xargs touch; ls | wc -l
+        git init -q; git add .; git -c user.name=n -c user.email=n@example.com commit -qm m; git gc -q; git clone -q . ../clone
+        cd ..; git -C clone fsck; rm -r many clone; find . ! -type d -printf '%p %M %n %s %l\\n' | sort
+    """
+    mounted, plain = sh(script, mount.path), sh(script, cluster.root)
+    assert (mounted.returncode, mounted.stdout, mounted.stderr) == (0, plain.stdout, plain.stderr)
+    with open(mount.path / "top/x", "r+b") as f, mmap.mmap(f.fileno(), 0) as mapping:
+        mapping[:3] = b"map"
+    with socket.socket(socket.AF_UNIX) as server, socket.socket(socket.AF_UNIX) as client:
+        server.bind(f"{mount.path}/socket")
+        server.listen()
+        client.connect(f"{mount.path}/socket")
+    assert sh("ls .rqlite || touch .rqlite/a || mv .rqlite a || rmdir .rqlite", mount.path).returncode != 0
+    mount.terminate()
+    assert (mount.path / "top/x").read_text() == "map\n"
+
+
+@pytest.mark.parametrize(("file", "offset"), [("local", 0), ("default.db", 0x40000000)])
+def test_locks_end_with_their_owner(mount, file, offset):
+    """More callers wait than the mount keeps threads."""
+    lock = struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, offset, 1, 0)
+
+    def take(command):
+        fd = os.open(mount.path / file, os.O_RDWR)
+        try:
+            return fcntl.fcntl(fd, command, lock)
+        finally:
+            os.close(fd)
+
+    fd = os.open(mount.path / file, os.O_RDWR | os.O_CREAT)
+    fcntl.fcntl(fd, fcntl.F_SETLK, lock)
+    with pytest.raises(BlockingIOError):
+        take(fcntl.F_OFD_SETLK)  # its close releases the lock of this process
+    fcntl.fcntl(fd, fcntl.F_OFD_SETLK, lock)
+    with concurrent.futures.ThreadPoolExecutor(30) as pool:
+        waiting = [pool.submit(take, fcntl.F_OFD_SETLKW) for _ in range(30)]
+        seen, finished = take(fcntl.F_GETLK), any(each.done() for each in waiting)
+        os.close(fd)
+    assert seen[:2] == lock[:2] and not finished and all(each.result() for each in waiting)
+
+
+@pytest.mark.root
+@pytest.mark.needs("setpriv")
+def test_other_users(cluster, node):
+    os.chmod(cluster.root, 0o755)
+    mount = Mount(cluster, [node], flags=["--allow-other"]).start()
+    assert sh("echo secret > private; chmod 600 private default.db; chmod 1777 .", mount.path).returncode == 0
+    assert sh("mkdir d; touch d/f; ln -s f d/l; stat -c %u:%g d d/f d/l", mount.path, NOBODY).stdout.split() == ["65534:65534"] * 3
+    mount.connect()(TABLE)
+    for command in ("cat private", "rm -f private", "cat default.db", "cat default.db-wal", "cat .rqlite/0default", "chown 0 d/f"):
+        assert sh(command, mount.path, NOBODY).returncode != 0, command
+    mount.connect("app.db", wrapper=NOBODY)("PRAGMA journal_mode=DELETE", TABLE)
+    mount.terminate()
+    assert mount.start().connect("app.db", wrapper=NOBODY)("UPDATE t SET n = 2", ROWS) == rows(node, "app") == [[2]]
+    mount.terminate()
+    os.chown(mount.path / ".rqlite", 65534, 65534)
+    mount.launch().exits_with(125, "belongs to another user")
+
+
+@pytest.mark.root
+@pytest.mark.needs("setpriv", "unshare", "fusermount3")
+def test_without_root(cluster, node):
+    """In a mount namespace whose /dev/fuse all users may open. The first mount is killed."""
+    os.chmod(cluster.root, 0o777)
+    private = ["unshare", "-m", "sh", "-ec",
+               'mkdir -p dev; mount -t tmpfs none dev; mknod -m 666 dev/fuse c 10 229; mount --bind dev/fuse /dev/fuse; exec "$@"', "-", *NOBODY]
+    if sh("grep -q 'NoNewPrivs:.0' /proc/self/status; test -u $(command -v fusermount3); : <> /dev/fuse", cluster.root, private).returncode:
+        pytest.skip("other users cannot use fusermount3")
+    shutil.copy(program("rqlite"), cluster.root)
+    command = f"ASAN_OPTIONS=detect_leaks=0 ./rqlite mount --url http://127.0.0.1:{node.http} data --"
+    done = sh(f"""mkdir data; {command} sh -c 'kill -9 $PPID' || grep -c $PWD/data /proc/mounts
+                  {command} {sys.executable} -c "import sqlite3; sqlite3.connect('data/app.db', 60).execute('{TABLE}')"
+                  grep -c $PWD/data /proc/mounts""", cluster.root, private)
+    assert done.stdout.split() == ["1", "0"] and rows(node, "app") == [[1]], done.stderr
+
+
+# ---- processes
+
+
+def test_program(cluster, node):
+    mount = Mount(cluster, [node], flags=["--", "/missing"])
+    mount.launch().exits_with(127, "/missing: No such file")
+    mount.wrapper = ["env", "-C", mount.folder]
+    mount.flags = ["--", "sh", "-c", "trap 'head -c 6 default.db; exit 3' TERM; echo started; while sleep 0.05; do :; done"]
+    mount.env["NOTIFY_SOCKET"] = f"{cluster.root}/notify"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(mount.env["NOTIFY_SOCKET"])
+        mount.start()
+        assert manager.recv(100) == b"READY=1"
+    until(lambda: "started" in mount.log(), mount.tail)
+    mount.process.terminate()
+    mount.exits_with(3, "SQLite")
+    assert not mount.mounted()
+
+
+@pytest.mark.root
+@pytest.mark.needs("sqlite3", "setpriv")
+def test_commands_of_the_container_examples(cluster, node):
+    def commands(name):
+        text = re.sub(r"http://[\w:-]+", mount.urls, pathlib.Path(ROOT, "docs/use/deploy", name).read_text()).replace("/data", mount.folder)
+        return [json.loads(words) for words in re.findall(r'(?:entrypoint|command): (\[".*?\])', text, re.S)]
+
+    mount = Mount(cluster, [node])
+    os.chmod(cluster.root, 0o755)
+    os.chown(mount.path, 0, 1000)  # fsGroup
+    os.chmod(mount.path, 0o2775)
+    compose, application = commands("mount-compose.yaml")
+    for words in (*commands("mount-kubernetes.yaml"), compose):
+        subprocess.run([mount.binary, *words[1:], *application], check=True)
+        assert "app" in names(node)
+
+
+@pytest.mark.parametrize("victim", ["mount", "cache process"])
+def test_kill_leaves_no_process_hanging(cluster, node, victim):
+    mount = Mount(cluster, [node], flags=["--timeout", "3s", "--", "sleep", "600"]).start()
+    sql, children = mount.connect(), mount.children()
+    sql(TABLE, "BEGIN", "UPDATE t SET n = 2")
+    node.kill()
+    sql.send("COMMIT")
+    os.kill(mount.process.pid if victim == "mount" else children[1], signal.SIGKILL)
+    with pytest.raises(SqlError):
+        sql.receive()
+    mount.wait_exit()
+    until(lambda: all(map(has_ended, children)), "the end of the program and the cache process")
+    assert (mount.process.returncode, mount.mounted()) == ((-9, True) if victim == "mount" else (125, False))
+    node.start().wait_ready()
+    assert mount.start().connect()("UPDATE t SET n = n + 10", ROWS) == [[11]]
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM])
+def test_end_under_load_loses_no_commit(cluster, node, mount, options, number):
+    def write(sql):
+        with contextlib.suppress(SqlError, BrokenPipeError):
+            while True:
+                committed.append(sql("BEGIN IMMEDIATE", "UPDATE t SET n = n + 1, b = randomblob(400000)", "COMMIT"))
+
+    node.execute("CREATE TABLE t AS SELECT 0 AS n, 0 AS b")
+    for _ in range(options.rounds or 2):
+        programs, committed = [mount.connect() for _ in range(3)], []
+        [[before]] = programs[0]("BEGIN IMMEDIATE", "COMMIT", ROWS)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            pool.map(write, programs)
+            try:
+                until(lambda committed=committed: len(committed) > 10, mount.tail, 120)
+            finally:
+                mount.process.send_signal(number)
+        mount.wait_exit()
+        sql = mount.start().connect()
+        assert sql("BEGIN IMMEDIATE", "COMMIT", ROWS)[0][0] - before - len(committed) in (0, 1) and sql("PRAGMA integrity_check") == [["ok"]]
+
+
+@pytest.mark.parametrize("end", ["terminate", "kill"])
+def test_restart_copies_only_changes(node, mount, end):
+    node.execute("CREATE TABLE large AS SELECT randomblob(4000000)")
+    mount.connect()(TABLE)
+    getattr(mount, end)()
+    node.execute("UPDATE t SET n = 2")
+    assert mount.start().connect()("BEGIN IMMEDIATE", ROWS) == [[2]]
+    first, *later = map(int, re.findall(r"copied (\d+) of", mount.log()))
+    assert first > 900 and sum(later) < 5
+
+
+# ---- failures of the cluster
+
+
+def test_reads_without_the_cluster(cluster, node, mount):
+    bounded = Mount(cluster, [node], "bounded", ["--max-staleness", "2s"]).start()
+    sql = mount.connect()
+    sql(TABLE)
+    fresh = bounded.connect()
+    assert fresh(ROWS) == [[1]]
+    node.kill()
+    assert sql(ROWS) == [[1]] and os.listdir(mount.path) == ["default.db"]
+    with pytest.raises(SqlError, match="locked"):
+        sql("PRAGMA busy_timeout=0", "DELETE FROM t")
+    with pytest.raises(OSError, match="Input/output"):
+        os.stat(mount.path / "unknown.db")
+    mount.terminate()
+    sql = mount.start().connect()
+    assert sql(ROWS) == [[1]]
+    with pytest.raises(SqlError):
+        until(lambda: not fresh("PRAGMA busy_timeout=0", ROWS), "a refused read")
+    assert "older than --max-staleness" in bounded.log()
+    node.start().wait_ready()
+    sql("UPDATE t SET n = 2")
+    until(lambda: fresh(ROWS) == [[2]], "the new row", ignore=[SqlError])
+
+
+def test_unknown_outcome_is_an_io_error(cluster, node):
+    mount = Mount(cluster, [node], flags=["--timeout", "3s"]).start()
+    sql = mount.connect()
+    sql(TABLE, "BEGIN", "UPDATE t SET n = 2")
+    node.process.send_signal(signal.SIGSTOP)
+    with pytest.raises(SqlError, match="disk I/O error"):
+        sql("COMMIT")
+    node.process.send_signal(signal.SIGCONT)
+    assert "COMMIT has no result" in mount.log()
+    until(lambda: sql("UPDATE t SET n = n + 10", ROWS), "a further commit", ignore=[SqlError])
+    assert sql(ROWS) == node.rows(ROWS) in ([[11]], [[12]])
+
+
+def test_transaction_survives_the_leader(cluster):
+    nodes = cluster.three()
+    sql = Mount(cluster, nodes).start().connect("app.db")
+    sql(TABLE, "BEGIN", "UPDATE t SET n = 2")
+    wait_leader(nodes).kill()
+    assert sql("COMMIT", "UPDATE t SET n = n + 1", ROWS) == rows(wait_leader(nodes), "app") == [[3]]
