@@ -77,6 +77,8 @@ enum remote_path {
  * be NULL. */
 enum remote_path remote_path_find(const char *files, const char *directories, const char *path,
                                   char urls[REMOTE_URLS_BYTES]);
+/* The first line of a placeholder, by which `rqlite run` and `rqlite mount` recognize it. */
+#define REMOTE_PLACEHOLDER "This file is a placeholder. Its database is on a cluster of rqlited.\n"
 bool remote_path_has_data(const char *path); /* other content than a placeholder */
 /* Writes a placeholder, unless the file has content. It is no error if the file cannot be written: then
  * SQLite cannot write it either. */

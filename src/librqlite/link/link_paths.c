@@ -11,8 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static const char placeholder[] =
-    "This file is a placeholder. Its database is on a cluster of rqlited.\n"
+static const char placeholder[] = REMOTE_PLACEHOLDER
     "Start the program with `rqlite run`. If it has its own copy of SQLite, it must load the\n"
     "extension librqlite and open file:NAME?vfs=rqlite&url=... instead.\n";
 

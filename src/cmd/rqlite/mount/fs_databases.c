@@ -10,10 +10,8 @@
 
 enum { MARK_BYTES = 24, NAMES_BYTES = 64 << 20, PAUSE_MS = 200 };
 
-/* It begins like that of `rqlite run`, so that each command accepts the files of the other. */
 static const char placeholder[] =
-    "This file is a placeholder. Its database is on a cluster of rqlited.\n"
-    "Start `rqlite mount` for this directory before the program.\n";
+    REMOTE_PLACEHOLDER "Start `rqlite mount` for this directory before the program.\n";
 
 enum fs_content fs_content_of(struct slice start)
 {
