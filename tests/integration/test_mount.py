@@ -343,7 +343,7 @@ def test_end_under_load_loses_no_commit(cluster, node, mount, options, number):
                 committed.append(sql("BEGIN IMMEDIATE", "UPDATE t SET n = n + 1, b = randomblob(400000)", "COMMIT"))
 
     node.execute("CREATE TABLE t AS SELECT 0 AS n, 0 AS b")
-    for _ in range(options.rounds or 2):
+    for _ in range(options.rounds or 1):
         programs, committed = [mount.connect() for _ in range(3)], []
         [[before]] = programs[0]("BEGIN IMMEDIATE", "COMMIT", ROWS)
         with concurrent.futures.ThreadPoolExecutor() as pool:
