@@ -165,3 +165,15 @@ def test_killed_program_is_rolled_back(db, journal):
     assert survivor("BEGIN IMMEDIATE", "COMMIT", SUMMARY) == rows
     db.http(CHANGE)
     db.check(survivor)
+
+
+@versions
+def test_leaving_wal_mode_drops_outdated_pages(db, sqlite):
+    """With an ordinary file, SQLite keeps its cached page here."""
+    sql = db.connect(sqlite)
+    sql(TABLE, "INSERT INTO t(v) VALUES('first')", SUMMARY)
+    other = db.connect(sqlite)
+    other("INSERT INTO t(v) VALUES('second')")
+    other.close()
+    sql("PRAGMA journal_mode=DELETE", "INSERT INTO t(v) VALUES('third')")
+    assert db.http("SELECT v FROM t") == [["first"], ["second"], ["third"]]
