@@ -171,7 +171,10 @@ def test_killed_program_is_rolled_back(db, journal):
 def test_leaving_wal_mode_drops_outdated_pages(db, sqlite):
     """With an ordinary file, SQLite keeps its cached page here."""
     sql = db.connect(sqlite)
-    sql(TABLE, "INSERT INTO t(v) VALUES('first')", SUMMARY)
+    sql(TABLE, "INSERT INTO t(v) VALUES('first')")
+    sql.close()  # the next connection reads the change counter from the file
+    sql = db.connect(sqlite)
+    sql(SUMMARY)
     other = db.connect(sqlite)
     other("INSERT INTO t(v) VALUES('second')")
     other.close()
