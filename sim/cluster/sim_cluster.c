@@ -290,7 +290,7 @@ void sim_server_stop(struct sim_server *v)
 void sim_server_rejoin(struct sim_server *v)
 {
     v->rejoins = true;
-    if (host_up(v->host) && (v->clustered || !v->process->joins))
+    if (host_up(v->host) && (v->clustered || !v->process->joins || v->process->has_old_addresses))
         sim_server_stop(v);
 }
 
@@ -406,6 +406,8 @@ void sim_server_move(struct sim_server *v)
     ASSERT(!host_up(v->host));
     v->moves++;
     raft_addr_set(v);
+    for (uint32_t i = 0; i < v->sim->plan.node_count; i++)
+        v->sim->servers[i].process->has_old_addresses = true;
     v->moving = true;
     v->rejoins = true;
 }

@@ -15,7 +15,8 @@ struct sim_process {
     size_t text_len;
     struct flags flags;
     struct daemon_observer observer;
-    bool joins; /* it has -join without -bootstrap-expect */
+    bool joins;             /* it has -join without -bootstrap-expect */
+    bool has_old_addresses; /* a node has moved since its start */
 };
 
 /* Fills v->process for the next start, except for `flags`. */
