@@ -257,7 +257,7 @@ def test_a_queue_delays_no_other_and_follows_its_database(nodes, how):
 def test_pages_do_not_reach_a_new_database_with_the_same_name(nodes, how):
     """The messages are those of rq/wire/pages.h."""
     def pages(endpoint, operation, version, rest=b""):
-        return nodes[1].request("POST", f"{path}/db/pages/{endpoint}", bytes([1, operation]) + version + struct.pack("<QI", endpoint == "write", 0) + rest)
+        return nodes[1].request("POST", f"{path}/db/pages/{endpoint}", bytes([2, operation]) + version + struct.pack("<QI", endpoint == "write", 0) + rest)
 
     path = f"/databases/pages-{how}"
     nodes[0].request("PUT", path)

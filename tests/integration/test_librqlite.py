@@ -473,7 +473,7 @@ def test_no_client_creates_a_schema_that_the_program_cannot_read(cluster):
 # ---- pages of a faulty client ----
 
 def pages_send(node, operation, version=bytes(28), transaction=0, count=0, rest=b""):
-    body = bytes([1, operation]) + version + struct.pack("<QI", transaction, count) + rest
+    body = bytes([2, operation]) + version + struct.pack("<QI", transaction, count) + rest
     return node.send("POST", f"/db/pages/{'read' if operation < 3 else 'write'}", body, "application/octet-stream")
 
 

@@ -13,7 +13,7 @@ FILL = "CREATE TABLE t AS WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 
 
 
 def call(node, operation, version=bytes(28), index=0, count=0, rest=b"", database="default"):
-    body = bytes([1, operation]) + version + struct.pack("<QI", index, count) + rest
+    body = bytes([2, operation]) + version + struct.pack("<QI", index, count) + rest
     return node.send("POST", f"/databases/{database}/db/pages/read", body, "application/octet-stream")
 
 

@@ -6,7 +6,7 @@
 #include <rq/wire/pages.h>
 #include <rq/wire/sqlite_file.h>
 
-enum { FORMAT = 1 };
+enum { FORMAT = 2 };
 
 static void version_give(struct buf *out, const struct wire_version *v)
 {
