@@ -62,6 +62,16 @@ static bool schema_has_page(const struct db *d, uint32_t from, uint32_t to)
     return false;
 }
 
+/* The new pages up to `last` that were not sent will be appended as zeros. They count before a later
+ * page is appended, because tables in memory grow with the highest number. */
+static int room_check(struct db *d, uint32_t last)
+{
+    const uint32_t before = d->writer.held.at[DB_SET_MAIN].page_count;
+    const uint64_t unsent = last > before ? last - before - d->writer.parts.new_pages : 0;
+
+    return db_vfs_room_check(&d->files, db_limit_wal_end(d) + unsent * WAL_FRAME_BYTES, last);
+}
+
 static int page_append(struct db *d, struct db_position base, const struct wire_page *p,
                        uint32_t page_count, struct db_page_parts *c, struct err_text *why)
 {
@@ -90,7 +100,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
             db_btree_changed_rowids(from_base ? old : zeros, now, &c->rowids);
     }
     if (rc == 0)
-        rc = db_vfs_room_check(&d->files, db_limit_wal_end(d), p->number);
+        rc = room_check(d, p->number);
     return rc ? rc : db_wal_append(&d->files, p->number, frame, p->crc);
 }
 
@@ -115,20 +125,16 @@ static int part_append(struct db *d, const struct wire_pages_request *q, struct 
     return rc;
 }
 
-/* The file can grow by pages that are not sent. They will be appended as zeros. */
 static int size_set(struct db *d, struct err_text *why)
 {
     struct db_page_parts *c = &d->writer.parts;
     const struct db_position tip = db_wal_tip(&d->files);
-    const uint64_t unsent =
-        c->page_count > tip.page_count ? c->page_count - tip.page_count - c->new_pages : 0;
 
     ASSERT(!db_writer_in_transaction(&d->writer));
     c->changes_schema = c->changes_schema || schema_has_page(d, c->page_count + 1, UINT32_MAX);
     if (!c->has_header && c->page_count != tip.page_count)
         return refuse(why, "the header has another size than the database");
-    int rc =
-        db_vfs_room_check(&d->files, db_limit_wal_end(d) + unsent * WAL_FRAME_BYTES, c->page_count);
+    int rc = room_check(d, c->page_count);
     if (rc == 0)
         db_wal_rewind(&d->files, (struct db_position){tip.frames, c->page_count});
     return rc;
