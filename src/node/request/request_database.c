@@ -102,10 +102,12 @@ bool request_database_bind(struct request_pending *req, bool writes)
     }
     if (f->kind == WIRE_PAGES)
         req->args.f.database_id = request_pages_database_id(req);
-    /* A transaction must be able to free the writer of a database that was renamed. */
-    struct catalog_record *record = f->step == WIRE_STEP_ROLLBACK && f->database_id
-                                        ? catalog_find_id(&n->catalog, f->database_id)
-                                        : catalog_find(&n->catalog, f->database);
+    /* A transaction must be able to free the writer of a database that was renamed. A program
+     * chooses its id itself, and its permissions were checked only for the name. */
+    struct catalog_record *record =
+        f->step == WIRE_STEP_ROLLBACK && f->database_id && f->kind != WIRE_PAGES
+            ? catalog_find_id(&n->catalog, f->database_id)
+            : catalog_find(&n->catalog, f->database);
     if (f->database.len > 0 &&
         (!record || (f->database_id && f->database_id != record->database.id))) {
         unknown_name(req, is_local);

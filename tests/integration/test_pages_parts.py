@@ -1,0 +1,43 @@
+"""PART and HOLD of include/rq/wire/pages.h, from hostile clients."""
+import socket
+import struct
+
+import pytest
+
+FORMAT = 2
+LOCK, PART, HOLD = 3, 6, 7
+CRC_OF_ZEROS = 0x98F94189
+
+
+class Transaction:
+    def __init__(self, node, database="default"):
+        self.node, self.path, self.version, self.parts = node, f"/databases/{database}/db/pages/write", bytes(28), 0
+        self.version = node.request("POST", self.path, self.body(LOCK)).body[2:30]
+
+    def body(self, operation, page_count=0):
+        return bytes([FORMAT, operation]) + self.version + struct.pack("<QI", 7 << 32, page_count)
+
+    def send(self, operation, page=0):
+        """Sends that page as zeros, or none."""
+        body = self.body(operation, max(page, *struct.unpack_from("<I", self.version, 24))) + struct.pack("<I", self.parts)
+        self.parts += 1
+        return self.node.request("POST", self.path, body + (struct.pack("<BIIH", 1, page, CRC_OF_ZEROS, 0) if page else b""))
+
+
+@pytest.mark.parametrize("flags", [[], ["-on-disk"]])
+def test_a_page_far_beyond_the_end_is_refused_at_once(cluster, flags):
+    node = cluster.start(flags=flags)
+    assert "not enough" in Transaction(node).send(PART, 1 << 30).text
+    node.execute("CREATE TABLE t(n)")
+
+
+def test_a_hold_cannot_name_another_database(cluster):
+    node = cluster.start()
+    for name in "own", "other":
+        assert node.request("PUT", f"/databases/{name}").status == 201
+    victim = Transaction(node, "other")
+    with socket.create_connection(("127.0.0.1", node.http), 30) as s:
+        s.sendall(b"POST /databases/own/db/pages/write HTTP/1.1\r\nHost: n\r\nContent-Length: 42\r\n\r\n" + victim.body(HOLD))
+        s.shutdown(socket.SHUT_WR)
+        s.recv(1)
+    assert victim.send(PART).status == 200
