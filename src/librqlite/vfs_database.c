@@ -31,6 +31,7 @@ struct database {
     struct vfs_temp changed;
     enum state state;
     bool read_only;
+    bool creates;    /* a missing database; until the first snapshot, which a kept link defers */
     bool has_digits; /* FILE_REAL_DIGITS was set */
     uint32_t page_count;
     bool expects_write;                /* READING, with the writer */
@@ -142,8 +143,14 @@ static int snapshot_take(struct database *d, bool for_writing)
         rc = rc ? rc : page_get(d, 1, &first);
         if (rc)
             writer_free(d);
+        if (rc == ERR_NO_DATABASE && d->creates) {
+            rc = run(d, remote_database_create(d->remote, settled_now(d)));
+            d->creates = rc != 0;
+            rc = rc ? rc : ERR_STALE;
+        }
     }
     d->page_count = remote_page_count(d->remote);
+    d->creates &= rc != 0;
     d->state = rc ? STATE_IDLE : STATE_READING;
     d->expects_write = rc == 0 && for_writing;
     return rc;
@@ -421,8 +428,7 @@ static int database_characteristics(sqlite3_file *file)
     return SQLITE_IOCAP_SAFE_APPEND | SQLITE_IOCAP_SEQUENTIAL | SQLITE_IOCAP_POWERSAFE_OVERWRITE;
 }
 
-static int database_connect(struct database *d, const char *name, const struct remote_options *o,
-                            bool creates)
+static int database_connect(struct database *d, const char *name, const struct remote_options *o)
 {
     struct err_text why;
 
@@ -433,10 +439,6 @@ static int database_connect(struct database *d, const char *name, const struct r
     d->remote = remote_link_remote(d->link.link);
     vfs_temp_attach(&d->changed, d->remote);
     int rc = remote_page_count(d->remote) == 0 ? snapshot_take(d, false) : 0;
-    if (rc == ERR_NO_DATABASE && creates) {
-        rc = run(d, remote_database_create(d->remote, settled_now(d)));
-        rc = rc ? rc : snapshot_take(d, false);
-    }
     d->state = STATE_IDLE;
     d->first_replacement = remote_replacements(d->remote);
     if (rc) {
@@ -465,9 +467,11 @@ int vfs_database_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
 
     if (!d)
         return SQLITE_NOMEM;
-    *d = (struct database){
-        .changed.vfs = base, .read_only = flags & SQLITE_OPEN_READONLY, .journal_mode = "wal"};
-    int rc = database_connect(d, name, o, flags & SQLITE_OPEN_CREATE);
+    *d = (struct database){.changed.vfs = base,
+                           .read_only = flags & SQLITE_OPEN_READONLY,
+                           .creates = flags & SQLITE_OPEN_CREATE,
+                           .journal_mode = "wal"};
+    int rc = database_connect(d, name, o);
     if (rc)
         sqlite3_free(d);
     else

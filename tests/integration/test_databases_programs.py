@@ -143,3 +143,19 @@ def test_a_file_is_created_only_with_the_permission(cluster):
     node = cluster.start(flags=cluster.credentials("users.json", *users))
     done = run_in(cluster, node, "data", "sqlite3.connect('own-1.db').execute('CREATE TABLE t(n)'); sqlite3.connect('b.db')", "--user=app:secret")
     assert "permission `databases`" in done.stderr and sorted(os.listdir(f"{cluster.root}/data")) == ["default.db", "own-1.db", "sub"], done.stderr
+
+
+def test_opening_a_file_creates_its_dropped_database_again(cluster):
+    node = cluster.start()
+    done = run_in(cluster, node, "data", f"""
+import urllib.request
+for _ in range(2):
+    db = sqlite3.connect('a.db')
+    db.execute('CREATE TABLE t(n)')
+    urllib.request.urlopen(urllib.request.Request('{urls([node], "a")}', method='DELETE'))
+    try:
+        db.execute('CREATE TABLE u(n)')
+    except sqlite3.OperationalError:
+        db.close()
+""")
+    assert done.returncode == 0 and names(node) == ["default"], done.stderr
