@@ -169,6 +169,7 @@ struct writer_holder {
     uint64_t transaction;       /* the one that holds the writer; 0: none */
     uint64_t began_ns, idle_ns; /* its first job; the end of its last one */
     uint64_t alive_ns;          /* the last HOLD of its program */
+    uint64_t upload_until_ns;   /* not 0: its program has begun to send the pages */
     bool of_program;
     const char *ending;  /* not NULL: it must be rolled back, for this reason */
     struct list steps;   /* its requests that wait */

@@ -4,7 +4,8 @@
  *
  * A holder may be idle or slow as long as no other write waits. Otherwise it is rolled back after
  * config.transaction.idle_ms without a request, or after hold_ms in total. For a program that is
- * connected, its node sends such requests (api_pages_hold.c). */
+ * connected, its node sends such requests (api_pages_hold.c). Sending its pages has the time limit
+ * of a single write instead, and hold_ms then limits each pause. */
 #include "node_int.h"
 
 static const char unknown_text[] = "the transaction has ended, or the leader has changed";
@@ -12,6 +13,8 @@ static const char idle_text[] =
     "the transaction was rolled back: it was idle while other writes waited (-tx-lock-idle)";
 static const char long_text[] = "the transaction was rolled back: other writes waited too long for "
                                 "it (-tx-lock-timeout)";
+static const char upload_text[] = "the transaction was rolled back: sending its pages took longer "
+                                  "than a write may (-db-write-timeout)";
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
 static const char *end_reason(const struct writer_holder *holder, uint64_t transaction)
@@ -97,6 +100,10 @@ void writer_holder_dispatch(struct request_pending *req)
     } else if (step == WIRE_STEP_BEGIN) {
         request_write_queue(req, &holder->waiting);
     } else if (holds && !holder->ending) {
+        if (of_program && holder->upload_until_ns == 0) {
+            const uint64_t ns = request_quota_deadline(req, d->node->config.write_timeout_ns);
+            holder->upload_until_ns = ns ? ns : UINT64_MAX;
+        }
         request_write_queue(req, &holder->steps);
     } else if (step == WIRE_STEP_COMMIT && (of_program || wire_cmd_must_log(req->args.f.payload))) {
         /* An earlier attempt may have committed it. The writer looks up the key. */
@@ -117,6 +124,7 @@ void writer_holder_begin(struct database *d, const struct db_write *first)
     ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
     holder->transaction = first->transaction;
     holder->of_program = first->of_program;
+    holder->upload_until_ns = 0;
     holder->began_ns = holder->idle_ns = env_now_ns(d->env);
 }
 
@@ -148,6 +156,21 @@ static void unreachable_waiters_fail(struct database *d)
     }
 }
 
+/* Returns when the holder has had the writer for too long; UINT64_MAX: not during this step. */
+static uint64_t hold_end_ns(const struct database *d, bool idle)
+{
+    const struct writer_holder *holder = &d->request.holder;
+    const struct writer *writer = &d->request.writer;
+    const uint64_t hold_ns = d->node->config.transaction.hold_ms * ENV_MS_NS;
+    uint64_t upload_ns = holder->upload_until_ns;
+
+    if (upload_ns && writer->state == WRITER_RUNNING && writer->writes[0].step == WIRE_STEP_COMMIT)
+        return UINT64_MAX; /* the job has its own limit */
+    if (idle && holder->idle_ns + hold_ns < upload_ns)
+        upload_ns = holder->idle_ns + hold_ns;
+    return upload_ns > holder->began_ns + hold_ns ? upload_ns : holder->began_ns + hold_ns;
+}
+
 void writer_holder_check(struct database *d)
 {
     struct writer_holder *holder = &d->request.holder;
@@ -157,11 +180,13 @@ void writer_holder_check(struct database *d)
         (list_empty(&holder->waiting) && list_empty(&d->request.write_queue)))
         return;
     bool idle = d->request.writer.state == WRITER_IDLE && list_empty(&holder->steps);
-    uint64_t long_ns = holder->began_ns + d->node->config.transaction.hold_ms * ENV_MS_NS;
+    uint64_t long_ns = hold_end_ns(d, idle);
     uint64_t seen_ns = holder->alive_ns > holder->idle_ns ? holder->alive_ns : holder->idle_ns;
     uint64_t idle_ns =
         idle ? seen_ns + d->node->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
     uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(d->env);
+    if (end_ns == UINT64_MAX)
+        return;
     if (now_ns < end_ns) {
         env_timer_arm_at(&holder->timer, end_ns);
         return;
@@ -171,7 +196,9 @@ void writer_holder_check(struct database *d)
              "rolling back a transaction after %llu ms: %s while other writes waited",
              (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
              idle_ns < long_ns ? "it was idle" : "it stayed open");
-    ending_set(d, idle_ns < long_ns ? idle_text : long_text);
+    ending_set(d, idle_ns < long_ns                    ? idle_text
+                  : long_ns == holder->upload_until_ns ? upload_text
+                                                       : long_text);
     holder->ended[holder->ended_next].transaction = holder->transaction;
     holder->ended[holder->ended_next].reason = holder->ending;
     holder->ended_next = (holder->ended_next + 1) % HOLDER_ENDED_MAX;

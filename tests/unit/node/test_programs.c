@@ -1,0 +1,175 @@
+/* test_programs.c — the requests of librqlite at the limits of a node: time, disk space and open
+ * databases. */
+#include "node_databases.h"
+
+enum { HOLD_MS = 4000, WRITE_MS = 20000, PAUSE_MS = 500, DATABASE_IDLE_MS = 5000 };
+
+static struct wire_pages_request request; /* of the program, to the database "one" */
+
+static void configure(struct node_config *c)
+{
+    c->transaction.hold_ms = HOLD_MS;
+    c->write_timeout_ns = WRITE_MS * ENV_MS_NS;
+    c->limits.open_databases = 2;
+    c->limits.database_idle_ms = DATABASE_IDLE_MS;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    stop_a();
+    world_destroy(t.world);
+    return 0;
+}
+
+static void pages_replied(void *ctx, const struct node_answer *a)
+{
+    struct wire_pages_reply reply;
+
+    if (request.operation == WIRE_PAGES_SYNC) {
+        assert_int_equal(wire_pages_reply_get(a->body, WIRE_PAGES_SYNC, &reply), 0);
+        request.version = reply.version;
+    }
+    call_replied(ctx, a);
+}
+
+static void pages_submit(struct env *e, void *ctx)
+{
+    static const enum wire_step steps[] = {[WIRE_PAGES_LOCK] = WIRE_STEP_BEGIN,
+                                           [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT,
+                                           [WIRE_PAGES_PART] = WIRE_STEP_CONTINUE,
+                                           [WIRE_PAGES_HOLD] = WIRE_STEP_CONTINUE};
+    const enum wire_step step = steps[request.operation];
+    struct node_request r = {.f = {.kind = WIRE_PAGES,
+                                   .database = slice_str("one"),
+                                   .level = WIRE_LEVEL_NONE,
+                                   .timeout_ms = 30000,
+                                   .session.own = step != WIRE_STEP_NONE,
+                                   .step = step,
+                                   .transaction = step ? request.transaction : 0}};
+    struct buf b;
+
+    (void)e;
+    buf_init(&b, 4096);
+    wire_pages_request_put(&b, &request);
+    r.f.payload = buf_slice(&b);
+    assert_int_equal(node_submit(t.a.node, &r, pages_replied, ctx, NULL), 0);
+    buf_fini(&b);
+}
+
+static int ask(enum wire_pages_operation operation)
+{
+    struct call c = {0};
+
+    request.operation = operation;
+    assert_true(host_call(t.a.host, pages_submit, &c));
+    int rc = await(&c);
+    request.part += rc == 0 && operation == WIRE_PAGES_PART;
+    return rc;
+}
+
+static void snapshot_lease(void)
+{
+    request = (struct wire_pages_request){.transaction = request.transaction + 1, .page_count = 77};
+    assert_int_equal(ask(WIRE_PAGES_SYNC), 0);
+}
+
+static void writer_lock(void)
+{
+    snapshot_lease();
+    assert_int_equal(ask(WIRE_PAGES_LOCK), 0);
+    request.page_count = request.version.page_count;
+}
+
+/* Repeats the operation for at most so long, and returns for how long it has succeeded. */
+static int repeat_ms(enum wire_pages_operation operation, int max_ms)
+{
+    int ms = 0;
+
+    for (; ms < max_ms && ask(operation) == 0; ms += PAUSE_MS)
+        run_ms(PAUSE_MS);
+    return ms;
+}
+
+static void test_the_parts_have_the_time_of_a_write(void **state)
+{
+    enum { ENDS, NEVER_ENDS, STALLS, NEVER_BEGINS };
+
+    (void)state;
+    for (int upload = ENDS; upload <= NEVER_BEGINS; upload++) {
+        struct call other = {.database = "one", .waits_while_connected = true};
+        writer_lock();
+        submit(&other, &t.a, "INSERT INTO t VALUES(1)");
+        if (upload == NEVER_ENDS)
+            assert_in_range(repeat_ms(WIRE_PAGES_PART, 2 * WRITE_MS), WRITE_MS - PAUSE_MS,
+                            WRITE_MS + PAUSE_MS);
+        else if (upload != NEVER_BEGINS)
+            assert_int_equal(repeat_ms(WIRE_PAGES_PART, 2 * HOLD_MS), 2 * HOLD_MS);
+        if (upload >= STALLS)
+            assert_in_range(repeat_ms(WIRE_PAGES_HOLD, WRITE_MS), HOLD_MS - PAUSE_MS,
+                            HOLD_MS + PAUSE_MS);
+        assert_int_equal(ask(WIRE_PAGES_COMMIT), upload == ENDS ? 0 : ERR_ABORTED);
+        assert_int_equal(await(&other), 0);
+    }
+    expect_rows("one", 5);
+}
+
+static void test_a_lease_keeps_its_database_open_until_it_expires(void **state)
+{
+    (void)state;
+    snapshot_lease();
+    run_ms(LIMIT_TRANSACTION_MS);
+    assert_int_equal(t.a.node->databases.count, 1);
+    assert_int_equal(t.b.node->databases.count, 0);
+    RUN_UNTIL(t.a.node->databases.count == 0);
+}
+
+static void test_a_lease_does_not_keep_a_place_that_is_needed(void **state)
+{
+    struct call holder = {.database = "two", .step = WIRE_STEP_BEGIN, .transaction = 1};
+
+    (void)state;
+    snapshot_lease();
+    submit(&holder, &t.a, "SELECT 1");
+    assert_int_equal(await(&holder), 0);
+    create("three", 1);
+    holder.step = WIRE_STEP_COMMIT;
+    submit(&holder, &t.a, NULL);
+    assert_int_equal(await(&holder), 0);
+}
+
+/* A program must be able to delete rows. The page_count of its LOCK is no size. */
+static void test_a_nearly_full_disk_refuses_only_growth(void **state)
+{
+    (void)state;
+    cluster_begin(1, true, configure);
+    execute("INSERT INTO t(x) VALUES(zeroblob(4000000))");
+    assert_int_equal(change(&t.a, WIRE_CATALOG_CREATE, "one", ""), 0);
+    assert_int_equal(write_to(&t.a, "one", "CREATE TABLE t(x)"), 0);
+    assert_true(host_call(t.a.host, snapshot_now, NULL));
+    run_ms(10000);
+    struct sim_disk *disk = host_disk(t.a.host);
+    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) * 160 / 153;
+    for (int i = 0; write_to(&t.a, "one", "INSERT INTO t VALUES(1)") != ERR_NOSPC; i++) {
+        assert_true(i < 10);
+        run_ms(1100);
+    }
+    writer_lock();
+    request.page_count++;
+    assert_int_equal(ask(WIRE_PAGES_PART), ERR_NOSPC);
+    request.page_count--;
+    assert_int_equal(ask(WIRE_PAGES_PART), 0);
+    assert_int_equal(ask(WIRE_PAGES_COMMIT), 0);
+}
+
+int main(void)
+{
+#define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+    const struct CMUnitTest tests[] = {
+        T(test_the_parts_have_the_time_of_a_write),
+        T(test_a_lease_keeps_its_database_open_until_it_expires),
+        T(test_a_lease_does_not_keep_a_place_that_is_needed),
+        cmocka_unit_test_teardown(test_a_nearly_full_disk_refuses_only_growth, tear_down),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
