@@ -80,6 +80,13 @@ def test_databases_are_files(node, mount):
         mount.connect("app.db")(TABLE)
 
 
+def test_a_database_has_its_size_before_it_is_opened(node, mount):
+    assert (mount.path / "default.db").stat().st_size == 4096
+    node.execute(TABLE)
+    until(lambda: (mount.path / "default.db").stat().st_size == 8192, "the size in the cluster")
+    assert "copied" not in mount.log() and mount.connect()(ROWS) == [[1]]
+
+
 def test_other_names(cluster, node):
     mount = Mount(cluster, [node], flags=["--suffix", ".sqlite", "--db", "data/Main=app", "--local", "cache*"]).start()
     (mount.path / "data").mkdir()

@@ -84,6 +84,22 @@ int fs_cluster_find(struct fs *fs, const char *name, struct err_text *why)
     return rc;
 }
 
+uint64_t fs_cluster_size(struct fs *fs, const char *name)
+{
+    struct request r = {.method = "GET", .name = name, .query = "", .timeout_ms = LOOKUP_MS};
+    struct err_text why;
+    struct arena arena;
+    uint64_t bytes = 0;
+
+    buf_init(&r.body, RESPONSE_BYTES);
+    arena_init(&arena, RESPONSE_BYTES);
+    if (lookup(fs, &r, &why) == 0)
+        bytes = json_member_u64(json_value_parse(buf_slice(&r.body), &arena), "size");
+    arena_fini(&arena);
+    buf_fini(&r.body);
+    return bytes / WIRE_PAGE_BYTES <= UINT32_MAX ? bytes : 0;
+}
+
 /* after: becomes the name after which the next page begins; "": there is none. */
 static bool page_read(struct slice text, struct buf *names, char after[FS_NAME_BYTES])
 {

@@ -182,6 +182,22 @@ int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks, struct
     return *out ? 0 : main_find(fs, p, asks, out, st);
 }
 
+/* Some programs, such as Fossil, check the size before they open a file. So the cluster supplies it
+ * while there is no replica. */
+static int size_get(struct fs_database *d, enum mount_kind kind, uint64_t *bytes)
+{
+    const int rc = mount_size(d->fs->mount, d->name, kind, bytes);
+
+    if (rc || kind != MOUNT_MAIN || d->was_opened || *bytes > WIRE_PAGE_BYTES)
+        return rc;
+    if (d->cluster_bytes <= WIRE_PAGE_BYTES)
+        d->cluster_bytes = fs_cluster_size(d->fs, d->name);
+    *bytes = d->cluster_bytes;
+    return d->was_opened || *bytes < WIRE_PAGE_BYTES
+               ? mount_size(d->fs->mount, d->name, kind, bytes)
+               : 0;
+}
+
 int fs_database_stat(struct fs_node *n, struct stat *st)
 {
     struct fs_database *d = n->database;
@@ -189,7 +205,7 @@ int fs_database_stat(struct fs_node *n, struct stat *st)
 
     if (n->kind == MOUNT_MAIN ? d->main != n : !d->main)
         return ESTALE;
-    const int rc = mount_size(d->fs->mount, d->name, n->kind, &bytes);
+    const int rc = size_get(d, n->kind, &bytes);
     pthread_mutex_lock(&d->fs->mutex);
     *st = d->facts;
     pthread_mutex_unlock(&d->fs->mutex);

@@ -17,6 +17,8 @@ static int file_attach(struct fs_handle *h, fuse_req_t req)
                        ? ERR_STALE
                        : mount_open(d->fs->mount, d->name, h->node->kind,
                                     h->of_cache ? MOUNT_OPEN_CACHE : 0, open_continues, req, &f);
+    if (rc == 0)
+        d->was_opened = true;
     if (rc == 0 && atomic_compare_exchange_strong(&h->file, &none, f))
         return 0;
     if (rc == 0) /* another thread was first */

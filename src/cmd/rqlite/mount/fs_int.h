@@ -79,6 +79,8 @@ struct fs_database { /* exists until the mount ends */
     struct fs_node nodes[FS_KINDS]; /* of the other files */
     struct stat facts;              /* of the placeholder */
     atomic_uint handle_count;       /* of programs */
+    atomic_bool was_opened;
+    _Atomic uint64_t cluster_bytes; /* its size until then; 0: unknown */
     pthread_mutex_t channel_mutex;
     int channel; /* to the thread of the cache process that maps SHM; -1: none */
 };
@@ -156,6 +158,7 @@ void fs_sleep(int milliseconds);
 
 /* Returns 0 if it exists; ERR_NO_DATABASE only if the leader says so. */
 int fs_cluster_find(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
+uint64_t fs_cluster_size(struct fs *fs, const char *name); /* in bytes; 0 after any error */
 /* Appends the ordered names, each in FS_NAME_BYTES. */
 int fs_cluster_list(struct fs *fs, struct buf *names, struct err_text *why) MUST_USE;
 /* Creates it unless it exists. It waits for a leader. */
