@@ -10,7 +10,7 @@ import urllib.request
 
 import pytest
 
-from harness import eventually, free_ports, librqlite, packages, wait_equal_bytes, wait_leader
+from harness import applications, eventually, free_ports, librqlite, packages, wait_equal_bytes, wait_leader
 
 HERE = pathlib.Path(__file__).parent
 DJANGO = "django==5.2.20"
@@ -138,11 +138,8 @@ with atomic(), atomic("other"):
 @slow
 @pytest.mark.needs("php", "apt-get")
 def test_mediawiki(programs):
-    """Debian's package, with the extensions of PHP that it needs. No program is killed."""
-    version = programs.run("php", "-r", "echo PHP_MAJOR_VERSION, '.', PHP_MINOR_VERSION;")
-    tree = pathlib.Path(packages.debian("mediawiki", ["mediawiki", "mediawiki-classes", *(f"php{version}-{name}" for name in ("intl", "mbstring", "xml"))]))
-    php = ["php", *(f"-dextension={next(tree.glob(f'usr/lib/php/*/{name}.so'))}" for name in ("intl", "mbstring", "xml", "dom", "xmlreader"))]
-    root, wiki, port = pathlib.Path(programs.cluster.root), tree / "usr/share/mediawiki", free_ports(1)[0]
+    """No program is killed."""
+    (php, wiki), root, port = applications.mediawiki(), pathlib.Path(programs.cluster.root), free_ports(1)[0]
     files = {"wiki": "page", "wikicache": "objectcache", "wiki_l10n_cache": "l10n_cache", "wiki_jobqueue": "job"}
     for name in files:
         programs.map(f"{name}.sqlite", name)

@@ -18,6 +18,7 @@ The names below are the core, which needs only the standard library. A failed ch
     checksum      CRC-32C                            librqlite    connections through the VFS
     proxy         a load balancer                    websocket    a client for libSQL's WebSocket
     mount         `rqlite mount`, and programs in it
+    applications  Gitea and other finished programs  increments   three languages count on mounts
 """
 from .client import NETWORK_ERRORS, Client, Response
 from .cluster import Cluster, content, leader_of, start_all, wait_equal, wait_equal_bytes, wait_leader, wait_members

@@ -1,0 +1,93 @@
+"""Runs each line of the table of drivers in docs/use/choose.md, with the command that the page gives for its way.
+
+The function for a language installs the driver, puts the line into a program that runs SQL, and returns its command."""
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from harness import ROOT, librqlite, packages, program
+from harness.documents import examples_of
+
+PAGE = pathlib.Path(ROOT, "docs/use/choose.md").read_text(encoding="utf-8")
+ROWS = [row.strip("| `").replace("| `", "| ").split(" | ") for row in PAGE.split("| Way | Line |\n")[1].split("\n\n")[0].splitlines()[1:]]
+SQL = '"INSERT INTO t SELECT n + 1 FROM t"'
+
+
+def python(driver, line):
+    if driver != "sqlite3":
+        version = {"pyrqlite": "2.2.3", "libsql": "0.1.11", "apsw": "3.55.0.0"}[driver]
+        os.environ["PYTHONPATH"] = packages.pip(f"driver_{driver}", [f"{driver}=={version}"])
+    module = "pyrqlite.dbapi2" if driver == "pyrqlite" else driver
+    return sys.executable, "-c", f"import {module}; {line}; db.execute({SQL}); {'' if driver == 'apsw' else 'db.commit()'}"
+
+
+def php(_driver, line):
+    return "php", "-r", f"{line} $db->exec({SQL});"
+
+
+def ruby(_driver, line):
+    return "ruby", "-rsqlite3", "-e", f"{line}; db.execute({SQL})"
+
+
+def node_js(driver, line):
+    os.environ["NODE_PATH"] = packages.npm("drivers", ["rqlite-js@2.5.7", "@babel/runtime@7.28.4", "@libsql/client@0.18.0", "better-sqlite3@13.2.0"])
+    name, method = {"rqlite-js": ("{ DataApiClient }", "execute"), "@libsql/client": ("{ createClient }", "execute"),
+                    "better-sqlite3": ("Database", "exec"), "node:sqlite": ("{ DatabaseSync }", "exec")}[driver]
+    return packages.conda("nodejs", ["nodejs=24.16.0"]) + "/node", "-e", f"const {name} = require('{driver}'); {line}; db.{method}({SQL})"
+
+
+def go(driver, line):
+    module = {"stdlib": "clients/go", "libsql": "clients/libsql_go"}.get(driver.split("/")[-1], "applications/increment")  # for the versions
+    for file in pathlib.Path(ROOT, "tests", module).glob("go.*"):
+        shutil.copy(file, ".")
+    if "mattn" in driver:
+        subprocess.run(["go", "get", f"{driver}@v1.14.53"], check=True)
+    pathlib.Path("main.go").write_text(f"""package main; import ("database/sql"; _ "{driver}")
+        func main() {{ {line}; if err == nil {{ _, err = db.Exec({SQL}) }}; if err != nil {{ panic(err) }} }}""")
+    subprocess.run(["env", f"CGO_ENABLED={'mattn' in driver:d}", "CGO_CFLAGS=-O0", "go", "build", "-o", "main", "main.go"], check=True)
+    return ["./main"]
+
+
+def rust(_driver, line):
+    pathlib.Path("Cargo.toml").write_text("""package = {name = "main", version = "0.0.0", edition = "2021"}
+        bin = [{name = "main", path = "main.rs"}]
+        dependencies.rusqlite = {version = "=0.44.0", features = ["bundled"]}""")
+    pathlib.Path("main.rs").write_text(f"fn main() -> rusqlite::Result<()> {{ {line} db.execute_batch({SQL}) }}")
+    subprocess.run(["cargo", "build", "--quiet", "--target-dir", program("packages/rusqlite")], check=True)
+    return [program("packages/rusqlite/debug/main")]
+
+
+def java(_driver, line):
+    wanted = "org.xerial:sqlite-jdbc:3.54.1.0"
+    folder = packages.install("sqlite_jdbc", [wanted], lambda to: ["mvn", "-q", "dependency:copy", f"-Dartifact={wanted}", f"-DoutputDirectory={to}"])
+    pathlib.Path("Main.java").write_text(f"""import java.sql.*;
+        class Main {{ public static void main(String[] a) throws Exception {{ {line} db.createStatement().execute({SQL}); }} }}""")
+    return "java", "-cp", f"{folder}/*", "Main.java"
+
+
+LANGUAGES = {"Python": (python,), "PHP": (php, "php"), "Ruby": (ruby, "ruby"), "Node.js": (node_js, "npm"), "Go": (go, "go"), "Rust": (rust, "cargo"),
+             "Java": (java, "mvn", "javac")}  # with the programs that they need
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("language, driver, way, line", [
+    pytest.param(*row, id="-".join(row[:3]), marks=[pytest.mark.needs(*LANGUAGES[row[0]][1:]), *[pytest.mark.fuse] * (row[2] == "mount")]) for row in ROWS])
+def test_driver(cluster, monkeypatch, language, driver, way, line):
+    def here(text):
+        return re.sub("4001|/data", lambda found: str(node.http) if found[0] == "4001" else f"{cluster.root}/data", text)
+
+    node = cluster.start()
+    node.execute("CREATE TABLE t(n); INSERT INTO t VALUES(1)")
+    monkeypatch.chdir(cluster.root)
+    os.mkdir("data")
+    command = LANGUAGES[language][0](driver, here(line))
+    for _, *words, _ in map(str.split, examples_of("A line for each driver")[0].splitlines()):
+        if words[0] == way:
+            command = program("rqlite"), *map(here, words), *command
+    subprocess.run(command, env={**os.environ, "LD_LIBRARY_PATH": os.path.dirname(librqlite.library())}, timeout=120, check=True)
+    assert node.rows("SELECT n FROM t", "linearizable") == [[1], [2]]
