@@ -1,0 +1,143 @@
+#!/usr/bin/python3
+"""mount — programs on `rqlite mount`, against LiteFS, a local file and one HTTP client of the same three nodes.
+
+    tools/bench/mount.py build/release/rqlited --litefs PROGRAM
+
+Both sides take turns. It prints medians, and the median, lowest and highest ratio. All files are in WAL mode.
+LiteFS runs as a primary without replicas. It needs FUSE, Go, micromamba, and disk for 8 times --mb."""
+import argparse
+import contextlib
+import os
+import sqlite3
+import statistics
+import subprocess
+import time
+
+from harness import Cluster, applications, free_ports, until, wait_leader
+from harness.increments import Increments
+from harness.mount import Mount
+from programs import ACCOUNTS, INSERT, SELECT, by_http, by_sql, compare, rate
+
+LARGE = """CREATE TABLE IF NOT EXISTS large(id INTEGER PRIMARY KEY, b);
+    INSERT INTO large(b) WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 20000) SELECT randomblob(1000) FROM c"""
+
+
+def connect(cluster, folder, script=""):
+    db = cluster.enter_context(contextlib.closing(sqlite3.connect(f"{folder}/default.db", 30, isolation_level=None)))
+    db.executescript(f"PRAGMA journal_mode=WAL; {script}")
+    return db
+
+
+def mounted(cluster, name="mount"):
+    return Mount(cluster, [wait_leader(cluster.nodes)], name).start().path
+
+
+def litefs(cluster, program):
+    folder, address = f"{cluster.root}/litefs", f"127.0.0.1:{free_ports(1)[0]}"
+    settings = cluster.write_json("litefs.yml", {"fuse": {"dir": folder}, "data": {"dir": f"{folder}.data"}, "http": {"addr": address},
+                                                 "lease": {"type": "static", "candidate": True, "advertise-url": f"http://{address}"}})
+    with open(f"{folder}.log", "wb") as log:
+        process = cluster.enter_context(subprocess.Popen([program, "mount", "-config", settings], stdout=log, stderr=log))
+    cluster.callback(process.terminate)
+    until(lambda: os.path.ismount(folder) and connect(cluster, folder), "LiteFS accepts writes", ignore=[sqlite3.Error])
+    return folder
+
+
+def counter(cluster, o):
+    print(Increments(cluster, cluster.nodes).run(o.increments, 5), flush=True)
+
+
+def reads(cluster, o):
+    def reader(folder):
+        action = by_sql(cluster, connect(cluster, folder, ACCOUNTS), SELECT)
+        return lambda: rate(o.seconds, action)
+
+    ours = reader(mounted(cluster))
+    compare("point reads per second, against a file", o.rounds, ours, reader(cluster.root))
+    if o.litefs:
+        compare("point reads per second, against LiteFS", o.rounds, ours, reader(litefs(cluster, o.litefs)))
+    else:
+        print("point reads against LiteFS: skipped without --litefs")
+
+
+def scan(cluster, o):
+    def speed(folder, cached=True):
+        if not cached:
+            with open(f"{folder}/default.db", "rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        began = time.monotonic()
+        with contextlib.closing(connect(cluster, folder)) as db:
+            (size,), = db.execute("SELECT sum(length(b)) FROM large")
+        assert size == o.mb // 20 * 20e6
+        return size / 1e6 / (time.monotonic() - began)
+
+    for _ in range(o.mb // 20):
+        wait_leader(cluster.nodes).execute(LARGE)
+        connect(cluster, cluster.root, LARGE).close()
+    folder = mounted(cluster)
+    print(f"first scan of {o.mb} MB, with the copy from the cluster: {speed(folder):,.0f} MB per second")
+    os.sync()
+    compare("scan in MB per second, against a file, both cached", o.rounds, lambda: speed(folder), lambda: speed(cluster.root))
+    compare("the same if the kernel has cached only the replica, so that each page passes FUSE", o.rounds, lambda: speed(folder, cached=False),
+            lambda: speed(cluster.root))
+
+
+def page(cluster, o):
+    def visitor(name, folder):
+        gitea = applications.Gitea(cluster, name, folder)
+        gitea.migrate()
+        with contextlib.closing(sqlite3.connect(f"{folder}/gitea.db", 30)) as db:
+            db.execute("PRAGMA journal_mode=WAL")
+        gitea.serve()
+        gitea.request("POST", "/api/v1/user/repos", {"name": "project"})
+        for i in range(20):
+            gitea.request("POST", "/api/v1/repos/root/project/issues", {"title": f"issue {i}"})
+        gitea.user = None  # checking a password would take most of the time
+        assert "issue 19" in gitea.request("GET", "/root/project/issues").text
+        return lambda: rate(o.seconds, lambda _: gitea.request("GET", "/root/project/issues"))
+
+    compare("Gitea's list of 20 issues, pages per second, against a file", o.rounds, visitor("ours", mounted(cluster)), visitor("theirs", cluster.root))
+
+
+def commits(cluster, o):
+    ours = by_sql(cluster, connect(cluster, mounted(cluster), ACCOUNTS), INSERT)
+    theirs = by_http(cluster, wait_leader(cluster.nodes), "/db/execute", INSERT)
+    compare("commits per second, against HTTP", o.rounds, lambda: rate(o.seconds, ours), lambda: rate(o.seconds, theirs))
+
+
+def visible(cluster, o):
+    writer, reader, committed = connect(cluster, mounted(cluster), ACCOUNTS), connect(cluster, mounted(cluster, "other")), []
+
+    def once():
+        began = time.monotonic()
+        row = writer.execute(INSERT, ["name"]).lastrowid
+        committed.append(1e6 * (time.monotonic() - began))
+        while not reader.execute("SELECT 1 FROM plain WHERE id = ?", [row]).fetchall():
+            assert time.monotonic() < began + 30
+        return 1e6 * (time.monotonic() - began)
+
+    count = int(300 * o.seconds)
+    compare("µs from the start of a one-row transaction until another mount shows it, against until it returns", o.rounds,
+            lambda: statistics.median(once() for _ in range(count)), lambda: statistics.median(committed[-count:]))
+
+
+def main():
+    rows = {row.__name__: row for row in (counter, reads, page, commits, visible, scan)}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("rqlited")
+    parser.add_argument("--only", choices=rows, action="append")
+    parser.add_argument("--litefs", metavar="PROGRAM")
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=float, default=1)
+    parser.add_argument("--mb", type=int, default=1000)
+    parser.add_argument("--increments", type=int, default=10000)
+    o = parser.parse_args()
+    os.environ["RQ_BUILD"] = os.path.dirname(os.path.abspath(o.rqlited))
+    for name in o.only or rows:
+        with Cluster(o.rqlited) as cluster:
+            cluster.three(["-on-disk"])
+            rows[name](cluster, o)
+
+
+if __name__ == "__main__":
+    main()
