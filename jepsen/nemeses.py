@@ -10,6 +10,7 @@ report (status_check.py), and removes the fault. The columns are name, fault and
     transfer    leadership transferred while clients write                    another node leads
     churn       a member removed, wiped and joined again; or wiped only       it left the cluster (or lost its data), then
                                                                               it was a voter again
+    mount       SIGKILL of a mount                                            the process has exited
 
 A nemesis is a generator: it yields the seconds to wait, and returns whether it had an effect. Several nemeses can therefore run
 at the same time without threads."""
@@ -37,10 +38,11 @@ class UnderWay:
 
 
 class Nemeses:
-    def __init__(self, cluster, hosts, history, rng, status_checker):
+    def __init__(self, cluster, hosts, history, rng, status_checker, mounts):
         self.cluster, self.hosts, self.history, self.rng, self.status_checker = cluster, hosts, history, rng, status_checker
         self.all = {name: Nemesis(name, getattr(self, name))
-                    for name in ("kill", "pause", "isolate", "oneway", "partial", "halves", "transfer", "churn")}
+                    for name in ("kill", "pause", "isolate", "oneway", "partial", "halves", "transfer", "churn", *(["mount"] if mounts else []))}
+        self.mounts = mounts
         self.touched = set()  # nodes that an active nemesis has reserved
         self.hit = set()  # nodes that a fault affected in this round
 
@@ -160,6 +162,18 @@ class Nemeses:
             node.signal(signal.SIGCONT)
         self.touched.discard(node)
         return stopped
+
+    def mount(self):
+        mount = self.rng.choice(self.mounts)
+        self.record_event("kill", targets=[mount.name])
+        if not mount.running():
+            self.cluster.strange.append(f"{mount.name} ended by itself with {mount.process.returncode}")
+        mount.kill()
+        try:
+            yield self.rng.uniform(0.1, 2.0)
+            return not mount.running()
+        finally:
+            mount.launch()
 
     # ---- links
 

@@ -4,11 +4,13 @@
     lists   one to four reads of lists and appends to lists
 
 Half of the transactions send each request to a random node. A transaction is "info" only if its commit was sent and the response
-does not tell the outcome."""
+does not tell the outcome. Each mount has one more client, a SQLite program that runs the same transactions."""
 import contextlib
 import json
+import threading
 
 import checkers
+from mounts import Connection
 from workloads import Refused, Unknown, Workload
 
 
@@ -39,11 +41,27 @@ class Transaction:
 class Transactions(Workload):
     ROLLED_BACK = 0.05  # share of the transactions that the client does not commit
 
+    def add_program(self, mount, seed):
+        """Adds a client on the mount, and returns its connection."""
+        connection = Connection(mount, self.prefix)
+        self.threads.append(threading.Thread(target=self.client, args=(f"{seed}/{self.name}/{mount.name}", [connection]), daemon=True))
+        return connection
+
+    def equal_on(self, connection):
+        """Returns whether a mount shows the same rows as a node, in an intact file."""
+        queries = ["PRAGMA integrity_check", *(f"SELECT * FROM {table.split('(')[0].split()[-1]}" for table in self.tables)]
+        with contextlib.suppress(Refused):
+            return all(connection.rows(sql) == self.nodes[0].request("POST", self.prefix + "/db/query?level=none", [sql]).rows() for sql in queries)
+        return False
+
     def transact(self, rng, process, requesters, mode, body, **fields):
         """body(transaction) sends the statements, and returns what it has read as fields for the history."""
         named = {"process": process, "f": fields["f"]}
-        self.history.write(type="invoke", node=requesters[0].node.number, process=process, mode=mode, **fields)
-        transaction = Transaction(rng, requesters if rng.random() < 0.5 else requesters[:1])
+        if isinstance(requesters[0], Connection):
+            transaction, fields["mount"] = requesters[0], requesters[0].name
+        else:
+            transaction, fields["node"] = Transaction(rng, requesters if rng.random() < 0.5 else requesters[:1]), requesters[0].node.number
+        self.history.write(type="invoke", process=process, mode=mode, **fields)
         ended, committing = "ok", False
         try:
             transaction.begin(mode)

@@ -98,9 +98,9 @@ class Workload:
         with self.lock:
             return next(self.processes)
 
-    def client(self, seed):
+    def client(self, seed, requesters=None):
         rng, process = random.Random(seed), self.process()
-        requesters = [Requester(n, self.prefix) for n in self.nodes]
+        requesters = requesters or [Requester(n, self.prefix) for n in self.nodes]
         try:
             while not self.stopping.is_set():
                 try:

@@ -19,7 +19,15 @@ def run(*command):
 @pytest.mark.timed
 @pytest.mark.root
 def test_chaos():
-    run("jepsen/run", "--seconds", "15", "--binary", program("rqlited"), "--rqsim", program("rqsim"))
+    run("jepsen/run", "--seconds", "15", "--mounts", "0", "--binary", program("rqlited"), "--rqsim", program("rqsim"))
+
+
+@pytest.mark.slow
+@pytest.mark.timed
+@pytest.mark.root
+@pytest.mark.fuse
+def test_chaos_with_mounts():
+    run("jepsen/run", "--seconds", "90", "--binary", program("rqlited"), "--rqsim", program("rqsim"))
 
 
 @pytest.mark.timeout(300)
