@@ -39,6 +39,9 @@ struct peer_events {
     int (*handshake_done)(void *ctx, peer_conn c, bool dialled, const struct wire_hello *hello);
     /* A complete, valid frame after the handshake; body borrowed. */
     void (*frame)(void *ctx, peer_conn c, const struct wire_frame *frame);
+    /* More bytes of a WIRE_RAFT frame have arrived, and it is still incomplete. See
+     * peer_config.receiving_ms. */
+    void (*receiving)(void *ctx, peer_conn c);
     /* The connection is closed: its requests will have no replies. Called exactly once, in a later
      * turn, for each connection that handshake_done() kept and for each peer_dial, also if this
      * node closed it. bye_received: the other end closed it intentionally (it sent WIRE_BYE). */
@@ -84,6 +87,8 @@ struct peer_config {
     /* A connection without input for this long is closed. The dialling end sends WIRE_PING before.
      * The accepting end waits twice as long. Progress of the output counts as input. 0: never. */
     uint64_t idle_timeout_ms;
+    /* Minimum time from the first bytes of a frame to receiving(), and between calls. 0: never. */
+    uint64_t receiving_ms;
     /* LIMIT_PEER_OUTPUT_BYTES; a single frame may exceed it if the queue is empty. */
     size_t output_bytes_max;
     uint32_t accepted_max; /* LIMIT_PEER_CONNECTIONS */

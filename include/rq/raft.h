@@ -86,6 +86,8 @@ enum raft_msg_kind {
     RAFT_MSG_SNAPSHOT_REQ,
     /* Installed, or refused; log_index and log_term: the durable position of the follower. */
     RAFT_MSG_SNAPSHOT_RES,
+    /* See RAFT_IN_RECEIVING. Counts for check-quorum, but confirms neither entries nor reads. */
+    RAFT_MSG_RECEIVING,
 };
 
 struct raft_msg {
@@ -154,6 +156,9 @@ enum raft_in_kind {
      * lost with the connection are then repeated immediately, instead of after three heartbeats. */
     RAFT_IN_SNAPSHOT_SENT,
     RAFT_IN_CAMPAIGN, /* start a pre-vote now (tests, start of a single node) */
+    /* More bytes of an incomplete message have arrived from the member `receiving`. If that is the
+     * leader, its heartbeats wait behind the message, so this counts as contact on both nodes. */
+    RAFT_IN_RECEIVING,
 };
 
 enum { RAFT_DEFER_MS = 2 };
@@ -178,7 +183,7 @@ struct raft_in {
         uint64_t applied_index;
         uint64_t read_token; /* chosen by the caller; returned in out.reads */
         raft_id transfer_to;
-        raft_id suspect, connected;
+        raft_id suspect, connected, receiving;
         struct {
             uint64_t index, term;
             const struct raft_conf *conf; /* borrowed; the configuration at index */

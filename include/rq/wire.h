@@ -83,6 +83,8 @@ int wire_frame_end(struct buf *out, size_t begun_at);
  * incomplete; *need bytes are necessary. ERR_CORRUPT, ERR_VERSION, ERR_TOO_BIG: close the
  * connection. */
 int wire_frame_get(struct slice in, struct wire_frame *frame, size_t *used, size_t *need) MUST_USE;
+/* Returns true if `in` starts with a header of this kind. The checksum is not verified. */
+bool wire_frame_has_kind(struct slice in, enum wire_kind kind);
 
 /* ---- bodies ---------------------------------------------------------------------------------- */
 

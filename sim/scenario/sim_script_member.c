@@ -481,6 +481,55 @@ static const struct sim_scenario slow_learner = {
     .play = play_slow_learner,
 };
 
+/* ---- voters on slow links -------------------------------------------------------------------- */
+
+static void plan_slow_voters(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    p->heartbeat_timeout_ms = 1000; /* the default */
+    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++)
+        n->delta_bytes = 0;
+}
+
+static void links_tune(struct sim *s, uint64_t ns_per_kib)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        for (uint32_t k = 0; k < s->plan.node_count; k++)
+            if (i != k)
+                world_link_tune(s->world, s->servers[i].host, s->servers[k].host, ENV_MS_NS,
+                                ns_per_kib);
+}
+
+/* At 4 Mbit/s the entry takes 3 s: longer than the lease and every election timeout. A second copy
+ * of it would delay the next write as long. */
+static void play_slow_voters(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    uint64_t term = sim_script_term(s);
+    const char *large = "[\"REPLACE INTO child VALUES(2,NULL,randomblob(1500000))\"]";
+    const char *small = "[\"REPLACE INTO child VALUES(3,NULL,1)\"]";
+    int status = 0;
+
+    links_tune(s, 2 * ENV_MS_NS);
+    char *answer =
+        sim_single_request(s, leader, "POST", "/db/execute", large, 8 * ENV_S_NS, &status);
+    sim_require_answer(g, answer, "rows_affected", "a large write over slow links");
+    answer = sim_single_request(s, leader, "POST", "/db/execute", small, 2 * ENV_S_NS, &status);
+    sim_require_answer(g, answer, "rows_affected", "the write after a large one");
+    if (sim_script_term(s) != term && !s->result->violated)
+        sim_violate(s, SIM_L1, "a large entry on slow links caused an election");
+    links_tune(s, 0);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario slow_voters = {
+    .name = "voters_on_slow_links",
+    .text = "one entry takes longer to arrive than an election timeout",
+    .nodes = 3,
+    .plan = plan_slow_voters,
+    .play = play_slow_voters,
+};
+
 /* ---- another version of SQLite --------------------------------------------------------------- */
 
 struct look {
@@ -759,6 +808,6 @@ static const struct sim_scenario uninformed = {
 };
 
 const struct sim_scenario *const sim_scripts_of_members[] = {
-    &retires,        &unanswered,  &uninformed,   &promoted,     &reaped,     &readded,
-    &removed_leader, &moved,       &upgraded,     &leaving,      &older_copy, &needed,
-    &moved_needed,   &moved_alone, &dead_learner, &slow_learner, NULL};
+    &retires,        &unanswered,  &uninformed,   &promoted,     &reaped,      &readded,
+    &removed_leader, &moved,       &upgraded,     &leaving,      &older_copy,  &needed,
+    &moved_needed,   &moved_alone, &dead_learner, &slow_learner, &slow_voters, NULL};

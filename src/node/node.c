@@ -98,6 +98,7 @@ static int create_peers(struct node *n)
         .secrets = n->config.peers.secrets,
         .hello_timeout_ms = NODE_HANDSHAKE_MS,
         .idle_timeout_ms = 2000,
+        .receiving_ms = (n->config.lease_timeout_ms + 4) / 5,
         .output_bytes_max = n->config.limits.peer_output_bytes,
         .accepted_max = n->config.peers.accepted_max,
     };

@@ -131,6 +131,17 @@ static void on_refused(void *ctx, raft_id member)
         (void)raft_driver_step(n, &in);
 }
 
+static void on_receiving(void *ctx, peer_conn c)
+{
+    struct node *n = ctx;
+    const struct peer_conns_entry *from = peer_conns_find(n, c);
+
+    if (!from)
+        return;
+    struct raft_in in = {.kind = RAFT_IN_RECEIVING, .u.receiving = from->id};
+    (void)raft_driver_step(n, &in);
+}
+
 static void on_drained(void *ctx, peer_conn c)
 {
     struct node *n = ctx;
@@ -384,6 +395,7 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
 const struct peer_events node_peer_events = {
     .handshake_done = on_handshake,
     .frame = on_frame,
+    .receiving = on_receiving,
     .lost = on_lost,
     .refused = on_refused,
     .drained = on_drained,

@@ -198,6 +198,7 @@ static bool is_sane(const struct raft *r, const struct raft_msg *m)
     case RAFT_MSG_APPEND_RES:
     case RAFT_MSG_TIMEOUT_NOW:
     case RAFT_MSG_SNAPSHOT_RES:
+    case RAFT_MSG_RECEIVING:
         return true;
     }
     return false;
@@ -250,6 +251,9 @@ static void step_same_term(struct raft *r, const struct raft_msg *m)
     case RAFT_MSG_SNAPSHOT_RES:
         if (r->role == RAFT_LEADER)
             leader_snapshot_answered(r, m);
+        return;
+    case RAFT_MSG_RECEIVING:
+        leader_peer_receiving(r, m->from);
         return;
     }
 }
@@ -310,6 +314,9 @@ static int step_input(struct raft *r, const struct raft_in *in)
         return leader_transfer(r, in->u.transfer_to);
     case RAFT_IN_CONNECTED:
         leader_connected(r, in->u.connected);
+        return 0;
+    case RAFT_IN_RECEIVING:
+        follower_receiving(r, in->u.receiving);
         return 0;
     case RAFT_IN_SUSPECT:
         election_suspect(r, in->u.suspect);
@@ -492,6 +499,8 @@ const char *raft_msg_name(enum raft_msg_kind kind)
         return "SNAPSHOT_REQ";
     case RAFT_MSG_SNAPSHOT_RES:
         return "SNAPSHOT_RES";
+    case RAFT_MSG_RECEIVING:
+        return "RECEIVING";
     }
     return "?";
 }

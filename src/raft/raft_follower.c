@@ -158,6 +158,17 @@ void follower_append(struct raft *r, const struct raft_msg *m)
     accept(r, m, take_entries(r, m, from));
 }
 
+/* Nothing of the message is used: its checksum is not verified yet. */
+void follower_receiving(struct raft *r, raft_id from)
+{
+    if (r->role != RAFT_FOLLOWER || from == 0 || r->leader != from)
+        return;
+    r->leader_contact_ms = r->now_ms;
+    election_rearm(r);
+    struct raft_msg notice = msg_to(r, from, RAFT_MSG_RECEIVING);
+    output_send_answer(r, &notice);
+}
+
 void follower_snapshot_offered(struct raft *r, const struct raft_msg *m)
 {
     if (r->role == RAFT_LEADER || !meet_leader(r, m))

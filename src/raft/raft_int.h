@@ -299,6 +299,7 @@ int leader_conf(struct raft *r, const struct raft_conf *conf);
 int leader_transfer(struct raft *r, raft_id to);
 void leader_answered(struct raft *r, const struct raft_msg *m);
 void leader_snapshot_answered(struct raft *r, const struct raft_msg *m);
+void leader_peer_receiving(struct raft *r, raft_id id);
 void leader_connected(struct raft *r, raft_id id);
 void leader_snapshot_sent(struct raft *r, raft_id to, bool ok);
 void leader_tick(struct raft *r);
@@ -323,6 +324,7 @@ void election_timeout_now(struct raft *r, const struct raft_msg *m);
 
 /* raft_follower.c */
 void follower_append(struct raft *r, const struct raft_msg *m);
+void follower_receiving(struct raft *r, raft_id from);
 void follower_snapshot_offered(struct raft *r, const struct raft_msg *m);
 int follower_snapshot(struct raft *r, uint64_t index, uint64_t term, const struct raft_conf *conf,
                       bool installed);

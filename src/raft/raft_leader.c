@@ -383,6 +383,16 @@ void leader_snapshot_answered(struct raft *r, const struct raft_msg *m)
     p->next = max_u64(p->next, p->match + 1);
 }
 
+void leader_peer_receiving(struct raft *r, raft_id id)
+{
+    struct peer *p = peer_find(r, id); /* only a leader has peers */
+
+    if (!p)
+        return;
+    p->reply_ms = p->contact_ms = r->now_ms;
+    p->moved_ms = r->now_ms; /* entries that are arriving must not be sent again */
+}
+
 void leader_snapshot_sent(struct raft *r, raft_id to, bool ok)
 {
     struct peer *p = peer_find(r, to);

@@ -49,6 +49,7 @@ void rworld_print_msg(struct world *w, const struct raft_msg *m)
         WORLD_PRINT(w, " at %llu/t%llu", (ull)m->log_index, (ull)m->log_term);
         break;
     case RAFT_MSG_TIMEOUT_NOW:
+    case RAFT_MSG_RECEIVING:
         break;
     }
 }

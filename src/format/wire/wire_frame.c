@@ -77,6 +77,11 @@ static int header_check(const uint8_t *head)
     return get_u16(head + AT_RESERVED) == 0 ? 0 : ERR_CORRUPT;
 }
 
+bool wire_frame_has_kind(struct slice in, enum wire_kind kind)
+{
+    return in.len >= WIRE_FRAME_HEADER && in.data[AT_KIND] == kind;
+}
+
 int wire_frame_get(struct slice in, struct wire_frame *frame, size_t *used, size_t *need)
 {
     if (in.len < WIRE_FRAME_HEADER) {

@@ -39,7 +39,7 @@ int wire_raft_put(struct buf *out, const struct raft_msg *msg, const struct wire
     uint32_t count = msg->kind == RAFT_MSG_APPEND_REQ ? msg->span.count : 0;
     uint8_t *p = buf_reserve(out, RAFT_HEAD);
 
-    ASSERT(msg->kind >= RAFT_MSG_PREVOTE_REQ && msg->kind <= RAFT_MSG_SNAPSHOT_RES);
+    ASSERT(msg->kind >= RAFT_MSG_PREVOTE_REQ && msg->kind <= RAFT_MSG_RECEIVING);
     ASSERT(count == 0 || msg->span.first == msg->log_index + 1);
     ASSERT(count == 0 || entries != NULL);
     if (!p)
@@ -85,7 +85,7 @@ static void head_get(struct wire_reader *r, struct raft_msg *msg)
     msg->read_round = wire_take_u64(r);
     msg->hint_index = wire_take_u64(r);
     msg->hint_term = wire_take_u64(r);
-    if (kind < RAFT_MSG_PREVOTE_REQ || kind > RAFT_MSG_SNAPSHOT_RES)
+    if (kind < RAFT_MSG_PREVOTE_REQ || kind > RAFT_MSG_RECEIVING)
         r->bad = true;
 }
 

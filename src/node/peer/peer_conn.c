@@ -339,6 +339,21 @@ static int frame_complete(struct peer_conn_state *conn, struct slice bytes, size
     return rc;
 }
 
+/* A WIRE_PING would wait behind the frame, so the other end gets a WIRE_PONG without one. */
+static void report_receiving(struct peer_conn_state *conn)
+{
+    struct peer_set *s = conn->set;
+
+    if (conn->state != PEER_OPEN || s->config.receiving_ms == 0 ||
+        conn->last_contact_ns - conn->receiving_ns < s->config.receiving_ms * ENV_MS_NS ||
+        !wire_frame_has_kind(buf_slice(&conn->in), WIRE_RAFT))
+        return;
+    conn->receiving_ns = conn->last_contact_ns;
+    if (peer_output_pending(conn) == 0)
+        (void)peer_output_frame(conn, WIRE_PONG, 0, slice_of(NULL, 0));
+    s->events->receiving(s->ctx, conn->number);
+}
+
 static void conn_data(void *ctx, struct slice bytes)
 {
     struct peer_conn_state *conn = ctx;
@@ -356,12 +371,15 @@ static void conn_data(void *ctx, struct slice bytes)
             if (!rc && used < bytes.len && takes_input(conn)) {
                 rc = buf_append(&conn->in, bytes.data + used, bytes.len - used);
                 used = bytes.len;
+                conn->receiving_ns = conn->last_contact_ns;
             }
         }
         bytes = slice_of(bytes.data + used, bytes.len - used);
     }
     if (rc)
         peer_conn_end(conn, rc);
+    else
+        report_receiving(conn);
 }
 
 /* ---- other stream events --------------------------------------------------------------------- */

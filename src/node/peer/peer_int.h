@@ -58,6 +58,7 @@ struct peer_conn_state {
     uint64_t expect_store_id;
     uint64_t opened_ns;       /* time of the transition to OPEN */
     uint64_t last_contact_ns; /* when data was last received, or output last made progress */
+    uint64_t receiving_ns;    /* start of the frame in `in`, or the last receiving() for it */
     uint64_t asked_ns;        /* time of the last WIRE_PING; 0: none */
     size_t pending_seen;
     /* The member for which it was dialled; NULL: accepted, or peer_dial. */

@@ -16,7 +16,7 @@
  *   transfer ID TO
  *   suspect ID PEER | snapshot ID INDEX | install ID [now] | sent ID TO ok|failed
  *   crash ID | restart ID [APPLIED] | cut A>B | heal | settle | dump | net
- *   connected ID PEER
+ *   connected ID PEER | receiving ID PEER
  *   silent COMMAND…                     the same without its trace */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -236,6 +236,9 @@ static void do_ids(struct world *w, const struct words *s)
     } else if (strcmp(word_at(s, 0), "connected") == 0) {
         in.kind = RAFT_IN_CONNECTED;
         in.u.connected = number_at(s, 2);
+    } else if (strcmp(word_at(s, 0), "receiving") == 0) {
+        in.kind = RAFT_IN_RECEIVING;
+        in.u.receiving = number_at(s, 2);
     } else if (strcmp(word_at(s, 0), "sent") == 0) {
         in.kind = RAFT_IN_SNAPSHOT_SENT;
         in.u.snapshot_sent.to = number_at(s, 2);
@@ -302,7 +305,8 @@ static void command(struct world *w, const struct words *s)
         (void)rworld_read(w, number_at(s, 1), number_at(s, 2));
     else if (VERB("conf"))
         do_conf(w, s);
-    else if (VERB("transfer") || VERB("suspect") || VERB("connected") || VERB("sent"))
+    else if (VERB("transfer") || VERB("suspect") || VERB("connected") || VERB("receiving") ||
+             VERB("sent"))
         do_ids(w, s);
     else if (VERB("snapshot"))
         rworld_snapshot(w, number_at(s, 1), number_at(s, 2));

@@ -382,7 +382,7 @@ static void garbage_entries(struct prng *p, struct raft_msg *m, struct raft_entr
 static void garbage_msg(struct prng *p, const struct raft_view *v, struct raft_msg *m)
 {
     memset(m, 0, sizeof(*m));
-    m->kind = (enum raft_msg_kind)prng_below(p, 11);
+    m->kind = (enum raft_msg_kind)prng_below(p, 12);
     m->from = prng_below(p, 5);
     m->to = prng_below(p, 20) ? 1 : prng_below(p, 5);
     m->term = prng_below(p, 3) ? v->hard.term + prng_below(p, 2) : odd_number(p, v->hard.term);

@@ -134,7 +134,7 @@ static void test_raft_refuses_invalid_fields(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_raft_put(&b, &m, three), 0);
     assert_int_equal(get_changed(&b, 0, 0, raft_get), ERR_PROTOCOL); /* kinds */
-    assert_int_equal(get_changed(&b, 0, 10, raft_get), ERR_PROTOCOL);
+    assert_int_equal(get_changed(&b, 0, 11, raft_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 0, RAFT_MSG_VOTE_REQ, raft_get),
                      ERR_PROTOCOL);                                  /* with entries */
     assert_int_equal(get_changed(&b, 1, 8, raft_get), ERR_PROTOCOL); /* unknown flag */
