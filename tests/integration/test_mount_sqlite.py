@@ -1,7 +1,9 @@
 """Three versions of SQLite in a mount, in every journal and synchronous mode. A change reaches the cluster, or it fails."""
 import concurrent.futures
 import contextlib
+import fcntl
 import itertools
+import struct
 
 import pytest
 
@@ -180,3 +182,33 @@ def test_leaving_wal_mode_drops_outdated_pages(db, sqlite):
     other.close()
     sql("PRAGMA journal_mode=DELETE", "INSERT INTO t(v) VALUES('third')")
     assert db.http("SELECT v FROM t") == [["first"], ["second"], ["third"]]
+
+
+WRITE_LOCK, CHECKPOINT_LOCK = 120, 121
+
+
+@versions
+def test_checkpoint_continues_after_a_commit(db, sqlite):
+    writer, sql = db.connect(sqlite), db.connect(sqlite)
+    writer(TABLE, "PRAGMA wal_checkpoint", "BEGIN IMMEDIATE", FILL)
+    sql("PRAGMA busy_timeout=20000", SUMMARY)
+    sql.send("PRAGMA wal_checkpoint(TRUNCATE)")
+    lock = struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, CHECKPOINT_LOCK, 1, 0)
+    with open(db.mounts[0].path / f"{db.name}.db-shm", "rb") as index:
+        until(lambda: fcntl.fcntl(index, fcntl.F_GETLK, lock)[:2] == lock[:2], "the lock of the checkpoint")
+    writer("COMMIT")
+    assert sql.receive() == [[0, 0, 0]]
+    db.check(writer, sql)
+
+
+def test_write_lock_beside_a_checkpoint_has_the_writer(db):
+    """These are the locks of apsw, if one thread checkpoints and another one begins a transaction."""
+    other = db.connect("system", 1)
+    other(TABLE, "BEGIN IMMEDIATE", FILL)
+    with open(db.mounts[0].path / f"{db.name}.db", "rb"), open(db.mounts[0].path / f"{db.name}.db-shm", "r+b") as index:
+        fcntl.lockf(index, fcntl.LOCK_EX, 1, CHECKPOINT_LOCK)
+        with pytest.raises(BlockingIOError):
+            fcntl.lockf(index, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, WRITE_LOCK)
+        other("COMMIT")
+        fcntl.lockf(index, fcntl.LOCK_EX, 1, WRITE_LOCK)
+        assert db.connect("system")(SUMMARY) == db.http(SUMMARY)

@@ -137,21 +137,37 @@ static int lone_write_admit(struct replica *r, struct lock_owner *o)
     return ERR_BUSY;
 }
 
+static bool all_frames_copy(struct replica *r)
+{
+    if (idle_await(r))
+        replica_checkpoint(r);
+    return !r->busy && r->wal.copied == r->wal.committed;
+}
+
+/* A checkpoint with the write lock must find no frame to copy: it would wait for its whole timeout,
+ * and block all writers. The request can also be for a transaction of another thread. */
+static int checkpoint_write_admit(struct replica *r)
+{
+    const int rc = all_frames_copy(r) ? writer_request(r) : ERR_BUSY;
+
+    return rc ? rc : all_frames_copy(r) && replica_is_published(r) ? 0 : ERR_BUSY;
+}
+
 static int write_admit(struct replica *r, unsigned held, unsigned locks)
 {
     if (locks & LOCK_RECOVER) { /* the program has found the index damaged */
         r->wal.index_is_old = true;
         return ERR_BUSY;
     }
-    if (locks == LOCK_RESERVED || (locks == LOCK_WRITE && held & LOCK_READ))
+    if (locks == LOCK_WRITE && held & LOCK_CHECKPOINT)
+        return checkpoint_write_admit(r);
+    if (locks == LOCK_RESERVED || locks == LOCK_WRITE)
         return writer_request(r);
-    if (locks == LOCK_WRITE) /* for a checkpoint */
-        return !r->busy && replica_is_published(r) ? 0 : ERR_BUSY;
     if (locks == LOCK_FILE)
         return exclusive_admit(r);
-    if (locks == LOCK_CHECKPOINT && idle_await(r))
-        replica_checkpoint(r);
-    if (locks == LOCK_CHECKPOINT || locks == LOCK_READ_WAL) /* the latter: to restart the WAL */
+    if (locks == LOCK_CHECKPOINT)
+        return all_frames_copy(r) ? 0 : ERR_BUSY;
+    if (locks == LOCK_READ_WAL) /* to restart the WAL */
         return !r->busy && r->wal.copied == r->wal.committed ? 0 : ERR_BUSY;
     return locks & ~(unsigned)(LOCK_READ_WAL | LOCK_PENDING) ? ERR_BUSY : 0;
 }
@@ -195,8 +211,8 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
  * outdated will try again, so the writer is kept for it. */
 static void write_end(struct replica *r, struct lock_owner *o, bool closes)
 {
-    const bool tries_again =
-        !r->uses_journal && (o->generation != r->wal.generation || !(o->held & LOCK_READ));
+    const bool tries_again = !r->uses_journal && !(o->held & LOCK_CHECKPOINT) &&
+                             (o->generation != r->wal.generation || !(o->held & LOCK_READ));
 
     transaction_discard(r);
     r->transaction = (struct replica_transaction){0};

@@ -246,13 +246,12 @@ void replica_publish(struct replica *r)
         wal_publish(r);
 }
 
-/* A program's checkpoint must not find frames that were not copied: it would wait for them. */
 void replica_settle(struct replica *r)
 {
     const bool has_readers = r->uses_journal && r->wal.committed > 0 && r->held & LOCK_FILE;
 
     if ((replica_is_published(r) && !r->cache.first) || has_readers || r->phase != REPLICA_OPEN ||
-        program_may_write(r) || r->exclusive & LOCK_CHECKPOINT || !replica_take(r, 0))
+        program_may_write(r) || !replica_take(r, 0))
         return;
     replica_publish(r);
     replica_give(r);
