@@ -261,7 +261,11 @@ def test_other_users(cluster, node):
     mount = Mount(cluster, [node], flags=["--allow-other"]).start()
     assert sh("echo secret > private; chmod 600 private default.db; chmod 1777 .", mount.path).returncode == 0
     assert sh("mkdir d; touch d/f; ln -s f d/l; stat -c %u:%g d d/f d/l", mount.path, NOBODY).stdout.split() == ["65534:65534"] * 3
-    mount.connect()(TABLE)
+    for ending in ("wal", "journal"):  # they do not exist yet
+        assert "Permission denied" in sh(f": <> default.db-{ending}", mount.path, NOBODY).stderr
+    assert sh("chgrp 7 default.db; chmod 660 default.db; chmod -t .", mount.path).returncode == 0
+    mount.connect(wrapper=[*NOBODY[:-1], "--groups=7"])("PRAGMA journal_mode=DELETE", "PRAGMA journal_mode=WAL", TABLE)
+    mount.path.chmod(0o1777)
     for command in ("cat private", "rm -f private", "cat default.db", "cat default.db-wal", "cat .rqlite/0default", "chown 0 d/f"):
         assert sh(command, mount.path, NOBODY).returncode != 0, command
     mount.connect("app.db", wrapper=NOBODY)("PRAGMA journal_mode=DELETE", TABLE)

@@ -180,6 +180,37 @@ static mode_t mode_of(mode_t wanted)
     return wanted & ~(mode_t)(S_ISUID | S_ISGID);
 }
 
+/* The further groups of a process in another PID namespace are unknown. */
+static bool caller_may_have_group(fuse_req_t req, gid_t group)
+{
+    enum { GROUPS_MAX = 1024 };
+    const struct fuse_ctx *caller = libfuse.req_ctx(req);
+    gid_t groups[GROUPS_MAX];
+
+    if (caller->gid == group || caller->pid == 0)
+        return true;
+    const int count = libfuse.req_getgroups(req, GROUPS_MAX, groups);
+    for (int i = 0; i < count && i < GROUPS_MAX; i++)
+        if (groups[i] == group)
+            return true;
+    return false;
+}
+
+/* For a new file the kernel checks only the directory. But a WAL or journal gives access to the
+ * pages of its database. */
+static int companion_access_check(struct call *c, int flags)
+{
+    const uid_t user = libfuse.req_ctx(c->req)->uid;
+    const mode_t needed = (flags & O_ACCMODE) == O_RDONLY ? S_IROTH : S_IROTH | S_IWOTH;
+
+    if (fs_database_stat(c->node, &c->st) == ESTALE)
+        return ESTALE;
+    if (user == 0 || user == c->st.st_uid)
+        return 0;
+    const mode_t granted = c->st.st_mode >> (caller_may_have_group(c->req, c->st.st_gid) ? 3 : 0);
+    return needed & ~granted ? EACCES : 0;
+}
+
 static void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
                       struct fuse_file_info *fi)
 {
@@ -191,6 +222,8 @@ static void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
         error = fd < 0 ? errno : created(&c);
     } else if (!error && c.node->kind == MOUNT_MAIN) {
         error = ESTALE; /* the kernel looks it up again, and checks its permissions */
+    } else if (!error) {
+        error = companion_access_check(&c, fi->flags);
     }
     entry_reply(&c, error, fi, fd);
 }
