@@ -55,6 +55,13 @@ def sqlite_file(path, value=7):
     return pathlib.Path(path)
 
 
+def small_disk(cluster, name):
+    if sh(f"mkdir {name}; mount -t tmpfs -o size=3m,mode=700 none {name}", cluster.root).returncode:
+        pytest.skip("a tmpfs cannot be mounted")
+    cluster.callback(sh, f"umount -l {name}", cluster.root)
+    return pathlib.Path(cluster.root, name)
+
+
 def has_ended(pid):
     with contextlib.suppress(OSError):
         return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
@@ -377,6 +384,17 @@ def test_restart_copies_only_changes(node, mount, end):
     assert mount.start().connect()("BEGIN IMMEDIATE", ROWS) == [[2]]
     first, *later = map(int, re.findall(r"copied (\d+) of", mount.log()))
     assert first > 900 and sum(later) < 5
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("journal", ["wal", "delete"])
+def test_transaction_that_fills_the_disk_frees_it(cluster, node, journal):
+    state = small_disk(cluster, "state")
+    sql = Mount(cluster, [node], flags=["--state", state]).start().connect()
+    with pytest.raises(SqlError, match="full"):
+        sql(f"PRAGMA journal_mode={journal}", TABLE, "INSERT INTO t VALUES(zeroblob(4000000))")
+    until(lambda: shutil.disk_usage(state).free > 2 << 20, "free space")
+    assert sql("INSERT INTO t VALUES(zeroblob(500000))", "PRAGMA wal_checkpoint", "PRAGMA integrity_check") == [["ok"]]
 
 
 # ---- failures of the cluster

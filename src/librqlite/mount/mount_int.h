@@ -113,7 +113,8 @@ struct replica {
 
     struct env_file *files[MOUNT_JOURNAL + 1]; /* none for SHM */
     bool is_complete;                          /* it has the pages of `version` */
-    bool is_suspect;                           /* compare all of them with the cluster */
+    bool lacks_space; /* a write has failed, and the files were not shortened since */
+    bool is_suspect;  /* compare all of them with the cluster */
     struct wire_version version;
     /* The committed and the published frames have all writes that were acknowledged before. */
     uint64_t confirmed_ns, fresh_ns;

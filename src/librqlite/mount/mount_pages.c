@@ -54,6 +54,7 @@ void replica_give(struct replica *r)
  * exclusive locking continues on the former state. */
 static int disk_result(struct replica *r, int rc)
 {
+    r->lacks_space |= rc == ERR_NOSPC;
     r->transaction.may_lack_commit |=
         rc && r->exclusive & LOCK_FILE && !r->uses_journal && r->wal.published < r->wal.committed;
     return rc ? replica_fail(r, rc, "the disk of the replica has failed: %s", err_text_of(rc)) : 0;

@@ -124,7 +124,8 @@ int wal_copy(struct replica *r, uint32_t frames)
     ASSERT(r->busy && frames <= r->wal.committed);
     for (uint32_t frame = r->wal.copied + 1; rc == 0 && frame <= frames; frame++) {
         const uint32_t number = r->wal.page_of[frame];
-        if (r->pages[number].frame != frame)
+        const bool is_cut_off = frames == r->wal.committed && number > r->version.page_count;
+        if (r->pages[number].frame != frame || is_cut_off)
             continue;
         rc = page_read(r, number, false, page);
         rc = rc ? rc : page_write(r, number, page);
@@ -246,8 +247,20 @@ void replica_publish(struct replica *r)
         wal_publish(r);
 }
 
+/* What a failed transaction has written may take the space that the next checkpoint needs. */
+static void files_shorten(struct replica *r)
+{
+    if (!r->lacks_space || r->phase != REPLICA_OPEN || program_may_write(r) || !replica_take(r, 0))
+        return;
+    (void)replica_truncate(r, MOUNT_JOURNAL, 0);
+    (void)replica_truncate(r, MOUNT_WAL, wal_frame_offset(r->wal.tail + 1));
+    r->lacks_space = false;
+    replica_give(r);
+}
+
 void replica_settle(struct replica *r)
 {
+    files_shorten(r);
     const bool has_readers = r->uses_journal && r->wal.committed > 0 && r->held & LOCK_FILE;
 
     if ((replica_is_published(r) && !r->cache.first) || has_readers || r->phase != REPLICA_OPEN ||
