@@ -141,6 +141,15 @@ def test_load_and_drop(cluster, node, mount):
     assert rows(node, "app") == [[1]]
 
 
+def test_drop_removes_a_closed_replica(node, mount):
+    mount.connect("app.db")(TABLE)
+    mount.terminate()
+    assert node.request("DELETE", "/databases/app").status == 200
+    assert os.listdir(mount.start().path) == ["default.db"]
+    mount.terminate()
+    assert os.listdir(mount.path / ".rqlite") == []
+
+
 def test_credentials_and_tls(cluster):
     authority = Certificates(cluster.root)
     certificate, key = authority.make("node", authority.ca)

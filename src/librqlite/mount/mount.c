@@ -73,6 +73,19 @@ static struct replica *replica_create(struct mount *m, const char *name)
     return r;
 }
 
+void mount_forget(struct mount *m, const char *database)
+{
+    mount_enter(m);
+    struct replica *r = replica_find(m, database);
+
+    r = r ? r : replica_create(m, database);
+    if (r && r->users == 0) {
+        r->refusal = ERR_NO_DATABASE;
+        r->phase = REPLICA_CLOSING;
+    }
+    mount_leave(m);
+}
+
 /* Closes the oldest unused replicas early. Returns false if programs use all of them. */
 static bool room_make(struct mount *m)
 {

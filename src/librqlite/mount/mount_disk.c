@@ -135,6 +135,8 @@ void replica_save(struct replica *r)
 
     mount_leave(m);
     int rc = is_whole ? version_write(r) : 0;
+    if (is_dropped)
+        (void)!env_file_remove(m->config.env, path_of(m, r->name, "version").text);
     for (size_t i = 0; i <= MOUNT_JOURNAL; i++) {
         env_file_close(r->files[i]);
         if (suffixes[i] && (i != MOUNT_MAIN || is_dropped))

@@ -90,7 +90,7 @@ void replica_follow(void *replica)
     struct replica_link link = {0};
 
     mount_enter(m);
-    r->refusal = replica_open(r, &link);
+    r->refusal = r->refusal ? r->refusal : replica_open(r, &link);
     mount_wake(m, m);
     if (r->refusal == 0) {
         r->phase = REPLICA_OPEN;

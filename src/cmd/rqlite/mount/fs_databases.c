@@ -284,6 +284,7 @@ bool fs_database_dropped(struct fs_database *d)
     pthread_mutex_unlock(&fs->tree_mutex);
     if (!n)
         return false;
+    mount_forget(fs->mount, d->name);
     if (fs_place_open(fs, parent, name, &p) == 0 && fs_tree_remove(fs, &p, 0) == 0)
         env_log(fs->env, "mount", "%s: the cluster no longer has this database", p.path);
     fs_place_close(fs, &p);
