@@ -1,6 +1,7 @@
 """`rqlite mount`: names, local files, refusals, processes and failures. test_mount_sqlite.py has the modes of SQLite."""
 import concurrent.futures
 import contextlib
+import errno
 import fcntl
 import json
 import mmap
@@ -268,6 +269,15 @@ def test_locks_end_with_their_owner(mount, file, offset):
         seen, finished = take(fcntl.F_GETLK), any(each.done() for each in waiting)
         os.close(fd)
     assert seen[:2] == lock[:2] and not finished and all(each.result() for each in waiting)
+
+
+def test_waiting_locks_cannot_take_all_threads(mount):
+    lock = struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 1, 0)
+    with open(mount.path / "f", "wb") as f, concurrent.futures.ThreadPoolExecutor(257) as pool, open(mount.path / "f", "wb") as holder:
+        fcntl.fcntl(holder, fcntl.F_OFD_SETLK, lock)
+        calls = [pool.submit(fcntl.fcntl, f, fcntl.F_OFD_SETLKW, lock) for _ in range(257)]
+        until(lambda: any(call.done() for call in calls), "a refusal")
+    assert [call.exception().errno for call in calls if call.exception()] == [errno.ENOLCK]
 
 
 @pytest.mark.root

@@ -115,7 +115,7 @@ struct fs {
     unsigned worker_count;
     struct env_log_limit refusals;
 
-    atomic_uint idle_workers;
+    atomic_uint idle_workers, lock_waiters;
     atomic_uint changes; /* running calls that may be a COMMIT or need the cache process */
     atomic_bool stopping, ended;
     atomic_uint url_index;           /* of the node that has answered last */
@@ -244,8 +244,9 @@ void fs_host_destroy(struct fs *fs);
     X(req_ctx)                                                                                     \
     X(req_getgroups)                                                                               \
     X(req_interrupted)                                                                             \
-    X(add_direntry) X(reply_err) X(reply_none) X(reply_entry) X(reply_create) X(reply_attr)        \
-        X(reply_readlink) X(reply_open) X(reply_write) X(reply_buf) X(reply_statfs) X(reply_lock)
+    X(add_direntry)                                                                                \
+    X(reply_err) X(reply_none) X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink)      \
+        X(reply_open) X(reply_write) X(reply_buf) X(reply_statfs) X(reply_lock)
 extern struct fs_libfuse {
 #define FS_FIELD(name) __typeof__(fuse_##name) *name;
     FS_LIBFUSE_FUNCTIONS(FS_FIELD)

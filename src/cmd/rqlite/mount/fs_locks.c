@@ -7,7 +7,8 @@
 #include "fs_int.h"
 
 enum { SQLITE_LOCKS_AT = 0x40000000, SQLITE_LOCKS_BYTES = 512 }; /* fileformat2.html §1.4 */
-enum { RETRY_MS = 5 };
+/* Each waiting lock has a thread. Others must remain for the unlock, and for signals. */
+enum { RETRY_MS = 5, WAITERS_MAX = 256 };
 
 struct locker {
     struct list link;
@@ -105,6 +106,21 @@ static int lock_try(struct fs *fs, const struct fuse_file_info *fi, struct flock
         mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start, last_of(range)));
 }
 
+static int lock_await(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    int error = ++fs->lock_waiters <= WAITERS_MAX
+                    ? EAGAIN
+                    : fs_refuse(fs, ENOLCK, "at most %d calls can wait for locks", WAITERS_MAX);
+
+    while (error == EAGAIN) {
+        fs_sleep(RETRY_MS);
+        error = fs->stopping ? EIO : libfuse.req_interrupted(req) ? EINTR : lock_try(fs, fi, range);
+    }
+    fs->lock_waiters--;
+    return error;
+}
+
 static void on_setlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi,
                      struct flock *range, int waits)
 {
@@ -112,10 +128,8 @@ static void on_setlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
     int error = lock_try(fs, fi, range);
 
     (void)number;
-    while (error == EAGAIN && waits) {
-        fs_sleep(RETRY_MS);
-        error = fs->stopping ? EIO : libfuse.req_interrupted(req) ? EINTR : lock_try(fs, fi, range);
-    }
+    if (error == EAGAIN && waits)
+        error = lock_await(req, fi, range);
     libfuse.reply_err(req, error);
 }
 
