@@ -104,6 +104,8 @@ int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, siz
  * has not committed: ERR_PERMISSION: SQLite would not write this now; ERR_NOSPC; ERR_NOMEM; ERR_IO. */
 int mount_write(struct mount_file *f, struct slice bytes, uint64_t offset) MUST_USE;
 int mount_truncate(struct mount_file *f, uint64_t bytes) MUST_USE; /* returns as mount_write */
+/* SHM was changed without a mapping: it is stored again, and an open write transaction fails. */
+void mount_index_distrust(struct mount_file *f);
 
 /* F_SETLK for the bytes first to last. owner: the process, not 0. It can wait for the cluster's
  * writer for a moment. Returns 0; ERR_BUSY (EAGAIN); ERR_NOMEM; ERR_PERMISSION: no lock of SQLite. */

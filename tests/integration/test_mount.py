@@ -214,6 +214,21 @@ def test_sqlite_without_locks_is_refused(node, mount, parameter):
     assert node.rows("SELECT * FROM sqlite_schema") == [] and (mount.path / "new.db").stat().st_size == 0
 
 
+def test_write_to_the_index_is_undone(node, mount):
+    """Without its hash table, SQLite reads the outdated page from the main file."""
+    damage = "dd if=/dev/zero bs=16K seek=1 count=1 conv=notrunc 1<> default.db-shm"
+    sql = mount.connect()
+    sql(TABLE, "PRAGMA wal_checkpoint", "UPDATE t SET n = 2", "PRAGMA shrink_memory")
+    sh(damage, mount.path)
+    sql("UPDATE t SET n = n + 10", "PRAGMA shrink_memory", "BEGIN IMMEDIATE")
+    assert node.rows(ROWS) == [[12]]
+    sh(damage, mount.path)
+    with pytest.raises(SqlError):
+        sql("UPDATE t SET n = n + 100", "COMMIT")
+    assert sql(ROWS) == node.rows(ROWS) == [[12]]
+    assert sh("dd if=/dev/zero of=default.db-shm count=0 conv=notrunc", mount.path).returncode != 0
+
+
 def test_sqlite_with_one_lock_is_replicated(node, mount):
     mount.connect("app.db?vfs=unix-excl")(TABLE, "UPDATE t SET n = 2")
     assert rows(node, "app") == [[2]]

@@ -82,7 +82,8 @@ struct replica_transaction {
     uint64_t journal_bytes;
     uint32_t last_page; /* staged with a journal */
     bool journal_is_closed, wal_is_removed, may_restart;
-    bool may_lack_commit; /* SQLite may have rolled back what the cluster has committed */
+    bool index_was_written; /* so it may have read the wrong frames */
+    bool may_lack_commit;   /* SQLite may have rolled back what the cluster has committed */
 };
 
 struct replica_link {

@@ -241,6 +241,8 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
 
     if (r->transaction.may_lack_commit)
         return refuse_after_error(r);
+    if (r->transaction.index_was_written)
+        return refuse(r, "the WAL index was overwritten during its transaction");
     if (!write_begin(f))
         return refuse_other_program(r);
     r->transaction.file_of[f->kind] = f;
@@ -266,6 +268,17 @@ int mount_write(struct mount_file *f, struct slice bytes, uint64_t offset)
         page_cache_outdate(r, (uint32_t)i + 1);
     mount_leave(r->mount);
     return rc;
+}
+
+void mount_index_distrust(struct mount_file *f)
+{
+    struct replica *r = f->replica;
+
+    mount_enter(r->mount);
+    (void)replica_fail(r, 0, "a program has written to the -shm file; that is undone");
+    r->wal.index_is_old |= !r->uses_journal;
+    r->transaction.index_was_written |= (r->exclusive & LOCK_WRITE) != 0;
+    mount_leave(r->mount);
 }
 
 /* The size of MAIN follows from the commits, and the WAL is shortened when it restarts. */

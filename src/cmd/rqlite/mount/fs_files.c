@@ -190,6 +190,9 @@ static void on_write(fuse_req_t req, fuse_ino_t number, const char *data, size_t
     int error = fs_handle_file(fs_handle_of(fi), &f);
 
     (void)number;
+    /* After a refusal the kernel would read the page again, and lose the stores to its mappings. */
+    if (f && fs_handle_of(fi)->node->kind == MOUNT_SHM && !fi->writepage)
+        mount_index_distrust(f);
     fs->changes += f != NULL;
     if (!error)
         error = f ? fs_errno_of(mount_write(f, bytes, (uint64_t)offset))

@@ -34,7 +34,7 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     struct fs_database *d = h->node->database;
     const enum mount_kind kind = h->node->kind;
 
-    if (fi->flags & (O_TRUNC | O_APPEND))
+    if (fi->flags & (O_TRUNC | O_APPEND) || (kind == MOUNT_SHM && fi->flags & O_WRONLY))
         return fs_refuse(d->fs, EPERM,
                          "%s: the files of a database cannot be overwritten or appended to; to "
                          "replace its content, use .restore in the shell",
