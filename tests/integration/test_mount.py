@@ -229,6 +229,12 @@ def test_write_to_the_index_is_undone(node, mount):
     assert sh("dd if=/dev/zero of=default.db-shm count=0 conv=notrunc", mount.path).returncode != 0
 
 
+def test_link_out_of_the_mount_is_reported(mount):
+    (mount.path / "app.db").symlink_to("../outside")
+    mount.connect("app.db")(TABLE)
+    assert "app.db is a symbolic link" in mount.log()
+
+
 def test_sqlite_with_one_lock_is_replicated(node, mount):
     mount.connect("app.db?vfs=unix-excl")(TABLE, "UPDATE t SET n = 2")
     assert rows(node, "app") == [[2]]

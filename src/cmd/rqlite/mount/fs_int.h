@@ -246,8 +246,9 @@ void fs_host_destroy(struct fs *fs);
     X(req_interrupted)                                                                             \
     X(add_direntry)                                                                                \
     X(reply_err)                                                                                   \
-    X(reply_none) X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open)     \
-        X(reply_write) X(reply_buf) X(reply_statfs) X(reply_lock)
+    X(reply_none)                                                                                  \
+    X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open) X(reply_write)    \
+        X(reply_buf) X(reply_statfs) X(reply_lock)
 extern struct fs_libfuse {
 #define FS_FIELD(name) __typeof__(fuse_##name) *name;
     FS_LIBFUSE_FUNCTIONS(FS_FIELD)

@@ -117,16 +117,26 @@ static void on_forget(fuse_req_t req, fuse_ino_t number, uint64_t count)
     libfuse.reply_none(req);
 }
 
+/* SQLite opens the target itself, so the mount sees nothing else of a file outside of it. */
+static void link_report(struct fs *fs, struct fs_node *n, const char *target)
+{
+    char path[PATH_MAX], name[FS_NAME_BYTES];
+
+    if (strchr(target, '/') && fs_node_path(fs, n, NULL, path) == 0 &&
+        fs_options_database(&fs->options, slice_str(path), name))
+        (void)fs_refuse(
+            fs, 0, "%s is a symbolic link; a file outside of the mount is not replicated", path);
+}
+
 static void on_readlink(fuse_req_t req, fuse_ino_t number)
 {
     struct fs *fs = libfuse.req_userdata(req);
     const int fd = fs_node_open(fs, fs_node_of(fs, number), O_PATH);
     char target[PATH_MAX + 1] = "";
+    const int error = fs_errno_if(fd < 0 || readlinkat(fd, "", target, PATH_MAX) < 0);
 
-    if (fd < 0 || readlinkat(fd, "", target, PATH_MAX) < 0)
-        libfuse.reply_err(req, errno);
-    else
-        libfuse.reply_readlink(req, target);
+    link_report(fs, fs_node_of(fs, number), target);
+    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_readlink(req, target));
     if (fd >= 0)
         (void)close(fd);
 }
