@@ -376,6 +376,24 @@ def test_commands_of_the_container_examples(cluster, node):
         assert "app" in names(node)
 
 
+@pytest.mark.root
+def test_umount(cluster, node):
+    """The file system that the mount has covered stays mounted."""
+    volume = small_disk(cluster, "mount")
+    mount = Mount(cluster, [node]).start()
+    sql = mount.connect()
+    sql(TABLE)
+    assert "busy" in sh("umount mount || umount -l mount", cluster.root).stderr
+    assert sql("UPDATE t SET n = 2", ROWS) == [[2]]
+    mount.terminate()
+    assert volume.is_mount()
+    with contextlib.closing(mount.start().connect()) as sql:
+        assert sql(ROWS) == [[2]]
+    until(lambda: sh("umount mount", cluster.root).returncode == 0, "umount")
+    mount.exits_with(0, "another process has ended the mount")
+    assert volume.is_mount() and (volume / ".rqlite/default.version").exists()
+
+
 @pytest.mark.parametrize("victim", ["mount", "cache process"])
 def test_kill_leaves_no_process_hanging(cluster, node, victim):
     mount = Mount(cluster, [node], flags=["--timeout", "3s", "--", "sleep", "600"]).start()

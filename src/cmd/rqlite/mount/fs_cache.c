@@ -121,14 +121,11 @@ static void channel_serve(void *argument)
 }
 
 /* FUSE can only lower the default of 128 KB. This needs root. */
-static void readahead_raise(void)
+static void readahead_raise(unsigned device)
 {
     char path[80];
-    struct stat st;
 
-    if (stat(".", &st))
-        return;
-    (void)snprintf(path, sizeof(path), "/sys/class/bdi/0:%u/read_ahead_kb", minor(st.st_dev));
+    (void)snprintf(path, sizeof(path), "/sys/class/bdi/0:%u/read_ahead_kb", device);
     const int fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd < 0)
         return;
@@ -136,13 +133,30 @@ static void readahead_raise(void)
     (void)close(fd);
 }
 
+/* Files that are open in a copy of the mount do not keep umount(8) from removing the original. This
+ * needs CAP_SYS_ADMIN. */
+static void mount_copy_enter(void)
+{
+#ifdef SYS_open_tree
+    enum { TREE_CLONE = 1 };
+    const int copy = (int)syscall(SYS_open_tree, AT_FDCWD, ".", TREE_CLONE);
+
+    if (copy >= 0)
+        (void)!fchdir(copy);
+#endif
+}
+
 /* Returns when the serving process has ended. */
 static void process_run(const struct fs *fs, int socket)
 {
-    if (!byte_receive(socket) || chdir(fs->path) || chdir(FS_HIDDEN))
+    struct stat st;
+
+    if (!byte_receive(socket) || chdir(fs->path) || chdir(FS_HIDDEN) || stat(".", &st))
         return;
-    readahead_raise();
-    (void)bytes_send(socket, "", 1);
+    const unsigned device = minor(st.st_dev);
+    readahead_raise(device);
+    mount_copy_enter();
+    (void)bytes_send(socket, &device, sizeof(device));
     for (;;) {
         struct transfer t;
         const struct cmsghdr *control = transfer_init(&t);
@@ -180,7 +194,9 @@ int fs_cache_fork(struct fs *fs, struct err_text *why)
 
 int fs_cache_attach(struct fs *fs, struct err_text *why)
 {
-    return bytes_send(fs->cache_socket, "", 1) && byte_receive(fs->cache_socket)
+    return bytes_send(fs->cache_socket, "", 1) &&
+                   TEMP_FAILURE_RETRY(recv(fs->cache_socket, &fs->device, sizeof(fs->device), 0)) >
+                       0
                ? 0
                : err_set(why, ERR_IO, "the cache process cannot use %s", fs->path);
 }

@@ -143,6 +143,17 @@ static int children_check(struct fs *fs)
     }
 }
 
+static bool has_open_files(struct fs *fs)
+{
+    bool found = false;
+
+    pthread_mutex_lock(&fs->mutex);
+    for (struct list *l = fs->handles.next; !found && l != &fs->handles; l = l->next)
+        found = !LIST_ENTRY(l, struct fs_handle, link)->of_cache;
+    pthread_mutex_unlock(&fs->mutex);
+    return found;
+}
+
 static int supervise(struct fs *fs)
 {
     const sigset_t handled = signals_handled();
@@ -154,11 +165,11 @@ static int supervise(struct fs *fs)
         (void)send(fs->program_socket, "", 1, MSG_NOSIGNAL);
     while ((status = children_check(fs)) < 0) {
         siginfo_t info;
-        if (fs->ended) {
+        if (fs->ended || (!has_open_files(fs) && fs_session_is_unmounted(fs))) {
             env_warn(fs->env, "mount", "another process has ended the mount");
             return fs->program_pid ? FS_FAILED : 0;
         }
-        const int number = sigwaitinfo(&handled, &info);
+        const int number = sigtimedwait(&handled, &info, &(struct timespec){.tv_sec = 1});
         if (number < 0 || number == SIGCHLD)
             continue;
         if (!fs->program_pid && number != SIGUSR1 && number != SIGUSR2)

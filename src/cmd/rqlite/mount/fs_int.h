@@ -90,12 +90,13 @@ struct fs_handle { /* an open file or directory */
     struct fs_node *node;
     int fd;                          /* in the covered directory; -1: none */
     struct mount_file *_Atomic file; /* NULL: none yet */
-    bool of_cache;
+    atomic_bool of_cache;
 };
 
 struct fs {
     struct fs_options options;
     char path[PATH_MAX]; /* of the mount point */
+    unsigned device;     /* its minor number; 0: not known yet */
     char ca_cert[PATH_MAX + 32];
     struct env *env;
     struct mount *mount;
@@ -233,22 +234,14 @@ void fs_host_destroy(struct fs *fs);
 /* ---- fs_session.c ---------------------------------------------------------------------------- */
 
 /* All have had one symbol version, and the same arguments, since libfuse 3.0. */
-#define FS_LIBFUSE_FUNCTIONS(X)                                                                    \
-    X(session_mount)                                                                               \
-    X(session_unmount)                                                                             \
-    X(session_destroy)                                                                             \
-    X(session_receive_buf)                                                                         \
-    X(session_process_buf)                                                                         \
-    X(opt_free_args)                                                                               \
-    X(req_userdata)                                                                                \
-    X(req_ctx)                                                                                     \
-    X(req_getgroups)                                                                               \
-    X(req_interrupted)                                                                             \
-    X(add_direntry)                                                                                \
-    X(reply_err)                                                                                   \
-    X(reply_none)                                                                                  \
-    X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open) X(reply_write)    \
-        X(reply_buf) X(reply_statfs) X(reply_lock)
+/* clang-format off */
+#define FS_LIBFUSE_FUNCTIONS(X) \
+    X(session_mount) X(session_unmount) X(session_destroy) X(session_receive_buf) \
+    X(session_process_buf) X(opt_free_args) X(req_userdata) X(session_fd) X(req_ctx) \
+    X(req_getgroups) X(req_interrupted) X(add_direntry) X(reply_err) X(reply_none) \
+    X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open) X(reply_write) \
+    X(reply_buf) X(reply_statfs) X(reply_lock)
+/* clang-format on */
 extern struct fs_libfuse {
 #define FS_FIELD(name) __typeof__(fuse_##name) *name;
     FS_LIBFUSE_FUNCTIONS(FS_FIELD)
@@ -260,7 +253,8 @@ extern struct fs_libfuse {
 int fs_session_load(struct err_text *why) MUST_USE;
 /* Mounts, and starts the threads. If the connection is aborted, fs->ended is set, with a SIGCHLD. */
 int fs_session_start(struct fs *fs, struct fuse_lowlevel_ops *ops, struct err_text *why) MUST_USE;
-void fs_session_stop(struct fs *fs); /* waits for running calls, and unmounts */
+bool fs_session_is_unmounted(const struct fs *fs); /* by another process */
+void fs_session_stop(struct fs *fs);               /* waits for running calls, and unmounts */
 
 /* ---- fs_handle.c ----------------------------------------------------------------------------- */
 

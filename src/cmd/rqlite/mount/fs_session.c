@@ -135,11 +135,39 @@ int fs_session_start(struct fs *fs, struct fuse_lowlevel_ops *ops, struct err_te
     return worker_start(fs) ? 0 : err_set(why, ERR_NOMEM, "cannot start a thread");
 }
 
+static bool table_lacks(unsigned device)
+{
+    FILE *table = fopen("/proc/self/mountinfo", "re");
+    char wanted[16], field[16] = "";
+
+    if (!table)
+        return false;
+    (void)snprintf(wanted, sizeof(wanted), "0:%u", device);
+    while (strcmp(field, wanted) != 0 && fscanf(table, "%*s %*s %15s%*[^\n]", field) == 1)
+        continue;
+    const bool lacks = feof(table);
+    (void)fclose(table);
+    return lacks;
+}
+
+/* The kernel does not tell, because the cache process still uses the file system. */
+bool fs_session_is_unmounted(const struct fs *fs)
+{
+    for (int i = 0; i < 3; i++) /* before Linux 5.8, a read skips lines if the table changes */
+        if (!fs->device || !table_lacks(fs->device))
+            return false;
+    return true;
+}
+
 void fs_session_stop(struct fs *fs)
 {
     if (!fs->session)
         return;
     workers_stop(fs);
+    if (fs_session_is_unmounted(fs)) { /* libfuse would unmount whatever has that path now */
+        (void)close(libfuse.session_fd(fs->session));
+        return;
+    }
     libfuse.session_unmount(fs->session);
     libfuse.session_destroy(fs->session);
 }
