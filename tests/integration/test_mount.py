@@ -229,6 +229,15 @@ def test_write_to_the_index_is_undone(node, mount):
     assert sh("dd if=/dev/zero of=default.db-shm count=0 conv=notrunc", mount.path).returncode != 0
 
 
+def test_write_to_the_index_stops_a_program_with_exclusive_locking(node, mount):
+    with contextlib.closing(mount.connect()) as sql:
+        sql(TABLE, "PRAGMA wal_checkpoint", "PRAGMA locking_mode=EXCLUSIVE", "UPDATE t SET n = 2", "PRAGMA shrink_memory")
+        sh("dd if=/dev/zero bs=16K seek=1 count=1 conv=notrunc 1<> default.db-shm", mount.path)
+        with contextlib.suppress(SqlError):
+            sql("UPDATE t SET n = n + 100")
+    assert mount.connect()("UPDATE t SET n = n + 10", ROWS) == node.rows(ROWS) == [[12]]
+
+
 def test_link_out_of_the_mount_is_reported(mount):
     (mount.path / "app.db").symlink_to("../outside")
     mount.connect("app.db")(TABLE)

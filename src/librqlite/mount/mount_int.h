@@ -64,6 +64,7 @@ struct replica_wal {
     uint64_t bytes;            /* as programs see it */
     uint32_t salt[2], sum[2];  /* of wal_chain_load, and of the frames that a transfer stages */
     bool index_is_old;         /* no read may begin until it is stored again */
+    uint32_t index_writes;     /* counts calls of mount_index_distrust */
     uint8_t *shm[SHM_REGIONS]; /* what the kernel has written back; NULL: zeros */
 };
 

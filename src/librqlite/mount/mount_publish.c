@@ -90,6 +90,7 @@ static struct mount_store copied_part(const uint32_t *frames)
 static int index_store(struct replica *r)
 {
     struct replica_wal *w = &r->wal;
+    const uint32_t writes = w->index_writes;
     uint32_t region = w->index_is_old ? 0 : wal_region_of(w->published + 1);
     uint8_t *bytes = mem_alloc(WAL_REGION_BYTES);
     int rc = bytes ? wal_chain_load(r) : ERR_NOMEM;
@@ -110,7 +111,7 @@ static int index_store(struct replica *r)
         rc = cache_store(r, MOUNT_SHM, parts, is_last ? 4 : 1);
     }
     mem_free(bytes);
-    w->index_is_old = rc != 0;
+    w->index_is_old = rc != 0 || w->index_writes != writes;
     return rc;
 }
 

@@ -277,7 +277,9 @@ void mount_index_distrust(struct mount_file *f)
     mount_enter(r->mount);
     (void)replica_fail(r, 0, "a program has written to the -shm file; that is undone");
     r->wal.index_is_old |= !r->uses_journal;
-    r->transaction.index_was_written |= (r->exclusive & LOCK_WRITE) != 0;
+    r->wal.index_writes++;
+    /* With exclusive locking there is no write lock, and the index is not stored again. */
+    r->transaction.index_was_written |= program_may_write(r) && !r->uses_journal;
     mount_leave(r->mount);
 }
 
