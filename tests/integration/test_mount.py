@@ -333,6 +333,26 @@ def test_other_users(cluster, node):
 
 
 @pytest.mark.root
+@pytest.mark.needs("setpriv")
+def test_user_in_another_pid_namespace(cluster, node):
+    """The mount cannot read its groups."""
+    unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
+    if sh("true", cluster.root, unshare).returncode:
+        pytest.skip("a namespace cannot be created")
+    mount = Mount(cluster, [node], flags=["--allow-other"], wrapper=unshare).start()
+    [pid] = mount.children()
+    path = f"/proc/{pid}/root{os.path.realpath(mount.path)}"
+    try:
+        assert sh("chgrp 7 . default.db; chmod 660 default.db; chmod 777 .", path).returncode == 0
+        assert "wal: Permission denied" in sh(": <> default.db-wal", path, NOBODY).stderr
+        os.chmod(path, 0o775)
+        assert sh(": <> default.db-wal", path, [*NOBODY[:-1], "--groups=7"]).returncode == 0
+    finally:
+        os.kill(pid, signal.SIGTERM)
+        mount.process.wait(60)
+
+
+@pytest.mark.root
 @pytest.mark.needs("setpriv", "unshare", "fusermount3")
 def test_without_root(cluster, node):
     """In a mount namespace whose /dev/fuse all users may open. The first mount is killed."""

@@ -190,16 +190,21 @@ static mode_t mode_of(mode_t wanted)
     return wanted & ~(mode_t)(S_ISUID | S_ISGID);
 }
 
-/* The further groups of a process in another PID namespace are unknown. */
-static bool caller_may_have_group(fuse_req_t req, gid_t group)
+/* The further groups of a process in another PID namespace cannot be read. But it has that of the
+ * directory, if nothing else lets it create a file there. */
+static bool creator_has_group(const struct call *c, gid_t group)
 {
     enum { GROUPS_MAX = 1024 };
-    const struct fuse_ctx *caller = libfuse.req_ctx(req);
+    const struct fuse_ctx *caller = libfuse.req_ctx(c->req);
     gid_t groups[GROUPS_MAX];
+    struct stat parent;
 
-    if (caller->gid == group || caller->pid == 0)
+    if (caller->gid == group)
         return true;
-    const int count = libfuse.req_getgroups(req, GROUPS_MAX, groups);
+    if (caller->pid == 0)
+        return fstat(c->place.fd, &parent) == 0 && parent.st_gid == group &&
+               parent.st_uid != caller->uid && !(parent.st_mode & S_IWOTH);
+    const int count = libfuse.req_getgroups(c->req, GROUPS_MAX, groups);
     for (int i = 0; i < count && i < GROUPS_MAX; i++)
         if (groups[i] == group)
             return true;
@@ -217,7 +222,7 @@ static int companion_access_check(struct call *c, int flags)
         return ESTALE;
     if (user == 0 || user == c->st.st_uid)
         return 0;
-    const mode_t granted = c->st.st_mode >> (caller_may_have_group(c->req, c->st.st_gid) ? 3 : 0);
+    const mode_t granted = c->st.st_mode >> (creator_has_group(c, c->st.st_gid) ? 3 : 0);
     return needed & ~granted ? EACCES : 0;
 }
 
