@@ -423,6 +423,16 @@ def test_umount(cluster, node):
     assert volume.is_mount() and (volume / ".rqlite/default.version").exists()
 
 
+@pytest.mark.root
+def test_umount_beside_a_bind_mount(cluster, node):
+    volume = small_disk(cluster, "mount")
+    mount = Mount(cluster, [node]).start()
+    cluster.callback(sh, "umount -l other", cluster.root)
+    assert sh("mkdir other && mount --bind mount other && umount -l mount", cluster.root).returncode == 0
+    mount.terminate()
+    assert volume.is_mount()
+
+
 @pytest.mark.parametrize("victim", ["mount", "cache process"])
 def test_kill_leaves_no_process_hanging(cluster, node, victim):
     mount = Mount(cluster, [node], flags=["--timeout", "3s", "--", "sleep", "600"]).start()

@@ -5,6 +5,7 @@
 #include "fs_int.h"
 
 #include <dlfcn.h>
+#include <mntent.h>
 
 enum { WORKERS_MAX = 4096, IDLE_WORKERS_MAX = 16, BACKGROUND_REQUESTS = 64 };
 
@@ -159,12 +160,29 @@ bool fs_session_is_unmounted(const struct fs *fs)
     return true;
 }
 
+/* A bind mount keeps the device in the table after the original was unmounted. */
+static bool path_lacks_mount(const char *path)
+{
+    FILE *table = setmntent("/proc/self/mounts", "re");
+    char line[5 * PATH_MAX];
+    struct mntent e;
+    bool lacks = true;
+
+    if (!table)
+        return false;
+    while (lacks && getmntent_r(table, &e, line, sizeof(line)))
+        lacks = strcmp(e.mnt_dir, path) != 0 || strcmp(e.mnt_type, "fuse.rqlite") != 0;
+    (void)endmntent(table);
+    return lacks;
+}
+
 void fs_session_stop(struct fs *fs)
 {
     if (!fs->session)
         return;
     workers_stop(fs);
-    if (fs_session_is_unmounted(fs)) { /* libfuse would unmount whatever has that path now */
+    /* libfuse would unmount whatever has that path now. */
+    if (fs_session_is_unmounted(fs) || (fs->device && path_lacks_mount(fs->path))) {
         (void)close(libfuse.session_fd(fs->session));
         return;
     }
