@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import itertools
 import struct
+import time
 
 import pytest
 
@@ -212,3 +213,29 @@ def test_write_lock_beside_a_checkpoint_has_the_writer(db):
         other("COMMIT")
         fcntl.lockf(index, fcntl.LOCK_EX, 1, WRITE_LOCK)
         assert db.connect("system")(SUMMARY) == db.http(SUMMARY)
+
+
+@pytest.mark.parametrize("journal", ["wal", "delete"])
+def test_process_that_has_waited_goes_first(db, journal):
+    def begins(sql):
+        try:
+            return sql("PRAGMA busy_timeout=0", "BEGIN IMMEDIATE") == []
+        except SqlError as error:
+            assert "locked" in str(error)
+            return False
+
+    def is_held_back():
+        end = time.monotonic() + 0.6
+        while time.monotonic() < end:
+            time.sleep(0.01)
+            assert not begins(patient)
+        eager("ROLLBACK")
+        return not begins(eager)
+
+    eager, patient = db.connect("system"), db.connect("system")
+    eager(f"PRAGMA journal_mode={journal}", TABLE)
+    for follower in (patient, eager):  # the second time, the waiting one has given up
+        until(lambda: begins(eager), "the lock")
+        until(is_held_back, "a turn for the other process", 20)
+        until(lambda follower=follower: begins(follower), "the lock")
+        follower("ROLLBACK")

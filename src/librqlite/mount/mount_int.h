@@ -102,6 +102,12 @@ struct replica_writer { /* the cluster's write lock */
     uint64_t committed_ns;
 };
 
+struct replica_turn { /* of a process that keeps asking for the write lock */
+    uint64_t owner;
+    uint64_t from_ns, until_ns; /* between these, the others are refused */
+    unsigned grants;            /* in that time */
+};
+
 struct replica {
     struct list link;
     struct mount *mount;
@@ -132,6 +138,7 @@ struct replica {
     struct replica_cache cache;
     struct replica_transaction transaction;
     struct replica_writer writer;
+    struct replica_turn turn;
     struct list owners;
     unsigned held, exclusive; /* by any of them */
 };

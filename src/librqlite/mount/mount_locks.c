@@ -8,6 +8,7 @@
 
 enum { SHM_LOCKS_AT = 120, SHM_LOCKS = 9, MAIN_LOCKS_AT = 0x40000000, MAIN_LOCK_BYTES = 512 };
 enum { OWNERS_MAX = 4096, READERS_MS = 100 };
+enum { TURN_AFTER_MS = 500, TURN_MS = 150 }; /* SQLite's busy handler sleeps for at most 100 ms */
 
 static unsigned locks_of(enum mount_kind kind, uint64_t first, uint64_t last)
 {
@@ -222,6 +223,8 @@ static void write_end(struct replica *r, struct lock_owner *o, bool closes)
         replica_mark_published(r);
     if (closes || !tries_again)
         r->writer.kept_until_ns = 0;
+    if (r->turn.owner == o->id && (closes || !tries_again || o->has_written))
+        r->turn.until_ns = 0;
     if (r->writer.held)
         mount_wake(r->mount, &r->writer);
 }
@@ -273,10 +276,44 @@ static void lock_lower(struct replica *r, uint64_t id, enum env_file_lock lock, 
     replica_settle(r);
 }
 
+static bool begins_write(const struct replica *r, uint64_t id, unsigned locks)
+{
+    const struct lock_owner *o = owner_find(r, id);
+
+    if (!o || o->exclusive)
+        return false;
+    return locks == LOCK_RESERVED ||
+           (locks == LOCK_WRITE && (o->held & LOCK_READ || o->locks_write_first));
+}
+
+/* After a commit of another host, a program gets the write lock, finds its snapshot outdated, and
+ * sleeps in its busy handler. The longer it has waited, the longer it sleeps, so a newer process would
+ * always overtake it. A turn therefore lasts for two grants. */
+static int turn_admit(struct replica *r, uint64_t id, unsigned locks)
+{
+    struct replica_turn *t = &r->turn;
+    const uint64_t now_ns = mount_time(r->mount, 0);
+
+    if (now_ns >= t->until_ns || t->grants >= 2)
+        *t = (struct replica_turn){.owner = id, .from_ns = mount_time(r->mount, TURN_AFTER_MS)};
+    if (t->owner == id)
+        t->until_ns = UINT64_MAX;
+    else if (now_ns >= t->from_ns)
+        return ERR_BUSY;
+    int rc = lock_admit(r, id, ENV_LOCKED_EXCLUSIVE, locks);
+    if (t->owner == id) {
+        t->until_ns = mount_time(r->mount, TURN_MS);
+        t->grants += rc == 0 && now_ns >= t->from_ns;
+    }
+    return rc;
+}
+
 static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock, unsigned locks)
 {
     struct replica *r = f->replica;
-    int rc = lock_admit(r, id, lock, locks);
+    int rc = lock == ENV_LOCKED_EXCLUSIVE && begins_write(r, id, locks)
+                 ? turn_admit(r, id, locks)
+                 : lock_admit(r, id, lock, locks);
 
     if (rc || conflict_of(r, id, lock, locks))
         return rc ? rc : ERR_BUSY;
