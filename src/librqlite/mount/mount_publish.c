@@ -6,7 +6,7 @@
  * least the frames that were published when it got its lock. */
 #include "mount_int.h"
 
-enum { STORE_PAGES = 64 };
+enum { STORE_PAGES = 64, CHECKPOINT_STEPS = 32 };
 
 static int cache_store(struct replica *r, enum mount_kind kind, const struct mount_store *parts,
                        size_t count)
@@ -186,19 +186,33 @@ static uint32_t frames_of_all_readers(const struct replica *r)
     return frames;
 }
 
+static int checkpoint_step(struct replica *r, uint32_t frames)
+{
+    const struct mount_store part = copied_part(&frames);
+    int rc = wal_copy(r, frames);
+
+    if (rc || (rc = cache_refresh(r)))
+        return rc;
+    r->wal.copied = frames;
+    rc = cache_store(r, MOUNT_SHM, &part, 1);
+    r->wal.index_is_old |= rc != 0;
+    return rc;
+}
+
+/* It excludes writers, unlike that of SQLite, so a large one ends early if a program wants to write.
+ * The steps grow with the WAL, so that writers cannot outrun them. */
 void replica_checkpoint(struct replica *r)
 {
     replica_settle(r);
     const uint32_t frames = frames_of_all_readers(r);
-    const struct mount_store part = copied_part(&frames);
+    const uint32_t step = 4 * r->mount->config.checkpoint_frames + frames / CHECKPOINT_STEPS;
+    const uint64_t wanted_ns = r->writer.wanted_until_ns;
 
     if (r->uses_journal || program_may_write(r) || !replica_is_published(r) ||
         frames <= r->wal.copied || !replica_take(r, 0))
         return;
-    if (wal_copy(r, frames) == 0 && cache_refresh(r) == 0) {
-        r->wal.copied = frames;
-        r->wal.index_is_old |= cache_store(r, MOUNT_SHM, &part, 1) != 0;
-    }
+    for (int rc = 0; rc == 0 && r->wal.copied < frames && r->writer.wanted_until_ns == wanted_ns;)
+        rc = checkpoint_step(r, frames - r->wal.copied > step ? r->wal.copied + step : frames);
     replica_give(r);
 }
 
