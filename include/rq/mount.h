@@ -38,7 +38,7 @@ struct mount_host {
     struct mount_link *(*link_create)(void *ctx, const char *database, struct remote **remote);
     void (*link_destroy)(struct mount_link *link);
     /* Completes an operation, like remote_link_run. It calls continues() before each repeated
-     * attempt, and at least every 100 ms while it waits for a response; after `false` it drops the
+     * attempt, and at least every 250 ms while it waits for a response; after `false` it drops the
      * request and returns ERR_BUSY. continues may be NULL. */
     int (*link_run)(struct mount_link *link, int rc, bool (*continues)(void *argument),
                     void *argument);

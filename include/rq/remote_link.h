@@ -49,7 +49,7 @@ struct remote_busy_handler {
 /* Completes an operation. rc: the result of its function. busy: NULL gives up at once. Returns the
  * result of the operation; or ERR_BUSY if the handler has given up: call remote_end then. */
 int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_handler *busy) MUST_USE;
-/* The same, but it calls continues() before each repeated attempt, and at least every 100 ms of any
+/* The same, but it calls continues() before each repeated attempt, and at least every 250 ms of any
  * wait except that for DNS. After `false` it drops the request and returns ERR_BUSY; call remote_end
  * if that was one for the writer. NULL always continues. */
 int remote_link_run_while(struct remote_link *l, int rc, bool (*continues)(void *argument),

@@ -12,7 +12,8 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { CONNECT_MS = 2000, SILENCE_MS = 5000, CONDITION_MS = 50, MS_NS = 1000 * 1000 };
+enum { CONNECT_MS = 2000, SILENCE_MS = 5000, MS_NS = 1000 * 1000 };
+enum { CONDITION_MS = 250 }; /* a mount wakes up this often for each open database */
 
 uint64_t remote_link_now_ns(void)
 {

@@ -101,7 +101,7 @@ static void test_each_wait_ends_when_the_caller_gives_up(void **state)
     assert_int_equal(
         remote_link_create(&(struct remote_options){.url = url, .timeout = "1ms"}, &l, &why), 0);
     for (int writes = 0; writes < 2; writes++) {
-        int left = 8, rc = remote_begin(remote_link_remote(l), remote_link_now_ns(), writes);
+        int left = 3, rc = remote_begin(remote_link_remote(l), remote_link_now_ns(), writes);
         assert_int_equal(remote_link_run_while(l, rc, count_down, &left), ERR_BUSY);
         assert_int_equal(left, 0);
     }
