@@ -125,6 +125,7 @@ def test_import(cluster, node):
         assert mount.start().connect("app.db")(ROWS) == rows(node, "app") == [[7]]
         assert (mount.path / "app.db.imported").exists() and (mount.path / "app.db").stat().st_mode & 0o777 == 0o640
         mount.terminate()
+    assert mount.log().count("importing app.db (0 MB) into the database app") == 1
 
 
 def test_load_and_drop(cluster, node, mount):

@@ -354,6 +354,8 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
         fstatat(top, path, &st, 0) ? fs_system_error(why, path) : fs_cluster_create(fs, name, why);
     if (rc)
         return rc;
+    env_log(fs->env, "mount", "importing %s (%lld MB) into the database %s", path,
+            (long long)st.st_size >> 20, name);
     fs_options_urls(&fs->options, name, urls);
     (void)snprintf(mapping, sizeof(mapping), "%s/%s=%s", fs->path, path, urls);
     (void)setenv("RQLITE_USER", text_or(fs->options.remote.user, ""), 1);
