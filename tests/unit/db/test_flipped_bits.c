@@ -160,6 +160,17 @@ static void test_a_damaged_header_is_reported_as_damage(void **state)
     nodes_fini();
 }
 
+static void test_a_header_that_is_damaged_before_the_first_frame(void **state)
+{
+    (void)state;
+    table_create(1, ROWS(20));
+    assert_true(both_write("UPDATE t SET n = n + 5 WHERE k = 1", WIRE_STEP_BEGIN, ""));
+    assert_int_equal(victim.db->files.wal.tip_frames, 0);
+    victim.db->files.wal.tip[8] ^= 1;
+    assert_false(both_write("SELECT 1", WIRE_STEP_COMMIT, ""));
+    nodes_fini();
+}
+
 /* Frames that were rolled back stay in the later regions of the index. */
 static void test_a_rollback_across_regions_is_no_damage(void **state)
 {
@@ -321,6 +332,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_older_frame_of_a_page_is_not_used),
         cmocka_unit_test(test_a_damaged_header_is_reported_as_damage),
+        cmocka_unit_test(test_a_header_that_is_damaged_before_the_first_frame),
         cmocka_unit_test(test_a_rollback_across_regions_is_no_damage),
         cmocka_unit_test(test_the_checksum_of_a_removed_page_is_verified),
         cmocka_unit_test(test_no_flipped_bit_changes_a_result_or_an_entry),

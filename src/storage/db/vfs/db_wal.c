@@ -429,6 +429,10 @@ int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags)
 {
     if ((flags & SQLITE_SHM_LOCK) && offset == DB_SHM_LOCK_CHECKPOINT && n == 1)
         return ERR_BUSY;
+    /* Before the first frame of the WAL, SQLite changes its read lock until the header matches. */
+    if ((flags & SQLITE_SHM_LOCK) && offset > DB_SHM_LOCK_READ &&
+        !header_is_valid(start_of(f->wal.tip)->header))
+        return index_damaged(f, "the writer's header");
     if (flags & SQLITE_SHM_LOCK)
         return n > 1 || (offset == DB_SHM_LOCK_WRITE && !headers_are_valid(f->wal.tip))
                    ? index_damaged(f, "the writer's header")
