@@ -151,7 +151,10 @@ static int checkpoint_write_admit(struct replica *r)
 {
     const int rc = all_frames_copy(r) ? writer_request(r) : ERR_BUSY;
 
-    return rc ? rc : all_frames_copy(r) && replica_is_published(r) ? 0 : ERR_BUSY;
+    if (rc)
+        return rc;
+    /* A long copy can outlast the time for which the writer is kept. */
+    return all_frames_copy(r) && replica_is_published(r) && r->writer.held ? 0 : ERR_BUSY;
 }
 
 static int write_admit(struct replica *r, unsigned held, unsigned locks)
