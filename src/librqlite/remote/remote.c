@@ -78,8 +78,9 @@ struct remote {
     int result;          /* UNLOCK: of the operation that it ends */
     struct err_text error;
 
-    bool is_call;     /* the operation is that of remote_call */
-    bool has_replied; /* any node, to any request */
+    bool is_call;         /* the operation is that of remote_call */
+    bool has_replied;     /* any node, to any request */
+    bool node_has_failed; /* in the last attempt, which may have been that of another operation */
     struct wire_pages_reply reply;
     struct buf reply_list;
 };
@@ -179,13 +180,15 @@ static int body_send(struct remote *r)
     r->request = (struct remote_request){
         .path = wire_pages_writes(r->operation) ? "/db/pages/write" : "/db/pages/read",
         .body = buf_slice(&r->body),
+        .other_node = r->node_has_failed,
         .work_ns = r->operation == WIRE_PAGES_COMMIT
                        ? (uint64_t)r->commit.changes.count * PAGE_WORK_NS
                        : 0,
         .waits = r->operation == WIRE_PAGES_LOCK && !r->commit.changes.get};
-    r->request.any_node =
-        !r->locked && (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT ||
-                       (r->operation == WIRE_PAGES_LOCK && !r->keeps_snapshot));
+    r->node_has_failed = false;
+    r->request.any_node = !r->locked && !r->request.other_node &&
+                          (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT ||
+                           (r->operation == WIRE_PAGES_LOCK && !r->keeps_snapshot));
     return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : REMOTE_PENDING;
 }
 
@@ -658,6 +661,7 @@ static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
 {
     const uint32_t rounds = ++r->failures / r->config.node_count;
 
+    r->node_has_failed = true;
     if (now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns ||
         (r->version.page_count == 0 && !r->has_replied && !r->in_doubt && rounds > 0))
         return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
@@ -665,7 +669,6 @@ static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
     if (r->operation == WIRE_PAGES_LOCK && was_sent)
         lock_repeat(r, now_ns);
     int rc = body_send(r);
-    r->request.other_node = true;
     if (r->failures % r->config.node_count == 0)
         r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS << (rounds < 5 ? rounds - 1 : 4);
     return rc;
@@ -731,6 +734,7 @@ static int attempt_failed(struct remote *r, uint64_t now_ns, int status, struct 
     const int refusal = refusal_of(status);
 
     error_note(r, status, body);
+    r->node_has_failed = refusal == ERR_PROTOCOL; /* such as a proxy without its node */
     r->fresh_until_ns = 0;
     if (lacks_database(status, body) && (r->is_call || (begins && status == 404)))
         return ERR_NO_DATABASE;

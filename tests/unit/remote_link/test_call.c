@@ -61,6 +61,25 @@ static void test_the_changes_of_a_repeated_sync_add_up(void **state)
     remote_destroy(r);
 }
 
+static void test_the_next_operation_leaves_a_node_that_has_failed(void **state)
+{
+    const struct wire_pages_request q = {.operation = WIRE_PAGES_SYNC};
+    struct remote *r = remote_create(&config, 1);
+
+    (void)state;
+    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
+    assert_int_equal(remote_replied(r, config.timeout_ns, 503, slice_str("")), ERR_UNREACHABLE);
+    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
+    assert_true(remote_request(r)->other_node);
+    assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), ERR_PROTOCOL);
+    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
+    assert_true(remote_request(r)->other_node);
+    assert_int_equal(reply(r, 0, 3, slice_of(numbers, 0)), 0);
+    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
+    assert_false(remote_request(r)->other_node);
+    remote_destroy(r);
+}
+
 static void test_only_a_node_can_deny_that_a_database_exists(void **state)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_WAIT};
@@ -114,6 +133,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_call_leaves_snapshot_and_writer),
         cmocka_unit_test(test_the_changes_of_a_repeated_sync_add_up),
+        cmocka_unit_test(test_the_next_operation_leaves_a_node_that_has_failed),
         cmocka_unit_test(test_only_a_node_can_deny_that_a_database_exists),
         cmocka_unit_test(test_each_wait_ends_when_the_caller_gives_up),
     };
