@@ -5,6 +5,8 @@
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 /* ---- functions that glibc 2.17 lacks --------------------------------------------------------- */
@@ -18,6 +20,12 @@ int fcntl64(int fd, int command, ...)
     void *argument = va_arg(args, void *);
     va_end(args);
     return fcntl(fd, command, argument);
+}
+
+/* On 64-bit systems the kernel ignores the second half of the offset. */
+ssize_t preadv2(int fd, const struct iovec *parts, int count, off_t offset, int flags)
+{
+    return syscall(SYS_preadv2, fd, parts, count, offset, 0L, flags);
 }
 
 void __explicit_bzero_chk(void *p, size_t len, size_t capacity)
