@@ -603,8 +603,7 @@ struct node_counters {
     } served;
     struct node_database_counters {
         uint64_t opened, closed;
-        uint64_t
-            postponed; /* left to a repair by a catch-up, because the leader could commit nothing */
+        uint64_t postponed; /* left to a repair by a catch-up, because no member could send them */
         uint64_t count, open, bytes, saved_index; /* present values; only in node_counters_get */
     } databases;                                  /* other than `default` */
     uint64_t self_metas;                          /* requests of this node about itself */

@@ -509,6 +509,17 @@ static bool commits_have_stalled(const struct sim *s)
     return false;
 }
 
+static bool leader_was_corrupted(const struct sim *s, const struct sim_server *v)
+{
+    struct raft_view view;
+
+    raft_view_get(node_raft(v->node), &view);
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (wire_member_id(slice_str(s->servers[i].name)) == view.leader)
+            return s->servers[i].corrupted;
+    return false;
+}
+
 /* A repair from another node would hide a wrong page from all other oracles. */
 static void check_counters(struct sim *s, struct sim_server *v)
 {
@@ -517,7 +528,8 @@ static void check_counters(struct sim *s, struct sim_server *v)
     node_counters_get(v->node, &counters);
     sim_bounds_note_snapshots(v, &counters);
     sim_evaluated(s, SIM_S5);
-    if (counters.databases.postponed && !v->has_postponed && commits_have_stalled(s))
+    if (counters.databases.postponed && !v->has_postponed &&
+        (commits_have_stalled(s) || leader_was_corrupted(s, v)))
         v->has_postponed = v->corrupted = true;
     if ((counters.repairs_begun || counters.repaired_pages) && !v->corrupted && !v->damaged)
         sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);

@@ -116,7 +116,7 @@ static void database_give_up(struct database *d, uint64_t index)
     if (d->snapshot.receiver.active || d->request.apply.busy || d->request.apply.load.busy ||
         d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE)
         return;
-    d->node->counters.databases.postponed += d->snapshot.receiver.met_stall;
+    d->node->counters.databases.postponed++;
     (void)d->events->damaged(
         d, d->snapshot.receiver.met_stall
                ? "it is out of date, and the leader must first commit a large write"
