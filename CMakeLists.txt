@@ -67,7 +67,8 @@ endfunction()
 add_library(rq_flags INTERFACE)
 target_compile_options(rq_flags INTERFACE
   -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wmissing-prototypes -Wstrict-prototypes
-  -Wswitch-enum -Wformat=2 -Wvla -Wundef -fno-omit-frame-pointer -fno-strict-aliasing -ffp-contract=off)
+  -Wswitch-enum -Wformat=2 -Wvla -Wundef -fno-omit-frame-pointer -fno-strict-aliasing -ffp-contract=off
+  -fPIC -fvisibility=hidden) # the same objects serve the programs and a shared library
 target_compile_definitions(rq_flags INTERFACE _DEFAULT_SOURCE) # glibc hides POSIX in strict C11; other systems do not
 if(RQ_WERROR)
   target_compile_options(rq_flags INTERFACE -Werror)
@@ -88,7 +89,7 @@ if(RQ_MOLD)
   target_link_options(rq_flags INTERFACE $<$<BOOL:${MOLD_PROGRAM}>:-fuse-ld=mold>)
 endif()
 if(RQ_HARDEN)
-  set(hardening_options -D_FORTIFY_SOURCE=2 -fstack-protector-strong -fPIE)
+  set(hardening_options -D_FORTIFY_SOURCE=2 -fstack-protector-strong)
   rq_append_supported(hardening_options -fstack-clash-protection -fcf-protection -mbranch-protection=standard)
   target_compile_options(rq_flags INTERFACE ${hardening_options})
   target_link_options(rq_flags INTERFACE -pie -Wl,-z,relro,-z,now,-z,noexecstack)

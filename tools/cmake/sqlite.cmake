@@ -75,7 +75,7 @@ else()
   target_include_directories(rq_sqlite SYSTEM PRIVATE ${sqlite_folder})
   target_compile_definitions(rq_sqlite PRIVATE ${sqlite_features} ${sqlite_build})
   # On arm64, a fused multiply-add would round some time stamps to another day than on amd64.
-  target_compile_options(rq_sqlite PRIVATE -O2 -w -fPIE -ffp-contract=off ${speed_options})
+  target_compile_options(rq_sqlite PRIVATE -O2 -w -fPIC -fvisibility=hidden -ffp-contract=off ${speed_options})
 endif()
 target_include_directories(rq_sqlite SYSTEM INTERFACE ${sqlite_folder})
 target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_PREUPDATE=1)
