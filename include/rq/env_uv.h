@@ -19,12 +19,21 @@ struct env_uv_log {           /* zeroed: all lines, as text, in UTC */
         int64_t from_s;
         int32_t offset_s;
     } offsets[ENV_UV_OFFSETS_MAX];
+    /* Gets each line, without its line feed, on the thread that logs it. NULL: lines go to stderr. */
+    void (*line)(void *ctx, enum env_log_level level, const char *text);
+    void *ctx;
 };
 
 struct env_uv_config {
     struct env_uv_log log;
     unsigned read_threads; /* maximum number of threads of lane READ, >= 1 */
     bool io_uring;         /* under high load, use it for sockets if the kernel allows that */
+    /* The process belongs to another program: no signal disposition is changed, and env_halt ends only
+     * env_uv_run. All threads of e block signals and use the locale "C". That includes the thread that
+     * creates e, which should exist only for this purpose. */
+    bool guest;
+    void (*woken)(void *ctx); /* see env_uv_wake */
+    void *woken_ctx;
 };
 int env_uv_create(const struct env_uv_config *config, struct env **out,
                   struct err_text *why) MUST_USE;
@@ -32,8 +41,16 @@ int env_uv_create(const struct env_uv_config *config, struct env **out,
  * after it, the thread that created e is the LOOP. */
 void env_uv_run(struct env *e);
 void env_uv_stop(struct env *e); /* Call it in a callback: env_uv_run returns after this turn. */
-/* Call fn on the LOOP for each signal signum such as SIGTERM. SIGPIPE and SIGXFSZ are always
- * ignored. */
+/* Makes the LOOP call woken() before the hooks at the end of a turn; once for several calls. Any thread,
+ * until env_uv_destroy. Such threads may also use the clocks, random numbers, the log and
+ * env_file_read. */
+void env_uv_wake(struct env *e);
+/* Call after env_uv_run has returned. NULL: env_uv_stop has ended it. Else the reason of env_halt,
+ * borrowed until env_uv_destroy; then no object that uses e may be called any more, not even to destroy
+ * it. */
+const char *env_uv_halt_reason(struct env *e);
+/* Call fn on the LOOP for each signal signum such as SIGTERM. SIGPIPE and SIGXFSZ never have
+ * an effect. Not for a guest. */
 void env_uv_on_signal(struct env *e, int signum, void (*fn)(void *ctx, int signum), void *ctx);
 /* Call after env_uv_run has returned. Waits for running jobs, discards queued ones, closes all
  * streams and listeners, and frees e. */

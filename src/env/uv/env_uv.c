@@ -130,6 +130,24 @@ static const struct env_ops uv_ops = {
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
+/* Without SIGPIPE and SIGXFSZ the write fails instead. The kernel sends both to the writing thread, so a
+ * guest can block them; new threads inherit that. Faults must still reach the program's handlers. */
+static void signals_avoid(const struct uv_env *u)
+{
+    static const int faults[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS};
+    sigset_t blocked;
+
+    if (!u->guest) {
+        (void)signal(SIGPIPE, SIG_IGN);
+        (void)signal(SIGXFSZ, SIG_IGN);
+        return;
+    }
+    (void)sigfillset(&blocked);
+    for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
+        (void)sigdelset(&blocked, faults[i]);
+    (void)pthread_sigmask(SIG_SETMASK, &blocked, NULL);
+}
+
 int env_uv_create(const struct env_uv_config *config, struct env **out, struct err_text *why)
 {
     ASSERT(config->read_threads >= 1);
@@ -139,6 +157,9 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     u->base.ops = &uv_ops;
     u->batches.allowed = config->io_uring;
     u->log = config->log;
+    u->guest = config->guest;
+    u->woken = config->woken;
+    u->woken_ctx = config->woken_ctx;
     u->creator = uv_thread_self();
     list_init(&u->streams);
     list_init(&u->listeners);
@@ -150,8 +171,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
         mem_free(u);
         return err_set(why, ERR_IO, "event loop: %s", uv_strerror(rc));
     }
-    (void)signal(SIGPIPE, SIG_IGN);
-    (void)signal(SIGXFSZ, SIG_IGN); /* the write fails instead, and file.c logs the reason */
+    signals_avoid(u);
     u->fetch = fetch_create();
     uv_env_turn_init(u);
     uv_env_round_init(u);
@@ -185,6 +205,13 @@ void env_uv_stop(struct env *e)
     uv_env_check_loop(u);
     u->stop_wanted = true;
     uv_stop(&u->loop);
+}
+
+const char *env_uv_halt_reason(struct env *e)
+{
+    const char *reason = uv_env_of(e)->halt_reason.text;
+
+    return reason[0] ? reason : NULL;
 }
 
 static void on_signal(uv_signal_t *handle, int signum)

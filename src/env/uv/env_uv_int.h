@@ -123,7 +123,9 @@ struct uv_env {
     struct env base;
     uv_loop_t loop;
     uv_thread_t creator; /* the LOOP outside env_uv_run; constant */
+    bool guest;          /* constant */
     bool running, stop_wanted;
+    struct err_text halt_reason;
     bool destroying; /* during env_uv_destroy: no callbacks any more */
 
     /* worker.c */
@@ -161,6 +163,9 @@ struct uv_env {
     /* The loop blocks in the poll or is about to: a completed job must wake it. */
     atomic_bool asleep;
     struct uv_job_queue held; /* completed in the turn that submitted them */
+    atomic_bool wake_wanted;  /* by env_uv_wake */
+    void (*woken)(void *ctx);
+    void *woken_ctx;
 
     /* stream.c, listen.c */
     struct list streams;

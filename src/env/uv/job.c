@@ -60,7 +60,7 @@ bool uv_env_job_finished(struct uv_env *u, struct env_job *j)
 bool uv_env_jobs_allow_sleep(struct uv_env *u)
 {
     atomic_store(&u->asleep, true);
-    return atomic_load(&u->finished) == NULL;
+    return atomic_load(&u->finished) == NULL && !atomic_load(&u->wake_wanted);
 }
 
 /* Returns all completed jobs, oldest first. */
@@ -82,6 +82,16 @@ void uv_env_jobs_wake_loop(struct uv_env *u)
 {
     if (atomic_load(&u->asleep))
         (void)uv_async_send(&u->finished_async);
+}
+
+/* As for a job, a loop that is awake needs no system call. */
+void env_uv_wake(struct env *e)
+{
+    struct uv_env *u = uv_env_of(e);
+
+    ASSERT(u->woken != NULL);
+    if (!atomic_exchange(&u->wake_wanted, true))
+        uv_env_jobs_wake_loop(u);
 }
 
 void uv_env_job_computed(struct env *e, uint64_t steps)
@@ -182,6 +192,8 @@ void uv_env_jobs_deliver(struct uv_env *u)
             finish(u, j);
         j = next;
     }
+    if (atomic_load(&u->wake_wanted) && atomic_exchange(&u->wake_wanted, false))
+        u->woken(u->woken_ctx);
 }
 
 int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)

@@ -78,6 +78,11 @@ void uv_env_log(struct env *e, enum env_log_level level, const char *component, 
     at = message_put(slice_str(message), o->json, at, line + sizeof(line) - tail.len);
     memcpy(at, tail.data, tail.len);
     const size_t len = (size_t)(at - line) + tail.len;
+    if (o->line) {
+        line[len - 1] = '\0';
+        o->line(o->ctx, level, line);
+        return;
+    }
     for (size_t done = 0; done < len;) {
         ssize_t written = write(STDERR_FILENO, line + done, len - done);
         if (written > 0)
