@@ -82,6 +82,14 @@ class Node:
         self.process.kill()
         self.process.wait()
 
+    def pause(self):
+        """Returns when all threads have stopped. Until the one that takes the signal gets a core, the others answer requests."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
+
     def wait_exit(self, limit_s=30):
         """Returns the seconds until the exit. The status is in process.returncode."""
         began = time.monotonic()

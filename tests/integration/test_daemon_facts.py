@@ -4,7 +4,6 @@ import contextlib
 import http.client
 import os
 import shutil
-import signal
 import time
 
 import pytest
@@ -82,11 +81,11 @@ def failover_s(nodes):
     """Seconds from a pause of the leader to the next leader. A crash would be detected at once."""
     leader = wait_leader(nodes)
     rest = [n for n in nodes if n is not leader]
-    leader.process.send_signal(signal.SIGSTOP)
+    leader.pause()
     began = time.monotonic()
     eventually(lambda: leader_of(rest), "another leader")
     seconds = time.monotonic() - began
-    leader.process.send_signal(signal.SIGCONT)
+    leader.resume()
     return seconds
 
 
@@ -113,7 +112,7 @@ def test_leader_without_quorum_steps_down(cluster):
     leader = wait_leader(nodes)
     for n in nodes:
         if n is not leader:
-            n.process.send_signal(signal.SIGSTOP)
+            n.pause()
     began = time.monotonic()
     eventually(lambda: leader.status("store.raft.state") != "Leader", "D6.3: it leads no more")
     assert time.monotonic() - began < 2.5, f"D6.3: {time.monotonic() - began:.1f} s"
@@ -123,7 +122,7 @@ def test_leader_without_quorum_steps_down(cluster):
     answer = leader.request("GET", "/readyz")
     assert answer.status == 503 and answer.body == b"[+]node ok\n[+]leader does not exist", f"D11.7: {answer.body}"
     for n in nodes:
-        n.process.send_signal(signal.SIGCONT)
+        n.resume()
 
 
 def test_a_restarted_leader_is_asked_at_once(cluster):

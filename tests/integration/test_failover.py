@@ -48,9 +48,9 @@ def kill_leader(nodes, writers):
 def pause_leader(nodes, writers):
     """Like kill_leader, but pauses the leader. Its connections stay open, and it resumes in the leader state."""
     leader = wait_leader(nodes)
-    leader.process.send_signal(signal.SIGSTOP)
+    leader.pause()
     down_s = outage(nodes, writers, leader)
-    leader.process.send_signal(signal.SIGCONT)
+    leader.resume()
     return down_s, leader.wait_ready()
 
 

@@ -1,5 +1,4 @@
 """The flag -fk and PRAGMA foreign_keys, across restarts and changes of leader."""
-import signal
 
 import pytest
 
@@ -57,10 +56,10 @@ def test_pragma_on_a_leader_whose_log_was_truncated(cluster):
     for client in clients:
         client.request("GET", "/readyz")
     for node in others + [first]:
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
     for client in clients:  # only the leader appends these; inserts would share one entry
         client.connection.request("POST", "/db/execute", '["CREATE TABLE IF NOT EXISTS lost(x)"]')
-    first.process.send_signal(signal.SIGCONT)
+    first.resume()
     until(lambda: first.status()["store"]["raft"]["last_log_index"] > 30, first.tail)
     for node in nodes:
         node.kill()

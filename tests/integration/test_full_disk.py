@@ -2,7 +2,6 @@
 import concurrent.futures
 import os
 import shutil
-import signal
 import subprocess
 import threading
 
@@ -52,8 +51,8 @@ def test_a_full_cluster_can_be_emptied_and_takes_writes_again(cluster, flags, di
     nodes = nodes_on_disks(cluster, flags, *[disk_mb] * 3)
     for empty in ["DELETE FROM t"], ["DROP TABLE t", "CREATE TABLE t(b)"]:
         if len(empty) > 1:  # the disks are almost full now, and a member falls behind
-            nodes[2].process.send_signal(signal.SIGSTOP)
-            threading.Timer(0.7, nodes[2].process.send_signal, [signal.SIGCONT]).start()
+            nodes[2].pause()
+            threading.Timer(0.7, nodes[2].resume).start()
         for size in row_bytes, row_bytes // 10:
             with concurrent.futures.ThreadPoolExecutor(clients) as pool:
                 list(pool.map(fill, [nodes[0]] * clients, [size] * clients))

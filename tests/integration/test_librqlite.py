@@ -5,7 +5,6 @@ import os
 import pathlib
 import random
 import shutil
-import signal
 import socket
 import sqlite3
 import struct
@@ -120,12 +119,12 @@ def test_a_discarded_write_hides_no_earlier_one(cluster):
     for node in others:
         node.kill()
     assert "leadership lost" in leader.request("POST", "/db/execute", ["UPDATE t SET n = 3"]).text
-    leader.process.send_signal(signal.SIGSTOP)
+    leader.pause()
     for node in others:
         node.start()
     wait_leader(others).execute("INSERT INTO u VALUES(1)")
     other = connect(cluster, others)
-    leader.process.send_signal(signal.SIGCONT)
+    leader.resume()
     wait_equal_bytes(nodes)
     db.execute("UPDATE t SET n = n + 10")
     assert value(other, "SELECT n FROM t") == 12
@@ -134,7 +133,7 @@ def test_a_discarded_write_hides_no_earlier_one(cluster):
 def test_a_write_leaves_a_node_that_has_stopped(cluster):
     nodes = cluster.three()
     db = connect(cluster, [nodes[1], nodes[0]])
-    nodes[1].process.send_signal(signal.SIGSTOP)
+    nodes[1].pause()
     db.execute("CREATE TABLE t(n)")
     nodes[1].kill()
 

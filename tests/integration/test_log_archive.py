@@ -5,7 +5,6 @@ import datetime
 import glob
 import os
 import random
-import signal
 import subprocess
 import time
 
@@ -138,12 +137,12 @@ def test_an_idle_marker_that_cannot_be_removed_fails_no_round(cluster):
     node, markers = cluster.start(flags=["-auto-backup", path]), f"{cluster.root}/store/db.archive/*.idle"
     stores.fill(node, 1)
     eventually(lambda: glob.glob(markers), node.tail)
-    node.process.send_signal(signal.SIGSTOP)
+    node.pause()
     os.waitpid(node.process.pid, os.WUNTRACED)
     locked = max(glob.glob(markers))
     os.remove(locked)
     os.makedirs(f"{locked}/not empty")
-    node.process.send_signal(signal.SIGCONT)
+    node.resume()
     seen = set()
     eventually(lambda: seen.update(glob.glob(markers)) or len(seen) > 4, node.tail)
     assert "failed to update" not in node.log_since_start()

@@ -525,10 +525,10 @@ def test_unknown_outcome_is_an_io_error(cluster, node):
     mount = Mount(cluster, [node], flags=["--timeout", "3s"]).start()
     sql = mount.connect()
     sql(TABLE, "BEGIN", "UPDATE t SET n = 2")
-    node.process.send_signal(signal.SIGSTOP)
+    node.pause()
     with pytest.raises(SqlError, match="disk I/O error"):
         sql("COMMIT")
-    node.process.send_signal(signal.SIGCONT)
+    node.resume()
     assert "COMMIT has no result" in mount.log()
     until(lambda: sql("UPDATE t SET n = n + 10", ROWS), "a further commit", ignore=[SqlError])
     assert sql(ROWS) == node.rows(ROWS) in ([[11]], [[12]])

@@ -505,11 +505,11 @@ def pause_in_compression(leader):
     leader.execute("CREATE TABLE big(v)")
     leader.request("POST", "/db/execute?transaction", ["CREATE TABLE t AS SELECT 'old' AS v", *["INSERT INTO big VALUES(randomblob(1000000))"] * 6], 30)
     eventually(lambda: any(os.path.getsize(path) > 500_000 for path in glob.glob(f"{leader.folder}/rqlite-backup-*upload.gz")), "no compression")
-    leader.process.send_signal(signal.SIGSTOP)
+    leader.pause()
 
 
 def resume(leader):
-    leader.process.send_signal(signal.SIGCONT)
+    leader.resume()
     eventually(lambda: not glob.glob(f"{leader.folder}/rqlite-backup-*"), leader.tail)
 
 
@@ -632,12 +632,12 @@ def test_next_leader_repeats_an_interrupted_restore(cluster):
 def test_paused_leader_does_not_restore_over_later_writes(cluster):
     restore = Restore(cluster, "bootstrap", restore_database(10))
     leader = loading(restore)
-    leader.process.send_signal(signal.SIGSTOP)
+    leader.pause()
     others = [n for n in restore.nodes if n is not leader]
     for node in others:
         eventually(node.ready, node.tail)
     write_to_next_leader(others)
-    leader.process.send_signal(signal.SIGCONT)
+    leader.resume()
     eventually(lambda: leader.ready() and not glob.glob(f"{leader.folder}/rqlite-[lr]*"), leader.tail)
     assert leader.rows("SELECT (SELECT count(*) FROM big), v FROM t", "strong") == [[100, "new"]], "rows"
 

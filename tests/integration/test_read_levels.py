@@ -5,7 +5,6 @@ and resumed; wait_index directly after a write; freshness without contact to a l
 (http-api.md §10, §11; docs/use/api.md, "Reads")."""
 import contextlib
 import json
-import signal
 import threading
 import time
 import urllib.parse
@@ -247,7 +246,7 @@ def test_paused_leader(c):
     time.sleep(0.7)
     before = counting.acknowledged
     assert before > 0, "nothing was written"
-    leader.process.send_signal(signal.SIGSTOP)
+    leader.pause()
     begun, stale = time.monotonic(), False
     others = [n for n in c.nodes if n is not leader]
     while time.monotonic() < begun + 6 and not (stale and counting.acknowledged > before + 5):
@@ -261,7 +260,7 @@ def test_paused_leader(c):
     end = time.monotonic() + 3
     while any(query(n, "none", "SELECT 1", "&freshness=2s&freshness_strict").text == STALE for n in others):
         assert time.monotonic() < end, "still stale with a new leader"
-    leader.process.send_signal(signal.SIGCONT)  # it resumes in the leader state
+    leader.resume()  # it resumes in the leader state
     time.sleep(1)
     counting.end()
 
@@ -271,7 +270,7 @@ def test_paused_leader(c):
 
 def test_no_leader(c):
     for node in c.followers:
-        node.process.send_signal(signal.SIGSTOP)
+        node.pause()
     alone, end = c.leader, time.monotonic() + 5
     while query(alone, "weak", "SELECT 1").status == 200:
         assert time.monotonic() < end, "a leader without followers goes on"
@@ -292,7 +291,7 @@ def test_no_leader(c):
         assert query(node, "none", "SELECT 1", "&freshness=10ms").text == STALE, "freshness without a leader"
     assert served_by(query(c.replica, "auto", "SELECT 1")) == own(c.replica), "auto on a replica without a leader"
     for node in c.followers:
-        node.process.send_signal(signal.SIGCONT)
+        node.resume()
     c.steady()
 
 

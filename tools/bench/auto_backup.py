@@ -12,7 +12,6 @@ import concurrent.futures
 import glob
 import json
 import os
-import signal
 import sqlite3
 import subprocess
 import sys
@@ -43,13 +42,13 @@ def private_mb(node):
 
 def turn(node, seconds):
     """Returns the write rate, the highest memory, and the counters of backups."""
-    node.process.send_signal(signal.SIGCONT)
+    node.resume()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         run, memory = pool.submit(wrk, url_of(node) + "/db/execute", 16, seconds, json.dumps([INSERT])), 0
         while concurrent.futures.wait([run], 0.05).not_done:
             memory = max(memory, private_mb(node))
     counters = node.request("GET", "/debug/vars?key=uploader").json()["uploader"]
-    node.process.send_signal(signal.SIGSTOP)
+    node.pause()
     return run.result().rate, memory, counters
 
 
@@ -59,7 +58,7 @@ def stopped_node(cluster, name, path, flags):
     node.terminate(120)
     node.flags = ["-on-disk", *flags]
     node.start().wait_ready(300)
-    node.process.send_signal(signal.SIGSTOP)
+    node.pause()
     return node
 
 

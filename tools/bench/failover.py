@@ -207,13 +207,13 @@ class Bench:
             time.sleep(max(0.0, begun + PAUSE_S - time.monotonic() - 0.05))
             self.load.read_burst(leader, 20)
             time.sleep(0.05)
-            leader.process.send_signal(signal.SIGCONT)
+            leader.resume()
             for _ in range(10):
                 self.load.read_burst(leader, 4)
                 time.sleep(0.005)
 
         begun = time.monotonic()
-        return self.event(lambda: leader.process.send_signal(signal.SIGSTOP), others, rest)
+        return self.event(lambda: leader.pause(), others, rest)
 
     def transfer(self, leader, others):
         def do():

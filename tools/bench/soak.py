@@ -13,7 +13,6 @@ their updates, and no directory of a dropped one."""
 import argparse
 import os
 import random
-import signal
 import statistics
 import sys
 import threading
@@ -83,11 +82,11 @@ def cycle(nodes, seconds):
                 return
             time.sleep(2)
 
-    paused.process.send_signal(signal.SIGSTOP)
+    paused.pause()
     sample(0.4)
     for node in serving:
         lib.snapshot(node, 1)
-    paused.process.send_signal(signal.SIGCONT)
+    paused.resume()
     lib.mark_wait(paused, lib.mark_write(serving[0], 60), 120)
     status, _, body = lib.stream(random.choice(serving), "GET", "/db/backup", limit_s=120)
     assert status == 200, f"backup: {status} {body}"
