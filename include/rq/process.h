@@ -1,11 +1,9 @@
-/* process.h — what main() of rqlited needs from the operating system directly: signals, limits of
- * the process, and facts about the machine. It does not go through env, and the simulator does not
- * link it. Thread: the one of main(), before the loop runs, unless stated otherwise. */
+/* process.h — what rqlited does because it owns its process, and a library must not: signals, limits,
+ * the time zone and the banner. Thread: the one of main(), before the loop runs. */
 #ifndef RQ_PROCESS_H
 #define RQ_PROCESS_H
 
-#include <rq/daemon.h>
-#include <rq/env_uv.h>
+#include <rq/embed/runner.h>
 
 void banner_print(void); /* to stdout (daemon.md §1.8) */
 
@@ -27,30 +25,9 @@ void signals_watch(struct signals *s);
 
 /* ---- file descriptors ------------------------------------------------------------------------ */
 
-/* The descriptors of the process are divided between the node's files and connections. Otherwise
- * idle connections could use them all, and the node would stop at its next snapshot. */
-struct descriptors {
-    uint32_t http_max;     /* connections of clients */
-    uint32_t peer_max;     /* connections that other nodes open */
-    uint32_t database_max; /* open ones, without `default`; at least 1 */
-};
-
-/* Computes the limits. limit: descriptors that the process may have. Returns 0, or ERR_INVALID if
- * there are too few; why contains the necessary number. No side effects. */
-int descriptors_divide(uint64_t limit, struct descriptors *out, struct err_text *why) MUST_USE;
 /* Raises the soft limit RLIMIT_NOFILE as far as the hard limit allows and the node can use it, then
  * computes the limits. Logs if clients get less than LIMIT_HTTP_CONNECTIONS. Call it before the
  * first connection. Returns like descriptors_divide. */
 int descriptors_reserve(struct env *e, struct descriptors *out, struct err_text *why) MUST_USE;
-
-/* ---- the machine ----------------------------------------------------------------------------- */
-
-/* Fills out with the network interfaces, ordered by name. Returns their number, at most max. */
-uint32_t host_info_interfaces(struct api_interface *out, uint32_t max);
-/* Returns the current use of CPU and descriptors. Any thread. */
-void host_info_usage(struct api_process_usage *out);
-/* Returns the memory that this process may use, in bytes: that of the machine, or the limit of the
- * control group (cgroups(7)) or RLIMIT_DATA. 0: unknown. */
-uint64_t host_info_memory_max(void);
 
 #endif

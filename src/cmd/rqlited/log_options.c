@@ -63,11 +63,8 @@ int log_options_of(const struct flags *f, struct env_uv_log *out, struct err_tex
     const char *zone = f->log_timezone;
     bool is_named = zone[0] != '\0' && strcmp(zone, "local") != 0;
 
-    *out = (struct env_uv_log){.json = strcmp(f->log_format, "json") == 0};
-    if (!out->json && strcmp(f->log_format, "text") != 0)
-        return err_set(why, ERR_INVALID, "-log-format must be text or json");
-    if (!env_log_level_parse(f->log_level, &out->level))
-        return err_set(why, ERR_INVALID, "-log-level must be debug, info, warn or error");
+    if (runner_log_options(f, out, why) != 0)
+        return ERR_INVALID;
     if (is_named && strcmp(zone, "UTC") != 0 && !zone_exists(zone))
         return err_set(why, ERR_INVALID,
                        "-log-timezone: this machine has no time zone %s; use UTC, local, or a name "

@@ -1,5 +1,5 @@
 /* host_info.c — reads network interfaces and memory (getifaddrs(3), getrlimit(2)). */
-#include <rq/process.h>
+#include "host_info.h"
 
 #include <rq/platform.h>
 

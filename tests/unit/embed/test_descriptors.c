@@ -1,5 +1,5 @@
 /* File descriptors: connections never get those that the node needs for its files. */
-#include <rq/process.h>
+#include <rq/embed/runner.h>
 
 #include <rq/limits.h>
 
@@ -46,11 +46,27 @@ static void test_too_few_are_refused_with_the_number_needed(void **state)
     assert_int_equal(descriptors_divide(223, &d, &why), ERR_INVALID);
 }
 
+static void test_an_application_keeps_half(void **state)
+{
+    struct descriptors d;
+    (void)state;
+    assert_int_equal(descriptors_share(447, false, &d, NULL), ERR_INVALID);
+    for (uint64_t limit = 448; limit < 30000; limit++) {
+        const bool has_http = limit % 2;
+        assert_int_equal(descriptors_share(limit, has_http, &d, NULL), 0);
+        uint64_t used = (has_http ? d.http_max : 0) + LIMIT_HTTP_REFUSALS + d.peer_max +
+                        LIMIT_CLUSTER_NODES + LIMIT_FILES_RESERVED;
+        assert_true(used + (d.database_max > 1 ? (d.database_max + 2ULL) * 14 : 0) <= limit / 2);
+        assert_true(d.http_max >= 8 && d.database_max >= (limit < 1024 ? 1 : 7));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_connections_leave_the_reserve),
         cmocka_unit_test(test_too_few_are_refused_with_the_number_needed),
+        cmocka_unit_test(test_an_application_keeps_half),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

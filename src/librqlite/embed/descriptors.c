@@ -1,5 +1,5 @@
 /* descriptors.c — computes limits of connections and of open databases from RLIMIT_NOFILE (getrlimit(2)). */
-#include <rq/process.h>
+#include <rq/embed/runner.h>
 
 #include <rq/limits.h>
 
@@ -11,6 +11,7 @@ enum {
     PEER_MIN = 2 * LIMIT_CLUSTER_NODES,
     DIALED_MAX = LIMIT_CLUSTER_NODES,
     FIXED = LIMIT_FILES_RESERVED + DIALED_MAX + LIMIT_HTTP_REFUSALS,
+    NEEDED = FIXED + PEER_MIN + HTTP_MIN,
     /* An open database has 2 to 5, and 7 more during a snapshot. Two are for temporary files. */
     PER_DATABASE = 14,
     DATABASES_MAX = 16 * 1024,
@@ -22,13 +23,26 @@ enum {
              DATABASES_MAX * PER_DATABASE,
 };
 
+static int too_few(uint64_t limit, int needed, struct err_text *why)
+{
+    return err_set(why, ERR_INVALID,
+                   "the process may open %llu files, but needs %d: raise the limit (`ulimit -n`)",
+                   (unsigned long long)limit, needed);
+}
+
+static uint32_t databases_for(uint64_t descriptors)
+{
+    const uint64_t count = descriptors / PER_DATABASE;
+
+    return count > DATABASES_MAX      ? DATABASES_MAX
+           : count > DATABASES_BEYOND ? (uint32_t)count - DATABASES_BEYOND
+                                      : 1;
+}
+
 int descriptors_divide(uint64_t limit, struct descriptors *out, struct err_text *why)
 {
-    if (limit < FIXED + PEER_MIN + HTTP_MIN)
-        return err_set(
-            why, ERR_INVALID,
-            "the process may open %llu files, but needs %d: raise the limit (`ulimit -n`)",
-            (unsigned long long)limit, FIXED + PEER_MIN + HTTP_MIN);
+    if (limit < NEEDED)
+        return too_few(limit, NEEDED, why);
     uint64_t peers = limit / 8;
     out->peer_max = peers < PEER_MIN                 ? PEER_MIN
                     : peers > LIMIT_PEER_CONNECTIONS ? LIMIT_PEER_CONNECTIONS
@@ -36,28 +50,30 @@ int descriptors_divide(uint64_t limit, struct descriptors *out, struct err_text 
     uint64_t left = limit - FIXED - out->peer_max;
     uint64_t http = left > HTTP_UNSHARED ? left - (left - HTTP_UNSHARED) / 4 : left;
     out->http_max = http < LIMIT_HTTP_CONNECTIONS ? (uint32_t)http : LIMIT_HTTP_CONNECTIONS;
-    uint64_t databases = (left - out->http_max) / PER_DATABASE;
-    out->database_max = databases > DATABASES_MAX      ? DATABASES_MAX
-                        : databases > DATABASES_BEYOND ? (uint32_t)databases - DATABASES_BEYOND
-                                                       : 1;
+    out->database_max = databases_for(left - out->http_max);
     return 0;
 }
 
-int descriptors_reserve(struct env *e, struct descriptors *out, struct err_text *why)
+int descriptors_share(uint64_t limit, bool has_http, struct descriptors *out, struct err_text *why)
+{
+    if (descriptors_divide(limit / 2, out, NULL) != 0)
+        return too_few(limit, 2 * NEEDED, why);
+    /* Most clients of such a node are in its process, and need databases but no sockets. */
+    const uint64_t left = limit / 2 - FIXED - out->peer_max;
+    if (out->http_max > left / 2)
+        out->http_max = (uint32_t)(left / 2);
+    out->database_max = databases_for(has_http ? left - out->http_max : left);
+    return 0;
+}
+
+uint64_t descriptors_wanted(void)
+{
+    return WANTED;
+}
+
+uint64_t descriptors_limit(void)
 {
     struct rlimit files;
-    if (getrlimit(RLIMIT_NOFILE, &files) != 0)
-        return descriptors_divide(WANTED, out, why);
-    if (files.rlim_cur < WANTED) {
-        struct rlimit raised = files;
-        raised.rlim_cur = files.rlim_max < WANTED ? files.rlim_max : WANTED;
-        if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
-            files = raised;
-    }
-    int rc = descriptors_divide((uint64_t)files.rlim_cur, out, why);
-    if (rc == 0 && out->http_max < LIMIT_HTTP_CONNECTIONS)
-        env_warn(e, "rqlited",
-                 "%llu files may be open (`ulimit -n`): at most %u HTTP connections instead of %d",
-                 (unsigned long long)files.rlim_cur, out->http_max, LIMIT_HTTP_CONNECTIONS);
-    return rc;
+
+    return getrlimit(RLIMIT_NOFILE, &files) == 0 ? (uint64_t)files.rlim_cur : WANTED;
 }

@@ -1,0 +1,164 @@
+/* runner.c — creates the libuv environment, and runs one daemon in it. */
+#include <rq/embed/runner.h>
+
+#include "host_info.h"
+#include <rq/db.h>
+#include <rq/platform.h>
+
+#include <rq_commit.h>
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <uv.h>
+
+#if defined(__clang__)
+#define COMPILER "clang" __clang_version_short
+#define __clang_version_short "-" RQ_TEXT(__clang_major__) "." RQ_TEXT(__clang_minor__)
+#else
+#define COMPILER "gcc-" RQ_TEXT(__GNUC__) "." RQ_TEXT(__GNUC_MINOR__)
+#endif
+#define RQ_TEXT(x) RQ_TEXT_(x)
+#define RQ_TEXT_(x) #x
+#if defined(__x86_64__)
+#define ARCH "amd64"
+#elif defined(__aarch64__)
+#define ARCH "arm64"
+#else
+#define ARCH "unknown"
+#endif
+
+/* Another error than ENOENT is reported, with its reason, when the path is opened. */
+bool runner_path_exists(const char *path)
+{
+    struct stat st;
+    return stat(path, &st) == 0 || errno != ENOENT;
+}
+
+void runner_version_text(char *out, size_t cap)
+{
+    (void)snprintf(out, cap,
+                   "rqlited %s %s %s %s sqlite%s (commit %s, compiler %s)\n"
+                   "release %s, compatible with rqlite %s\n",
+                   RQ_VERSION, platform_name(), ARCH, COMPILER, db_library_version(), RQ_COMMIT,
+                   COMPILER, RQ_RELEASE, RQ_VERSION);
+}
+
+int runner_log_options(const struct flags *f, struct env_uv_log *out, struct err_text *why)
+{
+    *out = (struct env_uv_log){.json = strcmp(f->log_format, "json") == 0};
+    if (!out->json && strcmp(f->log_format, "text") != 0)
+        return err_set(why, ERR_INVALID, "-log-format must be text or json");
+    if (!env_log_level_parse(f->log_level, &out->level))
+        return err_set(why, ERR_INVALID, "-log-level must be debug, info, warn or error");
+    return 0;
+}
+
+static void log_start(struct env *e, const struct flags *f, const char *const *args)
+{
+    char line[2048] = "";
+    size_t len = 0;
+    for (int i = 0; args[i] && len < sizeof(line); i++)
+        len += (size_t)snprintf(line + len, sizeof(line) - len, "%s%s", i > 0 ? " " : "", args[i]);
+    env_log(e, "rqlited",
+            "rqlited starting, version %s, SQLite %s, commit %s, compiler (toolchain) %s, compiler "
+            "(command) %s",
+            RQ_VERSION, db_library_version(), RQ_COMMIT, COMPILER, COMPILER);
+    env_log(e, "rqlited", "this is release %s of rqlited; times in the log are %s", RQ_RELEASE,
+            f->log_timezone[0] != '\0' ? f->log_timezone : "UTC");
+    env_log(e, "rqlited", "launch command: %s", line);
+}
+
+/* The result points into r. */
+static struct api_facts machine_inspect(struct runner *r, const char *const *args)
+{
+    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
+
+    if (uv_exepath(r->executable, &(size_t){sizeof(r->executable)}) != 0)
+        r->executable[0] = '\0';
+    if (gethostname(r->hostname, sizeof(r->hostname) - 1) != 0)
+        r->hostname[0] = '\0';
+    if (!getcwd(r->working_dir, sizeof(r->working_dir)))
+        r->working_dir[0] = '\0';
+    return (struct api_facts){
+        .release = RQ_RELEASE,
+        .commit = RQ_COMMIT,
+        .compiler = COMPILER,
+        .executable = r->executable,
+        .hostname = r->hostname,
+        .os = platform_name(),
+        .arch = ARCH,
+        .args = args,
+        .interfaces = r->interfaces,
+        .interface_count = host_info_interfaces(r->interfaces, RUNNER_INTERFACES_MAX),
+        .process = {.memory = platform_memory, .usage = host_info_usage},
+        .pid = (uint32_t)getpid(),
+        .ppid = (uint32_t)getppid(),
+        .page_size = (uint32_t)sysconf(_SC_PAGESIZE),
+        .cpu_count = cpus > 0 ? (uint32_t)cpus : 1,
+    };
+}
+
+int runner_init(struct runner *r, const struct flags *f, const char *const *args,
+                struct env_uv_config uv, struct err_text *why)
+{
+    *r = (struct runner){.status = 1};
+    r->config = (struct daemon_config){.flags = f,
+                                       .version = RQ_VERSION,
+                                       .working_dir = r->working_dir,
+                                       .facts = machine_inspect(r, args),
+                                       .memory_bytes = host_info_memory_max()};
+    uv.read_threads = daemon_read_threads(f, r->config.facts.cpu_count);
+    uv.io_uring = f->io_uring;
+    int rc = env_uv_create(&uv, &r->env, why);
+    if (rc == 0)
+        log_start(r->env, f, args);
+    return rc;
+}
+
+static int sqlite_rc;
+
+static void sqlite_init(void)
+{
+    sqlite_rc = db_library_init(false);
+}
+
+static void finished(void *ctx, int status)
+{
+    struct runner *r = ctx;
+
+    r->status = status;
+    env_uv_stop(r->env);
+}
+
+int runner_start(struct runner *r, const struct descriptors *descriptors,
+                 const struct daemon_observer *observer, struct err_text *why)
+{
+    static uv_once_t once = UV_ONCE_INIT;
+
+    uv_once(&once, sqlite_init);
+    if (sqlite_rc != 0)
+        return err_set(why, sqlite_rc, "cannot initialize SQLite: %s", err_text_of(sqlite_rc));
+    r->config.observer = observer;
+    r->config.http_max = descriptors->http_max;
+    r->config.peer_max = descriptors->peer_max;
+    r->config.database_max = descriptors->database_max;
+    return daemon_start(r->env, &r->config, finished, r, &r->daemon, why);
+}
+
+int runner_run(struct runner *r)
+{
+    env_uv_run(r->env);
+    if (!env_uv_halt_reason(r->env))
+        daemon_destroy(r->daemon);
+    r->daemon = NULL;
+    return r->status;
+}
+
+void runner_fini(struct runner *r)
+{
+    env_uv_destroy(r->env);
+    r->env = NULL;
+}
