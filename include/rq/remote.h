@@ -29,6 +29,7 @@ struct remote *remote_create(const struct remote_config *config, uint64_t seed);
 void remote_destroy(struct remote *r); /* may be NULL */
 /* In the child after fork(): takes a new seed, and leaves the writer to the parent. */
 void remote_forked(struct remote *r, uint64_t seed);
+void remote_timeout_set(struct remote *r, uint64_t timeout_ns); /* 0: no further attempt */
 /* Returns the reason for the last error; borrowed until the next call. */
 const char *remote_error(const struct remote *r);
 
@@ -60,6 +61,8 @@ int remote_fetch_ahead(struct remote *r, uint64_t now_ns, uint32_t number) MUST_
 /* Waits for the writer, unless the transaction has it. Also fails with ERR_ABORTED: the snapshot is
  * outdated. It can still be read. */
 int remote_lock(struct remote *r, uint64_t now_ns) MUST_USE;
+/* The same after a commit, in the group of its transaction, for which the writer may be reserved. */
+int remote_lock_again(struct remote *r, uint64_t now_ns) MUST_USE;
 /* A temporary file for the changed pages of a large transaction. read and write return 0 or an error,
  * and use WIRE_PAGE_BYTES. */
 struct remote_spill {

@@ -125,6 +125,11 @@ int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation
 /* Returns true if the reply to a SYNC, WAIT or LOCK with the version `known` has the same pages. */
 bool wire_pages_unchanged(const struct wire_version *known, const struct wire_pages_reply *r);
 
+enum wire_step wire_pages_step(enum wire_pages_operation operation); /* not for a HOLD */
+/* Returns the HTTP status for an error of the node. 400 and 507 mean that this attempt has changed
+ * nothing. After 503 it is repeated. */
+int wire_pages_status(int rc);
+
 /* Returns what a page with this CRC-32C adds to wire_version.sum; 0 for the lock page. */
 uint64_t wire_page_share(uint32_t number, uint32_t crc);
 /* Writes the first WIRE_PAGE_DIGEST_BYTES of the page's SHA-256. librqlite.so lacks it. */

@@ -51,32 +51,6 @@ static void disconnected(struct api_op *op)
     mem_free(p);
 }
 
-/* 400 and 507 mean that this attempt has changed nothing. After 503 it is repeated. */
-static int status_of(int rc)
-{
-    switch (rc) {
-    case ERR_SQL:
-    case ERR_PROTOCOL:
-    case ERR_VERSION:
-        return 400;
-    case ERR_DENIED:
-        return 401;
-    case ERR_NO_DATABASE:
-        return 404;
-    case ERR_ABORTED:
-        return 409;
-    case ERR_NOT_FOUND:
-        return 410;
-    case ERR_BUSY:
-        return 423;
-    case ERR_NOSPC:
-    case ERR_TOO_BIG:
-        return 507;
-    default:
-        return 503;
-    }
-}
-
 static void respond(struct api_request *r, struct pages *p, const struct node_answer *a)
 {
     const enum wire_pages_operation operation = p->request.operation;
@@ -87,7 +61,7 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
     (void)api_op_end(&p->op);
     mem_free(p);
     if (a->rc) {
-        api_reply_text(r, status_of(a->rc), a->text ? a->text : err_text_of(a->rc));
+        api_reply_text(r, wire_pages_status(a->rc), a->text ? a->text : err_text_of(a->rc));
     } else if (operation != WIRE_PAGES_UNLOCK) {
         api_reply(r, &(struct api_reply){.status = 200,
                                          .content_type = "application/octet-stream",
@@ -186,10 +160,6 @@ static void replied(void *ctx, const struct node_answer *a)
 
 static void handle(struct api_request *r, bool writes)
 {
-    static const enum wire_step steps[] = {[WIRE_PAGES_LOCK] = WIRE_STEP_BEGIN,
-                                           [WIRE_PAGES_UNLOCK] = WIRE_STEP_ROLLBACK,
-                                           [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT,
-                                           [WIRE_PAGES_PART] = WIRE_STEP_CONTINUE};
     struct wire_pages_request q;
 
     if (wire_pages_request_get(r->message->body, &q) || wire_pages_writes(q.operation) != writes) {
@@ -209,7 +179,7 @@ static void handle(struct api_request *r, bool writes)
     p->owner = r;
     p->request = q;
     api_conn_cancelable(r->conn);
-    submit(r, p, writes ? steps[q.operation] : WIRE_STEP_NONE,
+    submit(r, p, wire_pages_step(q.operation),
            wire_pages_reads_version(q.operation) ? q.version.index : 0);
 }
 

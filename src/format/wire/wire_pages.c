@@ -143,3 +143,38 @@ uint64_t wire_page_share(uint32_t number, uint32_t crc)
 {
     return number == FILE_LOCK_PAGE ? 0 : prng_mix(number, crc);
 }
+
+enum wire_step wire_pages_step(enum wire_pages_operation operation)
+{
+    static const enum wire_step steps[] = {[WIRE_PAGES_LOCK] = WIRE_STEP_BEGIN,
+                                           [WIRE_PAGES_UNLOCK] = WIRE_STEP_ROLLBACK,
+                                           [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT,
+                                           [WIRE_PAGES_PART] = WIRE_STEP_CONTINUE};
+
+    return operation <= WIRE_PAGES_PART ? steps[operation] : WIRE_STEP_NONE;
+}
+
+int wire_pages_status(int rc)
+{
+    switch (rc) {
+    case ERR_SQL:
+    case ERR_PROTOCOL:
+    case ERR_VERSION:
+        return 400;
+    case ERR_DENIED:
+        return 401;
+    case ERR_NO_DATABASE:
+        return 404;
+    case ERR_ABORTED:
+        return 409;
+    case ERR_NOT_FOUND:
+        return 410;
+    case ERR_BUSY:
+        return 423;
+    case ERR_NOSPC:
+    case ERR_TOO_BIG:
+        return 507;
+    default:
+        return 503;
+    }
+}

@@ -9,7 +9,7 @@
  *
  *   ┌─► LOCK ─► PART ─► … ─► COMMIT
  *   └────────────┴── 409 ──────┘ */
-#include "remote_changed.h"
+#include <rq/remote/changed.h>
 
 #include <rq/limits.h>
 #include <rq/remote.h>
@@ -124,6 +124,11 @@ void remote_forked(struct remote *r, uint64_t seed)
     r->reader = (uint32_t)prng_mix(seed, 1) | 1;
     r->transaction = r->hold.until_ns = 0;
     r->locked = false;
+}
+
+void remote_timeout_set(struct remote *r, uint64_t timeout_ns)
+{
+    r->config.timeout_ns = timeout_ns;
 }
 
 const char *remote_error(const struct remote *r)
@@ -353,6 +358,12 @@ int remote_lock(struct remote *r, uint64_t now_ns)
     return operation_begin(r, now_ns);
 }
 
+int remote_lock_again(struct remote *r, uint64_t now_ns)
+{
+    r->hold.until_ns = now_ns + 1;
+    return remote_lock(r, now_ns);
+}
+
 static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
 {
     r->generation++;
@@ -507,13 +518,7 @@ void remote_spill_set(struct remote *r, const struct remote_spill *spill)
 
 int remote_page_write(struct remote *r, uint32_t number, const uint8_t *bytes)
 {
-    int rc = remote_changed_put(&r->changed, number, bytes);
-
-    return rc ? err_set(&r->error, rc,
-                        "cannot keep the changed pages in memory or in a temporary file "
-                        "(SQLITE_TMPDIR): %s",
-                        err_text_of(rc))
-              : 0;
+    return remote_changed_put(&r->changed, number, bytes, &r->error);
 }
 
 static int commit_lock(struct remote *r, uint64_t now_ns)
@@ -662,7 +667,8 @@ static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
     const uint32_t rounds = ++r->failures / r->config.node_count;
 
     r->node_has_failed = true;
-    if (now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns ||
+    if (r->config.timeout_ns == 0 ||
+        now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns ||
         (r->version.page_count == 0 && !r->has_replied && !r->in_doubt && rounds > 0))
         return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
                                                                 : ERR_UNREACHABLE;

@@ -1,5 +1,5 @@
 /* remote_changed.c — keeps each changed page either in memory or in the temporary file. */
-#include "remote_changed.h"
+#include <rq/remote/changed.h>
 
 #include <rq/util/mem.h>
 #include <stdlib.h>
@@ -50,7 +50,7 @@ static int oldest_spill(struct remote_changed *c)
     return 0;
 }
 
-int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t *bytes)
+static int put(struct remote_changed *c, uint32_t number, const uint8_t *bytes)
 {
     const uint32_t max = c->spill.write ? c->spill.memory_pages : c->memory.max;
     int rc = 0;
@@ -60,6 +60,18 @@ int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t 
     if (c->memory.count == max && !remote_pages_find(&c->memory, number))
         rc = c->spill.write ? oldest_spill(c) : ERR_TOO_BIG;
     return rc || remote_pages_put(&c->memory, number, bytes) ? rc : ERR_NOMEM;
+}
+
+int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t *bytes,
+                       struct err_text *why)
+{
+    int rc = put(c, number, bytes);
+
+    return rc ? err_set(why, rc,
+                        "cannot keep the changed pages in memory or in a temporary file "
+                        "(SQLITE_TMPDIR): %s",
+                        err_text_of(rc))
+              : 0;
 }
 
 bool remote_changed_has(const struct remote_changed *c, uint32_t number)

@@ -1,5 +1,5 @@
 /* remote_pages.c — a hash table of pages with least-recently-used replacement. */
-#include "remote_pages.h"
+#include <rq/remote/pages.h>
 
 #include <rq/util/mem.h>
 
@@ -37,8 +37,7 @@ void remote_pages_touch(struct remote_pages *c, struct remote_page *p)
     list_push_back(&c->by_use, &p->link);
 }
 
-/* Returns the page, which the caller owns; NULL: there is none. */
-static struct remote_page *take(struct remote_pages *c, uint32_t number)
+struct remote_page *remote_pages_take(struct remote_pages *c, uint32_t number)
 {
     struct remote_page **at = place_of(c, number), *p = *at;
 
@@ -52,10 +51,10 @@ static struct remote_page *take(struct remote_pages *c, uint32_t number)
 
 bool remote_pages_put(struct remote_pages *c, uint32_t number, const uint8_t *bytes)
 {
-    struct remote_page *p = take(c, number);
+    struct remote_page *p = remote_pages_take(c, number);
 
     if (!p && c->count == c->max)
-        p = take(c, LIST_ENTRY(c->by_use.next, struct remote_page, link)->number);
+        p = remote_pages_take(c, LIST_ENTRY(c->by_use.next, struct remote_page, link)->number);
     if (!p && !(p = mem_alloc(sizeof(*p))))
         return false;
     p->next = NULL;
@@ -70,7 +69,7 @@ bool remote_pages_put(struct remote_pages *c, uint32_t number, const uint8_t *by
 
 bool remote_pages_remove(struct remote_pages *c, uint32_t number)
 {
-    struct remote_page *p = take(c, number);
+    struct remote_page *p = remote_pages_take(c, number);
     const bool existed = p != NULL;
 
     mem_free(p);

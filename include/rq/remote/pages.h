@@ -25,6 +25,8 @@ void remote_pages_touch(struct remote_pages *c, struct remote_page *p);
 /* Copies the page. It replaces the least recently used one if there are `max`. Returns false if
  * memory is short; then no page has this number. */
 bool remote_pages_put(struct remote_pages *c, uint32_t number, const uint8_t *bytes);
+/* Removes the page, which the caller frees with mem_free; NULL: there is none. */
+struct remote_page *remote_pages_take(struct remote_pages *c, uint32_t number);
 bool remote_pages_remove(struct remote_pages *c, uint32_t number); /* false: there was none */
 void remote_pages_truncate(struct remote_pages *c, uint32_t page_count);
 

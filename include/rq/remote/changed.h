@@ -3,7 +3,7 @@
 #ifndef RQ_REMOTE_CHANGED_H
 #define RQ_REMOTE_CHANGED_H
 
-#include "remote_pages.h"
+#include <rq/remote/pages.h>
 
 #include <rq/remote.h>
 
@@ -20,7 +20,8 @@ bool remote_changed_init(struct remote_changed *c) MUST_USE; /* false: memory is
 void remote_changed_fini(struct remote_changed *c);
 void remote_changed_reset(struct remote_changed *c);
 /* Returns as remote_page_write. */
-int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t *bytes) MUST_USE;
+int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t *bytes,
+                       struct err_text *why) MUST_USE;
 bool remote_changed_has(const struct remote_changed *c, uint32_t number);
 /* Returns a page that it has, borrowed until the next call; NULL: the file cannot be read. */
 const uint8_t *remote_changed_get(struct remote_changed *c, uint32_t number);
