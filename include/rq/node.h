@@ -210,6 +210,8 @@ struct node_request {
     /* QUERY of level none, weak or linearizable: nothing is executed or opened. The reply has the id
      * of the database, and node_catalog is then as recent as the level demands. */
     bool finds;
+    bool
+        attaches; /* PAGES without a step: it only waits, for node_attach. The reply has no body. */
     /* A change of the catalog for the automatic restore: ERR_NOT_READY unless this node is the
      * leader of this term, and the log says that the restore is pending. 0: another request. */
     uint64_t restore_term;

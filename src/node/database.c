@@ -157,6 +157,7 @@ void database_start(struct database *d)
     ASSERT(d->phase == NODE_OPENING);
     ASSERT(d->db || d->opening.damage.text[0]);
     d->request.apply.state = d->request.apply.run_state;
+    d->request.observed_index = d->request.apply.state.changed_index;
     d->request.apply.captured_index = d->applied_index = d->request.apply.state.applied_index;
     database_slot_trim(d->slot, d->applied_index);
     d->opened_index = d->slot->routed_index;

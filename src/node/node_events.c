@@ -58,6 +58,8 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         cluster_conflict_leader_changed(n);
         member_advice_check(n);
     }
+    if (n->request.observer && (n->view.leader != was->leader || n->view.hard.term != was->term))
+        n->request.observer->leader_changed(n->request.observer->ctx);
 }
 
 /* Returns how long the current file operation of the database's writer has lasted; 0: none is

@@ -257,3 +257,8 @@ void node_status_get(const struct node *n, struct node_status *out)
     status_members(n, out);
     status_behind(n, out);
 }
+
+const struct node_config *node_config_get(const struct node *n)
+{
+    return &n->config;
+}

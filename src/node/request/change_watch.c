@@ -55,9 +55,21 @@ static bool is_behind(const struct node_watch *w, const void *ctx)
     return w->database_id == d->id && w->index < d->request.apply.state.transaction_index;
 }
 
+void node_observe(struct node *n, const struct node_observer *o)
+{
+    n->request.observer = o;
+}
+
 void change_watch_on_applied(struct database *d)
 {
+    const struct node_observer *o = d->node->request.observer;
+    const uint64_t index = d->request.apply.state.changed_index;
+
     bucket_notify(bucket_of(d->node, d->id), is_behind, d);
+    if (o && index > d->request.observed_index && !database_slot_is_dropped(d->slot)) {
+        d->request.observed_index = index;
+        o->database_changed(o->ctx, database_name(d), index);
+    }
 }
 
 static bool is_obsolete(const struct node_watch *w, const void *ctx)

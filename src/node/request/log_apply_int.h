@@ -171,6 +171,9 @@ struct writer_holder {
     uint64_t alive_ns;          /* the last HOLD of its program */
     uint64_t upload_until_ns;   /* not 0: its program has begun to send the pages */
     bool of_program;
+    /* Not 0: after this transaction, the next one of its group gets the writer first. It is the
+     * transaction before the holder if that has got the writer in this way. */
+    uint64_t reserved_by;
     const char *ending;  /* not NULL: it must be rolled back, for this reason */
     struct list steps;   /* its requests that wait */
     struct list waiting; /* first requests of other transactions, in order of arrival */
@@ -187,6 +190,8 @@ void writer_holder_init(struct database *d);
 void writer_holder_dispatch(struct request_pending *req);
 void writer_holder_begin(struct database *d, const struct db_write *first);
 void writer_holder_end(struct database *d); /* frees the lock */
+/* While nobody holds the writer: returns true if it is reserved. *arrived: for the first of `waiting`. */
+bool writer_holder_is_reserved(struct database *d, bool *arrived);
 /* Sets `ending` if the transaction has made others wait for too long. */
 void writer_holder_check(struct database *d);
 /* The same for one that keeps its database open, after so long without a request. Returns true if a

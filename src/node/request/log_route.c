@@ -53,6 +53,8 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
         n->request.route.bytes += e->len;
     advance(n, index, e->term);
     n->events->databases_changed(n);
+    if (n->request.observer)
+        n->request.observer->catalog_changed(n->request.observer->ctx);
     request_database_on_applied(n, index, rc, why.text);
     change_watch_check(n);
 }

@@ -517,6 +517,7 @@ struct database_requests {
     uint32_t readers_busy;                          /* with a running or paused query */
     uint32_t backup_count, parts_count, long_count; /* its part of those of the node */
     struct read_short short_reads;
+    uint64_t observed_index;  /* the observer needs no report of the changes up to here */
     uint64_t leased_until_ns; /* snapshots of librqlite may be kept until then; 0: none is */
 
     /* Writes. */
@@ -548,7 +549,8 @@ struct request_module {
     uint32_t reads_running; /* short reads in a job */
     uint32_t parts_count;   /* reads that keep their connection between two jobs */
     struct read_long reading;
-    struct list watches[WATCH_BUCKETS]; /* struct node_watch, by the id of its database */
+    struct list watches[WATCH_BUCKETS];   /* struct node_watch, by the id of its database */
+    const struct node_observer *observer; /* NULL: none */
     struct read_index_state read_index;
     struct read_freshness freshness;
     struct err_text read_timeout_text;   /* error of a read that exceeds config.read_timeout_ns */

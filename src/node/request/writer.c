@@ -426,11 +426,22 @@ static bool pauses(struct database *d)
     return now_ns < due_ns;
 }
 
+static void waiting_start(struct database *d)
+{
+    bool arrived;
+    const bool reserved = writer_holder_is_reserved(d, &arrived);
+    const bool requests = !reserved && !list_empty(&d->request.write_queue);
+    const bool transactions = reserved ? arrived : !list_empty(&d->request.holder.waiting);
+
+    if (transactions && (d->request.writer.had_requests || !requests))
+        transaction_start(d);
+    else if (requests)
+        requests_start(d);
+}
+
 static void start_next(struct database *d)
 {
     struct writer *writer = &d->request.writer;
-    bool requests = !list_empty(&d->request.write_queue);
-    bool transactions = !list_empty(&d->request.holder.waiting);
 
     ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
     ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
@@ -444,10 +455,8 @@ static void start_next(struct database *d)
         return;
     else if (request_write_is_due(d))
         batch_submit(d, 0);
-    else if (transactions && (writer->had_requests || !requests))
-        transaction_start(d);
-    else if (requests)
-        requests_start(d);
+    else
+        waiting_start(d);
 }
 
 /* Chunks are at the end of their queue. */

@@ -5,7 +5,10 @@
  * A holder may be idle or slow as long as no other write waits. Otherwise it is rolled back after
  * config.transaction.idle_ms without a request, or after hold_ms in total. For a program that is
  * connected, its node sends such requests (api_pages_hold.c). Sending its pages has the time limit
- * of a single write instead, and hold_ms then limits each pause. */
+ * of a single write instead, and hold_ms then limits each pause.
+ *
+ * A program can reserve the writer for one further transaction, which it has begun on the pages of the
+ * present one (docs/decisions/0059). */
 #include "node_int.h"
 
 static const char unknown_text[] = "the transaction has ended, or the leader has changed";
@@ -49,6 +52,10 @@ static void roll_back(struct request_pending *req)
 
     if (holder->transaction == req->args.f.transaction && !holder->ending)
         ending_set(d, unknown_text);
+    if (holder->transaction == 0 && holder->reserved_by == req->args.f.transaction) {
+        holder->reserved_by = 0;
+        database_schedule(d);
+    }
     for (struct list *l = holder->waiting.next; l != &holder->waiting; l = l->next) {
         struct request_pending *first = LIST_ENTRY(l, struct request_pending, link);
         /* A COMMIT that waits here asks for the outcome of an earlier one. */
@@ -61,7 +68,8 @@ static void roll_back(struct request_pending *req)
     request_pending_reply(req, &a);
 }
 
-/* The program is still connected; or, with the step ROLLBACK, it has disconnected. */
+/* The program is still connected; or, with the step ROLLBACK, it has disconnected. The step BEGIN
+ * reserves the writer. */
 static void program_report(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -73,6 +81,8 @@ static void program_report(struct request_pending *req)
         return;
     }
     holder->alive_ns = env_now_ns(d->env);
+    if (req->args.f.step == WIRE_STEP_BEGIN && holder->reserved_by == 0)
+        holder->reserved_by = holder->transaction;
     if (req->args.f.step == WIRE_STEP_ROLLBACK && d->request.writer.state == WRITER_IDLE)
         ending_set(d, unknown_text);
     else if (req->args.f.step == WIRE_STEP_ROLLBACK) /* a COMMIT is not interrupted */
@@ -132,6 +142,8 @@ void writer_holder_end(struct database *d)
 {
     struct writer_holder *holder = &d->request.holder;
 
+    if (holder->ending || holder->reserved_by != holder->transaction || d->request.writer.lost)
+        holder->reserved_by = 0;
     holder->transaction = 0;
     holder->ending = NULL;
     env_timer_disarm(&holder->timer);
@@ -139,6 +151,30 @@ void writer_holder_end(struct database *d)
         list_push_back(&d->node->request.submitted, l);
         database_schedule(d);
     }
+}
+
+bool writer_holder_is_reserved(struct database *d, bool *arrived)
+{
+    struct writer_holder *holder = &d->request.holder;
+    const uint64_t until_ns = holder->idle_ns + d->node->config.transaction.idle_ms * ENV_MS_NS;
+
+    ASSERT(holder->transaction == 0);
+    *arrived = false;
+    if (holder->reserved_by == 0 || env_now_ns(d->env) >= until_ns) {
+        holder->reserved_by = 0;
+        return false;
+    }
+    for (struct list *l = holder->waiting.next; !*arrived && l != &holder->waiting; l = l->next) {
+        const struct wire_forward *f = &LIST_ENTRY(l, struct request_pending, link)->args.f;
+        *arrived = f->step == WIRE_STEP_BEGIN &&
+                   wire_pages_group(f->transaction) == wire_pages_group(holder->reserved_by);
+        if (*arrived) {
+            list_remove(l);
+            list_push_front(&holder->waiting, l);
+        }
+    }
+    env_timer_arm_at(&holder->timer, until_ns);
+    return true;
 }
 
 /* The connection of a node that has lost power or its network stays open for some seconds. Each

@@ -98,6 +98,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
                    struct err_text *why)
 {
     d->env = e;
+    list_init(&d->local_readers);
     d->config = *config;
     d->config.limits = limits_complete(config->limits);
     if (d->config.delta_bytes == 0)
@@ -193,6 +194,7 @@ int db_open(struct env *e, const struct db_config *config, const struct db_sourc
 void db_disconnect(struct db *d)
 {
     ASSERT(!d->stage.in_snapshot);
+    db_local_detach_all(d);
     db_writer_end(d);
     db_versions_reset(d);
     db_lease_fini(&d->files);
@@ -204,6 +206,7 @@ void db_disconnect(struct db *d)
 
 void db_close(struct db *d)
 {
+    db_local_detach_all(d); /* or the checkpoint would retain pages for them */
     if (d->config.tag && d->files.shm[0])
         db_checkpoint_all(d);
     db_disconnect(d);

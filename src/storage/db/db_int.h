@@ -191,6 +191,7 @@ struct db {
     struct db_view view;
     struct db_series series;
     struct db_versions versions;
+    struct list local_readers; /* struct db_local */
     struct db_writer writer;
     struct db_capture *capture; /* NULL: config.capture is NULL */
     struct db_load_staging stage;
@@ -222,6 +223,7 @@ bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd
 /* Adds a line for db_config.capture. events: JSON objects with commas between them. */
 void db_view_capture(struct db *d, uint64_t index, struct slice events);
 void db_view_report(struct db *d); /* updates view.reported; the caller does not hold the mutex */
+void db_local_detach_all(struct db *d); /* entry/db_local.c */
 /* entry/db_checkpoint.c: keep the WALs short. The writer has no transaction, and no series is
  * incomplete. Returns 0, ERR_IO, ERR_CORRUPT. */
 int db_checkpoint(struct db *d);
