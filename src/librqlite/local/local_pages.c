@@ -1,0 +1,114 @@
+/* local_pages.c — the pages that a connection sees. Only a lost snapshot or a damaged page needs the
+ * LOOP. */
+#include "local_int.h"
+
+static const uint8_t zeros[WIRE_PAGE_BYTES];
+
+uint32_t local_page_count(const struct local_conn *c)
+{
+    return c->version.page_count;
+}
+
+uint32_t local_generation(const struct local_conn *c)
+{
+    return c->generation;
+}
+
+uint32_t local_replacements(const struct local_conn *c)
+{
+    return c->replacements;
+}
+
+void local_pages_drop(struct local_conn *c)
+{
+    struct local_group *g = c->group;
+
+    if (c->changed.memory.count > 0)
+        remote_changed_reset(&c->changed);
+    if (!g)
+        return;
+    local_mutex_lock(c->local);
+    const bool unused = --g->references == 0;
+    local_mutex_unlock(c->local);
+    c->group = NULL;
+    c->group_count = 0;
+    for (uint32_t i = 0; unused && i < g->count; i++)
+        mem_free(g->pages[i]);
+    if (unused)
+        mem_free(g);
+}
+
+enum db_local_state local_pages_pin(struct local_conn *c, bool if_unchanged)
+{
+    const enum db_local_state state = db_local_pin(c->reader, &c->version, if_unchanged);
+    const bool changed = state == DB_LOCAL_CHANGED;
+
+    if (state == DB_LOCAL_DETACHED || (changed && if_unchanged))
+        return state;
+    local_pages_drop(c);
+    c->generation += changed;
+    c->replacements += changed && c->reattached;
+    c->has_first &= !changed && c->pinned.index == c->version.index;
+    c->pinned = c->version;
+    c->reattached = false;
+    c->has_snapshot = true;
+    return state;
+}
+
+int local_pages_get(struct local_conn *c, uint32_t group_count, uint32_t number,
+                    const uint8_t **page)
+{
+    uint8_t *bytes = number == 1 ? c->first : c->page;
+
+    for (uint32_t i = group_count; i-- > 0;) {
+        *page = c->group->pages[i]->bytes;
+        if (c->group->numbers[i] == number)
+            return 0;
+    }
+    int rc = number == 1 && c->has_first ? 0 : db_local_read(c->reader, number, bytes);
+    c->has_first |= number == 1 && rc == 0;
+    *page = rc ? zeros : bytes;
+    return rc == ERR_EOF ? 0 : rc;
+}
+
+/* The node repairs a page that it cannot read, or stops. A database that it has closed or repaired may
+ * still have the pages of the snapshot. */
+static int page_recover(struct local_conn *c, int failure, uint32_t number, const uint8_t **page)
+{
+    int rc = local_call_sync(c, WIRE_LEVEL_NONE);
+
+    if (rc == 0 && failure != ERR_ABORTED) {
+        local_call_read(c, number);
+        rc = local_call_sync(c, WIRE_LEVEL_NONE);
+    }
+    if (rc)
+        return rc;
+    (void)db_local_pin(c->reader, &c->pinned, true);
+    rc = local_pages_get(c, 0, number, page);
+    if (rc == ERR_ABORTED)
+        return err_set(&c->error, ERR_STALE,
+                       "the snapshot of this transaction is too old: others have changed too much "
+                       "since it began, or the database was replaced");
+    return rc ? err_set(&c->error, ERR_IO, "cannot read page %u: %s", number, err_text_of(rc)) : 0;
+}
+
+int local_page(struct local_conn *c, uint32_t number, const uint8_t **page)
+{
+    if (!c->has_snapshot)
+        return err_set(&c->error, ERR_STALE, "the snapshot has changes that were not committed");
+    if (remote_changed_has(&c->changed, number)) {
+        *page = remote_changed_get(&c->changed, number);
+        return *page ? 0
+                     : err_set(&c->error, ERR_IO,
+                               "cannot read the temporary file of the transaction");
+    }
+    *page = zeros;
+    int rc = number <= c->version.page_count ? local_pages_get(c, c->group_count, number, page) : 0;
+    return rc ? page_recover(c, rc, number, page) : 0;
+}
+
+int local_page_write(struct local_conn *c, uint32_t number, const uint8_t *bytes)
+{
+    ASSERT(c->writes);
+    return remote_changed_put(&c->changed, number, bytes, &c->error);
+}

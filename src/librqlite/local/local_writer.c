@@ -1,0 +1,424 @@
+/* local_writer.c — the connections to one database write one after the other, and share commits
+ * (docs/decisions/0059).
+ *
+ *   wait to be the owner ─┬─► LOCK ─────────┬─► write ─┬─► COMMIT alone
+ *                         └─► join a group ─┘          └─► add to the group, pass on, wait for it
+ *
+ * A member sends the group when no connection waits, when it is full, or after host.group_ns. If the
+ * owner still writes then, the member gets the leader's writer back for it.
+ *
+ * The leader accepts a commit only if its base is current. So a lost writer causes a conflict, never a
+ * lost update. */
+#include "local_int.h"
+
+#include <rq/wire/sqlite_file.h>
+
+enum { LOCK_ATTEMPTS = 3, ALONE_MS = 10 * 1000 };
+
+/* ---- sending pages --------------------------------------------------------------------------- */
+
+struct changes {
+    struct local_conn *conn;
+    const uint32_t *numbers; /* ascending */
+    uint32_t count;
+    bool of_group; /* otherwise those of the connection */
+    bool differs;
+};
+
+static int change_get(void *ctx, uint32_t at, struct remote_change *out)
+{
+    struct changes *all = ctx;
+    struct local_conn *c = all->conn;
+    const uint32_t number = all->numbers[at];
+    const uint32_t page_count = (all->of_group ? c->pinned : c->version).page_count;
+
+    *out = (struct remote_change){.number = number};
+    if (all->of_group ? local_pages_get(c, c->group->count, number, &out->now) != 0
+                      : !(out->now = remote_changed_get(&c->changed, number)))
+        return ERR_IO;
+    if (number > page_count ||
+        local_pages_get(c, all->of_group ? 0 : c->group_count, number, &out->old))
+        out->old = NULL;
+    /* A commit without a difference would not be sent, and nothing would show that its base is
+     * current. */
+    all->differs = all->differs || !out->old || memcmp(out->old, out->now, WIRE_PAGE_BYTES) != 0;
+    if (!all->differs && at + 1 == all->count)
+        out->old = NULL;
+    return 0;
+}
+
+/* Replaces *version, the base, if it succeeds. */
+static int changes_send(struct changes *all, struct wire_version *version, uint32_t page_count,
+                        enum local_run how)
+{
+    struct local_conn *c = all->conn;
+    struct remote *r = c->database->remote;
+    const struct remote_changes changes = {all->count, change_get, all};
+    int rc = remote_commit_changes(r, local_now_ns(c), version, page_count, &changes);
+
+    rc = local_call_run(c, rc, how);
+    if (rc)
+        return rc;
+    *version = *remote_version(r);
+    local_mutex_lock(c->local);
+    if (version->index > c->local->committed_index)
+        c->local->committed_index = version->index;
+    atomic_store(&c->database->committed_index, version->index);
+    local_mutex_unlock(c->local);
+    return 0;
+}
+
+static int group_commit(struct local_conn *c, struct wire_version *version, bool reserves)
+{
+    const struct local_group *g = c->group;
+    uint32_t numbers[LOCAL_GROUP_PAGES], count = 0;
+
+    for (uint32_t i = 0; i < g->count; i++) {
+        uint32_t at = count;
+        while (at > 0 && numbers[at - 1] > g->numbers[i])
+            at--;
+        if (at > 0 && numbers[at - 1] == g->numbers[i])
+            continue;
+        memmove(numbers + at + 1, numbers + at, (count++ - at) * sizeof(*numbers));
+        numbers[at] = g->numbers[i];
+    }
+    return changes_send(&(struct changes){c, numbers, count, .of_group = true}, version,
+                        g->page_count, reserves ? LOCAL_RUN_RESERVES : LOCAL_RUN_PLAIN);
+}
+
+/* ---- owner and group; under the mutex -------------------------------------------------------- */
+
+static bool may_write(const struct local_conn *c)
+{
+    const struct local_database *d = c->database;
+
+    return d->owner == c && !d->sending && !(d->group && d->group->closed);
+}
+
+static bool is_done(const struct local_conn *c)
+{
+    return c->group->done;
+}
+
+static bool is_due(const struct local_conn *c)
+{
+    return c->group->closed;
+}
+
+static void group_close(struct local_group *g)
+{
+    if (!g->closed)
+        local_signal(LIST_ENTRY(g->members.next, struct local_conn, queue_link));
+    g->closed = true;
+}
+
+static void owner_pass(struct local_database *d)
+{
+    struct list *next = list_pop_front(&d->waiting);
+
+    d->joined = false;
+    d->owner = next ? LIST_ENTRY(next, struct local_conn, queue_link) : NULL;
+    if (d->owner && may_write(d->owner))
+        local_signal(d->owner);
+    else if (d->group)
+        group_close(d->group);
+}
+
+/* The leader does not say which transaction it has refused. So all are repeated, each alone. */
+static void group_finish(struct local_conn *c, int rc)
+{
+    struct local_group *g = c->group;
+    const bool repeats = g->commit_count > 1 && (rc == ERR_INVALID || rc == ERR_NOSPC);
+
+    if (repeats)
+        c->database->groups_from_ns = local_now_ns(c) + ALONE_MS * ENV_MS_NS;
+    g->rc = repeats ? ERR_ABORTED : rc;
+    g->why = c->error;
+    g->done = true;
+    for (struct list *l; (l = list_pop_front(&g->members));)
+        local_signal(LIST_ENTRY(l, struct local_conn, queue_link));
+}
+
+static void group_send(struct local_conn *c)
+{
+    struct local_database *d = c->database;
+    struct local_group *g = c->group;
+    struct wire_version version = g->base;
+    const bool reserves = d->joined;
+
+    ASSERT(d->group == g && !d->sending);
+    d->group = NULL;
+    d->sending = g->closed = true;
+    local_mutex_unlock(c->local);
+    int rc = group_commit(c, &version, reserves);
+    local_mutex_lock(c->local);
+    g->committed = version;
+    group_finish(c, rc);
+    if (rc == 0 && reserves) {
+        local_mutex_unlock(c->local);
+        rc = local_call_run(c, remote_lock_again(d->remote, local_now_ns(c)), LOCAL_RUN_RESERVED);
+        local_mutex_lock(c->local);
+        g->committed = rc ? version : *remote_version(d->remote);
+    }
+    d->sending = false;
+    if (d->owner)
+        local_signal(d->owner);
+}
+
+/* Returns the result of the group, which is done. count: the pages of it that c sees. */
+static int group_result(struct local_conn *c, uint32_t count)
+{
+    const struct local_group *g = c->group;
+
+    if (g->rc) {
+        c->error = g->why;
+        c->has_snapshot &= c->group_count == 0;
+    } else if (count == g->count) {
+        c->version = g->committed;
+    } else {
+        c->version.index = LOCAL_NO_INDEX;
+    }
+    return g->rc;
+}
+
+/* The owner's transaction has ended. No other one joins in the second half of the group's time, so
+ * that the last one usually ends in time. */
+static int group_await(struct local_conn *c)
+{
+    const struct local_host *host = &c->local->host;
+    struct local_database *d = c->database;
+    struct local_group *g = c->group;
+    const bool is_first = list_empty(&g->members);
+    const uint32_t count = g->count;
+
+    list_push_back(&g->members, &c->queue_link);
+    g->closed |= list_empty(&d->waiting) || count > host->group_pages / 4 * 3 ||
+                 local_now_ns(c) - g->began_ns >= host->group_ns / 2;
+    owner_pass(d);
+    (void)local_wait(c, is_due, is_first ? g->began_ns + host->group_ns : LOCAL_NEVER);
+    if (d->group == g)
+        group_send(c);
+    (void)local_wait(c, is_done, LOCAL_NEVER);
+    return group_result(c, count);
+}
+
+/* Adds the owner's pages to its group, or to a new one. Returns false if it must commit alone. */
+static bool group_add(struct local_conn *c, uint32_t page_count)
+{
+    struct local_database *d = c->database;
+    struct local_group *g = c->group;
+    const uint32_t count = c->changed.count;
+
+    if (g != d->group || c->group_count + count > c->local->host.group_pages)
+        return false;
+    if (!g) {
+        if (list_empty(&d->waiting) || local_now_ns(c) < d->groups_from_ns ||
+            !(g = mem_zalloc(sizeof(*g))))
+            return false;
+        g->references = 1;
+        g->began_ns = local_now_ns(c);
+        g->base = c->version;
+        list_init(&g->members);
+        c->group = d->group = g;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        g->numbers[g->count] = c->changed.numbers[i];
+        g->pages[g->count++] = remote_pages_take(&c->changed.memory, c->changed.numbers[i]);
+    }
+    g->page_count = page_count;
+    g->commit_count++;
+    return true;
+}
+
+/* Lets the group of the owner commit without it. Returns 0 or ERR_ABORTED. */
+static int group_leave(struct local_conn *c)
+{
+    if (!c->group)
+        return 0;
+    group_close(c->group);
+    (void)local_wait(c, may_write, LOCAL_NEVER);
+    return group_result(c, c->group_count) ? ERR_ABORTED : 0;
+}
+
+/* ---- taking the writer ----------------------------------------------------------------------- */
+
+static int outdated(struct local_conn *c)
+{
+    return err_set(&c->error, ERR_ABORTED,
+                   "another client has written since this transaction began");
+}
+
+/* Makes the pending group the snapshot. Returns false if it is sent instead. Under the mutex. */
+static bool group_join(struct local_conn *c)
+{
+    struct local_database *d = c->database;
+    struct wire_version base = d->group->base;
+
+    local_mutex_unlock(c->local);
+    const bool pinned = db_local_pin(c->reader, &base, true) == DB_LOCAL_UNCHANGED;
+    local_mutex_lock(c->local);
+    struct local_group *g = d->group; /* only the owner creates one */
+    if (g && !pinned)
+        group_close(g);
+    if (!g || g->closed)
+        return false;
+    g->references++;
+    d->joined = c->has_snapshot = true;
+    c->group = g;
+    c->group_count = g->count;
+    c->pinned = base;
+    c->version = (struct wire_version){.index = LOCAL_NO_INDEX, .page_count = g->page_count};
+    c->generation++;
+    c->replacements += c->reattached;
+    c->has_first = c->reattached = false;
+    return true;
+}
+
+static int leader_lock(struct local_conn *c, bool keeps_snapshot)
+{
+    struct remote *r = c->database->remote;
+
+    for (int i = 0; i < LOCK_ATTEMPTS; i++) {
+        int rc = local_call_run(c, remote_begin(r, local_now_ns(c), true), LOCAL_RUN_PLAIN);
+        if (rc)
+            return rc;
+        const enum db_local_state state = local_pages_pin(c, keeps_snapshot);
+        c->version.cluster = remote_version(r)->cluster;
+        if (state == DB_LOCAL_UNCHANGED || (state == DB_LOCAL_CHANGED && !keeps_snapshot))
+            return 0;
+        local_call_unlock(c);
+        if (state == DB_LOCAL_CHANGED)
+            return outdated(c);
+    }
+    return err_set(&c->error, ERR_BUSY, "the database is being replaced");
+}
+
+static void owner_end(struct local_conn *c)
+{
+    local_mutex_lock(c->local);
+    list_remove(&c->queue_link);
+    if (c->database->owner == c)
+        owner_pass(c->database);
+    local_mutex_unlock(c->local);
+}
+
+int local_writer_take(struct local_conn *c, bool keeps_snapshot)
+{
+    struct local_database *d = c->database;
+    int rc;
+
+    local_mutex_lock(c->local);
+    if (d->owner)
+        list_push_back(&d->waiting, &c->queue_link);
+    else
+        d->owner = c;
+    do {
+        rc = local_wait_busy(c, may_write, LOCAL_NEVER);
+        if (rc == 0 && d->group && keeps_snapshot)
+            rc = outdated(c);
+    } while (rc == 0 && d->group && !group_join(c));
+    const bool needs_lock = rc == 0 && !d->joined;
+    local_mutex_unlock(c->local);
+    rc = needs_lock ? leader_lock(c, keeps_snapshot) : rc;
+    if (rc)
+        owner_end(c);
+    c->writes = rc == 0;
+    return rc;
+}
+
+int local_lock(struct local_conn *c)
+{
+    if (c->writes)
+        return 0;
+    return c->has_snapshot ? local_writer_take(c, true) : outdated(c);
+}
+
+/* ---- ending a transaction -------------------------------------------------------------------- */
+
+/* The writer may be that of a former leader. Without a commit, only a quorum's confirmation shows that
+ * the transaction has read current data. */
+static int snapshot_confirm(struct local_conn *c)
+{
+    if (c->group || c->options.level == LOCAL_LEVEL_LINEARIZABLE)
+        return 0;
+    if (local_call_sync(c, WIRE_LEVEL_LINEARIZABLE))
+        return ERR_ABORTED;
+    return local_pages_pin(c, true) == DB_LOCAL_UNCHANGED ? 0 : outdated(c);
+}
+
+static int writer_free(struct local_conn *c, bool confirms)
+{
+    if (!c->writes)
+        return 0;
+    c->writes = false;
+    remote_changed_reset(&c->changed);
+    local_mutex_lock(c->local);
+    const bool shares = c->database->group != NULL;
+    int rc = shares ? group_await(c) : group_leave(c);
+    local_mutex_unlock(c->local);
+    if (!shares) {
+        rc = rc == 0 && confirms ? snapshot_confirm(c) : rc;
+        local_call_unlock(c);
+        owner_end(c);
+    }
+    return rc ? ERR_ABORTED : 0;
+}
+
+int local_unlock(struct local_conn *c)
+{
+    return writer_free(c, true);
+}
+
+void local_rollback(struct local_conn *c)
+{
+    (void)writer_free(c, false);
+}
+
+/* The leader may refuse a schema, and SQLite would keep one that it has read from a failed group. */
+static bool may_share(struct local_conn *c, uint32_t page_count)
+{
+    const uint8_t *old;
+
+    if (c->changed.spilled_count > 0 || page_count < c->version.page_count)
+        return false;
+    return !remote_changed_has(&c->changed, 1) ||
+           (local_pages_get(c, c->group_count, 1, &old) == 0 &&
+            get_be32(old + FILE_SCHEMA_COOKIE_AT) ==
+                get_be32(remote_changed_get(&c->changed, 1) + FILE_SCHEMA_COOKIE_AT));
+}
+
+static int pages_commit(struct local_conn *c, uint32_t page_count)
+{
+    bool shares = may_share(c, page_count);
+
+    c->writes = false;
+    local_mutex_lock(c->local);
+    shares = shares && group_add(c, page_count);
+    const uint32_t group_count = shares ? c->group->count : c->group_count;
+    int rc = shares ? group_await(c) : group_leave(c);
+    local_mutex_unlock(c->local);
+    if (!shares) {
+        struct changes own = {.conn = c, .numbers = c->changed.numbers, .count = c->changed.count};
+        rc = rc ? rc : changes_send(&own, &c->version, page_count, LOCAL_RUN_PLAIN);
+        owner_end(c);
+    }
+    if (rc) {
+        remote_changed_reset(&c->changed);
+        return rc;
+    }
+    c->group_count = group_count;
+    c->version.page_count = page_count;
+    return 0;
+}
+
+int local_commit(struct local_conn *c, uint32_t page_count)
+{
+    ASSERT(c->writes);
+    if (!remote_changed_list(&c->changed, page_count)) {
+        local_rollback(c);
+        return err_set(&c->error, ERR_NOMEM, "out of memory");
+    }
+    int rc = c->changed.count > 0 ? pages_commit(c, page_count) : local_unlock(c);
+    c->generation += rc == 0;
+    return rc;
+}
