@@ -257,7 +257,6 @@ if(BUILD_TESTING)
   rq_tests(cluster LINK rq_api rq_env_sim)
   rq_tests(daemon LINK rq_env_sim)
   rq_tests(embed)
-  rq_tests(process)
   rq_tests(local LINK rq_env_sim)
   target_include_directories(local_test_writer PRIVATE $<TARGET_PROPERTY:rq_node,RQ_FOLDERS>) # for the fixture of the nodes
   rq_tests(remote_link)
