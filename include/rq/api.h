@@ -85,7 +85,7 @@ struct api_history {
 };
 
 struct api_config {
-    const char *bind_addr;    /* "host:port"; strings are copied */
+    const char *bind_addr;    /* "host:port"; "": no port; strings are copied */
     const char *adv_addr;     /* "host:port" shown to clients */
     const char *raft_addr;    /* value of X-RQLITE-RAFT-ADDR */
     const char *version;      /* "v10.…" */

@@ -24,6 +24,8 @@ struct daemon_parts {
     bool clustered;      /* it has created or joined its cluster, or was a member before */
     bool stopping;       /* after daemon_stop or a failure */
     const char *failure; /* the first reason for exit status 1; "": none */
+    int failure_rc; /* ERR_BUSY: the directory is locked; ERR_INVALID: a flag is wrong; else 0 */
+    const char *join_user, *join_password; /* of -join-as; join_user NULL: none */
 };
 
 /* For the service manager, and for the simulator, which needs smaller limits than flags allow. */

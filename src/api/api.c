@@ -163,14 +163,15 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
         rc = api_common_headers(a, true, &a->headers.preflight);
     if (rc != 0)
         err_set(why, rc, "%s", err_text_of(rc));
-    else
+    else if (a->bind_addr[0] != '\0')
         rc = env_listen(config->net ? config->net : e, a->bind_addr, api_accepted, a, &a->listener,
                         why);
     if (rc != 0) {
         api_free(a);
         return rc;
     }
-    env_log(e, "http", "service listening on %s", env_listener_addr(a->listener));
+    if (a->listener)
+        env_log(e, "http", "service listening on %s", env_listener_addr(a->listener));
     *out = a;
     return 0;
 }
@@ -190,7 +191,8 @@ void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void
     a->stopping = true;
     a->stopped = stopped;
     a->stopped_ctx = ctx;
-    env_listener_close(a->listener);
+    if (a->listener)
+        env_listener_close(a->listener);
     a->listener = NULL;
     for (struct list *l = a->conns.next, *next; l != &a->conns; l = next) {
         next = l->next;

@@ -68,15 +68,17 @@ struct daemon {
     bool open;          /* daemon_parts.open */
     bool stopping;
     struct err_text failure; /* "": none */
+    int failure_rc;          /* as in struct daemon_parts */
     struct err_text problem; /* the last result of problem_of */
     struct env_turn stop_turn;
     void (*finished)(void *ctx, int status);
     void *ctx;
-    char api_url[300];
+    char api_url[300]; /* "": no HTTP */
     struct monitor *monitor;
     struct start_watch start_watch;
-    struct extensions *extensions; /* written by state_job, as is the next field */
+    struct extensions *extensions; /* written by state_job, as are the next fields */
     struct err_text state_error;   /* "": none */
+    int claim_rc;
 };
 
 static void daemon_stop_begin(struct daemon *d);
@@ -89,7 +91,10 @@ static void report(const struct daemon *d)
                                        .open = d->open,
                                        .clustered = d->clustered,
                                        .stopping = d->stopping,
-                                       .failure = d->failure.text};
+                                       .failure = d->failure.text,
+                                       .failure_rc = d->failure_rc,
+                                       .join_user = d->secrets.join_user,
+                                       .join_password = d->secrets.join_password};
 
     if (o)
         o->changed(o->ctx, &parts);
@@ -293,7 +298,8 @@ static void cluster_ready(void *ctx)
         node_cluster_ready(d->node);
         monitor_export_begin(d->monitor, d->api);
     }
-    daemon_ready(d);
+    if (flags_has_http(d->flags))
+        daemon_ready(d);
     backup_begin(d);
 }
 
@@ -405,6 +411,7 @@ static void node_opened(void *ctx, int rc, const char *why)
         err_set(&message, rc, "failed to listen on %s: %s", d->flags->raft_addr, why);
         daemon_fail(d, message.text, "");
     } else if (rc != 0) {
+        d->failure_rc = rc == ERR_BUSY ? ERR_BUSY : 0;
         daemon_fail(d, "failed to open store: ", text_or(why, err_text_of(rc)));
     } else {
         env_log(d->env, "cluster", "service listening on %s", d->flags->raft_adv_addr);
@@ -474,6 +481,7 @@ static void daemon_open_node(struct daemon *d)
         d->config.observer->node_config(d->config.observer->ctx, &config);
     int rc = node_create(d->env, &config, node_opened, d, &d->node, &why);
     if (rc != 0) {
+        d->failure_rc = rc == ERR_INVALID ? ERR_INVALID : 0;
         daemon_fail(d, "failed to open store: ", text_or(why.text, err_text_of(rc)));
         return;
     }
@@ -525,7 +533,8 @@ static void restore_begin(struct daemon *d)
 static void state_run(struct env_job *job)
 {
     struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
-    if (data_dir_claim(d->env, d->dir, d->flags, &d->found, &d->state_error) != 0)
+    d->claim_rc = data_dir_claim(d->env, d->dir, d->flags, &d->found, &d->state_error);
+    if (d->claim_rc != 0)
         return;
     auto_restore_remove_leftovers(d->env, d->dir, d->flags->auto_restore[0] != '\0');
     if (d->found.owns_extensions)
@@ -542,6 +551,7 @@ static void state_done(struct env_job *job)
         return;
     }
     if (d->state_error.text[0] != '\0') {
+        d->failure_rc = d->claim_rc == ERR_BUSY ? ERR_BUSY : 0;
         daemon_fail(d, d->state_error.text, "");
         return;
     }
@@ -697,12 +707,17 @@ int daemon_start(struct env *e, const struct daemon_config *config,
     d->finished = finished;
     d->ctx = ctx;
     env_turn_init(&d->stop_turn, e, daemon_stop_run, d);
-    (void)snprintf(d->api_url, sizeof(d->api_url), "%s://%s",
-                   d->flags->http_cert[0] != '\0' ? "https" : "http", d->flags->http_adv_addr);
+    if (flags_has_http(d->flags))
+        (void)snprintf(d->api_url, sizeof(d->api_url), "%s://%s",
+                       d->flags->http_cert[0] != '\0' ? "https" : "http", d->flags->http_adv_addr);
     flags_log_unused(e, d->flags);
     int rc = secrets_load(e, d->flags, &d->secrets, why);
     if (rc == 0)
         rc = capture_create(e, d->flags->cdc_config, &d->capture, why);
+    if (rc == 0 && d->capture && d->flags->embedded &&
+        strcmp(d->capture->config.sink_name, "stdout") == 0)
+        rc = err_set(why, ERR_INVALID,
+                     "-cdc-config: stdout is only for rqlited, not for the library");
     if (rc == 0)
         rc = daemon_open_api(d, why);
     if (rc != 0) {

@@ -54,6 +54,19 @@ static enum flags_outcome refuse_rest(int argc, const char *const *argv, int at,
     return FLAGS_PLAIN;
 }
 
+enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct flags *out,
+                             struct err_text *why)
+{
+    const struct cli_flags flags = flags_rows();
+    const struct cli_flag *taken = NULL;
+    enum cli_outcome parsed;
+    while ((parsed = cli_flag_parse(&flags, argc, argv, at, out, &taken, why)) == CLI_STORED) {
+        out->reap_given |= strcmp(taken->name, "raft-reap-node-timeout") == 0;
+        out->reap_read_only_given |= strcmp(taken->name, "raft-reap-read-only-node-timeout") == 0;
+    }
+    return parsed;
+}
+
 enum flags_outcome flags_parse(int argc, const char *const *argv,
                                bool (*path_exists)(const char *path), struct flags *out,
                                struct err_text *why)
@@ -66,13 +79,7 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
                 "failed to parse command-line flags: missing required argument: DataPath");
         return FLAGS_MISSING;
     }
-    const struct cli_flags flags = flags_rows();
-    const struct cli_flag *taken = NULL;
-    enum cli_outcome parsed;
-    while ((parsed = cli_flag_parse(&flags, argc, argv, &at, out, &taken, why)) == CLI_STORED) {
-        out->reap_given |= strcmp(taken->name, "raft-reap-node-timeout") == 0;
-        out->reap_read_only_given |= strcmp(taken->name, "raft-reap-read-only-node-timeout") == 0;
-    }
+    enum cli_outcome parsed = flags_store(argc, argv, &at, out, why);
     if (parsed != CLI_REST)
         return parsed == CLI_HELP ? FLAGS_HELP : FLAGS_SYNTAX;
     if (out->version)

@@ -272,7 +272,7 @@ int flags_check(struct flags *f, bool (*path_exists)(const char *path), struct e
         f->raft_adv_addr = f->raft_addr;
     if (!given(f->node_id))
         f->node_id = f->raft_adv_addr;
-    rc = check_http(f, why);
+    rc = flags_has_http(f) ? check_http(f, why) : 0;
     if (rc == 0)
         rc = check_raft(f, why);
     if (rc == 0)

@@ -23,7 +23,7 @@ bool flags_join_by_https(const struct flags *f)
     return false;
 }
 
-static bool is_default(const struct flags *f, const struct cli_flag *row)
+bool flags_is_default(const struct flags *f, const struct cli_flag *row)
 {
     const void *value = (const char *)f + row->offset;
     const void *usual = (const char *)flags_defaults() + row->offset;
@@ -39,7 +39,7 @@ static void rules_log(struct env *e, const struct flags *f, const struct rule *r
         for (const char *at = r->names; r->applies && *at != '\0'; at += strspn(at, " ")) {
             const struct cli_flag *row = flags_row_find(at, strcspn(at, " "));
             ASSERT(row != NULL);
-            if (!is_default(f, row))
+            if (!flags_is_default(f, row))
                 env_warn(e, "rqlited", "-%s %s", row->name, r->text);
             at += strlen(row->name);
         }

@@ -39,7 +39,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     if (!rc)
         rc = copy_text(n->raft_addr, sizeof(n->raft_addr), config->raft_addr,
                        "advertised Raft address", why);
-    if (!rc)
+    if (!rc && config->api_url && config->api_url[0] != '\0')
         rc = copy_text(n->api_url, sizeof(n->api_url), config->api_url, "API address", why);
     if (!rc)
         rc = copy_text(n->version, sizeof(n->version), config->version, "version", why);

@@ -123,6 +123,7 @@ struct flags { /* texts are borrowed from argv, or static */
 #define FLAGS_FIELD_(kind, field, name, value) flags_type_##kind field;
     FLAGS_TABLE(FLAGS_FIELD_)
 #undef FLAGS_FIELD_
+    bool embedded; /* from flags_parse_embedded; then http_addr may be "": no HTTP */
     bool reap_given, reap_read_only_given;
     char dir[FLAGS_DIR_MAX]; /* data directory, trimmed */
     char http_adv_host[256]; /* host of http_adv_addr, for the log lines after the start */
@@ -147,6 +148,23 @@ enum flags_outcome {
 enum flags_outcome flags_parse(int argc, const char *const *argv,
                                bool (*path_exists)(const char *path), struct flags *out,
                                struct err_text *why);
+/* The same for a node in an application, whose directory is not in argv. There is no HTTP by default,
+ * and flags that concern the whole process are refused. Paths are made absolute, because the
+ * application may change its working directory. */
+struct flags_embedded {
+    const char *dir;
+    const char *working_dir; /* "": unknown, so relative paths are refused */
+    bool (*path_exists)(const char *path);
+    struct arena *arena; /* for those paths */
+};
+/* Returns 0, or ERR_INVALID or ERR_NOMEM with why. */
+int flags_parse_embedded(int argc, const char *const *argv, const struct flags_embedded *e,
+                         struct flags *out, struct err_text *why) MUST_USE;
+static inline bool flags_has_http(const struct flags *f)
+{
+    return !f->embedded || f->http_addr[0] != '\0';
+}
+
 /* Calls line() with each line of the usage text. */
 void flags_usage(void (*line)(void *ctx, const char *text), void *ctx);
 
