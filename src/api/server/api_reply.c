@@ -204,12 +204,25 @@ void api_leader_not_found(struct api_request *r, int status)
     api_reply_text(r, status, "leader not found");
 }
 
+/* Its URL comes with the handshake, and is empty for an embedded node without -http-addr. */
+static bool leader_lacks_http(const struct node_status *s)
+{
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if (s->members[i].leader && s->members[i].connected)
+            return s->leader_api_url[0] == '\0';
+    return false;
+}
+
 void api_redirect_leader(struct api_request *r)
 {
     struct api *a = r->conn->api;
     struct buf location;
     struct node_status status;
     node_status_get(a->node, &status);
+    if (leader_lacks_http(&status)) {
+        api_reply_text(r, 500, "the leader has no HTTP API: repeat the request without redirect");
+        return;
+    }
     if (!status.has_leader || status.leader_api_url[0] == '\0') {
         api_leader_not_found(r, 500);
         return;

@@ -64,7 +64,10 @@ bool members_fetch_status(struct session *s, struct members *m)
         const struct client_reply *reply = client_reply(s->client);
         struct err_text why;
         if (!members_host(s, n)) {
-            status_store(n, NULL, n->address[0] ? "no usable address" : "unreachable");
+            status_store(n, NULL,
+                         n->address[0]  ? "no usable address"
+                         : n->reachable ? "no HTTP API"
+                                        : "unreachable");
             continue;
         }
         int rc = client_send(s->client, &r, &why);

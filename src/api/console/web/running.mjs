@@ -28,7 +28,7 @@ function action(item) {
   const leader = monitor.nodes.find((each) => each.leader);
   if (!session.may.execute) return null;
   if (item.can_end) return h('button', { 'data-key': `${item.id} ${item.statements}`, title: item.sql, onclick: () => end(item) }, `${item.verb}…`);
-  return item.state === STATES.forwarded && leader && h('a', { href: `${leader.api_addr}/console/${location.search}#cluster` }, `End at node ${leader.id}`);
+  return item.state === STATES.forwarded && !!leader?.api_addr && h('a', { href: `${leader.api_addr}/console/${location.search}#cluster` }, `End at node ${leader.id}`);
 }
 
 export function runningParts() {

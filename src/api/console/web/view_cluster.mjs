@@ -57,8 +57,8 @@ export class ClusterView {
     const role = (each) => (each.leader ? 'Leader' : each.voter ? 'Follower' : 'Read replica');
     const size = (value) => (value ? bytes(value) : '–');
     const contact = ({ leader, last_contact_ms: ms }) => (monitor.error || leader || ms === undefined ? '–' : `${ms < 1000 ? `${ms} ms` : seconds(ms / 1000)} ago`);
-    const link = (each) => (each.reachable && each.id !== self
-      ? h('a', { href: `${each.api_addr}/console/#cluster`, title: 'Open the console of this node' }, address(each.api_addr)) : address(each.api_addr) ?? each.addr);
+    const link = (each) => (each.reachable && each.api_addr && each.id !== self
+      ? h('a', { href: `${each.api_addr}/console/#cluster`, title: 'Open the console of this node' }, address(each.api_addr)) : address(each.api_addr) || each.addr);
     const columns = [ // title, content, class
       ['Role', role], ['State', state], ['Last contact', contact, 'wide'], ['Disk', (each) => size(each.dir_size), 'wide'],
       ['Memory', (each) => size(each.memory), 'wide'], ['Version', (each) => each.version || '–', 'wide'], ['Address', link, 'wide'],
