@@ -13,15 +13,18 @@
  * Signal handlers may not, and a thread must not be canceled within a call. A process may have
  * several nodes. Each runs on threads of its own, which block signals.
  *
- * Errors. Each function that takes a node may return MISUSE, and each but close may return FAILED.
- * Its comment lists the other codes. rqlite_node_error has the details.
+ * Errors. Each function that takes a node may return MISUSE, and each but close may return FAILED or
+ * NOMEM. Its comment lists the other codes, and rqlite_node_error has the details. A timeout of 0 makes
+ * one attempt; any timeout may be exceeded by about half a second.
  *
  * The process. The library changes no signal handler, resource limit or environment variable, and
- * not the application's SQLite. To exit with an open node is like a crash of that node: no
- * acknowledged commit is lost.
+ * not the application's SQLite. Each node limits its connections and open databases to half of
+ * RLIMIT_NOFILE. exit() ends all callbacks, and waits up to 30 s for open nodes to stop; exit handlers
+ * from before the first rqlite_node_open find them stopped. No end of the process loses a commit.
  *
- * fork(). The nodes stay in the parent. In the child, inherited handles return MISUSE, and inherited
- * connections fail. If a node was open during the fork, the child cannot open one before exec.
+ * fork(). The nodes stay in the parent. The child does not keep their ports, connections to members,
+ * files or locks. Its inherited handles return MISUSE, and its inherited SQLite connections fail. If a
+ * node was open during the fork, the child cannot open one before exec.
  *
  * Later versions only add functions, codes, and fields at the end of structs. */
 #ifndef RQLITE_NODE_H
@@ -54,7 +57,7 @@ enum {
     /* The node could not start, or has stopped, as after a disk error or a failed join. Close it; the
      * directory can then be opened again. */
     RQLITE_NODE_FAILED = 7,
-    RQLITE_NODE_NOMEM = 8 /* not enough memory or threads; nothing was done */
+    RQLITE_NODE_NOMEM = 8 /* not enough memory or threads; an open node continues */
 };
 
 enum {
@@ -78,7 +81,8 @@ struct rqlite_node_callbacks {
      * Do not use it as a lock: for a moment, two nodes can each see themselves as the leader. */
     void (*leader)(void *context, const char *leader_id, int is_this_node);
     /* Reads on this node now see the commits of this database up to that log index. One call may
-     * cover several commits; the last one is always reported. */
+     * cover several commits; the last one is always reported. If memory is short, the name is ""
+     * and the index 0: any database may have changed. */
     void (*changed)(void *context, const char *database, uint64_t index);
     /* The node has stopped by itself, and calls return FAILED. At most once. */
     void (*stopped)(void *context, const char *reason);
@@ -88,7 +92,7 @@ struct rqlite_node_callbacks {
  * rejoins its cluster in the background. All arguments are copied.
  *
  *   directory  is created if it is missing. Like the paths in options, it may be relative to the
- *              present working directory.
+ *              present working directory. Paths within configuration files should be absolute.
  *   options    NULL, or flags of rqlited(1) as in argv, followed by NULL. Without -join or
  *              -disco-mode, a new node creates a cluster. Without -http-addr there is no HTTP.
  *              Flags that concern a whole process, such as -version, are refused.
@@ -99,8 +103,8 @@ struct rqlite_node_callbacks {
 int rqlite_node_open(const char *directory, const char *const *options,
                      const struct rqlite_node_callbacks *callbacks, rqlite_node *node);
 
-/* Waits until the node is a member, has reached a leader, and has applied all that was committed
- * before this call. Errors: TIMEOUT. */
+/* Waits until the node is a member, has reached a leader, and has applied all that this leader had
+ * committed when the call began. Errors: TIMEOUT. */
 int rqlite_node_wait_ready(rqlite_node node, int timeout_ms);
 
 struct rqlite_node_status {
@@ -115,7 +119,8 @@ struct rqlite_node_status {
     char id[256];           /* -node-id */
     char leader_id[256];    /* "": none is known */
 };
-/* Gets the state of this node, without asking others. After an error, *status is unchanged. */
+/* Gets the state of this node, without asking others. After an error, *status is unchanged.
+ * Errors: TIMEOUT if the node does not react for 30 s. */
 int rqlite_node_status(rqlite_node node, struct rqlite_node_status *status);
 
 /* The next three work on any member, with the credentials of -join-as. They try again until the
@@ -131,7 +136,7 @@ int rqlite_node_remove(rqlite_node node, const char *id, int timeout_ms);
 int rqlite_node_leave(rqlite_node node, int timeout_ms);
 
 /* Starts to read credentials, secrets and certificates again, as SIGHUP does for rqlited. The results
- * go to the log; a file with an error changes nothing. */
+ * go to the log; a file with an error changes nothing. Errors: like rqlite_node_status. */
 int rqlite_node_reload(rqlite_node node);
 
 /* Stops the node, which stays a member; a leader first transfers its leadership. Waits for the

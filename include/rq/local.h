@@ -44,7 +44,7 @@ struct local_host {
     uint32_t group_pages; /* changed pages of transactions that share an entry */
     uint64_t group_ns;    /* a commit waits for so long for later transactions */
 };
-/* host: copied. e must exist until local_destroy. Returns NULL if memory is short. LOOP. */
+/* host: copied. Only local_destroy works without e. Returns NULL if memory is short. LOOP. */
 struct local *local_create(struct env *e, const struct local_host *host);
 /* Sets the node when it has opened, and NULL before it is destroyed. No effect if it is the same.
  * Connections wait for a node, within their timeout. LOOP. */

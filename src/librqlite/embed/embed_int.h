@@ -1,0 +1,134 @@
+/* embed_int.h — the implementation of rqlite_node.h (docs/decisions/0060). It guarantees that no call
+ * uses a node after it was freed, and that the LOOP never waits for the application.
+ *
+ *   embed.c       open, close and exit
+ *   operations.c  the other calls, as blocking sequences of requests
+ *   owner.c       the thread that owns the environment and the daemon
+ *   requests.c    single requests to the LOOP
+ *   handles.c     the table of nodes, errors and fork
+ *   callbacks.c   the queue and the thread of the callbacks
+ *
+ * One mutex guards the table and the shared fields of all nodes. Transactions do not use it. Nothing
+ * blocks or takes another mutex of this module while it is held. */
+#ifndef RQ_EMBED_INT_H
+#define RQ_EMBED_INT_H
+
+#include <rq/embed.h>
+#include <rq/embed/runner.h>
+#include <rq/node.h>
+#include <rq/util/assert.h>
+#include <rq/util/list.h>
+#include <rq/util/mem.h>
+#include <rq/util/text.h>
+#include <rqlite_node.h>
+
+#include <pthread.h>
+#include <string.h>
+#include <uv.h>
+
+/* In this order; a failed start omits RUNNING. */
+enum embed_phase {
+    EMBED_OPENING,
+    EMBED_RUNNING,
+    EMBED_STOPPED, /* the LOOP has ended, but connections may still use `local` and the environment */
+    EMBED_RELEASED, /* only the owner still uses the node */
+};
+
+struct embed_node {
+    /* Constant from EMBED_RUNNING on. */
+    rqlite_node handle;
+    struct arena strings;
+    const char **args;
+    struct flags flags;
+    struct env_uv_log log;
+    struct callbacks *callbacks; /* NULL: none */
+    struct local *local;
+    pthread_t owner;
+
+    /* Shared. */
+    struct list link;
+    uv_cond_t changed;
+    enum embed_phase phase;
+    bool has_opened; /* the application has the handle */
+    bool closing;    /* the handle is no longer valid */
+    bool stop_wanted;
+    bool can_wake; /* the environment exists */
+    unsigned calls, connections;
+    struct list queued, started; /* requests */
+    int failure_code;            /* from EMBED_STOPPED on, as is the next field */
+    struct err_text failure;
+
+    atomic_bool has_news; /* the LOOP must look at the shared fields */
+    pthread_mutex_t local_mutex;
+
+    /* LOOP */
+    struct runner runner;
+    struct daemon_parts parts; /* node is NULL unless it is open */
+    struct env_timer leader_timer;
+    char leader[WIRE_NAME_MAX + 1]; /* as last reported */
+};
+
+/* ---- handles.c ------------------------------------------------------------------------------- */
+
+/* Sets the text for rqlite_node_error, and returns code. */
+int handles_error(int code, const char *format, ...) PRINTF_LIKE(2, 3);
+void handles_lock(void);
+void handles_unlock(void);
+/* These return a code of rqlite_node.h, and set its text. */
+int handles_add(struct embed_node *n);
+int handles_call_begin(rqlite_node handle, struct embed_node **out); /* the node is running */
+void handles_call_end(struct embed_node *n);
+/* The rest needs the mutex. */
+int handles_find(rqlite_node handle, struct embed_node **out); /* it may have stopped */
+int handles_check_running(const struct embed_node *n);
+/* Returns all nodes, and refuses new ones from now on. */
+struct list *handles_at_exit(void);
+/* Waits for n->changed. Returns false if until_ns of uv_hrtime has passed; UINT64_MAX: never. */
+bool handles_wait(struct embed_node *n, uint64_t until_ns);
+void handles_wake_loop(struct embed_node *n);
+
+/* ---- requests.c ------------------------------------------------------------------------------ */
+
+enum request_kind {
+    REQUEST_STATUS,
+    REQUEST_RELOAD,
+    /* These go to the leader. */
+    REQUEST_COMMIT_INDEX,
+    REQUEST_TRANSFER,
+    REQUEST_REMOVE,
+};
+struct embed_request {
+    enum request_kind kind;
+    char member[WIRE_NAME_MAX + 1];
+    /* Results. TRANSFER is refused unless status still has the present term. */
+    struct node_status status; /* before the request; without its pointers */
+    bool clustered;
+    int rc;
+    struct err_text why;
+    uint64_t leader_term, leader_commit_index;
+};
+/* Executes r on the LOOP, and waits for its results. Returns a code of rqlite_node.h; RQLITE_NODE_OK also
+ * if r->rc is an error. */
+int requests_run(struct embed_node *n, struct embed_request *r, uint64_t until_ns);
+void requests_start(struct embed_node *n); /* LOOP */
+void requests_free(struct embed_node *n);  /* when neither the LOOP nor a call is running */
+
+/* ---- owner.c --------------------------------------------------------------------------------- */
+
+void *owner_main(void *node);
+
+/* ---- callbacks.c: any thread; c may be NULL; only destroy waits for the application ---------- */
+
+/* Starts a thread that gets none of the application's signals. Returns false if that fails. */
+bool embed_thread_start(pthread_t *thread, void *(*run)(void *), void *arg);
+
+struct callbacks *callbacks_create(const struct rqlite_node_callbacks *of); /* NULL: no memory */
+void callbacks_destroy(struct callbacks *c); /* delivers what is queued */
+void callbacks_mute_all(void);               /* no further one begins in this process */
+void callbacks_log(void *callbacks, enum env_log_level level, const char *line);
+void callbacks_leader(struct callbacks *c, const char *id, bool is_this_node);
+bool callbacks_has_changed(const struct callbacks *c);
+void callbacks_changed(struct callbacks *c, const char *database, uint64_t index);
+void callbacks_stopped(struct callbacks *c, const char *reason);
+
+#endif

@@ -1,0 +1,213 @@
+/* operations.c — the calls of rqlite_node.h on an open node. One with a timeout repeats two steps on the
+ * caller's thread: it gets the status, and then makes an attempt. */
+#include "embed_int.h"
+
+enum {
+    AGAIN = -1, /* a result of an attempt, beside the codes of rqlite_node.h */
+    PAUSE_MAX_MS = 50,
+    ANSWER_MIN_MS = 250, /* so that a timeout of 0 makes one attempt */
+    LOOP_MS = 30 * 1000,
+};
+
+struct operation {
+    struct embed_node *node;
+    uint64_t until_ns;
+    struct embed_request request;         /* after AGAIN, its `why` has the reason */
+    char first_leader[WIRE_NAME_MAX + 1]; /* of a transfer */
+    bool was_member;                      /* of a removal: it was one during this call */
+};
+
+static int ask(struct operation *o, enum request_kind kind)
+{
+    const uint64_t earliest_ns = uv_hrtime() + ANSWER_MIN_MS * ENV_MS_NS;
+
+    o->request.kind = kind;
+    return requests_run(o->node, &o->request,
+                        o->until_ns > earliest_ns ? o->until_ns : earliest_ns);
+}
+
+static int again(struct operation *o, const char *reason)
+{
+    return err_set(&o->request.why, AGAIN, "%s", reason);
+}
+
+static int attempts_run(struct operation *o, int (*attempt)(struct operation *))
+{
+    for (uint64_t pause_ms = 1;; pause_ms += pause_ms < PAUSE_MAX_MS) {
+        int code = ask(o, REQUEST_STATUS);
+        code = code ? code : attempt(o);
+        if (code != AGAIN)
+            return code;
+        if (uv_hrtime() >= o->until_ns)
+            return handles_error(RQLITE_NODE_TIMEOUT, "timed out: %s", o->request.why.text);
+        uv_sleep((unsigned)pause_ms);
+    }
+}
+
+/* member: NULL if the operation names none. */
+static int run(rqlite_node node, int (*attempt)(struct operation *), const char *member,
+               int timeout_ms)
+{
+    struct operation o = {.until_ns = uv_hrtime() + (uint64_t)timeout_ms * ENV_MS_NS};
+
+    if (timeout_ms < 0)
+        return handles_error(RQLITE_NODE_MISUSE, "the timeout is negative");
+    if (member && (member[0] == '\0' ||
+                   !text_copy(o.request.member, sizeof(o.request.member), slice_str(member))))
+        return handles_error(RQLITE_NODE_MISUSE, "the ID must have 1 to %d bytes", WIRE_NAME_MAX);
+    int code = handles_call_begin(node, &o.node);
+    if (code != RQLITE_NODE_OK)
+        return code;
+    code = attempts_run(&o, attempt);
+    handles_call_end(o.node);
+    return code;
+}
+
+/* ---- this node ------------------------------------------------------------------------------- */
+
+static int ready_attempt(struct operation *o)
+{
+    const struct embed_request *r = &o->request;
+
+    if (!r->clustered)
+        return again(o, "the node has not created or joined a cluster yet");
+    if (!r->status.ready)
+        return again(o, r->status.not_ready.text);
+    const int code = r->leader_term == 0 ? ask(o, REQUEST_COMMIT_INDEX) : RQLITE_NODE_OK;
+    if (code != RQLITE_NODE_OK || r->rc != 0)
+        return code ? code : AGAIN;
+    return node_has_caught_up(&r->status, r->leader_term, r->leader_commit_index)
+               ? RQLITE_NODE_OK
+               : again(o, "the node is behind the leader");
+}
+
+int rqlite_node_wait_ready(rqlite_node node, int timeout_ms)
+{
+    return run(node, ready_attempt, NULL, timeout_ms);
+}
+
+static int reload_attempt(struct operation *o)
+{
+    return ask(o, REQUEST_RELOAD);
+}
+
+int rqlite_node_reload(rqlite_node node)
+{
+    return run(node, reload_attempt, NULL, LOOP_MS);
+}
+
+int rqlite_node_status(rqlite_node node, struct rqlite_node_status *status)
+{
+    struct operation o = {.until_ns = uv_hrtime() + LOOP_MS * ENV_MS_NS};
+    const struct node_status *s = &o.request.status;
+
+    if (!status || status->size != sizeof(*status))
+        return handles_error(RQLITE_NODE_MISUSE, "status is NULL, or its size is not %zu",
+                             sizeof(*status));
+    int code = handles_call_begin(node, &o.node);
+    if (code != RQLITE_NODE_OK)
+        return code;
+    code = ask(&o, REQUEST_STATUS);
+    if (code == RQLITE_NODE_OK) {
+        *status = (struct rqlite_node_status){.size = sizeof(*status),
+                                              .ready = s->ready && o.request.clustered,
+                                              .is_leader = s->role == RAFT_LEADER,
+                                              .is_voter = s->voter,
+                                              .member_count = (int)s->member_count,
+                                              .term = s->term,
+                                              .commit_index = s->commit_index,
+                                              .applied_index = s->applied_index};
+        (void)text_copy(status->id, sizeof(status->id), slice_str(o.node->flags.node_id));
+        (void)text_copy(status->leader_id, sizeof(status->leader_id), slice_str(s->leader_name));
+    }
+    handles_call_end(o.node);
+    return code;
+}
+
+/* ---- the cluster ----------------------------------------------------------------------------- */
+
+static int refuse_unknown(const struct embed_request *r)
+{
+    return handles_error(RQLITE_NODE_CLUSTER, "the cluster has no member \"%s\"", r->member);
+}
+
+/* invalid: the meaning of ERR_INVALID. */
+static int leader_ask(struct operation *o, enum request_kind kind, const char *invalid)
+{
+    const struct embed_request *r = &o->request;
+    const int code = ask(o, kind);
+
+    if (code != RQLITE_NODE_OK || r->rc == 0)
+        return code;
+    if (r->rc == ERR_NOT_FOUND && r->member[0] != '\0')
+        return refuse_unknown(r);
+    if (r->rc == ERR_INVALID || r->rc == ERR_NOT_FOUND)
+        return handles_error(RQLITE_NODE_CLUSTER, "%s", invalid);
+    if (r->rc == ERR_DENIED)
+        return handles_error(RQLITE_NODE_CLUSTER,
+                             "unauthorized: -join-as must name a user with this permission");
+    return AGAIN;
+}
+
+static int transfer_attempt(struct operation *o)
+{
+    const char *leader = o->request.status.leader_name, *to = o->request.member;
+
+    if (leader[0] == '\0')
+        return again(o, "no leader is known");
+    if (o->first_leader[0] == '\0')
+        memcpy(o->first_leader, leader, sizeof(o->first_leader));
+    if (to[0] != '\0' ? strcmp(leader, to) == 0 : strcmp(leader, o->first_leader) != 0)
+        return RQLITE_NODE_OK;
+    const int code =
+        leader_ask(o, REQUEST_TRANSFER,
+                   to[0] != '\0' ? "that member is not a voter" : "there is no other voter");
+    return code ? code : again(o, "the new leader is not known yet");
+}
+
+int rqlite_node_transfer(rqlite_node node, const char *to_id, int timeout_ms)
+{
+    return run(node, transfer_attempt, to_id, timeout_ms);
+}
+
+static bool has_member(const struct node_status *s, const char *name)
+{
+    for (uint32_t i = 0; i < s->member_count; i++)
+        if (strcmp(s->members[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+static int remove_attempt(struct operation *o)
+{
+    struct embed_request *r = &o->request;
+    const struct node_status *s = &r->status;
+    const char *self = o->node->flags.node_id;
+
+    if (r->member[0] == '\0')
+        (void)text_copy(r->member, sizeof(r->member), slice_str(self));
+    const bool leaves = strcmp(r->member, self) == 0, is_member = has_member(s, r->member);
+    if (!r->clustered)
+        return again(o, "the node has not created or joined a cluster yet");
+    /* A node that was removed cannot ask a leader any more. */
+    if (leaves &&
+        (s->conflict == NODE_CONFLICT_REMOVED ||
+         (!s->has_leader && s->member_count > 0 && !is_member && s->commit_index >= s->conf_index)))
+        return RQLITE_NODE_OK;
+    o->was_member |= is_member;
+    const int code = leader_ask(o, REQUEST_REMOVE, "the last voter cannot be removed");
+    /* With a text, the leader did not know the member; an earlier attempt may have removed it. */
+    return code == RQLITE_NODE_OK && r->why.text[0] != '\0' && !leaves && !o->was_member
+               ? refuse_unknown(r)
+               : code;
+}
+
+int rqlite_node_remove(rqlite_node node, const char *id, int timeout_ms)
+{
+    return run(node, remove_attempt, id ? id : "", timeout_ms);
+}
+
+int rqlite_node_leave(rqlite_node node, int timeout_ms)
+{
+    return run(node, remove_attempt, NULL, timeout_ms);
+}
