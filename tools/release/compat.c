@@ -36,19 +36,6 @@ void __explicit_bzero_chk(void *p, size_t len, size_t capacity)
     __asm__ volatile("" : : "r"(p) : "memory");
 }
 
-/* ---- parts of libgcc that zig lacks ---------------------------------------------------------- */
-
-#if defined(__aarch64__)
-/* Compare and swap with a full barrier, for libuv. Returns the previous value. */
-unsigned __aarch64_cas4_sync(unsigned expected, unsigned desired, unsigned *at)
-{
-    (void)__atomic_compare_exchange_n(at, &expected, desired, 0, __ATOMIC_SEQ_CST,
-                                      __ATOMIC_SEQ_CST);
-    __atomic_thread_fence(__ATOMIC_SEQ_CST);
-    return expected;
-}
-#endif
-
 /* ---- CA certificates ------------------------------------------------------------------------- */
 
 /* OpenSSL looks for CA certificates where Debian has them. Other distributions use other paths. */

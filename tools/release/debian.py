@@ -29,6 +29,8 @@ LIBRARIES = {
 }
 # Compiled here: Debian has no static cJSON or wslay, and its libcurl needs a dozen other libraries.
 SOURCES = {"cjson": "MIT", "curl": "curl", "wslay": "MIT"}
+# Source packages of LIBRARIES whose archives are compiled again: Debian's address `stderr` in a way that a shared library cannot.
+RECOMPILED = ["bzip2", "libuv1", "nghttp2"]
 # Only its headers are used; the program loads the library of the system.
 HEADERS = ["libfuse3-dev"]
 # Only in the image.
@@ -73,7 +75,7 @@ class Root:
         (self.folder / "sources.list").write_text("".join(f"{kind} {key} {suite} main\n" for kind in ("deb", "deb-src") for suite in suites))
         self.apt("update", "--error-on=any")
         self.apt("download", *LIBRARIES, *HEADERS, *IMAGE, *DOCUMENTED_BY.values())
-        self.apt("source", *(name for name in SOURCES if name != "wslay"))
+        self.apt("source", *RECOMPILED, *(name for name in SOURCES if name != "wslay"))
         self.apt("source", "--tar-only", "wslay")  # the release of its authors
         run("tar", "-xf", next(self.folder.glob("wslay_*.orig.tar.*")), cwd=self.folder)
         for package in sorted(self.folder.glob("*.deb")):
@@ -84,7 +86,7 @@ class Root:
         stamp.write_text(scripts)
 
     def source(self, name):
-        """The folder with the patched source of a package of SOURCES."""
+        """The folder with the patched source of a package of SOURCES or RECOMPILED."""
         return next(path for path in self.folder.glob(f"{name}-*") if path.is_dir())
 
     def component(self, name):

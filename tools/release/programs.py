@@ -55,8 +55,16 @@ class Toolchain:
             "CMAKE_LINK_DEPENDS_USE_LINKER": "OFF",
         }
 
-    def compile(self, source, output):
-        run(self.folder / "cc", "-O2", "-fPIE", "-c", source, "-o", output, env=self.env)
+    def compile(self, source, output, *flags):
+        run(self.folder / "cc", "-O2", "-fPIC", *flags, "-c", source, "-o", output, env=self.env)
+
+    def archive(self, name, sources, *flags):
+        """Compiles a static library, which replaces Debian's."""
+        library, objects = self.root.libraries / f"lib{name}.a", [self.folder / f"{source.stem}.o" for source in sources]
+        for source, output in zip(sources, objects):
+            self.compile(source, output, *flags)
+        library.unlink(missing_ok=True)
+        run(self.folder / "ar", "rcsD", library, *objects)
 
     def cmake(self, source, build, settings, targets):
         definitions = [f"-D{key}={value}" for key, value in {**self.settings, **settings}.items()]
@@ -75,20 +83,32 @@ def library_add(root, name, headers, library):
         f"Name: {name}\nDescription:\nVersion: {version}\nCflags: -I/usr/include/{name}\nLibs: -L/usr/lib/{root.libraries.name} {library}\n")
 
 
+def libraries_recompile(tools):
+    root = tools.root
+    flags = ["-D_FORTIFY_SOURCE=2", "-fstack-protector-strong"]  # as Debian
+    tools.archive("bz2", [root.source("bzip2") / f"{name}.c" for name in "blocksort bzlib compress crctable decompress huffman randtable".split()], *flags)
+    tools.archive("nghttp2", sorted(root.source("nghttp2").glob("lib/*.c")), *flags,
+                  *(f"-DHAVE_{name}" for name in ("ARPA_INET_H", "CLOCK_GETTIME", "NETINET_IN_H", "TIME_H")))
+    build = root.folder / "build-libuv"
+    tools.cmake(root.source("libuv1"), build, {"BUILD_TESTING": "OFF", "CMAKE_C_FLAGS_RELEASE": f"-O2 -fPIC {' '.join(flags)}",
+                                               "CMAKE_POLICY_VERSION_MINIMUM": "3.5"}, ["uv_a"])
+    (root.libraries / "libuv_a.a").write_bytes((build / "libuv_a.a").read_bytes())
+
+
 def libraries_build(tools, compat):
     root = tools.root
     if (root.libraries / "pkgconfig" / "libcurl.pc").exists():
         return
-    tools.compile(root.source("cjson") / "cJSON.c", tools.folder / "cJSON.o")
-    run(tools.folder / "ar", "rcsD", root.libraries / "libcjson.a", tools.folder / "cJSON.o")
+    libraries_recompile(tools)
+    tools.archive("cjson", [root.source("cjson") / "cJSON.c"])
     library_add(root, "cjson", [root.source("cjson") / "cJSON.h"], "-lcjson")
     build = root.folder / "build-wslay"
-    tools.cmake(root.source("wslay"), build, {"WSLAY_STATIC": "ON", "WSLAY_SHARED": "OFF", "CMAKE_C_FLAGS_RELEASE": "-Os -fPIE -Wno-strict-prototypes",
+    tools.cmake(root.source("wslay"), build, {"WSLAY_STATIC": "ON", "WSLAY_SHARED": "OFF", "CMAKE_C_FLAGS_RELEASE": "-Os -fPIC -Wno-strict-prototypes",
                                               "CMAKE_POLICY_VERSION_MINIMUM": "3.5"}, ["wslay"])
     (root.libraries / "libwslay.a").write_bytes((build / "lib/libwslay.a").read_bytes())
     library_add(root, "wslay", [root.source("wslay") / "lib/includes/wslay/wslay.h", build / "lib/includes/wslay/wslayver.h"], "-lwslay")
     build = root.folder / "build-curl"
-    tools.cmake(root.source("curl"), build, {**CURL_OPTIONS, "CMAKE_C_FLAGS_RELEASE": "-Os -fPIE", "CMAKE_EXE_LINKER_FLAGS": compat}, ["libcurl"])
+    tools.cmake(root.source("curl"), build, {**CURL_OPTIONS, "CMAKE_C_FLAGS_RELEASE": "-Os -fPIC", "CMAKE_EXE_LINKER_FLAGS": compat}, ["libcurl"])
     (root.libraries / "libcurl.a").write_bytes(next(build.glob("lib/libcurl*.a")).read_bytes())
     library_add(root, "curl", root.source("curl").glob("include/curl/*.h"), "-lcurl")
 
