@@ -4,6 +4,7 @@ import gzip
 import hashlib
 import io
 import json
+import os
 import shutil
 import tarfile
 import time
@@ -58,14 +59,18 @@ def sha256(data):
 
 def source_archive(release):
     """The commit and the pinned SQLite. The programs are built from the same files."""
+    before = {path: (path.read_bytes(), path.stat().st_mtime_ns) for path in release.source.rglob("*") if path.is_file()}
     shutil.rmtree(release.source, ignore_errors=True)
     release.source.mkdir()
     run("git", "archive", "-o", release.work / "commit.tar", "HEAD", cwd=ROOT)
-    run("tar", "-x", "-f", release.work / "commit.tar", "-C", release.source)
+    run("tar", "-x", "--touch", "-f", release.work / "commit.tar", "-C", release.source)
     sqlite = release.source / "tools" / "sqlite-source"
     sqlite.mkdir()
     for name in ("sqlite3.c", "sqlite3.h", "sqlite3ext.h"):
-        shutil.copy2(Path(run(ROOT / "tools" / "sqlite")) / name, sqlite)
+        shutil.copy(Path(run(ROOT / "tools" / "sqlite")) / name, sqlite)
+    for path, (data, mtime) in before.items():  # so that ninja compiles only what has changed
+        if path.is_file() and path.read_bytes() == data:
+            os.utime(path, ns=(mtime, mtime))
     entries = {f"{release.name}/{path.relative_to(release.source)}": file_entry(path) for path in release.source.rglob("*") if path.is_file()}
     (release.out / f"{release.name}-source.tar.gz").write_bytes(compressed(tar(entries, release.time)))
 
