@@ -92,7 +92,7 @@ if(RQ_HARDEN)
   set(hardening_options -D_FORTIFY_SOURCE=2 -fstack-protector-strong)
   rq_append_supported(hardening_options -fstack-clash-protection -fcf-protection -mbranch-protection=standard)
   target_compile_options(rq_flags INTERFACE ${hardening_options})
-  target_link_options(rq_flags INTERFACE -pie -Wl,-z,relro,-z,now,-z,noexecstack)
+  target_link_options(rq_flags INTERFACE $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-pie> -Wl,-z,relro,-z,now,-z,noexecstack)
 endif()
 
 # For SQLite, and with RQ_LTO for all code. On x86, gcc clears and copies structs with "rep" instructions, which take long to start.
@@ -218,6 +218,12 @@ get_target_property(folders rq_sim RQ_FOLDERS)
 target_include_directories(rqsim PRIVATE ${folders})
 
 include(tools/cmake/librqlite.cmake)
+include(tools/cmake/librqlite-node.cmake)
+include(CMakePackageConfigHelpers)
+configure_file(tools/cmake/rqlite-config.cmake.in rqlite-config.cmake @ONLY)
+write_basic_package_version_file(rqlite-config-version.cmake COMPATIBILITY SameMajorVersion)
+install(FILES ${CMAKE_BINARY_DIR}/rqlite-config.cmake ${CMAKE_BINARY_DIR}/rqlite-config-version.cmake
+  DESTINATION lib/cmake/rqlite COMPONENT libraries)
 
 include(GNUInstallDirs)
 install(TARGETS rqlited rqlite rqbench rqsim RUNTIME)

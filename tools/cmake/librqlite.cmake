@@ -36,6 +36,6 @@ Version: @PROJECT_VERSION@
 Cflags: -I${prefix}/include
 Libs: -L${prefix}/lib -lrqlite
 ]])
-install(TARGETS rqlite_shared rqlite_preload LIBRARY DESTINATION lib)
-install(FILES include/rqlite.h DESTINATION include)
-install(FILES ${CMAKE_BINARY_DIR}/rqlite.pc DESTINATION lib/pkgconfig)
+install(TARGETS rqlite_shared rqlite_preload LIBRARY DESTINATION lib COMPONENT libraries)
+install(FILES include/rqlite.h DESTINATION include COMPONENT libraries)
+install(FILES ${CMAKE_BINARY_DIR}/rqlite.pc DESTINATION lib/pkgconfig COMPONENT libraries)
