@@ -4,12 +4,9 @@
  * Under `rqlite run` a copy of it is the default VFS. Only that opens a local main database. */
 #include "vfs_int.h"
 
-#include <pthread.h>
 #include <rqlite.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-SQLITE_EXTENSION_INIT1
 
 static sqlite3_vfs vfs; /* a copy of *base, with some other methods */
 static sqlite3_vfs default_vfs;
@@ -41,7 +38,7 @@ static int database_open(sqlite3_file *file, const char *name, enum remote_path 
                          const struct remote_options *o, int flags)
 {
     if (kind == REMOTE_PATH_FILE) /* its database must exist */
-        return vfs_database_open(base, file, name, o, flags & ~SQLITE_OPEN_CREATE);
+        return vfs_remote_open(base, file, name, o, flags & ~SQLITE_OPEN_CREATE);
     if (kind == REMOTE_PATH_REFUSED)
         return vfs_report(
             SQLITE_CANTOPEN, name, NULL,
@@ -51,52 +48,31 @@ static int database_open(sqlite3_file *file, const char *name, enum remote_path 
         return vfs_report(SQLITE_CANTOPEN, name, NULL,
                           "this is a local file: add --import to load it into the cluster, or "
                           "--local to keep it here");
-    int rc = vfs_database_open(base, file, name, o, flags);
+    int rc = vfs_remote_open(base, file, name, o, flags);
     if (rc == SQLITE_OK)
         remote_path_reserve(name);
     return rc;
 }
 
-/* Drivers for Go have parameters that begin with "_". No message has a value, or a key that may be
- * the rest of a password. */
 static bool parameters_are_known(const char *name)
 {
     static const char *const known[] = {"url",     "user", "ca_cert", "cache_mb", "staleness",
                                         "timeout", "vfs",  "mode",    "cache",    "immutable",
-                                        "nolock",  "psow", "modeof"};
-    enum { COUNT = sizeof(known) / sizeof(known[0]) };
-    bool seen[COUNT] = {false};
+                                        "nolock",  "psow", "modeof",  NULL};
     struct err_text why;
-    const char *key;
+    const int rc = vfs_setup_check_uri(
+        name, known, "librqlite has url, user, ca_cert, cache_mb, staleness and timeout", &why);
 
-    for (int i = 0; (key = sqlite3_uri_key(name, i)); i++) {
-        size_t k = 0;
-        while (k < COUNT && strcmp(key, known[k]) != 0)
-            k++;
-        if (k < COUNT && !seen[k]) {
-            seen[k] = true;
-        } else if (key[0] != '_') {
-            (void)err_set(&why, ERR_INVALID,
-                          "parameter %d of the URI is %s; librqlite has url, user, ca_cert, "
-                          "cache_mb, staleness and timeout",
-                          i + 1, k < COUNT ? "repeated" : "unknown");
-            (void)vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);
-            return false;
-        }
-    }
-    return true;
+    if (rc)
+        (void)vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);
+    return rc == 0;
 }
 
-/* Two databases would commit separately. Locks do not show which ones a transaction changes, because
- * BEGIN IMMEDIATE locks all. After an I/O error, SQLite rolls back the whole transaction. */
-static int journal_open(const char *name, sqlite3_file *file)
+static int refuse(const char *name)
 {
-    const char *other = vfs_link_change_begin(name);
-
-    return other ? vfs_report(SQLITE_IOERR_WRITE, other, NULL,
-                              "a transaction cannot change two databases of a cluster: commit "
-                              "this one before changing the next")
-                 : vfs_journal_open(base, file);
+    return vfs_report(SQLITE_CANTOPEN, strchr(name, '?') ? "the database" : name, NULL,
+                      "no URL has reached the VFS rqlite: open "
+                      "file:NAME?vfs=rqlite&url=http://HOST:PORT as a URI, including \"file:\"");
 }
 
 static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int flags,
@@ -111,15 +87,18 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
         return SQLITE_CANTOPEN;
     const bool database = name && (flags & SQLITE_OPEN_MAIN_DB);
     const enum remote_path kind = database ? kind_of(name, urls, &options) : REMOTE_PATH_LOCAL;
-    if (!journal && kind == REMOTE_PATH_LOCAL)
-        return database && self == &vfs ? vfs_local_open(base, name, file, flags, out_flags)
-                                        : base->xOpen(base, name, file, flags, out_flags);
-    /* The parameters of a mapped path belong to an unchanged program. */
-    if (!journal && options.url != urls && !parameters_are_known(name))
-        return SQLITE_CANTOPEN;
+    if (!journal && kind == REMOTE_PATH_LOCAL && !(database && self == &vfs))
+        return base->xOpen(base, name, file, flags, out_flags);
     if (out_flags)
         *out_flags = flags;
-    return journal ? journal_open(name, file) : database_open(file, name, kind, &options, flags);
+    if (journal)
+        return vfs_database_journal_open(base, name, file);
+    if (kind == REMOTE_PATH_LOCAL) /* it can only be attached to an open database */
+        return vfs_link_any() ? vfs_local_open(base, name, file, flags, refuse) : refuse(name);
+    /* The parameters of a mapped path belong to an unchanged program. */
+    if (options.url != urls && !parameters_are_known(name))
+        return SQLITE_CANTOPEN;
+    return database_open(file, name, kind, &options, flags);
 }
 
 static int vfs_delete(sqlite3_vfs *self, const char *name, int sync)
@@ -142,11 +121,6 @@ static int vfs_sleep(sqlite3_vfs *self, int microseconds)
     return remote_link_sleep(microseconds / 1000) ? microseconds : base->xSleep(base, microseconds);
 }
 
-static int larger(int bytes, size_t other)
-{
-    return (size_t)bytes > other ? bytes : (int)other;
-}
-
 /* Returns false if memory is short. */
 static bool variable_copy(const char *name, char **copy)
 {
@@ -157,16 +131,13 @@ static bool variable_copy(const char *name, char **copy)
     return *copy || !value;
 }
 
-static int vfs_create(const sqlite3_api_routines *api)
+static int vfs_create(sqlite3_vfs *found)
 {
-    if (api->libversion_number() < 3031000 || !(base = api->vfs_find(NULL)) ||
-        !variable_copy("RQLITE_DATABASES", &databases) ||
+    if (!variable_copy("RQLITE_DATABASES", &databases) ||
         !variable_copy("RQLITE_DIRECTORIES", &directories))
         return SQLITE_ERROR;
-    sqlite3_api = api;
-    vfs = *base;
-    vfs.zName = "rqlite";
-    vfs.szOsFile = larger(larger(base->szOsFile, vfs_database_bytes), vfs_journal_bytes);
+    base = found;
+    vfs = vfs_setup_copy(base, "rqlite");
     vfs.xOpen = vfs_open;
     vfs.xDelete = vfs_delete;
     vfs.xAccess = vfs_access;
@@ -178,15 +149,8 @@ static int vfs_create(const sqlite3_api_routines *api)
 
 VFS_EXPORT int sqlite3_rqlite_init(sqlite3 *db, char **error, const sqlite3_api_routines *api)
 {
-    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-
     (void)db;
-    (void)pthread_mutex_lock(&mutex);
-    int rc = !sqlite3_api ? vfs_create(api) : sqlite3_api == api ? SQLITE_OK : SQLITE_ERROR;
-    (void)pthread_mutex_unlock(&mutex);
-    if (rc && error)
-        *error = api->mprintf("librqlite needs SQLite 3.31, and works with one copy in a process");
-    return rc;
+    return vfs_setup(api, vfs_create, "librqlite", error);
 }
 
 void vfs_make_default(void)

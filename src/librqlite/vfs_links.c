@@ -102,35 +102,6 @@ bool vfs_link_owns(const char *name)
     return owned;
 }
 
-const char *vfs_link_change_begin(const char *journal)
-{
-    struct vfs_link *own = NULL;
-    const char *other = NULL;
-
-    lock();
-    for (struct list *l = in_use.next; l != &in_use && !own; l = l->next) {
-        struct vfs_link *open = LIST_ENTRY(l, struct vfs_link, in_use);
-        own = open->journal == journal && open->db ? open : NULL;
-    }
-    for (struct list *l = in_use.next; l != &in_use && own && !other; l = l->next) {
-        const struct vfs_link *open = LIST_ENTRY(l, struct vfs_link, in_use);
-        other = open != own && open->changer == *own->db ? open->name : NULL;
-    }
-    if (own && !other)
-        own->changer = *own->db;
-    unlock();
-    return other;
-}
-
-void vfs_link_change_end(struct vfs_link *l)
-{
-    if (!l->changer)
-        return;
-    lock();
-    l->changer = NULL;
-    unlock();
-}
-
 bool vfs_link_any(void)
 {
     lock();

@@ -7,156 +7,87 @@
  *   a lower lock       discard the changed pages, and free the writer
  *
  * SQLite drops its own cache if the change counter of the header differs, which WAL mode does not
- * maintain. So it reads remote_generation there, and the original bytes are sent back. */
-#include "vfs_int.h"
+ * maintain. So it reads the snapshot's generation there, and the original bytes are sent back. */
+#include "vfs_file_int.h"
 
-#include <rq/util/endian.h>
-#include <rq/wire/sqlite_file.h>
-#include <stdio.h>
-
-enum { PAGE = WIRE_PAGE_BYTES, BEGIN_ATTEMPTS = 3 };
-
-enum state {
-    STATE_IDLE,
-    STATE_READING,
-    STATE_WRITING,
-    STATE_FAILED,    /* a write or the commit has failed; until SQLite lowers its lock */
-    STATE_COMMITTED, /* until SQLite lowers its lock */
-};
-
-struct database {
-    struct vfs_link link;
-    struct remote *remote;
-    struct remote_busy_handler busy;
-    struct vfs_temp changed;
-    enum state state;
-    bool read_only;
-    bool creates;    /* a missing database; until the first snapshot, which a kept link defers */
-    bool has_digits; /* FILE_REAL_DIGITS was set */
-    uint32_t page_count;
-    bool expects_write;                /* READING, with the writer */
-    bool drops_cache;                  /* SQLite must do that after this transaction */
-    uint32_t first_replacement;        /* remote_replacements when it was opened */
-    uint32_t cache_drops;              /* added to the change counter */
-    uint32_t written_counter;          /* WRITING: the change counter in the first page */
-    uint8_t header[FILE_HEADER_BYTES]; /* WRITING: of the snapshot */
-    const char *journal_mode;          /* as the program has set it */
-};
+enum { PAGE = WIRE_PAGE_BYTES };
 
 /* It is not larger than the files of SQLite's own VFS. Libraries that wrap the default VFS rely on
  * an unchanged szOsFile. */
 struct database_file {
     sqlite3_file base;
-    struct database *database;
+    struct vfs_database *database;
 };
-const size_t vfs_database_bytes = sizeof(struct database_file);
 
-static struct database *database_of(sqlite3_file *file)
+static struct vfs_database *database_of(sqlite3_file *file)
 {
-    struct database *d = ((struct database_file *)file)->database;
-
-    if (d->link.forked)
-        remote_link_forked(d->link.link);
-    d->link.forked = false;
-    return d;
+    return ((struct database_file *)file)->database;
 }
 
-int vfs_report(int code, const char *name, const char *url, const char *text)
+static int fail(struct vfs_database *d, int code, const char *text)
 {
-    sqlite3_log(code, "librqlite: %s: %s", name, text);
-    if ((code & 0xFF) != SQLITE_BUSY)
-        (void)fprintf(stderr, "librqlite: %s%s%s: %s\n", name, url ? " at " : "", url ? url : "",
-                      text);
+    d->source->report(d, code, text ? text : d->source->error(d));
     return code;
 }
 
-static int fail(const struct database *d, int code, const char *text)
+static uint32_t change_counter(struct vfs_database *d)
 {
-    return vfs_report(code, d->link.name, remote_link_url(d->link.link),
-                      text ? text : remote_error(d->remote));
-}
-
-/* Returns the time for the next operation, which must not begin during a read-ahead. */
-static uint64_t settled_now(struct database *d)
-{
-    remote_link_settle(d->link.link);
-    return remote_link_now_ns();
-}
-
-static int run(struct database *d, int rc)
-{
-    return remote_link_run(d->link.link, rc, d->busy.wait ? &d->busy : NULL);
-}
-
-static uint32_t change_counter(const struct database *d)
-{
-    return remote_generation(d->remote) + d->cache_drops;
+    return d->source->snapshot(d).generation + d->cache_drops;
 }
 
 /* A loaded database can have the same schema cookie, and SQLite would keep the former schema. */
-static uint32_t cookie_shift(const struct database *d)
+static uint32_t cookie_shift(struct vfs_database *d)
 {
-    return (remote_replacements(d->remote) - d->first_replacement) << 16;
-}
-
-/* Returns 0 and *page, or an error of remote_fetch. */
-static int page_get(struct database *d, uint32_t number, const uint8_t **page)
-{
-    *page = remote_page(d->remote, number);
-    if (!*page && remote_link_is_ahead(d->link.link)) {
-        remote_link_settle(d->link.link);
-        *page = remote_page(d->remote, number);
-    }
-    int rc = *page ? 0 : run(d, remote_fetch(d->remote, settled_now(d), number));
-
-    *page = *page || rc ? *page : remote_page(d->remote, number);
-    return rc;
+    return (d->source->snapshot(d).replacements - d->first_replacement) << 16;
 }
 
 /* ---- transactions ---------------------------------------------------------------------------- */
 
-static void writer_free(struct database *d)
+/* Returns as source->unlock. */
+static int writer_free(struct vfs_database *d, bool confirms)
 {
-    (void)!run(d, remote_end(d->remote, settled_now(d)));
-    vfs_temp_close(&d->changed);
-    d->page_count = remote_page_count(d->remote);
+    const int rc = d->source->unlock(d, confirms);
+
+    d->page_count = d->source->snapshot(d).page_count;
     d->expects_write = false;
+    d->drops_cache |= rc != 0;
+    return rc;
+}
+
+/* Sets d->header to that of the snapshot; no page is changed yet. Returns as source->page. */
+static int header_load(struct vfs_database *d)
+{
+    const uint8_t *first;
+    const int rc = d->source->page(d, 1, &first);
+
+    if (rc == 0) {
+        memcpy(d->header, first, FILE_HEADER_BYTES);
+        d->header_counter = change_counter(d);
+    }
+    return rc;
 }
 
 /* Returns true if a running statement writes any file of the connection. */
-static bool statement_writes(const struct database *d)
+static bool statement_writes(const struct vfs_database *d)
 {
-    for (sqlite3_stmt *s = NULL; d->link.db && (s = sqlite3_next_stmt(*d->link.db, s));)
+    for (sqlite3_stmt *s = NULL; d->db && (s = sqlite3_next_stmt(*d->db, s));)
         if (sqlite3_stmt_busy(s) && !sqlite3_stmt_readonly(s))
             return true;
     return false;
 }
 
-/* Returns as remote_begin. */
-static int snapshot_take(struct database *d, bool for_writing)
+/* Returns as source->begin. */
+static int snapshot_take(struct vfs_database *d, bool for_writing)
 {
-    const uint8_t *first;
-    int rc = ERR_STALE;
+    const int rc = d->source->begin(d, for_writing);
 
-    for (int i = 0; rc == ERR_STALE && i < BEGIN_ATTEMPTS; i++) {
-        rc = run(d, remote_begin(d->remote, settled_now(d), for_writing));
-        rc = rc ? rc : page_get(d, 1, &first);
-        if (rc)
-            writer_free(d);
-        if (rc == ERR_NO_DATABASE && d->creates) {
-            rc = run(d, remote_database_create(d->remote, settled_now(d)));
-            d->creates = rc != 0;
-            rc = rc ? rc : ERR_STALE;
-        }
-    }
-    d->page_count = remote_page_count(d->remote);
-    d->creates &= rc != 0;
-    d->state = rc ? STATE_IDLE : STATE_READING;
+    d->page_count = d->source->snapshot(d).page_count;
+    d->state = rc ? VFS_IDLE : VFS_READING;
     d->expects_write = rc == 0 && for_writing;
     return rc;
 }
 
-static int lock_error(const struct database *d, int rc, bool writes)
+static int lock_error(struct vfs_database *d, int rc, bool writes)
 {
     if (rc == ERR_BUSY)
         return fail(d, SQLITE_BUSY, "other transactions have had the writer for too long");
@@ -168,78 +99,130 @@ static int lock_error(const struct database *d, int rc, bool writes)
                 NULL);
 }
 
-static int read_begin(struct database *d, bool for_writing)
+static int read_begin(struct vfs_database *d, bool for_writing)
 {
     int rc = snapshot_take(d, for_writing);
 
-    if (d->link.db && !d->has_digits)
-        (void)sqlite3_db_config(*d->link.db, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
-    d->has_digits = d->link.db != NULL;
+    if (d->db && !d->has_digits)
+        (void)sqlite3_db_config(*d->db, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
+    d->has_digits = d->db != NULL;
     if (rc == ERR_DENIED && for_writing) /* the statement may only write a temporary table */
         rc = snapshot_take(d, false);
     return rc ? lock_error(d, rc, false) : SQLITE_OK;
 }
 
-static int write_begin(struct database *d)
+static int write_begin(struct vfs_database *d)
 {
-    const uint8_t *first;
-    int rc = run(d, remote_lock(d->remote, settled_now(d)));
+    int rc = d->source->lock(d);
 
-    rc = rc ? rc : page_get(d, 1, &first);
+    rc = rc ? rc : header_load(d);
     if (rc) {
         const int code = lock_error(d, rc, true);
-        writer_free(d);
+        (void)writer_free(d, false);
         return code;
     }
-    memcpy(d->header, first, FILE_HEADER_BYTES);
+    vfs_writers_add(d);
     d->written_counter = change_counter(d);
-    d->state = STATE_WRITING;
+    d->state = VFS_WRITING;
     d->expects_write = false;
     return SQLITE_OK;
 }
 
 static int database_lock(sqlite3_file *file, int level)
 {
-    struct database *d = database_of(file);
+    struct vfs_database *d = database_of(file);
 
     /* A snapshot that is taken before the wait for the writer would be outdated after it. */
     if (level == SQLITE_LOCK_SHARED)
-        return d->state <= STATE_READING ? read_begin(d, !d->read_only && statement_writes(d))
-                                         : SQLITE_OK;
-    return d->state == STATE_READING ? write_begin(d) : SQLITE_OK;
+        return d->state <= VFS_READING ? read_begin(d, !d->read_only && statement_writes(d))
+                                       : SQLITE_OK;
+    return d->state == VFS_READING ? write_begin(d) : SQLITE_OK;
 }
 
 static int database_unlock(sqlite3_file *file, int level)
 {
-    struct database *d = database_of(file);
+    struct vfs_database *d = database_of(file);
+    int rc = SQLITE_OK;
 
+    if (d->state >= VFS_WRITING)
+        vfs_writers_remove(d);
+    if (level == SQLITE_LOCK_NONE)
+        d->source->end(d);
+    else if (d->state >= VFS_WRITING && writer_free(d, false) && d->state == VFS_WRITING)
+        rc = fail(d, SQLITE_IOERR_UNLOCK, NULL); /* open cursors must not use that snapshot */
     /* Without a journal, SQLite's cache may still have the discarded changes. */
-    d->cache_drops += d->state == STATE_FAILED || d->drops_cache ? 2 : 0;
+    d->cache_drops += d->state == VFS_FAILED || d->drops_cache ? 2 : 0;
     d->drops_cache = false;
-    vfs_link_change_end(&d->link);
-    if (d->state != STATE_READING || level == SQLITE_LOCK_NONE)
-        writer_free(d);
-    d->state = level == SQLITE_LOCK_NONE || d->state == STATE_IDLE ? STATE_IDLE : STATE_READING;
-    return SQLITE_OK;
+    d->state = level == SQLITE_LOCK_NONE || d->state == VFS_IDLE ? VFS_IDLE : VFS_READING;
+    return rc;
+}
+
+/* Two databases would commit separately. Locks do not show which ones a transaction changes, because
+ * BEGIN IMMEDIATE locks all. After an I/O error, SQLite rolls back the whole transaction. */
+int vfs_database_journal_open(sqlite3_vfs *base, const char *journal, sqlite3_file *file)
+{
+    struct vfs_database *d = vfs_writers_find(journal),
+                        *other = d ? vfs_writers_other(d, true) : NULL;
+
+    if (other)
+        return fail(other, SQLITE_IOERR_WRITE,
+                    "a transaction cannot change two databases of a cluster: commit "
+                    "this one before changing the next");
+    if (d)
+        d->writer.has_changed = true;
+    return vfs_journal_open(base, file);
+}
+
+/* Ends a transaction that has nothing to commit. After SQLITE_BUSY, a second COMMIT would succeed. */
+static int confirm(struct vfs_database *d)
+{
+    if (d->state != VFS_WRITING || !d->source->has_pending_commits)
+        return SQLITE_OK;
+    d->state = writer_free(d, true) ? VFS_FAILED : VFS_COMMITTED;
+    return d->state == VFS_FAILED ? fail(d, SQLITE_IOERR_WRITE, NULL) : SQLITE_OK;
+}
+
+int vfs_database_confirm(const char *journal)
+{
+    struct vfs_database *d = vfs_writers_find(journal);
+
+    return d && !d->writer.has_changed ? confirm(d) : SQLITE_OK;
+}
+
+/* The changes of d may depend on what its transaction has read from attached databases. */
+static int others_confirm(struct vfs_database *d)
+{
+    struct vfs_database *other;
+    int rc = SQLITE_OK;
+
+    while (rc == SQLITE_OK && d->source->has_pending_commits &&
+           (other = vfs_writers_other(d, false)))
+        rc = confirm(other);
+    return rc;
 }
 
 /* SQLite also syncs after a rollback, which has restored the counter. A file shrinks only after the
  * sync, so its size is taken from the header. */
-static int commit(struct database *d)
+static int commit(struct vfs_database *d)
 {
-    if (d->state == STATE_FAILED)
+    if (d->state == VFS_FAILED)
         return fail(d, SQLITE_IOERR_WRITE,
                     "COMMIT has already failed: repeat the whole transaction");
-    if (d->state != STATE_WRITING || d->written_counter == change_counter(d))
+    if (d->state != VFS_WRITING || d->written_counter == change_counter(d))
         return SQLITE_OK;
-    const uint32_t page_count = get_be32(remote_page(d->remote, 1) + FILE_PAGE_COUNT_AT);
-    int rc = run(d, remote_commit(d->remote, settled_now(d), page_count));
-    d->state = rc ? STATE_FAILED : STATE_COMMITTED;
+    if (others_confirm(d)) {
+        d->state = VFS_FAILED;
+        return SQLITE_IOERR_WRITE;
+    }
+    const uint8_t *first;
+    int rc = d->source->page(d, 1, &first);
+    rc = rc ? rc : d->source->commit(d, get_be32(first + FILE_PAGE_COUNT_AT));
+    d->state = rc ? VFS_FAILED : VFS_COMMITTED;
     if (rc == 0)
         return SQLITE_OK;
     if (rc == ERR_INVALID) {
         struct err_text why;
-        (void)err_set(&why, rc, "%s (this program has SQLite %s)", remote_error(d->remote),
+        (void)err_set(&why, rc, "%s (this program has SQLite %s)", d->source->error(d),
                       sqlite3_libversion());
         return fail(d, SQLITE_IOERR_WRITE, why.text);
     }
@@ -255,9 +238,9 @@ static int commit(struct database *d)
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-static void header_translate(const struct database *d, uint8_t *header)
+static void header_translate(struct vfs_database *d, uint8_t *header)
 {
-    const bool written = d->state == STATE_WRITING && d->written_counter != change_counter(d);
+    const bool written = d->state == VFS_WRITING && d->written_counter != change_counter(d);
 
     header[FILE_WRITE_VERSION_AT] = header[FILE_READ_VERSION_AT] = 1;
     put_be32(header + FILE_CHANGE_COUNTER_AT, written ? d->written_counter : change_counter(d));
@@ -265,57 +248,61 @@ static void header_translate(const struct database *d, uint8_t *header)
     put_be32(header + FILE_SCHEMA_COOKIE_AT,
              get_be32(header + FILE_SCHEMA_COOKIE_AT) + cookie_shift(d));
     if (!written)
-        put_be32(header + FILE_PAGE_COUNT_AT, remote_page_count(d->remote));
+        put_be32(header + FILE_PAGE_COUNT_AT, d->source->snapshot(d).page_count);
 }
 
 /* A file that was opened with immutable=1 is read without a lock. It keeps its first snapshot. */
 static int database_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offset)
 {
-    struct database *d = database_of(file);
+    struct vfs_database *d = database_of(file);
     const size_t at = (size_t)(offset % PAGE);
     const uint32_t number = (uint32_t)(offset / PAGE) + 1;
-    uint8_t first[PAGE];
-    const uint8_t *page;
+    const uint8_t *page = d->header;
 
-    if (d->state == STATE_IDLE &&
+    if (d->state == VFS_IDLE &&
         len == FILE_HEADER_BYTES) { /* sqlite3_open() asks for the page size */
         memset(dst, 0, FILE_HEADER_BYTES);
         put_be32((uint8_t *)dst + FILE_PAGE_SIZE_AT, (uint32_t)PAGE << 16);
         return SQLITE_OK;
     }
-    int rc = d->state == STATE_IDLE ? read_begin(d, false) : SQLITE_OK;
+    int rc = d->state == VFS_IDLE ? read_begin(d, false) : SQLITE_OK;
     if (rc || at + (size_t)len > PAGE)
         return rc ? rc : fail(d, SQLITE_IOERR_READ, "the page size must be 4096");
-    if (d->expects_write && offset >= PAGE) /* its statement writes another file */
-        writer_free(d);
-    rc = page_get(d, number, &page);
+    /* Its statement writes another file. */
+    if (d->expects_write && offset >= PAGE && writer_free(d, true))
+        return fail(d, SQLITE_IOERR_READ, NULL);
+    if (d->state != VFS_READING || offset + len > FILE_HEADER_BYTES)
+        rc = d->source->page(d, number, &page);
+    else if (d->header_counter != change_counter(d)) /* each transaction reads the counter */
+        rc = header_load(d);
     if (rc) { /* only an I/O error makes SQLite roll back half of a write */
-        const bool only_reads = d->state == STATE_READING && !statement_writes(d);
+        const bool only_reads = d->state == VFS_READING && !statement_writes(d);
         return fail(d, rc == ERR_STALE && only_reads ? SQLITE_BUSY_SNAPSHOT : SQLITE_IOERR_READ,
                     NULL);
     }
-    if (offset < FILE_HEADER_BYTES) {
-        page = memcpy(first, page, PAGE);
-        header_translate(d, first);
-    }
     memcpy(dst, page + at, (size_t)len);
-    if (!remote_link_is_ahead(d->link.link))
-        remote_link_send_ahead(d->link.link,
-                               remote_fetch_ahead(d->remote, remote_link_now_ns(), number));
+    if (offset < FILE_HEADER_BYTES) {
+        uint8_t header[FILE_HEADER_BYTES];
+        header_translate(d, memcpy(header, page, sizeof(header)));
+        memcpy(dst, header + at,
+               offset + len < FILE_HEADER_BYTES ? (size_t)len : sizeof(header) - at);
+    }
+    if (d->source->page_used)
+        d->source->page_used(d, number);
     return SQLITE_OK;
 }
 
 static int database_write(sqlite3_file *file, const void *src, int len, sqlite3_int64 offset)
 {
-    struct database *d = database_of(file);
+    struct vfs_database *d = database_of(file);
     const uint32_t number = (uint32_t)(offset / PAGE) + 1;
     uint8_t first[PAGE];
 
     /* This is a rollback, which SQLite then completes by dropping its cache. With exclusive locking
      * it may also be the next transaction, so it must not succeed. */
-    if (d->state == STATE_FAILED)
+    if (d->state == VFS_FAILED)
         return SQLITE_IOERR_WRITE;
-    if (d->state != STATE_WRITING)
+    if (d->state != VFS_WRITING)
         return fail(d, SQLITE_IOERR_WRITE,
                     "it has already committed: locking_mode=EXCLUSIVE is not supported, and a "
                     "transaction over several files is atomic only for each file");
@@ -330,9 +317,9 @@ static int database_write(sqlite3_file *file, const void *src, int len, sqlite3_
         file_header_restore(first, d->header, cookie_shift(d));
         file_header_note_program(first, (uint32_t)sqlite3_libversion_number());
     }
-    int rc = remote_page_write(d->remote, number, src);
+    int rc = d->source->page_write(d, number, src);
     if (rc) {
-        d->state = STATE_FAILED;
+        d->state = VFS_FAILED;
         return fail(d, rc == ERR_NOMEM ? SQLITE_IOERR_NOMEM : SQLITE_IOERR_WRITE, NULL);
     }
     d->page_count = number > d->page_count ? number : d->page_count;
@@ -347,8 +334,8 @@ static int database_truncate(sqlite3_file *file, sqlite3_int64 size)
 
 static int database_size(sqlite3_file *file, sqlite3_int64 *size)
 {
-    struct database *d = database_of(file);
-    int rc = d->state == STATE_IDLE ? read_begin(d, false) : SQLITE_OK;
+    struct vfs_database *d = database_of(file);
+    int rc = d->state == VFS_IDLE ? read_begin(d, false) : SQLITE_OK;
 
     *size = (sqlite3_int64)d->page_count * PAGE;
     return rc;
@@ -358,7 +345,7 @@ static int database_size(sqlite3_file *file, sqlite3_int64 *size)
 
 /* Answers the PRAGMAs that would change how the file is used. They succeed without an effect.
  * words: the result, the name, and the value or NULL. */
-static int pragma(struct database *d, char **words)
+static int pragma(struct vfs_database *d, char **words)
 {
     static const char *const modes[] = {"delete", "truncate", "persist", "memory", "wal", "off"};
     const char *value = words[2];
@@ -380,15 +367,17 @@ static int pragma(struct database *d, char **words)
 
 static int database_control(sqlite3_file *file, int operation, void *argument)
 {
-    struct database *d = database_of(file);
+    struct vfs_database *d = database_of(file);
 
     switch (operation) {
     case SQLITE_FCNTL_SYNC:
         return commit(d);
+    case SQLITE_FCNTL_COMMIT_PHASETWO:
+        return confirm(d);
     case SQLITE_FCNTL_PRAGMA:
         return pragma(d, argument);
     case SQLITE_FCNTL_PDB:
-        d->link.db = argument;
+        d->db = argument;
         d->has_digits = false;
         return SQLITE_OK;
     case SQLITE_FCNTL_BUSYHANDLER: /* a function and its argument */
@@ -401,12 +390,10 @@ static int database_control(sqlite3_file *file, int operation, void *argument)
 
 static int database_close(sqlite3_file *file)
 {
-    struct database *d = database_of(file);
+    struct vfs_database *d = database_of(file);
 
-    writer_free(d);
-    remote_spill_set(d->remote, NULL);
-    vfs_link_give(&d->link, true);
-    sqlite3_free(d);
+    (void)database_unlock(file, SQLITE_LOCK_NONE);
+    d->source->close(d);
     return SQLITE_OK;
 }
 
@@ -418,7 +405,7 @@ static int database_sync(sqlite3_file *file, int flags)
 
 static int database_is_reserved(sqlite3_file *file, int *reserved)
 {
-    *reserved = database_of(file)->state >= STATE_WRITING;
+    *reserved = database_of(file)->state >= VFS_WRITING;
     return SQLITE_OK;
 }
 
@@ -428,28 +415,8 @@ static int database_characteristics(sqlite3_file *file)
     return SQLITE_IOCAP_SAFE_APPEND | SQLITE_IOCAP_SEQUENTIAL | SQLITE_IOCAP_POWERSAFE_OVERWRITE;
 }
 
-static int database_connect(struct database *d, const char *name, const struct remote_options *o)
-{
-    struct err_text why;
-
-    if (sqlite3_uri_boolean(name, "nolock", false))
-        return vfs_report(SQLITE_CANTOPEN, name, NULL, "nolock is not supported");
-    if (vfs_link_take(&d->link, name, o, &why))
-        return vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);
-    d->remote = remote_link_remote(d->link.link);
-    vfs_temp_attach(&d->changed, d->remote);
-    int rc = remote_page_count(d->remote) == 0 ? snapshot_take(d, false) : 0;
-    d->state = STATE_IDLE;
-    d->first_replacement = remote_replacements(d->remote);
-    if (rc) {
-        rc = fail(d, rc == ERR_DENIED ? SQLITE_AUTH : SQLITE_CANTOPEN, NULL);
-        vfs_link_give(&d->link, false);
-    }
-    return rc;
-}
-
-int vfs_database_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
-                      const struct remote_options *o, int flags)
+void vfs_database_open(sqlite3_file *file, struct vfs_database *d, const struct vfs_source *source,
+                       const char *name, int flags)
 {
     static const sqlite3_io_methods methods = {.iVersion = 1,
                                                .xClose = database_close,
@@ -463,18 +430,12 @@ int vfs_database_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
                                                .xCheckReservedLock = database_is_reserved,
                                                .xFileControl = database_control,
                                                .xDeviceCharacteristics = database_characteristics};
-    struct database *d = sqlite3_malloc(sizeof(*d));
 
-    if (!d)
-        return SQLITE_NOMEM;
-    *d = (struct database){.changed.vfs = base,
-                           .read_only = flags & SQLITE_OPEN_READONLY,
-                           .creates = flags & SQLITE_OPEN_CREATE,
-                           .journal_mode = "wal"};
-    int rc = database_connect(d, name, o);
-    if (rc)
-        sqlite3_free(d);
-    else
-        *(struct database_file *)file = (struct database_file){{&methods}, d};
-    return rc;
+    *d = (struct vfs_database){.source = source,
+                               .journal = sqlite3_filename_journal(name),
+                               .read_only = flags & SQLITE_OPEN_READONLY,
+                               .first_replacement = source->snapshot(d).replacements,
+                               .header_counter = -1,
+                               .journal_mode = "wal"};
+    *(struct database_file *)file = (struct database_file){{&methods}, d};
 }

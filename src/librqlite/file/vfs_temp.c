@@ -3,7 +3,7 @@
  *
  * After fork() both processes have the same file, so the child cannot use it: even its rollback would
  * change the transaction of the parent. */
-#include "vfs_int.h"
+#include "vfs_file_int.h"
 
 #include <unistd.h>
 
@@ -58,8 +58,7 @@ static int page_write(void *ctx, uint32_t number, const uint8_t *page)
     return rc == SQLITE_OK ? 0 : rc == SQLITE_FULL ? ERR_NOSPC : ERR_IO;
 }
 
-void vfs_temp_attach(struct vfs_temp *t, struct remote *r)
+struct remote_spill vfs_temp_spill(struct vfs_temp *t)
 {
-    remote_spill_set(
-        r, &(struct remote_spill){VFS_MEMORY_BYTES / WIRE_PAGE_BYTES, page_read, page_write, t});
+    return (struct remote_spill){VFS_MEMORY_BYTES / WIRE_PAGE_BYTES, page_read, page_write, t};
 }

@@ -1,14 +1,6 @@
 /* vfs_journal.c — a rollback journal. SQLite needs it only for ROLLBACK and savepoints, because
  * nothing reaches the cluster before COMMIT. Its start is in memory, and the rest in a temporary file. */
-#include "vfs_int.h"
-
-struct journal {
-    sqlite3_file base;
-    struct buf start; /* up to VFS_MEMORY_BYTES */
-    struct vfs_temp rest;
-    sqlite3_int64 size;
-};
-const size_t vfs_journal_bytes = sizeof(struct journal);
+#include "vfs_file_int.h"
 
 /* Returns how many bytes of the range are before `end`. */
 static int bytes_before(sqlite3_int64 end, int len, sqlite3_int64 offset)
@@ -18,7 +10,7 @@ static int bytes_before(sqlite3_int64 end, int len, sqlite3_int64 offset)
 
 static int journal_close(sqlite3_file *file)
 {
-    struct journal *j = (struct journal *)file;
+    struct vfs_journal *j = (struct vfs_journal *)file;
 
     buf_fini(&j->start);
     vfs_temp_close(&j->rest);
@@ -27,7 +19,7 @@ static int journal_close(sqlite3_file *file)
 
 static int journal_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offset)
 {
-    struct journal *j = (struct journal *)file;
+    struct vfs_journal *j = (struct vfs_journal *)file;
     const int got = bytes_before(j->size, len, offset),
               head = bytes_before(VFS_MEMORY_BYTES, got, offset);
 
@@ -41,7 +33,7 @@ static int journal_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 of
 
 static int journal_write(sqlite3_file *file, const void *src, int len, sqlite3_int64 offset)
 {
-    struct journal *j = (struct journal *)file;
+    struct vfs_journal *j = (struct vfs_journal *)file;
     struct buf *b = &j->start;
     const int head = bytes_before(VFS_MEMORY_BYTES, len, offset);
     const size_t end = head < len ? VFS_MEMORY_BYTES : (size_t)(offset + len);
@@ -65,7 +57,7 @@ static int journal_write(sqlite3_file *file, const void *src, int len, sqlite3_i
 
 static int journal_truncate(sqlite3_file *file, sqlite3_int64 size)
 {
-    struct journal *j = (struct journal *)file;
+    struct vfs_journal *j = (struct vfs_journal *)file;
 
     j->size = size < j->size ? size : j->size;
     if (size < (sqlite3_int64)buf_len(&j->start)) {
@@ -77,7 +69,7 @@ static int journal_truncate(sqlite3_file *file, sqlite3_int64 size)
 
 static int journal_size(sqlite3_file *file, sqlite3_int64 *size)
 {
-    *size = ((struct journal *)file)->size;
+    *size = ((struct vfs_journal *)file)->size;
     return SQLITE_OK;
 }
 
@@ -112,9 +104,9 @@ int vfs_journal_open(sqlite3_vfs *base, sqlite3_file *file)
                                                .xUnlock = journal_ignore,
                                                .xFileControl = journal_control,
                                                .xDeviceCharacteristics = journal_characteristics};
-    struct journal *j = (struct journal *)file;
+    struct vfs_journal *j = (struct vfs_journal *)file;
 
-    *j = (struct journal){.base = {&methods}, .rest.vfs = base};
+    *j = (struct vfs_journal){.base = {&methods}, .rest.vfs = base};
     buf_init(&j->start, VFS_MEMORY_BYTES);
     return SQLITE_OK;
 }

@@ -1,24 +1,18 @@
-/* vfs_local.c — a database that is opened with the VFS "rqlite", but without a URL. ATTACH and
+/* vfs_local.c — a database that is opened with our VFS, but without its parameters. ATTACH and
  * VACUUM INTO inherit the VFS, and mean a local file. For a main database, a driver has dropped the
- * URL, and its data must not go to a local file.
+ * parameters, and its data must not go to a local file.
  *
  * SQLite names the connection only after xOpen, with SQLITE_FCNTL_PDB. Until then the file is empty
  * and cannot be locked. A main database stays so. */
-#include "vfs_int.h"
+#include "vfs_file_int.h"
 
 struct undecided { /* smaller than a file of SQLite's own VFS */
     sqlite3_file file;
     sqlite3_vfs *base;
     const char *name;
     int flags;
+    int (*refuse)(const char *name);
 };
-
-static int refuse(const char *name)
-{
-    return vfs_report(SQLITE_CANTOPEN, strchr(name, '?') ? "the database" : name, NULL,
-                      "no URL has reached the VFS rqlite: open "
-                      "file:NAME?vfs=rqlite&url=http://HOST:PORT as a URI, including \"file:\"");
-}
 
 static int undecided_control(sqlite3_file *file, int operation, void *argument)
 {
@@ -28,7 +22,7 @@ static int undecided_control(sqlite3_file *file, int operation, void *argument)
         return SQLITE_NOTFOUND;
     const char *main_name = sqlite3_db_filename(*(sqlite3 **)argument, "main");
     if (!main_name || main_name == u.name)
-        return refuse(u.name);
+        return u.refuse(u.name);
     int rc = u.base->xOpen(u.base, u.name, file, u.flags, NULL);
     if (rc)
         *(struct undecided *)file = u;
@@ -69,7 +63,7 @@ static int undecided_zero(sqlite3_file *file)
 }
 
 int vfs_local_open(sqlite3_vfs *base, const char *name, sqlite3_file *file, int flags,
-                   int *out_flags)
+                   int (*refuse)(const char *name))
 {
     static const sqlite3_io_methods methods = {.iVersion = 1,
                                                .xClose = undecided_zero,
@@ -81,10 +75,6 @@ int vfs_local_open(sqlite3_vfs *base, const char *name, sqlite3_file *file, int 
                                                .xFileControl = undecided_control,
                                                .xDeviceCharacteristics = undecided_zero};
 
-    if (!vfs_link_any()) /* there is nothing to attach it to */
-        return refuse(name);
-    if (out_flags)
-        *out_flags = flags;
-    *(struct undecided *)file = (struct undecided){{&methods}, base, name, flags};
+    *(struct undecided *)file = (struct undecided){{&methods}, base, name, flags, refuse};
     return SQLITE_OK;
 }
