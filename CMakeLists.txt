@@ -164,6 +164,7 @@ rq_module(remote_link DIR src/librqlite/link DEPS rq_remote rq_http rq_util PkgC
 rq_module(mount DIR src/librqlite/mount DEPS rq_remote rq_env rq_wire rq_util)
 rq_module(vfs_file DIR src/librqlite/file DEPS rq_remote rq_sqlite Threads::Threads)
 rq_module(vfs DIR src/librqlite DEPS rq_vfs_file rq_remote_link)
+rq_module(node_vfs DIR src/librqlite/node_vfs DEPS rq_vfs_file rq_embed rq_local rq_http)
 rq_module(shell_text DIR src/cmd/rqlite/text DEPS rq_http rq_json rq_sql rq_util rq_sqlite)
 if(FUSE_FOUND)
   rq_module(mount_fs DIR src/cmd/rqlite/mount DEPS rq_mount rq_remote_link rq_env_uv rq_platform rq_cli rq_json)
