@@ -59,6 +59,7 @@ struct embed_node {
     struct err_text failure;
 
     atomic_bool has_news; /* the LOOP must look at the shared fields */
+    atomic_bool has_left; /* a leader has confirmed the removal of this node */
     pthread_mutex_t local_mutex;
 
     /* LOOP */

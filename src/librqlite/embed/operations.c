@@ -178,6 +178,15 @@ static bool has_member(const struct node_status *s, const char *name)
     return false;
 }
 
+/* A removed node cannot ask a leader any more. A member may have told it. An entry in its own log counts
+ * only if it is committed, because another leader could replace it (thesis §4.1). */
+static bool knows_removal(const struct node_status *s)
+{
+    if (node_status_self(s))
+        return s->conflict == NODE_CONFLICT_REMOVED;
+    return !s->has_leader && s->member_count > 0 && s->commit_index >= s->conf_index;
+}
+
 static int remove_attempt(struct operation *o)
 {
     struct embed_request *r = &o->request;
@@ -186,16 +195,15 @@ static int remove_attempt(struct operation *o)
 
     if (r->member[0] == '\0')
         (void)text_copy(r->member, sizeof(r->member), slice_str(self));
-    const bool leaves = strcmp(r->member, self) == 0, is_member = has_member(s, r->member);
+    const bool leaves = strcmp(r->member, self) == 0;
     if (!r->clustered)
         return again(o, "the node has not created or joined a cluster yet");
-    /* A node that was removed cannot ask a leader any more. */
-    if (leaves &&
-        (s->conflict == NODE_CONFLICT_REMOVED ||
-         (!s->has_leader && s->member_count > 0 && !is_member && s->commit_index >= s->conf_index)))
+    if (leaves && (atomic_load(&o->node->has_left) || knows_removal(s)))
         return RQLITE_NODE_OK;
-    o->was_member |= is_member;
+    o->was_member |= has_member(s, r->member);
     const int code = leader_ask(o, REQUEST_REMOVE, "the last voter cannot be removed");
+    if (leaves && code == RQLITE_NODE_OK)
+        atomic_store(&o->node->has_left, true);
     /* With a text, the leader did not know the member; an earlier attempt may have removed it. */
     return code == RQLITE_NODE_OK && r->why.text[0] != '\0' && !leaves && !o->was_member
                ? refuse_unknown(r)

@@ -4,8 +4,9 @@
 
 /* So that a busy machine causes no election. */
 #define PATIENT                                                                                    \
-    "-raft-heartbeat-timeout=20s", "-raft-election-timeout=20s", "-raft-leader-lease-timeout=20s"
+    "-raft-heartbeat-timeout=5s", "-raft-election-timeout=5s", "-raft-leader-lease-timeout=5s"
 #define NO_STEPDOWN "-raft-shutdown-stepdown=false"
+#define REPLICA "-raft-non-voter" /* so that the leader is known in advance */
 
 static struct seen seen;
 
@@ -68,8 +69,8 @@ static void test_nodes_bootstrap_together(void **state)
 static void test_http_works_with_a_leader_that_has_none(void **state)
 {
     (void)state;
-    const rqlite_node a = ready_node(1, OPTIONS(PATIENT, NO_STEPDOWN), NULL);
-    const rqlite_node b = ready_node(2, OPTIONS(PATIENT, joining(1), with_http(2)), NULL);
+    const rqlite_node a = ready_node(1, OPTIONS(NO_STEPDOWN), NULL);
+    const rqlite_node b = ready_node(2, OPTIONS(REPLICA, joining(1), with_http(2)), NULL);
     row_write(2);
     assert_true(http(2, "GET /leader", "", "\"id\":\"n1\",\"api_addr\":\"\""));
     assert_true(http(2, "GET /nodes", "", "\"reachable\":true,\"leader\":true"));
@@ -77,7 +78,7 @@ static void test_http_works_with_a_leader_that_has_none(void **state)
     assert_true(http(2, "GET /db/backup?fmt=sql", "", "kept"));
     assert_true(http(2, "POST /db/query?redirect", "[\"SELECT 1\"]", "the leader has no HTTP API"));
     const rqlite_node c = ready_node(
-        3, OPTIONS(PATIENT, with_http(3), text("-join=http://%s:%d", host, HTTP_PORT + 2)), NULL);
+        3, OPTIONS(REPLICA, with_http(3), text("-join=http://%s:%d", host, HTTP_PORT + 2)), NULL);
     assert_true(has_row(3));
     SUCCEEDS(rqlite_node_close(c));
     SUCCEEDS(rqlite_node_close(b));
@@ -103,13 +104,14 @@ static int writer_try(rqlite_node node)
 static void test_requests_have_the_credentials_of_join_as(void **state)
 {
     (void)state;
-    file_put("users", "[{\"username\": \"root\", \"password\": \"p\", \"perms\": [\"all\"]},"
-                      " {\"username\": \"guest\", \"password\": \"q\", \"perms\": [\"join\"]}]");
-    const rqlite_node a = ready_node(1, OPTIONS(PATIENT, NO_STEPDOWN, "-auth=users"), NULL);
+    file_put("users",
+             "[{\"username\": \"root\", \"password\": \"p\", \"perms\": [\"all\"]},"
+             " {\"username\": \"guest\", \"password\": \"q\", \"perms\": [\"join-read-only\"]}]");
+    const rqlite_node a = ready_node(1, OPTIONS(NO_STEPDOWN, "-auth=users"), NULL);
     const rqlite_node b =
-        ready_node(2, OPTIONS(PATIENT, joining(1), "-auth=users", "-join-as=root"), NULL);
+        ready_node(2, OPTIONS(REPLICA, joining(1), "-auth=users", "-join-as=root"), NULL);
     const rqlite_node c =
-        ready_node(3, OPTIONS(PATIENT, joining(1), "-auth=users", "-join-as=guest"), NULL);
+        ready_node(3, OPTIONS(REPLICA, joining(1), "-auth=users", "-join-as=guest"), NULL);
     EXPECT(rqlite_node_transfer(c, NULL, WAIT_MS), CLUSTER, "unauthorized");
     EXPECT(rqlite_node_remove(c, "n2", WAIT_MS), CLUSTER, "unauthorized");
     assert_int_equal(writer_try(c), ERR_DENIED);
