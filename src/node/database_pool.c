@@ -143,6 +143,13 @@ static bool extra_has_requests(struct node *n)
     return false;
 }
 
+static bool has_programs(const struct database *d)
+{
+    return d->request.leased_until_ns ||
+           (d->phase == NODE_OPEN && database_access_allows(d, USE_READ_START) &&
+            db_local_any_attached(d->db));
+}
+
 static void idle_close(struct node *n)
 {
     struct database_pool *p = &n->databases;
@@ -163,8 +170,7 @@ static void idle_close(struct node *n)
         if (has_places && now_ns - d->used_ns < idle_ms * ENV_MS_NS)
             break;
         /* A program may still read its snapshot, which is kept unless a resource is short. */
-        if (!has_places || !d->request.leased_until_ns ||
-            idle_ms < n->config.limits.database_idle_ms)
+        if (!has_places || !has_programs(d) || idle_ms < n->config.limits.database_idle_ms)
             freed += close_begin(d);
     }
     const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS,

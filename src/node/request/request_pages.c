@@ -34,8 +34,7 @@ bool request_pages_start(struct request_pending *req)
     ASSERT(req->args.f.step == WIRE_STEP_NONE);
     req->read.version = version_of(d);
     req->read.run_started_ns = env_now_ns(d->env);
-    if (req->args.attaches ||
-        (q.operation <= WIRE_PAGES_READ && q.page_count != 0)) /* its job may start late */
+    if (q.operation <= WIRE_PAGES_READ && q.page_count != 0) /* its job may start late */
         d->request.leased_until_ns = req->read.run_started_ns +
                                      (LIMIT_TRANSACTION_MS + (uint64_t)LEASE_CHECK_MS) * ENV_MS_NS;
     return req->args.attaches ||

@@ -77,6 +77,14 @@ bool db_local_attach(struct db_local *r, struct db *d)
     return is_new;
 }
 
+bool db_local_any_attached(struct db *d)
+{
+    sqlite3_mutex_enter(d->files.mutex);
+    const bool any = !list_empty(&d->local_readers);
+    sqlite3_mutex_leave(d->files.mutex);
+    return any;
+}
+
 void db_local_detach_all(struct db *d)
 {
     sqlite3_mutex_enter(d->files.mutex);
