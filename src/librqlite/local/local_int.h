@@ -45,6 +45,7 @@ struct local_group {
     uint32_t references;
     struct list members; /* the connections that wait for it */
     uint64_t began_ns;
+    uint64_t timeout_ns; /* the longest one of its members */
     bool closed; /* no further transaction joins, so a member sends it */
     struct wire_version base;
     uint32_t commit_count, page_count, count;

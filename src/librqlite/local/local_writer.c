@@ -145,10 +145,12 @@ static void group_send(struct local_conn *c)
     struct local_group *g = c->group;
     struct wire_version version = g->base;
     const bool reserves = d->joined;
+    const uint64_t own_timeout_ns = c->options.timeout_ns;
 
     ASSERT(d->group == g && !d->sending);
     d->group = NULL;
     d->sending = g->closed = true;
+    c->options.timeout_ns = g->timeout_ns;
     local_mutex_unlock(c->local);
     int rc = group_commit(c, &version, reserves);
     local_mutex_lock(c->local);
@@ -160,6 +162,7 @@ static void group_send(struct local_conn *c)
         local_mutex_lock(c->local);
         g->committed = rc ? version : *remote_version(d->remote);
     }
+    c->options.timeout_ns = own_timeout_ns;
     d->sending = false;
     if (d->owner)
         local_signal(d->owner);
@@ -192,6 +195,8 @@ static int group_await(struct local_conn *c)
     const uint32_t count = g->count;
 
     list_push_back(&g->members, &c->queue_link);
+    if (c->options.timeout_ns > g->timeout_ns)
+        g->timeout_ns = c->options.timeout_ns;
     g->closed |= list_empty(&d->waiting) || count > host->group_pages / 4 * 3 ||
                  local_now_ns(c) - g->began_ns >= host->group_ns / 2;
     owner_pass(d);
