@@ -24,6 +24,11 @@ void mem_allocator_set(const struct mem_allocator *a)
     allocator = a ? a : &libc_allocator;
 }
 
+int mem_is_under_test(void)
+{
+    return allocator != &libc_allocator || fault_countdown != 0;
+}
+
 void mem_fault_arm(unsigned long n)
 {
     fault_countdown = n;

@@ -1,4 +1,4 @@
-/* tree.h — creates and parses cJSON trees whose memory comes from util/mem.h; cJSON_Delete frees
+/* tree.h — creates and parses cJSON trees whose memory comes from util/mem.h in tests; cJSON_Delete frees
  * them. Only on the LOOP, because cJSON's allocation hooks are global. */
 #ifndef RQ_JSON_TREE_H
 #define RQ_JSON_TREE_H

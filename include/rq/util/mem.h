@@ -43,6 +43,7 @@ struct mem_allocator {
     void (*free)(void *p);
 };
 void mem_allocator_set(const struct mem_allocator *a);
+int mem_is_under_test(void); /* 1: the allocator is replaced, or a fault is armed */
 
 /* Arena: many small allocations that are freed together. Not thread-safe. */
 struct arena_chunk;

@@ -3,11 +3,13 @@
 
 #include <rq/util/mem.h>
 
+/* The hooks belong to the process, which may be another program that uses cJSON too. */
 static void hooks_set(void)
 {
     cJSON_Hooks hooks = {.malloc_fn = mem_alloc, .free_fn = mem_free};
 
-    cJSON_InitHooks(&hooks);
+    if (mem_is_under_test())
+        cJSON_InitHooks(&hooks);
 }
 
 cJSON *json_tree_object(void)
