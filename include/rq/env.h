@@ -331,8 +331,11 @@ void env_log_limited(struct env *e, struct env_log_limit *limit, enum env_log_le
                      const char *component, const char *fmt, ...) PRINTF_LIKE(5, 6);
 
 /* Stop the node after an error that it cannot recover from (untrusted disk, system error while
- * applying). Logs reason and ends the process with status 1; in the simulator only the simulated
- * node. LOOP and run(). Never returns. */
+ * applying). Logs reason and ends the process with status 1; in the simulator or in another program, only
+ * the node (docs/decisions/0061). LOOP and run(), without a locked mutex. Never returns. */
 _Noreturn void env_halt(struct env *e, const char *reason);
+/* Returns true after env_halt on another thread. The result of a job is then never used, and a long
+ * computation must end. Any thread. */
+bool env_halted(struct env *e);
 
 #endif

@@ -99,6 +99,7 @@ struct env_ops {
     int (*stdout_write)(struct env *, struct slice, const atomic_bool *, struct err_text *);
     void (*log)(struct env *, enum env_log_level, const char *component, const char *fmt, va_list);
     void (*halt)(struct env *, const char *reason); /* never returns */
+    bool (*halted)(struct env *);                   /* may be NULL */
 };
 
 /* For ops->fetch. */

@@ -14,7 +14,8 @@ enum { FETCH_CANCEL_CHECK_MS = 100 }; /* the longest wait between two checks of 
 struct fetch;
 
 struct fetch *fetch_create(void) MUST_USE;
-void fetch_destroy(struct fetch *client); /* no request may be running */
+void fetch_destroy(struct fetch *client);    /* no request may be running */
+void fetch_cancel_all(struct fetch *client); /* running and later requests; any thread */
 
 /* For a caller without an env, and so without its files. It replaces f->answer and f->into, and
  * accepts a response in gzip. The callbacks get f->ctx; an error of theirs ends the request. */

@@ -206,6 +206,7 @@ static void PRINTF_LIKE(4, 0) op_log(struct env *e, enum env_log_level level, co
 static void op_halt(struct env *e, const char *reason)
 {
     struct host *h = host_note(e, "halt", 0, 0);
+    ASSERT(!host_job_has_mutex(h)); /* other threads of an embedded node would wait forever */
     (void)snprintf(h->halt, sizeof(h->halt), "%s", reason);
     h->ending = END_HALT;
     host_leave(h);

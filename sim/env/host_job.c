@@ -286,6 +286,11 @@ static void loop_block(struct sim_mutex *m)
     }
 }
 
+bool host_job_has_mutex(const struct host *h)
+{
+    return h->job && current->locked_count > 0;
+}
+
 static void mutex_take(struct sim_mutex *m)
 {
     m->locked = true;

@@ -170,6 +170,7 @@ struct host *host_note_loop(struct env *e, const char *kind, uint64_t a, uint64_
 
 /* host_job.c */
 void host_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
+bool host_job_has_mutex(const struct host *h); /* the running job; false on the loop */
 void host_job_computed(struct env *e, uint64_t steps);
 /* Call in run(): the job continues after the time that it has used, plus ns, and after a pause of
  * its host. Meanwhile the rest of the world runs. It does not return if the incarnation ends. */

@@ -458,6 +458,11 @@ _Noreturn void env_halt(struct env *e, const char *reason)
     UNREACHABLE();
 }
 
+bool env_halted(struct env *e)
+{
+    return ops_of(e)->halted && ops_of(e)->halted(e);
+}
+
 /* ---- the process ----------------------------------------------------------------------------- */
 
 const char *env_variable(struct env *e, const char *name)

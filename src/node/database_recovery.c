@@ -8,6 +8,7 @@
 struct search {
     struct node *node;
     uint64_t index; /* of that entry; 0: none */
+    bool failed;
 };
 
 static bool log_has(const struct node *n, uint64_t index, uint64_t term)
@@ -40,13 +41,12 @@ static bool directory_visit(void *ctx, const char *name, const struct env_file_f
     catalog_database_dir(n->dir, id, dir, sizeof(dir));
     (void)snprintf(path, sizeof(path), "%s/snapshot", dir);
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", dir);
-    if (snapshot_store_open_placed(n->env, path, &place, &store, &why) == ERR_IO)
-        env_halt(n->env, "a database cannot be opened: the machine failed");
+    s->failed = snapshot_store_open_placed(n->env, path, &place, &store, &why) == ERR_IO;
     const struct snapshot_metadata *m = store ? snapshot_store_now(store) : NULL;
     if (m && m->index > s->index && !log_has(n, m->index, m->term))
         s->index = m->index;
     snapshot_store_close(store);
-    return true;
+    return !s->failed;
 }
 
 int database_recovery_check(struct node *n, struct peers_recovery *r)
@@ -60,6 +60,8 @@ int database_recovery_check(struct node *n, struct peers_recovery *r)
         return 0;
     (void)snprintf(path, sizeof(path), "%s/databases", n->dir);
     const int rc = env_dir_scan(n->env, path, directory_visit, &s);
+    if (s.failed) /* not within the scan, which must close its directory */
+        env_halt(n->env, "a database cannot be opened: the machine failed");
     if (rc && rc != ERR_NOT_FOUND)
         return err_set(&n->start.why, rc, "failed to recover node: %.300s: %s", path,
                        err_text_of(rc));

@@ -14,6 +14,7 @@ struct lookup {
     ares_channel channel;
     struct pollfd sockets[SOCKETS_MAX];
     uint32_t socket_count;
+    const struct fetch *client;
     const atomic_bool *cancel;
     int status; /* of the last request */
     bool over;
@@ -67,7 +68,7 @@ static void lookup_wait(struct lookup *l)
     while (!l->over) {
         ares_socket_t readable = ARES_SOCKET_BAD, writable = ARES_SOCKET_BAD;
         struct timeval most = {0, FETCH_CANCEL_CHECK_MS * 1000}, soon;
-        if (atomic_load(l->cancel)) {
+        if (fetch_is_canceled(l->client, l->cancel)) {
             ares_cancel(l->channel);
             continue;
         }
@@ -145,7 +146,7 @@ static int srv_resolve(struct lookup *l, const char *name, struct err_text *why)
 int fetch_resolve(struct fetch *client, const struct env_resolve *r, const atomic_bool *cancel,
                   struct err_text *why)
 {
-    struct lookup l = {.cancel = cancel, .request = r};
+    struct lookup l = {.client = client, .cancel = cancel, .request = r};
     struct ares_options options = {.timeout = TRY_MS,
                                    .tries = TRIES,
                                    .sock_state_cb = socket_changed,

@@ -2,6 +2,7 @@
 #include "fetch_int.h"
 
 #include <arpa/inet.h>
+#include <fcntl.h>
 #include <rq/env_impl.h>
 #include <rq/util/text.h>
 #include <stdio.h>
@@ -17,6 +18,7 @@ enum {
 };
 
 struct transfer {
+    const struct fetch *client;
     struct env_fetch *f;
     struct fetch_stream *stream; /* may be NULL */
     CURL *curl;
@@ -252,6 +254,14 @@ static int protocol_set(CURL *c, const struct env_fetch *f)
     return curl_easy_setopt(c, CURLOPT_HTTP_VERSION, version) == CURLE_OK ? 0 : ERR_NOT_SUPPORTED;
 }
 
+/* A program that the process starts would inherit the sockets of libcurl. */
+static int socket_prepare(void *ctx, curl_socket_t fd, curlsocktype purpose)
+{
+    (void)ctx;
+    (void)purpose;
+    return fcntl(fd, F_SETFD, FD_CLOEXEC) == 0 ? CURL_SOCKOPT_OK : CURL_SOCKOPT_ERROR;
+}
+
 static int options_set(struct transfer *t)
 {
     const struct env_fetch *f = t->f;
@@ -260,6 +270,7 @@ static int options_set(struct transfer *t)
     if (curl_easy_setopt(c, CURLOPT_URL, f->url) != CURLE_OK)
         return ERR_NOMEM;
     (void)curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
+    (void)curl_easy_setopt(c, CURLOPT_SOCKOPTFUNCTION, socket_prepare);
     (void)curl_easy_setopt(c, CURLOPT_PATH_AS_IS, 1L); /* a signature may cover the path */
     (void)curl_easy_setopt(c, CURLOPT_USERAGENT, "rqlited");
     (void)curl_easy_setopt(c, CURLOPT_ERRORBUFFER, t->error_text);
@@ -323,7 +334,7 @@ static int perform(struct transfer *t, CURLM *multi, const atomic_bool *cancel, 
     int running = 1, left = 0;
     long sent = 0;
 
-    while (rc == CURLM_OK && running > 0 && !atomic_load(cancel)) {
+    while (rc == CURLM_OK && running > 0 && !fetch_is_canceled(t->client, cancel)) {
         rc = curl_multi_perform(multi, &running);
         if (rc == CURLM_OK && running > 0)
             rc = curl_multi_poll(multi, NULL, 0, FETCH_CANCEL_CHECK_MS, NULL);
@@ -346,7 +357,7 @@ int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *s
     if (rc)
         return rc;
     const struct fetch_handles h = fetch_handles_take(client, f->keeps_connection);
-    struct transfer t = {.f = f, .stream = stream, .curl = h.curl};
+    struct transfer t = {.client = client, .f = f, .stream = stream, .curl = h.curl};
     CURLcode result = CURLE_OK;
 
     rc = h.curl && h.multi ? options_set(&t) : ERR_NOMEM;

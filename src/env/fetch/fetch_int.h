@@ -9,6 +9,8 @@
 /* Call before each use of a library. Returns 0, or ERR_NOMEM with `why`. */
 int fetch_libraries_start(struct fetch *client, struct err_text *why) MUST_USE;
 
+bool fetch_is_canceled(const struct fetch *client, const atomic_bool *cancel);
+
 /* The handles of one request at a time. They own its connections and TLS sessions. */
 struct fetch_handles {
     CURL *curl;

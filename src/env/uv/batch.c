@@ -51,14 +51,14 @@ void uv_env_batch_run(struct uv_env *u, struct uv_batch *b)
     bool sends = b == &u->batches.output;
     uv_os_fd_t fd;
 
-    if (b->count == 0 || !u->batches.allowed)
+    if (b->count == 0 || !u->batches.allowed || uv_env_halted(&u->base))
         return;
     for (struct uv_transfer *t = b->transfers; t < b->transfers + b->count; t++)
         if ((sends || t->stream->reading) && uv_fileno((uv_handle_t *)&t->stream->tcp, &fd) == 0)
             platform_ring_add(u->batches.ring, fd, sends, t->bytes, t->len, &t->result);
     int rc = platform_ring_run(u->batches.ring);
     if (rc == UV_EIO)
-        env_halt(&u->base, "io_uring has lost a result; start the node with -io-uring=false");
+        uv_env_fail(u, "io_uring has lost a result; start the node with -io-uring=false");
     if (rc != 0)
         ring_failed(u, rc);
 }

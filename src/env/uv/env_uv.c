@@ -1,8 +1,10 @@
 /* env_uv.c — creation, run and destruction of the libuv driver; clock and random numbers; table of
  * functions. */
 #include "env_uv_int.h"
+#include <fcntl.h>
 #include <signal.h>
 #include <time.h>
+#include <unistd.h>
 
 struct uv_signal_watch {
     struct list link;
@@ -126,31 +128,40 @@ static const struct env_ops uv_ops = {
     .stdout_write = uv_env_stdout_write,
     .log = uv_env_log,
     .halt = uv_env_halt,
+    .halted = uv_env_halted,
 };
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-/* Without SIGPIPE and SIGXFSZ the write fails instead. The kernel sends both to the writing thread, so a
- * guest can block them; new threads inherit that. Faults must still reach the program's handlers. */
-static void signals_avoid(const struct uv_env *u)
+/* libuv aborts the process when it must close a descriptor below 3, which it gets if the program has
+ * closed a standard stream. A stray printf would also write to a file of the node. */
+static void standard_descriptors_fill(void)
 {
-    static const int faults[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS};
-    sigset_t blocked;
+    int fd;
 
-    if (!u->guest) {
+    do
+        fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    while (fd >= 0 && fd <= STDERR_FILENO);
+    if (fd >= 0)
+        (void)close(fd);
+}
+
+static void process_prepare(bool guest)
+{
+    if (guest) {
+        uv_env_thread_isolate();
+        uv_env_held_start();
+        standard_descriptors_fill();
+    } else {
         (void)signal(SIGPIPE, SIG_IGN);
-        (void)signal(SIGXFSZ, SIG_IGN);
-        return;
+        (void)signal(SIGXFSZ, SIG_IGN); /* the write fails instead, and file.c logs the reason */
     }
-    (void)sigfillset(&blocked);
-    for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
-        (void)sigdelset(&blocked, faults[i]);
-    (void)pthread_sigmask(SIG_SETMASK, &blocked, NULL);
 }
 
 int env_uv_create(const struct env_uv_config *config, struct env **out, struct err_text *why)
 {
     ASSERT(config->read_threads >= 1);
+    process_prepare(config->guest);
     struct uv_env *u = mem_zalloc(sizeof(*u));
     if (!u)
         return err_set(why, ERR_NOMEM, "out of memory");
@@ -158,8 +169,8 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     u->batches.allowed = config->io_uring;
     u->log = config->log;
     u->guest = config->guest;
-    u->woken = config->woken;
-    u->woken_ctx = config->woken_ctx;
+    u->wake.woken = config->woken;
+    u->wake.ctx = config->woken_ctx;
     u->creator = uv_thread_self();
     list_init(&u->streams);
     list_init(&u->listeners);
@@ -171,7 +182,9 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
         mem_free(u);
         return err_set(why, ERR_IO, "event loop: %s", uv_strerror(rc));
     }
-    signals_avoid(u);
+    rc = uv_mutex_init(&u->halt.mutex);
+    ASSERT(rc == 0);
+    u->memory = u->guest ? mem_group_create() : NULL;
     u->fetch = fetch_create();
     uv_env_turn_init(u);
     uv_env_round_init(u);
@@ -187,6 +200,14 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     return 0;
 }
 
+static void sockets_close(struct uv_env *u)
+{
+    u->destroying = true;
+    for (struct list *item = u->streams.next; item != &u->streams; item = item->next)
+        uv_env_stream_abandon(LIST_ENTRY(item, struct uv_stream, link));
+    uv_env_listeners_close(u);
+}
+
 void env_uv_run(struct env *e)
 {
     struct uv_env *u = uv_env_of(e);
@@ -196,6 +217,10 @@ void env_uv_run(struct env *e)
     u->running = true;
     uv_env_workers_run(u);
     u->running = u->stop_wanted = false;
+    if (uv_env_halted(e)) {
+        sockets_close(u);
+        env_error(e, "rqlited", "FATAL: %s", u->halt.reason.text);
+    }
 }
 
 void env_uv_stop(struct env *e)
@@ -209,9 +234,7 @@ void env_uv_stop(struct env *e)
 
 const char *env_uv_halt_reason(struct env *e)
 {
-    const char *reason = uv_env_of(e)->halt_reason.text;
-
-    return reason[0] ? reason : NULL;
+    return uv_env_halted(e) ? uv_env_of(e)->halt.reason.text : NULL;
 }
 
 static void on_signal(uv_signal_t *handle, int signum)
@@ -260,10 +283,8 @@ void env_uv_destroy(struct env *e)
     ASSERT(!u->running);
     uv_env_workers_stop(u);
     uv_env_jobs_stop(u);
-    u->destroying = true;
-    for (struct list *item = u->streams.next; item != &u->streams; item = item->next)
-        uv_env_stream_abandon(LIST_ENTRY(item, struct uv_stream, link));
-    uv_env_listeners_close(u);
+    platform_waiter_destroy(u->workers.waiter); /* until here, a job could halt */
+    sockets_close(u);
     close_signals(u);
     uv_close((uv_handle_t *)&u->finished_async, NULL);
     uv_close((uv_handle_t *)&u->alarm, NULL);
@@ -273,11 +294,17 @@ void env_uv_destroy(struct env *e)
     while (uv_run(&u->loop, UV_RUN_DEFAULT) != 0) {
         /* a late env_uv_stop can end uv_run early: repeat */
     }
+    uv_env_lookups_discard(u);
     ASSERT(list_empty(&u->streams));
     int rc = uv_loop_close(&u->loop);
     ASSERT(rc == 0);
     uv_env_batches_fini(u);
     fetch_destroy(u->fetch);
+    uv_env_files_close(u);
+    mem_group_destroy(u->memory);
+    if (uv_env_halted(e))
+        mem_trim();
+    uv_mutex_destroy(&u->halt.mutex);
     mem_free(u->heap);
     mem_free(u->read_bytes);
     mem_free(u);

@@ -10,7 +10,8 @@
  *      job.c timer.c stream.c   lane READ and completed jobs; timers; connections
  *      turn.c                   end-of-turn hooks; work for the next turn
  *      process.c                variables, files of the operator, standard output
- *      batch.c load.c file.c addr.c log.c */
+ *      batch.c load.c file.c addr.c log.c
+ *      halt.c held.c thread.c   what a guest in another program needs */
 #ifndef RQ_ENV_UV_INT_H
 #define RQ_ENV_UV_INT_H
 
@@ -21,7 +22,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/buf.h>
 #include <rq/util/list.h>
-#include <rq/util/mem.h>
+#include <rq/util/mem_group.h>
 #include <stdatomic.h>
 #include <sys/socket.h>
 #include <uv.h>
@@ -119,14 +120,29 @@ struct uv_deferred {
     void (*run)(struct uv_deferred *d);
 };
 
+struct uv_halt {
+    atomic_bool on;
+    uv_mutex_t mutex;
+    struct err_text reason; /* constant when `on` is set */
+};
+
+struct uv_wake {
+    atomic_bool wanted; /* by env_uv_wake */
+    void (*woken)(void *ctx);
+    void *ctx;
+};
+
 struct uv_env {
     struct env base;
     uv_loop_t loop;
     uv_thread_t creator; /* the LOOP outside env_uv_run; constant */
     bool guest;          /* constant */
     bool running, stop_wanted;
-    struct err_text halt_reason;
-    bool destroying; /* during env_uv_destroy: no callbacks any more */
+    bool destroying; /* after a halt, or in env_uv_destroy: no callbacks any more */
+
+    /* halt.c; only of a guest */
+    struct uv_halt halt;
+    struct mem_group *memory; /* of its threads; constant */
 
     /* worker.c */
     struct uv_workers workers;
@@ -163,9 +179,7 @@ struct uv_env {
     /* The loop blocks in the poll or is about to: a completed job must wake it. */
     atomic_bool asleep;
     struct uv_job_queue held; /* completed in the turn that submitted them */
-    atomic_bool wake_wanted;  /* by env_uv_wake */
-    void (*woken)(void *ctx);
-    void *woken_ctx;
+    struct uv_wake wake;
 
     /* stream.c, listen.c */
     struct list streams;
@@ -201,8 +215,71 @@ static inline void uv_env_check_loop(const struct uv_env *u)
     ASSERT(uv_env_on_loop(u));
 }
 
+static inline bool uv_env_halted(struct env *e)
+{
+    return atomic_load(&uv_env_of(e)->halt.on);
+}
+
+/* A callback or job with its arguments. Exactly one function is set. */
+struct uv_call {
+    void *arg;
+    void (*job)(struct env_job *arg);
+    void (*timer)(struct env_timer *arg);
+    void (*turn)(struct env_turn *arg);
+    void (*plain)(void *arg);
+    void (*with_rc)(void *arg, int rc);
+    void (*with_bytes)(void *arg, struct slice bytes);
+    void (*with_stream)(void *arg, struct env_stream *stream);
+    int rc;
+    struct slice bytes;
+    struct env_stream *stream;
+};
+static inline void uv_call_run(const struct uv_call *c)
+{
+    if (c->job)
+        c->job(c->arg);
+    else if (c->timer)
+        c->timer(c->arg);
+    else if (c->turn)
+        c->turn(c->arg);
+    else if (c->plain)
+        c->plain(c->arg);
+    else if (c->with_rc)
+        c->with_rc(c->arg, c->rc);
+    else if (c->with_bytes)
+        c->with_bytes(c->arg, c->bytes);
+    else if (c->with_stream)
+        c->with_stream(c->arg, c->stream);
+}
+
+/* halt.c. Every callback and job is called with UV_ENV_CALL. It takes the fields of a struct uv_call,
+ * which the compiler omits unless u is a guest. */
+#define UV_ENV_CALL(u, ...)                                                                        \
+    ((u)->guest ? uv_env_guest_call(u, &(struct uv_call){.arg = __VA_ARGS__})                      \
+                : uv_call_run(&(struct uv_call){.arg = __VA_ARGS__}))
+void uv_env_guest_call(struct uv_env *u, const struct uv_call *c);
+void uv_env_halt(struct env *e, const char *reason);
+void uv_env_fail(struct uv_env *u, const char *reason); /* the same, but in a guest it returns */
+bool uv_env_call_is_abandoned(struct env *e); /* this thread runs a callback or job after a halt */
+
+/* held.c — any thread. It lists only the descriptors of guests. */
+enum uv_held_kind { UV_HELD_FILE, UV_HELD_LOCK, UV_HELD_SOCKET };
+struct uv_held { /* part of its owner's memory; zeroed at first */
+    struct list link;
+    const struct uv_env *env; /* NULL: not listed */
+    enum uv_held_kind kind;
+    int fd;
+};
+void uv_env_held_start(void);
+void uv_env_held_add(struct uv_env *u, struct uv_held *h, enum uv_held_kind kind, int fd);
+void uv_env_held_add_socket(struct uv_env *u, struct uv_held *h, const uv_tcp_t *tcp);
+void uv_env_held_remove(struct uv_held *h); /* before the descriptor is closed */
+struct uv_held *uv_env_held_find(const struct uv_env *u, enum uv_held_kind kind); /* NULL: none */
+
 /* thread.c: starts a thread that may run SQLite. Returns 0 or ERR_NOMEM. */
-int uv_env_thread_start(uv_thread_t *thread, void (*run)(void *arg), void *arg);
+int uv_env_thread_start(struct uv_env *u, uv_thread_t *thread, void (*run)(void *arg), void *arg);
+/* Makes this thread of a guest independent of the signals and the locale of the program. */
+void uv_env_thread_isolate(void);
 
 /* worker.c */
 int uv_env_workers_start(struct uv_env *u);
@@ -297,7 +374,8 @@ int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out);
 void uv_env_lock_release(struct env_lock *l);
 int uv_env_disk_free(struct env *e, const char *path, uint64_t *out);
 int uv_env_disk_size(struct env *e, const char *path, uint64_t *out);
-int uv_env_file_error(int errnum); /* the code for an errno value */
+void uv_env_files_close(struct uv_env *u); /* of a guest: all files, then all locks */
+int uv_env_file_error(int errnum);         /* the code for an errno value */
 
 /* process.c */
 const char *uv_env_variable(struct env *e, const char *name);
@@ -323,8 +401,10 @@ struct uv_stream {
     struct uv_env *u;
     struct list link; /* element of u->streams */
     uv_tcp_t tcp;
+    struct uv_held held;
     uv_connect_t connect;
     uv_getaddrinfo_t lookup;
+    struct uv_lookup *lookup_job; /* of a guest, in place of `lookup`; owned */
     uv_write_t write;
     uv_shutdown_t shutdown;
     struct addrinfo *found;    /* result of the name resolution; owned */
@@ -357,8 +437,9 @@ struct uv_stream {
 struct uv_stream *uv_env_stream_new(struct uv_env *u); /* NULL: out of memory */
 void uv_env_stream_accepted(struct uv_stream *s);      /* call after uv_accept */
 void uv_env_stream_abandon(struct uv_stream *s);       /* close without callbacks */
-void uv_env_streams_receive(struct uv_env *u);         /* runs the input batch; calls data() */
-void uv_env_streams_send(struct uv_env *u);            /* runs the output batch; no callbacks */
+void uv_env_lookups_discard(struct uv_env *u); /* frees closed streams that wait for a job */
+void uv_env_streams_receive(struct uv_env *u); /* runs the input batch; calls data() */
+void uv_env_streams_send(struct uv_env *u);    /* runs the output batch; no callbacks */
 int uv_env_stream_connect(struct env *e, const char *addr, const struct env_stream_events *events,
                           void *ctx, struct env_stream **out);
 void uv_env_stream_read_start(struct env_stream *s);
@@ -381,7 +462,6 @@ void uv_env_listeners_close(struct uv_env *u);
 /* log.c */
 void uv_env_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,
                 va_list args) PRINTF_LIKE(4, 0);
-void uv_env_halt(struct env *e, const char *reason);
 /* Writes the text of an errno value, starting in lower case, and returns `text`. */
 const char *uv_env_errno_text(int number, char *text, size_t cap);
 

@@ -31,6 +31,7 @@ struct uv_mapping {
 struct uv_file {
     struct env_file base;
     int fd;
+    struct uv_held held;
     atomic_size_t unsynced_bytes;
     struct uv_mapping *mappings;
     char path[]; /* at the time of open; for log lines */
@@ -39,6 +40,7 @@ struct uv_file {
 struct uv_lock {
     struct env_lock base;
     int fd;
+    struct uv_held held;
 };
 
 static int fd_of(const struct env_file *f)
@@ -120,6 +122,13 @@ static void check_may_block(struct env *e)
     ASSERT(uv_env_of_loop_thread != uv_env_of(e));
 }
 
+/* The same. Returns false after a halt: running jobs must change nothing more, and should end soon. */
+static bool may_use_disk(struct env *e)
+{
+    check_may_block(e);
+    return !uv_env_halted(e);
+}
+
 static int open_again(const char *path, int flags, mode_t mode)
 {
     return (int)PLATFORM_RETRY(open(path, flags | O_CLOEXEC, mode));
@@ -129,7 +138,8 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
 {
     int how = flags & ENV_FILE_READONLY ? O_RDONLY : O_RDWR;
 
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     if (flags & ENV_FILE_CREATE)
         how |= O_CREAT;
     if (flags & ENV_FILE_EXCLUSIVE)
@@ -148,6 +158,7 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
         mem_free(f);
         return rc;
     }
+    uv_env_held_add(uv_env_of(e), &f->held, UV_HELD_FILE, f->fd);
     *out = &f->base;
     return 0;
 }
@@ -161,6 +172,7 @@ void uv_env_file_close(struct env_file *f)
         file->mappings = m->next;
         (void)munmap(m->start, m->len);
     }
+    uv_env_held_remove(&file->held);
     (void)close(fd_of(f)); /* the result does not matter: important data was synced before */
     mem_free(f);
 }
@@ -170,7 +182,8 @@ int uv_env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset,
     uint8_t *at = dst;
     size_t done = 0;
 
-    check_may_block(f->env);
+    if (!may_use_disk(f->env))
+        return ERR_IO;
     while (done < len) {
         ssize_t n = PLATFORM_RETRY(pread(fd_of(f), at + done, len - done, (off_t)(offset + done)));
         if (n < 0)
@@ -195,7 +208,8 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
     const uint8_t *at = src;
     size_t done = 0;
 
-    check_may_block(f->env);
+    if (!may_use_disk(f->env))
+        return ERR_IO;
     while (done < len) {
         ssize_t n = PLATFORM_RETRY(pwrite(fd_of(f), at + done, len - done, (off_t)(offset + done)));
         if (n <= 0)
@@ -210,7 +224,8 @@ int uv_env_file_write(struct env_file *f, const void *src, size_t len, uint64_t 
 
 int uv_env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
-    check_may_block(f->env);
+    if (!may_use_disk(f->env))
+        return ERR_IO;
     long n = platform_file_write_direct(fd_of(f), src, len, offset);
     if (n < 0)
         return growth_failed(f, "write");
@@ -219,14 +234,16 @@ int uv_env_file_write_direct(struct env_file *f, const void *src, size_t len, ui
 
 int uv_env_file_sync(struct env_file *f)
 {
-    check_may_block(f->env);
+    if (!may_use_disk(f->env))
+        return ERR_IO;
     atomic_store(unsynced_bytes_of(f), 0);
     return platform_file_sync(fd_of(f)) == 0 ? 0 : file_failed(f, "sync");
 }
 
 int uv_env_file_truncate(struct env_file *f, uint64_t size)
 {
-    check_may_block(f->env);
+    if (!may_use_disk(f->env))
+        return ERR_IO;
     long rc = PLATFORM_RETRY(ftruncate(fd_of(f), (off_t)size));
     return rc == 0 ? 0 : growth_failed(f, "truncate");
 }
@@ -244,13 +261,15 @@ int uv_env_file_size(struct env_file *f, uint64_t *out)
 
 int uv_env_file_rename(struct env *e, const char *from, const char *to)
 {
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     return PLATFORM_RETRY(rename(from, to)) == 0 ? 0 : path_failed(e, "rename to", to);
 }
 
 int uv_env_file_link(struct env *e, const char *from, const char *to)
 {
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     if (PLATFORM_RETRY(link(from, to)) == 0)
         return 0;
     return errno == EPERM || errno == EOPNOTSUPP || errno == EMLINK ? ERR_NOT_SUPPORTED
@@ -285,7 +304,8 @@ int uv_env_file_protect(struct env *e, const char *path, bool on)
 {
     struct stat st;
 
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     if (stat(path, &st) != 0)
         return uv_env_file_error(errno);
     mode_t mode = st.st_mode & 0777;
@@ -295,7 +315,8 @@ int uv_env_file_protect(struct env *e, const char *path, bool on)
 
 int uv_env_dir_remove(struct env *e, const char *path)
 {
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     if (PLATFORM_RETRY(rmdir(path)) == 0)
         return 0;
     return errno == ENOTEMPTY ? ERR_EXISTS : path_failed(e, "remove", path);
@@ -303,7 +324,8 @@ int uv_env_dir_remove(struct env *e, const char *path)
 
 int uv_env_file_remove(struct env *e, const char *path)
 {
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     return PLATFORM_RETRY(unlink(path)) == 0 ? 0 : path_failed(e, "remove", path);
 }
 
@@ -313,7 +335,8 @@ int uv_env_file_copy_mode(struct env_file *f, struct env_file *model)
 {
     struct stat st;
 
-    check_may_block(f->env);
+    if (!may_use_disk(f->env))
+        return ERR_IO;
     if (fstat(fd_of(model), &st) != 0)
         return file_failed(model, "stat");
     /* Some file systems have no modes or owners, and refuse these calls. */
@@ -353,6 +376,7 @@ int uv_env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
         mem_free(m);
         return rc;
     }
+    platform_mapping_omit_from_forks(m->start, m->len); /* it would keep the locks of the file */
     file->mappings = m;
     *out = (uint8_t *)m->start + before;
     return 0;
@@ -362,7 +386,8 @@ int uv_env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
 
 int uv_env_dir_sync(struct env *e, const char *path)
 {
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     int fd = open_again(path, O_RDONLY | O_DIRECTORY, 0);
     if (fd < 0)
         return path_failed(e, "open", path);
@@ -397,7 +422,8 @@ int uv_env_dir_create(struct env *e, const char *path)
     char prefix[PATH_BYTES];
     size_t len = strlen(path);
 
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     while (len > 1 && path[len - 1] == '/')
         len--;
     if (len >= sizeof(prefix))
@@ -415,7 +441,8 @@ int uv_env_dir_create(struct env *e, const char *path)
 
 int uv_env_dir_create_unsynced(struct env *e, const char *path)
 {
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     return PLATFORM_RETRY(mkdir(path, 0755)) == 0 ? 0 : uv_env_dir_create(e, path);
 }
 
@@ -453,7 +480,8 @@ int uv_env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, voi
     struct stat st;
     bool wanted = true;
 
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     DIR *dir = opendir(path);
     if (!dir)
         return uv_env_file_error(errno);
@@ -478,7 +506,8 @@ int uv_env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, voi
  * process exclude each other, and no unrelated close() releases the lock. */
 int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out)
 {
-    check_may_block(e);
+    if (!may_use_disk(e))
+        return ERR_IO;
     struct uv_lock *l = mem_zalloc(sizeof(*l));
     if (!l)
         return ERR_NOMEM;
@@ -488,6 +517,7 @@ int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out)
     if (rc == 0 && PLATFORM_RETRY(flock(l->fd, LOCK_EX | LOCK_NB)) != 0)
         rc = errno == EWOULDBLOCK ? ERR_BUSY : logged(e, "lock", path, ERR_IO);
     if (rc == 0) {
+        uv_env_held_add(uv_env_of(e), &l->held, UV_HELD_LOCK, l->fd);
         *out = &l->base;
         return 0;
     }
@@ -497,10 +527,25 @@ int uv_env_lock_take(struct env *e, const char *path, struct env_lock **out)
     return rc;
 }
 
-void uv_env_lock_release(struct env_lock *l)
+void uv_env_lock_release(struct env_lock *base)
 {
-    (void)close(((struct uv_lock *)(void *)l)->fd);
+    struct uv_lock *l = (struct uv_lock *)(void *)base;
+
+    if (uv_env_call_is_abandoned(base->env))
+        return; /* another thread may still be within a write */
+    /* A new child process has a copy until its exec(). */
+    (void)PLATFORM_RETRY(flock(l->fd, LOCK_UN));
+    uv_env_held_remove(&l->held);
+    (void)close(l->fd);
     mem_free(l);
+}
+
+void uv_env_files_close(struct uv_env *u)
+{
+    for (struct uv_held *h; (h = uv_env_held_find(u, UV_HELD_FILE));)
+        uv_env_file_close(&LIST_ENTRY(h, struct uv_file, held)->base);
+    for (struct uv_held *h; (h = uv_env_held_find(u, UV_HELD_LOCK));)
+        uv_env_lock_release(&LIST_ENTRY(h, struct uv_lock, held)->base);
 }
 
 int uv_env_disk_free(struct env *e, const char *path, uint64_t *out)

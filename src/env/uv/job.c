@@ -60,7 +60,7 @@ bool uv_env_job_finished(struct uv_env *u, struct env_job *j)
 bool uv_env_jobs_allow_sleep(struct uv_env *u)
 {
     atomic_store(&u->asleep, true);
-    return atomic_load(&u->finished) == NULL && !atomic_load(&u->wake_wanted);
+    return atomic_load(&u->finished) == NULL && !atomic_load(&u->wake.wanted);
 }
 
 /* Returns all completed jobs, oldest first. */
@@ -89,8 +89,8 @@ void env_uv_wake(struct env *e)
 {
     struct uv_env *u = uv_env_of(e);
 
-    ASSERT(u->woken != NULL);
-    if (!atomic_exchange(&u->wake_wanted, true))
+    ASSERT(u->wake.woken != NULL);
+    if (!atomic_exchange(&u->wake.wanted, true))
         uv_env_jobs_wake_loop(u);
 }
 
@@ -107,7 +107,7 @@ void uv_env_job_computed(struct env *e, uint64_t steps)
 void uv_env_job_run(struct uv_env *u, struct env_job *j)
 {
     steps_to_yield = LONG_STEPS;
-    j->run(j);
+    UV_ENV_CALL(u, j, .job = j->run);
     if (uv_env_job_finished(u, j))
         uv_env_jobs_wake_loop(u);
 }
@@ -123,7 +123,7 @@ static void lane_main(void *arg)
 
 static int lane_thread_start(struct uv_env *u)
 {
-    int rc = uv_env_thread_start(&u->reads.threads[u->reads.thread_count], lane_main, u);
+    int rc = uv_env_thread_start(u, &u->reads.threads[u->reads.thread_count], lane_main, u);
 
     u->reads.thread_count += rc == 0;
     return rc ? ERR_NOMEM : 0;
@@ -151,7 +151,7 @@ static void finish(struct uv_env *u, struct env_job *j)
     u->reads.job_count -= j->lane == ENV_LANE_READ;
     j->submitted = false;
     j->next = NULL;
-    j->done(j);
+    UV_ENV_CALL(u, j, .job = j->done);
 }
 
 void uv_env_jobs_release_held(struct uv_env *u)
@@ -192,8 +192,8 @@ void uv_env_jobs_deliver(struct uv_env *u)
             finish(u, j);
         j = next;
     }
-    if (atomic_load(&u->wake_wanted) && atomic_exchange(&u->wake_wanted, false))
-        u->woken(u->woken_ctx);
+    if (atomic_load(&u->wake.wanted) && atomic_exchange(&u->wake.wanted, false))
+        UV_ENV_CALL(u, u->wake.ctx, .plain = u->wake.woken);
 }
 
 int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)
@@ -203,14 +203,14 @@ int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)
     uv_env_pool_start(u);
     atomic_init(&u->finished, NULL);
     atomic_init(&u->asleep, false);
-    if (uv_async_init(&u->loop, &u->finished_async, on_rung) != 0)
-        env_halt(&u->base, "no descriptor to wake the loop");
+    int rc = uv_async_init(&u->loop, &u->finished_async, on_rung);
+    ASSERT(rc == 0); /* uv_loop_init has created the descriptor */
     u->finished_async.data = u;
     if (uv_mutex_init(&lane->mutex) != 0 || uv_cond_init(&lane->wake) != 0)
         env_halt(&u->base, "no mutex for a lane");
     lane->threads = mem_must_zalloc(read_threads * sizeof(*lane->threads));
     lane->thread_max = read_threads;
-    while (lane->thread_count < read_threads && lane->thread_count < FIRST_THREADS)
+    while (lane->thread_count < read_threads && lane->thread_count < (u->guest ? 1 : FIRST_THREADS))
         if (lane_thread_start(u))
             return ERR_NOMEM;
     return 0;

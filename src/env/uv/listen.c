@@ -10,6 +10,7 @@ struct uv_listener {
     struct uv_env *u;
     struct list link;
     uv_tcp_t tcp;
+    struct uv_held held;
     void (*accepted)(void *ctx, struct env_stream *s);
     void *ctx;
     struct env_timer retry; /* out of memory: retry soon */
@@ -36,8 +37,8 @@ static void accept_one(struct uv_listener *l)
         return;
     }
     uv_env_stream_accepted(s);
-    l->accepted(l->ctx, &s->base);
-    ASSERT(s->base.events != NULL);
+    UV_ENV_CALL(l->u, l->ctx, .with_stream = l->accepted, .stream = &s->base);
+    ASSERT(s->base.events != NULL || uv_env_halted(s->base.env));
 }
 
 static void on_connection(uv_stream_t *server, int status)
@@ -67,6 +68,9 @@ void uv_env_listener_close(struct env_listener *base)
     l->closing = true;
     env_timer_disarm(&l->retry);
     list_remove(&l->link);
+    if (l->held.env) /* a new child process has a copy until its exec() */
+        (void)shutdown(l->held.fd, SHUT_RDWR);
+    uv_env_held_remove(&l->held);
     uv_close((uv_handle_t *)&l->tcp, on_listener_closed);
 }
 
@@ -99,6 +103,7 @@ static int listen_at(struct uv_env *u, const struct sockaddr *sa, struct uv_list
     (void)uv_tcp_init(&u->loop, &l->tcp);
     l->tcp.data = l;
     int rc = uv_tcp_bind(&l->tcp, sa, 0);
+    uv_env_held_add_socket(u, &l->held, &l->tcp);
     if (rc == 0)
         rc = uv_listen((uv_stream_t *)&l->tcp, LISTEN_BACKLOG, on_connection);
     if (rc == 0)

@@ -71,7 +71,8 @@ void uv_env_log(struct env *e, enum env_log_level level, const char *component, 
     const struct slice tail = slice_str(o->json ? "\"}\n" : "\n");
     char message[LOG_LINE_BYTES] = "", line[LOG_LINE_BYTES];
 
-    if (level < o->level)
+    /* After a halt, jobs would report errors that the disk does not have. */
+    if (level < o->level || uv_env_call_is_abandoned(e))
         return;
     (void)vsnprintf(message, sizeof(message), fmt, args);
     char *at = line + head_put(o, env_wall_ns(e), level, component, line);
@@ -99,10 +100,4 @@ const char *uv_env_errno_text(int number, char *text, size_t cap)
     if (text[0] >= 'A' && text[0] <= 'Z')
         text[0] = (char)(text[0] - 'A' + 'a');
     return text;
-}
-
-void uv_env_halt(struct env *e, const char *reason)
-{
-    env_error(e, "rqlited", "FATAL: %s", reason);
-    _exit(1);
 }

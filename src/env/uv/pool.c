@@ -68,9 +68,11 @@ static bool thread_start(struct uv_env *u)
     list_init(&t->link);
     t->env = u;
     t->next = u->pool.threads;
-    if (uv_sem_init(&t->wake, 0) != 0)
-        env_halt(&u->base, "no semaphore for a thread");
-    if (uv_env_thread_start(&t->thread, thread_main, t) == 0) {
+    if (uv_sem_init(&t->wake, 0) != 0) {
+        mem_free(t);
+        return false;
+    }
+    if (uv_env_thread_start(u, &t->thread, thread_main, t) == 0) {
         u->pool.threads = t;
         return true;
     }

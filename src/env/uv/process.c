@@ -54,8 +54,9 @@ int uv_env_stdout_write(struct env *e, struct slice bytes, const atomic_bool *ca
 {
     struct pollfd fd = {.fd = STDOUT_FILENO, .events = POLLOUT};
 
-    (void)e;
     while (bytes.len > 0) {
+        if (uv_env_halted(e))
+            return err_set(why, ERR_CANCELED, "canceled");
         if (poll(&fd, 1, FETCH_CANCEL_CHECK_MS) <= 0) {
             if (atomic_load(cancel))
                 return err_set(why, ERR_CANCELED, "canceled");
@@ -75,7 +76,7 @@ bool uv_env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
 {
     const uint64_t begin_ns = env_now_ns(e);
 
-    while (!cancel || !atomic_load(cancel)) {
+    while (!uv_env_halted(e) && (!cancel || !atomic_load(cancel))) {
         uint64_t slept_ns = env_now_ns(e) - begin_ns;
         if (slept_ns >= ns)
             return true;

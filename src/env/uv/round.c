@@ -49,6 +49,7 @@ static void on_check(uv_check_t *handle)
 void uv_env_round_run(struct uv_env *u)
 {
     (void)uv_run(&u->loop, UV_RUN_ONCE);
+    u->stop_wanted |= uv_env_halted(&u->base);
     if (u->stop_wanted) /* libuv can run timers last */
         uv_env_turn_end(u);
     uv_env_streams_send(u);

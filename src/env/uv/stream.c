@@ -52,6 +52,7 @@ static void release(struct uv_stream *s)
         return; /* on_found calls release again */
     if (s->found)
         uv_freeaddrinfo(s->found);
+    mem_free(s->lookup_job);
     list_remove(&s->link);
     buf_fini(&s->sending);
     buf_fini(&s->waiting);
@@ -62,7 +63,7 @@ static void release(struct uv_stream *s)
 static void gone(struct uv_stream *s)
 {
     if (s->base.events && !s->u->destroying)
-        s->base.events->closed(s->base.ctx);
+        UV_ENV_CALL(s->u, s->base.ctx, .plain = s->base.events->closed);
     s->base.events = NULL;
     release(s);
 }
@@ -81,7 +82,8 @@ static void start_close(struct uv_stream *s)
     list_remove(&s->resume.link);
     list_remove(&s->deferred.link);
     env_timer_disarm(&s->linger);
-    if (s->lookup_busy)
+    uv_env_held_remove(&s->held);
+    if (s->lookup_busy && !s->u->guest)
         (void)uv_cancel((uv_req_t *)&s->lookup);
     if (!s->retrying) /* on_retry_closed continues otherwise */
         uv_close((uv_handle_t *)&s->tcp, on_closed);
@@ -112,9 +114,9 @@ static void run_deferred(struct uv_deferred *d)
 
     ASSERT(!s->closing);
     if (s->open)
-        s->base.events->ended(s->base.ctx, s->deferred_rc);
+        UV_ENV_CALL(s->u, s->base.ctx, .with_rc = s->base.events->ended, .rc = s->deferred_rc);
     else
-        s->base.events->opened(s->base.ctx, s->deferred_rc);
+        UV_ENV_CALL(s->u, s->base.ctx, .with_rc = s->base.events->opened, .rc = s->deferred_rc);
 }
 
 static void reading_update(struct uv_stream *s);
@@ -136,7 +138,7 @@ static bool break_off(struct uv_stream *s)
 static void break_now(struct uv_stream *s)
 {
     if (break_off(s))
-        s->base.events->ended(s->base.ctx, ERR_RESET);
+        UV_ENV_CALL(s->u, s->base.ctx, .with_rc = s->base.events->ended, .rc = ERR_RESET);
 }
 
 static void break_later(struct uv_stream *s)
@@ -159,7 +161,7 @@ static void deliver(struct uv_stream *s, struct slice bytes)
     uv_env_load_input(s->u);
     s->short_input = bytes.len < UV_BATCH_TRANSFER_BYTES;
     if (wants_data(s))
-        s->base.events->data(s->base.ctx, bytes);
+        UV_ENV_CALL(s->u, s->base.ctx, .with_bytes = s->base.events->data, .bytes = bytes);
     else if (!s->finishing && buf_append_slice(&s->unread, bytes) != 0)
         break_later(s);
 }
@@ -241,7 +243,7 @@ static void on_read(uv_stream_t *handle, ssize_t count, const uv_buf_t *bytes)
     }
     s->ended = true;
     reading_update(s);
-    s->base.events->ended(s->base.ctx, ERR_EOF);
+    UV_ENV_CALL(s->u, s->base.ctx, .with_rc = s->base.events->ended, .rc = ERR_EOF);
 }
 
 static void reading_update(struct uv_stream *s)
@@ -332,7 +334,7 @@ static void on_written(uv_write_t *req, int status)
     else if (s->finishing)
         start_shutdown(s);
     else if (!s->broken && !hidden)
-        s->base.events->drained(s->base.ctx);
+        UV_ENV_CALL(s->u, s->base.ctx, .plain = s->base.events->drained);
 }
 
 static void start_write(struct uv_stream *s)
@@ -345,7 +347,7 @@ static void start_write(struct uv_stream *s)
     s->waiting = s->sending;
     s->sending = filled;
     s->write.data = s;
-    if (uv_write(&s->write, transport(s), &chunk, 1, on_written) != 0)
+    if (uv_env_halted(s->base.env) || uv_write(&s->write, transport(s), &chunk, 1, on_written) != 0)
         break_later(s);
     else
         s->write_busy = true;
@@ -452,7 +454,7 @@ int uv_env_stream_write(struct env_stream *base, const struct slice *parts, size
 
     uv_env_check_loop(s->u);
     send_batched(s);
-    if (!s->open || s->broken || s->finishing || s->closing)
+    if (!s->open || s->broken || s->finishing || s->closing || uv_env_halted(base->env))
         return ERR_RESET;
     for (size_t i = 0; i < count; i++)
         total += parts[i].len;
@@ -520,6 +522,7 @@ static void set_open(struct uv_stream *s)
     int len = sizeof(sa);
 
     s->open = true;
+    uv_env_held_add_socket(s->u, &s->held, &s->tcp);
     (void)uv_tcp_nodelay(&s->tcp, 1);
     if (uv_tcp_getpeername(&s->tcp, (struct sockaddr *)&sa, &len) == 0)
         uv_env_addr_text((struct sockaddr *)&sa, s->peer);
@@ -544,7 +547,7 @@ static void on_connect(uv_connect_t *req, int status)
         return;
     }
     set_open(s);
-    s->base.events->opened(s->base.ctx, 0);
+    UV_ENV_CALL(s->u, s->base.ctx, .with_rc = s->base.events->opened, .rc = 0);
     reading_update(s);
 }
 
@@ -603,11 +606,57 @@ static void on_found(uv_getaddrinfo_t *req, int status, struct addrinfo *found)
     connect_to(s, found->ai_addr);
 }
 
+static const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+
+/* A guest does not use the threads of libuv: they would outlive it, and exit() in a child of fork()
+ * would wait for them. */
+struct uv_lookup {
+    struct env_job job;
+    struct uv_stream *stream;
+    struct uv_host_port to;
+};
+
+static void lookup_run(struct env_job *job)
+{
+    struct uv_lookup *l = LIST_ENTRY(job, struct uv_lookup, job);
+
+    if (getaddrinfo(l->to.host, l->to.port, &hints, &l->stream->found) != 0)
+        l->stream->found = NULL;
+}
+
+static void lookup_done(struct env_job *job)
+{
+    struct uv_stream *s = LIST_ENTRY(job, struct uv_lookup, job)->stream;
+
+    on_found(&s->lookup, 0, s->found);
+}
+
+static int lookup_submit(struct uv_stream *s, const struct uv_host_port *to)
+{
+    s->lookup_job = mem_alloc(sizeof(*s->lookup_job));
+    if (!s->lookup_job)
+        return ERR_NOMEM;
+    *s->lookup_job = (struct uv_lookup){{.run = lookup_run, .done = lookup_done}, s, *to};
+    s->lookup_busy = true;
+    env_job_submit(s->base.env, ENV_LANE_DATABASES, &s->lookup_job->job);
+    return 0;
+}
+
+void uv_env_lookups_discard(struct uv_env *u)
+{
+    for (struct list *l = u->streams.next, *next; l != &u->streams; l = next) {
+        struct uv_stream *s = LIST_ENTRY(l, struct uv_stream, link);
+        next = l->next;
+        ASSERT(s->closing && s->lookup_job);
+        lookup_done(&s->lookup_job->job);
+    }
+}
+
 static int start_lookup(struct uv_stream *s, const struct uv_host_port *to)
 {
-    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-
     s->lookup.data = s;
+    if (s->u->guest)
+        return lookup_submit(s, to);
     int rc = uv_getaddrinfo(&s->u->loop, &s->lookup, on_found, to->host, to->port, &hints);
     if (rc == UV_ENOMEM)
         return ERR_NOMEM;

@@ -4,14 +4,40 @@
 #include <rq/limits.h>
 #include <rq/util/mem.h>
 
+#include <locale.h>
 #include <signal.h>
 #include <sys/resource.h>
 
 struct thread {
+    const struct uv_env *env;
     void (*run)(void *arg);
     void *arg;
     char signal_stack[128 * 1024]; /* so that a handler also runs after a stack overflow */
 };
+
+static locale_t plain_locale; /* allowed global: constant after its creation */
+
+static void locale_create(void)
+{
+    plain_locale = newlocale(LC_ALL_MASK, "C", (locale_t)0);
+    ASSERT(plain_locale != (locale_t)0);
+}
+
+/* The kernel sends SIGPIPE and SIGXFSZ to the writing thread, so blocking them is enough. Faults must
+ * still reach the handlers of the program. */
+void uv_env_thread_isolate(void)
+{
+    static const int faults[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGTRAP, SIGSYS};
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    sigset_t blocked;
+
+    (void)sigfillset(&blocked);
+    for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
+        (void)sigdelset(&blocked, faults[i]);
+    (void)pthread_sigmask(SIG_SETMASK, &blocked, NULL);
+    (void)pthread_once(&once, locale_create);
+    (void)uselocale(plain_locale);
+}
 
 /* A sanitizer has installed a stack of its own, which it frees when the thread ends. */
 static void thread_main(void *ctx)
@@ -21,6 +47,9 @@ static void thread_main(void *ctx)
     stack_t before = {.ss_flags = SS_DISABLE};
 
     (void)sigaltstack(&own, &before);
+    if (t->env->guest)
+        uv_env_thread_isolate();
+    mem_group_join(t->env->memory);
     t->run(t->arg);
     (void)sigaltstack(&before, NULL);
     mem_free(t);
@@ -36,7 +65,7 @@ static size_t stack_bytes(void)
                : LIMIT_THREAD_STACK_BYTES;
 }
 
-int uv_env_thread_start(uv_thread_t *thread, void (*run)(void *arg), void *arg)
+int uv_env_thread_start(struct uv_env *u, uv_thread_t *thread, void (*run)(void *arg), void *arg)
 {
     const uv_thread_options_t options = {.flags = UV_THREAD_HAS_STACK_SIZE,
                                          .stack_size = stack_bytes()};
@@ -44,6 +73,7 @@ int uv_env_thread_start(uv_thread_t *thread, void (*run)(void *arg), void *arg)
 
     if (!t)
         return ERR_NOMEM;
+    t->env = u;
     t->run = run;
     t->arg = arg;
     if (uv_thread_create_ex(thread, &options, thread_main, t) == 0)

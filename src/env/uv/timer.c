@@ -108,7 +108,7 @@ static void on_alarm(uv_timer_t *alarm)
     u->alarm_fired_ns = now;
     for (struct env_timer *t; (t = first(u)) && t->due_ns <= now;) {
         uv_env_timer_disarm(t);
-        t->fire(t);
+        UV_ENV_CALL(u, t, .timer = t->fire);
     }
 }
 

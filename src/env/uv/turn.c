@@ -19,7 +19,7 @@ void uv_env_turn_end(struct uv_env *u)
         u->hooks_running = t->next;
         t->next = NULL;
         t->scheduled = false;
-        t->run(t);
+        UV_ENV_CALL(u, t, .turn = t->run);
     }
     while (!list_empty(&u->deferred))
         list_push_back(&u->ripe, list_pop_front(&u->deferred));

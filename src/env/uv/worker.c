@@ -25,7 +25,7 @@
 static void watch_loop(struct uv_env *u, bool on)
 {
     if (platform_can_watch_loop() && !platform_waiter_watch_loop(u->workers.waiter, on))
-        env_halt(&u->base, "cannot watch the event loop");
+        uv_env_fail(u, "cannot watch the event loop");
 }
 
 /* Wakes one thread in timeout_ms or earlier; -1: not needed. LOOP. */
@@ -39,7 +39,7 @@ static void watch_timeout(struct uv_env *u, int timeout_ms)
         return;
     w->timer_ms = due_ms;
     if (!platform_waiter_set_timer(w->waiter, due_ms))
-        env_halt(&u->base, "cannot set a timer");
+        uv_env_fail(u, "cannot set a timer");
 }
 
 /* Several calls can wake a single thread. So each thread calls this again if it leaves work. */
@@ -53,7 +53,7 @@ static enum platform_event wait_for_work(struct uv_env *u)
     enum platform_event event = platform_waiter_wait(u->workers.waiter);
 
     if (event == PLATFORM_FAILED)
-        env_halt(&u->base, "cannot wait for events");
+        uv_env_fail(u, "cannot wait for events");
     return event;
 }
 
@@ -146,7 +146,7 @@ static void worker_main(void *arg)
             wake_one(w);
         woken_by = j ? PLATFORM_INTERRUPTED : wait_for_work(u);
         if (j)
-            j->run(j);
+            UV_ENV_CALL(u, j, .job = j->run);
         uv_mutex_lock(&w->mutex);
         if (j)
             job_ended(u, j);
@@ -202,7 +202,7 @@ int uv_env_workers_start(struct uv_env *u)
     if (!w->waiter)
         return ERR_IO;
     for (; w->thread_count < UV_WORKERS; w->thread_count++)
-        if (uv_env_thread_start(&w->threads[w->thread_count], worker_main, u) != 0)
+        if (uv_env_thread_start(u, &w->threads[w->thread_count], worker_main, u) != 0)
             return ERR_NOMEM;
     return 0;
 }
@@ -218,7 +218,6 @@ void uv_env_workers_stop(struct uv_env *u)
         wake_one(w);
     for (unsigned i = 0; i < w->thread_count; i++)
         (void)uv_thread_join(&w->threads[i]);
-    platform_waiter_destroy(w->waiter);
     uv_cond_destroy(&w->stopped);
     uv_mutex_destroy(&w->mutex);
 }

@@ -292,7 +292,7 @@ const char *db_run_refusal_in_transaction(struct slice sql)
 
 bool db_run_late(const struct db_run *r)
 {
-    return r->deadline_ns && env_now_ns(r->env) >= r->deadline_ns;
+    return (r->deadline_ns && env_now_ns(r->env) >= r->deadline_ns) || env_halted(r->env);
 }
 
 /* A statement that a read must not start. The authorizer has already checked PRAGMAs. */

@@ -6,6 +6,7 @@
 #include "db_int.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
+#include <rq/util/mem_group.h>
 
 /* Offsets in the header, https://sqlite.org/fileformat2.html §1.3. */
 enum { WRITE_VERSION_AT = 18, TAG_AT = 72, TAG_END = 80, LIBRARY_AT = 96, HEADER_END = 100 };
@@ -68,7 +69,7 @@ static int store_reserve(struct db_backing *s, uint64_t size)
         s->chunk_cap = need + need / 2;
     }
     while (s->chunk_count < need) {
-        uint8_t *chunk = mem_zalloc(STORE_CHUNK_BYTES);
+        uint8_t *chunk = mem_group_zalloc(STORE_CHUNK_BYTES);
         if (!chunk)
             return ERR_NOMEM;
         s->chunks[s->chunk_count++] = chunk;
@@ -178,7 +179,7 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
     size_t keep = (size_t)((size + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES);
     ASSERT(keep <= s->chunk_count);
     while (s->chunk_count > keep)
-        mem_free(s->chunks[--s->chunk_count]);
+        mem_group_free(s->chunks[--s->chunk_count]);
     /* Bytes after the end must be zeros when the file grows again. */
     if (keep && size % STORE_CHUNK_BYTES)
         memset(s->chunks[keep - 1] + size % STORE_CHUNK_BYTES, 0,
@@ -208,7 +209,7 @@ void db_backing_drop(struct db_backing *s)
     if (s->file)
         env_file_close(s->file);
     for (size_t i = 0; i < s->chunk_count; i++)
-        mem_free(s->chunks[i]);
+        mem_group_free(s->chunks[i]);
     mem_free(s->chunks);
     memset(s, 0, sizeof(*s));
 }
@@ -277,7 +278,7 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
     }
     sqlite3_mutex_enter(f->mutex);
     while (s->chunk_count > 0)
-        mem_free(s->chunks[--s->chunk_count]);
+        mem_group_free(s->chunks[--s->chunk_count]);
     s->file = file;
     s->sparse = false;
     sqlite3_mutex_leave(f->mutex);
