@@ -7,21 +7,30 @@
 
 #include <crypt.h>
 #include <openssl/evp.h>
+#include <pthread.h>
 
 /* Kept for the life of the process, so that a digest allocates nothing and cannot fail. Each digest
  * initializes it again, so no call affects another. */
 static EVP_MAC_CTX *siphash;
+static pthread_mutex_t siphash_mutex =
+    PTHREAD_MUTEX_INITIALIZER; /* a process can have several nodes */
 
-int auth_digest_start(struct err_text *why)
+static bool siphash_create(void)
 {
-    if (siphash)
-        return 0;
     /* A library context of its own: the system's configuration may allow only FIPS algorithms. */
     OSSL_LIB_CTX *library = OSSL_LIB_CTX_new();
     EVP_MAC *mac = library ? EVP_MAC_fetch(library, "SIPHASH", NULL) : NULL;
     siphash = mac ? EVP_MAC_CTX_new(mac) : NULL;
     EVP_MAC_free(mac);
-    return siphash ? 0 : err_set(why, ERR_NOT_SUPPORTED, "OpenSSL does not provide SipHash");
+    return siphash != NULL;
+}
+
+int auth_digest_start(struct err_text *why)
+{
+    (void)pthread_mutex_lock(&siphash_mutex);
+    const bool exists = siphash || siphash_create();
+    (void)pthread_mutex_unlock(&siphash_mutex);
+    return exists ? 0 : err_set(why, ERR_NOT_SUPPORTED, "OpenSSL does not provide SipHash");
 }
 
 struct auth_digest auth_digest_of(const uint8_t key[AUTH_KEY_BYTES], struct slice text)
@@ -30,9 +39,11 @@ struct auth_digest auth_digest_of(const uint8_t key[AUTH_KEY_BYTES], struct slic
     size_t len = 0;
 
     ASSERT(siphash != NULL);
+    (void)pthread_mutex_lock(&siphash_mutex);
     bool done = EVP_MAC_init(siphash, key, AUTH_KEY_BYTES, NULL) == 1 &&
                 EVP_MAC_update(siphash, text.data, text.len) == 1 &&
                 EVP_MAC_final(siphash, out.bytes, &len, sizeof(out.bytes)) == 1;
+    (void)pthread_mutex_unlock(&siphash_mutex);
     ASSERT(done);
     ASSERT(len == sizeof(out.bytes));
     return out;

@@ -1,6 +1,7 @@
 /* Tests the credentials file, the Authorization header and the permission checks. */
 #include "auth_int.h"
 
+#include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -72,6 +73,30 @@ static void test_digests_are_siphash_of_128_bits(void **state)
         const struct auth_digest got = auth_digest_of(key, slice_of(key, rows[i].len));
         assert_memory_equal(got.bytes, rows[i].want, 16);
     }
+}
+
+static void *digests_repeat(void *own_key)
+{
+    const struct auth_digest first = auth_digest_of(own_key, slice_str("password"));
+
+    for (int i = 0; i < 100 * 1000; i++)
+        if (memcmp(auth_digest_of(own_key, slice_str("password")).bytes, first.bytes, 16) != 0)
+            return own_key;
+    return NULL;
+}
+
+static void test_two_nodes_of_a_process_can_hash_at_once(void **state)
+{
+    uint8_t keys[2][AUTH_KEY_BYTES] = {{1}, {2}};
+    pthread_t thread;
+    void *other;
+
+    (void)state;
+    assert_int_equal(auth_digest_start(NULL), 0);
+    assert_int_equal(pthread_create(&thread, NULL, digests_repeat, keys[0]), 0);
+    const void *own = digests_repeat(keys[1]);
+    assert_int_equal(pthread_join(thread, &other), 0);
+    assert_true(!own && !other);
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */
@@ -421,6 +446,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_digests_are_siphash_of_128_bits),
+        cmocka_unit_test(test_two_nodes_of_a_process_can_hash_at_once),
         cmocka_unit_test(test_malformed_files_are_refused_with_the_entry),
         cmocka_unit_test(test_an_entry_inherits_nothing),
         cmocka_unit_test(test_the_last_entry_of_a_name_wins),
