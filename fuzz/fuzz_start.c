@@ -70,7 +70,7 @@ static void fuzz_settings(enum disco_kind kind, struct slice in)
 {
     static const struct env_ops ops = {.variable = variable, .file_load = file_load};
     static struct disco_settings s;
-    struct env e = {&ops};
+    struct env e = {.ops = &ops};
     struct err_text why = {""};
 
     memset(&s, 0, sizeof(s));

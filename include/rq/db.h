@@ -109,7 +109,7 @@ const char *db_library_version(void);      /* "3.54.1" */
 const char *db_library_option(uint32_t i); /* returns compile option i; NULL after the last one */
 /* Identity of the SQLite build: "3.54.1 ", source id, options that change results, CPU
  * architecture. Nodes exchange it in the handshake. */
-const char *db_library_identity(void);
+const char *db_library_identity(struct env *e);
 /* Returns true if row changes can be captured. False if the system's SQLite does not have the
  * pre-update hook. Any thread. */
 bool db_library_reports_rows(void);
@@ -117,7 +117,7 @@ bool db_library_reports_rows(void);
  * means unknown. Any thread. */
 uint16_t db_build_id(const char *identity);
 
-/* The SQLite extensions of the process. Every connection loads all of them. */
+/* The SQLite extensions of a node. Every connection with its env loads all of them. */
 struct db_extensions {
     const char *dir;
     const char *const *names; /* files in dir, in the order of loading */
@@ -127,9 +127,11 @@ struct db_extensions {
 /* Load them, before the first call of db_open or db_library_identity. The version in the identity
  * then ends with "+" and the digest. The pointers in set are borrowed until db_extensions_close.
  * Returns 0, or an error with `why`: nothing is loaded. run(). */
-int db_extensions_open(const struct db_extensions *set, struct err_text *why) MUST_USE;
-void db_extensions_close(void); /* after the last db_close; no effect if none are loaded */
-const struct db_extensions *db_extensions(void); /* never NULL; not during the two calls above */
+int db_extensions_open(struct env *e, const struct db_extensions *set,
+                       struct err_text *why) MUST_USE;
+void db_extensions_close(struct env *e); /* after the last db_close; no effect if none are loaded */
+const struct db_extensions *
+db_extensions(struct env *e); /* never NULL; not during the two calls above */
 
 /* ---- results --------------------------------------------------------------------------------- */
 

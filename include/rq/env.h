@@ -300,6 +300,10 @@ bool env_file_is_pipe(struct env *e, const char *path);
 int env_stdout_write(struct env *e, struct slice bytes, const atomic_bool *cancel,
                      struct err_text *why) MUST_USE;
 
+/* A place for the description of the code that was loaded for this node, as a process can have several
+ * nodes; NULL at first. db_extensions_open owns it. Any thread. */
+void **env_loaded_code(struct env *e);
+
 /* ---- log and halt ---------------------------------------------------------------------------- */
 
 enum env_log_level {

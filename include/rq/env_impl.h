@@ -19,6 +19,7 @@
  *           env_stream_attach does. */
 struct env {
     const struct env_ops *ops;
+    void *loaded_code; /* see env_loaded_code; NULL at first */
 };
 
 /* First members of the driver's objects, so that src/env finds their environment. */

@@ -465,6 +465,12 @@ bool env_halted(struct env *e)
 
 /* ---- the process ----------------------------------------------------------------------------- */
 
+void **env_loaded_code(struct env *e)
+{
+    ASSERT(e != NULL);
+    return &e->loaded_code;
+}
+
 const char *env_variable(struct env *e, const char *name)
 {
     ASSERT(name != NULL);

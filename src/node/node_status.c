@@ -23,7 +23,8 @@ static void status_members(const struct node *n, struct node_status *out)
         v->build_differs = other != NULL;
         (void)snprintf(v->sqlite, sizeof(v->sqlite), "%s", other ? other : "");
         const char *plus = strchr(v->sqlite, '+');
-        v->extensions_differ = other && strcmp(plus ? plus + 1 : "", db_extensions()->digest) != 0;
+        v->extensions_differ =
+            other && strcmp(plus ? plus + 1 : "", db_extensions(n->env)->digest) != 0;
         member_lag_progress(n, m->id, v);
     }
 }

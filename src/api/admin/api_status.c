@@ -32,7 +32,7 @@ static void status_extensions(cJSON *root, const struct api *a, const struct nod
 {
     static const struct db_extensions none;
     /* They are being loaded until there is a node. */
-    const struct db_extensions *x = a->node ? db_extensions() : &none;
+    const struct db_extensions *x = a->node ? db_extensions(a->env) : &none;
     cJSON *extensions = api_json_tree_object(root, "extensions"), *others = NULL;
     if (x->count > 0)
         api_json_tree_text(extensions, "digest", x->digest);

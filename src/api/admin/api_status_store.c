@@ -171,7 +171,8 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
     api_imitation_sqlite_pools(sqlite, a, s);
     api_json_tree_u64(sqlite, "db_size", bytes);
     api_json_tree_bytes(sqlite, "db_size_friendly", bytes);
-    api_json_tree_texts(sqlite, "extensions", db_extensions()->names, db_extensions()->count);
+    api_json_tree_texts(sqlite, "extensions", db_extensions(a->env)->names,
+                        db_extensions(a->env)->count);
     api_json_tree_wall(sqlite, "last_modified", s->applied_wall_ns);
     sqlite_memory(sqlite, s);
     sqlite_others(sqlite, s);

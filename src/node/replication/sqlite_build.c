@@ -5,7 +5,7 @@
 
 const char *sqlite_build(const struct node *n)
 {
-    return n->config.db.build ? n->config.db.build : db_library_identity();
+    return n->config.db.build ? n->config.db.build : db_library_identity(n->env);
 }
 
 /* Returns the version, the first word of the identity: "3.54.1". */

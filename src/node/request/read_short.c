@@ -228,7 +228,7 @@ void read_short_start(struct request_pending *req)
         return;
     }
     /* An extension can replace any function or collation, and no limit interrupts its code. */
-    if (db_extensions()->count > 0 || f->kind == WIRE_PAGES || d->phase != NODE_OPEN ||
+    if (db_extensions(d->env)->count > 0 || f->kind == WIRE_PAGES || d->phase != NODE_OPEN ||
         req->payload->len > LIMIT_SHORT_REQUEST_BYTES || req->args.health ||
         (req->args.f.session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
         (f->encode_options & d->node->config.codec->describe_option) ||

@@ -238,7 +238,7 @@ static int load(struct extensions *x, struct err_text *why)
     sha256_hex(buf_slice(&sums), digest);
     memcpy(set.digest, digest, sizeof(set.digest) - 1);
     if (rc == 0)
-        rc = db_extensions_open(&set, &reason);
+        rc = db_extensions_open(x->env, &set, &reason);
     if (rc == 0)
         env_log(x->env, "db", "loaded extensions: %.*s", (int)buf_len(&names),
                 (const char *)buf_slice(&names).data);
@@ -273,6 +273,7 @@ int extensions_open(struct env *e, const char *paths, const char *data_dir, stru
 
 void extensions_close(struct extensions *x)
 {
-    db_extensions_close();
+    if (x)
+        db_extensions_close(x->env);
     mem_free(x);
 }

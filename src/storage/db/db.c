@@ -112,7 +112,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
     d->view.mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     d->versions.mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     buf_init(&d->view.lines, (size_t)2 * LIMIT_ENTRY_BYTES);
-    d->build = db_build_id(config->build ? config->build : db_library_identity());
+    d->build = db_build_id(config->build ? config->build : db_library_identity(d->env));
     db_writer_init(&d->writer);
     d->keys.sum = &d->writer.state.keys;
     d->keys.limit = (struct db_keys_limit){

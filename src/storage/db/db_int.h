@@ -314,8 +314,8 @@ void db_dump_value_continue(struct db_dump_value *v, struct buf *out);
 /* db_dump.c: the database as SQL text, from a connection that holds a read transaction. */
 struct db_dump;
 /* tables: copied; none: all tables. Returns NULL if out of memory. */
-struct db_dump *db_dump_new(sqlite3 *conn, const struct db_config *config,
-                            const struct slice *tables, uint32_t table_count);
+struct db_dump *db_dump_new(sqlite3 *conn, const struct db *db, const struct slice *tables,
+                            uint32_t table_count);
 void db_dump_free(struct db_dump *d); /* may be NULL */
 /* Like db_backup_pages_step. ERR_SQL: why has the error message of SQLite. */
 int db_dump_step(struct db_dump *d, struct buf *out, size_t bytes, struct err_text *why);

@@ -81,7 +81,7 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
                  sqlite3 **out, struct err_text *why);
 void db_conn_close(sqlite3 *conn); /* rolls back; conn may be NULL */
 /* Load the extensions into a new connection, and forbid further ones (db_extensions.c). */
-int db_extensions_install(sqlite3 *conn, struct err_text *why) MUST_USE;
+int db_extensions_install(struct env *e, sqlite3 *conn, struct err_text *why) MUST_USE;
 /* Execute internal SQL. Returns 0, or as db_machine_code. */
 int db_exec(sqlite3 *conn, const char *sql, struct err_text *why);
 /* Returns the name of a token without its quotes; free it with sqlite3_free. NULL: the token is no

@@ -39,7 +39,7 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
         rc = db_exec(b->conn, "BEGIN;PRAGMA schema_version", why);
     if (rc)
         return rc;
-    b->dump = db_dump_new(b->conn, &d->config, c->tables, c->table_count);
+    b->dump = db_dump_new(b->conn, d, c->tables, c->table_count);
     return b->dump ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
 }
 

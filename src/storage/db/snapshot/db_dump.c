@@ -31,7 +31,7 @@ static const char analyze[] = "ANALYZE \"sqlite_master\";\n";
 
 struct db_dump {
     sqlite3 *conn;
-    const struct db_config *config;
+    const struct db *db;
     bool selects;      /* not all tables are dumped */
     struct buf tables; /* names of the selected ones, each with a NUL */
     enum section section;
@@ -49,15 +49,15 @@ struct db_dump {
     struct db_dump_value value;
 };
 
-struct db_dump *db_dump_new(sqlite3 *conn, const struct db_config *config,
-                            const struct slice *tables, uint32_t table_count)
+struct db_dump *db_dump_new(sqlite3 *conn, const struct db *db, const struct slice *tables,
+                            uint32_t table_count)
 {
     struct db_dump *d = mem_zalloc(sizeof(*d));
 
     ASSERT(!sqlite3_get_autocommit(conn));
     if (!d)
         return NULL;
-    *d = (struct db_dump){.conn = conn, .config = config, .selects = table_count > 0};
+    *d = (struct db_dump){.conn = conn, .db = db, .selects = table_count > 0};
     buf_init(&d->tables, LIMIT_ENTRY_BYTES);
     for (uint32_t i = 0; i < table_count; i++) {
         (void)buf_append_slice(&d->tables, tables[i]);
@@ -226,7 +226,8 @@ static int definitions_check(const struct db_dump *d, struct err_text *why)
     if (!files)
         return refused(d, SQLITE_NOMEM, why);
     (void)snprintf(files->path, sizeof(files->path), ":memory:");
-    int rc = db_conn_open(files, d->config, DB_CONN_CHECKING, &trial, why);
+    files->env = d->db->env;
+    int rc = db_conn_open(files, &d->db->config, DB_CONN_CHECKING, &trial, why);
     if (rc == 0)
         rc = db_exec(trial, "PRAGMA query_only=OFF;BEGIN", why);
     if (rc == 0)

@@ -94,7 +94,8 @@ static int tokenizer_replace(sqlite3 *conn)
     return rc;
 }
 
-static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, struct err_text *why)
+static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, bool writer,
+                  struct err_text *why)
 {
     char sql[256];
 
@@ -106,7 +107,7 @@ static int set_up(sqlite3 *conn, const struct db_config *config, bool writer, st
     if (db_regexp_install(conn) || db_vector_functions_install(conn) ||
         db_vector_search_install(conn))
         return err_set(why, ERR_NOMEM, "no memory for the functions of a connection");
-    int rc = db_extensions_install(conn, why);
+    int rc = db_extensions_install(e, conn, why);
     if (rc)
         return rc;
     set_limits(conn);
@@ -138,7 +139,7 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     if (rc != SQLITE_OK) {
         rc = err_set(why, db_machine_code(rc), "cannot open the database: %s", sqlite3_errstr(rc));
     } else {
-        rc = set_up(*out, config, writer, why);
+        rc = set_up(files->env, *out, config, writer, why);
     }
     db_vfs_opening(NULL);
     return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;

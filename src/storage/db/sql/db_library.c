@@ -1,7 +1,9 @@
 /* db_library.c — sets up SQLite for the process: allocator, threading mode, VFSes. Also identifies
  * the build of SQLite, which nodes compare in their handshake (daemon.md §14). */
 #include "db_int.h"
+#include <rq/util/date.h>
 #include <rq/util/endian.h>
+#include <time.h>
 
 /* ---- memory limit of a statement ------------------------------------------------------------- */
 
@@ -92,6 +94,21 @@ static void sqlite_mem_shutdown(void *ctx)
     (void)ctx;
 }
 
+/* Replaces localtime_r for SQLite, so that `localtime` is UTC on all nodes, also inside a program with
+ * another time zone. */
+static int utc_of(const void *time, void *out)
+{
+    const struct date d = date_of_seconds(*(const time_t *)time);
+
+    *(struct tm *)out = (struct tm){.tm_year = (int)d.year - 1900,
+                                    .tm_mon = (int)d.month - 1,
+                                    .tm_mday = (int)d.day,
+                                    .tm_hour = (int)d.hour,
+                                    .tm_min = (int)d.minute,
+                                    .tm_sec = (int)d.second};
+    return 0;
+}
+
 int db_library_init(bool single_thread)
 {
     static const sqlite3_mem_methods methods = {
@@ -105,6 +122,7 @@ int db_library_init(bool single_thread)
         sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0) || /* no pages in advance */
         sqlite3_config(SQLITE_CONFIG_LOOKASIDE, 0, 0) || db_vfs_configure() || sqlite3_initialize())
         return ERR_NOT_SUPPORTED;
+    (void)sqlite3_test_control(SQLITE_TESTCTRL_LOCALTIME_FAULT, 2, utc_of);
     return db_vfs_register() ? ERR_NOT_SUPPORTED : 0;
 }
 
@@ -146,9 +164,9 @@ const char *db_library_option(uint32_t i)
     return i < INT32_MAX ? sqlite3_compileoption_get((int)i) : NULL;
 }
 
-const char *db_library_identity(void)
+const char *db_library_identity(struct env *e)
 {
-    static _Thread_local char text[256]; /* allowed global: the same text in every thread */
+    static _Thread_local char text[256]; /* allowed global: a thread works for one node */
 
     if (text[0])
         return text;
@@ -157,7 +175,7 @@ const char *db_library_identity(void)
     for (size_t i = 0; i < n; i++)
         options[i] = sqlite3_compileoption_used(result_options[i]) ? '1' : '0';
     options[n] = '\0';
-    const char *digest = db_extensions()->digest;
+    const char *digest = db_extensions(e)->digest;
     (void)snprintf(text, sizeof(text), "%s%s%s %.100s/%s.%d/%s", sqlite3_libversion(),
                    digest[0] ? "+" : "", digest, sqlite3_sourceid(), options, FILE_REAL_DIGITS,
                    DB_ARCH);
