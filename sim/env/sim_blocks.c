@@ -11,7 +11,7 @@
 enum { STEP = 1, LISTS = 1 }; /* no block is small */
 
 /* A simulated crash frees what the host got from mem. wslay allocates with malloc. */
-const char *__lsan_default_suppressions(void);
+__attribute__((visibility("default"))) const char *__lsan_default_suppressions(void);
 const char *__lsan_default_suppressions(void)
 {
     return "leak:wslay_\n";

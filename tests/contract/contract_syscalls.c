@@ -73,7 +73,7 @@ static enum fault next_transfer_fault(enum call call, int fd)
      }){dlsym(RTLD_NEXT, #name)}                                                                   \
          .function)
 #define REPLACE(name, type, parameters)                                                            \
-    type replaced_##name parameters __asm__(#name);                                                \
+    __attribute__((visibility("default"))) type replaced_##name parameters __asm__(#name);         \
     type replaced_##name parameters
 
 #define WITHOUT_BYTES(name, parameters, arguments)                                                 \
