@@ -172,9 +172,10 @@ static void test_a_blocked_callback_delays_no_commit_and_loses_only_lines(void *
     for (int i = 0; i < 10; i++)
         row_write(1);
     const uint64_t index = status_of(node).applied_index;
+    row_write(1);
     seen.blocks = false;
-    EVENTUALLY(seen.index == index && seen.lines > 0 && seen.leader == 1 && seen.leads);
-    assert_int_equal(seen.changes, 1);
+    EVENTUALLY(seen.index > index && seen.lines > 0 && seen.leader == 1 && seen.leads);
+    assert_in_range(seen.changes, 1, 2); /* the last response may precede its report */
     SUCCEEDS(rqlite_node_close(node));
     assert_int_equal(seen.leader, 0);
 }
