@@ -7,7 +7,6 @@
 #include <rq/util/assert.h>
 
 #include <stdio.h>
-#include <strings.h>
 
 static const struct env_ops *ops_of(const struct env *e)
 {
@@ -410,9 +409,9 @@ const char *env_log_level_name(enum env_log_level level)
 bool env_log_level_parse(const char *name, enum env_log_level *out)
 {
     for (*out = ENV_LOG_ERROR; *out > ENV_LOG_DEBUG; (*out)--)
-        if (strcasecmp(name, level_names[*out]) == 0)
+        if (slice_equal_str_nocase(slice_str(name), level_names[*out]))
             return true;
-    return strcasecmp(name, level_names[*out]) == 0;
+    return slice_equal_str_nocase(slice_str(name), level_names[*out]);
 }
 
 void env_log_limited(struct env *e, struct env_log_limit *limit, enum env_log_level level,
