@@ -38,8 +38,8 @@ static char host[16], folder[256];
 /* The result stays valid for the next 15 calls. */
 static inline PRINTF_LIKE(1, 2) char *text(const char *format, ...)
 {
-    static char texts[16][1024];
-    static unsigned next;
+    static _Thread_local char texts[16][1024];
+    static _Thread_local unsigned next;
     char *out = texts[next++ % 16];
     va_list args;
 
