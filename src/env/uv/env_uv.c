@@ -302,7 +302,7 @@ void env_uv_destroy(struct env *e)
     fetch_destroy(u->fetch);
     uv_env_files_close(u);
     mem_group_destroy(u->memory);
-    if (uv_env_halted(e))
+    if (u->guest) /* malloc would keep the memory in the arenas of the ended threads */
         mem_trim();
     uv_mutex_destroy(&u->halt.mutex);
     mem_free(u->heap);

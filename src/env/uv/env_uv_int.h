@@ -234,7 +234,7 @@ struct uv_call {
     struct slice bytes;
     struct env_stream *stream;
 };
-static inline void uv_call_run(const struct uv_call *c)
+__attribute__((always_inline)) static inline void uv_call_run(const struct uv_call *c)
 {
     if (c->job)
         c->job(c->arg);
