@@ -34,15 +34,11 @@ static bool is_usable(const struct vfs_database *d)
 int node_vfs_report(uint64_t handle, int code, const char *database, const char *text)
 {
     struct err_text line;
-    struct local *local;
 
-    sqlite3_log(code, "rqlite-node: %s: %s", database, text);
-    /* This finds the only node. It fails in a callback, which a line would cause to run again. */
-    if ((code & 0xFF) == SQLITE_BUSY || embed_connection_begin(&handle, &local, &line))
-        return code;
-    (void)err_set(&line, ERR_IO, "connection to database %s: %s", database, text);
-    embed_log(handle, line.text);
-    embed_connection_end(handle);
+    (void)err_set(&line, ERR_IO, "connection to database %.80s: %s", database, text);
+    sqlite3_log(code, "rqlite-node: %s", line.text);
+    if ((code & 0xFF) != SQLITE_BUSY)
+        embed_log(handle, line.text);
     return code;
 }
 
