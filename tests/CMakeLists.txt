@@ -25,3 +25,13 @@ set_tests_properties(process/extensions PROPERTIES LABELS process)
 
 add_executable(plain_sqlite integration/plain_sqlite.c) # for test_differential.py
 target_link_libraries(plain_sqlite PRIVATE rq_flags rq_sqlite)
+
+# Programs with a node and the system's SQLite, for test_node_sqlite.py.
+pkg_check_modules(PROGRAM_SQLITE IMPORTED_TARGET sqlite3)
+if(PROGRAM_SQLITE_FOUND AND TARGET rqlite_node_shared)
+  add_executable(node_threads integration/node_threads.c)
+  add_executable(example_counter ${CMAKE_SOURCE_DIR}/docs/use/examples/library/counter.c)
+  foreach(target node_threads example_counter)
+    target_link_libraries(${target} PRIVATE rq_flags rqlite_node_shared PkgConfig::PROGRAM_SQLITE Threads::Threads)
+  endforeach()
+endif()

@@ -1,0 +1,173 @@
+"""Programs with an embedded node, for test_node_sqlite.py. Each has its own process, because the library is never unloaded.
+usage: node_programs.py FUNCTION DIRECTORY [flags of rqlited]"""
+import contextlib
+import ctypes
+import os
+import sqlite3
+import sys
+import threading
+import time
+import urllib.request
+import uuid
+
+import counter
+
+CONNECTIONS = contextlib.ExitStack()
+
+
+def connect(name="default", more="", busy_s=30):
+    db = sqlite3.connect(f"file:{name}?vfs=rqlite-node{more}", uri=True, timeout=busy_s, isolation_level=None, check_same_thread=False)
+    return CONNECTIONS.enter_context(contextlib.closing(db))
+
+
+def value(db, sql="SELECT sum(n) FROM t"):
+    return db.execute(sql).fetchall()[0][0]
+
+
+def outcome(function, *arguments):
+    try:
+        function(*arguments)
+    except sqlite3.Error as error:
+        return error.sqlite_errorname.removeprefix("SQLITE_")
+    return "OK"
+
+
+def with_table(*arguments):
+    db = connect(*arguments)
+    db.executescript("CREATE TABLE t(n); INSERT INTO t VALUES(1)")
+    return db
+
+
+def increments(_node):
+    """Prints each attempt with its outcome and the value of the counter, until it is killed. One thread only reads, with the writer."""
+    def attempts(db, kind):
+        while True:
+            key, seen = uuid.uuid4().hex, []
+            steps = {"alone": ["INSERT INTO attempts VALUES(:key, (SELECT n + 1 FROM counter)) RETURNING key, n"],
+                     "reader": ["BEGIN IMMEDIATE", "SELECT key, n FROM attempts ORDER BY rowid DESC LIMIT 1", "COMMIT"]}.get(
+                kind, [kind, "SELECT :key, n + 1 FROM counter", "INSERT INTO attempts SELECT :key, n + 1 FROM counter", "COMMIT"])
+            result = outcome(seen.extend, (row for sql in steps for row in db.execute(sql, {"key": key}).fetchall()))
+            key, n = seen[0] if result == "OK" and seen else (key, 0)
+            os.write(1, f"\nattempt {'READ' if kind == 'reader' and result == 'OK' else result} {key} {n} end\n".encode())
+            outcome(db.rollback)
+            time.sleep(0.002)
+
+    for kind in "alone", "alone", "BEGIN IMMEDIATE", "BEGIN", "reader":
+        threading.Thread(target=attempts, args=[connect(), kind]).start()
+    threading.Event().wait()
+
+
+def check_names(node):
+    os.symlink("elsewhere", "default")
+    with_table()
+    os.remove("default")
+    for more in f"&node={node.value}", "&level=none", "&level=linearizable&timeout=1m", "&_driver=1", "&mode=ro", "&cache=shared":
+        assert value(connect(more=more)) == 1, more
+    for more in ("level=strong", "level=", "levle=none", "level=none&level=weak", "node=0", "node=1x", "node=", f"node={node.value + 1}",
+                 f"node={node.value + 2**64}", "timeout=5", "timeout=-1s", "nolock=1", "immutable=1", "cache=shared&node=99999"):
+        assert outcome(connect, "default", "&" + more) == "CANTOPEN", more
+    for name in "/default", "a/default", "Upper", "app.db", "x" * 100, "x" * 1000:
+        assert outcome(connect, name) == "CANTOPEN", name
+    assert outcome(connect, "new", "&mode=rw") == "CANTOPEN"
+    assert outcome(connect(more="&mode=ro").execute, "DELETE FROM t") == "READONLY"
+    sqlite, plain = ctypes.CDLL("libsqlite3.so.0"), ctypes.c_void_p()  # without the URI, it must not become a local file
+    sqlite.sqlite3_open_v2(b"default", ctypes.byref(plain), 6, b"rqlite-node")
+    assert sqlite.sqlite3_exec(plain, b"CREATE TABLE u(n)", None, None, None) == sqlite3.SQLITE_CANTOPEN
+    os.rmdir(os.getcwd())  # it is empty
+    assert value(with_table("new")) == 1
+
+
+def check_locks(node):
+    a, b = with_table(), connect(busy_s=0.05)
+    assert value(a, "PRAGMA journal_mode = WAL") == "wal"
+    a.executescript("BEGIN; UPDATE t SET n = 2")
+    assert outcome(b.execute, "UPDATE t SET n = 3") == "BUSY"
+    b.executescript("PRAGMA busy_timeout = 30000; BEGIN")
+    assert value(b) == 1
+    a.commit()
+    assert value(b) == 1
+    assert outcome(b.execute, "UPDATE t SET n = 3") == "BUSY_SNAPSHOT"
+    b.rollback()
+    assert ctypes.CDLL(counter.LIBRARY).rqlite_node_close(node) == 4  # BUSY
+    a.executescript("BEGIN EXCLUSIVE; COMMIT; CREATE TEMP TABLE copy AS SELECT * FROM t; VACUUM")
+    assert value(b) == 2
+
+
+def check_attach(_node):
+    db, other = with_table(), with_table("other")
+    db.executescript("ATTACH 'file:other?vfs=rqlite-node' AS o; BEGIN IMMEDIATE; UPDATE o.t SET n = 2; COMMIT; BEGIN IMMEDIATE; COMMIT")
+    assert outcome(db.executescript, "BEGIN; UPDATE t SET n = 3; UPDATE o.t SET n = 3") == "IOERR_WRITE"
+    db.executescript("VACUUM INTO 'copy'; ATTACH 'copy' AS file; UPDATE file.t SET n = 4; BEGIN IMMEDIATE; UPDATE t SET n = 5; COMMIT")
+    both = "BEGIN; UPDATE t SET n = n + 1; UPDATE file.t SET n = n + 1; COMMIT"
+    assert outcome(db.executescript, both) == "IOERR_WRITE"
+    assert os.listdir() == ["copy"]
+    db.executescript("PRAGMA file.journal_mode = WAL;" + both)
+    assert (value(db), value(other), value(sqlite3.connect("copy"))) == (6, 2, 5)
+
+
+def check_lost_writer(_node):
+    """COMMIT fails if a database that it has only read has changed. A write over HTTP gets the writer after -tx-lock-timeout."""
+    write = urllib.request.Request(f"http://{sys.argv[-1]}/db/execute", b'["UPDATE t SET n = n + 1"]', {"Content-Type": "application/json"})
+    db, other = with_table(), with_table("other")
+    for n, begin in enumerate(["BEGIN IMMEDIATE", "ATTACH 'file:other?vfs=rqlite-node' AS o; BEGIN IMMEDIATE",
+                               "PRAGMA o.synchronous = OFF; BEGIN IMMEDIATE; DELETE FROM o.t"], 1):
+        db.executescript(begin)
+        assert value(db) == n
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(write).close()
+        assert (outcome(db.commit), db.in_transaction, value(other)) == ("IOERR_WRITE", False, 1), begin
+
+
+def check_backup(_node):
+    db, source, copy = with_table(), sqlite3.connect("source"), sqlite3.connect(":memory:")
+    source.executescript("PRAGMA journal_mode = WAL; CREATE TABLE t(n, b); INSERT INTO t VALUES(7, randomblob(100000))")
+    source.backup(db)
+    db.executescript("UPDATE t SET n = n + 1, b = NULL; VACUUM")
+    connect().backup(copy)
+    assert (value(copy), value(copy, "PRAGMA integrity_check")) == (8, "ok")
+
+
+def check_fork(_node):
+    writer, reader = with_table(), connect()
+    assert value(reader) == 1
+    writer.executescript("BEGIN; UPDATE t SET n = 2")
+    if (child := os.fork()) == 0:
+        seen = outcome(value, reader), outcome(writer.commit), outcome(connect), outcome(CONNECTIONS.close)
+        os._exit(seen != ("IOERR_LOCK", "IOERR_WRITE", "CANTOPEN", "OK"))
+    assert os.waitpid(child, 0)[1] == 0
+    assert value(reader) == 1
+    writer.commit()
+    assert value(reader) == 2
+
+
+def check_callback(node):
+    """The log of a second node has the reason for an error, and its callback cannot use the first node."""
+    library, second, db, seen = ctypes.CDLL(counter.LIBRARY), ctypes.c_uint64(), with_table(), []
+
+    @ctypes.CFUNCTYPE(None, ctypes.c_void_p, ctypes.c_int, ctypes.c_char_p)
+    def on_log(_context, _level, line):
+        if b"level must be" in line:
+            seen.extend([outcome(value, db), outcome(connect, "default", f"&node={node.value}")])
+
+    callbacks = (ctypes.c_void_p * 6)(6 * ctypes.sizeof(ctypes.c_void_p), None, ctypes.cast(on_log, ctypes.c_void_p))
+    options = (ctypes.c_char_p * 3)(b"-raft-addr", os.environb[b"SPARE_ADDRESS"])
+    assert library.rqlite_node_open(b"second", options, callbacks, ctypes.byref(second)) == 0
+    assert outcome(connect) == "CANTOPEN"  # it must name one of the nodes
+    assert outcome(connect, "default", f"&node={second.value}&level=wrong") == "CANTOPEN"
+    assert library.rqlite_node_close(second) == 0
+    assert seen == ["IOERR_LOCK", "CANTOPEN"]
+    assert value(db) == 1
+
+
+def check_librqlite(_node):
+    db = with_table()
+    db.enable_load_extension(True)
+    db.load_extension("librqlite.so")
+    remote = sqlite3.connect(f"file:default?vfs=rqlite&url=http://{sys.argv[-1]}", uri=True, timeout=30, isolation_level=None)
+    for each in remote, db, remote:
+        each.execute("UPDATE t SET n = n + 1")
+    assert value(db) == value(remote) == 4
+
+
+if __name__ == "__main__":
+    with counter.node(sys.argv[2], sys.argv[3:]) as handle, CONNECTIONS:
+        globals()[sys.argv[1]](handle)

@@ -1,0 +1,124 @@
+"""The application's SQLite on an embedded node, and the examples of docs/use/library.md."""
+import collections
+import contextlib
+import os
+import random
+import re
+import subprocess
+import sys
+
+import pytest
+
+from harness import ROOT, Client, eventually, free_ports, program, sanitized, until, wait_leader, wait_members
+
+EXAMPLES = os.path.join(ROOT, "docs/use/examples/library")
+PROGRAMS = [sys.executable, "-B", os.path.join(ROOT, "tests/integration/node_programs.py")]
+
+
+def need_plain_library():
+    if sanitized(program("librqlite-node.so")):
+        pytest.skip("only C can load a library with sanitizers; .ci/run repeats it with the release build")
+    os.environ.update(LD_LIBRARY_PATH=program(""), PYTHONPATH=EXAMPLES)
+
+
+def embed(node, command, http=True):
+    """Makes a program run this node in place of rqlited."""
+    node.command = lambda: [*command, node.folder, "-node-id", node.name, "-raft-addr", f"localhost:{node.raft}", *node.flags,
+                            *["-http-addr", f"localhost:{node.http}"] * http]
+    return node
+
+
+def example(language, folder):
+    if language == "c":
+        return [program("example_counter")]
+    need_plain_library()
+    if language == "python":
+        return [sys.executable, f"{EXAMPLES}/counter.py"]
+    os.environ.update(CGO_CFLAGS=f"-O0 -I{ROOT}/include", CGO_LDFLAGS=f"-L{program('')}")
+    subprocess.run(["go", "build", "-buildvcs=false", "-o", f"{folder}/counter"], cwd=f"{EXAMPLES}/go", check=True)
+    return [f"{folder}/counter"]
+
+
+@pytest.mark.parametrize("language", ["c", "python", pytest.param("go", marks=[pytest.mark.slow, pytest.mark.needs("go")])])
+def test_example(cluster, language):
+    """Three processes, of which the first has the HTTP API; later a daemon joins them."""
+    def ask(method, port):
+        def attempt():
+            with contextlib.closing(Client(port, 90)) as client:
+                response = client.request(method, "/visits")
+            return response.status != 503 and [int(response.text)]
+        return until(attempt, f"an answer on port {port}", 90, [ConnectionRefusedError])[0]
+
+    command, nodes, ports = example(language, cluster.root), cluster.expecting(3), free_ports(3)
+    for node, port in zip(nodes, ports):
+        embed(node, [*command, str(port)], http=node is nodes[0]).start()
+    assert [ask("POST", port) for port in ports] == [1, 2, 3]
+    nodes[0].execute("UPDATE counters SET n = n + 10")
+    daemon = cluster.start("daemon", flags=["-join", f"localhost:{nodes[1].raft}"])
+    daemon.execute("UPDATE counters SET n = n + 100")
+    assert [ask("GET", port) for port in ports] == [113] * 3
+    wait_members([nodes[0], daemon], 4)
+    nodes[0].kill()
+    assert ask("POST", ports[1]) == 114
+    nodes[0].start()
+    assert ask("GET", ports[0]) == 114
+    assert daemon.rows("SELECT * FROM counters", "linearizable") == [["visits", 114]]
+    for node in nodes:
+        node.terminate()
+        assert node.process.returncode == 0, node.tail()
+
+
+@pytest.mark.parametrize("name", ["names", "locks", "attach", "lost_writer", "backup", "fork", "callback", "librqlite"])
+def test_vfs(cluster, tmp_path, name):
+    need_plain_library()
+    os.environ["SPARE_ADDRESS"] = f"localhost:{free_ports(1)[0]}"
+    command = embed(cluster.node("1", flags=["-tx-lock-timeout=200ms"] * (name == "lost_writer")), [*PROGRAMS, f"check_{name}"]).command()
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=90, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "", ""), done.stderr
+
+
+@pytest.mark.parametrize("kills", [3, pytest.param(10, marks=pytest.mark.slow)])
+def test_each_acknowledged_increment_counts_once(cluster, options, kills):
+    def progress(running):
+        for node, offset in [(node, os.path.getsize(node.log_path)) for node in running]:
+            until(lambda: node.log(offset).count("attempt OK") >= 30, node.tail, 90)
+
+    need_plain_library()
+    nodes, choice = cluster.expecting(3), random.Random(options.seed).choice
+    for node in nodes:
+        embed(node, [*PROGRAMS, "increments"]).start()
+    for sql in ("CREATE TABLE attempts(key, n)", "CREATE TRIGGER raise_it AFTER INSERT ON attempts BEGIN UPDATE counter SET n = n + 1; END",
+                "CREATE TABLE counter AS SELECT 0 AS n"):
+        wait_leader(nodes, 60).execute(sql)
+    for kill in range(options.rounds or kills):
+        progress(nodes)
+        victim = choice(nodes) if kill % 2 else wait_leader(nodes, 60)
+        victim.kill()
+        progress(set(nodes) - {victim})
+        victim.start()
+    progress(nodes)
+    reported = [found for node in nodes for found in re.findall(r"^attempt (\w+) (\w+) (\d+) end$", node.log(), re.M)]
+    print(collections.Counter(result for result, _, _ in reported))
+    for node in nodes:
+        assert "Traceback" not in node.log()
+        node.kill()
+        del node.command  # rqlited reads the same directory
+    for node in nodes:
+        node.start()
+    for node in nodes:
+        node.wait_ready()
+        (total,), = eventually(lambda: node.rows("SELECT n FROM counter", "linearizable"), "a leader")
+        until(lambda: node.rows("SELECT n FROM counter") == [[total]], "the node applies all")
+        rows = node.rows("SELECT key, n FROM attempts ORDER BY rowid")
+        stored = dict(rows)
+        assert [n for _, n in rows] == list(stored.values()) == list(range(1, total + 1))
+        assert [(result, key, n) for result, key, n in reported if result != "IOERR_FSYNC" and stored.get(key, 0) != int(n)] == []
+        assert node.rows("PRAGMA integrity_check") == [["ok"]]
+
+
+@pytest.mark.timeout(600)
+def test_threads(cluster, options):
+    node, ports = cluster.node("threads"), free_ports(3)
+    node.command = lambda: [program("node_threads"), cluster.root, *map(str, [options.rounds or 2, *ports])]
+    assert node.start().process.wait() == 0, node.tail()
+    print(node.log().splitlines()[-1])
