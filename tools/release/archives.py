@@ -90,7 +90,8 @@ def components(release, root):
             rows.append((name, version, licence, place))
             notices[name] = notice.read_bytes()
     text = ("Except for the first two, the components are source packages of Debian 12, and are unchanged.\n"
-            "`apt-get source NAME=VERSION` or snapshot.debian.org has their source; tools/package links the programs again.\n\n")
+            "`apt-get source NAME=VERSION` or snapshot.debian.org has their source; tools/package links the programs again.\n"
+            "librqlite-node contains the components of the programs, except for libedit and ncurses.\n\n")
     text += "".join(f"{name:<18}{version:<32}{licence:<28}{place}\n" for name, version, licence, place in [("NAME", "VERSION", "LICENCE", "PART OF"), *rows])
     return text.encode(), notices
 
@@ -102,10 +103,13 @@ def installed_files(release, root, binaries):
     (release.out / f"{release.name}-linux-{root.arch}-components.txt").write_bytes(listed)
     return {
         **{f"bin/{name}": file_entry(binaries / name) for name in PROGRAMS},
-        **{f"lib/{name}": file_entry(binaries / name) for name in ("librqlite.so.1", "librqlite-preload.so")},
-        "lib/librqlite.so": Entry(link="librqlite.so.1"),
-        "lib/pkgconfig/rqlite.pc": file_entry(binaries / "rqlite.pc"),
-        "include/rqlite.h": file_entry(source / "include/rqlite.h"),
+        **{f"lib/{name}": file_entry(binaries / name)
+           for name in ("librqlite.so.1", "librqlite-preload.so", "librqlite-node.so.1", "librqlite-node.a")},
+        **{f"lib/lib{name}.so": Entry(link=f"lib{name}.so.1") for name in ("rqlite", "rqlite-node")},
+        **{f"lib/pkgconfig/{name}": file_entry(binaries / name) for name in ("rqlite.pc", "rqlite-node.pc")},
+        **{f"lib/cmake/rqlite/{name}": file_entry(binaries / name) for name in ("rqlite-config.cmake", "rqlite-config-version.cmake")},
+        **{f"include/{name}": file_entry(source / "include" / name) for name in ("rqlite.h", "rqlite_node.h")},
+        "share/man/man3/rqlite_node.3.gz": Entry(compressed((source / "docs/man/rqlite_node.3").read_bytes())),
         **{f"share/man/man1/{name}.1.gz": Entry(compressed((source / f"docs/man/{name}.1").read_bytes()))
            for name in (*PROGRAMS, "rqlite-mount")},
         **{f"share/doc/rqlited/{name}": file_entry(source / name) for name in ("README.md", "CHANGELOG.md", "SECURITY.md")},
@@ -178,7 +182,8 @@ def image_files(release, root, files):
     loader = LOADERS[root.arch]
     authorities = sorted(root.files.glob("usr/share/ca-certificates/mozilla/*.crt"))
     return {
-        **{path if path.startswith("bin/") else f"usr/{path}": entry for path, entry in files.items() if path.startswith(("bin/", "share/doc/"))},
+        **{path if path.startswith("bin/") else f"usr/{path}": entry for path, entry in files.items()
+           if path.startswith(("bin/", "share/doc/", "lib/librqlite-node.so", "include/rqlite_node.h"))},
         **{f"bin/{name}": Entry(link="busybox", mode=0o777) for name in BUSYBOX_COMMANDS},
         **{f"{libraries}/{name}": file_entry(root.files / libraries / name) for name in C_LIBRARIES},
         **{str(path.relative_to(root.files)): file_entry(path) for path in root.files.glob("lib/terminfo/*/*") if path.is_file()},

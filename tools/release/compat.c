@@ -1,5 +1,5 @@
-/* compat.c — linked into the packaged programs only, so that they run on other systems than
- * Debian 12, for which their static libraries were built. */
+/* compat.c — linked into the packaged programs and, with RQ_LIBRARY, into librqlite-node, so that
+ * they run on other systems than Debian 12, for which their static libraries were built. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdarg.h>
@@ -39,7 +39,7 @@ void __explicit_bzero_chk(void *p, size_t len, size_t capacity)
 /* ---- CA certificates ------------------------------------------------------------------------- */
 
 /* OpenSSL looks for CA certificates where Debian has them. Other distributions use other paths. */
-__attribute__((constructor)) static void certificates_find(void)
+static const char *certificates_find(void)
 {
     static const char *const paths[] = {
         "/etc/ssl/certs/ca-certificates.crt", /* Debian, Ubuntu, Arch */
@@ -49,8 +49,28 @@ __attribute__((constructor)) static void certificates_find(void)
     };
 
     if (getenv("SSL_CERT_DIR"))
-        return;
+        return NULL;
     for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++)
         if (access(paths[i], R_OK) == 0)
-            (void)setenv("SSL_CERT_FILE", paths[i], 0); /* does not replace a value */
+            return paths[i];
+    return NULL;
 }
+
+#ifdef RQ_LIBRARY
+const char *__real_X509_get_default_cert_file(void);
+
+/* A library must not change the environment, so the linker redirects OpenSSL's call to this. */
+const char *__wrap_X509_get_default_cert_file(void)
+{
+    const char *path = certificates_find();
+    return path ? path : __real_X509_get_default_cert_file();
+}
+#else
+__attribute__((constructor)) static void certificates_set(void)
+{
+    const char *path = certificates_find();
+
+    if (path)
+        (void)setenv("SSL_CERT_FILE", path, 0); /* does not replace a value */
+}
+#endif

@@ -36,7 +36,7 @@ class Toolchain:
         include = root.files / "usr" / "include"
         compiler = (f"cc -target {processor}-linux-gnu.{GLIBC} -mcpu={PROCESSORS[root.arch]} "
                     f"-ffile-prefix-map={release.work}=. -idirafter {include} -idirafter {include}/{processor}-linux-gnu")
-        for name, arguments in {"cc": compiler, "ar": "ar", "ranlib": "ranlib"}.items():
+        for name, arguments in {"cc": compiler, "ar": "ar", "ranlib": "ranlib", "ld": "ld.lld"}.items():
             script = self.folder / name
             script.write_text(f'#!/bin/sh\nexec {zig(release.work)} {arguments} "$@"{" -g0" if name == "cc" else ""}\n')
             script.chmod(0o755)
@@ -44,6 +44,7 @@ class Toolchain:
             "ZIG_GLOBAL_CACHE_DIR": str(release.work / "zig-cache"), "ZIG_LOCAL_CACHE_DIR": str(release.work / "zig-cache"),
             "PKG_CONFIG_LIBDIR": f"{root.libraries}/pkgconfig", "PKG_CONFIG_SYSROOT_DIR": str(root.files), "PKG_CONFIG_PATH": "",
             "RQ_SQLITE_ARCHIVE": "", "RQ_COMMIT": release.commit, "CMAKE_C_COMPILER_LAUNCHER": "", "CFLAGS": "", "LDFLAGS": "",
+            "RQ_TOOLCHAIN": str(self.folder), "RQ_LIBRARIES": str(root.libraries), "RQ_BINUTILS": f"{processor}-linux-gnu",  # for link-node
         }
         self.settings = {
             "CMAKE_SYSTEM_NAME": "Linux", "CMAKE_SYSTEM_PROCESSOR": processor, "CMAKE_BUILD_TYPE": "Release",
@@ -52,7 +53,7 @@ class Toolchain:
             "CMAKE_FIND_ROOT_PATH": root.files, "CMAKE_LIBRARY_ARCHITECTURE": f"{processor}-linux-gnu",
             "CMAKE_FIND_ROOT_PATH_MODE_LIBRARY": "ONLY", "CMAKE_FIND_ROOT_PATH_MODE_INCLUDE": "ONLY",
             "CMAKE_FIND_ROOT_PATH_MODE_PACKAGE": "ONLY", "CMAKE_FIND_ROOT_PATH_MODE_PROGRAM": "NEVER",
-            "CMAKE_LINK_DEPENDS_USE_LINKER": "OFF",
+            "CMAKE_LINK_DEPENDS_USE_LINKER": "OFF", "CMAKE_OBJCOPY": f"/usr/bin/{processor}-linux-gnu-objcopy",
         }
 
     def compile(self, source, output, *flags):
@@ -113,23 +114,25 @@ def libraries_build(tools, compat):
     library_add(root, "curl", root.source("curl").glob("include/curl/*.h"), "-lcurl")
 
 
-def build(release, root, folder_name="build", settings=None, targets=PROGRAMS):
+def build(release, root, folder_name="build", settings=None, targets=(*PROGRAMS, "rqlite_node_shared")):
     """Returns the folder with the targets. settings: more variables for CMake."""
     tools = Toolchain(release, root)
     for name in ("compat", "cpu_model"):
         tools.compile(release.source / "tools" / "release" / f"{name}.c", tools.folder / f"{name}.o")
+    tools.compile(release.source / "tools/release/compat.c", tools.folder / "compat-library.o", "-DRQ_LIBRARY")
     compat, common = tools.folder / "compat.o", f"-s -L{root.libraries} {tools.folder}/cpu_model.o"
     libraries_build(tools, compat)
     # What the static libraries need themselves. The linker takes only the members that are used.
     indirect = "nghttp2 ssl crypto z lzma bz2 zstd nettle tinfo bsd md"
     folder = release.work / root.arch / folder_name
-    for name in PROGRAMS:  # ninja does not know that they depend on compat.o
+    for name in (*PROGRAMS, "rqlite-node.o"):  # ninja does not know that they depend on compat.o
         (folder / name).unlink(missing_ok=True)
     tools.cmake(release.source, folder, {
         "RQ_HARDEN": "ON", "RQ_LTO": "ON", "BUILD_TESTING": "OFF", "CMAKE_EXPORT_COMPILE_COMMANDS": "ON",
         "CMAKE_EXE_LINKER_FLAGS": f"{common} {compat} -Wl,-T,{release.source}/tools/release/programs.ld",
         "CMAKE_C_STANDARD_LIBRARIES": " ".join(f"-l{name}" for name in indirect.split()),
         "CMAKE_SHARED_LINKER_FLAGS": common, "CMAKE_MODULE_LINKER_FLAGS": common, "RQ_SMALL": "ON",
+        "RQ_NODE_LINKER": release.source / "tools/release/link-node",
         **(settings or {}),
     }, targets)
     return folder
