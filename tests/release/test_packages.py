@@ -12,7 +12,7 @@ import threading
 
 import pytest
 
-from harness import ROOT, Client, Writers, eventually, free_ports, packages, start_all, stores, wait_equal_bytes, wait_leader
+from harness import ROOT, Client, Writers, eventually, free_ports, installed, packages, start_all, stores, wait_equal_bytes, wait_leader
 from harness.certificates import Certificates
 
 pytestmark = [pytest.mark.slow, pytest.mark.packaged, pytest.mark.root]
@@ -75,10 +75,25 @@ def test_another_clone_gives_the_same_files(tmp_path):
 
 @pytest.mark.parametrize("arch", ["amd64", "arm64"])
 def test_size_and_libraries(tmp_path, arch):
-    for path in sorted((unpack_archive(arch, tmp_path) / "bin").iterdir()):
+    installed.check_symbols(unpack_archive(arch, tmp_path))
+    for path in [*sorted(tmp_path.glob("bin/*")), tmp_path / "lib/librqlite-node.so"]:
         print(f"{arch} {path.name}: {path.stat().st_size / 1e6:.2f} MB")
         assert path.stat().st_size <= 12_000_000
         assert all(re.match(r"lib(c|m|dl|pthread|rt|util|resolv)\.so|ld-linux", name) for name in re.findall(r"NEEDED.*\[(.*)\]", sh("readelf", "-d", path)))
+
+
+@pytest.mark.needs("cc", "cmake", "ninja", "pkg-config")
+def test_library(tmp_path):
+    installed.check_programs(unpack_archive("amd64", tmp_path / "prefix"), tmp_path / "app", ["-DBUNDLED"])
+
+
+@pytest.mark.needs(QEMU, "aarch64-linux-gnu-gcc")
+@pytest.mark.parametrize("library", ["librqlite-node.so", "librqlite-node.a"])
+def test_arm64_library(tmp_path, library):
+    prefix, work = unpack_archive("arm64", tmp_path / "prefix"), pathlib.Path(OUT).parent
+    sh("aarch64-linux-gnu-gcc", "-DBUNDLED", f"-I{prefix}/include", f"-I{work}/source/tools/sqlite-source", installed.PROJECT / "app.c",
+       prefix / "lib" / library, work / "arm64/build/librq_sqlite.a", "-lm", f"-Wl,-rpath,{prefix}/lib", "-o", tmp_path / "app")
+    installed.check_run([QEMU, "-L", "/usr/aarch64-linux-gnu", tmp_path / "app"], tmp_path / "data")
 
 
 def test_only_an_old_c_library(cluster):
@@ -92,6 +107,8 @@ def test_only_an_old_c_library(cluster):
     add_devices(root)
     assert "version 2.17" in sh("chroot", root, "/lib64/libc.so.6")
     check_quick_start(cluster, ["chroot", str(root)], "/bin")
+    (root / "etc/ld.so.preload").write_text("/lib/librqlite-node.so.1\n")  # the loader resolves all its symbols
+    assert sh("chroot", root, "/bin/rqlited", "-version").startswith("rqlited ")
 
 
 @pytest.mark.needs("cc")
@@ -111,16 +128,19 @@ def test_extension_and_idle_memory(cluster):
     assert resident_kb <= 10 * 1024
 
 
-@pytest.mark.needs("mmdebstrap")
+@pytest.mark.needs("mmdebstrap", "cc")
 @pytest.mark.parametrize("suite", ["bookworm", "trixie"])
 def test_deb(cluster, suite):
     root = pathlib.Path(cluster.root, "root")
     mirror = sh("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()[0]
-    sh("mmdebstrap", "--variant=essential", "--include=passwd", suite, root, f"deb [trusted=yes] {mirror} {suite} main")
+    sh("mmdebstrap", "--variant=essential", "--include=passwd,libsqlite3-0", suite, root, f"deb [trusted=yes] {mirror} {suite} main")
     shutil.copy(packaged("*_amd64.deb"), root / "tmp/package.deb")
     sh("chroot", root, "dpkg", "-i", "/tmp/package.deb")
     sh("chroot", root, "install", "-d", "-o", "rqlite", "/var/lib/rqlited", cluster.root)
     check_quick_start(cluster, ["chroot", "--userspec=rqlite:rqlite", str(root)], "/usr/bin")
+    prefix = unpack_archive("amd64", f"{cluster.root}/prefix")
+    sh("cc", f"-I{prefix}/include", installed.PROJECT / "app.c", f"-L{prefix}/lib", "-lrqlite-node", "-lsqlite3", "-o", root / "tmp/app")
+    installed.check_run(["chroot", root, "/tmp/app"], "/tmp/data")
     sh("chroot", root, "dpkg", "-r", "rqlited")
     assert (root / "etc/rqlited/rqlited.env").exists() and not (root / "usr/bin/rqlited").exists()
 
@@ -128,7 +148,7 @@ def test_deb(cluster, suite):
 @pytest.mark.needs("rpm")
 def test_rpm():
     files = sh("rpm", "-qlp", packaged("*.x86_64.rpm")).split()
-    assert {"/usr/bin/rqlited", "/usr/lib/systemd/system/rqlited.service", "/usr/share/man/man1/rqlited.1.gz"} <= set(files)
+    assert {"/usr/bin/rqlited", "/usr/lib/librqlite-node.so.1", "/usr/lib/systemd/system/rqlited.service", "/usr/share/man/man1/rqlited.1.gz"} <= set(files)
 
 
 class Store(http.server.BaseHTTPRequestHandler):
