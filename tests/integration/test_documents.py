@@ -59,6 +59,19 @@ def test_quick_start(shell, name):
         assert "INSERT" not in blocks["requests"] or blocks["requests"].count("SELECT * FROM foo") == printed.count('"values":[[1,"bar"]]')
 
 
+@pytest.mark.needs("sqlite3")
+def test_readme_survives_the_loss_of_a_node(shell):
+    with open(os.path.join(ROOT, "README.md"), encoding="utf-8") as f:
+        lines = re.search(r"^\$ rqlite -e .*?(?=^```)", f.read(), re.M | re.S)[0].splitlines(keepends=True)
+    shell.start(readme_block()["nodes"] + "jobs -p %1 >first.pid\n")
+    shell.wait_for("test -s first.pid && curl -s -m 5 localhost:4001/nodes", three_voters)
+    for port in (4003, 4005):
+        shell.wait_for(f"curl -sf -o /dev/null localhost:{port}/readyz && echo ready", lambda seen: "ready" in seen)
+    printed = shell.run("".join(line[2:] for line in lines if line.startswith("$ ")).replace("%1", "$(cat first.pid)"))
+    shown = "".join(line for line in lines if not line.startswith("$ "))
+    assert re.sub(r"\(.* sec\)", "", printed) == re.sub(r"\(.* sec\)", "", shown)
+
+
 @pytest.mark.needs("sqlite3", "openssl")
 def test_backup_and_load(shell):
     count = "curl -sG localhost:4001/db/query --data-urlencode 'q=SELECT count(*) FROM foo'"

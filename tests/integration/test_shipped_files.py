@@ -61,7 +61,7 @@ def test_kubectl_parses_the_manifest(cluster):
 
 def test_tools_accept_alerts_unit_manual_pages_and_completion(cluster):
     assert "SUCCESS" in output_of("promtool", "check", "rules", "docs/use/deploy/alerts.yaml", cwd=ROOT), "promtool"
-    assert output_of("mandoc", "-Tlint", "-Wwarning", *glob.glob(os.path.join(ROOT, "docs/man/*.1"))) == "", "mandoc"
+    assert output_of("mandoc", "-Tlint", "-Wwarning", *glob.glob(os.path.join(ROOT, "docs/man/*"))) == "", "mandoc"
     unit = os.path.join(cluster.root, "rqlited.service")
     with open(os.path.join(ROOT, "tools/deploy/rqlited.service"), encoding="utf-8") as f, open(unit, "w", encoding="utf-8") as copy:
         copy.write(f.read().replace("/usr/bin/rqlited", cluster.binary))
@@ -69,6 +69,22 @@ def test_tools_accept_alerts_unit_manual_pages_and_completion(cluster):
     output_of("systemd-analyze", "security", "--offline=true", "--threshold=25", unit)
     complete = '. tools/completion/rqlite && COMP_WORDS=(rqlite --level lin) COMP_CWORD=2 && _rqlite && echo "${COMPREPLY[@]}"'
     assert output_of("bash", "-c", complete, cwd=ROOT) == "linearizable\n", "bash"
+
+
+def test_manual_pages_have_all_flags_and_commands(cluster):
+    flag, command = r"^  (-[a-z-]+)", r"^(\.[a-z]+)"
+    for name, arguments, pattern in (("rqlited", ["-h"], flag), ("rqbench", ["-h"], flag), ("rqlite", ["run", "-h"], flag),
+                                     ("rqlite", ["-p", str(cluster.start().http), "-e", ".help"], command)):
+        listed = set(re.findall(pattern, output_of(program(name), *arguments), re.M))
+        described = set(re.findall(r"^\.TP\n\.BI? (\S+)", pathlib.Path(ROOT, f"docs/man/{name}.1").read_text().replace("\\", ""), re.M))
+        assert listed and not listed - described, name
+
+
+def test_documents_name_the_version():
+    version = pathlib.Path(ROOT, "VERSION").read_text().strip()
+    assert f"version {version}." in pathlib.Path(ROOT, "README.md").read_text()
+    assert f"## {version}" in pathlib.Path(ROOT, "CHANGELOG.md").read_text()
+    assert {tag for path in pathlib.Path(ROOT, "docs/use/deploy").glob("*.yaml") for tag in re.findall(r"rqlited:(\d+\.\S+)", path.read_text())} == {version}
 
 
 def test_tools_accept_the_files_of_the_mount(cluster):
