@@ -1,30 +1,23 @@
 /* sim_page_client.c — a program with librqlite, in some seeds. It runs the logic of rq/remote.h,
- * and sends each request to any node. In place of the VFS, which would block, it copies all pages
- * of its snapshot to a database in memory, and commits those that its SQL has changed.
+ * and sends each request to any node. Its SQL runs on a copy of its snapshot (sim_page_copy.h).
  *
- *   begin ─► read all pages ─► SQL ─► lock ─► commit ─► end
- *
- * Its transactions are recorded like those of sim_transaction_client.c. */
+ *   begin ─► read all pages ─► SQL ─► lock ─► commit ─► end */
 #include "sim_actor.h"
-#include "sim_workload_int.h"
+#include "sim_page_copy.h"
 #include <rq/remote.h>
 #include <rq/util/assert.h>
-#include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { PAGE = WIRE_PAGE_BYTES, FIRST_PROCESS = 1 << 28, TIMEOUT_MS = 3000 };
+enum { PAGE = WIRE_PAGE_BYTES, TIMEOUT_MS = 3000 };
 enum phase { PHASE_NONE, PHASE_READ, PHASE_LOCK, PHASE_COMMIT, PHASE_END };
 
 struct sim_page_client {
     struct sim_actor actor; /* must be the first field */
     struct remote *remote;
-    enum phase phase;        /* of the pending operation */
-    uint8_t *before, *after; /* the file of the snapshot, and after the SQL; from sqlite3_malloc */
-    uint32_t pages_read, page_count_after;
-    struct sim_client_op op;
-    size_t op_at, history_at;
-    uint32_t process, attempts, parts;
+    enum phase phase; /* of the pending operation */
+    struct sim_page_copy copy;
+    uint32_t attempts, parts;
     struct sim_http_client hold; /* for remote_hold_request */
     struct sim_text hold_body, hold_request;
     struct env_timer hold_cut;
@@ -35,136 +28,47 @@ static uint64_t now_of(const struct sim_page_client *c)
     return world_now_ns(c->actor.sim->world);
 }
 
-/* ---- SQL ------------------------------------------------------------------------------------- */
-
-static void row_read(struct sim_page_client *c, sqlite3 *conn, uint32_t key, int64_t row[3])
-{
-    char sql[SIM_SQL_MAX];
-    sqlite3_stmt *s = NULL;
-
-    (void)snprintf(sql, sizeof(sql),
-                   "SELECT " SIM_SQL_VALUE "," SIM_SQL_END "," SIM_SQL_DEFECTS
-                   " OR (SELECT * FROM pragma_quick_check) <> 'ok'",
-                   key);
-    const bool good =
-        sqlite3_prepare_v2(conn, sql, -1, &s, NULL) == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW;
-    for (int i = 0; i < 3; i++)
-        row[i] = good ? sqlite3_column_int64(s, i) : 0;
-    sim_outcome_check_defects(c->actor.sim, !good || sqlite3_column_int64(s, 3));
-    (void)sqlite3_finalize(s);
-}
-
-static void rows_write(struct sim_page_client *c, sqlite3 *conn)
-{
-    char sql[2 * SIM_SQL_MAX], bulk[SIM_SQL_MAX] = "";
-    sqlite3_int64 bytes = 0;
-    int64_t row[3];
-
-    if (sim_actor_chance(&c->actor, 20))
-        sim_sql_bulk(bulk, c->op.number, c->actor.sim->plan.bulk_rows_max);
-    (void)snprintf(
-        sql, sizeof(sql),
-        "INSERT INTO ledger(op,r,t) VALUES(%llu,0,''); REPLACE INTO kv VALUES(%u,%lld);%s%s",
-        (unsigned long long)c->op.number, c->op.key, (long long)c->op.value,
-        bulk[0] ? "DELETE FROM bulk;" : "", bulk);
-    sim_outcome_check_defects(c->actor.sim, sqlite3_exec(conn, sql, NULL, NULL, NULL) != SQLITE_OK);
-    row_read(c, conn, c->op.key, row);
-    c->op.position = (uint64_t)row[1];
-    c->after = sqlite3_serialize(conn, "main", &bytes, 0);
-    ASSERT(c->after);
-    c->after[18] = c->after[19] = 2;
-    c->page_count_after = (uint32_t)(bytes / PAGE);
-}
-
-static void sql_run(struct sim_page_client *c)
-{
-    const sqlite3_int64 bytes = (sqlite3_int64)c->pages_read * PAGE;
-    uint8_t *file = sqlite3_malloc64((sqlite3_uint64)bytes);
-    sqlite3 *conn = NULL;
-    int64_t row[3];
-
-    ASSERT(file && sqlite3_open(":memory:", &conn) == SQLITE_OK);
-    memcpy(file, c->before, (size_t)bytes);
-    file[18] = file[19] = 1; /* sqlite3_deserialize does not support the WAL format */
-    (void)sqlite3_deserialize(conn, "main", file, bytes, bytes,
-                              SQLITE_DESERIALIZE_FREEONCLOSE | SQLITE_DESERIALIZE_RESIZEABLE);
-    row_read(c, conn, c->op.read_key, row);
-    if (c->op.kind == SIM_CLIENT_OP_TRANSACTION) {
-        c->op.expected = row[0];
-        rows_write(c, conn);
-    } else {
-        c->op.value = row[0];
-        c->op.position = (uint64_t)row[1];
-        c->op.last_write = (uint64_t)row[2];
-    }
-    (void)sqlite3_close(conn);
-}
-
 /* ---- the phases ------------------------------------------------------------------------------ */
 
-static void op_end(struct sim_page_client *c, enum sim_op_end end)
+static void op_end(struct sim_page_client *c, int rc)
 {
     struct sim *s = c->actor.sim;
+    const bool committed = c->phase == PHASE_COMMIT && rc == 0;
 
-    c->op.end = end;
-    c->op.return_ns = now_of(c);
-    c->op.position = end == SIM_END_OK ? c->op.position : 0;
-    s->result->client_ops_ok[c->op.kind] += end == SIM_END_OK;
-    if (c->phase != PHASE_COMMIT) {
-        (void)sim_clients_record(s, &c->op);
-        return;
-    }
-    sim_clients_ops(s)->at[c->op_at] = c->op;
-    sim_history_end(s->histories[c->op.key], c->history_at, end, c->op.return_ns, c->op.value,
-                    false);
-    sim_probe(s, SIM_PROBE_PAGES_COMMIT, end == SIM_END_OK);
-    sim_probe(s, SIM_PROBE_PAGES_IN_PARTS, end == SIM_END_OK && c->parts > 0);
-    sim_probe(s, SIM_PROBE_PAGES_REPEATED, end == SIM_END_OK && c->attempts > 1);
+    sim_page_copy_end(&c->copy, rc);
+    sim_probe(s, SIM_PROBE_PAGES_COMMIT, committed);
+    sim_probe(s, SIM_PROBE_PAGES_IN_PARTS, committed && c->parts > 0);
+    sim_probe(s, SIM_PROBE_PAGES_REPEATED, committed && c->attempts > 1);
 }
 
-/* The outcome is recorded as unknown at first, because the clients may stop at any time. */
 static int commit_begin(struct sim_page_client *c)
 {
-    struct sim *s = c->actor.sim;
-    struct sim_client_op unknown;
+    const uint32_t count = sim_file_page_count(&c->copy.after);
 
-    for (size_t i = 0; i < c->page_count_after; i++)
-        if (i >= c->pages_read || memcmp(c->before + i * PAGE, c->after + i * PAGE, PAGE) != 0)
-            ASSERT(remote_page_write(c->remote, (uint32_t)i + 1, c->after + i * PAGE) == 0);
+    for (uint32_t n = 1; n <= count; n++)
+        if (sim_page_copy_differs(&c->copy, n))
+            ASSERT(remote_page_write(c->remote, n, sim_file_page(&c->copy.after, n)) == 0);
     c->phase = PHASE_COMMIT;
     c->attempts = c->parts = 0;
-    c->op.attempts = 1;
-    c->op.invoke_ns = c->op.return_ns = now_of(c);
-    unknown = c->op;
-    unknown.end = SIM_END_INFO;
-    unknown.position = 0;
-    c->op_at = sim_clients_record(s, &unknown);
-    c->history_at =
-        sim_history_begin(s->histories[c->op.key], &(struct sim_op){.kind = SIM_OP_WRITE,
-                                                                    .invoke_ns = c->op.invoke_ns,
-                                                                    .process = c->process++,
-                                                                    .value = c->op.value});
-    return remote_commit(c->remote, now_of(c), c->page_count_after);
+    sim_page_copy_commit(&c->copy);
+    return remote_commit(c->remote, now_of(c), count);
 }
 
 static int pages_read(struct sim_page_client *c)
 {
-    const uint32_t count = remote_page_count(c->remote);
-
-    if (!c->before)
-        c->before = sqlite3_malloc64((sqlite3_uint64)count * PAGE);
-    for (; c->pages_read < count; c->pages_read++) {
-        const uint8_t *page = remote_page(c->remote, c->pages_read + 1);
+    for (uint32_t n = sim_file_page_count(&c->copy.before) + 1; n <= remote_page_count(c->remote);
+         n++) {
+        const uint8_t *page = remote_page(c->remote, n);
         if (!page)
-            return remote_fetch(c->remote, now_of(c), c->pages_read + 1);
-        memcpy(c->before + (size_t)c->pages_read * PAGE, page, PAGE);
+            return remote_fetch(c->remote, now_of(c), n);
+        sim_text_put(&c->copy.before, slice_of(page, PAGE));
     }
-    sql_run(c);
-    if (c->op.kind == SIM_CLIENT_OP_TRANSACTION) {
+    sim_page_copy_run(&c->copy, &c->actor.rng);
+    if (c->copy.op.kind == SIM_CLIENT_OP_TRANSACTION) {
         c->phase = PHASE_LOCK;
         return remote_lock(c->remote, now_of(c));
     }
-    op_end(c, SIM_END_OK);
+    op_end(c, 0);
     c->phase = PHASE_END;
     return remote_end(c->remote, now_of(c));
 }
@@ -183,7 +87,7 @@ static void advance(struct sim_page_client *c, int rc)
             rc = c->phase == PHASE_READ ? pages_read(c) : commit_begin(c);
             continue;
         }
-        op_end(c, rc == 0 ? SIM_END_OK : rc == ERR_TIMEOUT ? SIM_END_INFO : SIM_END_FAIL);
+        op_end(c, rc);
         c->phase = PHASE_END;
         rc = remote_end(c->remote, now_of(c));
     }
@@ -193,21 +97,10 @@ static void advance(struct sim_page_client *c, int rc)
 
 static void transaction_begin(struct sim_page_client *c)
 {
-    struct sim *s = c->actor.sim;
     const bool writes = sim_actor_chance(&c->actor, 70);
 
-    sqlite3_free(c->before);
-    sqlite3_free(c->after);
-    c->before = c->after = NULL;
-    c->pages_read = 0;
-    c->op =
-        (struct sim_client_op){.kind = writes ? SIM_CLIENT_OP_TRANSACTION : SIM_CLIENT_OP_SNAPSHOT,
-                               .level = SIM_LINEARIZABLE,
-                               .number = sim_clients_number(s),
-                               .invoke_ns = now_of(c),
-                               .value = sim_clients_value(s)};
-    c->op.read_key = (uint32_t)prng_below(&c->actor.rng, s->plan.key_count);
-    c->op.key = writes ? (uint32_t)prng_below(&c->actor.rng, s->plan.key_count) : c->op.read_key;
+    sim_text_truncate(&c->copy.before, 0);
+    sim_page_copy_begin(&c->copy, &c->actor.rng, writes);
     c->phase = PHASE_READ;
     advance(c, remote_begin(c->remote, now_of(c), sim_actor_chance(&c->actor, writes ? 70 : 10)));
 }
@@ -268,13 +161,13 @@ static uint64_t answered(struct sim_actor *a, const struct sim_answer *answer)
 /* `after` serves as the temporary file. */
 static int spill_read(void *ctx, uint32_t number, uint8_t *page)
 {
-    memcpy(page, ((struct sim_page_client *)ctx)->after + (size_t)(number - 1) * PAGE, PAGE);
+    memcpy(page, sim_file_page(ctx, number), PAGE);
     return 0;
 }
 
 static int spill_write(void *ctx, uint32_t number, const uint8_t *page)
 {
-    memmove(((struct sim_page_client *)ctx)->after + (size_t)(number - 1) * PAGE, page, PAGE);
+    memmove(sim_file_page(ctx, number), page, PAGE);
     return 0;
 }
 
@@ -291,7 +184,7 @@ static void remote_start(struct sim_page_client *c)
 
     c->remote = remote_create(&config, prng_u64(&c->actor.rng));
     ASSERT(c->remote);
-    remote_spill_set(c->remote, &(struct remote_spill){3, spill_read, spill_write, c});
+    remote_spill_set(c->remote, &(struct remote_spill){3, spill_read, spill_write, &c->copy.after});
     c->hold = (struct sim_http_client){
         .sim = c->actor.sim, .env = e, .answered = hold_answered, .broken = hold_broken};
     env_timer_init(&c->hold_cut, e, hold_cut, &c->hold);
@@ -331,7 +224,7 @@ void sim_page_client_create(struct sim *s)
     struct sim_page_client *c = calloc(1, sizeof(*c));
     ASSERT(c);
     s->page_client = c;
-    c->process = FIRST_PROCESS;
+    c->copy.sim = s;
     c->actor = (struct sim_actor){.next = next, .answered = answered};
     sim_actor_start(&c->actor, s, "program", 500 * ENV_MS_NS);
 }
@@ -343,6 +236,7 @@ void sim_page_client_destroy(struct sim *s)
     if (!c)
         return;
     sim_actor_fini(&c->actor);
+    sim_page_copy_fini(&c->copy);
     sim_text_free(&c->hold_body);
     sim_text_free(&c->hold_request);
     free(c);

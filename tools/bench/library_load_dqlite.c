@@ -97,7 +97,8 @@ void node_start(char **arguments)
     REQUIRE(dqlite_node_create(node_id, arguments[2], arguments[0], &node) == 0, "failed");
     REQUIRE(dqlite_node_set_bind_address(node, arguments[3]) == 0, "failed");
     REQUIRE(dqlite_node_set_connect_func(node, dial, NULL) == 0, "failed");
-    REQUIRE(dqlite_node_set_snapshot_params(node, SNAPSHOT_ENTRIES, SNAPSHOT_ENTRIES) == 0, "failed");
+    REQUIRE(dqlite_node_set_snapshot_params(node, SNAPSHOT_ENTRIES, SNAPSHOT_ENTRIES) == 0,
+            "failed");
 #ifdef HAS_BUSY_TIMEOUT
     REQUIRE(dqlite_node_set_busy_timeout(node, TIMEOUT_MS) == 0, "failed");
 #endif
