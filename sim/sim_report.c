@@ -245,7 +245,9 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_P6:
     case SIM_L7:
     case SIM_L8:
+    case SIM_L9:
     case SIM_C19:
+    case SIM_C20:
         return LEAST_SERVICES;
     case SIM_N1:
         return LEAST_N1;

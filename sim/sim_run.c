@@ -126,6 +126,7 @@ static void phase_faults(struct sim *s)
     sim_permission_client_create(s);
     sim_tenants_create(s);
     sim_mounts_create(s);
+    sim_applications_create(s);
     if (s->plan.scenario) {
         sim_script_play(s, s->plan.scenario);
         return;
@@ -151,6 +152,7 @@ static void phase_heal(struct sim *s)
     sim_members_heal(s); /* a removal may have waited for a stalled disk until now */
     sim_storage_case_quiet(s);
     sim_mounts_check_final(s);
+    sim_applications_check_final(s);
     sim_final_check_final(s);
 }
 
@@ -179,6 +181,7 @@ static void finish(struct sim *s)
     sim_permission_client_destroy(s);
     sim_tenants_destroy(s);
     sim_mounts_destroy(s);
+    sim_applications_destroy(s);
     free(s->owners.ids);
     sim_loader_destroy(s);
     sim_saver_destroy(s);
@@ -213,6 +216,8 @@ static void ended(struct sim *s, struct sim_server *v, const char *reason)
 
 static void hooks_set(struct sim *s)
 {
+    s->on.changed = sim_application_node_changed;
+    s->on.may_exit = sim_application_stop;
     s->on.ended = ended;
     s->on.campaigned = campaigned;
     s->on.voted = sim_split_vote_voted;

@@ -79,7 +79,7 @@ static void on_applied(void *ctx, uint64_t id, uint64_t index, const struct db_s
 
     if (id != 0)
         sim_databases_note_change(v->sim, id, state->changed_index);
-    sim_raft_applied(v->sim, v, id, index, state->checksum);
+    sim_raft_applied(v->sim, v, id, index, state);
 }
 
 /* Limits that have no flag. */
@@ -149,6 +149,7 @@ static void on_changed(void *ctx, const struct daemon_parts *parts)
     v->clustered = parts->clustered;
     v->stopping = parts->stopping;
     (void)snprintf(v->failure, sizeof(v->failure), "%s", parts->failure);
+    v->sim->on.changed(v);
 }
 
 static void on_started(void *ctx)
@@ -164,6 +165,10 @@ static void destroy(struct env *e, void *ctx)
     struct sim_server *v = ctx;
 
     (void)e;
+    if (!v->sim->on.may_exit(v)) {
+        host_post(v->host, 5 * ENV_MS_NS, destroy, v);
+        return;
+    }
     daemon_destroy(v->daemon);
     v->daemon = NULL;
     host_exit(v->host);

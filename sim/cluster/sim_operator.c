@@ -214,10 +214,15 @@ static void auth_flags(const struct sim_server *v, struct sim_process *p)
     }
     flag(p, "-auth=/etc/users.json");
     flag(p, "-join-as=%s", v->role == SIM_ROLE_INTRUDER ? "reader" : "member");
-    file(p, "/etc/users.json",
-         "[{\"username\":\"member\",\"password\":\"m\",\"perms\":[\"join\",\"join-read-only\","
-         "\"remove\"]},"
-         "{\"username\":\"reader\",\"password\":\"r\",\"perms\":[\"join-read-only\",\"query\"]},");
+    file(p, "/etc/users.json", "");
+    text_add(
+        p,
+        "[{\"username\":\"member\",\"password\":\"m\",\"perms\":[\"join\",\"join-read-only\","
+        "\"remove\"%s},"
+        "{\"username\":\"reader\",\"password\":\"r\",\"perms\":[\"join-read-only\",\"query\"]},",
+        v->sim->plan.application_count ? ",\"pages\",\"query\",\"execute\",\"databases\"],"
+                                         "\"databases\":{\"*\":[\"pages\",\"query\",\"execute\"]}"
+                                       : "]");
     text_add(p, "{\"username\":\"client\",\"password\":\"%s\",\"perms\":[\"all\"]}",
              hashed < 2 ? hash : "secret");
     for (uint32_t user = 0; user <= SIM_USER_COUNT; user++)

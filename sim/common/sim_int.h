@@ -21,6 +21,7 @@
  *      sim_node_leave.c              nodes that change their address, are reaped, or leave at
  *                                    shutdown
  *      sim_membership.c              removes and adds members
+ *      application/                  threads in the process of a node (sim_application.h)
  *      mount/                        hosts with a mount and SQLite programs (sim_mount.h)
  *      sim_transaction_client.c      clients that run transactions over several requests
  *      sim_workload.c                HTTP clients: operations and histories (sim_workload_int.h)
@@ -186,6 +187,10 @@ struct stop_watch {
 };
 
 struct sim_callbacks {
+    /* On the loop of v: its daemon has reported a change; it has ended, and the process exits when
+     * this returns true. */
+    void (*changed)(struct sim_server *v);
+    bool (*may_exit)(struct sim_server *v);
     /* an incarnation ended */
     void (*ended)(struct sim *s, struct sim_server *v, const char *reason);
     void (*campaigned)(struct sim *s, struct sim_server *v, uint64_t term);
@@ -208,7 +213,10 @@ struct sim {
                                                                 * operations that they are given */
     struct sim_transaction_client *transaction_clients[SIM_TRANSACTION_CLIENTS_MAX];
     struct sim_server outsiders[SIM_ROLE_STRANGER]; /* by role - 1; no oracle inspects them */
-    struct sim_mount *mounts[SIM_MOUNTS_MAX];
+    struct sim_programs {                           /* those with local pages */
+        struct sim_mount *mounts[SIM_MOUNTS_MAX];
+        struct sim_applications *applications; /* NULL: before the workload */
+    } programs;
     struct sim_changes *changes;
     struct sim_copies *copies;
     struct sim_peers *peers;
@@ -368,6 +376,13 @@ void sim_page_client_destroy(struct sim *s);
 void sim_mounts_create(struct sim *s);
 void sim_mounts_check_final(struct sim *s); /* oracle L8; then they stop */
 void sim_mounts_destroy(struct sim *s);
+
+/* sim_application.c */
+void sim_applications_create(struct sim *s);
+void sim_application_node_changed(struct sim_server *v);
+bool sim_application_stop(struct sim_server *v);  /* false: it still has threads; call it again */
+void sim_applications_check_final(struct sim *s); /* oracle L9 */
+void sim_applications_destroy(struct sim *s);
 
 /* sim_copy.c */
 void sim_copies_create(struct sim *s);
@@ -581,7 +596,9 @@ void sim_raft_restarted(struct sim *s, struct sim_server *v); /* a new incarnati
 void sim_raft_wiped(struct sim *s, struct sim_server *v);     /* its disk is empty */
 void sim_raft_forced(struct sim *s); /* all are down, and a recovery starts another cluster */
 void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
-                      uint64_t checksum);
+                      const struct db_state *state);
+/* C20: an application on v has read pages of `default` with this checksum. */
+void sim_raft_snapshot_seen(struct sim *s, struct sim_server *v, uint64_t main_sum);
 /* Returns true if the entry was not sent before. */
 bool sim_raft_entry_seen(struct sim *s, uint64_t index, uint64_t term, uint32_t crc);
 void sim_raft_acked(struct sim *s, struct sim_server *v, uint64_t index, uint64_t term);

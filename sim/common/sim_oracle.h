@@ -51,7 +51,8 @@
     X(C16, "generated SQL has the results and the effects that it has in a plain SQLite")          \
     X(C17, "invalid requests and those of operators get the specified responses")                  \
     X(C18, "each feature of the API gives the responses that its documents or a model predict")    \
-    X(C19, "a mount never goes back, shows its own writes, and keeps its limit of staleness")      \
+    X(C19, "a mount or an application never goes back, shows its writes, and is not too stale")    \
+    X(C20, "the snapshot of an application is a committed state, and its pages do not change")     \
     X(T1, "each database has the name and the rows of its model")                                  \
     X(T2, "no data, key, event or error text of one database appears in another")                  \
     X(N1, "a clean shutdown ends in time and leaks no memory")                                     \
@@ -68,7 +69,8 @@
     X(L5, "without faults a write that waits for the writer is served in bounded time")            \
     X(L6, "consumers of changes, the backup and the archive catch up")                             \
     X(L7, "idle databases are closed, and the files of dropped ones are removed")                  \
-    X(L8, "after the faults a mount catches up, accepts writes, and has a short WAL")
+    X(L8, "after the faults a mount catches up, accepts writes, and has a short WAL")              \
+    X(L9, "after the faults an application commits and reads, and none of its threads hangs")
 enum sim_oracle {
 #define SIM_ORACLE_ENUM_(name, text) SIM_##name,
     SIM_ORACLE_TABLE(SIM_ORACLE_ENUM_)

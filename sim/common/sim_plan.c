@@ -323,6 +323,15 @@ static void draw_mounts(struct sim_plan *p)
         p->mount_count = (uint32_t)PICK(&r, 1, 1, SIM_MOUNTS_MAX);
 }
 
+static void draw_applications(struct sim_plan *p)
+{
+    struct prng r;
+
+    prng_init(&r, prng_mix(p->world.seed, 0x6170706cU));
+    if (p->world.net.cut != SIM_SPLIT_BYTE && prng_chance_ppm(&r, 250000))
+        p->application_count = (uint32_t)PICK(&r, 1, 2, 2, 3);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -385,6 +394,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     sim_bounds_draw(p);
     draw_tenants(p);
     draw_mounts(p);
+    draw_applications(p);
     sim_services_draw(p);
     /* The server notices only after seconds that the client of a change stream has left. */
     if (p->captures && p->services.streams)

@@ -129,8 +129,9 @@ struct sim_plan {
     uint64_t think_ns;       /* mean pause of a client between operations */
     uint64_t client_timeout_ns;
     uint32_t transaction_client_count;
-    uint32_t tenant_count; /* clients of databases other than `default` */
-    uint32_t mount_count;  /* hosts with a mount of `default` */
+    uint32_t tenant_count;      /* clients of databases other than `default` */
+    uint32_t mount_count;       /* hosts with a mount of `default` */
+    uint32_t application_count; /* the first nodes have an application in their process */
     uint64_t holder_idle_ms, holder_ms, writer_wait_ms; /* node_config.transaction of all nodes */
     uint32_t bulk_rows_max;                             /* of a large write, with 1 KB each; >= 1 */
     bool captures;           /* the voters capture the changes of the ledger */

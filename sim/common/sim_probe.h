@@ -30,6 +30,14 @@
     X(MOUNT_CRASH, "mount: it starts after a crash or a power failure")                            \
     X(MOUNT_RESTART, "mount: it starts after an orderly stop")                                     \
     X(MOUNT_FULL, "mount: a write fails for lack of space")                                        \
+    X(APPLICATION_GROUP, "application: a thread commits while another commit is pending")          \
+    X(APPLICATION_GROUP_FAILED, "application: a commit fails while another one is pending")        \
+    X(APPLICATION_SLOW, "application: a transaction commits after its group has ended")            \
+    X(APPLICATION_CONTINUED, "application: a snapshot is kept for a further commit")               \
+    X(APPLICATION_CACHED, "application: a new snapshot has the same generation")                   \
+    X(APPLICATION_NAMED, "application: a thread commits in a further database")                    \
+    X(APPLICATION_BUSY, "application: a thread stops waiting for the writer")                      \
+    X(APPLICATION_UNKNOWN, "application: the outcome of a commit is unknown")                      \
     X(TENANT_FORK, "client: a database is forked")                                                 \
     X(TENANT_LOAD, "client: a file is loaded into a further database")                             \
     X(TENANT_COMMIT, "client: a transaction commits in a further database")                        \

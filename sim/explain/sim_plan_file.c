@@ -46,6 +46,7 @@ static const struct field plan_fields[] = {
     SIMPLEST(transaction_client_count, 0, SIM_TRANSACTION_CLIENTS_MAX),
     SIMPLEST(tenant_count, 0, SIM_TENANTS_MAX),
     SIMPLEST(mount_count, 0, SIM_MOUNTS_MAX),
+    SIMPLEST(application_count, 0, SIM_NODES_MAX),
     SIMPLEST(client_count, 1, SIM_CLIENTS_MAX),
     SIMPLEST(key_count, 1, SIM_KEYS_MAX),
     SIMPLEST(voter_count, KEEP, SIM_NODES_MAX),
@@ -193,7 +194,7 @@ static bool seed_read(char **line, struct sim_plan *p)
         return false;
     sim_plan_draw(p, (uint64_t)seed, profile, (uint32_t)nodes);
     memset(p->family, 0, sizeof(p->family));
-    p->tenant_count = p->mount_count = 0; /* unless the file states them */
+    p->tenant_count = p->mount_count = p->application_count = 0; /* unless the file states them */
     return true;
 }
 

@@ -76,8 +76,9 @@ struct sim_client_op {
     uint64_t leader_index;
     uint64_t wait_index; /* CAUGHT_UP */
     bool survived;       /* QUEUED: the incarnation that accepted it ran until the end */
-    uint32_t mount;      /* through which it was made, from 1; 0: none */
-    uint64_t fresh_ns;   /* reads of a mount: it must show what any client has seen before then */
+    uint32_t
+        mount; /* through which it was made, from 1; 0: none. An application has 100 * incarnation + node */
+    uint64_t fresh_ns; /* reads of a mount: it must show what any client has seen before then */
 };
 
 enum { SIM_ORDER_KEYS_MAX = 8 };

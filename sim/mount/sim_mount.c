@@ -235,7 +235,7 @@ static void on_tick(void *ctx)
 void sim_mounts_create(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.mount_count; i++) {
-        struct sim_mount *m = s->mounts[i] = calloc(1, sizeof(*m));
+        struct sim_mount *m = s->programs.mounts[i] = calloc(1, sizeof(*m));
         char name[16];
         ASSERT(m);
         m->sim = s;
@@ -259,7 +259,7 @@ void sim_mounts_create(struct sim *s)
 static bool all_opened(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.mount_count; i++)
-        if (s->mounts[i]->progress < SIM_MOUNT_OPENED)
+        if (s->programs.mounts[i]->progress < SIM_MOUNT_OPENED)
             return false;
     return !sim_loader_is_busy(s);
 }
@@ -267,7 +267,8 @@ static bool all_opened(struct sim *s)
 static bool all_ended(struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.mount_count; i++)
-        if (s->mounts[i]->progress != SIM_MOUNT_SERVED || host_up(s->mounts[i]->host))
+        if (s->programs.mounts[i]->progress != SIM_MOUNT_SERVED ||
+            host_up(s->programs.mounts[i]->host))
             return false;
     return true;
 }
@@ -283,7 +284,7 @@ void sim_mounts_check_final(struct sim *s)
     int status;
 
     for (uint32_t i = 0; i < s->plan.mount_count; i++)
-        s->mounts[i]->progress = SIM_MOUNT_FINAL;
+        s->programs.mounts[i]->progress = SIM_MOUNT_FINAL;
     while (!all_ended(s) && world_now_ns(s->world) < end_ns && !s->result->violated) {
         if (sim_go(s, ENV_S_NS, all_opened) && sim_leader(s))
             free(sim_single_request(s, sim_leader(s), "POST", "/db/execute",
@@ -293,7 +294,7 @@ void sim_mounts_check_final(struct sim *s)
         (void)sim_go(s, 2 * ENV_S_NS, all_ended);
     }
     for (uint32_t i = 0; i < s->plan.mount_count; i++) {
-        const struct sim_mount *m = s->mounts[i];
+        const struct sim_mount *m = s->programs.mounts[i];
         sim_evaluated(s, SIM_L8);
         if (m->progress != SIM_MOUNT_SERVED || host_up(m->host))
             sim_violate(s, SIM_L8, "%s does not %s within %d s", host_name(m->host),
@@ -303,9 +304,9 @@ void sim_mounts_check_final(struct sim *s)
 
 void sim_mounts_destroy(struct sim *s)
 {
-    for (uint32_t i = 0; i < SIM_MOUNTS_MAX && s->mounts[i]; i++) {
-        programs_reset(s->mounts[i]);
-        sim_text_free(&s->mounts[i]->request);
-        free(s->mounts[i]);
+    for (uint32_t i = 0; i < SIM_MOUNTS_MAX && s->programs.mounts[i]; i++) {
+        programs_reset(s->programs.mounts[i]);
+        sim_text_free(&s->programs.mounts[i]->request);
+        free(s->programs.mounts[i]);
     }
 }

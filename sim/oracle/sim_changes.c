@@ -31,7 +31,7 @@ static bool gap_is_possible(const struct sim *s)
     for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
         if (s->plan.family[causes[i]])
             return true;
-    return s->page_client || s->plan.mount_count || s->plan.scenario ||
+    return s->page_client || s->plan.mount_count || s->plan.application_count || s->plan.scenario ||
            s->plan.storage_case == SIM_STORAGE_CASE_FULL ||
            s->plan.storage_case == SIM_STORAGE_CASE_FORCED;
 }

@@ -56,7 +56,8 @@ struct mirror {      /* the log and state of a node at the last check */
     uint64_t term, commit; /* R6, in this incarnation */
     uint64_t term_ever;    /* R6, across incarnations */
     uint64_t applied;
-    uint64_t snapshot;          /* the log starts after this index */
+    uint64_t unreported_sum, unreported_incarnation; /* C20 */
+    uint64_t snapshot;                               /* the log starts after this index */
     uint64_t acked, acked_term; /* P2, across incarnations: the last acknowledged entry that was not
                                  * overwritten since */
     /* P2: the first index of a truncation, until Raft calls it durable; 0: none. */
@@ -73,14 +74,15 @@ struct mirror {      /* the log and state of a node at the last check */
 
 struct sim_raft_watch {
     struct mirror nodes[SIM_NODES_MAX];
-    struct map leaders;                /* term → server + 1 */
-    struct map votes;                  /* (server + 1, term) → candidate */
-    struct map previous;               /* (index, term) → term of index - 1, plus 1 */
-    struct map entries;                /* (index, term) → checksum, plus 1 */
-    struct map checksums;              /* (index, id of a database) → its checksum */
-    uint64_t *committed;               /* term of the entry, by index */
-    uint64_t *committed_when;          /* term of the node that committed it first */
-    uint64_t *committed_ns;            /* time of that */
+    struct map leaders;       /* term → server + 1 */
+    struct map votes;         /* (server + 1, term) → candidate */
+    struct map previous;      /* (index, term) → term of index - 1, plus 1 */
+    struct map entries;       /* (index, term) → checksum, plus 1 */
+    struct map checksums;     /* (index, id of a database) → its checksum */
+    struct map states;        /* (1, main_sum of `default`) → 1 if a node has applied that */
+    uint64_t *committed;      /* term of the entry, by index */
+    uint64_t *committed_when; /* term of the node that committed it first */
+    uint64_t *committed_ns;   /* time of that */
     uint64_t crashed_term, crashed_ns; /* of the last leader whose process has ended */
     uint64_t committed_cap, committed_when_cap, committed_ns_cap, committed_last;
 };
@@ -101,6 +103,7 @@ void sim_raft_watch_destroy(struct sim *s)
     free(w->previous.rows);
     free(w->entries.rows);
     free(w->checksums.rows);
+    free(w->states.rows);
     free(w->committed);
     free(w->committed_when);
     free(w->committed_ns);
@@ -609,9 +612,32 @@ void sim_raft_inspect(struct sim *s)
 
 /* ---- notifications of other files ------------------------------------------------------------ */
 
-void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
-                      uint64_t checksum)
+/* Readers see a state before the node reports it, so an unknown one must be in the next report. */
+void sim_raft_snapshot_seen(struct sim *s, struct sim_server *v, uint64_t main_sum)
 {
+    bool fresh;
+
+    if (*map_find(&s->watch->states, 1, main_sum, &fresh))
+        return;
+    s->watch->nodes[v->at].unreported_sum = main_sum;
+    s->watch->nodes[v->at].unreported_incarnation = host_incarnation(v->host);
+}
+
+static void state_note(struct sim *s, struct sim_server *v, uint64_t main_sum)
+{
+    const struct mirror *m = &s->watch->nodes[v->at];
+    bool fresh;
+
+    *map_find(&s->watch->states, 1, main_sum, &fresh) = 1;
+    if (m->unreported_incarnation == host_incarnation(v->host) &&
+        !*map_find(&s->watch->states, 1, m->unreported_sum, &fresh))
+        sim_violate(s, SIM_C20, "a snapshot on %s had the checksum of no committed state", v->name);
+}
+
+void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
+                      const struct db_state *state)
+{
+    const uint64_t checksum = state->checksum;
     struct mirror *m = &s->watch->nodes[v->at];
     bool fresh;
 
@@ -620,6 +646,8 @@ void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t
         sim_violate(s, SIM_R11, "%s applied %llu after %llu", v->name, (unsigned long long)index,
                     (unsigned long long)m->applied);
     m->applied = id == 0 ? index : m->applied;
+    if (id == 0 && s->plan.application_count > 0)
+        state_note(s, v, state->main_sum);
     uint64_t *known = map_find(&s->watch->checksums, index, id, &fresh);
     if (fresh) {
         *known = checksum;

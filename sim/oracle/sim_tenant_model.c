@@ -61,7 +61,7 @@ void sim_tenants_check_envelope(struct sim *s, const char *name, struct slice by
         sim_visit_check_marks(s, &x, bytes);
         return;
     }
-    if (s->tenants)
+    if (s->tenants && (strcmp(name, SIM_COUNTER_DATABASE) != 0 || mark_take(&bytes) >= 0))
         sim_violate(s, SIM_T2, "an envelope has the unknown database %s", name);
 }
 

@@ -12,6 +12,7 @@
 
 enum { SIM_DATABASES_MAX = 64, SIM_NAMES_MAX = 128, SIM_TENANT_ROWS_MAX = 100 };
 
+#define SIM_COUNTER_DATABASE "counter" /* of the applications; it is not in the model */
 #define SIM_TENANT_MARK_START "tenant@"
 #define SIM_TENANT_MARK SIM_TENANT_MARK_START "%02u"
 #define SIM_TENANT_READ "[\"SELECT group_concat(mark,'') AS m FROM ledger\"]"

@@ -37,7 +37,7 @@ void sim_scenario_draw(struct sim_plan *p, const struct sim_scenario *sc, uint64
     p->client_count = 2;
     p->think_ns = 400 * ENV_MS_NS;
     p->transaction_client_count = 1;
-    p->tenant_count = p->mount_count = 0;
+    p->tenant_count = p->mount_count = p->application_count = 0;
     p->holder_idle_ms = 10; /* far below the limits of the scripts */
     p->holder_ms = 20;
     p->bulk_rows_max = 3;

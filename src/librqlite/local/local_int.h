@@ -46,7 +46,7 @@ struct local_group {
     struct list members; /* the connections that wait for it */
     uint64_t began_ns;
     uint64_t timeout_ns; /* the longest one of its members */
-    bool closed; /* no further transaction joins, so a member sends it */
+    bool closed;         /* no further transaction joins, so a member sends it */
     struct wire_version base;
     uint32_t commit_count, page_count, count;
     uint32_t numbers[LOCAL_GROUP_PAGES]; /* the last of equal ones is valid */
