@@ -22,10 +22,12 @@ NEVER_CALLED(OPENSSL_init_crypto)
 NEVER_CALLED(cJSON_Delete)
 #endif
 
+static sqlite3 *db;
+
 static void check(int failed, const char *step)
 {
     if (failed) {
-        fprintf(stderr, "%s: %s\n", step, rqlite_node_error());
+        fprintf(stderr, "%s: %s\n", step, db ? sqlite3_errmsg(db) : rqlite_node_error());
         exit(1);
     }
 }
@@ -38,7 +40,6 @@ static int row_print(void *context, int count, char **values, char **names)
 int main(int argc, const char **argv)
 {
     rqlite_node node;
-    sqlite3 *db;
 
     check(argc < 2 || rqlite_node_open(argv[1], argv + 2, NULL, &node), "open");
     check(rqlite_node_wait_ready(node, 60000), "wait");
@@ -46,10 +47,12 @@ int main(int argc, const char **argv)
     check(sqlite3_config(SQLITE_CONFIG_URI, 1), "SQLite is not initialized yet");
     check(rqlite_node_register(), "register");
     check(sqlite3_open("file:default?vfs=rqlite-node", &db), "connect");
+    check(sqlite3_busy_timeout(db, 60000), "busy timeout");
     check(
         sqlite3_exec(db, "CREATE TABLE t AS SELECT 'kept'; SELECT * FROM t", row_print, NULL, NULL),
         "commit");
     check(sqlite3_close(db), "disconnect");
+    db = NULL;
     check(rqlite_node_close(node), "close");
     return 0;
 }
