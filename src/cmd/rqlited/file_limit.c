@@ -5,7 +5,7 @@
 
 int descriptors_reserve(struct env *e, struct descriptors *out, struct err_text *why)
 {
-    const uint64_t wanted = descriptors_wanted();
+    const rlim_t wanted = (rlim_t)descriptors_wanted();
     struct rlimit files;
 
     if (getrlimit(RLIMIT_NOFILE, &files) == 0 && files.rlim_cur < wanted) {
