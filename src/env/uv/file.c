@@ -10,7 +10,9 @@
 #include <fcntl.h>
 #include <rq/util/text.h>
 #include <stdio.h>
+#ifndef __APPLE__ /* there <fcntl.h> has flock, and this header redefines LIST_ENTRY */
 #include <sys/file.h>
+#endif
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
