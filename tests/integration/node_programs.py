@@ -98,6 +98,8 @@ def check_attach(_node):
     db.executescript("ATTACH 'file:other?vfs=rqlite-node' AS o; BEGIN IMMEDIATE; UPDATE o.t SET n = 2; COMMIT; BEGIN IMMEDIATE; COMMIT")
     assert outcome(db.executescript, "BEGIN; UPDATE t SET n = 3; UPDATE o.t SET n = 3") == "IOERR_WRITE"
     db.executescript("VACUUM INTO 'copy'; ATTACH 'copy' AS file; UPDATE file.t SET n = 4; BEGIN IMMEDIATE; UPDATE t SET n = 5; COMMIT")
+    db.executescript("ATTACH 'file:third?timeout=30s' AS third; CREATE TABLE third.u(n); DETACH third")
+    assert value(connect("third"), "SELECT count(*) FROM u") == 0
     both = "BEGIN; UPDATE t SET n = n + 1; UPDATE file.t SET n = n + 1; COMMIT"
     assert outcome(db.executescript, both) == "IOERR_WRITE"
     assert os.listdir() == ["copy"]

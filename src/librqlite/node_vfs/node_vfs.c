@@ -118,7 +118,8 @@ static int vfs_full_name(sqlite3_vfs *self, const char *name, int size, char *ou
     const char *node = parameter(name, "node", ""), *level = parameter(name, "level", "");
 
     (void)self;
-    if (!*node && !*level && strcmp(parameter(name, "vfs", ""), vfs.zName) != 0)
+    if (!*node && !*level && !*parameter(name, "timeout", "") &&
+        strcmp(parameter(name, "vfs", ""), vfs.zName) != 0)
         return base->xFullPathname(base, name, size, out);
     (void)sqlite3_snprintf(size, out, PREFIX "%s/%s/%s", node, level, name);
     return SQLITE_OK;
