@@ -12,7 +12,8 @@ import pytest
 from harness import ROOT, Client, eventually, free_ports, program, sanitized, until, wait_leader, wait_members
 
 EXAMPLES = os.path.join(ROOT, "docs/use/examples/library")
-PROGRAMS = [sys.executable, "-B", os.path.join(ROOT, "tests/integration/node_programs.py")]
+# From 3.12 on, Python warns of a fork() beside threads.
+PROGRAMS = [sys.executable, "-B", "-Wignore::DeprecationWarning", os.path.join(ROOT, "tests/integration/node_programs.py")]
 
 
 def need_plain_library():
@@ -87,9 +88,10 @@ def test_each_acknowledged_increment_counts_once(cluster, options, kills):
     nodes, choice = cluster.expecting(3), random.Random(options.seed).choice
     for node in nodes:
         embed(node, [*PROGRAMS, "increments"]).start()
-    for sql in ("CREATE TABLE attempts(key, n)", "CREATE TRIGGER raise_it AFTER INSERT ON attempts BEGIN UPDATE counter SET n = n + 1; END",
-                "CREATE TABLE counter AS SELECT 0 AS n"):
-        wait_leader(nodes, 60).execute(sql)
+    for sql in ("CREATE TABLE IF NOT EXISTS attempts(key, n)",
+                "CREATE TRIGGER IF NOT EXISTS raise_it AFTER INSERT ON attempts BEGIN UPDATE counter SET n = n + 1; END",
+                "CREATE TABLE IF NOT EXISTS counter AS SELECT 0 AS n"):
+        until(lambda: [wait_leader(nodes, 60).execute(sql)], sql, 90, [AssertionError])
     for kill in range(options.rounds or kills):
         progress(nodes)
         victim = choice(nodes) if kill % 2 else wait_leader(nodes, 60)
