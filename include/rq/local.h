@@ -99,6 +99,9 @@ int local_page(struct local_conn *c, uint32_t number, const uint8_t **page) MUST
 /* Waits for the writer, unless c has it. Fails like local_begin, and with ERR_ABORTED: the snapshot is
  * outdated. After any error it can still be read. */
 int local_lock(struct local_conn *c) MUST_USE;
+/* Waits until the snapshot is committed, and a quorum has confirmed it as current. c has the writer,
+ * keeps it, and has written no page yet. Returns 0; ERR_ABORTED: c must roll back. */
+int local_confirm(struct local_conn *c) MUST_USE;
 /* Like remote_page_write. c has the writer. */
 int local_page_write(struct local_conn *c, uint32_t number, const uint8_t *bytes) MUST_USE;
 /* Like remote_commit: only after ERR_TIMEOUT is the outcome unknown. It always frees the writer. The

@@ -56,6 +56,7 @@ struct vfs_source {
     int (*page)(struct vfs_database *d, uint32_t number, const uint8_t **page);
     void (*page_used)(struct vfs_database *d, uint32_t number); /* to read ahead; may be NULL */
     int (*lock)(struct vfs_database *d);
+    int (*confirm)(struct vfs_database *d); /* NULL: a snapshot never has pending commits */
     int (*page_write)(struct vfs_database *d, uint32_t number, const uint8_t *bytes);
     int (*commit)(struct vfs_database *d, uint32_t page_count);
     /* Without `confirms` it is a rollback, which fails only if the snapshot cannot be used any more. */
@@ -65,7 +66,6 @@ struct vfs_source {
     const char *(*error)(struct vfs_database *d);
     /* Logs the reason for a result code, because SQLite cannot pass it to the program. */
     void (*report)(struct vfs_database *d, int code, const char *text);
-    bool has_pending_commits; /* in a snapshot for writing, so that unlock can fail */
 };
 
 enum vfs_state {
@@ -99,7 +99,7 @@ struct vfs_database {
     struct {
         struct list link;
         const sqlite3 *db; /* *db at its start */
-        bool has_changed;
+        bool has_changed, is_confirmed;
     } writer; /* a write transaction: all states from WRITING on */
 };
 /* name, flags: of xOpen. d: borrowed until source->close. */
@@ -107,9 +107,6 @@ void vfs_database_open(sqlite3_file *file, struct vfs_database *d, const struct 
                        const char *name, int flags);
 /* Opens the journal of such a database. Fails if the transaction has already changed another one. */
 int vfs_database_journal_open(sqlite3_vfs *base, const char *journal, sqlite3_file *file);
-/* Within COMMIT: ends the transaction of the database with this journal if it has changed nothing.
- * Fails if it has read pending commits that have failed. */
-int vfs_database_confirm(const char *journal);
 
 /* Opens a database whose name does not refer to a cluster: as a file of base if it is attached. For a
  * main database, refuse() reports the error and returns its code. */

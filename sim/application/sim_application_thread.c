@@ -149,6 +149,24 @@ static void holder_pause(struct sim_thread *t)
     t->was_overtaken = follows && !other_commits(t);
 }
 
+static int unchanged_commit(struct sim_thread *t)
+{
+    int rc;
+
+    switch (prng_below(&t->app->rng, 3)) {
+    case 0:
+        rc = result(t, "empty commit", local_commit(t->conn, local_page_count(t->conn)));
+        t->generation += rc == 0;
+        return rc;
+    case 1:
+        rc = result(t, "confirm", local_confirm(t->conn));
+        local_rollback(t->conn);
+        return rc;
+    default:
+        return result(t, "unlock", local_unlock(t->conn));
+    }
+}
+
 /* for_writing: a transaction that takes the writer, and then changes nothing. */
 static int read_transaction(struct sim_thread *t, bool for_writing)
 {
@@ -158,10 +176,7 @@ static int read_transaction(struct sim_thread *t, bool for_writing)
         sim_thread_op_run(t);
     if (rc == 0 && for_writing) {
         holder_pause(t);
-        const bool commits = sim_thread_chance(t, 50);
-        rc = commits ? result(t, "empty commit", local_commit(t->conn, local_page_count(t->conn)))
-                     : result(t, "unlock", local_unlock(t->conn));
-        t->generation += commits && rc == 0;
+        rc = unchanged_commit(t);
     }
     sim_thread_op_end(t, rc);
     return rc;
@@ -196,6 +211,8 @@ static int snapshot_change(struct sim_thread *t)
     struct sim_text *after = &t->copy.after;
     int rc = result(t, "lock", local_lock(t->conn));
 
+    if (rc == 0 && sim_thread_chance(t, 10)) /* BEGIN EXCLUSIVE */
+        rc = result(t, "confirm", local_confirm(t->conn));
     if (rc)
         return rc;
     sim_thread_op_run(t);

@@ -3,6 +3,7 @@
  *
  *   SHARED             take a snapshot; if the statement writes, wait for the writer first
  *   RESERVED           wait for the writer; fails if the snapshot is outdated
+ *   EXCLUSIVE          confirm the snapshot, if the commit of another file may depend on it
  *   SQLITE_FCNTL_SYNC  commit, if SQLite has incremented the change counter
  *   a lower lock       discard the changed pages, and free the writer
  *
@@ -10,7 +11,11 @@
  * maintain. So it reads the snapshot's generation there, and the original bytes are sent back. */
 #include "vfs_file_int.h"
 
-enum { PAGE = WIRE_PAGE_BYTES };
+enum {
+    PAGE = WIRE_PAGE_BYTES,
+    DB_NAME_VERSION = 3039000, /* the first SQLite with sqlite3_db_name */
+    FIRST_ATTACHED = 2,        /* after main and temp */
+};
 
 /* It is not larger than the files of SQLite's own VFS. Libraries that wrap the default VFS rely on
  * an unchanged szOsFile. */
@@ -128,6 +133,30 @@ static int write_begin(struct vfs_database *d)
     return SQLITE_OK;
 }
 
+/* For the lock EXCLUSIVE. BEGIN EXCLUSIVE takes it before its transaction counts as writing. */
+static bool commits_without_attached(const struct vfs_database *d)
+{
+    return d->db && sqlite3_libversion_number() >= DB_NAME_VERSION &&
+           !sqlite3_db_name(*d->db, FIRST_ATTACHED) &&
+           sqlite3_txn_state(*d->db, "main") == SQLITE_TXN_WRITE;
+}
+
+/* SQLite has EXCLUSIVE on all files before it commits the first one. An unchanged file gets no further
+ * call until the others have committed, and then SQLite may ignore its error. */
+static int exclusive_begin(struct vfs_database *d)
+{
+    if (!d->source->confirm || d->writer.has_changed || d->writer.is_confirmed ||
+        commits_without_attached(d))
+        return SQLITE_OK;
+    d->writer.is_confirmed = d->source->confirm(d) == 0;
+    if (d->writer.is_confirmed)
+        return SQLITE_OK;
+    const int code = fail(d, SQLITE_IOERR_WRITE, NULL);
+    (void)writer_free(d, false);
+    d->state = VFS_FAILED;
+    return code;
+}
+
 static int database_lock(sqlite3_file *file, int level)
 {
     struct vfs_database *d = database_of(file);
@@ -136,6 +165,8 @@ static int database_lock(sqlite3_file *file, int level)
     if (level == SQLITE_LOCK_SHARED)
         return d->state <= VFS_READING ? read_begin(d, !d->read_only && statement_writes(d))
                                        : SQLITE_OK;
+    if (level == SQLITE_LOCK_EXCLUSIVE && d->state == VFS_WRITING)
+        return exclusive_begin(d);
     return d->state == VFS_READING ? write_begin(d) : SQLITE_OK;
 }
 
@@ -162,7 +193,7 @@ static int database_unlock(sqlite3_file *file, int level)
 int vfs_database_journal_open(sqlite3_vfs *base, const char *journal, sqlite3_file *file)
 {
     struct vfs_database *d = vfs_writers_find(journal),
-                        *other = d ? vfs_writers_other(d, true) : NULL;
+                        *other = d ? vfs_writers_other_changed(d) : NULL;
 
     if (other)
         return fail(other, SQLITE_IOERR_WRITE,
@@ -174,31 +205,12 @@ int vfs_database_journal_open(sqlite3_vfs *base, const char *journal, sqlite3_fi
 }
 
 /* Ends a transaction that has nothing to commit. After SQLITE_BUSY, a second COMMIT would succeed. */
-static int confirm(struct vfs_database *d)
+static int unchanged_commit(struct vfs_database *d)
 {
-    if (d->state != VFS_WRITING || !d->source->has_pending_commits)
+    if (d->state != VFS_WRITING || !d->source->confirm || d->writer.is_confirmed)
         return SQLITE_OK;
     d->state = writer_free(d, true) ? VFS_FAILED : VFS_COMMITTED;
     return d->state == VFS_FAILED ? fail(d, SQLITE_IOERR_WRITE, NULL) : SQLITE_OK;
-}
-
-int vfs_database_confirm(const char *journal)
-{
-    struct vfs_database *d = vfs_writers_find(journal);
-
-    return d && !d->writer.has_changed ? confirm(d) : SQLITE_OK;
-}
-
-/* The changes of d may depend on what its transaction has read from attached databases. */
-static int others_confirm(struct vfs_database *d)
-{
-    struct vfs_database *other;
-    int rc = SQLITE_OK;
-
-    while (rc == SQLITE_OK && d->source->has_pending_commits &&
-           (other = vfs_writers_other(d, false)))
-        rc = confirm(other);
-    return rc;
 }
 
 /* SQLite also syncs after a rollback, which has restored the counter. A file shrinks only after the
@@ -210,10 +222,6 @@ static int commit(struct vfs_database *d)
                     "COMMIT has already failed: repeat the whole transaction");
     if (d->state != VFS_WRITING || d->written_counter == change_counter(d))
         return SQLITE_OK;
-    if (others_confirm(d)) {
-        d->state = VFS_FAILED;
-        return SQLITE_IOERR_WRITE;
-    }
     const uint8_t *first;
     int rc = d->source->page(d, 1, &first);
     rc = rc ? rc : d->source->commit(d, get_be32(first + FILE_PAGE_COUNT_AT));
@@ -373,7 +381,7 @@ static int database_control(sqlite3_file *file, int operation, void *argument)
     case SQLITE_FCNTL_SYNC:
         return commit(d);
     case SQLITE_FCNTL_COMMIT_PHASETWO:
-        return confirm(d);
+        return unchanged_commit(d);
     case SQLITE_FCNTL_PRAGMA:
         return pragma(d, argument);
     case SQLITE_FCNTL_PDB:

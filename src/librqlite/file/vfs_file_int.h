@@ -17,8 +17,7 @@ int vfs_journal_open(sqlite3_vfs *base, sqlite3_file *file);
 void vfs_writers_add(struct vfs_database *d);
 void vfs_writers_remove(struct vfs_database *d);
 struct vfs_database *vfs_writers_find(const char *journal); /* NULL: none */
-/* Returns another database in the transaction of d that is changed; or else one that is unchanged and
- * still WRITING. NULL: none. */
-struct vfs_database *vfs_writers_other(const struct vfs_database *d, bool changed);
+/* Returns another database that the transaction of d has changed, or NULL. */
+struct vfs_database *vfs_writers_other_changed(const struct vfs_database *d);
 
 #endif

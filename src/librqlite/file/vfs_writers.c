@@ -28,7 +28,7 @@ void vfs_writers_add(struct vfs_database *d)
 
     (void)pthread_once(&once, fork_handlers_install);
     d->writer.db = d->db ? *d->db : NULL;
-    d->writer.has_changed = false;
+    d->writer.has_changed = d->writer.is_confirmed = false;
     list_init(&d->writer.link);
     lock();
     list_push_front(&writers, &d->writer.link);
@@ -55,15 +55,14 @@ struct vfs_database *vfs_writers_find(const char *journal)
     return found;
 }
 
-struct vfs_database *vfs_writers_other(const struct vfs_database *d, bool changed)
+struct vfs_database *vfs_writers_other_changed(const struct vfs_database *d)
 {
     struct vfs_database *found = NULL;
 
     lock();
     for (struct list *l = writers.next; l != &writers && d->writer.db && !found; l = l->next) {
         struct vfs_database *other = LIST_ENTRY(l, struct vfs_database, writer.link);
-        if (other != d && other->writer.db == d->writer.db &&
-            other->writer.has_changed == changed && (changed || other->state == VFS_WRITING))
+        if (other != d && other->writer.db == d->writer.db && other->writer.has_changed)
             found = other;
     }
     unlock();

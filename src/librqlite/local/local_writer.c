@@ -351,6 +351,15 @@ static int snapshot_confirm(struct local_conn *c)
     return local_pages_pin(c, true) == DB_LOCAL_UNCHANGED ? 0 : outdated(c);
 }
 
+int local_confirm(struct local_conn *c)
+{
+    ASSERT(c->writes && c->changed.memory.count == 0);
+    local_mutex_lock(c->local);
+    const int rc = group_leave(c);
+    local_mutex_unlock(c->local);
+    return rc ? rc : snapshot_confirm(c);
+}
+
 static int writer_free(struct local_conn *c, bool confirms)
 {
     if (!c->writes)

@@ -83,8 +83,8 @@ static int super_write(sqlite3_file *file, const void *journal, int len, sqlite3
     int exists = 0;
 
     (void)file, (void)len, (void)offset;
-    if (is_own(journal)) /* SQLite ignores the errors in the second phase of such a commit */
-        return vfs_database_confirm(journal);
+    if (is_own(journal))
+        return SQLITE_OK;
     const int rc = base->xAccess(base, journal, SQLITE_ACCESS_EXISTS, &exists);
     return rc || !exists ? rc
                          : node_vfs_report(0, SQLITE_IOERR_WRITE, journal,

@@ -97,6 +97,11 @@ static int source_lock(struct vfs_database *d)
     return is_usable(d) ? local_lock(conn_of(d)) : ERR_UNREACHABLE;
 }
 
+static int source_confirm(struct vfs_database *d)
+{
+    return is_usable(d) ? local_confirm(conn_of(d)) : ERR_UNREACHABLE;
+}
+
 static int source_page_write(struct vfs_database *d, uint32_t number, const uint8_t *bytes)
 {
     return is_usable(d) ? local_page_write(conn_of(d), number, bytes) : ERR_UNREACHABLE;
@@ -170,14 +175,14 @@ int node_vfs_source_open(sqlite3_vfs *base, sqlite3_file *file, const struct nod
                                              .snapshot = source_snapshot,
                                              .page = source_page,
                                              .lock = source_lock,
+                                             .confirm = source_confirm,
                                              .page_write = source_page_write,
                                              .commit = source_commit,
                                              .unlock = source_unlock,
                                              .end = source_end,
                                              .close = source_close,
                                              .error = source_error,
-                                             .report = source_report,
-                                             .has_pending_commits = true};
+                                             .report = source_report};
     struct source *s = sqlite3_malloc(sizeof(*s));
 
     if (!s)
