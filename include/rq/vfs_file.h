@@ -88,6 +88,7 @@ struct vfs_database {
     bool read_only;
     bool has_digits;    /* FILE_REAL_DIGITS was set */
     bool expects_write; /* READING, with the writer */
+    bool was_outdated;  /* the last snapshot, when it needed the writer */
     bool drops_cache;   /* SQLite must do that after this transaction */
     uint32_t page_count;
     uint32_t first_replacement; /* `replacements` when it was opened */

@@ -81,6 +81,27 @@ static bool statement_writes(const struct vfs_database *d)
     return false;
 }
 
+static bool has_several_files(const struct vfs_database *d)
+{
+    const bool is_known = d->db && sqlite3_libversion_number() >= DB_NAME_VERSION;
+    const char *schema;
+    int count = 0;
+
+    for (int i = 0; is_known && (schema = sqlite3_db_name(*d->db, i)); i++) {
+        const char *path = sqlite3_db_filename(*d->db, schema);
+        count += path && path[0] && !sqlite3_db_readonly(*d->db, schema);
+    }
+    return count > 1;
+}
+
+/* A snapshot that is taken before the wait for the writer may be outdated after it. But SQLite does
+ * not tell which of several files a statement writes, and taking all writers could deadlock. Then
+ * RESERVED fails once, and SQLite's busy handler repeats both locks. */
+static bool needs_writer_first(const struct vfs_database *d)
+{
+    return !d->read_only && statement_writes(d) && (d->was_outdated || !has_several_files(d));
+}
+
 /* Returns as source->begin. */
 static int snapshot_take(struct vfs_database *d, bool for_writing)
 {
@@ -89,6 +110,7 @@ static int snapshot_take(struct vfs_database *d, bool for_writing)
     d->page_count = d->source->snapshot(d).page_count;
     d->state = rc ? VFS_IDLE : VFS_READING;
     d->expects_write = rc == 0 && for_writing;
+    d->was_outdated = false;
     return rc;
 }
 
@@ -120,6 +142,7 @@ static int write_begin(struct vfs_database *d)
 {
     int rc = d->source->lock(d);
 
+    d->was_outdated = rc == ERR_ABORTED;
     rc = rc ? rc : header_load(d);
     if (rc) {
         const int code = lock_error(d, rc, true);
@@ -161,10 +184,8 @@ static int database_lock(sqlite3_file *file, int level)
 {
     struct vfs_database *d = database_of(file);
 
-    /* A snapshot that is taken before the wait for the writer would be outdated after it. */
     if (level == SQLITE_LOCK_SHARED)
-        return d->state <= VFS_READING ? read_begin(d, !d->read_only && statement_writes(d))
-                                       : SQLITE_OK;
+        return d->state <= VFS_READING ? read_begin(d, needs_writer_first(d)) : SQLITE_OK;
     if (level == SQLITE_LOCK_EXCLUSIVE && d->state == VFS_WRITING)
         return exclusive_begin(d);
     return d->state == VFS_READING ? write_begin(d) : SQLITE_OK;
