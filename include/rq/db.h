@@ -313,6 +313,7 @@ struct db_batch {
     uint32_t done;       /* the first writes were executed; reset the sinks of the others */
     bool in_transaction; /* a transaction is open: only CONTINUE, COMMIT or ROLLBACK may follow */
     bool has_entry;      /* db_write_entry must follow */
+    bool pages_exceed;   /* the pages of a program were refused because of pages_max */
     /* The entries may replace the main file (docs/decisions/0054). The next db_write must wait until
      * they are applied. */
     bool as_file;

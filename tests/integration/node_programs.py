@@ -1,7 +1,9 @@
 """Programs with an embedded node, for test_node_sqlite.py. Each has its own process, because the library is never unloaded.
 usage: node_programs.py FUNCTION DIRECTORY [flags of rqlited]"""
+import concurrent.futures
 import contextlib
 import ctypes
+import json
 import os
 import sqlite3
 import sys
@@ -32,6 +34,11 @@ def outcome(function, *arguments):
     return "OK"
 
 
+def http(method, path, body):
+    request = urllib.request.Request(f"http://{sys.argv[-1]}{path}", json.dumps(body).encode(), {"Content-Type": "application/json"}, method=method)
+    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).close()
+
+
 def with_table(*arguments):
     db = connect(*arguments)
     db.executescript("CREATE TABLE t(n); INSERT INTO t VALUES(1)")
@@ -52,7 +59,7 @@ def increments(_node):
             outcome(db.rollback)
             time.sleep(0.002)
 
-    for kind in "alone", "alone", "BEGIN IMMEDIATE", "BEGIN", "reader":
+    for kind in "alone", "alone", "BEGIN IMMEDIATE", "BEGIN EXCLUSIVE", "BEGIN", "reader":
         threading.Thread(target=attempts, args=[connect(), kind]).start()
     threading.Event().wait()
 
@@ -108,15 +115,55 @@ def check_attach(_node):
 
 
 def check_lost_writer(_node):
-    """COMMIT fails if a database that it has only read has changed. A write over HTTP gets the writer after -tx-lock-timeout."""
-    write = urllib.request.Request(f"http://{sys.argv[-1]}/db/execute", b'["UPDATE t SET n = n + 1"]', {"Content-Type": "application/json"})
+    """COMMIT fails, and changes no other file, if a database that it has only read has changed. A write over HTTP gets the writer
+    after -tx-lock-timeout."""
     db, other = with_table(), with_table("other")
-    for n, begin in enumerate(["BEGIN IMMEDIATE", "ATTACH 'file:other?vfs=rqlite-node' AS o; BEGIN IMMEDIATE",
-                               "PRAGMA o.synchronous = OFF; BEGIN IMMEDIATE; DELETE FROM o.t"], 1):
-        db.executescript(begin)
-        assert value(db) == n
-        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(write).close()
-        assert (outcome(db.commit), db.in_transaction, value(other)) == ("IOERR_WRITE", False, 1), begin
+    db.execute("VACUUM INTO 'file'")
+    file = CONNECTIONS.enter_context(contextlib.closing(sqlite3.connect("file:file", uri=True, isolation_level=None)))
+    cases = [(db, "main", "BEGIN IMMEDIATE"),
+             (db, "main", "ATTACH 'file:other?vfs=rqlite-node' AS o; BEGIN IMMEDIATE"),
+             (db, "main", "PRAGMA o.synchronous = OFF; BEGIN IMMEDIATE; DELETE FROM o.t"),
+             (file, "c", "ATTACH 'file:default?vfs=rqlite-node' AS c; BEGIN IMMEDIATE; DELETE FROM t"),
+             (file, "c", "PRAGMA main.journal_mode = WAL; BEGIN IMMEDIATE; DELETE FROM t"),
+             (db, "main", "DETACH o; ATTACH 'file' AS f; BEGIN IMMEDIATE; DELETE FROM f.t")]
+    for n, (each, schema, begin) in enumerate(cases, 1):
+        each.executescript(begin)
+        assert value(each, f"SELECT n FROM {schema}.t") == n
+        http("POST", "/db/execute", ["UPDATE t SET n = n + 1"])
+        assert (outcome(each.commit), each.in_transaction, value(other), value(file)) == ("IOERR_WRITE", False, 1, 1), begin
+
+
+def check_attached_reads(_node):
+    """A statement does not need the writer of a database that it only reads, and still gets its turn at the one that it writes."""
+    def attached(name, other, busy_s=30):
+        db = connect(name, busy_s=busy_s)
+        db.execute(f"ATTACH 'file:{other}?vfs=rqlite-node' AS o")
+        return db
+
+    def repeat(db, sql):
+        for _ in range(50):
+            db.executescript(sql)
+
+    to_main, to_attached = (f"UPDATE {a}.t SET n = n + (SELECT count(*) FROM {b}.t)" for a, b in (("main", "o"), ("o", "main")))
+    a, b = with_table("a"), with_table("b")
+    a.execute("BEGIN IMMEDIATE")
+    attached("b", "a", 0).execute(to_main)
+    attached("a", "b", 0).execute(to_attached)
+    a.commit()
+    work = [(attached(*names), sql) for names in ("ab", "ba") for sql in (to_main, to_attached)]
+    work += [(attached("a", "b"), f"BEGIN {kind}; {to_attached}; COMMIT") for kind in ("IMMEDIATE", "EXCLUSIVE")]
+    with concurrent.futures.ThreadPoolExecutor(len(work)) as pool:
+        list(pool.map(lambda each: repeat(*each), work))
+    assert (value(a), value(b)) == (101, 203)
+
+
+def check_size_limit(_node):
+    http("PUT", "/databases/small", {"limits": {"size": 50 * 4096}})
+    db = with_table("small")
+    for size in 300_000, 5_000_000:  # one request, and several
+        assert outcome(db.execute, "INSERT INTO t VALUES(randomblob(?))", [size]) == "FULL"
+    db.execute("INSERT INTO t VALUES(1)")
+    assert value(db, "SELECT count(*) FROM t") == 2
 
 
 def check_backup(_node):

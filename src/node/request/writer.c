@@ -163,6 +163,8 @@ static void request_refuse(struct database *d, struct request_pending *req)
         request_pending_abort(req, ERR_ABORTED, ending);
     else if (writer->rc == ERR_TIMEOUT && req->quota.limits_time)
         request_pending_abort(req, ERR_SQL, "execute " QUOTA_TIMEOUT_TEXT);
+    else if (writer->rc == ERR_SQL && writer->batch.pages_exceed) /* it becomes SQLITE_FULL */
+        request_pending_abort(req, ERR_NOSPC, writer->why.text);
     else /* the write queue repeats a request after errors other than ERR_SQL */
         request_pending_abort(req, may_succeed_later(writer->rc) ? writer->rc : ERR_SQL,
                               writer->why.text);

@@ -348,6 +348,7 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
     int rc = req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
     if (rc == 0 && req->step != WIRE_STEP_ROLLBACK)
         rc = req->of_program ? pages_run(d, b, why) : statements_run(d, b, why);
+    b->pages_exceed = rc == ERR_SQL && req->of_program && d->files.wal.room.exceeded;
     if (rc == 0 && req->step != WIRE_STEP_ROLLBACK && d->capture)
         rc = db_capture_room_check(d, db_limit_wal_end(d));
     b->done = 1;
@@ -481,7 +482,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     ASSERT(writer->next_entry == DB_ENTRY_NONE && (steps || !db_writer_in_transaction(writer)));
     why->text[0] = '\0';
     b->done = 0;
-    b->in_transaction = false;
+    b->in_transaction = b->pages_exceed = false;
     b->has_entry = !steps;
     writer->wall_ns = env_wall_ns(d->env);
     db_context_write(writer->wall_ns);
