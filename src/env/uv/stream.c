@@ -522,7 +522,6 @@ static void set_open(struct uv_stream *s)
     int len = sizeof(sa);
 
     s->open = true;
-    uv_env_held_add_socket(s->u, &s->held, &s->tcp);
     (void)uv_tcp_nodelay(&s->tcp, 1);
     if (uv_tcp_getpeername(&s->tcp, (struct sockaddr *)&sa, &len) == 0)
         uv_env_addr_text((struct sockaddr *)&sa, s->peer);
@@ -531,6 +530,7 @@ static void set_open(struct uv_stream *s)
 void uv_env_stream_accepted(struct uv_stream *s)
 {
     s->batches_output = true;
+    uv_env_held_add_socket(s->u, &s->held, &s->tcp);
     set_open(s);
 }
 
@@ -555,6 +555,7 @@ static void connect_to(struct uv_stream *s, const struct sockaddr *sa)
 {
     s->connect.data = s;
     int rc = uv_tcp_connect(&s->connect, &s->tcp, sa, on_connect);
+    uv_env_held_add_socket(s->u, &s->held, &s->tcp);
     if (rc != 0)
         try_next(s, rc);
 }
@@ -580,6 +581,7 @@ static void try_next(struct uv_stream *s, int last_rc)
 {
     if (s->next_try) {
         s->retrying = true;
+        uv_env_held_remove(&s->held);
         uv_close((uv_handle_t *)&s->tcp, on_retry_closed);
         return;
     }

@@ -420,17 +420,20 @@ static void test_second_guest_gets_no_lock_and_drops_none(void **state)
 static void test_child_has_no_file_or_socket(void **state)
 {
     const int inheritable = descriptor_count(true), client = guest_create();
-    const int all = descriptor_count(false);
+    struct env_stream *connecting;
     int status;
 
     (void)state;
+    assert_int_equal(env_stream_connect(t.env, "127.0.0.1:1", &events, NULL, &connecting), 0);
+    const int all = descriptor_count(false);
     assert_int_equal(descriptor_count(true), inheritable);
     const pid_t child = fork();
     if (child == 0) /* a signal, because sanitizers would miss the threads at an exit */
-        (void)raise(descriptor_count(false) == all - 4 ? SIGKILL : SIGTRAP);
+        (void)raise(descriptor_count(false) == all - 5 ? SIGKILL : SIGTRAP);
     assert_int_equal(waitpid(child, &status, 0), child);
     assert_int_equal(WTERMSIG(status), SIGKILL);
     assert_true(is_locked());
+    env_stream_close(connecting);
     const int second = dial();
     env_uv_run(t.env); /* until it is accepted */
     (void)close(second);
