@@ -53,8 +53,10 @@ const char *env_uv_halt_reason(struct env *e);
 /* Call fn on the LOOP for each signal signum such as SIGTERM. SIGPIPE and SIGXFSZ never have
  * an effect. Not for a guest. */
 void env_uv_on_signal(struct env *e, int signum, void (*fn)(void *ctx, int signum), void *ctx);
-/* Call after env_uv_run has returned. Waits for running jobs, discards queued ones, closes all
- * streams and listeners, and frees e. */
+/* Call after env_uv_run has returned for the last time. Waits for running jobs, and discards queued
+ * ones. What env_uv_wake allows for other threads still works. */
+void env_uv_threads_end(struct env *e);
+/* Includes env_uv_threads_end. Closes all streams and listeners, and frees e. */
 void env_uv_destroy(struct env *e);
 
 #endif

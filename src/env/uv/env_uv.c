@@ -275,14 +275,23 @@ static void close_signals(struct uv_env *u)
     }
 }
 
-void env_uv_destroy(struct env *e)
+void env_uv_threads_end(struct env *e)
 {
     struct uv_env *u = uv_env_of(e);
 
     uv_env_check_loop(u);
     ASSERT(!u->running);
+    if (u->workers.ending)
+        return;
     uv_env_workers_stop(u);
     uv_env_jobs_stop(u);
+}
+
+void env_uv_destroy(struct env *e)
+{
+    struct uv_env *u = uv_env_of(e);
+
+    env_uv_threads_end(e);
     platform_waiter_destroy(u->workers.waiter); /* until here, a job could halt */
     sockets_close(u);
     close_signals(u);

@@ -52,7 +52,7 @@ static void nodes_stop(void)
         for (struct list *l = all->next; l != all; l = l->next) {
             struct embed_node *n = LIST_ENTRY(l, struct embed_node, link);
             stop_request(n);
-            waits |= n->phase != EMBED_STOPPED;
+            waits |= n->phase != EMBED_STOPPED || !n->jobs_ended;
         }
         handles_unlock();
         if (waits)

@@ -52,7 +52,8 @@ struct embed_node {
     bool has_opened; /* the application has the handle */
     bool closing;    /* the handle is no longer valid */
     bool stop_wanted;
-    bool can_wake; /* the environment exists */
+    bool jobs_ended; /* after a halt, they can outlast the LOOP */
+    bool can_wake;   /* the environment exists */
     unsigned calls, connections;
     struct list queued, started; /* requests */
     int failure_code;            /* from EMBED_STOPPED on, as is the next field */

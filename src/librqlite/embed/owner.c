@@ -205,7 +205,10 @@ void *owner_main(void *node)
         failure_set(n, code, why.text);
     }
     stop_report(n);
+    if (n->runner.env)
+        env_uv_threads_end(n->runner.env);
     handles_lock();
+    n->jobs_ended = true;
     while (n->phase != EMBED_RELEASED)
         (void)handles_wait(n, UINT64_MAX);
     handles_unlock();

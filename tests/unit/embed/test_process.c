@@ -111,6 +111,8 @@ static void last_exit_handler(void)
     if (!is_child)
         return;
     if (left_open) {
+        /* ".", "..", this thread, the owner, and that of callbacks: none can run a job. */
+        EVENTUALLY(entry_count("/proc/self/task") <= 5);
         EXPECT(rqlite_node_reload(left_open), FAILED, "exiting");
         SUCCEEDS(rqlite_node_close(left_open));
     }
@@ -205,8 +207,10 @@ static void open_is_refused(void)
 static void test_the_exit_of_a_child_leaves_the_node_running(void **state)
 {
     (void)state;
-    if (heap_bytes() == 0) /* a sanitizer, as above */
+    if (heap_bytes() == 0) {
+        print_message("with a sanitizer, the child of a process with threads must not allocate\n");
         skip();
+    }
     const rqlite_node node = ready_node(1, OPTIONS(with_http(1)), NULL);
     child_await(child_start(open_is_refused));
     row_write(1);
