@@ -221,8 +221,10 @@ static long heap_mb(void)
 static void test_the_pages_in_memory_are_freed(void **state)
 {
     (void)state;
-    if (mallinfo2().uordblks == 0)
+    if (mallinfo2().uordblks == 0) {
+        print_message("a sanitizer hides the size of the heap\n");
         skip();
+    }
     const long before = heap_mb();
     const rqlite_node node = ready_node(1, OPTIONS(with_http(1)), watch(&seen, ""));
     row_write(1);

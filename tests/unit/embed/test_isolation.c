@@ -27,8 +27,10 @@ static void test_localtime_is_utc(void **state)
 static void test_the_locale_has_no_effect(void **state)
 {
     (void)state;
-    if (system("localedef -i tr_TR -f ISO-8859-9 ./comma") != 0)
+    if (system("localedef -i tr_TR -f ISO-8859-9 ./comma") != 0) {
+        print_message("it needs the package locales\n");
         skip();
+    }
     setenv("LOCPATH", folder, 1);
     assert_non_null(setlocale(LC_ALL, "comma"));
     unsetenv("LOCPATH");
