@@ -148,7 +148,7 @@ static int denied(struct local_conn *c)
     return err_set(
         &c->error, ERR_DENIED,
         "the leader has refused the user of -join-as, who needs the permissions `pages`, "
-        "`query` and `execute`, and `databases` to create one");
+        "`query` and `execute` for this database, and `databases` to create one");
 }
 
 /* ---- requests without the writer ------------------------------------------------------------- */
