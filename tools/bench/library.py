@@ -180,8 +180,7 @@ def cycles(stack, o):
     application.once("CREATE TABLE counter AS SELECT 0 AS n")
     for _ in range(o.cycles):
         application.once("UPDATE counter SET n = n + 1")
-        application.ask("stop")
-        usages.append(application.usage())
+        usages.append({"bytes allocated": int(application.ask("stop")[0]), **application.usage()})
         application.ask("start")
     assert application.once("SELECT n FROM counter") == o.cycles
     print(f"open, commit and close: {1000 * (time.monotonic() - began) / o.cycles:.0f} ms")

@@ -1,7 +1,8 @@
 /* library_load — an application with a node in its process; library.py compiles and controls it.
  * It prints one line for each line of its input:
  *
- *   start | stop | leads
+ *   start | leads
+ *   stop                 the bytes that are still allocated
  *   once TARGET SQL      the result of the statement
  *   load TARGET THREADS SHARED SECONDS RATE ROWS SQL
  *                        statements, seconds, and with a RATE the latency in µs: median, 99 %
@@ -9,6 +10,7 @@
  * SHARED 1: all threads use one connection and a mutex. RATE: statements per second; 0: no limit.
  * The parameter is random, from 1 to ROWS, and each statement must return it. */
 #include "library_load.h"
+#include <malloc.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -132,6 +134,8 @@ int main(int argc, char **argv)
             node_start(argv + 1);
         } else if (strcmp(line, "stop\n") == 0) {
             node_stop();
+            const struct mallinfo2 heap = mallinfo2();
+            printf("%zu", heap.uordblks + heap.hblkhd);
         } else if (strcmp(line, "leads\n") == 0) {
             printf("%d", node_leads());
         } else if (sscanf(line, "once %s %[^\n]", target, sql) == 2) {
