@@ -125,6 +125,7 @@ def check_lost_writer(_node):
              (db, "main", "PRAGMA o.synchronous = OFF; BEGIN IMMEDIATE; DELETE FROM o.t"),
              (file, "c", "ATTACH 'file:default?vfs=rqlite-node' AS c; BEGIN IMMEDIATE; DELETE FROM t"),
              (file, "c", "PRAGMA main.journal_mode = WAL; BEGIN IMMEDIATE; DELETE FROM t"),
+             (connect(more="&level=linearizable"), "main", "ATTACH 'file' AS f; BEGIN IMMEDIATE; DELETE FROM f.t"),
              (db, "main", "DETACH o; ATTACH 'file' AS f; BEGIN IMMEDIATE; DELETE FROM f.t")]
     for n, (each, schema, begin) in enumerate(cases, 1):
         each.executescript(begin)
@@ -164,6 +165,33 @@ def check_size_limit(_node):
         assert outcome(db.execute, "INSERT INTO t VALUES(randomblob(?))", [size]) == "FULL"
     db.execute("INSERT INTO t VALUES(1)")
     assert value(db, "SELECT count(*) FROM t") == 2
+
+
+def check_refused_group(_node):
+    """A transaction waits for one that the leader then refuses."""
+    def exclusive(db):
+        db.execute("BEGIN EXCLUSIVE")
+        assert value(db) == 2
+        db.commit()
+
+    def with_cursor(db):
+        cursor = db.cursor()
+        db.executescript("ATTACH ':memory:' AS m; BEGIN IMMEDIATE")
+        outcome(cursor.execute, "SELECT n FROM t")
+        outcome(db.commit)
+        assert outcome(value, db) != "OK" or value(db) == 2
+        cursor.close()
+        assert value(db) == 2
+
+    for second in exclusive, with_cursor:
+        http("PUT", f"/databases/{second.__name__}", {"limits": {"size": 10 * 4096}})
+        first = with_table(second.__name__)
+        first.executescript("INSERT INTO t VALUES(1); BEGIN; INSERT INTO t VALUES(100), (zeroblob(60000))")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            waiting = pool.submit(second, connect(second.__name__))
+            time.sleep(0.1)
+            assert outcome(first.commit) == "FULL"
+            waiting.result()
 
 
 def check_backup(_node):
@@ -215,6 +243,10 @@ def check_librqlite(_node):
     for each in remote, db, remote:
         each.execute("UPDATE t SET n = n + 1")
     assert value(db) == value(remote) == 4
+    stale = sqlite3.connect(f"file:default?vfs=rqlite&staleness=1h&url=http://{sys.argv[-1]}", uri=True, timeout=0, isolation_level=None)
+    stale.executescript("ATTACH 'file' AS f; SELECT * FROM t")
+    for each in db, stale:  # beside a local file, a write needs no busy handler to get a current snapshot
+        each.execute("UPDATE t SET n = n + 1")
 
 
 if __name__ == "__main__":

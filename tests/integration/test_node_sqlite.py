@@ -69,7 +69,8 @@ def test_example(cluster, language):
         assert node.process.returncode == 0, node.tail()
 
 
-@pytest.mark.parametrize("name", ["names", "locks", "attach", "lost_writer", "attached_reads", "size_limit", "backup", "fork", "callback", "librqlite"])
+@pytest.mark.parametrize("name", ["names", "locks", "attach", "lost_writer", "attached_reads", "size_limit", "refused_group",
+                                  "backup", "fork", "callback", "librqlite"])
 def test_vfs(cluster, tmp_path, name):
     need_plain_library()
     os.environ["SPARE_ADDRESS"] = f"localhost:{free_ports(1)[0]}"

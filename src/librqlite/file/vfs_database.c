@@ -81,7 +81,10 @@ static bool statement_writes(const struct vfs_database *d)
     return false;
 }
 
-static bool has_several_files(const struct vfs_database *d)
+static int database_lock(sqlite3_file *file, int level);
+
+/* Returns true if the connection may write several databases of a cluster. */
+static bool has_several_databases(const struct vfs_database *d)
 {
     const bool is_known = d->db && sqlite3_libversion_number() >= DB_NAME_VERSION;
     const char *schema;
@@ -89,17 +92,20 @@ static bool has_several_files(const struct vfs_database *d)
 
     for (int i = 0; is_known && (schema = sqlite3_db_name(*d->db, i)); i++) {
         const char *path = sqlite3_db_filename(*d->db, schema);
-        count += path && path[0] && !sqlite3_db_readonly(*d->db, schema);
+        if (!path || !path[0] || sqlite3_db_readonly(*d->db, schema))
+            continue;
+        const sqlite3_file *file = sqlite3_database_file_object(sqlite3_filename_journal(path));
+        count += file->pMethods && file->pMethods->xLock == database_lock;
     }
     return count > 1;
 }
 
 /* A snapshot that is taken before the wait for the writer may be outdated after it. But SQLite does
- * not tell which of several files a statement writes, and taking all writers could deadlock. Then
+ * not tell which of several databases a statement writes, and taking all writers could deadlock. Then
  * RESERVED fails once, and SQLite's busy handler repeats both locks. */
 static bool needs_writer_first(const struct vfs_database *d)
 {
-    return !d->read_only && statement_writes(d) && (d->was_outdated || !has_several_files(d));
+    return !d->read_only && statement_writes(d) && (d->was_outdated || !has_several_databases(d));
 }
 
 /* Returns as source->begin. */
@@ -174,7 +180,8 @@ static int exclusive_begin(struct vfs_database *d)
     d->writer.is_confirmed = d->source->confirm(d) == 0;
     if (d->writer.is_confirmed)
         return SQLITE_OK;
-    const int code = fail(d, SQLITE_IOERR_WRITE, NULL);
+    /* SQLite repeats BEGIN EXCLUSIVE after that code. After SQLITE_BUSY it would keep the snapshot. */
+    const int code = fail(d, statement_writes(d) ? SQLITE_BUSY_SNAPSHOT : SQLITE_IOERR_WRITE, NULL);
     (void)writer_free(d, false);
     d->state = VFS_FAILED;
     return code;
@@ -186,6 +193,8 @@ static int database_lock(sqlite3_file *file, int level)
 
     if (level == SQLITE_LOCK_SHARED)
         return d->state <= VFS_READING ? read_begin(d, needs_writer_first(d)) : SQLITE_OK;
+    if (d->state == VFS_FAILED) /* SQLite has kept RESERVED after a failed BEGIN EXCLUSIVE */
+        return fail(d, SQLITE_IOERR_LOCK, "the snapshot was not confirmed: close all cursors");
     if (level == SQLITE_LOCK_EXCLUSIVE && d->state == VFS_WRITING)
         return exclusive_begin(d);
     return d->state == VFS_READING ? write_begin(d) : SQLITE_OK;
@@ -200,7 +209,7 @@ static int database_unlock(sqlite3_file *file, int level)
         vfs_writers_remove(d);
     if (level == SQLITE_LOCK_NONE)
         d->source->end(d);
-    else if (d->state >= VFS_WRITING && writer_free(d, false) && d->state == VFS_WRITING)
+    else if (d->state >= VFS_WRITING && writer_free(d, false) && d->state != VFS_COMMITTED)
         rc = fail(d, SQLITE_IOERR_UNLOCK, NULL); /* open cursors must not use that snapshot */
     /* Without a journal, SQLite's cache may still have the discarded changes. */
     d->cache_drops += d->state == VFS_FAILED || d->drops_cache ? 2 : 0;

@@ -344,8 +344,6 @@ int local_lock(struct local_conn *c)
  * the transaction has read current data. */
 static int snapshot_confirm(struct local_conn *c)
 {
-    if (c->group || c->options.level == LOCAL_LEVEL_LINEARIZABLE)
-        return 0;
     if (local_call_sync(c, WIRE_LEVEL_LINEARIZABLE))
         return ERR_ABORTED;
     return local_pages_pin(c, true) == DB_LOCAL_UNCHANGED ? 0 : outdated(c);
@@ -380,7 +378,8 @@ static int writer_free(struct local_conn *c, bool confirms)
 
 int local_unlock(struct local_conn *c)
 {
-    return writer_free(c, true);
+    /* A quorum has then confirmed the leader for the commit of the group, or for the LOCK. */
+    return writer_free(c, !c->group && c->options.level != LOCAL_LEVEL_LINEARIZABLE);
 }
 
 void local_rollback(struct local_conn *c)
