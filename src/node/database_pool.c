@@ -113,6 +113,13 @@ static bool close_begin(struct database *d)
     return true;
 }
 
+/* They read without requests, so their database seems idle. */
+static bool has_local_transactions(const struct database *d)
+{
+    return !d->place_reclaimed && database_access_allows(d, USE_READ_START) &&
+           db_local_any_pinned(d->db);
+}
+
 /* Open transactions keep all places. Those of the database that was idle longest end, like one that
  * holds the writer while others wait. Returns false if none was unused for idle_ns. */
 static bool place_reclaim(struct node *n, uint64_t idle_ns)
@@ -128,7 +135,9 @@ static bool place_reclaim(struct node *n, uint64_t idle_ns)
         if (env_now_ns(n->env) - d->used_ns < idle_ns)
             break;
         const bool had_snapshots = request_read_end_snapshots(d);
-        if (writer_holder_expire(d, 0) || had_snapshots)
+        const bool had_local = has_local_transactions(d);
+        d->place_reclaimed |= had_local;
+        if (writer_holder_expire(d, 0) || had_snapshots || had_local)
             return true;
     }
     return false;
@@ -170,7 +179,8 @@ static void idle_close(struct node *n)
         if (has_places && now_ns - d->used_ns < idle_ms * ENV_MS_NS)
             break;
         /* A program may still read its snapshot, which is kept unless a resource is short. */
-        if (!has_places || !has_programs(d) || idle_ms < n->config.limits.database_idle_ms)
+        const bool is_read = has_places ? has_programs(d) : has_local_transactions(d);
+        if (!is_read || idle_ms < n->config.limits.database_idle_ms)
             freed += close_begin(d);
     }
     const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS,

@@ -173,6 +173,7 @@ struct database {
     uint32_t users; /* requests and others that keep it open; not counted for `default` */
     bool is_extra;  /* it was opened beyond the limit, and no place has become free since */
     uint64_t used_ns;
+    bool place_reclaimed; /* transactions of the application no longer keep it open */
 
     bool live;            /* SQLite's main file is the page file of the stored snapshot */
     bool clean;           /* catalog_record.clean, while it is being opened or closed */

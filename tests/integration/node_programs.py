@@ -194,6 +194,22 @@ def check_refused_group(_node):
             waiting.result()
 
 
+def check_few_places(_node):
+    """Two databases can be open. One with a transaction is closed only if both have one."""
+    def reader(name):
+        writer, db = with_table(name), connect(name)
+        db.executescript("BEGIN; SELECT * FROM sqlite_schema")
+        writer.execute("UPDATE t SET n = 2")
+        return db
+
+    first = reader("first")
+    for name in "abcd":
+        with_table(name)
+    assert value(first) == 1
+    reader("second")
+    assert value(connect("a")) == 1
+
+
 def check_backup(_node):
     db, source, copy = with_table(), sqlite3.connect("source"), sqlite3.connect(":memory:")
     source.executescript("PRAGMA journal_mode = WAL; CREATE TABLE t(n, b); INSERT INTO t VALUES(7, randomblob(100000))")

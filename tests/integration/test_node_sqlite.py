@@ -70,11 +70,12 @@ def test_example(cluster, language):
 
 
 @pytest.mark.parametrize("name", ["names", "locks", "attach", "lost_writer", "attached_reads", "size_limit", "refused_group",
-                                  "backup", "fork", "callback", "librqlite"])
+                                  "few_places", "backup", "fork", "callback", "librqlite"])
 def test_vfs(cluster, tmp_path, name):
     need_plain_library()
     os.environ["SPARE_ADDRESS"] = f"localhost:{free_ports(1)[0]}"
-    command = embed(cluster.node("1", flags=["-tx-lock-timeout=200ms"] * (name == "lost_writer")), [*PROGRAMS, f"check_{name}"]).command()
+    flags = {"lost_writer": ["-tx-lock-timeout=200ms"], "few_places": ["-db-max-open=2"]}.get(name, [])
+    command = embed(cluster.node("1", flags=flags), [*PROGRAMS, f"check_{name}"]).command()
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=90, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", ""), done.stderr
 

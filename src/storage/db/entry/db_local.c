@@ -23,6 +23,7 @@ struct db_local *db_local_create(void)
         return NULL;
     }
     list_init(&r->link);
+    list_init(&r->pin.link);
     atomic_init(&r->references, 1);
     return r;
 }
@@ -81,6 +82,17 @@ bool db_local_any_attached(struct db *d)
 {
     sqlite3_mutex_enter(d->files.mutex);
     const bool any = !list_empty(&d->local_readers);
+    sqlite3_mutex_leave(d->files.mutex);
+    return any;
+}
+
+bool db_local_any_pinned(struct db *d)
+{
+    bool any = false;
+
+    sqlite3_mutex_enter(d->files.mutex);
+    for (struct list *l = d->local_readers.next; l != &d->local_readers && !any; l = l->next)
+        any = !list_empty(&LIST_ENTRY(l, struct db_local, link)->pin.link);
     sqlite3_mutex_leave(d->files.mutex);
     return any;
 }
