@@ -124,6 +124,7 @@ static int call_attempt(struct local_conn *c, uint64_t limit_ns, bool asks_busy)
     local_mutex_lock(c->local);
     call_post(c);
     int rc = asks_busy ? local_wait_busy(c, has_writer, began_ns + limit_ns) : 0;
+    limit_ns = asks_busy ? c->catch_up_ns : limit_ns;
     if (rc == 0 && !local_wait(c, has_ended, local_now_ns(c) + limit_ns))
         rc = ERR_TIMEOUT;
     if (rc) {
@@ -275,6 +276,8 @@ static int operation_run(struct local_conn *c, int rc, enum local_run how)
         rc = call_attempt(c, limit_ns + request->work_ns, asks_busy);
         if (rc == ERR_BUSY)
             return rc;
+        if (asks_busy && c->call.locked && c->call.rc)
+            return err_set(&c->error, ERR_NOT_READY, "%s", c->call.why.text);
         limit_ns *= rc == ERR_TIMEOUT ? 2 : 1;
         remote_timeout_set(r, c->call.done && how != LOCAL_RUN_RESERVED ? timeout_ns : 0);
         rc = c->call.rc ? failure_pass(c, asks_busy) : success_pass(c);

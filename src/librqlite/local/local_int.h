@@ -70,6 +70,7 @@ struct local_database { /* exists while it has connections; under the mutex */
     bool joined;               /* the owner's snapshot contains it */
     bool sending;            /* a member of the last group uses `remote`; otherwise the owner may */
     uint64_t groups_from_ns; /* until then, each transaction is committed alone */
+    bool lags; /* for the owner: this node must catch up before it asks for the writer */
     struct remote *remote;
     uint64_t held; /* the transaction that has the leader's writer; 0: none */
 };
@@ -101,6 +102,7 @@ struct local_conn {
     void *condition;
     bool (*awaited)(const struct local_conn *c);
     struct local_call call;
+    uint64_t catch_up_ns; /* a LOCK keeps the writer for so long while this node is behind */
     struct err_text error;
 
     /* It may take snapshots without asking the node, in this epoch, and until this time. */
@@ -163,7 +165,7 @@ enum local_run {
     LOCAL_RUN_RESERVED, /* the LOCK after it: one attempt, without the busy handler */
 };
 /* Completes an operation of the database's struct remote; rc: the result of its function. After an
- * error the writer is free. */
+ * error the writer is free. ERR_NOT_READY: a LOCK was granted, but this node was behind. */
 int local_call_run(struct local_conn *c, int rc, enum local_run how) MUST_USE;
 void local_call_unlock(struct local_conn *c);
 

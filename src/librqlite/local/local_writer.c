@@ -13,7 +13,7 @@
 
 #include <rq/wire/sqlite_file.h>
 
-enum { LOCK_ATTEMPTS = 3, ALONE_MS = 10 * 1000 };
+enum { LOCK_ATTEMPTS = 3, ALONE_MS = 10 * 1000, CATCH_UP_MS = 250 };
 
 /* ---- sending pages --------------------------------------------------------------------------- */
 
@@ -279,12 +279,37 @@ static bool group_join(struct local_conn *c)
     return true;
 }
 
+/* All writers of the cluster wait while this node has the writer and still lacks earlier entries. So a
+ * node that lags catches up without it. The time doubles, or a slow node would never get a turn. */
+static int lock_when_caught_up(struct local_conn *c)
+{
+    struct local_database *d = c->database;
+    const uint64_t timeout_ns = c->options.timeout_ns;
+    uint64_t until_ns = LOCAL_NEVER;
+    int rc;
+
+    for (c->catch_up_ns = CATCH_UP_MS * ENV_MS_NS;; c->catch_up_ns *= 2) {
+        if (d->lags && (rc = local_call_sync(c, WIRE_LEVEL_LINEARIZABLE)))
+            break;
+        rc = local_call_run(c, remote_begin(d->remote, local_now_ns(c), true), LOCAL_RUN_PLAIN);
+        d->lags = rc == ERR_NOT_READY;
+        if (!d->lags)
+            return rc;
+        rc = ERR_UNREACHABLE;
+        until_ns = until_ns == LOCAL_NEVER ? local_now_ns(c) + timeout_ns : until_ns;
+        if (local_now_ns(c) + c->catch_up_ns >= until_ns)
+            break;
+    }
+    const struct err_text reason = c->error;
+    return err_set(&c->error, rc, "this node has not caught up with the leader: %s", reason.text);
+}
+
 static int leader_lock(struct local_conn *c, bool keeps_snapshot)
 {
     struct remote *r = c->database->remote;
 
     for (int i = 0; i < LOCK_ATTEMPTS; i++) {
-        int rc = local_call_run(c, remote_begin(r, local_now_ns(c), true), LOCAL_RUN_PLAIN);
+        int rc = lock_when_caught_up(c);
         if (rc)
             return rc;
         const enum db_local_state state = local_pages_pin(c, keeps_snapshot);

@@ -271,6 +271,28 @@ static void test_giving_up_leaves_the_writer_free(void **state)
     assert_int_equal(result(&next), 0);
 }
 
+static void test_a_node_that_lags_does_not_keep_the_writer(void **state)
+{
+    struct sim_disk *disk = host_disk(home->host);
+    struct thread th = {.start_ms = 1000};
+
+    (void)state;
+    start(&th);
+    RUN_UNTIL(th.conn);
+    sim_disk_config(disk)->faults =
+        (struct sim_disk_faults){.stall_min_ns = 5 * ENV_S_NS, .stall_max_ns = 5 * ENV_S_NS};
+    sim_disk_fail_once(disk, SIM_ONCE_STALL, 0);
+    for (int i = 0; i < 50 && !th.done; i++) {
+        struct call other = {.waits_while_connected = true};
+        const uint64_t began_ns = world_now_ns(t.world);
+        submit(&other, &t.a, "INSERT INTO t(x) VALUES(1)");
+        assert_int_equal(await(&other), 0);
+        assert_in_range(world_now_ns(t.world) - began_ns, 0, ENV_S_NS);
+        run_ms(200);
+    }
+    assert_true(th.done && th.rc == 0);
+}
+
 int main(void)
 {
 #define T(name)                                                                                    \
@@ -283,6 +305,8 @@ int main(void)
         T(test_reading_a_failed_commit_is_no_success),
         cmocka_unit_test(test_no_change_at_an_isolated_leader_is_no_success),
         T(test_giving_up_leaves_the_writer_free),
+        cmocka_unit_test_setup_teardown(test_a_node_that_lags_does_not_keep_the_writer, on_follower,
+                                        tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
