@@ -150,6 +150,7 @@ def check_attached_reads(_node):
     a.execute("BEGIN IMMEDIATE")
     attached("b", "a", 0).execute(to_main)
     attached("a", "b", 0).execute(to_attached)
+    connect("a", busy_s=0).executescript("VACUUM INTO 'copy'; ATTACH 'copy' AS o;" + to_attached)
     a.commit()
     work = [(attached(*names), sql) for names in ("ab", "ba") for sql in (to_main, to_attached)]
     work += [(attached("a", "b"), f"BEGIN {kind}; {to_attached}; COMMIT") for kind in ("IMMEDIATE", "EXCLUSIVE")]

@@ -83,7 +83,8 @@ static bool statement_writes(const struct vfs_database *d)
 
 static int database_lock(sqlite3_file *file, int level);
 
-/* Returns true if the connection may write several databases of a cluster. */
+/* Returns true if the connection may write several databases. Local files count only if the writer
+ * would expose a read to pending commits, because a program may have no busy handler. */
 static bool has_several_databases(const struct vfs_database *d)
 {
     const bool is_known = d->db && sqlite3_libversion_number() >= DB_NAME_VERSION;
@@ -95,7 +96,7 @@ static bool has_several_databases(const struct vfs_database *d)
         if (!path || !path[0] || sqlite3_db_readonly(*d->db, schema))
             continue;
         const sqlite3_file *file = sqlite3_database_file_object(sqlite3_filename_journal(path));
-        count += file->pMethods && file->pMethods->xLock == database_lock;
+        count += d->source->confirm || (file->pMethods && file->pMethods->xLock == database_lock);
     }
     return count > 1;
 }
@@ -180,8 +181,9 @@ static int exclusive_begin(struct vfs_database *d)
     d->writer.is_confirmed = d->source->confirm(d) == 0;
     if (d->writer.is_confirmed)
         return SQLITE_OK;
-    /* SQLite repeats BEGIN EXCLUSIVE after that code. After SQLITE_BUSY it would keep the snapshot. */
-    const int code = fail(d, statement_writes(d) ? SQLITE_BUSY_SNAPSHOT : SQLITE_IOERR_WRITE, NULL);
+    /* SQLite repeats BEGIN EXCLUSIVE after BUSY_SNAPSHOT. After BUSY it would keep the snapshot. */
+    const bool repeats = statement_writes(d) && sqlite3_get_autocommit(*d->db);
+    const int code = fail(d, repeats ? SQLITE_BUSY_SNAPSHOT : SQLITE_IOERR_WRITE, NULL);
     (void)writer_free(d, false);
     d->state = VFS_FAILED;
     return code;
