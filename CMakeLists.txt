@@ -231,7 +231,7 @@ include(GNUInstallDirs)
 install(TARGETS rqlited rqlite rqbench rqsim RUNTIME)
 file(GLOB manual_pages CONFIGURE_DEPENDS docs/man/*.1)
 install(FILES ${manual_pages} DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
-install(FILES docs/man/rqlite_node.3 DESTINATION ${CMAKE_INSTALL_MANDIR}/man3)
+install(FILES docs/man/rqlite_node.3 DESTINATION ${CMAKE_INSTALL_MANDIR}/man3 COMPONENT libraries)
 install(FILES tools/completion/rqlite DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
 
 if(BUILD_TESTING)
