@@ -138,6 +138,7 @@ set_source_files_properties(src/api/admin/api_licenses.c PROPERTIES COMPILE_DEFI
   "RQ_UV_VERSION=\"${UV_VERSION}\";RQ_URING_VERSION=\"${URING_VERSION}\";RQ_CJSON_VERSION=\"${CJSON_VERSION}\";RQ_CRYPT_VERSION=\"${CRYPT_INFO_VERSION}\";RQ_CURL_VERSION=\"${CURL_VERSION}\";RQ_CARES_VERSION=\"${CARES_VERSION}\";RQ_OPENSSL_VERSION=\"${OPENSSL_VERSION}\";RQ_PCRE2_VERSION=\"${PCRE2_VERSION}\";RQ_EXPAT_VERSION=\"${EXPAT_VERSION}\";RQ_LIBARCHIVE_VERSION=\"${LIBARCHIVE_VERSION}\";RQ_ZSTD_VERSION=\"${ZSTD_VERSION}\";RQ_ZLIB_VERSION=\"${ZLIB_VERSION}\"")
 rq_module(tls DIR src/env/tls DEPS rq_env rq_util PkgConfig::OPENSSL)
 rq_module(fetch DIR src/env/fetch DEPS rq_env rq_util PkgConfig::CURL PkgConfig::CARES Threads::Threads)
+target_compile_definitions(rq_fetch PRIVATE CARES_NO_DEPRECATED) # the c-ares of Debian 12 lacks the replacements
 rq_module(platform DIR src/env/platform DEPS rq_util PkgConfig::UV $<TARGET_NAME_IF_EXISTS:PkgConfig::URING>)
 target_compile_definitions(rq_platform PRIVATE $<$<BOOL:${RQ_PORTABLE}>:RQ_PORTABLE>)
 rq_module(env_uv DIR src/env/uv DEPS rq_fetch rq_platform rq_env rq_util PkgConfig::UV Threads::Threads)
