@@ -129,9 +129,10 @@ def test_a_real_node(cluster):
     done = bench(node.http, "-q", "-n", "20", "-o", "CREATE TABLE t(a)", "INSERT INTO t VALUES(1)")  # S4.79
     assert done.returncode == 0 and "Queued tester wait request took" in done.stdout, done
     assert node.request("POST", "/db/query", ["SELECT count(*) FROM t"]).json()["results"][0]["values"] == [[20]], "queued rows"
-    for workload in ("insert", "batch", "read-weak", "read-strong", "scan", "mixed", "counter"):
+    for workload in ("insert", "batch", "queued", "read-none", "read-weak", "read-linearizable", "read-strong", "scan", "mixed", "counter"):
         done = bench(node.http, "-c", "4", "-n", "40", "-workload", workload)
         assert done.returncode == 0 and "Requests: 40 succeeded, 0 failed" in done.stdout, done
+        assert ("wait request" in done.stdout) == (workload == "queued")
         check_totals(done.stdout)
     done = bench(node.http, "-n", "20", "-rounds", "2", "-against", f"127.0.0.1:{node.http}", "SELECT 1")
     assert done.returncode == 0 and "Ratio of the second to the first" in done.stdout, done

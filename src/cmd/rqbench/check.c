@@ -29,7 +29,7 @@ static int check_results(struct slice body, struct err_text *why)
             err_set(why, ERR_SQL, "received error: %.*s", (int)error.len, (const char *)error.data);
     else if (!results || results->kind != JSON_VALUE_ARRAY)
         rc = err_set(why, ERR_PROTOCOL, "the response is not the JSON of rqlite");
-    else if (results->count == 0)
+    else if (results->count == 0 && !json_member(root, "sequence_number")) /* of a queued write */
         rc = err_set(why, ERR_PROTOCOL, "expected at least 1 result, got 0");
     arena_fini(&a);
     return rc;

@@ -8,6 +8,7 @@
 #include <rq/tls.h>
 
 #include <rq/util/base64.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -161,12 +162,23 @@ static bool prepare(const struct session *s, const struct server *v)
     return good;
 }
 
+static const struct workload_entry *queued_entry(const struct workload *w)
+{
+    for (const struct workload_entry *e = w->entries; e < w->entries + w->entry_count; e++)
+        if (text_contains(e->path, "?queue") || text_contains(e->path, "&queue"))
+            return e;
+    return NULL;
+}
+
 /* Waits until all queued writes have been executed. */
 static bool flush(const struct session *s, const struct server *v)
 {
     struct run_result r;
     char path[sizeof(s->path) + 8], text[32];
-    (void)snprintf(path, sizeof(path), "%s&wait", s->path);
+    const struct workload_entry *e = queued_entry(&s->workload);
+    if (!e)
+        return true;
+    (void)snprintf(path, sizeof(path), "%.*s&wait", (int)e->path.len, (const char *)e->path.data);
     if (!send_once(s, v, path, slice_str(""), 0, &r)) {
         (void)printf("failed to run test: Close() %s\n", r.reasons[0].text);
         return false;
@@ -211,7 +223,7 @@ static bool measure(struct session *s, struct server *v)
     if (config.second)
         (void)fputs("\r\x1b[K", stderr);
     if (v->result.failed == failed_before || o->keep_going)
-        return !o->queued || flush(s, v);
+        return flush(s, v);
     (void)printf("failed to run test: %s\n", v->result.reasons[0].text);
     return false;
 }
