@@ -116,8 +116,8 @@ static bool close_begin(struct database *d)
 /* They read without requests, so their database seems idle. */
 static bool has_local_transactions(const struct database *d)
 {
-    return !d->place_reclaimed && database_access_allows(d, USE_READ_START) &&
-           db_local_any_pinned(d->db);
+    return d->reclaimed_ns <= d->node->databases.none_waited_ns &&
+           database_access_allows(d, USE_READ_START) && db_local_any_pinned(d->db);
 }
 
 /* Open transactions keep all places. Those of the database that was idle longest end, like one that
@@ -136,7 +136,7 @@ static bool place_reclaim(struct node *n, uint64_t idle_ns)
             break;
         const bool had_snapshots = request_read_end_snapshots(d);
         const bool had_local = has_local_transactions(d);
-        d->place_reclaimed |= had_local;
+        d->reclaimed_ns = had_local ? env_now_ns(n->env) : d->reclaimed_ns;
         if (writer_holder_expire(d, 0) || had_snapshots || had_local)
             return true;
     }
@@ -185,8 +185,9 @@ static void idle_close(struct node *n)
     }
     const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS,
                    waited_ns = now_ns - p->freed_ns;
-    if (freed > 0 || needed < n->config.limits.open_databases ||
-        (waiting == 0 && !extra_has_requests(n)) ||
+    const bool none_waits = waiting == 0 && !extra_has_requests(n);
+    p->none_waited_ns = none_waits ? now_ns : p->none_waited_ns;
+    if (freed > 0 || needed < n->config.limits.open_databases || none_waits ||
         (waited_ns >= idle_ns &&
          place_reclaim(n, waited_ns < ACTIVE_FACTOR * idle_ns ? idle_ns : 0)))
         p->freed_ns = now_ns;

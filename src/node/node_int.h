@@ -173,7 +173,7 @@ struct database {
     uint32_t users; /* requests and others that keep it open; not counted for `default` */
     bool is_extra;  /* it was opened beyond the limit, and no place has become free since */
     uint64_t used_ns;
-    bool place_reclaimed; /* transactions of the application no longer keep it open */
+    uint64_t reclaimed_ns; /* while others still wait, local transactions do not keep it open */
 
     bool live;            /* SQLite's main file is the page file of the stored snapshot */
     bool clean;           /* catalog_record.clean, while it is being opened or closed */
@@ -209,6 +209,7 @@ struct database_pool {
     uint32_t extra;          /* those of them with is_extra */
     uint32_t peak;           /* of count, since memory was last returned to the system */
     uint64_t freed_ns;       /* when a place was last freed, or none was needed */
+    uint64_t none_waited_ns; /* the last time when no database waited for a place */
     uint64_t had_place_ns;   /* when no database last waited for a place */
     bool has_dropped;        /* an open database must be stopped */
     struct list frames;      /* requests of other members that wait for a database */
