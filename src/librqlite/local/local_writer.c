@@ -279,6 +279,18 @@ static bool group_join(struct local_conn *c)
     return true;
 }
 
+/* A node that is always slow will need about as long again when it has the writer. */
+static int catch_up(struct local_conn *c)
+{
+    const uint64_t began_ns = local_now_ns(c), max_ns = 4 * ENV_S_NS;
+    const int rc = local_call_sync(c, WIRE_LEVEL_LINEARIZABLE);
+    const uint64_t needed_ns = 2 * (local_now_ns(c) - began_ns);
+
+    while (c->catch_up_ns < needed_ns && c->catch_up_ns < max_ns)
+        c->catch_up_ns *= 2;
+    return rc;
+}
+
 /* All writers of the cluster wait while this node has the writer and still lacks earlier entries. So a
  * node that lags catches up without it. The time doubles, or a slow node would never get a turn. */
 static int lock_when_caught_up(struct local_conn *c)
@@ -289,7 +301,7 @@ static int lock_when_caught_up(struct local_conn *c)
     int rc;
 
     for (c->catch_up_ns = CATCH_UP_MS * ENV_MS_NS;; c->catch_up_ns *= 2) {
-        if (d->lags && (rc = local_call_sync(c, WIRE_LEVEL_LINEARIZABLE)))
+        if (d->lags && (rc = catch_up(c)))
             break;
         rc = local_call_run(c, remote_begin(d->remote, local_now_ns(c), true), LOCAL_RUN_PLAIN);
         d->lags = rc == ERR_NOT_READY;
