@@ -209,7 +209,7 @@ struct database_pool {
     uint32_t extra;          /* those of them with is_extra */
     uint32_t peak;           /* of count, since memory was last returned to the system */
     uint64_t freed_ns;       /* when a place was last freed, or none was needed */
-    uint64_t none_waited_ns; /* the last time when no database waited for a place */
+    uint64_t none_waited_ns; /* like the next, but requests in an extra place also wait */
     uint64_t had_place_ns;   /* when no database last waited for a place */
     bool has_dropped;        /* an open database must be stopped */
     struct list frames;      /* requests of other members that wait for a database */
