@@ -91,8 +91,8 @@ static void fuzz_answer(bool etcd, enum disco_operation deed, long status, struc
     buf_init(&x.answer, DISCO_BODY_MAX);
     buf_init(&value, DISCO_BODY_MAX);
     (void)buf_append_slice(&x.answer, in);
-    (void)(etcd ? disco_etcd_answer(deed, &x, &value, &why)
-                : disco_consul_answer(deed, &x, &value, &why));
+    (void)!(etcd ? disco_etcd_answer(deed, &x, &value, &why)
+                 : disco_consul_answer(deed, &x, &value, &why));
     buf_fini(&value);
     buf_fini(&x.answer);
 }
