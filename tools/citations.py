@@ -22,7 +22,7 @@ import tempfile
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SPEC = "docs/spec"
 FACTS = "tests/compat/facts.md"
-NOT_TEXT = {".git", "build", "findings", "__pycache__"}
+NOT_TEXT = {".git", "build", "findings", "node_modules", "__pycache__"}
 SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml", ".yaml", "")
 # Their bare § are those of the Raft thesis.
 ABOUT_RAFT = ("src/raft/", "include/rq/raft.h", "tests/golden/raft/", "tests/unit/raft/", "tests/contract/raft")
