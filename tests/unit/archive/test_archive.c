@@ -36,6 +36,7 @@ static const char *build; /* of the nodes; NULL: the real one */
 static enum { SNAPSHOTS_PASS, SNAPSHOTS_WAIT, SNAPSHOTS_FAIL } snapshots; /* at their upload */
 static uint64_t interval_ms = 200, chunk_bytes; /* of rounds; of loads, 0: default */
 static bool has_tenants;                        /* databases other than `default` */
+static bool listings_wait;                      /* those of a leader */
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
 
@@ -176,6 +177,10 @@ int64_t objstore_oldest_stamp(struct objstore *s, const atomic_bool *cancel)
 int objstore_archive_list(struct objstore *s, struct objstore_visitor v, const atomic_bool *cancel,
                           struct err_text *why)
 {
+    for (const struct member *m = t.members; listings_wait && m < t.members + NODES; m++)
+        if (m->node && m->node->env == (struct env *)s && m->node->view.role == RAFT_LEADER)
+            while (listings_wait)
+                (void)env_job_sleep(m->node->env, 50 * ENV_MS_NS, cancel);
     v.visit(v.ctx, slice_str("1-2-3-4-5.txt"));
     for (size_t i = t.object_count; i-- > 0;) {
         struct object *o = &t.objects[i];
@@ -575,6 +580,29 @@ static void test_followers_keep_entries_while_the_store_fails(void **state)
     end();
 }
 
+static void test_a_round_ends_with_its_term(void **state)
+{
+    struct archive_catalog c = {.count = 0};
+    listings_wait = true;
+    begin(5, 3600, ENTRIES_MAX);
+    const struct member *first = leader();
+    do {
+        const struct member *m = leader();
+        for (int i = 0; i < NODES; i++)
+            world_link_set(t.world, m->host, t.members[i].host, m == &t.members[i]);
+        run_ms(1500);
+        world_links_heal(t.world);
+        run_ms(1500);
+    } while (leader() != first);
+    listings_wait = false;
+    (void)settle(1);
+    assert_int_equal(archive_catalog_list(&c, NULL, NULL, &t.why), 0);
+    for (size_t i = 0; i < c.count; i++)
+        assert_int_equal(c.at[i].term, first->node->view.hard.term);
+    mem_free(c.at);
+    end();
+}
+
 /* The first snapshot, and a later one. */
 static void test_segments_do_not_wait_for_a_snapshot(void **state)
 {
@@ -812,6 +840,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_restores_equal_the_model_after_faults),
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),
+        cmocka_unit_test(test_a_round_ends_with_its_term),
         cmocka_unit_test(test_segments_do_not_wait_for_a_snapshot),
         cmocka_unit_test(test_segments_do_not_hide_the_error_of_a_snapshot),
         cmocka_unit_test(test_retention_keeps_its_period),
