@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 export const url = process.env.DATABASE_URL
 
 // The errors that a failover can cause. An application must repeat its operation after them.
-const TRANSIENT = /NO_LEADER|NOT_LEADER|LEADERSHIP_LOST|OUTCOME_UNKNOWN|NODE_UNREACHABLE|STREAM_EXPIRED|SQLITE_BUSY|RESET|REFUSED|TIMEOUT|status 50[234]|WEBSOCKET|WebSocket|fetch failed|that began this transaction|was rolled back|leader/
+const TRANSIENT = /NO_LEADER|NOT_LEADER|LEADERSHIP_LOST|OUTCOME_UNKNOWN|NODE_UNREACHABLE|STREAM_EXPIRED|SQLITE_BUSY|RESET|REFUSED|TIMEOUT|status:? 50[234]|WEBSOCKET|WebSocket|fetch failed|that began this transaction|was rolled back|leader/
 const texts = (error) => (error ? `${error.code} ${error.message} ${texts(error.cause)}` : '')
 
 export async function retrying(operation) {
