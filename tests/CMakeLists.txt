@@ -21,7 +21,10 @@ endif()
 # The tests with real processes run with tools/pytest. ctest knows only those that find a mutant (tools/mutants).
 add_test(NAME process/extensions
   COMMAND ${CMAKE_SOURCE_DIR}/tools/pytest --build=${CMAKE_BINARY_DIR} ${CMAKE_SOURCE_DIR}/tests/integration/test_extensions.py)
-set_tests_properties(process/extensions PROPERTIES LABELS process)
+add_test(NAME process/ownership
+  COMMAND ${CMAKE_SOURCE_DIR}/tools/pytest --build=${CMAKE_BINARY_DIR}
+          ${CMAKE_SOURCE_DIR}/tests/integration/test_ownership.py::test_late_upload_does_not_replace_a_newer_backup)
+set_tests_properties(process/extensions process/ownership PROPERTIES LABELS process)
 
 add_executable(plain_sqlite integration/plain_sqlite.c) # for test_differential.py
 target_link_libraries(plain_sqlite PRIVATE rq_flags rq_sqlite)
