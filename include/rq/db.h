@@ -453,6 +453,8 @@ struct db_state { /* of the published view */
     bool needs_reindex;
     struct db_counters counters;
 };
+/* Simulator: gets the main_sum that an entry announces. Returns false unless it completes a delta. */
+bool db_entry_main_sum(const struct db_entry *e, uint64_t *out);
 void db_state(struct db *d, struct db_state *out); /* APPLY */
 enum { DB_ORIGIN_UNKNOWN = 1 };
 /* Returns true if the cluster was created to restore a backup, and has no data yet. */

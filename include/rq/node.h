@@ -674,8 +674,10 @@ void node_check(const struct node *n);              /* asserts the invariants of
 struct db *node_database(const struct node *n);     /* for rq/db/tables.h; may be NULL */
 /* Calls visit for each queue and buffer of the node. It counts their elements, so it is slow. */
 void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx);
-/* Simulator: fn is called after each batch of applied entries of any database. NULL: off. */
+/* Simulator: fn is called after each batch of applied entries of any database, and without entries
+ * after the installation of a snapshot. NULL: off. */
 typedef void node_applied_fn(void *ctx, uint64_t database_id, uint64_t index,
+                             const struct db_entry *entries, uint32_t count,
                              const struct db_state *state);
 void node_on_applied(struct node *n, node_applied_fn *fn, void *ctx);
 

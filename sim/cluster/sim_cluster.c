@@ -73,13 +73,14 @@ int sim_library_init(void)
 
 /* ---- the daemon on its host ------------------------------------------------------------------ */
 
-static void on_applied(void *ctx, uint64_t id, uint64_t index, const struct db_state *state)
+static void on_applied(void *ctx, uint64_t id, uint64_t index, const struct db_entry *entries,
+                       uint32_t count, const struct db_state *state)
 {
     struct sim_server *v = ctx;
 
     if (id != 0)
         sim_databases_note_change(v->sim, id, state->changed_index);
-    sim_raft_applied(v->sim, v, id, index, state);
+    sim_raft_applied(v->sim, v, id, index, entries, count, state);
 }
 
 /* Limits that have no flag. */

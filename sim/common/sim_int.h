@@ -596,7 +596,7 @@ void sim_raft_restarted(struct sim *s, struct sim_server *v); /* a new incarnati
 void sim_raft_wiped(struct sim *s, struct sim_server *v);     /* its disk is empty */
 void sim_raft_forced(struct sim *s); /* all are down, and a recovery starts another cluster */
 void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
-                      const struct db_state *state);
+                      const struct db_entry *entries, uint32_t count, const struct db_state *state);
 /* C20: an application on v has read pages of `default` with this checksum. */
 void sim_raft_snapshot_seen(struct sim *s, struct sim_server *v, uint64_t main_sum);
 /* Returns true if the entry was not sent before. */

@@ -623,19 +623,24 @@ void sim_raft_snapshot_seen(struct sim *s, struct sim_server *v, uint64_t main_s
     s->watch->nodes[v->at].unreported_incarnation = host_incarnation(v->host);
 }
 
-static void state_note(struct sim *s, struct sim_server *v, uint64_t main_sum)
+/* A batch publishes the state after each of its entries. */
+static void states_note(struct sim *s, struct sim_server *v, const struct db_entry *entries,
+                        uint32_t count, uint64_t main_sum)
 {
     const struct mirror *m = &s->watch->nodes[v->at];
     bool fresh;
 
     *map_find(&s->watch->states, 1, main_sum, &fresh) = 1;
+    for (uint32_t i = 0; i + 1 < count; i++)
+        if (db_entry_main_sum(&entries[i], &main_sum))
+            *map_find(&s->watch->states, 1, main_sum, &fresh) = 1;
     if (m->unreported_incarnation == host_incarnation(v->host) &&
         !*map_find(&s->watch->states, 1, m->unreported_sum, &fresh))
         sim_violate(s, SIM_C20, "a snapshot on %s had the checksum of no committed state", v->name);
 }
 
 void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t index,
-                      const struct db_state *state)
+                      const struct db_entry *entries, uint32_t count, const struct db_state *state)
 {
     const uint64_t checksum = state->checksum;
     struct mirror *m = &s->watch->nodes[v->at];
@@ -647,7 +652,7 @@ void sim_raft_applied(struct sim *s, struct sim_server *v, uint64_t id, uint64_t
                     (unsigned long long)m->applied);
     m->applied = id == 0 ? index : m->applied;
     if (id == 0 && s->plan.application_count > 0)
-        state_note(s, v, state->main_sum);
+        states_note(s, v, entries, count, state->main_sum);
     uint64_t *known = map_find(&s->watch->checksums, index, id, &fresh);
     if (fresh) {
         *known = checksum;

@@ -97,7 +97,8 @@ static void batch_applied(struct database *d, uint32_t done)
     if (database_slot_is_empty(d->slot) && a->load.count > 0)
         log_reader_free(&a->load);
     if (d->node->on_applied && d->applied_index > a->former_index)
-        d->node->on_applied(d->node->on_applied_ctx, d->id, d->applied_index, &a->state);
+        d->node->on_applied(d->node->on_applied_ctx, d->id, d->applied_index, a->entries, done,
+                            &a->state);
     request_write_on_applied(d, a->entries, done);
     batch_drop(a, done);
 }

@@ -66,7 +66,8 @@ static void notify_raft(struct database *d)
         env_halt(d->env, "the snapshot that was received contradicts the log");
     if (d->node->on_applied && install->index > before &&
         install->index > d->request.apply.former_index)
-        d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, &install->state);
+        d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, NULL, 0,
+                            &install->state);
     d->request.apply.captured_index = install->index;
     d->request.apply.obstacle.text[0] = '\0';
     d->events->captured(d);

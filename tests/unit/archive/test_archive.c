@@ -225,15 +225,15 @@ static void model_apply(const struct db_entry *e)
     }
 }
 
-static void applied(void *ctx, uint64_t id, uint64_t index, const struct db_state *state)
+static void applied(void *ctx, uint64_t id, uint64_t index, const struct db_entry *entries,
+                    uint32_t count, const struct db_state *state)
 {
     (void)state;
     if (id != 0)
         return;
-    const struct log_apply *a = &((struct node *)ctx)->default_db->request.apply;
-    for (uint32_t i = 0; i < a->count && a->entries[i].index <= index; i++)
-        if (a->entries[i].index > t.last)
-            model_apply(&a->entries[i]);
+    for (uint32_t i = 0; i < count; i++)
+        if (entries[i].index > t.last)
+            model_apply(&entries[i]);
 }
 
 static void answered(void *ctx, const struct node_answer *a)
@@ -594,11 +594,12 @@ static void test_a_round_ends_with_its_term(void **state)
         world_links_heal(t.world);
         run_ms(1500);
     } while (leader() != first);
+    const uint64_t term = first->node->view.hard.term;
     listings_wait = false;
     (void)settle(1);
     assert_int_equal(archive_catalog_list(&c, NULL, NULL, &t.why), 0);
     for (size_t i = 0; i < c.count; i++)
-        assert_int_equal(c.at[i].term, first->node->view.hard.term);
+        assert_int_equal(c.at[i].term, term);
     mem_free(c.at);
     end();
 }

@@ -137,6 +137,22 @@ static bool own_publish(struct db *d, const struct db_entry *e, const struct wir
     return true;
 }
 
+bool db_entry_main_sum(const struct db_entry *e, uint64_t *out)
+{
+    struct db_replicated state;
+    struct wire_delta delta;
+    struct wire_cmd cmd;
+
+    if (e->kind != RAFT_ENTRY_NORMAL || wire_cmd_open(e->payload, true, &cmd) ||
+        cmd.kind != WIRE_CMD_DELTA)
+        return false;
+    wire_delta_open(&cmd, &delta);
+    if (!(delta.flags & WIRE_DELTA_LAST) || !db_replicated_get(delta.state, e->index, &state))
+        return false;
+    *out = state.files[DB_SET_MAIN].sum;
+    return true;
+}
+
 bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd)
 {
     struct db_view *v = &d->view;
