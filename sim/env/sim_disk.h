@@ -183,6 +183,8 @@ enum sim_disk_once {
 };
 /* after_ops 0: the next operation fails. */
 void sim_disk_fail_once(struct sim_disk *d, enum sim_disk_once kind, uint64_t after_ops);
+/* The same for SIM_ONCE_STALL. The duration also applies to later stalls. */
+void sim_disk_stall_once(struct sim_disk *d, uint64_t min_ns, uint64_t max_ns, uint64_t after_ops);
 void sim_disk_cancel_failures(struct sim_disk *d); /* those of sim_disk_fail_once */
 /* Tests that the trace hash depends on content: flips one bit in the n-th env_file_write from now
  * (1: the next). */

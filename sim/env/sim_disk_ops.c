@@ -27,6 +27,13 @@ void sim_disk_fail_once(struct sim_disk *d, enum sim_disk_once kind, uint64_t af
     d->once[kind] = after_ops + 1;
 }
 
+void sim_disk_stall_once(struct sim_disk *d, uint64_t min_ns, uint64_t max_ns, uint64_t after_ops)
+{
+    d->config.faults.stall_min_ns = min_ns;
+    d->config.faults.stall_max_ns = max_ns;
+    sim_disk_fail_once(d, SIM_ONCE_STALL, after_ops);
+}
+
 void sim_disk_cancel_failures(struct sim_disk *d)
 {
     for (int kind = 0; kind < SIM_ONCE_COUNT; kind++)

@@ -217,10 +217,7 @@ static void new_leader_elected(struct sim *s, struct sim_server *v)
         struct sim_server *o = &s->servers[i];
         if (o == a->old || !host_up(o->host))
             continue;
-        struct sim_disk_config *c = sim_disk_config(host_disk(o->host));
-        c->faults.stall_min_ns = timeout_ns(s) / 4;
-        c->faults.stall_max_ns = timeout_ns(s) / 2;
-        sim_disk_fail_once(host_disk(o->host), SIM_ONCE_STALL, 0);
+        sim_disk_stall_once(host_disk(o->host), timeout_ns(s) / 4, timeout_ns(s) / 2, 0);
     }
     for (uint32_t i = 0; i < SIM_SCRIPTED_CLIENTS; i++)
         client_send(s, SIM_CLIENT_OP_READ, (a->key + i) % s->plan.key_count, v);

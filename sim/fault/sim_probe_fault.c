@@ -75,10 +75,7 @@ static void connections_reset(void *ctx)
 
 static void stall(struct sim_server *v, uint64_t timeouts)
 {
-    struct sim_disk_faults *f = &sim_disk_config(host_disk(v->host))->faults;
-
-    f->stall_min_ns = f->stall_max_ns = timeouts * timeout_ns(v);
-    sim_disk_fail_once(host_disk(v->host), SIM_ONCE_STALL, 0);
+    sim_disk_stall_once(host_disk(v->host), timeouts * timeout_ns(v), timeouts * timeout_ns(v), 0);
 }
 
 static const uint32_t cut_percents[PROBE_COUNT] = {

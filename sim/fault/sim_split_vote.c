@@ -81,10 +81,7 @@ void sim_split_vote_campaigned(struct sim *s, struct sim_server *v, uint64_t ter
     d->term = term;
     world_trace(s->world, "duel: %s campaigns first in term %llu", v->name,
                 (unsigned long long)term);
-    struct sim_disk_config *c = sim_disk_config(host_disk(v->host));
-    c->faults.stall_min_ns = timeout_ns / 2;
-    c->faults.stall_max_ns = 2 * timeout_ns;
-    sim_disk_fail_once(host_disk(v->host), SIM_ONCE_STALL, 0);
+    sim_disk_stall_once(host_disk(v->host), timeout_ns / 2, 2 * timeout_ns, 0);
 }
 
 void sim_split_vote_voted(struct sim *s, struct sim_server *voter, uint64_t candidate,

@@ -132,9 +132,7 @@ static void play_read_index(struct sim_script *g, struct sim_server *leader)
     child_add(g, leader);
     batch_add(g, follower, "/db/query?level=linearizable&linearizable_timeout=5s", CHILDREN);
     /* The entry may arrive before that reply, and must not be applied yet. */
-    struct sim_disk_faults *faults = &sim_disk_config(host_disk(follower->host))->faults;
-    faults->stall_min_ns = faults->stall_max_ns = 300 * ENV_MS_NS;
-    sim_disk_fail_once(host_disk(follower->host), SIM_ONCE_STALL, 0);
+    sim_disk_stall_once(host_disk(follower->host), 300 * ENV_MS_NS, 300 * ENV_MS_NS, 0);
     sim_script_repair(g, leader, follower);
     sim_require_long(g, PROMPT_MS, "\"values\"", "a read before a write");
     sim_require_long(g, PROMPT_MS, "[[2]]", "a linearizable read after a write");

@@ -253,9 +253,8 @@ enum { STALL_S = 30 };
 static void play_stalled(struct sim_script *g, struct sim_server *leader)
 {
     struct sim *s = g->sim;
-    struct sim_disk_config *c = sim_disk_config(host_disk(leader->host));
-    c->faults.stall_min_ns = c->faults.stall_max_ns = STALL_S * ENV_S_NS;
-    sim_disk_fail_once(host_disk(leader->host), SIM_ONCE_STALL, prng_below(&g->rng, 4));
+    sim_disk_stall_once(host_disk(leader->host), STALL_S * ENV_S_NS, STALL_S * ENV_S_NS,
+                        prng_below(&g->rng, 4));
     sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), ELECTION, 3);
     sim_script_pass(g, (uint32_t)(STALL_S * ENV_S_NS / g->unit_ns) + 1);
     if (sim_leader(s) != leader)

@@ -46,9 +46,7 @@ static void fault_inject(struct sim_script *g, struct sim_server *v, enum fault 
                            0);
         break;
     case DISK_STALL:
-        sim_disk_config(disk)->faults.stall_min_ns = 10 * ENV_MS_NS;
-        sim_disk_config(disk)->faults.stall_max_ns = 3 * ENV_S_NS;
-        sim_disk_fail_once(disk, SIM_ONCE_STALL, 0);
+        sim_disk_stall_once(disk, 10 * ENV_MS_NS, 3 * ENV_S_NS, 0);
         break;
     case CLOCK_JUMP:
         host_wall_jump(v->host, ((int64_t)prng_below(&g->rng, 120) - 60) * (int64_t)ENV_S_NS);
