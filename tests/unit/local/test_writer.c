@@ -5,6 +5,7 @@
 #include <env/sim_net.h>
 #include <rq/local.h>
 #include <rq/util/endian.h>
+#include <rq/util/text.h>
 
 enum { VALUE_AT = 60, POLL_US = 50 };
 
@@ -13,6 +14,7 @@ static struct server *home;
 
 struct thread {
     struct env_job job;
+    const char *database; /* NULL: `default` */
     enum local_level level;
     uint64_t start_ms, work_ms; /* before its transaction, and within it */
     enum { RAISES, CHANGES_NOTHING, WRITES_SAME_PAGE, WRITES_INVALID_PAGE, READS } action;
@@ -27,6 +29,7 @@ struct thread {
 static void configure(struct node_config *c)
 {
     c->heartbeat_timeout_ms = 1000;
+    c->limits.open_databases = 2;
 }
 
 static void nothing(void *ctx)
@@ -125,7 +128,7 @@ static int transact(struct thread *th, struct env *e)
 static void thread_run(struct env_job *job)
 {
     struct thread *th = LIST_ENTRY(job, struct thread, job);
-    const struct local_options o = {.database = "default",
+    const struct local_options o = {.database = text_or(th->database, "default"),
                                     .level = th->level,
                                     .timeout_ns = 5 * ENV_S_NS,
                                     .busy = busy,
@@ -271,26 +274,68 @@ static void test_giving_up_leaves_the_writer_free(void **state)
     assert_int_equal(result(&next), 0);
 }
 
+/* Writes on the leader until th has committed. Returns how many of these writes took longer than
+ * limit_ms. */
+static int writes_delayed_by(const struct thread *th, uint64_t limit_ms)
+{
+    int count = 0;
+
+    for (int i = 0; i < 500 && !th->done; i++) {
+        struct call other = {.waits_while_connected = true};
+        const uint64_t began_ns = world_now_ns(t.world);
+        submit(&other, &t.a, "INSERT INTO t(x) VALUES(1)");
+        assert_int_equal(await(&other), 0);
+        count += world_now_ns(t.world) - began_ns > limit_ms * ENV_MS_NS;
+        run_ms(20);
+    }
+    assert_true(th->done && th->rc == 0);
+    return count;
+}
+
 static void test_a_node_that_lags_does_not_keep_the_writer(void **state)
 {
-    struct sim_disk *disk = host_disk(home->host);
     struct thread th = {.start_ms = 1000};
 
     (void)state;
     start(&th);
     RUN_UNTIL(th.conn);
-    sim_disk_config(disk)->faults =
-        (struct sim_disk_faults){.stall_min_ns = 5 * ENV_S_NS, .stall_max_ns = 5 * ENV_S_NS};
-    sim_disk_fail_once(disk, SIM_ONCE_STALL, 0);
-    for (int i = 0; i < 50 && !th.done; i++) {
-        struct call other = {.waits_while_connected = true};
-        const uint64_t began_ns = world_now_ns(t.world);
-        submit(&other, &t.a, "INSERT INTO t(x) VALUES(1)");
-        assert_int_equal(await(&other), 0);
-        assert_in_range(world_now_ns(t.world) - began_ns, 0, ENV_S_NS);
-        run_ms(200);
-    }
-    assert_true(th.done && th.rc == 0);
+    sim_disk_stall_once(host_disk(home->host), 5 * ENV_S_NS, 5 * ENV_S_NS, 0);
+    assert_int_equal(writes_delayed_by(&th, 1000), 0);
+}
+
+static void test_a_slow_node_commits_at_its_second_attempt(void **state)
+{
+    struct thread th = {.start_ms = 1000};
+
+    (void)state;
+    start(&th);
+    RUN_UNTIL(th.conn);
+    sim_disk_config(host_disk(home->host))->sync_ns = 400 * ENV_MS_NS;
+    assert_int_equal(writes_delayed_by(&th, 100), 2);
+}
+
+static void test_a_reader_keeps_a_place_that_was_needed_earlier(void **state)
+{
+    struct node *n = home->node;
+    const uint64_t idle_ms = n->config.transaction.idle_ms;
+    const uint64_t id = catalog_find(&n->catalog, slice_str("one"))->database.id;
+    struct thread one = {.database = "one", .action = READS, .work_ms = 3 * idle_ms},
+                  two = {.database = "two", .action = READS, .work_ms = 3 * idle_ms / 2};
+
+    (void)state;
+    create("three", 3);
+    start(&one);
+    RUN_UNTIL(one.began);
+    start(&two);
+    RUN_UNTIL(two.began);
+    database_find_open(n, id)
+        ->users++; /* as a long request does, so that `two` is closed instead */
+    assert_int_equal(rows_of(home, "three"), 3);
+    database_find_open(n, id)->users--;
+    run_ms(200);
+    assert_int_equal(rows_of(home, "two"), 2);
+    assert_non_null(database_find_open(n, id));
+    assert_int_equal(result(&one), 0);
 }
 
 int main(void)
@@ -307,6 +352,10 @@ int main(void)
         T(test_giving_up_leaves_the_writer_free),
         cmocka_unit_test_setup_teardown(test_a_node_that_lags_does_not_keep_the_writer, on_follower,
                                         tear_down),
+        cmocka_unit_test_setup_teardown(test_a_slow_node_commits_at_its_second_attempt, on_follower,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_a_reader_keeps_a_place_that_was_needed_earlier,
+                                        on_leader, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
