@@ -524,14 +524,20 @@ static void check_refused(struct archive_target target, int rc, const char *word
 
 /* ---- tests ----------------------------------------------------------------------------------- */
 
+/* For long enough that the others elect a leader. */
+static void isolate(const struct member *m)
+{
+    for (int i = 0; i < NODES; i++)
+        world_link_set(t.world, m->host, t.members[i].host, m == &t.members[i]);
+    run_ms(1500);
+    world_links_heal(t.world);
+}
+
 static void disturb_leader(void)
 {
     struct member *m = leader();
     if (chance(40)) { /* it appends entries that are never committed */
-        for (int i = 0; i < NODES; i++)
-            world_link_set(t.world, m->host, t.members[i].host, m == &t.members[i]);
-        run_ms(1500);
-        world_links_heal(t.world);
+        isolate(m);
     } else {
         host_crash_at_call(m->host, chance(50) ? HOST_CRASH_POWER : HOST_CRASH_PROCESS,
                            1 + prng_below(&t.rng, 1500));
@@ -587,11 +593,7 @@ static void test_a_round_ends_with_its_term(void **state)
     begin(5, 3600, ENTRIES_MAX);
     const struct member *first = leader();
     do {
-        const struct member *m = leader();
-        for (int i = 0; i < NODES; i++)
-            world_link_set(t.world, m->host, t.members[i].host, m == &t.members[i]);
-        run_ms(1500);
-        world_links_heal(t.world);
+        isolate(leader());
         run_ms(1500);
     } while (leader() != first);
     const uint64_t term = first->node->view.hard.term;
