@@ -53,6 +53,8 @@ def test_requests():
                                                   "/db/execute?queue", "/db/execute?queue&wait"], node.asked()  # S4.78
         assert node.asked()[-1].body == b"", node.asked()[-1]
         assert done.stdout.startswith("using queued write tester\nTest target: http://127.0.0.1"), done
+        for query, waits in ("queue_name=a", False), ("timings&queue=true", True):
+            assert ("wait request" in bench(node.port, "-n", "1", "-p", f"/db/execute?{query}", "SELECT 1").stdout) == waits
 
 
 def test_failures():

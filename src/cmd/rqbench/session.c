@@ -162,10 +162,23 @@ static bool prepare(const struct session *s, const struct server *v)
     return good;
 }
 
+static bool is_queued(struct slice target)
+{
+    struct slice path, query;
+
+    http_target_split(target, &path, &query);
+    while (query.len > 0) {
+        struct slice parameter = text_cut(&query, '&');
+        if (slice_equal_str(text_cut(&parameter, '='), "queue"))
+            return true;
+    }
+    return false;
+}
+
 static const struct workload_entry *queued_entry(const struct workload *w)
 {
     for (const struct workload_entry *e = w->entries; e < w->entries + w->entry_count; e++)
-        if (text_contains(e->path, "?queue") || text_contains(e->path, "&queue"))
+        if (is_queued(e->path))
             return e;
     return NULL;
 }
