@@ -4,6 +4,7 @@
  * Under `rqlite run` a copy of it is the default VFS. Only that opens a local main database. */
 #include "vfs_int.h"
 
+#include <limits.h>
 #include <rqlite.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -114,6 +115,30 @@ static int vfs_access(sqlite3_vfs *self, const char *name, int flags, int *resul
     return vfs_link_owns(name) ? SQLITE_OK : base->xAccess(base, name, flags, result);
 }
 
+/* SQLite 3.38 leaves a link among the directories unresolved, and 3.32 also "." and "..". Such a
+ * path would match no mapping, and the program would commit to a local file. */
+static int vfs_full_pathname(sqlite3_vfs *self, const char *name, int size, char *out)
+{
+    const int rc = base->xFullPathname(base, name, size, out);
+    char *slash = (rc & 0xff) == SQLITE_OK ? strrchr(out, '/') : NULL;
+    char real[PATH_MAX];
+
+    (void)self;
+    if (!slash)
+        return rc;
+    *slash = '\0';
+    const bool exists = realpath(out, real) != NULL;
+    *slash = '/';
+    if (!exists)
+        return rc;
+    const size_t len = real[1] ? strlen(real) : 0, rest = strlen(slash) + 1;
+    if (len + rest > (size_t)size)
+        return SQLITE_CANTOPEN;
+    memmove(out + len, slash, rest);
+    memcpy(out, real, len);
+    return rc;
+}
+
 /* SQLite's busy handler sleeps here. The writer must not be idle until it wakes. */
 static int vfs_sleep(sqlite3_vfs *self, int microseconds)
 {
@@ -141,6 +166,7 @@ static int vfs_create(sqlite3_vfs *found)
     vfs.xOpen = vfs_open;
     vfs.xDelete = vfs_delete;
     vfs.xAccess = vfs_access;
+    vfs.xFullPathname = vfs_full_pathname;
     vfs.xSleep = vfs_sleep;
     default_vfs = vfs;
     default_vfs.zName = "rqlite-run";
