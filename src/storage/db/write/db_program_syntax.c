@@ -15,15 +15,18 @@ struct syntax {
 static const struct syntax phrases[] = {
     {"AS MATERIALIZED (", 3035000},
     {"NOT MATERIALIZED (", 3035000},
+    {"ON CONFLICT DO UPDATE", 3035000},
     {") STRICT", 3037000},
     {"ROWID, STRICT", 3037000},
     {"->", 3038000},
     {"->>", 3038000},
     {"DISTINCT FROM", 3039000},
     {"RIGHT JOIN", 3039000},
-    {"RIGHT OUTER JOIN", 3039000},
+    {"RIGHT OUTER", 3039000},
+    {"RIGHT NATURAL", 3039000},
     {"FULL JOIN", 3039000},
-    {"FULL OUTER JOIN", 3039000},
+    {"FULL OUTER", 3039000},
+    {"FULL NATURAL", 3039000},
 };
 
 enum { DEPTH_MAX = 64 };
@@ -38,11 +41,32 @@ static bool raises_expression(struct sql_tokens t)
     return !sql_tokens_take(&t, ")");
 }
 
+struct clauses { /* of one statement in a trigger, so far */
+    bool has_set, has_upsert;
+};
+
+/* k is outside of parentheses, and t is after it. */
+static struct syntax newer_clause(struct clauses *c, struct sql_token k, struct sql_tokens t)
+{
+    if (sql_token_is(k, "FROM") && c->has_set)
+        return (struct syntax){"FROM in an UPDATE", 3033000};
+    if (sql_token_is(k, "ON") && sql_tokens_take(&t, "CONFLICT")) {
+        if (c->has_upsert)
+            return (struct syntax){"a second ON CONFLICT", 3035000};
+        c->has_upsert = sql_tokens_take(&t, "(");
+    }
+    c->has_set |= sql_token_is(k, "SET");
+    if (sql_token_is(k, ";"))
+        *c = (struct clauses){false, false};
+    return (struct syntax){NULL, 0};
+}
+
 /* Returns syntax of the statement that this version lacks; its text is NULL if there is none. */
 static struct syntax newer_syntax(struct slice statement, uint32_t version)
 {
     bool in_call[DEPTH_MAX] = {false}; /* for each open parenthesis: it is no query or window */
     struct sql_token before = {.kind = SQL_TOKEN_END};
+    struct clauses clauses = {false, false};
     struct sql_tokens t;
 
     sql_tokens_init(&t, statement);
@@ -63,6 +87,8 @@ static struct syntax newer_syntax(struct slice statement, uint32_t version)
             found = (struct syntax){"an underscore in a number", 3046000};
         else if (sql_token_is(k, "RAISE") && raises_expression(t))
             found = (struct syntax){"an expression in RAISE", 3047000};
+        else if (depth == 0)
+            found = newer_clause(&clauses, k, t);
         if (version < found.since || k.kind == SQL_TOKEN_END)
             return found;
         depth -= depth > 0 && sql_token_is(k, ")");
