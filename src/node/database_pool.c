@@ -113,7 +113,7 @@ static bool close_begin(struct database *d)
     return true;
 }
 
-/* They read without requests, so their database seems idle. */
+/* They make no requests, so is_in_use does not know them. */
 static bool has_local_transactions(const struct database *d)
 {
     return d->reclaimed_ns <= d->node->databases.none_waited_ns &&
@@ -509,6 +509,8 @@ static void check(struct env_timer *timer)
             continue;
         page_repair_check(d);
         lease_expiry_check(d);
+        if (database_access_allows(d, USE_READ_START) && db_local_any_has_read(d->db))
+            database_touch(d);
         request_write_resume(d);
         log_apply_start_next(d);
     }

@@ -17,6 +17,7 @@ bool db_local_attach(struct db_local *r, struct db *d);
 void db_local_detach(struct db_local *r); /* waits for a read that is running */
 bool db_local_any_attached(struct db *d); /* d allows reads during this call */
 bool db_local_any_pinned(struct db *d);   /* the same, for readers that have a snapshot */
+bool db_local_any_has_read(struct db *d); /* the same, for a page read since the last call */
 
 enum db_local_state { DB_LOCAL_DETACHED, DB_LOCAL_CHANGED, DB_LOCAL_UNCHANGED };
 /* Tells if the published pages are those of *version, and makes them the snapshot. That sets *version,

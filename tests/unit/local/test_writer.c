@@ -18,6 +18,7 @@ struct thread {
     enum local_level level;
     uint64_t start_ms, work_ms; /* before its transaction, and within it */
     enum { RAISES, CHANGES_NOTHING, WRITES_SAME_PAGE, WRITES_INVALID_PAGE, READS } action;
+    uint64_t scan_ms; /* before its work, it reads pages for so long */
     bool gives_up;
 
     struct local_conn *conn;
@@ -115,6 +116,11 @@ static int transact(struct thread *th, struct env *e)
     memcpy(changed, page, sizeof(changed));
     put_be32(changed + VALUE_AT, th->seen + (th->action == RAISES));
     changed[0] ^= th->action == WRITES_INVALID_PAGE;
+    for (uint64_t ms = 0; ms < th->scan_ms; ms += 20) {
+        if ((rc = local_page(th->conn, 2, &page)))
+            return rc;
+        (void)env_job_sleep(e, 20 * ENV_MS_NS, NULL);
+    }
     (void)env_job_sleep(e, th->work_ms * ENV_MS_NS, NULL);
     if (th->action == CHANGES_NOTHING || th->action == READS)
         return local_unlock(th->conn);
@@ -338,6 +344,24 @@ static void test_a_reader_keeps_a_place_that_was_needed_earlier(void **state)
     assert_int_equal(result(&one), 0);
 }
 
+static void test_a_scan_is_not_idle(void **state)
+{
+    const uint64_t idle_ms = home->node->config.transaction.idle_ms;
+    struct thread scan = {.database = "one", .action = READS, .scan_ms = 2 * idle_ms},
+                  idle = {.database = "two", .action = READS, .work_ms = 2 * idle_ms};
+
+    (void)state;
+    create("three", 3);
+    start(&scan);
+    RUN_UNTIL(scan.began);
+    rows_add("one", 1);
+    start(&idle);
+    RUN_UNTIL(idle.began);
+    assert_int_equal(rows_of(home, "three"), 3);
+    assert_int_equal(result(&scan), 0);
+    RUN_UNTIL(idle.done);
+}
+
 int main(void)
 {
 #define T(name)                                                                                    \
@@ -356,6 +380,7 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_a_reader_keeps_a_place_that_was_needed_earlier,
                                         on_leader, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_scan_is_not_idle, on_leader, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

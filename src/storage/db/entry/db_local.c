@@ -12,6 +12,7 @@ struct db_local {
     sqlite3_mutex *mutex;
     struct db *db; /* NULL: detached */
     struct db_pin pin;
+    atomic_bool has_read; /* since db_local_any_has_read */
 };
 
 struct db_local *db_local_create(void)
@@ -97,6 +98,17 @@ bool db_local_any_pinned(struct db *d)
     return any;
 }
 
+bool db_local_any_has_read(struct db *d)
+{
+    bool any = false;
+
+    sqlite3_mutex_enter(d->files.mutex);
+    for (struct list *l = d->local_readers.next; l != &d->local_readers; l = l->next)
+        any |= atomic_exchange(&LIST_ENTRY(l, struct db_local, link)->has_read, false);
+    sqlite3_mutex_leave(d->files.mutex);
+    return any;
+}
+
 void db_local_detach_all(struct db *d)
 {
     sqlite3_mutex_enter(d->files.mutex);
@@ -159,6 +171,7 @@ int db_local_read(struct db_local *r, uint32_t number, uint8_t *page)
     context->page_reads_max = 1; /* like a short read, it must not wait for a repair */
     int rc = r->pin.files ? db_pin_read(&r->pin, number, page, NULL) : ERR_ABORTED;
     context->page_reads_max = 0;
+    atomic_store_explicit(&r->has_read, true, memory_order_relaxed);
     sqlite3_mutex_leave(r->mutex);
     return rc;
 }
