@@ -6,6 +6,7 @@
 #include "db_int.h"
 
 #include <rq/util/endian.h>
+#include <rq/util/text.h>
 
 struct syntax {
     const char *text;
@@ -21,12 +22,6 @@ static const struct syntax phrases[] = {
     {"->", 3038000},
     {"->>", 3038000},
     {"DISTINCT FROM", 3039000},
-    {"RIGHT JOIN", 3039000},
-    {"RIGHT OUTER", 3039000},
-    {"RIGHT NATURAL", 3039000},
-    {"FULL JOIN", 3039000},
-    {"FULL OUTER", 3039000},
-    {"FULL NATURAL", 3039000},
 };
 
 enum { DEPTH_MAX = 64 };
@@ -39,6 +34,16 @@ static bool raises_expression(struct sql_tokens t)
         return false;
     (void)sql_tokens_next(&t);
     return !sql_tokens_take(&t, ")");
+}
+
+/* t is after k. The keywords of a join can have any order, and RIGHT and FULL are also names. */
+static bool is_right_or_full_join(struct sql_token before, struct sql_token k, struct sql_tokens t)
+{
+    static const char before_names[] = "AS BY FROM JOIN ON AND OR NOT IS IN LIKE GLOB "
+                                       ". , ( = == != <> < <= > >= + - * / % || & | << >> ~";
+
+    return text_is_one_of(k.text, "RIGHT FULL") && !text_is_one_of(before.text, before_names) &&
+           text_is_one_of(sql_tokens_next(&t).text, "JOIN OUTER NATURAL LEFT");
 }
 
 struct clauses { /* of one statement in a trigger, so far */
@@ -87,6 +92,8 @@ static struct syntax newer_syntax(struct slice statement, uint32_t version)
             found = (struct syntax){"an underscore in a number", 3046000};
         else if (sql_token_is(k, "RAISE") && raises_expression(t))
             found = (struct syntax){"an expression in RAISE", 3047000};
+        else if (is_right_or_full_join(before, k, t))
+            found = (struct syntax){"a RIGHT or FULL JOIN", 3039000};
         else if (depth == 0)
             found = newer_clause(&clauses, k, t);
         if (version < found.since || k.kind == SQL_TOKEN_END)
