@@ -6,6 +6,7 @@
 #include <rqlite_node.h>
 
 #include <arpa/inet.h>
+#include <malloc.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -34,6 +35,18 @@ static char host[16], folder[256];
     for (int tries_ = 0; !(condition); usleep(2000))                                               \
     assert_true(++tries_ < WAIT_MS / 2)
 #define NODE_TEST(name) cmocka_unit_test_setup_teardown(name, folder_enter, folder_remove)
+
+/* It is 0 with a sanitizer, which finds leaks itself. */
+static inline long heap_bytes(void)
+{
+#if __GLIBC_PREREQ(2, 33)
+    const struct mallinfo2 m = mallinfo2();
+#else /* the packages are built for an older one */
+    const struct mallinfo m = mallinfo();
+#endif
+
+    return (long)m.uordblks + (long)m.hblkhd;
+}
 
 /* The result stays valid for the next 15 calls. */
 static inline PRINTF_LIKE(1, 2) char *text(const char *format, ...)

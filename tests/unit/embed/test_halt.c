@@ -5,7 +5,6 @@
 #include <rq/util/assert.h>
 
 #include <errno.h>
-#include <malloc.h>
 #include <sys/syscall.h>
 
 enum { WRITERS = 3, ROWS_MAX = 1000 * 1000, BULK_MB = 100 };
@@ -210,18 +209,15 @@ static void test_endless_statements_end(void **state)
     pthread_join(writer, NULL);
 }
 
-/* It is 0 with a sanitizer. */
 static long heap_mb(void)
 {
-    const struct mallinfo2 m = mallinfo2();
-
-    return (long)((m.uordblks + m.hblkhd) >> 20);
+    return heap_bytes() >> 20;
 }
 
 static void test_the_pages_in_memory_are_freed(void **state)
 {
     (void)state;
-    if (mallinfo2().uordblks == 0) {
+    if (heap_bytes() == 0) {
         print_message("a sanitizer hides the size of the heap\n");
         skip();
     }

@@ -6,7 +6,6 @@
 
 #include <dirent.h>
 #include <fcntl.h>
-#include <malloc.h>
 #include <signal.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -34,14 +33,6 @@ static long resident_kb(void)
 
     platform_memory(&resident, &mapped);
     return (long)(resident / 1024);
-}
-
-/* It is 0 with a sanitizer, which finds leaks itself. */
-static long heap_bytes(void)
-{
-    const struct mallinfo2 m = mallinfo2();
-
-    return (long)(m.uordblks + m.hblkhd);
 }
 
 static void test_the_settings_of_the_process_stay(void **state)
