@@ -144,6 +144,11 @@ static int call_attempt(struct local_conn *c, uint64_t limit_ns, bool asks_busy)
     return rc;
 }
 
+bool local_call_pause(struct local_conn *c)
+{
+    return wait_for(c, has_stopped, PAUSE_MS * ENV_MS_NS);
+}
+
 static int denied(struct local_conn *c)
 {
     return err_set(
@@ -173,7 +178,7 @@ static int call_repeat(struct local_conn *c, enum wire_pages_operation operation
             return denied(c);
         if (call->rc == ERR_NO_DATABASE || call->rc == ERR_NOSPC || call->rc == ERR_INVALID)
             return call->rc;
-        const bool stopped = wait_for(c, has_stopped, PAUSE_MS * ENV_MS_NS);
+        const bool stopped = local_call_pause(c);
         const uint64_t now_ns = local_now_ns(c);
         if (stopped || now_ns >= until_ns)
             return ERR_UNREACHABLE;

@@ -168,6 +168,8 @@ enum local_run {
  * error the writer is free. ERR_NOT_READY: a LOCK was granted, but this node was behind. */
 int local_call_run(struct local_conn *c, int rc, enum local_run how) MUST_USE;
 void local_call_unlock(struct local_conn *c);
+/* Waits before a refused request is repeated. Returns true if the node has stopped. */
+bool local_call_pause(struct local_conn *c);
 
 /* ---- local_pages.c --------------------------------------------------------------------------- */
 

@@ -300,17 +300,23 @@ static int lock_when_caught_up(struct local_conn *c)
     uint64_t until_ns = LOCAL_NEVER;
     int rc;
 
-    for (c->catch_up_ns = CATCH_UP_MS * ENV_MS_NS;; c->catch_up_ns *= 2) {
+    for (c->catch_up_ns = CATCH_UP_MS * ENV_MS_NS;;) {
         if (d->lags && (rc = catch_up(c)))
             break;
-        rc = local_call_run(c, remote_begin(d->remote, local_now_ns(c), true), LOCAL_RUN_PLAIN);
+        const uint64_t began_ns = local_now_ns(c);
+        rc = local_call_run(c, remote_begin(d->remote, began_ns, true), LOCAL_RUN_PLAIN);
         d->lags = rc == ERR_NOT_READY;
         if (!d->lags)
             return rc;
         rc = ERR_UNREACHABLE;
         until_ns = until_ns == LOCAL_NEVER ? local_now_ns(c) + timeout_ns : until_ns;
-        if (local_now_ns(c) + c->catch_up_ns >= until_ns)
+        if (local_now_ns(c) >= until_ns)
             break;
+        /* This node can also refuse at once, as when it has too many requests. */
+        if (local_now_ns(c) - began_ns < c->catch_up_ns)
+            (void)local_call_pause(c);
+        else if (local_now_ns(c) + 2 * c->catch_up_ns < until_ns)
+            c->catch_up_ns *= 2;
     }
     const struct err_text reason = c->error;
     return err_set(&c->error, rc, "this node has not caught up with the leader: %s", reason.text);
