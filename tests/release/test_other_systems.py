@@ -53,4 +53,6 @@ def test_arm64_unit_tests():
             run("dpkg-deb", "--extract", package, root.files)
     settings = {"BUILD_TESTING": "ON", "RQ_LTO": "OFF", "CMAKE_CROSSCOMPILING_EMULATOR": f"qemu-aarch64-static;-L;{root.files}"}
     folder = programs.build(Release(WORK), root, "tests", settings, ["unit_tests"])
-    print(run("ctest", "--test-dir", folder, "-j2", "-L", "unit", "-LE", "long", "--output-on-failure")[-400:])
+    # One of the tests compiles an extension.
+    env = {"CC": f"{WORK}/arm64/toolchain/cc -I{WORK}/source/tools/sqlite-source", "ZIG_GLOBAL_CACHE_DIR": str(WORK / "zig-cache")}
+    print(run("ctest", "--test-dir", folder, "-j2", "-L", "unit", "-LE", "long", "--output-on-failure", env=env)[-400:])

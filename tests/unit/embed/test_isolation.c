@@ -67,7 +67,7 @@ static void test_the_hooks_of_cjson_stay(void **state)
 static rqlite_node node_with_extension(int i, int shift)
 {
     assert_int_equal(
-        system(text("cc -shared -fPIC -DSHIFT=%d -DENTRY=sqlite3_extension_init -o rot.so "
+        system(text("${CC:-cc} -shared -fPIC -DSHIFT=%d -DENTRY=sqlite3_extension_init -o rot.so "
                     "'%s/tests/integration/sample_extension.c'",
                     shift, source_dir)),
         0);

@@ -14,6 +14,7 @@
 
 static struct seen seen;
 static bool is_child;
+static int child_tasks; /* entries of /proc/self/task at its start; qemu has a thread of its own */
 static rqlite_node left_open;
 
 static int entry_count(const char *path)
@@ -102,8 +103,8 @@ static void last_exit_handler(void)
     if (!is_child)
         return;
     if (left_open) {
-        /* ".", "..", this thread, the owner, and that of callbacks: none can run a job. */
-        EVENTUALLY(entry_count("/proc/self/task") <= 5);
+        /* The threads of the owner and of callbacks remain. Neither can run a job. */
+        EVENTUALLY(entry_count("/proc/self/task") <= child_tasks + 2);
         EXPECT(rqlite_node_reload(left_open), FAILED, "exiting");
         SUCCEEDS(rqlite_node_close(left_open));
     }
@@ -118,6 +119,7 @@ static pid_t child_start(void (*run)(void))
     if (pid > 0)
         return pid;
     is_child = true;
+    child_tasks = entry_count("/proc/self/task");
     setenv("CMOCKA_TEST_ABORT", "1", 1);
     alarm(2 * WAIT_MS / 1000);
     run();
