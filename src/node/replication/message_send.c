@@ -44,33 +44,37 @@ static void send_encoded(struct node *n, const struct raft_msg *m, const struct 
     (void)peer_frame_send(n->peers, c);
 }
 
-/* entries: those of the message; NULL: they are in the cache. */
-static void send_append(struct node *n, const struct raft_msg *m, struct log_entry **entries)
+/* The disk may lack the last entries of a message, or still have those that they replace. While it is
+ * full, that does not change. Returns NULL if neither the cache nor the reader has the entry. */
+static struct log_entry *entry_find(struct node *n, const struct log_reader *l, uint64_t index)
+{
+    struct log_entry *e = entry_cache_get(&n->replication.cache, index);
+
+    if (e || index < l->first || index - l->first >= l->count)
+        return e;
+    e = l->entries[index - l->first];
+    return e->term == raft_term_at(n->replication.raft, index) ? e : NULL;
+}
+
+/* Sends the entries if all are in memory. Returns false otherwise. */
+static bool send_append(struct node *n, const struct raft_msg *m, const struct log_reader *l)
 {
     struct wire_entry small[64], *wire = small;
+    struct log_entry *e;
+    uint32_t count = 0;
 
-    ASSERT(m->kind == RAFT_MSG_APPEND_REQ);
+    ASSERT(m->kind == RAFT_MSG_APPEND_REQ && m->span.count > 0);
     ASSERT(n->view.role == RAFT_LEADER);
     ASSERT(m->term == n->view.hard.term);
     if (m->span.count > 64)
         wire = mem_must_alloc(m->span.count * sizeof(*wire));
-    for (uint32_t i = 0; i < m->span.count; i++)
-        wire[i] = entry_cache_wire(
-            entries ? entries[i] : entry_cache_get(&n->replication.cache, m->span.first + i));
-    send_encoded(n, m, m->span.count ? wire : NULL);
+    while (count < m->span.count && (e = entry_find(n, l, m->span.first + count)))
+        wire[count++] = entry_cache_wire(e);
+    if (count == m->span.count)
+        send_encoded(n, m, wire);
     if (wire != small)
         mem_free(wire);
-}
-
-/* Sends the entries if all are in memory. Returns false otherwise. */
-static bool send_from_cache(struct node *n, const struct raft_msg *m)
-{
-    ASSERT(m->span.count > 0);
-    if (!entry_cache_get(&n->replication.cache, m->span.first) ||
-        !entry_cache_get(&n->replication.cache, m->span.first + m->span.count - 1))
-        return false;
-    send_append(n, m, NULL);
-    return true;
+    return count == m->span.count;
 }
 
 /* Returns true if the leader of that term would still send this message: the log may have changed
@@ -86,7 +90,7 @@ static void link_progress(struct node *n, struct member_link *link)
     while (link->count && !link->load.busy) {
         struct raft_msg *m = &link->queue[link->head];
         ASSERT(m->to == link->id);
-        if (append_current(n, m) && !send_from_cache(n, m)) {
+        if (append_current(n, m) && !send_append(n, m, &link->load)) {
             link->load.ctx = link;
             log_reader_start(&link->load, n, m->span.first, m->span.count, SIZE_MAX);
             return;
@@ -104,12 +108,8 @@ static void link_loaded(struct log_reader *l)
     ASSERT(l == &link->load);
     if (link->count) {
         struct raft_msg *m = &link->queue[link->head];
-        bool same = l->rc == 0 && append_current(n, m) && l->first == m->span.first &&
-                    l->count == m->span.count;
-        for (uint32_t i = 0; same && i < l->count; i++)
-            same = l->entries[i]->term == raft_term_at(n->replication.raft, l->first + i);
-        if (same)
-            send_append(n, m, l->entries);
+        if (l->rc == 0 && append_current(n, m))
+            (void)send_append(n, m, l); /* Raft repeats a lost message */
         link->head = (link->head + 1) % NODE_SEND_QUEUE_MAX;
         link->count--;
     }

@@ -20,6 +20,36 @@ static void fill_the_disk_of_c(void)
     run_ms(1000);
 }
 
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static void no_entry_cache(struct node_config *c)
+{
+    c->entry_cache_bytes = 1;
+    c->segment_bytes = 16 * 1024;
+    c->heartbeat_timeout_ms = 1000;
+}
+
+/* One message has an entry that is only on the leader's disk, and one that is only in its memory. */
+static void test_a_leader_with_a_full_disk_sends_all_its_entries(void **state)
+{
+    struct call unstored = {0};
+
+    (void)state;
+    cluster_begin(3, false, no_entry_cache);
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    for (int i = 0; i < 3; i++)
+        execute_at(&t.a, "INSERT INTO t(x) VALUES(1)");
+    host_crash(t.b.host, HOST_CRASH_POWER);
+    sim_disk_config(host_disk(t.a.host))->quota_bytes = 1;
+    submit(&unstored, &t.a, "INSERT INTO t(x) VALUES(randomblob(50000))");
+    RUN_UNTIL(t.a.node->replication.log.full);
+    const uint64_t last_index = t.a.node->view.last_index;
+    host_start(t.c.host, boot, &t.c);
+    run_ms(5000);
+    assert_true(t.c.node->view.last_index >= last_index);
+    world_destroy(t.world);
+}
+
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
 static void expect_a_postponed_snapshot(const char *sql)
@@ -289,6 +319,7 @@ static void test_writes_are_not_slowed_down_forever(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_leader_with_a_full_disk_sends_all_its_entries),
         cmocka_unit_test(test_changed_pages_end_the_postponement_of_a_snapshot),
         cmocka_unit_test(test_a_growing_log_ends_the_postponement_of_a_snapshot),
         cmocka_unit_test(test_a_postponed_snapshot_does_not_fill_the_disk),
