@@ -23,7 +23,7 @@ IN_TRIGGERS = ["UPDATE t SET n = (1) FROM (SELECT 1)", "UPDATE t SET n = (SELECT
                "WITH c AS MATERIALIZED (SELECT 1) SELECT * FROM c", "SELECT 1 ->> 1", "SELECT 1 IS DISTINCT FROM 2",
                "SELECT * FROM t JOIN (SELECT 1 AS right) ON n <= right LEFT JOIN t AS u",
                *(f"SELECT * FROM t {kind} JOIN t AS u"
-                 for kind in ("LEFT NATURAL", "right", "RIGHT NATURAL", "FULL OUTER NATURAL", "RIGHT LEFT", "AS full NATURAL", "as right"))]
+                 for kind in ("LEFT NATURAL", "right", "RIGHT NATURAL", "FULL OUTER NATURAL", "RIGHT LEFT", "AS full NATURAL", "as right", "AS like RIGHT"))]
 
 
 @pytest.fixture

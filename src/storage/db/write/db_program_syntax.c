@@ -39,7 +39,8 @@ static bool raises_expression(struct sql_tokens t)
 /* t is after k. The keywords of a join can have any order, and RIGHT and FULL are also names. */
 static bool is_right_or_full_join(struct sql_token before, struct sql_token k, struct sql_tokens t)
 {
-    static const char before_names[] = "AS BY FROM JOIN ON AND OR NOT IS IN LIKE GLOB "
+    /* Only reserved words: LIKE, for example, may be the name of the left table. */
+    static const char before_names[] = "AS FROM JOIN ON AND OR NOT IS IN "
                                        ". , ( = == != <> < <= > >= + - * / % || & | << >> ~";
 
     return text_is_one_of(k.text, "RIGHT FULL") && !text_is_one_of(before.text, before_names) &&
