@@ -309,14 +309,17 @@ static int lock_when_caught_up(struct local_conn *c)
         if (!d->lags)
             return rc;
         rc = ERR_UNREACHABLE;
-        until_ns = until_ns == LOCAL_NEVER ? local_now_ns(c) + timeout_ns : until_ns;
-        if (local_now_ns(c) >= until_ns)
+        const uint64_t now_ns = local_now_ns(c);
+        until_ns = until_ns == LOCAL_NEVER ? now_ns + timeout_ns : until_ns;
+        if (now_ns >= until_ns)
             break;
         /* This node can also refuse at once, as when it has too many requests. */
-        if (local_now_ns(c) - began_ns < c->catch_up_ns)
+        if (now_ns - began_ns < c->catch_up_ns)
             (void)local_call_pause(c);
-        else if (local_now_ns(c) + 2 * c->catch_up_ns < until_ns)
+        else
             c->catch_up_ns *= 2;
+        if (c->catch_up_ns > until_ns - now_ns)
+            c->catch_up_ns = until_ns - now_ns;
     }
     const struct err_text reason = c->error;
     return err_set(&c->error, rc, "this node has not caught up with the leader: %s", reason.text);
