@@ -155,10 +155,13 @@ static void idle_inspect(struct env *e, void *ctx)
 }
 
 /* Abandoned transactions and results expire (LIMIT_PARTS_STALL_MS), and a snapshot may be due. The last
- * snapshot of a program is leased for longer. */
+ * snapshot of a program is leased for longer. An application keeps the writer as long if no one waits
+ * and its rollback does not arrive, as after a tenant has renamed the database. */
 void sim_bounds_check_idle(struct sim *s)
 {
-    const unsigned wait_s = 90 + (s->page_client ? LIMIT_TRANSACTION_MS / 1000 : 0);
+    const bool expires_late =
+        s->page_client || (s->plan.application_count > 0 && s->plan.tenant_count > 0);
+    const unsigned wait_s = 90 + (expires_late ? LIMIT_TRANSACTION_MS / 1000 : 0);
     uint64_t until_ns = world_now_ns(s->world) + wait_s * ENV_S_NS;
 
     for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated;) {
