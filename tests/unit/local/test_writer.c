@@ -334,8 +334,8 @@ static void test_a_reader_keeps_a_place_that_was_needed_earlier(void **state)
     RUN_UNTIL(one.began);
     start(&two);
     RUN_UNTIL(two.began);
-    database_find_open(n, id)
-        ->users++; /* as a long request does, so that `two` is closed instead */
+    /* As a long request does, so that `two` is closed instead. */
+    database_find_open(n, id)->users++;
     assert_int_equal(rows_of(home, "three"), 3);
     database_find_open(n, id)->users--;
     run_ms(200);
