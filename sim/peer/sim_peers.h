@@ -27,10 +27,10 @@ struct sim_object {
     size_t len;
 };
 
-enum { SIM_UPLOAD_PARTS_MAX = 128 };
 struct sim_upload { /* in parts; GCS appends all to the first one */
     struct sim_object object;
-    struct buf parts[SIM_UPLOAD_PARTS_MAX];
+    struct buf *parts; /* malloc'ed; by part number */
+    size_t part_count;
     uint64_t generation; /* GCS: the condition; UINT64_MAX: none */
     bool open;
 };

@@ -322,9 +322,11 @@ void sim_store_fini(struct sim_store *store)
 {
     for (size_t i = 0; i < store->count; i++)
         free(store->objects[i].bytes);
-    for (size_t i = 0; i < store->upload_count; i++)
-        for (size_t k = 0; k < SIM_UPLOAD_PARTS_MAX; k++)
+    for (size_t i = 0; i < store->upload_count; i++) {
+        for (size_t k = 0; k < store->uploads[i].part_count; k++)
             buf_fini(&store->uploads[i].parts[k]);
+        free(store->uploads[i].parts);
+    }
     free(store->objects);
     free(store->uploads);
 }

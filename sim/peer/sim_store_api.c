@@ -144,9 +144,18 @@ static struct sim_upload *upload_add(struct call *c)
     ASSERT(store->uploads);
     struct sim_upload *u = &store->uploads[store->upload_count++];
     *u = (struct sim_upload){.object = c->object, .open = true};
-    for (size_t i = 0; i < SIM_UPLOAD_PARTS_MAX; i++)
-        buf_init(&u->parts[i], SIZE_MAX);
     return u;
+}
+
+/* A part that has not arrived yet is empty. */
+static struct buf *upload_part(struct sim_upload *u, size_t number)
+{
+    if (number >= u->part_count)
+        u->parts = realloc(u->parts, (number + 1) * sizeof(*u->parts));
+    ASSERT(u->parts);
+    while (u->part_count <= number)
+        buf_init(&u->parts[u->part_count++], SIZE_MAX);
+    return &u->parts[number];
 }
 
 static int s3_upload_begin(struct call *c)
@@ -178,7 +187,7 @@ static int s3_upload_end(struct call *c, struct sim_upload *u)
     while (status == 0 && (list = strstr(list + 1, "<Part>"))) {
         if (sscanf(list, "<Part><PartNumber>%u</PartNumber><ETag>\"%" SCNx64, &number, &version) ==
                 2 &&
-            number < SIM_UPLOAD_PARTS_MAX && version == part_version(&u->parts[number]))
+            number < u->part_count && version == part_version(&u->parts[number]))
             (void)buf_append_slice(&whole, buf_slice(&u->parts[number]));
         else
             status = s3_error(c, 400, "InvalidPart");
@@ -202,10 +211,11 @@ static int s3_upload(struct call *c, size_t id)
         return 204;
     }
     size_t number = strtoul(param(c, "partNumber"), NULL, 10);
-    ASSERT(number < SIM_UPLOAD_PARTS_MAX);
-    buf_truncate(&u->parts[number], 0);
-    (void)buf_append_slice(&u->parts[number], c->request->body);
-    (void)buf_printf(&c->out->headers, "etag: \"%" PRIx64 "\"\n", part_version(&u->parts[number]));
+    ASSERT(number >= 1 && number <= 10000); /* the range of S3 */
+    struct buf *part = upload_part(u, number);
+    buf_truncate(part, 0);
+    (void)buf_append_slice(part, c->request->body);
+    (void)buf_printf(&c->out->headers, "etag: \"%" PRIx64 "\"\n", part_version(part));
     return 200;
 }
 
@@ -382,7 +392,7 @@ static int gcs_session(struct call *c, size_t id)
     if (id >= c->store->upload_count || !total)
         return 400;
     struct sim_upload *u = &c->store->uploads[id];
-    struct buf *bytes = &u->parts[0];
+    struct buf *bytes = upload_part(u, 0);
     if (!u->open)
         return 200;
     if (part.len > 0 && strtoull(range + strlen("bytes "), NULL, 10) == buf_len(bytes))
