@@ -1,6 +1,7 @@
 /* sim_plan.c — draws the configuration of a seed. Most fault families are off, and the remaining
  * ones are frequent. Half of the seeds use extreme values for the settings (simulation.md §16). */
 #include "sim_plan.h"
+#include "rq/wire/delta.h"
 #include <string.h>
 
 static const char *const profile_names[SIM_PROFILE_COUNT] = {
@@ -330,6 +331,9 @@ static void draw_applications(struct sim_plan *p)
     prng_init(&r, prng_mix(p->world.seed, 0x6170706cU));
     if (p->world.net.cut != SIM_SPLIT_BYTE && prng_chance_ppm(&r, 250000))
         p->application_count = (uint32_t)PICK(&r, 1, 2, 2, 3);
+    /* A part of a commit can exceed its usual size by one page. */
+    if (p->application_count > 0 && p->limits.pending_bytes)
+        p->limits.pending_bytes += WIRE_PAGE_BYTES;
 }
 
 static uint32_t draw_node_count(struct prng *r)
