@@ -124,9 +124,10 @@ struct node_config {
     /* While other writes wait, the leader rolls back a transaction that holds the writer after
      * these times. */
     struct node_transaction_config {
-        uint64_t idle_ms; /* without a request; 0: LIMIT_HOLDER_IDLE_MS */
-        uint64_t hold_ms; /* in total; 0: LIMIT_HOLDER_MS */
-        uint64_t wait_ms; /* limit of a wait behind transactions; 0: LIMIT_WRITER_WAIT_MS */
+        uint64_t idle_ms;      /* without a request; 0: LIMIT_HOLDER_IDLE_MS */
+        uint64_t hold_ms;      /* in total; 0: LIMIT_HOLDER_MS */
+        uint64_t wait_ms;      /* limit of a wait behind transactions; 0: LIMIT_WRITER_WAIT_MS */
+        uint64_t abandoned_ms; /* without a request, if nothing waits; 0: LIMIT_TRANSACTION_MS */
     } transaction;
     struct limits limits;       /* replaces db.limits */
     size_t unpublished_bytes;   /* 0: LIMIT_UNPUBLISHED_BYTES */
@@ -646,6 +647,7 @@ struct node_counters {
         uint64_t statements_prepared, statements_cached, batches, batches_redone;
         struct db_counters db; /* its durations are those of `default` */
         uint64_t waiting;      /* writes and transactions that now wait for a writer */
+        uint64_t held;         /* writers that an open transaction holds now */
     } writers;
     struct peer_counters peers;
 };

@@ -133,7 +133,11 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .write_timeout_ns = f->db_write_timeout > 0 ? (uint64_t)f->db_write_timeout : 0,
         .transaction = {.idle_ms = flags_ms(f->tx_lock_idle),
                         .hold_ms = flags_ms(f->tx_lock_timeout),
-                        .wait_ms = flags_ms(f->tx_busy_timeout)},
+                        .wait_ms = flags_ms(f->tx_busy_timeout),
+                        /* A shorter -tx-timeout does not apply to programs. */
+                        .abandoned_ms = flags_ms(f->tx_timeout) > LIMIT_TRANSACTION_MS
+                                            ? flags_ms(f->tx_timeout)
+                                            : 0},
         .maintenance.vacuum_interval_ms = flags_ms(f->auto_vacuum_int),
         .maintenance.optimize_interval_ms = flags_ms(f->auto_optimize_int),
         .snapshot.trailing = node_snapshot_trailing(f->raft_snap),

@@ -103,7 +103,6 @@ static bool is_in_use(const struct database *d)
 static bool close_begin(struct database *d)
 {
     ASSERT(d->phase == NODE_OPEN);
-    (void)writer_holder_expire(d, LIMIT_TRANSACTION_MS);
     if (is_in_use(d) || auto_maintenance_before_close(d))
         return false;
     if (d->slot->unsaved_index || d->snapshot.take.step != SNAPSHOT_IDLE)
@@ -137,7 +136,7 @@ static bool place_reclaim(struct node *n, uint64_t idle_ns)
         const bool had_snapshots = request_read_end_snapshots(d);
         const bool had_local = has_local_transactions(d);
         d->reclaimed_ns = had_local ? env_now_ns(n->env) : d->reclaimed_ns;
-        if (writer_holder_expire(d, 0) || had_snapshots || had_local)
+        if (writer_holder_expire(d) || had_snapshots || had_local)
             return true;
     }
     return false;

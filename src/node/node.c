@@ -71,6 +71,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     DEFAULT_TO(c->peers.accepted_max, LIMIT_PEER_CONNECTIONS);
     DEFAULT_TO(c->transaction.idle_ms, LIMIT_HOLDER_IDLE_MS);
     DEFAULT_TO(c->transaction.hold_ms, LIMIT_HOLDER_MS);
+    DEFAULT_TO(c->transaction.abandoned_ms, LIMIT_TRANSACTION_MS);
     DEFAULT_TO(c->transaction.wait_ms, LIMIT_WRITER_WAIT_MS);
     DEFAULT_TO(c->unpublished_bytes, LIMIT_UNPUBLISHED_BYTES);
     DEFAULT_TO(c->part_bytes, LIMIT_PART_BYTES);

@@ -192,11 +192,11 @@ void writer_holder_begin(struct database *d, const struct db_write *first);
 void writer_holder_end(struct database *d); /* frees the lock */
 /* While nobody holds the writer: returns true if it is reserved. *arrived: for the first of `waiting`. */
 bool writer_holder_is_reserved(struct database *d, bool *arrived);
-/* Sets `ending` if the transaction has made others wait for too long. */
+/* Sets `ending` if the transaction has made others wait for too long, or is abandoned. */
 void writer_holder_check(struct database *d);
-/* The same for one that keeps its database open, after so long without a request. Returns true if a
- * transaction is ending. */
-bool writer_holder_expire(struct database *d, uint64_t idle_ms);
+/* The same for one that has no request now, because the place of its database is needed. Returns
+ * true if a transaction is ending. */
+bool writer_holder_expire(struct database *d);
 
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 

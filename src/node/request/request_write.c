@@ -151,6 +151,7 @@ void request_write_resume(struct database *d)
     const struct database_requests *r = &d->request;
     bool has_work = first_of(&r->write_queue) || first_of(&r->holder.waiting) ||
                     first_of(&r->holder.steps) || r->holder.ending ||
+                    (r->holder.transaction && !env_timer_armed(&r->holder.timer)) ||
                     r->writer.state != WRITER_IDLE || request_write_is_due(d);
 
     if (d->phase == NODE_OPEN &&

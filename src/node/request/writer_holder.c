@@ -2,7 +2,8 @@
  * and which ones wait for it (docs/decisions/0027). writer.c executes their steps. The state of a
  * transaction is on its client's node (api_transaction.h).
  *
- * A holder may be idle or slow as long as no other write waits. Otherwise it is rolled back after
+ * A holder may be idle or slow as long as no other write waits, until it counts as abandoned: its
+ * node may have failed, or its ROLLBACK may have been lost. If others wait, it is rolled back after
  * config.transaction.idle_ms without a request, or after hold_ms in total. For a program that is
  * connected, its node sends such requests (api_pages_hold.c). Sending its pages has the time limit
  * of a single write instead, and hold_ms then limits each pause.
@@ -207,17 +208,35 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
     return upload_ns > holder->began_ns + hold_ns ? upload_ns : holder->began_ns + hold_ns;
 }
 
+/* Although no write waits, the holder keeps its pages, its database open and the WAL long. */
+static void abandoned_check(struct database *d, uint64_t seen_ns)
+{
+    const uint64_t ms = d->node->config.transaction.abandoned_ms, end_ns = seen_ns + ms * ENV_MS_NS;
+
+    if (env_now_ns(d->env) < end_ns) {
+        env_timer_arm_at(&d->request.holder.timer, end_ns);
+        return;
+    }
+    env_warn(d->env, "store", "rolling back a transaction that has sent no request for %llu ms",
+             (unsigned long long)ms);
+    ending_set(d, unknown_text);
+}
+
 void writer_holder_check(struct database *d)
 {
     struct writer_holder *holder = &d->request.holder;
 
     ASSERT(holder->transaction != 0 || (!holder->ending && list_empty(&holder->steps)));
-    if (holder->transaction == 0 || holder->ending ||
-        (list_empty(&holder->waiting) && list_empty(&d->request.write_queue)))
+    if (holder->transaction == 0 || holder->ending)
         return;
     bool idle = d->request.writer.state == WRITER_IDLE && list_empty(&holder->steps);
-    uint64_t long_ns = hold_end_ns(d, idle);
     uint64_t seen_ns = holder->alive_ns > holder->idle_ns ? holder->alive_ns : holder->idle_ns;
+    if (list_empty(&holder->waiting) && list_empty(&d->request.write_queue)) {
+        if (idle)
+            abandoned_check(d, seen_ns);
+        return;
+    }
+    uint64_t long_ns = hold_end_ns(d, idle);
     uint64_t idle_ns =
         idle ? seen_ns + d->node->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
     uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(d->env);
@@ -241,12 +260,11 @@ void writer_holder_check(struct database *d)
     unreachable_waiters_fail(d);
 }
 
-bool writer_holder_expire(struct database *d, uint64_t idle_ms)
+bool writer_holder_expire(struct database *d)
 {
     const struct writer_holder *holder = &d->request.holder;
 
-    if (holder->transaction && !holder->ending && d->users == 0 &&
-        env_now_ns(d->env) - holder->idle_ns >= idle_ms * ENV_MS_NS)
+    if (holder->transaction && !holder->ending && d->users == 0)
         ending_set(d, unknown_text);
     return holder->ending != NULL;
 }

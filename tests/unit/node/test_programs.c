@@ -3,12 +3,14 @@
 #include "node_databases.h"
 
 enum { HOLD_MS = 4000, WRITE_MS = 20000, PAUSE_MS = 500, DATABASE_IDLE_MS = 5000 };
+enum { ABANDONED_MS = 30000 };
 
 static struct wire_pages_request request; /* of the program, to the database "one" */
 
 static void configure(struct node_config *c)
 {
     c->transaction.hold_ms = HOLD_MS;
+    c->transaction.abandoned_ms = ABANDONED_MS;
     c->write_timeout_ns = WRITE_MS * ENV_MS_NS;
     c->limits.open_databases = 2;
     c->limits.database_idle_ms = DATABASE_IDLE_MS;
@@ -114,6 +116,15 @@ static void test_the_parts_have_the_time_of_a_write(void **state)
     expect_rows("one", 5);
 }
 
+static void test_only_a_program_that_is_gone_loses_the_writer_while_nothing_waits(void **state)
+{
+    (void)state;
+    writer_lock();
+    assert_int_equal(repeat_ms(WIRE_PAGES_HOLD, 2 * ABANDONED_MS), 2 * ABANDONED_MS);
+    run_ms(ABANDONED_MS);
+    assert_int_equal(ask(WIRE_PAGES_HOLD), ERR_ABORTED);
+}
+
 static void test_a_lease_keeps_its_database_open_until_it_expires(void **state)
 {
     (void)state;
@@ -167,6 +178,7 @@ int main(void)
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         T(test_the_parts_have_the_time_of_a_write),
+        T(test_only_a_program_that_is_gone_loses_the_writer_while_nothing_waits),
         T(test_a_lease_keeps_its_database_open_until_it_expires),
         T(test_a_lease_does_not_keep_a_place_that_is_needed),
         cmocka_unit_test_teardown(test_a_nearly_full_disk_refuses_only_growth, tear_down),

@@ -7,11 +7,12 @@
 #define INSERT "INSERT INTO t(x) VALUES(1)"
 
 enum { IDLE_MS = 2000, HOLD_MS = 15000, WAIT_MS = 20000 }; /* the apply timeout is 10 s */
+enum { ABANDONED_MS = 100 * 1000 };
 
 static void limits_set(struct node_config *c)
 {
     c->transaction = (struct node_transaction_config){
-        .idle_ms = IDLE_MS, .hold_ms = HOLD_MS, .wait_ms = WAIT_MS};
+        .idle_ms = IDLE_MS, .hold_ms = HOLD_MS, .wait_ms = WAIT_MS, .abandoned_ms = ABANDONED_MS};
 }
 
 static int set_up(void **state)
@@ -161,7 +162,7 @@ static void test_rollback_ends_a_wait_and_a_running_statement(void **state)
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-static void test_a_holder_has_no_limit_while_nothing_waits(void **state)
+static void test_a_holder_may_be_slow_while_nothing_waits(void **state)
 {
     struct call c;
 
@@ -170,6 +171,23 @@ static void test_a_holder_has_no_limit_while_nothing_waits(void **state)
     run_ms(2 * HOLD_MS);
     assert_int_equal(step(&c, WIRE_STEP_COMMIT, NULL), 0);
     expect_everywhere(ROWS, 1);
+}
+
+/* Its node has failed, or its ROLLBACK was refused. */
+static void test_an_abandoned_holder_expires_although_nothing_waits(void **state)
+{
+    struct call c;
+
+    (void)state;
+    hold(&c, &t.b, INSERT);
+    run_ms(ABANDONED_MS - 1000);
+    assert_int_equal(step(&c, WIRE_STEP_CONTINUE, INSERT), 0);
+    run_ms(ABANDONED_MS - 1000);
+    assert_int_equal(t.a.node->default_db->request.holder.transaction, c.transaction);
+    run_ms(2000);
+    assert_int_equal(t.a.node->default_db->request.holder.transaction, 0);
+    expect_aborted(&c, "has ended");
+    expect_everywhere(ROWS, 0);
 }
 
 static void test_an_idle_holder_is_rolled_back_for_a_write_or_a_transaction(void **state)
@@ -426,7 +444,8 @@ int main(void)
         T(test_the_queue_is_fair),
         T(test_a_transaction_does_not_wait_for_all_writes),
         T(test_rollback_ends_a_wait_and_a_running_statement),
-        T(test_a_holder_has_no_limit_while_nothing_waits),
+        T(test_a_holder_may_be_slow_while_nothing_waits),
+        T(test_an_abandoned_holder_expires_although_nothing_waits),
         T(test_an_idle_holder_is_rolled_back_for_a_write_or_a_transaction),
         T(test_an_unreachable_follower_delays_writes_only_once),
         T(test_a_slow_holder_is_rolled_back_after_its_total_time),
