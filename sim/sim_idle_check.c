@@ -14,6 +14,7 @@ struct idle_check {
     struct node_counters counters;
     uint32_t snapshots, segments; /* in the directory */
     bool log_excused;             /* it is longer than its bound, for a documented reason */
+    bool awaits_expiry;           /* the only excess is transactions that hold a writer */
     enum sim_oracle oracle;
     struct err_text excess; /* "": none */
 };
@@ -67,7 +68,7 @@ static void databases_check(struct idle_check *c)
         open += all->by_id[i]->ctx != NULL;
     if (all->first_index)
         sim_evaluated(c->server->sim, SIM_L7);
-    idle_require(c, SIM_L7, "open databases", open, 0);
+    idle_require(c, SIM_L7, "open databases", open, c->counters.writers.held);
 }
 
 /* The chunks of an interrupted load stay until further entries or another load follow. */
@@ -152,17 +153,19 @@ static void idle_inspect(struct env *e, void *ctx)
     memory_check(c);
     disk_check(c);
     databases_check(c);
+    c->awaits_expiry = !c->excess.text[0] && c->counters.writers.held > 0;
+    if (c->awaits_expiry)
+        idle_require(c, SIM_L7, "transactions that hold a writer", c->counters.writers.held, 0);
 }
 
 /* Abandoned transactions and results expire (LIMIT_PARTS_STALL_MS), and a snapshot may be due. The last
- * snapshot of a program is leased for longer. An application keeps the writer as long if no one waits
- * and its rollback does not arrive, as after a tenant has renamed the database. */
+ * snapshot of a program is leased for longer. A transaction holds the writer as long if no one waits for
+ * the writer and its rollback is lost, which overload or a rename can cause. */
 void sim_bounds_check_idle(struct sim *s)
 {
-    const bool expires_late =
-        s->page_client || (s->plan.application_count > 0 && s->plan.tenant_count > 0);
-    const unsigned wait_s = 90 + (expires_late ? LIMIT_TRANSACTION_MS / 1000 : 0);
-    uint64_t until_ns = world_now_ns(s->world) + wait_s * ENV_S_NS;
+    enum { WAIT_S = 90, LONG_WAIT_S = WAIT_S + LIMIT_TRANSACTION_MS / 1000 };
+    const uint64_t began_ns = world_now_ns(s->world);
+    unsigned wait_s = s->page_client ? LONG_WAIT_S : WAIT_S;
 
     for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated;) {
         struct idle_check c = {.server = &s->servers[i]};
@@ -172,8 +175,10 @@ void sim_bounds_check_idle(struct sim *s)
         (void)sim_skipped(s, SIM_SKIP_LOG_LENGTH, c.log_excused && !c.excess.text[0]);
         if (!c.excess.text[0])
             i++;
-        else if (world_now_ns(s->world) < until_ns)
+        else if (world_now_ns(s->world) - began_ns < wait_s * ENV_S_NS)
             (void)sim_go(s, 130 * ENV_MS_NS, NULL);
+        else if (sim_skipped(s, SIM_SKIP_ROLLBACK, wait_s == WAIT_S && c.awaits_expiry))
+            wait_s = LONG_WAIT_S;
         else
             sim_violate(s, c.oracle, "%s, %u s after the last request: %s", c.server->name, wait_s,
                         c.excess.text);

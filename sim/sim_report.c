@@ -387,7 +387,8 @@ static bool occurred(FILE *out, const char *kind, const char *name, uint64_t cou
     return count > 0;
 }
 
-/* The checks of the histories are the most important ones, so they may give up only rarely. */
+/* The checks of the histories are the most important ones, so they may give up only rarely.
+ * Many lost rollbacks would mean that a node does not send them. */
 static bool skips_print(FILE *out, const struct sim_sums *all)
 {
     bool rare = true;
@@ -396,7 +397,8 @@ static bool skips_print(FILE *out, const struct sim_sums *all)
     for (int i = 0; i < SIM_SKIP_COUNT; i++) {
         const uint64_t count = all->total.skipped[i];
         const bool many =
-            (i == SIM_SKIP_LEDGER || i == SIM_SKIP_SEARCH) && count > 1 + all->seeds / 100;
+            (i == SIM_SKIP_LEDGER || i == SIM_SKIP_SEARCH || i == SIM_SKIP_ROLLBACK) &&
+            count > 1 + all->seeds / 100;
         (void)fprintf(out, "  %12llu  %-15s %s%s\n", (unsigned long long)count, skips[i][0],
                       skips[i][1], many ? "  TOO MANY" : "");
         rare &= !many;

@@ -13,6 +13,7 @@
     X(NODE, "node", "L1, S2, S4, N3: a node stays down")                                           \
     X(HALF_PARTITION, "half_partition", "L1: no leader, or no quorum without it")                  \
     X(WIPE, "wipe", "a fault waited until all logs had the term of the leader")                    \
+    X(ROLLBACK, "rollback", "L7: a transaction whose rollback was lost had time to expire")        \
     X(LOG_LENGTH, "log_length", "N3: the archive, or a recent start, lets a node keep entries")
 enum sim_skip {
 #define SIM_SKIP_ENUM_(id, name, text) SIM_SKIP_##id,

@@ -169,6 +169,7 @@ void node_counters_get(const struct node *n, struct node_counters *out)
         node_counters_add(d, out);
         out->writers.waiting +=
             list_length(&d->request.write_queue) + list_length(&d->request.holder.waiting);
+        out->writers.held += d->request.holder.transaction != 0;
     }
     out->databases.count = n->catalog.count;
     out->databases.open = n->databases.count;
