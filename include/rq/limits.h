@@ -128,7 +128,8 @@ enum {
      * beyond: 503. */
     LIMIT_TRANSACTIONS = 1024,
     /* Time without a request (-tx-idle-timeout; for libSQL over HTTP: LIMIT_STREAM_IDLE_MS), and in
-     * total (-tx-timeout). Beyond: the transaction is rolled back. */
+     * total (-tx-timeout). Beyond: the transaction is rolled back. The leader applies the second
+     * limit to a holder of the writer that sends no request. */
     LIMIT_TRANSACTION_IDLE_MS = 60 * 1000,
     LIMIT_TRANSACTION_MS = 5 * 60 * 1000,
     /* While other writes wait, a transaction that holds the writer is rolled back after this time

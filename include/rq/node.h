@@ -121,8 +121,8 @@ struct node_config {
     uint64_t read_timeout_ns; /* limit for the execution of a read without db_timeout; 0: none */
     /* Limit for the execution of a write without db_timeout; 0: none. */
     uint64_t write_timeout_ns;
-    /* While other writes wait, the leader rolls back a transaction that holds the writer after
-     * these times. */
+    /* The leader rolls back a transaction that holds the writer after these times; the first two
+     * apply only while other writes wait. */
     struct node_transaction_config {
         uint64_t idle_ms;      /* without a request; 0: LIMIT_HOLDER_IDLE_MS */
         uint64_t hold_ms;      /* in total; 0: LIMIT_HOLDER_MS */

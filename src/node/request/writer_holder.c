@@ -19,6 +19,8 @@ static const char long_text[] = "the transaction was rolled back: other writes w
                                 "it (-tx-lock-timeout)";
 static const char upload_text[] = "the transaction was rolled back: sending its pages took longer "
                                   "than a write may (-db-write-timeout)";
+static const char abandoned_text[] =
+    "the transaction was rolled back: it was idle for too long (-tx-timeout of the leader)";
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
 static const char *end_reason(const struct writer_holder *holder, uint64_t transaction)
@@ -208,6 +210,17 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
     return upload_ns > holder->began_ns + hold_ns ? upload_ns : holder->began_ns + hold_ns;
 }
 
+/* Ends the transaction, and keeps the reason for its next request. */
+static void limit_exceeded(struct database *d, const char *reason)
+{
+    struct writer_holder *holder = &d->request.holder;
+
+    ending_set(d, reason);
+    holder->ended[holder->ended_next].transaction = holder->transaction;
+    holder->ended[holder->ended_next].reason = reason;
+    holder->ended_next = (holder->ended_next + 1) % HOLDER_ENDED_MAX;
+}
+
 /* Although no write waits, the holder keeps its pages, its database open and the WAL long. */
 static void abandoned_check(struct database *d, uint64_t seen_ns)
 {
@@ -217,9 +230,10 @@ static void abandoned_check(struct database *d, uint64_t seen_ns)
         env_timer_arm_at(&d->request.holder.timer, end_ns);
         return;
     }
-    env_warn(d->env, "store", "rolling back a transaction that has sent no request for %llu ms",
-             (unsigned long long)ms);
-    ending_set(d, unknown_text);
+    env_warn(d->env, "store",
+             "rolling back a transaction in the database %s: it was idle for %llu ms",
+             database_name(d), (unsigned long long)ms);
+    limit_exceeded(d, abandoned_text);
 }
 
 void writer_holder_check(struct database *d)
@@ -251,12 +265,9 @@ void writer_holder_check(struct database *d)
              "rolling back a transaction after %llu ms: %s while other writes waited",
              (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
              idle_ns < long_ns ? "it was idle" : "it stayed open");
-    ending_set(d, idle_ns < long_ns                    ? idle_text
-                  : long_ns == holder->upload_until_ns ? upload_text
-                                                       : long_text);
-    holder->ended[holder->ended_next].transaction = holder->transaction;
-    holder->ended[holder->ended_next].reason = holder->ending;
-    holder->ended_next = (holder->ended_next + 1) % HOLDER_ENDED_MAX;
+    limit_exceeded(d, idle_ns < long_ns                    ? idle_text
+                      : long_ns == holder->upload_until_ns ? upload_text
+                                                           : long_text);
     unreachable_waiters_fail(d);
 }
 

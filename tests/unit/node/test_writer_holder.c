@@ -186,7 +186,7 @@ static void test_an_abandoned_holder_expires_although_nothing_waits(void **state
     assert_int_equal(t.a.node->default_db->request.holder.transaction, c.transaction);
     run_ms(2000);
     assert_int_equal(t.a.node->default_db->request.holder.transaction, 0);
-    expect_aborted(&c, "has ended");
+    expect_aborted(&c, "-tx-timeout");
     expect_everywhere(ROWS, 0);
 }
 
