@@ -21,10 +21,12 @@ static void round_await(struct sim_thread *t)
                        PICK(&t->app->rng, 0, 0, 1, 5) * ENV_MS_NS);
 }
 
-static bool error_is_allowed(const struct sim_thread *t, int rc)
+static bool error_is_allowed(const struct sim_thread *t, int rc, const char *text)
 {
     const struct sim *s = t->app->sim;
     const bool may_time_out = s->disturbed || t->options.timeout_ns < PATIENT_MS * ENV_MS_NS;
+    /* Overload makes it repeat a commit also without a fault. */
+    const bool lost_key = s->plan.limits.keys_count && strstr(text, "cannot be known any more");
 
     switch (rc) {
     case ERR_ABORTED:
@@ -35,7 +37,7 @@ static bool error_is_allowed(const struct sim_thread *t, int rc)
     case ERR_NO_DATABASE:
         return t->uses == SIM_USES_TENANT && !sim_visit_is_exact(&t->visit);
     case ERR_TIMEOUT:
-        return may_time_out && t->copy.commits;
+        return (may_time_out || lost_key) && t->copy.commits;
     case ERR_UNREACHABLE:
         return may_time_out;
     default:
@@ -53,7 +55,7 @@ static int result_of(struct sim_thread *t, const char *call, int rc, const char 
                 call, rc, rc ? text : "");
     sim_probe(a->sim, SIM_PROBE_APPLICATION_BUSY, rc == ERR_BUSY);
     sim_probe(a->sim, SIM_PROBE_APPLICATION_UNKNOWN, rc == ERR_TIMEOUT);
-    if (rc && (!text[0] || !error_is_allowed(t, rc)))
+    if (rc && (!text[0] || !error_is_allowed(t, rc, text)))
         sim_violate(a->sim, SIM_C15, "%s of %s on %s fails with \"%s\": %s", call,
                     t->options.database, a->server->name, err_text_of(rc), text);
     return rc;
