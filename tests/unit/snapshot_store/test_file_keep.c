@@ -82,11 +82,38 @@ static void test_a_wal_that_an_earlier_start_has_renamed_stays(void **state)
     expect_kept_after(env_file_rename, "-wal");
 }
 
+/* A power failure has left the first page of a new node without its header. */
+static void test_a_torn_first_page_is_no_foreign_database(void **state)
+{
+    struct sim_disk_config config;
+    struct env_file_facts facts;
+    struct env_file *f;
+    struct err_text why;
+    char kept[64];
+
+    (void)state;
+    sim_disk_config_default(&config, 1);
+    struct sim_disk *disk = sim_disk_create(&config);
+    struct env *e = env_sim_create(disk, 1);
+    assert_int_equal(env_dir_create(e, "d"), 0);
+    assert_int_equal(env_file_open(e, "d/db", ENV_FILE_CREATE, &f), 0);
+    assert_int_equal(env_file_write(f, "data", 4, 4092), 0);
+    env_file_close(f);
+    assert_int_equal(env_file_stat(e, "d/db", &facts), 0);
+    (void)snprintf(kept, sizeof(kept), "d/db.kept-%llu", (unsigned long long)facts.inode);
+
+    assert_int_equal(snapshot_file_keep(e, "d/db", &why), 0);
+    assert_int_equal(env_file_stat(e, kept, &facts), ERR_NOT_FOUND);
+    env_sim_destroy(e);
+    sim_disk_destroy(disk);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_link_of_an_earlier_start_is_completed_and_synced),
         cmocka_unit_test(test_a_wal_that_an_earlier_start_has_renamed_stays),
+        cmocka_unit_test(test_a_torn_first_page_is_no_foreign_database),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
