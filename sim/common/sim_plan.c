@@ -1,7 +1,7 @@
 /* sim_plan.c — draws the configuration of a seed. Most fault families are off, and the remaining
  * ones are frequent. Half of the seeds use extreme values for the settings (simulation.md §16). */
 #include "sim_plan.h"
-#include "rq/wire/delta.h"
+#include <rq/wire/delta.h>
 #include <string.h>
 
 static const char *const profile_names[SIM_PROFILE_COUNT] = {
