@@ -10,6 +10,7 @@
 #include "settings.h"
 
 #include <limits.h>
+#include <openssl/crypto.h>
 #include <rq/mount_fs.h>
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
@@ -213,8 +214,11 @@ int main(int argc, char **argv)
 
     if (argc > 1 && strcmp(argv[1], "run") == 0)
         return launch_main(argv + 2);
-    if (argc > 1 && strcmp(argv[1], "mount") == 0)
+    if (argc > 1 && strcmp(argv[1], "mount") == 0) {
+        /* Its threads are detached, and may still use OpenSSL while the process exits. */
+        (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
         return mount_fs_main(argc - 2, argv + 2);
+    }
     width_locale_init();
     (void)signal(SIGPIPE, SIG_IGN);
     if (options_parse(&o, argc, (const char *const *)argv, &why) != 0)
