@@ -65,6 +65,13 @@ class Node:
         return [*self.wrapper, self.binary, "-node-id", self.name, "-http-addr", f"{self.host}:{self.http}",
                 "-raft-addr", f"{self.host}:{self.raft}", *self.flags, self.folder]
 
+    def preload(self, name, **variables):
+        """Compiles tests/integration/NAME.c. Later starts have it in LD_PRELOAD, and these variables."""
+        library = f"{self.folder}-{name}.so"
+        subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, f"{ROOT}/tests/integration/{name}.c"], check=True)
+        self.env = {"LD_PRELOAD": library, "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0", **variables}
+        return self
+
     def start(self):
         """Returns the node without waiting for it."""
         env = {"TSAN_OPTIONS": f"suppressions={ROOT}/tests/support/tsan.supp", **os.environ, **self.env}

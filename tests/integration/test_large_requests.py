@@ -9,7 +9,6 @@ import re
 import select
 import socket
 import struct
-import subprocess
 import threading
 
 import pytest
@@ -105,13 +104,11 @@ def send(node, route, body):
 
 def metered(cluster, count):
     """Starts nodes. Returns a function that sends a request to the last one and returns the longest iteration of any loop in ms."""
-    library, times = f"{cluster.root}/loop_meter.so", pathlib.Path(cluster.root, "times")
-    subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, pathlib.Path(__file__).with_name("loop_meter.c")], check=True)
+    times = pathlib.Path(cluster.root, "times")
     nodes = []
     for i in range(count):
         node = cluster.node(str(i + 1), flags=["-raft-non-voter", "-join", f"localhost:{nodes[0].raft}"] if nodes else [])
-        node.env = {"LD_PRELOAD": library, "LOOP_METER": str(times), "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-        nodes.append(node.start())
+        nodes.append(node.preload("loop_meter", LOOP_METER=str(times)).start())
         node.wait_ready()
     if not times.exists():
         pytest.skip("libuv is linked statically")

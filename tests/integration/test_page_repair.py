@@ -1,7 +1,6 @@
 """Pages of running nodes are damaged or unreadable. Results stay right, and the nodes repair each other."""
 import os
 import pathlib
-import subprocess
 
 from common import leader_first, series, wait_applied
 from harness import until
@@ -39,13 +38,11 @@ def test_a_damaged_page_size_is_not_used(cluster):
 
 
 def test_a_bad_sector_is_repaired(cluster):
-    library, bad = f"{cluster.root}/bad_sector.so", pathlib.Path(cluster.root, "bad")
-    subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, pathlib.Path(__file__).with_name("bad_sector.c")], check=True)
+    bad = pathlib.Path(cluster.root, "bad")
     node = filled(cluster, ON_DISK)[1]
     sector = f"{os.stat(f'{node.folder}/db.sqlite').st_ino} {30 * PAGE}"
     node.kill()
-    node.env = {"LD_PRELOAD": library, "BAD_SECTOR": str(bad), "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-    node.start().wait_ready()
+    node.preload("bad_sector", BAD_SECTOR=str(bad)).start().wait_ready()
     bad.write_text(sector)
     check_rows(node)
     assert not bad.exists() and node.status("store.snapshot.repaired_pages") == 1
