@@ -473,6 +473,15 @@ def test_end_under_load_loses_no_commit(cluster, node, mount, options, number):
         assert sql("BEGIN IMMEDIATE", "COMMIT", ROWS)[0][0] - before - len(committed) in (0, 1) and sql("PRAGMA integrity_check") == [["ok"]]
 
 
+def test_end_after_a_late_interrupt(cluster, node):
+    """libfuse keeps an interrupt whose call was answered until the next call, and leaks it if the session is destroyed first."""
+    mount = Mount(cluster, [node]).preload("late_interrupt").start()
+    (mount.path / "folder").mkdir()
+    caller = subprocess.run(["stat", "-f", mount.path / "folder"], timeout=60, check=False)
+    mount.terminate()
+    assert (caller.returncode, mount.process.returncode) == (-signal.SIGUSR1, 0), mount.tail()
+
+
 @pytest.mark.parametrize("end", ["terminate", "kill"])
 def test_restart_copies_only_changes(node, mount, end):
     node.execute("CREATE TABLE large AS SELECT randomblob(4000000)")

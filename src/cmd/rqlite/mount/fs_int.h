@@ -236,7 +236,7 @@ void fs_host_destroy(struct fs *fs);
 /* All have had one symbol version, and the same arguments, since libfuse 3.0. */
 /* clang-format off */
 #define FS_LIBFUSE_FUNCTIONS(X) \
-    X(session_mount) X(session_unmount) X(session_destroy) X(session_receive_buf) \
+    X(session_mount) X(session_unmount) X(session_receive_buf) \
     X(session_process_buf) X(opt_free_args) X(req_userdata) X(session_fd) X(req_ctx) \
     X(req_getgroups) X(req_interrupted) X(add_direntry) X(reply_err) X(reply_none) \
     X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open) X(reply_write) \

@@ -176,16 +176,16 @@ static bool path_lacks_mount(const char *path)
     return lacks;
 }
 
+/* The session stays allocated until the process exits, because fuse_session_destroy would leak the
+ * interrupts that it has queued (findings/libfuse_late_interrupt.sh). */
 void fs_session_stop(struct fs *fs)
 {
     if (!fs->session)
         return;
     workers_stop(fs);
     /* libfuse would unmount whatever has that path now. */
-    if (fs_session_is_unmounted(fs) || (fs->device && path_lacks_mount(fs->path))) {
+    if (fs_session_is_unmounted(fs) || (fs->device && path_lacks_mount(fs->path)))
         (void)close(libfuse.session_fd(fs->session));
-        return;
-    }
-    libfuse.session_unmount(fs->session);
-    libfuse.session_destroy(fs->session);
+    else
+        libfuse.session_unmount(fs->session);
 }
