@@ -1,4 +1,6 @@
 /* The command line (daemon.md §1.2–§1.5). */
+#include "node_config.h"
+
 #include <rq/cluster.h>
 #include <rq/daemon/flags.h>
 
@@ -130,6 +132,20 @@ static void test_join_lists_take_both_kinds(void **state)
         FLAGS_RUN);
 }
 
+static uint64_t abandoned_ms(const char *line)
+{
+    assert_int_equal(parse(line), FLAGS_RUN);
+    return node_config_of_flags(&flags, &(struct daemon_config){0}, &(struct raft_timeouts){0})
+        .transaction.abandoned_ms;
+}
+
+static void test_only_a_longer_tx_timeout_changes_the_expiry_of_a_writer(void **state)
+{
+    (void)state;
+    assert_int_equal(abandoned_ms("-tx-timeout 1h d"), 3600 * 1000);
+    assert_int_equal(abandoned_ms("-tx-timeout 1s d"), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +155,7 @@ int main(void)
         cmocka_unit_test(test_arguments),
         cmocka_unit_test(test_checks_beyond_the_contract),
         cmocka_unit_test(test_join_lists_take_both_kinds),
+        cmocka_unit_test(test_only_a_longer_tx_timeout_changes_the_expiry_of_a_writer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
