@@ -15,8 +15,8 @@
  *   1/8  a follower does not extend its log
  *
  * While its disk is low, a leader also transfers leadership: another node may have more space. If
- * all disks are low, each node transfers leadership at most once in PAUSE_MS, and never while a
- * statement is executed, so that a long DELETE can complete. */
+ * all disks are low, each node transfers leadership at most once in PAUSE_MS. It waits for
+ * the running statements, so that a long DELETE can complete, but not for those that start later. */
 #include "node_int.h"
 #include <rq/cdc/space.h>
 #include <rq/sql.h>
@@ -57,9 +57,13 @@ static void transfer_leadership(struct node *n)
         (s->transfer_ns && s->transfer_term != term &&
          now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS))
         return;
+    if (s->transfer_due_ns == 0)
+        s->transfer_due_ns = now_ns;
     EACH_DATABASE (n, d)
-        if (d->request.writer.state != WRITER_IDLE)
+        if (d->request.writer.state != WRITER_IDLE &&
+            d->request.writer.started_ns <= s->transfer_due_ns)
             return;
+    s->transfer_due_ns = 0;
     s->transfer_ns = now_ns;
     s->transfer_term = term;
     (void)raft_driver_step(n, &in); /* refused if there is no other voter */
@@ -186,6 +190,8 @@ static void check_done(struct env_job *job)
         s->low = s->run_known &&
                  disk_is_low(
                      n, n->catalog.count ? 0 : n->default_db->request.apply.state.freelist_count);
+    if (!s->low || n->view.role != RAFT_LEADER)
+        s->transfer_due_ns = 0;
     if (s->low && !was_low)
         became_low(n);
     else if (!s->low && was_low)

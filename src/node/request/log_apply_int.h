@@ -164,7 +164,6 @@ void writer_stop(struct database *d);
 
 /* ---- writer_holder.c ------------------------------------------------------------------------ */
 
-enum { HOLDER_ENDED_MAX = 64 };
 struct writer_holder {
     uint64_t transaction;       /* the one that holds the writer; 0: none */
     uint64_t began_ns, idle_ns; /* its first job; the end of its last one */
@@ -178,11 +177,17 @@ struct writer_holder {
     struct list steps;   /* its requests that wait */
     struct list waiting; /* first requests of other transactions, in order of arrival */
     struct env_timer timer;
+};
+
+/* The last transactions that reached a limit. The node keeps them, because their database may be
+ * closed before their next request. */
+enum { HOLDER_ENDED_MAX = 256 };
+struct ended_holders {
     struct {
         uint64_t transaction;
         const char *reason;
-    } ended[HOLDER_ENDED_MAX]; /* a ring of the last ones that reached a limit */
-    uint32_t ended_next;
+    } ring[HOLDER_ENDED_MAX];
+    uint32_t next;
 };
 
 void writer_holder_init(struct database *d);
@@ -258,6 +263,7 @@ struct disk_reserve {
     struct disk_use others;        /* sums over the databases other than `default` */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
+    uint64_t transfer_due_ns;            /* since when the next one waits; 0: it does not */
     struct archive_pace {                /* see node_export_pace */
         uint64_t proposed_bytes, archived_bytes, keep_bytes;
         bool (*hurry)(void *ctx);

@@ -544,6 +544,7 @@ struct request_module {
     struct request_pending *change;
     struct log_route route;
     struct disk_reserve space;
+    struct ended_holders ended_holders;
 
     /* Reads. */
     uint32_t reads_running; /* short reads in a job */

@@ -23,12 +23,14 @@ static const char abandoned_text[] =
     "the transaction was rolled back: it was idle for too long (-tx-timeout of the leader)";
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
-static const char *end_reason(const struct writer_holder *holder, uint64_t transaction)
+static const char *end_reason(const struct node *n, uint64_t transaction)
 {
+    const struct ended_holders *ended = &n->request.ended_holders;
+
     ASSERT(transaction != 0);
     for (uint32_t i = 0; i < HOLDER_ENDED_MAX; i++)
-        if (holder->ended[i].transaction == transaction)
-            return holder->ended[i].reason;
+        if (ended->ring[i].transaction == transaction)
+            return ended->ring[i].reason;
     return unknown_text;
 }
 
@@ -120,10 +122,10 @@ void writer_holder_dispatch(struct request_pending *req)
         request_write_queue(req, &holder->steps);
     } else if (step == WIRE_STEP_COMMIT && (of_program || wire_cmd_must_log(req->args.f.payload))) {
         /* An earlier attempt may have committed it. The writer looks up the key. */
-        req->cancel_text = end_reason(holder, req->args.f.transaction);
+        req->cancel_text = end_reason(req->node, req->args.f.transaction);
         request_write_queue(req, &holder->waiting);
     } else {
-        request_pending_abort(req, ERR_ABORTED, end_reason(holder, req->args.f.transaction));
+        request_pending_abort(req, ERR_ABORTED, end_reason(req->node, req->args.f.transaction));
     }
 }
 
@@ -213,12 +215,12 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
 /* Ends the transaction, and keeps the reason for its next request. */
 static void limit_exceeded(struct database *d, const char *reason)
 {
-    struct writer_holder *holder = &d->request.holder;
+    struct ended_holders *ended = &d->node->request.ended_holders;
 
     ending_set(d, reason);
-    holder->ended[holder->ended_next].transaction = holder->transaction;
-    holder->ended[holder->ended_next].reason = reason;
-    holder->ended_next = (holder->ended_next + 1) % HOLDER_ENDED_MAX;
+    ended->ring[ended->next].transaction = d->request.holder.transaction;
+    ended->ring[ended->next].reason = reason;
+    ended->next = (ended->next + 1) % HOLDER_ENDED_MAX;
 }
 
 /* Although no write waits, the holder keeps its pages, its database open and the WAL long. */

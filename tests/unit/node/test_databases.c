@@ -91,6 +91,45 @@ static void test_transactions_do_not_keep_all_places(void **state)
     }
 }
 
+static void test_the_reason_of_a_rollback_is_kept_after_its_database_closes(void **state)
+{
+    struct call c = {.database = "one", .step = WIRE_STEP_BEGIN, .transaction = 1};
+
+    (void)state;
+    t.a.node->config.transaction.abandoned_ms = 30000;
+    submit(&c, &t.a, "DELETE FROM t");
+    assert_int_equal(await(&c), 0);
+    RUN_UNTIL(t.a.node->databases.count == 0);
+    c.step = WIRE_STEP_COMMIT;
+    submit(&c, &t.a, NULL);
+    assert_int_equal(await(&c), ERR_ABORTED);
+    assert_non_null(strstr(c.reply.text, "-tx-timeout"));
+}
+
+static void test_only_a_running_statement_delays_the_transfer_for_disk_space(void **state)
+{
+    struct call deletes[2];
+    struct sim_disk *disk = host_disk(t.a.host);
+
+    (void)state;
+    t.statements_may_fail = true;
+    for (int i = 0; i < 2; i++) {
+        deletes[i] = (struct call){
+            .database = "one", .db_timeout_ns = 6 * ENV_S_NS, .waits_while_connected = true};
+        submit(&deletes[i], &t.a, "DELETE FROM t WHERE (" ENDLESS "SELECT max(i) FROM c)");
+        run_ms(1000);
+    }
+    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) * 160 / 155;
+    for (; leads(&t.a); run_ms(500)) {
+        assert_false(answered(&deletes[1]));
+        (void)write_to(&t.a, "two", "INSERT INTO t VALUES(1)");
+    }
+    assert_true(answered(&deletes[0]));
+    rows_add("two", 1);
+    sim_disk_config(disk)->quota_bytes = 0;
+    RUN_UNTIL(answered(&deletes[1]));
+}
+
 static void test_active_transactions_keep_their_places_longer(void **state)
 {
     const uint64_t idle_ms = t.a.node->config.transaction.idle_ms;
@@ -456,6 +495,8 @@ int main(void)
         T(test_one_database_cannot_have_all_pending_requests),
         T(test_closed_databases_keep_their_rows),
         T(test_transactions_do_not_keep_all_places),
+        T(test_the_reason_of_a_rollback_is_kept_after_its_database_closes),
+        T(test_only_a_running_statement_delays_the_transfer_for_disk_space),
         T(test_active_transactions_keep_their_places_longer),
         T(test_each_512th_close_returns_memory),
         T(test_a_database_is_not_empty_before_it_is_fetched),
