@@ -430,8 +430,60 @@ def test_umount_beside_a_bind_mount(cluster, node):
     mount = Mount(cluster, [node]).start()
     cluster.callback(sh, "umount -l other", cluster.root)
     assert sh("mkdir other && mount --bind mount other && umount -l mount", cluster.root).returncode == 0
+    assert "an earlier mount" in sh(f"{mount.binary} mount --url {mount.urls} --state second mount -- true", cluster.root).stderr
     mount.terminate()
     assert volume.is_mount()
+
+
+@pytest.mark.root
+def test_the_end_unmounts_only_its_own_file_system(cluster, mount):
+    mount.connect()(TABLE)
+    sh("umount -f mount", cluster.root)
+    mount.exits_with(0, "another process has ended the mount")
+    assert not mount.mounted()
+    mount.start()
+    assert sh("mount -t tmpfs none mount; touch mount/above", cluster.root).returncode == 0
+    mount.terminate()
+    assert sh("test -e mount/above; umount mount", cluster.root).returncode == 0
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("end", ["umount", "terminate"])
+@pytest.mark.parametrize("before, after", [
+    (["PRAGMA busy_timeout"], ["UPDATE t SET n = 2"]),
+    (["PRAGMA locking_mode=EXCLUSIVE"], ["UPDATE t SET n = 2"]),
+    (["PRAGMA journal_mode=DELETE", "PRAGMA synchronous=OFF", "BEGIN IMMEDIATE", ROWS], ["UPDATE t SET n = 2", "COMMIT"]),
+    (["PRAGMA journal_mode=DELETE", "BEGIN", "UPDATE t SET n = 2"], ["COMMIT"]),
+], ids=["wal", "exclusive", "new journal", "open journal"])
+def test_no_write_goes_to_the_covered_directory(cluster, node, end, before, after):
+    """SQLite keeps the main file open, but opens and removes the others by their paths."""
+    node.execute(TABLE)
+    mount = Mount(cluster, [node])
+    (mount.path / "default.db-journal").touch()
+    with contextlib.closing(mount.start().connect()) as sql:
+        sql(*before)
+        if end == "umount":
+            assert sh("umount -l mount", cluster.root).returncode == 0
+        else:
+            mount.terminate()
+        with pytest.raises(SqlError):
+            sql(*after)
+    mount.wait_exit()
+    assert sorted(os.listdir(mount.path)) == [".rqlite", "default.db"] and rows(node, "default") == [[1]]
+
+
+def test_guards_are_hidden_and_removed(node, mount):
+    files = [f"{'d' * 50}{i:02}.db" for i in range(40)]
+    for file in files:
+        assert node.request("PUT", f"/databases/{file[:-3]}").status == 201
+    os.listdir(mount.path)
+    for file in files:
+        (mount.path / file).read_bytes()
+    assert node.request("DELETE", f"/databases/{files.pop(0)[:-3]}").status < 300
+    until(lambda: sorted(os.listdir(mount.path)) == [*files, "default.db"], "the listing")
+    mount.kill()
+    mount.start().terminate()
+    assert sorted(os.listdir(mount.path)) == [".rqlite", *files, "default.db"]
 
 
 @pytest.mark.parametrize("victim", ["mount", "cache process"])

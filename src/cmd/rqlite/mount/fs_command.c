@@ -8,7 +8,6 @@
 #include <rq/mount_fs.h>
 #include <rq/platform.h>
 #include <sys/file.h>
-#include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -33,16 +32,12 @@ static sigset_t signals_handled(void)
 static int mount_point_find(struct fs *fs, struct err_text *why)
 {
     char given[PATH_MAX];
-    struct statvfs st;
 
     (void)text_copy(given, sizeof(given), slice_str(fs->options.directory));
     for (size_t len = strlen(given); len > 1 && given[len - 1] == '/';)
         given[--len] = '\0';
-    while (statvfs(given, &st) && (errno == ENOTCONN || errno == ECONNABORTED))
-        if (umount2(given, MNT_DETACH) &&
-            !fs_command_run((const char *[]){"fusermount3", "-uz", "--", given, NULL}))
-            return err_set(why, ERR_IO, "%s has a mount that has ended; remove it with umount",
-                           given);
+    if (!fs_session_remove_ended(given))
+        return err_set(why, ERR_IO, "%s has a mount that has ended; remove it with umount", given);
     return realpath(given, fs->path) ? 0 : fs_system_error(why, given);
 }
 
@@ -55,7 +50,7 @@ static const char *below(const struct fs *fs, const char *path)
                                                                                  : NULL;
 }
 
-/* Opens the covered directory, and locks that of the replicas until the process ends. */
+/* Opens the covered directory and that of the replicas, and locks both until the process ends. */
 static int directories_open(struct fs *fs, int *state_fd, struct err_text *why)
 {
     const char *given = fs->options.state, *state = given ? given : FS_HIDDEN;
@@ -81,6 +76,9 @@ static int directories_open(struct fs *fs, int *state_fd, struct err_text *why)
     if (flock(*state_fd, LOCK_EX | LOCK_NB))
         return err_set(why, ERR_BUSY, "another mount uses the replicas in %s",
                        given ? given : fs->path);
+    /* After a lazy unmount, its programs would use their main file with a WAL of this mount. */
+    if (flock(top, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK)
+        return err_set(why, ERR_BUSY, "an earlier mount of %s still runs; stop it first", fs->path);
     return 0;
 }
 

@@ -112,9 +112,18 @@ static int database_bind(struct fs *fs, const char *name, struct fs_node *n, con
     return !d ? ENOMEM : d->main == n ? 0 : EIO;
 }
 
+static void database_free(void *database)
+{
+    struct fs_database *d = database;
+
+    if (d->main)
+        fs_guards_remove(d->fs, d->name);
+    mem_free(d);
+}
+
 void fs_databases_fini(struct fs *fs)
 {
-    tdestroy(fs->databases, mem_free);
+    tdestroy(fs->databases, database_free);
 }
 
 /* ---- lookups --------------------------------------------------------------------------------- */
@@ -149,18 +158,15 @@ static int main_find(struct fs *fs, const struct fs_place *p, bool asks, struct 
     return error;
 }
 
-/* Returns the WAL, SHM or JOURNAL of a database that this name is; NULL: none. */
-static struct fs_node *companion_find(struct fs *fs, const struct fs_place *p)
+struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p)
 {
-    static const char *const endings[] = {
-        [MOUNT_WAL] = "-wal", [MOUNT_SHM] = "-shm", [MOUNT_JOURNAL] = "-journal"};
     const char *ending = strrchr(p->name, '-');
     size_t kind = MOUNT_WAL;
     char name[FS_NAME_BYTES];
     struct fs_node *n;
     struct stat st;
 
-    while (ending && kind < FS_KINDS && strcmp(ending, endings[kind]) != 0)
+    while (ending && kind < FS_KINDS && strcmp(ending, fs_endings[kind]) != 0)
         kind++;
     if (!ending || kind == FS_KINDS)
         return NULL;
@@ -178,7 +184,7 @@ static struct fs_node *companion_find(struct fs *fs, const struct fs_place *p)
 int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks, struct fs_node **out,
                       struct stat *st)
 {
-    *out = companion_find(fs, p);
+    *out = fs_databases_companion(fs, p);
     return *out ? 0 : main_find(fs, p, asks, out, st);
 }
 
@@ -285,6 +291,7 @@ bool fs_database_dropped(struct fs_database *d)
     if (!n)
         return false;
     mount_forget(fs->mount, d->name);
+    fs_guards_remove(fs, d->name);
     if (fs_place_open(fs, parent, name, &p) == 0 && fs_tree_remove(fs, &p, 0) == 0)
         env_log(fs->env, "mount", "%s: the cluster no longer has this database", p.path);
     fs_place_close(fs, &p);
@@ -379,6 +386,8 @@ static int file_prepare(struct fs *fs, const char *path, bool *known, struct err
     if (!fs_options_database(&fs->options, slice_str(path), name))
         return 0;
     const enum fs_content content = content_at(fs->root.pinned, path);
+    if (content != FS_OTHER)
+        fs_guards_remove(fs, name); /* of a mount that was killed */
     *known |= content == FS_PLACEHOLDER;
     return content == FS_SQLITE ? file_import(fs, path, name, why) : 0;
 }

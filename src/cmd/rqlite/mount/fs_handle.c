@@ -19,11 +19,16 @@ static int file_attach(struct fs_handle *h, fuse_req_t req)
                                     h->of_cache ? MOUNT_OPEN_CACHE : 0, open_continues, req, &f);
     if (rc == 0)
         d->was_opened = true;
-    if (rc == 0 && atomic_compare_exchange_strong(&h->file, &none, f))
+    const int error = rc == 0 && h->node->kind == MOUNT_MAIN && !h->of_cache
+                          ? fs_guards_create(d->fs, d->name)
+                          : 0;
+    if (rc == 0 && !error && atomic_compare_exchange_strong(&h->file, &none, f))
         return 0;
-    if (rc == 0) /* another thread was first */
+    if (rc == 0)
         mount_close(f);
     d->handle_count -= !h->of_cache;
+    if (rc == 0)
+        return error; /* 0: another thread was first */
     if (rc == ERR_STALE || (rc == ERR_NO_DATABASE && !h->of_cache && fs_database_dropped(d)))
         return ESTALE; /* the kernel looks the name up again */
     return rc == ERR_CANCELED && !d->fs->stopping ? EINTR : fs_errno_of(rc);

@@ -198,6 +198,8 @@ enum fs_content fs_content_of(struct slice start);
 enum fs_content fs_content_take(int fd); /* closes it; it may be -1 */
 
 struct fs_database *fs_database_known(struct fs *fs, const char *name); /* NULL: none */
+/* Returns the WAL, SHM or JOURNAL of a database that this name is; NULL: none. */
+struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p);
 /* Like fs_tree_find, but also finds the files of databases, even a WAL or journal that does not
  * exist. *st is valid only for a local file. asks: the cluster, if the name is not known. */
 int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks, struct fs_node **out,
@@ -213,6 +215,12 @@ void fs_databases_refresh(struct fs *fs);
 /* Before the mount: imports local SQLite files with the name of a database, or refuses them. */
 int fs_databases_prepare(struct fs *fs, struct err_text *why) MUST_USE;
 void fs_databases_fini(struct fs *fs);
+
+/* ---- fs_guards.c: for the database with this name -------------------------------------------- */
+
+extern const char *const fs_endings[FS_KINDS];          /* of the names of its files */
+int fs_guards_create(struct fs *fs, const char *name);  /* unless they exist */
+void fs_guards_remove(struct fs *fs, const char *name); /* when no program can use its main file */
 
 /* ---- fs_cache.c ------------------------------------------------------------------------------ */
 
@@ -236,7 +244,7 @@ void fs_host_destroy(struct fs *fs);
 /* All have had one symbol version, and the same arguments, since libfuse 3.0. */
 /* clang-format off */
 #define FS_LIBFUSE_FUNCTIONS(X) \
-    X(session_mount) X(session_unmount) X(session_receive_buf) \
+    X(session_mount) X(session_receive_buf) \
     X(session_process_buf) X(opt_free_args) X(req_userdata) X(session_fd) X(req_ctx) \
     X(req_getgroups) X(req_interrupted) X(add_direntry) X(reply_err) X(reply_none) \
     X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open) X(reply_write) \
@@ -253,6 +261,8 @@ extern struct fs_libfuse {
 int fs_session_load(struct err_text *why) MUST_USE;
 /* Mounts, and starts the threads. If the connection is aborted, fs->ended is set, with a SIGCHLD. */
 int fs_session_start(struct fs *fs, struct fuse_lowlevel_ops *ops, struct err_text *why) MUST_USE;
+/* Unmounts what is at the path if its connection has ended. Returns false if that fails. */
+bool fs_session_remove_ended(const char *path);
 bool fs_session_is_unmounted(const struct fs *fs); /* by another process */
 void fs_session_stop(struct fs *fs);               /* waits for running calls, and unmounts */
 

@@ -141,6 +141,20 @@ static void on_readlink(fuse_req_t req, fuse_ino_t number)
         (void)close(fd);
 }
 
+static bool entry_is_hidden(struct fs *fs, fuse_ino_t directory, const struct dirent64 *e)
+{
+    struct fs_place p;
+
+    if (directory == FUSE_ROOT_ID && strcmp(e->d_name, FS_HIDDEN) == 0)
+        return true;
+    if ((e->d_type != DT_DIR && e->d_type != DT_UNKNOWN) || !strchr(e->d_name, '-'))
+        return false;
+    const bool is_guard = fs_place_open(fs, fs_node_of(fs, directory), e->d_name, &p) == 0 &&
+                          fs_databases_companion(fs, &p);
+    fs_place_close(fs, &p);
+    return is_guard;
+}
+
 static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offset,
                        struct fuse_file_info *fi)
 {
@@ -153,12 +167,18 @@ static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offs
     cap = cap < BYTES ? cap : BYTES;
     if (number == FUSE_ROOT_ID && offset == 0)
         fs_databases_refresh(libfuse.req_userdata(req));
-    const long got = lseek(fd, offset, SEEK_SET) < 0 ? -1 : syscall(SYS_getdents64, fd, in, BYTES);
-    for (long at = 0; at < got;) {
+    long got = lseek(fd, offset, SEEK_SET) < 0 ? -1 : 0;
+    /* An empty reply would end the listing. */
+    for (long at = 0; at < got || (got >= 0 && len == 0);) {
+        if (at == got) {
+            at = 0;
+            if ((got = syscall(SYS_getdents64, fd, in, BYTES)) <= 0)
+                break;
+        }
         const struct dirent64 *e = (const void *)(in + at);
         const struct stat st = {.st_ino = e->d_ino, .st_mode = (mode_t)DTTOIF(e->d_type)};
         at += e->d_reclen;
-        if (number == FUSE_ROOT_ID && strcmp(e->d_name, FS_HIDDEN) == 0)
+        if (entry_is_hidden(libfuse.req_userdata(req), number, e))
             continue;
         const size_t needed =
             libfuse.add_direntry(req, out + len, cap - len, e->d_name, &st, e->d_off);

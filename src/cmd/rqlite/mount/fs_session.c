@@ -5,7 +5,7 @@
 #include "fs_int.h"
 
 #include <dlfcn.h>
-#include <mntent.h>
+#include <sys/mount.h>
 
 enum { WORKERS_MAX = 4096, IDLE_WORKERS_MAX = 16, BACKGROUND_REQUESTS = 64 };
 
@@ -160,20 +160,15 @@ bool fs_session_is_unmounted(const struct fs *fs)
     return true;
 }
 
-/* A bind mount keeps the device in the table after the original was unmounted. */
-static bool path_lacks_mount(const char *path)
+bool fs_session_remove_ended(const char *path)
 {
-    FILE *table = setmntent("/proc/self/mounts", "re");
-    char line[5 * PATH_MAX];
-    struct mntent e;
-    bool lacks = true;
+    struct statvfs st;
 
-    if (!table)
-        return false;
-    while (lacks && getmntent_r(table, &e, line, sizeof(line)))
-        lacks = strcmp(e.mnt_dir, path) != 0 || strcmp(e.mnt_type, "fuse.rqlite") != 0;
-    (void)endmntent(table);
-    return lacks;
+    while (statvfs(path, &st) && (errno == ENOTCONN || errno == ECONNABORTED))
+        if (umount2(path, MNT_DETACH) &&
+            !fs_command_run((const char *[]){"fusermount3", "-uz", "--", path, NULL}))
+            return false;
+    return true;
 }
 
 /* The session stays allocated until the process exits, because fuse_session_destroy would leak the
@@ -183,9 +178,8 @@ void fs_session_stop(struct fs *fs)
     if (!fs->session)
         return;
     workers_stop(fs);
-    /* libfuse would unmount whatever has that path now. */
-    if (fs_session_is_unmounted(fs) || (fs->device && path_lacks_mount(fs->path)))
-        (void)close(libfuse.session_fd(fs->session));
-    else
-        libfuse.session_unmount(fs->session);
+    /* This ends the connection. libfuse would unmount whatever has that path now. */
+    (void)close(libfuse.session_fd(fs->session));
+    if (!fs_session_remove_ended(fs->path))
+        env_warn(fs->env, "mount", "cannot unmount %s; remove it with umount", fs->path);
 }
