@@ -482,8 +482,50 @@ def test_guards_are_hidden_and_removed(node, mount):
     assert node.request("DELETE", f"/databases/{files.pop(0)[:-3]}").status < 300
     until(lambda: sorted(os.listdir(mount.path)) == [*files, "default.db"], "the listing")
     mount.kill()
+    mount.close()
+    (mount.path / files.pop()).unlink()
     mount.start().terminate()
     assert sorted(os.listdir(mount.path)) == [".rqlite", *files, "default.db"]
+
+
+def test_guards_follow_no_link(cluster, node):
+    mount = Mount(cluster, [node], flags=["--db", "link/a.db=app"])
+    assert sh("mkdir -p outside/a.db-wal; ln -s ../outside mount/link", cluster.root).returncode == 0
+    sqlite_file(f"{cluster.root}/a.db").rename(mount.path / "link/a.db")
+    mount.launch().exits_with(125, "add --import")
+    assert (mount.path / "link/a.db-wal").exists()
+
+
+@pytest.mark.root
+def test_no_space_for_guards(cluster, node):
+    small_disk(cluster, "mount")
+    mount = Mount(cluster, [node], flags=["--state", f"{cluster.root}/state"])
+    assert sh("mount -o remount,nr_inodes=3 mount", cluster.root).returncode == 0
+    assert mount.start().connect()(TABLE, ROWS) == [[1]]
+    sql = mount.connect()
+    sql("PRAGMA busy_timeout")
+    assert sh("umount -l mount; mount -o remount,nr_inodes=100 mount", cluster.root).returncode == 0
+    with pytest.raises(SqlError):
+        sql("UPDATE t SET n = 2")
+    mount.terminate()
+
+
+@pytest.mark.parametrize("other_is_open", [True, False])
+def test_connection_from_before_the_mount(node, mount, other_is_open):
+    """It has the placeholder as its main file, so it must not get the WAL."""
+    os.listdir(mount.path)
+    mount.terminate()
+    early, new = mount.connect(), mount.connect("new.db")
+    for sql in (early, new):
+        sql("PRAGMA busy_timeout=100")
+    other = mount.start().connect()
+    other(TABLE)
+    if not other_is_open:
+        other.process.kill()
+    for sql in (early, new):
+        with pytest.raises(SqlError):
+            sql("CREATE TABLE u(n)")
+    assert mount.connect()("UPDATE t SET n = 2", "SELECT name FROM sqlite_schema") == [["t"]]
 
 
 @pytest.mark.parametrize("victim", ["mount", "cache process"])

@@ -50,7 +50,19 @@ static const char *below(const struct fs *fs, const char *path)
                                                                                  : NULL;
 }
 
-/* Opens the covered directory and that of the replicas, and locks both until the process ends. */
+/* For a mount with --state. After a lazy unmount, the programs of an earlier mount would use their main
+ * file with a WAL of this one. The lock is not on the covered directory, where any reader could take it. */
+static int hidden_lock(const struct fs *fs, struct err_text *why)
+{
+    (void)mkdirat(fs->root.pinned, FS_HIDDEN, 0700);
+    const int fd =
+        openat(fs->root.pinned, FS_HIDDEN, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK)
+        return err_set(why, ERR_BUSY, "an earlier mount of %s still runs; stop it first", fs->path);
+    return 0;
+}
+
+/* Opens the covered directory, and locks that of the replicas until the process ends. */
 static int directories_open(struct fs *fs, int *state_fd, struct err_text *why)
 {
     const char *given = fs->options.state, *state = given ? given : FS_HIDDEN;
@@ -76,10 +88,7 @@ static int directories_open(struct fs *fs, int *state_fd, struct err_text *why)
     if (flock(*state_fd, LOCK_EX | LOCK_NB))
         return err_set(why, ERR_BUSY, "another mount uses the replicas in %s",
                        given ? given : fs->path);
-    /* After a lazy unmount, its programs would use their main file with a WAL of this mount. */
-    if (flock(top, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK)
-        return err_set(why, ERR_BUSY, "an earlier mount of %s still runs; stop it first", fs->path);
-    return 0;
+    return given ? hidden_lock(fs, why) : 0;
 }
 
 /* From now on, no path that this process uses leads into the mount. */

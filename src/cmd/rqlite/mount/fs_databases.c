@@ -89,8 +89,11 @@ static int database_bind(struct fs *fs, const char *name, struct fs_node *n, con
 
     if (!fresh)
         return ENOMEM;
-    *fresh =
-        (struct fs_database){.fs = fs, .channel_mutex = PTHREAD_MUTEX_INITIALIZER, .channel = -1};
+    *fresh = (struct fs_database){.fs = fs,
+                                  .channel_mutex = PTHREAD_MUTEX_INITIALIZER,
+                                  .channel = -1,
+                                  .lock_mutex = PTHREAD_MUTEX_INITIALIZER,
+                                  .lock_fd = -1};
     (void)text_copy(fresh->name, sizeof(fresh->name), slice_str(name));
     for (enum mount_kind kind = MOUNT_WAL; kind <= MOUNT_JOURNAL; kind++) {
         fresh->nodes[kind] =
@@ -160,20 +163,14 @@ static int main_find(struct fs *fs, const struct fs_place *p, bool asks, struct 
 
 struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p)
 {
-    const char *ending = strrchr(p->name, '-');
-    size_t kind = MOUNT_WAL;
+    struct fs_place base = *p;
+    const enum mount_kind kind = fs_ending_cut(base.path);
     char name[FS_NAME_BYTES];
     struct fs_node *n;
     struct stat st;
 
-    while (ending && kind < FS_KINDS && strcmp(ending, fs_endings[kind]) != 0)
-        kind++;
-    if (!ending || kind == FS_KINDS)
-        return NULL;
-    struct fs_place base = *p;
     base.name = base.path + strlen(p->path) - strlen(p->name);
-    *strrchr(base.path, '-') = '\0';
-    if (!fs_options_database(&fs->options, slice_str(base.path), name) ||
+    if (kind == MOUNT_MAIN || !fs_options_database(&fs->options, slice_str(base.path), name) ||
         main_find(fs, &base, false, &n, &st))
         return NULL;
     struct fs_database *d = n->database;
@@ -292,6 +289,7 @@ bool fs_database_dropped(struct fs_database *d)
         return false;
     mount_forget(fs->mount, d->name);
     fs_guards_remove(fs, d->name);
+    d->guarded = false;
     if (fs_place_open(fs, parent, name, &p) == 0 && fs_tree_remove(fs, &p, 0) == 0)
         env_log(fs->env, "mount", "%s: the cluster no longer has this database", p.path);
     fs_place_close(fs, &p);
@@ -386,8 +384,6 @@ static int file_prepare(struct fs *fs, const char *path, bool *known, struct err
     if (!fs_options_database(&fs->options, slice_str(path), name))
         return 0;
     const enum fs_content content = content_at(fs->root.pinned, path);
-    if (content != FS_OTHER)
-        fs_guards_remove(fs, name); /* of a mount that was killed */
     *known |= content == FS_PLACEHOLDER;
     return content == FS_SQLITE ? file_import(fs, path, name, why) : 0;
 }
@@ -413,6 +409,21 @@ static int cluster_check(struct fs *fs, bool known, struct err_text *why)
     }
 }
 
+/* A killed mount leaves them. */
+static void old_guards_remove(struct fs *fs, DIR *top)
+{
+    char path[PATH_MAX], name[FS_NAME_BYTES];
+
+    for (const struct dirent *e; (e = readdir(top));)
+        if (text_copy(path, sizeof(path), slice_str(e->d_name)) &&
+            fs_ending_cut(path) != MOUNT_MAIN &&
+            fs_options_database(&fs->options, slice_str(path), name))
+            fs_guards_remove(fs, name);
+    rewinddir(top);
+    for (size_t i = 0; i < fs->options.mapping_count; i++)
+        fs_guards_remove(fs, fs->options.mappings[i].name);
+}
+
 int fs_databases_prepare(struct fs *fs, struct err_text *why)
 {
     DIR *top = top_open(fs);
@@ -422,6 +433,7 @@ int fs_databases_prepare(struct fs *fs, struct err_text *why)
 
     if (!top)
         return fs_system_error(why, fs->path);
+    old_guards_remove(fs, top);
     for (const struct dirent *e; rc == 0 && (e = readdir(top));)
         rc = file_prepare(fs, e->d_name, &known, why);
     (void)closedir(top);

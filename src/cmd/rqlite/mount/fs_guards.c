@@ -1,59 +1,157 @@
-/* fs_guards.c — keeps SQLite from using a WAL or journal in the covered directory.
+/* fs_guards.c — keeps SQLite from combining files of the mount with those of the covered directory.
+ * SQLite keeps the main file open, and opens the WAL or journal later, by its path.
  *
- * After a lazy unmount, a program still has its main file open, but the paths of the other files
- * lead to the covered directory. SQLite would commit to a local WAL there. So each of these paths
- * has a guard: an empty directory, which SQLite can neither write nor unlink. */
+ * After a lazy unmount, that path leads to the covered directory, and commits would stay there. So
+ * it has a guard: an empty directory, which SQLite can neither write nor unlink.
+ *
+ * A connection from before the mount has the placeholder as its main file, and would commit wrong
+ * pages to the real WAL. So the placeholder is locked while any file of its database is open. */
 #include "fs_int.h"
 
-const char *const fs_endings[FS_KINDS] = {
-    [MOUNT_MAIN] = "", [MOUNT_WAL] = "-wal", [MOUNT_SHM] = "-shm", [MOUNT_JOURNAL] = "-journal"};
+enum { LOCK_TRIES = 100, LOCK_PAUSE_MS = 10 };
 
-enum { GUARD_PATH_BYTES = PATH_MAX + 16 };
+static const char *const endings[FS_KINDS] = {
+    [MOUNT_WAL] = "-wal", [MOUNT_SHM] = "-shm", [MOUNT_JOURNAL] = "-journal"};
 
-static void guard_path(const struct fs *fs, const char *name, enum mount_kind kind,
-                       char path[GUARD_PATH_BYTES])
+enum mount_kind fs_ending_cut(char *path)
 {
-    fs_options_path(&fs->options, name, path);
-    (void)stpcpy(path + strlen(path), fs_endings[kind]);
+    char *ending = strrchr(path, '-');
+
+    for (enum mount_kind kind = MOUNT_WAL; ending && kind <= MOUNT_JOURNAL; kind++)
+        if (strcmp(ending, endings[kind]) == 0) {
+            *ending = '\0';
+            return kind;
+        }
+    return MOUNT_MAIN;
 }
+
+/* Returns the covered directory that has the placeholder, or -1. It follows no symbolic link.
+ * file: becomes the name of the placeholder. */
+static int parent_open(const struct fs *fs, const char *name, char file[PATH_MAX])
+{
+    int fd = fcntl(fs->root.pinned, F_DUPFD_CLOEXEC, 0);
+
+    fs_options_path(&fs->options, name, file);
+    for (char *slash; fd >= 0 && (slash = strchr(file, '/'));) {
+        const int parent = fd;
+        *slash = '\0';
+        fd = openat(parent, file, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        (void)close(parent);
+        memmove(file, slash + 1, strlen(slash + 1) + 1);
+    }
+    return fd;
+}
+
+/* ---- the directories ------------------------------------------------------------------------- */
 
 /* It replaces a file, because no WAL or journal belongs to a placeholder. */
-static int guard_create(int top, const char *path)
+static bool guard_create(int parent, const char *guard)
 {
-    struct stat st;
-    const bool exists = fstatat(top, path, &st, AT_SYMLINK_NOFOLLOW) == 0;
+    if (unlinkat(parent, guard, 0) && errno != ENOENT)
+        return errno == EISDIR;
+    return mkdirat(parent, guard, 0700) == 0 || errno == EEXIST;
+}
 
-    if (exists && S_ISDIR(st.st_mode))
-        return 0;
-    /* Another thread may do the same. */
-    if (exists && unlinkat(top, path, 0) && errno != ENOENT && errno != EISDIR)
+static bool guard_remove(int parent, const char *guard)
+{
+    return unlinkat(parent, guard, AT_REMOVEDIR) == 0;
+}
+
+/* Returns true if the change has succeeded for each guard. */
+static bool guards_change(const struct fs *fs, const char *name,
+                          bool (*change)(int parent, const char *guard))
+{
+    char file[PATH_MAX], guard[PATH_MAX + 16];
+    const int parent = parent_open(fs, name, file);
+    bool all = true;
+
+    if (parent < 0)
+        return false;
+    for (enum mount_kind kind = MOUNT_WAL; kind <= MOUNT_JOURNAL; kind++) {
+        (void)snprintf(guard, sizeof(guard), "%s%s", file, endings[kind]);
+        all &= change(parent, guard);
+    }
+    (void)close(parent);
+    return all;
+}
+
+int fs_guards_create(struct fs_database *d)
+{
+    if (!d->guarded && guards_change(d->fs, d->name, guard_create))
+        d->guarded = true;
+    /* A full or read-only disk must not stop the programs. */
+    return d->guarded || !fs_session_is_unmounted(d->fs)
+               ? 0
+               : fs_refuse(d->fs, EIO, "%s: the directory is no longer mounted", d->name);
+}
+
+void fs_guards_remove(const struct fs *fs, const char *name)
+{
+    (void)guards_change(fs, name, guard_remove);
+}
+
+/* ---- the lock -------------------------------------------------------------------------------- */
+
+/* With lock_mutex. */
+static int placeholder_lock(struct fs_database *d)
+{
+    struct flock range = {
+        .l_type = F_WRLCK, .l_start = FS_SQLITE_LOCKS_AT, .l_len = FS_SQLITE_LOCKS_BYTES};
+    char file[PATH_MAX];
+    const int parent = parent_open(d->fs, d->name, file);
+
+    if (parent < 0)
         return errno;
-    if (mkdirat(top, path, 0700) == 0 || errno == EEXIST)
+    const int fd = openat(parent, file, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    const int error = fs_errno_if(fd < 0 || fcntl(fd, F_OFD_SETLK, &range));
+    (void)close(parent);
+    if (error && fd >= 0)
+        (void)close(fd);
+    d->lock_fd = error ? -1 : fd;
+    /* In these cases SQLite cannot write with that file either. */
+    return error == EROFS || error == EACCES || error == ENOLCK ? 0 : error;
+}
+
+int fs_guards_lock(struct fs_database *d, bool waits)
+{
+    for (int tries = waits ? LOCK_TRIES : 1;; fs_sleep(LOCK_PAUSE_MS)) {
+        pthread_mutex_lock(&d->lock_mutex);
+        const int error = d->lock_fd < 0 ? placeholder_lock(d) : 0;
+        pthread_mutex_unlock(&d->lock_mutex);
+        if (error != EAGAIN)
+            return error;
+        if (--tries == 0)
+            return fs_refuse(d->fs, EPERM,
+                             "%s: a program has opened this database before the mount started; "
+                             "restart that program",
+                             d->name);
+    }
+}
+
+void fs_guards_release(struct fs_database *d)
+{
+    pthread_mutex_lock(&d->lock_mutex);
+    if (--d->handle_count == 0 && d->lock_fd >= 0) {
+        (void)close(d->lock_fd);
+        d->lock_fd = -1;
+    }
+    pthread_mutex_unlock(&d->lock_mutex);
+}
+
+/* SQLite locks a new file before it creates the journal, and that lock would have made it a database. */
+int fs_guards_check_new(struct fs *fs, const struct fs_place *p)
+{
+    char path[PATH_MAX], name[FS_NAME_BYTES];
+    const char *file = path + strlen(p->path) - strlen(p->name);
+    struct stat st;
+
+    (void)text_copy(path, sizeof(path), slice_str(p->path));
+    if (fs_ending_cut(path) != MOUNT_JOURNAL ||
+        !fs_options_database(&fs->options, slice_str(path), name) ||
+        fstatat(p->fd, file, &st, AT_SYMLINK_NOFOLLOW) || st.st_size > 0)
         return 0;
-    return errno == EROFS ? 0 : errno; /* SQLite cannot create the file either */
-}
-
-int fs_guards_create(struct fs *fs, const char *name)
-{
-    char path[GUARD_PATH_BYTES];
-
-    for (enum mount_kind kind = MOUNT_WAL; kind <= MOUNT_JOURNAL; kind++) {
-        guard_path(fs, name, kind, path);
-        const int error = guard_create(fs->root.pinned, path);
-        if (error)
-            return fs_refuse(fs, error == ENOSPC ? ENOSPC : EIO,
-                             "%s: cannot reserve this name in the covered directory: %s", path,
-                             strerror(error));
-    }
-    return 0;
-}
-
-void fs_guards_remove(struct fs *fs, const char *name)
-{
-    char path[GUARD_PATH_BYTES];
-
-    for (enum mount_kind kind = MOUNT_WAL; kind <= MOUNT_JOURNAL; kind++) {
-        guard_path(fs, name, kind, path);
-        (void)unlinkat(fs->root.pinned, path, AT_REMOVEDIR);
-    }
+    return fs_refuse(fs, EPERM,
+                     "%s: would not be replicated, because its program has opened it before the "
+                     "mount started, or uses no POSIX locks",
+                     path);
 }

@@ -6,29 +6,42 @@ static bool open_continues(void *req)
     return !req || !libfuse.req_interrupted(req);
 }
 
+/* Counts the handle of a program, unless it fails. */
+static int program_admit(struct fs_node *n)
+{
+    struct fs_database *d = n->database;
+    const bool is_main = n->kind == MOUNT_MAIN;
+
+    d->handle_count++;
+    /* Whoever opens only another file has the conflicting lock itself. */
+    int error = (is_main ? d->main != n : !d->main) ? ESTALE : fs_guards_lock(d, is_main);
+    error = error ? error : fs_guards_create(d);
+    if (error)
+        fs_guards_release(d);
+    return error;
+}
+
 /* req: NULL if a signal shall not end the wait. */
 static int file_attach(struct fs_handle *h, fuse_req_t req)
 {
     struct fs_database *d = h->node->database;
     struct mount_file *f, *none = NULL;
+    const int error = h->of_cache ? 0 : program_admit(h->node);
 
-    d->handle_count += !h->of_cache;
+    if (error)
+        return error;
     const int rc = h->node->kind == MOUNT_MAIN && d->main != h->node
                        ? ERR_STALE
                        : mount_open(d->fs->mount, d->name, h->node->kind,
                                     h->of_cache ? MOUNT_OPEN_CACHE : 0, open_continues, req, &f);
     if (rc == 0)
         d->was_opened = true;
-    const int error = rc == 0 && h->node->kind == MOUNT_MAIN && !h->of_cache
-                          ? fs_guards_create(d->fs, d->name)
-                          : 0;
-    if (rc == 0 && !error && atomic_compare_exchange_strong(&h->file, &none, f))
+    if (rc == 0 && atomic_compare_exchange_strong(&h->file, &none, f))
         return 0;
-    if (rc == 0)
+    if (rc == 0) /* another thread was first */
         mount_close(f);
-    d->handle_count -= !h->of_cache;
-    if (rc == 0)
-        return error; /* 0: another thread was first */
+    if (!h->of_cache)
+        fs_guards_release(d);
     if (rc == ERR_STALE || (rc == ERR_NO_DATABASE && !h->of_cache && fs_database_dropped(d)))
         return ESTALE; /* the kernel looks the name up again */
     return rc == ERR_CANCELED && !d->fs->stopping ? EINTR : fs_errno_of(rc);
@@ -89,7 +102,8 @@ void fs_handle_close(struct fs *fs, struct fs_handle *h)
     list_remove(&h->link);
     pthread_mutex_unlock(&fs->mutex);
     if (h->file) {
-        h->node->database->handle_count -= !h->of_cache;
+        if (!h->of_cache)
+            fs_guards_release(h->node->database);
         mount_close(h->file);
     }
     if (h->fd >= 0)

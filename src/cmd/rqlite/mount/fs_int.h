@@ -39,6 +39,8 @@ enum {
     FS_RULES_MAX = 64,
     FS_NAME_BYTES = WIRE_DATABASE_MAX + 1,
     FS_URLS_BYTES = 16 * 1024,
+    FS_SQLITE_LOCKS_AT = 0x40000000, /* fileformat2.html §1.4 */
+    FS_SQLITE_LOCKS_BYTES = 512,
     FS_KINDS = MOUNT_JOURNAL + 1,
     FS_RENAME_EXCHANGE = 2, /* of renameat2(2); older C libraries lack it */
     FS_CACHED_S = 10,       /* how long the kernel keeps names, and attributes of local files */
@@ -82,7 +84,10 @@ struct fs_database { /* exists until the mount ends */
     atomic_bool was_opened;
     _Atomic uint64_t cluster_bytes; /* its size until then; 0: unknown */
     pthread_mutex_t channel_mutex;
-    int channel; /* to the thread of the cache process that maps SHM; -1: none */
+    int channel;         /* to the thread of the cache process that maps SHM; -1: none */
+    atomic_bool guarded; /* this and the rest: fs_guards.c */
+    pthread_mutex_t lock_mutex;
+    int lock_fd; /* of the placeholder; -1: it is not locked */
 };
 
 struct fs_handle { /* an open file or directory */
@@ -216,11 +221,17 @@ void fs_databases_refresh(struct fs *fs);
 int fs_databases_prepare(struct fs *fs, struct err_text *why) MUST_USE;
 void fs_databases_fini(struct fs *fs);
 
-/* ---- fs_guards.c: for the database with this name -------------------------------------------- */
+/* ---- fs_guards.c ----------------------------------------------------------------------------- */
 
-extern const char *const fs_endings[FS_KINDS];          /* of the names of its files */
-int fs_guards_create(struct fs *fs, const char *name);  /* unless they exist */
-void fs_guards_remove(struct fs *fs, const char *name); /* when no program can use its main file */
+/* Makes the path of a WAL, SHM or JOURNAL that of its main file. Returns which it was. */
+enum mount_kind fs_ending_cut(char *path);
+/* Does nothing if they exist. Without an error, SQLite may open the WAL or journal. */
+int fs_guards_create(struct fs_database *d);
+void fs_guards_remove(const struct fs *fs, const char *name); /* of an unused database */
+/* Locks the placeholder, for a handle that is in handle_count. waits: up to a second. */
+int fs_guards_lock(struct fs_database *d, bool waits);
+void fs_guards_release(struct fs_database *d); /* decrements handle_count, and unlocks at 0 */
+int fs_guards_check_new(struct fs *fs, const struct fs_place *p); /* before a local file is made */
 
 /* ---- fs_cache.c ------------------------------------------------------------------------------ */
 

@@ -6,7 +6,6 @@
  * always flushed before the release, so the owners that are left then are of the second kind. */
 #include "fs_int.h"
 
-enum { SQLITE_LOCKS_AT = 0x40000000, SQLITE_LOCKS_BYTES = 512 }; /* fileformat2.html §1.4 */
 /* Each waiting lock has a thread. Others must remain for the unlock, and for signals. */
 enum { RETRY_MS = 5, WAITERS_MAX = 256 };
 
@@ -93,12 +92,14 @@ static uint64_t last_of(const struct flock *range)
 static int lock_try(struct fs *fs, const struct fuse_file_info *fi, struct flock *range)
 {
     struct fs_handle *h = fs_handle_of(fi);
-    const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= SQLITE_LOCKS_AT &&
-                           last_of(range) < SQLITE_LOCKS_AT + SQLITE_LOCKS_BYTES;
+    const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= FS_SQLITE_LOCKS_AT &&
+                           last_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
     struct mount_file *f = NULL;
     int error = of_sqlite && !h->node->database ? fs_database_adopt(fs, h->node) : 0;
 
     error = error ? error : fs_handle_file(h, &f);
+    if (!error && f && of_sqlite) /* it may have failed at the open */
+        error = fs_guards_create(h->node->database);
     error = error ? error : locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
     if (error || !f)
         return error;

@@ -252,6 +252,8 @@ static void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
     struct call c;
     int fd = -1, error = call_begin(&c, req, parent, name, false);
 
+    if (!error && !c.node)
+        error = fs_guards_check_new(c.fs, &c.place);
     if (!error && !c.node) {
         fd = openat(c.place.fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode_of(mode));
         error = fd < 0 ? errno : created(&c);
