@@ -75,18 +75,6 @@ static uint64_t file_operation_ns(struct database *d, uint64_t now_ns)
     return a->busy || d->request.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
 }
 
-static bool others_have_quorum(const struct node *n)
-{
-    uint32_t voters = n->view.am_voter, reachable = 0;
-
-    for (uint32_t i = 0; i < n->view.peer_count; i++) {
-        const struct raft_peer_view *p = &n->view.peers[i];
-        voters += p->voter;
-        reachable += p->voter && member_has_recent_contact(n, p->id);
-    }
-    return reachable > voters / 2;
-}
-
 /* Transfers leadership if a disk does not respond for an election timeout while there is work. */
 static void watch_lanes(struct node *n)
 {
@@ -98,9 +86,6 @@ static void watch_lanes(struct node *n)
                        n->default_db->request.apply.obstacle.text[0];
 
     if (n->view.role != RAFT_LEADER || !(log_stuck || apply_stuck) || n->view.transferring)
-        return;
-    /* It could not store its vote, so there would be no leader, not even for reads. */
-    if (n->replication.log.full && !others_have_quorum(n))
         return;
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     if (raft_driver_step(n, &in) == 0)

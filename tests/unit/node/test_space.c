@@ -156,29 +156,6 @@ static void test_a_leader_with_low_disk_space_always_transfers_leadership(void *
     world_destroy(t.world);
 }
 
-static void test_a_leader_with_a_full_log_stays_until_the_others_can_elect_one(void **state)
-{
-    (void)state;
-    memset(&t, 0, sizeof(t));
-    t.segment_bytes = 64 * 1024;
-    three_begin();
-    struct sim_disk *disk = host_disk(t.a.host);
-    execute("CREATE TABLE t AS SELECT 0 AS b");
-    host_pause(t.c.host);
-    run_ms(3000);
-    sim_disk_config(disk)->hides_quota = true;
-    sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk);
-    for (int i = 0; i < 200 && !t.a.node->replication.log.full; i++, run_ms(50))
-        assert_true(host_call(t.a.host, attempt_now, "UPDATE t SET b = randomblob(12000)"));
-    run_ms(10000);
-    assert_true(t.a.node->replication.log.full);
-    assert_int_equal(t.a.node->view.role, RAFT_LEADER);
-    host_resume(t.c.host);
-    run_ms(10000);
-    assert_true(t.b.node->view.role == RAFT_LEADER || t.c.node->view.role == RAFT_LEADER);
-    world_destroy(t.world);
-}
-
 static void test_a_full_follower_keeps_no_entries_before_its_snapshot(void **state)
 {
     (void)state;
@@ -212,7 +189,6 @@ int main(void)
         cmocka_unit_test(test_writes_are_refused_before_the_disk_is_full),
         cmocka_unit_test(test_a_database_in_memory_keeps_a_reserve),
         cmocka_unit_test(test_a_leader_with_low_disk_space_always_transfers_leadership),
-        cmocka_unit_test(test_a_leader_with_a_full_log_stays_until_the_others_can_elect_one),
         cmocka_unit_test(test_a_full_follower_keeps_no_entries_before_its_snapshot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
