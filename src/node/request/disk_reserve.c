@@ -16,7 +16,8 @@
  *
  * While its disk is low, a leader also transfers leadership: another node may have more space. If
  * all disks are low, each node transfers leadership at most once in PAUSE_MS. It waits for
- * the running statements, so that a long DELETE can complete, but not for those that start later. */
+ * the running statements, so that a long DELETE can complete. So that one tenant cannot stop the writes
+ * of all others, it does not wait for later statements while writes are being refused. */
 #include "node_int.h"
 #include <rq/cdc/space.h>
 #include <rq/sql.h>
@@ -45,6 +46,13 @@ static void became_low(struct node *n)
         (unsigned long long)s->reserve_bytes >> 20);
 }
 
+static bool tenants_are_refused(const struct node *n)
+{
+    const uint64_t ns = n->request.space.refused_ns;
+
+    return n->catalog.count > 0 && ns && env_now_ns(n->env) - ns < PAUSE_MS * ENV_MS_NS;
+}
+
 /* Transfers leadership. If this node is still leader of the same term, the last transfer has
  * failed, and is repeated at once. */
 static void transfer_leadership(struct node *n)
@@ -57,7 +65,7 @@ static void transfer_leadership(struct node *n)
         (s->transfer_ns && s->transfer_term != term &&
          now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS))
         return;
-    if (s->transfer_due_ns == 0)
+    if (s->transfer_due_ns == 0 || !tenants_are_refused(n))
         s->transfer_due_ns = now_ns;
     EACH_DATABASE (n, d)
         if (d->request.writer.state != WRITER_IDLE &&
@@ -190,8 +198,6 @@ static void check_done(struct env_job *job)
         s->low = s->run_known &&
                  disk_is_low(
                      n, n->catalog.count ? 0 : n->default_db->request.apply.state.freelist_count);
-    if (!s->low || n->view.role != RAFT_LEADER)
-        s->transfer_due_ns = 0;
     if (s->low && !was_low)
         became_low(n);
     else if (!s->low && was_low)
@@ -350,6 +356,9 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (((!disk || has_own_room(n, req)) && !memory) ||
         (req->args.f.kind == WIRE_PAGES ? !request_pages_grow(req) : is_allowed(e)))
         return NULL;
+    if (!tenants_are_refused(n))
+        s->transfer_due_ns = 0;
+    s->refused_ns = env_now_ns(n->env);
     if (!memory && n->default_db->capture.cdc && n->default_db->capture.config->post)
         return "no space left for writes: the free disk space of the leader is below the reserve; "
                "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "

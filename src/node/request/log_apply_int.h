@@ -264,6 +264,7 @@ struct disk_reserve {
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
     uint64_t transfer_due_ns;            /* since when the next one waits; 0: it does not */
+    uint64_t refused_ns;                 /* the last refusal of a write; 0: none */
     struct archive_pace {                /* see node_export_pace */
         uint64_t proposed_bytes, archived_bytes, keep_bytes;
         bool (*hurry)(void *ctx);

@@ -106,20 +106,30 @@ static void test_the_reason_of_a_rollback_is_kept_after_its_database_closes(void
     assert_non_null(strstr(c.reply.text, "-tx-timeout"));
 }
 
+static void long_delete_submit(struct call *c)
+{
+    t.statements_may_fail = true;
+    *c = (struct call){
+        .database = "one", .db_timeout_ns = 6 * ENV_S_NS, .waits_while_connected = true};
+    submit(c, &t.a, "DELETE FROM t WHERE (" ENDLESS "SELECT max(i) FROM c)");
+    run_ms(1500);
+}
+
 static void test_only_a_running_statement_delays_the_transfer_for_disk_space(void **state)
 {
     struct call deletes[2];
     struct sim_disk *disk = host_disk(t.a.host);
 
     (void)state;
-    t.statements_may_fail = true;
-    for (int i = 0; i < 2; i++) {
-        deletes[i] = (struct call){
-            .database = "one", .db_timeout_ns = 6 * ENV_S_NS, .waits_while_connected = true};
-        submit(&deletes[i], &t.a, "DELETE FROM t WHERE (" ENDLESS "SELECT max(i) FROM c)");
-        run_ms(1000);
-    }
+    long_delete_submit(&deletes[0]);
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) * 160 / 155;
+    long_delete_submit(&deletes[1]);
+    for (int i = 0; i < 2; i++) { /* none is interrupted while no write is refused */
+        RUN_UNTIL(answered(&deletes[i]));
+        run_ms(1500);
+        long_delete_submit(&deletes[i]);
+        assert_true(leads(&t.a) && t.a.node->request.space.low);
+    }
     for (; leads(&t.a); run_ms(500)) {
         assert_false(answered(&deletes[1]));
         (void)write_to(&t.a, "two", "INSERT INTO t VALUES(1)");
