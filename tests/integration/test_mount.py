@@ -508,24 +508,39 @@ def test_no_space_for_guards(cluster, node):
     with pytest.raises(SqlError):
         sql("UPDATE t SET n = 2")
     mount.terminate()
+    assert os.listdir(mount.path) == ["default.db"]
 
 
-@pytest.mark.parametrize("other_is_open", [True, False])
-def test_connection_from_before_the_mount(node, mount, other_is_open):
+@pytest.mark.parametrize("imports", [False, True])
+def test_start_refuses_an_open_local_file(cluster, node, imports):
+    mount = Mount(cluster, [node], flags=["--import"])
+    with contextlib.closing(mount.connect("app.db")) as early:
+        early(TABLE if imports else "PRAGMA busy_timeout")
+        mount.launch().exits_with(125, "app.db is open in another program")
+    assert names(node) == ["default"]
+    (mount.start().path / "new.db").touch()  # as if between that check and the mount
+    with pytest.raises(PermissionError):
+        (mount.path / "new.db-journal").touch()
+
+
+@pytest.mark.parametrize("event", ["none", "other killed", "dropped"])
+def test_connection_from_before_the_mount(node, mount, event):
     """It has the placeholder as its main file, so it must not get the WAL."""
-    os.listdir(mount.path)
+    mount.connect("app.db")("PRAGMA user_version")
     mount.terminate()
-    early, new = mount.connect(), mount.connect("new.db")
-    for sql in (early, new):
-        sql("PRAGMA busy_timeout=100")
-    other = mount.start().connect()
+    early = mount.connect("app.db")
+    early("PRAGMA busy_timeout=100")
+    mount.start()
+    for method in ("DELETE", "PUT") * (event == "dropped"):
+        assert node.request(method, "/databases/app").status < 300
+        os.listdir(mount.path)
+    other = mount.connect("app.db")
     other(TABLE)
-    if not other_is_open:
+    if event == "other killed":
         other.process.kill()
-    for sql in (early, new):
-        with pytest.raises(SqlError):
-            sql("CREATE TABLE u(n)")
-    assert mount.connect()("UPDATE t SET n = 2", "SELECT name FROM sqlite_schema") == [["t"]]
+    with pytest.raises(SqlError):
+        early("CREATE TABLE u(n)")
+    assert mount.connect("app.db")("UPDATE t SET n = 2", "SELECT name FROM sqlite_schema") == [["t"]]
 
 
 @pytest.mark.parametrize("victim", ["mount", "cache process"])

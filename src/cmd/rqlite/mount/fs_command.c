@@ -52,13 +52,14 @@ static const char *below(const struct fs *fs, const char *path)
 
 /* For a mount with --state. After a lazy unmount, the programs of an earlier mount would use their main
  * file with a WAL of this one. The lock is not on the covered directory, where any reader could take it. */
-static int hidden_lock(const struct fs *fs, struct err_text *why)
+static int hidden_lock(struct fs *fs, struct err_text *why)
 {
     (void)mkdirat(fs->root.pinned, FS_HIDDEN, 0700);
     const int fd =
         openat(fs->root.pinned, FS_HIDDEN, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK)
         return err_set(why, ERR_BUSY, "an earlier mount of %s still runs; stop it first", fs->path);
+    fs->locks_hidden = fd >= 0;
     return 0;
 }
 
@@ -257,6 +258,8 @@ static void stop(struct fs *fs)
     }
     fs_tree_fini(fs);
     fs_databases_fini(fs);
+    if (fs->locks_hidden)
+        (void)unlinkat(fs->root.pinned, FS_HIDDEN, AT_REMOVEDIR);
     if (fs->env)
         env_uv_destroy(fs->env);
 }

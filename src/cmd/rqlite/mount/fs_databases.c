@@ -281,7 +281,8 @@ bool fs_database_dropped(struct fs_database *d)
     char name[NAME_MAX + 1];
 
     pthread_mutex_lock(&fs->tree_mutex);
-    struct fs_node *n = d->handle_count == 0 ? atomic_exchange(&d->main, NULL) : NULL;
+    const bool unused = d->handle_count == 0 && !fs_guards_is_open(fs, d->name);
+    struct fs_node *n = unused ? atomic_exchange(&d->main, NULL) : NULL;
     struct fs_node *parent = n ? n->parent : NULL;
     (void)text_copy(name, sizeof(name), slice_str(n ? n->name : ""));
     pthread_mutex_unlock(&fs->tree_mutex);
@@ -380,10 +381,17 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
 static int file_prepare(struct fs *fs, const char *path, bool *known, struct err_text *why)
 {
     char name[FS_NAME_BYTES];
+    struct stat st;
 
     if (!fs_options_database(&fs->options, slice_str(path), name))
         return 0;
     const enum fs_content content = content_at(fs->root.pinned, path);
+    const bool is_empty = fstatat(fs->root.pinned, path, &st, 0) == 0 && st.st_size == 0;
+    if ((content == FS_SQLITE || is_empty) && fs_guards_is_open(fs, name))
+        return err_set(why, ERR_BUSY,
+                       "%s is open in another program, which would go on using the local file; "
+                       "stop that program first",
+                       path);
     *known |= content == FS_PLACEHOLDER;
     return content == FS_SQLITE ? file_import(fs, path, name, why) : 0;
 }

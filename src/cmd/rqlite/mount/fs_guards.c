@@ -92,24 +92,47 @@ void fs_guards_remove(const struct fs *fs, const char *name)
 
 /* ---- the lock -------------------------------------------------------------------------------- */
 
+/* Returns the covered file, or -1 with errno. */
+static int main_open(const struct fs *fs, const char *name, int flags)
+{
+    char file[PATH_MAX];
+    const int parent = parent_open(fs, name, file);
+
+    if (parent < 0)
+        return -1;
+    const int fd = openat(parent, file, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    (void)close(parent);
+    return fd;
+}
+
+/* Only the sole user of a file gets a write lease (fcntl(2)). Its signal must be harmless. */
+bool fs_guards_is_open(const struct fs *fs, const char *name)
+{
+    const int fd = main_open(fs, name, O_RDONLY);
+
+    if (fd < 0)
+        return false;
+    const bool is_open =
+        fcntl(fd, F_SETSIG, SIGURG) == 0 && fcntl(fd, F_SETLEASE, F_WRLCK) && errno == EAGAIN;
+    (void)close(fd);
+    return is_open;
+}
+
 /* With lock_mutex. */
 static int placeholder_lock(struct fs_database *d)
 {
     struct flock range = {
         .l_type = F_WRLCK, .l_start = FS_SQLITE_LOCKS_AT, .l_len = FS_SQLITE_LOCKS_BYTES};
-    char file[PATH_MAX];
-    const int parent = parent_open(d->fs, d->name, file);
-
-    if (parent < 0)
-        return errno;
-    const int fd = openat(parent, file, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    const int fd = main_open(d->fs, d->name, O_WRONLY);
     const int error = fs_errno_if(fd < 0 || fcntl(fd, F_OFD_SETLK, &range));
-    (void)close(parent);
+
     if (error && fd >= 0)
         (void)close(fd);
     d->lock_fd = error ? -1 : fd;
+    if (error == EACCES) /* it may have been writable before */
+        return fs_guards_is_open(d->fs, d->name) ? EAGAIN : 0;
     /* In these cases SQLite cannot write with that file either. */
-    return error == EROFS || error == EACCES || error == ENOLCK ? 0 : error;
+    return error == EROFS || error == ENOLCK ? 0 : error;
 }
 
 int fs_guards_lock(struct fs_database *d, bool waits)

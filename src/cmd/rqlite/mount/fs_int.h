@@ -103,6 +103,7 @@ struct fs {
     char path[PATH_MAX]; /* of the mount point */
     unsigned device;     /* its minor number; 0: not known yet */
     char ca_cert[PATH_MAX + 32];
+    bool locks_hidden; /* although the replicas are elsewhere */
     struct env *env;
     struct mount *mount;
     struct fs_host *host;
@@ -228,6 +229,8 @@ enum mount_kind fs_ending_cut(char *path);
 /* Does nothing if they exist. Without an error, SQLite may open the WAL or journal. */
 int fs_guards_create(struct fs_database *d);
 void fs_guards_remove(const struct fs *fs, const char *name); /* of an unused database */
+/* Returns true if the covered file is open. Only its owner, or CAP_LEASE, can find that out. */
+bool fs_guards_is_open(const struct fs *fs, const char *name);
 /* Locks the placeholder, for a handle that is in handle_count. waits: up to a second. */
 int fs_guards_lock(struct fs_database *d, bool waits);
 void fs_guards_release(struct fs_database *d); /* decrements handle_count, and unlocks at 0 */
