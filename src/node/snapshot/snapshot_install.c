@@ -77,6 +77,8 @@ static void notify_raft(struct database *d)
     env_log(d->env, "snapshot", "%sinstalled the snapshot of index %llu", d->label,
             (unsigned long long)install->index);
     d->events->repaired(d);
+    if (d->id == 0) /* after a repair, Raft keeps the entries before the snapshot */
+        catch_up_compact(d->node, log_compact_default_index(d->node, install->index));
     install_over(d);
 }
 

@@ -128,6 +128,29 @@ static void test_a_damaged_page_is_named_and_the_node_repairs_itself(void **stat
     damaged_at(LIVE, 4096 + 100, "damaged", true);
 }
 
+static void test_the_snapshot_of_a_repair_shortens_the_log(void **state)
+{
+    struct call read = {.is_query = true};
+
+    (void)state;
+    begin(true);
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    flip(LIVE, 4096 + 100);
+    t.c.config.snapshot.trailing = 1;
+    restart();
+    execute("CREATE TABLE u(x)");
+    execute("DROP TABLE u");
+    run_ms(1000);
+    t.statements_may_fail = true;
+    submit(&read, &t.c, UNCHANGED);
+    run_ms(10000);
+    assert_int_equal(t.c.node->counters.installs, 1);
+    assert_int_equal(t.c.node->view.snapshot_index + 1,
+                     t.c.node->default_db->snapshot.stored.index);
+    expect_healed(&t.c);
+    end();
+}
+
 static void test_damaged_checksums_are_repaired(void **state)
 {
     (void)state;
@@ -793,6 +816,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_snapshot_may_be_newer_than_the_stored_term),
         cmocka_unit_test(test_a_damaged_page_is_named_and_the_node_repairs_itself),
+        cmocka_unit_test(test_the_snapshot_of_a_repair_shortens_the_log),
         cmocka_unit_test(test_damaged_checksums_are_repaired),
         cmocka_unit_test(test_one_damaged_record_is_repaired_and_two_are_refused),
         cmocka_unit_test(test_a_damaged_node_serves_nothing_but_still_votes),
