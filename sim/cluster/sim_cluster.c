@@ -112,7 +112,7 @@ static void fill_config(void *ctx, struct node_config *c)
     c->snapshot.wal_bytes = p->snapshot_wal_bytes;
     c->snapshot.interval_ms = p->snapshot_interval_ms;
     c->snapshot_chunk_bytes = 2048U << v->at % 4; /* small, so that transfers are interrupted */
-    if (v->sim->plan.world.lane_delay_max_ns > 10 * ENV_MS_NS) /* each chunk waits for lanes */
+    if (v->sim->plan.world.lane_delay_max_ns > 5 * ENV_MS_NS) /* each chunk waits for lanes */
         c->snapshot_chunk_bytes *= 16;
 }
 
