@@ -28,6 +28,12 @@ void crash_violation(struct crash_run *l, const char *fmt, ...)
     va_end(ap);
 }
 
+void crash_halt_if_failed(struct crash_run *l, int rc)
+{
+    if (l->fails_sync && rc == ERR_IO)
+        env_halt(l->env, "a sync has failed");
+}
+
 static void process_main(void *ctx)
 {
     struct crash_search *s = ((void **)ctx)[0];
@@ -54,15 +60,19 @@ static bool process_run(struct crash_search *s, struct sim_disk *d, const void *
                         void *expectation, const char *steps)
 {
     struct env *env = env_sim_create(d, 77);
-    struct crash_run process = {.env = env, .ops = ops, .expectation = expectation};
+    struct crash_run process = {
+        .env = env, .ops = ops, .expectation = expectation, .fails_sync = s->fails_sync};
     void *both[2] = {s, &process};
 
     if (s->syncs)
         crash_syncs_attach(s->syncs, env);
-    if (k)
+    if (s->fails_sync)
+        sim_disk_fail_once(d, SIM_ONCE_SYNC_EIO, k - 1);
+    else if (k)
         env_sim_crash_at_op(env, k);
     bool ended = env_sim_run(env, process_main, both);
     env_sim_destroy(env);
+    sim_disk_cancel_failures(d);
     record_violation(s, steps, process.violation);
     return ended;
 }
@@ -262,8 +272,11 @@ void crash_script_search(struct crash_search *s, const struct crash_plan *plan)
         uint64_t before = skipped_syncs(s);
         struct sim_disk *d = disk_make();
         void *b = expectation_copy(s, s->expectation_first);
-        snprintf(steps, sizeof(steps), "\"%s\" crashed at %llu", plan->name, (ull)k);
+        snprintf(steps, sizeof(steps), "\"%s\" %s %llu", plan->name,
+                 plan->fails_sync ? "failed at sync" : "crashed at", (ull)k);
+        s->fails_sync = plan->fails_sync;
         ended = process_run(s, d, plan->ops, k, b, steps);
+        s->fails_sync = false;
         s->crash_points++;
         struct path at = {d, b, skipped_syncs(s) > before, steps};
         branch(s, plan, k / SAMPLE_STEP, &at);

@@ -51,16 +51,20 @@ struct crash_run {
     struct env *env;
     const void *ops; /* the script's; NULL: open and check only */
     void *expectation;
+    bool fails_sync;
     char violation[300]; /* empty: none */
 };
 void crash_violation(struct crash_run *l, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
+/* Ends the run like a node, if rc reports the sync that the search has made fail. */
+void crash_halt_if_failed(struct crash_run *l, int rc);
 
 struct crash_search {
     void (*live)(struct crash_run *l);
     size_t expectation_bytes;
     const void *expectation_first; /* of an empty disk; NULL: zeros */
     struct crash_syncs *syncs;     /* NULL: syncs are not tracked */
+    bool fails_sync;               /* internal: in the present run */
     /* results */
     uint64_t crash_points, cuts, recoveries, exhaustive;
     bool found;
@@ -82,6 +86,9 @@ struct crash_plan {
     uint64_t second_every; /* second i follows crash point k if it divides k + i; 0, 1: always */
     struct crash_effort second_cut;
     bool recover_again; /* after a random power failure, also crash the run of seconds[0] */
+    /* Instead of the first crash, sync number k fails, and its data stays only in the cache. live()
+     * must then call crash_halt_if_failed. */
+    bool fails_sync;
 };
 
 /* Stops at the first violation (s->found). */

@@ -413,6 +413,21 @@ int snapshot_window_flush(struct snapshot_store *store)
     return rc;
 }
 
+int snapshot_journal_sync(struct snapshot_store *store)
+{
+    struct snapshot_window *w = &store->window;
+    const int rc = env_file_sync(store->journal);
+
+    if (rc == 0)
+        return 0;
+    snapshot_window_begin(store, 0);
+    for (size_t got = 0;; w->offset += got)
+        if (env_file_read(store->journal, window_data(store), SNAPSHOT_BUF_BYTES, w->offset,
+                          &got) ||
+            got == 0 || env_file_write(store->journal, w->data, got, w->offset))
+            return rc;
+}
+
 int snapshot_window_put(struct snapshot_store *store, const void *src, size_t len)
 {
     struct snapshot_window *w = &store->window;

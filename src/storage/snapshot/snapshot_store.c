@@ -1,7 +1,7 @@
 /* snapshot_store.c — opens and closes the stored snapshot, and checks its pages.
  *
  * Open:  names ─► records ─► sealed journal? ─► (only reads so far)
- *        ─► sync all files that are needed ─► apply the journal, or repair the records
+ *        ─► sync the journal, or write the records again ─► apply the journal
  *        ─► checksum tables */
 #include "snapshot_store_int.h"
 
@@ -100,27 +100,6 @@ static int record_choose(struct snapshot_store *store, struct snapshot_records *
     return snapshot_update_find(store);
 }
 
-/* Data of a crashed process may only be in the page cache, and a power failure would destroy it. So
- * sync before using it. */
-static int recovered_sync(struct snapshot_store *store)
-{
-    int rc = store->update.phase == SNAPSHOT_SEALED ? env_file_sync(store->journal) : 0;
-
-    if (rc == 0 && store->now.number == 0 && store->update.phase == SNAPSHOT_STORE_IDLE)
-        return 0;
-    uint64_t generation = store->now.number ? store->now.generation : 1;
-    /* Required before snapshot_place_move removes the file of the previous record. */
-    for (unsigned i = 0; rc == 0 && store->main_path && store->now.number && i < 2; i++)
-        rc = env_file_sync(store->record[i]);
-    if (rc == 0 && store->update.phase == SNAPSHOT_SEALED)
-        rc = snapshot_load_recover(store);
-    if (rc == 0)
-        rc = snapshot_place_move(store, generation);
-    if (rc == 0)
-        rc = snapshot_present_open(store, generation, false);
-    return rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc;
-}
-
 static int records_finalize(struct snapshot_store *store, const struct snapshot_records *found)
 {
     bool equal = found->good[0] && found->good[1] && found->head[0].number == found->head[1].number;
@@ -132,6 +111,26 @@ static int records_finalize(struct snapshot_store *store, const struct snapshot_
     if (!equal) /* equal numbers: the write of b began after a was durable */
         rc = snapshot_record_write(store, 0);
     return rc ? rc : snapshot_record_write(store, 1);
+}
+
+/* Data of a crashed process may only be in the page cache, and a power failure would destroy it. So it
+ * is made durable before snapshot_place_move removes the file of the previous record. The records are
+ * written again, because their sync may have failed. A sealed journal follows durable records. */
+static int recovered_sync(struct snapshot_store *store, const struct snapshot_records *found)
+{
+    int rc = store->update.phase == SNAPSHOT_SEALED ? snapshot_journal_sync(store)
+                                                    : records_finalize(store, found);
+
+    if (rc == 0 && store->now.number == 0 && store->update.phase == SNAPSHOT_STORE_IDLE)
+        return 0;
+    uint64_t generation = store->now.number ? store->now.generation : 1;
+    if (rc == 0 && store->update.phase == SNAPSHOT_SEALED)
+        rc = snapshot_load_recover(store);
+    if (rc == 0)
+        rc = snapshot_place_move(store, generation);
+    if (rc == 0)
+        rc = snapshot_present_open(store, generation, false);
+    return rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc;
 }
 
 /* The live file was changed from outside, or possibly changed: power failure, restored copy,
@@ -240,7 +239,7 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
         rc = place_check(store, why);
     if (rc)
         return rc;
-    rc = recovered_sync(store);
+    rc = recovered_sync(store, found);
     if (rc == ERR_CORRUPT && store->live && !snapshot_main_is_there(store))
         return err_set(why, rc,
                        "%s is missing: it holds the database. Put it back; or empty the data "
@@ -250,8 +249,6 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
         rc = redo(store, &verified, why);
         if (rc)
             return rc;
-    } else if (rc == 0) {
-        rc = records_finalize(store, found);
     }
     if (rc == 0)
         rc = leftovers_remove(store);

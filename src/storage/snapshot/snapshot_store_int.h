@@ -191,6 +191,9 @@ void snapshot_window_begin(struct snapshot_store *store, uint64_t offset);
 int snapshot_window_get(struct snapshot_store *store, uint64_t offset, size_t len,
                         const uint8_t **out) MUST_USE;
 void snapshot_window_free(struct snapshot_store *store);
+/* Syncs a complete journal. After a failure the page cache may count it as written, so it is written
+ * again. The sync of the next start then covers it, before its pages overwrite the main file. */
+int snapshot_journal_sync(struct snapshot_store *store) MUST_USE;
 
 /* Returns true while the page files may contain pages of two versions. Live: from the seal on,
  * because the database may start to write. */

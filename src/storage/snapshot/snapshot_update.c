@@ -241,7 +241,7 @@ int snapshot_update_seal(struct snapshot_store *store)
     if (rc == 0)
         rc = snapshot_window_flush(store);
     if (rc == 0)
-        rc = env_file_sync(store->journal);
+        rc = snapshot_journal_sync(store);
     if (rc)
         return snapshot_store_poison(store, rc);
     ASSERT(store->window.offset == update->at); /* all frames were written before the sync */

@@ -192,10 +192,12 @@ static int receive(struct snapshot_store *store, struct expectation *b)
         rc = rc ? rc : snapshot_sink_finalize(r);
         rc = rc ? rc : snapshot_sink_install(r);
     }
+    if (rc)
+        return rc;
     b->old = b->new;
     doing = DOING_PLACE;
     db_end(store);
-    if (rc == 0 && patch)
+    if (patch)
         rc = snapshot_patch_apply(store);
     if (rc == 0)
         rc = snapshot_place_finalize(store, &why);
@@ -210,10 +212,11 @@ static int put_in_place(struct snapshot_store *store, struct expectation *b)
     db_end(store);
     doing = DOING_REPLACE;
     int rc = replace(store, &b->new);
+    if (rc)
+        return rc;
     b->old = b->new;
     doing = DOING_PLACE;
-    if (rc == 0)
-        rc = snapshot_place_finalize(store, &why);
+    rc = snapshot_place_finalize(store, &why);
     return rc ? rc : db_begin(store);
 }
 
@@ -251,6 +254,7 @@ static void process_run(struct crash_run *l)
     int rc = snapshot_store_open_placed(l->env, DIR, &place, &store, &why);
     if (rc == 0 && place.live)
         rc = db_begin(store);
+    crash_halt_if_failed(l, rc);
     if (rc) {
         crash_violation(l, "cannot be opened: %s: %.200s", err_name_of(rc), why.text);
         return;
@@ -265,6 +269,7 @@ static void process_run(struct crash_run *l)
             model_step_all(&b->new, b->new.index + 1, count, op->stride);
             rc = op->kind == OP_RECEIVE ? receive(store, b) : cut(store, b, place.live);
         }
+        crash_halt_if_failed(l, rc);
         const char *differs = rc ? err_name_of(rc) : model_differs(store, &b->old);
         if (differs) {
             crash_violation(l, "operation failed: %s", differs);
@@ -340,6 +345,24 @@ static void test_the_mode_can_change_after_every_crash(void **state)
     crash_search_check(&s, 1000, 6000, 300);
 }
 
+static void test_a_power_failure_may_follow_a_failed_sync(void **state)
+{
+    struct crash_search s = search_begin;
+
+    (void)state;
+    for (size_t i = 0; i < 2 * SCRIPT_COUNT && !s.found; i++) {
+        const struct crash_plan plan = {.name = scripts[i / 2].name,
+                                        .ops = scripts[i / 2].ops,
+                                        .seconds = {seconds[0]},
+                                        .second_cut = {2, 4},
+                                        .fails_sync = true};
+        lazy = i % 2;
+        crash_script_search(&s, &plan);
+    }
+    lazy = false;
+    crash_search_check(&s, 1000, 6000, 300);
+}
+
 static bool site_exempt(int site)
 {
     (void)site;
@@ -374,6 +397,7 @@ int main(void)
         cmocka_unit_test(test_every_crash_leaves_one_consistent_state),
         cmocka_unit_test(test_so_does_every_crash_of_a_lazy_store),
         cmocka_unit_test(test_the_mode_can_change_after_every_crash),
+        cmocka_unit_test(test_a_power_failure_may_follow_a_failed_sync),
         cmocka_unit_test(test_every_sync_is_needed),
     };
     setvbuf(stdout, NULL, _IOLBF, 0);
