@@ -45,7 +45,8 @@ void log_compact(struct node *n, uint64_t index)
     others->compact_index = index > others->compact_index ? index : others->compact_index;
     if (atomic_load(&n->first_database_index) && index > others->durable_index)
         index = others->durable_index;
-    if (index <= n->view.snapshot_index)
+    /* Once Raft has stopped, it does not learn of an installed snapshot. */
+    if (index <= n->view.snapshot_index || n->replication.stopped)
         return;
     uint64_t term = raft_term_at(n->replication.raft, index);
     ASSERT(term != 0);
