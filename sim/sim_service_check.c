@@ -12,8 +12,11 @@
 #include <stdlib.h>
 
 enum { REFUSE_S = 5, CATCH_UP_S = 150, RESTORE_S = 60, RESTORE_ENTRY_MS = 50, RESTORE_MAX_S = 600 };
+enum { REMOVED_S = 60 }; /* the part of CATCH_UP_S after lost_voters_remove */
 
 /* ---- L6 -------------------------------------------------------------------------------------- */
+
+static const char endpoint_name[] = "the endpoint of the changes";
 
 /* Returns true if the periodic backup has the other databases as of this index. */
 static bool backup_has_tenants(const struct sim_server *leader, uint64_t index)
@@ -39,7 +42,7 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
 
     if (has_event && x->sink != SIM_SINK_STREAM_ONLY &&
         !sim_changes_has(&s->changes->delivered, row))
-        return "the endpoint of the changes";
+        return endpoint_name;
     if (has_event && s->change_client && !sim_changes_has(&s->changes->streamed, row))
         return "the change stream";
     if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->timestamp &&
@@ -56,6 +59,22 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     return sim_store_is_remote(x) && x->archive && archived < index ? "the archive" : NULL;
 }
 
+/* Delivery waits for a voter that alone may have some changes, until the operator removes it
+ * (docs/use/changes.md). */
+static void lost_voters_remove(struct sim *s)
+{
+    char body[64];
+    int status;
+
+    for (uint32_t i = 0; i < s->plan.node_count && sim_leader(s); i++) {
+        if (!s->servers[i].stays_down || s->servers[i].plan->replica)
+            continue;
+        (void)snprintf(body, sizeof(body), "{\"id\":\"%s\"}", s->servers[i].name);
+        free(
+            sim_single_request(s, sim_leader(s), "DELETE", "/remove", body, 5 * ENV_S_NS, &status));
+    }
+}
+
 static void check_caught_up(struct sim *s, uint64_t row)
 {
     uint64_t index = 0;
@@ -65,6 +84,8 @@ static void check_caught_up(struct sim *s, uint64_t row)
         index++;
     sim_evaluated(s, SIM_L6);
     for (int i = 0; (behind = service_behind(s, row, index)) && !s->result->violated; i++) {
+        if (i == CATCH_UP_S - REMOVED_S && behind == endpoint_name)
+            lost_voters_remove(s);
         if (i == CATCH_UP_S)
             sim_violate(s, SIM_L6,
                         "%s lacks row %" PRIu64 " or index %" PRIu64
