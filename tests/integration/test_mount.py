@@ -488,6 +488,20 @@ def test_guards_are_hidden_and_removed(node, mount):
     assert sorted(os.listdir(mount.path)) == [".rqlite", *files, "default.db"]
 
 
+@pytest.mark.root
+def test_a_listing_continues_after_many_guards(cluster, node):
+    """A tmpfs lists by the time of creation, so the guards follow each other."""
+    small_disk(cluster, "mount")
+    mount = Mount(cluster, [node], flags=["--state", f"{cluster.root}/state"]).start()
+    for i in range(40):
+        assert node.request("PUT", f"/databases/{'d' * 50}{i}").status == 201
+    files = os.listdir(mount.path)
+    for file in files:
+        (mount.path / file).read_bytes()
+    (mount.path / "last").touch()
+    assert len(files) == 41 and set(os.listdir(mount.path)) == {*files, "last"}
+
+
 def test_guards_follow_no_link(cluster, node):
     mount = Mount(cluster, [node], flags=["--db", "link/a.db=app"])
     assert sh("mkdir -p outside/a.db-wal; ln -s ../outside mount/link", cluster.root).returncode == 0
