@@ -437,6 +437,7 @@ static void server_init(struct sim *s, struct sim_server *v, uint32_t at,
     c.drift_ppm = v->plan->drift_ppm;
     c.cpu_percent = v->plan->cpu_percent;
     c.disk.profile = s->plan.disk_profile;
+    c.disk.unsafe_overwrite = s->plan.unsafe_overwrite;
     if (s->plan.sync_ns)
         c.disk.sync_ns = s->plan.sync_ns;
     c.disk.hides_cache = at % 3 == 2;

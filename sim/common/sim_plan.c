@@ -364,6 +364,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     p->client_timeout_ns = PICK(&r, 300, 1000, 3000, 10000) * ENV_MS_NS;
     p->power_loss_ppm = profile == SIM_CRASH_ONLY || profile == SIM_DISK_ONLY ? 1000000 : 100000;
     p->disk_profile = (enum sim_disk_profile)prng_below(&r, SIM_DISK_PROFILE_COUNT);
+    p->unsafe_overwrite = p->disk_profile == SIM_DISK_WEIRD && prng_mix(p->world.seed, 1) % 2 == 0;
     /* Not LATE: no single copy survives a disk that reports a successful sync and did not write. */
     p->sync_eio_mode = prng_chance_ppm(&r, 500000) ? SIM_SYNC_EIO_CLEAN : SIM_SYNC_EIO_REVERT;
     draw_families(p, &r);

@@ -149,7 +149,8 @@ struct sim_plan {
                             * accept requests */
     bool family[SIM_FAMILY_COUNT];
     enum sim_disk_profile disk_profile;
-    uint64_t sync_ns; /* approximate duration of a sync; 0: by the disk profile */
+    bool unsafe_overwrite; /* see struct sim_disk_config */
+    uint64_t sync_ns;      /* approximate duration of a sync; 0: by the disk profile */
     enum sim_disk_sync_eio sync_eio_mode;
     const struct sim_scenario *scenario; /* replaces the nemesis; NULL: none */
     const struct sim_faults *faults; /* the nemesis injects exactly these; NULL: it draws them */

@@ -29,6 +29,7 @@ struct field {
 static const struct field plan_fields[] = {
     SIMPLEST(storage_case, SIM_STORAGE_CASE_NONE, SIM_STORAGE_CASE_COUNT - 1),
     SIMPLEST(half_partitioned, 0, 1),
+    SIMPLEST(unsafe_overwrite, 0, 1),
     SIMPLEST(loads, 0, 1),
     SIMPLEST(captures, 0, 1),
     SIMPLEST(services.faults_at_start, 0, 1),

@@ -92,6 +92,7 @@ static struct sim_disk *disk_make(void)
     struct sim_disk_config c;
     sim_disk_config_default(&c, 1);
     c.writeback_sectors = CRASH_PENDING_MAX;
+    c.unsafe_overwrite = true;
     return sim_disk_create(&c);
 }
 
@@ -193,8 +194,10 @@ static void try_power_failures(struct crash_search *s, const struct path *at,
     s->exhaustive += o.base != 0;
     for (uint64_t c = 0; c < o.cases && !s->found; c++) {
         char where[500];
-        struct sim_disk *cut = sim_disk_clone(at->disk, c + 1);
-        sim_disk_config(cut)->profile = c % 2 ? SIM_DISK_WEIRD : SIM_DISK_WRITEBACK;
+        struct sim_disk *cut = sim_disk_clone(at->disk, s->cuts + 1);
+        /* Not by the parity of c: a single pending sector is torn only in case 2. */
+        const bool garbles = prng_mix(c, s->cuts) % 2 != 0;
+        sim_disk_config(cut)->profile = garbles ? SIM_DISK_WEIRD : SIM_DISK_WRITEBACK;
         outcome_choose(&o, c, fate);
         sim_disk_power_cut_choose(cut, fate);
         memcpy(b, at->known, s->expectation_bytes);
@@ -283,6 +286,22 @@ void crash_script_search(struct crash_search *s, const struct crash_plan *plan)
         free(b);
         sim_disk_destroy(d);
     }
+}
+
+void crash_damage_search(struct crash_search *s, const struct crash_plan *plan, const char *path,
+                         uint64_t offset)
+{
+    enum { ROUNDS = 16 }; /* only one in four torn sectors gets garbage */
+    struct sim_disk *d = disk_make();
+    void *b = expectation_copy(s, s->expectation_first);
+    const struct path at = {.disk = d, .known = b, .steps = path};
+
+    assert_true(process_run(s, d, plan->ops, 0, b, plan->name));
+    assert_int_equal(sim_disk_flip(d, path, offset, 0), 0);
+    for (int round = 0; round < ROUNDS; round++)
+        search_second(s, &at, &plan->seconds[0], plan->second_cut);
+    free(b);
+    sim_disk_destroy(d);
 }
 
 /* ---- checks of the result -------------------------------------------------------------------- */

@@ -93,6 +93,11 @@ struct crash_plan {
 
 /* Stops at the first violation (s->found). */
 void crash_script_search(struct crash_search *s, const struct crash_plan *plan);
+/* Runs the whole script, flips a bit at that offset of a file, and then crashes the run of
+ * seconds[0] at each operation. For data that is stored twice: its repair must not endanger the
+ * intact copy. */
+void crash_damage_search(struct crash_search *s, const struct crash_plan *plan, const char *path,
+                         uint64_t offset);
 /* Returns the number of disk operations of the first open. One script is enough to cover these
  * crash points. */
 uint64_t crash_creation_ops(struct crash_search *s);

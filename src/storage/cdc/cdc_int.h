@@ -32,7 +32,8 @@ struct cdc_store {
     uint64_t id;
     struct cdc_segment {
         uint64_t after, bytes;
-    } *segments; /* in ascending order */
+        uint64_t synced_bytes; /* by this process */
+    } *segments;               /* in ascending order */
     uint32_t count;
     struct env_file *file;          /* of the last segment; NULL: not open */
     struct buf pending;             /* lines that are not written yet */

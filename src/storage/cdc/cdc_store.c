@@ -2,6 +2,7 @@
  *
  *   <store id>-<after>.changes   a segment: records for the entries after index `after`
  *       record: u32 checksum of the rest, u32 length of the lines, u64 through, lines
+ *       padding: a record with through 0 and zeros for lines, which ends at the end of a sector
  *   mark                         the watermark: one record without lines
  *
  * A segment has all groups from `after` to `through` of its last valid record. The entries from
@@ -9,7 +10,8 @@
  * a full disk, a damaged record and a deleted segment all have the same effect on readers.
  *
  * Records are synced only before a snapshot and at the end of a segment. After a crash the log is
- * applied again, which produces the lost records. */
+ * applied again, which produces the lost records. Padding precedes each sync, because a power failure
+ * during the next write can destroy the whole sector in which that write begins. */
 #include "cdc_int.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -20,6 +22,7 @@ enum {
     AT_LEN = 4,
     AT_THROUGH = 8,
     HEAD_BYTES = 16,
+    SECTOR_BYTES = 512,
     RECORD_BYTES = 64 * 1024, /* pending lines are written at this size */
     SEGMENT_BYTES = 8 * 1024 * 1024,
     SEGMENTS_RETAINED = 4, /* at least */
@@ -75,7 +78,9 @@ static int record_read(const struct cdc_store *s, struct env_file *f, struct cdc
 
     int rc = env_file_read(f, head, sizeof(head), p->offset, &got);
     size_t len = get_u32(head + AT_LEN);
-    if (rc || got < sizeof(head) || len > CDC_BYTES_MAX || get_u64(head + AT_THROUGH) <= p->through)
+    const uint64_t through = get_u64(head + AT_THROUGH);
+    const bool is_padding = through == 0;
+    if (rc || got < sizeof(head) || len > CDC_BYTES_MAX || (!is_padding && through <= p->through))
         return rc ? rc : ERR_EOF;
     uint8_t *lines = buf_reserve(text, len + 1);
     if (!lines)
@@ -83,9 +88,11 @@ static int record_read(const struct cdc_store *s, struct env_file *f, struct cdc
     rc = len ? env_file_read(f, lines, len, p->offset + HEAD_BYTES, &got) : 0;
     if (rc || got < len || get_u32(head) != checksum(s, head, slice_of(lines, len)))
         return rc ? rc : ERR_EOF;
-    buf_commit(text, len);
     p->offset += HEAD_BYTES + len;
-    p->through = get_u64(head + AT_THROUGH);
+    if (!is_padding) {
+        buf_commit(text, len);
+        p->through = through;
+    }
     return 0;
 }
 
@@ -119,12 +126,51 @@ static int flush(struct cdc_store *s)
     return 0;
 }
 
+/* A full disk must not prevent the snapshot that frees the log, so the padding may be left out. */
+static void padding_write(struct cdc_store *s, struct cdc_segment *g)
+{
+    static const uint8_t zeros[SECTOR_BYTES];
+    const size_t len = (SECTOR_BYTES - (g->bytes + HEAD_BYTES) % SECTOR_BYTES) % SECTOR_BYTES;
+
+    if (g->bytes % SECTOR_BYTES != 0 &&
+        record_write(s, s->file, g->bytes, 0, slice_of(zeros, len)) == 0)
+        g->bytes += HEAD_BYTES + len;
+}
+
+/* After a failed sync, the page cache shows records that no later sync writes, and the next process
+ * would rely on them. They are written again, so that the sync of its open covers them. */
+static void unsynced_rewrite(struct cdc_store *s, const struct cdc_segment *g)
+{
+    uint8_t bytes[8 * SECTOR_BYTES];
+    size_t got = 0;
+
+    for (uint64_t offset = g->synced_bytes; offset < g->bytes; offset += got) {
+        if (env_file_read(s->file, bytes, sizeof(bytes), offset, &got) != 0 || got == 0)
+            return;
+        if (env_file_write(s->file, bytes, got, offset) != 0)
+            return;
+    }
+}
+
+static int last_segment_sync(struct cdc_store *s)
+{
+    struct cdc_segment *g = &s->segments[s->count - 1];
+
+    padding_write(s, g);
+    const int rc = env_file_sync(s->file);
+    if (rc)
+        unsynced_rewrite(s, g);
+    else
+        g->synced_bytes = g->bytes;
+    return rc;
+}
+
 int cdc_store_sync(struct cdc_store *s)
 {
     int rc = flush(s);
 
     if (rc == 0 && s->synced < s->written) {
-        must_be_synced(s, env_file_sync(s->file));
+        must_be_synced(s, last_segment_sync(s));
         s->synced = s->written;
     }
     ASSERT(rc || s->synced == s->last);
@@ -447,7 +493,7 @@ static int tail_recover(struct cdc_store *s)
     if (rc == ERR_EOF)
         rc = env_file_truncate(s->file, p.offset);
     if (rc == 0)
-        rc = env_file_sync(s->file);
+        rc = last_segment_sync(s);
     return rc ? rc : env_dir_sync(s->env, s->dir);
 }
 

@@ -155,8 +155,12 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
     if (rc == 0 && (!found->there[0] || !found->there[1]))
         rc = log_store_dir_sync(l);
     /* Equal numbers: the write of B began after the sync of A, so A is durable and B possibly not.
-     * Otherwise write A first, as in a save: B stays unchanged until A is durable. */
-    if (rc == 0 && !equal)
+     * If A is the only valid copy, it is synced but not written: a power failure can destroy a sector
+     * even while it gets the same bytes again. Otherwise write A first, as in a save: B stays
+     * unchanged until A is durable. */
+    if (rc == 0 && !found->good[1])
+        rc = log_store_file_sync(l, l->hard_file[0]);
+    else if (rc == 0 && !equal)
         rc = copy_write(l, 0);
     return rc ? rc : copy_write(l, 1);
 }

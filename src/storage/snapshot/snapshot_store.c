@@ -74,8 +74,16 @@ static int files_open(struct snapshot_store *store, struct err_text *why)
     return rc ? err_set(why, rc, "%s: cannot be opened: %s", store->dir, err_text_of(rc)) : 0;
 }
 
+static bool has_generation(struct snapshot_store *store)
+{
+    struct leftovers all = {.keep = 0};
+
+    return env_dir_list(store->env, store->dir, leftover_seen, &all) != 0 || all.count > 0;
+}
+
 /* Select the newer valid copy. If none is valid and b was never written, the first record was
- * incomplete, and nothing depends on it: its update is applied again from the journal. */
+ * incomplete, and nothing depends on it: its update is applied again from the journal. Without any
+ * file that a record could describe, a power failure has left garbage in the new record files. */
 static int record_choose(struct snapshot_store *store, struct snapshot_records *found,
                          struct err_text *why)
 {
@@ -84,7 +92,8 @@ static int record_choose(struct snapshot_store *store, struct snapshot_records *
     ASSERT(store->now.number == 0);
     if (!found->good[0] && !found->good[1]) {
         int rc = snapshot_update_find(store);
-        if (rc || store->update.phase == SNAPSHOT_SEALED || found->empty[1])
+        if (rc || store->update.phase == SNAPSHOT_SEALED || found->empty[1] ||
+            !has_generation(store))
             return rc;
         return err_set(why, ERR_CORRUPT, "%s/record.a, record.b: offset 0: no good copy",
                        store->dir);
@@ -100,16 +109,27 @@ static int record_choose(struct snapshot_store *store, struct snapshot_records *
     return snapshot_update_find(store);
 }
 
+/* Makes both records equal and durable. A power failure can destroy a sector even while it gets the
+ * same bytes again, so a copy is written only while the other one is durable. */
 static int records_finalize(struct snapshot_store *store, const struct snapshot_records *found)
 {
-    bool equal = found->good[0] && found->good[1] && found->head[0].number == found->head[1].number;
     int rc = 0;
 
     /* The remains of a first record must not be read together with the next one. */
-    if (store->now.number == 0)
-        return found->empty[0] ? 0 : snapshot_record_clear(store, 0);
-    if (!equal) /* equal numbers: the write of b began after a was durable */
+    if (store->now.number == 0) {
+        for (unsigned i = 0; rc == 0 && i < 2; i++)
+            if (!found->empty[i])
+                rc = snapshot_record_clear(store, i);
+        return rc;
+    }
+    /* Until b has the same number, the sync of a may have failed, so a is written again. Nothing
+     * depends on the first record before b has it. */
+    const bool b_is_new = found->empty[1] && store->now.number == 1;
+    const bool b_differs = found->good[1] && found->head[0].number != found->head[1].number;
+    if (!found->good[0] || b_differs || b_is_new)
         rc = snapshot_record_write(store, 0);
+    else
+        rc = env_file_sync(store->record[0]);
     return rc ? rc : snapshot_record_write(store, 1);
 }
 

@@ -112,6 +112,7 @@ static struct process process_new(uint64_t seed)
 
     sim_disk_config_default(&config, seed);
     config.profile = (enum sim_disk_profile)(seed % SIM_DISK_PROFILE_COUNT);
+    config.unsafe_overwrite = true;
     config.faults.sync_eio_mode = seed % 3 ? SIM_SYNC_EIO_CLEAN : SIM_SYNC_EIO_REVERT;
     struct process p = {.disk = sim_disk_create(&config)};
     p.env = env_sim_create(p.disk, seed);

@@ -290,6 +290,20 @@ static void test_every_crash_keeps_every_guarantee(void **state)
     crash_search_check(&s, 5000, 40000, 3000);
 }
 
+static void test_a_repair_keeps_the_only_valid_hard_state(void **state)
+{
+    struct crash_search s = search_begin;
+    const struct crash_plan plan = {.name = scripts[SCRIPT_HARD].name,
+                                    .ops = scripts[SCRIPT_HARD].ops,
+                                    .seconds = {{"only a start", NULL}},
+                                    .second_cut = {9, 9}};
+
+    (void)state;
+    crash_damage_search(&s, &plan, DIR "/hard.a", 40);
+    crash_damage_search(&s, &plan, DIR "/hard.b", 40);
+    crash_search_check(&s, 100, 100, 100);
+}
+
 /* Where the sync matters most comes first. */
 static void search_without(struct crash_search *s, int site)
 {
@@ -313,6 +327,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_crash_keeps_every_guarantee),
+        cmocka_unit_test(test_a_repair_keeps_the_only_valid_hard_state),
         cmocka_unit_test(test_every_sync_is_needed),
     };
     setvbuf(stdout, NULL, _IOLBF, 0);

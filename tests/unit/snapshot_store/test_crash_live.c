@@ -168,6 +168,8 @@ static int db_copy(const struct model *from, const struct model *to)
 
 /* ---- one process run ------------------------------------------------------------------------- */
 
+static bool flushes; /* a transfer syncs each chunk */
+
 static int receive(struct snapshot_store *store, struct expectation *b)
 {
     struct snapshot_sink *r = NULL;
@@ -181,8 +183,11 @@ static int receive(struct snapshot_store *store, struct expectation *b)
     int rc = snapshot_sink_describe(r, SIZE_MAX, &summary);
     chunks_make(&b->new, buf_slice(&summary));
     buf_fini(&summary);
-    for (size_t i = 0; rc == 0 && i < chunk_count; i++)
+    for (size_t i = 0; rc == 0 && i < chunk_count; i++) {
         rc = snapshot_sink_chunk(r, slice_of(chunks[i].bytes, chunks[i].len), &complete, &why);
+        if (rc == 0 && flushes)
+            rc = snapshot_sink_flush(r);
+    }
     bool patch = rc == 0 && snapshot_sink_is_patch(r);
     assert_int_equal(patch, b->new.count[SNAPSHOT_MAIN] == 4);
     if (patch) {
@@ -363,6 +368,38 @@ static void test_a_power_failure_may_follow_a_failed_sync(void **state)
     crash_search_check(&s, 1000, 6000, 300);
 }
 
+/* The next process finds the pages of the failed sync in the page cache, and is not sent them again. */
+static void test_a_transfer_may_continue_after_a_failed_sync(void **state)
+{
+    struct crash_search s = search_begin;
+    const struct crash_second transfer = {"receive", OPS({OP_RECEIVE, 3, 1, 1, 0})};
+    const struct crash_plan plan = {.name = transfer.name,
+                                    .ops = transfer.ops,
+                                    .seconds = {transfer},
+                                    .second_cut = {2, 4},
+                                    .fails_sync = true};
+
+    (void)state;
+    flushes = true;
+    crash_script_search(&s, &plan);
+    flushes = false;
+    crash_search_check(&s, 100, 300, 30);
+}
+
+static void test_a_repair_keeps_the_only_valid_record(void **state)
+{
+    struct crash_search s = search_begin;
+    const struct crash_plan plan = {.name = scripts[0].name,
+                                    .ops = scripts[0].ops,
+                                    .seconds = {{"only a start", NULL}},
+                                    .second_cut = {9, 9}};
+
+    (void)state;
+    crash_damage_search(&s, &plan, DIR "/record.a", 40);
+    crash_damage_search(&s, &plan, DIR "/record.b", 40);
+    crash_search_check(&s, 100, 100, 100);
+}
+
 static bool site_exempt(int site)
 {
     (void)site;
@@ -398,6 +435,8 @@ int main(void)
         cmocka_unit_test(test_so_does_every_crash_of_a_lazy_store),
         cmocka_unit_test(test_the_mode_can_change_after_every_crash),
         cmocka_unit_test(test_a_power_failure_may_follow_a_failed_sync),
+        cmocka_unit_test(test_a_transfer_may_continue_after_a_failed_sync),
+        cmocka_unit_test(test_a_repair_keeps_the_only_valid_record),
         cmocka_unit_test(test_every_sync_is_needed),
     };
     setvbuf(stdout, NULL, _IOLBF, 0);
