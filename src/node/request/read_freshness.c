@@ -31,7 +31,7 @@ bool read_freshness_check(const struct node *n, const struct request_pending *re
         .applied = req->database ? database_current_index(req->database) : n->routed_index,
         .announced = n->request.freshness.announced,
         .appended_wall_ns = n->request.freshness.appended_wall_ns,
-        .applied_wall_ns = n->default_db->request.apply.wall_ns,
+        .applied_wall_ns = n->request.freshness.applied_wall_ns,
     };
 
     if (req->args.freshness_ns == 0 || n->view.role == RAFT_LEADER)
@@ -67,6 +67,7 @@ void read_freshness_on_applied(struct node *n, const struct db_entry *entries, u
     while (count-- > 0)
         if (entries[count].kind == RAFT_ENTRY_NORMAL) {
             n->request.freshness.appended_wall_ns = wire_cmd_wall_ns(entries[count].payload);
+            n->request.freshness.applied_wall_ns = env_wall_ns(n->env);
             return;
         }
 }

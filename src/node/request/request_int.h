@@ -410,6 +410,7 @@ struct read_freshness {
     uint64_t contact_ns;      /* last contact with the leader; 0: never */
     uint64_t announced;       /* highest commit index that a leader has sent */
     int64_t appended_wall_ns; /* the leader's clock in the last applied entry; 0: none */
+    int64_t applied_wall_ns;  /* this node's clock when it applied that entry */
 };
 
 struct read_freshness_input {

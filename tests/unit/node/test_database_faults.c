@@ -344,6 +344,36 @@ static void stale_check(struct env *e, void *ctx)
     assert_true(read_freshness_check(t.c.node, &req));
 }
 
+static void fresh_check(struct env *e, void *ctx)
+{
+    const struct request_pending req = {
+        .args = {.freshness_ns = ENV_S_NS / 2, .freshness_strict = true}, .database = one_of(&t.c)};
+    bool *fresh = ctx;
+
+    (void)e;
+    t.c.node->request.freshness.announced++; /* a committed entry has not arrived yet */
+    *fresh = read_freshness_check(t.c.node, &req);
+    t.c.node->request.freshness.announced--;
+}
+
+static void test_strict_freshness_compares_two_times_of_one_entry(void **state)
+{
+    bool fresh;
+
+    (void)state;
+    one_of(&t.c)->request.apply.paused = true;
+    rows_add("one", 1);
+    run_ms(1000);
+    one_of(&t.c)->request.apply.paused = false;
+    run_ms(200);
+    assert_true(host_call(t.c.host, fresh_check, &fresh));
+    assert_false(fresh);
+    rows_add("one", 1);
+    run_ms(200);
+    assert_true(host_call(t.c.host, fresh_check, &fresh));
+    assert_true(fresh);
+}
+
 static void test_a_slow_database_makes_its_node_late(void **state)
 {
     const uint64_t index = t.a.node->view.last_index;
@@ -581,6 +611,7 @@ int main(void)
         T(test_idle_databases_leave_memory_that_is_short),
         T(test_a_requested_snapshot_covers_all_databases),
         T(test_a_slow_database_makes_its_node_late),
+        T(test_strict_freshness_compares_two_times_of_one_entry),
         T(test_a_follower_does_not_store_far_more_than_it_applies),
         T(test_a_member_catches_up_with_many_busy_databases),
         T(test_a_catch_up_does_not_wait_for_the_end_of_a_series),
