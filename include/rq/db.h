@@ -105,6 +105,11 @@ struct db_config {
 /* Initialise SQLite for the process. Call it once, before all other functions of this module.
  * single_thread: for tests; no mutex has an effect. */
 int db_library_init(bool single_thread) MUST_USE;
+/* Check that this build of SQLite uses its files as this module expects, with two databases in
+ * memory. It takes a few milliseconds. Call it after db_library_init, before any data is opened.
+ * Returns 0; ERR_NOT_SUPPORTED: the node must not start, and why names the version and the failed
+ * step; ERR_NOMEM. Nothing remains in any case. Any thread. */
+int db_self_test(struct env *e, struct err_text *why) MUST_USE;
 const char *db_library_version(void);      /* "3.54.1" */
 const char *db_library_option(uint32_t i); /* returns compile option i; NULL after the last one */
 /* Identity of the SQLite build: "3.54.1 ", source id, options that change results, CPU

@@ -141,6 +141,9 @@ int runner_start(struct runner *r, const struct descriptors *descriptors,
     uv_once(&once, sqlite_init);
     if (sqlite_rc != 0)
         return err_set(why, sqlite_rc, "cannot initialize SQLite: %s", err_text_of(sqlite_rc));
+    const int rc = db_self_test(r->env, why);
+    if (rc != 0)
+        return rc;
     r->config.observer = observer;
     r->config.http_max = descriptors->http_max;
     r->config.peer_max = descriptors->peer_max;

@@ -169,18 +169,25 @@ struct db_retained {
     atomic_uint file_reads; /* that are running */
     uint64_t expired_pins;
 };
+struct db_frame_write { /* a write of SQLite that may be the first half of a new frame */
+    uint32_t frame;     /* 0: none */
+    uint32_t number;    /* of a header: the page number in it */
+    uint32_t crc;       /* of a page */
+    bool needs_header;  /* of a page: it cannot be a later version of the page in that frame */
+};
 struct db_wal {
     uint8_t *tip; /* the writer's first region of the WAL index; NULL: not replicated */
     uint8_t
         *readers; /* the WAL index of this process's readers: only its start, as it has no frames */
     /* The WAL index repeats the next four values for SQLite. This module does not rely on it. */
     uint32_t tip_frames, tip_page_count;
-    _Atomic uint64_t published;     /* of the published view: frames << 32 | page count */
-    atomic_uint copied;             /* frames that the main file contains */
-    atomic_uint header_writes;      /* odd while the readers' header is being written */
-    uint64_t dropped;               /* frames that restarts have removed */
-    uint32_t next_frame, next_page; /* from the frame header that SQLite has just written */
-    uint64_t freed; /* the frames up to this position have freed those that they replace */
+    _Atomic uint64_t published; /* of the published view: frames << 32 | page count */
+    atomic_uint copied;         /* frames that the main file contains */
+    atomic_uint header_writes;  /* odd while the readers' header is being written */
+    uint64_t dropped;           /* frames that restarts have removed */
+    struct db_frame_write last_write;
+    bool page_first; /* SQLite writes the page of a new frame before its header */
+    uint64_t freed;  /* the frames up to this position have freed those that they replace */
     struct db_page_sums sums;
     struct list pins; /* oldest first */
     struct db_retained retained;
@@ -235,7 +242,8 @@ struct db_files {
     struct db_repairer repairer;
     struct db_shared shared;
     char path[DB_PATH_MAX];
-    bool shows_path; /* to SQLite, and so in PRAGMA database_list */
+    bool of_self_test; /* a wrong page shows an unknown SQLite, and is not logged as damage */
+    bool shows_path;   /* to SQLite, and so in PRAGMA database_list */
     /* Each is held while the size or the content of its file changes. Readers do not use them. NULL: the file is not replicated. */
     sqlite3_mutex *writing[DB_SLOT_COUNT];
     /* Protects all fields below. It is never held while the disk is read or written. */
@@ -434,7 +442,7 @@ int db_wal_drop_copied(struct db_files *f, bool *done);
 /* Reads a page of the main file or the WAL. ERR_EOF: the writer has allocated, but not written it.
  */
 int db_wal_sqlite_read(const struct db_file *file, uint8_t *page, uint64_t offset);
-/* Writes to the WAL. */
+/* Writes to the WAL. ERR_NOT_SUPPORTED: the bytes are neither the header nor the page of a frame. */
 int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset);
 /* The next two take the arguments of xShmLock. The first is for the writer. */
 int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags);

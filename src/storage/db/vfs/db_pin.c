@@ -96,6 +96,8 @@ static void damage_log(const struct db_files *f, uint32_t number, const struct d
 {
     const bool in_wal = place->slot == DB_SLOT_WAL;
 
+    if (f->of_self_test)
+        return;
     env_error(f->env, "store", "%s%s: offset %llu: %s %u is damaged%s", f->path,
               in_wal ? "-wal" : "", (unsigned long long)place->offset, in_wal ? "frame" : "page",
               in_wal ? wal_frame_at(place->offset) : number, more);

@@ -33,7 +33,8 @@ static struct wal_index_start *start_of(uint8_t *region)
 
 static int index_damaged(const struct db_files *f, const char *part)
 {
-    env_error(f->env, "store", "%s: %s of the WAL index is damaged", f->path, part);
+    if (!f->of_self_test)
+        env_error(f->env, "store", "%s: %s of the WAL index is damaged", f->path, part);
     return ERR_CORRUPT;
 }
 
@@ -362,50 +363,86 @@ static void frames_forget(struct db_files *f, uint32_t frame)
 /* SQLite has searched the index for a frame to overwrite. It does not tell for which page, so the
  * entries that can lead to this frame are verified: its own, and those of earlier regions whose
  * slot differs from it in one bit. */
-static int overwrite_check(const struct db_files *f, uint32_t frame)
+static bool may_be_overwritten(const struct db_files *f, uint32_t frame)
 {
-    int rc = db_wal_index_check(f, true, frame, frame);
-
-    for (uint32_t bit = WAL_REGION_FRAMES; rc == 0 && bit <= UINT16_MAX && bit < frame; bit *= 2)
+    if (frame > f->wal.sums.frame_count || !db_shm_region(f, wal_region_of(frame)) ||
+        db_wal_page_of(f, frame) != db_page_sums_page(&f->wal.sums, frame))
+        return false;
+    for (uint32_t bit = WAL_REGION_FRAMES; bit <= UINT16_MAX && bit < frame; bit *= 2)
         if (!has_slot(f, frame - bit))
-            rc = index_damaged(f, "a hash table");
+            return false;
+    return true;
+}
+
+/* After a rollback to a savepoint, a new frame takes the place of an earlier one. */
+static int frame_added(struct db_files *f, uint32_t frame, uint32_t number, uint32_t crc)
+{
+    sqlite3_mutex_enter(f->mutex);
+    frames_forget(f, frame);
+    const int rc = db_page_sums_append(&f->wal.sums, number, crc);
+    sqlite3_mutex_leave(f->mutex);
     return rc;
 }
 
-/* SQLite writes the header of a new frame directly before its page. A page without a header
- * replaces an earlier version of the same transaction. */
+static int header_written(struct db_files *f, uint32_t frame, uint32_t number,
+                          const struct db_frame_write *previous)
+{
+    if (!f->wal.page_first)
+        f->wal.last_write = (struct db_frame_write){.frame = frame, .number = number};
+    else if (previous->frame == frame)
+        return frame_added(f, frame, number, previous->crc);
+    return 0;
+}
+
+static int page_written(struct db_files *f, uint32_t frame, uint32_t crc,
+                        const struct db_frame_write *previous)
+{
+    struct db_wal *w = &f->wal;
+
+    if (!w->page_first && previous->frame == frame)
+        return frame_added(f, frame, previous->number, crc);
+    const bool overwrites = may_be_overwritten(f, frame);
+    if (overwrites) {
+        sqlite3_mutex_enter(f->mutex);
+        w->sums.frames[frame].crc = crc;
+        sqlite3_mutex_leave(f->mutex);
+    }
+    if (w->page_first) /* only the next write shows whether the frame is new */
+        w->last_write =
+            (struct db_frame_write){.frame = frame, .crc = crc, .needs_header = !overwrites};
+    else if (!overwrites)
+        return index_damaged(f, "an entry");
+    return 0;
+}
+
+/* SQLite writes the header and the page of a new frame directly after each other: the header first
+ * up to version 3.54, the page first since 3.55. The first write of a transaction shows the order,
+ * because it belongs to a new frame. A page alone replaces an earlier version of the same
+ * transaction. A header alone only has a new checksum. */
 int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint64_t offset)
 {
     struct db_wal *w = &f->wal;
+    const struct db_frame_write previous = w->last_write;
     const uint32_t frame = wal_frame_at(offset);
-    const bool appends = frame == w->next_frame;
+    const uint64_t in_frame = offset - wal_frame_offset(frame);
+    const bool is_header = in_frame == 0 && len == WAL_FRAME_HEADER_BYTES;
+    const bool is_page = in_frame == WAL_FRAME_HEADER_BYTES && len == DB_PAGE_BYTES;
 
-    ASSERT(len == WAL_FRAME_HEADER_BYTES || len == DB_PAGE_BYTES);
-    w->next_frame = 0;
+    w->last_write = (struct db_frame_write){.frame = 0};
+    if (!is_header && !is_page)
+        return ERR_NOT_SUPPORTED;
     if (frame <= w->tip_frames || frame > w->sums.frame_count + 1)
         return index_damaged(f, "the writer's header");
-    int rc = len == DB_PAGE_BYTES && !appends ? overwrite_check(f, frame) : 0;
-    if (rc == 0)
-        rc = db_files_write(f, DB_SLOT_WAL, src, len, offset);
+    if (previous.needs_header && !(is_header && frame == previous.frame))
+        return index_damaged(f, "an entry");
+    if (previous.frame == 0 && w->sums.frame_count == w->tip_frames)
+        w->page_first = is_page;
+    const int rc = db_files_write(f, DB_SLOT_WAL, src, len, offset);
     if (rc)
         return rc;
-    if (len == WAL_FRAME_HEADER_BYTES) {
-        ASSERT(offset == wal_frame_offset(frame));
-        w->next_frame = frame;
-        w->next_page = get_be32(src);
-        return 0;
-    }
-    const uint32_t crc = crc32c(0, src, len);
-    sqlite3_mutex_enter(f->mutex);
-    if (appends) {
-        frames_forget(f, frame);
-        rc = db_page_sums_append(&w->sums, w->next_page, crc);
-    } else {
-        ASSERT(frame <= w->sums.frame_count);
-        w->sums.frames[frame].crc = crc;
-    }
-    sqlite3_mutex_leave(f->mutex);
-    return rc;
+    if (is_header)
+        return header_written(f, frame, get_be32(src), &previous);
+    return page_written(f, frame, crc32c(0, src, len), &previous);
 }
 
 /* If frames were rolled back, SQLite has removed their pages from its cache by the numbers in the
@@ -415,6 +452,7 @@ static void writer_transaction_ended(struct db_files *f)
     const struct wal_index_header *both = start_of(f->wal.tip)->header;
     const struct wal_index_header *h = header_is_valid(&both[0]) ? &both[0] : &both[1];
 
+    f->wal.last_write = (struct db_frame_write){.frame = 0};
     if (header_is_valid(h)) {
         f->wal.tip_frames = h->frames;
         f->wal.tip_page_count = h->page_count;
