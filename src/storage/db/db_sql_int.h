@@ -39,6 +39,7 @@ struct db_exec_context {
     struct db_temp *temp; /* for temporary files of client SQL; NULL: they stay in memory */
     /* db_short.c: further reads of a file fail, and the VFS does not sleep; 0: no limit. */
     uint32_t page_reads_max, page_reads;
+    uint32_t page_fetches_max, page_fetches; /* the same for pages from SQLite's cache */
     bool cached_only;        /* a read that would wait for the disk fails with ERR_BUSY */
     uint32_t uncached_page;  /* of that read */
     atomic_uint *disk_waits; /* of struct db_query */
@@ -187,7 +188,8 @@ struct db_stmts {
     struct list lru;
     struct db_stmt **buckets;
     uint32_t bucket_count, count, max;
-    size_t bytes; /* of all statements */
+    size_t bytes;           /* of all statements */
+    unsigned prepare_flags; /* further SQLITE_PREPARE_* for all statements; set by the owner */
     uint64_t prepared, hits;
 };
 int db_stmts_init(struct db_stmts *c, uint32_t max);

@@ -36,6 +36,7 @@ static int set_up(void **state)
         "CREATE TABLE small(v); INSERT INTO small SELECT id FROM t;"
         "CREATE TABLE large(v); INSERT INTO large VALUES(zeroblob(20000));"
         "CREATE TABLE generated(v, g AS (instr(v, 'x'))); CREATE VIRTUAL TABLE f USING fts5(v);"
+        "INSERT INTO generated VALUES('x');"
         "CREATE VIEW plain AS SELECT * FROM t; CREATE VIEW calls AS SELECT instr('a', 'b')");
     record_init(&got);
     record_init(&expected);
@@ -77,6 +78,7 @@ static void test_each_limit_ends_a_query_and_leaves_the_connection_usable(void *
         "SELECT g FROM GENERATED",
         "SELECT * FROM f('x')",
         "SELECT * FROM pragma_user_version",
+        "SELECT * FROM json_each('[1]')",
         "PRAGMA user_version",
         "BEGIN",
         "DELETE FROM t",
@@ -116,6 +118,74 @@ static void test_a_new_schema_is_seen_before_the_connection_is_replaced(void **s
     (void)is_short("SELECT * FROM t WHERE id = 7"); /* no result, or the right one */
 }
 
+static void schema_change(const char *sql)
+{
+    (void)apply(&node, 'e', sql);
+    db_short_close(conn);
+    conn = db_short_open(node.db);
+    assert_non_null(conn);
+}
+
+static const char *repeated(const char *first, const char *middle, int count, const char *last)
+{
+    static char text[100 * 1024];
+    char *end = stpcpy(text, first);
+
+    while (count-- > 0)
+        end = stpcpy(end, middle);
+    (void)stpcpy(end, last);
+    return text;
+}
+
+static void test_only_linear_functions_compute_generated_columns(void **state)
+{
+    (void)state;
+    schema_change("CREATE TABLE g(v, linear AS (upper(v)), built_in AS (instr(v, 'x')),"
+                  " ours AS (v REGEXP 'x'), operator AS (v LIKE 'x'), variadic AS (printf(v)));"
+                  "INSERT INTO g VALUES('x')");
+    assert_false(is_short("SELECT built_in FROM g"));
+    assert_false(is_short("SELECT ours FROM g"));
+    assert_false(is_short("SELECT operator FROM g"));
+    assert_false(is_short("SELECT variadic FROM g"));
+    assert_false(is_short("SELECT 1 FROM g a JOIN g b USING (built_in)"));
+    assert_true(is_short("SELECT v, linear FROM g"));
+}
+
+static void test_a_column_that_is_newer_than_the_connection_has_the_same_limits(void **state)
+{
+    (void)state;
+    (void)apply(&node, 'e', "ALTER TABLE small ADD COLUMN g AS (instr(v, 'x'))");
+    assert_false(is_short("SELECT * FROM small LIMIT 1"));
+}
+
+static void test_a_long_program_without_a_loop_is_not_short(void **state)
+{
+    (void)state;
+    assert_false(is_short(repeated("SELECT 1", ",v", 450, " FROM small LIMIT 1")));
+}
+
+static void test_many_statements_are_not_short(void **state)
+{
+    (void)state;
+    assert_false(is_short(repeated("", "SELECT 1;", 100, "")));
+}
+
+static void test_cached_pages_count_too(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 4; i++) /* each attempt caches more pages */
+        (void)is_short(repeated("SELECT count(*) FROM t", " ", i, ""));
+    assert_true(is_short("SELECT (SELECT count(*) FROM t)"));
+    assert_false(is_short(repeated("SELECT 1", ",(SELECT count(*) FROM t)", 20, "")));
+}
+
+static void test_nothing_is_prepared_with_a_large_schema(void **state)
+{
+    (void)state;
+    schema_change(repeated("CREATE TABLE long_default(v DEFAULT '", "x", 70000, "')"));
+    assert_false(is_short("SELECT * FROM t WHERE id = 7"));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -124,6 +194,12 @@ int main(void)
         TEST(test_each_limit_ends_a_query_and_leaves_the_connection_usable),
         TEST(test_a_text_that_was_long_is_tried_again_later),
         TEST(test_a_new_schema_is_seen_before_the_connection_is_replaced),
+        TEST(test_only_linear_functions_compute_generated_columns),
+        TEST(test_a_column_that_is_newer_than_the_connection_has_the_same_limits),
+        TEST(test_a_long_program_without_a_loop_is_not_short),
+        TEST(test_many_statements_are_not_short),
+        TEST(test_cached_pages_count_too),
+        TEST(test_nothing_is_prepared_with_a_large_schema),
     };
     library_once();
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -4,11 +4,14 @@
  * slow function or read a whole table. So each way to spend time has its own limit:
  *
  *   loops, query planning          progress handler
- *   functions, PRAGMAs             authorizer: only SELECT, and functions with linear cost
- *   functions of generated columns authorizer: their tables are refused
- *   virtual tables                 the connection has no modules
- *   large values, large programs   SQLITE_LIMIT_LENGTH, memory limit
- *   count(*)                       a small page cache, and a limit for page reads in the VFS
+ *   instructions without a loop    SQLITE_LIMIT_VDBE_OP; a limit for the statements of a request
+ *   PRAGMAs, changes               authorizer: only SELECT
+ *   functions                      the connection has only some with linear cost
+ *   collations                     the connection has only those of SQLite, which are linear
+ *   virtual tables                 the connection has no modules; SQLITE_PREPARE_NO_VTAB
+ *   large values                   SQLITE_LIMIT_LENGTH
+ *   preparing, also of views       memory limit; limits for SELECTs and for the size of the schema
+ *   count(*), overflow pages       limits for the pages from the cache and from the VFS
  *   the disk                       only pages that the operating system has cached are read
  *   locks                          no busy timeout; the VFS does not sleep
  *
@@ -19,6 +22,12 @@
 enum {
     STEPS_PER_CHECK = 100,
     CHECKS_MAX = 6,
+    PROGRAM_STEPS_MAX = 400,
+    TEXTS_MAX = 32,
+    SELECTS_MAX = 32, /* that one request prepares, including subqueries and views */
+    SCHEMA_BYTES_MAX = 1024 * 1024,
+    TABLE_SCHEMA_BYTES_MAX = 64 * 1024, /* the SQL of one view, or of a table and its indexes */
+    PAGE_FETCHES_MAX = 1024,
     PAGE_READS_MAX = 32,
     VALUE_BYTES_MAX = 16 * 1024,
     HEAP_BYTES_MAX = 512 * 1024,
@@ -28,10 +37,11 @@ enum {
 
 struct db_short {
     struct db_reader *reader;
-    sqlite3_stmt *snapshot;  /* stepped once: it keeps a read transaction open */
-    uint32_t checks;         /* calls of the progress handler for the current query */
-    bool may_block;          /* see db_short_may_block */
-    uint64_t refused_tables; /* one bit for each hash of a name */
+    sqlite3_stmt *snapshot; /* stepped once: it keeps a read transaction open */
+    uint32_t checks;        /* calls of the progress handler for the current query */
+    bool may_block;         /* see db_short_may_block */
+    uint32_t selects;       /* that the current query has prepared */
+    bool schema_is_small;   /* otherwise no query is tried */
     struct skipped_text {
         uint64_t hash;
         uint32_t count;
@@ -47,19 +57,15 @@ static bool function_is_linear(const char *name)
                           "min nullif round substr sum total typeof unixepoch upper");
 }
 
-static uint64_t table_bit(const char *name)
-{
-    return UINT64_C(1) << prng_hash(0, name, strlen(name)) % 64;
-}
-
 static int authorize(void *ctx, int action, const char *a, const char *b, const char *schema,
                      const char *view)
 {
-    const struct db_short *s = ctx;
-    bool allowed = action == SQLITE_SELECT ||
-                   (action == SQLITE_READ && a && !(s->refused_tables & table_bit(a))) ||
+    struct db_short *s = ctx;
+    bool allowed = (action == SQLITE_SELECT && ++s->selects <= SELECTS_MAX) ||
+                   action == SQLITE_READ ||
                    (action == SQLITE_FUNCTION && b && function_is_linear(b));
 
+    (void)a;
     (void)schema;
     (void)view;
     return allowed ? SQLITE_OK : SQLITE_DENY;
@@ -72,23 +78,70 @@ static int on_progress(void *ctx)
     return ++s->checks >= CHECKS_MAX;
 }
 
-/* In a stored CREATE TABLE, a generated column always has the keyword AS. */
-static int table_inspect(void *ctx, int count, char **values, char **names)
+static void function_refuse(sqlite3_context *c, int argc, sqlite3_value **argv)
 {
-    struct db_short *s = ctx;
-    struct sql_tokens tokens;
-    struct sql_token t;
+    (void)argc;
+    (void)argv;
+    sqlite3_result_error_code(c, SQLITE_AUTH);
+}
 
-    (void)names;
-    if (count != 2 || !values[0] || !values[1])
-        return 1;
-    sql_tokens_init(&tokens, slice_str(values[1]));
-    do
-        t = sql_tokens_next(&tokens);
-    while (t.kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_ILLEGAL && !sql_token_is(t, "AS"));
-    if (t.kind != SQL_TOKEN_END)
-        s->refused_tables |= table_bit(values[0]);
-    return 0;
+struct function {
+    char name[64];
+    int argument_count;
+};
+
+/* Appends a struct function for each scalar function that is not known to be linear. */
+static bool costly_functions_list(sqlite3 *conn, struct buf *out)
+{
+    enum { NAME = 0, TYPE = 2, ARGUMENT_COUNT = 4 };
+    sqlite3_stmt *list = NULL;
+    bool ok = sqlite3_prepare_v2(conn, "PRAGMA function_list", -1, &list, NULL) == SQLITE_OK;
+
+    while (ok && sqlite3_step(list) == SQLITE_ROW) {
+        const char *name = (const char *)sqlite3_column_text(list, NAME);
+        const char *type = (const char *)sqlite3_column_text(list, TYPE);
+        const int count = sqlite3_column_int(list, ARGUMENT_COUNT);
+        struct function f = {.argument_count = count < 0 ? -1 : count};
+        ok = name && type && snprintf(f.name, sizeof(f.name), "%s", name) < (int)sizeof(f.name);
+        if (ok && type[0] == 's' && !function_is_linear(name))
+            ok = buf_append(out, &f, sizeof(f)) == 0;
+    }
+    /* A build of SQLite without this PRAGMA returns no rows. */
+    return sqlite3_finalize(list) == SQLITE_OK && ok && buf_len(out) > 0;
+}
+
+/* SQLite does not call the authorizer for expressions of the schema, such as generated columns. A
+ * built-in function cannot be deleted, so it is replaced by one that fails. */
+static bool costly_functions_remove(sqlite3 *conn)
+{
+    struct buf list;
+    struct function f;
+
+    buf_init(&list, HEAP_BYTES_MAX);
+    bool ok = costly_functions_list(conn, &list);
+    for (size_t at = 0; ok && at < buf_len(&list); at += sizeof(f)) {
+        memcpy(&f, buf_slice(&list).data + at, sizeof(f));
+        ok = sqlite3_create_function(conn, f.name, f.argument_count, DB_PURE_FUNCTION, NULL,
+                                     function_refuse, NULL, NULL) == SQLITE_OK;
+    }
+    buf_fini(&list);
+    return ok;
+}
+
+/* The planner visits all columns and indexes of a table without allocating memory. And a statement
+ * that finds the schema changed frees all of it. */
+static bool schema_measure(struct db_short *s)
+{
+    char sql[256];
+    int is_large = 0;
+
+    (void)snprintf(sql, sizeof(sql),
+                   "SELECT sum(n)>%d OR max(n)>%d FROM (SELECT sum(length(CAST(sql AS BLOB))) n "
+                   "FROM sqlite_schema GROUP BY lower(tbl_name))",
+                   SCHEMA_BYTES_MAX, TABLE_SCHEMA_BYTES_MAX);
+    const int rc = db_query_integer(&s->reader->authorizer, sql, &is_large);
+    s->schema_is_small = !is_large;
+    return rc == 0;
 }
 
 /* The cache is for the inner pages of large tables, which leaves displace. On disk each miss is a system call. */
@@ -108,18 +161,20 @@ static bool restrict_connection(struct db_short *s)
     ASSERT(s->reader->stmts.count == 0); /* all statements pass the new authorizer */
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
     db_context_query(0);
-    (void)snprintf(sql, sizeof(sql),
-                   "PRAGMA cache_size=%u;SELECT name, sql FROM sqlite_schema WHERE type='table'",
-                   cache_pages(&s->reader->db->config));
-    int rc = sqlite3_exec(conn, sql, table_inspect, s, NULL);
-    if (rc == SQLITE_OK)
-        rc = sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot, NULL);
+    (void)snprintf(sql, sizeof(sql), "PRAGMA cache_size=%u", cache_pages(&s->reader->db->config));
+    const bool ok =
+        db_exec(conn, sql, NULL) == 0 && schema_measure(s) && costly_functions_remove(conn) &&
+        sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot, NULL) ==
+            SQLITE_OK;
     db_context_idle();
     (void)sqlite3_set_authorizer(conn, authorize, s);
     sqlite3_progress_handler(conn, STEPS_PER_CHECK, on_progress, s);
     (void)sqlite3_busy_timeout(conn, 0);
     (void)sqlite3_limit(conn, SQLITE_LIMIT_LENGTH, VALUE_BYTES_MAX);
-    return rc == SQLITE_OK && sqlite3_drop_modules(conn, NULL) == SQLITE_OK;
+    (void)sqlite3_limit(conn, SQLITE_LIMIT_VDBE_OP, PROGRAM_STEPS_MAX);
+    /* SQLite adds some modules, such as json_each, when a statement names them. */
+    s->reader->stmts.prepare_flags = SQLITE_PREPARE_NO_VTAB;
+    return ok && sqlite3_drop_modules(conn, NULL) == SQLITE_OK;
 }
 
 /* ---- connection ------------------------------------------------------------------------------ */
@@ -180,6 +235,8 @@ static void limits_begin(struct db_short *s, int64_t wall_ns)
     db_exec_context()->cached_only = !s->may_block;
     db_heap_limit(HEAP_BYTES_MAX);
     s->checks = 0;
+    s->selects = 0;
+    db_exec_context()->page_fetches_max = PAGE_FETCHES_MAX;
 }
 
 static void limits_end(void)
@@ -190,6 +247,8 @@ static void limits_end(void)
 
 void db_short_batch_begin(struct db_short *s)
 {
+    if (!s->schema_is_small)
+        return;
     limits_begin(s, 0);
     if (sqlite3_step(s->snapshot) != SQLITE_ROW || db_exec_context()->machine_rc)
         db_short_batch_end(s);
@@ -240,7 +299,8 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *
 
     ASSERT(q->payload.len <= LIMIT_SHORT_REQUEST_BYTES);
     *uncached = 0;
-    if (wire_cmd_open(q->payload, false, &cmd) || (cmd.flags & WIRE_CMD_TRANSACTION))
+    if (!s->schema_is_small || wire_cmd_open(q->payload, false, &cmd) ||
+        (cmd.flags & WIRE_CMD_TRANSACTION) || cmd.statement_count > TEXTS_MAX)
         return 0;
     limits_begin(s, env_wall_ns(r->db->env));
     db_exec_context()->running.user = q->user;

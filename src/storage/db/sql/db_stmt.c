@@ -175,7 +175,8 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
     memset(s, 0, sizeof(*s));
     list_init(&s->link);
     int rc = sqlite3_prepare_v3(conn, (const char *)text.data, (int)text.len,
-                                keep ? SQLITE_PREPARE_PERSISTENT : 0, &s->stmt, &rest);
+                                c->prepare_flags | (keep ? SQLITE_PREPARE_PERSISTENT : 0), &s->stmt,
+                                &rest);
     c->prepared++;
     if (rest) {
         ASSERT((const uint8_t *)rest >= sql.data && (const uint8_t *)rest <= sql.data + sql.len);

@@ -46,6 +46,7 @@ void db_context_idle(void)
     n->temp = NULL;
     n->lock_env = NULL;
     n->page_reads_max = n->page_reads = n->uncached_page = 0;
+    n->page_fetches_max = n->page_fetches = 0;
     n->cached_only = false;
     n->disk_waits = NULL;
     db_context_query(0);

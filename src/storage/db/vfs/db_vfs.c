@@ -414,7 +414,13 @@ static sqlite3_pcache_methods2 page_cache; /* allowed global: SQLite's own, cons
  * its cache for. */
 static sqlite3_pcache_page *page_fetch(sqlite3_pcache *cache, unsigned number, int create)
 {
-    db_exec_context()->fetched_page = number;
+    struct db_exec_context *now = db_exec_context();
+
+    if (now->page_fetches_max && create && ++now->page_fetches > now->page_fetches_max) {
+        (void)db_context_failed(ERR_CANCELED);
+        return NULL;
+    }
+    now->fetched_page = number;
     return page_cache.xFetch(cache, number, create);
 }
 
