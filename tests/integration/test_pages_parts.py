@@ -1,11 +1,13 @@
-"""PART and HOLD of include/rq/wire/pages.h, from hostile clients."""
+"""COMMIT, PART and HOLD of include/rq/wire/pages.h, from hostile clients."""
 import socket
 import struct
 
 import pytest
 
+from harness.checksum import crc32c
+
 FORMAT = 2
-LOCK, PART, HOLD = 3, 6, 7
+READ, LOCK, COMMIT, PART, HOLD = 2, 3, 5, 6, 7
 CRC_OF_ZEROS = 0x98F94189
 
 
@@ -22,6 +24,25 @@ class Transaction:
         body = self.body(operation, max(page, *struct.unpack_from("<I", self.version, 24))) + struct.pack("<I", self.parts)
         self.parts += 1
         return self.node.request("POST", self.path, body + (struct.pack("<BIIH", 1, page, CRC_OF_ZEROS, 0) if page else b""))
+
+
+def forge_free_pages(node, database, count):
+    """Commits a header with that number of free pages."""
+    t = Transaction(node, database)
+    read = bytes([FORMAT, READ]) + t.version + struct.pack("<QII", 0, 0, 1)
+    page = bytearray(node.request("POST", f"/databases/{database}/db/pages/read", read).body[-4096:])
+    page[36:40] = struct.pack(">I", count)
+    edit = struct.pack("<IBIIHHH", 0, 0, 1, crc32c(page), 8, 36, 4) + page[36:40]
+    return node.request("POST", t.path, t.body(COMMIT, *struct.unpack_from("<I", t.version, 24)) + edit)
+
+
+def test_a_forged_number_of_free_pages_stops_no_other_database(cluster):
+    node = cluster.start()
+    assert node.request("PUT", "/databases/own").status == 201
+    node.request("POST", "/databases/own/db/execute", ["CREATE TABLE t(n)"]).result()
+    answer = forge_free_pages(node, "own", 1 << 30)
+    node.execute("CREATE TABLE t(n)")
+    assert "more free pages" in answer.text
 
 
 @pytest.mark.parametrize("flags", [[], ["-on-disk"]])

@@ -77,8 +77,7 @@ static void transfer_leadership(struct node *n)
     (void)raft_driver_step(n, &in); /* refused if there is no other voter */
 }
 
-/* Each changed page goes to the journal, and may extend the page file. Pages that a DELETE has freed
- * are not counted as memory, because SQLite uses them again. */
+/* Each changed page goes to the journal, and may extend the page file. */
 static struct disk_use use_of(const struct database *d)
 {
     const struct db_state *db = &d->request.apply.state;
@@ -88,8 +87,7 @@ static struct disk_use use_of(const struct database *d)
     return (struct disk_use){.changed = db->bytes_since_snapshot,
                              .obstacles = d->request.apply.obstacle.text[0] != '\0',
                              .pending = 2 * (changed < all ? changed : all),
-                             .memory = (db->page_count - db->freelist_count) * WIRE_PAGE_BYTES +
-                                       db->wal_bytes};
+                             .memory = db->page_count * WIRE_PAGE_BYTES + db->wal_bytes};
 }
 
 void disk_reserve_count(struct database *d)
@@ -110,16 +108,25 @@ static uint64_t changed_bytes(const struct node *n)
     return use_of(n->default_db).changed + n->request.space.others.changed;
 }
 
+static uint64_t memory_used(const struct node *n)
+{
+    return use_of(n->default_db).memory + n->request.space.others.memory;
+}
+
 static bool memory_exceeds(const struct node *n, uint64_t quarters)
 {
     return !n->config.db.on_disk && n->config.db.memory_bytes &&
-           use_of(n->default_db).memory + n->request.space.others.memory >
-               n->config.db.memory_bytes / 4 * quarters;
+           memory_used(n) > n->config.db.memory_bytes / 4 * quarters;
 }
 
-static bool memory_is_low(const struct node *n)
+/* SQLite uses free pages again, but only for their own database. So their number, which a client can
+ * forge, never decides about the writes of another database. */
+static bool memory_is_low(const struct database *d)
 {
-    return memory_exceeds(n, 3);
+    const struct node *n = d->node;
+    const uint64_t unused = d->request.apply.state.freelist_count * WIRE_PAGE_BYTES;
+
+    return memory_exceeds(n, 3) && memory_used(n) > n->config.db.memory_bytes / 4 * 3 + unused;
 }
 
 uint64_t disk_reserve_idle_ms(const struct node *n)
@@ -206,7 +213,7 @@ static void check_done(struct env_job *job)
         transfer_leadership(n);
     s->for_write &= s->reclaim != RECLAIM_IDLE;
     /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
-    if (n->view.role == RAFT_LEADER && memory_is_low(n))
+    if (n->view.role == RAFT_LEADER && memory_exceeds(n, 3))
         n->default_db->request.writer.needs_entry = true;
     n->events->space_checked(n);
     n->events->job_ended(n);
@@ -341,7 +348,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (is_old(n, s->write_ns)) {
         s->write_ns = env_now_ns(n->env);
         s->for_write = !has_own_room(n, req);
-        if (memory_is_low(n) && req->database->id != 0) /* see check_done */
+        if (memory_is_low(req->database) && req->database->id != 0) /* see check_done */
             req->database->request.writer.needs_entry = true;
         if (!s->in_lane)
             check_start(n);
@@ -349,7 +356,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (req->args.f.kind == WIRE_LOAD && load_exceeds_memory(n, e))
         return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
                "less";
-    bool memory = memory_is_low(n);
+    bool memory = memory_is_low(req->database);
     bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
     if (request_command(req) == WIRE_CMD_CATALOG)     /* it passes no writer */
         disk = s->low;

@@ -213,7 +213,8 @@ static void state_fill(struct db *d, struct db_state *out)
         d->files.dirty.bytes + d->keys.files.dirty.bytes + out->load_bytes_since_snapshot;
     out->wal_used_bytes = (uint64_t)db_wal_frames(&d->files, NULL) * DB_PAGE_BYTES;
     out->page_count = v->state.files[DB_SET_MAIN].page_count;
-    out->freelist_count = v->state.freelist_count;
+    /* A client has written this number, and nothing has compared it with the list. */
+    out->freelist_count = v->state.freelist_count < out->page_count ? v->state.freelist_count : 0;
     out->entry_wall_ns = v->wall_ns;
     out->settings = atomic_load(&d->reader_settings);
     out->foreign_keys = (out->settings & DB_SETTING_FOREIGN_KEYS) != 0;

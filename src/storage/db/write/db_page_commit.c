@@ -28,6 +28,8 @@ static int header_check(const uint8_t *old, const uint8_t *now, uint32_t page_co
         return refuse(why, "the text encoding must be UTF-8");
     if (get_be32(now + FILE_PAGE_COUNT_AT) != page_count)
         return refuse(why, "the header has another size than the database");
+    if (get_be32(now + FILE_FREELIST_COUNT_AT) >= page_count)
+        return refuse(why, "the header has more free pages than the database has pages");
     return 0;
 }
 
