@@ -241,6 +241,10 @@ static struct payload atomic(const char *sql)
 /* An insert into f succeeds, but its terms cannot be stored. */
 static void full_text_table_break(void)
 {
+    if (sqlite3_libversion_number() >= 3055000) {
+        print_message("since SQLite 3.55, a client cannot create an index on a shadow table\n");
+        skip();
+    }
     (void)apply(&node, 'e',
                 "CREATE VIRTUAL TABLE f USING fts5(a); CREATE UNIQUE INDEX i ON f_idx((1))");
     (void)apply(&node, 'e', "INSERT INTO f VALUES('a')");
