@@ -137,8 +137,12 @@ struct archive_restore_config { /* all borrowed */
     uint64_t database_id; /* is used if no database had that name; 0: none */
     uint64_t *settings;   /* receives its WIRE_DATABASE_SETTINGS at the target; may be NULL */
     /* Not NULL, with `default`: an empty catalog, which receives the other databases. Each one that is
-     * complete and has a last_index gets a file (archive_restore_path). */
+     * complete and has a last_index gets a file (archive_restore_path). One whose image is damaged
+     * or missing is logged, and becomes WIRE_NOT_RESTORED. */
     struct catalog *others;
+    /* With `others`; may be NULL. If `default` is damaged but there are others to restore, this
+     * receives the reason, and the restore succeeds without a file at `path`. */
+    struct err_text *default_damage;
     uint64_t first_index; /* catalog.first_index of the cluster; 0: unknown */
     bool is_online;       /* a node runs in dir, and keeps its reserve of disk space */
     /* For the target NONE, which reads the periodic backup. `default` is then left to the caller. */

@@ -461,7 +461,7 @@ struct db_state { /* of the published view */
 /* Simulator: gets the main_sum that an entry announces. Returns false unless it completes a delta. */
 bool db_entry_main_sum(const struct db_entry *e, uint64_t *out);
 void db_state(struct db *d, struct db_state *out); /* APPLY */
-enum { DB_ORIGIN_UNKNOWN = 1 };
+enum { DB_ORIGIN_UNKNOWN = 1, DB_ORIGIN_DAMAGED };
 /* Returns true if the cluster was created to restore a backup, and has no data yet. */
 static inline bool db_state_awaits_restore(const struct db_state *s)
 {
@@ -471,6 +471,11 @@ static inline bool db_state_awaits_restore(const struct db_state *s)
 static inline bool db_state_is_only_restored(const struct db_state *s)
 {
     return s->origin != 0 && s->changed_index == s->origin_index;
+}
+/* Returns true if its backup was damaged, and no file has been loaded in its place. */
+static inline bool db_state_is_not_restored(const struct db_state *s)
+{
+    return s->origin == DB_ORIGIN_DAMAGED && db_state_is_only_restored(s);
 }
 /* For tests and the simulator: computes a hash of the schema and all rows in order, independent of
  * the page layout. APPLY. */
@@ -501,9 +506,14 @@ struct db_import {
     bool wal;
     bool unused; /* no table was ever stored in it; with `wal`, all may be in the -wal file */
 };
+enum db_import_checks {
+    DB_IMPORT_ALL,
+    DB_IMPORT_SCHEMA, /* all but integrity_check */
+    DB_IMPORT_HEADER, /* for content that the cluster has stored before */
+};
 /* memory_bytes: limit for SQLite, which gives ERR_NOMEM; 0: none. */
-int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, struct db_import *out,
-                    struct err_text *why) MUST_USE;
+int db_import_check(struct env *e, const char *path, enum db_import_checks checks,
+                    uint64_t memory_bytes, struct db_import *out, struct err_text *why) MUST_USE;
 /* Computes wire_load.sum of a file with pages of 4096 bytes. Start with zeros, and add its bytes in
  * order, after db_import_prepare. Any lane. */
 struct db_checksum {
@@ -618,8 +628,8 @@ struct db_backup_config {
     const atomic_bool *canceled;
 };
 /* Begin a backup of the current state. Several are possible at the same time. Its pages are kept
- * within LIMIT_RETAINED_BYTES; beyond that, a step fails with ERR_CANCELED. run() of APPLY, between calls of
- * db_apply. A VACUUM backup uses the state of its first step. Returns 0; ERR_IO, ERR_NOMEM. */
+ * within LIMIT_RETAINED_BYTES; beyond that, a step fails with ERR_CANCELED. run() of READ.
+ * A VACUUM backup uses the state of its first step. Returns 0; ERR_IO, ERR_NOMEM. */
 struct db_backup;
 int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_backup **out,
                     struct err_text *why) MUST_USE;

@@ -62,7 +62,7 @@ enum {
     /* A reader in another process cannot be ended. After this time, requests that wait for the
      * snapshot get an error. */
     LIMIT_SNAPSHOT_STALL_MS = 3 * 1000,
-    /* Parallel backups of a node, one of them with `vacuum`; beyond: 503 + Retry-After. Each keeps
+    /* Parallel backups for clients, with `vacuum` one of each database; beyond: 503 + Retry-After. Each keeps
      * an SQLite snapshot open, like a paused read, but the limit for all parts is the second
      * value, and grows with the bytes sent, so that a database of any size has enough time. */
     LIMIT_BACKUPS = 4,

@@ -382,6 +382,13 @@ struct node_upload_config {
     /* Not empty: the file is a backup of the database with this valid name, which has all
      * acknowledged writes, and taken() is never called. Copied. */
     struct slice from;
+    enum db_import_checks checks; /* of a database file; HEADER sets wire_load.was_stored */
+    /* The file is the content of another database. It must be within the size limit, unless that
+     * database has the same limit. */
+    struct {
+        bool on;
+        uint64_t source_limit; /* WIRE_DATABASE_MAX_BYTES */
+    } fork;
     bool boot;           /* this node is the complete cluster: a snapshot follows immediately */
     uint64_t bytes;      /* announced size; 0: unknown, unless `empty` */
     uint64_t origin;     /* as in struct wire_load; 0: this is not a restore */

@@ -383,8 +383,12 @@ enum wire_backup_format {
     WIRE_BACKUP_SQL,
     WIRE_BACKUP_VACUUM
 };
+/* Each has its own share of the backups that a node makes at the same time. */
+enum wire_backup_reader { WIRE_BACKUP_FOR_CLIENT, WIRE_BACKUP_FOR_LOAD, WIRE_BACKUP_FOR_STORE };
+enum { WIRE_BACKUP_READERS = WIRE_BACKUP_FOR_STORE + 1 };
 struct wire_backup {
     enum wire_backup_format format;
+    enum wire_backup_reader reader;
     bool compress;
     uint32_t table_count;
     struct slice tables; /* borrowed */
@@ -482,7 +486,8 @@ enum { /* flags */
        WIRE_CMD_RESTORE = 256, /* LOAD_INSTALL with an origin. Set by the builder. */
        /* LOAD_CHUNK with u64 zero_pages before its bytes. Set by the builder. */
        WIRE_CMD_SPARSE = 512,
-       WIRE_CMD_SEED = 1024, /* the reads of RESULTS use random numbers. Set by the builder. */
+       WIRE_CMD_SEED = 1024,     /* the reads of RESULTS use random numbers. Set by the builder. */
+       WIRE_CMD_STORED = 0x4000, /* see wire_load.was_stored. Set by the builder. */
 };
 enum { WIRE_SEED_WORDS = 4 };
 struct wire_seed { /* secret */
@@ -555,6 +560,9 @@ struct wire_load {
     /* CHUNK, set by wire_cmd_open. Bit i: page i of the chunk has only zeros, and is not in `bytes`,
      * which may then be empty. The builder finds such pages. */
     uint64_t zero_pages;
+    /* CHUNK, INSTALL: the cluster has stored this content before. So it is accepted also above the
+     * size limit, and if SQLite cannot read its schema. */
+    bool was_stored;
 };
 /* Returns the size of a chunk in the file. */
 size_t wire_load_chunk_bytes(const struct wire_load *chunk);

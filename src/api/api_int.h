@@ -60,6 +60,7 @@
     X(PROGRESS, "progress")                                                                        \
     X(SYNC, "sync")                                                                                \
     X(PHASES, "phases")                                                                            \
+    X(NO_INTEGRITY_CHECK, "no_integrity_check")                                                    \
     X(VACUUM, "vacuum")                                                                            \
     X(COMPRESS, "compress")
 

@@ -205,6 +205,10 @@ static int check_cluster(struct flags *f, struct err_text *why)
     rc = archive_target_parse(f->restore_to, f->restore_index, f->restore_cluster, &target, why);
     if (rc == 0 && target.kind != ARCHIVE_TARGET_NONE && !given(f->auto_restore))
         REFUSE(why, "-restore-to and -restore-index need -auto-restore, which names the archive");
+    if (rc == 0 && target.kind == ARCHIVE_TARGET_NONE && target.cluster_id &&
+        (!given(f->restore_database) || strcmp(f->restore_database, WIRE_DEFAULT_DATABASE) == 0))
+        REFUSE(why, "-restore-cluster needs -restore-to or -restore-index, or -restore-database "
+                    "with another name than default");
     if (given(f->restore_database) &&
         (!given(f->auto_restore) || !wire_database_name_is_valid(slice_str(f->restore_database))))
         REFUSE(why, "-restore-database needs -auto-restore and the name of a database");

@@ -186,7 +186,8 @@ static void copy_received(void *ctx, const struct node_answer *a)
 
 static void backup_request(struct node_upload *u, struct node_request r, node_reply_fn *received)
 {
-    const struct wire_backup backup = {.format = WIRE_BACKUP_DELETE};
+    const struct wire_backup backup = {.format = WIRE_BACKUP_DELETE,
+                                       .reader = WIRE_BACKUP_FOR_LOAD};
 
     buf_truncate(&u->bytes, 0);
     int rc = wire_backup_put(&u->bytes, &backup);
@@ -231,7 +232,10 @@ static void source_received(void *ctx, const struct node_answer *a)
 static void source_request(struct node_upload *u)
 {
     struct node_request r = node_upload_request(u, WIRE_BACKUP);
+    const struct catalog_record *source = catalog_find(&u->node->catalog, u->config.from);
 
+    if (source)
+        u->config.fork.source_limit = source->database.settings[WIRE_DATABASE_MAX_BYTES];
     r.f.database = u->config.from;
     r.f.database_id = 0;
     if (u->copy.ticket)
@@ -299,7 +303,7 @@ static void upload_end(struct node_upload *u)
     u->copy.ticket = 0;
     if (u->job_waits)
         u->job_out = u->job_waits = false;
-    if (u->target.incomplete)
+    if (u->target.incomplete && u->config.creates)
         node_upload_drop_incomplete(u);
     if (u->job_out || u->in_flight > 0)
         return;
@@ -410,6 +414,11 @@ static void upload_step(struct node_upload *u)
         buf_reset(&u->bytes, ENV_BULK_BYTES);
         if (!u->last) {
             upload_opened(u);
+            return;
+        }
+        if (node_upload_fork_is_too_large(u)) {
+            node_upload_fail(u, ERR_TOO_BIG,
+                             "the file is larger than the size limit of the database");
             return;
         }
         u->state = UPLOAD_CHECKING;

@@ -77,7 +77,7 @@ static void change(struct node_upload *u, enum wire_catalog_operation operation,
         memcpy(c.settings, u->config.settings, sizeof(c.settings));
         c.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
     }
-    c.settings[WIRE_DATABASE_INCOMPLETE] = operation != WIRE_CATALOG_ALTER;
+    c.settings[WIRE_DATABASE_INCOMPLETE] = operation == WIRE_CATALOG_ALTER ? 0 : WIRE_BEING_CREATED;
     submitted(u, change_submit(u->node, node_upload_request(u, WIRE_EXECUTE), &c, reply, u));
 }
 
@@ -132,9 +132,13 @@ static void found(void *ctx, const struct node_answer *a)
     const struct catalog_record *record = catalog_find_id(&u->node->catalog, a->database_id);
 
     answered(u, a);
-    if (a->rc)
+    if (a->rc) {
         fail(u, a->rc, a->text);
-    else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] && u->config.database_id == 0)
+        return;
+    }
+    const uint64_t incomplete = record->database.settings[WIRE_DATABASE_INCOMPLETE];
+    u->target.incomplete = incomplete == WIRE_NOT_RESTORED;
+    if (incomplete == WIRE_BEING_CREATED && u->config.database_id == 0)
         fail(u, ERR_NOT_READY, "the database is still being created");
     else
         u->config.database_id = a->database_id;
@@ -184,8 +188,19 @@ uint64_t node_upload_bytes_max(const struct node_upload *u)
     enum { FACTOR = 16 };
     const uint64_t limit = setting(u, WIRE_DATABASE_MAX_BYTES);
 
+    if (u->config.checks == DB_IMPORT_HEADER &&
+        (!u->config.fork.on || limit == u->config.fork.source_limit))
+        return LIMIT_LOAD_BYTES;
     return limit && limit < LIMIT_LOAD_BYTES / FACTOR / 2 ? FACTOR * limit + LIMIT_LOAD_TEXT_BYTES
                                                           : LIMIT_LOAD_BYTES;
+}
+
+bool node_upload_fork_is_too_large(const struct node_upload *u)
+{
+    const uint64_t limit = setting(u, WIRE_DATABASE_MAX_BYTES);
+
+    return u->config.fork.on && limit && limit != u->config.fork.source_limit &&
+           u->written >= limit + WIRE_PAGE_BYTES;
 }
 
 bool node_upload_hold(struct node_upload *u)
@@ -239,14 +254,15 @@ static void abandoned_drop(struct node *n, uint64_t index)
 
     for (uint32_t i = 0, count = 0; i < n->catalog.count && count < DROPS_MAX; i++) {
         const struct wire_database *d = &n->catalog.by_id[i]->database;
-        if (!d->settings[WIRE_DATABASE_INCOMPLETE] || d->altered_index > index ||
-            d->last_index > index)
+        if (d->settings[WIRE_DATABASE_INCOMPLETE] != WIRE_BEING_CREATED ||
+            d->altered_index > index || d->last_index > index)
             continue;
         const struct wire_catalog_change c = {.operation = WIRE_CATALOG_DROP,
                                               .name = slice_str(d->name),
                                               .id = d->id,
                                               .given = 1U << WIRE_DATABASE_INCOMPLETE,
-                                              .settings[WIRE_DATABASE_INCOMPLETE] = 1};
+                                              .settings[WIRE_DATABASE_INCOMPLETE] =
+                                                  WIRE_BEING_CREATED};
         env_warn(n->env, "load", "dropping the database %s: its creation was interrupted", d->name);
         (void)change_submit(n, r, &c, answered, NULL);
         count++;
@@ -265,7 +281,8 @@ void node_upload_check_catalog(struct node *n)
         /* Only its reply tells the outcome of an installation. */
         if (u->state < UPLOAD_INSTALLING && node_upload_lost_database(u))
             fail(u, ERR_NO_DATABASE, "the database was dropped or renamed during the load");
-        else if (u->target.incomplete && has_passed(n, u->target.renewed_ns, RENEW_HEARTBEATS))
+        else if (u->target.incomplete && u->config.creates &&
+                 has_passed(n, u->target.renewed_ns, RENEW_HEARTBEATS))
             renew(u);
     }
     if (n->view.role != RAFT_LEADER ||

@@ -36,7 +36,7 @@ struct node_upload {
     struct {
         char name[WIRE_DATABASE_MAX], from[WIRE_DATABASE_MAX];
         uint64_t wanted_ns;  /* since when the load waits for it to be open; 0: not yet */
-        bool incomplete;     /* the load has created it, and must complete or drop it */
+        bool incomplete;     /* the load must complete it, or drop it if it has created it */
         uint64_t renewed_ns; /* when the load last told the leader that it still runs */
     } target;                /* a database other than `default` */
     bool notified;           /* done() was called or is not wanted */
@@ -137,6 +137,7 @@ void node_upload_drop_incomplete(struct node_upload *u);
 bool node_upload_hold(struct node_upload *u); /* sets `database`; false: not yet, or it has ended */
 uint64_t node_upload_statement_ns(const struct node_upload *u); /* in a dump; 0: no limit */
 uint64_t node_upload_bytes_max(const struct node_upload *u);
+bool node_upload_fork_is_too_large(const struct node_upload *u);
 bool node_upload_lost_database(const struct node_upload *u);
 
 /* The run() of node_upload.job, in the READ lane. A failure sets rc, and usually `why`. */

@@ -160,9 +160,9 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
     env_turn_schedule(&u->turn);
 }
 
-static void propose(struct node_upload *u, enum wire_cmd_kind kind, const struct wire_load *load)
+static void propose(struct node_upload *u, enum wire_cmd_kind kind, struct wire_load load)
 {
-    bool first = kind == WIRE_CMD_LOAD_CHUNK && load->at == 0;
+    bool first = kind == WIRE_CMD_LOAD_CHUNK && load.at == 0;
     struct buf payload;
     struct node_request r = node_upload_request(u, WIRE_LOAD);
 
@@ -170,10 +170,11 @@ static void propose(struct node_upload *u, enum wire_cmd_kind kind, const struct
     ASSERT(u->in_flight < LIMIT_LOAD_WINDOW);
     ASSERT(u->checksum.bytes >= u->sent);
     r.f.further = !first;
+    load.was_stored = u->config.checks == DB_IMPORT_HEADER;
     if (kind == WIRE_CMD_LOAD_INSTALL)
         r.f.timeout_ms += u->total / INSTALL_BYTES_PER_MS;
     buf_init(&payload, LIMIT_LOAD_CHUNK_BYTES + 1024);
-    int rc = wire_cmd_load(&payload, kind, load);
+    int rc = wire_cmd_load(&payload, kind, &load);
     r.f.payload = buf_slice(&payload);
     u->in_flight++;
     if (rc == 0)
@@ -195,7 +196,7 @@ static void chunk_send(struct node_upload *u)
     ASSERT(u->state == UPLOAD_SENDING);
     ASSERT(load.bytes.len <= u->total - u->sent);
     u->sent += load.bytes.len;
-    propose(u, WIRE_CMD_LOAD_CHUNK, &load);
+    propose(u, WIRE_CMD_LOAD_CHUNK, load);
     u->proposed = true;
     buf_consume(&u->bytes, load.bytes.len);
 }
@@ -250,7 +251,7 @@ bool node_upload_send(struct node_upload *u)
                                        .sum = u->checksum.sum,
                                        .if_index = u->copy.index};
         u->state = UPLOAD_INSTALLING;
-        propose(u, WIRE_CMD_LOAD_INSTALL, &load);
+        propose(u, WIRE_CMD_LOAD_INSTALL, load);
     }
     return false;
 }

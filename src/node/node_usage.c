@@ -37,14 +37,17 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
         busy += d->request.readers_busy;
         jobs += !list_empty(&s->batch) + s->prefetch_jobs + d->snapshot.pages.lookups;
         visit(ctx, "prefetches", s->prefetch_jobs, LIMIT_PREFETCH_JOBS);
+        visit(ctx, "vacuumed backups", d->request.client_backups.vacuumed,
+              d->request.backup_count > 0);
     }
     visit(ctx, "counted read connections", busy, readers + jobs);
     visit(ctx, "paused reads", kept, c->reader_count - c->reader_jobs - c->reader_long_jobs - 1);
     visit(ctx, "counted paused reads", r->parts_count, kept);
     visit(ctx, "counted running reads", r->reads_running + r->reading.long_count, readers);
-    visit(ctx, "backups", backups, c->limits.backups);
-    visit(ctx, "counted backups", r->backup_count, backups);
-    visit(ctx, "vacuumed backups", r->vacuum_count, backups > 0);
+    const uint32_t of_node = r->backups[WIRE_BACKUP_FOR_LOAD] + r->backups[WIRE_BACKUP_FOR_STORE];
+    visit(ctx, "backups", backups - of_node, c->limits.backups);
+    visit(ctx, "backups of the node", of_node, NODE_UPLOADS + 1);
+    visit(ctx, "counted backups", r->backups[WIRE_BACKUP_FOR_CLIENT] + of_node, backups);
     /* Each belongs to a pending request, or sends the rest of its result. */
     uint64_t running = 0;
     for (const struct list *l = r->forwarded_replies.next; l != &r->forwarded_replies; l = l->next)

@@ -9,6 +9,7 @@ import pytest
 
 from harness import eventually, stores, wait_leader
 
+NOT_RESTORED = "not restored"
 ARCHIVE = {"archive": True, "archive_interval": "50ms", "archive_retention": "1h", "archive_snapshot_interval": "1h"}
 
 
@@ -37,7 +38,8 @@ def state(node):
         answer = call(node, "POST", f"/{name}/db/query", ["SELECT v FROM t"]).json()
         assert "error" not in answer, answer
         return [v for v, in answer["results"][0].get("values", [])]
-    return {d["name"]: (values(d["name"]), d["limits"]) for d in call(node, "GET", "").json()["databases"]}
+    return {d["name"]: NOT_RESTORED if d.get("not_restored") else (values(d["name"]), d["limits"])
+            for d in call(node, "GET", "").json()["databases"]}
 
 
 def populate(node):
@@ -139,7 +141,7 @@ def test_a_damaged_database_does_not_stop_the_backup_of_others(cluster, timestam
     node.start().wait_ready()
     write(node, "c", "later")
     expected = state(node)
-    del expected["empty"]
+    expected["empty"] = NOT_RESTORED
     write(node, "a", "later")
     write(node, "empty", "first")
     put_back = lose_files(node, ["a", "empty"], flags)
@@ -179,7 +181,7 @@ def test_an_archive_that_begins_with_a_damaged_database_has_the_others(cluster):
     index = write(node, "c", "later")
     eventually(lambda: node.status()["auto_backups"]["archive"]["last_index"] >= index, node.tail, 60)
     expected["c"][0].append("later")
-    del expected["b"]
+    expected["b"] = NOT_RESTORED
     new = cluster.start("new", flags=restore)
     assert state(new) == expected and "the database b is not restored" in new.log()
     assert b"could not read" in call(node, "PUT", "/fork", {"from": "b", "at": index}, 400).body

@@ -13,12 +13,18 @@ bool wire_database_name_is_valid(struct slice name);
 
 /* The settings of a database. Each is a number below 2^63; 0: it is not set. */
 enum wire_database_setting {
-    WIRE_DATABASE_INCOMPLETE,   /* it accepts only the load that gives it its first content */
+    WIRE_DATABASE_INCOMPLETE,   /* enum wire_incomplete */
     WIRE_DATABASE_MAX_BYTES,    /* of its main file */
     WIRE_DATABASE_STATEMENT_MS, /* for the execution of one request */
     WIRE_DATABASE_TRANSACTIONS, /* open ones on one node */
     WIRE_DATABASE_REQUESTS,     /* pending ones on one node */
     WIRE_DATABASE_SETTINGS,
+};
+
+/* Why a database accepts only the load that gives it its first content. */
+enum wire_incomplete {
+    WIRE_BEING_CREATED = 1, /* it is dropped if that load fails */
+    WIRE_NOT_RESTORED,      /* its backup was unusable; it stays until an operator acts */
 };
 
 enum wire_catalog_operation { WIRE_CATALOG_CREATE = 1, WIRE_CATALOG_ALTER, WIRE_CATALOG_DROP };

@@ -27,6 +27,8 @@ static struct wire_database default_record(const struct api *a)
     (void)api_node_status(a, &s);
     return (struct wire_database){
         .name = WIRE_DEFAULT_DATABASE,
+        .settings[WIRE_DATABASE_INCOMPLETE] =
+            db_state_is_not_restored(&s.db) ? WIRE_NOT_RESTORED : 0,
         .local = {.bytes = s.db.page_count * WIRE_PAGE_BYTES, .written_ns = s.db.entry_wall_ns}};
 }
 
@@ -83,7 +85,8 @@ static void record_write(struct json_writer *w, const struct wire_database *d)
     }
     json_object_end(w);
     if (d->settings[WIRE_DATABASE_INCOMPLETE]) {
-        json_key_str(w, "incomplete");
+        json_key_str(w, d->settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED ? "not_restored"
+                                                                                   : "incomplete");
         json_bool(w, true);
     }
     json_object_end(w);

@@ -73,6 +73,8 @@ static void ready_db_done(void *ctx, const struct node_answer *answer)
     struct ready_op *op = ctx;
     struct err_text line;
     bool ok = answer->rc == 0 && answer->body.len > 0 && answer->body.data[0] == API_BODY_RESULTS;
+    /* A schema of `default` that SQLite cannot read would take all nodes and databases out of service. */
+    ok |= answer->rc == ERR_SQL;
     if (op->op.conn)
         op->op.conn->request.ticket = 0;
     err_set(&line, 0, "db not ok: (%s, [])", answer->text ? answer->text : err_text_of(answer->rc));

@@ -214,6 +214,8 @@ static struct node_upload_config config_of(const struct api_request *r, bool boo
     return (struct node_upload_config){
         .database = r->database,
         .boot = boot,
+        .checks = api_params_has(&r->params, API_FLAG_NO_INTEGRITY_CHECK) ? DB_IMPORT_SCHEMA
+                                                                          : DB_IMPORT_ALL,
         .bytes = api_body_announced_bytes(r->message),
         .empty = r->message->body.len == 0 && !r->body_open,
         .timeout_ms = api_params_timeout_ms(&r->params),
@@ -373,6 +375,8 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     ask.creates = true;
     memcpy(ask.settings, op->plan.change.settings, sizeof(ask.settings));
     ask.from = op->plan.from;
+    ask.fork.on = !op->plan.file;
+    ask.checks = ask.fork.on ? DB_IMPORT_HEADER : ask.checks;
     ask.bytes = op->plan.file ? ask.bytes : 0;
     ask.done = creation_done;
     ask.text = NULL;

@@ -212,7 +212,7 @@ static bool digest_make(FILE *f, enum source kind, char out[DIGEST_TEXT_MAX])
     return ok;
 }
 
-bool command_file_load(struct session *s, const char *file)
+static bool file_load(struct session *s, const char *file, const char *path)
 {
     const unsigned failures = s->failures;
     enum source kind = SOURCE_TEXT;
@@ -223,7 +223,7 @@ bool command_file_load(struct session *s, const char *file)
         return false;
     const struct client_request r = {
         .method = "POST",
-        .path = "db/load",
+        .path = path,
         .upload = f,
         /* A server without idempotency keys is rqlite, which cannot continue a load. */
         .digest = s->keys && digest_make(f, kind, digest) ? digest : NULL,
@@ -238,12 +238,21 @@ bool command_file_load(struct session *s, const char *file)
     return s->failures == failures;
 }
 
+bool command_file_load(struct session *s, const char *file)
+{
+    return file_load(s, file, "db/load");
+}
+
 void command_restore(struct session *s, const struct statement_words *w)
 {
     if (strcmp(w->all, "--list") == 0)
         command_archive_list(s);
-    else
+    else if (strcmp(w->words[0], "--no-integrity-check") != 0)
         (void)command_file_load(s, w->all);
+    else if (w->count == 2)
+        (void)file_load(s, w->words[1], "db/load?no_integrity_check");
+    else
+        session_error(s, "usage: .restore --no-integrity-check FILE");
 }
 
 void command_boot(struct session *s, const struct statement_words *w)

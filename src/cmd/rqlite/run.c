@@ -88,7 +88,7 @@ static const struct command commands[] = {
     {".reap", "Remove old snapshots of the node", .run = command_reap},
     {".remove NODEID", "Remove a node from the cluster", .run = command_remove,
      .needs = "a node ID to remove", .traits = DESTRUCTIVE},
-    {".restore FILE", "Load an SQLite file or SQL text; --list: show the log archive",
+    {".restore FILE", "Load a database (--no-integrity-check) or SQL; --list: archive",
      .run = command_restore, .needs = "an input file to restore from",
      .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
     {".schema", "Show the definitions of tables, indexes, views and triggers",

@@ -1,6 +1,6 @@
 /* wire_backup.c — format of a backup request; payload of a forwarded request of kind BACKUP.
  *
- *   | version 1 | format | flags | 0 | u32 count | count × (u32 bytes, name) |
+ *   | version 1 | format | flags | reader | u32 count | count × (u32 bytes, name) |
  *     u8          u8       u8      u8 */
 #include "wire_int.h"
 #include <rq/wire.h>
@@ -12,7 +12,7 @@ int wire_backup_put(struct buf *out, const struct wire_backup *b)
     wire_give_u8(out, VERSION);
     wire_give_u8(out, (uint8_t)b->format);
     wire_give_u8(out, b->compress ? FLAG_COMPRESS : 0);
-    wire_give_u8(out, 0);
+    wire_give_u8(out, (uint8_t)b->reader);
     wire_give_u32(out, b->table_count);
     (void)buf_append_slice(out, b->tables);
     return out->failed;
@@ -41,13 +41,15 @@ int wire_backup_get(struct slice payload, struct wire_backup *b)
     uint8_t version = wire_take_u8(&r), format = wire_take_u8(&r);
 
     b->compress = (wire_take_flags(&r, FLAG_COMPRESS) & FLAG_COMPRESS) != 0;
-    wire_take_zeros(&r, 1);
+    const uint8_t reader = wire_take_u8(&r);
     b->table_count = wire_take_u32(&r);
-    if (r.bad || b->table_count > NAMES_MAX || format > WIRE_BACKUP_VACUUM)
+    if (r.bad || b->table_count > NAMES_MAX || format > WIRE_BACKUP_VACUUM ||
+        reader >= WIRE_BACKUP_READERS)
         return ERR_PROTOCOL;
     if (version != VERSION)
         return ERR_VERSION;
     b->format = (enum wire_backup_format)format;
+    b->reader = (enum wire_backup_reader)reader;
     b->tables = slice_of(r.at, r.left);
     for (uint32_t i = 0; i < b->table_count; i++)
         (void)wire_take_slice(&r, wire_take_u32(&r));

@@ -280,7 +280,7 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
                                                             : zero_pages_find(l->bytes);
     wire_cmd_head(b, kind,
                   (zero_pages ? WIRE_CMD_SPARSE : 0) | (l->origin ? WIRE_CMD_RESTORE : 0) |
-                      (l->if_index ? WIRE_CMD_IF_INDEX : 0),
+                      (l->if_index ? WIRE_CMD_IF_INDEX : 0) | (l->was_stored ? WIRE_CMD_STORED : 0),
                   0);
     wire_give_u64(b, l->id);
     if (l->origin)
@@ -443,9 +443,9 @@ static int head_check(const uint8_t *head, bool sealed)
         (sealed ? head[AT_KIND] < WIRE_CMD_QUERY : head[AT_KIND] == WIRE_CMD_DELTA))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
-        flags &= (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_IF_INDEX);
+        flags &= (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_STORED | WIRE_CMD_IF_INDEX);
     if (head[AT_KIND] == WIRE_CMD_LOAD_CHUNK)
-        flags &= (uint16_t)~WIRE_CMD_SPARSE;
+        flags &= (uint16_t)~(WIRE_CMD_SPARSE | WIRE_CMD_STORED);
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         (flags || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
@@ -471,6 +471,7 @@ static int load_open(struct wire_cmd *c)
     struct wire_load *l = &c->load;
 
     l->id = wire_take_u64(&r);
+    l->was_stored = (c->flags & WIRE_CMD_STORED) != 0;
     if ((c->flags & WIRE_CMD_RESTORE) && (l->origin = wire_take_u64(&r)) == 0)
         r.bad = true;
     if (c->kind < WIRE_CMD_LOAD_DROP)

@@ -123,6 +123,7 @@ void log_route_skip(struct database *d);
 /* Finds the database of a request that this node executes. Returns true if it is open: req->database
  * is set. Otherwise the request has ended, or will be dispatched again. */
 bool request_database_bind(struct request_pending *req, bool writes);
+void request_database_not_restored(struct request_pending *req, const char *name); /* fails req */
 /* On the leader: proposes a change of the catalog. */
 void request_database_change(struct request_pending *req);
 void request_database_on_appended(struct node *n);

@@ -234,6 +234,12 @@ static uint32_t forward_perms(const struct wire_forward *f)
     return perms;
 }
 
+static bool ends_load(const struct wire_catalog_change *c)
+{
+    return c->operation == WIRE_CATALOG_ALTER && c->new_name.len == 0 &&
+           c->given == 1U << WIRE_DATABASE_INCOMPLETE && c->settings[WIRE_DATABASE_INCOMPLETE] == 0;
+}
+
 /* A change of the catalog has its names in the payload. */
 static int forward_question(const struct wire_forward *f, struct auth_request *q)
 {
@@ -242,6 +248,11 @@ static int forward_question(const struct wire_forward *f, struct auth_request *q
 
     *q = (struct auth_request){.user = f->user, .password = f->password, .perms = forward_perms(f)};
     q->database = f->database;
+    /* The size limit does not apply to a restore or a fork, which need this permission. */
+    if (f->kind < WIRE_BACKUP && wire_cmd_kind_of(f->payload) > WIRE_CMD_QUERY &&
+        wire_cmd_open(f->payload, false, &cmd) == 0 && (cmd.flags & WIRE_CMD_STORED) &&
+        f->database.len > 0)
+        q->perms |= AUTH_DATABASES;
     if (f->kind >= WIRE_BACKUP || wire_cmd_kind_of(f->payload) != WIRE_CMD_CATALOG)
         return 0;
     if (wire_cmd_open(f->payload, false, &cmd) || wire_catalog_change_get(cmd.body, &change))
@@ -249,6 +260,8 @@ static int forward_question(const struct wire_forward *f, struct auth_request *q
     q->database = change.name;
     q->new_name = change.new_name;
     q->perms = wire_catalog_alters_limits(&change) ? AUTH_DATABASES | AUTH_LIMITS : AUTH_DATABASES;
+    if (ends_load(&change))
+        q->perms = AUTH_LOAD;
     return 0;
 }
 

@@ -2,10 +2,11 @@
  * its own database connection. The backup is sent in parts, like large results (request_read.c),
  * one part at a time.
  *
- *   start (APPLY: fixes the point in time) ─► part (READ) ⇄ PAUSED: the client reads it ─► end
+ *   start (READ: fixes the point in time)  ─► part (READ) ⇄ PAUSED: the client reads it ─► end
  *                                               └── the rest is not needed: end (READ) ────┘
  *
- * A node creates at most LIMIT_BACKUPS at the same time, one of them vacuumed. The client must read
+ * Loads and the automatic backup have their own shares, so clients that read slowly cannot delay them.
+ * Clients get LIMIT_BACKUPS at the same time, and one vacuumed for each database. A client must read
  * each part within LIMIT_PARTS_STALL_MS, and all of them within LIMIT_BACKUP_TOTAL_MS plus
  * LIMIT_BACKUP_NS_PER_BYTE. Pages that change meanwhile are retained; at their limit the oldest
  * reader, which can be a backup, is canceled (db_retained.c). */
@@ -21,6 +22,7 @@ struct node_backup {      /* belongs to one request */
     struct slice *tables;
     uint32_t table_count;
     enum db_backup_format format;
+    enum wire_backup_reader reader;
     char path[DB_PATH_MAX + 64]; /* path of a vacuumed copy */
 };
 
@@ -49,8 +51,11 @@ static void backup_free(struct request_pending *req)
 
     ASSERT(!b->db);
     req->database->request.backup_count--;
-    req->node->request.backup_count--;
-    req->node->request.vacuum_count -= b->format == DB_BACKUP_VACUUM;
+    req->node->request.backups[b->reader]--;
+    if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
+        req->database->request.client_backups.count--;
+        req->database->request.client_backups.vacuumed -= b->format == DB_BACKUP_VACUUM;
+    }
     gzip_free(b->gzip);
     buf_fini(&b->raw);
     mem_free(b->tables);
@@ -72,8 +77,12 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
     req->backup = b;
     b->format = format_of(want->format);
     d->request.backup_count++;
-    d->node->request.backup_count++;
-    d->node->request.vacuum_count += b->format == DB_BACKUP_VACUUM;
+    b->reader = want->reader;
+    d->node->request.backups[b->reader]++;
+    if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
+        d->request.client_backups.count++;
+        d->request.client_backups.vacuumed += b->format == DB_BACKUP_VACUUM;
+    }
     buf_init(&b->raw, LIMIT_RESULT_BYTES);
     (void)snprintf(b->path, sizeof(b->path), "%s/%s%llu.sqlite", d->dir, copy_prefix,
                    (unsigned long long)request_pending_ticket(req));
@@ -150,14 +159,14 @@ static void end_run(struct env_job *job)
 
 /* ---- on the loop ----------------------------------------------------------------------------- */
 
-static void backup_submit(struct request_pending *req, enum env_lane lane,
-                          void (*run)(struct env_job *), void (*done)(struct env_job *))
+static void backup_submit(struct request_pending *req, void (*run)(struct env_job *),
+                          void (*done)(struct env_job *))
 {
     ASSERT(req->backup && !req->in_lane);
     req->in_lane = true;
     req->job.run = run;
     req->job.done = done;
-    database_job_submit(req->database, lane, &req->job);
+    database_job_submit(req->database, ENV_LANE_READ, &req->job);
 }
 
 static void ended(struct env_job *job)
@@ -177,7 +186,7 @@ static void request_backup_end(struct request_pending *req)
     ASSERT(req->backup && !req->in_lane);
     list_remove(&req->link);
     req->client = CLIENT_GONE;
-    backup_submit(req, ENV_LANE_READ, end_run, ended);
+    backup_submit(req, end_run, ended);
 }
 
 /* Returns why the backup cannot continue, or NULL. */
@@ -254,7 +263,7 @@ static void part_submit(struct request_pending *req)
     request_pending_clear_timeout(req);
     /* One allocation instead of repeated growth. */
     (void)!buf_reserve(&req->out, req->node->config.part_bytes);
-    backup_submit(req, ENV_LANE_READ, part_run, part_done);
+    backup_submit(req, part_run, part_done);
 }
 
 void request_backup_next_part(struct request_pending *req)
@@ -281,6 +290,24 @@ static void begun(struct env_job *job)
         part_submit(req);
 }
 
+static bool has_share(const struct database *d, const struct wire_backup *want)
+{
+    const struct node *n = d->node;
+    const uint32_t running = n->request.backups[want->reader];
+
+    switch (want->reader) {
+    case WIRE_BACKUP_FOR_CLIENT:
+        return request_quota_has_share(n, d->request.client_backups.count, running,
+                                       n->config.limits.backups) &&
+               (want->format != WIRE_BACKUP_VACUUM || d->request.client_backups.vacuumed == 0);
+    case WIRE_BACKUP_FOR_LOAD:
+        return running < NODE_UPLOADS;
+    case WIRE_BACKUP_FOR_STORE:
+        return running == 0;
+    }
+    UNREACHABLE();
+}
+
 void request_backup_start(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -292,10 +319,12 @@ void request_backup_start(struct request_pending *req)
         request_pending_fail(req, rc ? rc : ERR_PROTOCOL, NULL);
         return;
     }
-    if (!request_quota_has_share(d->node, d->request.backup_count, d->node->request.backup_count,
-                                 d->node->config.limits.backups) ||
-        (want.format == WIRE_BACKUP_VACUUM && d->node->request.vacuum_count > 0)) {
-        request_pending_fail(req, ERR_FULL, "too many backups are being made, try again");
+    if (!has_share(d, &want)) {
+        static const char text[] = "too many backups are being made, try again";
+        if (want.reader == WIRE_BACKUP_FOR_LOAD)
+            request_retry_until_timeout(req, ERR_FULL, text);
+        else
+            request_pending_fail(req, ERR_FULL, text);
         return;
     }
     if (!database_access_allows(d, USE_BACKUP)) {
@@ -310,7 +339,7 @@ void request_backup_start(struct request_pending *req)
     req->state = REQUEST_READ;
     request_pending_clear_timeout(req);
     req->release = request_backup_end;
-    backup_submit(req, ENV_LANE_APPLY, begin_run, begun);
+    backup_submit(req, begin_run, begun);
 }
 
 /* ---- files of a crashed process -------------------------------------------------------------- */

@@ -47,6 +47,17 @@ static void unknown_name(struct request_pending *req, bool is_local)
     request_pending_fail(req, ERR_NO_DATABASE, why.text);
 }
 
+void request_database_not_restored(struct request_pending *req, const char *name)
+{
+    struct err_text why;
+
+    (void)err_set(
+        &why, 0,
+        "the database \"%s\" could not be restored from its backup: load a SQLite file into it",
+        name);
+    request_pending_fail(req, ERR_NOT_READY, why.text);
+}
+
 /* Before this index, the database may have been incomplete or have had another name. No read may
  * see that content, although the catalog is ahead of it. A transaction has its snapshot already. */
 static uint64_t named_index(const struct request_pending *req, const struct catalog_record *record)
@@ -116,7 +127,11 @@ bool request_database_bind(struct request_pending *req, bool writes)
             req, &(struct node_answer){.database_id = record ? record->database.id : 0});
     } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] &&
                (f->kind != WIRE_LOAD || f->database_id == 0)) {
-        if (!catches_up(req, is_local))
+        if (catches_up(req, is_local))
+            return false;
+        if (record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
+            request_database_not_restored(req, record->database.name);
+        else
             request_pending_fail(req, ERR_NOT_READY, "the database is still being created");
     } else if (record->database.id > n->routed_index && record->database.local.stored_index == 0) {
         read_index_wait_routed(req, record->database.id); /* it is not fetched yet */

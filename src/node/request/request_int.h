@@ -517,6 +517,9 @@ struct database_requests {
     struct read_connection *readers;                /* config.reader_count */
     uint32_t readers_busy;                          /* with a running or paused query */
     uint32_t backup_count, parts_count, long_count; /* its part of those of the node */
+    struct {
+        uint32_t count, vacuumed;
+    } client_backups; /* within backup_count */
     struct read_short short_reads;
     uint64_t observed_index;  /* the observer needs no report of the changes up to here */
     uint64_t leased_until_ns; /* snapshots of librqlite may be kept until then; 0: none is */
@@ -555,9 +558,9 @@ struct request_module {
     const struct node_observer *observer; /* NULL: none */
     struct read_index_state read_index;
     struct read_freshness freshness;
-    struct err_text read_timeout_text;   /* error of a read that exceeds config.read_timeout_ns */
-    uint64_t strong_read_term;           /* of the last strong read */
-    uint32_t backup_count, vacuum_count; /* backups in progress; vacuumed ones among them */
+    struct err_text read_timeout_text;     /* error of a read that exceeds config.read_timeout_ns */
+    uint64_t strong_read_term;             /* of the last strong read */
+    uint32_t backups[WIRE_BACKUP_READERS]; /* in progress */
 
     /* Requests to and from other nodes. */
     struct env_timer retry_timer;

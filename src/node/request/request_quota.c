@@ -28,12 +28,20 @@ static struct catalog_pending *pending_of(struct node *n, uint64_t id)
     return record ? &record->pending : NULL;
 }
 
+static bool is_backup_of_node(const struct wire_forward *f)
+{
+    struct wire_backup b;
+
+    return f->kind == WIRE_BACKUP && wire_backup_get(f->payload, &b) == 0 &&
+           b.reader != WIRE_BACKUP_FOR_CLIENT;
+}
+
 /* A load and a transaction have few requests at a time, and a refusal would waste their work. */
 static bool is_exempt(const struct request_pending *req)
 {
     const struct wire_forward *f = &req->args.f;
 
-    return req->args.health || req->args.finds || f->kind == WIRE_HTTP ||
+    return req->args.health || req->args.finds || f->kind == WIRE_HTTP || is_backup_of_node(f) ||
            request_command(req) > WIRE_CMD_QUERY ||
            (f->step && f->step != WIRE_STEP_BEGIN && f->step != WIRE_STEP_SNAPSHOT);
 }
@@ -138,5 +146,5 @@ bool request_quota_refuses_load(const struct request_pending *req)
     return max && request_command(req) > WIRE_CMD_QUERY &&
            wire_cmd_open(req->args.f.payload, false, &c) == 0 &&
            (c.kind == WIRE_CMD_LOAD_CHUNK || c.kind == WIRE_CMD_LOAD_INSTALL) &&
-           c.load.at + wire_load_chunk_bytes(&c.load) > max;
+           !c.load.was_stored && c.load.at + wire_load_chunk_bytes(&c.load) > max;
 }

@@ -169,6 +169,13 @@ static bool is_part_of_file(const struct request_pending *req)
            wire_cmd_loads(&cmd);
 }
 
+static bool needs_lost_default(const struct request_pending *req)
+{
+    return db_state_is_not_restored(&req->node->default_db->request.apply.state) &&
+           req->args.f.database.len == 0 && !req->args.finds && !req->args.health &&
+           !is_part_of_file(req);
+}
+
 /* A follower can install the backup before its leader does. It is ready then, so its requests wait. */
 static void dispatch_before_restore(struct request_pending *req)
 {
@@ -243,6 +250,10 @@ void request_route_dispatch(struct request_pending *req)
     }
     if (request_command(req) == WIRE_CMD_CATALOG) {
         (leader ? request_database_change : request_forward)(req);
+        return;
+    }
+    if (needs_lost_default(req)) {
+        request_database_not_restored(req, WIRE_DEFAULT_DATABASE);
         return;
     }
     if (req->args.finds && !leader && req->args.f.level == WIRE_LEVEL_WEAK)

@@ -70,6 +70,7 @@ struct backup_source {
     uint64_t term, term_start_index;
     uint64_t origin; /* see struct db_state */
     struct wire_former former[WIRE_FORMER_MAX];
+    bool vacuum;     /* as configured, unless it has failed */
     bool alone;      /* the cluster has no other member */
     int64_t wall_ns; /* for the name of the object; 0: none */
 };
@@ -119,6 +120,7 @@ struct auto_backup {
 
 static void check(void *ctx);
 static void compared(void *ctx);
+static void copy_begin(void *ctx);
 static void written(void *ctx);
 static void compressed(void *ctx);
 
@@ -419,7 +421,7 @@ static void copy_failed(struct auto_backup *b, int rc, const char *why)
     b->task.rc = rc;
     if (why != b->task.why.text)
         (void)err_set(&b->task.why, rc, "%s", text_or(why, err_text_of(rc)));
-    /* too many backups, or the database is being replaced: try again soon */
+    /* the database may be being replaced: try again soon */
     const bool again = rc != ERR_NOSPC && rc != ERR_IO && ++b->attempt < COPY_ATTEMPTS;
     if (!again) {
         b->attempt = 0;
@@ -437,6 +439,13 @@ static void copy_replied(void *ctx, const struct node_answer *a)
         b->copy_rc = err_set(&b->copy_why, a->rc, "%s", a->text ? a->text : err_text_of(a->rc));
         return;
     }
+    if (b->source.vacuum && (a->rc == ERR_SQL || a->rc == ERR_NOMEM || a->rc == ERR_NOSPC)) {
+        env_warn(b->env, "uploader", "the database default is copied without vacuum: %s",
+                 text_or(a->text, err_text_of(a->rc)));
+        b->source.vacuum = false;
+        submit(b, drop_run, copy_begin);
+        return;
+    }
     if (a->rc != 0) {
         copy_failed(b, a->rc, a->text);
         return;
@@ -450,10 +459,12 @@ static void copy_replied(void *ctx, const struct node_answer *a)
     submit(b, write_run, written);
 }
 
-static void copy_begin(struct auto_backup *b)
+static void copy_begin(void *ctx)
 {
+    struct auto_backup *b = ctx;
     const struct wire_backup want = {
-        .format = b->settings.vacuum ? WIRE_BACKUP_VACUUM : WIRE_BACKUP_BINARY,
+        .format = b->source.vacuum ? WIRE_BACKUP_VACUUM : WIRE_BACKUP_BINARY,
+        .reader = WIRE_BACKUP_FOR_STORE,
     };
     struct buf payload;
     b->copied = b->compressed = b->packed_bytes = b->written = b->checked = 0;
@@ -487,6 +498,7 @@ static void source_note(struct auto_backup *b)
                                 .term_start_index = position.term_start_index,
                                 .origin = status.db.origin,
                                 .alone = status.member_count == 1,
+                                .vacuum = b->settings.vacuum,
                                 .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
     memcpy(s->former, position.former, sizeof(s->former));
     /* With times in the names, a restore finds each state of the others by an object of its own. */

@@ -9,7 +9,10 @@
  * cannot replace later writes.
  *
  * `default` is loaded last, so no client sees a part of the databases. A leader first drops those of
- * an interrupted attempt, which may be of another backup. */
+ * an interrupted attempt, which may be of another backup.
+ *
+ * What a cluster has stored is loaded without checks by SQLite (docs/decisions/0065). A database whose
+ * stored copy is damaged refuses its requests, and the others are restored. */
 #include <rq/backup/auto_restore.h>
 #include <rq/util/text.h>
 
@@ -68,7 +71,9 @@ struct auto_restore {
     struct others others;
     struct objstore_mark mark; /* of the stored backup */
     uint64_t downloaded;
-    uint64_t origin; /* see struct wire_load */
+    struct err_text damage; /* why `default` cannot be restored; "": it can */
+    bool has_checksum;      /* the backup was compressed or encrypted */
+    uint64_t origin;        /* see struct wire_load */
 
     struct node_upload *upload;
     uint64_t began_ns, progress_ns;
@@ -195,6 +200,7 @@ static int unpack(struct auto_restore *r, struct err_text *why)
     struct env_file *to = NULL;
     int rc = download_open(r, &d);
     const bool packed = d.age || d.gunzip;
+    r->has_checksum = packed;
     if (rc == 0 && packed) {
         rc = env_file_open(r->env, r->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
         rc = rc ? rc : unpack_all(r, &d, to);
@@ -222,26 +228,58 @@ static bool has_sqlite_header(struct auto_restore *r)
     return same;
 }
 
+static bool is_of_a_cluster(const struct auto_restore *r)
+{
+    return is_rebuilt(r) || r->mark.cluster[0] != '\0' || r->others.catalog.count > 0;
+}
+
+static int file_check(struct auto_restore *r, struct err_text *why)
+{
+    struct db_import facts;
+    struct err_text finding;
+
+    if (!is_of_a_cluster(r))
+        return db_import_check(r->env, r->path, DB_IMPORT_ALL, 0, &facts, why);
+    const int rc = db_import_check(r->env, r->path, DB_IMPORT_HEADER, 0, &facts, why);
+    if (rc == 0 && !is_rebuilt(r) && !r->has_checksum &&
+        db_import_check(r->env, r->path, DB_IMPORT_ALL, 0, &facts, &finding) == ERR_INVALID)
+        env_error(r->env, "store",
+                  "the database default is restored although it is damaged. With no_compress a "
+                  "backup has no checksum, so the store may be the cause: %s",
+                  finding.text);
+    return rc;
+}
+
 /* Validates a database file before a cluster is created for it. Any other content is left to
  * node_upload, which loads it as SQL text. */
-static int examine(struct auto_restore *r)
+static int examine(struct auto_restore *r, struct err_text *why)
 {
     struct env_file_facts file = {.size = 0};
-    struct db_import facts;
-    struct err_text reason = {""}, cause = {""};
-    int rc = is_rebuilt(r) ? 0 : unpack(r, &cause);
-    rc = rc ? rc : env_file_stat(r->env, r->path, &file);
+    const int rc = env_file_stat(r->env, r->path, &file);
+
     if (rc != 0)
-        (void)err_set(&reason, rc, "%s: %s", r->download_path,
-                      text_or(cause.text, err_text_of(rc)));
-    else if (file.size == 0)
-        rc = err_set(&reason, ERR_INVALID, "the backup is empty");
-    else if (has_sqlite_header(r))
-        rc = db_import_check(r->env, r->path, 0, &facts, &reason);
-    r->bytes = rc ? 0 : file.size;
-    return rc ? err_set(&r->task.why, rc, "failed to preload auto-restore data: %.400s",
-                        reason.text)
-              : 0;
+        return err_set(why, rc, "%s: %s", r->path, err_text_of(rc));
+    r->bytes = file.size;
+    if (file.size == 0)
+        return err_set(why, ERR_INVALID, "the backup is empty");
+    return has_sqlite_header(r) || r->others.catalog.count > 0 ? file_check(r, why) : 0;
+}
+
+/* A load must end the restore. Its origin hides the empty database from clients, and does not let
+ * this cluster replace the stored backup. */
+static int default_omit(struct auto_restore *r)
+{
+    const struct slice empty = slice_str("CREATE TABLE t(a); DROP TABLE t;");
+    struct env_file *f = NULL;
+
+    env_error(r->env, "store", "the database default is not restored: %s", r->damage.text);
+    r->origin = DB_ORIGIN_DAMAGED;
+    r->bytes = empty.len;
+    int rc = env_file_open(r->env, r->path, ENV_FILE_CREATE, &f);
+    rc = rc ? rc : env_file_truncate(f, 0);
+    rc = rc ? rc : env_file_write(f, empty.data, empty.len, 0);
+    env_file_close(f);
+    return rc;
 }
 
 /* Identifies the backup, which the restored cluster may replace. It is read before the download: if
@@ -269,6 +307,7 @@ static int replay(struct auto_restore *r, struct objstore *store, struct err_tex
         .store = store,
         .database = chosen_name(r),
         .others = r->config.database.len > 0 ? NULL : &r->others.catalog,
+        .default_damage = &r->damage,
         .identities = r->settings.identities,
         .allow_plaintext = r->settings.archive_allow_plaintext,
         .target = r->config.target,
@@ -280,7 +319,8 @@ static int replay(struct auto_restore *r, struct objstore *store, struct err_tex
     if (!uses_archive(r)) {
         const int64_t stamp_s = objstore_archive_unstamp(store);
         config.backup_ms = stamp_s > 0 ? (uint64_t)(stamp_s + 1) * 1000 : 0;
-        config.target.cluster_id = strtoull(r->mark.cluster, NULL, 16);
+        if (config.target.cluster_id == 0)
+            config.target.cluster_id = strtoull(r->mark.cluster, NULL, 16);
         config.may_be_absent = !strstr(r->mark.id, OBJSTORE_MARK_DATABASES);
     }
     return archive_restore(r->env, &config, why);
@@ -300,12 +340,42 @@ static int others_fetch(struct auto_restore *r, struct objstore *store)
               : 0;
 }
 
+static bool is_damage(int rc)
+{
+    return rc == ERR_INVALID || rc == ERR_CORRUPT;
+}
+
+static int files_prepare(struct auto_restore *r, struct objstore *store)
+{
+    struct err_text reason = {""};
+    int rc = is_rebuilt(r) ? 0 : unpack(r, &reason);
+
+    if (is_damage(rc)) /* the next download must not continue it */
+        (void)!env_file_remove(r->env, r->download_path);
+    const int others_rc = rc == 0 || is_damage(rc) ? others_fetch(r, store) : 0;
+    if (rc == 0 && others_rc != 0)
+        return others_rc;
+    if (rc == 0 && r->damage.text[0] == '\0')
+        rc = examine(r, &reason);
+    if (is_damage(rc) && others_rc == 0 && r->others.catalog.count > 0)
+        (void)err_set(&r->damage, rc, "%s", text_or(reason.text, err_text_of(rc)));
+    if (r->damage.text[0] != '\0')
+        rc = default_omit(r);
+    if (rc == 0)
+        return 0;
+    r->bytes = 0;
+    return err_set(&r->task.why, rc,
+                   "failed to preload auto-restore data: %.400s (the database default)",
+                   text_or(reason.text, err_text_of(rc)));
+}
+
 static int fetch_run(void *ctx)
 {
     struct auto_restore *r = ctx;
     struct objstore *store = NULL;
     struct err_text reason = {""};
     r->outcome = CANNOT_START;
+    r->damage.text[0] = '\0';
     r->keeps_download = true;
     auto_restore_remove_leftovers(r->env, r->config.dir, true);
     int rc = env_dir_create(r->env, r->config.dir);
@@ -329,8 +399,7 @@ static int fetch_run(void *ctx)
         return rc;
     }
     r->keeps_download = false;
-    rc = examine(r);
-    rc = rc ? rc : others_fetch(r, store);
+    rc = files_prepare(r, store);
     objstore_free(store);
     r->outcome = rc == 0 ? DONE : CANNOT_START;
     return rc;
@@ -378,9 +447,23 @@ static void check_after(struct auto_restore *r, uint64_t ms)
     env_task_after(&r->task, ms * ENV_MS_NS, decide);
 }
 
+/* Returns NULL unless one of the other databases is being loaded. */
+static struct wire_database *other_loading(const struct auto_restore *r)
+{
+    const struct others *o = &r->others;
+    return o->step == OTHERS_LOAD ? &o->catalog.by_id[o->at]->database : NULL;
+}
+
 /* The next attempt reads the file again. */
 static void load_failed(struct auto_restore *r, const char *why)
 {
+    const struct wire_database *d = other_loading(r);
+    struct err_text named;
+
+    if (d) {
+        (void)err_set(&named, 0, "the database %s: %.400s", d->name, why);
+        why = named.text;
+    }
     r->counters.restores_failed++;
     r->failures++;
     if (r->others.step != OTHERS_DONE) /* else the load of `default` may still be committed */
@@ -407,6 +490,11 @@ static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *
     } else if (rc == 0) {
         r->counters.restores++;
         env_log(r->env, "store", "node auto-restored successfully from %s", r->path);
+    } else if (other_loading(r) && rc == ERR_INVALID && r->failures + 1 >= LOAD_ATTEMPTS) {
+        env_error(r->env, "store", "the database %s is not restored: %s", other_loading(r)->name,
+                  why);
+        other_loading(r)->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_NOT_RESTORED;
+        r->others.step = OTHERS_LIMIT;
     } else {
         load_failed(r, text_or(why, err_text_of(rc)));
     }
@@ -417,14 +505,14 @@ static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *
 static void load(struct auto_restore *r, const struct node_status *status)
 {
     const struct others *o = &r->others;
-    const struct wire_database *d =
-        o->step == OTHERS_LOAD ? &o->catalog.by_id[o->at]->database : NULL;
+    const struct wire_database *d = other_loading(r);
     const struct node_upload_config ask = {
         .database = slice_str(d ? d->name : ""),
         .database_id = d ? o->id : 0,
         .boot = !d && status->member_count == 1,
         .bytes = d ? 0 : r->bytes,
         .origin = r->origin,
+        .checks = is_of_a_cluster(r) ? DB_IMPORT_HEADER : DB_IMPORT_ALL,
         .timeout_ms = LOAD_TIMEOUT_MS,
         .waits_while_connected = true,
         .taken = load_taken,
@@ -474,8 +562,10 @@ static void catalog_changed(void *ctx, const struct node_answer *a)
     if (a->rc != 0) {
         load_failed(r, text_or(a->text, err_text_of(a->rc)));
     } else if (o->step == OTHERS_CREATE) {
+        const struct wire_database *d = &o->catalog.by_id[o->at]->database;
         o->id = a->raft_index;
-        o->step = o->catalog.by_id[o->at]->database.last_index ? OTHERS_LOAD : OTHERS_LIMIT;
+        o->step =
+            d->last_index && !d->settings[WIRE_DATABASE_INCOMPLETE] ? OTHERS_LOAD : OTHERS_LIMIT;
     } else if (o->step == OTHERS_LIMIT) {
         if (++o->at % PROGRESS_DATABASES == 0)
             env_log(r->env, "rqlited", "-auto-restore: %u of %u databases are restored", o->at,
@@ -518,7 +608,8 @@ static void step_next(struct auto_restore *r, const struct node_status *status)
         o->at = 0;
     }
     while (o->at < o->catalog.count &&
-           o->catalog.by_id[o->at]->database.settings[WIRE_DATABASE_INCOMPLETE])
+           o->catalog.by_id[o->at]->database.settings[WIRE_DATABASE_INCOMPLETE] ==
+               WIRE_BEING_CREATED)
         o->at++;
     if (o->at == o->catalog.count)
         o->step = OTHERS_DONE;

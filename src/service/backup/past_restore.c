@@ -163,6 +163,8 @@ static void rebuilt(void *ctx)
     if (p->past.with_limits)
         memcpy(ask.settings, p->settings, sizeof(ask.settings));
     ask.from = slice_str("");
+    ask.checks = DB_IMPORT_HEADER;
+    ask.fork.source_limit = p->settings[WIRE_DATABASE_MAX_BYTES];
     ask.bytes = p->bytes;
     ask.empty = false;
     ask.taken = load_taken;
@@ -228,6 +230,7 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
                                                  .settings = p->settings,
                                                  .first_index = catalog->first_index,
                                                  .is_online = true};
+    memset(p->settings, 0, sizeof(p->settings)); /* `default` has none */
     p->busy = true;
     atomic_store(&p->over, false);
     env_task_run(&p->task, ENV_LANE_READ, rebuild_run, rebuilt);

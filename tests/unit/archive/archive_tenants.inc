@@ -216,7 +216,11 @@ static void test_only_changed_databases_are_copied(void **state)
     check_tenants(&tenants);
     for (size_t i = 0; i < t.object_count; i++)
         t.objects[i].visible &= !strstr(t.objects[i].name, ".image");
+    check_restore(at_index(tenants.index), tenants.index);
+    assert_int_equal(t.records[0].settings[WIRE_DATABASE_INCOMPLETE], WIRE_NOT_RESTORED);
+    t.database = slice_str("b");
     check_refused(at_index(tenants.index), ERR_NOT_FOUND, "the database b: its image is missing");
+    t.database.len = 0;
     for (size_t i = 0; i < t.object_count; i++)
         t.objects[i].visible &= !strstr(t.objects[i].name, ".manifest");
     check_refused(at_index(tenants.index), ERR_NOT_FOUND, "no copy of the databases");
@@ -319,12 +323,13 @@ static void test_a_database_is_dropped_during_a_restore(void **state)
             t.objects[i].visible &= !strstr(t.objects[i].name, ".backup-image");
         for (t.held = NULL; t.restoring;)
             run_ms(100);
-        assert_int_equal(t.rc, c == IMAGES_LOST ? ERR_NOT_FOUND : 0);
+        assert_int_equal(t.rc, 0);
         assert_int_equal(t.others.count, TENANTS - (c == AT_MANIFEST));
-        for (const struct wire_database *d = t.records; t.rc == 0 && d < t.records + t.others.count; d++) {
-            assert_int_equal(d->settings[WIRE_DATABASE_INCOMPLETE], d->name[0] == 'b');
+        for (const struct wire_database *d = t.records; d < t.records + t.others.count; d++) {
+            const uint64_t of_others = c == IMAGES_LOST ? WIRE_NOT_RESTORED : 0;
+            assert_int_equal(d->settings[WIRE_DATABASE_INCOMPLETE], d->name[0] == 'b' ? WIRE_BEING_CREATED : of_others);
             archive_restore_path("data", d->id, path, sizeof(path));
-            if (d->name[0] != 'b')
+            if (!d->settings[WIRE_DATABASE_INCOMPLETE])
                 assert_int_equal(value_of(path), tenants.named[d->name[0] - 'a'].value);
         }
         tenants_end();

@@ -818,7 +818,7 @@ static void test_targets(void **state)
                                          {"", "-1", ""},
                                          {"", "99999999999999999999", ""},
                                          {"", "1", "abc"},
-                                         {"", "", "0123456789abcdef"}};
+                                         {"", "", "0123456789abcde"}};
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
         assert_int_equal(archive_target_parse(bad[i][0], bad[i][1], bad[i][2], &t.target, &t.why),
                          ERR_INVALID);

@@ -216,6 +216,19 @@ static bool is_below(const void *objects, size_t at, const void *key)
     return compare((const struct archive_object *)objects + at, key) < 0;
 }
 
+const struct archive_object *archive_catalog_former_image(const struct archive_catalog *c,
+                                                          const struct archive_object *manifest,
+                                                          uint64_t id)
+{
+    for (size_t i = c->count; i > 0; i--) {
+        const struct archive_object *o = &c->at[i - 1];
+        if (o->cluster_id == manifest->cluster_id && o->kind == ARCHIVE_IMAGE && o->base == id &&
+            o->last <= manifest->last)
+            return o;
+    }
+    return NULL;
+}
+
 const struct archive_object *archive_catalog_image(const struct archive_catalog *c,
                                                    const struct archive_object *manifest,
                                                    uint64_t id)

@@ -16,7 +16,7 @@
 #include <rq/node.h>
 #include <rq/util/text.h>
 
-enum { STEP_RECORDS = 4096 };
+enum { STEP_RECORDS = 4096, FAILURES_IN_ROW_MAX = 3 };
 
 struct archive_databases {
     struct archive_databases_config config;
@@ -38,9 +38,10 @@ struct archive_databases {
     /* Rounds begin with the database that has failed. Otherwise each attempt would add images of
      * those before it, which nothing removes. */
     uint64_t failed_id;
-    uint64_t images, bytes; /* that this round has stored */
-    struct err_text unread; /* about the first database that this round has skipped */
-    bool is_partial;        /* the newest manifest may be of such a round */
+    uint32_t failures_in_row; /* of uploads in this round */
+    uint64_t images, bytes;   /* that this round has stored */
+    struct err_text unread;   /* about the first database that this round has skipped */
+    bool is_partial;          /* the newest manifest may be of such a round */
 };
 
 static const struct wire_database *record_of(const struct catalog *c, uint64_t id)
@@ -184,6 +185,7 @@ static void round_end(void *ctx)
     if (rc == 0 && d->unread.text[0])
         rc = err_set(&d->task.why, ERR_NOT_READY, "%s", d->unread.text);
     d->is_partial &= rc != 0;
+    d->failed_id = rc ? d->failed_id : 0;
     round_free(d);
     d->config.done(d->config.ctx, rc, text_or(d->task.why.text, err_text_of(rc)));
 }
@@ -256,14 +258,22 @@ static void image_next(void *ctx)
         env_task_run(&d->task, ENV_LANE_READ, encode_run, manifest_upload);
 }
 
-/* Returns false if its only images have former keys: they need the previous manifest. */
-static bool record_skip(struct archive_databases *d, struct wire_database *r)
+/* The first failure of an upload ends the round, because the store may be down. But a database can
+ * also be too large for the disk or the store, so the next round of the backup tries the others. */
+static bool may_skip(const struct archive_databases *d)
+{
+    if (d->upload.is_unreadable)
+        return !d->has_partial;
+    return d->config.for_backup && d->failed_id != 0 && d->failures_in_row <= FAILURES_IN_ROW_MAX;
+}
+
+/* Images for former keys do not expire until there is one for the present keys. */
+static void record_skip(struct archive_databases *d, struct wire_database *r)
 {
     const struct archive_object *image = archive_catalog_image(&d->objects, &d->manifest, r->id);
 
-    for (size_t i = 0; !image && i < d->objects.count; i++)
-        if (is_own(d, &d->objects.at[i], ARCHIVE_IMAGE) && d->objects.at[i].base == r->id)
-            return false;
+    if (!image)
+        image = archive_catalog_former_image(&d->objects, &d->manifest, r->id);
     r->local.stored_index = image ? image->last : ARCHIVE_NO_IMAGE;
     if (d->config.for_backup)
         d->is_partial = true;
@@ -271,7 +281,6 @@ static bool record_skip(struct archive_databases *d, struct wire_database *r)
         d->manifest.kind = ARCHIVE_PARTIAL;
     if (d->unread.text[0] == '\0')
         (void)err_set(&d->unread, 0, "the database %s: %.400s", r->name, d->upload.why.text);
-    return true;
 }
 
 static void uploaded(void *ctx)
@@ -280,6 +289,7 @@ static void uploaded(void *ctx)
     const struct archive_upload *u = &d->upload;
     struct wire_database *r = u->object.kind == ARCHIVE_IMAGE ? d->record : NULL;
 
+    d->failures_in_row = u->outcome == ARCHIVE_STORED ? 0 : d->failures_in_row + !u->is_unreadable;
     if (u->outcome == ARCHIVE_STORED) {
         d->images += r != NULL;
         d->bytes += u->bytes;
@@ -291,9 +301,10 @@ static void uploaded(void *ctx)
         (r ? image_next : marker_next)(d);
     } else if (r && !record_of(node_catalog(d->config.node), r->id)) {
         /* It was dropped during the round. A replay of the catalog still needs its record. */
-        r->settings[WIRE_DATABASE_INCOMPLETE] = 1;
+        r->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_BEING_CREATED;
         image_next(d);
-    } else if (r && !d->has_partial && u->is_unreadable && record_skip(d, r)) {
+    } else if (r && may_skip(d)) {
+        record_skip(d, r);
         image_next(d);
     } else {
         d->failed_id = r ? r->id : 0;
@@ -323,6 +334,7 @@ void archive_databases_begin(struct archive_databases *d, uint64_t index, uint64
     d->position = node_export_position(d->config.node);
     d->wanted_index = index;
     d->images = d->bytes = 0;
+    d->failures_in_row = 0;
     d->unread.text[0] = '\0';
     (void)!catalog_encode(node_catalog(d->config.node), 0, &d->encoded); /* list_run reports it */
     env_task_run(&d->task, ENV_LANE_READ, list_run, listed);

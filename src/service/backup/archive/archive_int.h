@@ -89,6 +89,10 @@ int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_
 const struct archive_object *archive_catalog_image(const struct archive_catalog *c,
                                                    const struct archive_object *manifest,
                                                    uint64_t id);
+/* The same with any keys, for a database that could not be copied since the keys have changed. */
+const struct archive_object *archive_catalog_former_image(const struct archive_catalog *c,
+                                                          const struct archive_object *manifest,
+                                                          uint64_t id);
 /* Before the first upload of a term: ERR_STALE if an object is not of this leader's history. run() */
 int archive_catalog_check_history(const struct archive_catalog *c, struct env *e, const char *dir,
                                   const struct node_export_position *at,

@@ -113,12 +113,16 @@ static int object_download(struct restore *r, const struct archive_object *o)
 {
     const struct archive_restore_config *c = r->config;
     const char *name = archive_object_name(o, r->name);
+    r->download_failed = false;
     int rc = archive_file_check(o, &c->identities, c->allow_plaintext, r->why);
-    if (rc == 0 && !r->file.file)
+    if (rc != 0)
+        return rc;
+    if (!r->file.file)
         rc = env_file_open(r->env, c->download_path, ENV_FILE_CREATE, &r->file.file);
     rc = rc ? rc
             : objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
     r->downloaded |= rc == 0;
+    r->download_failed = rc != 0;
     if (rc != 0)
         return rc;
     const bool is_exception = !o->encrypted && c->identities.count > 0;
@@ -230,6 +234,12 @@ bool archive_restore_is_after_target(const struct restore *r, uint64_t index, ui
 
 static int save(struct restore *r)
 {
+    struct db_state state;
+
+    db_state(r->db.db, &state);
+    if (db_state_is_not_restored(&state))
+        return err_set(r->why, ERR_CORRUPT,
+                       "the database default was not restored in that cluster");
     r->saved_index = r->index;
     return archive_db_save(&r->db, r->env, r->config->path, r->config->cancel, r->why);
 }
@@ -313,6 +323,23 @@ void archive_restore_remove_leftovers(struct env *e, const char *dir)
         (void)!env_dir_remove(e, r.dir);
 }
 
+static int without_default(struct restore *r)
+{
+    const struct archive_restore_config *c = r->config;
+    struct err_text damage;
+
+    (void)err_set(&damage, 0, "%s: %s", r->name, text_or(r->why->text, err_text_of(ERR_CORRUPT)));
+    (void)!env_file_remove(r->env, c->path); /* it may not exist */
+    const int rc = archive_restore_others(r);
+    if (rc != 0 || c->others->count == 0) {
+        r->name[0] = '\0';
+        *r->why = damage;
+        return ERR_CORRUPT;
+    }
+    *c->default_damage = damage;
+    return 0;
+}
+
 static int from_archive(struct restore *r)
 {
     const struct archive_restore_config *c = r->config;
@@ -322,6 +349,8 @@ static int from_archive(struct restore *r)
     if (rc == 0 && c->database.len > 0)
         return archive_restore_others(r);
     rc = rc ? rc : replay(r);
+    if (rc == ERR_CORRUPT && !r->download_failed && c->others && c->default_damage)
+        return without_default(r);
     if (rc != 0 || !c->others || r->empty_index >= r->saved_index)
         return rc;
     r->target.kind = ARCHIVE_TARGET_INDEX;

@@ -22,7 +22,8 @@ struct restore {
     struct archive_file file;
     struct buf record;
     struct snapshot_sink *receive;
-    bool downloaded; /* the snapshot; nothing later is of use to the next process */
+    bool downloaded;      /* the snapshot; nothing later is of use to the next process */
+    bool download_failed; /* of the current object */
     bool received, plaintext_reported;
     uint64_t replayed_bytes, progress_ns;
 

@@ -5,10 +5,12 @@
  *     ─► segments again: a file of entries for each database ─► for each: image, entries, save
  *
  * So one database is open at a time, and the number of downloads of a segment does not depend on how
- * many there are. A missing image or segment is an error. A database is omitted, with a line in
- * the log, only if a manifest says that it was unreadable or dropped. Each entry has the checksum of
+ * many there are. A missing segment is an error. A database whose image is damaged or missing is
+ * logged and marked, and the others are still rebuilt. Each entry has the checksum of
  * the database after it. The periodic backup has no segments. */
 #include "archive_restore_int.h"
+
+#include <rq/util/text.h>
 
 enum { ATTEMPTS = 4 }; /* to read an object that a running cluster replaces */
 
@@ -264,6 +266,9 @@ static int database_rebuild(struct restore *r, const struct wire_database *d)
         before ? archive_catalog_image(&s->objects, s->manifest, d->id) : NULL;
     char path[DB_PATH_MAX];
 
+    if (!image && before && before->database.local.stored_index != 0)
+        image = archive_catalog_former_image(&s->objects, s->manifest, d->id);
+    r->download_failed = false;
     if (c->settings)
         memcpy(c->settings, d->settings, sizeof(d->settings));
     archive_restore_path(c->dir, d->id, path, sizeof(path));
@@ -295,7 +300,8 @@ static void outdated_report(struct restore *r)
         env_error(r->env, "archive", "the database %s is %s: it could not be read for this backup",
                   d->name, is_absent ? "not restored" : "restored from an older copy");
         d->last_index = d->local.stored_index;
-        s->catalog->by_id[i]->database.settings[WIRE_DATABASE_INCOMPLETE] = is_absent;
+        s->catalog->by_id[i]->database.settings[WIRE_DATABASE_INCOMPLETE] =
+            is_absent ? WIRE_NOT_RESTORED : 0;
     }
 }
 
@@ -355,6 +361,11 @@ static int database_choose(struct restore *r)
     r->others->only_id = found ? found->database.id : c->database_id;
     if (is_wanted(r->others, r->others->only_id))
         return 0;
+    if (found && found->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
+        return err_set(r->why, ERR_NOT_FOUND,
+                       "the database \"%s\" was unavailable at that moment: choose an earlier one, "
+                       "or a former cluster with -restore-cluster",
+                       found->database.name);
     return err_set(r->why, ERR_NO_DATABASE, "there was no database \"%.*s\" at that moment",
                    (int)c->database.len, (const char *)c->database.data);
 }
@@ -366,8 +377,14 @@ static int database_omit(struct restore *r, uint64_t id, int rc)
 
     if (r->others->only_id != 0)
         return rc;
-    env_error(r->env, "archive", "the database %s is not restored: %s", d->name, r->why->text);
-    d->settings[WIRE_DATABASE_INCOMPLETE] = 1;
+    env_error(r->env, "archive",
+              "the database %s is not restored: %s; its objects have the cluster %016" PRIx64
+              " and the id %" PRIu64,
+              d->name, text_or(r->why->text, err_text_of(rc)),
+              r->others->manifest ? r->others->manifest->cluster_id : r->range.cluster_id, id);
+    /* A database that was dropped is left out, like one that did not exist yet. */
+    d->settings[WIRE_DATABASE_INCOMPLETE] =
+        rc == ERR_NO_DATABASE ? WIRE_BEING_CREATED : WIRE_NOT_RESTORED;
     r->why->text[0] = '\0';
     return 0;
 }
@@ -395,6 +412,15 @@ static int unread_plan(struct restore *r)
     return rc;
 }
 
+/* After a failure of this machine or of the store, another start can restore everything. */
+static bool concerns_one_database(const struct restore *r, int rc)
+{
+    if (r->download_failed)
+        return rc == ERR_NOT_FOUND || rc == ERR_NO_DATABASE;
+    return rc == ERR_NOT_FOUND || rc == ERR_NO_DATABASE || rc == ERR_CORRUPT || rc == ERR_DENIED ||
+           rc == ERR_VERSION || rc == ERR_INVALID || rc == ERR_PROTOCOL;
+}
+
 static int all_rebuild(struct restore *r)
 {
     struct restore_others *s = r->others;
@@ -411,7 +437,7 @@ static int all_rebuild(struct restore *r)
         const struct wire_database *d = &s->catalog->by_id[i]->database;
         if (is_wanted(s, d->id) && (d->last_index != 0 || s->only_id != 0))
             rc = database_rebuild(r, d);
-        if (rc == ERR_NO_DATABASE)
+        if (rc != 0 && concerns_one_database(r, rc))
             rc = database_omit(r, d->id, rc);
     }
     return rc;

@@ -57,8 +57,6 @@ int archive_target_parse(const char *time, const char *index, const char *cluste
     *out = (struct archive_target){.kind = ARCHIVE_TARGET_NONE};
     if (*time && *index)
         return err_set(why, ERR_INVALID, "give either -restore-to or -restore-index, not both");
-    if (*cluster && !*time && !*index)
-        return err_set(why, ERR_INVALID, "-restore-cluster needs -restore-to or -restore-index");
     if (*cluster && (strlen(cluster) != 16 || !hex_parse(slice_str(cluster), &out->cluster_id) ||
                      !out->cluster_id))
         return err_set(why, ERR_INVALID, "-restore-cluster must be an id of 16 hexadecimal digits");

@@ -199,8 +199,8 @@ static int check_reading_ahead(struct db_import_file *i, struct err_text *why)
     return rc;
 }
 
-static int content_check(struct env *e, const char *path, struct db_import *out,
-                         struct err_text *why)
+static int content_check(struct env *e, const char *path, enum db_import_checks checks,
+                         struct db_import *out, struct err_text *why)
 {
     struct db_import_file *i = NULL;
 
@@ -208,7 +208,7 @@ static int content_check(struct env *e, const char *path, struct db_import *out,
     int rc = db_import_open(e, path, &i, why);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
-    if (rc == 0) {
+    if (rc == 0 && checks == DB_IMPORT_ALL) {
         (void)sqlite3_drop_modules(i->conn, NULL);
         rc = check_reading_ahead(i, why);
         if (rc && strstr(why->text, "index") && digits_convert(i->conn)) {
@@ -221,6 +221,13 @@ static int content_check(struct env *e, const char *path, struct db_import *out,
     for (int n = 0; rc && i && i->conn && n < SUBSTITUTES_MAX && substitute_add(i->conn, why->text);
          n++)
         rc = db_check(i->conn, DB_CHECK_WITHOUT_ORDER, why);
+    if (rc == ERR_CORRUPT) {
+        const struct err_text reason = *why;
+        (void)err_set(
+            why, rc,
+            "%.200s; to accept a file that fails integrity_check, use /db/load?no_integrity_check",
+            reason.text);
+    }
     if (rc == 0)
         rc = db_fulltext_check(i->conn, "main", why);
     rc = import_result(rc);
@@ -243,8 +250,8 @@ int db_import_explain_wal(struct err_text *why)
         reason.text);
 }
 
-int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, struct db_import *out,
-                    struct err_text *why)
+int db_import_check(struct env *e, const char *path, enum db_import_checks checks,
+                    uint64_t memory_bytes, struct db_import *out, struct err_text *why)
 {
     struct env_file *f;
     struct db_head h = {0};
@@ -259,8 +266,8 @@ int db_import_check(struct env *e, const char *path, uint64_t memory_bytes, stru
     out->rewrite = h.page_bytes != DB_PAGE_BYTES;
     bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
     db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
-    if (rc == 0)
-        rc = content_check(e, path, out, why);
+    if (rc == 0 && checks != DB_IMPORT_HEADER)
+        rc = content_check(e, path, checks, out, why);
     db_heap_limit(0);
     return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }

@@ -153,7 +153,7 @@ static int install(struct db *d, const struct wire_load *l, const char **refused
     if (l->origin && d->view.state.changed_index > 0)
         *refused = "the backup is not restored, because the database has data";
     int rc = *refused ? 0 : staged_refused(d, head, refused);
-    if (rc == 0 && !*refused)
+    if (rc == 0 && !*refused && !l->was_stored)
         rc = staged_open(d, refused);
     if (rc == 0)
         db_load_staging_drop(d); /* the stored snapshot contains the chunks */

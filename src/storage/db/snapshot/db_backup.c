@@ -1,6 +1,6 @@
 /* db_backup.c — sends a copy of the database at one point in time to a client, in parts.
  *
- *   db_backup_begin (APPLY): starts a read transaction, which fixes the point in
+ *   db_backup_begin (READ): starts a read transaction, which fixes the point in
  *                   time
  *   db_backup_step  (READ): returns pages, or SQL text
  *   db_backup_end   (READ)

@@ -1,0 +1,198 @@
+"""What a cluster has stored is restored as it was, and one bad database does not take the others with it
+(docs/decisions/0065)."""
+import contextlib
+import os
+import pathlib
+import sqlite3
+import subprocess
+
+import pytest
+
+from harness import eventually, librqlite
+from harness.node import program
+from test_databases_backup import ARCHIVE, NOT_RESTORED, archived, backed_up, call, configure, lose_files, objects, populate, rounds_fail, state, write
+from test_databases_load import rows
+
+# The index keeps the entries of its former definition.
+STALE_INDEX = """CREATE TABLE s(a, b); CREATE INDEX i ON s(a); INSERT INTO s VALUES(1, 2); PRAGMA writable_schema=ON;
+                 UPDATE sqlite_schema SET sql='CREATE INDEX i ON s(b)' WHERE name='i';"""
+
+
+def damage(node, name):
+    """Lets a program commit an index that does not match its table."""
+    with contextlib.closing(librqlite.connect(librqlite.urls([node], name))) as db:
+        db.executescript(STALE_INDEX + "PRAGMA schema_version=100")
+
+
+def findings(node, name):
+    return rows(node, name, "PRAGMA integrity_check")
+
+
+def flip(path):
+    content = bytearray(pathlib.Path(path).read_bytes())
+    content[len(content) // 2] ^= 1
+    with open(path, "r+b") as f:
+        f.write(content)
+
+
+def image_of(cluster, node, name, suffix):
+    number = call(node, "GET", f"/{name}").json()["id"]
+    path, = (p for p in objects(cluster, "*." + suffix) if int(os.path.basename(p).split("-")[1]) == number)
+    return path
+
+
+def with_images(cluster):
+    """Returns a node whose databases are older than its archive, and the file of -auto-backup."""
+    path = configure(cluster, **ARCHIVE)
+    node = cluster.start("n")
+    populate(node)
+    write(node, "default", "of default")
+    node.kill()
+    node.flags = ["-auto-backup", path]
+    node.start().wait_ready()
+    archived(node)
+    backed_up(node)
+    return node, path
+
+
+def test_databases_that_fail_integrity_check_are_restored_on_every_route(cluster):
+    path = configure(cluster, **ARCHIVE)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    archived(node)
+    populate(node)
+    for name in "default", "a":
+        damage(node, name)
+    index, expected, found = write(node, "default", "x"), state(node), findings(node, "a")
+    assert found != [["ok"]]
+    archived(node)
+    backed_up(node)
+    for number, flags in enumerate([[], ["-restore-to", "latest"]]):
+        new = cluster.start(f"new{number}", flags=["-auto-restore", path, *flags])
+        assert state(new) == expected
+        assert [findings(new, name) for name in ("default", "a")] == [found] * 2
+    assert findings(cluster.start("one", flags=["-auto-restore", path, "-restore-database", "a"]), "default") == found
+    for name in "default", "a":
+        call(node, "POST", f"/{name}/db/restore", {"at": index})
+    call(node, "PUT", "/fork", {"from": "a"}, 201)
+    call(node, "PUT", "/past", {"from": "default", "at": index}, 201)
+    assert [findings(node, name) for name in ("default", "a", "fork", "past")] == [found] * 4
+
+
+def test_a_database_above_its_limit_is_restored(cluster):
+    node = cluster.start("n", flags=["-auto-backup", configure(cluster, interval="1h", **ARCHIVE)])
+    archived(node)
+    populate(node)
+    write(node, "a", "x" * 100000)
+    call(node, "PATCH", "/a", {"limits": {"size": 10000}})
+    index, expected = write(node, "b", "x"), state(node)
+    archived(node)
+    call(node, "POST", "/a/db/restore", {"at": index})
+    call(node, "DELETE", "/a")
+    call(node, "POST", "/a/db/restore", {"at": index})
+    assert state(node) == expected
+    call(node, "PUT", "/same", {"from": "a", "limits": {"size": 10000}}, 201)
+    call(node, "PUT", "/other", {"from": "a", "limits": {"size": 20000}}, 413)
+
+
+@pytest.mark.parametrize("suffix, flags", [("backup-image", []), ("image", ["-restore-to", "latest"])])
+def test_a_database_without_an_intact_image_stays_unavailable(cluster, suffix, flags):
+    node, path = with_images(cluster)
+    expected, content = state(node), call(node, "GET", "/b/db/backup").body
+    flipped, missing = (image_of(cluster, node, name, suffix) for name in "ab")
+    node.kill()
+    flip(flipped)
+    os.remove(missing)
+
+    new = cluster.start("new", flags=["-auto-restore", path, "-auto-backup", path, *flags])
+    assert state(new) == {**expected, "a": NOT_RESTORED, "b": NOT_RESTORED}
+    assert "the database a is not restored" in new.log()
+    assert "could not be restored" in call(new, "POST", "/a/db/execute", ["CREATE TABLE u(v)"], 503).text
+    call(new, "POST", "/a/db/load", content[:5000], 500)
+    call(new, "POST", "/b/db/load", content)
+    assert state(new) == {**expected, "a": NOT_RESTORED}
+    backed_up(new)
+    assert state(cluster.start("third", flags=["-auto-restore", path])) == state(new)
+
+    flip(flipped)  # the successor has left it in the store
+    former = ["-restore-cluster", os.path.basename(flipped)[:16], "-restore-database", "a", *flags]
+    assert state(cluster.start("one", flags=["-auto-restore", path, *former])) == {"default": (["of a"], {})}
+
+
+@pytest.mark.parametrize("flags", [[], ["-restore-to", "latest"]])
+def test_a_damaged_copy_of_default_leaves_the_others(cluster, flags):
+    node, path = with_images(cluster)
+    expected, content = state(node), call(node, "GET", "/default/db/backup").body
+    node.kill()
+    for stored in [os.path.join(cluster.root, "store", "db"), *objects(cluster, "*.snap*")]:
+        flip(stored)
+    new = cluster.start("new", flags=["-auto-restore", path, "-auto-backup", path, *flags])
+    new.kill()
+    new.start().wait_ready()
+    assert state(new) == {**expected, "default": NOT_RESTORED}
+    assert "could not be restored" in call(new, "POST", "/default/db/query", ["SELECT 1"], 503).text
+    call(new, "POST", "/default/db/load", content)
+    assert state(new) == expected
+    eventually(lambda: "is not replaced" in new.log(), new.tail, 60)
+
+
+def make_file(path, sql):
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.create_collation("own", lambda a, b: (a > b) - (a < b))
+        db.executescript(sql)
+    return path.read_bytes()
+
+
+def test_a_database_that_cannot_be_vacuumed_is_backed_up(cluster, tmp_path):
+    path = configure(cluster, vacuum=True)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    call(node, "POST", "/default/db/load", make_file(tmp_path / "f", "CREATE TABLE o(a UNIQUE COLLATE own); INSERT INTO o VALUES('a')"))
+    populate(node)
+    backed_up(node)
+    assert "copied without vacuum" in node.log()
+    assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)
+
+
+def test_an_unreadable_database_does_not_stop_the_backup_after_a_change_of_keys(cluster):
+    key = os.path.join(cluster.root, "key")
+    subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
+    subprocess.run(["age-keygen", "-y", "-o", key + ".pub", key], check=True)
+    node = cluster.start("n", flags=["-auto-backup", configure(cluster)])
+    populate(node)
+    backed_up(node)
+    expected = state(node)
+    path = configure(cluster, age_recipients_file=key + ".pub", age_identity_file=key, archive_allow_plaintext=True)
+    lose_files(node, ["a"], ["-auto-backup", path])
+    write(node, "b", "later")
+    expected["b"][0].append("later")
+    rounds_fail(node, "the database a: cannot read")
+    node.kill()
+    assert state(cluster.start("new", flags=["-auto-restore", path])) == expected
+
+
+def test_a_load_can_be_told_to_accept_a_damaged_file(cluster, tmp_path):
+    node = cluster.start()
+    content = make_file(tmp_path / "f", STALE_INDEX)
+    assert "no_integrity_check" in call(node, "POST", "/default/db/load", content, 500).text
+    call(node, "POST", "/default/db/load?no_integrity_check", content.replace(b"CREATE TABLE", b"CREATE CHAIR"), 500)
+    call(node, "PUT", "/a?no_integrity_check", content, 201)
+    subprocess.run([program("rqlite"), "-p", str(node.http), "-e", f".restore --no-integrity-check {tmp_path}/f"], check=True, timeout=60)
+    assert [rows(node, name, "SELECT * FROM s") for name in ("default", "a")] == [[[1, 2]]] * 2
+    node.execute("REINDEX")
+    assert findings(node, "default") == [["ok"]]
+
+
+def test_a_stored_schema_that_sqlite_cannot_read_is_restored(cluster):
+    """Another version of SQLite may have accepted it."""
+    path = configure(cluster, no_compress=True)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    populate(node)
+    write(node, "default", "x")
+    backed_up(node)
+    node.kill()
+    stored = pathlib.Path(cluster.root, "store", "db")
+    stored.write_bytes(stored.read_bytes().replace(b"CREATE TABLE", b"CREATE CHAIR"))
+    new = cluster.start("new", flags=["-auto-restore", path])
+    assert "restored although it is damaged" in new.log()
+    assert rows(new, "a", "SELECT v FROM t") == [["of a"]]
+    call(new, "PUT", "/fork", {"from": "default"}, 201)
+    assert b"CREATE CHAIR" in call(new, "GET", "/fork/db/backup").body
