@@ -202,6 +202,8 @@ void writer_holder_check(struct database *d);
 /* The same for one that has no request now, because the place of its database is needed. Returns
  * true if a transaction is ending. */
 bool writer_holder_expire(struct database *d);
+/* Ends the transaction of a program, whose ROLLBACK names the database and would no longer find it. */
+void writer_holder_on_rename(struct database *d);
 
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 

@@ -38,6 +38,19 @@ static void advance(struct node *n, uint64_t index, uint64_t term)
 
 /* ---- one entry ------------------------------------------------------------------------------- */
 
+static void rename_report(struct node *n, const struct wire_cmd *cmd)
+{
+    struct wire_catalog_change change;
+
+    if (wire_catalog_change_get(cmd->body, &change) || change.new_name.len == 0 ||
+        slice_equal(change.name, change.new_name))
+        return;
+    const struct catalog_record *record = catalog_find(&n->catalog, change.new_name);
+    struct database *d = record ? database_find_open(n, record->database.id) : NULL;
+    if (d && d->phase == NODE_OPEN)
+        writer_holder_on_rename(d);
+}
+
 /* After a start or a transfer, the catalog can be ahead of the routing. */
 static void catalog_change(struct node *n, uint64_t index, const struct log_entry *e)
 {
@@ -48,6 +61,8 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
         env_halt(n->env, "an entry of the log is damaged in memory");
     const int rc = index > n->catalog.index ? catalog_apply(&n->catalog, &cmd, index, &why)
                                             : ERR_LEADERSHIP_LOST;
+    if (rc == 0 && n->view.role == RAFT_LEADER)
+        rename_report(n, &cmd);
     n->request.route.changed = true;
     if (!list_empty(&n->request.route.slots)) /* see entry_route */
         n->request.route.bytes += e->len;

@@ -21,6 +21,7 @@ static const char upload_text[] = "the transaction was rolled back: sending its 
                                   "than a write may (-db-write-timeout)";
 static const char abandoned_text[] =
     "the transaction was rolled back: it was idle for too long (-tx-timeout of the leader)";
+static const char renamed_text[] = "the transaction was rolled back: its database was renamed";
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
 static const char *end_reason(const struct node *n, uint64_t transaction)
@@ -271,6 +272,19 @@ void writer_holder_check(struct database *d)
                       : long_ns == holder->upload_until_ns ? upload_text
                                                            : long_text);
     unreachable_waiters_fail(d);
+}
+
+void writer_holder_on_rename(struct database *d)
+{
+    struct writer_holder *holder = &d->request.holder;
+
+    holder->reserved_by = 0;
+    if (holder->transaction && holder->of_program && !holder->ending)
+        holder->ending = renamed_text; /* a COMMIT is not interrupted */
+    for (struct list *l;
+         (l = list_pop_front(&holder->waiting));) /* they look their name up again */
+        list_push_back(&d->node->request.submitted, l);
+    database_schedule(d);
 }
 
 bool writer_holder_expire(struct database *d)
