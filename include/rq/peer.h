@@ -21,7 +21,7 @@ struct peer_set;
 
 /* Content of this node's WIRE_HELLO; strings are copied. */
 struct peer_self {
-    uint64_t cluster_id, store_id;
+    uint64_t cluster_id, store_id, start_id;
     raft_id id;
     const char *name, *raft_addr, *api_url, *version, *sqlite;
 };

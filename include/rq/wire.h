@@ -21,7 +21,7 @@ enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 8, WIRE_PROTOCOL_MAX = 8 };
+enum { WIRE_PROTOCOL_MIN = 8, WIRE_PROTOCOL_MAX = 9 };
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -121,6 +121,7 @@ struct wire_hello {
     struct slice version;     /* "v10.x" of the program */
     /* SQLite source id, hash of the options, architecture; may differ (daemon.md §14). */
     struct slice sqlite;
+    uint64_t start_id; /* random for each start of the node; 0 if protocol_max is below 9 */
 };
 int wire_hello_put(struct buf *out, const struct wire_hello *h);
 size_t wire_hello_bytes(const struct wire_hello *h); /* that wire_hello_put appends */

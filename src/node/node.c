@@ -106,6 +106,7 @@ static int create_peers(struct node *n)
     struct peer_self self = {
         .id = n->id,
         .store_id = n->store_id,
+        .start_id = n->replication.start_id,
         .name = n->name,
         .raft_addr = n->raft_addr,
         .api_url = n->api_url,
@@ -141,6 +142,7 @@ static void init_state(struct node *n)
     do
         n->store_id = env_random_u64(n->env);
     while (n->store_id == 0);
+    n->replication.start_id = n->store_id; /* the data directory replaces only the store id */
     do
         n->cluster_id = env_random_u64(n->env); /* used if this node creates a cluster */
     while (n->cluster_id == 0);

@@ -141,6 +141,7 @@ static void tick(struct node *n)
     catch_up_tick(n);
     request_write_resume(n->default_db); /* a leadership transfer may have failed */
     member_advice_check(n);
+    member_copy_check(n);
 }
 
 /* A job of a lane has ended: continues everything that waits for this. */

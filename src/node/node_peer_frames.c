@@ -78,10 +78,12 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     k->id = h->id;
     k->store_id = h->store_id;
     k->cluster_id = h->cluster_id;
+    k->start_id = h->start_id;
     k->dialled = dialled;
     size_t url = h->api_url.len < WIRE_ADDR_MAX ? h->api_url.len : WIRE_ADDR_MAX;
     memcpy(k->api_url, h->api_url.data, url);
     memcpy(k->raft_addr, h->raft_addr.data, h->raft_addr.len);
+    member_copy_check(n);
     sqlite_build_on_handshake(n, h);
     peer_rpc_on_connect(n, c);
     EACH_DATABASE (n, d)
@@ -107,6 +109,7 @@ static void on_lost(void *ctx, peer_conn c, bool bye_received)
         raft_logging_peer(n, k, true);
         *k = n->replication.conns[--n->replication.conn_count];
     }
+    member_copy_check(n);
     forwarded_reply_on_disconnect(n, c);
     EACH_DATABASE (n, d) {
         snapshot_receive_on_disconnect(d, c);
@@ -136,7 +139,7 @@ static void on_receiving(void *ctx, peer_conn c)
     struct node *n = ctx;
     const struct peer_conns_entry *from = peer_conns_find(n, c);
 
-    if (!from)
+    if (!from || from->original)
         return;
     struct raft_in in = {.kind = RAFT_IN_RECEIVING, .u.receiving = from->id};
     (void)raft_driver_step(n, &in);
@@ -320,7 +323,9 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     struct node *n = ctx;
     const struct peer_conns_entry *from = peer_conns_find(n, c);
 
-    if (!from || n->phase != NODE_OPEN || from->id == n->id)
+    if (!from || n->phase != NODE_OPEN || from->id == n->id || member_copy_refuse_own(n, from))
+        return;
+    if (from->original && (f->kind == WIRE_RAFT || f->kind == WIRE_CDC))
         return;
     switch (f->kind) {
     case WIRE_RAFT:
@@ -377,9 +382,11 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_REMOVE_RES:
     case WIRE_STEPDOWN_RES:
     case WIRE_META_RES:
+        member_copy_on_reply(n, from, f->stream);
         peer_rpc_on_reply(n, c, f);
         return;
     case WIRE_REFUSED:
+        member_copy_notice(n, from, f->body);
         cluster_conflict_notice(n, from, f->body);
         return;
     case WIRE_HELLO:

@@ -7,8 +7,8 @@
  *   snapshot reply
  *            u16 rc, u64 transfer, u32 chunk, u8 flags (1 packed), T error text, B bytes
  *   hello    u16 lowest protocol version, u16 highest, u64 cluster, u64 store, u64 id, u64 expected
- *            id, u64 expected store, T name, T raft address, T api url, T version, T sqlite; later
- *            versions may append fields
+ *            id, u64 expected store, T name, T raft address, T api url, T version, T sqlite; from
+ *            version 9 on, u64 start; later versions may append fields
  *   join     u64 store, u8 flags (1 voter, 2 reservation), u64 serial, T name, T address, T user,
  *            T password
  *   answer   u16 rc, u64 cluster, T leader's address, T error text
@@ -72,6 +72,11 @@ static int32_t take_rc(struct wire_reader *r)
     return rc;
 }
 
+static bool has_start_id(const struct wire_hello *h)
+{
+    return h->protocol_max >= 9;
+}
+
 int wire_hello_put(struct buf *out, const struct wire_hello *h)
 {
     ASSERT(h->store_id != 0 && h->id != 0);
@@ -88,13 +93,15 @@ int wire_hello_put(struct buf *out, const struct wire_hello *h)
     wire_give_text(out, h->api_url, WIRE_ADDR_MAX);
     wire_give_text(out, h->version, WIRE_TEXT_MAX);
     wire_give_text(out, h->sqlite, WIRE_TEXT_MAX);
+    if (has_start_id(h))
+        wire_give_u64(out, h->start_id);
     return out->failed;
 }
 
 size_t wire_hello_bytes(const struct wire_hello *h)
 {
     return 2 * 2 + 5 * 8 + 5 * 2 + h->name.len + h->raft_addr.len + h->api_url.len +
-           h->version.len + h->sqlite.len;
+           h->version.len + h->sqlite.len + (has_start_id(h) ? 8 : 0);
 }
 
 int wire_hello_get(struct slice body, struct wire_hello *h)
@@ -113,6 +120,7 @@ int wire_hello_get(struct slice body, struct wire_hello *h)
     h->api_url = wire_take_text(&r, WIRE_ADDR_MAX);
     h->version = wire_take_text(&r, WIRE_TEXT_MAX);
     h->sqlite = wire_take_text(&r, WIRE_TEXT_MAX);
+    h->start_id = has_start_id(h) ? wire_take_u64(&r) : 0;
     if (h->protocol_min == 0 || h->protocol_min > h->protocol_max)
         r.bad = true;
     if (h->store_id == 0 || h->id == 0)

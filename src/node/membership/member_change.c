@@ -256,7 +256,11 @@ static void remove_unknown(struct node *n, struct member_change *c)
 static void start_change(struct node *n, struct member_change *c)
 {
     if (!c->is_remove) {
-        start_join(n, c);
+        if (!member_copy_is_suspected(n, wire_member_id(slice_str(c->name)), c->store_id,
+                                      c->start_id))
+            start_join(n, c);
+        else if (!peer_conns_find(n, c->conn)) /* member_copy.c has refused it */
+            change_answer(n, c, ERR_IDENTITY, NULL);
         return;
     }
     const struct wire_member *m = conf_member_by_name(node_conf(n), slice_str(c->name));
@@ -501,9 +505,10 @@ static void change_reached(void *ctx, int rc, const char *why)
 
 void member_change_on_request(struct node *n, peer_conn conn, const struct wire_frame *f)
 {
+    const struct peer_conns_entry *from = peer_conns_find(n, conn);
     struct wire_join j = {0};
 
-    if (wire_join_get(f->body, &j) || j.addr.len == 0 || j.addr.len > WIRE_ADDR_MAX)
+    if (!from || wire_join_get(f->body, &j) || j.addr.len == 0 || j.addr.len > WIRE_ADDR_MAX)
         return;
     n->counters.served.joins++;
     struct member_change *c = change_new(n, false, j.name);
@@ -511,6 +516,7 @@ void member_change_on_request(struct node *n, peer_conn conn, const struct wire_
         return; /* the requester has its own timeout */
     memcpy(c->addr, j.addr.data, j.addr.len);
     c->store_id = j.store_id;
+    c->start_id = from->start_id;
     c->voter = j.voter;
     c->conn = conn;
     c->stream = f->stream;

@@ -40,6 +40,7 @@ struct member_change {
     char name[WIRE_NAME_MAX + 1], addr[WIRE_ADDR_MAX + 1];
     char removed_name[WIRE_NAME_MAX + 1]; /* in CHANGE_REMOVING */
     uint64_t store_id;
+    uint64_t start_id;       /* of the joining node */
     uint64_t conf_index;     /* entry of the current step */
     uint64_t catch_up_index; /* the commit index when the step began */
     uint64_t started_ms;     /* its last entry into CHANGE_START; 0: it waits in the queue */
@@ -218,6 +219,7 @@ struct cluster_conflict {
         uint64_t at_ms;
         struct err_text text;
     } rejections[RAFT_NODES_MAX];
+    struct env_log_limit copies_limit; /* member_copy.c */
 };
 
 void cluster_conflict_init(struct node *n);
@@ -234,6 +236,18 @@ void cluster_conflict_check(struct node *n);
 void cluster_conflict_stepped(struct node *n); /* after each step */
 /* A follower has lost entries that it had acknowledged to this leader. */
 void cluster_conflict_follower_older(struct node *n, const struct peer_conns_entry *from);
+
+/* ---- member_copy.c --------------------------------------------------------------------------- */
+
+void member_copy_check(struct node *n); /* when a connection opens or closes, and at intervals */
+/* Returns true while another process with this store id is connected at the address of a member. */
+bool member_copy_is_suspected(const struct node *n, raft_id id, uint64_t store_id,
+                              uint64_t start_id);
+/* Closes the connection and returns true if the other node is a copy of this one. */
+bool member_copy_refuse_own(struct node *n, const struct peer_conns_entry *from);
+void member_copy_on_reply(struct node *n, const struct peer_conns_entry *from, uint32_t stream);
+/* body: of WIRE_REFUSED. It does not return if this node is a copy. */
+void member_copy_notice(struct node *n, const struct peer_conns_entry *from, struct slice body);
 
 /* ---- address_change.c, address_check.c ------------------------------------------------------- */
 

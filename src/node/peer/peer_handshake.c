@@ -28,6 +28,7 @@ int peer_handshake_put(struct peer_conn_state *conn)
         .protocol_max = conn->set->config.protocol_max,
         .cluster_id = self->cluster_id,
         .store_id = self->store_id,
+        .start_id = self->start_id,
         .id = self->id,
         .expect_id = conn->expect_id,
         .expect_store_id = conn->expect_store_id,

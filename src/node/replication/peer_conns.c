@@ -27,7 +27,7 @@ peer_conn peer_conns_other(struct node *n, raft_id to)
 
     for (uint32_t i = 0; i < n->replication.conn_count; i++) {
         const struct peer_conns_entry *k = &n->replication.conns[i];
-        if (k->id == to && !k->dialled && k->conn > newest)
+        if (k->id == to && !k->dialled && !k->original && k->conn > newest)
             newest = k->conn;
     }
     return newest ? newest : peer_conns_to(n, to);
@@ -51,6 +51,7 @@ void peer_conns_publish_self(struct node *n)
     struct peer_self self = {
         .cluster_id = n->replication.confs.count ? n->cluster_id : 0,
         .store_id = n->store_id,
+        .start_id = n->replication.start_id,
         .id = n->id,
         .name = n->name,
         .raft_addr = n->raft_addr,

@@ -208,8 +208,11 @@ int log_dir_file_rename(struct env *e, const char *dir, const char *from, const 
 struct peer_conns_entry {
     peer_conn conn;
     raft_id id;
-    uint64_t store_id, cluster_id;
+    uint64_t store_id, cluster_id, start_id;
     bool dialled; /* by this node */
+    /* Not 0: the other node may be a copy of the member on that connection (member_copy.c). */
+    peer_conn original;
+    uint32_t probe; /* stream of the request to that member; 0: not sent yet */
     char api_url[WIRE_ADDR_MAX + 1], raft_addr[WIRE_ADDR_MAX + 1];
 };
 
@@ -306,6 +309,7 @@ struct replication_module {
     struct entry_cache cache;
     struct conf_list confs;
 
+    uint64_t start_id; /* of this node, for its handshakes */
     struct peer_conns_entry *conns;
     uint32_t conn_count, conn_cap;
     struct member_link links[RAFT_NODES_MAX];

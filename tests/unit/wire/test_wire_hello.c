@@ -61,6 +61,7 @@ static void test_hello_of_a_later_version_is_read_as_far_as_it_is_known(void **s
     (void)state;
     struct wire_hello h = {.protocol_min = 1,
                            .protocol_max = WIRE_PROTOCOL_MAX + 1,
+                           .start_id = 6,
                            .store_id = 2,
                            .id = 3,
                            .name = slice_str("n1")};
@@ -72,6 +73,7 @@ static void test_hello_of_a_later_version_is_read_as_far_as_it_is_known(void **s
     (void)buf_append_slice(&b, slice_str("something new"));
     assert_int_equal(wire_hello_get(buf_slice(&b), &g), 0);
     assert_true(g.protocol_max == WIRE_PROTOCOL_MAX + 1 && slice_equal_str(g.name, "n1"));
+    assert_int_equal(g.start_id, 6);
     note("hello of a later version", &b);
     buf_reset(&b, 0);
     h.protocol_max = WIRE_PROTOCOL_MAX;

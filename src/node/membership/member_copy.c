@@ -1,0 +1,118 @@
+/* member_copy.c — keeps a copy of a data directory from acting as its member (docs/decisions/0064).
+ *
+ * A copy has the store id of the member, and another start id. So has the member itself after a
+ * restart, perhaps at a new address, while this node still has a connection to its former process. So
+ * this node sends a request on that connection:
+ *
+ *   it is answered           two processes run. The one that has connected is told so, and stops.
+ *   the connection is lost   the member has restarted.
+ *
+ * Until then the Raft messages of the new process are ignored, and its join request waits. The idle
+ * timeout of the connection limits that time. */
+#include "node_int.h"
+
+/* A copy may have another name, because the default of -node-id is the address. But two members stay
+ * members, even if one was once made from a copy of the other. */
+static bool may_be_copy_of(const struct node *n, raft_id id, raft_id member)
+{
+    return id == member || !node_member(n, id);
+}
+
+/* Returns the connection to a member's address at which another process has this store id; 0: none. */
+static peer_conn original_find(const struct node *n, raft_id id, uint64_t store_id,
+                               uint64_t start_id)
+{
+    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication.conns[i];
+        if (k->store_id == store_id && k->start_id != start_id && may_be_copy_of(n, id, k->id) &&
+            k->conn == peer_conn_of(n->peers, k->id))
+            return k->conn;
+    }
+    return 0;
+}
+
+bool member_copy_is_suspected(const struct node *n, raft_id id, uint64_t store_id,
+                              uint64_t start_id)
+{
+    return original_find(n, id, store_id, start_id) != 0;
+}
+
+void member_copy_check(struct node *n)
+{
+    for (uint32_t i = 0; n->phase == NODE_OPEN && i < n->replication.conn_count; i++) {
+        struct peer_conns_entry *k = &n->replication.conns[i];
+        const peer_conn original =
+            k->dialled ? 0 : original_find(n, k->id, k->store_id, k->start_id);
+        if (original != k->original)
+            k->probe = 0;
+        k->original = original;
+        if (!original || k->probe)
+            continue;
+        const uint32_t stream = peer_next_stream(n->peers);
+        if (peer_send(n->peers, original, WIRE_META_REQ, stream, slice_of(NULL, 0)) == 0)
+            k->probe = stream;
+    }
+}
+
+static void refuse(struct node *n, const struct peer_conns_entry *copy, const char *member_addr)
+{
+    const struct wire_answer a = {
+        .rc = ERR_EXISTS, .cluster_id = n->cluster_id, .text = slice_str(member_addr)};
+    struct buf *out = peer_frame_begin(n->peers, copy->conn, WIRE_REFUSED, 0);
+
+    env_log_limited(n->env, &n->membership.conflict.copies_limit, ENV_LOG_WARN, "cluster",
+                    "refusing the node at %s: its data directory is a copy of that of the member "
+                    "at %s, which is running",
+                    copy->raft_addr, member_addr);
+    if (out) {
+        (void)wire_answer_put(out, &a);
+        (void)peer_frame_send(n->peers, copy->conn);
+    }
+    peer_conn_close(n->peers, copy->conn);
+}
+
+bool member_copy_refuse_own(struct node *n, const struct peer_conns_entry *from)
+{
+    if (from->store_id != n->store_id || from->dialled || !n->view.am_member ||
+        !may_be_copy_of(n, from->id, n->id))
+        return false;
+    refuse(n, from, n->raft_addr);
+    return true;
+}
+
+void member_copy_on_reply(struct node *n, const struct peer_conns_entry *from, uint32_t stream)
+{
+    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication.conns[i];
+        if (k->original == from->conn && k->probe == stream)
+            refuse(n, k, from->raft_addr);
+    }
+}
+
+/* If so, this node is the member, and the sender of a notice has an old configuration. */
+static bool is_dialled_by_a_member(const struct node *n)
+{
+    for (uint32_t i = 0; i < n->replication.conn_count; i++) {
+        const struct peer_conns_entry *k = &n->replication.conns[i];
+        if (!k->dialled && !k->original && k->id != n->id && node_member(n, k->id))
+            return true;
+    }
+    return false;
+}
+
+/* A copy that kept running would replace the member at its next restart. */
+void member_copy_notice(struct node *n, const struct peer_conns_entry *from, struct slice body)
+{
+    struct wire_answer a;
+    struct err_text text;
+
+    if (wire_answer_get(body, &a) || a.rc != ERR_EXISTS || a.cluster_id != n->cluster_id ||
+        !from->dialled || is_dialled_by_a_member(n))
+        return;
+    (void)err_set(&text, 0,
+                  "this data directory is a copy of that of the member at %.*s, which is running. "
+                  "To move that member, stop it first. To add a node, use an empty directory. To "
+                  "use the copy as a separate cluster, give it a raft/peers.json",
+                  (int)a.text.len, (const char *)a.text.data);
+    env_halt(n->env, text.text);
+}
