@@ -7,7 +7,8 @@
  *                   SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI, NULL);
  *
  * The name before the question mark is a label; no file is used. Further parameters are user
- * (NAME:PASSWORD), ca_cert (a file), cache_mb, staleness and timeout (durations such as 500ms).
+ * (NAME:PASSWORD), ca_cert (a file), cache_mb, staleness and timeout (durations such as 500ms),
+ * and cluster (the ID of the only cluster to use).
  *
  * Transactions behave as in WAL mode, and are strictly serializable with those of all other
  * clients of the cluster. SQLite's functions then return:

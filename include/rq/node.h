@@ -493,7 +493,7 @@ const char *node_bound_addr(const struct node *n);
 /* Replies of other nodes that contradict the membership stored on this node. */
 enum cluster_conflict_kind {
     NODE_CONFLICT_NONE,
-    NODE_CONFLICT_CLUSTER, /* another cluster has this node as a member; writes are refused */
+    NODE_CONFLICT_CLUSTER, /* another cluster has this node as a member; it serves no data */
     NODE_CONFLICT_REMOVED, /* this node was removed from its cluster */
     /* Its data directory is an older copy: it lost entries that it had acknowledged. */
     NODE_CONFLICT_OLDER,

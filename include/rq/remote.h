@@ -94,8 +94,8 @@ struct remote_changes {
     int (*get)(void *ctx, uint32_t at, struct remote_change *out);
     void *ctx;
 };
-/* Like remote_commit, for pages that the caller stores. `base` replaces the snapshot. With or without
- * the writer, it succeeds only if base is current, and has its checksum. If no page differs, it only
+/* Like remote_commit, for pages that the caller stores. `base` replaces the snapshot. It gets the writer
+ * if necessary, and succeeds only if base is current, and has its checksum. If no page differs, it only
  * frees the writer. changes: copied. After an error call remote_end. */
 int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_version *base,
                           uint32_t page_count, const struct remote_changes *changes) MUST_USE;
@@ -111,6 +111,9 @@ void remote_version_set(struct remote *r, const struct wire_version *v);
 /* Sends a SYNC, WAIT, READ or COMPARE; q is copied. It leaves cache, snapshot and writer as they
  * are. A READ also succeeds if pages are omitted. Also fails with ERR_NO_DATABASE. */
 int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_request *q) MUST_USE;
+/* Returns true if the pending operation has failed at each node. Until then, remote_call continues
+ * beyond its timeout. */
+bool remote_has_tried_all(const struct remote *r);
 /* Returns the reply after remote_call or remote_begin has succeeded. Borrowed until the next
  * operation begins, whose request may refer to it. */
 const struct wire_pages_reply *remote_reply(const struct remote *r);

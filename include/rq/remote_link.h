@@ -13,7 +13,7 @@
 /* The options of docs/use/programs.md, as text. All are borrowed. For a NULL other than `url`, the
  * variable of the environment or the default applies. */
 struct remote_options {
-    const char *url, *user, *ca_cert, *cache_mb, *staleness, *timeout;
+    const char *url, *user, *ca_cert, *cache_mb, *staleness, *timeout, *cluster;
 };
 /* Copies the library's variables, because the program may clear its environment. Call it once, before
  * other threads exist. */
@@ -62,6 +62,19 @@ bool remote_link_is_ahead(const struct remote_link *l);
 /* Within a handler of this thread: sleeps until the response arrives, at most for so long, and
  * returns true. Otherwise returns false at once. */
 bool remote_link_sleep(int milliseconds);
+
+/* ---- the cluster that the URLs stand for (docs/decisions/0064) ------------------------------- */
+
+#define REMOTE_CLUSTER_HEADER "X-Rqlite-Cluster"
+/* Returns the id of the cluster; 0: not known yet. All links of the process that have the same nodes
+ * and the same option `cluster` share it. Any thread. */
+uint64_t remote_link_cluster(const struct remote_link *l);
+/* Call it for a successful response. sent: the id in its request; value: of its header, or empty.
+ * Returns false if the response must not be used: another cluster has answered first. Any thread. */
+bool remote_link_cluster_confirm(struct remote_link *l, uint64_t sent, struct slice value);
+/* Passes the known clusters to child processes, in the environment. No other thread may exist.
+ * Returns 0 or ERR_NOMEM. */
+int remote_link_clusters_export(void) MUST_USE;
 
 /* ---- the paths of `rqlite run`; any thread --------------------------------------------------- */
 

@@ -185,6 +185,31 @@ static void commit_check(struct program *g, const struct commit *c)
     sim_player_run(g->player, "%s", c->then ? c->then : "");
 }
 
+/* A COMMIT is delayed until its program has given up, and has read with the writer. */
+static void late_commit_check(struct program *g)
+{
+    struct sim_text late = {0};
+    int status = 0;
+
+    backup_keep(g);
+    begin(g, true);
+    pages_check(g);
+    if (!continues(g))
+        return;
+    const uint32_t page_count = pages_change(g, &(struct commit){.sql = "PRAGMA user_version=7"});
+    ASSERT(remote_commit(g->remote, now(g), page_count) == REMOTE_PENDING);
+    sim_text_put(&late, remote_request(g->remote)->body);
+    sim_player_run(g->player, "wait 11s");
+    EXPECT(g, ERR_TIMEOUT, remote_replied(g->remote, now(g), REMOTE_NO_RESPONSE, slice_str("")));
+    begin(g, true);
+    EXPECT(g, 0, remote_end(g->remote, now(g)));
+    free(sim_single_request_bytes(g->player->sim, sim_player_server(g->player, "self"), "POST",
+                                  "/db/pages/write", sim_text_slice(&late), SIM_RESPONSE_LIMIT_NS,
+                                  &status));
+    sim_player_run(g->player, "{read PRAGMA user_version}\n{rows [0]}");
+    sim_text_free(&late);
+}
+
 /* ---- keeping the writer ---------------------------------------------------------------------- */
 
 static void hold_check(struct program *g)
@@ -278,6 +303,7 @@ void sim_program_model_run(struct sim_player *p)
     sim_player_run(p, "{write CREATE TABLE first(a)}\n{done}\nGET /db/backup\n200\nkeep blank");
     for (size_t i = 0; i < sizeof(commits) / sizeof(commits[0]); i++)
         commit_check(&g, &commits[i]);
+    late_commit_check(&g);
     hold_check(&g);
     snapshots_check(&g);
     lease_check(&g);

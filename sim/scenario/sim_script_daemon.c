@@ -180,6 +180,7 @@ static void play_second_cluster(struct sim_script *g, struct sim_server *leader)
     leader = sim_script_leader(g);
     sim_evaluated(s, SIM_M1);
     if (!leader || !answers(s, v, "/db/execute", write, 503, "has it as a member") ||
+        !answers(s, v, "/db/query?q=SELECT+1", "", 503, "has it as a member") ||
         !answers(s, v, "/status?key=store.conflict", "", 200, "cluster") ||
         !answers(s, leader, "/nodes", "", 200, "another cluster")) {
         sim_violate(s, SIM_M1, "a second cluster with a member of the first is not reported");

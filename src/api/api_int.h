@@ -260,10 +260,11 @@ struct api_request { /* part of its connection; valid until the response */
     const struct http_message *message; /* borrowed from the parser until the response */
     struct slice path;                  /* percent-decoded */
     struct slice path_raw, query_raw;
-    struct slice database;        /* a valid name; empty: `default`. `path` lacks its prefix */
-    uint64_t database_id;         /* not 0: it fails unless the name still has this id */
-    bool names_database;          /* in its path, a header or its host; it may be `default` */
-    bool has_prefix;              /* its path names it */
+    struct slice database; /* a valid name; empty: `default`. `path` lacks its prefix */
+    uint64_t database_id;  /* not 0: it fails unless the name still has this id */
+    bool names_database;   /* in its path, a header or its host; it may be `default` */
+    bool asks_cluster;     /* it has X-Rqlite-Cluster, so the response gets that header too */
+    bool has_prefix;       /* its path names it */
     api_catalog_fn *catalog_done; /* api_databases.c */
     struct {                      /* api_choice_prepare */
         bool binds, read_only;

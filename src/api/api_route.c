@@ -1,6 +1,8 @@
 /* api_route — the order of checks for every request, and the table of endpoints (http-api.md §1.2,
  * §1.5). Called through struct api's dispatch pointer. */
 #include "api_databases.h"
+#include <rq/node/identity.h>
+#include <rq/util/hex.h>
 #include <rq/util/text.h>
 
 enum {
@@ -220,9 +222,25 @@ static void route_prepared(struct api_request *r, const struct node_answer *a)
         r->route->handle(r);
 }
 
+/* Responds and returns true if the node serves no data. The node refuses its own requests, but some
+ * endpoints need none. Clients of libSQL get the node's error in their format. */
+static bool route_lacks_data(struct api_request *r)
+{
+    const struct node *node = r->conn->api->node;
+    const struct api_route *route = r->route;
+    const char *refusal = node ? node_data_refusal(node) : NULL;
+
+    if (!refusal || route->perms == PERMS_OF_LIBSQL || route->handle == root_handle)
+        return false;
+    if (route->scope < DATABASE && route->perms != AUTH_LIST && route->perms != AUTH_DATABASES)
+        return false;
+    api_reply_text(r, 503, refusal);
+    return true;
+}
+
 static void route_handle(struct api_request *r)
 {
-    if (route_refuses(r))
+    if (route_refuses(r) || route_lacks_data(r))
         return;
     const bool allowed = r->route->methods & (1 << r->message->method);
     if (allowed && r->database.len > 0 && r->route->scope == CREATES)
@@ -289,6 +307,33 @@ static int route_parse(struct api_request *r)
     return rc;
 }
 
+/* Responds and returns true if the request is for another cluster. This precedes the check of the
+ * credentials, because a client takes their refusal as final. */
+static bool route_is_misdirected(struct api_request *r)
+{
+    const struct slice value = http_header_value(r->message, "X-Rqlite-Cluster");
+    const struct node *node = r->conn->api->node;
+    struct err_text why;
+    uint64_t known;
+
+    r->asks_cluster = value.len > 0;
+    if (!r->asks_cluster)
+        return false;
+    if (!hex_parse(value, &known)) {
+        api_reply_text(r, 400, "X-Rqlite-Cluster must be store.cluster_id of /status, or 0");
+        return true;
+    }
+    if (known == 0 || (node && node_is_of_cluster(node, known)))
+        return false;
+    const unsigned long long own = node ? node_cluster_id(node) : 0;
+    (void)err_set(&why, 0,
+                  "this node belongs to cluster %016llx, not to %016llx. If the data has moved "
+                  "there, as by a restore, restart the mount or program with --cluster %016llx",
+                  own, (unsigned long long)known, own);
+    api_reply_text(r, 421, own ? why.text : "this node is starting, joining or stopping");
+    return true;
+}
+
 void api_dispatch(struct api_request *r)
 {
     if (r->message->method == HTTP_METHOD_OPTIONS) {
@@ -296,7 +341,7 @@ void api_dispatch(struct api_request *r)
         api_reply(r, &(struct api_reply){.status = 200, .preflight = preflight});
         return;
     }
-    if (route_parse(r) != 0 || !route_choose(r))
+    if (route_parse(r) != 0 || route_is_misdirected(r) || !route_choose(r))
         return;
     r->conn->api->counters[r->route->counter]++;
     route_authorize(r);

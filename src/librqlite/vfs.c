@@ -26,7 +26,8 @@ static enum remote_path kind_of(const char *name, char urls[REMOTE_URLS_BYTES],
                                  .ca_cert = sqlite3_uri_parameter(name, "ca_cert"),
                                  .cache_mb = sqlite3_uri_parameter(name, "cache_mb"),
                                  .staleness = sqlite3_uri_parameter(name, "staleness"),
-                                 .timeout = sqlite3_uri_parameter(name, "timeout")};
+                                 .timeout = sqlite3_uri_parameter(name, "timeout"),
+                                 .cluster = sqlite3_uri_parameter(name, "cluster")};
     const enum remote_path kind =
         o->url ? REMOTE_PATH_FILE : remote_path_find(databases, directories, name, urls);
     if (kind == REMOTE_PATH_LOCAL)
@@ -59,10 +60,11 @@ static bool parameters_are_known(const char *name)
 {
     static const char *const known[] = {"url",     "user", "ca_cert", "cache_mb", "staleness",
                                         "timeout", "vfs",  "mode",    "cache",    "immutable",
-                                        "nolock",  "psow", "modeof",  NULL};
+                                        "nolock",  "psow", "modeof",  "cluster",  NULL};
     struct err_text why;
     const int rc = vfs_setup_check_uri(
-        name, known, "librqlite has url, user, ca_cert, cache_mb, staleness and timeout", &why);
+        name, known, "librqlite has url, user, ca_cert, cache_mb, staleness, timeout and cluster",
+        &why);
 
     if (rc)
         (void)vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);

@@ -477,9 +477,12 @@ def pages_send(node, operation, version=bytes(28), transaction=0, count=0, rest=
 
 
 def commit(node, pages, grows=0, damage=0, offset=0):
-    version = pages_send(node, 1).body[2:30]
+    transaction = random.getrandbits(60) | 1
+    version = pages_send(node, 3, transaction=transaction).body[2:30]
     rest = b"".join(struct.pack("<BIIHHH", 1, n, crc32c(page) ^ damage, 4100, offset, 4096) + page for n, page in sorted(pages.items()))
-    return pages_send(node, 5, version, random.getrandbits(60) | 1, struct.unpack("<I", version[24:])[0] + grows, bytes(4) + rest)
+    response = pages_send(node, 5, version, transaction, struct.unpack("<I", version[24:])[0] + grows, bytes(4) + rest)
+    pages_send(node, 4, transaction=transaction)
+    return response
 
 
 def table_damage(node, table):

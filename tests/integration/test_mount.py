@@ -149,7 +149,7 @@ def test_drop_removes_a_closed_replica(node, mount):
     assert node.request("DELETE", "/databases/app").status == 200
     assert os.listdir(mount.start().path) == ["default.db"]
     mount.terminate()
-    assert os.listdir(mount.path / ".rqlite") == []
+    assert os.listdir(mount.path / ".rqlite") == ["cluster"]
 
 
 def test_credentials_and_tls(cluster):

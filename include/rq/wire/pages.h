@@ -53,7 +53,7 @@ enum wire_pages_operation {
     WIRE_PAGES_READ,     /* get pages of `version` */
     WIRE_PAGES_LOCK,     /* wait for the writer and hold it; then SYNC */
     WIRE_PAGES_UNLOCK,   /* free the writer, or stop waiting for it */
-    WIRE_PAGES_COMMIT,   /* change pages if `version` is current, and free the writer */
+    WIRE_PAGES_COMMIT,   /* with the writer: change pages if `version` is current; UNLOCK */
     WIRE_PAGES_PART,     /* pages for the COMMIT; they are discarded if the writer is lost */
     /* While this request is open, a transaction of the same group keeps the writer. A disconnect
      * frees it. The response ends some time after the group has no writer. */

@@ -3,6 +3,7 @@
 #include "api_choice.h"
 
 #include <rq/json/fields.h>
+#include <rq/node/identity.h>
 #include <stdio.h>
 
 /* The Date header changes once per second. */
@@ -69,6 +70,9 @@ void api_reply(struct api_request *r, const struct api_reply *reply)
     struct buf *out = &c->out;
     api_conn_buffer_borrow(out, &c->api->spare.out);
     reply_head(out, c->api, reply);
+    if (r->asks_cluster && c->api->node)
+        (void)buf_printf(out, "X-Rqlite-Cluster: %016llx\r\n",
+                         (unsigned long long)node_cluster_id(c->api->node));
     http_put_header_u64(out, "Content-Length", body_len);
     reply_head_end(out, r, keep);
     bool head_only = r->message->method == HTTP_METHOD_HEAD || reply->status == 304;

@@ -13,6 +13,7 @@
  * Called by api_route.c. LOOP. */
 #include "api_transaction.h"
 
+#include <rq/node/identity.h>
 #include <rq/util/endian.h>
 #include <rq/wire/pages.h>
 
@@ -20,7 +21,8 @@ struct pages {
     struct api_op op; /* must be the first field */
     struct wire_pages_request request;
     struct api_request *owner;
-    bool locked; /* LOCK: the writer was obtained */
+    bool locked;   /* LOCK: the writer was obtained */
+    uint64_t term; /* of this node when the request arrived */
 
     /* WAIT */
     struct node_watch watch; /* `changed` is set after the first SYNC */
@@ -139,6 +141,11 @@ static bool watch_begin(struct pages *p, const struct node_answer *a)
     return true;
 }
 
+static uint64_t term_of(const struct api_request *r)
+{
+    return r->conn->api->node ? node_term(r->conn->api->node) : 0;
+}
+
 static void replied(void *ctx, const struct node_answer *a)
 {
     struct api_request *r = &((struct api_conn *)ctx)->request;
@@ -148,7 +155,10 @@ static void replied(void *ctx, const struct node_answer *a)
     r->ticket = 0;
     if (a->rc == 0 && p->request.operation == WIRE_PAGES_WAIT && watch_begin(p, a))
         return;
-    if (a->rc || p->request.operation != WIRE_PAGES_LOCK || p->locked) {
+    if (a->rc == 0 && p->locked && p->term != term_of(r)) {
+        /* The writer of a former leader does not exclude a pending COMMIT at the new one. */
+        respond(r, p, &(struct node_answer){.rc = ERR_BUSY, .text = "the leader has changed"});
+    } else if (a->rc || p->request.operation != WIRE_PAGES_LOCK || p->locked) {
         respond(r, p, a);
     } else if (wire_pages_reply_get(a->body, WIRE_PAGES_COMMIT, &tip)) {
         respond(r, p, &(struct node_answer){.rc = ERR_PROTOCOL});
@@ -178,6 +188,7 @@ static void handle(struct api_request *r, bool writes)
     p->op.disconnected = disconnected;
     p->owner = r;
     p->request = q;
+    p->term = term_of(r);
     api_conn_cancelable(r->conn);
     submit(r, p, wire_pages_step(q.operation),
            wire_pages_reads_version(q.operation) ? q.version.index : 0);

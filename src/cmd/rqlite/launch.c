@@ -42,6 +42,7 @@ static const char usage[] =
     "                       to FILE.imported; PROGRAM may be omitted\n"
     "  --user NAME:PASSWORD or set RQLITE_USER\n"
     "  --ca-cert FILE       the authority of an https:// URL (default: those of the system)\n"
+    "  --cluster ID         use only nodes of this cluster (default: the first that answers)\n"
     "  --cache-mb N         size of the cache of each connection (default 32)\n"
     "  --staleness DURATION reads may be so old, and then need no request (default 0s)\n"
     "  --timeout DURATION   how long a request is repeated during a failover (default 30s)\n\n"
@@ -82,11 +83,10 @@ static int value_add(struct launch *l, struct values *values, char *value, const
 
 static int option_set(struct launch *l, struct slice name, char *value)
 {
-    static const char *const variables[][2] = {{"--user", "RQLITE_USER"},
-                                               {"--ca-cert", "RQLITE_CA_CERT"},
-                                               {"--cache-mb", "RQLITE_CACHE_MB"},
-                                               {"--staleness", "RQLITE_STALENESS"},
-                                               {"--timeout", "RQLITE_TIMEOUT"}};
+    static const char *const variables[][2] = {
+        {"--user", "RQLITE_USER"},           {"--ca-cert", "RQLITE_CA_CERT"},
+        {"--cluster", "RQLITE_CLUSTER"},     {"--cache-mb", "RQLITE_CACHE_MB"},
+        {"--staleness", "RQLITE_STALENESS"}, {"--timeout", "RQLITE_TIMEOUT"}};
     char path[PATH_MAX];
 
     if (value && slice_equal_str(name, "--ca-cert") && !(value = realpath(value, path)))
@@ -494,6 +494,8 @@ static int prepare(struct launch *l, char **argv)
         rc = directory_check(l, &directories[i]);
         rc = rc ? rc : directory_fill(l, &directories[i]);
     }
+    if (rc == 0 && remote_link_clusters_export())
+        rc = err_set(&l->why, ERR_NOMEM, "out of memory");
     return rc || !*l->program ? rc : library_preload(l);
 }
 

@@ -3,7 +3,9 @@
 #include "link_int.h"
 
 #include <fcntl.h>
+#include <rq/util/hex.h>
 #include <rq/util/prng.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -24,11 +26,13 @@ enum {
 struct connection {
     struct link_socket socket;
     struct http_conn_parser *parser; /* NULL: not connected */
+    uint64_t cluster;                /* in its last request */
 };
 
 struct remote_link {
     struct link_options options;
     struct remote *remote;
+    _Atomic uint64_t *cluster; /* of link_cluster_find */
     uint32_t node;
     struct connection main, hold;
     struct buf held; /* the body of the open request on `hold`; empty: none */
@@ -81,6 +85,9 @@ int remote_link_create(const struct remote_options *o, struct remote_link **out,
     buf_init(&l->held, JOINED_BYTES);
     buf_init(&l->head, 2 * JOINED_BYTES);
     int rc = link_options_parse(o, &l->options, why);
+    if (rc == 0 && !(l->cluster = link_cluster_find(&l->options)))
+        rc = err_set(why, ERR_INVALID, "a process can use at most %d different lists of nodes",
+                     LINK_CLUSTERS_MAX);
     if (rc == 0 && !(l->remote = remote_create(&l->options.config, seed_draw())))
         rc = err_set(why, ERR_NOMEM, "out of memory");
     if (rc)
@@ -136,6 +143,21 @@ const char *remote_link_url(const struct remote_link *l)
     return l->options.nodes[l->node].url;
 }
 
+uint64_t remote_link_cluster(const struct remote_link *l)
+{
+    return *l->cluster;
+}
+
+/* The id also changes after a recovery with peers.json. Nodes that were left out are then refused. */
+bool remote_link_cluster_confirm(struct remote_link *l, uint64_t sent, struct slice value)
+{
+    uint64_t answered;
+
+    if (!hex_parse(value, &answered) || answered == 0 || answered == sent)
+        return true;
+    return atomic_compare_exchange_strong(l->cluster, &sent, answered) || *l->cluster == answered;
+}
+
 /* ---- one request ----------------------------------------------------------------------------- */
 
 static bool is_canceled(const struct remote_link *l)
@@ -167,12 +189,14 @@ static bool request_send(struct remote_link *l, struct connection *c,
     const struct link_node *node = &l->options.nodes[l->node];
     const bool joined = q->body.len <= JOINED_BYTES;
 
+    c->cluster = remote_link_cluster(l);
     buf_reset(&l->head, 2 * JOINED_BYTES);
     (void)buf_printf(&l->head,
-                     "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s"
+                     "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s" REMOTE_CLUSTER_HEADER ": %llx\r\n"
                      "Content-Type: application/%s\r\nContent-Length: %zu\r\n\r\n",
                      q->method ? q->method : "POST", node->prefix, q->path, node->authority,
-                     l->options.authorization, q->method ? "json" : "octet-stream", q->body.len);
+                     l->options.authorization, (unsigned long long)c->cluster,
+                     q->method ? "json" : "octet-stream", q->body.len);
     if (buf_append(&l->head, q->body.data, joined ? q->body.len : 0))
         return err_set(&c->socket.why, false, "out of memory");
     return bytes_send(c, buf_slice(&l->head)) && (joined || bytes_send(c, q->body));
@@ -288,7 +312,13 @@ static int response_receive(struct remote_link *l, bool waits,
             return status;
         progress = input_receive(l, &l->main, response);
     }
-    return progress == HTTP_MESSAGE ? (*response)->status : REMOTE_NO_RESPONSE;
+    if (progress != HTTP_MESSAGE)
+        return REMOTE_NO_RESPONSE;
+    if ((*response)->status / 100 == 2 &&
+        !remote_link_cluster_confirm(l, l->main.cluster,
+                                     http_header_value(*response, REMOTE_CLUSTER_HEADER)))
+        return err_set(&l->main.socket.why, REMOTE_NO_RESPONSE, "the node is of another cluster");
+    return (*response)->status;
 }
 
 static void node_leave(struct remote_link *l)

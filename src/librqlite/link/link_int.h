@@ -5,7 +5,7 @@
 #include <rq/http.h>
 #include <rq/remote_link.h>
 
-enum { LINK_NODES_MAX = 16, LINK_TEXT_MAX = 256, LINK_PATH_MAX = 1024 };
+enum { LINK_NODES_MAX = 16, LINK_TEXT_MAX = 256, LINK_PATH_MAX = 1024, LINK_CLUSTERS_MAX = 4096 };
 
 /* ---- link_options.c -------------------------------------------------------------------------- */
 
@@ -19,9 +19,16 @@ struct link_options { /* unused bytes are zero */
     struct link_node nodes[LINK_NODES_MAX];
     char authorization[LINK_PATH_MAX + 128]; /* the header with its line end; "": none */
     char ca_cert[LINK_PATH_MAX];
+    uint64_t cluster; /* 0: the one that answers first */
 };
 int link_options_parse(const struct remote_options *o, struct link_options *out,
                        struct err_text *why) MUST_USE;
+
+/* ---- link_cluster.c; any thread -------------------------------------------------------------- */
+
+/* Returns the id of the cluster for these options; it exists until the process ends. NULL: the process
+ * has used too many lists of nodes. */
+_Atomic uint64_t *link_cluster_find(const struct link_options *o);
 
 /* ---- link_silent.c; any thread --------------------------------------------------------------- */
 

@@ -3,16 +3,18 @@
 #include "link_int.h"
 
 #include <rq/util/base64.h>
+#include <rq/util/hex.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 static struct {
     const char *name;
     char *saved; /* NULL: none */
-} variables[] = {{.name = "RQLITE_DATABASES"}, {.name = "RQLITE_DIRECTORIES"},
-                 {.name = "RQLITE_USER"},      {.name = "RQLITE_CA_CERT"},
-                 {.name = "RQLITE_CACHE_MB"},  {.name = "RQLITE_STALENESS"},
-                 {.name = "RQLITE_TIMEOUT"}};
+} variables[] = {{.name = "RQLITE_DATABASES"},     {.name = "RQLITE_DIRECTORIES"},
+                 {.name = "RQLITE_USER"},          {.name = "RQLITE_CA_CERT"},
+                 {.name = "RQLITE_CACHE_MB"},      {.name = "RQLITE_STALENESS"},
+                 {.name = "RQLITE_TIMEOUT"},       {.name = "RQLITE_CLUSTER"},
+                 {.name = "RQLITE_KNOWN_CLUSTERS"}};
 
 /* Servers also overwrite the original strings, to change the title of their process. */
 void remote_link_variables_save(void)
@@ -130,6 +132,7 @@ int link_options_parse(const struct remote_options *o, struct link_options *out,
 {
     const char *user = option(o->user, "RQLITE_USER", NULL);
     const char *ca_cert = option(o->ca_cert, "RQLITE_CA_CERT", "");
+    const char *cluster = option(o->cluster, "RQLITE_CLUSTER", NULL);
     char *end;
     const unsigned long cache_mb = strtoul(option(o->cache_mb, "RQLITE_CACHE_MB", "32"), &end, 10);
 
@@ -139,6 +142,9 @@ int link_options_parse(const struct remote_options *o, struct link_options *out,
     out->config.cache_pages = (uint32_t)cache_mb * (1024 * 1024 / WIRE_PAGE_BYTES);
     if (snprintf(out->ca_cert, sizeof(out->ca_cert), "%s", ca_cert) >= LINK_PATH_MAX)
         return err_set(why, ERR_INVALID, "the path of the certificate is too long");
+    if (cluster && (!hex_parse(slice_str(cluster), &out->cluster) || out->cluster == 0))
+        return err_set(why, ERR_INVALID,
+                       "the cluster must be an ID as in /status?key=store.cluster_id");
     if (!o->url)
         return err_set(why, ERR_INVALID, "add the parameter url=http://HOST:PORT to the file name");
     int rc = duration_parse("staleness", option(o->staleness, "RQLITE_STALENESS", "0s"),

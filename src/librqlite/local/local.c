@@ -1,6 +1,7 @@
 /* local.c — passes the calls of connections to the node, as api_pages.c does for HTTP. LOOP. */
 #include "local_int.h"
 
+#include <rq/node/identity.h>
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
 
@@ -140,7 +141,10 @@ static void replied(void *ctx, const struct node_answer *a)
     struct local_call *call = &c->call;
     struct wire_pages_reply reply;
 
-    if (a->rc == 0 && attaches(call)) {
+    if (a->rc == 0 && call->locked && call->term != node_term(call->node)) {
+        finish(c, ERR_NOT_READY, WIRE_OUTCOME_NOT_EXECUTED, "the leader has changed");
+    } else if (a->rc == 0 && attaches(call)) {
+        call->term = node_term(call->node);
         const bool attached = node_attach(call->node, a->database_id, c->reader, &call->at);
         finish(c, attached ? 0 : ERR_NOT_READY, WIRE_OUTCOME_NOT_EXECUTED,
                "the database of this node is being replaced or repaired");
@@ -172,6 +176,7 @@ static void call_start(struct local_conn *c)
             report(l, c->database, WIRE_STEP_ROLLBACK, get_u64(q->list.data));
         if (q->operation == WIRE_PAGES_COMMIT && c->call.reserves)
             report(l, c->database, WIRE_STEP_BEGIN, q->transaction);
+        c->call.term = node_term(l->node);
         submit(c, wire_pages_step(q->operation));
     }
 }

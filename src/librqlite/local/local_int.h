@@ -91,6 +91,7 @@ struct local_call { /* belongs to the LOOP until it is done */
     enum wire_outcome outcome;
     struct err_text why;
     struct node_attachment at; /* of PART and COMMIT: only the version */
+    uint64_t term;             /* of the node: at the start of a LOCK, or at the end of a SYNC */
     unsigned epoch;
 };
 
@@ -102,6 +103,7 @@ struct local_conn {
     void *condition;
     bool (*awaited)(const struct local_conn *c);
     struct local_call call;
+    uint64_t writer_term; /* in which it has got the leader's writer */
     uint64_t catch_up_ns; /* a LOCK keeps the writer for so long while this node is behind */
     struct err_text error;
 

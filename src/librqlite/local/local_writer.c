@@ -333,6 +333,7 @@ static int leader_lock(struct local_conn *c, bool keeps_snapshot)
         int rc = lock_when_caught_up(c);
         if (rc)
             return rc;
+        c->writer_term = c->call.term;
         const enum db_local_state state = local_pages_pin(c, keeps_snapshot);
         c->version.cluster = remote_version(r)->cluster;
         if (state == DB_LOCAL_UNCHANGED || (state == DB_LOCAL_CHANGED && !keeps_snapshot))
@@ -387,11 +388,13 @@ int local_lock(struct local_conn *c)
 /* ---- ending a transaction -------------------------------------------------------------------- */
 
 /* The writer may be that of a former leader. Without a commit, only a quorum's confirmation shows that
- * the transaction has read current data. */
+ * the transaction has read current data, and that no earlier COMMIT is pending at another leader. */
 static int snapshot_confirm(struct local_conn *c)
 {
     if (local_call_sync(c, WIRE_LEVEL_LINEARIZABLE))
         return ERR_ABORTED;
+    if (!c->group && c->call.term != c->writer_term)
+        return err_set(&c->error, ERR_ABORTED, "the leader has changed");
     return local_pages_pin(c, true) == DB_LOCAL_UNCHANGED ? 0 : outdated(c);
 }
 

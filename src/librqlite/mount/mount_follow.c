@@ -3,7 +3,7 @@
 #include "mount_int.h"
 
 enum {
-    FIRST_CONTACT_MS = 2000, /* then a stored replica is used as it is */
+    FIRST_CONTACT_MS = 2000, /* then a stored replica is used, once each node has failed */
     RETRY_MS = 200,
     READERS_MS = 100,
     /* The reply to each LOCK also updates the replica. So while programs commit this often, it is

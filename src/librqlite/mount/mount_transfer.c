@@ -60,8 +60,11 @@ static bool continues(void *argument)
     const struct mount *m = t->replica->mount;
 
     mount_enter(m);
-    const bool result =
-        replica_is_needed(t->replica) && (!t->end_ns || mount_time(m, 0) < *t->end_ns);
+    /* A stored replica can be very old, so it is used only if no node answers. */
+    const bool tries_more =
+        t->replica->phase == REPLICA_OPENING && !remote_has_tried_all(t->link->remote);
+    const bool result = replica_is_needed(t->replica) &&
+                        (tries_more || !t->end_ns || mount_time(m, 0) < *t->end_ns);
     mount_leave(m);
     return result;
 }

@@ -1,5 +1,5 @@
 /* mount_writer.c — gets the cluster's writer for the programs of this mount, and commits for them.
- * As in librqlite, the writer only avoids conflicts: a COMMIT succeeds if its version is current.
+ * As in librqlite, a commit that lacks the writer gets it again, and succeeds if its version is current.
  *
  * A program that has to wait gets SQLITE_BUSY, so that its own busy handler decides for how long.
  * Meanwhile a thread keeps its place in the queue, and then keeps the writer for its next attempt. */

@@ -1,11 +1,11 @@
 /* remote.c — the operations of rq/remote.h. Each is one request of rq/wire/pages.h, which is
  * repeated at other nodes until it has a final response.
  *
- * The cache has pages of one version only. A new snapshot removes those that have changed. The
- * writer only spares the client conflicts: a COMMIT succeeds exactly if its version is current.
+ * The cache has pages of one version only. A new snapshot removes those that have changed.
  *
- * A large commit has several requests, and needs the writer. If that is lost, the leader discards the
- * parts, and this transaction number can never commit. The commit then starts again with a new one:
+ * A COMMIT succeeds if its version is current and its transaction has the writer. If that is lost, the
+ * leader discards any parts, and this transaction number can never commit. The commit then starts
+ * again with a new one:
  *
  *   ┌─► LOCK ─► PART ─► … ─► COMMIT
  *   └────────────┴── 409 ──────┘ */
@@ -241,7 +241,8 @@ static void lock_repeat(struct remote *r, uint64_t now_ns)
 
     put_u64(earlier, r->transaction);
     lock_body(r, now_ns);
-    (void)buf_append(&r->body, earlier, sizeof(earlier));
+    if (get_u64(earlier) != 0)
+        (void)buf_append(&r->body, earlier, sizeof(earlier));
 }
 
 /* Frees the writer, and then ends the operation with this result. */
@@ -383,8 +384,11 @@ static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
 static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire_pages_reply *reply)
 {
     const bool unchanged = wire_pages_unchanged(&r->version, reply);
+    /* The version of the reply replaces the base of a pending commit. */
+    const bool base_differs = r->commit.changes.get && reply->version.sum != r->version.sum;
 
-    if (r->keeps_snapshot && (!unchanged || reply->version.cluster != r->version.cluster)) {
+    if (r->keeps_snapshot &&
+        (!unchanged || base_differs || reply->version.cluster != r->version.cluster)) {
         r->fresh_until_ns = 0;
         return unlock(r, now_ns,
                       err_set(&r->error, ERR_ABORTED,
@@ -554,22 +558,19 @@ static int part_fill(struct remote *r, uint32_t *count)
 static int part_send(struct remote *r, uint64_t now_ns)
 {
     const struct remote_commit *c = &r->commit;
-    const uint64_t held = r->transaction;
     uint32_t count = 0;
 
-    r->transaction = held ? held : prng_u64(&r->random) | 1;
     body_begin(r, WIRE_PAGES_COMMIT);
     int rc = part_fill(r, &count);
     if (rc)
         return rc;
     if (count == 0 && c->part == 0 && c->page_count == r->version.page_count) {
-        r->transaction = held;
         r->generation++;
         return remote_end(r, now_ns);
     }
+    if (!r->locked)
+        return commit_lock(r, now_ns);
     if (c->next < c->changes.count) {
-        if (!r->locked)
-            return commit_lock(r, now_ns);
         r->operation = WIRE_PAGES_PART;
         r->body.data[WIRE_PAGES_OPERATION_AT] = WIRE_PAGES_PART;
     }
@@ -661,14 +662,26 @@ static int outcome_unknown(struct remote *r)
                    reason.text);
 }
 
+bool remote_has_tried_all(const struct remote *r)
+{
+    return r->failures >= r->config.node_count;
+}
+
+/* After a failed call, a mount uses what it has stored. One node must not cause that. */
+static bool must_try_next(const struct remote *r)
+{
+    return r->is_call && r->failures + 1 < r->config.node_count;
+}
+
 /* The first contact is not repeated if no node can be reached. */
 static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
 {
+    const bool is_late =
+        !must_try_next(r) && now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns;
     const uint32_t rounds = ++r->failures / r->config.node_count;
 
     r->node_has_failed = true;
-    if (r->config.timeout_ns == 0 ||
-        now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns ||
+    if (r->config.timeout_ns == 0 || is_late ||
         (r->version.page_count == 0 && !r->has_replied && !r->in_doubt && rounds > 0))
         return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
                                                                 : ERR_UNREACHABLE;
@@ -744,12 +757,13 @@ static int attempt_failed(struct remote *r, uint64_t now_ns, int status, struct 
     r->fresh_until_ns = 0;
     if (lacks_database(status, body) && (r->is_call || (begins && status == 404)))
         return ERR_NO_DATABASE;
+    if (refusal == ERR_PROTOCOL && must_try_next(r))
+        return attempt_repeat(r, now_ns, true);
     if (commits && r->in_doubt && status == 410)
         return outcome_unknown(r);
-    if (refusal == ERR_ABORTED &&
-        (r->operation == WIRE_PAGES_PART || (commits && r->commit.part > 0)))
+    if (refusal == ERR_ABORTED && wire_pages_has_changes(r->operation))
         return commit_lock(r, now_ns);
-    if (refusal && (!commits || !r->in_doubt || status == 409))
+    if (refusal && (!commits || !r->in_doubt))
         return refusal;
     r->in_doubt |= status != REMOTE_NOT_SENT;
     if (status == 423 && !r->commit.changes.get) /* the caller limits the wait for the writer */
@@ -779,6 +793,8 @@ int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice b
 {
     struct wire_pages_reply reply;
 
+    if (status == 421) /* a node of another cluster has executed nothing */
+        status = REMOTE_NOT_SENT;
     if (r->request.method)
         return plain_replied(r, now_ns, status, body);
     /* The HOLD may be at the failed node, which must not free the writer of a later transaction. */

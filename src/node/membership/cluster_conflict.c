@@ -4,8 +4,8 @@
  *
  *   another cluster  A member of cluster X connects to this node as a member of X, but this node
  *                    belongs to cluster Y. Usually this node lost its disk, was started without
- *                    -join, and created Y. If X has a leader, and Y no other member, writes are
- *                    refused until X has removed this node. This node checks every few seconds.
+ *                    -join, and created Y. If X has a leader, and Y no other member, this node
+ *                    serves no data until X has removed it. It checks that every few seconds.
  *   removed          The log of this node contains its removal, or a member replies to its vote
  *                    requests with a notice. This affects only logs and status; a node that is
  *                    added again receives messages of its leader.
@@ -15,6 +15,7 @@
  *
  * Both sides log each refusal at once, and then once a minute while it continues. */
 #include "node_int.h"
+#include <rq/node/identity.h>
 #include <rq/util/crc.h>
 
 enum { PROBE_MS = 2000, PROBE_TIMEOUT_MS = 2000, LOG_AGAIN_MS = 60 * 1000, LOG_OTHER_MS = 5000 };
@@ -64,7 +65,7 @@ static bool is_of_other_cluster(const struct node *n, const struct wire_hello *h
 }
 
 /* Returns true if this cluster was probably created by mistake: it has no other member, and the
- * operator did not create it with raft/peers.json. Writes are then refused. */
+ * operator did not create it with raft/peers.json. It then serves no data. */
 static bool is_probably_mistake(const struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
@@ -80,7 +81,7 @@ static void conflict_begin(struct node *n)
     ASSERT(c->other_id != n->cluster_id);
     (void)err_set(&c->text, ERR_IDENTITY,
                   "this node (ID %.100s) belongs to cluster %016llx, but cluster %016llx has it as "
-                  "a member; writes are refused here. To join that one: stop this node, delete its "
+                  "a member; it serves no data. To join that one: stop this node, delete its "
                   "data directory, start it with -join %.100s. To keep this one: remove node "
                   "%.100s from the other (DELETE /remove)",
                   n->name, (unsigned long long)n->cluster_id, (unsigned long long)c->other_id,
@@ -95,6 +96,13 @@ static void conflict_begin(struct node *n)
                   "cluster %016llx only, and are lost if its data directory is deleted",
                   (unsigned long long)n->counters.commands_proposed,
                   (unsigned long long)n->cluster_id);
+}
+
+const char *node_data_refusal(const struct node *n)
+{
+    const struct cluster_conflict *c = &n->membership.conflict;
+
+    return c->kind == NODE_CONFLICT_CLUSTER ? c->text.text : NULL;
 }
 
 static void log_without_leader(struct node *n)
@@ -124,8 +132,8 @@ static void probe_answered(void *ctx, int rc, const char *why)
         return;
     if (rc == ERR_NOT_FOUND) {
         if (c->kind == NODE_CONFLICT_CLUSTER)
-            conflict_end(n, "the other cluster no longer has this node as a member: writes are "
-                            "accepted");
+            conflict_end(n, "the other cluster no longer has this node as a member: reads and "
+                            "writes are accepted");
         return;
     }
     if (rc == ERR_IDENTITY && is_probably_mistake(n))
@@ -150,7 +158,7 @@ static void probe(struct env_timer *t)
         n->membership.conflict.probing = true;
 }
 
-/* Another cluster has this node as a member. Writes are refused only if that cluster has a leader:
+/* Another cluster has this node as a member. Requests are refused only if that cluster has a leader:
  * an old machine that is switched on again must not stop a single node that replaced its
  * cluster. */
 static void suspect(struct node *n, const struct wire_hello *h)

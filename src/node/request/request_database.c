@@ -154,9 +154,7 @@ void request_database_change(struct request_pending *req)
     const char *refusal = disk_reserve_refusal(n, req);
 
     ASSERT(n->view.role == RAFT_LEADER && !n->request.proposer && !n->request.change);
-    if (n->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
-        request_pending_fail(req, ERR_NOT_READY, n->membership.conflict.text.text);
-    } else if (n->replication.log.full || refusal) {
+    if (n->replication.log.full || refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
     } else {
         n->request.change = req;

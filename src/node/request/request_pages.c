@@ -84,7 +84,7 @@ void request_pages_result(struct request_pending *req, const struct db_write *do
     if (done->replayed_index)
         reply.version = (struct wire_version){.index = done->replayed_index};
     if (done->aborted)
-        req->cancel_text = "conflict: another client has written";
+        req->cancel_text = "conflict: another client has written, or the writer was lost";
     wire_pages_reply_put(&req->out, &reply);
 }
 

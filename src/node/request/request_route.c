@@ -17,6 +17,7 @@
  * go to the writer of the leader, except those that read its snapshot. A REQUEST with an
  * idempotency key or a condition is treated like EXECUTE, because the writer evaluates both. */
 #include "node_int.h"
+#include <rq/node/identity.h>
 
 void node_abandon(struct node *n, uint64_t ticket)
 {
@@ -233,6 +234,10 @@ void request_route_dispatch(struct request_pending *req)
     ASSERT(req->state != REQUEST_FREE && !req->in_lane);
     if (req->node->phase != NODE_OPEN) { /* it was in a job when the queues were emptied */
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
+        return;
+    }
+    if (node_data_refusal(req->node) && req->args.f.step != WIRE_STEP_ROLLBACK) {
+        request_pending_fail(req, ERR_NOT_READY, node_data_refusal(req->node));
         return;
     }
     if (req->args.f.kind == WIRE_HTTP) {

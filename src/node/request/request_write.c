@@ -74,8 +74,6 @@ void request_write_queue(struct request_pending *req, struct list *queue)
         request_pending_fail(req, ERR_NOT_READY, d->request.write_refusal);
     } else if (refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
-    } else if (d->node->membership.conflict.kind == NODE_CONFLICT_CLUSTER) {
-        request_pending_fail(req, ERR_NOT_READY, d->node->membership.conflict.text.text);
     } else if (request_quota_refuses_load(req)) {
         request_pending_fail(req, ERR_TOO_BIG,
                              "the file is larger than the size limit of the database");

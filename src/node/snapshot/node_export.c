@@ -2,6 +2,7 @@
  * Neither delays the node: entries are read as for a follower that is behind, and the snapshot as
  * for a transfer to another member. */
 #include "node_int.h"
+#include <rq/node/identity.h>
 #include <rq/util/endian.h>
 
 enum { PART_BYTES = 512 * 1024, PART_ENTRIES = 4096, KEEP_OPEN_MS = 5000 };
@@ -20,7 +21,7 @@ struct node_export_position node_export_position(const struct node *n)
         .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
                  n->default_db->applied_index >= n->view.term_start_index &&
                  !n->default_db->snapshot.repair.active && !node_former_is_pending(n) &&
-                 !node_awaits_restore(n) && !is_only_restored(n),
+                 !node_awaits_restore(n) && !is_only_restored(n) && !node_data_refusal(n),
         .routed_index = n->routed_index,
         .term_start_index = n->view.term_start_index,
         .proposed_bytes = n->request.space.archive.proposed_bytes,

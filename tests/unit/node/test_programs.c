@@ -123,6 +123,9 @@ static void test_only_a_program_that_is_gone_loses_the_writer_while_nothing_wait
     assert_int_equal(repeat_ms(WIRE_PAGES_HOLD, 2 * ABANDONED_MS), 2 * ABANDONED_MS);
     run_ms(ABANDONED_MS);
     assert_int_equal(ask(WIRE_PAGES_HOLD), ERR_ABORTED);
+    assert_int_equal(ask(WIRE_PAGES_COMMIT), ERR_ABORTED);
+    request.transaction++;
+    assert_int_equal(ask(WIRE_PAGES_LOCK), 0);
     assert_int_equal(ask(WIRE_PAGES_COMMIT), 0); /* its version is still the latest */
 }
 

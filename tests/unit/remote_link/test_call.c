@@ -68,9 +68,11 @@ static void test_the_next_operation_leaves_a_node_that_has_failed(void **state)
 
     (void)state;
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
+    assert_int_equal(remote_replied(r, config.timeout_ns, 503, slice_str("")), REMOTE_PENDING);
     assert_int_equal(remote_replied(r, config.timeout_ns, 503, slice_str("")), ERR_UNREACHABLE);
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
     assert_true(remote_request(r)->other_node);
+    assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), REMOTE_PENDING);
     assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), ERR_PROTOCOL);
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
     assert_true(remote_request(r)->other_node);
@@ -88,6 +90,7 @@ static void test_only_a_node_can_deny_that_a_database_exists(void **state)
 
     (void)state;
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
+    assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), REMOTE_PENDING);
     assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), ERR_PROTOCOL);
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
     assert_int_equal(remote_replied(r, 0, 404, dropped), ERR_NO_DATABASE);

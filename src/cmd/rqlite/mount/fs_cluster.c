@@ -13,17 +13,31 @@ struct request {
     struct buf body;     /* of the response */
 };
 
+enum { CLUSTER_BYTES = 24 };
+
+static void cluster_header_copy(void *text, struct slice name, struct slice value)
+{
+    if (slice_equal_str_nocase(name, REMOTE_CLUSTER_HEADER))
+        (void)text_copy(text, CLUSTER_BYTES, value);
+}
+
 static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struct request *r,
                     struct err_text *why)
 {
     const struct remote_options *o = &fs->options.remote;
     struct slice password = slice_str(text_or(o->user, ""));
-    char url[FS_URLS_BYTES], user[1024];
+    char url[FS_URLS_BYTES], user[1024], sent[CLUSTER_BYTES], answered[CLUSTER_BYTES] = "";
+    const uint64_t cluster = remote_link_cluster(fs->identity.link);
 
+    (void)snprintf(sent, sizeof(sent), "%llx", (unsigned long long)cluster);
     (void)text_copy(user, sizeof(user), text_cut(&password, ':'));
     (void)snprintf(url, sizeof(url), "%.*s%s", (int)base.len, (const char *)base.data, r->query);
     struct env_fetch f = {.method = r->method,
                           .url = url,
+                          .headers = &(struct env_fetch_header){REMOTE_CLUSTER_HEADER, sent},
+                          .header_count = 1,
+                          .on_header = cluster_header_copy,
+                          .ctx = answered,
                           .user = o->user ? user : NULL,
                           .password = (const char *)password.data,
                           .tls.ca_file = o->ca_cert,
@@ -33,8 +47,17 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
     buf_reset(&r->body, 0);
     if (env_fetch(fs->env, &f, &fs->stopping, why))
         return ERR_UNREACHABLE;
-    if (f.status / 100 == 2 || f.status == 409)
+    if (f.status / 100 == 2 || f.status == 409) {
+        if (!remote_link_cluster_confirm(fs->identity.link, cluster, slice_str(answered)))
+            return err_set(why, ERR_UNREACHABLE, "the node is of another cluster");
+        fs_identity_store(fs);
         return 0;
+    }
+    if (f.status == 421) { /* the result of the next node would hide this */
+        const char *text = text_terminate(&r->body);
+        (void)fs_refuse(fs, EIO, "a node of --url is skipped: %.*s", (int)strcspn(text, "\n"),
+                        text);
+    }
     if (f.status == 401 || f.status == 403)
         return err_set(why, ERR_DENIED,
                        "the cluster denies access; check --user and its permissions");

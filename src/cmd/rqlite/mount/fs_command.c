@@ -219,6 +219,7 @@ static int start(struct fs *fs, struct err_text *why)
     rc = rc ? rc : mount_point_find(fs, why);
     rc = rc ? rc : processes_start(fs, why);
     rc = rc ? rc : directories_open(fs, &state_fd, why);
+    rc = rc ? rc : fs_identity_load(fs, state_fd, why);
     rc = rc ? rc : fs_databases_prepare(fs, why);
     rc = rc ? rc : paths_detach(fs, state_fd, why);
     if (rc)
@@ -258,6 +259,7 @@ static void stop(struct fs *fs)
     }
     fs_tree_fini(fs);
     fs_databases_fini(fs);
+    remote_link_destroy(fs->identity.link);
     if (fs->locks_hidden)
         (void)unlinkat(fs->root.pinned, FS_HIDDEN, AT_REMOVEDIR);
     if (fs->env)

@@ -364,11 +364,16 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
             (long long)st.st_size >> 20, name);
     fs_options_urls(&fs->options, name, urls);
     (void)snprintf(mapping, sizeof(mapping), "%s/%s=%s", fs->path, path, urls);
+    char cluster[24];
+    (void)snprintf(cluster, sizeof(cluster), "%.0llx", /* empty for 0 */
+                   (unsigned long long)remote_link_cluster(fs->identity.link));
+    (void)setenv("RQLITE_CLUSTER", cluster, 1);
     (void)setenv("RQLITE_USER", text_or(fs->options.remote.user, ""), 1);
     (void)setenv("RQLITE_CA_CERT", text_or(fs->options.remote.ca_cert, ""), 1);
     if (!fs_command_run(
             (const char *[]){"/proc/self/exe", "run", "--import", "--db", mapping, NULL}))
         return err_set(why, ERR_IO, "%s was not imported", path);
+    (void)unsetenv("RQLITE_CLUSTER"); /* all links of the mount need the same option */
     const int fd = openat(top, path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0)
         return fs_system_error(why, path);
@@ -449,5 +454,5 @@ int fs_databases_prepare(struct fs *fs, struct err_text *why)
         (void)text_copy(path, sizeof(path), fs->options.mappings[i].path);
         rc = file_prepare(fs, path, &known, why);
     }
-    return rc ? rc : cluster_check(fs, known, why);
+    return rc ? rc : cluster_check(fs, known && !fs_identity_is_moving(fs), why);
 }

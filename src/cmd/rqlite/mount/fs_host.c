@@ -9,6 +9,11 @@ struct fs_host {
     pthread_cond_t conditions[CONDITION_COUNT]; /* channels share them: a wait may end early */
 };
 
+struct mount_link {
+    struct fs *fs;
+    struct remote_link *link;
+};
+
 static void host_lock(void *ctx)
 {
     pthread_mutex_lock(&((struct fs_host *)ctx)->mutex);
@@ -46,28 +51,35 @@ static int host_spawn(void *ctx, void (*run)(void *argument), void *argument)
 
 static struct mount_link *link_create(void *ctx, const char *database, struct remote **remote)
 {
-    const struct fs_options *all = &((struct fs_host *)ctx)->fs->options;
-    struct remote_options o = all->remote;
-    struct remote_link *link;
+    struct fs *fs = ((struct fs_host *)ctx)->fs;
+    struct remote_options o = fs->options.remote;
+    struct mount_link *l = mem_alloc(sizeof(*l));
     char urls[FS_URLS_BYTES];
 
-    fs_options_urls(all, database, urls);
+    fs_options_urls(&fs->options, database, urls);
     o.url = urls;
-    if (remote_link_create(&o, &link, NULL))
+    if (!l || remote_link_create(&o, &l->link, NULL)) {
+        mem_free(l);
         return NULL;
-    *remote = remote_link_remote(link);
-    return (struct mount_link *)link;
+    }
+    l->fs = fs;
+    *remote = remote_link_remote(l->link);
+    return l;
 }
 
 static void link_destroy(struct mount_link *link)
 {
-    remote_link_destroy((struct remote_link *)link);
+    remote_link_destroy(link->link);
+    mem_free(link);
 }
 
 static int link_run(struct mount_link *link, int rc, bool (*continues)(void *argument),
                     void *argument)
 {
-    return remote_link_run_while((struct remote_link *)link, rc, continues, argument);
+    rc = remote_link_run_while(link->link, rc, continues, argument);
+    if (rc == 0)
+        fs_identity_store(link->fs);
+    return rc;
 }
 
 static int cache_store(void *ctx, const char *database, enum mount_kind kind,

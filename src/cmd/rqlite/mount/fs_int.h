@@ -98,6 +98,14 @@ struct fs_handle { /* an open file or directory */
     atomic_bool of_cache;
 };
 
+struct fs_identity {
+    struct remote_link *link; /* sends nothing; it has the cluster of all links */
+    int state_fd;             /* the directory of the replicas */
+    pthread_mutex_t mutex;    /* held while the file is written */
+    _Atomic uint64_t stored;  /* the cluster in that file; 0: none */
+    char option[24];          /* its text at the start */
+};
+
 struct fs {
     struct fs_options options;
     char path[PATH_MAX]; /* of the mount point */
@@ -107,6 +115,7 @@ struct fs {
     struct env *env;
     struct mount *mount;
     struct fs_host *host;
+    struct fs_identity identity;
     struct fuse_session *session;
 
     /* For nodes, and held while a name in the covered directory is resolved or changed. */
@@ -160,6 +169,15 @@ struct fs_fd_path fs_fd_path(int fd); /* for calls that do not accept O_PATH */
 bool fs_thread_start(void (*run)(void *argument), void *argument); /* detached */
 bool fs_command_run(const char *const *argv);                      /* true: its status was 0 */
 void fs_sleep(int milliseconds);
+
+/* ---- fs_identity.c --------------------------------------------------------------------------- */
+
+/* Makes the stored cluster the default of --cluster. Call it before the first request. */
+int fs_identity_load(struct fs *fs, int state_fd, struct err_text *why) MUST_USE;
+/* Returns true if the replicas are of another cluster than that of --cluster. */
+bool fs_identity_is_moving(const struct fs *fs);
+/* Call it after each successful request. A failure is logged, and the next call tries again. */
+void fs_identity_store(struct fs *fs);
 
 /* ---- fs_cluster.c: these also fail with ERR_DENIED and ERR_UNREACHABLE ----------------------- */
 

@@ -13,6 +13,8 @@ const char fs_usage[] =
     "  --url URLS               the nodes are tried in this order\n"
     "  --user NAME:PASSWORD     or set RQLITE_USER\n"
     "  --ca-cert FILE           the authority of an https:// URL (default: those of the system)\n"
+    "  --cluster ID             move to this cluster, as after a restore (default: the cluster of\n"
+    "                           the last start, or else the first that answers)\n"
     "  --suffix TEXT            of the files of databases (default .db)\n"
     "  --db FILE=NAME           another path below DIR for a database; can be repeated\n"
     "  --local GLOB             SQLite files that stay local; can be repeated\n"
@@ -35,6 +37,7 @@ static const struct cli_flag table[] = {
     FLAG("user", CLI_TEXT, o.remote.user),
     FLAG("ca-cert", CLI_TEXT, o.remote.ca_cert),
     FLAG("timeout", CLI_TEXT, o.remote.timeout),
+    FLAG("cluster", CLI_TEXT, o.remote.cluster),
     FLAG("suffix", CLI_TEXT, o.suffix),
     FLAG("db", CLI_TEXT, mapping),
     FLAG("local", CLI_TEXT, local),
@@ -136,6 +139,7 @@ int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_tex
     *o = p.o;
     o->program = argv + at + (at < argc);
     o->remote.user = text_or(o->remote.user, text_or(getenv("RQLITE_USER"), NULL));
+    o->remote.cluster = text_or(o->remote.cluster, text_or(getenv("RQLITE_CLUSTER"), NULL));
     o->remote.timeout = text_or(o->remote.timeout, text_or(getenv("RQLITE_TIMEOUT"), "30s"));
     if (o->remote.url && strstr(o->remote.url, "https://"))
         o->remote.ca_cert = text_or(o->remote.ca_cert, text_or(getenv("RQLITE_CA_CERT"), NULL));

@@ -1,8 +1,8 @@
 /* db_page_commit.c — appends the pages of a transaction of librqlite to the tip, as if the writer's
  * connection had committed them (docs/decisions/0036). Called by db_batch.c.
  *
- *   its key ─► is its version the tip? ─► each page, with its checksum ─► header ─► schema
- *           ─► computed indexes
+ *   its key ─► is its version the tip? ─► has it the writer? ─► each page, with its checksum
+ *           ─► header ─► schema ─► computed indexes
  *
  * The parts of a large commit are appended as they arrive, while the transaction holds the writer.
  * Its rollback rewinds the tip, and only its COMMIT makes entries.
@@ -218,6 +218,7 @@ int db_page_commit_part(struct db *d, const struct db_write *req, struct err_tex
 int db_page_commit(struct db *d, struct db_write *req, struct err_text *why)
 {
     const uint64_t print = prng_hash(req->transaction, req->payload.data, req->payload.len);
+    const bool has_writer = db_writer_in_transaction(&d->writer);
     uint8_t key[2 + 8] = {WIRE_KEY_OF_NODE, 'p'};
     struct wire_pages_request q;
     struct db_key found;
@@ -238,6 +239,12 @@ int db_page_commit(struct db *d, struct db_write *req, struct err_text *why)
     }
     if (!is_next(d, &q))
         return parts_discard(d, db_idempotency_abort(d, req, &found));
+    /* A later transaction may have had the writer, and concluded that this one has failed. No earlier
+     * attempt has committed, even if keys were lost, because the version is still the tip. */
+    if (!has_writer) {
+        req->aborted = true;
+        return 0;
+    }
     rc = pages_commit(d, req, &q, why);
     d->writer.of_program = true;
     d->counters.requests.transactions += rc == 0;

@@ -1,0 +1,17 @@
+/* identity.h — the cluster and the term that a node is in (docs/decisions/0064). Unlike
+ * node_status_get, these are cheap enough for each request. LOOP. */
+#ifndef RQ_NODE_IDENTITY_H
+#define RQ_NODE_IDENTITY_H
+
+#include <rq/node.h>
+
+uint64_t node_term(const struct node *n);       /* the latest that it knows */
+uint64_t node_cluster_id(const struct node *n); /* 0: it is not open, or in no cluster yet */
+/* Returns true if its cluster has this id, which is not 0, or had it before a recovery with
+ * raft/peers.json. */
+bool node_is_of_cluster(const struct node *n, uint64_t cluster_id);
+/* Returns why the node neither reads nor writes data: it has created a second cluster by mistake.
+ * NULL: it has not. Borrowed until the end of the turn. */
+const char *node_data_refusal(const struct node *n);
+
+#endif
