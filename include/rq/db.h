@@ -68,6 +68,7 @@ struct db_config {
     uint64_t memory_bytes;
     /* copied; directory for large temporary files; NULL: they stay in memory. */
     const char *temp_dir;
+    struct db_space *space; /* rq/db/space.h; borrowed until db_close; NULL: no limits */
     bool live; /* With on_disk: only snapshots (db_snapshot_copy) write to the main file. */
     /* With on_disk and without live: written to the header of the main file, for db_file_origin. 0:
      * none. */
@@ -542,6 +543,7 @@ struct db_import_dump { /* all pointers are borrowed */
     const char *text_path;
     const char *database_path;   /* a backup of format DB_BACKUP_DELETE; created if it is missing */
     const char *temp_dir;        /* for large sorts */
+    struct db_space *space;      /* that limits them; NULL: none */
     uint32_t settings;           /* of db_state; 0: the defaults of SQLite */
     uint64_t bytes_max;          /* of the database; a statement that exceeds it fails */
     uint64_t memory_bytes;       /* that SQLite may allocate; 0: no limit */

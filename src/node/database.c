@@ -57,6 +57,8 @@ struct database *database_new(struct database_slot *s)
         (void)snprintf(d->label, sizeof(d->label),
                        "database %s (id %llu): ", s->record->database.name,
                        (unsigned long long)d->id);
+    d->space.pooled_files = &n->databases.temp_files;
+    d->space.label = d->label;
     d->live = n->config.db.on_disk && !path;
     list_push_back(&n->databases.all, &d->link);
     modules_init(d);

@@ -289,6 +289,7 @@ static void open_done(struct env_job *job)
         n->counters.databases.opened++;
         d->slot->not_before_ns = 0;
         database_start(d);
+        request_quota_space_update(d);
         database_touch(d);
         log_route_skip(d);
         database_schedule(d);
@@ -504,6 +505,8 @@ static void check(struct env_timer *timer)
     node_capture_pool_check(n);
     EACH_DATABASE (n, d) {
         database_pool_close_if_stopped(d);
+        if (d->phase == NODE_OPEN)
+            request_quota_space_update(d);
         if (d->id == 0 || d->phase != NODE_OPEN)
             continue;
         page_repair_check(d);

@@ -159,6 +159,17 @@ static bool delivers_for_leader(const struct database *d)
            (env_now_ns(d->env) - r->received_ns) / 2 < d->capture.config->watermark_interval_ns;
 }
 
+/* A size limit deletes no undelivered changes: a failure of the endpoint is not caused by the tenant. */
+static struct cdc_share share_of(const struct database *d)
+{
+    struct cdc_share share = d->node->databases.capture.share;
+    const uint64_t bytes = atomic_load(&d->space.working_bytes);
+
+    if (bytes && (share.retention_bytes == 0 || bytes < share.retention_bytes))
+        share.retention_bytes = bytes;
+    return share;
+}
+
 void node_capture_pool_check(struct node *n)
 {
     if (!n->default_db->capture.cdc)
@@ -169,7 +180,7 @@ void node_capture_pool_check(struct node *n)
         if (delivers_for_leader(d))
             database_touch(d);
         node_capture_note(d);
-        cdc_share_set(d->capture.cdc, n->databases.capture.share);
+        cdc_share_set(d->capture.cdc, share_of(d));
     }
     readers_check(n);
     sum_continue(n);

@@ -178,6 +178,7 @@ struct database {
     bool live;            /* SQLite's main file is the page file of the stored snapshot */
     bool clean;           /* catalog_record.clean, while it is being opened or closed */
     uint64_t share_bytes; /* for db_config */
+    struct db_space space;
     struct db *db;
     uint64_t applied_index; /* of db; see database_current_index */
     uint64_t opened_index;  /* reads wait for the entries that were queued when it was opened */
@@ -213,6 +214,7 @@ struct database_pool {
     uint64_t had_place_ns;   /* when no database last waited for a place */
     bool has_dropped;        /* an open database must be stopped */
     struct list frames;      /* requests of other members that wait for a database */
+    atomic_int temp_files;   /* db_space.pooled_files */
     struct database_watch watch;
     struct env_timer soon, check;
     struct capture_pool capture;

@@ -159,6 +159,7 @@ static void execute_start(struct node_upload *u)
         .text_path = u->body_path,
         .database_path = u->pages_path,
         .temp_dir = u->database->dir,
+        .space = &u->database->space,
         .settings = u->config.text ? u->database->request.apply.state.settings : 0,
         .memory_bytes = n->config.db.memory_bytes / 2,
         .timeout_ns = node_upload_statement_ns(u),

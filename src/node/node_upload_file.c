@@ -67,13 +67,17 @@ void node_upload_close_run(struct env_job *job)
 /* Checks if the disk has space for so many bytes more. */
 static int space_check(struct node_upload *u, uint64_t bytes)
 {
-    uint64_t free_bytes = 0, need = bytes + LIMIT_DISK_RESERVE_BYTES;
+    /* A load leaves a third of what it has taken to the other databases (catalog_share_allows). */
+    const bool shares = atomic_load(&u->node->first_database_index) != 0;
+    const uint64_t left =
+        shares && u->written > u->hole_bytes ? (u->written - u->hole_bytes) / 3 : 0;
+    uint64_t free_bytes = 0, need = (bytes > left ? bytes : left) + LIMIT_DISK_RESERVE_BYTES;
 
     int rc = env_disk_free(u->node->env, u->node->dir, &free_bytes);
     if (rc)
         return err_set(&u->why, rc, "the free disk space is not known: %s", err_text_of(rc));
     u->space.checked = u->written;
-    u->space.spare_bytes = free_bytes - need;
+    u->space.spare_bytes = shares ? (free_bytes - need) / 4 * 3 : free_bytes - need;
     if (free_bytes >= need)
         return 0;
     return err_set(&u->why, ERR_NOSPC, "loading needs %llu MB of free disk space, there are %llu",

@@ -9,6 +9,7 @@
 
 #include "replication_int.h"
 #include <rq/catalog.h>
+#include <rq/db/space.h>
 #include <rq/node/local.h>
 #include <rq/util/list.h>
 

@@ -82,6 +82,7 @@ static bool record_bind(struct request_pending *req, struct catalog_record *reco
     }
     req->database = d;
     d->users++;
+    request_quota_space_update(d);
     const uint64_t index =
         higher(d->opened_index, lower(named_index(req, record), s->routed_index));
     if (writes || database_current_index(d) >= index || !database_access_allows(d, USE_WRITER))

@@ -138,6 +138,18 @@ uint32_t request_quota_pages(const struct database *d)
     return pages < UINT32_MAX ? (uint32_t)pages : 0;
 }
 
+/* A database that is larger than its limit needs the space to delete rows, and to shrink. */
+void request_quota_space_update(struct database *d)
+{
+    const uint64_t limit = request_quota_pages(d), pages = d->request.apply.state.page_count;
+    const uint64_t bytes =
+        db_space_working_bytes((limit > pages ? limit : pages) * WIRE_PAGE_BYTES);
+
+    atomic_store_explicit(&d->space.working_bytes, limit ? bytes : 0, memory_order_relaxed);
+    atomic_store_explicit(&d->space.has_neighbors, d->node->catalog.count > 0,
+                          memory_order_relaxed);
+}
+
 bool request_quota_refuses_load(const struct request_pending *req)
 {
     const uint64_t max = (uint64_t)request_quota_pages(req->database) * WIRE_PAGE_BYTES;

@@ -303,6 +303,7 @@ static int open_from(struct database *d, struct err_text *why)
 
     config.path = d->db_path;
     config.temp_dir = d->dir;
+    config.space = &d->space;
     config.live = d->live;
     config.label = d->label;
     config.id = d->id;

@@ -12,12 +12,18 @@
 
 enum { PROGRESS_SHARE = 4 }; /* half, and a snapshot writes each page twice */
 
+static uint64_t node_limit(const struct node *n)
+{
+    const uint64_t configured = 2 * n->config.db.wal_limit_bytes;
+
+    return configured > n->config.limits.wal_bytes ? configured : n->config.limits.wal_bytes;
+}
+
 uint64_t wal_pace_limit(const struct database *d)
 {
-    const uint64_t configured = 2 * d->node->config.db.wal_limit_bytes;
+    const uint64_t own = atomic_load(&d->space.working_bytes), of_node = node_limit(d->node);
 
-    return configured > d->node->config.limits.wal_bytes ? configured
-                                                         : d->node->config.limits.wal_bytes;
+    return own && own < of_node ? own : of_node;
 }
 
 /* Returns true if waiting helps. In memory, only a snapshot that reads the WAL keeps it from
@@ -86,5 +92,5 @@ bool wal_pace_refuses_entries(const struct database *d)
         d->node->view.role != RAFT_FOLLOWER || !database_access_allows(d, USE_WRITER) ||
         d->request.apply.obstacle.text[0])
         return false;
-    return waiting * (s->disk_bytes / (s->last_index - s->first_index + 2)) > wal_pace_limit(d);
+    return waiting * (s->disk_bytes / (s->last_index - s->first_index + 2)) > node_limit(d->node);
 }

@@ -125,6 +125,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
         db_temp_remove_leftovers(&d->temp);
     d->config.temp_dir = d->temp.dir;
     d->temp.memory_bytes = d->config.limits.temp_memory_bytes;
+    d->temp.space = config->space;
     d->temp.operations = d->config.file_operations;
     int rc = files_init(&d->files, d, "", why);
     if (rc == 0)

@@ -56,6 +56,7 @@ struct db_temp { /* of one database; any lane */
     char dir[DB_PATH_MAX]; /* "": all files stay in memory */
     size_t memory_bytes;   /* a larger file is moved to dir */
     atomic_uint serial, file_count;
+    struct db_space *space;  /* db_config.space */
     atomic_uint *operations; /* db_config.file_operations */
 };
 struct db_temp_file { /* used by one thread at a time */
@@ -63,18 +64,25 @@ struct db_temp_file { /* used by one thread at a time */
     struct db_temp *temp; /* NULL: the file stays in memory */
     uint32_t number;
     uint64_t unchecked_bytes;
-    uint32_t *sums; /* on disk: the checksum of each block */
+    uint64_t counted_bytes; /* its part of db_space.temp_bytes */
+    uint32_t *sums;         /* on disk: the checksum of each block */
     size_t sum_count;
 };
 /* dir: copied; NULL: none. Returns 0; ERR_INVALID: the path is too long. */
 int db_temp_init(struct db_temp *t, struct env *e, const char *dir);
 void db_temp_remove_leftovers(struct db_temp *t); /* of an earlier process */
-/* Create and remove a file in dir. Returns 0, ERR_NOSPC, ERR_NOMEM, ERR_IO. */
+/* Create and remove a file in dir. Returns 0, ERR_NOSPC, ERR_NOMEM, ERR_IO; ERR_SQL: the database
+ * has its share of the files. */
 int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out);
 void db_temp_remove(struct db_temp *t, uint32_t number, struct env_file *file);
 /* Returns ERR_NOSPC if less than so many times the reserve of the disk is free; else 0. */
 int db_temp_space_check(const struct db_temp *t, unsigned reserves);
-/* These return 0, or ERR_*, and the statement fails. ERR_SQL: the file is damaged. */
+/* Returns the working space of the database in bytes; UINT64_MAX: it has no size limit. */
+uint64_t db_temp_working_bytes(const struct db_temp *t);
+/* Sets the error of the statement, and returns ERR_SQL. use: what has exceeded the working space. */
+int db_temp_working_exceeded(const struct db_temp *t, const char *use, const char *advice);
+/* These return 0, or ERR_*, and the statement fails. ERR_SQL: the file is damaged, or the database has
+ * no more temporary space. */
 int db_temp_read(struct db_temp_file *f, void *dst, size_t len, uint64_t offset, size_t *got);
 int db_temp_truncate(struct db_temp_file *f, uint64_t size);
 int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t offset);
@@ -198,12 +206,13 @@ struct db_wal {
         uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
         uint64_t memory_bytes;  /* 0: no limit */
         const char *dir;        /* of the log and the snapshot; "": no limit */
+        const struct db_temp *temp;            /* has the working space; NULL: no limit */
         uint64_t pending_bytes, reserve_bytes; /* see struct db_batch */
         uint64_t
             copied_max; /* of their bytes, the log and the journal hold at most so many; 0: all */
         uint32_t page_count, last_page; /* of the file before them; the highest since */
         uint32_t pages_max;             /* the file must not grow beyond; 0: no limit */
-        bool exceeded;                  /* a write has failed because of that */
+        bool exceeded; /* a write has failed because of that, or of the working space */
     } room;
 };
 

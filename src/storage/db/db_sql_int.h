@@ -33,7 +33,9 @@ struct db_exec_context {
     int machine_rc; /* first ERR_* of the VFS or the allocator since the statement started */
     bool over_memory_limit; /* the job has exceeded its limit, not the memory of the machine */
     const char *refused;    /* reason for a denial by the authorizer; static text */
-    const char *sql_error;  /* reason for the last ERR_SQL of this job; static text, or NULL */
+    const char
+        *sql_error; /* reason for the last ERR_SQL of this job; static text, space_error or NULL */
+    struct err_text space_error;
     struct db_running running;
     uintptr_t stack_top;  /* where the job began to use SQLite; 0: outside of a job */
     struct db_temp *temp; /* for temporary files of client SQL; NULL: they stay in memory */

@@ -20,8 +20,9 @@ void db_outcome_init(struct db_outcome_record *r);
 void db_outcome_fini(struct db_outcome_record *r);
 /* Returns the sink for one request. Run the request with db_run.tables set. */
 struct db_sink *db_outcome_begin(struct db_outcome_record *r, struct db_sink *client, bool qualify);
-/* Get the recorded outcome, which is borrowed until the next begin. Returns 0, ERR_NOMEM. */
-int db_outcome_end(struct db_outcome_record *r, struct slice *outcome);
+/* Get the recorded outcome, which is borrowed until the next begin. Beyond bytes_max, it only
+ * says that it was too large. Returns 0, ERR_NOMEM. */
+int db_outcome_end(struct db_outcome_record *r, uint64_t bytes_max, struct slice *outcome);
 /* Send the outcome of entry `index` to a sink. Returns 0; ERR_CORRUPT: invalid outcome;
  * ERR_NOMEM. */
 int db_outcome_replay(struct slice outcome, uint64_t index, struct db_sink *client, bool qualify);
@@ -48,6 +49,7 @@ struct db_idempotency_keys {
         uint64_t count, bytes;
         int64_t age_ns;
     } limit;
+    uint64_t share_bytes; /* of the outcomes, within the working space of the database */
 };
 struct db_key {
     bool known;

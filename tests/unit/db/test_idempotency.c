@@ -88,7 +88,7 @@ static void test_names_are_qualified_or_the_retry_fails(void **state)
     db_outcome_init(&record);
     struct db_sink *sink = db_outcome_begin(&record, &client, false);
     sink->ops->columns(sink, &c);
-    assert_int_equal(db_outcome_end(&record, &outcome), 0);
+    assert_int_equal(db_outcome_end(&record, UINT64_MAX, &outcome), 0);
     for (unsigned long k = 1; fired; k++) {
         mem_fault_arm(k);
         int rc = db_outcome_replay(outcome, 3, &client, true);

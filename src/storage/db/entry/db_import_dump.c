@@ -152,6 +152,7 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
 
     buf_init(&x.unexecuted, (size_t)2 * LIMIT_DUMP_STATEMENT_BYTES);
     x.temp.env = e;
+    x.temp.space = config->space;
     (void)snprintf(x.temp.dir, sizeof(x.temp.dir), "%s", config->temp_dir);
     atomic_init(&x.temp.serial, 1U << 31); /* other names than those of the open database */
     x.authorizer.mode = DB_AUTHORIZER_WRITER;

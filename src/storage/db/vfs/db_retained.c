@@ -242,9 +242,10 @@ static int version_store(struct db_files *f, struct db_retained_page version, co
     const struct db_page_place place = place_of(r, i, version.crc);
     sqlite3_mutex_enter(f->mutex);
     const struct db_pin *oldest = oldest_pin(f);
-    int rc = i >= r->pages_max && (!oldest || i >= oldest->at.page_count) ? ERR_FULL
-             : i == r->cap                                                ? table_grow(r)
-                                                                          : 0;
+    const bool at_limit = i >= r->pages_max || i >= db_temp_working_bytes(r->temp) / DB_PAGE_BYTES;
+    int rc = at_limit && (!oldest || i >= oldest->at.page_count) ? ERR_FULL : 0;
+    if (rc == 0 && i == r->cap)
+        rc = table_grow(r);
     sqlite3_mutex_leave(f->mutex);
     if (rc == 0 && place.slot == DB_SLOT_RETAINED_FILE)
         rc = file_prepare(f, place.offset);

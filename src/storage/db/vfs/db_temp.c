@@ -5,6 +5,7 @@
  * A file on disk has checksums in memory. Without them, a flipped bit in a sort or in the copy that
  * VACUUM makes would be replicated as part of a valid page. */
 #include "db_int.h"
+#include <rq/db/space.h>
 #include <rq/util/crc.h>
 
 /* Bytes written between two checks of the free disk space. */
@@ -42,6 +43,105 @@ void db_temp_remove_leftovers(struct db_temp *t)
     /* Files of a process that crashed. If the directory does not exist, there are none, and new
      * files stay in memory. */
     (void)!env_dir_list(t->env, t->dir, remove_leftover, t);
+}
+
+/* ---- the share of the database --------------------------------------------------------------- */
+
+enum { OWN_FILES = 2 }; /* each open database has descriptors for them (descriptors.c) */
+enum { SHARE_CHECK_BYTES = 256 * 1024 };
+
+uint64_t db_temp_working_bytes(const struct db_temp *t)
+{
+    const uint64_t bytes =
+        t->space ? atomic_load_explicit(&t->space->working_bytes, memory_order_relaxed) : 0;
+
+    return bytes ? bytes : UINT64_MAX;
+}
+
+int db_temp_working_exceeded(const struct db_temp *t, const char *use, const char *advice)
+{
+    struct db_exec_context *now = db_exec_context();
+
+    now->sql_error = now->space_error.text;
+    return err_set(&now->space_error, ERR_SQL, "%sits size limit allows %llu MB for %s: %s",
+                   t->space->label, (unsigned long long)(db_temp_working_bytes(t) >> 20), use,
+                   advice);
+}
+
+/* Not ERR_NOSPC, after which the writers of all databases would wait for snapshots. */
+static int share_exceeded(const struct db_temp *t, const char *resource)
+{
+    struct db_exec_context *now = db_exec_context();
+
+    now->sql_error = now->space_error.text;
+    return err_set(
+        &now->space_error, ERR_SQL,
+        "%ssorts and temporary tables have taken the database's share of %s: use smaller "
+        "or fewer ones",
+        t->space->label, resource);
+}
+
+/* Like catalog_share_allows, but the total is what is free above the reserve. A large use also leaves
+ * a second reserve, so that many databases together do not make the node refuse writes. A small one may
+ * be that of a DELETE on a full disk. */
+static bool disk_share_allows(const struct db_temp *t, uint64_t own_bytes)
+{
+    uint64_t free_bytes = 0, size = 0;
+
+    if (env_disk_free(t->env, t->dir, &free_bytes) || env_disk_size(t->env, t->dir, &size))
+        return true;
+    const uint64_t reserve = limit_disk_reserve(size);
+    return own_bytes <= reserve / 8 ||
+           free_bytes >= reserve + (own_bytes < reserve ? own_bytes : reserve) + own_bytes / 3;
+}
+
+static void bytes_release(struct db_temp_file *f, uint64_t size)
+{
+    if (size >= f->counted_bytes)
+        return;
+    const uint64_t before = atomic_fetch_sub(&f->temp->space->temp_bytes, f->counted_bytes - size);
+    ASSERT(before >= f->counted_bytes);
+    f->counted_bytes = size;
+}
+
+/* Call it before a file on disk grows to this size. */
+static int bytes_take(struct db_temp_file *f, uint64_t size)
+{
+    const struct db_temp *t = f->temp;
+    int rc = 0;
+
+    if (!t->space || size <= f->counted_bytes)
+        return 0;
+    const uint64_t more = size - f->counted_bytes;
+    const uint64_t own = atomic_fetch_add(&t->space->temp_bytes, more) + more;
+    f->counted_bytes = size;
+    if (own > db_temp_working_bytes(t))
+        rc = db_temp_working_exceeded(t, "sorts and temporary tables", "use smaller or fewer ones");
+    else if (own % SHARE_CHECK_BYTES < more && atomic_load(&t->space->has_neighbors) &&
+             !disk_share_allows(t, own))
+        rc = share_exceeded(t, "the free disk space");
+    if (rc)
+        bytes_release(f, size - more);
+    return rc;
+}
+
+/* The file is counted also after an error. */
+static int descriptor_take(struct db_temp *t)
+{
+    const int count = (int)atomic_fetch_add(&t->file_count, 1) + 1;
+
+    if (t->space && count > OWN_FILES) {
+        const int left = LIMIT_TEMP_FILES - (atomic_fetch_add(t->space->pooled_files, 1) + 1);
+        if (atomic_load(&t->space->has_neighbors) && count - OWN_FILES > 3 * left)
+            return share_exceeded(t, "the node's temporary files");
+    }
+    return count <= LIMIT_TEMP_FILES ? 0 : ERR_NOMEM;
+}
+
+static void descriptor_release(struct db_temp *t)
+{
+    if (atomic_fetch_sub(&t->file_count, 1) > OWN_FILES && t->space)
+        atomic_fetch_sub(t->space->pooled_files, 1);
 }
 
 /* ---- checksums ------------------------------------------------------------------------------- */
@@ -113,7 +213,7 @@ void db_temp_remove(struct db_temp *t, uint32_t number, struct env_file *file)
     path_of(t, number, path, sizeof(path));
     if (env_file_remove(t->env, path) != 0)
         env_warn(t->env, "store", "cannot remove the temporary file %s", path);
-    atomic_fetch_sub(&t->file_count, 1);
+    descriptor_release(t);
 }
 
 void db_temp_close(struct db_temp_file *f)
@@ -121,6 +221,7 @@ void db_temp_close(struct db_temp_file *f)
     if (f->store.file)
         db_temp_remove(f->temp, f->number, f->store.file);
     f->store.file = NULL;
+    bytes_release(f, 0);
     mem_free(f->sums);
     db_backing_drop(&f->store);
 }
@@ -147,15 +248,15 @@ static int copy(struct db_temp_file *f, struct db_backing *to)
 int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out)
 {
     char path[DB_PATH_MAX + 64];
-    int rc = ERR_NOMEM;
+    int rc = descriptor_take(t);
 
     *number = atomic_fetch_add(&t->serial, 1);
     path_of(t, *number, path, sizeof(path));
-    if (atomic_fetch_add(&t->file_count, 1) < LIMIT_TEMP_FILES)
+    if (rc == 0)
         rc = env_file_open(t->env, path, ENV_FILE_CREATE, out);
     if (rc)
-        atomic_fetch_sub(&t->file_count, 1);
-    return rc == 0 || rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
+        descriptor_release(t);
+    return rc == 0 || rc == ERR_SQL || rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
 }
 
 /* Returns 0, or an error; the file is in memory then. */
@@ -198,9 +299,10 @@ static int space_check(struct db_temp_file *f, size_t len)
 
 int db_temp_write(struct db_temp_file *f, const void *src, size_t len, uint64_t offset)
 {
-    int rc = 0;
+    const bool on_disk = f->store.file || (f->temp && offset + len > f->temp->memory_bytes);
+    int rc = on_disk ? bytes_take(f, offset + len) : 0;
 
-    if (!f->store.file && f->temp && offset + len > f->temp->memory_bytes)
+    if (rc == 0 && on_disk && !f->store.file)
         rc = to_disk(f);
     if (rc == 0 && f->store.file)
         rc = space_check(f, len);
@@ -235,5 +337,7 @@ int db_temp_truncate(struct db_temp_file *f, uint64_t size)
 
     for (size_t i = size / BLOCK_BYTES + 1; rc == 0 && i < f->sum_count; i++)
         f->sums[i] = 0;
-    return rc ? rc : db_backing_truncate(&f->store, size);
+    rc = rc ? rc : db_backing_truncate(&f->store, size);
+    bytes_release(f, f->store.size);
+    return rc;
 }

@@ -129,6 +129,11 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
         db_exec_context()->sql_error = "the database has reached its size limit: delete rows first";
         return ERR_SQL;
     }
+    if (r->temp && bytes > db_temp_working_bytes(r->temp)) {
+        r->exceeded = true;
+        return db_temp_working_exceeded(r->temp, "the pages that one request writes",
+                                        "send fewer statements at a time");
+    }
     r->last_page = page > r->last_page ? page : r->last_page;
     if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
         return 0;

@@ -15,6 +15,12 @@ struct pending {
     size_t key_len;
 };
 
+/* A quarter, because the keys themselves need space too, and a snapshot stores all of it again. */
+static uint64_t share_bytes(const struct db *d)
+{
+    return db_temp_working_bytes(&d->temp) / 4;
+}
+
 static uint64_t print_of(const struct db_write *req, const struct wire_cmd *c)
 {
     return prng_hash(prng_mix(prng_mix(c->kind, c->flags), req->transaction), c->body.data,
@@ -62,7 +68,10 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found)
 {
     struct slice outcome;
-    int rc = db_outcome_end(&d->writer.record, &outcome);
+    /* A retry whose key was displaced writes twice. So as many outcomes of the largest size must fit
+     * as without a size limit. */
+    const uint64_t bytes_max = share_bytes(d) / (LIMIT_KEYS_BYTES / LIMIT_KEY_OUTCOME_BYTES);
+    int rc = db_outcome_end(&d->writer.record, bytes_max, &outcome);
 
     return rc ? rc : db_idempotency_keep(d, key, found, outcome);
 }
@@ -133,6 +142,7 @@ int db_idempotency_store(struct db *d)
         rc = db_idempotency_keys_resolve(&d->keys, state->keys_number, state->keys_index);
     state->keys_number = db_commit_number(&d->writer.base.state);
     state->keys_index = DB_THIS_ENTRY;
+    d->keys.share_bytes = share_bytes(d);
     while (rc == 0 && pending_next(&rest, &seen, &key, &outcome)) {
         seen.index = state->keys_number;
         rc = db_idempotency_keys_put(&d->keys, key, d->writer.wall_ns, &seen, outcome);

@@ -14,6 +14,7 @@
 #include "db_int.h"
 
 enum { AGED_MAX = 8 };
+enum { ROW_BYTES = 2 * (LIMIT_KEY_BYTES + 1) }; /* a key is in the table and in its index */
 
 /* secure_delete would write zeros over deleted outcomes, which costs as much as writing them. */
 static const char schema_sql[] =
@@ -179,7 +180,7 @@ static int drop_oldest(struct db_idempotency_keys *k, int64_t now_ns, bool over_
 }
 
 /* Drops keys until the new one fits. Drops only a few expired keys at a time, so that one entry
- * does not wait for the keys of a whole day. */
+ * does not wait for the keys of a whole day. The same applies beyond the share, which can be lowered. */
 static int make_room(struct db_idempotency_keys *k, uint64_t bytes, int64_t now_ns)
 {
     bool dropped = true;
@@ -189,7 +190,9 @@ static int make_room(struct db_idempotency_keys *k, uint64_t bytes, int64_t now_
         bool over_limit = k->sum->count >= k->limit.count || k->sum->bytes + bytes > k->limit.bytes;
         if (!over_limit && aged++ == AGED_MAX)
             return 0;
-        rc = drop_oldest(k, now_ns, over_limit, &dropped);
+        const bool over_share =
+            k->sum->count >= k->share_bytes / ROW_BYTES || k->sum->bytes + bytes > k->share_bytes;
+        rc = drop_oldest(k, now_ns, over_limit || over_share, &dropped);
     }
     return rc;
 }

@@ -41,6 +41,7 @@ void db_limit_room(struct db *d, const struct db_batch *b)
                                              .checked = from,
                                              .memory_bytes = d->config.on_disk ? 0 : memory_max(d),
                                              .dir = d->temp.dir,
+                                             .temp = &d->temp,
                                              .pending_bytes = b->pending_bytes,
                                              .reserve_bytes = b->reserve_bytes,
                                              .page_count = page_count,

@@ -3,7 +3,7 @@
  * contains all calls of the sink except execution times. It also contains the tables of the
  * columns, because only some clients request qualified names.
  *
- *   outcome:   u8 form: 0 calls follow; 1 larger than LIMIT_KEY_OUTCOME_BYTES, nothing follows
+ *   outcome:   u8 form: 0 calls follow; 1 too large to store, nothing follows
  *   calls:     'b' u8 as_query                       'e'
  *              'w' i64 last_insert_id, i64 rows      'x' u8 as_query, text         an error
  *              'c' u32 count, count × (name, table, decltype: texts)
@@ -219,13 +219,13 @@ struct db_sink *db_outcome_begin(struct db_outcome_record *r, struct db_sink *cl
     return &r->sink;
 }
 
-int db_outcome_end(struct db_outcome_record *r, struct slice *outcome)
+int db_outcome_end(struct db_outcome_record *r, uint64_t bytes_max, struct slice *outcome)
 {
     static const uint8_t too_large[] = {FORM_TOO_LARGE};
 
     ASSERT(r->bytes.failed || buf_len(&r->bytes) > 0);
     *outcome = buf_slice(&r->bytes);
-    if (r->bytes.failed == ERR_TOO_BIG)
+    if (r->bytes.failed == ERR_TOO_BIG || outcome->len > bytes_max)
         *outcome = slice_of(too_large, sizeof(too_large));
     else if (r->bytes.failed)
         return r->bytes.failed;
