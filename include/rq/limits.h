@@ -20,11 +20,11 @@ enum {
     LIMIT_HTTP_INPUT_BYTES = 512 * 1024 * 1024,
     LIMIT_HTTP_INPUT_SMALL_BYTES = 128 * 1024,
     /* Open connections; fewer if RLIMIT_NOFILE is low. For a further one, the connection that was
-     * idle longest is closed, if it had no request for the second value. Otherwise the new one gets
-     * 503 and is closed, … */
+     * idle longest is closed, if it had no request for the second value. Otherwise the new one is in
+     * the reserve for operators and probes, where a request for a database gets 503. */
     LIMIT_HTTP_CONNECTIONS = 4096,
     LIMIT_HTTP_SPARED_MS = 1000,
-    /* … and beyond this number of such connections it is closed without a response. */
+    /* The size of that reserve. For a further connection, one in it is closed without a response. */
     LIMIT_HTTP_REFUSALS = 64,
     /* Temporary files of SQLite are in memory up to this size, then in the data directory. Beyond
      * that number of files, a further one fails its statement. */

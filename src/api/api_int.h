@@ -326,9 +326,10 @@ struct api {
     struct list conns;
     uint32_t conn_count;
     uint32_t conn_closed_count; /* those that have no file descriptor any more */
-    uint32_t conn_max;
+    uint32_t conn_max;          /* of the open ones that are not in the reserve */
     struct limits limits;
-    struct { /* effects of conn_max */
+    struct {                    /* effects of conn_max */
+        uint32_t reserve_count; /* connections with in_reserve */
         uint64_t refused, unused_closed;
         uint64_t logged_ns; /* time of the last log line; 0: none */
     } overflow;
@@ -382,6 +383,8 @@ struct api_conn { /* api_conn.c */
     bool reading, saw_eof, busy, pumping, output_blocked, close_after;
     bool retiring;   /* shutdown: accept one more request if it arrives soon */
     bool over_share; /* api_conn_admit has refused it */
+    bool in_reserve; /* it is beyond conn_max, and serves no database */
+    uint32_t source; /* in_reserve: auth_queue_source of its client */
     bool has_owner;
     uint64_t owner;                 /* id of the database for which it was last admitted */
     uint64_t unused_ns;             /* time of the accept or of the last response */
@@ -441,10 +444,9 @@ bool api_conn_buffers_count(struct api_conn *c, size_t more_bytes) MUST_USE;
 
 /* Create a connection. Ownership of s is transferred. */
 void api_conn_accept(struct api *a, struct env_stream *s);
-/* Counts c for the database of its authorized request, until it is used for another. Returns false
- * if that has its share of the connections: the caller refuses the request, which is the last one. */
-bool api_conn_admit(struct api_conn *c) MUST_USE;
-#define API_CONN_SHARE_TEXT "too many connections to this database"
+/* Counts c for the database of its authorized request, until it is used for another. Returns NULL, or
+ * the static text with which the caller refuses the request, which is the last one. */
+const char *api_conn_admit(struct api_conn *c) MUST_USE;
 /* Send the body and end the current request. The head is already in c->out. keep: the connection
  * may be used again. */
 void api_conn_answer(struct api_conn *c, const struct slice *parts, uint32_t count, bool keep);

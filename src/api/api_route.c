@@ -255,8 +255,12 @@ static void route_handle(struct api_request *r)
 
 static void route_authorized(struct api_request *r, enum auth_queue_result answer)
 {
-    if (answer == AUTH_QUEUE_YES && r->route->scope >= DATABASE && !api_conn_admit(r->conn))
-        api_reply_text(r, 503, API_CONN_SHARE_TEXT);
+    /* /db/running must be able to end the statement behind which all connections wait. */
+    const bool counts = r->route->scope >= DATABASE && !(r->route->perms & AUTH_RUNNING);
+    const char *refusal = answer == AUTH_QUEUE_YES && counts ? api_conn_admit(r->conn) : NULL;
+
+    if (refusal)
+        api_reply_text(r, 503, refusal);
     else if (answer == AUTH_QUEUE_YES)
         route_handle(r);
     else if (answer == AUTH_QUEUE_FULL)

@@ -16,7 +16,7 @@ static void conns_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
         open += c->state != API_CONN_CLOSED;
         if (c->state != API_CONN_OPEN)
             continue;
-        served++;
+        served += !c->in_reserve;
         visit(ctx, "waiting input of a connection", buf_len(&c->in),
               max->http_waiting_bytes + READ_BYTES_MAX);
         visit(ctx, "connections that are read beyond a limit",
@@ -29,7 +29,7 @@ static void conns_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
               0);
     }
     visit(ctx, "connections", served, a->conn_max);
-    visit(ctx, "connections with the refused ones", open, a->conn_max + max->http_refusals);
+    visit(ctx, "connections with the reserve", open, a->conn_max + max->http_refusals);
     visit(ctx, "counted connections", a->conn_count - a->conn_closed_count, open);
     visit(ctx, "counted bytes of input", a->bytes.input, input_bytes);
 }

@@ -10,7 +10,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     const struct request_module *r = &n->request;
     const struct node_config *c = &n->config;
     uint64_t count = 0, bytes = 0, readers = 0, kept = 0, backups = 0;
-    uint64_t busy = 0, jobs = 0;
+    uint64_t busy = 0, jobs = 0, probes = 0, probe_bytes = 0;
 
     for (uint32_t i = 0; i < r->table.cap; i++) {
         const struct request_pending *w = r->table.slots[i];
@@ -18,6 +18,8 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
             continue;
         count++;
         bytes += w->payload->len;
+        probes += w->args.health;
+        probe_bytes += w->args.health ? w->payload->len : 0;
         readers += w->reader != NULL;
         kept += w->read.keeps_connection;
         backups += w->backup != NULL;
@@ -25,9 +27,9 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
             visit(ctx, "bytes of a result", buf_len(&w->out),
                   w->args.f.kind == WIRE_HTTP ? HTTP_RESULT_BYTES : c->limits.result_bytes);
     }
-    visit(ctx, "pending requests", count, c->limits.pending_count);
+    visit(ctx, "pending requests", count - probes, c->limits.pending_count);
     visit(ctx, "counted requests", r->table.live_count, count);
-    visit(ctx, "bytes of pending requests", bytes, c->limits.pending_bytes);
+    visit(ctx, "bytes of pending requests", bytes - probe_bytes, c->limits.pending_bytes);
     visit(ctx, "counted bytes of requests", r->table.live_bytes, bytes);
     visit(ctx, "bytes that wait for a password check", r->authorizing_bytes,
           c->limits.pending_bytes);

@@ -368,16 +368,20 @@ def test_too_many_connections(node):
     wanted = CONNECTIONS_MAX + REFUSALS_MAX + 200
     if hard < wanted + 100:
         pytest.skip(f"only {hard} files may be open, {wanted + 100} are needed")
-    sockets = []
+    sockets, query = [], b"GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: a\r\n\r\n"
     for _ in range(CONNECTIONS_MAX):
         sockets.append(connect(node))
-        sockets[-1].sendall(HEAD)  # an unused connection would be closed for a new one
+        sockets[-1].sendall(query + HEAD)  # an unused connection would be closed for a new one
+    assert {read_answer(s)[0] for s in sockets} == {200}
     for s in (sockets[0], sockets[-1]):
         s.sendall(b"\r\n" + HEAD)
         assert read_answer(s)[0] == 200, "a connection within the limit"
     with connect(node) as s:
+        s.sendall(query)
         assert read_answer(s)[:2] == (503, b"too many connections\n"), "one connection too many"
     refused = [connect(node) for _ in range(REFUSALS_MAX + 100)]
+    for s in refused:
+        s.sendall(query)
     statuses = [read_answer(s)[0] for s in refused]
     assert set(statuses) <= {503, CLOSED} and 503 in statuses, "many connections too many"
     for s in sockets[1:] + refused:

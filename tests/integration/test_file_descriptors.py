@@ -7,9 +7,12 @@ import re
 import socket
 import time
 
+import pytest
+
 from common import output_of
 from harness import ROOT, program, until
 from harness.discovery import Resolver
+from test_databases_access import ENDLESS, running, sql, unread
 
 
 def idle_connections(node, count):
@@ -42,6 +45,49 @@ def test_idle_clients_leave_descriptors_for_snapshots(cluster):
         for s in sockets:
             s.close()
         assert (node.terminate(), node.process.returncode)[1] == 0, f"{name}: exit status"
+
+
+def flood(cluster, node, start, count):
+    for s in idle_connections(node, count):
+        with contextlib.suppress(OSError):
+            cluster.enter_context(s).sendall(start)
+
+
+UNFINISHED = b"POST /db/execute HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n["
+
+
+@pytest.mark.parametrize("name, files", [("default", 1024), ("a", 256)])
+def test_operators_get_in_while_clients_have_all_connections(cluster, name, files):
+    node = cluster.start(flags=["-db-write-timeout=5m"], wrapper=["sh", "-c", f'ulimit -n {files}; exec "$@"', "sh"])
+    if name != "default":
+        assert node.request("PUT", f"/databases/{name}").status == 201
+    limit, execute = node.status("http.connections_max"), f"POST /databases/{name}/db/execute"
+    endless = unread(cluster, node, execute, f"CREATE TABLE t AS {ENDLESS}")
+    until(lambda: running(node, name), "the statement runs")
+    for _ in range(limit + 10):
+        unread(cluster, node, execute, "SELECT 1")
+    for start in b"", b"GET /readyz HT", UNFINISHED:
+        flood(cluster, node, start, 70)
+        for path in "/readyz?noleader", "/status", "/metrics", "/nodes", "/databases":
+            assert node.request("GET", path).status == 200, (start, path)
+    assert node.request("PUT", "/databases/other").status == 201
+    assert node.request("PATCH", "/databases/other", {"limits": {"requests": 1}}).status == 200
+    assert node.request("DELETE", "/databases/other").status == 200
+    assert node.request("DELETE", f"/databases/{name}/db/running/{running(node, name)[0]['id']}").status == 200
+    assert b"ended by an operator" in endless.recv(4096)
+
+
+def test_unfinished_requests_do_not_keep_others_out(cluster):
+    node = cluster.start(wrapper=["sh", "-c", 'ulimit -n 256; exec "$@"', "sh"])
+    flood(cluster, node, UNFINISHED, 120)
+    sql(node, "default", "SELECT 1").result()
+    flood(cluster, node, UNFINISHED, 10)
+    with socket.create_connection(("127.0.0.1", node.http), 30, ("127.0.0.2", 0)) as operator:
+        operator.sendall(b"GET /status HTTP/1.1\r\n")
+        flood(cluster, node, UNFINISHED, 120)
+        sql(node, "default", "SELECT 1").result()
+        operator.sendall(b"Host: x\r\n\r\n")
+        assert operator.recv(4096).startswith(b"HTTP/1.1 200")
 
 
 def many_descriptors():

@@ -133,7 +133,8 @@ static void metrics_process(const struct metrics *m)
         a->facts.process.memory(&resident, &mapped);
         GAUGE("memory_bytes", "Memory of the process that is in RAM.", resident);
     }
-    GAUGE("http_connections", "Open HTTP connections.", a->conn_count);
+    GAUGE("http_connections", "Open HTTP connections, without the reserve.",
+          a->conn_count - a->overflow.reserve_count);
     GAUGE("http_connections_max", "The limit of open HTTP connections.", a->conn_max);
     COUNTER("http_connections_refused_total", "HTTP connections refused because of that limit.",
             a->overflow.refused);

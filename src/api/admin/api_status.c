@@ -88,7 +88,7 @@ static void status_http(cJSON *root, const struct api *a, const struct node_stat
     api_imitation_peer_pools(cluster, s);
     api_json_tree_text(cluster, "local_node_addr", a->raft_addr);
     api_json_tree_text(cluster, "timeout", "30s");
-    api_json_tree_u64(http, "connections", a->conn_count);
+    api_json_tree_u64(http, "connections", a->conn_count - a->overflow.reserve_count);
     api_json_tree_u64(http, "connections_max", a->conn_max);
     api_json_tree_u64(http, "connections_refused", a->overflow.refused);
     api_json_tree_u64(http, "connections_unused_closed", a->overflow.unused_closed);

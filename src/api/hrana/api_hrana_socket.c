@@ -107,14 +107,15 @@ static void credentials_checked(struct api_request *r, enum auth_queue_result an
     }
     s->checking = false;
     env_turn_schedule(&s->turn);
+    const char *refusal = answer == AUTH_QUEUE_YES ? api_conn_admit(r->conn) : NULL;
     if (answer == AUTH_QUEUE_FULL) {
         websocket_close(s->websocket, WEBSOCKET_TRY_AGAIN, "too many passwords are being checked");
     } else if (answer == AUTH_QUEUE_NO) {
         struct api_hrana_error e = api_hrana_error_of_credentials(r);
         e.prefix = "Authentication failed: ";
         refuse(s, &e, hello);
-    } else if (!api_conn_admit(r->conn)) {
-        websocket_close(s->websocket, WEBSOCKET_TRY_AGAIN, API_CONN_SHARE_TEXT);
+    } else if (refusal) {
+        websocket_close(s->websocket, WEBSOCKET_TRY_AGAIN, refusal);
     } else if (hello) {
         websocket_send(s->websocket, slice_str("{\"type\":\"hello_ok\"}"));
         api_socket_message_free(s, m);

@@ -23,7 +23,11 @@
  *
  * A client that sends FIN while its request runs has closed the connection, or only its own side of
  * it. TCP does not show which until something is sent. If there is no response soon, the request is
- * canceled (node_cancel). */
+ * canceled (node_cancel).
+ *
+ * Only its request tells whether a connection is that of an operator or a probe. So a connection beyond
+ * the limit is accepted into the reserve, where it may send one request. A request for a database
+ * needs a regular place. A full reserve closes one of its connections, never the new one. */
 #include "api_int.h"
 
 enum {
@@ -33,6 +37,7 @@ enum {
     FINISH_MS = 5 * 1000,         /* limit for the client to read some of the last response */
     /* When the server stops: limit for the client's FIN after the response was sent. */
     SHUTDOWN_FIN_MS = 500,
+    RESERVE_MS = 5 * 1000, /* limit for the first byte of a connection in the reserve */
     LAST_REQUEST_MS = 100, /* when the server stops: limit for a request that may be on its way */
     /* Time in which a response is still sent to a client that has sent FIN. */
     HALF_CLOSED_MS = 250,
@@ -112,6 +117,16 @@ static void conn_unused_note(struct api_conn *c)
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
+static void conn_reserve_set(struct api_conn *c, bool in_reserve)
+{
+    ASSERT(c->api->overflow.reserve_count >= c->in_reserve);
+    c->api->overflow.reserve_count -= c->in_reserve;
+    c->api->overflow.reserve_count += in_reserve;
+    c->in_reserve = in_reserve;
+    if (in_reserve)
+        c->source = auth_queue_source(env_stream_peer(c->stream));
+}
+
 void api_conn_request_drop(struct api_conn *c)
 {
     if (!c->busy)
@@ -137,6 +152,7 @@ void api_conn_close(struct api_conn *c)
     api_conn_request_drop(c);
     c->state = API_CONN_CLOSED;
     c->api->conn_closed_count++;
+    conn_reserve_set(c, false);
     env_timer_disarm(&c->timer);
     env_stream_close(c->stream);
 }
@@ -249,6 +265,7 @@ static void conn_closed(void *ctx)
     env_timer_disarm(&c->timer);
     c->api->conn_closed_count += c->state != API_CONN_CLOSED;
     c->state = API_CONN_CLOSED;
+    conn_reserve_set(c, false);
     api_job_release(c, conn_free, c);
 }
 
@@ -351,17 +368,12 @@ static void conn_refuse(struct api_conn *c, const struct http_refusal *refusal)
     c->close_after = true;
 }
 
-/* Fixed responses to requests that were not read because of a lack of resources. They need no
- * memory. */
-#define REFUSAL_HEAD                                                                               \
-    "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\n"                  \
-    "Content-Type: text/plain; charset=utf-8\r\nContent-Length: "
-static const char no_memory[] = REFUSAL_HEAD "14\r\n\r\nout of memory\n";
-static const char too_many[] = REFUSAL_HEAD "21\r\n\r\ntoo many connections\n";
-
-static void conn_send_away(struct api_conn *c, const char *answer)
+static void conn_refuse_for_memory(struct api_conn *c)
 {
-    const struct slice all = slice_str(answer);
+    const struct slice all = slice_str(
+        "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\n"
+        "Content-Type: text/plain; charset=utf-8\r\nContent-Length: 14\r\n\r\nout of memory\n");
+
     if (env_stream_write(c->stream, &all, 1, CONN_PENDING_MAX) == 0)
         conn_finish(c);
     else
@@ -551,7 +563,7 @@ static void conn_data(void *ctx, struct slice bytes)
     if (api_conn_buffers_take(c))
         conn_pump(c, bytes);
     else
-        conn_send_away(c, no_memory);
+        conn_refuse_for_memory(c);
 }
 
 static void conn_ended(void *ctx, int rc)
@@ -589,7 +601,7 @@ static const struct env_stream_events conn_events = {
     .closed = conn_closed,
 };
 
-/* A connection that is refused because of the limit or a lack of memory has no struct api_conn. */
+/* A connection that is refused because of a stop or a lack of memory has no struct api_conn. */
 static void refused_data(void *ctx, struct slice bytes)
 {
     (void)ctx;
@@ -611,10 +623,10 @@ static const struct env_stream_events refused_events = {
     .closed = refused_event,
 };
 
-static uint32_t conns_open(const struct api *a)
+static bool conns_have_room(const struct api *a)
 {
-    ASSERT(a->conn_closed_count <= a->conn_count);
-    return a->conn_count - a->conn_closed_count;
+    ASSERT(a->conn_closed_count + a->overflow.reserve_count <= a->conn_count);
+    return a->conn_count - a->conn_closed_count - a->overflow.reserve_count < a->conn_max;
 }
 
 /* Returns true if c may be closed for another connection. */
@@ -649,7 +661,7 @@ static bool conn_room_make(struct api *a)
     conns_full_log(a);
     for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
         struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
-        if (!conn_is_unused(c, now))
+        if (c->in_reserve || !conn_is_unused(c, now))
             continue;
         a->overflow.unused_closed++;
         api_conn_close(c);
@@ -691,7 +703,86 @@ static bool conn_share_make(struct api *a, uint64_t owner)
     return true;
 }
 
-bool api_conn_admit(struct api_conn *c)
+static bool conn_is_served(const struct api_conn *c)
+{
+    return c->busy || env_stream_pending(c->stream) > 0;
+}
+
+/* Returns the oldest regular connection that counts for no database, if possible one that is not being
+ * served; NULL: none. */
+static struct api_conn *conn_without_owner(struct api *a)
+{
+    struct api_conn *served = NULL;
+
+    for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
+        struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
+        if (c->state == API_CONN_CLOSED || c->in_reserve || c->has_owner)
+            continue;
+        if (!conn_is_served(c))
+            return c;
+        served = served ? served : c;
+    }
+    return served;
+}
+
+/* Gives c a regular place. Clients that never complete an authorized request must not keep all places,
+ * so one of them may move to the reserve instead. */
+static bool conn_reserve_leave(struct api_conn *c)
+{
+    ASSERT(c->in_reserve);
+    if (!conns_have_room(c->api) && !conn_room_make(c->api)) {
+        struct api_conn *other = conn_without_owner(c->api);
+        if (!other)
+            return false;
+        conn_reserve_set(other, true);
+    }
+    conn_reserve_set(c, false);
+    return true;
+}
+
+/* Closes a connection of the reserve: one that has its response, or else the oldest of the largest
+ * group. A group has one client address, and is being served or not. So a flood of any kind displaces
+ * its own connections first. */
+static void reserve_room_make(struct api *a)
+{
+    struct api_conn *all[LIMIT_HTTP_REFUSALS];
+    bool served[LIMIT_HTTP_REFUSALS];
+    uint32_t count = 0, largest = 0, chosen = 0;
+
+    for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
+        struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
+        if (!c->in_reserve)
+            continue;
+        if (c->state == API_CONN_FINISHING && !conn_is_served(c)) {
+            api_conn_close(c);
+            return;
+        }
+        ASSERT(count < LIMIT_HTTP_REFUSALS);
+        served[count] = conn_is_served(c);
+        all[count++] = c;
+    }
+    ASSERT(count > 0);
+    for (uint32_t i = 0; i + largest < count; i++) {
+        uint32_t size = 0;
+        for (uint32_t k = i; k < count; k++)
+            size += all[k]->source == all[i]->source && served[k] == served[i];
+        if (size > largest) {
+            largest = size;
+            chosen = i;
+        }
+    }
+    a->overflow.refused++;
+    api_conn_close(all[chosen]);
+}
+
+static const char *conn_not_admitted(struct api_conn *c, const char *reason)
+{
+    c->over_share = c->close_after = true;
+    c->api->overflow.refused++;
+    return reason;
+}
+
+const char *api_conn_admit(struct api_conn *c)
 {
     struct api *a = c->api;
     uint64_t owner = c->request.database_id;
@@ -702,21 +793,20 @@ bool api_conn_admit(struct api_conn *c)
         owner = record ? record->database.id : UINT64_MAX; /* unknown names have one share */
     }
     if (c->has_owner && c->owner == owner)
-        return true;
+        return NULL;
     c->has_owner = false;
-    if (!conn_share_make(a, owner)) {
-        c->over_share = c->close_after = true;
-        a->overflow.refused++;
-        return false;
-    }
+    if (!conn_share_make(a, owner))
+        return conn_not_admitted(c, "too many connections to this database");
+    if (c->in_reserve && !conn_reserve_leave(c))
+        return conn_not_admitted(c, "too many connections");
     c->has_owner = true;
     c->owner = owner;
-    return true;
+    return NULL;
 }
 
 static struct api_conn *conn_new(struct api *a, struct env_stream *s)
 {
-    if (a->stopping || conns_open(a) >= a->conn_max + a->limits.http_refusals)
+    if (a->stopping)
         return NULL;
     struct api_conn *c = mem_zalloc(sizeof(*c));
     if (!c)
@@ -730,9 +820,8 @@ static struct api_conn *conn_new(struct api *a, struct env_stream *s)
 
 void api_conn_accept(struct api *a, struct env_stream *s)
 {
-    bool room = conns_open(a) < a->conn_max || conn_room_make(a);
+    bool room = conns_have_room(a) || conn_room_make(a);
     struct api_conn *c = conn_new(a, s);
-    a->overflow.refused += !room;
     if (!c) {
         env_stream_attach(s, &refused_events, NULL);
         env_stream_close(s);
@@ -742,10 +831,9 @@ void api_conn_accept(struct api *a, struct env_stream *s)
     list_init(&c->link);
     conn_unused_note(c);
     a->conn_count++;
-    if (!room) {
-        conn_send_away(c, too_many);
-        return;
-    }
+    if (!room && a->overflow.reserve_count >= a->limits.http_refusals)
+        reserve_room_make(a);
+    conn_reserve_set(c, !room);
     conn_reading_set(c);
-    conn_deadline_set(c, LIMIT_HTTP_IDLE_MS);
+    conn_deadline_set(c, room ? LIMIT_HTTP_IDLE_MS : RESERVE_MS);
 }

@@ -280,8 +280,9 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     struct request_table *t = &n->request.table;
 
     *rc = ERR_FULL;
-    if (t->live_count >= n->config.limits.pending_count ||
-        t->live_bytes + r->f.payload.len > n->config.limits.pending_bytes)
+    /* Clients must not make a probe fail. The limit of connections bounds the health checks. */
+    if (!r->health && (t->live_count >= n->config.limits.pending_count ||
+                       t->live_bytes + r->f.payload.len > n->config.limits.pending_bytes))
         return NULL;
     *rc = ERR_NOMEM;
     struct log_entry *payload = entry_cache_new_entry(r->f.payload.len);

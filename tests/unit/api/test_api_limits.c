@@ -74,28 +74,22 @@ static void test_a_body_beyond_the_limit_is_413_before_it_comes(void **state)
 
 static void test_a_connection_over_the_limit_gets_an_error_and_is_closed(void **state)
 {
-    struct fake_stream last, more, most;
-    uint32_t counted = api->conn_count;
+    static const char query[] = "GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: h\r\n\r\n";
+    struct fake_stream more;
     (void)state;
-    api->conn_count = LIMIT_HTTP_CONNECTIONS - 1;
-    fake_connect(&last);
-    fake_send(&last, small_request);
-    expect_has(fake_written(&last), "HTTP/1.1 404 ");
+    api->conn_max = 1;
+    fake_send(&conn, query);
     fake_connect(&more);
+    fake_send(&more, query);
     const char *answer = fake_written(&more);
     expect_has(answer, "HTTP/1.1 503 ");
     expect_has(answer, "Retry-After: 1\r\n");
-    expect_has(answer, "Content-Length: 21\r\n\r\ntoo many connections\n");
-    assert_true(more.finished && !more.reading);
-    api->conn_count = LIMIT_HTTP_CONNECTIONS + LIMIT_HTTP_REFUSALS;
-    fake_connect(&most);
-    assert_string_equal(fake_written(&most), "");
-    assert_true(most.closed);
-    api->conn_count = counted + 2;
-    fake_stream_end(&last);
+    expect_has(answer, "\r\n\r\ntoo many connections\n");
+    assert_true(more.finished);
+    assert_int_equal(api->overflow.refused, 1);
     fake_stream_end(&more);
-    fake_stream_end(&most);
-    assert_int_equal(api->conn_count, counted);
+    assert_int_equal(api->overflow.reserve_count, 0);
+    fake_reply(0, "R[]");
 }
 
 static void test_the_longest_unused_connection_is_evicted(void **state)
@@ -109,7 +103,7 @@ static void test_the_longest_unused_connection_is_evicted(void **state)
     fake_send(&busy, "GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: h\r\n\r\n");
     fake_pass(LIMIT_HTTP_SPARED_MS - 1);
     fake_connect(&refused);
-    expect_has(fake_written(&refused), "too many connections");
+    assert_int_equal(api->overflow.reserve_count, 1);
     fake_stream_end(&refused);
     fake_send(&conn, small_request);
     fake_send(&first, small_request);
@@ -120,7 +114,6 @@ static void test_the_longest_unused_connection_is_evicted(void **state)
     fake_send(&new, small_request);
     expect_has(fake_written(&new), "HTTP/1.1 404 ");
     assert_int_equal(api->overflow.unused_closed, 1);
-    assert_int_equal(api->overflow.refused, 1);
     fake_stream_end(&second);
     fake_stream_end(&first);
     fake_stream_end(&busy);
