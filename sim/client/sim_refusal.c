@@ -65,6 +65,7 @@ static const struct refusal refusals[] = {
     /* Limits. */
     REFUSED("too many requests in progress"),
     REFUSED("timed out waiting for the database to be opened"),
+    REFUSED("has kept its database open for too long"),
     REFUSED("the database cannot be opened on this node"),
     REFUSED("the leader is changing"),
     REFUSED("too many connections"),

@@ -14,18 +14,7 @@ enum { EXTRA_PLACES = 2, PLACE_WAIT_MS = 1000 };
 
 enum { TRIM_DATABASES = 8 }; /* the memory of fewer is not worth a search of the heap */
 
-enum {
-    ACTIVE_FACTOR = 5
-}; /* an active transaction keeps its place so much longer than an idle one */
 enum { TRIM_CLOSES = 512 }; /* memory is also returned while as many are opened as closed */
-
-static void requests_dispatch(struct database_slot *s)
-{
-    for (struct list *l; (l = list_pop_front(&s->requests));) {
-        list_push_back(&s->node->request.submitted, l);
-        env_turn_schedule(&s->node->request.turn);
-    }
-}
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
@@ -55,8 +44,8 @@ static void close_done(struct env_job *job)
     n->databases.closing--;
     n->counters.databases.closed++;
     n->snapshot.catalog.has_dropped |= !s->record;
-    s->for_transfer = false;
-    /* It could not be opened, or it had an extra place. */
+    s->for_transfer = s->for_load = false;
+    /* It could not be opened, it had an extra place, or its turn has ended. */
     if (s->record && (s->unsaved_index || !list_empty(&s->requests)))
         (void)database_slot_want(n, s->record);
     else if (list_empty(&s->wanted_link))
@@ -112,45 +101,6 @@ static bool close_begin(struct database *d)
     return true;
 }
 
-/* They make no requests, so is_in_use does not know them. */
-static bool has_local_transactions(const struct database *d)
-{
-    return d->reclaimed_ns <= d->node->databases.none_waited_ns &&
-           database_access_allows(d, USE_READ_START) && db_local_any_pinned(d->db);
-}
-
-/* Open transactions keep all places. Those of the database that was idle longest end, like one that
- * holds the writer while others wait. Returns false if none was unused for idle_ns. */
-static bool place_reclaim(struct node *n, uint64_t idle_ns)
-{
-    struct database_pool *p = &n->databases;
-
-    env_log_limited(
-        n->env, &p->log, ENV_LOG_WARN, "store",
-        "databases wait to be opened, because all %u open ones are in use: raise -db-max-open",
-        p->count);
-    for (struct list *l = p->by_use.next; l != &p->by_use; l = l->next) {
-        struct database *d = LIST_ENTRY(l, struct database, idle_link);
-        if (env_now_ns(n->env) - d->used_ns < idle_ns)
-            break;
-        const bool had_snapshots = request_read_end_snapshots(d);
-        const bool had_local = has_local_transactions(d);
-        d->reclaimed_ns = had_local ? env_now_ns(n->env) : d->reclaimed_ns;
-        if (writer_holder_expire(d) || had_snapshots || had_local)
-            return true;
-    }
-    return false;
-}
-
-/* A load or a transfer keeps a database in its extra place, so it is not among the wanted ones. */
-static bool extra_has_requests(struct node *n)
-{
-    EACH_DATABASE (n, d)
-        if (d->is_extra && d->phase == NODE_OPEN && !list_empty(&d->slot->requests))
-            return true;
-    return false;
-}
-
 static bool has_programs(const struct database *d)
 {
     return d->request.leased_until_ns ||
@@ -166,6 +116,7 @@ static void idle_close(struct node *n)
     const uint64_t idle_ms = disk_reserve_idle_ms(n);
     const uint32_t needed = p->count - p->closing;
     uint32_t freed = 0, waiting = 0;
+    bool frees_regular = needed < n->config.limits.open_databases;
 
     for (const struct list *l = wanted->next; l != wanted && waiting < NODE_PARALLEL_DATABASES;
          l = l->next)
@@ -178,18 +129,13 @@ static void idle_close(struct node *n)
         if (has_places && now_ns - d->used_ns < idle_ms * ENV_MS_NS)
             break;
         /* A program may still read its snapshot, which is kept unless a resource is short. */
-        const bool is_read = has_places ? has_programs(d) : has_local_transactions(d);
-        if (!is_read || idle_ms < n->config.limits.database_idle_ms)
-            freed += close_begin(d);
+        const bool is_read = has_places ? has_programs(d) : database_turns_has_local(d);
+        if ((!is_read || idle_ms < n->config.limits.database_idle_ms) && close_begin(d)) {
+            freed++;
+            frees_regular |= !d->is_extra;
+        }
     }
-    const uint64_t idle_ns = n->config.transaction.idle_ms * ENV_MS_NS,
-                   waited_ns = now_ns - p->freed_ns;
-    const bool none_waits = waiting == 0 && !extra_has_requests(n);
-    p->none_waited_ns = none_waits ? now_ns : p->none_waited_ns;
-    if (freed > 0 || needed < n->config.limits.open_databases || none_waits ||
-        (waited_ns >= idle_ns &&
-         place_reclaim(n, waited_ns < ACTIVE_FACTOR * idle_ns ? idle_ns : 0)))
-        p->freed_ns = now_ns;
+    database_turns_progress(n, frees_regular);
 }
 
 /* ---- dropping -------------------------------------------------------------------------------- */
@@ -205,7 +151,7 @@ static void on_dropped(struct catalog *c, struct catalog_record *record)
         return;
     s->record = NULL;
     list_remove(&s->wanted_link);
-    requests_dispatch(s);
+    database_slot_dispatch(s);
     n->databases.has_dropped |= s->database != NULL;
     if (!s->database)
         database_slot_free(s);
@@ -294,7 +240,7 @@ static void open_done(struct env_job *job)
         log_route_skip(d);
         database_schedule(d);
         page_repair_check(d);
-        requests_dispatch(d->slot);
+        database_turns_begin(d);
     }
     database_pool_wake(n);
     d->events->database_job_ended(d);
@@ -320,17 +266,19 @@ static void wanted_open(struct node *n)
     if (p->count < places || list_empty(wanted))
         p->had_place_ns = now_ns;
     const uint64_t more = now_ns - p->had_place_ns >= PLACE_WAIT_MS * ENV_MS_NS ? EXTRA_PLACES : 0;
+    /* A follower cannot close a database that keeps getting entries. */
+    const uint64_t for_clients = places + (n->view.role != RAFT_LEADER);
     for (struct list *l = wanted->next, *next;
          l != wanted && p->count < places + more && p->opening < NODE_PARALLEL_DATABASES;
          l = next) {
         struct database_slot *s = LIST_ENTRY(l, struct database_slot, wanted_link);
-        const bool only_for_clients =
-            !list_empty(&s->requests) && database_slot_is_empty(s) && !s->for_transfer;
+        const bool only_for_clients = (!list_empty(&s->requests) || s->for_load) &&
+                                      database_slot_is_empty(s) && !s->for_transfer;
         next = l->next;
-        struct database *d =
-            s->database || now_ns < s->not_before_ns || (p->count >= places && only_for_clients)
-                ? NULL
-                : database_new(s);
+        struct database *d = s->database || now_ns < s->not_before_ns ||
+                                     (p->count >= for_clients && only_for_clients)
+                                 ? NULL
+                                 : database_new(s);
         if (!d)
             continue;
         list_remove(l);
@@ -361,8 +309,10 @@ static void extra_admit(struct node *n)
             continue;
         d->is_extra = p->count - p->extra >= n->config.limits.open_databases;
         p->extra -= !d->is_extra;
-        if (database_admits_requests(d))
-            requests_dispatch(d->slot);
+        if (!d->is_extra)
+            database_turns_begin(d);
+        else if (database_admits_requests(d) && d->turn.state == TURN_RUNNING)
+            database_slot_dispatch(d->slot);
     }
 }
 

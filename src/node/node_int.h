@@ -10,6 +10,7 @@
  *   node_open.c         start: lock, snapshot files, log, database, Raft
  *   node_stop.c         shutdown in a fixed order
  *   database.c          opens and closes one database; database_pool.c decides which are open
+ *   database_turns.c    makes them give up their places while others wait
  *   database_watch.c    reports their trouble; database_recovery.c checks them for peers.json
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
@@ -173,6 +174,7 @@ struct database {
     uint32_t users; /* requests and others that keep it open; not counted for `default` */
     bool is_extra;  /* it was opened beyond the limit, and no place has become free since */
     uint64_t used_ns;
+    struct database_turn turn;
     uint64_t reclaimed_ns; /* while others still wait, local transactions do not keep it open */
 
     bool live;            /* SQLite's main file is the page file of the stored snapshot */
@@ -210,6 +212,8 @@ struct database_pool {
     uint32_t extra;          /* those of them with is_extra */
     uint32_t peak;           /* of count, since memory was last returned to the system */
     uint64_t freed_ns;       /* when a place was last freed, or none was needed */
+    uint64_t turned_ns;      /* when turns were last ended, a place was given, or none was needed */
+    bool turns_end;          /* a database may have another state than TURN_RUNNING */
     uint64_t none_waited_ns; /* like the next, but requests in an extra place also wait */
     uint64_t had_place_ns;   /* when no database last waited for a place */
     bool has_dropped;        /* an open database must be stopped */
@@ -342,6 +346,13 @@ void database_pool_close_if_stopped(struct database *d);
 /* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
 void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
+/* database_turns.c */
+void database_turns_begin(struct database *d); /* it is open, or has got a regular place */
+/* After idle databases were closed. frees: one of them will free its place soon. */
+void database_turns_progress(struct node *n, bool frees);
+/* Returns true if transactions of this process keep d open. They make no requests. */
+bool database_turns_has_local(const struct database *d);
+
 void database_watch_check(struct node *n); /* at intervals */
 /* LOG, at a start: sets r->ahead_index. Returns 0, or an error with start.why. */
 int database_recovery_check(struct node *n, struct peers_recovery *r);
@@ -358,7 +369,10 @@ bool node_is_ready(const struct node *n);
 int node_open_start(struct node *n);
 void node_stop_progress(struct node *n);
 void node_upload_stop(struct node *n);
-void node_upload_check_catalog(struct node *n); /* after it has changed, and at intervals */
+/* Returns true if a load keeps d open for work that ends by itself, unlike the SQL of a dump. */
+bool node_upload_needs_place(const struct database *d);
+void node_upload_end_turn(const struct database *d); /* ends a load that executes a dump for d */
+void node_upload_check_catalog(struct node *n);      /* after it has changed, and at intervals */
 /* Removes files of a crashed process. LOG. */
 void node_upload_remove_leftovers(struct node *n);
 

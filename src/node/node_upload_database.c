@@ -212,19 +212,47 @@ bool node_upload_hold(struct node_upload *u)
 
     if (u->database)
         return true;
-    if (d) {
+    if (d && database_admits_requests(d) && d->turn.state == TURN_RUNNING) {
+        d->slot->for_load = false;
         u->database = d;
         d->users += d->id != 0;
         return true;
     }
     if (record) /* a follower may not have its creation yet */
-        (void)database_slot_want(n, record);
+        database_slot_want(n, record)->for_load = true;
     u->target.wanted_ns = u->target.wanted_ns ? u->target.wanted_ns : now_ns;
     if ((now_ns - u->target.wanted_ns) / ENV_MS_NS >= u->config.timeout_ms)
         fail(u, ERR_TIMEOUT, "timed out waiting for the database to be opened");
     else
         env_timer_arm(&u->timer, ENV_MS_NS);
     return false;
+}
+
+static struct node_upload *upload_of(const struct database *d)
+{
+    const struct node_uploads *all = &d->node->uploads;
+
+    for (uint32_t i = 0; all->count > 0 && i < NODE_UPLOADS; i++)
+        if (all->at[i] && all->at[i]->database == d)
+            return all->at[i];
+    return NULL;
+}
+
+bool node_upload_needs_place(const struct database *d)
+{
+    const struct node_upload *u = upload_of(d);
+
+    return u && !u->over && u->state != UPLOAD_EXECUTING;
+}
+
+void node_upload_end_turn(const struct database *d)
+{
+    struct node_upload *u = upload_of(d);
+
+    if (u && !u->over && u->state == UPLOAD_EXECUTING)
+        fail(u, ERR_FULL,
+             "the load has kept its database open for too long while other databases waited "
+             "(-db-max-open), try again");
 }
 
 /* ---- at intervals ---------------------------------------------------------------------------- */

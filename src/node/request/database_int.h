@@ -32,7 +32,9 @@ struct database_slot {
     struct database *database;     /* NULL: it is closed */
     struct list requests;          /* that wait until it is open */
     uint64_t not_before_ns;        /* of the next attempt to open it; 0: none has failed */
-    bool for_transfer;             /* it is wanted in order to send or receive pages */
+    uint64_t wanted_ns;            /* when it last began to wait for a place */
+    bool for_transfer;             /* it is wanted in order to send, receive or back up pages */
+    bool for_load;                 /* it is wanted for a load, which has no request yet */
     /* The leader's last request to deliver its changes up to an index; from == 0: none. */
     struct delivery_request {
         raft_id from;
@@ -47,6 +49,16 @@ struct database_slot {
     uint64_t unsaved_index; /* its stored snapshot has all entries before this one; 0: it has all */
 };
 
+/* While databases wait for a place, the open ones give up theirs in turn (database_turns.c). */
+struct database_turn {
+    enum database_turn_state {
+        TURN_RUNNING,
+        TURN_ENDING, /* new requests wait; those that have begun, and transactions, continue */
+        TURN_OVER,   /* these are ended too */
+    } state;
+    uint64_t since_ns; /* of this state */
+};
+
 /* The lane APPLY of a database other than `default`: its jobs run one at a time, in order. */
 struct database_lane {
     struct env_job job;
@@ -57,6 +69,7 @@ struct database_slot *database_slot_new(struct node *n, struct catalog_record *r
 void database_slot_free(struct database_slot *s);
 /* Returns the slot of a database, which is open or will be. */
 struct database_slot *database_slot_want(struct node *n, struct catalog_record *record);
+void database_slot_dispatch(struct database_slot *s); /* its waiting requests try again */
 /* e: referenced if the queue keeps it; NULL: an entry that skips. */
 void database_slot_push(struct database_slot *s, uint64_t index, uint64_t term,
                         struct log_entry *e);

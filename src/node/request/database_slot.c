@@ -44,10 +44,19 @@ struct database_slot *database_slot_want(struct node *n, struct catalog_record *
     if (s->database && s->database->phase <= NODE_OPEN) {
         database_touch(s->database);
     } else if (list_empty(&s->wanted_link)) {
+        s->wanted_ns = env_now_ns(n->env);
         list_push_back(&n->request.route.wanted, &s->wanted_link);
         n->events->databases_changed(n);
     }
     return s;
+}
+
+void database_slot_dispatch(struct database_slot *s)
+{
+    for (struct list *l; (l = list_pop_front(&s->requests));) {
+        list_push_back(&s->node->request.submitted, l);
+        env_turn_schedule(&s->node->request.turn);
+    }
 }
 
 /* ---- the queue ------------------------------------------------------------------------------- */

@@ -67,13 +67,24 @@ static uint64_t named_index(const struct request_pending *req, const struct cata
                : lower(record->database.altered_index, record->database.last_index);
 }
 
+/* The client of the transaction that holds the writer may need a read before it can commit. */
+static bool turn_admits(const struct database *d, const struct request_pending *req, bool writes)
+{
+    const struct wire_forward *f = &req->args.f;
+    const uint64_t holder = d->request.holder.transaction;
+
+    if (d->turn.state != TURN_ENDING)
+        return d->turn.state == TURN_RUNNING;
+    return f->step == WIRE_STEP_READ || (holder && (!writes || f->transaction == holder));
+}
+
 static bool record_bind(struct request_pending *req, struct catalog_record *record, bool writes)
 {
     struct database_slot *s = database_slot_want(req->node, record);
     struct database *d = s->database;
 
     ASSERT(!req->database);
-    if (!d || !database_admits_requests(d)) {
+    if (!d || !database_admits_requests(d) || !turn_admits(d, req, writes)) {
         req->state = REQUEST_OPEN;
         list_remove(&req->link);
         list_push_back(&s->requests, &req->link);

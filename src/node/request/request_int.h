@@ -499,6 +499,9 @@ void forwarded_http_start(struct request_pending *req);
 
 /* Logs a request that has computed for config.slow_ns or longer. kind: "read" or "write". */
 void request_running_log_slow(const struct request_pending *req, const char *kind, uint64_t run_ns);
+/* Ends the requests that keep d open, as far as they have had no effect. only_unread: only those
+ * whose client is reading a part. Returns true if there were any. */
+bool request_running_end_turn(struct database *d, bool only_unread);
 
 /* ---- state of the module --------------------------------------------------------------------- */
 

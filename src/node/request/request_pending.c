@@ -553,5 +553,7 @@ void request_pending_next_part(struct request_pending *req)
 {
     ASSERT(req->client == CLIENT_READING_PART);
     req->client = CLIENT_WAITING;
+    if (req->database)
+        database_touch(req->database);
     arm_within(req, req->args.f.timeout_ms);
 }

@@ -151,3 +151,26 @@ void node_interrupt(struct node *n, uint64_t ticket)
     if (awaits_reply(req) && !refusal_of(req))
         end(req);
 }
+
+bool request_running_end_turn(struct database *d, bool only_unread)
+{
+    static const char text[] =
+        "the request has kept its database open for too long while other databases waited "
+        "(-db-max-open), try again";
+    const struct request_table *t = &d->node->request.table;
+    bool found = false;
+
+    for (uint32_t i = 0; i < t->cap && d->users > 0; i++) {
+        struct request_pending *req = t->slots[i];
+        if (!awaits_reply(req) || req->database != d || refusal_of(req) ||
+            request_command(req) > WIRE_CMD_QUERY ||
+            (only_unread && req->client != CLIENT_READING_PART))
+            continue;
+        found = true;
+        if (req->state == REQUEST_EXECUTE)
+            request_pending_interrupt(req, ERR_FULL, text);
+        else
+            request_pending_fail(req, ERR_FULL, text);
+    }
+    return found;
+}

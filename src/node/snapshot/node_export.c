@@ -245,8 +245,9 @@ void node_export_database(struct node *n, const struct node_export_source *sourc
         part_end(x, ERR_NO_DATABASE);
         return;
     }
-    const struct database_slot *s = database_slot_want(n, record);
+    struct database_slot *s = database_slot_want(n, record);
     struct database *d = s->database;
+    s->for_transfer = true;
     if (d)
         d->snapshot.export_until_ns[source->reader] = now_ns + KEEP_OPEN_MS * ENV_MS_NS;
     if (!d || d->phase != NODE_OPEN)
