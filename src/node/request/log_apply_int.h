@@ -131,7 +131,11 @@ struct writer {
     uint64_t barrier_index;  /* nothing is executed before this entry is applied */
     uint32_t unpublished_count; /* its entries that are proposed and not applied */
     uint64_t unpublished_bytes;
-    uint32_t pause_ms; /* least time between the starts of two batches (catch_up.c) */
+    struct {
+        uint64_t bytes, ns; /* of its entries so far; of the proposal of the last one */
+        bool continues;     /* in a further entry */
+    } last_batch;           /* that has made an entry */
+    uint32_t pause_ms;      /* least time between the starts of two batches (catch_up.c) */
     struct env_timer pause;
     struct request_pending *requests[WRITER_BATCH_MAX]; /* unless IDLE */
     uint32_t count;

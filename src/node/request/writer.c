@@ -15,6 +15,7 @@
 #include <rq/db/space.h>
 
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
+enum { SMALL_BYTES = 64 * 1024, RECENT_MS = 5000 }; /* for the share of the log */
 
 /* Queues the requests from number `first` on again. The last one is first, so they keep their
  * order. */
@@ -75,6 +76,11 @@ void writer_on_appended(struct database *d)
     ASSERT(writer->state == WRITER_MADE && writer->proposal);
     writer->unpublished_count++;
     writer->unpublished_bytes += writer->proposal->len;
+    if (!writer->last_batch.continues)
+        writer->last_batch.bytes = 0;
+    writer->last_batch.bytes += writer->proposal->len;
+    writer->last_batch.ns = env_now_ns(d->env);
+    writer->last_batch.continues = !last;
     writer->needs_entry = !last;
     if (last)
         writer->proposed_index = d->node->view.last_index;
@@ -392,12 +398,38 @@ static void holder_continue(struct database *d)
         batch_submit(d, 1);
 }
 
+/* Returns the size of the last batch of d in the log; 0: d has not written recently. */
+static uint64_t recent_bytes(const struct database *d, uint64_t now_ns)
+{
+    const struct writer *writer = &d->request.writer;
+
+    return now_ns - writer->last_batch.ns < RECENT_MS * ENV_MS_NS ? writer->last_batch.bytes : 0;
+}
+
+/* An entry is committed after all earlier ones, of any database. So beside small writes, and beyond the
+ * total, a database proposes one large entry at a time. It waits only for its own entries. */
+static bool has_log_share(const struct database *d)
+{
+    uint64_t total = 0;
+
+    if (d->request.writer.unpublished_bytes < SMALL_BYTES)
+        return true;
+    const uint64_t now_ns = env_now_ns(d->env);
+    EACH_DATABASE (d->node, other) {
+        const uint64_t bytes = recent_bytes(other, now_ns);
+        if (other != d && bytes > 0 && bytes < SMALL_BYTES)
+            return false;
+        total += other->request.writer.unpublished_bytes;
+    }
+    return total < d->node->config.unpublished_bytes;
+}
+
 static bool may_make_entry(const struct database *d)
 {
     const struct writer *writer = &d->request.writer;
 
     return !d->node->view.transferring && writer->unpublished_count < DB_UNPUBLISHED_MAX &&
-           writer->unpublished_bytes < d->node->config.unpublished_bytes;
+           writer->unpublished_bytes < d->node->config.unpublished_bytes && has_log_share(d);
 }
 
 /* The tip must contain all entries of earlier terms. While a snapshot pauses their publication, new
@@ -415,6 +447,7 @@ static void pause_ended(struct env_timer *timer)
     request_write_resume(timer->ctx);
 }
 
+/* The database with the largest batches gets the whole pause, and the others a proportional part. */
 static bool pauses(struct database *d)
 {
     struct writer *writer = &d->request.writer;
@@ -422,7 +455,13 @@ static bool pauses(struct database *d)
     const uint32_t pause_ms = d->node->default_db->request.writer.pause_ms;
     if (pause_ms == 0)
         return false;
-    uint64_t due_ns = writer->started_ns + pause_ms * ENV_MS_NS, now_ns = env_now_ns(d->env);
+    const uint64_t now_ns = env_now_ns(d->env);
+    uint64_t largest = 1;
+    EACH_DATABASE (d->node, other)
+        if (recent_bytes(other, now_ns) > largest)
+            largest = recent_bytes(other, now_ns);
+    const uint64_t due_ns =
+        writer->started_ns + pause_ms * recent_bytes(d, now_ns) / largest * ENV_MS_NS;
     if (now_ns < due_ns)
         env_timer_arm(&writer->pause, due_ns - now_ns);
     return now_ns < due_ns;
@@ -517,7 +556,7 @@ void writer_on_step_down(struct database *d)
     writer->pause_ms = 0;
     writer->lost = true;
     repeats_set(d, false);
-    writer->needs_entry = false;
+    writer->needs_entry = writer->last_batch.continues = false;
     writer->barrier_index = writer->unpublished_bytes = writer->unpublished_count = 0;
     writer_holder_end(d);
     if (writer->state == WRITER_RUNNING)

@@ -53,6 +53,23 @@ static void test_a_long_write_delays_no_other_database(void **state)
     expect_rows("two", 4);
 }
 
+/* At 10 MB/s one entry takes 50 ms, and the whole large write 400 ms. */
+static void test_a_small_write_waits_for_one_entry_of_a_large_one(void **state)
+{
+    struct call large = {.database = "one"};
+
+    (void)state;
+    world_link_tune(t.world, t.a.host, t.b.host, 100000, 100000);
+    world_link_tune(t.world, t.a.host, t.c.host, 100000, 100000);
+    submit(&large, &t.a, "INSERT INTO t VALUES(randomblob(4000000))");
+    while (!answered(&large)) {
+        const uint64_t began_ns = world_now_ns(t.world);
+        assert_int_equal(write_to(&t.a, "two", "INSERT INTO t VALUES(1)"), 0);
+        assert_in_range((world_now_ns(t.world) - began_ns) / ENV_MS_NS, 0, 120);
+    }
+    assert_int_equal(large.reply.rc, 0);
+}
+
 static void test_closed_databases_keep_their_rows(void **state)
 {
     (void)state;
@@ -503,6 +520,7 @@ int main(void)
         T(test_names_lead_to_their_own_data),
         T(test_a_long_write_delays_no_other_database),
         T(test_one_database_cannot_have_all_pending_requests),
+        T(test_a_small_write_waits_for_one_entry_of_a_large_one),
         T(test_closed_databases_keep_their_rows),
         T(test_transactions_do_not_keep_all_places),
         T(test_the_reason_of_a_rollback_is_kept_after_its_database_closes),
