@@ -512,9 +512,11 @@ enum db_import_checks {
     DB_IMPORT_SCHEMA, /* all but integrity_check */
     DB_IMPORT_HEADER, /* for content that the cluster has stored before */
 };
-/* memory_bytes: limit for SQLite, which gives ERR_NOMEM; 0: none. */
+/* memory_bytes: limit for SQLite, which gives ERR_NOMEM; 0: none.
+ * Any thread may set *canceled, which gives ERR_CANCELED; NULL: never. */
 int db_import_check(struct env *e, const char *path, enum db_import_checks checks,
-                    uint64_t memory_bytes, struct db_import *out, struct err_text *why) MUST_USE;
+                    uint64_t memory_bytes, const atomic_bool *canceled, struct db_import *out,
+                    struct err_text *why) MUST_USE;
 /* Computes wire_load.sum of a file with pages of 4096 bytes. Start with zeros, and add its bytes in
  * order, after db_import_prepare. Any lane. */
 struct db_checksum {

@@ -98,6 +98,8 @@ struct env_job {
     enum env_lane lane;   /* private */
     bool submitted;       /* private */
     uint64_t turn;        /* private */
+    atomic_bool confined; /* private */
+    atomic_int thread;    /* private */
 };
 /* Queue a job. It might not start before the end of this turn. It never fails. The caller limits
  * the number of its jobs. */
@@ -106,6 +108,15 @@ void env_job_submit(struct env *e, enum env_lane lane, struct env_job *j);
  * machine instructions). It advances a simulated clock, so that env_now_ns() can reach a
  * deadline within one job. With env_uv a long READ job lets other threads use its core. */
 void env_job_computed(struct env *e, uint64_t steps);
+/* Call in run(). A timer of the LOOP changes this number every ENV_TICK_MS while jobs run. It costs
+ * much less than the clock, which a busy job therefore reads only after a change. In a simulation
+ * it is constant, because computing takes time only in env_job_computed. */
+enum { ENV_TICK_MS = 10 };
+unsigned env_job_tick(struct env *e);
+/* Keep a submitted job off one of the processors until its run() ends. It is the same processor for
+ * all jobs, so other work finds it free. No effect if the job is confined already, with a single
+ * processor, in a simulation, or if the system does not allow it. */
+void env_job_confine(struct env_job *j);
 /* Call in run(): wait for ns. Returns false, soon, if *cancel is or becomes set. cancel may be
  * NULL. */
 bool env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel);

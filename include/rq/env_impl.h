@@ -20,6 +20,7 @@
 struct env {
     const struct env_ops *ops;
     void *loaded_code; /* see env_loaded_code; NULL at first */
+    atomic_uint tick;  /* see env_job_tick; the driver increments it */
 };
 
 /* First members of the driver's objects, so that src/env finds their environment. */
@@ -49,6 +50,7 @@ struct env_ops {
     void (*turn_cancel)(struct env_turn *);
     void (*job_submit)(struct env *, enum env_lane, struct env_job *);
     void (*job_computed)(struct env *, uint64_t steps); /* may be NULL */
+    void (*job_confine)(struct env_job *);              /* may be NULL */
     bool (*job_sleep)(struct env *, uint64_t ns, const atomic_bool *cancel);
     int (*file_open)(struct env *, const char *, unsigned, struct env_file **);
     void (*file_close)(struct env_file *);

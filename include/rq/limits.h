@@ -57,6 +57,8 @@ enum {
     LIMIT_PREFETCH_JOBS = 32,
     /* Other reads that wait for the disk without counting as running. Beyond: further reads wait. */
     LIMIT_READS_AT_DISK = 32,
+    /* Further running reads, each of a database that has no other one of its kind (read_long.c). */
+    LIMIT_FIRST_READS = 16,
     /* Damaged pages that a node fetches singly in one minute. Beyond: it repairs its whole database. */
     LIMIT_PAGE_REPAIRS = 256,
     /* A reader in another process cannot be ended. After this time, requests that wait for the

@@ -28,6 +28,14 @@ struct stat;
 /* Sends a state such as "READY=1" to systemd, if it has started this process. */
 void platform_notify_service_manager(const char *state);
 
+/* ---- processors (docs/decisions/0068) -------------------------------------------------------- */
+
+/* Returns the first processor that this thread may use; -1: it has no other, or cannot choose. */
+int platform_cpu_to_spare(void);
+int platform_thread_id(void); /* of this thread; never 0 */
+/* Adds a processor to those that a thread may use, or removes it. Errors are ignored. */
+void platform_thread_allow_cpu(int thread, int cpu, bool allowed);
+
 /* ---- idle threads (docs/decisions/0019) ------------------------------------------------------ */
 
 /* Threads without work wait in it. Each event wakes one of them. */

@@ -112,6 +112,18 @@ void env_job_computed(struct env *e, uint64_t steps)
         ops_of(e)->job_computed(e, steps);
 }
 
+unsigned env_job_tick(struct env *e)
+{
+    return atomic_load_explicit(&e->tick, memory_order_relaxed);
+}
+
+void env_job_confine(struct env_job *j)
+{
+    ASSERT(j->submitted);
+    if (ops_of(j->env)->job_confine)
+        ops_of(j->env)->job_confine(j);
+}
+
 bool env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
 {
     return ops_of(e)->job_sleep(e, ns, cancel);

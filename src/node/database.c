@@ -13,6 +13,8 @@ static void modules_init(struct database *d)
     list_init(&d->request.proposed);
     list_init(&d->request.indexed);
     list_init(&d->request.blocked_reads);
+    list_init(&d->request.cpu.read_queue);
+    list_init(&d->request.cpu.turn_link);
     list_init(&d->snapshot.senders);
     read_short_init(d);
     log_apply_init(d);
@@ -80,6 +82,8 @@ void database_free(struct database *d)
     snapshot_tasks_fini(d);
     list_remove(&d->link);
     list_remove(&d->due_link);
+    list_remove(&d->request.cpu.turn_link);
+    list_remove(&d->request.short_reads.link);
     d->slot->database = NULL;
     mem_free(d);
 }

@@ -252,8 +252,10 @@ void node_status_get(const struct node *n, struct node_status *out)
         out->readers.busy += n->default_db->request.readers[i].busy;
     }
     out->pending_reads = list_length(&n->default_db->request.blocked_reads) +
-                         list_length(&n->request.read_queue) +
+
                          list_length(&n->request.reading.waiting);
+    EACH_DATABASE (n, d)
+        out->pending_reads += list_length(&d->request.cpu.read_queue);
 
     status_leader(n, out);
     status_members(n, out);

@@ -75,6 +75,7 @@ void node_stop_progress(struct node *n)
     n->stop.closing = true;
     env_timer_disarm(&n->replication.log.retry);
     env_timer_disarm(&n->request.reading.timer);
+    env_timer_disarm(&n->request.cpu.timer);
     n->stop.job.run = close_db_run;
     n->stop.job.done = close_db_done;
     env_job_submit(n->env, ENV_LANE_APPLY, &n->stop.job);
@@ -112,7 +113,8 @@ static void stop_now(struct node *n)
     request_pending_cancel_all(&n->request.confirming);
     read_long_stop(n);
     change_watch_check(n);
-    request_pending_cancel_all(&n->request.read_queue);
+    EACH_DATABASE (n, d)
+        request_pending_cancel_all(&d->request.cpu.read_queue);
     request_pending_cancel_all(&n->request.reading.waiting);
     request_pending_cancel_all(&n->request.paused);
     request_pending_cancel_all(&n->request.forwarding);

@@ -218,7 +218,8 @@ void node_upload_check_run(struct env_job *job)
     u->file = NULL;
     if (u->rc == 0 && !u->is_text)
         u->rc = db_import_check(u->node->env, u->body_path, u->config.checks,
-                                u->node->config.db.memory_bytes / 2, &u->file_facts, &u->why);
+                                u->node->config.db.memory_bytes / 2, &u->canceled, &u->file_facts,
+                                &u->why);
     u->total = u->file_facts.bytes;
 }
 

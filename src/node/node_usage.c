@@ -38,10 +38,11 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
         const struct read_short *s = &d->request.short_reads;
         busy += d->request.readers_busy;
         jobs += !list_empty(&s->batch) + s->prefetch_jobs + d->snapshot.pages.lookups;
-        visit(ctx, "prefetches", s->prefetch_jobs, LIMIT_PREFETCH_JOBS);
         visit(ctx, "vacuumed backups", d->request.client_backups.vacuumed,
               d->request.backup_count > 0);
     }
+    visit(ctx, "jobs for short reads", r->short_reads.jobs, LIMIT_PREFETCH_JOBS);
+    visit(ctx, "counted jobs for short reads", r->short_reads.jobs, jobs);
     visit(ctx, "counted read connections", busy, readers + jobs);
     visit(ctx, "paused reads", kept, c->reader_count - c->reader_jobs - c->reader_long_jobs - 1);
     visit(ctx, "counted paused reads", r->parts_count, kept);

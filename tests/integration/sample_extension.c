@@ -5,6 +5,7 @@
  *   process()  differs between nodes
  *   token()    a number from SQLite's generator
  *   forget()   begins a query, and never finalizes it
+ *   await(x)   returns when the file x exists
  *   stack(n)   uses n kilobytes of stack, and allocates memory there */
 #include <sqlite3ext.h>
 #include <unistd.h>
@@ -81,6 +82,14 @@ static void forget(sqlite3_context *c, int argc, sqlite3_value **argv)
     sqlite3_result_int(c, sqlite3_step(s) == SQLITE_ROW);
 }
 
+static void await(sqlite3_context *c, int argc, sqlite3_value **argv)
+{
+    (void)argc;
+    while (access((const char *)sqlite3_value_text(argv[0]), F_OK) != 0)
+        usleep(20000);
+    sqlite3_result_int(c, 1);
+}
+
 int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
 {
     const int pure = SQLITE_UTF8 | SQLITE_DETERMINISTIC | SQLITE_INNOCUOUS;
@@ -91,6 +100,7 @@ int ENTRY(sqlite3 *db, char **error, const sqlite3_api_routines *api)
            sqlite3_create_function(db, "hex", 1, pure, 0, zero, 0, 0) ||
            sqlite3_create_function(db, "token", 0, SQLITE_UTF8, 0, token, 0, 0) ||
            sqlite3_create_function(db, "stack", 1, pure, 0, stack, 0, 0) ||
+           sqlite3_create_function(db, "await", 1, SQLITE_UTF8, 0, await, 0, 0) ||
            sqlite3_create_function(db, "forget", 0, SQLITE_UTF8, 0, forget, 0, 0) ||
            sqlite3_create_function(db, "process", 0, SQLITE_UTF8, 0, process, 0, 0);
 }

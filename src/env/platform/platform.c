@@ -62,9 +62,47 @@ void platform_mapping_omit_from_forks(void *start, size_t len)
 #include <dirent.h>
 #include <liburing.h>
 #include <linux/if_packet.h>
+#include <sched.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/syscall.h>
 #include <sys/timerfd.h>
+
+/* ---- Linux: processors ----------------------------------------------------------------------- */
+
+int platform_cpu_to_spare(void)
+{
+    cpu_set_t set;
+    size_t cpu = 0;
+
+    if (sched_getaffinity(0, sizeof(set), &set) != 0 || CPU_COUNT(&set) < 2)
+        return -1;
+    while (!CPU_ISSET(cpu, &set))
+        cpu++;
+    return (int)cpu;
+}
+
+int platform_thread_id(void)
+{
+    static _Thread_local int id; /* allowed global: it saves a system call for each job */
+
+    if (id == 0)
+        id = (int)syscall(SYS_gettid);
+    return id;
+}
+
+void platform_thread_allow_cpu(int thread, int cpu, bool allowed)
+{
+    cpu_set_t set;
+
+    if (sched_getaffinity(thread, sizeof(set), &set) != 0)
+        return;
+    if (allowed)
+        CPU_SET((size_t)cpu, &set);
+    else
+        CPU_CLR((size_t)cpu, &set);
+    (void)sched_setaffinity(thread, sizeof(set), &set);
+}
 
 /* ---- Linux: idle threads --------------------------------------------------------------------- */
 
@@ -349,6 +387,23 @@ uint64_t platform_descriptor_count(void)
 #else
 
 /* ---- libuv and POSIX ------------------------------------------------------------------------- */
+
+int platform_cpu_to_spare(void)
+{
+    return -1;
+}
+
+int platform_thread_id(void)
+{
+    return 1;
+}
+
+void platform_thread_allow_cpu(int thread, int cpu, bool allowed)
+{
+    (void)thread;
+    (void)cpu;
+    (void)allowed;
+}
 
 struct platform_waiter {
     uv_mutex_t mutex;

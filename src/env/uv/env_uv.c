@@ -82,6 +82,7 @@ static const struct env_ops uv_ops = {
     .turn_cancel = uv_env_turn_cancel,
     .job_submit = uv_env_job_submit,
     .job_computed = uv_env_job_computed,
+    .job_confine = uv_env_job_confine,
     .job_sleep = uv_env_job_sleep,
     .file_open = uv_env_file_open,
     .file_close = uv_env_file_close,

@@ -77,6 +77,9 @@ struct uv_load {
     unsigned inputs;               /* reads of sockets in this iteration */
     uint64_t high_until_ms;        /* loop time */
     atomic_uint_fast64_t input_ms; /* loop time of the last input; read by READ threads */
+    struct env_timer tick;         /* see env_job_tick */
+    uv_mutex_t confine_mutex;      /* held while the loop confines a thread */
+    int spared_cpu;                /* that confined jobs do not use; -1: none */
 };
 
 /* Short reads or short writes, at most one for each stream. Empty between two iterations. */
@@ -319,6 +322,9 @@ bool uv_env_jobs_allow_sleep(struct uv_env *u);
 /* After each poll: call done() of completed jobs. */
 void uv_env_jobs_deliver(struct uv_env *u);
 void uv_env_job_computed(struct env *e, uint64_t steps);
+void uv_env_job_confine(struct env_job *j);
+void uv_env_job_prepare(struct uv_env *u, struct env_job *j); /* before it is queued */
+void uv_env_job_call(struct uv_env *u, struct env_job *j);    /* its run(), on this thread */
 void uv_env_jobs_wake_loop(struct uv_env *u); /* any thread; no effect unless it waits */
 void uv_env_read_job_submit(struct uv_env *u, struct env_job *j);
 /* Any thread: run() has returned. Returns true if no other job waits for its done(). */

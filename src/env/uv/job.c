@@ -104,10 +104,59 @@ void uv_env_job_computed(struct env *e, uint64_t steps)
     }
 }
 
+static void on_tick(struct env_timer *t)
+{
+    struct uv_env *u = t->ctx;
+
+    atomic_fetch_add_explicit(&u->base.tick, 1, memory_order_relaxed);
+    if (u->serial_jobs + u->reads.job_count + u->pool.job_count > 0)
+        env_timer_arm(t, ENV_TICK_MS * ENV_MS_NS);
+}
+
+void uv_env_job_prepare(struct uv_env *u, struct env_job *j)
+{
+    j->turn = u->turn;
+    atomic_init(&j->confined, false);
+    atomic_init(&j->thread, 0);
+    if (!env_timer_armed(&u->load.tick))
+        env_timer_arm(&u->load.tick, ENV_TICK_MS * ENV_MS_NS);
+}
+
+/* The loop sets `confined`, then reads `thread`; the job's thread sets `thread`, then reads
+ * `confined`. So at least one of them sees both, and a job that is not confined needs no mutex. */
+void uv_env_job_confine(struct env_job *j)
+{
+    struct uv_env *u = uv_env_of(j->env);
+
+    if (u->load.spared_cpu < 0 || atomic_exchange(&j->confined, true))
+        return;
+    uv_mutex_lock(&u->load.confine_mutex);
+    const int thread = atomic_load(&j->thread);
+    if (thread)
+        platform_thread_allow_cpu(thread, u->load.spared_cpu, false);
+    uv_mutex_unlock(&u->load.confine_mutex);
+}
+
+void uv_env_job_call(struct uv_env *u, struct env_job *j)
+{
+    const int thread = platform_thread_id();
+
+    atomic_store(&j->thread, thread);
+    if (atomic_load(&j->confined))
+        platform_thread_allow_cpu(thread, u->load.spared_cpu, false);
+    UV_ENV_CALL(u, j, .job = j->run);
+    atomic_store(&j->thread, 0);
+    if (!atomic_load(&j->confined))
+        return;
+    uv_mutex_lock(&u->load.confine_mutex); /* waits until the loop has made its change */
+    uv_mutex_unlock(&u->load.confine_mutex);
+    platform_thread_allow_cpu(thread, u->load.spared_cpu, true);
+}
+
 void uv_env_job_run(struct uv_env *u, struct env_job *j)
 {
     steps_to_yield = LONG_STEPS;
-    UV_ENV_CALL(u, j, .job = j->run);
+    uv_env_job_call(u, j);
     if (uv_env_job_finished(u, j))
         uv_env_jobs_wake_loop(u);
 }
@@ -201,12 +250,15 @@ int uv_env_jobs_start(struct uv_env *u, unsigned read_threads)
     struct uv_read_lane *lane = &u->reads;
 
     uv_env_pool_start(u);
+    u->load.spared_cpu = platform_cpu_to_spare();
+    env_timer_init(&u->load.tick, &u->base, on_tick, u);
     atomic_init(&u->finished, NULL);
     atomic_init(&u->asleep, false);
     int rc = uv_async_init(&u->loop, &u->finished_async, on_rung);
     ASSERT(rc == 0); /* uv_loop_init has created the descriptor */
     u->finished_async.data = u;
-    if (uv_mutex_init(&lane->mutex) != 0 || uv_cond_init(&lane->wake) != 0)
+    if (uv_mutex_init(&lane->mutex) != 0 || uv_cond_init(&lane->wake) != 0 ||
+        uv_mutex_init(&u->load.confine_mutex) != 0)
         env_halt(&u->base, "no mutex for a lane");
     lane->threads = mem_must_zalloc(read_threads * sizeof(*lane->threads));
     lane->thread_max = read_threads;
@@ -227,6 +279,8 @@ void uv_env_jobs_stop(struct uv_env *u)
     for (unsigned i = 0; i < lane->thread_count; i++)
         (void)uv_thread_join(&lane->threads[i]);
     uv_env_pool_stop(u);
+    env_timer_disarm(&u->load.tick);
+    uv_mutex_destroy(&u->load.confine_mutex);
     mem_free(lane->threads);
     uv_cond_destroy(&lane->wake);
     uv_mutex_destroy(&lane->mutex);

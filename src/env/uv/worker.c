@@ -146,7 +146,7 @@ static void worker_main(void *arg)
             wake_one(w);
         woken_by = j ? PLATFORM_INTERRUPTED : wait_for_work(u);
         if (j)
-            UV_ENV_CALL(u, j, .job = j->run);
+            uv_env_job_call(u, j);
         uv_mutex_lock(&w->mutex);
         if (j)
             job_ended(u, j);
@@ -163,7 +163,7 @@ void uv_env_job_submit(struct env *e, enum env_lane lane, struct env_job *j)
     struct uv_workers *w = &u->workers;
 
     uv_env_check_loop(u);
-    j->turn = u->turn;
+    uv_env_job_prepare(u, j);
     if (lane == ENV_LANE_READ) {
         uv_env_read_job_submit(u, j);
         return;

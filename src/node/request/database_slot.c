@@ -206,6 +206,7 @@ void database_touch(struct database *d)
     if (d->id == 0 || d->phase != NODE_OPEN)
         return;
     d->used_ns = env_now_ns(d->env);
+    cpu_share_on_use(d, d->used_ns);
     list_remove(&d->idle_link);
     list_push_back(&d->node->databases.by_use, &d->idle_link);
 }

@@ -11,8 +11,10 @@
  * health checks. SQLite cannot suspend a statement while it computes, so the statement is
  * interrupted and repeated. See docs/decisions/0012-long-reads.md.
  *
- * One of several databases gets only its share of the places. Its first long read may also use one
- * for short reads, and passes the waiting reads of databases that have their share.
+ * Each database has its own queue, and the queues take turns. While other databases are in use, one
+ * gets only its share of the places. A statement may not stop when it is interrupted, so a share
+ * alone would not keep a place free. Therefore the first short read and the first long read of each
+ * database can use LIMIT_FIRST_READS further places (docs/decisions/0068).
  *
  * The places limit the use of processors. So while a short read waits for the disk, another one may
  * start. */
@@ -37,15 +39,46 @@ static bool is_bound(const struct request_pending *req)
     return req->parts_end_ns != 0 || req->args.f.step != WIRE_STEP_NONE;
 }
 
+/* Returns the further places for the first read of a database. Costly databases leave most of them. */
+static uint32_t first_places(const struct database *d)
+{
+    if (d->node->catalog.count == 0)
+        return 0;
+    return cpu_share_is_costly(d) ? LIMIT_FIRST_READS / 4 : LIMIT_FIRST_READS;
+}
+
 /* Returns true if the read may continue as a long one. */
 static bool has_place(const struct request_pending *req)
 {
     const struct node *n = req->node;
     const uint32_t own = req->database->request.long_count;
     const uint32_t borrowed = is_bound(req) || own == 0 ? n->config.reader_jobs - 1 : 0;
+    const uint32_t first = own == 0 && n->catalog.count > 0 ? LIMIT_FIRST_READS / 4 : 0;
 
     return request_quota_has_share(n, own, n->request.reading.long_count,
-                                   n->config.reader_long_jobs + borrowed);
+                                   n->config.reader_long_jobs + borrowed + first);
+}
+
+static struct database *database_of_turn(struct list *link)
+{
+    return LIST_ENTRY(link, struct database, request.cpu.turn_link);
+}
+
+/* Returns true if a long read must give up its place for short reads. It does not for a database that
+ * has such a place itself, and it does not fail because of the long reads of other databases. */
+static bool is_in_the_way(const struct request_pending *req)
+{
+    const struct read_long *r = &req->node->request.reading;
+
+    if (is_bound(req) && 2 * req->database->request.long_count < r->long_count)
+        return false;
+    for (struct list *l = r->turns.next; l != &r->turns; l = l->next) {
+        const struct database *d = database_of_turn(l);
+        if (!list_empty(&d->request.cpu.read_queue) &&
+            (d == req->database || d->request.cpu.reads_running == 0))
+            return true;
+    }
+    return false;
 }
 
 /* Reads that have lent their places continue beside those that took them. */
@@ -67,6 +100,7 @@ static void too_long(struct request_pending *req)
     } else if (has_place(req)) {
         req->read.place = PLACE_LONG;
         n->request.reads_running--;
+        req->database->request.cpu.reads_running--;
         n->request.reading.long_count++;
         req->database->request.long_count++;
     } else if (is_bound(req) && req->read.extensions < LIMIT_READS_AT_DISK &&
@@ -87,22 +121,26 @@ static void too_long(struct request_pending *req)
 
 void read_long_check(struct node *n)
 {
-    uint64_t now_ns = env_now_ns(n->env);
+    struct read_long *r = &n->request.reading;
+    const uint64_t now_ns = env_now_ns(n->env);
+    uint64_t next_ns = now_ns + short_ns(n);
 
-    n->request.reading.polls = false;
-    while (!list_empty(&n->request.reading.running)) {
-        struct request_pending *req =
-            LIST_ENTRY(n->request.reading.running.next, struct request_pending, link);
-        uint64_t end_ns = req->read.job_submitted_ns + short_ns(n);
-        if (end_ns <= now_ns && !has_place(req) && list_empty(&n->request.read_queue))
-            end_ns = now_ns + short_ns(n);
-        if (end_ns > now_ns) {
-            env_timer_arm(&n->request.reading.timer, end_ns - now_ns);
+    r->polls = false;
+    /* Only the end of its job removes another read from the list. */
+    for (struct list *l = r->running.next, *next; l != &r->running; l = next) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        next = l->next;
+        if (req->read.job_submitted_ns + short_ns(n) > now_ns) {
+            next_ns = req->read.job_submitted_ns + short_ns(n);
             break;
         }
-        list_remove(&req->link);
-        too_long(req);
+        if (has_place(req) || is_in_the_way(req)) {
+            list_remove(l);
+            too_long(req);
+        }
     }
+    if (!list_empty(&r->running))
+        env_timer_arm_at(&r->timer, next_ns);
 }
 
 void read_long_stop(struct node *n)
@@ -115,15 +153,21 @@ void read_long_stop(struct node *n)
     }
 }
 
-/* Returns the number of further places that reads at the disk can give. One connection stays free
- * for a health check. */
-static uint32_t disk_places_max(const struct node *n)
+/* Returns for how many of `wanted` further places there are connections. One connection stays free for
+ * a health check. */
+static uint32_t further_places(const struct node *n, uint32_t wanted)
 {
     const uint32_t used = places(n) + 1 + n->request.parts_count, all = n->config.reader_count;
 
-    if (!n->config.db.on_disk || used >= all)
+    if (used >= all)
         return 0;
-    return all - used < LIMIT_READS_AT_DISK ? all - used : LIMIT_READS_AT_DISK;
+    return all - used < wanted ? all - used : wanted;
+}
+
+/* Returns the number of further places that reads at the disk can give. */
+static uint32_t disk_places_max(const struct node *n)
+{
+    return n->config.db.on_disk ? further_places(n, LIMIT_READS_AT_DISK) : 0;
 }
 
 static uint32_t disk_places(const struct node *n)
@@ -136,38 +180,113 @@ static uint32_t disk_places(const struct node *n)
     return count;
 }
 
-/* The list is short: each of its reads has computed for read_short_ms. */
-static struct request_pending *waiting_next(struct node *n)
+static bool has_thread(const struct node *n, uint32_t more)
+{
+    return n->request.reads_running + n->request.reading.long_count < places(n) + more;
+}
+
+static bool has_short_place(const struct node *n, uint32_t more)
+{
+    return n->request.reads_running < n->config.reader_jobs + more && has_thread(n, more);
+}
+
+/* Returns the oldest waiting long read of the database that has the fewest running, if it can start.
+ * The list is short: each of its reads has computed for read_short_ms. */
+static struct request_pending *waiting_next(struct node *n, uint32_t at_disk)
 {
     struct list *waiting = &n->request.reading.waiting;
+    struct request_pending *next = NULL;
 
-    for (struct list *l = waiting->next; n->catalog.count > 0 && l != waiting; l = l->next)
-        if (has_place(LIST_ENTRY(l, struct request_pending, link)))
-            return LIST_ENTRY(l, struct request_pending, link);
-    return list_empty(waiting) ? NULL : LIST_ENTRY(waiting->next, struct request_pending, link);
+    for (struct list *l = waiting->next; l != waiting; l = l->next) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if (!next || req->database->request.long_count < next->database->request.long_count)
+            next = req;
+        if (n->catalog.count == 0)
+            break;
+    }
+    if (!next || !has_place(next))
+        return NULL;
+    const uint32_t first =
+        next->database->request.long_count == 0 ? first_places(next->database) : 0;
+    return has_thread(n, further_places(n, at_disk + first)) ? next : NULL;
+}
+
+static struct request_pending *queue_first(struct database *d)
+{
+    struct list *queue = &d->request.cpu.read_queue;
+
+    return list_empty(queue) ? NULL : LIST_ENTRY(queue->next, struct request_pending, link);
+}
+
+static bool may_start(const struct request_pending *req, uint32_t at_disk)
+{
+    const struct node *n = req->node;
+    const struct database *d = req->database;
+    const uint32_t own = d->request.cpu.reads_running;
+
+    if (req->args.health) {
+        const uint32_t first = n->catalog.count > 0 ? LIMIT_FIRST_READS : 0;
+        return has_short_place(n, further_places(n, disk_places_max(n) + first) + 1);
+    }
+    if (own == 0)
+        return has_short_place(n, further_places(n, at_disk + first_places(d)));
+    return has_short_place(n, at_disk) &&
+           (!cpu_share_is_contended(d) || request_quota_has_share(n, own, n->request.reads_running,
+                                                                  n->config.reader_jobs + at_disk));
+}
+
+/* Returns the next queued read that can start, and moves its database to the end of the turns. */
+static struct request_pending *queued_next(struct node *n, uint32_t at_disk)
+{
+    struct list *turns = &n->request.reading.turns;
+
+    for (struct list *l = turns->next, *next; l != turns; l = next) {
+        struct request_pending *req = queue_first(database_of_turn(l));
+        next = l->next;
+        if (!req) {
+            list_remove(l);
+        } else if (may_start(req, at_disk)) {
+            list_remove(l);
+            list_push_back(turns, l);
+            return req;
+        } else if (!has_short_place(n, at_disk + LIMIT_FIRST_READS)) {
+            break;
+        }
+    }
+    return NULL;
+}
+
+void read_long_enqueue(struct request_pending *req)
+{
+    struct database_cpu *own = &req->database->request.cpu;
+    struct list *turns = &req->node->request.reading.turns;
+
+    if (req->args.health) {
+        list_push_front(&own->read_queue, &req->link);
+        list_remove(&own->turn_link);
+        list_push_front(turns, &own->turn_link);
+        return;
+    }
+    list_push_back(&own->read_queue, &req->link);
+    if (list_empty(&own->turn_link))
+        list_push_back(turns, &own->turn_link);
 }
 
 struct request_pending *read_long_start_next(struct node *n)
 {
     struct read_long *r = &n->request.reading;
-    uint32_t at_work = n->request.reads_running + r->long_count, more = disk_places(n);
+    const uint32_t at_disk = disk_places(n);
+    struct request_pending *req = waiting_next(n, at_disk);
 
-    struct request_pending *req = waiting_next(n);
-    if (req && has_place(req) && at_work < places(n) + more) {
-        list_remove(&req->link);
-        return req;
-    }
-    if (list_empty(&n->request.read_queue))
-        return NULL;
-    req = LIST_ENTRY(n->request.read_queue.next, struct request_pending, link);
-    if (req->args.health) /* one additional place */
-        more = disk_places_max(n) + 1;
-    if (n->request.reads_running < n->config.reader_jobs + more && at_work < places(n) + more) {
+    if (!req)
+        req = queued_next(n, at_disk);
+    if (req) {
         list_remove(&req->link);
         return req;
     }
     /* No event tells that a read has begun to wait for the disk. */
-    if (more < disk_places_max(n) && !list_empty(&r->running) && !r->polls) {
+    if (!list_empty(&r->turns) && at_disk < disk_places_max(n) && !list_empty(&r->running) &&
+        !r->polls) {
         r->polls = true;
         env_timer_arm(&r->timer, DISK_POLL_MS * ENV_MS_NS);
     }
@@ -186,6 +305,7 @@ void read_long_job_started(struct request_pending *req)
         return;
     }
     n->request.reads_running++;
+    req->database->request.cpu.reads_running++;
     list_push_back(&n->request.reading.running, &req->link);
     if (!env_timer_armed(&n->request.reading.timer)) /* otherwise it is armed for an older read */
         env_timer_arm(&n->request.reading.timer, short_ns(n));
@@ -200,6 +320,7 @@ void read_long_job_ended(struct request_pending *req)
     if (is_crowded(n) && atomic_load(&req->read.disk_waits) > 0)
         n->request.reading.crowded_ns = env_now_ns(n->env);
     list_remove(&req->link);
+    req->database->request.cpu.reads_running -= req->read.place != PLACE_LONG;
     req->database->request.long_count -= req->read.place == PLACE_LONG;
     if (req->read.place == PLACE_LONG)
         n->request.reading.long_count--;

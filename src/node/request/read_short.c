@@ -6,7 +6,9 @@
  *     └──── a job reads the page ◄────┴─ a page is not cached
  *
  * The batch runs on the LOOP thread, and never waits for the disk. It is one job of the READ lane if
- * the connection must be opened first, or if the file system does not tell what is cached. */
+ * the connection must be opened first, or if the file system does not tell what is cached.
+ *
+ * All databases share LOOP_MS in each turn, and LIMIT_PREFETCH_JOBS jobs. */
 #include "node_int.h"
 
 enum {
@@ -14,6 +16,11 @@ enum {
     PREFETCHES_MAX = 8,   /* for one read */
     LOOP_MS = 2,          /* on the LOOP thread: the remaining reads follow in the next turn */
     TIMEOUT_MIN_MS = 100, /* a shorter db_timeout is checked by request_read.c */
+    /* The share of one of several databases; see loop_charge. */
+    AVERAGE_NS = 100 * 1000,
+    EXCESS_MAX_MS = 10,
+    EXCLUSION_FACTOR = 200,
+    EXCLUSION_MAX_MS = 2000,
 };
 
 static bool output_is_large(void *ctx)
@@ -83,6 +90,32 @@ static bool has_several(const struct list *queue)
     return queue->next != queue->prev;
 }
 
+/* Counts a further job. Returns false if the database must wait for its turn instead. */
+static bool job_take(struct database *d)
+{
+    struct read_short *s = &d->request.short_reads;
+    struct read_short_totals *all = &d->node->request.short_reads;
+
+    if (request_quota_has_share(d->node, s->prefetch_jobs, all->jobs, LIMIT_PREFETCH_JOBS)) {
+        all->jobs++;
+        return true;
+    }
+    if (list_empty(&s->link))
+        list_push_back(&all->waiting, &s->link);
+    return false;
+}
+
+/* Those that get no job wait again, in the same order. */
+static void job_give_back(struct node *n)
+{
+    struct read_short_totals *all = &n->request.short_reads;
+
+    ASSERT(all->jobs > 0);
+    all->jobs--;
+    for (struct list *l; (l = list_pop_front(&all->waiting));)
+        database_schedule(LIST_ENTRY(l, struct database, request.short_reads.link));
+}
+
 static void prefetch_run(struct env_job *job)
 {
     const struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
@@ -97,6 +130,7 @@ static void prefetch_done(struct env_job *job)
 
     ASSERT(req->in_lane && d->request.short_reads.prefetch_jobs > 0);
     req->in_lane = false;
+    job_give_back(d->node);
     d->request.short_reads.prefetch_jobs--;
     d->request.readers_busy--;
     if (req->client == CLIENT_GONE || d->phase != NODE_OPEN)
@@ -112,12 +146,15 @@ static void prefetches_start(struct database *d)
 {
     struct read_short *s = &d->request.short_reads;
 
-    for (struct request_pending *req;
-         s->prefetch_jobs < LIMIT_PREFETCH_JOBS && (req = take(&s->uncached));) {
+    while (!list_empty(&s->uncached)) {
         if (!database_access_allows(d, USE_READ_START)) {
-            request_read_start(req, false);
+            request_read_start(take(&s->uncached), false);
             continue;
         }
+        if (!job_take(d))
+            return;
+        struct request_pending *req =
+            LIST_ENTRY(list_pop_front(&s->uncached), struct request_pending, link);
         s->prefetch_jobs++;
         d->request.readers_busy++;
         req->in_lane = true;
@@ -151,6 +188,7 @@ static void batch_done(struct env_job *job)
     struct read_short *s = &d->request.short_reads;
 
     ASSERT(d->request.readers_busy > 0);
+    job_give_back(d->node);
     for (struct request_pending *req; (req = take(&s->batch));) {
         req->in_lane = false;
         tried(req);
@@ -167,6 +205,8 @@ static void batch_submit(struct database *d)
     struct request_pending *req;
 
     ASSERT(list_empty(&s->batch));
+    if (!job_take(d))
+        return;
     for (uint32_t i = 0; i < BATCH_MAX && (req = take(&s->queue)); i++) {
         req->in_lane = true;
         list_push_back(&s->batch, &req->link);
@@ -175,10 +215,27 @@ static void batch_submit(struct database *d)
     env_job_submit(d->env, ENV_LANE_READ, &s->job);
 }
 
+/* A read within all limits can still take milliseconds. If the reads of a database take more than
+ * AVERAGE_NS on average, they leave the LOOP for a multiple of the excess. Some excess is allowed,
+ * because the operating system can suspend the thread during any read. */
+static void loop_charge(struct read_short *s, uint64_t run_ns, uint64_t now_ns)
+{
+    const uint64_t allowed_ns = EXCESS_MAX_MS * ENV_MS_NS, max_ns = EXCLUSION_MAX_MS * ENV_MS_NS;
+
+    s->excess_ns = s->excess_ns + run_ns > AVERAGE_NS ? s->excess_ns + run_ns - AVERAGE_NS : 0;
+    if (s->excess_ns <= allowed_ns)
+        return;
+    const uint64_t ns = (s->excess_ns - allowed_ns) * EXCLUSION_FACTOR;
+    s->excluded_until_ns = now_ns + (ns < max_ns ? ns : max_ns);
+    s->excess_ns = allowed_ns;
+}
+
+/* Each database gets one read even if the time of this turn is used up. */
 static void run_on_loop(struct database *d)
 {
     struct read_short *s = &d->request.short_reads;
-    uint64_t now_ns = env_now_ns(d->env), end_ns = now_ns + LOOP_MS * ENV_MS_NS;
+    struct read_short_totals *all = &d->node->request.short_reads;
+    uint64_t now_ns = env_now_ns(d->env);
     struct request_pending *req;
     struct list batch;
 
@@ -186,9 +243,14 @@ static void run_on_loop(struct database *d)
     list_init(&batch);
     if (has_several(&s->queue))
         db_short_batch_begin(s->conn);
-    for (uint32_t i = 0; i < BATCH_MAX && now_ns < end_ns && (req = take(&s->queue)); i++) {
+    for (uint32_t i = 0; i < BATCH_MAX && (req = take(&s->queue)); i++) {
         now_ns = try_query(req, s->conn, now_ns);
         list_push_back(&batch, &req->link);
+        all->turn_ns += req->read.run_ns;
+        if (d->node->catalog.count > 0)
+            loop_charge(s, req->read.run_ns, now_ns);
+        if (all->turn_ns >= LOOP_MS * ENV_MS_NS || s->excluded_until_ns)
+            break;
     }
     db_short_batch_end(s->conn);
     while ((req = take(&batch)))
@@ -204,7 +266,9 @@ void read_short_end_of_turn(struct database *d)
     prefetches_start(d);
     if (list_empty(&s->queue) || !list_empty(&s->batch))
         return;
-    if (!database_access_allows(d, USE_READ_START)) {
+    if (s->excluded_until_ns && env_now_ns(d->env) >= s->excluded_until_ns)
+        s->excluded_until_ns = 0;
+    if (!database_access_allows(d, USE_READ_START) || s->excluded_until_ns) {
         for (struct request_pending *req; (req = take(&s->queue));)
             request_read_start(req, false);
     } else if (!db_short_is_current(s->conn) || db_short_may_block(s->conn)) {
@@ -251,6 +315,7 @@ void read_short_init(struct database *d)
     list_init(&s->queue);
     list_init(&s->batch);
     list_init(&s->uncached);
+    list_init(&s->link);
     s->job.run = batch_run;
     s->job.done = batch_done;
 }

@@ -77,9 +77,19 @@ enum read_place {
     PLACE_LONG,     /* it has such a place, or waits for one */
 };
 
+/* A job that executes statements, for cpu_share.c. */
+struct cpu_job {
+    struct list link;
+    struct database *database; /* NULL: it is not in the list */
+    struct env_job *job;
+    uint64_t started_ns;
+};
+
 /* The part of a request for queries and backups. */
 struct request_read {
     enum read_place place;
+    struct cpu_job cpu;
+    bool awaits_overrun;                /* its timer fires if the job outlasts statement_timeout */
     bool keeps_connection;              /* between two jobs; it counts in parts_count */
     struct wire_version version;        /* WIRE_PAGES: of this node when the read was started */
     uint64_t deadline_ns;               /* of the statements; 0: none */
@@ -280,6 +290,7 @@ struct read_connection {
 };
 
 struct read_long {
+    struct list turns;   /* the databases that may have queued reads; the first one is next */
     struct list running; /* short reads in a job, oldest first */
     struct list waiting; /* long reads without a place */
     uint32_t long_count; /* long reads in a job */
@@ -308,6 +319,8 @@ void request_read_close_connections(struct database *d);
 /* Finds running reads that have become long. Places may be free afterwards. */
 void read_long_check(struct node *n);
 void read_long_stop(struct node *n);
+/* Queues a read for a place for short reads. */
+void read_long_enqueue(struct request_pending *req);
 /* Removes the next read from its queue; NULL: none may start now. */
 struct request_pending *read_long_start_next(struct node *n);
 void read_long_job_started(struct request_pending *req);
@@ -350,12 +363,42 @@ struct read_short {
     struct list uncached; /* wait for a job that prefetches their page */
     uint32_t prefetch_jobs;
     struct db_short *conn; /* NULL: not open */
+    struct list link;      /* in read_short_totals.waiting */
+    uint64_t excess_ns;    /* by which its reads on the LOOP have exceeded their average time */
+    uint64_t excluded_until_ns; /* until then each read gets a job; 0: not excluded */
+};
+
+/* For all databases together. */
+struct read_short_totals {
+    uint64_t turn_ns;    /* spent on the LOOP in this turn */
+    uint32_t jobs;       /* batches and prefetches */
+    struct list waiting; /* struct read_short that need a job, oldest first */
 };
 
 void read_short_init(struct database *d);
 /* Starts a request that only reads. It is passed to request_read_start if it is not short. */
 void read_short_start(struct request_pending *req);
 void read_short_end_of_turn(struct database *d);
+
+/* ---- cpu_share.c ----------------------------------------------------------------------------- */
+
+struct cpu_share {
+    struct env_timer timer; /* armed while statements run in jobs */
+    struct list jobs;       /* struct cpu_job */
+    uint64_t last_id;       /* the database that was used last */
+    /* Until when these count as active: that database, any other, and any that is not costly. */
+    uint64_t last_until_ns, other_until_ns, light_until_ns;
+};
+
+void cpu_share_init(struct node *n);
+void cpu_share_on_use(struct database *d, uint64_t now_ns); /* by a request or an entry */
+/* Returns true if another database was used within the last seconds. */
+bool cpu_share_is_contended(const struct database *d);
+/* Returns true if its statements have recently kept a thread busy for most of the time. */
+bool cpu_share_is_costly(const struct database *d);
+/* Call them after a job with statements of d was submitted, and in its done(). */
+void cpu_share_job_started(struct cpu_job *c, struct database *d, struct env_job *job);
+void cpu_share_job_ended(struct cpu_job *c);
 
 /* ---- read_index.c ---------------------------------------------------------------------------- */
 
@@ -510,6 +553,13 @@ struct database_requests {
     struct list write_queue, entry_queue, proposed, indexed;
     struct list blocked_reads; /* that `access` keeps from starting */
     struct database_lane lane;
+    struct database_cpu {
+        struct list read_queue; /* reads that wait for a place for short reads */
+        struct list turn_link;  /* in read_long.turns */
+        uint32_t reads_running; /* its part of those of the node */
+        struct cpu_job writer;
+        uint64_t busy_until_ns; /* ahead of the clock by the recent time of its statements */
+    } cpu;
 
     /* Set by the module snapshot. */
     bool wal_is_full; /* writes wait for the snapshot in progress (wal_pace.c) */
@@ -541,7 +591,7 @@ struct request_module {
     struct env_log_limit slow_log;
     struct request_table table;
     /* Queues of struct request_pending, by state. changes: those of the catalog that are proposed. */
-    struct list submitted, changes, confirming, read_queue, paused, forwarding, retrying;
+    struct list submitted, changes, confirming, paused, forwarding, retrying;
     struct env_turn turn; /* request_route_end_of_turn */
     struct list due;      /* the databases that have work in it */
 
@@ -558,6 +608,8 @@ struct request_module {
     uint32_t reads_running; /* short reads in a job */
     uint32_t parts_count;   /* reads that keep their connection between two jobs */
     struct read_long reading;
+    struct read_short_totals short_reads;
+    struct cpu_share cpu;
     struct list watches[WATCH_BUCKETS];   /* struct node_watch, by the id of its database */
     const struct node_observer *observer; /* NULL: none */
     struct read_index_state read_index;

@@ -135,6 +135,10 @@ static void timed_out(struct env_timer *timer)
         request_pending_fail(req, rc, "the client did not read the result");
         return;
     }
+    if (req->read.awaits_overrun) {
+        request_pending_abort(req, ERR_SQL, "query " QUOTA_TIMEOUT_TEXT);
+        return;
+    }
     if (req->state == REQUEST_LEADER_INDEX) {
         n->request.read_index.late =
             true; /* the reply may never arrive: the other reads request again */

@@ -346,8 +346,12 @@ static void read_done(struct env_job *job)
     struct database *d = req->database;
 
     ASSERT(req->in_lane && req->reader);
+    cpu_share_job_ended(&req->read.cpu);
     read_long_job_ended(req);
     req->in_lane = false;
+    if (req->read.awaits_overrun && req->client == CLIENT_WAITING)
+        request_pending_clear_timeout(req);
+    req->read.awaits_overrun = false;
     bool broken = req->rc == ERR_CORRUPT && d->events->damaged(d, req->why.text);
     if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !broken))
         env_halt(d->env, "the database cannot be read: the machine failed");
@@ -372,11 +376,24 @@ static void long_timer_fired(struct env_timer *t)
 void request_read_init(struct node *n)
 {
     change_watch_init(n);
-    list_init(&n->request.read_queue);
+    cpu_share_init(n);
+    list_init(&n->request.short_reads.waiting);
+    list_init(&n->request.reading.turns);
     list_init(&n->request.paused);
     list_init(&n->request.reading.running);
     list_init(&n->request.reading.waiting);
     env_timer_init(&n->request.reading.timer, n->env, long_timer_fired, n);
+}
+
+/* The client does not wait for a statement that is in one long call when its time is over. */
+static void overrun_timeout_set(struct request_pending *req)
+{
+    enum { OVERRUN_MS = 1000 };
+    const uint64_t at_ns = req->read.deadline_ns + OVERRUN_MS * ENV_MS_NS;
+
+    req->read.awaits_overrun = !req->args.forwarded || at_ns < req->until_ns;
+    if (req->read.awaits_overrun)
+        request_pending_set_timeout(req, at_ns);
 }
 
 void request_read_start_next(struct node *n)
@@ -401,11 +418,14 @@ void request_read_start_next(struct node *n)
             req->read.queued_ns = 0;
         }
         request_pending_clear_timeout(req);
+        if (begins && req->quota.limits_time)
+            overrun_timeout_set(req);
         read_long_job_started(req);
         req->in_lane = true;
         req->job.run = begins ? read_run : read_run_on;
         req->job.done = read_done;
         env_job_submit(n->env, ENV_LANE_READ, &req->job);
+        cpu_share_job_started(&req->read.cpu, req->database, &req->job);
     }
 }
 
@@ -413,21 +433,20 @@ void request_read_resume(struct database *d)
 {
     struct request_module *r = &d->node->request;
 
-    for (struct list *l; (l = list_pop_front(&d->request.blocked_reads));)
-        list_push_back(LIST_ENTRY(l, struct request_pending, link)->read.place == PLACE_LONG
-                           ? &r->reading.waiting
-                           : &r->read_queue,
-                       l);
+    for (struct list *l; (l = list_pop_front(&d->request.blocked_reads));) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if (req->read.place == PLACE_LONG)
+            list_push_back(&r->reading.waiting, l);
+        else
+            read_long_enqueue(req);
+    }
     request_read_start_next(d->node);
 }
 
 static void read_enqueue(struct request_pending *req)
 {
     list_remove(&req->link);
-    if (req->args.health)
-        list_push_front(&req->node->request.read_queue, &req->link);
-    else
-        list_push_back(&req->node->request.read_queue, &req->link);
+    read_long_enqueue(req);
     request_read_start_next(req->node);
 }
 
@@ -529,7 +548,7 @@ void request_read_close_connections(struct database *d)
 /* Returns a paused query or backup: its part is being read, or it is queued for the next one. */
 static struct request_pending *paused_find(struct database *d)
 {
-    struct list *const queues[] = {&d->node->request.paused, &d->node->request.read_queue,
+    struct list *const queues[] = {&d->node->request.paused, &d->request.cpu.read_queue,
                                    &d->request.blocked_reads};
 
     for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++) {

@@ -304,11 +304,14 @@ void request_route_end_of_turn(struct env_turn *t)
         list_push_back(&arrived, l);
     for (struct list *l; (l = list_pop_front(&arrived));) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        if (n->catalog.count > 0 && req->database == n->default_db && !req->args.health)
+            cpu_share_on_use(n->default_db, req->submitted_ns); /* others: database_touch */
         if (n->catalog.count == 0 || request_quota_admit(req))
             request_route_dispatch(req);
     }
     read_index_end_of_turn(n);
     writer_end_of_turn(n->default_db);
+    n->request.short_reads.turn_ns = 0;
     read_short_end_of_turn(n->default_db);
     for (struct list *l; (l = list_pop_front(&n->request.due));)
         list_push_back(&arrived, l);

@@ -1,6 +1,6 @@
-/* request_running.c — lists the SQL requests that have no reply yet, and ends one for an operator
- * (http-api.md §22.8). Also logs slow requests. It reads the table of pending requests when it is
- * called; requests store nothing for it. LOOP. */
+/* request_running.c — lists the SQL requests that have no reply yet or still run, and ends one
+ * for an operator (http-api.md §22.8). Also logs slow requests. It reads the table of pending
+ * requests when it is called; requests store nothing for it. LOOP. */
 #include "node_int.h"
 
 static const char ended_text[] = "the request was ended by an operator";
@@ -14,6 +14,13 @@ static uint64_t id_of(const struct request_pending *req)
 static bool awaits_reply(const struct request_pending *req)
 {
     return req && req->state != REQUEST_FREE && req->client < CLIENT_ANSWERED;
+}
+
+/* SQLite cannot interrupt a function, so a statement can outlast its client and its database. */
+static bool is_stopping(const struct request_pending *req)
+{
+    return req && req->in_lane && req->state != REQUEST_PAUSED &&
+           (req->client == CLIENT_GONE || req->cancel_rc);
 }
 
 /* The name in a request may belong to another database by now. */
@@ -75,6 +82,8 @@ static const char *state_text(const struct request_pending *req)
 {
     if (req->state == REQUEST_PROPOSED)
         return "committing";
+    if (is_stopping(req))
+        return "stopping";
     if (req->state == REQUEST_FORWARD)
         return "forwarded";
     if (req->state == REQUEST_PAUSED)
@@ -103,14 +112,21 @@ uint32_t node_running_list(struct node *n, struct slice database, struct node_ru
     ASSERT(max > 0);
     for (uint32_t i = 0; i < n->request.table.cap; i++) {
         const struct request_pending *req = n->request.table.slots[i];
-        if (!awaits_reply(req) || !is_for(req, database))
+        if (!awaits_reply(req) && !is_stopping(req))
+            continue;
+        /* Such a request is listed for `default`, whose users may not see its SQL. */
+        const bool is_dropped =
+            is_stopping(req) && req->database && database_slot_is_dropped(req->database->slot);
+        if (is_dropped ? database.len > 0 : !is_for(req, database))
             continue;
         struct node_running r = {.id = id_of(req),
                                  .age_ns = now_ns - req->submitted_ns,
                                  .state = state_text(req),
-                                 .can_end = !refusal_of(req)};
+                                 .can_end = !is_stopping(req) && !refusal_of(req)};
         if ((count == max && r.age_ns <= out[max - 1].age_ns) || !statements_get(req, &r))
             continue;
+        if (is_dropped)
+            r.sql = slice_str("-- a statement of a dropped database");
         uint32_t at = count < max ? count++ : max - 1;
         for (; at > 0 && out[at - 1].age_ns < r.age_ns; at--)
             out[at] = out[at - 1];
@@ -134,9 +150,11 @@ int node_running_end(struct node *n, struct slice database, uint64_t id, struct 
     struct request_pending *req = slot < n->request.table.cap ? n->request.table.slots[slot] : NULL;
     struct node_running listed;
 
-    if (!awaits_reply(req) || id_of(req) != id || !is_for(req, database) ||
+    if (!(awaits_reply(req) || is_stopping(req)) || id_of(req) != id || !is_for(req, database) ||
         !statements_get(req, &listed))
         return err_set(why, ERR_NOT_FOUND, "no such request: it has ended, or is at another node");
+    if (is_stopping(req))
+        return 0;
     const char *refusal = refusal_of(req);
     if (refusal)
         return err_set(why, ERR_INVALID, "%s", refusal);

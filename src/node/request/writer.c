@@ -241,6 +241,7 @@ static void job_done(struct env_job *job)
          made = ok && !writer->lost && writer->batch.has_entry;
 
     ASSERT(writer->state == WRITER_RUNNING);
+    cpu_share_job_ended(&d->request.cpu.writer);
     writer->state = made ? WRITER_MADE : WRITER_IDLE;
     holder->idle_ns = env_now_ns(d->env);
     if (writer->executes && writer->count > 0) /* only the first write of a batch can take long */
@@ -279,6 +280,7 @@ static void job_submit(struct database *d, bool executes)
     writer->started_ns = executes ? env_now_ns(d->env) : writer->started_ns;
     writer->state = WRITER_RUNNING;
     database_job_submit(d, ENV_LANE_APPLY, &writer->job);
+    cpu_share_job_started(&d->request.cpu.writer, d, &writer->job);
 }
 
 static void batch_submit(struct database *d, uint32_t count)

@@ -23,6 +23,12 @@
 
 /* ---- current statement of this thread (vfs/db_exec_context.c) ------------------------------- */
 
+struct db_progress {
+    uint32_t steps;           /* since the last check */
+    unsigned tick;            /* env_job_tick at that check */
+    const struct db_run *run; /* during db_progress_step; else NULL */
+    bool stopped;             /* that step was refused memory, in order to stop it */
+};
 struct db_exec_context {
     bool writer;
     int64_t wall_ns; /* the clock of SQL functions */
@@ -37,6 +43,7 @@ struct db_exec_context {
         *sql_error; /* reason for the last ERR_SQL of this job; static text, space_error or NULL */
     struct err_text space_error;
     struct db_running running;
+    struct db_progress progress;
     uintptr_t stack_top;  /* where the job began to use SQLite; 0: outside of a job */
     struct db_temp *temp; /* for temporary files of client SQL; NULL: they stay in memory */
     /* db_short.c: further reads of a file fail, and the VFS does not sleep; 0: no limit. */
@@ -61,6 +68,16 @@ bool db_context_stack_check(void);
 int db_context_failed(int rc); /* records a system error; returns rc */
 /* Like err_text_of, but for ERR_SQL it returns the reason. */
 const char *db_context_error_text(int rc);
+
+/* ---- interrupting statements (vfs/db_progress.c) --------------------------------------------- */
+
+enum { DB_PROGRESS_STEPS = 16, DB_PROGRESS_BYTES = 32 * 1024 };
+/* For a progress handler that runs every DB_PROGRESS_STEPS: returns true if it must check now. */
+bool db_progress_is_due(struct env *e);
+/* Like sqlite3_step for r->at.stmt, but r->must_stop can also interrupt it within a row. */
+int db_progress_step(const struct db_run *r);
+/* Before SQLite allocates DB_PROGRESS_BYTES or more: returns true if that must fail. */
+bool db_progress_refuses_memory(void);
 
 /* ---- random numbers (vfs/db_random.c) -------------------------------------------------------- */
 
@@ -301,6 +318,9 @@ struct db_run {
     struct db_params params;
     bool (*pause)(void *ctx); /* reads only: see struct db_query */
     void *pause_ctx;
+    /* Returns true if the SQL is canceled or late, and records that for the owner; NULL: never. */
+    bool (*must_stop)(void *ctx);
+    void *must_stop_ctx;
     struct db_run_at at;
 };
 /* Run all statements of the text. *ok: all succeeded; otherwise the sink has the error. Returns 0,

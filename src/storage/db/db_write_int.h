@@ -212,7 +212,6 @@ int db_roll_back(struct db *d); /* any open transaction */
 uint32_t db_writer_settings(const struct db *d, const struct wire_session *client);
 
 /* db_limit.c */
-enum { DB_PROGRESS_STEPS = 1000 }; /* between two checks of the limit */
 void db_limit_install(struct db *d);
 /* Before a batch or a transaction: the space for its pages. */
 void db_limit_room(struct db *d, const struct db_batch *b);

@@ -463,7 +463,7 @@ static void file_put(const char *path, const struct payload *f, size_t len)
 static int check(const struct payload *f, size_t len, struct db_import *out, struct err_text *why)
 {
     file_put("n/upload", f, len);
-    int rc = db_import_check(node.env, "n/upload", DB_IMPORT_ALL, 0, out, why);
+    int rc = db_import_check(node.env, "n/upload", DB_IMPORT_ALL, 0, NULL, out, why);
     assert_true(rc || out->bytes == len);
     return rc;
 }

@@ -199,13 +199,23 @@ static int check_reading_ahead(struct db_import_file *i, struct err_text *why)
     return rc;
 }
 
+/* The check evaluates the expressions of the file's indexes, which can take any time. */
+static int on_progress(void *ctx)
+{
+    const atomic_bool *const *canceled = ctx;
+
+    return atomic_load_explicit(*canceled, memory_order_relaxed) && db_context_failed(ERR_CANCELED);
+}
+
 static int content_check(struct env *e, const char *path, enum db_import_checks checks,
-                         struct db_import *out, struct err_text *why)
+                         const atomic_bool *canceled, struct db_import *out, struct err_text *why)
 {
     struct db_import_file *i = NULL;
 
     db_context_query(0);
     int rc = db_import_open(e, path, &i, why);
+    if (rc == 0 && canceled)
+        sqlite3_progress_handler(i->conn, DB_PROGRESS_STEPS, on_progress, (void *)&canceled);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
     if (rc == 0 && checks == DB_IMPORT_ALL) {
@@ -251,7 +261,8 @@ int db_import_explain_wal(struct err_text *why)
 }
 
 int db_import_check(struct env *e, const char *path, enum db_import_checks checks,
-                    uint64_t memory_bytes, struct db_import *out, struct err_text *why)
+                    uint64_t memory_bytes, const atomic_bool *canceled, struct db_import *out,
+                    struct err_text *why)
 {
     struct env_file *f;
     struct db_head h = {0};
@@ -267,7 +278,7 @@ int db_import_check(struct env *e, const char *path, enum db_import_checks check
     bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
     db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
     if (rc == 0 && checks != DB_IMPORT_HEADER)
-        rc = content_check(e, path, checks, out, why);
+        rc = content_check(e, path, checks, canceled, out, why);
     db_heap_limit(0);
     return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }

@@ -29,12 +29,18 @@ static bool is_canceled(const struct dump_run *x)
     return atomic_load_explicit(x->config->canceled, memory_order_relaxed);
 }
 
+static bool must_stop(void *ctx)
+{
+    const struct dump_run *x = ctx;
+
+    return is_canceled(x) || db_run_late(&x->run);
+}
+
 static int on_progress(void *ctx)
 {
     const struct dump_run *x = ctx;
 
-    env_job_computed(x->run.env, DB_PROGRESS_STEPS);
-    return is_canceled(x) || db_run_late(&x->run);
+    return db_progress_is_due(x->run.env) && must_stop(ctx);
 }
 
 static void consume(struct dump_run *x, size_t len)
@@ -163,6 +169,8 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
                             .mode = DB_RUN_EXECUTE,
                             .timeout_text = "execute timeout",
                             .dump = true,
+                            .must_stop = must_stop,
+                            .must_stop_ctx = &x,
                             .failure = &x.failure};
 
     db_random_seed(e);

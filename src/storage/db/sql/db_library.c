@@ -41,6 +41,8 @@ enum { ALLOC_HEADER = 16 };
 
 static void *sqlite_alloc(int len)
 {
+    if (len >= DB_PROGRESS_BYTES && db_progress_refuses_memory())
+        return NULL;
     uint8_t *p = heap_take(len) ? mem_alloc((size_t)len + ALLOC_HEADER) : NULL;
     if (!p) {
         (void)db_context_failed(ERR_NOMEM);
@@ -66,6 +68,8 @@ static int sqlite_size(void *p)
 
 static void *sqlite_realloc(void *p, int len)
 {
+    if (len >= DB_PROGRESS_BYTES && db_progress_refuses_memory())
+        return NULL;
     int64_t more = len - (int64_t)sqlite_size(p);
     uint8_t *grown = heap_take(more) ? mem_realloc(p ? (uint8_t *)p - ALLOC_HEADER : NULL,
                                                    (size_t)len + ALLOC_HEADER)

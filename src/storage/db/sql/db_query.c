@@ -11,20 +11,22 @@
  * The queries of a transaction (db_query.seen) leave their read transaction open. */
 #include "db_int.h"
 
-enum { PROGRESS_STEPS = 1000 };
+static bool must_stop(void *ctx)
+{
+    struct db_reader *r = ctx;
+
+    if (r->query.canceled && atomic_load_explicit(r->query.canceled, memory_order_relaxed)) {
+        r->interrupted = true;
+        return true;
+    }
+    return db_run_late(&r->run);
+}
 
 static int on_progress(void *ctx)
 {
     struct db_reader *r = ctx;
 
-    if (!r->under_way)
-        return 0;
-    env_job_computed(r->db->env, PROGRESS_STEPS);
-    if (r->query.canceled && atomic_load_explicit(r->query.canceled, memory_order_relaxed)) {
-        r->interrupted = true;
-        return 1;
-    }
-    return db_run_late(&r->run);
+    return r->under_way && db_progress_is_due(r->db->env) && must_stop(r);
 }
 
 static void reader_disconnect(struct db_reader *r)
@@ -65,7 +67,7 @@ static int reader_connect(struct db_reader *r, struct err_text *why)
         reader_disconnect(r);
         return rc;
     }
-    sqlite3_progress_handler(r->conn, PROGRESS_STEPS, on_progress, r);
+    sqlite3_progress_handler(r->conn, DB_PROGRESS_STEPS, on_progress, r);
     return 0;
 }
 
@@ -264,6 +266,8 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
         return err_set(
             why, ERR_CANCELED,
             "the query was too slow: too much was written meanwhile; ask for less at a time");
+    if (rc == ERR_ABORTED && db_run_late(&r->run)) /* SQLite rolls back if memory is refused */
+        return err_set(why, rc, "%s", r->run.timeout_text);
     if (rc == ERR_NOMEM && memory_max(r))
         return err_set(why, rc, "the query needs more memory than the %llu MB that one may use",
                        (unsigned long long)memory_max(r) >> 20);
@@ -315,6 +319,8 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         .timeout_text = q->timeout_text ? q->timeout_text : "query timeout",
         .pause = q->pause,
         .pause_ctx = q->pause_ctx,
+        .must_stop = must_stop,
+        .must_stop_ctx = r,
     };
     r->authorizer.own_settings = q->session_after != NULL;
     r->interrupted = false;

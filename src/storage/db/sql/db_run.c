@@ -172,12 +172,12 @@ NOINLINE static int step_after_reset(const struct db_run *r)
     if (!strstr(sqlite3_errmsg(r->conn), "cannot create triggers on shadow tables") ||
         r->at.reported || !schema_read_again(r->authorizer))
         return SQLITE_CORRUPT;
-    return sqlite3_step(r->at.stmt->stmt);
+    return db_progress_step(r);
 }
 
 static int step_once(const struct db_run *r)
 {
-    int rc = sqlite3_step(r->at.stmt->stmt);
+    int rc = db_progress_step(r);
 
     return rc == SQLITE_CORRUPT ? step_after_reset(r) : rc;
 }
@@ -232,7 +232,7 @@ static void step(struct db_run *r)
     if (at->rc == SQLITE_ROW && at->stmt->read_only)
         at->rc = SQLITE_DONE;
     while (at->rc == SQLITE_ROW)
-        at->rc = sqlite3_step(at->stmt->stmt);
+        at->rc = db_progress_step(r);
 }
 
 /* ---- outcomes -------------------------------------------------------------------------------- */
@@ -323,7 +323,9 @@ static bool statement_begin(struct db_run *r)
         r->session->triggers = at->stmt->triggers;
     if (changes_in_query(r, at->stmt))
         return fail(r, true, SQLITE_READONLY, query_changes_text);
-    if (db_run_late(r))
+    /* A statement can be too short for a call of the progress handler. */
+    if (db_run_late(r) ||
+        (r->must_stop && db_progress_is_due(r->env) && r->must_stop(r->must_stop_ctx)))
         return fail(r, as_query(r, at->stmt), SQLITE_INTERRUPT, r->timeout_text);
     if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
         return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);

@@ -66,7 +66,8 @@ static int on_progress(void *ctx)
 {
     struct db *d = ctx;
 
-    env_job_computed(d->env, DB_PROGRESS_STEPS);
+    if (!db_progress_is_due(d->env))
+        return 0;
     if (env_halted(d->env))
         d->writer.limit_rc = ERR_CANCELED;
     return db_limit_reached(d);

@@ -304,6 +304,11 @@ static int body_run(struct request *exec)
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
+static bool must_stop(void *db)
+{
+    return db_limit_reached(db);
+}
+
 static int execute(struct request *exec, struct db_sink *sink)
 {
     struct db *d = exec->d;
@@ -328,6 +333,8 @@ static int execute(struct request *exec, struct db_sink *sink)
         .in_transaction = exec->place != DB_ALONE,
         .dump = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
         .failure = &exec->failure,
+        .must_stop = must_stop,
+        .must_stop_ctx = d,
     };
     db_exec_context()->running = (struct db_running){.user = exec->req->user};
     int rc = session_enter(d, exec->req, exec->cmd.flags);

@@ -1,0 +1,154 @@
+"""Costly statements end in time, and leave the event loop, threads and read connections to other databases
+(docs/decisions/0068)."""
+import contextlib
+import os
+import re
+import socket
+import sqlite3
+import time
+
+import pytest
+
+from harness import until
+from test_databases_access import ENDLESS, begin, limit, limited, running, sql, unread
+from test_extensions import compiled
+
+CALL = "length(randomblob(20000000))"  # some tens of milliseconds
+SHAPES = {"rows": f"SELECT sum({CALL}) FROM json_each('{[0] * 1000}')",
+          "one row": "SELECT " + "+".join([CALL] * 300),
+          "script": f"SELECT {CALL};" * 300}
+NEEDS_A_JOB = "SELECT 'a' LIKE 'a'"
+
+
+@contextlib.contextmanager
+def stops_soon(node):
+    """Unlike a latency, CPU time does not depend on other load."""
+    before = node.cpu_seconds()
+    yield
+    assert node.cpu_seconds() - before < 1.5
+
+
+def states(node, name):
+    return [request["state"] for request in running(node, name)]
+
+
+def computes(node):
+    before = node.cpu_seconds()
+    until(lambda: node.cpu_seconds() > before + 0.1, "the statement")
+
+
+def test_the_time_limit_interrupts_slow_functions(cluster):
+    node = limited(cluster, ["-tx-idle-timeout=1m"], statement_timeout="100ms")
+    for text in SHAPES.values():
+        for endpoint in "query", "execute":
+            with stops_soon(node):
+                assert "statement_timeout" in sql(node, "a", text, endpoint).text
+    for mode in "read", "write":
+        with stops_soon(node):
+            endpoint = "transaction/" + begin(node, "a", mode).json()["transaction"]
+            assert "statement_timeout" in sql(node, "a", SHAPES["rows"], endpoint).text
+    assert "statement_timeout" in sql(node, "a", f"INSERT INTO t VALUES(1); INSERT INTO t {SHAPES['rows']}").text
+    assert sql(node, "a", "SELECT count(*) FROM t", "query").rows() == [[0]]
+
+
+@pytest.mark.parametrize("endpoint", ["query", "execute"])
+def test_disconnect_cancel_and_drop_interrupt_slow_functions(cluster, endpoint):
+    node = limited(cluster)
+    for how in "disconnect", "cancel", "drop":
+        client = unread(cluster, node, f"POST /databases/a/db/{endpoint}", SHAPES["rows"])
+        computes(node)
+        with stops_soon(node):
+            if how == "disconnect":
+                client.close()
+            else:
+                path = f"/db/running/{running(node, 'a')[0]['id']}" if how == "cancel" else ""
+                assert node.request("DELETE", f"/databases/a{path}").status == 200
+                assert client.recv(100)
+            until(lambda: not running(node, "default" if how == "drop" else "a"), "the end of the statement")
+
+
+def test_the_check_of_a_loaded_file_ends_with_its_database(cluster, tmp_path):
+    with contextlib.closing(sqlite3.connect(tmp_path / "slow.db")) as db:
+        db.create_function("hex", 1, lambda _: "", deterministic=True)  # so that only the node computes
+        db.create_function("zeroblob", 1, lambda _: "", deterministic=True)
+        db.executescript(f"CREATE TABLE t AS SELECT 5000000 v FROM json_each('{[0] * 3000}');"
+                         "CREATE INDEX i ON t(typeof(hex(zeroblob(v))))")
+    node, body = limited(cluster), (tmp_path / "slow.db").read_bytes()
+    client = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 30))
+    client.sendall(b"POST /databases/a/db/load HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+    computes(node)
+
+    def is_idle():
+        before = node.cpu_seconds()
+        time.sleep(0.3)
+        return node.cpu_seconds() - before < 0.015
+
+    with stops_soon(node):
+        assert node.request("DELETE", "/databases/a").status == 200
+        until(is_idle, "the end of the check")
+
+
+@pytest.fixture
+def one_long_call(cluster, tmp_path):
+    """A node, a statement that nothing can interrupt, and a function that lets it end."""
+    node = limited(cluster, ["-extensions-path", compiled(cluster, "sample.so", 13, "sqlite3_extension_init")])
+    yield node, f"SELECT await('{tmp_path}/end')", (tmp_path / "end").touch
+    (tmp_path / "end").touch()
+
+
+def test_a_statement_that_has_not_stopped_is_listed_and_counted(one_long_call):
+    node, text, end = one_long_call
+    limit(node, statement_timeout="1s", requests=1)
+    assert "statement_timeout" in sql(node, "a", text, "query").text
+    assert states(node, "a") == ["stopping"]
+    assert sql(node, "a", "SELECT 1").status == 503
+    assert node.request("DELETE", "/databases/a").status == 200
+    assert [request["sql"] for request in running(node, "default")] == ["-- a statement of a dropped database"]
+    end()
+    until(lambda: not running(node, "default"), "the end of the statement")
+
+
+def test_statements_that_do_not_stop_leave_connections_and_threads(cluster, one_long_call):
+    node, text, _ = one_long_call
+    for name in "a", "default":
+        for _ in range(30):
+            unread(cluster, node, f"POST /databases/{name}/db/query", text)
+    unread(cluster, node, "POST /databases/a/db/execute", text)
+    until(lambda: (states(node, "a") + states(node, "default")).count("running") >= 6, "the statements")
+    sql(node, "b", "INSERT INTO t VALUES(1)", "request?timeout=5s").result()
+    assert sql(node, "b", "SELECT v FROM t", "query").rows() == [[1]]
+    assert node.request("GET", "/databases/b/db/backup").status == 200
+    assert node.ready()
+
+
+def test_reads_that_are_slow_for_the_loop_leave_it(cluster):
+    node = limited(cluster)
+    sql(node, "a", "INSERT INTO t VALUES(hex(zeroblob(7000)))").result()
+    for _ in range(100):
+        assert sql(node, "a", "SELECT " + "+".join(["length(v)"] * 90) + " FROM t", "query").rows() == [[90 * 14000]]
+    assert 0 < int(re.search(r"db_short_reads_total (\d+)", node.request("GET", "/metrics").text)[1]) < 80
+
+
+def test_a_read_does_not_wait_for_the_queue_of_another_database(cluster):
+    """Each of the queued reads has a place for 100 ms."""
+    node = limited(cluster)
+    for _ in range(300):
+        unread(cluster, node, "POST /databases/a/db/query", ENDLESS)
+    with stops_soon(node):
+        assert sql(node, "b", NEEDS_A_JOB, "query").rows() == [[1]]
+
+
+@pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="needs two processors")
+def test_costly_statements_leave_a_processor_to_other_databases(cluster):
+    node = limited(cluster)
+
+    def confined():
+        sql(node, "b", "SELECT 1", "query").result()
+        return sum(os.sched_getaffinity(int(thread)) != os.sched_getaffinity(0)
+                   for thread in os.listdir(f"/proc/{node.process.pid}/task"))
+
+    clients = [unread(cluster, node, f"POST /databases/a/db/{endpoint}", ENDLESS) for endpoint in ("query", "query", "execute")]
+    until(lambda: confined() == 3, "confined threads")
+    for client in clients:
+        client.close()
+    until(lambda: confined() == 0, "free threads")
