@@ -61,6 +61,7 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
         return rc;
     /* A join request was sent to an address of this node. */
     if (dialled && h->id == n->id) {
+        member_copy_on_own_id(n, h);
         peer_rpc_on_own_address(n, c);
         return ERR_IDENTITY;
     }

@@ -100,6 +100,15 @@ def test_a_program_moves_only_when_it_is_told_to(cluster):
             connect_to(cluster, node, wrong)
 
 
+def test_a_program_follows_a_recovery(cluster):
+    node = with_table(cluster.start())
+    sql = connect(cluster, urls([node]))
+    node.terminate()
+    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{node.raft}"}])
+    node.start().wait_ready()
+    assert sql("UPDATE t SET n=2", ROWS) == [[2]]
+
+
 def connect_to(cluster, node, cluster_id):
     return cluster.enter_context(contextlib.closing(librqlite.connect(urls([node]), cluster=cluster_id))).execute(ROWS).fetchall()
 
@@ -243,6 +252,17 @@ def test_a_copy_of_the_only_voter_cannot_lead_its_replica(cluster):
     term = replica.status("store.raft.term")
     copy_is_refused(cluster, voter, "-node-id", voter.name)
     assert replica.status("store.raft.term") == term
+
+
+def test_a_copy_of_a_single_node_starts_only_as_a_separate_cluster(cluster):
+    """It would otherwise replace the automatic backups of the original."""
+    node = with_table(cluster.start())
+    copy_is_refused(cluster, node, "-node-id", node.name)
+    copy = cluster.nodes[-1]
+    copy.start().exits_with(1, "is a copy")
+    cluster.write_json(f"{copy.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{copy.raft}"}])
+    copy.start().wait_ready()
+    assert copy.rows(ROWS, "linearizable") == [[1]]
 
 
 def test_a_copy_replaces_a_silent_member(cluster):

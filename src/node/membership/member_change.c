@@ -432,7 +432,7 @@ void member_change_record_former(struct node *n, uint64_t last_index)
 
 void member_change_progress(struct node *n)
 {
-    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN)
+    if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || member_copy_is_unchecked(n))
         return;
     own_address_correct(n);
     if (list_empty(&n->membership.changes))

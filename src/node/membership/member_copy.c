@@ -101,18 +101,44 @@ static bool is_dialled_by_a_member(const struct node *n)
 }
 
 /* A copy that kept running would replace the member at its next restart. */
-void member_copy_notice(struct node *n, const struct peer_conns_entry *from, struct slice body)
+static _Noreturn void halt_as_copy(struct node *n, struct slice member_addr)
 {
-    struct wire_answer a;
     struct err_text text;
 
-    if (wire_answer_get(body, &a) || a.rc != ERR_EXISTS || a.cluster_id != n->cluster_id ||
-        !from->dialled || is_dialled_by_a_member(n))
-        return;
     (void)err_set(&text, 0,
                   "this data directory is a copy of that of the member at %.*s, which is running. "
                   "To move that member, stop it first. To add a node, use an empty directory. To "
                   "use the copy as a separate cluster, give it a raft/peers.json",
-                  (int)a.text.len, (const char *)a.text.data);
+                  (int)member_addr.len, (const char *)member_addr.data);
     env_halt(n->env, text.text);
+}
+
+void member_copy_notice(struct node *n, const struct peer_conns_entry *from, struct slice body)
+{
+    struct wire_answer a;
+
+    if (wire_answer_get(body, &a) == 0 && a.rc == ERR_EXISTS && a.cluster_id == n->cluster_id &&
+        from->dialled && !is_dialled_by_a_member(n))
+        halt_as_copy(n, a.text);
+}
+
+/* ---- the only voter: it needs no other member to lead, so it checks its old address itself --- */
+
+bool member_copy_is_unchecked(const struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+    const struct wire_member *self = n->view.am_voter ? node_member(n, n->id) : NULL;
+
+    if (!self || strcmp(self->addr, n->raft_addr) == 0)
+        return false;
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++)
+        if (m->voter && m != self)
+            return false;
+    return n->membership.conflict.old_address != OLD_ADDRESS_FREE;
+}
+
+void member_copy_on_own_id(struct node *n, const struct wire_hello *h)
+{
+    if (member_copy_is_unchecked(n) && h->start_id != n->replication.start_id)
+        halt_as_copy(n, h->raft_addr);
 }

@@ -219,7 +219,9 @@ struct cluster_conflict {
         uint64_t at_ms;
         struct err_text text;
     } rejections[RAFT_NODES_MAX];
-    struct env_log_limit copies_limit; /* member_copy.c */
+    /* member_copy.c */
+    struct env_log_limit copies_limit;
+    enum { OLD_ADDRESS_UNCHECKED, OLD_ADDRESS_PROBING, OLD_ADDRESS_FREE } old_address;
 };
 
 void cluster_conflict_init(struct node *n);
@@ -248,6 +250,11 @@ bool member_copy_refuse_own(struct node *n, const struct peer_conns_entry *from)
 void member_copy_on_reply(struct node *n, const struct peer_conns_entry *from, uint32_t stream);
 /* body: of WIRE_REFUSED. It does not return if this node is a copy. */
 void member_copy_notice(struct node *n, const struct peer_conns_entry *from, struct slice body);
+/* Returns true while the only voter has a new address, and its original may run at the old one. It
+ * must then neither store the new address nor upload backups. */
+bool member_copy_is_unchecked(const struct node *n);
+/* This node has dialled a node with its own ids. It does not return if this node is a copy. */
+void member_copy_on_own_id(struct node *n, const struct wire_hello *h);
 
 /* ---- address_change.c, address_check.c ------------------------------------------------------- */
 

@@ -21,7 +21,8 @@ struct node_export_position node_export_position(const struct node *n)
         .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
                  n->default_db->applied_index >= n->view.term_start_index &&
                  !n->default_db->snapshot.repair.active && !node_former_is_pending(n) &&
-                 !node_awaits_restore(n) && !is_only_restored(n) && !node_data_refusal(n),
+                 !node_awaits_restore(n) && !is_only_restored(n) && !node_data_refusal(n) &&
+                 !member_copy_is_unchecked(n),
         .routed_index = n->routed_index,
         .term_start_index = n->view.term_start_index,
         .proposed_bytes = n->request.space.archive.proposed_bytes,
