@@ -50,6 +50,7 @@ struct daemon_config { /* everything that it points to is borrowed until daemon_
     uint32_t http_max, peer_max; /* connections that clients and other nodes may open; 0: default */
     uint32_t database_max;       /* open databases for which there are descriptors; 0: any number */
     uint64_t memory_bytes;       /* available to the process; 0: unknown */
+    struct mem_budget *budget;   /* of that memory; borrowed until env is destroyed; NULL: none */
     const struct daemon_observer *observer; /* NULL: none */
 };
 

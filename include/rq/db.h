@@ -13,6 +13,7 @@
 
 #include <rq/env.h>
 #include <rq/limits.h>
+#include <rq/util/mem_budget.h>
 #include <rq/wire/pages.h>
 #include <stdatomic.h>
 
@@ -66,6 +67,11 @@ struct db_config {
     bool on_disk;      /* false: pages and WAL are in memory */
     /* Memory limit of the process; reads get a part of it. 0: unknown, no limits. */
     uint64_t memory_bytes;
+    /* Counts the files that are in memory. Borrowed until db_close; NULL: none. */
+    struct mem_budget *budget;
+    /* Opening and applying wait for room in the budget until this is set. Borrowed until db_close;
+     * NULL: they never wait. */
+    const atomic_bool *stops_waiting;
     /* copied; directory for large temporary files; NULL: they stay in memory. */
     const char *temp_dir;
     struct db_space *space; /* rq/db/space.h; borrowed until db_close; NULL: no limits */
@@ -701,6 +707,8 @@ int db_query_resume(struct db_reader *r, struct err_text *why) MUST_USE; /* only
 void db_query_end(struct db_reader *r);
 /* Returns the totals of this connection since it was opened. READ. */
 void db_reader_counts(const struct db_reader *r, struct db_query_counts *out);
+/* Frees the cached pages and statements of a reader without a query. Any thread. */
+void db_reader_shrink(struct db_reader *r);
 
 /* Write the reply to a SYNC, WAIT or LOCK of librqlite (rq/wire/pages.h) to out.
  * now: from a db_state. Returns 0; without may_wait also ERR_BUSY: nothing was written, call it

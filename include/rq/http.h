@@ -111,6 +111,8 @@ bool http_parser_idle(const struct http_conn_parser *p);
 /* Returns true if the headers are complete and the body is not. It determines which timeout
  * applies. */
 bool http_parser_in_body(const struct http_conn_parser *p);
+/* Returns the message whose body is being received, borrowed until the next call; NULL: none. */
+const struct http_message *http_parser_head(const struct http_conn_parser *p);
 /* Returns the memory in bytes that the parser uses for received data. */
 size_t http_parser_held(const struct http_conn_parser *p);
 

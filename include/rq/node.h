@@ -346,6 +346,19 @@ void node_interrupt(struct node *n, uint64_t ticket);
 /* Returns the catalog of this node, borrowed for this turn; empty until the node is open. */
 const struct catalog *node_catalog(const struct node *n);
 
+/* Each database has two accounts in the memory budget. Input that waits must not take the memory that
+ * its execution needs, and its sender may not have been authenticated. */
+enum node_memory_use { NODE_MEMORY_EXECUTION, NODE_MEMORY_INPUT };
+#define NODE_UNKNOWN_DATABASE UINT64_MAX /* in place of an id */
+/* name: empty for `default`. Returns NODE_UNKNOWN_DATABASE if this node does not know it. */
+uint64_t node_database_id(const struct node *n, struct slice name);
+/* Both return NULL if n is NULL or has no budget. */
+struct mem_budget *node_memory_budget(const struct node *n);
+struct mem_account *node_memory_account(const struct node *n, uint64_t database_id,
+                                        enum node_memory_use use);
+/* Writes the text for a client whose request the budget has refused, and returns it. Any thread. */
+const char *node_memory_refusal(const struct node *n, struct slice database, struct err_text *out);
+
 /* ---- HTTP requests for another member ---------------------------------------------------------
  *
  * A request of kind WIRE_HTTP is forwarded like a write, but to the member with its address, and in

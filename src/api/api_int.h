@@ -630,6 +630,22 @@ static inline int api_submit(struct api *a, const struct node_request *request,
     return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
 }
 
+/* Returns an account of the database that c serves; NULL: the node has no memory budget. */
+static inline struct mem_account *api_conn_account(const struct api_conn *c,
+                                                   enum node_memory_use use)
+{
+    /* A stream of a WebSocket has no transport, and is not admitted itself. */
+    uint64_t id = c->stream ? NODE_UNKNOWN_DATABASE : c->request.database_id;
+
+    if (c->has_owner)
+        id = c->owner;
+    return node_memory_account(c->api->node, id, use);
+}
+/* Like http_parser_feed for c->parser, within the memory budget. It may need more before it has used all bytes. */
+enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes, size_t *used,
+                                         const struct http_message **message,
+                                         struct http_refusal *refusal);
+
 /* Returns true if there are others than `default`, so that each gets only a share of a limit. */
 static inline bool api_has_databases(const struct api *a)
 {

@@ -115,6 +115,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
                .statement_cache = STATEMENT_CACHE,
                .cache_pages = cache_pages(c->memory_bytes),
                .memory_bytes = c->memory_bytes,
+               .budget = c->budget,
                .wal_limit_bytes = f->raft_snap_wal_size ? f->raft_snap_wal_size : wal_limit_bytes},
         .heartbeat_timeout_ms = flags_ms(timing->heartbeat),
         .election_timeout_ms = flags_ms(timing->election),
@@ -124,6 +125,8 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .limits = {.open_databases = open_databases(f->db_max_open, c),
                    .database_idle_ms = f->db_idle_timeout > 0 ? flags_ms(f->db_idle_timeout)
                                                               : INT64_MAX / ENV_MS_NS},
+        .entry_cache_bytes =
+            c->memory_bytes / 32 < LIMIT_ENTRY_CACHE_BYTES ? c->memory_bytes / 32 : 0,
         .reader_count = reader_count(f->db_max_ro_conns),
         .reader_jobs = short_read_jobs(c->facts.cpu_count),
         .reader_long_jobs = long_read_jobs(c->facts.cpu_count),

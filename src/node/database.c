@@ -46,6 +46,7 @@ struct database *database_new(struct database_slot *s)
     d->slot = s;
     d->id = s->id;
     d->node = n;
+    d->memory = node_memory_account(n, d->id, NODE_MEMORY_EXECUTION);
     d->env = n->env;
     d->events = n->events;
     d->request.readers = (struct read_connection *)(void *)(d + 1);
@@ -140,7 +141,9 @@ int database_open_files(struct database *d, struct err_text *why)
         (void)err_set(&o->damage, 0,
                       "%.400s: the files are missing, or older than this node left them", d->dir);
     if (!o->damage.text[0]) {
+        const struct mem_scope outer = request_memory_enter_node(d->node);
         rc = snapshot_tasks_open_database(d, why);
+        (void)mem_leave(outer);
         if (rc == ERR_CORRUPT && stored)
             o->damage = *why;
     }

@@ -262,6 +262,7 @@ static void wanted_open(struct node *n)
     struct database_pool *p = &n->databases;
     struct list *wanted = &n->request.route.wanted;
     const uint64_t now_ns = env_now_ns(n->env), places = n->config.limits.open_databases;
+    bool all_had_memory = true;
 
     if (p->count < places || list_empty(wanted))
         p->had_place_ns = now_ns;
@@ -275,10 +276,12 @@ static void wanted_open(struct node *n)
         const bool only_for_clients = (!list_empty(&s->requests) || s->for_load) &&
                                       database_slot_is_empty(s) && !s->for_transfer;
         next = l->next;
-        struct database *d = s->database || now_ns < s->not_before_ns ||
-                                     (p->count >= for_clients && only_for_clients)
-                                 ? NULL
-                                 : database_new(s);
+        if (s->database || now_ns < s->not_before_ns ||
+            (p->count >= for_clients && only_for_clients))
+            continue;
+        const bool has_memory = database_memory_admits(n, s, all_had_memory);
+        all_had_memory &= has_memory;
+        struct database *d = has_memory ? database_new(s) : NULL;
         if (!d)
             continue;
         list_remove(l);
@@ -419,6 +422,7 @@ static void progress(struct env_timer *timer)
     catalog_save_progress(n);
     node_upload_check_catalog(n);
     idle_close(n);
+    database_memory_reclaim(n, close_begin);
     n->events->job_ended(n);
 }
 

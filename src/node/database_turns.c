@@ -84,13 +84,14 @@ void database_turns_begin(struct database *d)
 }
 
 /* Returns false if no turn has lasted long enough. */
-static bool longest_end(struct node *n)
+static bool longest_end(struct node *n, bool only_large)
 {
     struct database *longest = NULL;
 
     EACH_DATABASE (n, d)
         if (d->turn.state == TURN_RUNNING &&
-            (!longest || d->turn.since_ns < longest->turn.since_ns) && may_end(d))
+            (!longest || d->turn.since_ns < longest->turn.since_ns) && may_end(d) &&
+            (!only_large || database_memory_is_large(d)))
             longest = d;
     if (!longest || !has_lasted(longest))
         return false;
@@ -126,10 +127,10 @@ static bool place_reclaim(struct node *n, struct waiters w, uint64_t idle_ns)
     const uint64_t now_ns = env_now_ns(n->env);
     const bool is_overdue = now_ns - w.since_ns >= ACTIVE_FACTOR * idle_ns;
 
-    env_log_limited(
-        n->env, &p->log, ENV_LOG_WARN, "store",
-        "databases wait to be opened, because all %u open ones are in use: raise -db-max-open",
-        p->count);
+    env_log_limited(n->env, &p->log, ENV_LOG_WARN, "store",
+                    "databases wait to be opened, because all %u open ones are in use: %s",
+                    p->count,
+                    now_ns < p->memory.lacks_until_ns ? "add memory" : "raise -db-max-open");
     for (struct list *l = p->by_use.next; l != &p->by_use; l = l->next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         if (d->turn.state != TURN_ENDING)
@@ -166,16 +167,19 @@ void database_turns_progress(struct node *n, bool frees)
     const uint64_t now_ns = env_now_ns(n->env), idle_ns = n->config.transaction.idle_ms * ENV_MS_NS;
     const bool lacks_place =
         w.count > 0 && p->count - p->closing >= n->config.limits.open_databases;
+    const bool lacks_memory = w.count > 0 && now_ns < p->memory.lacks_until_ns;
 
     if (w.count == 0)
         p->none_waited_ns = now_ns;
-    if (!lacks_place)
+    if (!lacks_place && !lacks_memory)
         p->turned_ns = now_ns;
     if (now_ns - p->turned_ns >= TURN_MS * ENV_MS_NS)
-        for (uint32_t i = 0; i < w.count && longest_end(n); i++)
+        for (uint32_t i = 0; i < w.count && longest_end(n, !lacks_place); i++)
             p->turned_ns = now_ns;
-    if (frees || !lacks_place || (now_ns - p->freed_ns >= idle_ns && place_reclaim(n, w, idle_ns)))
+    if (((frees || !lacks_place) && !lacks_memory) ||
+        (now_ns - p->freed_ns >= idle_ns && place_reclaim(n, w, idle_ns)))
         p->freed_ns = now_ns;
     if (p->turns_end)
-        ending_continue(n, w.count > 0 && p->count >= n->config.limits.open_databases);
+        ending_continue(n, lacks_memory ||
+                               (w.count > 0 && p->count >= n->config.limits.open_databases));
 }

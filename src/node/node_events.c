@@ -142,6 +142,7 @@ static void tick(struct node *n)
     request_write_resume(n->default_db); /* a leadership transfer may have failed */
     member_advice_check(n);
     member_copy_check(n);
+    database_memory_check(n);
 }
 
 /* A job of a lane has ended: continues everything that waits for this. */

@@ -181,6 +181,7 @@ struct database {
     bool clean;           /* catalog_record.clean, while it is being opened or closed */
     uint64_t share_bytes; /* for db_config */
     struct db_space space;
+    struct mem_account *memory; /* for its jobs; NULL: the node has no budget */
     struct db *db;
     uint64_t applied_index; /* of db; see database_current_index */
     uint64_t opened_index;  /* reads wait for the entries that were queued when it was opened */
@@ -203,6 +204,16 @@ struct database_watch {
     uint64_t logged_ns, lanes_ns;
 };
 
+/* database_memory.c */
+struct database_memory {
+    uint64_t wanted_ns;      /* when a database last lacked room for pages */
+    uint64_t freeing_ns;     /* when room was last being made, or none was needed */
+    uint64_t lacks_until_ns; /* databases in use have recently kept another from being opened */
+    uint64_t shrunk_ns;      /* when caches were last freed */
+    uint64_t refusals;       /* of the budget, at the last log line */
+    struct env_log_limit log;
+};
+
 /* database_pool.c */
 struct database_pool {
     struct list all;         /* every struct database; `default` is the first */
@@ -220,6 +231,7 @@ struct database_pool {
     struct list frames;      /* requests of other members that wait for a database */
     atomic_int temp_files;   /* db_space.pooled_files */
     struct database_watch watch;
+    struct database_memory memory;
     struct env_timer soon, check;
     struct capture_pool capture;
     struct env_log_limit log;
@@ -352,6 +364,15 @@ void database_turns_begin(struct database *d); /* it is open, or has got a regul
 void database_turns_progress(struct node *n, bool frees);
 /* Returns true if transactions of this process keep d open. They make no requests. */
 bool database_turns_has_local(const struct database *d);
+
+/* Returns true if there is memory to open this database. Otherwise it asks for some.
+ * first: no database that was wanted earlier waits for memory. */
+bool database_memory_admits(struct node *n, const struct database_slot *s, bool first);
+/* Calls try_close for databases whose memory is needed; it returns true if that will be free soon. */
+void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *d));
+/* Returns true if closing d frees much memory. The node must have a budget. */
+bool database_memory_is_large(const struct database *d);
+void database_memory_check(struct node *n); /* at intervals */
 
 void database_watch_check(struct node *n); /* at intervals */
 /* LOG, at a start: sets r->ahead_index. Returns 0, or an error with start.why. */

@@ -95,6 +95,8 @@ static void job_done(struct env_job *job)
 
 void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *job))
 {
+    u->target.memory = node_memory_account(u->node, node_database_id(u->node, u->config.database),
+                                           NODE_MEMORY_EXECUTION);
     ASSERT(!u->job_out);
     ASSERT(u->state != UPLOAD_WAITING); /* the client may then append to `bytes` */
     u->job_out = true;

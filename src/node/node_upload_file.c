@@ -212,6 +212,7 @@ void node_upload_check_run(struct env_job *job)
     file_read(u, 0, u->written < magic.len ? (size_t)u->written : magic.len);
     u->is_text = !slice_equal(buf_slice(&u->bytes), magic);
     u->pass_text = u->is_text && u->config.text && u->written <= u->node->config.load.text_bytes;
+    const struct mem_scope outer = mem_enter(u->target.memory, MEM_LIMITED);
     if (u->rc == 0 && u->pass_text)
         file_read(u, 0, (size_t)u->written);
     env_file_close(u->file);
@@ -220,6 +221,7 @@ void node_upload_check_run(struct env_job *job)
         u->rc = db_import_check(u->node->env, u->body_path, u->config.checks,
                                 u->node->config.db.memory_bytes / 2, &u->canceled, &u->file_facts,
                                 &u->why);
+    (void)mem_leave(outer);
     u->total = u->file_facts.bytes;
 }
 
@@ -247,7 +249,9 @@ void node_upload_execute_run(struct env_job *job)
         return;
     uint64_t bytes = u->written + u->space.spare_bytes;
     u->dump.bytes_max = bytes < u->space.bytes_max ? bytes : u->space.bytes_max;
+    const struct mem_scope outer = mem_enter(u->target.memory, MEM_LIMITED);
     u->rc = db_import_dump(u->node->env, &u->dump, &u->total, &u->why);
+    (void)mem_leave(outer);
     /* If this fails, the file is removed at the end. */
     (void)!env_file_remove(u->node->env, u->body_path);
 }

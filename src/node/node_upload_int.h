@@ -35,12 +35,13 @@ struct node_upload {
     struct database *database; /* kept open from the end of the check on; NULL before */
     struct {
         char name[WIRE_DATABASE_MAX], from[WIRE_DATABASE_MAX];
-        uint64_t wanted_ns;  /* since when the load waits for it to be open; 0: not yet */
-        bool incomplete;     /* the load must complete it, or drop it if it has created it */
-        uint64_t renewed_ns; /* when the load last told the leader that it still runs */
-    } target;                /* a database other than `default` */
-    bool notified;           /* done() was called or is not wanted */
-    bool over;               /* the outcome below is final: nothing more is proposed */
+        struct mem_account *memory; /* for the jobs; also set for `default` */
+        uint64_t wanted_ns;         /* since when the load waits for it to be open; 0: not yet */
+        bool incomplete;            /* the load must complete it, or drop it if it has created it */
+        uint64_t renewed_ns;        /* when the load last told the leader that it still runs */
+    } target;                       /* a database other than `default` */
+    bool notified;                  /* done() was called or is not wanted */
+    bool over;                      /* the outcome below is final: nothing more is proposed */
     struct {
         int rc;
         enum wire_outcome outcome;

@@ -6,6 +6,8 @@
 #include <stdio.h>
 
 enum { BUF_FIRST_CAP = 256 };
+/* Unused capacity counts in the memory budget, so larger buffers grow by a quarter. */
+enum { BUF_DOUBLING_CAP = 4 * 1024 * 1024 };
 
 void buf_init(struct buf *b, size_t max_bytes)
 {
@@ -46,7 +48,7 @@ static int buf_make_room(struct buf *b, size_t len)
     }
     size_t cap = b->cap ? b->cap : BUF_FIRST_CAP;
     while (cap - b->end < len)
-        cap *= 2;
+        cap += cap < BUF_DOUBLING_CAP ? cap : cap / 4;
     uint8_t *grown = mem_realloc(b->data, cap);
     if (!grown)
         return ERR_NOMEM;

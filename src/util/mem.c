@@ -1,7 +1,7 @@
 /* mem.c — memory allocation, with fault injection for tests and a replaceable allocator for the
  * simulator. */
 #include <rq/util/assert.h>
-#include <rq/util/mem.h>
+#include <rq/util/mem_budget.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,20 +13,21 @@
 #endif
 
 enum { THREAD_CACHE_BYTES = 1024 }; /* glibc allocates blocks up to this size without a lock */
+enum { MAPPED_BYTES = 32 * 1024 * 1024 };
+#define BLOCK_BYTES_MAX (SIZE_MAX / 4) /* so that sums of sizes do not overflow */
 
-static const struct mem_allocator libc_allocator = {malloc, realloc, free};
-static const struct mem_allocator *allocator = &libc_allocator;
-static unsigned long fault_countdown; /* 0: off */
+static const struct mem_allocator *allocator; /* NULL: libc's */
+static unsigned long fault_countdown;         /* 0: off */
 static int fault_fired;
 
 void mem_allocator_set(const struct mem_allocator *a)
 {
-    allocator = a ? a : &libc_allocator;
+    allocator = a;
 }
 
 int mem_is_under_test(void)
 {
-    return allocator != &libc_allocator || fault_countdown != 0;
+    return allocator != NULL || fault_countdown != 0;
 }
 
 void mem_fault_arm(unsigned long n)
@@ -50,60 +51,130 @@ static int fault_now(void)
 
 /* glibc maps each block of this size anew, and page faults then take most of the time of a copy
  * (docs/decisions/0042). The advice covers the whole mapping, or realloc could not remap it. */
-static void *huge_pages_advise(void *p, size_t len)
+static void huge_pages_advise(void *p, size_t len)
 {
 #if defined(__GLIBC__) && defined(MADV_HUGEPAGE)
-    enum { MAPPED_BYTES = 32 * 1024 * 1024 };
-
-    if (len >= MAPPED_BYTES && p && allocator == &libc_allocator) {
+    if (len >= MAPPED_BYTES) {
         const size_t before = (uintptr_t)p % (size_t)getpagesize();
         (void)madvise((char *)p - before, before + malloc_usable_size(p), MADV_HUGEPAGE);
     }
 #else
-    (void)len;
+    (void)p, (void)len;
 #endif
-    return p;
+}
+
+/* Before each block of libc's allocator. */
+struct header {
+    _Alignas(max_align_t) struct mem_account *account; /* NULL: it is not counted */
+    size_t bytes;                                      /* with the header */
+};
+
+enum { ZEROED = 1, MUST = 2 };
+
+/* calloc leaves large blocks untouched, so that their unused pages are not resident. For small ones
+ * it is slower: glibc before 2.41 does not use the cache of the thread. */
+static inline void *block_new(size_t len, unsigned flags)
+{
+    len = len ? len : 1;
+    const size_t bytes = len + sizeof(struct header);
+    const bool untouched = (flags & ZEROED) && bytes > THREAD_CACHE_BYTES;
+
+    if (allocator) {
+        void *p = allocator->alloc(len);
+        return p && (flags & ZEROED) ? memset(p, 0, len) : p;
+    }
+    if (len > BLOCK_BYTES_MAX || !mem_scope_add(bytes, !(flags & MUST)))
+        return NULL;
+    struct header *h = untouched ? calloc(1, bytes) : malloc(bytes);
+    if (!h) {
+        mem_account_remove(mem_scope_account(), bytes);
+        return NULL;
+    }
+    *h = (struct header){mem_scope_account(), bytes};
+    if (flags == 0)
+        huge_pages_advise(h, bytes);
+    return (flags & ZEROED) && !untouched ? memset(h + 1, 0, len) : h + 1;
+}
+
+/* The block moves to the account of this thread, if it has entered one. */
+static void *block_resize(struct header *h, size_t bytes)
+{
+    const struct header old = *h;
+    struct mem_account *account = mem_scope_account();
+    const size_t smaller = bytes < old.bytes ? bytes : old.bytes;
+    const size_t kept = account == old.account ? smaller : 0;
+
+    if (!mem_scope_add(bytes - kept, bytes > old.bytes))
+        return NULL;
+    h = realloc(h, bytes);
+    if (!h) {
+        mem_account_remove(account, bytes - kept);
+        return NULL;
+    }
+    mem_account_remove(old.account, old.bytes - kept);
+    *h = (struct header){account, bytes};
+    huge_pages_advise(h, bytes);
+    return h + 1;
 }
 
 void *mem_alloc(size_t len)
 {
-    if (fault_now())
-        return NULL;
-    return huge_pages_advise(allocator->alloc(len ? len : 1), len);
-}
-
-/* calloc leaves large blocks untouched, so that their unused pages are not resident. For small ones
- * it is slower: glibc before 2.41 does not use the cache of the thread. */
-static void *alloc_zeroed(size_t len)
-{
-    if (allocator == &libc_allocator && len > THREAD_CACHE_BYTES)
-        return calloc(1, len);
-    void *p = allocator->alloc(len ? len : 1);
-    return p ? memset(p, 0, len) : NULL;
+    return fault_now() ? NULL : block_new(len, 0);
 }
 
 void *mem_zalloc(size_t len)
 {
-    return fault_now() ? NULL : alloc_zeroed(len);
+    return fault_now() ? NULL : block_new(len, ZEROED);
 }
 
 void *mem_realloc(void *p, size_t len)
 {
-    if (fault_now())
+    len = len ? len : 1;
+    if (fault_now() || len > BLOCK_BYTES_MAX)
         return NULL;
-    return huge_pages_advise(allocator->realloc(p, len ? len : 1), len);
+    if (allocator)
+        return allocator->realloc(p, len);
+    if (!p)
+        return block_new(len, 0);
+    struct header *h = (struct header *)p - 1;
+    if (!h->account || mem_scope_account())
+        return block_resize(h, len + sizeof(*h));
+    const struct mem_scope outer = mem_enter(h->account, MEM_COUNTED);
+    p = block_resize(h, len + sizeof(*h));
+    (void)mem_leave(outer);
+    return p;
 }
 
 void mem_free(void *p)
 {
-    if (p)
+    if (p && allocator) {
         allocator->free(p);
+    } else if (p) {
+        const struct header h = ((struct header *)p)[-1];
+        free((struct header *)p - 1);
+        mem_account_remove(h.account, h.bytes);
+    }
+}
+
+/* glibc raises both thresholds by itself, up to 32 and 64 MB, and the second applies to each thread. */
+void mem_tune(uint64_t limit_bytes)
+{
+#ifdef __GLIBC__
+    const uint64_t bytes = limit_bytes / 256;
+
+    if (bytes > 0 && bytes < MAPPED_BYTES) {
+        (void)mallopt(M_MMAP_THRESHOLD, (int)bytes);
+        (void)mallopt(M_TRIM_THRESHOLD, (int)bytes);
+    }
+#else
+    (void)limit_bytes;
+#endif
 }
 
 void mem_trim(void)
 {
 #ifdef __GLIBC__
-    if (allocator == &libc_allocator)
+    if (!allocator)
         (void)malloc_trim(0);
 #endif
 }
@@ -127,17 +198,17 @@ char *mem_must_strdup(const char *s)
 {
     size_t len = strlen(s) + 1;
 
-    return memcpy(mem_must(allocator->alloc(len)), s, len);
+    return memcpy(mem_must_alloc(len), s, len);
 }
 
 void *mem_must_alloc(size_t len)
 {
-    return mem_must(allocator->alloc(len ? len : 1));
+    return mem_must(block_new(len, MUST));
 }
 
 void *mem_must_zalloc(size_t len)
 {
-    return mem_must(alloc_zeroed(len));
+    return mem_must(block_new(len, ZEROED | MUST));
 }
 
 char *mem_strdup(const char *s)
@@ -149,7 +220,7 @@ char *mem_strdup(const char *s)
     return copy;
 }
 
-enum { ARENA_CHUNK_BYTES = THREAD_CACHE_BYTES - 32, ARENA_ALIGN = 16 };
+enum { ARENA_CHUNK_BYTES = THREAD_CACHE_BYTES - 48, ARENA_ALIGN = 16 };
 
 struct arena_chunk {
     struct arena_chunk *next;

@@ -1,13 +1,18 @@
-"""Nodes with little memory: large writes succeed, or are refused before they are proposed."""
+"""Nodes with little memory: requests succeed, wait or are refused, and one database leaves memory for the others."""
+import concurrent.futures
 import contextlib
+import json
 import os
+import socket
 import sqlite3
 import time
 
 import pytest
 
-from common import begin_transaction, errors, failure_text, kill_and_start, series, with_memory
+from common import begin_transaction, errors, failure_text, kill_and_start, series, wait_applied, with_memory
 from harness import eventually, sanitized, until
+from harness.websocket import WebSocket
+from test_pages_parts import forge_free_pages
 
 
 def index_in_little_memory(cluster, rows, megabytes, node_count):
@@ -144,3 +149,201 @@ def test_memory_reserve_holds_with_transactions_and_an_old_reader(cluster):
 @pytest.mark.real_disk
 def test_writes_beyond_the_limit_of_a_control_group_are_refused(cluster):
     too_little_memory(cluster, with_memory(cluster, "writes", MEMORY_MB), ["VACUUM", "a load", "25,000 inserts"])
+
+
+# ---- one budget for the node; `-s` shows the peaks ----
+
+both_modes = pytest.mark.parametrize("flags", [[], ["-on-disk"]], ids=["memory", "disk"])
+ROW = "SELECT v FROM large"
+
+
+def small_node(cluster, name, flags):
+    """Without a control group, the node learns its limit from RLIMIT_DATA."""
+    skip_with_sanitizers(cluster)
+    try:
+        wrapper = with_memory(cluster, name, MEMORY_MB)
+    except pytest.skip.Exception:
+        wrapper = ["prlimit", f"--data={MEMORY_MB * MB}"]
+    return cluster.start(name, flags=flags, wrapper=wrapper)
+
+
+def replica_of(leader):
+    return ["-join", f"http://localhost:{leader.http}", "-raft-non-voter"]
+
+
+def sql(node, name, statement, endpoint="request"):
+    return node.request("POST", f"/databases/{name}/db/{endpoint}", [statement], 120)
+
+
+def create(node, *names):
+    for name in names:
+        assert node.request("PUT", f"/databases/{name}", timeout_s=60).status == 201
+        sql(node, name, "CREATE TABLE t(v)").result()
+
+
+def create_tenants(node):
+    create(node, "hostile", "neighbour")
+    sql(node, "hostile", "CREATE TABLE large AS SELECT printf('%*s', 20000000, '') AS v").result()
+
+
+def metric(node, name):
+    return next(float(line.split()[1]) for line in node.request("GET", "/metrics").text.splitlines() if line.startswith(f"rqlited_{name} "))
+
+
+@contextlib.contextmanager
+def neighbour_of(*nodes):
+    """Reads and writes of another database succeed during the block and after it, and the nodes stay below their limit."""
+    def use():
+        sql(nodes[0], "neighbour", ["REPLACE INTO t(rowid, v) VALUES(1, ?)", "x" * 200000]).result()
+        assert len(sql(nodes[0], "neighbour", "SELECT v FROM t WHERE rowid = 1").rows()[0][0]) == 200000
+
+    def repeat():
+        while not ended:
+            use()
+            time.sleep(0.05)
+
+    ended = False
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        repeated = pool.submit(repeat)
+        try:
+            yield
+        finally:
+            ended = True
+        repeated.result()
+    use()
+    for node in nodes:
+        assert node.running()
+        peak_mb = node.memory_kb("VmHWM") // 1024
+        print(f"  node {node.name}: peak of {peak_mb} MB")
+        assert peak_mb < MEMORY_MB
+
+
+def post(cluster, node, path, body, missing=0):
+    s = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
+    with contextlib.suppress(ConnectionError):  # a refusal can precede the end of the body
+        s.sendall(f"POST /databases/hostile{path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body) + missing}\r\n\r\n{body}".encode())
+    return s
+
+
+def unread(path, body):
+    """Ten requests one after the other, then ten at once."""
+    def send(cluster, node):
+        for count in [1] * 10 + [10]:
+            for s in [post(cluster, node, path, json.dumps(body)) for _ in range(count)]:
+                assert s.recv(5) == b"HTTP/"
+    return send
+
+
+def unread_websockets(cluster, node):
+    for _ in range(12):
+        ws = cluster.enter_context(contextlib.closing(WebSocket(node, headers="x-namespace: hostile\r\n"))).hello()
+        ws.call("open_stream", stream_id=1)
+        ws.send("execute", stream_id=1, stmt={"sql": ROW})
+        assert ws.input.read(1)
+
+
+def unfinished_bodies(cluster, node):
+    for _ in range(14):
+        post(cluster, node, "/db/execute", " " * (20 * MB), missing=1)
+
+
+def escaped_texts(_cluster, node):
+    for megabytes, endpoint in (40, "query"), (28, "query"), (40, "execute"):
+        text = f"CAST(zeroblob({megabytes * MB}) AS TEXT)" if endpoint == "query" else f"printf('%.*c', {megabytes * MB}, '<')"
+        statement = f"SELECT {text}" if endpoint == "query" else f"INSERT INTO t VALUES(1) RETURNING {text}"
+        assert "memory" in sql(node, "hostile", statement, endpoint).text
+    assert sql(node, "hostile", "SELECT count(*) FROM t").rows() == [[0]]
+
+
+HOSTILE = {
+    "results": unread("/db/query", [f"{ROW}, {series(3)}"]),
+    "returning": unread("/db/execute", ["INSERT INTO t VALUES(1) RETURNING printf('%*s', 15000000, '')"]),
+    "libsql": unread("/v2/pipeline", {"requests": [{"type": "execute", "stmt": {"sql": ROW}}]}),
+    "websockets": unread_websockets,
+    "bodies": unfinished_bodies,
+    "escapes": escaped_texts,
+}
+
+
+@pytest.mark.real_disk
+@both_modes
+@pytest.mark.parametrize("kind", HOSTILE)
+def test_requests_of_one_database_leave_memory(cluster, flags, kind):
+    node = small_node(cluster, "1", flags)
+    create_tenants(node)
+    with neighbour_of(node), contextlib.ExitStack() as clients:
+        HOSTILE[kind](clients, node)
+        assert len(sql(node, "neighbour", f"SELECT hex(zeroblob({2 * MB}))").rows()[0][0]) == 4 * MB
+    assert metric(node, "memory_refusals_total") > 0
+    eventually(lambda: "the last one for the database hostile" in node.log(), "the warning")
+    eventually(lambda: sql(node, "hostile", ROW).status == 200, "the memory is free again")
+
+
+@pytest.mark.real_disk
+@both_modes
+def test_forwarded_results_leave_memory(cluster, flags):
+    leader = small_node(cluster, "1", flags)
+    follower = small_node(cluster, "2", flags + replica_of(leader))
+    create_tenants(follower)
+    with neighbour_of(follower, leader):
+        unread("/db/query", [ROW])(cluster, follower)
+        refusal = sql(follower, "hostile", ROW, "query")
+    assert refusal.status == 503
+    assert 'the database "hostile" would exceed its share' in refusal.text
+
+
+@pytest.mark.real_disk
+def test_pages_of_one_database_leave_memory(cluster):
+    node = small_node(cluster, "1", [])
+    create_tenants(node)
+    insert = f"INSERT INTO t VALUES(zeroblob({2 * MB}))"
+    with neighbour_of(node):
+        assert any(sql(node, "hostile", insert).status == 503 for _ in range(MEMORY_MB))
+        assert forge_free_pages(node, "hostile", sql(node, "hostile", "PRAGMA page_count").rows()[0][0] - 1).status == 200
+        HOSTILE["results"](cluster, node)
+        for _ in range(5):
+            sql(node, "neighbour", insert).result()
+
+
+@pytest.mark.real_disk
+def test_an_open_transaction_gives_up_the_memory_of_its_database(cluster):
+    node = small_node(cluster, "1", ["-on-disk"])
+    create(node, "hostile", "other", "neighbour")
+    for name in "hostile", "other":
+        sql(node, name, f"INSERT INTO t SELECT zeroblob({MB}) FROM {series(110)}").result()
+    node.terminate(120)
+    node.flags = ["-tx-lock-idle=200ms", "-tx-idle-timeout=5m"]
+    node.start().wait_ready()
+    with neighbour_of(node):
+        path = "/databases/hostile/db/transaction"
+        path += "/" + node.request("POST", f"{path}?mode=read", timeout_s=60).json()["transaction"]
+        node.request("POST", path, ["SELECT count(*) FROM t"], 60).result()
+        assert sql(node, "other", "SELECT count(*) FROM t").rows() == [[110]]
+        assert metric(node, "memory_pages_bytes") < 120 * MB
+
+
+@pytest.mark.real_disk
+@both_modes
+@pytest.mark.parametrize(("source", "count"), [("snapshots", 14), *(pytest.param(s, 24, marks=pytest.mark.slow) for s in ("snapshots", "log"))])
+def test_databases_that_exceed_the_memory_catch_up_and_are_read(cluster, flags, source, count):
+    skip_with_sanitizers(cluster)
+    names = [f"d{i}" for i in range(count)]
+    leader = cluster.start("1")
+    create(leader, "neighbour", *names)
+    for name in names:
+        sql(leader, name, f"INSERT INTO t SELECT zeroblob(2000) FROM {series(10240)}").result()  # 20 MB
+    if source == "snapshots":
+        assert leader.request("POST", "/snapshot?trailing_logs=1", timeout_s=120).status == 200
+    node = small_node(cluster, "2", flags + replica_of(leader))
+
+    def read(name):
+        return sql(node, name, "SELECT count(v) FROM t", "query?level=linearizable&linearizable_timeout=1m&timeout=1m").rows()
+
+    with neighbour_of(node):
+        wait_applied([leader, node])
+    assert ("installed the snapshot" in node.log()) == (source == "snapshots")
+    node.terminate(120)
+    node.start().wait_ready()
+    with neighbour_of(node), concurrent.futures.ThreadPoolExecutor(count) as pool:
+        assert list(pool.map(read, names)) == [[[10240]]] * count
+        assert list(map(read, names)) == [[[10240]]] * count

@@ -133,6 +133,14 @@ static void metrics_process(const struct metrics *m)
         a->facts.process.memory(&resident, &mapped);
         GAUGE("memory_bytes", "Memory of the process that is in RAM.", resident);
     }
+    const struct mem_budget *budget = node_memory_budget(a->node);
+    if (budget) {
+        GAUGE("memory_budget_bytes", "Memory for databases, requests and caches.", budget->total);
+        GAUGE("memory_pages_bytes", "Part of it that databases in memory take.", budget->pages);
+        GAUGE("memory_work_bytes", "Part of it that requests and caches take.",
+              mem_budget_work(budget));
+        COUNTER("memory_refusals_total", "Refusals because of that budget.", budget->refusals);
+    }
     GAUGE("http_connections", "Open HTTP connections, without the reserve.",
           a->conn_count - a->overflow.reserve_count);
     GAUGE("http_connections_max", "The limit of open HTTP connections.", a->conn_max);

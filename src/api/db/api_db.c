@@ -187,6 +187,9 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
 static void refusal_reply(struct api_request *r, int rc, const char *text, bool unknown)
 {
     const char *error_text = text && text[0] != '\0' ? text : err_text_of(rc);
+    struct err_text why;
+    if (rc == ERR_NOMEM && !text && node_memory_budget(r->conn->api->node))
+        error_text = node_memory_refusal(r->conn->api->node, r->database, &why);
     if (api_leader_refused(r, rc) || api_not_ready_explained(r, rc, text))
         return;
     switch (rc) {

@@ -102,7 +102,7 @@ static void finish(struct hrana *h)
     if (h->answer.out.failed) {
         const struct api_hrana_error e = api_hrana_error_of(
             "RESPONSE_TOO_LARGE", "the response is larger than 64 MB, or too many large responses "
-                                  "are in progress; the statements were "
+                                  "are in progress for the memory of the node; the statements were "
                                   "executed, and an open transaction was rolled back");
         give_up(h, 500, &e);
         return;
@@ -325,11 +325,14 @@ static void replied(void *ctx, const struct node_answer *a)
     struct api_hrana_error e = {0};
 
     ASSERT(c->busy && h->waits);
+    const struct mem_scope outer =
+        mem_enter(api_conn_account(c, NODE_MEMORY_EXECUTION), MEM_LIMITED);
     if (a->rc)
         e = error_of_answer(h, a);
     else if (!records_take(h, a->body))
         e = api_hrana_error_of("VERSION",
                                "the leader has another version of this program: upgrade all nodes");
+    (void)mem_leave(outer);
     answer_count(h);
     if (a->more && !e.code && !h->answer.out.failed) {
         node_request_next_part(c->api->node, r->ticket);

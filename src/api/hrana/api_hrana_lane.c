@@ -170,6 +170,22 @@ static bool stream_open(struct lane *l)
     return !l->broken;
 }
 
+/* Returns false if the memory budget has no room for a frame with this response. */
+static bool frame_reserve(struct api_socket *s, size_t len)
+{
+    enum { FRAME_HEAD_BYTES = 16 };
+
+    if (len < MEM_STEP_BYTES)
+        return true;
+    const struct mem_scope outer =
+        mem_enter(api_conn_account(s->conn, NODE_MEMORY_EXECUTION), MEM_LIMITED);
+    (void)!buf_reserve(&s->out, len + FRAME_HEAD_BYTES);
+    if (!mem_leave(outer))
+        return true;
+    buf_truncate(&s->out, buf_len(&s->out)); /* clears the failure */
+    return false;
+}
+
 static void executed(struct api_request *r, const struct api_hrana_result *result)
 {
     struct lane *l = LIST_ENTRY(r, struct lane, conn.request);
@@ -189,6 +205,11 @@ static void executed(struct api_request *r, const struct api_hrana_result *resul
     } else if (result->answer->form == HRANA_FORM_CURSOR) {
         entries_set(l, &result->answer->out);
         respond(s, m, no_error);
+    } else if (!frame_reserve(s, buf_len(&result->answer->out))) {
+        respond(s, m,
+                api_hrana_error_of("RESPONSE_TOO_LARGE",
+                                   "the database has too little memory left for "
+                                   "the response; the statements were executed"));
     } else {
         websocket_send(s->websocket, buf_slice(&result->answer->out));
         api_socket_message_free(s, m);

@@ -197,7 +197,10 @@ static void input_take(struct api_socket *s)
             api_job_run(&s->conn->request, p.message->text.len, parse, parsed, &p, sizeof(p));
         } else if (buf_len(in) > 0 && s->pending_bytes < LIMIT_SOCKET_PENDING_BYTES) {
             const size_t len = buf_len(in) < FEED_BYTES ? buf_len(in) : FEED_BYTES;
+            const struct mem_scope outer =
+                mem_enter(api_conn_account(s->conn, NODE_MEMORY_INPUT), MEM_LIMITED);
             websocket_feed(s->websocket, slice_of(buf_slice(in).data, len));
+            (void)mem_leave(outer);
             buf_consume(in, len);
             if (!s->greeted && websocket_held(s->websocket) > LIMIT_SOCKET_HELLO_BYTES)
                 websocket_close(s->websocket, WEBSOCKET_TOO_BIG, "the first message must be hello");

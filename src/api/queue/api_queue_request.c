@@ -129,9 +129,12 @@ static void request_add(struct api_queued *d, struct api_request *r, struct queu
 {
     struct api *a = d->api;
     uint64_t sequence = 0;
+    const struct mem_scope outer =
+        mem_enter(node_memory_account(a->node, d->database_id, NODE_MEMORY_INPUT), MEM_LIMITED);
     int rc = exceeds_share(d, entry->payload.len)
                  ? ERR_FULL
                  : api_queue_add(&d->queue, entry, env_now_ns(a->env), &sequence);
+    (void)mem_leave(outer);
     if (rc == 0) {
         a->counters[API_COUNT_QUEUED_STMTS_RX] += entry->statement_count;
         a->counters[API_COUNT_QUEUE_OBJECTS_RX] += entry->statement_count;

@@ -290,6 +290,15 @@ static void conn_reading_set(struct api_conn *c)
         env_stream_read_stop(c->stream);
 }
 
+/* Small responses are never refused, so they must not pile up while memory is short. */
+static size_t conn_output_max(const struct api_conn *c)
+{
+    const bool is_short =
+        env_stream_pending(c->stream) > 0 && mem_budget_is_short(node_memory_budget(c->api->node));
+
+    return is_short ? 0 : c->api->limits.http_output_bytes;
+}
+
 /* Sends the collected responses, then parts. */
 static void conn_write(struct api_conn *c, const struct slice *parts, uint32_t count)
 {
@@ -303,11 +312,14 @@ static void conn_write(struct api_conn *c, const struct slice *parts, uint32_t c
             all[n++] = parts[i];
     if (c->state != API_CONN_OPEN || (n == 0 && !c->out.failed))
         return;
+    const struct mem_scope outer =
+        mem_enter(api_conn_account(c, NODE_MEMORY_EXECUTION), MEM_COUNTED);
     int rc = c->out.failed ? ERR_NOMEM : env_stream_write(c->stream, all, n, CONN_PENDING_MAX);
+    (void)mem_leave(outer);
     buf_reset(&c->out, KEEP_BYTES);
     if (rc != 0)
         api_conn_close(c);
-    else if (env_stream_pending(c->stream) > c->api->limits.http_output_bytes)
+    else if (env_stream_pending(c->stream) > conn_output_max(c))
         c->output_blocked = true;
 }
 
@@ -431,7 +443,7 @@ static size_t conn_feed(struct api_conn *c, struct slice bytes)
         struct http_refusal refusal = {0};
         size_t used = 0;
         const struct slice rest = slice_of(bytes.data + taken, bytes.len - taken);
-        enum http_progress progress = http_parser_feed(c->parser, rest, &used, &message, &refusal);
+        enum http_progress progress = api_conn_buffers_feed(c, rest, &used, &message, &refusal);
         ASSERT(used <= rest.len);
         taken += used;
         switch (progress) {
@@ -439,8 +451,9 @@ static size_t conn_feed(struct api_conn *c, struct slice bytes)
             if (!api_conn_buffers_count(c, 0)) {
                 static const struct http_refusal full = {503, "too much input in progress"};
                 conn_refuse(c, &full);
+                return bytes.len;
             }
-            return bytes.len;
+            break;
         case HTTP_HEADERS_DONE:
             buf_append_str(&c->out, "HTTP/1.1 100 Continue\r\n\r\n");
             break;
@@ -460,10 +473,21 @@ static size_t conn_feed(struct api_conn *c, struct slice bytes)
             break;
         case HTTP_BAD:
             conn_refuse(c, &refusal);
-            break;
+            return bytes.len;
         }
     }
     return taken;
+}
+
+static void conn_input_keep(struct api_conn *c, struct slice bytes)
+{
+    if (bytes.len < buf_room(&c->in)) {
+        buf_append_slice(&c->in, bytes);
+        return;
+    }
+    const struct mem_scope outer = mem_enter(api_conn_account(c, NODE_MEMORY_INPUT), MEM_LIMITED);
+    buf_append_slice(&c->in, bytes);
+    (void)mem_leave(outer);
 }
 
 /* Parses the waiting bytes, or otherwise `fresh`, and sends the responses that were collected. */
@@ -473,13 +497,12 @@ static void conn_pump(struct api_conn *c, struct slice fresh)
     c->pumping = true;
     conn_body_give(c);
     if (buf_len(&c->in) > 0) {
-        if (fresh.len > 0)
-            buf_append_slice(&c->in, fresh);
+        conn_input_keep(c, fresh);
         size_t taken = c->in.failed ? 0 : conn_feed(c, buf_slice(&c->in));
         buf_consume(&c->in, taken);
     } else if (fresh.len > 0) {
         size_t taken = conn_feed(c, fresh);
-        buf_append(&c->in, fresh.data + taken, fresh.len - taken);
+        conn_input_keep(c, slice_of(fresh.data + taken, fresh.len - taken));
     }
     if (buf_len(&c->in) == 0 && !c->in.failed)
         buf_reset(&c->in, KEEP_BYTES);

@@ -123,6 +123,45 @@ bool api_conn_buffers_count(struct api_conn *c, size_t more_bytes)
            c->input_bytes <= c->api->limits.http_input_small_bytes;
 }
 
+/* The request is routed only after its body, so this is a guess. It only chooses the account. */
+static struct slice database_claimed(const struct api *a, const struct http_message *m)
+{
+    struct slice path, query, name = http_header_value(m, "x-namespace");
+
+    http_target_split(m->target, &path, &query);
+    if (text_take(&path, "/databases/"))
+        return text_cut(&path, '/');
+    if (name.len > 0 || !a->databases.domain)
+        return name;
+    name = http_header_value(m, "Host");
+    return text_cut(&name, '.');
+}
+
+enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes, size_t *used,
+                                         const struct http_message **message,
+                                         struct http_refusal *refusal)
+{
+    enum { FIRST_BYTES = 4096 }; /* most requests, and the head of most others */
+    const struct node *n = c->api->node;
+
+    if (!node_memory_budget(n))
+        return http_parser_feed(c->parser, bytes, used, message, refusal);
+    const struct http_message *head = http_parser_head(c->parser);
+    if (!head && bytes.len > FIRST_BYTES)
+        bytes.len = FIRST_BYTES;
+    if (http_parser_idle(c->parser))
+        return http_parser_feed(c->parser, bytes, used, message, refusal);
+    const uint64_t id =
+        head ? node_database_id(n, database_claimed(c->api, head)) : NODE_UNKNOWN_DATABASE;
+    const struct mem_scope outer =
+        mem_enter(node_memory_account(n, id, NODE_MEMORY_INPUT), MEM_LIMITED);
+    const enum http_progress progress = http_parser_feed(c->parser, bytes, used, message, refusal);
+    if (mem_leave(outer))
+        refusal->text = "not enough memory: the request bodies for this database would exceed its "
+                        "share of the node's budget; try again later, or with less data at a time";
+    return progress;
+}
+
 static void trim(struct buf *dst, struct buf *src)
 {
     *dst = *src;

@@ -16,6 +16,7 @@ struct api_job {
     struct api_jobs *queue;
     struct list link; /* in queue->waiting, until it is submitted */
     struct api_conn *conn;
+    struct mem_account *memory;
     api_job_fn *work, *then; /* then NULL: the request was dropped */
     struct {
         void (*run)(void *ctx);
@@ -38,7 +39,9 @@ static void job_run(struct env_job *job)
 {
     struct api_job *j = LIST_ENTRY(job, struct api_job, job);
 
+    const struct mem_scope outer = mem_enter(j->memory, MEM_LIMITED);
     j->work(&j->conn->request, j->state);
+    (void)mem_leave(outer);
 }
 
 static void job_done(struct env_job *job)
@@ -68,6 +71,7 @@ bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, 
         return false;
     j->job = (struct env_job){.run = job_run, .done = job_done};
     j->conn = c;
+    j->memory = api_conn_account(c, NODE_MEMORY_EXECUTION);
     j->work = work;
     j->then = then;
     memcpy(j->state, state, state_bytes);

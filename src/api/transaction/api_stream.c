@@ -432,7 +432,10 @@ int api_stream_store_text(struct api_stream *s, int32_t id, struct slice sql)
     if (!texts)
         return ERR_NOMEM;
     s->texts = texts;
+    const struct mem_scope outer = mem_enter(
+        node_memory_account(s->all->api->node, s->database_id, NODE_MEMORY_INPUT), MEM_LIMITED);
     uint8_t *copy = mem_alloc(sql.len);
+    (void)mem_leave(outer);
     if (!copy)
         return ERR_NOMEM;
     if (sql.len > 0)

@@ -119,7 +119,10 @@ static void reads_append(struct api_transaction *t, struct slice payload)
     const bool exceeds = api_streams_reads_exceed_share(t->api, t->database_id, payload.len);
     if (before == 0)
         wire_cmd_begin(&t->reads, WIRE_CMD_REQUEST, 0, no_key);
+    const struct mem_scope outer = mem_enter(
+        node_memory_account(t->api->node, t->database_id, NODE_MEMORY_INPUT), MEM_LIMITED);
     wire_cmd_join(&t->reads, payload);
+    (void)mem_leave(outer);
     t->api->bytes.transactions += buf_len(&t->reads) - before;
     if (exceeds || t->reads.failed || t->seen.timed_out ||
         t->api->bytes.transactions > t->api->limits.all_repeated_read_bytes) {

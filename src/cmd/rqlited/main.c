@@ -94,6 +94,7 @@ static int run(const struct flags *f, const struct env_uv_log *log, const char *
 
     if (runner_init(&runner, f, args, (struct env_uv_config){.log = *log}, &why) != 0)
         return flags_failed(FLAGS_REFUSED, &why);
+    mem_tune(runner.config.memory_bytes);
     profiles_create(f);
     int rc = descriptors_reserve(runner.env, &descriptors, &why);
     if (rc == 0)

@@ -84,6 +84,11 @@ bool http_parser_in_body(const struct http_conn_parser *p)
     return p->phase == BODY;
 }
 
+const struct http_message *http_parser_head(const struct http_conn_parser *p)
+{
+    return p->phase == BODY ? &p->message : NULL;
+}
+
 size_t http_parser_held(const struct http_conn_parser *p)
 {
     return p->head.cap + p->content.cap;

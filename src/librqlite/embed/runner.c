@@ -144,6 +144,7 @@ int runner_start(struct runner *r, const struct descriptors *descriptors,
     const int rc = db_self_test(r->env, why);
     if (rc != 0)
         return rc;
+    r->config.budget = mem_budget_create(r->config.memory_bytes);
     r->config.observer = observer;
     r->config.http_max = descriptors->http_max;
     r->config.peer_max = descriptors->peer_max;
@@ -164,4 +165,6 @@ void runner_fini(struct runner *r)
 {
     env_uv_destroy(r->env);
     r->env = NULL;
+    mem_budget_release(r->config.budget);
+    r->config.budget = NULL;
 }

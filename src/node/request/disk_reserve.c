@@ -120,13 +120,19 @@ static bool memory_exceeds(const struct node *n, uint64_t quarters)
 }
 
 /* SQLite uses free pages again, but only for their own database. So their number, which a client can
- * forge, never decides about the writes of another database. */
+ * forge, never decides about the writes of another database. Small databases can still grow, within
+ * the budget (db_memory.c). */
 static bool memory_is_low(const struct database *d)
 {
-    const struct node *n = d->node;
+    const struct db_config *c = &d->node->config.db;
+    const uint64_t own = d->request.apply.state.page_count * WIRE_PAGE_BYTES;
     const uint64_t unused = d->request.apply.state.freelist_count * WIRE_PAGE_BYTES;
+    const uint64_t for_others = d->id != 0 ? (own - unused) / 3 : 0;
 
-    return memory_exceeds(n, 3) && memory_used(n) > n->config.db.memory_bytes / 4 * 3 + unused;
+    ASSERT(unused <= own);
+    if (c->on_disk || c->memory_bytes == 0 || (c->budget && mem_budget_is_small(c->budget, own)))
+        return false;
+    return memory_used(d->node) + for_others > c->memory_bytes / 4 * 3 + unused;
 }
 
 uint64_t disk_reserve_idle_ms(const struct node *n)
@@ -370,7 +376,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
         return "no space left for writes: the free disk space of the leader is below the reserve; "
                "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "
                "cdc/ up to max_queue_bytes";
-    return memory ? "no memory left for writes: the database takes three quarters of it; DELETE "
+    return memory ? "no memory left for writes: the database has its full share of it; DELETE "
                     "and DROP "
                     "are accepted (up to 1 MB of SQL), and -on-disk needs less"
                   : "no space left for writes: the free disk space of the leader is below the "

@@ -142,7 +142,11 @@ static void unsent_begin(struct forwarded_reply *r, const struct wire_forward_an
         reply_drop(r); /* a lost connection never becomes idle */
         return;
     }
-    if (buf_append_slice(&r->unsent, a->rc ? a->text : a->body)) {
+    const struct mem_scope outer =
+        mem_enter(node_memory_account(r->node, a->database_id, NODE_MEMORY_EXECUTION), MEM_COUNTED);
+    const int rc = buf_append_slice(&r->unsent, a->rc ? a->text : a->body);
+    (void)mem_leave(outer);
+    if (rc) {
         struct wire_forward_answer failed = {.rc = ERR_RESET,
                                              .text = slice_str(NODE_REPLY_LOST_TEXT)};
         if (!answer_send(r, &failed))

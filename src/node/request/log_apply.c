@@ -178,7 +178,9 @@ void log_apply_run(struct database *d)
     struct log_apply *a = &d->request.apply;
 
     ASSERT(d->db && a->count > 0);
+    const struct mem_scope outer = request_memory_enter_node(d->node);
     a->rc = db_apply(d->db, a->entries, a->count, &a->why);
+    (void)mem_leave(outer);
     a->run_ended_ns = env_now_ns(d->env);
     db_state(d->db, &a->run_state);
 }

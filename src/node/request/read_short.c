@@ -168,6 +168,7 @@ static void batch_run(struct env_job *job)
 {
     struct database *d = LIST_ENTRY(job, struct database, request.short_reads.job);
     struct read_short *s = &d->request.short_reads;
+    const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
 
     if (!db_short_is_current(s->conn)) {
         db_short_close(s->conn);
@@ -180,6 +181,7 @@ static void batch_run(struct env_job *job)
         now_ns = try_query(LIST_ENTRY(l, struct request_pending, link), s->conn, now_ns);
     if (s->conn)
         db_short_batch_end(s->conn);
+    (void)mem_leave(outer);
 }
 
 static void batch_done(struct env_job *job)
@@ -241,6 +243,7 @@ static void run_on_loop(struct database *d)
 
     ASSERT(s->conn && !db_short_may_block(s->conn));
     list_init(&batch);
+    const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
     if (has_several(&s->queue))
         db_short_batch_begin(s->conn);
     for (uint32_t i = 0; i < BATCH_MAX && (req = take(&s->queue)); i++) {
@@ -253,6 +256,7 @@ static void run_on_loop(struct database *d)
             break;
     }
     db_short_batch_end(s->conn);
+    (void)mem_leave(outer);
     while ((req = take(&batch)))
         tried(req);
     if (!list_empty(&s->queue))

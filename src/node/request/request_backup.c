@@ -112,7 +112,9 @@ static void begin_run(struct env_job *job)
         .canceled = &req->canceled,
     };
 
+    const struct mem_scope outer = mem_enter(req->database->memory, MEM_LIMITED);
     req->rc = db_backup_begin(req->database->db, &config, &b->db, &req->why);
+    request_memory_leave(req, outer);
 }
 
 static int compress(struct request_pending *req, size_t bytes)
@@ -141,7 +143,9 @@ static void part_run(struct env_job *job)
     ASSERT(b->db);
     if (!req->read.run_started_ns)
         req->read.run_started_ns = began_ns;
+    const struct mem_scope outer = mem_enter(req->database->memory, MEM_LIMITED);
     req->rc = b->gzip ? compress(req, bytes) : db_backup_step(b->db, &req->out, bytes, &req->why);
+    request_memory_leave(req, outer);
     if (req->rc != DB_MORE) {
         db_backup_end(b->db);
         b->db = NULL;

@@ -193,6 +193,21 @@ static void answer_malformed(struct request_pending *req)
     answer_unusable(req, ERR_PROTOCOL, "the leader's answer is malformed");
 }
 
+/* Returns false if the request has failed instead. */
+static bool answer_append(struct request_pending *req, struct slice bytes)
+{
+    const struct mem_scope outer =
+        request_memory_enter(req->node, req->args.f.database, MEM_LIMITED);
+    const int rc = buf_append_slice(&req->out, bytes);
+    struct err_text why;
+
+    if (mem_leave(outer))
+        answer_unusable(req, rc, node_memory_refusal(req->node, req->args.f.database, &why));
+    else if (rc)
+        answer_unusable(req, rc, "the leader's answer does not fit into memory");
+    return rc == 0;
+}
+
 void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *f)
 {
     struct request_pending *req = forward_find(n, c, f->stream);
@@ -201,8 +216,8 @@ void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *
         return; /* timed out or canceled */
     if (f->body.len == 0 || req->client == CLIENT_READING_PART)
         answer_malformed(req);
-    else if (buf_append_slice(&req->out, f->body))
-        answer_unusable(req, req->out.failed, "the leader's answer does not fit into memory");
+    else
+        (void)answer_append(req, f->body);
 }
 
 static void forward_gave_part(struct request_pending *req, const struct node_answer *a)
@@ -246,10 +261,8 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
     char text[WIRE_TEXT_MAX + 1] = "";
     if (got.text.len < sizeof(text) && got.text.len)
         memcpy(text, got.text.data, got.text.len);
-    if (buf_len(&req->out) > 0 && buf_append_slice(&req->out, got.body)) {
-        answer_unusable(req, req->out.failed, "the leader's answer does not fit into memory");
+    if (buf_len(&req->out) > 0 && !answer_append(req, got.body))
         return;
-    }
     struct node_answer a = {
         .more = got.more,
         .rc = got.rc,

@@ -587,6 +587,15 @@ struct database_requests {
     struct load_pace pace;
 };
 
+/* request_memory.c. Enters the account for the execution of a database's requests. */
+struct mem_scope request_memory_enter(const struct node *n, struct slice database,
+                                      enum mem_mode mode);
+/* Any thread: enters the account for work that belongs to no request. */
+struct mem_scope request_memory_enter_node(const struct node *n);
+/* Ends the scope of a job of req. If the budget has caused req->rc, req->why says so. */
+void request_memory_leave(struct request_pending *req, struct mem_scope outer);
+const char *request_memory_owner(const struct node *n, const struct mem_account *a); /* a name */
+
 struct request_module {
     struct env_log_limit slow_log;
     struct request_table table;

@@ -278,6 +278,21 @@ static void database_copy(struct request_pending *req)
     req->database_name[name->len] = '\0';
 }
 
+/* A load limits its own chunks, and a refusal would waste its work. */
+static struct log_entry *payload_new(const struct node *n, const struct wire_forward *f)
+{
+    enum { UNCOUNTED_BYTES = 512 }; /* less than the request's own struct */
+
+    if (f->payload.len <= UNCOUNTED_BYTES)
+        return entry_cache_new_entry(f->payload.len);
+    const bool is_chunk = f->kind == WIRE_LOAD && f->payload.len <= 2 * LIMIT_LOAD_CHUNK_BYTES;
+    const struct mem_scope outer =
+        request_memory_enter(n, f->database, is_chunk ? MEM_COUNTED : MEM_LIMITED);
+    struct log_entry *e = entry_cache_new_entry(f->payload.len);
+    (void)mem_leave(outer);
+    return e;
+}
+
 struct request_pending *request_pending_new(struct node *n, const struct node_request *r,
                                             node_reply_fn *reply, void *ctx, int *rc)
 {
@@ -289,7 +304,7 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
                        t->live_bytes + r->f.payload.len > n->config.limits.pending_bytes))
         return NULL;
     *rc = ERR_NOMEM;
-    struct log_entry *payload = entry_cache_new_entry(r->f.payload.len);
+    struct log_entry *payload = payload_new(n, &r->f);
     struct request_pending *req = payload ? slot_alloc(n) : NULL;
     if (!req) {
         entry_cache_unref(payload);

@@ -152,6 +152,7 @@ static void read_run(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
     struct read_connection *r = req->reader;
+    const struct mem_scope outer = mem_enter(req->database->memory, MEM_LIMITED);
 
     ASSERT(r && req->database->db);
     req->rc = 0;
@@ -169,6 +170,7 @@ static void read_run(struct env_job *job)
         request_pages_read(req);
     else if (req->rc == 0 && !is_only_classified(req))
         read_query(req);
+    request_memory_leave(req, outer);
     read_job_ends(req, req->read.run_started_ns);
 }
 
@@ -178,12 +180,14 @@ static void read_run_on(struct env_job *job)
 
     ASSERT(req->reader->reader && req->sink);
     uint64_t began_ns = env_now_ns(req->node->env);
+    const struct mem_scope outer = mem_enter(req->database->memory, MEM_COUNTED);
 
     /* One allocation instead of repeated growth. */
     (void)!buf_reserve(&req->out, req->node->config.part_bytes + 1024);
     req->node->config.codec->sink_resume(req->sink);
     req->rc = db_query_resume(req->reader->reader, &req->why);
     read_stepped(req);
+    request_memory_leave(req, outer);
     read_job_ends(req, began_ns);
 }
 

@@ -50,6 +50,8 @@ static bool vacuum_continues(struct writer *writer)
 static void job_run(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
+    const struct database *d = LIST_ENTRY(writer, struct database, request.writer);
+    struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
 
     ASSERT(writer->db);
     writer->rc = writer->executes ? db_write(writer->db, &writer->batch, &writer->why) : 0;
@@ -57,10 +59,14 @@ static void job_run(struct env_job *job)
          writer->executes && writer->rc == 0 && i < writer->batch.done && i < writer->count; i++)
         if (writer->writes[i].sink)
             writer->requests[i]->node->config.codec->sink_finish(writer->writes[i].sink);
+    if (mem_leave(outer) && writer->rc == ERR_NOMEM && writer->count > 0)
+        (void)node_memory_refusal(d->node, writer->requests[0]->args.f.database, &writer->why);
     if (writer->rc != 0 || !writer->batch.has_entry ||
         (writer->batch.as_file && !vacuum_continues(writer)))
         return;
+    outer = request_memory_enter_node(d->node);
     writer->rc = db_write_entry(writer->db, &writer->entry, &writer->why);
+    (void)mem_leave(outer);
     writer->sum = db_write_sum(writer->db);
     if (writer->batch.as_file && writer->rc == DB_MORE)
         writer->vacuum.left_bytes = db_write_file_left(writer->db);

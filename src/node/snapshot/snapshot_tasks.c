@@ -16,7 +16,9 @@ enum { STATE_MAGIC = 0x31535152, STATE_MAGIC_DATABASES = 0x32535152, STATE_HEAD 
 static void task_run(struct env_job *job)
 {
     struct snapshot_tasks *tasks = LIST_ENTRY(job, struct snapshot_tasks, job);
+    const struct mem_scope outer = request_memory_enter_node(tasks->running->database->node);
     tasks->running->run(tasks->running);
+    (void)mem_leave(outer);
 }
 
 static void task_done(struct env_job *job)
@@ -307,6 +309,7 @@ static int open_from(struct database *d, struct err_text *why)
     config.live = d->live;
     config.label = d->label;
     config.id = d->id;
+    config.stops_waiting = d->id != 0 ? &d->snapshot.stored.stopping : NULL;
     config.lazy = d->id != 0;
     config.clean = d->clean;
     config.share_bytes = d->share_bytes;

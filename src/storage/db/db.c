@@ -75,6 +75,7 @@ static void files_close(struct db_files *f)
         db_files_remove(f, DB_SLOT_MAIN);
     for (int i = 0; i < DB_SLOT_COUNT; i++)
         db_backing_drop(&f->stores[i]);
+    db_memory_count(f, 0);
     db_shm_free(f);
     f->live = false;
     db_wal_fini(f);
@@ -157,6 +158,10 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
         rc = db_shared_open(&d->files, !in_place, why);
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         db_files_of(d, i)->set = i;
+        db_files_of(d, i)->memory =
+            (struct db_memory){.budget = d->config.on_disk ? NULL : d->config.budget,
+                               .stops_waiting = d->config.stops_waiting,
+                               .has_share = d->config.id != 0};
         rc = db_wal_init(db_files_of(d, i));
         rc = rc ? rc : db_retained_init(db_files_of(d, i), &d->temp, &d->config);
     }

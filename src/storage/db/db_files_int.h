@@ -29,6 +29,7 @@ enum { DB_LOCK_PAGE = FILE_LOCK_PAGE };
 
 struct db_backing {
     bool exists;
+    bool of_pages;         /* db_memory.c counts its chunks */
     bool sparse;           /* see db_sparse.c */
     uint32_t sparse_count; /* chunks that are not NULL */
     uint64_t size;
@@ -241,8 +242,17 @@ struct db_shared { /* state of the files that other processes can open */
     struct env_file *index; /* the -shm file */
 };
 
+struct db_memory {                    /* db_memory.c */
+    struct mem_budget *budget;        /* NULL: the files are not counted */
+    const atomic_bool *stops_waiting; /* see db_config */
+    uint64_t bytes;                   /* its part of budget->pages */
+    bool has_share;                   /* writes must leave room for other databases */
+    bool exceeds;                     /* it has waited in vain, and has found no room since */
+};
+
 struct db_files {
     struct env *env;
+    struct db_memory memory;
     bool on_disk;
     bool lazy;               /* see db_config.lazy */
     bool live;               /* see db_config.live */
@@ -287,6 +297,13 @@ struct db_file {
     const struct db_file *main; /* the handle of the main file in the same connection */
     struct db_pin pin;          /* main file of a reader: what its transaction sees */
 };
+
+/* Counts the present files, and at least page_count pages for the main file. */
+void db_memory_count(struct db_files *f, uint32_t page_count);
+/* Counts the growth by the writes of wal.room. Returns 0, or ERR_NOMEM if the budget refuses it. */
+int db_memory_for_write(struct db_files *f, uint64_t wal_end);
+/* Counts growth that cannot be refused. It may wait for room. */
+void db_memory_await(struct db_files *f, uint32_t page_count, uint64_t wal_end);
 
 /* Create the file unless it is open. Returns 0 or ERR_*. */
 int db_backing_open(struct db_files *files, struct db_backing *s);

@@ -55,10 +55,12 @@ static int frames_copy(struct db *d, struct db_files *f)
 static void wal_shrink(struct db *d, struct db_files *f)
 {
     const uint64_t keep = d->config.wal_limit_bytes + d->config.wal_limit_bytes / 2;
+    const struct mem_budget *b = f->memory.budget;
+    const uint64_t spare = b && b->limit / 128 < SHRINK_BYTES ? b->limit / 128 : SHRINK_BYTES;
 
     ASSERT(db_wal_frames(f, NULL) == 0);
     sqlite3_mutex_enter(f->mutex);
-    const bool is_long = f->stores[DB_SLOT_WAL].size > keep + SHRINK_BYTES;
+    const bool is_long = f->stores[DB_SLOT_WAL].size > keep + spare;
     sqlite3_mutex_leave(f->mutex);
     if (is_long && db_files_wal_shorten(f, keep) == 0 && !f->on_disk)
         mem_trim(); /* malloc would keep the memory */

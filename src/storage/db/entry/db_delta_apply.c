@@ -69,6 +69,8 @@ static int page_apply(struct db *d, const struct wire_page *p)
     if (crc32c(0, now, DB_PAGE_BYTES) != p->crc)
         return ERR_CORRUPT;
     s->sum += wire_page_share(p->number, p->crc);
+    db_memory_await(f, p->number > base.page_count ? p->number : base.page_count,
+                    wal_frame_offset((uint32_t)(db_wal_tip(f).frames - f->wal.dropped) + 2));
     return db_wal_append(f, p->number, frame, p->crc);
 }
 

@@ -74,6 +74,8 @@ void db_versions_reset(struct db *d)
     v->changed_at = NULL;
     v->first = v->count = v->page_cap = 0;
     v->cap = (uint32_t)d->config.limits.former_pages;
+    if (d->config.budget && v->cap > d->config.budget->limit / 32 / DB_PAGE_BYTES)
+        v->cap = (uint32_t)(d->config.budget->limit / 32 / DB_PAGE_BYTES);
     v->env = d->env;
     v->from = v->floor = v->noted = d->view.state.last_index;
     atomic_store(&v->published, d->view.state.last_index);
@@ -103,7 +105,7 @@ static bool may_have_changed(const struct db_versions *v, uint32_t number, uint6
 }
 
 /* Returns a new last element with room for a page; NULL: memory is short. */
-static struct db_former_page *ring_push(struct db_versions *v)
+static struct db_former_page *ring_push(struct db_versions *v, bool may_grow)
 {
     if (!v->ring && !(v->ring = mem_zalloc(v->cap * sizeof(*v->ring))))
         return NULL;
@@ -115,7 +117,7 @@ static struct db_former_page *ring_push(struct db_versions *v)
         v->count--;
     }
     struct db_former_page *p = ring_at(v, v->count);
-    if (!p->bytes && !(p->bytes = mem_alloc(DB_PAGE_BYTES)))
+    if (!p->bytes && (!may_grow || !(p->bytes = mem_alloc(DB_PAGE_BYTES))))
         return NULL;
     v->count++;
     return p;
@@ -130,7 +132,8 @@ void db_versions_note(struct db *d, const struct db_replicated *before, uint32_t
     sqlite3_mutex_enter(v->mutex);
     v->noted = index;
     changed_at_set(v, number, index);
-    struct db_former_page *p = old && v->keeps_pages ? ring_push(v) : NULL;
+    struct db_former_page *p =
+        old && v->keeps_pages ? ring_push(v, !mem_budget_is_short(d->config.budget)) : NULL;
     if (p) {
         *p = (struct db_former_page){.bytes = memcpy(p->bytes, old, DB_PAGE_BYTES),
                                      .index = index,

@@ -168,6 +168,16 @@ bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd
 
 /* ---- state ----------------------------------------------------------------------------------- */
 
+/* A series or a transaction that has not ended keeps the room for its new pages. */
+static void memory_count(struct db *d)
+{
+    for (unsigned i = 0; d->files.memory.budget && i < DB_SET_LOAD; i++) {
+        struct db_files *f = db_files_of(d, i);
+        if (!d->series.on && !db_writer_in_transaction(&d->writer))
+            db_memory_count(f, db_wal_tip(f).page_count);
+    }
+}
+
 void db_view_report(struct db *d)
 {
     struct db_state s = {.wal_has_free_tail = db_wal_has_free_tail(d),
@@ -177,6 +187,7 @@ void db_view_report(struct db *d)
                          .batches_redone = d->batches_redone,
                          .counters = d->counters};
 
+    memory_count(d);
     /* The sizes can also change in the READ lane: a snapshot copies frames to the main file. */
     sqlite3_mutex_enter(d->files.mutex);
     s.main_bytes = d->files.stores[DB_SLOT_MAIN].size;

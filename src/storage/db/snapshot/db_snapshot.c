@@ -301,6 +301,7 @@ static int file_fill(struct db_files *f, const struct db_source *source, unsigne
     uint8_t page[DB_PAGE_BYTES];
     bool adopts = set == DB_SET_MAIN && source->main_sums;
 
+    db_memory_await(f, count, 0);
     int rc = adopts ? db_live_adopt(f, count)
                     : db_files_create(f, DB_SLOT_MAIN, (uint64_t)count * DB_PAGE_BYTES);
     *sum = 0;

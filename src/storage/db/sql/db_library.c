@@ -18,6 +18,7 @@ int64_t db_heap_used(void)
 
 void db_heap_limit(uint64_t bytes)
 {
+    mem_mode_set(bytes ? MEM_LIMITED : MEM_COUNTED);
     heap_used = 0;
     heap_max = bytes && bytes < INT64_MAX ? (int64_t)bytes : INT64_MAX;
 }

@@ -227,13 +227,23 @@ static void query_over(struct db_reader *r)
     db_context_idle();
 }
 
-static bool cache_is_large(const struct db_reader *r)
+/* kind: SQLITE_DBSTATUS_*_USED. */
+static bool is_large(const struct db_reader *r, int kind)
 {
     enum { KEPT_BYTES = 1024 * 1024 };
     int bytes = 0, most = 0;
 
-    (void)sqlite3_db_status(r->conn, SQLITE_DBSTATUS_CACHE_USED, &bytes, &most, 0);
+    (void)sqlite3_db_status(r->conn, kind, &bytes, &most, 0);
     return bytes > KEPT_BYTES;
+}
+
+void db_reader_shrink(struct db_reader *r)
+{
+    ASSERT(!r->under_way);
+    if (!r->conn)
+        return;
+    db_stmts_clear(&r->stmts);
+    (void)sqlite3_db_release_memory(r->conn);
 }
 
 static int query_left(struct db_reader *r, int rc, struct err_text *why)
@@ -254,10 +264,13 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
     const bool expired = rc == ERR_ABORTED && db_exec_context()->machine_rc == rc;
     /* Many connections can wait for the disk or hold a transaction at once, and each has a cache. */
     if (r->conn && ((r->query.disk_waits && atomic_load(r->query.disk_waits) > 0) ||
-                    (r->holds && cache_is_large(r))))
+                    (r->holds && is_large(r, SQLITE_DBSTATUS_CACHE_USED))))
         (void)sqlite3_db_release_memory(r->conn);
     r->holds = r->holds && rc == 0;
     query_over(r);
+    if (r->conn && !r->holds && mem_budget_is_short(r->db->config.budget) &&
+        is_large(r, SQLITE_DBSTATUS_SCHEMA_USED))
+        reader_disconnect(r); /* each connection has its own copy of the schema */
     if (expired && r->query.seen)
         return err_set(why, rc,
                        "the snapshot of the transaction has ended: it was open for too long while "

@@ -357,6 +357,8 @@ static bool statement_end(const struct db_run *r)
 {
     const struct db_run_at *at = &r->at;
 
+    if (at->rows && mem_was_refused()) /* a write must not commit without its rows */
+        (void)db_context_failed(ERR_NOMEM);
     if (db_exec_context()->machine_rc)
         return false;
     int64_t changes = changes_update(r);

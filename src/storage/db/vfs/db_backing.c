@@ -55,6 +55,16 @@ enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t tag
                                                                                : DB_FILE_FOREIGN;
 }
 
+static uint8_t *chunk_new(const struct db_backing *s)
+{
+    if (!s->of_pages)
+        return mem_group_zalloc(STORE_CHUNK_BYTES);
+    const struct mem_scope outer = mem_enter(NULL, MEM_COUNTED);
+    uint8_t *chunk = mem_group_zalloc(STORE_CHUNK_BYTES);
+    (void)mem_leave(outer);
+    return chunk;
+}
+
 static int store_reserve(struct db_backing *s, uint64_t size)
 {
     size_t need = (size_t)((size + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES);
@@ -69,7 +79,7 @@ static int store_reserve(struct db_backing *s, uint64_t size)
         s->chunk_cap = need + need / 2;
     }
     while (s->chunk_count < need) {
-        uint8_t *chunk = mem_group_zalloc(STORE_CHUNK_BYTES);
+        uint8_t *chunk = chunk_new(s);
         if (!chunk)
             return ERR_NOMEM;
         s->chunks[s->chunk_count++] = chunk;
@@ -230,6 +240,7 @@ int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size)
 
     if (f->lazy && f->on_disk && size <= STORE_CHUNK_BYTES && (slot == DB_SLOT_WAL || !f->live))
         s->exists = s->sparse = true;
+    s->of_pages = f->memory.budget != NULL;
     return db_backing_open(f, s);
 }
 

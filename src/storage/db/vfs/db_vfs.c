@@ -135,6 +135,8 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
                                         "send fewer statements at a time");
     }
     r->last_page = page > r->last_page ? page : r->last_page;
+    if (db_memory_for_write(s, end))
+        return ERR_NOMEM;
     if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
         return 0;
     r->checked = end;

@@ -371,6 +371,8 @@ static void cache_renew(struct db *d)
         return;
     d->writer.cache_ns = now_ns;
     (void)sqlite3_db_release_memory(d->writer.conn);
+    if (mem_budget_is_short(d->config.budget))
+        db_stmts_clear(&d->writer.stmts);
 }
 
 static int indexes_renew(struct db *d, struct err_text *why)
@@ -494,10 +496,10 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
     if (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)
         rc = ERR_TOO_BIG;
-    if (rc == ERR_NOSPC)
-        db_limit_wal_release(d);
     if (rc)
         b->has_entry = b->in_transaction = false;
+    if (rc == ERR_NOSPC || (d->files.memory.budget && !b->has_entry && !b->in_transaction))
+        db_limit_wal_release(d);
     b->as_file = writer->file.on = writer->file.on && rc == 0 && file_is_large_and_new(d);
     if (b->has_entry)
         writer->next_entry = DB_ENTRY_FIRST;

@@ -24,12 +24,13 @@ void db_limit_wal_release(struct db *d)
 {
     struct db_files *f = &d->files;
 
-    if (!f->on_disk)
+    if (!f->on_disk && !f->memory.budget)
         return;
     sqlite3_mutex_enter(f->mutex);
     f->wal_end = db_limit_wal_end(d);
     sqlite3_mutex_leave(f->mutex);
     (void)db_files_wal_shorten(f, d->view.reported.wal_bytes);
+    db_memory_count(f, db_wal_tip(f).page_count);
 }
 
 void db_limit_room(struct db *d, const struct db_batch *b)

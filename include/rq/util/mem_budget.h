@@ -1,0 +1,94 @@
+/* mem_budget.h — the memory budget of one node, and the share of each database (docs/decisions/0067).
+ *
+ *   limit of the process = reserve + total        total >= pages + work
+ *
+ * Work is what threads allocate through mem.h while they have entered an account. A block counts until
+ * it is freed, by any thread. Pages are the files of databases in memory; their owners count them before
+ * they allocate them. With a replaced allocator (mem_allocator_set) no work is counted.
+ *
+ * All sizes are in bytes. Thread: any, unless stated. */
+#ifndef RQ_UTIL_MEM_BUDGET_H
+#define RQ_UTIL_MEM_BUDGET_H
+
+#include <rq/util/mem.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+enum {
+    MEM_ACCOUNTS = 4093,
+    /* A thread updates its account after this much; only then can an allocation be refused. */
+    MEM_STEP_BYTES = 32 * 1024,
+};
+
+struct mem_account {
+    struct mem_budget *budget; /* NULL: never used */
+    uint64_t key;              /* only for the thread that calls mem_budget_account */
+    _Atomic int64_t bytes;     /* of its work */
+};
+
+struct mem_budget {
+    uint64_t limit, total; /* constant */
+    _Atomic uint64_t pages;
+    _Atomic int64_t held;   /* private: work, plus a constant until mem_budget_release */
+    _Atomic uint64_t freed; /* private: since memory was last returned to the system */
+    _Atomic uint64_t refusals;
+    struct mem_account *_Atomic last_refused; /* NULL: none */
+    /* A database lacks room for pages. The node clears it, and closes idle databases. */
+    atomic_bool wants_pages;
+    /* The node can close none. The waiting database that clears it continues without room. */
+    atomic_bool may_exceed;
+    struct mem_account of_node; /* work that belongs to no request */
+    struct mem_account accounts[MEM_ACCOUNTS];
+};
+
+/* Makes malloc keep little freed memory, relative to the limit of the process (0: unknown). It
+ * affects the whole process, so only main() may call it. */
+void mem_tune(uint64_t limit_bytes);
+
+/* limit: the memory of the process. Returns NULL if it is 0 (unknown). */
+struct mem_budget *mem_budget_create(uint64_t limit) MUST_USE;
+/* No thread may use b afterwards. It is freed with its last block. b may be NULL. */
+void mem_budget_release(struct mem_budget *b);
+/* Returns the account with this key, valid as long as b; NULL if b is NULL. With thousands of busy
+ * keys, two may have the same account. One thread at a time. */
+struct mem_account *mem_budget_account(struct mem_budget *b, uint64_t key);
+uint64_t mem_budget_work(const struct mem_budget *b);
+/* Returns true if caches must not be kept. b may be NULL. */
+bool mem_budget_is_short(const struct mem_budget *b);
+
+/* Returns true if a database with so many pages may use the part of the budget that others leave free. */
+static inline bool mem_budget_is_small(const struct mem_budget *b, uint64_t pages)
+{
+    return pages <= b->limit / 64;
+}
+/* Returns that many sixteenths of the limit, or what the work leaves for pages if that is less. */
+uint64_t mem_budget_pages_max(const struct mem_budget *b, unsigned sixteenths);
+/* Adds to the pages. Returns false, and adds nothing, if they would exceed max. */
+bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max);
+void mem_budget_pages_remove(struct mem_budget *b, uint64_t bytes);
+
+/* ---- the account of this thread -------------------------------------------------------------- */
+
+enum mem_mode {
+    MEM_COUNTED, /* for work that must not fail */
+    MEM_LIMITED, /* an allocation beyond the share of the account returns NULL */
+};
+struct mem_scope {
+    struct mem_account *account; /* NULL: nothing is counted */
+    enum mem_mode mode;
+    bool refused; /* the budget has refused something since MEM_LIMITED was last set */
+};
+/* Returns the outer scope, for mem_leave. a may be NULL. */
+struct mem_scope mem_enter(struct mem_account *a, enum mem_mode mode) MUST_USE;
+bool mem_leave(struct mem_scope outer); /* returns `refused` of the scope that ends */
+void mem_mode_set(enum mem_mode mode);
+bool mem_was_refused(void);
+void mem_refusal_note(void); /* for a refusal that the caller has decided */
+
+/* For mem.c. */
+struct mem_account *mem_scope_account(void);
+bool mem_scope_add(size_t len, bool may_fail);              /* false: refused, and not added */
+void mem_account_remove(struct mem_account *a, size_t len); /* a may be NULL */
+
+#endif

@@ -1,0 +1,136 @@
+/* database_memory.c — keeps the open databases within the memory budget (docs/decisions/0067): delays
+ * opening, chooses those to close, frees caches, and logs refusals. */
+#include "node_int.h"
+
+enum {
+    WANTED_MS = 250,  /* longer than the interval at which a waiting database asks again */
+    STALLED_MS = 100, /* without a database to close; then less room is kept for writes */
+    EXCEED_MS = 1000, /* the same; then committed data exceeds the budget */
+    SHRINK_MS = 200,
+};
+
+static bool is_older(const struct node *n, uint64_t ns, uint64_t ms)
+{
+    return env_now_ns(n->env) - ns >= ms * ENV_MS_NS;
+}
+
+static uint64_t pages_of(const struct database *d)
+{
+    const struct db_state *s = &d->request.apply.state;
+
+    if (d->phase == NODE_OPENING && d->slot->record)
+        return d->slot->record->database.local.bytes;
+    return s->page_count * WIRE_PAGE_BYTES + s->wal_bytes;
+}
+
+bool database_memory_is_large(const struct database *d)
+{
+    return d->id != 0 && !mem_budget_is_small(d->node->config.db.budget, pages_of(d));
+}
+
+bool database_memory_admits(struct node *n, const struct database_slot *s, bool first)
+{
+    struct database_memory *m = &n->databases.memory;
+    struct mem_budget *b = n->config.db.budget;
+    const uint64_t bytes = s->record->database.local.bytes;
+    bool alone = true;
+
+    if (!b || n->config.db.on_disk)
+        return true;
+    uint64_t all = b->pages + bytes;
+    if (mem_budget_is_small(b, bytes) && all <= b->limit / 16 * 13)
+        return true;
+    EACH_DATABASE (n, d) {
+        all += d->phase == NODE_OPENING ? pages_of(d) : 0;
+        alone &= !database_memory_is_large(d);
+    }
+    if (first && all <= mem_budget_pages_max(b, 10))
+        return true;
+    b->wants_pages = true;
+    if (m->wanted_ns < m->freeing_ns + STALLED_MS * ENV_MS_NS || n->databases.opening > 0)
+        return false;
+    /* Entries and transfers cannot be refused; db_open waits for them. Without the last condition, a
+     * database that is too large for the budget could never be made smaller. */
+    const bool admits =
+        !database_slot_is_empty(s) || s->for_transfer ||
+        (first && (all <= mem_budget_pages_max(b, 12) || (alone && all <= b->limit)));
+    if (!admits)
+        m->lacks_until_ns = env_now_ns(n->env) + EXCEED_MS * ENV_MS_NS;
+    return admits;
+}
+
+/* Small databases free little. They are closed after a short idle time (disk_reserve_idle_ms). */
+void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *d))
+{
+    struct database_memory *m = &n->databases.memory;
+    struct mem_budget *b = n->config.db.budget;
+    const struct list *by_use = &n->databases.by_use;
+    const uint64_t now_ns = env_now_ns(n->env);
+    uint64_t freed = 0;
+
+    if (!b)
+        return;
+    if (!atomic_exchange(&b->wants_pages, false)) {
+        if (is_older(n, m->wanted_ns, WANTED_MS)) {
+            m->freeing_ns = now_ns;
+            b->may_exceed = false;
+        }
+        return;
+    }
+    m->wanted_ns = now_ns;
+    EACH_DATABASE (n, d)
+        freed += d->phase > NODE_OPEN && database_memory_is_large(d) ? pages_of(d) : 0;
+    for (struct list *l = by_use->next, *next; l != by_use && freed < b->limit / 8; l = next) {
+        struct database *d = LIST_ENTRY(l, struct database, idle_link);
+        next = l->next;
+        if (database_memory_is_large(d) && try_close(d))
+            freed += pages_of(d);
+    }
+    if (freed > 0) {
+        n->databases.freed_ns = m->freeing_ns = now_ns;
+        b->may_exceed = false;
+    } else if (is_older(n, m->freeing_ns, EXCEED_MS)) {
+        env_log_limited(
+            n->env, &m->log, ENV_LOG_WARN, "store",
+            "databases wait for memory, because those in use take %llu MB of the budget "
+            "of %llu MB: give the node more memory, or use -on-disk",
+            (unsigned long long)(b->pages + mem_budget_work(b)) >> 20,
+            (unsigned long long)b->total >> 20);
+        m->freeing_ns = now_ns;
+        b->may_exceed = true;
+    }
+}
+
+static void caches_free(struct database *d)
+{
+    if (d->phase != NODE_OPEN || !database_access_allows(d, USE_READ_START))
+        return;
+    for (uint32_t i = 0; i < d->node->config.reader_count; i++)
+        if (!d->request.readers[i].busy && d->request.readers[i].reader)
+            db_reader_shrink(d->request.readers[i].reader);
+}
+
+void database_memory_check(struct node *n)
+{
+    struct database_memory *m = &n->databases.memory;
+    const struct mem_budget *b = n->config.db.budget;
+
+    if (!b)
+        return;
+    const uint64_t refusals = b->refusals;
+    const bool refused = refusals != m->refusals;
+    if (refused)
+        env_log_limited(
+            n->env, &m->log, ENV_LOG_WARN, "store",
+            "requests were refused for lack of memory, the last one for the database %s: "
+            "pages take %llu MB, requests and caches %llu MB of the budget of %llu MB",
+            request_memory_owner(n, b->last_refused), (unsigned long long)b->pages >> 20,
+            (unsigned long long)mem_budget_work(b) >> 20, (unsigned long long)b->total >> 20);
+    m->refusals = refusals;
+    if (!(refused || mem_budget_is_short(b)) || !is_older(n, m->shrunk_ns, SHRINK_MS))
+        return;
+    m->shrunk_ns = env_now_ns(n->env);
+    EACH_DATABASE (n, d)
+        if (d->memory->bytes > (int64_t)(b->limit / 256))
+            caches_free(d);
+}

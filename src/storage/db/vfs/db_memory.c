@@ -1,0 +1,94 @@
+/* db_memory.c — counts the main file and the WAL of a database in memory as pages of the node's budget
+ * (docs/decisions/0067). New pages count for the main file as soon as they are in the WAL, so a
+ * checkpoint needs no further room. APPLY.
+ *
+ * A write can be refused. Committed data cannot, so it waits while the node closes other databases. */
+#include "db_int.h"
+
+enum {
+    SMALL_WRITE_BYTES = 256 * 1024,
+    POLL_MS = 10,
+    WAIT_MS_MAX = 60 * 1000,
+};
+
+static uint64_t whole_chunks(uint64_t a, uint64_t b)
+{
+    return ((a > b ? a : b) + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES * STORE_CHUNK_BYTES;
+}
+
+/* Returns the size of both files once they have at least these sizes. */
+static uint64_t bytes_with(struct db_files *f, uint32_t page_count, uint64_t wal_end)
+{
+    sqlite3_mutex_enter(f->mutex);
+    const uint64_t bytes =
+        whole_chunks(f->stores[DB_SLOT_MAIN].size, (uint64_t)page_count * DB_PAGE_BYTES) +
+        whole_chunks(f->stores[DB_SLOT_WAL].size, wal_end);
+    sqlite3_mutex_leave(f->mutex);
+    return bytes;
+}
+
+/* max: for the pages of all databases. */
+static bool grow(struct db_memory *m, uint64_t bytes, uint64_t max)
+{
+    ASSERT(bytes > m->bytes);
+    if (mem_budget_is_small(m->budget, bytes) && max < m->budget->total)
+        max = m->budget->total;
+    if (!mem_budget_pages_add(m->budget, bytes - m->bytes, max))
+        return false;
+    m->bytes = bytes;
+    return true;
+}
+
+void db_memory_count(struct db_files *f, uint32_t page_count)
+{
+    struct db_memory *m = &f->memory;
+    const uint64_t bytes = m->budget ? bytes_with(f, page_count, 0) : 0;
+
+    if (bytes > m->bytes)
+        (void)grow(m, bytes, UINT64_MAX);
+    else if (bytes < m->bytes)
+        mem_budget_pages_remove(m->budget, m->bytes - bytes);
+    m->bytes = bytes;
+}
+
+int db_memory_for_write(struct db_files *f, uint64_t wal_end)
+{
+    const struct db_wal_room *r = &f->wal.room;
+    struct db_memory *m = &f->memory;
+    const uint64_t bytes = m->budget ? bytes_with(f, r->last_page, wal_end) : 0;
+    uint64_t max = UINT64_MAX; /* deleting in small steps is always possible */
+
+    if (bytes <= m->bytes)
+        return 0;
+    if (r->last_page > r->page_count) {
+        const uint64_t for_others = m->has_share ? bytes / 3 : 0;
+        max = mem_budget_pages_max(m->budget, 13);
+        max -= for_others < max ? for_others : max;
+    } else if (wal_end > r->from + SMALL_WRITE_BYTES) {
+        max = mem_budget_pages_max(m->budget, 16);
+    }
+    if (grow(m, bytes, max))
+        return 0;
+    mem_refusal_note();
+    return ERR_NOMEM;
+}
+
+void db_memory_await(struct db_files *f, uint32_t page_count, uint64_t wal_end)
+{
+    struct db_memory *m = &f->memory;
+    const uint64_t bytes = m->budget ? bytes_with(f, page_count, wal_end) : 0;
+
+    if (bytes <= m->bytes)
+        return;
+    for (unsigned ms = 0; !grow(m, bytes, mem_budget_pages_max(m->budget, 12)); ms += POLL_MS) {
+        m->budget->wants_pages = true;
+        if (m->exceeds || !m->stops_waiting || ms >= WAIT_MS_MAX ||
+            atomic_exchange(&m->budget->may_exceed, false) ||
+            !env_job_sleep(f->env, POLL_MS * ENV_MS_NS, m->stops_waiting)) {
+            m->exceeds = true;
+            (void)grow(m, bytes, UINT64_MAX);
+            return;
+        }
+    }
+    m->exceeds = false;
+}

@@ -1,0 +1,242 @@
+/* mem_budget.c — counts the memory of a node, and decides which allocations are refused.
+ *
+ * An account must leave as much free as it has. So each gets at most half of what the others leave,
+ * and there is room for the copy that sending its result needs. */
+#include <rq/util/mem_budget.h>
+
+#include <rq/util/assert.h>
+
+enum { MB = 1024 * 1024, PROBES = 8 };
+static const int64_t owner_bytes = INT64_C(1) << 60; /* see mem_budget.held */
+
+/* Allowed global: allocations have no context. */
+static _Thread_local struct {
+    struct mem_scope scope;
+    int64_t uncounted; /* allocated minus freed, since the account was last updated */
+} current;
+
+struct mem_budget *mem_budget_create(uint64_t limit)
+{
+    /* For the program, stacks, the log, messages of Raft, and what malloc wastes. */
+    const uint64_t reserve = limit < 64 * MB ? limit / 4 : limit / 8 + 8 * MB;
+
+    if (limit == 0)
+        return NULL;
+    struct mem_budget *b = mem_must_zalloc(sizeof(*b));
+    b->limit = limit;
+    b->total = limit - reserve;
+    b->held = owner_bytes;
+    b->of_node.budget = b;
+    return b;
+}
+
+static void held_add(struct mem_budget *b, int64_t bytes)
+{
+    if (atomic_fetch_add(&b->held, bytes) + bytes == 0)
+        mem_free(b);
+}
+
+void mem_budget_release(struct mem_budget *b)
+{
+    if (b)
+        held_add(b, -owner_bytes);
+}
+
+struct mem_account *mem_budget_account(struct mem_budget *b, uint64_t key)
+{
+    struct mem_account *least = NULL;
+
+    if (!b)
+        return NULL;
+    for (uint64_t i = 0; i < PROBES; i++) {
+        struct mem_account *a = &b->accounts[(key % MEM_ACCOUNTS + i * 61) % MEM_ACCOUNTS];
+        if (!a->budget) {
+            a->budget = b;
+            a->key = key;
+        }
+        if (a->key == key)
+            return a;
+        if (!least || a->bytes < least->bytes)
+            least = a;
+    }
+    least->key = key;
+    return least;
+}
+
+/* A block can be freed before the thread that has allocated it updates the account. */
+static uint64_t at_least_zero(int64_t bytes)
+{
+    return bytes > 0 ? (uint64_t)bytes : 0;
+}
+
+uint64_t mem_budget_work(const struct mem_budget *b)
+{
+    return at_least_zero(b->held - owner_bytes);
+}
+
+/* A node whose pages fill the budget must still read and delete. */
+static uint64_t work_max(const struct mem_budget *b)
+{
+    const uint64_t pages = b->pages, least = b->limit / 8;
+
+    return pages + least < b->total ? b->total - pages : least;
+}
+
+bool mem_budget_is_short(const struct mem_budget *b)
+{
+    return b && mem_budget_work(b) > work_max(b) / 3;
+}
+
+/* malloc keeps freed memory for the thread that has used it, so it is not free for the others. */
+static void freed_return(struct mem_budget *b)
+{
+    const uint64_t freed = b->freed;
+
+    if (freed > b->limit / 32 && b->pages + mem_budget_work(b) + freed > b->total &&
+        atomic_exchange(&b->freed, 0) >= freed)
+        mem_trim();
+}
+
+/* ---- pages ----------------------------------------------------------------------------------- */
+
+uint64_t mem_budget_pages_max(const struct mem_budget *b, unsigned sixteenths)
+{
+    const uint64_t max = b->limit / 16 * sixteenths;
+    const uint64_t left = at_least_zero((int64_t)b->total - (int64_t)mem_budget_work(b));
+
+    return max < left ? max : left;
+}
+
+bool mem_budget_pages_add(struct mem_budget *b, uint64_t bytes, uint64_t max)
+{
+    uint64_t pages = b->pages;
+
+    do {
+        if (pages + bytes > max)
+            return false;
+    } while (!atomic_compare_exchange_weak(&b->pages, &pages, pages + bytes));
+    freed_return(b);
+    return true;
+}
+
+void mem_budget_pages_remove(struct mem_budget *b, uint64_t bytes)
+{
+    b->freed += bytes;
+    const uint64_t before = atomic_fetch_sub(&b->pages, bytes);
+    ASSERT(before >= bytes);
+}
+
+/* ---- work ------------------------------------------------------------------------------------ */
+
+static void account_add(struct mem_account *a, int64_t bytes)
+{
+    enum { PAGE_BYTES = 4096 }; /* less cannot be returned to the system */
+
+    if (bytes <= -PAGE_BYTES)
+        a->budget->freed += (uint64_t)-bytes;
+    a->bytes += bytes;
+    held_add(a->budget, bytes);
+}
+
+static void account_update(void)
+{
+    if (current.uncounted != 0)
+        account_add(current.scope.account, current.uncounted);
+    current.uncounted = 0;
+}
+
+struct mem_scope mem_enter(struct mem_account *a, enum mem_mode mode)
+{
+    const struct mem_scope outer = current.scope;
+
+    account_update();
+    current.scope = (struct mem_scope){.account = a, .mode = mode};
+    return outer;
+}
+
+bool mem_leave(struct mem_scope outer)
+{
+    const bool refused = current.scope.refused;
+
+    account_update();
+    current.scope = outer;
+    return refused;
+}
+
+void mem_mode_set(enum mem_mode mode)
+{
+    current.scope.mode = mode;
+    current.scope.refused &= mode != MEM_LIMITED;
+}
+
+bool mem_was_refused(void)
+{
+    return current.scope.refused;
+}
+
+void mem_refusal_note(void)
+{
+    struct mem_account *a = current.scope.account;
+
+    if (!a || current.scope.refused)
+        return;
+    current.scope.refused = true;
+    a->budget->last_refused = a;
+    a->budget->refusals++;
+}
+
+/* Work that is only counted can fill the budget. Small accounts then use a part of the reserve. */
+static bool share_allows(const struct mem_account *a, int64_t held, int64_t more)
+{
+    const struct mem_budget *b = a->budget;
+    const uint64_t own = at_least_zero(a->bytes + more),
+                   all = at_least_zero(held - owner_bytes + more);
+    const uint64_t max = work_max(b), small = b->limit / 32;
+
+    return all + own <= max || (own <= small && all <= max + small);
+}
+
+NOINLINE static bool step_take(int64_t bytes, bool may_fail)
+{
+    struct mem_account *a = current.scope.account;
+
+    account_update();
+    int64_t held = a->budget->held;
+    do {
+        if (may_fail && current.scope.mode == MEM_LIMITED && !share_allows(a, held, bytes)) {
+            mem_refusal_note();
+            return false;
+        }
+    } while (!atomic_compare_exchange_weak(&a->budget->held, &held, held + bytes));
+    a->bytes += bytes;
+    freed_return(a->budget);
+    return true;
+}
+
+struct mem_account *mem_scope_account(void)
+{
+    return current.scope.account;
+}
+
+bool mem_scope_add(size_t len, bool may_fail)
+{
+    if (!current.scope.account)
+        return true;
+    if (current.uncounted + (int64_t)len >= MEM_STEP_BYTES)
+        return step_take((int64_t)len, may_fail);
+    current.uncounted += (int64_t)len;
+    return true;
+}
+
+void mem_account_remove(struct mem_account *a, size_t len)
+{
+    if (!a || len == 0)
+        return;
+    if (a != current.scope.account) {
+        account_add(a, -(int64_t)len);
+        return;
+    }
+    current.uncounted -= (int64_t)len;
+    if (current.uncounted <= -MEM_STEP_BYTES)
+        account_update();
+}

@@ -1,0 +1,109 @@
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <rq/util/mem_budget.h>
+
+enum { MB = 1024 * 1024 };
+
+static struct mem_budget *budget;
+
+static int set_up(void **state)
+{
+    (void)state;
+    mem_allocator_set(NULL);
+    budget = mem_budget_create(32 * MB); /* a total of 24 MB */
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    (void)state;
+    assert_int_equal(mem_budget_work(budget), 0);
+    mem_budget_release(budget);
+    return 0;
+}
+
+static void *resize(uint64_t key, void *p, size_t len)
+{
+    const struct mem_scope outer = mem_enter(mem_budget_account(budget, key), MEM_LIMITED);
+
+    p = mem_realloc(p, len);
+    assert_int_equal(mem_leave(outer), p == NULL);
+    return p;
+}
+
+static void test_an_account_gets_half_of_what_the_others_leave(void **state)
+{
+    void *first = resize(1, NULL, 11 * MB);
+
+    (void)state;
+    assert_non_null(first);
+    assert_null(resize(1, first, 13 * MB));
+    assert_null(resize(1 + MEM_ACCOUNTS, NULL, 7 * MB));
+    void *second = resize(1 + MEM_ACCOUNTS, NULL, 6 * MB);
+    assert_non_null(second);
+    assert_int_equal(budget->refusals, 2);
+    mem_free(first);
+    mem_free(second);
+}
+
+static void test_small_blocks_add_up(void **state)
+{
+    const struct mem_scope outer = mem_enter(mem_budget_account(budget, 1), MEM_LIMITED);
+    struct arena a;
+
+    (void)state;
+    arena_init(&a, 32 * MB);
+    while (arena_alloc(&a, 500))
+        continue;
+    assert_true(mem_leave(outer));
+    assert_in_range(mem_budget_work(budget), 11 * MB, 12 * MB + MEM_STEP_BYTES);
+    arena_fini(&a);
+}
+
+static void test_a_resized_block_moves_only_to_another_account(void **state)
+{
+    void *p = mem_realloc(resize(2, resize(1, NULL, MB), 2 * MB), 3 * MB);
+
+    (void)state;
+    assert_int_equal(mem_budget_account(budget, 1)->bytes, 0);
+    assert_int_equal(mem_budget_account(budget, 2)->bytes / MB, 3);
+    mem_free(p);
+}
+
+static void test_pages_never_take_all_room_for_work(void **state)
+{
+    (void)state;
+    assert_true(mem_budget_pages_add(budget, 30 * MB, UINT64_MAX));
+    assert_null(resize(1, NULL, 3 * MB));
+    void *p = resize(1, NULL, MB);
+    assert_non_null(p);
+    mem_free(p);
+}
+
+static void test_a_block_may_outlive_the_owner_of_its_budget(void **state)
+{
+    void *p = resize(1, NULL, 10);
+
+    mem_budget_release(budget);
+    mem_free(p);
+    (void)set_up(state);
+}
+
+#define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(test_an_account_gets_half_of_what_the_others_leave),
+        TEST(test_small_blocks_add_up),
+        TEST(test_a_resized_block_moves_only_to_another_account),
+        TEST(test_pages_never_take_all_room_for_work),
+        TEST(test_a_block_may_outlive_the_owner_of_its_budget),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
