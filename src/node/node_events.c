@@ -150,6 +150,8 @@ static void database_job_ended(struct database *d)
 {
     struct node *n = d->node;
 
+    if (env_timer_armed(&d->snapshot.stored.write_timer)) /* before the next write begins */
+        snapshot_tasks_start_next(d);
     catalog_save_note(d);
     disk_reserve_count(d);
     wal_pace_update(d);

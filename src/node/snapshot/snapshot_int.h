@@ -41,6 +41,8 @@ struct snapshot_tasks {
     struct snapshot_store *store;
     struct list tasks;
     struct snapshot_task *running;
+    struct env_timer write_timer; /* while the next task waits for a write */
+    bool pauses_write;            /* db_write_resume is due */
     struct env_job job;
     struct buf state;     /* stored with the pages of the next snapshot */
     struct err_text why;  /* error of a page that db has read */

@@ -8,10 +8,52 @@
  * Once the cluster has had other databases, that of `default` begins with 'RQS2', and ends with
  * node.first_database_index as u64. */
 #include "node_int.h"
+#include <rq/db/pause.h>
 #include <rq/db/space.h>
 #include <rq/util/endian.h>
 
 enum { STATE_MAGIC = 0x31535152, STATE_MAGIC_DATABASES = 0x32535152, STATE_HEAD = 16 };
+
+enum { LONG_WRITE_MS = 500, PAUSE_POLL_MS = 5 };
+
+static void write_resume(struct database *d)
+{
+    struct snapshot_tasks *tasks = &d->snapshot.stored;
+
+    env_timer_disarm(&tasks->write_timer);
+    if (tasks->pauses_write)
+        db_write_resume(d->db);
+    tasks->pauses_write = false;
+}
+
+/* In the lane APPLY, a step of a snapshot would wait until the write ends, and with it the
+ * compaction of the log and the backup of all databases. So it is not queued there yet. */
+static bool is_behind_write(const struct database *d, const struct snapshot_task *t)
+{
+    return t == &d->snapshot.take.task && t->lane == ENV_LANE_APPLY &&
+           d->request.writer.state == WRITER_RUNNING && d->request.writer.executes;
+}
+
+/* Returns false if the write has not paused yet. A short write is left to end, because the WAL
+ * cannot restart during a pause. */
+static bool write_pause(struct database *d)
+{
+    struct snapshot_tasks *tasks = &d->snapshot.stored;
+    const uint64_t long_ns = d->request.writer.started_ns + LONG_WRITE_MS * ENV_MS_NS;
+
+    if (env_now_ns(d->env) < long_ns) {
+        env_timer_arm_at(&tasks->write_timer, long_ns);
+        return false;
+    }
+    tasks->pauses_write = true;
+    env_timer_arm(&tasks->write_timer, PAUSE_POLL_MS * ENV_MS_NS);
+    return db_write_pause(d->db);
+}
+
+static void write_timer_fired(struct env_timer *t)
+{
+    snapshot_tasks_start_next(t->ctx);
+}
 
 static void task_run(struct env_job *job)
 {
@@ -30,6 +72,7 @@ static void task_done(struct env_job *job)
     ASSERT(t->queued);
     tasks->running = NULL;
     t->queued = false;
+    write_resume(d);
     if (t->rc == ERR_IO) {
         env_error(d->env, "snapshot", "%s%s", d->label, t->why.text);
         env_halt(
@@ -45,15 +88,23 @@ void snapshot_tasks_start_next(struct database *d)
 {
     struct snapshot_tasks *tasks = &d->snapshot.stored;
 
-    if (tasks->running || d->phase != NODE_OPEN || list_empty(&tasks->tasks))
+    if (tasks->running)
         return;
+    if (d->phase != NODE_OPEN || list_empty(&tasks->tasks)) {
+        write_resume(d);
+        return;
+    }
     struct snapshot_task *next = LIST_ENTRY(tasks->tasks.next, struct snapshot_task, link);
     ASSERT(next->queued);
+    if (!is_behind_write(d, next))
+        write_resume(d);
+    else if (!write_pause(d))
+        return;
     list_remove(&next->link);
     tasks->running = next;
     tasks->job.run = task_run;
     tasks->job.done = task_done;
-    database_job_submit(d, tasks->running->lane, &tasks->job);
+    database_job_submit(d, tasks->pauses_write ? ENV_LANE_READ : next->lane, &tasks->job);
 }
 
 void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env_lane lane,
@@ -96,12 +147,14 @@ bool snapshot_tasks_await_space(void *database, int rc)
 void snapshot_tasks_init(struct database *d)
 {
     list_init(&d->snapshot.stored.tasks);
+    env_timer_init(&d->snapshot.stored.write_timer, d->env, write_timer_fired, d);
     buf_init(&d->snapshot.stored.state, SNAPSHOT_STATE_MAX);
 }
 
 void snapshot_tasks_fini(struct database *d)
 {
     ASSERT(!d->snapshot.stored.running);
+    ASSERT(!env_timer_armed(&d->snapshot.stored.write_timer));
     buf_fini(&d->snapshot.stored.state);
 }
 

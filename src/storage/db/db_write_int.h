@@ -163,6 +163,7 @@ struct db_writer {
     struct db_limit limit;
     int64_t heap_bytes; /* what earlier steps of the transaction have not freed */
     int limit_rc;       /* ERR_TIMEOUT or ERR_CANCELED: the limit was reached */
+    atomic_int pause;   /* enum db_pause; shared with the LOOP thread */
     struct db_outcome_record record;
     /* For the next entry. */
     int64_t wall_ns;
@@ -186,9 +187,12 @@ static inline bool db_writer_in_transaction(const struct db_writer *writer)
     return writer->conn && !sqlite3_get_autocommit(writer->conn);
 }
 
+enum db_pause { DB_PAUSE_NONE, DB_PAUSE_WANTED, DB_PAUSED };
+
 static inline bool db_writer_is_idle(const struct db_writer *writer)
 {
-    return writer->next_entry == DB_ENTRY_NONE && !db_writer_in_transaction(writer);
+    return atomic_load(&writer->pause) != DB_PAUSED && writer->next_entry == DB_ENTRY_NONE &&
+           !db_writer_in_transaction(writer);
 }
 
 void db_writer_init(struct db_writer *writer);

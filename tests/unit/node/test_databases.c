@@ -465,11 +465,10 @@ static void test_an_open_database_does_not_keep_changes_of_the_catalog(void **st
     assert_true(node_saved_index(t.a.node) > index);
 }
 
-static void test_a_catch_up_asks_another_member_during_a_long_write(void **state)
+static void catch_up_during_a_long_write(bool pauses)
 {
     struct call endless = {.database = "one"};
 
-    (void)state;
     t.statements_may_fail = true;
     host_crash(t.c.host, HOST_CRASH_POWER);
     rows_add("one", 2);
@@ -477,16 +476,32 @@ static void test_a_catch_up_asks_another_member_during_a_long_write(void **state
     rows_add("one", 1);
     submit(&endless, &t.a, ENDLESS "INSERT INTO t SELECT i FROM c WHERE i < 0");
     run_ms(100);
+    EACH_DATABASE (t.a.node, d) /* like one long instruction, which cannot pause */
+        if (!pauses && d->request.writer.state == WRITER_RUNNING)
+            d->request.writer.started_ns += 3600 * ENV_S_NS;
     execute("INSERT INTO t(x) VALUES(1)");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(1000);
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
     RUN_UNTIL(caught_up(&t.c));
-    assert_int_equal(t.c.node->counters.snapshot_receive.failed, 1);
+    assert_int_equal(t.c.node->counters.snapshot_receive.failed, !pauses);
+    assert_int_equal(t.a.node->snapshot.catalog.manual.done == NULL, pauses);
     assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
     assert_int_equal(await(&endless), ERR_NO_DATABASE);
     RUN_UNTIL(!t.a.node->snapshot.catalog.manual.done);
+}
+
+static void test_a_catch_up_asks_another_member_during_a_long_write(void **state)
+{
+    (void)state;
+    catch_up_during_a_long_write(false);
+}
+
+static void test_a_long_write_pauses_for_a_snapshot(void **state)
+{
+    (void)state;
+    catch_up_during_a_long_write(true);
 }
 
 static void stop_c(struct env *e, void *ctx)
@@ -540,6 +555,7 @@ int main(void)
         T(test_a_catch_up_does_not_show_a_name_before_its_content),
         T(test_an_open_database_does_not_keep_changes_of_the_catalog),
         T(test_a_catch_up_asks_another_member_during_a_long_write),
+        T(test_a_long_write_pauses_for_a_snapshot),
         T(test_a_catch_up_survives_power_failures),
         T(test_a_catch_up_begins_again_with_a_new_leader),
         T(test_uncommitted_writes_leave_a_place_for_transfers),

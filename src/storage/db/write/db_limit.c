@@ -1,6 +1,7 @@
 /* db_limit.c — limits time, memory and disk space of a write. The VFS checks the space for its
  * pages (struct db_wal_room), the allocator its memory (db_heap_limit). */
 #include "db_int.h"
+#include <rq/db/pause.h>
 
 enum { MEMORY_MIN_BYTES = 16 * 1024 * 1024 };
 
@@ -63,12 +64,38 @@ bool db_limit_reached(struct db *d)
     return writer->limit_rc != 0;
 }
 
+bool db_write_pause(struct db *d)
+{
+    int found = DB_PAUSE_NONE;
+
+    (void)atomic_compare_exchange_strong(&d->writer.pause, &found, DB_PAUSE_WANTED);
+    return found == DB_PAUSED;
+}
+
+void db_write_resume(struct db *d)
+{
+    atomic_store(&d->writer.pause, DB_PAUSE_NONE);
+}
+
+/* Not even a cancellation ends the wait: another job may be using the database. */
+static void pause_if_wanted(struct db *d)
+{
+    int wanted = DB_PAUSE_WANTED;
+
+    if (atomic_load_explicit(&d->writer.pause, memory_order_relaxed) != wanted ||
+        !atomic_compare_exchange_strong(&d->writer.pause, &wanted, DB_PAUSED))
+        return;
+    while (atomic_load(&d->writer.pause) == DB_PAUSED && !env_halted(d->env))
+        (void)env_job_sleep(d->env, ENV_MS_NS, NULL);
+}
+
 static int on_progress(void *ctx)
 {
     struct db *d = ctx;
 
     if (!db_progress_is_due(d->env))
         return 0;
+    pause_if_wanted(d);
     if (env_halted(d->env))
         d->writer.limit_rc = ERR_CANCELED;
     return db_limit_reached(d);
