@@ -146,6 +146,9 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     buf_init(&a->headers.preflight, STRINGS_MAX);
     buf_init(&a->date.header, 4096);
     list_init(&a->conns);
+    api_turns_init(&a->databases.forks, e);
+    api_turns_init(&a->databases.restores, e);
+    api_turns_init(&a->databases.searches, e);
     list_init(&a->jobs[0].waiting);
     list_init(&a->jobs[1].waiting);
     list_init(&a->spare.stores);

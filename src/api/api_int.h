@@ -30,6 +30,7 @@
 #ifndef RQ_API_INT_H
 #define RQ_API_INT_H
 
+#include "server/api_turn.h"
 #include <rq/api.h>
 #include <rq/auth_queue.h>
 #include <rq/cdc.h>
@@ -356,6 +357,7 @@ struct api {
         bool auto_create;
         struct list queues;     /* `queued`, then those of the other databases that have requests */
         uint64_t last_sequence; /* the highest one of the queues that were freed */
+        struct api_turns forks, restores, searches;
     } databases;
     struct api_streams *streams; /* api_stream.c */
     uint32_t transaction_count;  /* open transactions (api_transaction.c) */

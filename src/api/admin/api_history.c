@@ -7,6 +7,12 @@
 
 enum { PARAMS_MAX = 256, ROWS_DEFAULT = 50 };
 
+struct search_op {
+    struct api_op op; /* must be the first field */
+    struct api_turn turn;
+    struct api_history_query query;
+};
+
 static void found(void *ctx, int rc, struct slice text)
 {
     struct api_request *r = api_op_end(ctx);
@@ -46,15 +52,42 @@ static const char *param_take(const struct http_param *p, struct api_history_que
     return NULL;
 }
 
+/* A search that has begun is freed by found(). */
+static void search_disconnected(struct api_op *o)
+{
+    struct search_op *op = LIST_ENTRY(o, struct search_op, op);
+
+    if (!op->turn.queue)
+        return;
+    api_turn_cancel(&op->turn);
+    mem_free(op);
+}
+
+static bool search_begin(struct api_turn *t, bool may_wait)
+{
+    struct search_op *op = LIST_ENTRY(t, struct search_op, turn);
+    const struct api_history *history = &op->op.conn->api->history;
+    struct err_text why = {"store not open"};
+    const int rc =
+        history->find ? history->find(history->ctx, &op->query, found, op, &why) : ERR_NOT_READY;
+
+    if (rc == ERR_BUSY && may_wait)
+        return false;
+    if (rc != 0) {
+        api_reply_text(api_op_end(&op->op), rc == ERR_INVALID ? 400 : 503, why.text);
+        mem_free(op);
+    }
+    return true;
+}
+
 static void search(struct api_request *r, uint64_t database_id)
 {
-    const struct api_history *history = &r->conn->api->history;
     struct api_history_query q = {.database_id = database_id,
                                   .limit = ROWS_DEFAULT,
                                   .before = UINT64_MAX,
                                   .pretty = api_params_has(&r->params, API_FLAG_PRETTY)};
     struct http_param params[PARAMS_MAX];
-    struct err_text why = {"store not open"};
+    struct err_text why;
     uint32_t count = 0;
 
     if (http_query_parse(r->query_raw, &r->conn->arena, params, PARAMS_MAX, &count, &why) != 0) {
@@ -68,15 +101,16 @@ static void search(struct api_request *r, uint64_t database_id)
             return;
         }
     }
-    struct api_op *op = api_op_begin(r, sizeof(*op));
+    struct search_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
         return;
-    int rc = history->find ? history->find(history->ctx, &q, found, op, &why) : ERR_NOT_READY;
-    if (rc == 0)
-        return;
-    (void)api_op_end(op);
-    mem_free(op);
-    api_reply_text(r, rc == ERR_INVALID ? 400 : 503, why.text);
+    op->op.disconnected = search_disconnected;
+    op->query = q;
+    op->turn =
+        (struct api_turn){.database = r->database,
+                          .until_ns = r->started_ns + api_params_timeout_ms(&r->params) * ENV_MS_NS,
+                          .begin = search_begin};
+    (void)api_turn_take(&r->conn->api->databases.searches, &op->turn);
 }
 
 static void search_named(struct api_request *r, const struct node_answer *a)

@@ -18,12 +18,15 @@ struct load_op {
     bool boot;
     bool text;                     /* the body is SQL text that is not compressed */
     struct api_database_plan plan; /* of a new database */
-    struct slice database; /* of the request, while the permission for plan.from is checked */
+    struct slice database;  /* of the request, while the permission for plan.from is checked */
+    struct api_past wanted; /* of a creation or a restore; without `at`, only its load */
+    struct api_turn turn;
 };
 
 static void load_disconnected(struct api_op *o)
 {
     struct load_op *op = LIST_ENTRY(o, struct load_op, op);
+    api_turn_cancel(&op->turn);
     if (op->upload)
         node_upload_cancel(op->upload);
     if (op->past)
@@ -323,17 +326,52 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
         api_reply_text(r, rc == ERR_SQL ? 400 : err_http_status(rc), why);
 }
 
-static void past_begin(struct load_op *op, struct api_past past)
+static bool past_begin(struct api_turn *t, bool may_wait)
 {
+    struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
+    const struct api_history *history = &op->op.conn->api->history;
     struct err_text why = {"store not open"};
-
-    op->past = &op->op.conn->api->history;
-    past.load.done = creation_done;
-    past.load.ctx = op;
     const int rc =
-        op->past->restore ? op->past->restore(op->past->ctx, &past, &why) : ERR_NOT_READY;
+        history->restore ? history->restore(history->ctx, &op->wanted, &why) : ERR_NOT_READY;
+
+    if (rc == ERR_BUSY && may_wait)
+        return false;
     if (rc)
         creation_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED, why.text, NULL);
+    else
+        op->past = history;
+    return true;
+}
+
+static bool content_begin(struct api_turn *t, bool may_wait)
+{
+    struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
+    struct api_conn *c = op->op.conn;
+    const int rc = c->api->node ? node_upload_begin(c->api->node, &op->wanted.load, &op->upload)
+                                : ERR_NOT_READY;
+
+    if (rc == ERR_FULL && may_wait)
+        return false;
+    if (rc)
+        creation_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
+                      rc == ERR_FULL ? too_many_text : err_text_of(rc), NULL);
+    else if (op->plan.file)
+        c->request.body = load_body;
+    return true;
+}
+
+static void turn_take(struct load_op *op, struct api_turns *queue,
+                      bool (*begin)(struct api_turn *t, bool may_wait))
+{
+    struct api_conn *c = op->op.conn;
+
+    op->turn = (struct api_turn){.database = op->wanted.from,
+                                 .until_ns =
+                                     c->request.started_ns + op->wanted.load.timeout_ms * ENV_MS_NS,
+                                 .begin = begin};
+    /* Otherwise a restore that its client has given up would replace later writes. */
+    if (api_turn_take(queue, &op->turn))
+        api_conn_cancelable(c);
 }
 
 void api_load_past(struct api_request *r, struct slice at, const struct node_answer *found)
@@ -347,7 +385,10 @@ void api_load_past(struct api_request *r, struct slice at, const struct node_ans
     op->op.disconnected = load_disconnected;
     past.load.creates = found->rc != 0;
     past.load.database_id = found->rc ? 0 : found->database_id;
-    past_begin(op, past);
+    past.load.done = creation_done;
+    past.load.ctx = op;
+    op->wanted = past;
+    turn_take(op, &r->conn->api->databases.restores, past_begin);
 }
 
 static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answer)
@@ -366,7 +407,7 @@ static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answe
 static void creation_begin(struct api_request *r, enum auth_queue_result answer)
 {
     struct load_op *op = LIST_ENTRY(r->op, struct load_op, op);
-    struct node *node = r->conn->api->node;
+    struct api *a = r->conn->api;
 
     r->database = op->database;
     if (!creation_is_allowed(op, answer))
@@ -381,16 +422,13 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     ask.done = creation_done;
     ask.text = NULL;
     ask.ctx = op;
-    if (op->plan.at.len > 0) {
-        past_begin(op, (struct api_past){.from = op->plan.from, .at = op->plan.at, .load = ask});
-        return;
-    }
-    const int rc = node ? node_upload_begin(node, &ask, &op->upload) : ERR_NOT_READY;
-    if (rc)
-        creation_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
-                      rc == ERR_FULL ? too_many_text : err_text_of(rc), NULL);
-    else if (op->plan.file)
-        r->body = load_body;
+    op->wanted = (struct api_past){.from = op->plan.from, .at = op->plan.at, .load = ask};
+    if (op->plan.file)
+        (void)content_begin(&op->turn, false);
+    else if (op->plan.at.len > 0)
+        turn_take(op, &a->databases.restores, past_begin);
+    else
+        turn_take(op, &a->databases.forks, content_begin);
 }
 
 static void source_authorize(struct api_request *r, enum auth_queue_result answer)

@@ -12,7 +12,7 @@
 
 #include <stdio.h>
 
-enum { STEP_BYTES = 1024 * 1024, DOWNLOAD_LIMIT_S = 60, TEXTS_MAX = 64 * 1024 };
+enum { STEP_BYTES = 1024 * 1024, DOWNLOAD_LIMIT_S = 60, WAIT_MS = 5, TEXTS_MAX = 64 * 1024 };
 
 static const char no_archive_text[] =
     "this node has no log archive: set \"archive\": true in the file of -auto-backup";
@@ -31,6 +31,7 @@ struct past_restore {
     uint64_t bytes, given;
 
     bool busy;
+    uint64_t waits;       /* for a place among the loads of the node */
     atomic_bool over;     /* the result is final, and nothing more begins */
     struct api_past past; /* load.done NULL: nobody waits */
     struct buf texts;     /* of `past` */
@@ -117,6 +118,7 @@ static void end(struct past_restore *p, int rc, enum wire_outcome outcome, const
     if (p->upload)
         node_upload_cancel(p->upload);
     p->upload = NULL;
+    env_timer_disarm(&p->task.timer);
     if (!env_task_is_running(&p->task))
         env_task_run(&p->task, ENV_LANE_READ, clean_run, reply);
 }
@@ -172,7 +174,9 @@ static void rebuilt(void *ctx)
     ask.text = NULL;
     ask.ctx = p;
     rc = node_upload_begin(p->node, &ask, &p->upload);
-    if (rc != 0)
+    if (rc == ERR_FULL && ++p->waits < ask.timeout_ms / WAIT_MS)
+        env_task_after(&p->task, WAIT_MS * ENV_MS_NS, rebuilt);
+    else if (rc != 0)
         end(p, rc, WIRE_OUTCOME_NOT_EXECUTED,
             rc == ERR_BUSY ? "another load is in progress" : NULL);
 }
@@ -232,6 +236,7 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
                                                  .is_online = true};
     memset(p->settings, 0, sizeof(p->settings)); /* `default` has none */
     p->busy = true;
+    p->waits = 0;
     atomic_store(&p->over, false);
     env_task_run(&p->task, ENV_LANE_READ, rebuild_run, rebuilt);
     return 0;
