@@ -3,6 +3,7 @@
  *
  * The next start removes the files of a crashed process. */
 #include "node_upload_int.h"
+#include <rq/db/erase.h>
 #include <rq/util/crc.h>
 
 enum { SPACE_CHECK_BYTES = 16 * 1024 * 1024, GUNZIP_BYTES = 256 * 1024 };
@@ -203,6 +204,16 @@ static void file_read(struct node_upload *u, uint64_t offset, size_t len)
         buf_commit(&u->bytes, len);
 }
 
+static int deleted_erase(struct node_upload *u)
+{
+    const struct db_erase erase = {.path = u->body_path,
+                                   .memory_bytes = u->node->config.db.memory_bytes / 2,
+                                   .timeout_ns = u->node->config.write_timeout_ns,
+                                   .canceled = &u->canceled};
+
+    return db_erase_deleted(u->node->env, &erase, &u->file_facts.bytes, &u->why);
+}
+
 void node_upload_check_run(struct env_job *job)
 {
     struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
@@ -221,6 +232,8 @@ void node_upload_check_run(struct env_job *job)
         u->rc = db_import_check(u->node->env, u->body_path, u->config.checks,
                                 u->node->config.db.memory_bytes / 2, &u->canceled, &u->file_facts,
                                 &u->why);
+    if (u->rc == 0 && u->config.fork.on)
+        u->rc = deleted_erase(u);
     (void)mem_leave(outer);
     u->total = u->file_facts.bytes;
 }

@@ -19,19 +19,6 @@ static size_t cell_at(const uint8_t *page, size_t head, size_t i)
     return at + 4 <= DB_PAGE_BYTES ? at : 0;
 }
 
-static uint64_t varint_take(const uint8_t *page, size_t *at)
-{
-    uint64_t value = 0;
-
-    for (int i = 0; i < 9 && *at < DB_PAGE_BYTES; i++) {
-        const uint8_t byte = page[(*at)++];
-        value = i == 8 ? value << 8 | byte : value << 7 | (byte & 0x7FU);
-        if (byte < 0x80)
-            break;
-    }
-    return value;
-}
-
 void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf *out)
 {
     bool was_cell[DB_PAGE_BYTES] = {false};
@@ -41,8 +28,8 @@ void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf 
         was_cell[at] = true;
     for (size_t i = 0, start; now[0] == LEAF && (start = cell_at(now, 0, i)) != 0; i++) {
         size_t at = start;
-        const uint64_t payload = varint_take(now, &at);
-        put_u64(rowid, varint_take(now, &at));
+        const uint64_t payload = db_varint_take(now, &at);
+        put_u64(rowid, db_varint_take(now, &at));
         if (!was_cell[start] || payload > DB_PAGE_BYTES - at ||
             memcmp(old + start, now + start, at - start + (size_t)payload) != 0)
             (void)buf_append(out, rowid, sizeof(rowid));
@@ -61,9 +48,9 @@ static void number_add(struct buf *list, uint32_t number)
 static uint32_t overflow_of(const uint8_t *page, size_t at, size_t usable)
 {
     const size_t max = usable - 35, min = (usable - 12) * 32 / 255 - 23;
-    const uint64_t payload = varint_take(page, &at);
+    const uint64_t payload = db_varint_take(page, &at);
 
-    (void)varint_take(page, &at);
+    (void)db_varint_take(page, &at);
     if (payload <= max)
         return 0;
     const size_t local = min + (size_t)((payload - min) % (usable - 4));
