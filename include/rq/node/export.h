@@ -58,7 +58,7 @@ void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_exp
 void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
                           void *ctx);
 /* The same for a database other than `default`, which is opened for it. Each reader has one pending
- * call. rc also ERR_NO_DATABASE. */
+ * call. rc also ERR_NO_DATABASE; ERR_TIMEOUT: its snapshot waits for a write. */
 enum node_export_reader { NODE_EXPORT_FOR_ARCHIVE, NODE_EXPORT_FOR_BACKUP, NODE_EXPORT_READERS };
 struct node_export_source {
     enum node_export_reader reader;

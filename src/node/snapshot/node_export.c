@@ -6,6 +6,9 @@
 #include <rq/util/endian.h>
 
 enum { PART_BYTES = 512 * 1024, PART_ENTRIES = 4096, KEEP_OPEN_MS = 5000 };
+/* A write cannot pause within one instruction of SQLite. After this time, the backup continues with
+ * the other databases. */
+enum { WRITE_WAIT_MS = 5000 };
 
 /* A restore loads `default` last. */
 static bool is_only_restored(const struct node *n)
@@ -255,6 +258,10 @@ void node_export_database(struct node *n, const struct node_export_source *sourc
         part_end(x, now_ns < s->not_before_ns ? ERR_NOT_READY : ERR_BUSY);
     else if (d->snapshot.repair.active)
         part_end(x, ERR_CORRUPT);
+    else if (d->snapshot.stored.write_wait_ns)
+        part_end(x, now_ns - d->snapshot.stored.write_wait_ns < WRITE_WAIT_MS * ENV_MS_NS
+                        ? ERR_BUSY
+                        : ERR_TIMEOUT);
     else if (d->request.apply.state.complete_index < source->index)
         part_end(x, ERR_BUSY);
     else

@@ -42,6 +42,7 @@ struct snapshot_tasks {
     struct list tasks;
     struct snapshot_task *running;
     struct env_timer write_timer; /* while the next task waits for a write */
+    uint64_t write_wait_ns;       /* since when it does; 0: it does not */
     bool pauses_write;            /* db_write_resume is due */
     struct env_job job;
     struct buf state;     /* stored with the pages of the next snapshot */

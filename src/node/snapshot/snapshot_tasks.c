@@ -41,6 +41,8 @@ static bool write_pause(struct database *d)
     struct snapshot_tasks *tasks = &d->snapshot.stored;
     const uint64_t long_ns = d->request.writer.started_ns + LONG_WRITE_MS * ENV_MS_NS;
 
+    if (tasks->write_wait_ns == 0)
+        tasks->write_wait_ns = env_now_ns(d->env);
     if (env_now_ns(d->env) < long_ns) {
         env_timer_arm_at(&tasks->write_timer, long_ns);
         return false;
@@ -102,6 +104,7 @@ void snapshot_tasks_start_next(struct database *d)
         return;
     list_remove(&next->link);
     tasks->running = next;
+    tasks->write_wait_ns = 0;
     tasks->job.run = task_run;
     tasks->job.done = task_done;
     database_job_submit(d, tasks->pauses_write ? ENV_LANE_READ : next->lane, &tasks->job);

@@ -465,6 +465,21 @@ static void test_an_open_database_does_not_keep_changes_of_the_catalog(void **st
     assert_true(node_saved_index(t.a.node) > index);
 }
 
+static void exported(void *rc, const struct node_export_part *part)
+{
+    *(int *)rc = part->rc;
+}
+
+static void export_one(struct env *e, void *rc)
+{
+    const struct wire_database *d = &catalog_find(&t.a.node->catalog, slice_str("one"))->database;
+    const struct node_export_source source = {
+        .database_id = d->id, .index = d->last_index, .restart = true};
+
+    (void)e;
+    node_export_database(t.a.node, &source, exported, rc);
+}
+
 static void catch_up_during_a_long_write(bool pauses)
 {
     struct call endless = {.database = "one"};
@@ -487,6 +502,10 @@ static void catch_up_during_a_long_write(bool pauses)
     RUN_UNTIL(caught_up(&t.c));
     assert_int_equal(t.c.node->counters.snapshot_receive.failed, !pauses);
     assert_int_equal(t.a.node->snapshot.catalog.manual.done == NULL, pauses);
+    int rc = 1;
+    assert_true(host_call(t.a.host, export_one, &rc));
+    RUN_UNTIL(rc != 1);
+    assert_int_equal(rc, pauses ? 0 : ERR_TIMEOUT);
     assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
     assert_int_equal(await(&endless), ERR_NO_DATABASE);
     RUN_UNTIL(!t.a.node->snapshot.catalog.manual.done);
