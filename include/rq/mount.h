@@ -19,6 +19,12 @@ struct mount_store { /* offset and length are multiples of 4 */
     uint64_t offset;
     struct slice bytes;
 };
+struct mount_load {
+    enum mount_kind kind; /* MAIN or SHM */
+    uint64_t offset;
+    size_t len; /* at most 32 KB, within the file */
+};
+enum { MOUNT_LOADS_MAX = 64 };
 
 /* `database` is always its name in the cluster. All arguments are borrowed for the call. */
 struct mount_host {
@@ -49,7 +55,14 @@ struct mount_host {
      * a program's stores to its mapping, each aligned word at once. */
     int (*cache_store)(void *ctx, const char *database, enum mount_kind kind,
                        const struct mount_store *parts, size_t count);
-    /* The replica was closed: close what cache_store has kept open for it. */
+    /* Reads up to MOUNT_LOADS_MAX parts as a program would, and puts them into dst one after the
+     * other. Before that, it waits until the mount has been told of each change that a program has
+     * made to the cache of MAIN. Returns 0 or ERR_IO. */
+    int (*cache_load)(void *ctx, const char *database, const struct mount_load *parts, size_t count,
+                      uint8_t *dst);
+    /* Empties the cache of MAIN. It may wait for running writes. Returns 0 or ERR_IO. */
+    int (*cache_drop)(void *ctx, const char *database);
+    /* The replica was closed: close what these functions have kept open for it. */
     void (*cache_close)(void *ctx, const char *database);
 };
 
@@ -93,22 +106,28 @@ int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsi
                bool (*continues)(void *argument), void *argument, struct mount_file **out) MUST_USE;
 /* Returns false if the cache of this file must be dropped before open(2) returns. */
 bool mount_keeps_cache(const struct mount_file *f);
-/* close(2) of one descriptor, also by the end of a process: releases the owner's locks of the file. */
+/* close(2) of one descriptor, also by the end of a process: releases the owner's locks of the file.
+ * Unlike in POSIX, a connection of SQLite keeps the locks that it has taken through another f. */
 void mount_flush(struct mount_file *f, uint64_t owner);
 void mount_close(struct mount_file *f); /* after the last descriptor and mapping; frees f */
 
-/* *got < len only at the end of the file. Returns 0, ERR_IO. */
+/* *got < len only at the end of the file. Returns 0; ERR_IO; ERR_CORRUPT: the replica is damaged
+ * there, and will be repaired. */
 int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, size_t *got) MUST_USE;
 /* The last write of a transaction returns when a quorum has synced it, so fsync(2) has nothing to
  * do. Returns 0; ERR_TIMEOUT: the outcome of the transaction is unknown. After any other error it
- * has not committed: ERR_PERMISSION: SQLite would not write this now; ERR_NOSPC; ERR_NOMEM; ERR_IO. */
-int mount_write(struct mount_file *f, struct slice bytes, uint64_t offset) MUST_USE;
+ * has not committed: ERR_PERMISSION: SQLite would not write this now; ERR_NOSPC; ERR_NOMEM; ERR_IO;
+ * ERR_CORRUPT. process: as an owner of locks; 0: unknown. */
+int mount_write(struct mount_file *f, uint64_t process, struct slice bytes,
+                uint64_t offset) MUST_USE;
 int mount_truncate(struct mount_file *f, uint64_t bytes) MUST_USE; /* returns as mount_write */
-/* SHM was changed without a mapping: it is stored again, and an open write transaction fails. */
-void mount_index_distrust(struct mount_file *f);
+/* The cache was changed in a way that SQLite never uses: SHM without a mapping, or MAIN with one.
+ * That is undone, and an open write transaction fails. */
+void mount_distrust(struct mount_file *f);
 
 /* F_SETLK for the bytes first to last. owner: the process, not 0. It can wait for the cluster's
- * writer for a moment. Returns 0; ERR_BUSY (EAGAIN); ERR_NOMEM; ERR_PERMISSION: no lock of SQLite. */
+ * writer for a moment. Returns 0; ERR_BUSY (EAGAIN); ERR_NOMEM; ERR_PERMISSION: no lock of SQLite,
+ * or its transaction has lost an earlier one. */
 int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, uint64_t first,
                uint64_t last) MUST_USE;
 /* F_GETLK: returns the kind of a conflicting lock of another owner, or ENV_UNLOCKED. */

@@ -105,7 +105,7 @@ static void regions_write_back(struct sim_mount *m, struct mount_file *f)
 {
     for (uint64_t i = 0; i < REGIONS_MAX; i++)
         if (m->cache->regions[i].valid)
-            (void)!mount_write(f, slice_of(m->cache->regions[i].bytes, SIM_REGION_BYTES),
+            (void)!mount_write(f, 0, slice_of(m->cache->regions[i].bytes, SIM_REGION_BYTES),
                                i * SIM_REGION_BYTES);
 }
 
@@ -159,6 +159,47 @@ static int cache_store(void *ctx, const char *database, enum mount_kind kind,
     return 0;
 }
 
+static int part_load(struct sim_mount *m, const struct mount_load *part, uint8_t *dst)
+{
+    struct mount_file *f;
+    size_t got;
+    int rc = file_open(m, part->kind, MOUNT_OPEN_CACHE, &f);
+
+    if (rc)
+        return rc;
+    if (part->kind == MOUNT_SHM) {
+        memcpy(dst, region_map(m, f, part->offset / SIM_REGION_BYTES), part->len);
+    } else {
+        struct cached *page = page_lock(m->cache, part->offset / PAGE);
+        memcpy(dst, page->bytes, PAGE);
+        rc = page->valid ? 0 : mount_read(f, dst, PAGE, part->offset, &got);
+        sim_mutex_unlock(&page->mutex);
+    }
+    mount_close(f);
+    return rc;
+}
+
+static int cache_load(void *ctx, const char *database, const struct mount_load *parts, size_t count,
+                      uint8_t *dst)
+{
+    (void)database;
+    preempt(ctx);
+    for (size_t i = 0; i < count; dst += parts[i++].len)
+        if (part_load(ctx, &parts[i], dst))
+            return ERR_IO;
+    return 0;
+}
+
+static int cache_drop(void *ctx, const char *database)
+{
+    struct sim_mount *m = ctx;
+
+    (void)database;
+    preempt(m);
+    pages_drop(m->cache, 0, PAGES_MAX);
+    return 0;
+}
+
 static void cache_close(void *ctx, const char *database)
 {
     struct sim_mount *m = ctx;
@@ -176,6 +217,8 @@ void sim_kernel_start(struct sim_mount *m)
 {
     m->cache = mem_must_zalloc(sizeof(*m->cache));
     m->config.host.cache_store = cache_store;
+    m->config.host.cache_load = cache_load;
+    m->config.host.cache_drop = cache_drop;
     m->config.host.cache_close = cache_close;
 }
 
@@ -309,8 +352,8 @@ int sim_kernel_write(struct sim_descriptor *d, struct slice bytes, uint64_t offs
 
     if (d->kind == MOUNT_MAIN)
         pages_store(m->cache, bytes, offset);
-    const int rc = mount_write(d->file, bytes, offset);
-    if (d->kind == MOUNT_MAIN && rc)
+    const int rc = mount_write(d->file, d->kind == MOUNT_MAIN ? 0 : self->owner, bytes, offset);
+    if (d->kind == MOUNT_MAIN && rc && sim_mount_chance(m, 50)) /* Linux may keep the page */
         pages_drop(m->cache, offset / PAGE, offset / PAGE + 1);
     return call_end("write", d->kind, offset, bytes.len, rc);
 }

@@ -197,6 +197,15 @@ static void read_long_end(struct program *p)
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
+/* With an ordinary file, the process would lose its locks. */
+static void file_inspect(struct program *p)
+{
+    struct sim_descriptor *d;
+
+    if (sim_kernel_open(chance(p, 50) ? MOUNT_MAIN : MOUNT_SHM, &d) == 0)
+        sim_kernel_close(d);
+}
+
 /* What the savepoint undoes would be a defect (S3). */
 static bool rows_write(struct program *p, struct sim_client_op *op)
 {
@@ -207,6 +216,8 @@ static bool rows_write(struct program *p, struct sim_client_op *op)
                  (unsigned long long)op->number))
         return false;
     op->position = (uint64_t)sqlite3_last_insert_rowid(p->conn);
+    if (chance(p, 10))
+        file_inspect(p);
     if (chance(p, 5))
         pause_up_to(p, 2 * p->sim->plan.holder_ms * ENV_MS_NS);
     return (chance(p, 80) || execute(p, p->conn, "DELETE FROM bulk; %s", bulk)) &&

@@ -99,11 +99,15 @@ class SqlError(Exception):
     pass
 
 
-# Reads and writes the lines of tests/integration/plain_sqlite.c.
+# Reads and writes the lines of tests/integration/plain_sqlite.c. After "!", a line has Python instead of SQL.
 PYTHON_PROGRAM = """
-import json, sys
+import fcntl, json, os, sys
 sqlite, uri, db = __import__(sys.argv[1]), "file:" + sys.argv[2], None
 for line in sys.stdin:
+    if bytes.fromhex(line).startswith(b"!"):
+        exec(bytes.fromhex(line)[1:])
+        print(json.dumps({"rows": [], "error": None}), flush=True)
+        continue
     try:
         db = db or (sqlite.Connection(uri, 0x46) if sys.argv[1] == "apsw" else sqlite.connect(uri, isolation_level=None, uri=True))
         rows = [["t" + v.encode().hex() if isinstance(v, str) else v for v in row] for row in db.execute(bytes.fromhex(line).decode())]
@@ -112,6 +116,8 @@ for line in sys.stdin:
         print(json.dumps({"error": str(error).encode().hex()}), flush=True)
 db and db.close()
 """
+# The ways in which a process loses its POSIX locks of a file.
+LOCK_LOSSES = {"open": "os.close(os.open(link, os.O_RDONLY))", "dup": "os.close(os.dup(fd))", "unlock": "fcntl.lockf(fd, fcntl.LOCK_UN)"}
 
 
 class Program:
@@ -143,6 +149,15 @@ class Program:
             except SqlError as error:
                 raise SqlError(f"{sql}: {error}") from None
         return rows
+
+    def reopen(self, path):
+        """Replaces the connection. This and the next method are not for "pinned"."""
+        self(f"!db.close(); db, uri = None, {f'file:{path}'!r}", "PRAGMA busy_timeout=60000")
+
+    def lose_locks(self, how, endings=(".db", ".db-shm")):
+        for link in list(pathlib.Path(f"/proc/{self.process.pid}/fd").iterdir()):
+            if os.readlink(link).endswith(endings):
+                self(f"!link, fd = '{link}', {link.name}; {LOCK_LOSSES[how]}")
 
     def close(self):
         with contextlib.suppress(subprocess.TimeoutExpired, ValueError):

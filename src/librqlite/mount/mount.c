@@ -120,6 +120,11 @@ static void file_free(struct mount_file *f)
             r->transaction.file_of[f->kind] = NULL;
             r->transaction.journal_is_closed |= f->kind == MOUNT_JOURNAL;
         }
+        for (struct list *l = r->owners.next; l != &r->owners && f->locker; l = l->next) {
+            struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
+            if (o->file_of[f->kind] == f)
+                o->file_of[f->kind] = NULL;
+        }
         r->users -= !f->for_cache;
         r->journal_users -= f->kind == MOUNT_JOURNAL;
         r->used_ns = f->for_cache ? r->used_ns : mount_time(r->mount, 0);

@@ -33,6 +33,7 @@ static int replica_open(struct replica *r, struct replica_link *link)
         (void)replica_fail(r, rc, "programs read the stored replica until the cluster answers");
     r->busy = true;
     rc = wal_copy(r, r->wal.committed);
+    rc = rc ? rc : blocks_assume_version(r);
     if (rc == 0)
         wal_reset(r);
     r->cache.first = r->cache.last = 0; /* the first open(2) drops the cache */
@@ -98,7 +99,7 @@ void replica_follow(void *replica)
     }
     r->phase = REPLICA_CLOSING;
     mount_wake(m, &r->writer);
-    while (r->writer.has_thread || !replica_take(r, 0))
+    while (r->writer.has_thread || r->cache.has_thread || !replica_take(r, 0))
         (void)mount_wait(m, r, mount_time(m, RETRY_MS));
     link_close(r, &link);
     link_close(r, &r->writer.link);

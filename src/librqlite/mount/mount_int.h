@@ -43,6 +43,7 @@ struct lock_owner {
     struct list link;
     uint64_t id;
     unsigned held, exclusive;
+    const struct mount_file *file_of[MOUNT_SHM + 1]; /* of its first lock there; NULL: closed */
     uint32_t frames[WAL_READ_MARKS]; /* each reader with that lock sees at least so many */
     uint32_t generation;             /* of the WAL at its last read lock */
     unsigned lone_attempts; /* for the write lock without a read lock, since its last read lock */
@@ -53,7 +54,16 @@ struct lock_owner {
 struct replica_page {
     uint32_t crc, frame;         /* as committed; frame 0: only the main file has it */
     uint32_t staged_crc, staged; /* frame 0: it is not staged */
+    uint32_t journal_number;     /* of the last journal that had the committed page; 0: none */
     bool cache_is_old;
+};
+
+struct replica_blocks { /* checksums of what was written to a file */
+    struct replica_block {
+        uint32_t crc, len; /* of its first len bytes; 0: unknown */
+    } *at;
+    uint32_t cap;
+    uint32_t writes; /* counts completed ones */
 };
 
 struct replica_wal {
@@ -62,9 +72,9 @@ struct replica_wal {
     uint32_t generation;    /* counts publications */
     uint64_t committed_ns;
     uint64_t bytes;            /* as programs see it */
-    uint32_t salt[2], sum[2];  /* of wal_chain_load, and of the frames that a transfer stages */
+    uint32_t salt[2], sum[2];  /* of the WAL's header; of wal_chain_load and page_stage */
     bool index_is_old;         /* no read may begin until it is stored again */
-    uint32_t index_writes;     /* counts calls of mount_index_distrust */
+    uint32_t index_writes;     /* counts calls of index_distrust */
     uint8_t *shm[SHM_REGIONS]; /* what the kernel has written back; NULL: zeros */
 };
 
@@ -74,6 +84,9 @@ struct replica_cache {    /* the main file as programs see it */
     bool is_torn;         /* no SHARED lock until those are stored */
     bool is_known;        /* it has nothing of an earlier replica */
     bool has_frames; /* a commit with a journal could not be copied, and is read from the WAL */
+    uint32_t distrusts, drops; /* they differ while it may have foreign bytes: no read may begin */
+    bool has_thread;           /* that drops it */
+    bool needs_header;         /* programs may have cached foreign bytes: no write may begin */
 };
 
 /* Of the program that may write. Zeroed when it has released its locks. */
@@ -81,10 +94,11 @@ struct replica_transaction {
     struct mount_frames frames;
     const struct mount_file *file_of[MOUNT_JOURNAL + 1]; /* others must not write */
     uint64_t journal_bytes;
-    uint32_t last_page; /* staged with a journal */
+    uint32_t journal_page; /* whose number was the last write to the journal; 0: none */
+    uint32_t last_page;    /* staged with a journal */
     bool journal_is_closed, wal_is_removed, may_restart;
-    bool index_was_written; /* so it may have read the wrong frames */
-    bool may_lack_commit;   /* SQLite may have rolled back what the cluster has committed */
+    bool may_have_misread; /* a cache had foreign bytes, so it must not commit */
+    bool may_lack_commit;  /* SQLite may have rolled back what the cluster has committed */
 };
 
 struct replica_link {
@@ -120,9 +134,11 @@ struct replica {
     struct env_log_limit log_limit;
 
     struct env_file *files[MOUNT_JOURNAL + 1]; /* none for SHM */
-    bool is_complete;                          /* it has the pages of `version` */
-    bool lacks_space; /* a write has failed, and the files were not shortened since */
-    bool is_suspect;  /* compare all of them with the cluster */
+    struct replica_blocks blocks[MOUNT_JOURNAL + 1];
+    uint32_t journal_number; /* counts rollback journals */
+    bool is_complete;        /* it has the pages of `version` */
+    bool lacks_space;        /* a write has failed, and the files were not shortened since */
+    bool is_suspect;         /* compare all of them with the cluster */
     struct wire_version version;
     /* The committed and the published frames have all writes that were acknowledged before. */
     uint64_t confirmed_ns, fresh_ns;
@@ -148,6 +164,9 @@ struct mount_file {
     struct replica *replica;
     enum mount_kind kind;
     bool for_cache, keeps_cache;
+    uint64_t locker;      /* the last owner that has got a lock through it; 0: none */
+    uint64_t writer;      /* the last process that has written to it; 0: unknown */
+    bool writer_is_owner; /* false with locks of open file descriptions */
 };
 
 struct mount {
@@ -187,21 +206,39 @@ static inline bool program_may_write(const struct replica *r)
 {
     return r->exclusive & (LOCK_WRITE | LOCK_RESERVED | LOCK_FILE);
 }
-static inline bool replica_is_published(const struct replica *r)
+static inline bool cache_is_trusted(const struct replica *r)
+{
+    return r->cache.drops == r->cache.distrusts;
+}
+static inline bool frames_are_published(const struct replica *r)
 {
     return r->wal.published == r->wal.committed && !r->wal.index_is_old && !r->cache.is_torn;
 }
+static inline bool replica_is_published(const struct replica *r)
+{
+    return frames_are_published(r) && !r->cache.needs_header;
+}
 
-/* mount_pages.c */
+/* mount_files.c */
 /* Logs the reason, and returns rc. */
 int replica_fail(struct replica *r, int rc, const char *fmt, ...) PRINTF_LIKE(3, 4);
-void replica_release(struct replica *r);               /* one reference */
-bool replica_take(struct replica *r, uint64_t end_ns); /* sets `busy`; false: not in time */
-void replica_give(struct replica *r);
-/* Bytes beyond the end of the file are zeros. */
+/* Returns the array with an element `at`; NULL: memory is short. New elements are zeros. */
+void *replica_array_grow(void *array, uint32_t *cap, size_t element_bytes, uint32_t at);
+/* Bytes beyond the end of the file are zeros. ERR_CORRUPT: other bytes were written there. */
 int replica_read(struct replica *r, enum mount_kind kind, void *dst, size_t len, uint64_t offset);
 int replica_write(struct replica *r, enum mount_kind kind, struct slice bytes, uint64_t offset);
 int replica_truncate(struct replica *r, enum mount_kind kind, uint64_t bytes);
+/* bytes: all of this block, whose number counts from 0. Returns 0 or ERR_CORRUPT. */
+int block_verify(const struct replica_blocks *b, uint32_t block, const uint8_t *bytes);
+/* Forgets the checksums from this offset on. */
+void blocks_forget(struct replica *r, enum mount_kind kind, uint64_t offset);
+int blocks_assume_version(struct replica *r); /* when the main file has all committed pages */
+
+/* mount_pages.c */
+void replica_release(struct replica *r);               /* one reference */
+bool replica_take(struct replica *r, uint64_t end_ns); /* sets `busy`; false: not in time */
+void replica_give(struct replica *r);
+struct lock_owner *owner_find(const struct replica *r, uint64_t id); /* NULL: it has no lock */
 int pages_reserve(struct replica *r, uint32_t page_count);
 int page_read(struct replica *r, uint32_t number, bool staged, uint8_t *page);
 int page_write(struct replica *r, uint32_t number, const uint8_t *page); /* to the main file */
@@ -222,8 +259,21 @@ uint64_t staged_sum(const struct replica *r, const struct buf *numbers, uint32_t
 void staged_accept(struct replica *r, const struct buf *numbers, const struct wire_version *v);
 void staged_discard(struct replica *r);
 
+/* mount_verify.c */
+/* After the cache of SHM or MAIN has got foreign bytes. An open write transaction fails. */
+void index_distrust(struct replica *r);
+void cache_distrust(struct replica *r);
+void cache_drop_await(struct replica *r); /* for at most LOCK_PATIENCE_MS */
+/* For the other two, the caller has set `busy`. image: what the journal has for this page. */
+int journal_image_verify(struct replica *r, uint32_t number, const uint8_t *image);
+/* numbers: the staged pages. ERR_PERMISSION: the transaction has not read r->version. */
+int transaction_verify(struct replica *r, const struct buf *numbers);
+
 /* mount_publish.c. The caller has set `busy`, except for replica_settle and replica_checkpoint. */
-int wal_chain_load(struct replica *r);
+/* Appends a frame of the mount. page_count: not 0 for a commit frame. */
+int page_stage(struct replica *r, uint32_t number, const uint8_t *page, uint32_t page_count);
+/* Stages the cluster's first page as a commit frame. reparses: programs read the schema again. */
+int header_stage(struct replica *r, const uint8_t *first, uint32_t page_count, bool reparses);
 int wal_copy(struct replica *r, uint32_t frames); /* to the main file; `copied` stays */
 void wal_reset(struct replica *r);                /* after all frames were copied */
 int wal_restart(struct replica *r); /* that, and the index, if no reader prevents it */

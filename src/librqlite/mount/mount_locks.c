@@ -24,14 +24,6 @@ static unsigned locks_of(enum mount_kind kind, uint64_t first, uint64_t last)
     return locks;
 }
 
-static struct lock_owner *owner_find(const struct replica *r, uint64_t id)
-{
-    for (struct list *l = r->owners.next; l != &r->owners; l = l->next)
-        if (LIST_ENTRY(l, struct lock_owner, link)->id == id)
-            return LIST_ENTRY(l, struct lock_owner, link);
-    return NULL;
-}
-
 static enum env_file_lock conflict_of(const struct replica *r, uint64_t id, enum env_file_lock lock,
                                       unsigned locks)
 {
@@ -107,6 +99,25 @@ static int program_cache_outdate(struct replica *r)
     return rc ? ERR_BUSY : 0;
 }
 
+/* Returns true if a connection uses the WAL index, but has lost its lock of the main file. */
+static bool has_unlocked_connection(const struct replica *r, uint64_t other_than)
+{
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
+        const struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
+        if (o->id != other_than && o->file_of[MOUNT_MAIN] && o->held & LOCK_INDEX_IN_USE &&
+            !(o->held & LOCK_FILE))
+            return true;
+    }
+    return false;
+}
+
+/* SQLite takes RESERVED, and EXCLUSIVE after PENDING, only while it has SHARED. */
+static bool has_lost_shared(unsigned held, unsigned locks)
+{
+    return !(held & LOCK_FILE) &&
+           (locks == LOCK_RESERVED || (locks == LOCK_FILE && held & LOCK_PENDING));
+}
+
 /* In WAL mode, the last connection closes, or changes its journal mode or its locking mode. It would
  * copy or recover the frames, so it gets an empty WAL, unless it is in a transaction. */
 static int exclusive_admit(struct replica *r)
@@ -122,7 +133,10 @@ static int exclusive_admit(struct replica *r)
         if (rc || r->wal.committed > 0)
             return ERR_BUSY;
     }
-    if (!replica_is_published(r))
+    if (!frames_are_published(r))
+        return ERR_BUSY;
+    /* A transaction that must fail would otherwise wait for its whole timeout. */
+    if (r->cache.needs_header && !r->transaction.may_have_misread)
         return ERR_BUSY;
     return r->uses_journal ? 0 : program_cache_outdate(r);
 }
@@ -172,7 +186,7 @@ static int write_admit(struct replica *r, unsigned held, unsigned locks)
     if (locks == LOCK_CHECKPOINT)
         return all_frames_copy(r) ? 0 : ERR_BUSY;
     if (locks == LOCK_READ_WAL) /* to restart the WAL */
-        return !r->busy && r->wal.copied == r->wal.committed ? 0 : ERR_BUSY;
+        return held & LOCK_WRITE && !r->busy && r->wal.copied == r->wal.committed ? 0 : ERR_BUSY;
     return locks & ~(unsigned)(LOCK_READ_WAL | LOCK_PENDING) ? ERR_BUSY : 0;
 }
 
@@ -183,12 +197,13 @@ static int index_admit(struct replica *r)
         replica_publish(r);
         replica_give(r);
     }
-    return replica_is_published(r) ? 0 : ERR_BUSY;
+    return frames_are_published(r) ? 0 : ERR_BUSY;
 }
 
 static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, unsigned locks)
 {
     r->cache.is_known = true;
+    cache_drop_await(r);
     replica_settle(r);
     struct lock_owner *o = owner_find(r, id);
     const unsigned held = o ? o->held : 0, exclusive = o ? o->exclusive : 0;
@@ -197,7 +212,12 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
         return index_admit(r);
     if (exclusive & LOCK_FILE || (locks & ~(lock == ENV_LOCKED_SHARED ? held : exclusive)) == 0)
         return 0;
-    if (r->mount->stopping || conflict_of(r, id, lock, locks))
+    if (r->mount->stopping || !cache_is_trusted(r) || conflict_of(r, id, lock, locks))
+        return ERR_BUSY;
+    if (lock == ENV_LOCKED_EXCLUSIVE && has_lost_shared(held, locks))
+        return replica_fail(r, ERR_PERMISSION,
+                            "a write was refused: its transaction has lost its locks");
+    if (lock == ENV_LOCKED_EXCLUSIVE && locks == LOCK_FILE && has_unlocked_connection(r, id))
         return ERR_BUSY;
     if (lock == ENV_LOCKED_EXCLUSIVE && locks == LOCK_WRITE && o &&
         !(held & (LOCK_READ | LOCK_CHECKPOINT)))
@@ -327,6 +347,10 @@ static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock,
         o->id = id;
         list_push_back(&r->owners, &o->link);
     }
+    ASSERT(f->kind == MOUNT_MAIN || f->kind == MOUNT_SHM);
+    if (!(o->held & locks_of(f->kind, 0, UINT64_MAX)))
+        o->file_of[f->kind] = f;
+    f->locker = id;
     if (lock == ENV_LOCKED_SHARED) {
         /* To leave WAL mode, SQLite removes the WAL, lowers its lock, and then changes the header.
          * It would not see frames that are published in between, so its lock stays exclusive. */
@@ -337,10 +361,24 @@ static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock,
     if (!program_may_write(r))
         mount_frames_rewind(&r->transaction.frames, r->wal.committed);
     owner_change(r, o, lock, locks);
+    r->transaction.may_have_misread |= r->cache.needs_header && program_may_write(r);
     r->transaction.may_restart |= locks == LOCK_READ_WAL && o->exclusive & LOCK_WRITE;
     if (locks == LOCK_FILE)
         r->transaction.file_of[MOUNT_MAIN] = f;
     return 0;
+}
+
+/* A writer that has lost its lock has still removed entries from the WAL index, to roll back. */
+static void lock_release(struct replica *r, uint64_t id, unsigned locks)
+{
+    const struct lock_owner *o = owner_find(r, id);
+
+    if (locks == LOCK_WRITE && !(o && o->held & LOCK_WRITE)) {
+        (void)replica_fail(r, 0, "a transaction has ended that had lost its locks");
+        index_distrust(r);
+        cache_distrust(r);
+    }
+    lock_lower(r, id, ENV_UNLOCKED, locks);
 }
 
 int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, uint64_t first,
@@ -356,16 +394,25 @@ int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, ui
     else if (lock != ENV_UNLOCKED)
         rc = lock_take(f, owner, lock, locks);
     else if (locks)
-        lock_lower(r, owner, lock, locks);
+        lock_release(r, owner, locks);
     else if (f == r->transaction.file_of[MOUNT_JOURNAL] && owner_find(r, owner))
         r->transaction.journal_is_closed = true;
     mount_leave(r->mount);
     return rc;
 }
 
+/* In POSIX, a program that only opens and closes its database, to copy or inspect it, takes the locks
+ * from its own connections. SQLite closes a descriptor only when none of them needs a lock. */
 void mount_flush(struct mount_file *f, uint64_t owner)
 {
-    (void)!mount_lock(f, owner, ENV_UNLOCKED, 0, UINT64_MAX);
+    const struct replica *r = f->replica;
+
+    mount_enter(r->mount);
+    const struct lock_owner *o = f->kind <= MOUNT_SHM ? owner_find(r, owner) : NULL;
+    const bool keeps = o && o->held & LOCK_FILE && o->file_of[f->kind] && o->file_of[f->kind] != f;
+    mount_leave(r->mount);
+    if (!keeps)
+        (void)!mount_lock(f, owner, ENV_UNLOCKED, 0, UINT64_MAX);
 }
 
 /* SQLite asks for other users of the index when it opens it, and discards the content if there are

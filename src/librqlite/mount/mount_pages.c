@@ -2,21 +2,7 @@
  * of the cluster's pages, so their sum verifies each new version. */
 #include "mount_int.h"
 
-#include <stdio.h>
 #include <stdlib.h>
-
-int replica_fail(struct replica *r, int rc, const char *fmt, ...)
-{
-    char text[2 * ERR_TEXT_MAX];
-    va_list arguments;
-
-    va_start(arguments, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, arguments);
-    va_end(arguments);
-    env_log_limited(r->mount->config.env, &r->log_limit, ENV_LOG_WARN, "mount", "%s: %s", r->name,
-                    text);
-    return rc;
-}
 
 void replica_release(struct replica *r)
 {
@@ -26,6 +12,8 @@ void replica_release(struct replica *r)
         mem_free(LIST_ENTRY(l, struct lock_owner, link));
     for (size_t i = 0; i < SHM_REGIONS; i++)
         mem_free(r->wal.shm[i]);
+    for (size_t i = 0; i <= MOUNT_JOURNAL; i++)
+        mem_free(r->blocks[i].at);
     mem_free(r->wal.page_of);
     mem_free(r->pages);
     mem_free(r->name);
@@ -48,67 +36,20 @@ void replica_give(struct replica *r)
     mount_wake(r->mount, r);
 }
 
-/* ---- files ----------------------------------------------------------------------------------- */
-
-/* SQLite may still correct the checksums of frames after their commit. If that fails, a program with
- * exclusive locking continues on the former state. */
-static int disk_result(struct replica *r, int rc)
+struct lock_owner *owner_find(const struct replica *r, uint64_t id)
 {
-    r->lacks_space |= rc == ERR_NOSPC;
-    r->transaction.may_lack_commit |=
-        rc && r->exclusive & LOCK_FILE && !r->uses_journal && r->wal.published < r->wal.committed;
-    return rc ? replica_fail(r, rc, "the disk of the replica has failed: %s", err_text_of(rc)) : 0;
-}
-
-int replica_read(struct replica *r, enum mount_kind kind, void *dst, size_t len, uint64_t offset)
-{
-    size_t got = 0;
-
-    mount_leave(r->mount);
-    int rc = env_file_read(r->files[kind], dst, len, offset, &got);
-    if (rc == 0)
-        memset((uint8_t *)dst + got, 0, len - got);
-    mount_enter(r->mount);
-    return disk_result(r, rc);
-}
-
-int replica_write(struct replica *r, enum mount_kind kind, struct slice bytes, uint64_t offset)
-{
-    mount_leave(r->mount);
-    int rc = env_file_write(r->files[kind], bytes.data, bytes.len, offset);
-    mount_enter(r->mount);
-    return disk_result(r, rc);
-}
-
-int replica_truncate(struct replica *r, enum mount_kind kind, uint64_t bytes)
-{
-    mount_leave(r->mount);
-    int rc = env_file_truncate(r->files[kind], bytes);
-    mount_enter(r->mount);
-    return disk_result(r, rc);
+    for (struct list *l = r->owners.next; l != &r->owners; l = l->next)
+        if (LIST_ENTRY(l, struct lock_owner, link)->id == id)
+            return LIST_ENTRY(l, struct lock_owner, link);
+    return NULL;
 }
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-/* Returns the array with an element `at`; NULL: memory is short. New elements are zeros. */
-static void *array_grow(void *array, uint32_t *cap, size_t element_bytes, uint32_t at)
-{
-    const size_t count = (size_t)at + at / 4 + 256;
-
-    if (at < *cap)
-        return array;
-    uint8_t *grown =
-        count <= UINT32_MAX / element_bytes ? mem_realloc(array, count * element_bytes) : NULL;
-    if (grown) {
-        memset(grown + *cap * element_bytes, 0, (count - *cap) * element_bytes);
-        *cap = (uint32_t)count;
-    }
-    return grown;
-}
-
 int pages_reserve(struct replica *r, uint32_t page_count)
 {
-    struct replica_page *pages = array_grow(r->pages, &r->page_cap, sizeof(*pages), page_count);
+    struct replica_page *pages =
+        replica_array_grow(r->pages, &r->page_cap, sizeof(*pages), page_count);
 
     if (!pages)
         return replica_fail(r, ERR_NOMEM, "out of memory for %u pages", page_count);
@@ -196,7 +137,7 @@ int frame_note(struct replica *r, uint32_t frame, uint32_t number)
     ASSERT(r->busy && frame > w->committed && frame <= w->tail + 1);
     if (wal_region_of(frame) >= SHM_REGIONS)
         return replica_fail(r, ERR_NOSPC, "the WAL is full: end the oldest read transaction");
-    uint32_t *page_of = array_grow(w->page_of, &w->cap, sizeof(*page_of), frame);
+    uint32_t *page_of = replica_array_grow(w->page_of, &w->cap, sizeof(*page_of), frame);
     if (!page_of)
         return replica_fail(r, ERR_NOMEM, "out of memory for %u frames", frame);
     w->page_of = page_of;

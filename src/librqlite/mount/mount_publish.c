@@ -44,7 +44,9 @@ int cache_refresh(struct replica *r)
                      : replica_read(r, MOUNT_MAIN, pages + i * PAGE, PAGE, parts[i].offset);
         }
         rc = rc || count == 0 ? rc : cache_store(r, MOUNT_MAIN, parts, count);
-        for (size_t i = 0; rc && i < count; i++)
+        if (rc == ERR_CORRUPT) /* another attempt would fail too */
+            cache_distrust(r);
+        for (size_t i = 0; rc && rc != ERR_CORRUPT && i < count; i++)
             page_cache_outdate(r, (uint32_t)(parts[i].offset / PAGE) + 1);
     }
     mem_free(pages);
@@ -53,7 +55,7 @@ int cache_refresh(struct replica *r)
 
 /* ---- the WAL index --------------------------------------------------------------------------- */
 
-int wal_chain_load(struct replica *r)
+static int wal_chain_load(struct replica *r)
 {
     struct replica_wal *w = &r->wal;
     uint8_t sum[8] = {0};
@@ -153,6 +155,7 @@ void wal_reset(struct replica *r)
         memset(LIST_ENTRY(l, struct lock_owner, link)->frames, 0, 4 * WAL_READ_MARKS);
     w->copied = w->published = w->committed = w->tail = 0;
     w->bytes = 0;
+    blocks_forget(r, MOUNT_WAL, 0);
     r->cache.has_frames = false;
     if (!is_large)
         return;
@@ -216,6 +219,69 @@ void replica_checkpoint(struct replica *r)
     replica_give(r);
 }
 
+/* ---- frames ---------------------------------------------------------------------------------- */
+
+static void sum_put(uint8_t *at, const uint32_t sum[2])
+{
+    put_be32(at, sum[0]);
+    put_be32(at + 4, sum[1]);
+}
+
+static int frames_begin(struct replica *r)
+{
+    struct replica_wal *w = &r->wal;
+    const uint64_t salt = env_random_u64(r->mount->config.env);
+    uint8_t header[WAL_HEADER_BYTES] = {0};
+    int rc = wal_restart(r);
+
+    rc = rc ? rc : wal_chain_load(r);
+    if (rc || w->committed > 0)
+        return rc;
+    put_be32(header, WAL_MAGIC);
+    put_be32(header + 4, WAL_VERSION);
+    put_be32(header + WAL_PAGE_SIZE_AT, PAGE);
+    memcpy(header + WAL_SALT_AT, memcpy(w->salt, &salt, 8), 8);
+    wal_checksum(header, WAL_SUM_AT, w->sum);
+    sum_put(header + WAL_SUM_AT, w->sum);
+    return replica_write(r, MOUNT_WAL, slice_of(header, sizeof(header)), 0);
+}
+
+int page_stage(struct replica *r, uint32_t number, const uint8_t *page, uint32_t page_count)
+{
+    struct replica_wal *w = &r->wal;
+    uint8_t frame[WAL_FRAME_BYTES];
+
+    if (!r->is_complete)
+        return page_write(r, number, page);
+    int rc = w->tail == w->committed ? frames_begin(r) : 0;
+    rc = rc ? rc : frame_note(r, w->tail + 1, number);
+    if (rc)
+        return rc;
+    r->pages[number].staged = w->tail;
+    w->bytes = wal_frame_offset(w->tail + 1);
+    put_be32(frame, number);
+    put_be32(frame + 4, page_count);
+    memcpy(frame + 8, w->salt, sizeof(w->salt));
+    wal_checksum(frame, 8, w->sum);
+    wal_checksum(page, PAGE, w->sum);
+    sum_put(frame + WAL_FRAME_SUM_AT, w->sum);
+    memcpy(frame + WAL_FRAME_HEADER_BYTES, page, PAGE);
+    return replica_write(r, MOUNT_WAL, slice_of(frame, sizeof(frame)), wal_frame_offset(w->tail));
+}
+
+int header_stage(struct replica *r, const uint8_t *first, uint32_t page_count, bool reparses)
+{
+    const uint32_t shift = reparses ? 1 << 16 : 0;
+    uint8_t page[PAGE];
+
+    r->cookie_shift += shift;
+    header_for_programs(r, memcpy(page, first, PAGE), page_count);
+    int rc = page_stage(r, 1, page, page_count);
+    if (rc)
+        r->cookie_shift -= shift;
+    return rc;
+}
+
 /* ---- publishing ------------------------------------------------------------------------------ */
 
 void replica_confirm(struct replica *r, uint64_t ns)
@@ -250,7 +316,7 @@ static void wal_publish(struct replica *r)
     if (cache_refresh(r))
         return;
     r->cache.is_torn = false;
-    if (!replica_is_published(r) && index_store(r) == 0)
+    if (!frames_are_published(r) && index_store(r) == 0)
         replica_mark_published(r);
 }
 
@@ -273,14 +339,39 @@ static void files_shorten(struct replica *r)
     replica_give(r);
 }
 
-void replica_settle(struct replica *r)
+/* Programs take it for a commit that has changed the schema. So they drop their cached pages and
+ * statements, and an open read transaction cannot begin to write. */
+static void header_renew(struct replica *r)
 {
-    files_shorten(r);
+    if (!r->cache.needs_header || !cache_is_trusted(r) || !frames_are_published(r) ||
+        r->phase != REPLICA_OPEN || program_may_write(r) || !replica_take(r, 0))
+        return;
+    const uint32_t distrusts = r->cache.distrusts;
+    if (header_stage(r, r->first, r->version.page_count, true) == 0) {
+        staged_accept(r, &(struct buf){0}, &r->version);
+        r->cache.needs_header = r->cache.distrusts != distrusts;
+    }
+    staged_discard(r);
+    replica_give(r);
+}
+
+static void frames_settle(struct replica *r)
+{
     const bool has_readers = r->uses_journal && r->wal.committed > 0 && r->held & LOCK_FILE;
 
-    if ((replica_is_published(r) && !r->cache.first) || has_readers || r->phase != REPLICA_OPEN ||
+    if ((frames_are_published(r) && !r->cache.first) || has_readers || r->phase != REPLICA_OPEN ||
         program_may_write(r) || !replica_take(r, 0))
         return;
     replica_publish(r);
     replica_give(r);
+}
+
+void replica_settle(struct replica *r)
+{
+    files_shorten(r);
+    frames_settle(r);
+    if (!r->cache.needs_header)
+        return;
+    header_renew(r);
+    frames_settle(r);
 }

@@ -91,57 +91,6 @@ static int call(struct transfer *t, const struct wire_pages_request *q)
     return rc;
 }
 
-/* ---- frames ---------------------------------------------------------------------------------- */
-
-static void sum_put(uint8_t *at, const uint32_t sum[2])
-{
-    put_be32(at, sum[0]);
-    put_be32(at + 4, sum[1]);
-}
-
-static int frames_begin(struct replica *r)
-{
-    struct replica_wal *w = &r->wal;
-    const uint64_t salt = env_random_u64(r->mount->config.env);
-    uint8_t header[WAL_HEADER_BYTES] = {0};
-    int rc = wal_restart(r);
-
-    rc = rc ? rc : wal_chain_load(r);
-    if (rc || w->committed > 0)
-        return rc;
-    put_be32(header, WAL_MAGIC);
-    put_be32(header + 4, WAL_VERSION);
-    put_be32(header + WAL_PAGE_SIZE_AT, PAGE);
-    memcpy(header + WAL_SALT_AT, memcpy(w->salt, &salt, 8), 8);
-    wal_checksum(header, WAL_SUM_AT, w->sum);
-    sum_put(header + WAL_SUM_AT, w->sum);
-    return replica_write(r, MOUNT_WAL, slice_of(header, sizeof(header)), 0);
-}
-
-/* page_count: not 0 for a commit frame. */
-static int page_stage(struct replica *r, uint32_t number, const uint8_t *page, uint32_t page_count)
-{
-    struct replica_wal *w = &r->wal;
-    uint8_t frame[WAL_FRAME_BYTES];
-
-    if (!r->is_complete)
-        return page_write(r, number, page);
-    int rc = w->tail == w->committed ? frames_begin(r) : 0;
-    rc = rc ? rc : frame_note(r, w->tail + 1, number);
-    if (rc)
-        return rc;
-    r->pages[number].staged = w->tail;
-    w->bytes = wal_frame_offset(w->tail + 1);
-    put_be32(frame, number);
-    put_be32(frame + 4, page_count);
-    memcpy(frame + 8, w->salt, sizeof(w->salt));
-    wal_checksum(frame, 8, w->sum);
-    wal_checksum(page, PAGE, w->sum);
-    sum_put(frame + WAL_FRAME_SUM_AT, w->sum);
-    memcpy(frame + WAL_FRAME_HEADER_BYTES, page, PAGE);
-    return replica_write(r, MOUNT_WAL, slice_of(frame, sizeof(frame)), wal_frame_offset(w->tail));
-}
-
 /* ---- one round ------------------------------------------------------------------------------- */
 
 static int page_note(struct transfer *t, uint32_t number, const uint8_t *page)
@@ -200,7 +149,7 @@ static int page_compare(struct transfer *t, uint32_t number, const uint8_t *dige
         return buf_append(wanted, &number, sizeof(number));
     int rc = page_read(r, number, true, page);
     if (rc)
-        return rc;
+        return rc == ERR_CORRUPT ? buf_append(wanted, &number, sizeof(number)) : rc;
     if (number == 1)
         memcpy(page, t->first, FILE_HEADER_BYTES);
     mount_leave(r->mount);
@@ -276,17 +225,12 @@ static int transfer_commit(struct transfer *t)
 {
     struct replica *r = t->replica;
     /* A loaded database can have the same schema cookie, and SQLite would keep the former schema. */
-    const uint32_t shift = t->has_compared && r->phase == REPLICA_OPEN ? 1 << 16 : 0;
-    uint8_t first[PAGE];
+    const bool reparses = t->has_compared && r->phase == REPLICA_OPEN;
 
     if (t->received > 0 || t->to.page_count != r->version.page_count) {
-        r->cookie_shift += shift;
-        header_for_programs(r, memcpy(first, t->first, PAGE), t->to.page_count);
-        int rc = page_stage(r, 1, first, t->to.page_count);
-        if (rc) {
-            r->cookie_shift -= shift;
+        int rc = header_stage(r, t->first, t->to.page_count, reparses);
+        if (rc)
             return rc;
-        }
     }
     if (t->has_compared)
         env_log(r->mount->config.env, "mount", "%s: copied %u of %u pages", r->name, t->received,
@@ -332,11 +276,13 @@ static bool replica_has(const struct replica *r, const struct wire_version *befo
             r->version.index > v->index);
 }
 
-static bool may_stage(struct replica *r)
+/* A damaged frame cannot be published until it is replaced. */
+static bool may_stage(struct replica *r, bool repairs)
 {
     replica_settle(r);
     return !r->busy && !program_may_write(r) &&
-           (r->phase == REPLICA_OPENING || replica_is_published(r));
+           (r->phase == REPLICA_OPENING || replica_is_published(r) ||
+            (repairs && !(r->cache.has_frames && r->held & LOCK_FILE)));
 }
 
 int replica_update(struct replica *r, const struct replica_link *l,
@@ -358,7 +304,7 @@ int replica_update(struct replica *r, const struct replica_link *l,
         return rc;
     const struct wire_version v = remote_reply(l->remote)->version;
     const uint64_t limit_ns = mount_time(r->mount, WAIT_MS);
-    while ((repairs || !replica_has(r, &before, &v)) && !may_stage(r))
+    while ((repairs || !replica_has(r, &before, &v)) && !may_stage(r, repairs))
         if (!mount_wait(r->mount, r, limit_ns))
             return ERR_BUSY;
     if (r->version.cluster != before.cluster || (repairs && !version_equal(&r->version, &before)))
@@ -373,6 +319,8 @@ int replica_update(struct replica *r, const struct replica_link *l,
         staged_discard(r);
         replica_give(r);
     }
+    if (repairs && rc == 0) /* it replaces damaged pages of the main file */
+        replica_checkpoint(r);
     replica_settle(r);
     replica_confirm(r, rc ? 0 : sent_ns);
     return rc;

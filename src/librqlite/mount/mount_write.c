@@ -9,6 +9,8 @@
 
 enum {
     JOURNAL_HEADER_BYTES = 28,
+    JOURNAL_GAP_MAX = 1 << 16, /* a further header begins at the next sector */
+    FRAME_SALT_AT = 8,
     GROWTH_MAX = 1 << 22, /* pages that a transaction has added, but not written yet */
 };
 
@@ -65,6 +67,15 @@ static int wal_empty(struct replica *r)
     return 0;
 }
 
+/* The salt and the number of its first frame identify the snapshot of a transaction. SQLite leaves
+ * the salt out of a header that it will write again. */
+static bool has_current_salt(const struct replica *r)
+{
+    const uint8_t *salt = r->transaction.frames.header + FRAME_SALT_AT;
+
+    return get_u64(salt) == 0 || memcmp(salt, r->wal.salt, sizeof(r->wal.salt)) == 0;
+}
+
 static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
 {
     struct mount_frame f = {0};
@@ -75,6 +86,8 @@ static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
         (result == FRAMES_HEADER_AGAIN && r->wal.page_of[f.frame] != f.page) ||
         (result == FRAMES_COMPLETE && !(is_plausible(r, f.page) && is_plausible(r, f.page_count))))
         return refuse(r, "the WAL was written in an order that no known version of SQLite uses");
+    if (result != FRAMES_NOTHING && !has_current_salt(r))
+        return refuse(r, "its transaction has read an earlier version");
     int rc = replica_write(r, MOUNT_WAL, bytes, offset);
     if (rc == 0 && result == FRAMES_COMPLETE)
         rc = frame_note(r, f.frame, f.page);
@@ -91,8 +104,10 @@ static int wal_write(struct replica *r, struct slice bytes, uint64_t offset)
                            get_be32(bytes.data + WAL_PAGE_SIZE_AT) == PAGE;
     int rc = is_header ? wal_empty(r) : frame_write(r, bytes, offset);
 
-    if (rc == 0 && is_header)
+    if (rc == 0 && is_header) {
+        memcpy(r->wal.salt, bytes.data + WAL_SALT_AT, sizeof(r->wal.salt));
         rc = replica_write(r, MOUNT_WAL, bytes, 0);
+    }
     if (rc == 0) {
         r->wal.bytes = offset + bytes.len > r->wal.bytes ? offset + bytes.len : r->wal.bytes;
         return 0;
@@ -183,6 +198,17 @@ static int journal_end(struct replica *r, bool removes)
     return rc;
 }
 
+/* SQLite writes the number, the page and the checksum of a record separately. A record begins
+ * at a multiple of 8. If one is not recognized, the commit is refused. */
+static int journal_record_note(struct replica *r, struct slice bytes, uint64_t offset)
+{
+    struct replica_transaction *t = &r->transaction;
+    const uint32_t number = t->journal_page;
+
+    t->journal_page = bytes.len == 4 && offset % 8 == 0 ? get_be32(bytes.data) : 0;
+    return bytes.len == PAGE && offset % 8 == 4 ? journal_image_verify(r, number, bytes.data) : 0;
+}
+
 static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
 {
     static const uint8_t zeros[JOURNAL_HEADER_BYTES];
@@ -194,29 +220,59 @@ static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
     /* It ends the name of a super-journal. SQLite would then ignore an error of the commit. */
     if (slice_equal(bytes, slice_of(magic, sizeof(magic))))
         return refuse(r, "a transaction cannot be atomic over several files");
-    if (t->journal_bytes == 0 && offset > 0)
+    if (t->journal_bytes == 0 && (offset > 0 || bytes.len < JOURNAL_HEADER_BYTES))
         return refuse(r, "its transaction has lost its locks");
+    if (offset > t->journal_bytes + JOURNAL_GAP_MAX)
+        return refuse_other_program(r);
+    if (t->journal_bytes == 0) {
+        r->journal_number = r->journal_number % UINT32_MAX + 1;
+        blocks_forget(r, MOUNT_JOURNAL, 0);
+    }
     int rc = replica_write(r, MOUNT_JOURNAL, bytes, offset);
     if (rc == 0 && offset + bytes.len > t->journal_bytes)
         t->journal_bytes = offset + bytes.len;
-    return rc;
+    return rc ? rc : journal_record_note(r, bytes, offset);
 }
 
 /* ---- the calls ------------------------------------------------------------------------------- */
 
+static void writer_note(struct mount_file *f, uint64_t process)
+{
+    const struct list *files = &f->replica->mount->files;
+
+    if (f->writer == process)
+        return;
+    f->writer = process;
+    f->writer_is_owner = owner_find(f->replica, process) != NULL;
+    for (struct list *l = files->next; l != files && process && !f->writer_is_owner; l = l->next) {
+        const struct mount_file *other = LIST_ENTRY(l, struct mount_file, link);
+        f->writer_is_owner = other->replica == f->replica && other->locker == process;
+    }
+}
+
+/* A process that has lost its locks must not write under those of the next one. */
+static bool has_write_lock(const struct mount_file *f)
+{
+    const struct replica *r = f->replica;
+    unsigned locks = r->exclusive;
+
+    if (f->writer_is_owner) {
+        const struct lock_owner *o = owner_find(r, f->writer);
+        locks = o ? o->exclusive : 0;
+    }
+    if (f->kind == MOUNT_WAL)
+        return locks & (LOCK_WRITE | LOCK_FILE) && !r->uses_journal && !r->transaction.last_page;
+    if (f->kind == MOUNT_MAIN)
+        return locks & LOCK_FILE && r->transaction.file_of[MOUNT_MAIN];
+    return f->kind == MOUNT_JOURNAL && locks & (LOCK_RESERVED | LOCK_FILE);
+}
+
 /* Sets `busy` if the transaction that has the write lock uses this file. */
 static bool write_begin(struct mount_file *f)
 {
-    struct replica *r = f->replica;
-    const struct replica_transaction *t = &r->transaction;
-    const bool has_lock =
-        f->kind == MOUNT_WAL
-            ? r->exclusive & (LOCK_WRITE | LOCK_FILE) && !r->uses_journal && !t->last_page
-        : f->kind == MOUNT_MAIN
-            ? r->exclusive & LOCK_FILE && t->file_of[MOUNT_MAIN]
-            : f->kind == MOUNT_JOURNAL && r->exclusive & (LOCK_RESERVED | LOCK_FILE);
+    const struct mount_file *used = f->replica->transaction.file_of[f->kind];
 
-    return has_lock && (!t->file_of[f->kind] || t->file_of[f->kind] == f) && replica_take(r, 0);
+    return has_write_lock(f) && (!used || used == f) && replica_take(f->replica, 0);
 }
 
 static int shm_write(struct replica *r, struct slice bytes, uint64_t offset)
@@ -241,8 +297,8 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
 
     if (r->transaction.may_lack_commit)
         return refuse_after_error(r);
-    if (r->transaction.index_was_written)
-        return refuse(r, "the WAL index was overwritten during its transaction");
+    if (r->transaction.may_have_misread)
+        return refuse(r, "another program has written to the files during its transaction");
     if (!write_begin(f))
         return refuse_other_program(r);
     r->transaction.file_of[f->kind] = f;
@@ -253,33 +309,51 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
     return rc;
 }
 
-int mount_write(struct mount_file *f, struct slice bytes, uint64_t offset)
+/* The kernel has put the bytes into its cache before the write, and may keep them. */
+static void main_write_undo(struct replica *r, int rc, uint64_t offset, size_t len)
+{
+    if (rc == ERR_PERMISSION) {
+        cache_distrust(r);
+        cache_drop_await(r);
+        return;
+    }
+    /* The writer has the exclusive lock, so no other program has read them. */
+    for (uint64_t i = offset / PAGE; i < r->cache.page_count && i * PAGE < offset + len; i++) {
+        page_cache_outdate(r, (uint32_t)i + 1);
+        r->cache.is_torn = true;
+    }
+}
+
+int mount_write(struct mount_file *f, uint64_t process, struct slice bytes, uint64_t offset)
 {
     struct replica *r = f->replica;
+    int rc = 0;
 
     mount_enter(r->mount);
-    int rc = f->kind == MOUNT_SHM ? shm_write(r, bytes, offset)
-             : f->for_cache       ? 0
-                                  : file_write(f, bytes, offset);
-    /* The kernel has put the bytes into its cache before this call. */
-    for (uint64_t i = offset / PAGE;
-         rc && f->kind == MOUNT_MAIN && i < r->cache.page_count && i * PAGE < offset + bytes.len;
-         i++)
-        page_cache_outdate(r, (uint32_t)i + 1);
+    writer_note(f, process);
+    if (f->kind == MOUNT_SHM)
+        rc = shm_write(r, bytes, offset);
+    else if (!f->for_cache)
+        rc = file_write(f, bytes, offset);
+    if (rc && f->kind == MOUNT_MAIN)
+        main_write_undo(r, rc, offset, bytes.len);
     mount_leave(r->mount);
     return rc;
 }
 
-void mount_index_distrust(struct mount_file *f)
+void mount_distrust(struct mount_file *f)
 {
     struct replica *r = f->replica;
 
+    ASSERT(f->kind == MOUNT_MAIN || f->kind == MOUNT_SHM);
     mount_enter(r->mount);
-    (void)replica_fail(r, 0, "a program has written to the -shm file; that is undone");
-    r->wal.index_is_old |= !r->uses_journal;
-    r->wal.index_writes++;
-    /* With exclusive locking there is no write lock, and the index is not stored again. */
-    r->transaction.index_was_written |= program_may_write(r) && !r->uses_journal;
+    if (f->kind == MOUNT_SHM) {
+        (void)replica_fail(r, 0, "a program has written to the -shm file; that is undone");
+        index_distrust(r);
+    } else {
+        (void)refuse_other_program(r);
+    }
+    cache_distrust(r); /* also a wrong index makes programs cache wrong pages */
     mount_leave(r->mount);
 }
 

@@ -215,6 +215,7 @@ int writer_commit(struct replica *r, uint32_t page_count)
     }
     int rc = pages_reserve(r, page_count);
     rc = rc ? rc : numbers_complete(&c.numbers, r->version.page_count, page_count);
+    rc = rc ? rc : transaction_verify(r, &c.numbers);
     rc = rc ? rc : commit_send(&c, page_count);
     buf_fini(&c.numbers);
     if (rc)

@@ -1,11 +1,12 @@
-/* fs_cache.c — the cache process, which stores bytes in the kernel's page cache by using the mount
+/* fs_cache.c — the cache process, which reads and changes the kernel's page cache by using the mount
  * like a program, and the calls that the serving process makes to it (docs/decisions/0058).
  *
  * It works in the mount's hidden directory, where the files of a database are called KIND NAME,
  * such as "0app". In their own directory a lookup could wait for a lock of a program whose call
- * waits for this store. Each open file has a thread and a socket, the channel:
+ * waits for this store. A channel is a socket with a thread, which opens each file at its first use:
  *
- *   name of the file, then repeatedly: (struct part, its bytes)…, an empty part ─► ◄─ one byte
+ *   name of the database, then repeatedly:
+ *   (struct part, the bytes of a store)…, PART_END ─► ◄─ the bytes of the loads, one byte
  *
  * After any error the thread closes the channel. */
 #include "fs_int.h"
@@ -19,6 +20,8 @@
 enum { BUFFER_BYTES = 256 * 1024, FILE_NAME_BYTES = 1 + FS_NAME_BYTES, SILENCE_S = 60 };
 
 struct part {
+    enum { PART_END, PART_STORE, PART_LOAD, PART_SYNC, PART_DROP } operation;
+    enum mount_kind kind;
     uint64_t offset, len;
 };
 
@@ -51,32 +54,57 @@ static bool bytes_send(int socket, const void *bytes, size_t len)
     return true;
 }
 
+static bool bytes_receive(int socket, uint8_t *bytes, size_t len)
+{
+    for (size_t at = 0; at < len;) {
+        const ssize_t got = TEMP_FAILURE_RETRY(recv(socket, bytes + at, len - at, 0));
+        if (got <= 0)
+            return false;
+        at += (size_t)got;
+    }
+    return true;
+}
+
 static bool byte_receive(int socket)
 {
     uint8_t byte;
 
-    return TEMP_FAILURE_RETRY(recv(socket, &byte, 1, 0)) == 1;
+    return bytes_receive(socket, &byte, 1);
 }
 
 /* ---- the cache process ----------------------------------------------------------------------- */
 
 struct target {
-    int fd;
-    _Atomic uint32_t *mapping; /* of SHM; NULL for MAIN */
+    FILE *in;
+    char name[FILE_NAME_BYTES];
+    int fds[MOUNT_SHM + 1];    /* -1: not open */
+    _Atomic uint32_t *mapping; /* of SHM; NULL: none */
     size_t mapped_bytes;
+    size_t loaded_bytes; /* in words, and not sent yet */
     uint32_t words[BUFFER_BYTES / 4];
 };
 
-static bool target_open(struct target *t, const char *name)
+static int file_open(struct target *t, enum mount_kind kind, int flags)
+{
+    t->name[0] = (char)('0' + kind);
+    return open(t->name, flags | O_CLOEXEC);
+}
+
+static bool target_open(struct target *t, enum mount_kind kind)
 {
     struct stat st;
 
-    t->fd = open(name, O_RDWR | O_CLOEXEC);
-    if (t->fd < 0 || name[0] != '0' + MOUNT_SHM)
-        return t->fd >= 0;
-    void *at = fstat(t->fd, &st)
+    ASSERT(kind == MOUNT_MAIN || kind == MOUNT_SHM);
+    if (t->fds[kind] >= 0)
+        return true;
+    const int fd = t->fds[kind] = file_open(t, kind, O_RDWR);
+    if (fd < 0)
+        return false;
+    if (kind == MOUNT_MAIN)
+        return posix_fadvise(fd, 0, 0, POSIX_FADV_RANDOM) == 0;
+    void *at = fstat(fd, &st)
                    ? MAP_FAILED
-                   : mmap(NULL, (size_t)st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, t->fd, 0);
+                   : mmap(NULL, (size_t)st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (at == MAP_FAILED)
         return false;
     t->mapping = at;
@@ -85,37 +113,88 @@ static bool target_open(struct target *t, const char *name)
     return true;
 }
 
-static bool part_store(struct target *t, FILE *in, struct part p)
+static bool part_store(struct target *t, struct part p)
 {
-    if (t->mapping && p.offset + p.len > t->mapped_bytes)
+    const bool maps = p.kind == MOUNT_SHM;
+
+    ASSERT(t->loaded_bytes == 0);
+    if (maps && p.offset + p.len > t->mapped_bytes)
         return false;
     for (size_t len; p.len > 0; p.offset += len, p.len -= len) {
         len = p.len < BUFFER_BYTES ? (size_t)p.len : BUFFER_BYTES;
-        if (fread(t->words, len, 1, in) != 1 ||
-            (!t->mapping && pwrite(t->fd, t->words, len, (off_t)p.offset) != (ssize_t)len))
+        if (fread(t->words, len, 1, t->in) != 1 ||
+            (!maps && pwrite(t->fds[p.kind], t->words, len, (off_t)p.offset) != (ssize_t)len))
             return false;
-        for (size_t i = 0; t->mapping && i < len / 4; i++)
+        for (size_t i = 0; maps && i < len / 4; i++)
             atomic_store_explicit(&t->mapping[p.offset / 4 + i], t->words[i], memory_order_release);
     }
     return true;
+}
+
+static bool loaded_send(struct target *t)
+{
+    const size_t len = t->loaded_bytes;
+
+    t->loaded_bytes = 0;
+    return bytes_send(fileno(t->in), t->words, len);
+}
+
+/* It leaves room for the last byte of the reply. */
+static bool part_load(struct target *t, struct part p)
+{
+    ASSERT(p.len < BUFFER_BYTES);
+    if (t->loaded_bytes + p.len >= BUFFER_BYTES && !loaded_send(t))
+        return false;
+    uint8_t *dst = (uint8_t *)t->words + t->loaded_bytes;
+    t->loaded_bytes += (size_t)p.len;
+    return pread(t->fds[p.kind], dst, (size_t)p.len, (off_t)p.offset) == (ssize_t)p.len;
+}
+
+static bool part_run(struct target *t, struct part p)
+{
+    switch (p.operation) {
+    case PART_STORE:
+        return target_open(t, p.kind) && part_store(t, p);
+    case PART_LOAD:
+        return target_open(t, p.kind) && part_load(t, p);
+    case PART_SYNC:
+        if (!target_open(t, p.kind))
+            return false;
+        /* It waits for running writes, and writes mapped pages back. An error only repeats that the
+         * mount has refused those. */
+        (void)fdatasync(t->fds[p.kind]);
+        return true;
+    case PART_DROP: {
+        const int fd = file_open(t, p.kind, O_RDONLY); /* see database_open */
+        if (fd >= 0)
+            (void)close(fd);
+        return fd >= 0;
+    }
+    case PART_END:
+        break;
+    }
+    ((uint8_t *)t->words)[t->loaded_bytes++] = 0;
+    return loaded_send(t);
 }
 
 static void channel_serve(void *argument)
 {
     FILE *in = argument;
     struct target *t = mem_must_alloc(sizeof(*t));
-    char name[FILE_NAME_BYTES];
     struct part p;
 
-    t->fd = -1;
+    t->in = in;
+    t->fds[MOUNT_MAIN] = t->fds[MOUNT_WAL] = t->fds[MOUNT_SHM] = -1;
     t->mapping = NULL;
-    bool good = fread(name, sizeof(name), 1, in) == 1 && target_open(t, name);
+    t->mapped_bytes = t->loaded_bytes = 0;
+    bool good = fread(t->name + 1, FS_NAME_BYTES, 1, in) == 1;
     while (good && fread(&p, sizeof(p), 1, in) == 1)
-        good = p.len > 0 ? part_store(t, in, p) : bytes_send(fileno(in), "", 1);
+        good = part_run(t, p);
     if (t->mapping)
         (void)munmap((void *)t->mapping, t->mapped_bytes);
-    if (t->fd >= 0)
-        (void)close(t->fd);
+    for (size_t i = 0; i <= MOUNT_SHM; i++)
+        if (t->fds[i] >= 0)
+            (void)close(t->fds[i]);
     mem_free(t);
     (void)fclose(in);
 }
@@ -194,11 +273,13 @@ int fs_cache_fork(struct fs *fs, struct err_text *why)
 
 int fs_cache_attach(struct fs *fs, struct err_text *why)
 {
-    return bytes_send(fs->cache_socket, "", 1) &&
-                   TEMP_FAILURE_RETRY(recv(fs->cache_socket, &fs->device, sizeof(fs->device), 0)) >
-                       0
-               ? 0
-               : err_set(why, ERR_IO, "the cache process cannot use %s", fs->path);
+    unsigned device;
+
+    if (!bytes_send(fs->cache_socket, "", 1) ||
+        !bytes_receive(fs->cache_socket, (uint8_t *)&device, sizeof(device)))
+        return err_set(why, ERR_IO, "the cache process cannot use %s", fs->path);
+    fs->device = device;
+    return 0;
 }
 
 bool fs_cache_is_caller(const struct fs *fs, pid_t thread)
@@ -207,10 +288,9 @@ bool fs_cache_is_caller(const struct fs *fs, pid_t thread)
 }
 
 /* Returns a descriptor, or -1. */
-static int channel_open(const struct fs_database *d, enum mount_kind kind)
+static int channel_open(const struct fs_database *d)
 {
     const struct timeval limit = {.tv_sec = SILENCE_S};
-    char name[FILE_NAME_BYTES] = {(char)('0' + kind)};
     struct transfer t;
     int pair[2];
 
@@ -218,11 +298,10 @@ static int channel_open(const struct fs_database *d, enum mount_kind kind)
         return -1;
     (void)setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
     (void)setsockopt(pair[0], SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
-    memcpy(name + 1, d->name, FS_NAME_BYTES);
     *transfer_init(&t) = (struct cmsghdr){
         .cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
     memcpy(t.control + CMSG_LEN(0), &pair[1], sizeof(int));
-    const bool sent = bytes_send(pair[0], name, sizeof(name)) &&
+    const bool sent = bytes_send(pair[0], d->name, FS_NAME_BYTES) &&
                       sendmsg(d->fs->cache_socket, &t.message, MSG_NOSIGNAL | MSG_DONTWAIT) == 1;
     (void)close(pair[1]);
     if (!sent)
@@ -231,14 +310,18 @@ static int channel_open(const struct fs_database *d, enum mount_kind kind)
 }
 
 /* Adjacent parts are joined, because each write to MAIN is a request of FUSE. */
-static bool parts_send(int channel, const struct mount_store *parts, size_t count)
+static bool parts_send(int channel, enum mount_kind kind, const struct mount_store *parts,
+                       size_t count)
 {
+    const size_t unit = kind == MOUNT_MAIN ? WIRE_PAGE_BYTES : 4;
     struct buf out;
     bool good = true;
 
     buf_init(&out, SIZE_MAX / 4);
     for (size_t i = 0, end = 0; good && i < count; i++) {
-        struct part joined = {.offset = parts[i].offset};
+        struct part joined = {PART_STORE, kind, parts[i].offset, 0};
+        ASSERT(parts[i].offset % unit == 0);
+        ASSERT(parts[i].bytes.len % unit == 0);
         for (const bool begins = i == end;
              begins && end < count && parts[end].offset == joined.offset + joined.len; end++)
             joined.len += parts[end].bytes.len;
@@ -280,15 +363,51 @@ int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mou
     if (keeps)
         pthread_mutex_lock(&d->channel_mutex);
     if (*channel < 0)
-        *channel = channel_open(d, kind);
+        *channel = channel_open(d);
     const bool stored =
-        *channel >= 0 && parts_send(*channel, parts, count) && byte_receive(*channel);
+        *channel >= 0 && parts_send(*channel, kind, parts, count) && byte_receive(*channel);
     if (!stored || !keeps)
         channel_close(d->fs, channel);
     if (keeps)
         pthread_mutex_unlock(&d->channel_mutex);
     d->fs->changes--;
     return stored ? 0 : ERR_IO;
+}
+
+/* The request is small, so sending it never waits for the reply to be read. */
+int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count, uint8_t *dst)
+{
+    struct part request[MOUNT_LOADS_MAX + 2] = {{.operation = PART_SYNC, .kind = MOUNT_MAIN}};
+    size_t len = 0;
+
+    ASSERT(count <= MOUNT_LOADS_MAX);
+    ASSERT(d->fs->changes > 0); /* a COMMIT is running */
+    for (size_t i = 0; i < count; len += parts[i++].len)
+        request[i + 1] = (struct part){PART_LOAD, parts[i].kind, parts[i].offset, parts[i].len};
+    pthread_mutex_lock(&d->channel_mutex);
+    if (d->channel < 0)
+        d->channel = channel_open(d);
+    const bool loaded = d->channel >= 0 &&
+                        bytes_send(d->channel, request, (count + 2) * sizeof(*request)) &&
+                        bytes_receive(d->channel, dst, len) && byte_receive(d->channel);
+    if (!loaded)
+        channel_close(d->fs, &d->channel);
+    pthread_mutex_unlock(&d->channel_mutex);
+    return loaded ? 0 : ERR_IO;
+}
+
+int fs_cache_drop(struct fs_database *d)
+{
+    const struct part request[] = {{.operation = PART_DROP, .kind = MOUNT_MAIN},
+                                   {.operation = PART_END}};
+
+    d->fs->changes++;
+    int channel = channel_open(d);
+    const bool dropped =
+        channel >= 0 && bytes_send(channel, request, sizeof(request)) && byte_receive(channel);
+    channel_close(d->fs, &channel);
+    d->fs->changes--;
+    return dropped ? 0 : ERR_IO;
 }
 
 void fs_cache_close(struct fs_database *d)

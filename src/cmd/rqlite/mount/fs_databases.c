@@ -87,6 +87,8 @@ static int database_bind(struct fs *fs, const char *name, struct fs_node *n, con
 {
     struct fs_database *fresh = mem_alloc(sizeof(*fresh));
 
+    ASSERT(!n->embedded);
+    ASSERT(n->references > 0);
     if (!fresh)
         return ENOMEM;
     *fresh = (struct fs_database){.fs = fs,
@@ -170,12 +172,13 @@ struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p)
     struct stat st;
 
     base.name = base.path + strlen(p->path) - strlen(p->name);
-    if (kind == MOUNT_MAIN || !fs_options_database(&fs->options, slice_str(base.path), name) ||
-        main_find(fs, &base, false, &n, &st))
+    if (kind == MOUNT_MAIN || !fs_options_database(&fs->options, slice_str(base.path), name))
         return NULL;
-    struct fs_database *d = n->database;
-    fs_node_forget(fs, n, 1);
-    return d ? &d->nodes[kind] : NULL;
+    if (main_find(fs, &base, false, &n, &st) == 0)
+        fs_node_forget(fs, n, 1);
+    /* Even if its placeholder was deleted, an open database must not get a local WAL. */
+    struct fs_database *d = fs_database_known(fs, name);
+    return d && d->main ? &d->nodes[kind] : NULL;
 }
 
 int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks, struct fs_node **out,
@@ -239,6 +242,7 @@ static int database_create(struct fs *fs, struct fs_node *n, int fd, const char 
                          name, why.text);
     pthread_mutex_lock(&fs->tree_mutex);
     if (!n->database) { /* in this order, no program sees the placeholder */
+        n->cache_is_suspect = true;
         error = rc == 0 && is_new(fd, &st) ? database_bind(fs, name, n, &st) : EEXIST;
         error = error ? error : placeholder_write(fd);
     }
@@ -288,6 +292,7 @@ bool fs_database_dropped(struct fs_database *d)
     pthread_mutex_unlock(&fs->tree_mutex);
     if (!n)
         return false;
+    ASSERT(n->database == d);
     mount_forget(fs->mount, d->name);
     fs_guards_remove(fs, d->name);
     d->guarded = false;

@@ -146,13 +146,14 @@ static void on_read(fuse_req_t req, fuse_ino_t number, size_t len, off_t offset,
     size_t got = 0;
     int error = bytes ? 0 : ENOMEM;
 
-    (void)number;
+    ASSERT(h->node == fs_node_of(libfuse.req_userdata(req), number));
     if (!error && !h->node->database)
         error = fs_errno_if((got = (size_t)pread(h->fd, bytes, len, offset)) == SIZE_MAX);
     /* It may have become a database meanwhile. */
     error = error ? error : fs_handle_file(h, &f);
     if (f)
         error = fs_errno_of(mount_read(f, bytes, len, (uint64_t)offset, &got));
+    ASSERT(error || got <= len);
     (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_buf(req, bytes, got));
     mem_free(bytes);
 }
@@ -174,6 +175,8 @@ static int local_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, 
 {
     char path[PATH_MAX];
 
+    ASSERT(h->fd >= 0);
+    ASSERT(h->node->kind == MOUNT_MAIN);
     if (offset == 0 && fs_content_of(*bytes) == FS_SQLITE &&
         fs_node_path(fs, h->node, NULL, path) == 0 && fs_files_refuse_copy(fs, path))
         return EPERM;
@@ -181,22 +184,39 @@ static int local_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, 
     return fs_errno_if(bytes->len == SIZE_MAX);
 }
 
+static int database_write(struct mount_file *f, const struct fuse_file_info *fi, struct slice bytes,
+                          uint64_t offset)
+{
+    const enum mount_kind kind = fs_handle_of(fi)->node->kind;
+
+    /* The kernel writes a mapped page back through any handle, even that of a transaction. */
+    if (fi->writepage && kind != MOUNT_SHM) {
+        if (kind == MOUNT_MAIN)
+            mount_distrust(f);
+        return EPERM;
+    }
+    /* After a refusal the kernel would read the page again, and lose the stores to its mappings. */
+    if (!fi->writepage && kind == MOUNT_SHM)
+        mount_distrust(f);
+    return fs_errno_of(mount_write(f, fi->lock_owner, bytes, offset));
+}
+
 static void on_write(fuse_req_t req, fuse_ino_t number, const char *data, size_t len, off_t offset,
                      struct fuse_file_info *fi)
 {
     struct fs *fs = libfuse.req_userdata(req);
+    struct fs_handle *h = fs_handle_of(fi);
     struct slice bytes = slice_of(data, len);
     struct mount_file *f;
-    int error = fs_handle_file(fs_handle_of(fi), &f);
+    int error = fs_handle_file(h, &f);
 
-    (void)number;
-    /* After a refusal the kernel would read the page again, and lose the stores to its mappings. */
-    if (f && fs_handle_of(fi)->node->kind == MOUNT_SHM && !fi->writepage)
-        mount_index_distrust(f);
+    ASSERT(h->node == fs_node_of(fs, number));
     fs->changes += f != NULL;
     if (!error)
-        error = f ? fs_errno_of(mount_write(f, bytes, (uint64_t)offset))
-                  : local_write(fs, fs_handle_of(fi), &bytes, offset);
+        error =
+            f ? database_write(f, fi, bytes, (uint64_t)offset) : local_write(fs, h, &bytes, offset);
+    if (!f && (error || bytes.len < len))
+        h->node->cache_is_suspect = true;
     (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_write(req, bytes.len));
     fs->changes -= f != NULL;
 }

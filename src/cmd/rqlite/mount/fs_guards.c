@@ -137,6 +137,7 @@ static int placeholder_lock(struct fs_database *d)
 
 int fs_guards_lock(struct fs_database *d, bool waits)
 {
+    ASSERT(d->handle_count > 0);
     for (int tries = waits ? LOCK_TRIES : 1;; fs_sleep(LOCK_PAUSE_MS)) {
         pthread_mutex_lock(&d->lock_mutex);
         const int error = d->lock_fd < 0 ? placeholder_lock(d) : 0;
@@ -154,6 +155,7 @@ int fs_guards_lock(struct fs_database *d, bool waits)
 void fs_guards_release(struct fs_database *d)
 {
     pthread_mutex_lock(&d->lock_mutex);
+    ASSERT(d->handle_count > 0);
     if (--d->handle_count == 0 && d->lock_fd >= 0) {
         (void)close(d->lock_fd);
         d->lock_fd = -1;

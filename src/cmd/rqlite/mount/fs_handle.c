@@ -51,6 +51,8 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
 {
     struct fs_database *d = h->node->database;
     const enum mount_kind kind = h->node->kind;
+    const bool is_cached = kind == MOUNT_MAIN || kind == MOUNT_SHM;
+    const int access = fi->flags & O_ACCMODE;
 
     if (fi->flags & (O_TRUNC | O_APPEND) || (kind == MOUNT_SHM && fi->flags & O_WRONLY))
         return fs_refuse(d->fs, EPERM,
@@ -58,11 +60,19 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
                          "replace its content, use .restore in the shell",
                          d->name);
     h->of_cache = fs_cache_is_caller(d->fs, libfuse.req_ctx(req)->pid);
+    if (h->of_cache && access == O_RDONLY) { /* fs_cache_drop */
+        ASSERT(kind == MOUNT_MAIN);
+        fi->keep_cache = false;
+        return 0;
+    }
+    if (!h->of_cache && is_cached)
+        fs_paths_watch(h, libfuse.req_ctx(req)->pid);
     const int error = file_attach(h, req);
     if (error)
         return error;
-    fi->direct_io = kind == MOUNT_WAL || kind == MOUNT_JOURNAL;
-    fi->keep_cache = mount_keeps_cache(h->file);
+    /* SQLite does not use O_WRONLY, so those writes will be refused. */
+    fi->direct_io = !is_cached || access == O_WRONLY;
+    fi->keep_cache &= mount_keeps_cache(h->file);
     return 0;
 }
 
@@ -72,13 +82,14 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
     struct fs_handle *h = mem_must_alloc(sizeof(*h));
     int error = 0;
 
-    *h = (struct fs_handle){.node = n, .fd = fd};
+    *h = (struct fs_handle){
+        .node = n, .fd = fd, .watch = {.mutex = PTHREAD_MUTEX_INITIALIZER, .table_fd = -1}};
     fs_node_hold(fs, n);
     pthread_mutex_lock(&fs->mutex);
     list_push_back(&fs->handles, &h->link);
     pthread_mutex_unlock(&fs->mutex);
     fi->fh = (uintptr_t)h;
-    fi->keep_cache = true; /* all changes of a local file go through the mount */
+    fi->keep_cache = !n->cache_is_suspect; /* all changes of a local file go through the mount */
     if (n->database)
         error = database_open(req, h, fi);
     else if (fd < 0) /* the kernel implements O_APPEND and O_SYNC */
@@ -102,12 +113,15 @@ void fs_handle_close(struct fs *fs, struct fs_handle *h)
     list_remove(&h->link);
     pthread_mutex_unlock(&fs->mutex);
     if (h->file) {
+        ASSERT(h->node->database);
         if (!h->of_cache)
             fs_guards_release(h->node->database);
         mount_close(h->file);
     }
     if (h->fd >= 0)
         (void)close(h->fd);
+    if (h->watch.table_fd >= 0)
+        (void)close(h->watch.table_fd);
     fs_node_forget(fs, h->node, 1);
     mem_free(h);
 }

@@ -82,16 +82,34 @@ static int link_run(struct mount_link *link, int rc, bool (*continues)(void *arg
     return rc;
 }
 
+static struct fs_database *database_of(const struct fs_host *h, const char *name)
+{
+    struct fs_database *d = fs_database_known(h->fs, name);
+
+    ASSERT(d); /* a replica is opened only through its node */
+    return d;
+}
+
 static int cache_store(void *ctx, const char *database, enum mount_kind kind,
                        const struct mount_store *parts, size_t count)
 {
-    return fs_cache_store(fs_database_known(((struct fs_host *)ctx)->fs, database), kind, parts,
-                          count);
+    return fs_cache_store(database_of(ctx, database), kind, parts, count);
+}
+
+static int cache_load(void *ctx, const char *database, const struct mount_load *parts, size_t count,
+                      uint8_t *dst)
+{
+    return fs_cache_load(database_of(ctx, database), parts, count, dst);
+}
+
+static int cache_drop(void *ctx, const char *database)
+{
+    return fs_cache_drop(database_of(ctx, database));
 }
 
 static void cache_close(void *ctx, const char *database)
 {
-    fs_cache_close(fs_database_known(((struct fs_host *)ctx)->fs, database));
+    fs_cache_close(database_of(ctx, database));
 }
 
 int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
@@ -118,6 +136,8 @@ int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
                  .link_destroy = link_destroy,
                  .link_run = link_run,
                  .cache_store = cache_store,
+                 .cache_load = cache_load,
+                 .cache_drop = cache_drop,
                  .cache_close = cache_close},
         .directory = directory,
         .staleness_ns = (uint64_t)fs->options.staleness_ns,

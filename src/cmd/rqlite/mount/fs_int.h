@@ -71,7 +71,8 @@ struct fs_node {
     bool embedded;                        /* in struct fs or struct fs_database */
     struct fs_database *_Atomic database; /* NULL: a local file. It is set only once */
     enum mount_kind kind;
-    struct list lockers; /* fs_locks.c */
+    atomic_bool cache_is_suspect; /* the kernel may have bytes that were refused in a local file */
+    struct list lockers;          /* fs_locks.c */
 };
 
 struct fs_database { /* exists until the mount ends */
@@ -90,12 +91,19 @@ struct fs_database { /* exists until the mount ends */
     int lock_fd; /* of the placeholder; -1: it is not locked */
 };
 
+struct fs_watch { /* fs_paths.c: of the mounts of the process that has opened a file */
+    pthread_mutex_t mutex;
+    int table_fd;     /* its mountinfo; -1: none */
+    bool is_verified; /* its paths have led to this mount, with that table */
+};
+
 struct fs_handle { /* an open file or directory */
     struct list link;
     struct fs_node *node;
     int fd;                          /* in the covered directory; -1: none */
     struct mount_file *_Atomic file; /* NULL: none yet */
     atomic_bool of_cache;
+    struct fs_watch watch;
 };
 
 struct fs_identity {
@@ -109,7 +117,7 @@ struct fs_identity {
 struct fs {
     struct fs_options options;
     char path[PATH_MAX]; /* of the mount point */
-    unsigned device;     /* its minor number; 0: not known yet */
+    atomic_uint device;  /* its minor number; 0: not known yet */
     char ca_cert[PATH_MAX + 32];
     bool locks_hidden; /* although the replicas are elsewhere */
     struct env *env;
@@ -254,6 +262,15 @@ int fs_guards_lock(struct fs_database *d, bool waits);
 void fs_guards_release(struct fs_database *d); /* decrements handle_count, and unlocks at 0 */
 int fs_guards_check_new(struct fs *fs, const struct fs_place *p); /* before a local file is made */
 
+/* ---- fs_paths.c ------------------------------------------------------------------------------ */
+
+/* thread: the caller of a request. If /proc does not show it, nothing is refused. */
+void fs_paths_watch(struct fs_handle *h, pid_t thread); /* when it opens MAIN or SHM */
+/* Refuses a process that would open the WAL in another directory. Fast if no mount has changed. */
+int fs_paths_check_wal(struct fs_handle *h, pid_t thread);
+/* Refuses a process whose main file is not that of the mount. It lists all its descriptors. */
+int fs_paths_check_main(struct fs_database *d, pid_t thread);
+
 /* ---- fs_cache.c ------------------------------------------------------------------------------ */
 
 /* Forks the cache process. It begins with fs_cache_attach, when the mount answers. */
@@ -263,6 +280,9 @@ bool fs_cache_is_caller(const struct fs *fs, pid_t thread);
 /* As in struct mount_host. */
 int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mount_store *parts,
                    size_t count) MUST_USE;
+int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count,
+                  uint8_t *dst) MUST_USE;
+int fs_cache_drop(struct fs_database *d) MUST_USE;
 void fs_cache_close(struct fs_database *d);
 
 /* ---- fs_host.c ------------------------------------------------------------------------------- */

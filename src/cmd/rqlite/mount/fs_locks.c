@@ -8,6 +8,7 @@
 
 /* Each waiting lock has a thread. Others must remain for the unlock, and for signals. */
 enum { RETRY_MS = 5, WAITERS_MAX = 256 };
+enum { WRITE_LOCK_AT = 120, INDEX_IN_USE_AT = 128 }; /* in SHM (walformat.html §2.3) */
 
 struct locker {
     struct list link;
@@ -89,8 +90,42 @@ static uint64_t last_of(const struct flock *range)
     return range->l_len ? (uint64_t)range->l_start + (uint64_t)range->l_len - 1 : INT64_MAX;
 }
 
-static int lock_try(struct fs *fs, const struct fuse_file_info *fi, struct flock *range)
+/* Returns true if the owner has locked the main file, and opens the WAL index for the first time. */
+static bool index_follows_main(struct fs_database *d, struct fs_handle *h, uint64_t owner)
 {
+    pthread_mutex_lock(&d->fs->mutex);
+    struct fs_node *main = d->main;
+    const struct locker *of_index = locker_find(h->node, NULL, owner);
+    const bool follows = main && locker_find(main, NULL, owner) && !of_index;
+    pthread_mutex_unlock(&d->fs->mutex);
+    return follows;
+}
+
+/* Checks that the connection which asks for this lock will see only the files of the mount. */
+static int connection_check(fuse_req_t req, const struct fuse_file_info *fi,
+                            const struct flock *range)
+{
+    struct fs_handle *h = fs_handle_of(fi);
+    struct fs_node *n = h->node;
+    const pid_t thread = libfuse.req_ctx(req)->pid;
+
+    ASSERT(n->database);
+    if (n->kind == MOUNT_MAIN && n->cache_is_suspect) {
+        if (fs_cache_drop(n->database))
+            return fs_refuse(n->database->fs, EIO, "%s: the kernel's cache could not be dropped",
+                             n->database->name);
+        n->cache_is_suspect = false;
+    }
+    if (n->kind == MOUNT_MAIN || range->l_start == WRITE_LOCK_AT)
+        return fs_paths_check_wal(h, thread);
+    if (range->l_start == INDEX_IN_USE_AT && !index_follows_main(n->database, h, fi->lock_owner))
+        return fs_paths_check_main(n->database, thread);
+    return 0;
+}
+
+static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
+{
+    struct fs *fs = libfuse.req_userdata(req);
     struct fs_handle *h = fs_handle_of(fi);
     const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= FS_SQLITE_LOCKS_AT &&
                            last_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
@@ -100,6 +135,8 @@ static int lock_try(struct fs *fs, const struct fuse_file_info *fi, struct flock
     error = error ? error : fs_handle_file(h, &f);
     if (!error && f && of_sqlite) /* it may have failed at the open */
         error = fs_guards_create(h->node->database);
+    if (!error && f && range->l_type != F_UNLCK)
+        error = connection_check(req, fi, range);
     error = error ? error : locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
     if (error || !f)
         return error;
@@ -116,7 +153,9 @@ static int lock_await(fuse_req_t req, const struct fuse_file_info *fi, struct fl
 
     while (error == EAGAIN) {
         fs_sleep(RETRY_MS);
-        error = fs->stopping ? EIO : libfuse.req_interrupted(req) ? EINTR : lock_try(fs, fi, range);
+        error = fs->stopping                   ? EIO
+                : libfuse.req_interrupted(req) ? EINTR
+                                               : lock_try(req, fi, range);
     }
     fs->lock_waiters--;
     return error;
@@ -125,8 +164,7 @@ static int lock_await(fuse_req_t req, const struct fuse_file_info *fi, struct fl
 static void on_setlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi,
                      struct flock *range, int waits)
 {
-    struct fs *fs = libfuse.req_userdata(req);
-    int error = lock_try(fs, fi, range);
+    int error = lock_try(req, fi, range);
 
     (void)number;
     if (error == EAGAIN && waits)

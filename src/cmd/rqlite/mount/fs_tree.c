@@ -40,6 +40,8 @@ static void node_release(struct fs *fs, struct fs_node *n, uint64_t count)
         ASSERT(n->references >= count);
         if ((n->references -= count) > 0)
             return;
+        ASSERT(list_empty(&n->lockers));
+        ASSERT(!n->database || n->database->main != n);
         parent = n->parent;
         (void)tdelete(n, &fs->nodes, node_compare);
         node_free(n);
