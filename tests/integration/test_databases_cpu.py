@@ -14,7 +14,8 @@ from test_databases_access import ENDLESS, begin, limit, limited, running, sql, 
 from test_extensions import compiled
 
 CALL = "length(randomblob(20000000))"  # some tens of milliseconds
-SHAPES = {"rows": f"SELECT sum({CALL}) FROM json_each('{[0] * 1000}')",
+SEARCH = "hex(zeroblob(2500)) || value LIKE '%' || hex(zeroblob(2500)) || 1"  # as slow, without large allocations
+SHAPES = {"rows": f"SELECT sum({SEARCH}) FROM json_each('{[0] * 1000}')",
           "one row": "SELECT " + "+".join([CALL] * 300),
           "script": f"SELECT {CALL};" * 300}
 NEEDS_A_JOB = "SELECT 'a' LIKE 'a'"

@@ -4,6 +4,7 @@
  *   api_job_start ─► waiting ─► READ lane: work() ─► then()
  *                       └──────────┴─ the request is dropped ─► the functions of api_job_release */
 #include "api_int.h"
+#include <rq/util/prng.h>
 
 enum { RELEASES_MAX = 2 }; /* the operation and the connection */
 /* An input of more than so many times loop_decode_bytes can take seconds. It has a queue of its
@@ -17,6 +18,7 @@ struct api_job {
     struct list link; /* in queue->waiting, until it is submitted */
     struct api_conn *conn;
     struct mem_account *memory;
+    uint64_t database;       /* a hash of its name */
     api_job_fn *work, *then; /* then NULL: the request was dropped */
     struct {
         void (*run)(void *ctx);
@@ -33,6 +35,23 @@ static void submit_next(struct api *a, struct api_jobs *q)
     struct list *first = list_pop_front(&q->waiting);
     q->running = true;
     env_job_submit(a->env, ENV_LANE_READ, &LIST_ENTRY(first, struct api_job, link)->job);
+}
+
+/* Moves the waiting jobs of a database behind all others, so that databases take turns. */
+static void turn_end(struct api_jobs *q, uint64_t database)
+{
+    struct list own;
+
+    list_init(&own);
+    for (struct list *l = q->waiting.next, *next; l != &q->waiting; l = next) {
+        next = l->next;
+        if (LIST_ENTRY(l, struct api_job, link)->database == database) {
+            list_remove(l);
+            list_push_back(&own, l);
+        }
+    }
+    for (struct list *l; (l = list_pop_front(&own));)
+        list_push_back(&q->waiting, l);
 }
 
 static void job_run(struct env_job *job)
@@ -55,6 +74,7 @@ static void job_done(struct env_job *job)
     for (uint32_t i = 0; i < j->release_count; i++)
         j->releases[i].run(j->releases[i].ctx);
     j->queue->running = false;
+    turn_end(j->queue, j->database);
     submit_next(a, j->queue);
     mem_free(j);
     a->conn_removed(a);
@@ -72,6 +92,7 @@ bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, 
     j->job = (struct env_job){.run = job_run, .done = job_done};
     j->conn = c;
     j->memory = api_conn_account(c, NODE_MEMORY_EXECUTION);
+    j->database = r->database.len ? prng_hash(0, r->database.data, r->database.len) : 0;
     j->work = work;
     j->then = then;
     memcpy(j->state, state, state_bytes);

@@ -194,6 +194,28 @@ static void test_a_connection_outlives_the_job_that_decodes_its_request(void **s
     assert_int_equal(fake.submitted, 0);
 }
 
+static void test_databases_take_turns_to_decode_large_requests(void **state)
+{
+    struct fake_stream large[4];
+    char head[200];
+    (void)state;
+    for (size_t i = 0; i < 4; i++) {
+        fake_connect(&large[i]);
+        (void)snprintf(head, sizeof(head),
+                       "POST /databases/%c/db/query HTTP/1.1\r\nHost: h\r\n"
+                       "Content-Length: 100013\r\n\r\n[\"SELECT '%%'\"]",
+                       "aaab"[i]);
+        send_long(&large[i], head, 100000);
+    }
+    for (size_t i = 0; i < 4; i++) {
+        fake_job();
+        assert_int_equal(fake.last.f.database.data[0], "abaa"[i]);
+        fake_reply(0, "R[]");
+    }
+    for (size_t i = 0; i < 4; i++)
+        fake_stream_end(&large[i]);
+}
+
 static void test_a_request_that_finds_no_memory_is_503(void **state)
 {
     (void)state;
@@ -345,6 +367,7 @@ int main(void)
         CASE(test_an_idle_connection_keeps_no_buffers),
         CASE(test_large_bodies_are_bounded_together_and_small_ones_pass),
         CASE(test_input_is_counted_until_it_is_answered),
+        CASE(test_databases_take_turns_to_decode_large_requests),
         CASE(test_a_connection_outlives_the_job_that_decodes_its_request),
         CASE(test_a_request_that_finds_no_memory_is_503),
         CASE(test_a_body_that_finds_no_memory_is_503),
