@@ -1,5 +1,7 @@
 /* api_fakes.inc — the bodies of api_fakes.h; included by the test programs that use it. */
 
+#include <rq/node/identity.h>
+
 struct fake fake;
 static struct fake_stream *streams[16];
 static uint32_t stream_count;
@@ -176,6 +178,11 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
     if (ticket)
         *ticket = 7;
     return 0;
+}
+const char *node_data_refusal(const struct node *n)
+{
+    (void)n;
+    return NULL;
 }
 void node_snapshot_release(struct node *n, uint64_t transaction)
 {
