@@ -3,6 +3,7 @@ import concurrent.futures
 import contextlib
 import json
 import os
+import resource
 import socket
 import sqlite3
 import time
@@ -157,14 +158,22 @@ both_modes = pytest.mark.parametrize("flags", [[], ["-on-disk"]], ids=["memory",
 ROW = "SELECT v FROM large"
 
 
+def start_small(node):
+    """Without a control group, RLIMIT_DATA only tells the node its limit: it would also count unused stack."""
+    node.start()
+    eventually(lambda: "rqlited starting" in node.log_since_start(), "the node has read its limit")
+    resource.prlimit(node.process.pid, resource.RLIMIT_DATA, resource.getrlimit(resource.RLIMIT_DATA))
+    node.wait_ready(120)
+    return node
+
+
 def small_node(cluster, name, flags):
-    """Without a control group, the node learns its limit from RLIMIT_DATA."""
     skip_with_sanitizers(cluster)
     try:
         wrapper = with_memory(cluster, name, MEMORY_MB)
     except pytest.skip.Exception:
-        wrapper = ["prlimit", f"--data={MEMORY_MB * MB}"]
-    return cluster.start(name, flags=flags, wrapper=wrapper)
+        wrapper = ["prlimit", f"--data={MEMORY_MB * MB}:"]
+    return start_small(cluster.node(name, flags=flags, wrapper=wrapper))
 
 
 def replica_of(leader):
@@ -313,7 +322,7 @@ def test_an_open_transaction_gives_up_the_memory_of_its_database(cluster):
         sql(node, name, f"INSERT INTO t SELECT zeroblob({MB}) FROM {series(110)}").result()
     node.terminate(120)
     node.flags = ["-tx-lock-idle=200ms", "-tx-idle-timeout=5m"]
-    node.start().wait_ready()
+    start_small(node)
     with neighbour_of(node):
         path = "/databases/hostile/db/transaction"
         path += "/" + node.request("POST", f"{path}?mode=read", timeout_s=60).json()["transaction"]
@@ -343,7 +352,7 @@ def test_databases_that_exceed_the_memory_catch_up_and_are_read(cluster, flags, 
         wait_applied([leader, node])
     assert ("installed the snapshot" in node.log()) == (source == "snapshots")
     node.terminate(120)
-    node.start().wait_ready()
+    start_small(node)
     with neighbour_of(node), concurrent.futures.ThreadPoolExecutor(count) as pool:
         assert list(pool.map(read, names)) == [[[10240]]] * count
         assert list(map(read, names)) == [[[10240]]] * count
