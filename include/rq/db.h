@@ -458,10 +458,10 @@ struct db_state { /* of the published view */
     uint64_t batches, batches_redone;
     uint64_t page_count, freelist_count; /* after the last commit */
     int64_t entry_wall_ns; /* clock of the leader when it proposed the last applied command */
-    bool foreign_keys;     /* enforced for the next write, if this node executes it */
-    uint32_t settings;     /* all replicated settings for that write; opaque, for db_import_dump */
+    struct wire_settings settings; /* for the next write, if this node executes it; none is AUTO */
+    uint64_t settings_index;       /* last entry that changed them; 0: none */
     /* Another build of SQLite wrote last. The next db_write, also one without requests, recreates
-     * the indexes on expressions. */
+     * the indexes on expressions, unless the setting maintenance is off. */
     bool needs_reindex;
     struct db_counters counters;
 };
@@ -512,6 +512,8 @@ struct db_import {
     /* Its header specified WAL mode: newer rows may be in a -wal file that was not sent. */
     bool wal;
     bool unused; /* no table was ever stored in it; with `wal`, all may be in the -wal file */
+    struct wire_settings settings; /* those of a backup, and the digits that its indexes need */
+    uint16_t index_build;          /* as in struct wire_load */
 };
 enum db_import_checks {
     DB_IMPORT_ALL,
@@ -549,14 +551,14 @@ int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_
     "transaction was rolled back"
 struct db_import_dump { /* all pointers are borrowed */
     const char *text_path;
-    const char *database_path;   /* a backup of format DB_BACKUP_DELETE; created if it is missing */
-    const char *temp_dir;        /* for large sorts */
-    struct db_space *space;      /* that limits them; NULL: none */
-    uint32_t settings;           /* of db_state; 0: the defaults of SQLite */
-    uint64_t bytes_max;          /* of the database; a statement that exceeds it fails */
-    uint64_t memory_bytes;       /* that SQLite may allocate; 0: no limit */
-    uint64_t timeout_ns;         /* of each statement; 0: none */
-    const atomic_bool *canceled; /* set by any thread */
+    const char *database_path; /* a backup of format DB_BACKUP_DELETE; created if it is missing */
+    const char *temp_dir;      /* for large sorts */
+    struct db_space *space;    /* that limits them; NULL: none */
+    struct wire_settings settings; /* of db_state; not given: the default of SQLite */
+    uint64_t bytes_max;            /* of the database; a statement that exceeds it fails */
+    uint64_t memory_bytes;         /* that SQLite may allocate; 0: no limit */
+    uint64_t timeout_ns;           /* of each statement; 0: none */
+    const atomic_bool *canceled;   /* set by any thread */
 };
 /* Execute a file of SQL text on a database file, as a write with WIRE_CMD_LOAD_TEXT would. After
  * success that file has *bytes bytes and can be loaded without a check; after an error its content

@@ -92,6 +92,7 @@ int local_begin(struct local_conn *c, bool for_writing) MUST_USE;
 uint32_t local_page_count(const struct local_conn *c);
 uint32_t local_generation(const struct local_conn *c);
 uint32_t local_replacements(const struct local_conn *c);
+bool local_short_digits(const struct local_conn *c);
 /* Gets the page with the changes of the transaction; zeros beyond the snapshot. Borrowed until the next
  * call. Also fails with ERR_STALE: the snapshot was lost, as by a load; ERR_IO. */
 int local_page(struct local_conn *c, uint32_t number, const uint8_t **page) MUST_USE;

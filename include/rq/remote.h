@@ -46,6 +46,7 @@ uint32_t remote_generation(const struct remote *r);
 /* Returns how often a snapshot may have been of another database than the one before, as after a
  * load. */
 uint32_t remote_replacements(const struct remote *r);
+bool remote_short_digits(const struct remote *r); /* the setting real_digits is 15 */
 /* Returns the page with the changes of the transaction; zeros beyond the snapshot. Borrowed until
  * the next call. NULL: call remote_fetch. */
 const uint8_t *remote_page(struct remote *r, uint32_t number);

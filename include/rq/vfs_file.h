@@ -48,6 +48,7 @@ struct remote_spill vfs_temp_spill(struct vfs_temp *t);
 struct vfs_database;
 struct vfs_snapshot { /* as the functions of these names in rq/remote.h */
     uint32_t page_count, generation, replacements;
+    bool short_digits;
 };
 /* They block, and return 0 or an ERR_*, like the functions of these names in rq/local.h. */
 struct vfs_source {
@@ -86,7 +87,7 @@ struct vfs_database {
     sqlite3 **db;        /* the connection that uses the file; NULL: unknown */
     enum vfs_state state;
     bool read_only;
-    bool has_digits;    /* FILE_REAL_DIGITS was set */
+    bool short_digits;  /* the connection was given FILE_DIGITS_SHORT */
     bool expects_write; /* READING, with the writer */
     bool was_outdated;  /* the last snapshot, when it needed the writer */
     bool drops_cache;   /* SQLite must do that after this transaction */

@@ -15,13 +15,14 @@
 #include <rq/raft.h>
 #include <rq/util/buf.h>
 #include <rq/util/slice.h>
+#include <rq/wire/settings.h>
 
 enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 8, WIRE_PROTOCOL_MAX = 9 };
+enum { WIRE_PROTOCOL_MIN = 9, WIRE_PROTOCOL_MAX = 9 };
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -487,7 +488,9 @@ enum { /* flags */
        WIRE_CMD_RESTORE = 256, /* LOAD_INSTALL with an origin. Set by the builder. */
        /* LOAD_CHUNK with u64 zero_pages before its bytes. Set by the builder. */
        WIRE_CMD_SPARSE = 512,
-       WIRE_CMD_SEED = 1024,     /* the reads of RESULTS use random numbers. Set by the builder. */
+       WIRE_CMD_SEED = 1024, /* the reads of RESULTS use random numbers. Set by the builder. */
+       WIRE_CMD_SETTINGS =
+           2048, /* LOAD_INSTALL ends with u32 settings, u16 index_build. Set by the builder. */
        WIRE_CMD_STORED = 0x4000, /* see wire_load.was_stored. Set by the builder. */
 };
 enum { WIRE_SEED_WORDS = 4 };
@@ -564,6 +567,10 @@ struct wire_load {
     /* CHUNK, INSTALL: the cluster has stored this content before. So it is accepted also above the
      * size limit, and if SQLite cannot read its schema. */
     bool was_stored;
+    bool has_settings;             /* INSTALL; false in the log of a build without settings */
+    struct wire_settings settings; /* the database keeps those that are not given */
+    /* With has_settings: the build that has computed indexes which were not checked; else 0. */
+    uint16_t index_build;
 };
 /* Returns the size of a chunk in the file. */
 size_t wire_load_chunk_bytes(const struct wire_load *chunk);

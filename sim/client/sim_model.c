@@ -460,8 +460,6 @@ sqlite3 *sim_model_open(void)
     int rc = sqlite3_open(":memory:", &model);
 
     ASSERT(rc == SQLITE_OK);
-    (void)sqlite3_db_config(model, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS,
-                            NULL); /* as the nodes */
     (void)sqlite3_exec(model, "PRAGMA temp_store=MEMORY", NULL, NULL, NULL);
     return model;
 }

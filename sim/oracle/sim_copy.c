@@ -142,8 +142,6 @@ static bool check_content(struct reading *v, const uint8_t *bytes, size_t len)
     int rc = sqlite3_open(":memory:", &conn);
 
     ASSERT(rc == SQLITE_OK);
-    (void)sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS,
-                            NULL); /* as the nodes */
     bool good = (v->copy->version ? file_open : text_open)(v, conn, bytes, len) &&
                 rows_take(v, conn, "PRAGMA integrity_check", is_ok);
     if (good && !(v->copy->may_be_empty && is_empty(conn)))

@@ -62,8 +62,8 @@ static struct vfs_snapshot source_snapshot(struct vfs_database *d)
 {
     const struct remote *r = source_of(d)->remote;
 
-    return (struct vfs_snapshot){remote_page_count(r), remote_generation(r),
-                                 remote_replacements(r)};
+    return (struct vfs_snapshot){remote_page_count(r), remote_generation(r), remote_replacements(r),
+                                 remote_short_digits(r)};
 }
 
 static int source_page(struct vfs_database *d, uint32_t number, const uint8_t **page)

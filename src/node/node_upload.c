@@ -157,15 +157,18 @@ static void execute_start(struct node_upload *u)
     ASSERT(u->is_text);
     ASSERT(u->copy.ticket == 0);
     u->state = UPLOAD_EXECUTING;
-    u->dump = (struct db_import_dump){
-        .text_path = u->body_path,
-        .database_path = u->pages_path,
-        .temp_dir = u->database->dir,
-        .space = &u->database->space,
-        .settings = u->config.text ? u->database->request.apply.state.settings : 0,
-        .memory_bytes = n->config.db.memory_bytes / 2,
-        .timeout_ns = node_upload_statement_ns(u),
-        .canceled = &u->canceled};
+    struct wire_settings settings = u->database->request.apply.state.settings;
+    if (!u->config.text)
+        settings.foreign_keys = WIRE_SWITCH_OFF;
+    u->file_facts.settings.real_digits = settings.real_digits;
+    u->dump = (struct db_import_dump){.text_path = u->body_path,
+                                      .database_path = u->pages_path,
+                                      .temp_dir = u->database->dir,
+                                      .space = &u->database->space,
+                                      .settings = settings,
+                                      .memory_bytes = n->config.db.memory_bytes / 2,
+                                      .timeout_ns = node_upload_statement_ns(u),
+                                      .canceled = &u->canceled};
     node_upload_job_submit(u, node_upload_execute_run);
 }
 

@@ -97,6 +97,20 @@ uint64_t node_upload_interruption_ns(const struct node_upload *u)
     return (shorter ? u->config.timeout_ms : INTERRUPTION_MS) * ENV_MS_NS;
 }
 
+/* A fork and a restore get exactly the settings of their source. Any other file only brings those
+ * that were decided for it, so that a backup of `default` does not switch foreign keys off. */
+static struct wire_settings settings_of(const struct node_upload *u)
+{
+    const bool is_copy = u->config.checks == DB_IMPORT_HEADER;
+    struct wire_settings s = u->file_facts.settings;
+
+    if (!is_copy && s.foreign_keys == WIRE_SWITCH_AUTO)
+        s.foreign_keys = 0;
+    if (!is_copy && s.maintenance == WIRE_SWITCH_AUTO)
+        s.maintenance = 0;
+    return s;
+}
+
 bool node_upload_repeats(const struct node_upload *u, const struct node_answer *a)
 {
     /* The next leader begins its own automatic restore. */
@@ -249,6 +263,9 @@ bool node_upload_send(struct node_upload *u)
                                        .at = u->total,
                                        .digest = u->digest,
                                        .sum = u->checksum.sum,
+                                       .has_settings = true,
+                                       .settings = settings_of(u),
+                                       .index_build = u->file_facts.index_build,
                                        .if_index = u->copy.index};
         u->state = UPLOAD_INSTALLING;
         propose(u, WIRE_CMD_LOAD_INSTALL, load);

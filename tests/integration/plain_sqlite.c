@@ -69,9 +69,6 @@ int main(int argc, char **argv)
 
     if (sqlite3_open(argc > 1 ? argv[1] : ":memory:", &conn) != SQLITE_OK)
         return 1;
-#ifdef SQLITE_DBCONFIG_FP_DIGITS
-    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_FP_DIGITS, 15, NULL); /* as the nodes */
-#endif
     for (ssize_t len; (len = getline(&line, &cap, stdin)) > 0;) {
         for (ssize_t i = 0; i < len / 2; i++) {
             const char digits[] = {line[2 * i], line[2 * i + 1], '\0'};

@@ -571,6 +571,19 @@ def test_speed(stage):
         print(f"     first view with data, {cache} cache: best {min(times):.0f} ms, median {sorted(times)[5]:.0f} ms")
 
 
+def test_foreign_keys_that_are_not_enforced(stage):
+    page, node = stage.browser, stage.cluster.start("unenforced")
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, parent REFERENCES t)")
+    stage.open("databases", node, ".databases")
+    page.wait_text(".unenforced", "Foreign keys are not enforced")
+    page.click("[aria-label='Settings default']")
+    page.wait("dialog select")
+    page.run("document.querySelector('dialog [name=foreign_keys]').value = 'true'")
+    page.click("=Save")
+    page.until(lambda: page.run("return document.querySelector('.unenforced').hidden"), "no warning", 30)
+    assert node.rows("PRAGMA foreign_keys") == [[1]]
+
+
 def test_databases(stage):
     """An operator manages them; a tenant sees only its own."""
     def sign_in(user):

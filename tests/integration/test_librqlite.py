@@ -410,6 +410,7 @@ def test_a_wrong_edit_of_any_page_of_the_schema_is_refused(cluster, columns):
 def test_both_sides_index_the_same_text_for_a_real_number(cluster):
     node = cluster.start()
     db = connect(cluster, [node])
+    node.execute("PRAGMA rqlite_settings='real_digits=15'")
     node.execute("CREATE TABLE t(a, b); CREATE INDEX i ON t(CAST(a AS TEXT)); CREATE UNIQUE INDEX u ON t(a || ',' || b)")
     insert = "INSERT INTO t SELECT column1, ? FROM (VALUES(0.1 + 0.2), (1.0 / 3), (1e15), (1e20), (-1e-7))"
     node.execute(insert, 1)
@@ -427,7 +428,7 @@ def test_a_file_whose_index_has_17_digits_can_be_loaded(cluster):
     if tuple(map(int, node.rows("SELECT sqlite_version()")[0][0].split("."))) < (3, 52):
         pytest.skip("this SQLite cannot verify such an index")
     assert node.send("POST", "/db/load", path.read_bytes(), "application/octet-stream").status == 200
-    assert node.rows("SELECT count(*) FROM t WHERE lower(a) = '0.3'") == [[1]] and node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert node.rows("SELECT count(*) FROM t WHERE lower(a) = '0.30000000000000004'") == [[1]] and node.rows("PRAGMA integrity_check") == [["ok"]]
 
 
 def test_an_index_that_the_program_computes_differently_is_refused(cluster, capfd):

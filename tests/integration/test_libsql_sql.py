@@ -15,6 +15,19 @@ def error(node, sql):
     return node.request("POST", "/db/request", [sql]).json()["results"][0].get("error", "")
 
 
+def test_alter_column_keeps_the_sequence_of_autoincrement_right(cluster):
+    node, alter = cluster.start(), "ALTER TABLE t ALTER COLUMN a TO a INTEGER PRIMARY KEY"
+
+    def next_id():
+        return node.execute("DELETE FROM t; INSERT INTO t DEFAULT VALUES")["last_insert_id"]
+    node.execute(f"CREATE TABLE T(a INTEGER PRIMARY KEY, b); INSERT INTO t(a) VALUES(5); {alter} AUTOINCREMENT")
+    assert next_id() == 6
+    node.execute(f"UPDATE t SET a = 2; {alter} AUTOINCREMENT NOT NULL; ALTER TABLE t ALTER COLUMN b TO b TEXT")
+    assert next_id() == 7
+    node.execute(f"{alter}; DROP TABLE t; CREATE TABLE T(a INTEGER PRIMARY KEY AUTOINCREMENT)")
+    assert next_id() == 1
+
+
 def test_alter_column(cluster):
     nodes = cluster.three(["-fk"])
     node = nodes[1]

@@ -33,11 +33,11 @@ def text(value):
 UNKNOWN_NODE = "stranger"
 
 
-def hello(identity, name=UNKNOWN_NODE, protocol=(8, 8)):
+def hello(identity, name=UNKNOWN_NODE, protocol=(9, 9)):
     """identity: SQLite's, and the id that belongs to UNKNOWN_NODE."""
     sqlite, number = identity
     return frame(HELLO, struct.pack("<HHQQQQQ", *protocol, 0, 77, number, 0, 0) + text(name) + text("localhost:1") +
-                 text("http://localhost:1") + text("v10.0.0") + text(sqlite))
+                 text("http://localhost:1") + text("v10.0.0") + text(sqlite) + bytes(8 if protocol[1] >= 9 else 0))
 
 
 def command(sql, kind, flags):
@@ -258,18 +258,18 @@ def test_other_versions(cluster):
     """A handshake with unsupported versions gets a reply with the supported ones; the node logs the refusal with the peer's
     name. A wider range is accepted"""
     identity = identity_of(cluster)
-    for name, lowest, highest in (("from-the-future", 9, 10), ("from-the-past", 4, 7)):
+    for name, lowest, highest in (("from-the-future", 10, 11), ("from-the-past", 4, 8)):
         node = cluster.node(f"with-{name}").start()  # a node logs few refusals in a short time
         node.wait_ready()
         conn = Connection(node.raft)
         conn.send(hello(identity, name, (lowest, highest)))
         kind, body = conn.frame()
-        assert kind == HELLO and struct.unpack("<HH", body[:4]) == (8, 8), f"its own versions: {body[:4]}"
+        assert kind == HELLO and struct.unpack("<HH", body[:4]) == (9, 9), f"its own versions: {body[:4]}"
         conn.close()
-        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 8 to 8"
+        message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 9 to 9"
         eventually(lambda: message in node.log(), node.tail)
     conn = Connection(node.raft)
-    conn.send(hello(identity, protocol=(1, 9)))
+    conn.send(hello(identity, protocol=(1, 10)))
     assert conn.frame()[0] == HELLO, "a wider range"
     conn.send(frame(7, b"", 5))  # this request gets a reply only after a successful handshake
     assert conn.frame()[0] == REFUSED, "a node that is not a member gets a notice"

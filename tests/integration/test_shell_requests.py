@@ -492,7 +492,7 @@ def test_lost_response():
     with FakeNode({"POST /db/request": Reply(disconnect=True)}) as node:
         keyed(node)
         assert b"ERR! no response from" in play(node, "DELETE FROM t").out
-        assert [len(node.asked()) >= 2, len({r.headers["Idempotency-Key"] for r in node.asked()})] == [True, 1]
+        assert [len(node.asked("request")) >= 2, len({r.headers["Idempotency-Key"] for r in node.asked("request")})] == [True, 1]
         node.replies["POST /db/request"] = lambda _: node.stop() or Reply(disconnect=True)
         done = play(node, "SELECT 1", ".ready", ".timer")
         assert done.out.count(b"> ERR! no host available to perform the request\n") == 2  # S1.6.4

@@ -5,7 +5,7 @@ foreach(module util http wire remote remote_link vfs_file vfs)
   get_target_property(sources rq_${module} SOURCES)
   list(APPEND library_sources ${sources})
 endforeach()
-list(FILTER library_sources INCLUDE REGEX "/(librqlite|http)/|/(assert|base64|buf|crc|date|err|hex|mem|mem_budget|prng|text|wire_catalog|wire_cmd|wire_delta|wire_page_edits|wire_pages)\\.c$")
+list(FILTER library_sources INCLUDE REGEX "/(librqlite|http)/|/(assert|base64|buf|crc|date|err|hex|mem|mem_budget|prng|text|wire_catalog|wire_cmd|wire_delta|wire_page_edits|wire_pages|wire_settings)\\.c$")
 
 add_library(rqlite_objects OBJECT ${library_sources})
 add_library(rqlite_shared SHARED)

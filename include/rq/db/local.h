@@ -25,6 +25,8 @@ enum db_local_state { DB_LOCAL_DETACHED, DB_LOCAL_CHANGED, DB_LOCAL_UNCHANGED };
 enum db_local_state db_local_pin(struct db_local *r, struct wire_version *version,
                                  bool if_unchanged);
 void db_local_unpin(struct db_local *r);
+/* Returns true if the setting real_digits was 15 at the last db_local_pin; on the thread of that call. */
+bool db_local_short_digits(const struct db_local *r);
 /* page: WIRE_PAGE_BYTES. Returns 0; ERR_EOF: the snapshot has no such page; ERR_ABORTED: there is no
  * snapshot any more; ERR_CORRUPT or a system error, of which the node does not learn. */
 int db_local_read(struct db_local *r, uint32_t number, uint8_t *page) MUST_USE;

@@ -49,6 +49,9 @@ static inline bool wire_catalog_alters_limits(const struct wire_catalog_change *
     return c->operation == WIRE_CATALOG_ALTER && (c->given & ~(1U << WIRE_DATABASE_INCOMPLETE));
 }
 
+/* Copies the limits of `source` that `given` has no bit for. Both have WIRE_DATABASE_SETTINGS. */
+void wire_database_limits_inherit(uint64_t *settings, uint8_t given, const uint64_t *source);
+
 struct wire_database {
     /* Equal on all nodes at one index. */
     uint64_t id; /* index of the entry that has created it, so it is never reused */

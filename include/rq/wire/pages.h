@@ -109,6 +109,7 @@ enum {                             /* flags of a reply to SYNC or LOCK */
        WIRE_PAGES_ALL_CHANGED = 1, /* the list is empty; any page may have changed */
        /* The node has just begun to keep former pages, so it may lack those of this version. */
        WIRE_PAGES_VERSIONS_BEGUN = 2,
+       WIRE_PAGES_SHORT_DIGITS = 4, /* the setting real_digits is FILE_DIGITS_SHORT */
 };
 struct wire_pages_reply {
     uint8_t flags;

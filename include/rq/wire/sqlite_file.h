@@ -21,16 +21,23 @@ enum {
     /* Reserved bytes, which SQLite ignores and VACUUM clears: the oldest SQLITE_VERSION_NUMBER that
      * has written with librqlite; 0: none. */
     FILE_PROGRAM_VERSION_AT = 80,
+    FILE_SETTINGS_AT = 84,    /* also reserved; only in a backup: wire_settings_pack */
+    FILE_INDEX_BUILD_AT = 88, /* the same: the build of SQLite that has computed the indexes */
     FILE_VALID_FOR_AT = 92,
     FILE_LIBRARY_VERSION_AT = 96,
     FILE_HEADER_BYTES = 100,
 };
 /* SQLite never uses the page that contains this byte (fileformat2.html §1.4). */
 enum { FILE_LOCK_PAGE = 0x40000000 / WIRE_PAGE_BYTES + 1 };
-/* Digits in the text of a real number, which can be the key of an index. SQLite before 3.52 cannot
- * use another number (docs/decisions/0036). The option is SQLITE_DBCONFIG_FP_DIGITS; those versions
- * refuse it without an effect. */
-enum { FILE_REAL_DIGITS = 15, FILE_REAL_DIGITS_OPTION = 1023 };
+/* Digits in the text of a real number, which can be the key of an index (docs/decisions/0066). The
+ * option is SQLITE_DBCONFIG_FP_DIGITS. SQLite before 3.52 refuses it without an effect. */
+enum { FILE_DIGITS_SHORT = 15, FILE_DIGITS_EXACT = 17, FILE_DIGITS_OPTION = 1023 };
+
+/* Returns the default digits of this SQLITE_VERSION_NUMBER, which are also its maximum. */
+static inline uint8_t file_digits_of(uint32_t version)
+{
+    return version < 3052000 ? FILE_DIGITS_SHORT : FILE_DIGITS_EXACT;
+}
 
 /* Programs get a header with their own journal mode and change counter, and with cookie_shift added
  * to the schema cookie. This gives such a header the values of `stored`, that of the cluster. */

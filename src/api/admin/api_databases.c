@@ -58,7 +58,38 @@ static void time_write(struct json_writer *w, const char *key, int64_t wall_ns)
         json_null(w);
 }
 
-static void record_write(struct json_writer *w, const struct wire_database *d)
+/* Returns the result of the only statement; NULL if the whole request has failed. */
+static const struct json_value *result_of(struct api_request *r, const struct node_answer *a)
+{
+    if (a->rc || a->body.len == 0 || a->body.data[0] != API_BODY_RESULTS)
+        return NULL;
+    return json_first(
+        json_value_parse(slice_of(a->body.data + 1, a->body.len - 1), &r->conn->arena));
+}
+
+static void settings_write(struct json_writer *w, const struct json_value *result)
+{
+    const struct json_value *row = json_first(json_member(result, "values"));
+    int64_t foreign_keys, digits, maintenance;
+
+    if (!row || !json_value_i64(row->child, &foreign_keys) ||
+        !json_value_i64(row->child->next, &digits) ||
+        !json_value_i64(row->child->next->next, &maintenance))
+        return;
+    json_key_str(w, "settings");
+    json_object_begin(w);
+    json_key_str(w, "foreign_keys");
+    json_bool(w, foreign_keys != 0);
+    json_key_str(w, "real_digits");
+    json_u64(w, (uint64_t)digits);
+    json_key_str(w, "maintenance");
+    json_bool(w, maintenance != 0);
+    json_object_end(w);
+}
+
+/* settings: the result of their PRAGMA; may be NULL. */
+static void record_write(struct json_writer *w, const struct wire_database *d,
+                         const struct json_value *settings)
 {
     char text[32];
 
@@ -84,6 +115,7 @@ static void record_write(struct json_writer *w, const struct wire_database *d)
             json_u64(w, value);
     }
     json_object_end(w);
+    settings_write(w, settings);
     if (d->settings[WIRE_DATABASE_INCOMPLETE]) {
         json_key_str(w, d->settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED ? "not_restored"
                                                                                    : "incomplete");
@@ -98,18 +130,42 @@ static void document_begin(const struct api_request *r, struct json_writer *w, s
     json_writer_init(w, text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
 }
 
-static void show(struct api_request *r, const struct node_answer *found)
+/* A database that cannot be read is shown without its settings. */
+static void show(struct api_request *r, const struct node_answer *settings)
 {
     struct wire_database d;
     struct json_writer w;
     struct buf text;
 
-    if (!api_database_record(r, found, &d))
+    if (!api_database_record(r, &(struct node_answer){.database_id = r->database_id}, &d))
         return;
     document_begin(r, &w, &text);
-    record_write(&w, &d);
+    record_write(&w, &d, result_of(r, settings));
     api_reply_buf(r, API_TYPE_JSON, &text);
     buf_fini(&text);
+}
+
+static bool is_brief(const struct api_request *r)
+{
+    for (struct slice rest = r->query_raw; rest.len > 0;) {
+        struct slice parameter = text_cut(&rest, '&');
+        if (slice_equal_str(text_cut(&parameter, '='), "brief"))
+            return true;
+    }
+    return false;
+}
+
+static void settings_read(struct api_request *r, const struct node_answer *found)
+{
+    struct wire_database d;
+
+    if (!api_database_record(r, found, &d))
+        return;
+    r->database_id = d.id;
+    if (is_brief(r))
+        show(r, &(struct node_answer){.rc = 0});
+    else
+        api_database_settings(r, NULL, show);
 }
 
 struct listing {
@@ -160,7 +216,7 @@ static void listing_write(struct api_request *r, const struct listing *l, struct
         const struct wire_database *d =
             i == own_at ? &own : &c->by_name[i - (i > own_at)]->database;
         if (is_listed(l, d->name) && count++ < l->limit) {
-            record_write(w, d);
+            record_write(w, d, NULL);
             last = d->name;
         }
     }
@@ -252,6 +308,13 @@ static int limit_parse(const struct json_value *v, struct wire_catalog_change *c
     return 0;
 }
 
+static struct slice setting_text(const struct json_value *v)
+{
+    if (v->kind == JSON_VALUE_TRUE || v->kind == JSON_VALUE_FALSE)
+        return slice_str(v->kind == JSON_VALUE_TRUE ? "true" : "false");
+    return v->text;
+}
+
 static int field_parse(const struct json_value *v, struct api_database_plan *plan,
                        struct err_text *why)
 {
@@ -263,6 +326,11 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
             return api_database_bad_field(v, "must be an object", why);
         for (v = v->child; v && rc == 0; v = v->next)
             rc = limit_parse(v, &plan->change, why);
+    } else if (slice_equal_str(v->key, "settings")) {
+        if (v->kind != JSON_VALUE_OBJECT)
+            return api_database_bad_field(v, "must be an object", why);
+        for (v = v->child; v && rc == 0; v = v->next)
+            rc = wire_settings_set(&plan->settings, v->key, setting_text(v), why);
     } else if (slice_equal_str(v->key, creates ? "from" : "name")) {
         if (v->kind != JSON_VALUE_STRING || !wire_database_name_is_valid(v->text))
             return api_database_bad_field(v, "is invalid: " API_DATABASE_NAME_RULE, why);
@@ -275,10 +343,11 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
             return api_database_bad_field(v, "must be a time or an index of the log", why);
         plan->at = v->text;
     } else {
-        return api_database_bad_field(v,
-                                      creates ? "is unknown: the fields are limits, from and at"
-                                              : "is unknown: the fields are name and limits",
-                                      why);
+        return api_database_bad_field(
+            v,
+            creates ? "is unknown: the fields are limits, settings, from and at"
+                    : "is unknown: the fields are name, limits and settings",
+            why);
     }
     return rc;
 }
@@ -300,9 +369,14 @@ static int plan_parse(struct api_request *r, struct api_database_plan *plan, str
     if (rc == 0 && operation == WIRE_CATALOG_DROP && v)
         return api_database_bad_field(v, "is unknown: DELETE has no fields", why);
     if (rc == 0 && operation == WIRE_CATALOG_ALTER && !v)
-        return err_set(why, ERR_INVALID, "the body must have \"name\" or \"limits\"");
+        return err_set(why, ERR_INVALID, "the body must have \"name\", \"limits\" or \"settings\"");
     for (; v && rc == 0; v = v->next)
         rc = field_parse(v, plan, why);
+    /* They would be two entries, of which only one might take effect. */
+    if (rc == 0 && operation == WIRE_CATALOG_ALTER && wire_settings_pack(plan->settings) &&
+        (plan->change.given || plan->change.new_name.len > 0))
+        return err_set(why, ERR_INVALID,
+                       "send \"settings\" in a PATCH without \"name\" and \"limits\"");
     if (rc == 0 && plan->at.len > 0 && plan->from.len == 0)
         return err_set(why, ERR_INVALID, "\"at\" requires \"from\"");
     return rc;
@@ -335,23 +409,91 @@ static bool change_is_permitted(struct api_request *r, const struct wire_catalog
            (c->new_name.len == 0 || api_auth_also(r, AUTH_DATABASES, c->new_name, api_database));
 }
 
+/* Each step of a request reads the plan from its body again. Returns false after a response. */
+static bool plan_get(struct api_request *r, struct api_database_plan *plan)
+{
+    struct err_text why;
+
+    *plan = (struct api_database_plan){
+        .change = {.operation = WIRE_CATALOG_ALTER, .name = api_database_name(r)}};
+    if (r->message->method == HTTP_METHOD_PUT)
+        plan->change.operation = WIRE_CATALOG_CREATE;
+    else if (r->message->method == HTTP_METHOD_DELETE)
+        plan->change.operation = WIRE_CATALOG_DROP;
+    const int rc = plan_parse(r, plan, &why);
+    if (rc)
+        api_database_failed(r, rc == ERR_NOMEM ? rc : ERR_INVALID, why.text);
+    return rc == 0;
+}
+
+static void settings_changed(struct api_request *r, const struct node_answer *a)
+{
+    const struct json_value *result = result_of(r, a);
+    const struct slice name = api_database_name(r);
+    const bool created = r->message->method == HTTP_METHOD_PUT;
+    struct slice error = json_member_text(result, "error");
+    struct err_text why;
+
+    if ((result && error.len == 0) || (a->rc && !created)) {
+        api_database_changed(r, a);
+        return;
+    }
+    if (!result)
+        error = slice_str(text_or(a->text, "their result is unknown"));
+    (void)err_set(&why, 0, "the database %.*s%s: %.*s", (int)name.len, (const char *)name.data,
+                  created ? " was created, but its settings need a PATCH" : "", (int)error.len,
+                  (const char *)error.data);
+    api_reply_text(r, result ? 400 : 502, why.text);
+}
+
+static void settings_change(struct api_request *r, const struct node_answer *created)
+{
+    struct api_database_plan plan;
+
+    if (created->rc)
+        api_database_changed(r, created);
+    else if (plan_get(r, &plan))
+        api_database_settings(r, &plan.settings, settings_changed);
+}
+
+/* The catalog is current now. A missing source is reported after the permission for it was checked. */
+static void fork_begin(struct api_request *r, const struct node_answer *found)
+{
+    struct api_database_plan plan;
+
+    if (found->rc && found->rc != ERR_NO_DATABASE) {
+        api_database_failed(r, found->rc, found->text);
+        return;
+    }
+    if (!plan_get(r, &plan))
+        return;
+    const struct catalog_record *source = catalog_find(node_catalog(r->conn->api->node), plan.from);
+    if (source)
+        wire_database_limits_inherit(plan.change.settings, plan.change.given,
+                                     source->database.settings);
+    plan.created = wire_settings_pack(plan.settings) ? settings_change : NULL;
+    api_database_create_from(r, &plan);
+}
+
 void api_database(struct api_request *r)
 {
-    const enum http_method method = r->message->method;
-    struct api_database_plan plan = {
-        .change = {.operation = method == HTTP_METHOD_PUT      ? WIRE_CATALOG_CREATE
-                                : method == HTTP_METHOD_DELETE ? WIRE_CATALOG_DROP
-                                                               : WIRE_CATALOG_ALTER,
-                   .name = api_database_name(r)}};
-    struct err_text why;
-    const int rc = method == HTTP_METHOD_GET ? 0 : plan_parse(r, &plan, &why);
+    struct api_database_plan plan;
 
-    if (method == HTTP_METHOD_GET)
-        api_database_find(r, show);
-    else if (rc)
-        api_database_failed(r, rc == ERR_NOMEM ? rc : ERR_INVALID, why.text);
-    else if (plan.file || plan.from.len > 0)
+    if (r->message->method == HTTP_METHOD_GET) {
+        api_database_find(r, settings_read);
+        return;
+    }
+    if (!plan_get(r, &plan))
+        return;
+    const bool has_settings = wire_settings_pack(plan.settings) != 0;
+    if (has_settings && !api_auth_also(r, AUTH_EXECUTE, r->database, api_database))
+        return;
+    if (plan.file)
         api_database_create_from(r, &plan);
+    else if (plan.from.len > 0)
+        api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, fork_begin);
+    else if (has_settings && plan.change.operation == WIRE_CATALOG_ALTER)
+        api_database_settings(r, &plan.settings, settings_changed);
     else if (change_is_permitted(r, &plan.change))
-        api_database_change(r, &plan.change, api_database_changed);
+        api_database_change(r, &plan.change, has_settings ? settings_change : api_database_changed);
 }

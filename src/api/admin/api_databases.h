@@ -25,6 +25,8 @@ struct api_database_plan { /* its slices are valid until the response */
     struct slice from; /* a valid name, also "default"; empty: none */
     struct slice at;   /* only with from; not validated; empty: now */
     bool file;         /* the body is the content */
+    struct wire_settings settings;
+    api_catalog_fn *created; /* responds after a creation with content has succeeded; may be NULL */
 };
 /* Creates r->database with content, and responds as api_database_changed does. */
 void api_database_create_from(struct api_request *r, const struct api_database_plan *plan);

@@ -179,7 +179,8 @@ static void status_sqlite(cJSON *store, const struct api *a, const struct node_s
     api_json_tree_text(sqlite, "path", f->db_path ? f->db_path : ":memory:");
     cJSON *pragmas = api_json_tree_object(sqlite, "pragmas");
     pragma_side(pragmas, "ro", &s->db_settings.ro, s->db_settings.ro.foreign_keys);
-    pragma_side(pragmas, "rw", &s->db_settings.rw, s->db.foreign_keys ? "1" : "0");
+    pragma_side(pragmas, "rw", &s->db_settings.rw,
+                s->db.settings.foreign_keys == WIRE_SWITCH_ON ? "1" : "0");
     sqlite_dsn(sqlite, "ro_dsn", f, "ro");
     sqlite_dsn(sqlite, "rw_dsn", f, "rw");
     api_json_tree_u64(sqlite, "size", s->db.main_bytes);

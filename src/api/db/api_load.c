@@ -312,11 +312,14 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
 {
     struct load_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
+    api_catalog_fn *created = op->plan.created;
 
     (void)served_by;
     mem_free(op);
     if (rc && !wire_changed_nothing(outcome))
         reply_message(r, 500, "", why, ": the request may have succeeded nevertheless");
+    else if (rc == 0 && created)
+        created(r, &(struct node_answer){.rc = 0});
     else if (rc == 0)
         api_reply(r,
                   &(struct api_reply){.status = r->message->method == HTTP_METHOD_PUT ? 201 : 200,
@@ -376,8 +379,7 @@ static void turn_take(struct load_op *op, struct api_turns *queue,
 
 void api_load_past(struct api_request *r, struct slice at, const struct node_answer *found)
 {
-    struct api_past past = {
-        .from = r->database, .at = at, .with_limits = true, .load = config_of(r, false)};
+    struct api_past past = {.from = r->database, .at = at, .load = config_of(r, false)};
     struct load_op *op = api_op_begin(r, sizeof(*op));
 
     if (!op)
@@ -422,7 +424,10 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     ask.done = creation_done;
     ask.text = NULL;
     ask.ctx = op;
-    op->wanted = (struct api_past){.from = op->plan.from, .at = op->plan.at, .load = ask};
+    op->wanted = (struct api_past){.from = op->plan.from,
+                                   .at = op->plan.at,
+                                   .given_limits = op->plan.change.given,
+                                   .load = ask};
     if (op->plan.file)
         (void)content_begin(&op->turn, false);
     else if (op->plan.at.len > 0)

@@ -162,6 +162,35 @@ void api_database_change(struct api_request *r, const struct wire_catalog_change
     submit(r, rc, &request, done);
 }
 
+/* A read is not forwarded, because the leader would demand the permission `query`. */
+void api_database_settings(struct api_request *r, const struct wire_settings *change,
+                           api_catalog_fn *done)
+{
+    enum { SQL_BYTES_MAX = 256, READ_MS = 5000 };
+    struct buf *payload = &r->conn->payload, sql;
+
+    buf_init(&sql, SQL_BYTES_MAX);
+    if (change)
+        wire_settings_pragma_put(&sql, *change);
+    else
+        (void)buf_append_str(&sql, "PRAGMA " WIRE_SETTINGS_PRAGMA);
+    buf_reset(payload, 0);
+    wire_cmd_begin(payload, change ? WIRE_CMD_EXECUTE : WIRE_CMD_QUERY, 0, slice_of(NULL, 0));
+    wire_cmd_statement(payload, buf_slice(&sql));
+    const int rc = sql.failed ? sql.failed : wire_cmd_finish(payload);
+    buf_fini(&sql);
+    struct node_request request =
+        api_node_request(r, change ? WIRE_EXECUTE : WIRE_QUERY, buf_slice(payload));
+    request.f.encode_options = 0;
+    if (!change) {
+        request.f.level =
+            r->params.level == WIRE_LEVEL_NONE ? WIRE_LEVEL_NONE : WIRE_LEVEL_LINEARIZABLE;
+        request.f.timeout_ms = READ_MS;
+        request.waits_while_connected = false;
+    }
+    submit(r, rc, &request, done);
+}
+
 /* ---- creation at first use, and the id ------------------------------------------------------- */
 
 bool api_choice_is_known(const struct api_request *r)

@@ -19,6 +19,9 @@ void api_database_find(struct api_request *r, api_catalog_fn *done);
 void api_database_find_at(struct api_request *r, enum wire_level level, api_catalog_fn *done);
 void api_database_change(struct api_request *r, const struct wire_catalog_change *change,
                          api_catalog_fn *done);
+/* Executes the PRAGMA of the settings in r->database. change: NULL to read them, with a short timeout. */
+void api_database_settings(struct api_request *r, const struct wire_settings *change,
+                           api_catalog_fn *done);
 /* Sends the response. text: NULL for that of rc. */
 void api_database_failed(struct api_request *r, int rc, const char *text);
 

@@ -3,6 +3,7 @@
 #include "command.h"
 
 #include "databases.h"
+#include "foreign_keys.h"
 #include "interrupt.h"
 #include "migration.h"
 #include "progress.h"
@@ -65,7 +66,12 @@ static void *job_run(void *ctx)
         (void)pthread_mutex_unlock(&r->mutex);
         client_set_database(j->client, name);
         const int rc = migration_apply(&r->migration, j->client, &why);
+        const bool warns = rc == 0 && !r->migration.is_text && foreign_keys_are_ignored(j->client);
         (void)pthread_mutex_lock(&r->mutex);
+        if (warns) {
+            progress_end(&r->progress);
+            foreign_keys_warn(name);
+        }
         outcome_note(r, name, rc, &why);
     }
     (void)pthread_mutex_unlock(&r->mutex);

@@ -1,10 +1,12 @@
-/* command_database.c — .databases and .database: list, create, fork, rename and drop. */
+/* command_database.c — .databases and .database: list, create, fork, rename, drop and settings. */
 #include "command.h"
 
 #include "confirm.h"
 #include "databases.h"
+#include "query.h"
 
 #include <rq/util/text.h>
+#include <rq/wire.h>
 
 enum { LIST_BYTES_MAX = 1 << 28 };
 
@@ -83,6 +85,36 @@ static void drop(struct session *s, const char *name, bool confirmed)
         (void)change(s, "DELETE", name, NULL, "dropped");
 }
 
+/* The PRAGMA needs only the permissions that a tenant has. */
+static void settings_run(struct session *s, const struct statement_words *w)
+{
+    struct wire_settings wanted = {0};
+    char chosen[WIRE_DATABASE_MAX + 1];
+    struct err_text why;
+    struct buf sql;
+
+    for (size_t i = 2; i < w->count; i++) {
+        if (wire_settings_parse(&wanted, slice_str(w->words[i]), &why)) {
+            session_error(s, "%s", why.text);
+            return;
+        }
+    }
+    (void)text_copy(chosen, sizeof(chosen), slice_str(client_database(s->client)));
+    client_set_database(s->client, w->words[1]);
+    buf_init(&sql, SIZE_MAX / 4);
+    if (w->count > 2) {
+        wire_settings_pragma_put(&sql, wanted);
+        if (sql.failed)
+            session_error(s, "out of memory");
+        else
+            query_run(s, buf_slice(&sql));
+    } else {
+        query_show(s, "PRAGMA " WIRE_SETTINGS_PRAGMA);
+    }
+    buf_fini(&sql);
+    client_set_database(s->client, chosen);
+}
+
 void command_database(struct session *s, const struct statement_words *w)
 {
     const char *const *words = w->words;
@@ -100,8 +132,11 @@ void command_database(struct session *s, const struct statement_words *w)
     } else if ((w->count == 2 || (w->count == 3 && strcmp(words[2], "--yes") == 0)) &&
                strcmp(words[0], "drop") == 0) {
         drop(s, words[1], w->count == 3);
+    } else if (w->count >= 2 && strcmp(words[0], "settings") == 0) {
+        if (databases_name_check(s, words[1]))
+            settings_run(s, w);
     } else {
         session_error(s, "use .database create NAME, fork NAME NEW [TIME|INDEX], rename NAME NEW, "
-                         "or drop NAME [--yes]");
+                         "drop NAME [--yes], or settings NAME [SETTING=VALUE]");
     }
 }

@@ -265,7 +265,7 @@ static void command_format(char command[COMMAND_MAX], const char *path)
     (void)stpcpy(at, "'");
 }
 
-/* The shell loads it, with its progress and its messages. url: ends at a comma. */
+/* The shell loads it, with its progress and its messages. Automatic maintenance is switched off, because it could precede the first write of the program. url: ends at a comma. */
 static int file_import(struct launch *l, const char *path, const char *url)
 {
     const char *ca_cert = getenv("RQLITE_CA_CERT");
@@ -281,8 +281,8 @@ static int file_import(struct launch *l, const char *path, const char *url)
     if (child == 0) {
         (void)dup2(STDERR_FILENO, STDOUT_FILENO);
         (void)setenv("RQLITE_HOST", host, 1);
-        execl(l->self, "rqlite", "-e", command, ca_cert ? "--ca-cert" : NULL, ca_cert,
-              (char *)NULL);
+        execl(l->self, "rqlite", "-e", "PRAGMA " WIRE_SETTINGS_PRAGMA "='maintenance=off'", "-e",
+              command, ca_cert ? "--ca-cert" : NULL, ca_cert, (char *)NULL);
         _exit(NOT_STARTED);
     }
     if (child < 0 || waitpid(child, &status, 0) < 0)

@@ -2,6 +2,7 @@
 #include "query.h"
 
 #include "batch.h"
+#include "foreign_keys.h"
 #include "queue.h"
 #include "settings.h"
 #include "transaction.h"
@@ -471,6 +472,7 @@ void query_run(struct session *s, struct slice sql)
     }
     if (run_setting(s, sql))
         return;
+    foreign_keys_check(s, sql);
     unsigned failures = s->failures;
     bool commits = savepoint_follow(s, sql);
     /* A script could copy rows to such a table and then delete them. */

@@ -65,6 +65,15 @@ struct session_settings {
     bool unused; /* no write was sent with them */
 };
 
+struct session_foreign_keys { /* see foreign_keys.h */
+    enum {
+        SESSION_FOREIGN_KEYS_UNKNOWN,
+        SESSION_FOREIGN_KEYS_CHECKED,
+        SESSION_FOREIGN_KEYS_WARNED
+    } state;
+    char database[64]; /* to which the state applies */
+};
+
 enum { SESSION_KEY_MAX = 48 };
 
 struct connect_storage;
@@ -139,6 +148,7 @@ struct session {
 
     struct session_transaction transaction;
     struct session_settings settings;
+    struct session_foreign_keys foreign_keys;
 };
 
 /* Sets the defaults. The caller sets client, parser and the output files. */

@@ -68,6 +68,13 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     return wire_reader_end(&r);
 }
 
+void wire_database_limits_inherit(uint64_t *settings, uint8_t given, const uint64_t *source)
+{
+    for (unsigned i = WIRE_DATABASE_MAX_BYTES; i <= WIRE_DATABASE_REQUESTS; i++)
+        if (!(given >> i & 1))
+            settings[i] = source[i];
+}
+
 void wire_database_put(struct buf *out, const struct wire_database *d, bool whole)
 {
     unsigned given = 0;

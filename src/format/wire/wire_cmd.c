@@ -274,13 +274,16 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
 {
     ASSERT(kind >= WIRE_CMD_LOAD_CHUNK && kind <= WIRE_CMD_LOAD_AWAIT);
     ASSERT(l->id != 0);
-    ASSERT((l->origin == 0 && l->if_index == 0) || kind == WIRE_CMD_LOAD_INSTALL);
+    ASSERT((l->origin == 0 && l->if_index == 0 && !l->has_settings) ||
+           kind == WIRE_CMD_LOAD_INSTALL);
     const uint64_t zero_pages = kind != WIRE_CMD_LOAD_CHUNK ? 0
                                 : l->zero_pages             ? l->zero_pages
                                                             : zero_pages_find(l->bytes);
     wire_cmd_head(b, kind,
                   (zero_pages ? WIRE_CMD_SPARSE : 0) | (l->origin ? WIRE_CMD_RESTORE : 0) |
-                      (l->if_index ? WIRE_CMD_IF_INDEX : 0) | (l->was_stored ? WIRE_CMD_STORED : 0),
+                      (l->if_index ? WIRE_CMD_IF_INDEX : 0) |
+                      (l->was_stored ? WIRE_CMD_STORED : 0) |
+                      (l->has_settings ? WIRE_CMD_SETTINGS : 0),
                   0);
     wire_give_u64(b, l->id);
     if (l->origin)
@@ -293,6 +296,10 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     }
     if (l->if_index)
         wire_give_u64(b, l->if_index);
+    if (l->has_settings) {
+        wire_give_u32(b, wire_settings_pack(l->settings));
+        wire_give_u16(b, l->index_build);
+    }
     if (kind == WIRE_CMD_LOAD_CHUNK)
         chunk_give(b, l, zero_pages);
     wire_give_u32(b, 0); /* checksum, set by wire_cmd_seal */
@@ -443,7 +450,8 @@ static int head_check(const uint8_t *head, bool sealed)
         (sealed ? head[AT_KIND] < WIRE_CMD_QUERY : head[AT_KIND] == WIRE_CMD_DELTA))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_LOAD_INSTALL)
-        flags &= (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_STORED | WIRE_CMD_IF_INDEX);
+        flags &=
+            (uint16_t)~(WIRE_CMD_RESTORE | WIRE_CMD_STORED | WIRE_CMD_IF_INDEX | WIRE_CMD_SETTINGS);
     if (head[AT_KIND] == WIRE_CMD_LOAD_CHUNK)
         flags &= (uint16_t)~(WIRE_CMD_SPARSE | WIRE_CMD_STORED);
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
@@ -482,6 +490,11 @@ static int load_open(struct wire_cmd *c)
     }
     if ((c->flags & WIRE_CMD_IF_INDEX) && (l->if_index = wire_take_u64(&r)) == 0)
         r.bad = true;
+    l->has_settings = (c->flags & WIRE_CMD_SETTINGS) != 0;
+    const uint32_t settings = l->has_settings ? wire_take_u32(&r) : 0;
+    l->index_build = l->has_settings ? wire_take_u16(&r) : 0;
+    l->settings = wire_settings_unpack(settings);
+    r.bad |= !wire_settings_are_valid(settings);
     if (c->kind == WIRE_CMD_LOAD_CHUNK) {
         if ((c->flags & WIRE_CMD_SPARSE) && (l->zero_pages = wire_take_u64(&r)) == 0)
             r.bad = true;

@@ -118,7 +118,8 @@ int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation
 
     if (wire_take_u8(&r) != FORMAT)
         return ERR_VERSION;
-    reply->flags = wire_take_flags(&r, WIRE_PAGES_ALL_CHANGED | WIRE_PAGES_VERSIONS_BEGUN);
+    reply->flags = wire_take_flags(&r, WIRE_PAGES_ALL_CHANGED | WIRE_PAGES_VERSIONS_BEGUN |
+                                           WIRE_PAGES_SHORT_DIGITS);
     version_take(&r, &reply->version);
     reply->list = wire_take_slice(&r, r.left);
     if (r.bad || (syncs && reply->version.page_count == 0))

@@ -133,15 +133,26 @@ static int lock_error(struct vfs_database *d, int rc, bool writes)
                 NULL);
 }
 
+/* The program must compute the same keys of indexes as the nodes. */
+static void digits_follow(struct vfs_database *d)
+{
+    const bool is_short = d->source->snapshot(d).short_digits;
+
+    if (!d->db || is_short == d->short_digits)
+        return;
+    d->short_digits = is_short;
+    (void)sqlite3_db_config(*d->db, FILE_DIGITS_OPTION,
+                            is_short ? FILE_DIGITS_SHORT : FILE_DIGITS_EXACT, NULL);
+}
+
 static int read_begin(struct vfs_database *d, bool for_writing)
 {
     int rc = snapshot_take(d, for_writing);
 
-    if (d->db && !d->has_digits)
-        (void)sqlite3_db_config(*d->db, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
-    d->has_digits = d->db != NULL;
     if (rc == ERR_DENIED && for_writing) /* the statement may only write a temporary table */
         rc = snapshot_take(d, false);
+    if (rc == 0)
+        digits_follow(d);
     return rc ? lock_error(d, rc, false) : SQLITE_OK;
 }
 
@@ -418,7 +429,7 @@ static int database_control(sqlite3_file *file, int operation, void *argument)
         return pragma(d, argument);
     case SQLITE_FCNTL_PDB:
         d->db = argument;
-        d->has_digits = false;
+        d->short_digits = false;
         return SQLITE_OK;
     case SQLITE_FCNTL_BUSYHANDLER: /* a function and its argument */
         memcpy(&d->busy, argument, sizeof(d->busy));

@@ -19,6 +19,11 @@ uint32_t local_replacements(const struct local_conn *c)
     return c->replacements;
 }
 
+bool local_short_digits(const struct local_conn *c)
+{
+    return db_local_short_digits(c->reader);
+}
+
 void local_pages_drop(struct local_conn *c)
 {
     struct local_group *g = c->group;

@@ -84,7 +84,8 @@ static struct vfs_snapshot source_snapshot(struct vfs_database *d)
 {
     const struct local_conn *c = conn_of(d);
 
-    return (struct vfs_snapshot){local_page_count(c), local_generation(c), local_replacements(c)};
+    return (struct vfs_snapshot){local_page_count(c), local_generation(c), local_replacements(c),
+                                 local_short_digits(c)};
 }
 
 static int source_page(struct vfs_database *d, uint32_t number, const uint8_t **page)

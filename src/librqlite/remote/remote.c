@@ -40,6 +40,7 @@ struct remote {
     struct wire_version version;
     uint32_t reader; /* a node keeps the last snapshot for this number */
     uint32_t generation, replacements;
+    bool short_digits;
     uint64_t fresh_until_ns;
     struct remote_pages cache;
     struct remote_changed changed;
@@ -149,6 +150,11 @@ uint32_t remote_generation(const struct remote *r)
 uint32_t remote_replacements(const struct remote *r)
 {
     return r->replacements;
+}
+
+bool remote_short_digits(const struct remote *r)
+{
+    return r->short_digits;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -398,6 +404,7 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
         return ERR_NOMEM;
     if (!unchanged)
         cache_update(r, reply);
+    r->short_digits = (reply->flags & WIRE_PAGES_SHORT_DIGITS) != 0;
     r->version = reply->version;
     r->fresh_until_ns = r->config.staleness_ns ? r->began_ns + r->config.staleness_ns : 0;
     r->locked = r->operation == WIRE_PAGES_LOCK;

@@ -1,6 +1,7 @@
 /* auto_maintenance.c — automatic VACUUM and ANALYZE. The leader executes them at intervals, like
  * writes of clients. The interval starts at the last one, which every node has from the log, or at
- * the first write. Nothing is executed if there was no write since.
+ * the first write. Nothing is executed if there was no write since, or if the setting
+ * maintenance is off.
  *
  *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► submit a write
  *
@@ -30,7 +31,8 @@ static bool due(const struct database *d, const struct db_maintenance_time *last
     int64_t base = last->wall_ns ? last->wall_ns : s->maintenance.first_wall_ns;
     int64_t now = env_wall_ns(d->env);
 
-    return interval_ms && base && s->changed_index > last->index && now > base &&
+    return s->settings.maintenance == WIRE_SWITCH_ON && interval_ms && base &&
+           s->changed_index > last->index && now > base &&
            (uint64_t)(now - base) / ENV_MS_NS >= interval_ms;
 }
 

@@ -162,8 +162,7 @@ static void rebuilt(void *ctx)
             WIRE_OUTCOME_NOT_EXECUTED, p->task.why.text);
         return;
     }
-    if (p->past.with_limits)
-        memcpy(ask.settings, p->settings, sizeof(ask.settings));
+    wire_database_limits_inherit(ask.settings, p->past.given_limits, p->settings);
     ask.from = slice_str("");
     ask.checks = DB_IMPORT_HEADER;
     ask.fork.source_limit = p->settings[WIRE_DATABASE_MAX_BYTES];

@@ -170,7 +170,7 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
     db_versions_reset(d);
     db_lease_publish(&d->files, db_wal_published(&d->files), d->view.state.last_index,
                      d->view.state.files[DB_SET_MAIN].sum);
-    atomic_store(&d->reader_settings, db_settings_shared(&d->config, &d->view.state));
+    db_settings_publish(d);
     return rc ? rc : db_load_staging_open(d, source);
 }
 

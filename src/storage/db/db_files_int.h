@@ -258,6 +258,7 @@ struct db_files {
     bool live;               /* see db_config.live */
     atomic_uint *operations; /* db_config.file_operations */
     unsigned set;            /* of a replicated file */
+    atomic_uint settings;    /* see db_settings_published */
     struct db_repairer repairer;
     struct db_shared shared;
     char path[DB_PATH_MAX];

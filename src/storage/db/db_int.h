@@ -32,8 +32,8 @@ struct db_replicated {
     uint64_t plans_index;     /* last entry that changed schema, statistics or settings */
     uint64_t build;           /* db_build_id of the SQLite that computed the indexes; 0: none */
     /* The connection that clients without one of their own share. */
-    uint64_t settings, foreign_keys_index; /* see db_settings_shared */
-    uint64_t auto_vacuum;                  /* as in struct db_authorizer */
+    uint64_t pragmas, foreign_keys_index; /* only while the setting foreign_keys is AUTO */
+    uint64_t auto_vacuum;                 /* as in struct db_authorizer */
     int64_t last_insert_rowid, changes, total_changes;
     struct db_keys_sum {
         uint64_t count, bytes; /* of idempotency keys; of their outcomes */
@@ -44,6 +44,8 @@ struct db_replicated {
     /* The last transaction that has stored idempotency keys: its commit number, which their rows
      * contain, and its index. */
     uint64_t keys_number, keys_index;
+    uint64_t settings;       /* wire_settings_pack; read it with db_settings_stored */
+    uint64_t settings_index; /* last entry that changed what db_settings_exported returns */
 };
 enum { DB_REPLICATED_BYTES = sizeof(struct db_replicated) };
 void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES]);
@@ -53,8 +55,19 @@ void db_replicated_resolve(struct db_replicated *r, uint64_t index); /* replaces
 /* Returns the commit number of the transaction that follows this state. It is the same on all
  * nodes, higher than the index of each earlier transaction, and not higher than its own. */
 uint64_t db_commit_number(const struct db_replicated *before);
-/* Returns the settings of clients without their own. */
-uint32_t db_settings_shared(const struct db_config *config, const struct db_replicated *r);
+/* All three give every field. stored: equal on all nodes. exported: for a backup. effective: on this
+ * node; no field is AUTO. */
+struct wire_settings db_settings_stored(const struct db_config *config,
+                                        const struct db_replicated *r);
+struct wire_settings db_settings_exported(const struct db_config *config,
+                                          const struct db_replicated *r);
+struct wire_settings db_settings_effective(const struct db_config *config,
+                                           const struct db_replicated *r);
+/* Stores the given fields. index: of the entry. */
+void db_settings_store(struct db_replicated *r, struct wire_settings change, uint64_t index);
+/* Stores the initial values of the other fields. Call it before changed_index is first set. */
+void db_settings_complete(const struct db_config *config, struct db_replicated *r);
+void db_settings_publish(struct db *d); /* those of view.state, for db_settings_published */
 
 /* ---- chunks of a load (db_load_staging.c) ---------------------------------------------------- */
 
@@ -202,7 +215,6 @@ struct db {
     /* Incremented when schema, statistics or settings may have changed. Readers load it in their
      * lanes. */
     atomic_uint plans;
-    atomic_uint reader_settings; /* db_settings_shared of the published view */
 };
 
 static inline struct db_files *db_files_of(struct db *d, unsigned set)
@@ -264,6 +276,9 @@ void db_disconnect(struct db *d);
 /* The header of a SQLite file (https://sqlite.org/fileformat2.html §1.3). */
 enum { DB_HEAD_BYTES = 100 };
 struct db_head {
+    struct wire_settings settings;
+    uint32_t library_version; /* of the SQLite that wrote last */
+    uint16_t index_build;
     uint32_t page_bytes, page_count;     /* page_count: computed from the file size */
     uint8_t write_version, read_version; /* 1: rollback journal; 2: WAL */
     uint32_t encoding, freelist_count;

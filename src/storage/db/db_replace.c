@@ -37,12 +37,18 @@ int db_replace(struct db *d, const struct db_entry *e, const struct wire_cmd *cm
 {
     struct db_replicated loaded = d->view.state;
 
+    if (cmd->load.has_settings) {
+        db_settings_store(&loaded, cmd->load.settings, e->index);
+        db_settings_complete(&d->config, &loaded);
+    }
     loaded.files[DB_SET_MAIN].page_count = head->page_count;
     loaded.files[DB_SET_MAIN].sum = cmd->load.sum;
     loaded.freelist_count = head->freelist_count;
     loaded.last_index = loaded.changed_index = loaded.plans_index = e->index;
     loaded.changed_by_many = loaded.auto_vacuum = 0;
     loaded.build = cmd->build; /* its SQLite has checked the indexes of the file (db_import.c) */
+    if (cmd->load.index_build)
+        loaded.build = cmd->load.index_build;
     if (cmd->load.origin)
         d->view.origin = (struct db_origin){.fingerprint = cmd->load.origin, .index = e->index};
     d->counters.loads++;

@@ -43,7 +43,7 @@ void db_settings(struct db *d, struct db_settings *out)
     memset(out, 0, sizeof(*out));
     out->page_size = DB_PAGE_BYTES;
 
-    uint32_t settings = atomic_load(&d->reader_settings);
+    uint32_t settings = db_session_initial(db_settings_published(&d->files));
     sqlite3 *conn = NULL;
     db_context_query(0);
     if (db_conn_open(&d->files, &d->config, DB_CONN_WRITER, &conn, NULL) == 0 &&

@@ -117,6 +117,42 @@ enum db_check_kind { DB_CHECK_ALL, DB_CHECK_WITHOUT_ORDER /* of indexes and prim
 /* Run SQLite's integrity check, like db_integrity_check. */
 int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why);
 
+/* Returns the effective settings of the published view; none for a file that is no open database. */
+struct wire_settings db_settings_published(const struct db_files *files);
+uint8_t db_digits_max(void);                       /* of a real number as text, with this SQLite */
+void db_digits_set(sqlite3 *conn, uint8_t digits); /* 0: no change */
+
+/* ---- comparing indexes with their tables (db_index.c) ---------------------------------------- */
+
+/* Selects the names of the indexes whose content SQL computes. cid -2 is an expression of an index;
+ * hidden 2 is a virtual generated column. */
+#define DB_COMPUTED_INDEXES_SQL                                                                    \
+    "SELECT DISTINCT i.name FROM sqlite_schema t, pragma_index_list(t.name) i,"                    \
+    " pragma_index_xinfo(i.name) x LEFT JOIN pragma_table_xinfo(t.name) c ON c.cid=x.cid"          \
+    " WHERE t.type='table' AND t.rootpage>0 AND (x.cid=-2 OR i.partial OR c.hidden=2)"
+/* Selects those whose order depends on a collation. A program can replace NOCASE and RTRIM. */
+#define DB_COLLATED_INDEXES_SQL                                                                    \
+    "SELECT i.name FROM sqlite_schema t, pragma_index_list(t.name) i, pragma_index_xinfo(i.name) " \
+    "x"                                                                                            \
+    " WHERE t.type='table' AND t.rootpage>0 AND upper(x.coll)<>'BINARY'"
+
+struct db_index { /* borrowed from its list */
+    const char *name, *root_page;
+    const char *rowid; /* its name; empty: none */
+    const char *keys_sql, *lookup_sql;
+};
+/* Appends the indexes that the query `names_sql` selects. table: only its indexes; may be NULL.
+ * Returns 0 or a system error. */
+int db_index_list(sqlite3 *conn, const char *names_sql, const char *table, struct buf *list);
+bool db_index_next(struct slice *list, struct db_index *out); /* false at the end */
+/* Returns false if a row is not found through the index, or is found although it does not belong to
+ * it. rowids: u64 each; NULL: all rows. After an interrupt or a system error it returns true. */
+bool db_index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids);
+/* Precedes a statement that rebuilds the listed indexes as a side effect. Returns 0; ERR_SQL with why,
+ * which begins with `statement`: an index would change; a system error. */
+int db_index_guard(sqlite3 *conn, const char *names_sql, const char *table, const char *statement,
+                   struct err_text *why) MUST_USE;
+
 /* ---- authorizer (db_authorizer.c) ------------------------------------------------------------ */
 
 enum db_authorizer_mode {
@@ -127,9 +163,10 @@ enum db_authorizer_mode {
 struct db_authorizer {
     sqlite3 *conn;
     enum db_authorizer_mode mode;
-    bool own_settings; /* READER: PRAGMAs of struct db_session take effect */
-    bool transaction;  /* as in struct wire_session */
-    bool vacuum;       /* the statement being prepared or run is VACUUM */
+    struct wire_settings database; /* effective; the owner sets them */
+    bool own_settings;             /* READER: PRAGMAs of struct db_session take effect */
+    bool transaction;              /* as in struct wire_session */
+    bool vacuum;                   /* the statement being prepared or run is VACUUM */
     /* The mode that PRAGMA auto_vacuum set for the next VACUUM, plus one; 0: not set. SQLite stores
      * it in the connection and does not report it. */
     uint8_t auto_vacuum;
@@ -172,6 +209,11 @@ struct db_session {
 };
 /* Call it for a new connection, after db_authorizer_install. All return 0 or a system error. */
 int db_session_open(struct db_session *s, struct db_authorizer *g);
+/* Returns the settings of a client without its own. */
+static inline uint32_t db_session_initial(struct wire_settings effective)
+{
+    return effective.foreign_keys == WIRE_SWITCH_ON ? DB_SETTING_FOREIGN_KEYS : 0;
+}
 /* Give the connection the settings and counters of a client. */
 int db_session_enter(struct db_session *s, const struct wire_session *client);
 /* Give SQLite itself the client's changes(), which a trigger reads until one of its statements has

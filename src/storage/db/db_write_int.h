@@ -138,6 +138,7 @@ struct db_page_parts {
     uint32_t page_count;           /* of the database afterwards */
     uint32_t last_page, new_pages; /* the highest number; how many are beyond the former end */
     bool has_header, changes_schema;
+    bool lacks_rowids; /* those of long entries of an index */
     struct buf rowids; /* only if there are computed indexes; ERR_TOO_BIG: too many to list */
 };
 
@@ -212,6 +213,8 @@ void db_undo_restore(struct db *d, const struct db_undo *u);
  * *refused; otherwise a system error. refused NULL: a refusal is also an error. */
 int db_control(struct db *d, enum db_control which, int *refused);
 int db_roll_back(struct db *d); /* any open transaction */
+/* Stores the given settings of the database at the tip. */
+void db_writer_settings_store(struct db *d, struct wire_settings change);
 /* Returns the settings for a write of this client. */
 uint32_t db_writer_settings(const struct db *d, const struct wire_session *client);
 
@@ -229,6 +232,9 @@ bool db_limit_reached(struct db *d); /* d->writer.limit_rc has the reason */
 int db_btree_schema_pages(struct db *d, struct buf *out);
 /* If `now` is a leaf of a table, appends the u64 rowids of the cells that `old` does not have. */
 void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf *out);
+/* If `page` is of an index, appends the u64 rowids of the entries that `other` does not have. Returns
+ * false if one of these entries is too long for that. */
+bool db_btree_entry_rowids(const uint8_t *page, const uint8_t *other, struct buf *out);
 
 /* db_index_check.c: fills writer.checks.indexes. Returns 0 or a system error. */
 int db_index_check_prepare(struct db *d);
@@ -240,12 +246,17 @@ int db_index_check(struct db *d, struct err_text *why);
  * schema after this command; else 0 or a system error. */
 int db_program_syntax_check(struct db *d, struct wire_cmd cmd, struct err_text *why);
 
-/* Selects the names of the indexes whose content SQL computes. cid -2 is an expression of an index;
- * hidden 2 is a virtual generated column. */
-#define DB_COMPUTED_INDEXES_SQL                                                                    \
-    "SELECT DISTINCT i.name FROM sqlite_schema t, pragma_index_list(t.name) i,"                    \
-    " pragma_index_xinfo(i.name) x LEFT JOIN pragma_table_xinfo(t.name) c ON c.cid=x.cid"          \
-    " WHERE t.type='table' AND t.rootpage>0 AND (x.cid=-2 OR i.partial OR c.hidden=2)"
+/* db_settings_change.c: returns true if the only statement of the command is the PRAGMA that changes
+ * settings. *text: its value. */
+bool db_settings_change_is(struct wire_cmd cmd, struct slice *text);
+/* The writer has no transaction. Returns 0; ERR_INVALID with why: nothing has changed; an error of
+ * db_write. */
+int db_settings_change(struct db *d, struct slice text, struct err_text *why);
+/* A program has appended pages to the tip. Returns 0 or a system error. */
+int db_settings_note_program(struct db *d);
+/* *allowed: the node may change pages without a request of a client. Returns 0 or a system error. */
+int db_settings_allow_maintenance(struct db *d, bool *allowed);
+
 /* db_reindex.c: rebuild the indexes whose content depends on the build of SQLite. Returns 0 or a
  * system error. */
 int db_reindex(struct db *d, struct err_text *why);

@@ -48,7 +48,7 @@ static void expect_refused(int rc, struct payload p, struct db_limit limit)
                         "columns n:\nrow 1\nend\n");
     const struct db_state after = state_of(&node);
     assert_int_equal(after.checksum, before.checksum);
-    assert_int_equal(after.settings, before.settings);
+    assert_int_equal(wire_settings_pack(after.settings), wire_settings_pack(before.settings));
     assert_int_equal(after.sticky_last_insert_id, before.sticky_last_insert_id);
 }
 

@@ -142,7 +142,7 @@ static void test_counters_and_settings_outlive_a_load(void **state)
     db_state(node.db, &after);
     assert_int_equal(after.sticky_last_insert_id, before.sticky_last_insert_id);
     assert_int_equal(after.sticky_rows_affected, before.sticky_rows_affected);
-    assert_true(after.foreign_keys && after.checksum != before.checksum);
+    assert_true(after.settings.foreign_keys == WIRE_SWITCH_ON && after.checksum != before.checksum);
     assert_int_equal(after.changed_index, node.next - 1);
     assert_rows("SELECT total_changes()", "5");
     free(f.bytes);

@@ -101,10 +101,10 @@ static void test_counters_count_statements_by_kind(void **state)
     assert_int_equal(s.counters.requests.errors, 1);
     assert_int_equal(s.counters.requests.transactions, 1);
     assert_int_equal(s.entry_wall_ns, 1700000000123456789);
-    assert_false(s.foreign_keys);
+    assert_int_equal(s.settings.foreign_keys, WIRE_SWITCH_OFF);
     apply(&n, 'e', "PRAGMA foreign_keys=ON");
     db_state(n.db, &s);
-    assert_true(s.foreign_keys);
+    assert_int_equal(s.settings.foreign_keys, WIRE_SWITCH_ON);
     node_db_fini(&n);
 }
 

@@ -2,7 +2,7 @@
 import { database, json, learnPermissions, request, session, signedIn, signIn, signOut } from './api.mjs';
 import { dialog, h } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
-import { readSchema } from './schema.mjs';
+import { onSchema, readSchema, schema } from './schema.mjs';
 import { transactionBar } from './transaction.mjs';
 import { ClusterView } from './view_cluster.mjs';
 import { DataView } from './view_data.mjs';
@@ -111,9 +111,17 @@ function leaveDatabase(error) {
   main.before(h('p', { class: 'error', role: 'alert' }, error.message));
 }
 
+// An application may rely on them: libSQL's clients and many programs switch them on for their own connections.
+function foreignKeysWarning() {
+  const warning = h('p', { class: 'unenforced', role: 'note', hidden: true }, 'Foreign keys are not enforced in this database, so ON DELETE actions do not run. To enforce them: ',
+    h('code', {}, "PRAGMA rqlite_settings='foreign_keys=on'"));
+  onSchema(() => { warning.hidden = !schema.ignoresLinks; });
+  return warning;
+}
+
 async function start() {
   document.querySelector('.tools').append(themeButton());
-  main.before(transactionBar());
+  main.before(foreignKeysWarning(), transactionBar());
   const early = readSchema().then(() => true, () => false); // most clusters ask for no password
   await authorize();
   if (session.may.query && !(await early)) await readSchema().catch(leaveDatabase);

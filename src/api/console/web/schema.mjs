@@ -1,7 +1,7 @@
 // schema — tables, views, their columns and foreign keys, as the page last read them.
 import { query } from './api.mjs';
 
-export const schema = { objects: new Map(), names: [] }; // by name: {name, type, kind, sql, columns, links, indexes, triggers, key}
+export const schema = { objects: new Map(), names: [], ignoresLinks: false }; // by name: {name, type, kind, sql, columns, links, indexes, triggers, key}
 const listeners = new Set();
 export const onSchema = (listener) => listeners.add(listener);
 
@@ -9,11 +9,12 @@ const COLUMNS = (type) => `SELECT m.name, c.name, c.type, c."notnull", c.dflt_va
   WHERE m.type = '${type}' ORDER BY m.name, c.cid`;
 
 export async function readSchema() {
-  const [objects, kinds, columns, links, views] = await query(
+  const [objects, kinds, columns, links, [[enforced]], views] = await query(
     'SELECT type, name, tbl_name, sql FROM sqlite_schema ORDER BY name COLLATE NOCASE',
     "SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main'",
     COLUMNS('table'),
     'SELECT m.name, f.id, f."from", f."table", f."to" FROM sqlite_schema m, pragma_foreign_key_list(m.name) f WHERE m.type = \'table\' ORDER BY f.id, f.seq',
+    'SELECT foreign_keys FROM pragma_foreign_keys',
     { optional: COLUMNS('view') }, // fails if there is a view whose table is gone
   );
   const found = new Map();
@@ -34,6 +35,7 @@ export async function readSchema() {
   }
   for (const object of found.values()) object.key = rowKey(object);
   schema.objects = found;
+  schema.ignoresLinks = links.length > 0 && !enforced;
   schema.names = [...found.keys()];
   for (const listener of listeners) listener();
 }

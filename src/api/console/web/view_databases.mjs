@@ -1,9 +1,13 @@
-// view_databases — the databases that this user may use, a page at a time; creates, forks, renames and drops them.
+// view_databases — the databases that this user may use, a page at a time; creates, forks, renames and drops them, and changes their settings.
 import { database, json, session, text } from './api.mjs';
-import { bytes, dialog, h, tell } from './dom.mjs';
+import { bytes, dialog, h, select, tell } from './dom.mjs';
+import { readSchema } from './schema.mjs';
 
 const PAGE_ROWS = 100;
 const NAME = /^[a-z0-9_-]{1,63}$/;
+const SWITCH = [['true', 'on'], ['false', 'off']];
+const SETTINGS = [['foreign_keys', 'Enforce foreign keys', SWITCH], ['maintenance', 'Automatic ANALYZE and VACUUM', SWITCH],
+  ['real_digits', 'Digits of a real number as text (a change rebuilds the indexes that depend on them)', [['17', '17, as SQLite since 3.52'], ['15', '15, as older versions']]]];
 
 const field = (name) => h('input', { name, autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' });
 const change = (method, name, body) => text(method, `/databases/${name}`, body && { body: JSON.stringify(body), type: 'application/json' }).then(() => '');
@@ -46,7 +50,8 @@ export class DatabasesView {
     return h('tr', {}, h('th', { scope: 'row' }, h('a', { href: `?database=${name}#data` }, name)),
       h('td', {}, incomplete ? 'incomplete' : bytes(size)), h('td', {}, written ? new Date(written).toLocaleString('sv') : '–'),
       h('td', { class: 'actions' }, session.may.databases && [
-        name !== 'default' && [button('Drop', () => this.drop(name)), button('Rename', () => this.rename(name))], button('Fork', () => this.fork(name))]));
+        name !== 'default' && [button('Drop', () => this.drop(name)), button('Rename', () => this.rename(name))], button('Fork', () => this.fork(name)),
+        button('Settings', () => this.settings(name).catch((error) => tell(error.message)))]));
   }
 
   // Asks for a new name, calls send(name), and shows that database in the list. Returns the name; '' if canceled.
@@ -70,6 +75,17 @@ export class DatabasesView {
   async rename(old) {
     const renamed = await this.askName(`Rename ${old}`, 'Rename', h('p', {}, 'Clients that use the old name get an error.'), (name) => change('PATCH', old, { name }));
     if (renamed && old === database) location.search = `?database=${renamed}`;
+  }
+
+  async settings(name) {
+    const { settings } = await json(`/databases/${name}`);
+    if (!settings) throw new Error(`The settings of ${name} cannot be read now.`);
+    const lists = SETTINGS.map(([key, label, options]) => select(label, options, { name: key, value: String(settings[key]) }));
+    const save = () => {
+      const changed = lists.filter((list) => list.value !== String(settings[list.name])).map((list) => [list.name, list.value]);
+      return changed.length ? change('PATCH', name, { settings: Object.fromEntries(changed) }) : '';
+    };
+    if (await dialog(`Settings of ${name}`, lists.map((list) => h('label', {}, list.title, list)), [['', 'Cancel', ''], ['yes', 'Save', 'primary']], save)) readSchema().catch(() => {});
   }
 
   async drop(name) {

@@ -99,7 +99,7 @@ static int lookup(struct fs *fs, struct request *r, struct err_text *why)
 
 int fs_cluster_find(struct fs *fs, const char *name, struct err_text *why)
 {
-    struct request r = {.method = "GET", .name = name, .query = "", .timeout_ms = LOOKUP_MS};
+    struct request r = {.method = "GET", .name = name, .query = "?brief", .timeout_ms = LOOKUP_MS};
 
     buf_init(&r.body, RESPONSE_BYTES);
     const int rc = lookup(fs, &r, why);
@@ -109,7 +109,7 @@ int fs_cluster_find(struct fs *fs, const char *name, struct err_text *why)
 
 uint64_t fs_cluster_size(struct fs *fs, const char *name)
 {
-    struct request r = {.method = "GET", .name = name, .query = "", .timeout_ms = LOOKUP_MS};
+    struct request r = {.method = "GET", .name = name, .query = "?brief", .timeout_ms = LOOKUP_MS};
     struct err_text why;
     struct arena arena;
     uint64_t bytes = 0;

@@ -51,6 +51,8 @@ void db_import_prepare(void *first, size_t len)
 
     ASSERT(len >= DB_HEAD_BYTES);
     head[WRITE_VERSION] = head[READ_VERSION] = 2;
+    put_be32(head + FILE_SETTINGS_AT, 0); /* they would become outdated */
+    put_be32(head + FILE_INDEX_BUILD_AT, 0);
 }
 
 /* ---- checks by SQLite ------------------------------------------------------------------------ */
@@ -134,18 +136,6 @@ static bool substitute_add(sqlite3 *conn, const char *error)
                                    NULL) == SQLITE_OK;
 }
 
-/* By default, newer versions of SQLite put real numbers into indexes with 17 digits. Returns true
- * if the file is valid in that way, and its indexes were rebuilt. */
-static bool digits_convert(sqlite3 *conn)
-{
-    struct err_text ignored;
-    bool valid = sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, 17, NULL) == SQLITE_OK &&
-                 db_check(conn, DB_CHECK_ALL, &ignored) == 0;
-
-    (void)sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
-    return valid && db_exec(conn, "PRAGMA journal_mode=OFF;REINDEX", NULL) == 0;
-}
-
 enum { WINDOW_BYTES = 64 * 1024, NEAR_READS = 8 };
 
 struct read_ahead {
@@ -199,6 +189,34 @@ static int check_reading_ahead(struct db_import_file *i, struct err_text *why)
     return rc;
 }
 
+static bool has_computed_indexes(sqlite3 *conn)
+{
+    struct db_authorizer none = {.conn = conn};
+    int some = 0;
+
+    return db_query_integer(&none, "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL ")", &some) || some;
+}
+
+/* The keys of computed indexes can depend on real_digits. They stay as they are, so the database gets
+ * the digits with which they are valid; if both are, those of the last writer. */
+static int check_finding_digits(struct db_import_file *i, struct wire_settings *settings,
+                                struct err_text *why)
+{
+    struct err_text ignored;
+
+    db_digits_set(i->conn, settings->real_digits);
+    const int rc = check_reading_ahead(i, why);
+    if (rc != ERR_CORRUPT)
+        return rc;
+    const uint8_t other =
+        settings->real_digits == FILE_DIGITS_SHORT ? FILE_DIGITS_EXACT : FILE_DIGITS_SHORT;
+    db_digits_set(i->conn, other);
+    if (check_reading_ahead(i, &ignored))
+        return rc;
+    settings->real_digits = other;
+    return 0;
+}
+
 /* The check evaluates the expressions of the file's indexes, which can take any time. */
 static int on_progress(void *ctx)
 {
@@ -207,8 +225,9 @@ static int on_progress(void *ctx)
     return atomic_load_explicit(*canceled, memory_order_relaxed) && db_context_failed(ERR_CANCELED);
 }
 
-static int content_check(struct env *e, const char *path, enum db_import_checks checks,
-                         const atomic_bool *canceled, struct db_import *out, struct err_text *why)
+static int content_check(struct env *e, const char *path, const struct db_head *h,
+                         enum db_import_checks checks, const atomic_bool *canceled,
+                         struct db_import *out, struct err_text *why)
 {
     struct db_import_file *i = NULL;
 
@@ -218,13 +237,12 @@ static int content_check(struct env *e, const char *path, enum db_import_checks 
         sqlite3_progress_handler(i->conn, DB_PROGRESS_STEPS, on_progress, (void *)&canceled);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
+    const bool computed = rc == 0 && has_computed_indexes(i->conn);
+    if (computed && !out->settings.real_digits)
+        out->settings.real_digits = file_digits_of(h->library_version);
     if (rc == 0 && checks == DB_IMPORT_ALL) {
         (void)sqlite3_drop_modules(i->conn, NULL);
-        rc = check_reading_ahead(i, why);
-        if (rc && strstr(why->text, "index") && digits_convert(i->conn)) {
-            out->rewrite = true; /* its size may have changed */
-            rc = 0;
-        }
+        rc = computed ? check_finding_digits(i, &out->settings, why) : check_reading_ahead(i, why);
     }
     /* An index with a collation or a function of another program cannot be compared with its table.
      */
@@ -273,12 +291,17 @@ int db_import_check(struct env *e, const char *path, enum db_import_checks check
     rc = head_check(f, &out->bytes, &h, why);
     env_file_close(f);
     out->wal = is_wal(&h);
+    out->settings = h.settings;
+    out->index_build = checks == DB_IMPORT_HEADER ? h.index_build : 0;
+    if (checks == DB_IMPORT_HEADER &&
+        !h.settings.real_digits) /* a build without settings has stored it */
+        out->settings.real_digits = FILE_DIGITS_SHORT;
     out->unused = h.encoding == 0;
     out->rewrite = h.page_bytes != DB_PAGE_BYTES;
     bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
     db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
     if (rc == 0 && checks != DB_IMPORT_HEADER)
-        rc = content_check(e, path, checks, canceled, out, why);
+        rc = content_check(e, path, &h, checks, canceled, out, why);
     db_heap_limit(0);
     return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }
@@ -292,6 +315,10 @@ int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_
     db_context_query(0);
     int rc =
         sql ? db_import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
+    const int guarded = rc ? 0
+                           : db_index_guard(i->conn, DB_COLLATED_INDEXES_SQL, NULL,
+                                            "changing the page size to 4096", why);
+    rc = rc ? rc : guarded;
     if (rc == 0) {
         (void)snprintf(i->target.path, sizeof(i->target.path), "%s", into);
         db_vfs_opening(&i->target);
@@ -300,7 +327,7 @@ int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_
         *bytes = i->target.stores[DB_SLOT_MAIN].size;
     }
     rc = import_result(rc);
-    if (rc == ERR_INVALID && i && i->conn)
+    if (rc == ERR_INVALID && !guarded && i && i->conn)
         (void)err_set(why, rc,
                       "the page size cannot be changed: %.200s; execute PRAGMA page_size=%d and "
                       "VACUUM in the program that created the file",

@@ -142,7 +142,8 @@ static int connection_set_up(struct dump_run *x, sqlite3 *conn, uint64_t bytes,
                    bytes ? "" : "PRAGMA user_version=0");
     int rc = db_exec(conn, sql, why);
     if (rc == 0)
-        rc = db_settings_apply(conn, 0, x->config->settings);
+        rc = db_settings_apply(conn, 0, db_session_initial(x->config->settings));
+    db_digits_set(conn, x->config->settings.real_digits);
     (void)sqlite3_limit(conn, SQLITE_LIMIT_SQL_LENGTH, LIMIT_DUMP_STATEMENT_BYTES);
     sqlite3_progress_handler(conn, DB_PROGRESS_STEPS, on_progress, x);
     db_authorizer_install(conn, &x->authorizer);

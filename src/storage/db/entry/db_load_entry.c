@@ -47,6 +47,9 @@ const char *db_head_read(const uint8_t head[DB_HEAD_BYTES], uint64_t file_bytes,
         return "invalid SQLite data: the file size does not match the header";
     out->page_count = (uint32_t)pages;
     out->encoding = get_be32(head + ENCODING);
+    out->settings = wire_settings_unpack(get_be32(head + FILE_SETTINGS_AT));
+    out->index_build = (uint16_t)get_be32(head + FILE_INDEX_BUILD_AT);
+    out->library_version = get_be32(head + FILE_LIBRARY_VERSION_AT);
     out->freelist_count = get_be32(head + FREELIST);
     if (out->encoding > 1)
         return "the text of the database is UTF-16, which is not supported: load it as SQL text";

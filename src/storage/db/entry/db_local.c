@@ -12,6 +12,7 @@ struct db_local {
     sqlite3_mutex *mutex;
     struct db *db; /* NULL: detached */
     struct db_pin pin;
+    bool short_digits;
     atomic_bool has_read; /* since db_local_any_has_read */
 };
 
@@ -143,7 +144,13 @@ static enum db_local_state pin_locked(struct db_local *r, struct wire_version *v
         *v = (struct wire_version){v->cluster, now->index, now->sum, now->at.page_count};
     }
     sqlite3_mutex_leave(f->mutex);
+    r->short_digits = db_settings_published(f).real_digits == FILE_DIGITS_SHORT;
     return unchanged ? DB_LOCAL_UNCHANGED : DB_LOCAL_CHANGED;
+}
+
+bool db_local_short_digits(const struct db_local *r)
+{
+    return r->short_digits;
 }
 
 enum db_local_state db_local_pin(struct db_local *r, struct wire_version *version,

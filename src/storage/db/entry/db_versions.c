@@ -276,6 +276,8 @@ int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct
     if (follows)
         changes_put(v, known, &reply.version, &list);
     reply.flags = v->keeps_pages ? 0 : WIRE_PAGES_VERSIONS_BEGUN;
+    if (db_settings_published(&d->files).real_digits == FILE_DIGITS_SHORT)
+        reply.flags |= WIRE_PAGES_SHORT_DIGITS;
     v->keeps_pages = true;
     sqlite3_mutex_leave(v->mutex);
     if (searches)

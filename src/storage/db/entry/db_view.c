@@ -98,7 +98,8 @@ void db_view_publish(struct db *d, const struct db_entry *e, const struct db_pos
                      const struct db_replicated *state, const struct wire_delta *delta)
 {
     struct db_view *v = &d->view;
-    bool plans = state->plans_index != v->state.plans_index;
+    bool plans = state->plans_index != v->state.plans_index ||
+                 state->settings_index != v->state.settings_index;
 
     db_view_announce(d, e, state, delta);
     if (state->changed_index == e->index ||
@@ -109,7 +110,7 @@ void db_view_publish(struct db *d, const struct db_entry *e, const struct db_pos
         db_wal_publish(db_files_of(d, i), at[i]);
     db_lease_publish(&d->files, at[DB_SET_MAIN], state->last_index, state->files[DB_SET_MAIN].sum);
     if (plans) {
-        atomic_store(&d->reader_settings, db_settings_shared(&d->config, state));
+        db_settings_publish(d);
         atomic_fetch_add(&d->plans, 1);
     }
     db_view_advance(d, e, true);
@@ -227,8 +228,8 @@ static void state_fill(struct db *d, struct db_state *out)
     /* A client has written this number, and nothing has compared it with the list. */
     out->freelist_count = v->state.freelist_count < out->page_count ? v->state.freelist_count : 0;
     out->entry_wall_ns = v->wall_ns;
-    out->settings = atomic_load(&d->reader_settings);
-    out->foreign_keys = (out->settings & DB_SETTING_FOREIGN_KEYS) != 0;
+    out->settings = db_settings_published(&d->files);
+    out->settings_index = v->state.settings_index;
     out->needs_reindex = d->view.state.build != 0 && d->view.state.build != d->build;
 }
 

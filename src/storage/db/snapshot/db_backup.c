@@ -17,12 +17,17 @@ struct db_backup {
     struct db_backup_pages pages;
     struct db_dump *dump;
     struct db_vacuum *vacuum;
+    struct wire_settings settings;
+    uint16_t index_build;
+    bool has_header; /* it was returned */
 };
 
 static int backup_set(struct db_backup *b, const struct db_backup_config *c, struct err_text *why)
 {
     struct db *d = b->db;
 
+    b->index_build = (uint16_t)d->view.state.build;
+    b->settings = db_settings_exported(&d->config, &d->view.state);
     if (c->format == DB_BACKUP_VACUUM) {
         b->vacuum = db_backup_vacuum_new(d, c->path, c->canceled);
         return b->vacuum ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
@@ -68,6 +73,7 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
 
 int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct err_text *why)
 {
+    const size_t start = buf_len(out);
     int rc = ERR_INVALID;
 
     ASSERT((b->format == DB_BACKUP_SQL) == (b->conn != NULL));
@@ -85,6 +91,12 @@ int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct er
         if (rc && rc != DB_MORE)
             (void)err_set(why, rc, "%s", err_text_of(rc));
         break;
+    }
+    if (b->format != DB_BACKUP_SQL && !b->has_header && buf_len(out) >= start + FILE_HEADER_BYTES) {
+        uint8_t *header = out->data + out->start + start;
+        put_be32(header + FILE_INDEX_BUILD_AT, b->index_build);
+        put_be32(header + FILE_SETTINGS_AT, wire_settings_pack(b->settings));
+        b->has_header = true;
     }
     if (rc == ERR_ABORTED || db_exec_context()->machine_rc == ERR_ABORTED)
         rc = err_set(why, ERR_CANCELED, "the backup was too slow: too much was written meanwhile");

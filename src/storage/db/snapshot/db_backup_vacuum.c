@@ -109,8 +109,11 @@ static int vacuum_make(struct db_vacuum *v, struct err_text *why)
     if (rc == 0)
         rc = space_check(v, conn, why);
     if (rc == 0) {
-        char *sql = sqlite3_mprintf("VACUUM INTO %Q", v->files.path);
         sqlite3_progress_handler(conn, PROGRESS_STEPS, on_progress, v);
+        rc = db_index_guard(conn, DB_COLLATED_INDEXES_SQL, NULL, "VACUUM", why);
+    }
+    if (rc == 0) {
+        char *sql = sqlite3_mprintf("VACUUM INTO %Q", v->files.path);
         db_vfs_opening(&v->files);
         int sqlite_rc = sql ? sqlite3_exec(conn, sql, NULL, NULL, NULL) : SQLITE_NOMEM;
         db_vfs_opening(NULL);

@@ -4,7 +4,7 @@
 
 #include <rq/util/endian.h>
 
-_Static_assert(DB_REPLICATED_BYTES == 26 * 8, "the format of entries and snapshots");
+_Static_assert(DB_REPLICATED_BYTES == 28 * 8, "the format of entries and snapshots");
 
 void db_replicated_put(const struct db_replicated *r, uint8_t out[DB_REPLICATED_BYTES])
 {
@@ -22,6 +22,7 @@ void db_replicated_resolve(struct db_replicated *r, uint64_t index)
                                 &r->plans_index,
                                 &r->foreign_keys_index,
                                 &r->keys_index,
+                                &r->settings_index,
                                 &r->maintenance.vacuum.index,
                                 &r->maintenance.optimize.index};
 
@@ -36,10 +37,13 @@ uint64_t db_commit_number(const struct db_replicated *before)
     return before->last_index + 1;
 }
 
-/* The state of a build without commit numbers ends before last_index. */
+/* The state of a build without commit numbers ends before last_index, and that of a build
+ * without settings before those. */
 bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated *r)
 {
-    if (bytes.len != DB_REPLICATED_BYTES && bytes.len != offsetof(struct db_replicated, last_index))
+    if (bytes.len != DB_REPLICATED_BYTES &&
+        bytes.len != offsetof(struct db_replicated, last_index) &&
+        bytes.len != offsetof(struct db_replicated, settings))
         return false;
     *r = (struct db_replicated){.last_index = DB_THIS_ENTRY};
     for (size_t at = 0; at < bytes.len; at += sizeof(uint64_t)) {
@@ -52,17 +56,80 @@ bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated 
             return false;
     return r->auto_vacuum <= 3 && r->changed_by_many <= 1 && r->changed_index <= INT64_MAX &&
            r->last_index <= INT64_MAX && r->keys.count <= LIMIT_KEYS_COUNT &&
-           r->keys.bytes <= LIMIT_KEYS_BYTES;
+           r->keys.bytes <= LIMIT_KEYS_BYTES && wire_settings_are_valid(r->settings) &&
+           r->settings_index <= INT64_MAX;
+}
+
+/* ---- settings -------------------------------------------------------------------------------- */
+
+/* The first change of a database stores all settings. So one with content and without settings is
+ * from an earlier build, and keeps the behaviour of that build. */
+struct wire_settings db_settings_stored(const struct db_config *config,
+                                        const struct db_replicated *r)
+{
+    const bool is_new = r->changed_index == 0;
+    const struct wire_settings initial = {
+        .foreign_keys = is_new && config->id != 0 ? WIRE_SWITCH_ON : WIRE_SWITCH_AUTO,
+        .real_digits = is_new ? FILE_DIGITS_EXACT : FILE_DIGITS_SHORT,
+        .maintenance = WIRE_SWITCH_AUTO};
+
+    return wire_settings_merge(initial, wire_settings_unpack(r->settings));
+}
+
+/* A PRAGMA that has switched off the flag -fk ends at a restart, so it is not exported. */
+struct wire_settings db_settings_exported(const struct db_config *config,
+                                          const struct db_replicated *r)
+{
+    struct wire_settings s = db_settings_stored(config, r);
+
+    if (s.foreign_keys == WIRE_SWITCH_AUTO && r->foreign_keys_index &&
+        (r->pragmas & DB_SETTING_FOREIGN_KEYS))
+        s.foreign_keys = WIRE_SWITCH_ON;
+    return s;
 }
 
 /* The flag -fk of this node applies, unless a client's PRAGMA foreign_keys has overridden it. A
  * node with -fk that was started after that PRAGMA ignores it, as after a restart of rqlite; a mere
  * change of leader during a migration does not end it. */
-uint32_t db_settings_shared(const struct db_config *config, const struct db_replicated *r)
+static bool automatic_foreign_keys(const struct db_config *config, const struct db_replicated *r)
 {
     uint64_t since = config->foreign_keys && config->start_index ? *config->start_index : 0;
 
     if (r->foreign_keys_index > since)
-        return (uint32_t)r->settings & DB_SETTING_FOREIGN_KEYS; /* earlier builds stored others */
-    return config->foreign_keys ? DB_SETTING_FOREIGN_KEYS : 0;
+        return (r->pragmas & DB_SETTING_FOREIGN_KEYS) != 0; /* earlier builds stored others */
+    return config->foreign_keys;
+}
+
+struct wire_settings db_settings_effective(const struct db_config *config,
+                                           const struct db_replicated *r)
+{
+    struct wire_settings s = db_settings_stored(config, r);
+
+    if (s.foreign_keys == WIRE_SWITCH_AUTO)
+        s.foreign_keys = automatic_foreign_keys(config, r) ? WIRE_SWITCH_ON : WIRE_SWITCH_OFF;
+    if (s.maintenance == WIRE_SWITCH_AUTO)
+        s.maintenance = WIRE_SWITCH_ON;
+    if (s.real_digits > db_digits_max())
+        s.real_digits = db_digits_max();
+    return s;
+}
+
+void db_settings_store(struct db_replicated *r, struct wire_settings change, uint64_t index)
+{
+    r->settings =
+        wire_settings_pack(wire_settings_merge(wire_settings_unpack(r->settings), change));
+    r->settings_index = index;
+    if (change.foreign_keys)
+        r->foreign_keys_index = 0;
+}
+
+void db_settings_complete(const struct db_config *config, struct db_replicated *r)
+{
+    r->settings = wire_settings_pack(db_settings_stored(config, r));
+}
+
+void db_settings_publish(struct db *d)
+{
+    atomic_store(&d->files.settings,
+                 wire_settings_pack(db_settings_effective(&d->config, &d->view.state)));
 }

@@ -231,6 +231,26 @@ static void text_replace(struct db_steps *s, const char *create)
     sqlite3_free(version);
 }
 
+/* SQLite keeps the row in sqlite_sequence only while the table has AUTOINCREMENT. Without the highest
+ * key there, ids would be used again. A row that is left would apply to a later table of that name. */
+static void sequence_update(struct db_steps *s, const char *create, struct slice definition)
+{
+    if (sql_has_word(definition, "AUTOINCREMENT")) {
+        db_steps_run(s, "%s", DB_SEQUENCE_CREATE_SQL);
+        db_steps_run(
+            s,
+            "REPLACE INTO main.sqlite_sequence(rowid, name, seq) SELECT q.rowid, t.name, highest"
+            " FROM (SELECT max(\"%w\") highest FROM main.\"%w\"), sqlite_schema t"
+            " LEFT JOIN main.sqlite_sequence q ON q.name = t.name"
+            " WHERE t.type = 'table' AND t.name = ?1 COLLATE NOCASE AND highest > coalesce(q.seq, "
+            "0)",
+            s->column, s->table);
+    } else if (!sql_has_word(slice_str(create), "AUTOINCREMENT") &&
+               db_steps_run(s, "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'")) {
+        db_steps_run(s, "DELETE FROM main.sqlite_sequence WHERE name = ?1 COLLATE NOCASE");
+    }
+}
+
 static void steps_run(struct db_steps *s, struct slice definition)
 {
     char *create = create_make(s, definition);
@@ -252,10 +272,13 @@ static void steps_run(struct db_steps *s, struct slice definition)
     db_steps_check(s, "SELECT 'ALTER COLUMN: a ' || quick_check || ' would become a number: copy"
                       " the rows to a new table in which that column is TEXT'"
                       " FROM pragma_quick_check(?1) WHERE quick_check GLOB 'TEXT value in *'");
+    if (s->rc == SQLITE_OK &&
+        db_index_guard(s->conn, DB_COMPUTED_INDEXES_SQL " UNION " DB_COLLATED_INDEXES_SQL, s->table,
+                       "ALTER COLUMN", s->why))
+        s->rc = SQLITE_ERROR;
     const struct conversion conversion = trial_run(s, create);
     char *probes = probes_find(s, conversion.any);
-    if (sql_has_word(definition, "AUTOINCREMENT")) /* the table may not have had it */
-        db_steps_run(s, "%s", DB_SEQUENCE_CREATE_SQL);
+    sequence_update(s, create, definition);
     rows_write(s, false);
     text_replace(s, create);
     rows_write(s, conversion.from_real);

@@ -58,6 +58,22 @@ int db_query_integer(struct db_authorizer *g, const char *sql, int *out)
     return rc == SQLITE_OK ? 0 : db_machine_code(rc);
 }
 
+struct wire_settings db_settings_published(const struct db_files *files)
+{
+    return wire_settings_unpack(atomic_load(&files->settings));
+}
+
+uint8_t db_digits_max(void)
+{
+    return file_digits_of((uint32_t)sqlite3_libversion_number());
+}
+
+void db_digits_set(sqlite3 *conn, uint8_t digits)
+{
+    if (digits)
+        (void)sqlite3_db_config(conn, FILE_DIGITS_OPTION, (int)digits, NULL);
+}
+
 /* Size limits of a statement. They are low enough for every supported machine. */
 static void set_limits(sqlite3 *conn)
 {
@@ -102,7 +118,6 @@ static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, 
     /* Each execution of a statement allocates its cursors and values. */
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_LOOKASIDE, NULL, 1200, 24);
     (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
-    (void)sqlite3_db_config(conn, FILE_REAL_DIGITS_OPTION, FILE_REAL_DIGITS, NULL);
     /* An extension may replace these functions, but not the limits and functions after it. */
     if (db_regexp_install(conn) || db_vector_functions_install(conn) ||
         db_vector_search_install(conn))
@@ -139,6 +154,7 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     if (rc != SQLITE_OK) {
         rc = err_set(why, db_machine_code(rc), "cannot open the database: %s", sqlite3_errstr(rc));
     } else {
+        db_digits_set(*out, db_settings_published(files).real_digits);
         rc = set_up(files->env, *out, config, writer, why);
     }
     db_vfs_opening(NULL);

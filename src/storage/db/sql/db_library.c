@@ -181,9 +181,9 @@ const char *db_library_identity(struct env *e)
         options[i] = sqlite3_compileoption_used(result_options[i]) ? '1' : '0';
     options[n] = '\0';
     const char *digest = db_extensions(e)->digest;
-    (void)snprintf(text, sizeof(text), "%s%s%s %.100s/%s.%d/%s", sqlite3_libversion(),
-                   digest[0] ? "+" : "", digest, sqlite3_sourceid(), options, FILE_REAL_DIGITS,
-                   DB_ARCH);
+    /* ".15" only keeps the identity of earlier builds: a new one would rebuild indexes. */
+    (void)snprintf(text, sizeof(text), "%s%s%s %.100s/%s.15/%s", sqlite3_libversion(),
+                   digest[0] ? "+" : "", digest, sqlite3_sourceid(), options, DB_ARCH);
     return text;
 }
 

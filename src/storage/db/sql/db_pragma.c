@@ -95,6 +95,7 @@ static const struct pragma_rule pragma_rules[] = {
     {"read_uncommitted", PLAIN_SHOW, VALUE_IGNORED, NULL},
     {"recursive_triggers", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
     {"reverse_unordered_selects", PLAIN_SHOW, VALUE_OF_SESSION, NULL},
+    {WIRE_SETTINGS_PRAGMA, PLAIN_SHOW, VALUE_CHANGE, NULL},
     {"schema_version", PLAIN_SHOW, VALUE_REFUSED,
      "schema_version is counted by SQLite; use PRAGMA user_version for a version of your own"},
     {"secure_delete", PLAIN_SHOW, VALUE_REFUSED_IF_ON,
@@ -199,6 +200,11 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
     case VALUE_OPTIMIZE:
         return SQLITE_OK;
     case VALUE_CHANGE:
+        if (strcmp(rule->name, WIRE_SETTINGS_PRAGMA) == 0) { /* see db_settings_change_is */
+            *refusal = "send PRAGMA " WIRE_SETTINGS_PRAGMA
+                       "='NAME=VALUE, ...' as a request of its own, outside a transaction";
+            return SQLITE_DENY;
+        }
         return sqlite3_stricmp(rule->name, "auto_vacuum") == 0 ? note_auto_vacuum(g, value, refusal)
                                                                : SQLITE_OK;
     case VALUE_REFUSED_IF_ON:

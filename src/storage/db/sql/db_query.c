@@ -45,7 +45,7 @@ static int session_enter(struct db_reader *r, const struct wire_session *client)
 
     ASSERT(!r->under_way);
     if (!s.has_settings)
-        s.settings = atomic_load(&r->db->reader_settings);
+        s.settings = db_session_initial(r->authorizer.database);
     return db_session_enter(&r->session, &s);
 }
 
@@ -56,6 +56,7 @@ static int reader_connect(struct db_reader *r, struct err_text *why)
     r->plans = atomic_load(&r->db->plans);
     int rc = db_conn_open(&r->db->files, &r->db->config, DB_CONN_READER, &r->conn, why);
     if (rc == 0) {
+        r->authorizer.database = db_settings_published(&r->db->files);
         db_authorizer_install(r->conn, &r->authorizer);
         rc = db_session_open(&r->session, &r->authorizer);
     }

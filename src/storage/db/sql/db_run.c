@@ -411,6 +411,18 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     return rc;
 }
 
+static int prepare_settings(const struct db_run *r, struct db_stmt **out)
+{
+    const struct wire_settings s = r->authorizer->database;
+    struct slice ignored;
+    char sql[100];
+
+    (void)snprintf(
+        sql, sizeof(sql), "SELECT %d AS foreign_keys, %d AS real_digits, %d AS maintenance",
+        s.foreign_keys == WIRE_SWITCH_ON, s.real_digits, s.maintenance == WIRE_SWITCH_ON);
+    return prepare_plain(r, slice_str(sql), out, &ignored);
+}
+
 /* Setting the journal mode has no effect, but clients read the resulting mode from the statement.
  */
 static int prepare_pragma(const struct db_run *r, struct slice sql, struct db_stmt **out,
@@ -420,8 +432,13 @@ static int prepare_pragma(const struct db_run *r, struct slice sql, struct db_st
     struct slice ignored;
     int rc = prepare_plain(r, sql, out, tail);
 
-    if (rc != SQLITE_OK || !*out || !sql_pragma_parse(sql, &p) || !p.has_value ||
-        !slice_equal_str_nocase(p.name, "journal_mode"))
+    if (rc != SQLITE_OK || !*out || !sql_pragma_parse(sql, &p))
+        return rc;
+    if (slice_equal_str_nocase(p.name, WIRE_SETTINGS_PRAGMA)) {
+        db_stmt_release(*out);
+        return prepare_settings(r, out);
+    }
+    if (!p.has_value || !slice_equal_str_nocase(p.name, "journal_mode"))
         return rc;
     db_stmt_release(*out);
     return prepare_plain(r, slice_str("SELECT 'wal' AS journal_mode"), out, &ignored);
@@ -545,6 +562,10 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     if (r->authorizer->vacuum && has_into(*rest))
         return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
     struct err_text why;
+    /* VACUUM copies the keys of an index, but sorts them again unless their order is binary. */
+    if (r->authorizer->vacuum &&
+        db_index_guard(r->conn, DB_COLLATED_INDEXES_SQL, NULL, "VACUUM", &why))
+        return !db_exec_context()->machine_rc && fail(r, false, SQLITE_ERROR, why.text);
     why.text[0] = '\0';
     const bool drops =
         r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY && sql_begins_with(*rest, "DROP");

@@ -1,4 +1,4 @@
-/* db_btree.c — reads pages of tables without SQLite, to find out what a program has changed
+/* db_btree.c — reads b-tree pages without SQLite, to find out what a program has changed
  * (db_page_commit.c). A page may have any content.
  *
  * Source: https://sqlite.org/fileformat2.html §1.6, §1.7 */
@@ -6,12 +6,13 @@
 
 #include <rq/util/endian.h>
 
-enum { INTERIOR = 5, LEAF = 13, COUNT_AT = 3, RIGHT_CHILD_AT = 8, RESERVED_BYTES_AT = 20 };
+enum { INDEX_INTERIOR = 2, INTERIOR = 5, INDEX_LEAF = 10, LEAF = 13 };
+enum { COUNT_AT = 3, RIGHT_CHILD_AT = 8, RESERVED_BYTES_AT = 20 };
 
 /* Returns the offset of cell i; 0: there is none. head: the offset of the page's header. */
 static size_t cell_at(const uint8_t *page, size_t head, size_t i)
 {
-    const size_t pointer = head + (page[head] == LEAF ? 8 : 12) + 2 * i;
+    const size_t pointer = head + (page[head] == LEAF || page[head] == INDEX_LEAF ? 8 : 12) + 2 * i;
 
     if (i >= get_be16(page + head + COUNT_AT) || pointer + 2 > DB_PAGE_BYTES)
         return 0;
@@ -34,6 +35,65 @@ void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf 
             memcmp(old + start, now + start, at - start + (size_t)payload) != 0)
             (void)buf_append(out, rowid, sizeof(rowid));
     }
+}
+
+/* ---- entries of indexes ---------------------------------------------------------------------- */
+
+static bool is_index(const uint8_t *page)
+{
+    return page[0] == INDEX_LEAF || page[0] == INDEX_INTERIOR;
+}
+
+/* Appends the last value of the record between `at` and `end`, if that is an integer (§2.1). */
+static void last_integer_add(const uint8_t *page, size_t at, size_t end, struct buf *out)
+{
+    enum { TYPE_REAL = 7, TYPE_ONE = 9 };
+    static const uint8_t sizes[TYPE_ONE + 1] = {0, 1, 2, 3, 4, 6, 8, 8, 0, 0};
+    const size_t start = at;
+    const uint64_t header_bytes = db_varint_take(page, &at);
+    uint64_t type = 0;
+    uint8_t rowid[8];
+
+    ASSERT(end <= DB_PAGE_BYTES);
+    while (at < end && at - start < header_bytes)
+        type = db_varint_take(page, &at);
+    if (type == 0 || type == TYPE_REAL || type > TYPE_ONE || at + sizes[type] > end)
+        return;
+    at = end - sizes[type];
+    uint64_t value = at < end && page[at] >= 0x80 ? UINT64_MAX : type == TYPE_ONE;
+    for (; at < end; at++)
+        value = value << 8 | page[at];
+    put_u64(rowid, value);
+    (void)buf_append(out, rowid, sizeof(rowid));
+}
+
+bool db_btree_entry_rowids(const uint8_t *page, const uint8_t *other, struct buf *out)
+{
+    /* The limits for a record without overflow pages, and the least of any other in its page. */
+    enum {
+        USABLE_MIN = DB_PAGE_BYTES - 255,
+        LOCAL_MAX = (USABLE_MIN - 12) * 64 / 255 - 23,
+        LOCAL_MIN = (USABLE_MIN - 12) * 32 / 255 - 23
+    };
+
+    if (!is_index(page))
+        return true;
+    bool in_other[DB_PAGE_BYTES] = {false}, complete = true;
+    for (size_t i = 0, at; other[0] == page[0] && (at = cell_at(other, 0, i)) != 0; i++)
+        in_other[at] = true;
+    for (size_t i = 0, start; (start = cell_at(page, 0, i)) != 0; i++) {
+        size_t at = start + (page[0] == INDEX_INTERIOR ? 4 : 0);
+        const uint64_t payload = db_varint_take(page, &at);
+        const size_t end = at + (payload <= LOCAL_MAX ? (size_t)payload : LOCAL_MIN);
+        if (end > DB_PAGE_BYTES ||
+            (in_other[start] && memcmp(page + start, other + start, end - start) == 0))
+            continue;
+        if (payload <= LOCAL_MAX)
+            last_integer_add(page, at, end, out);
+        else
+            complete = false;
+    }
+    return complete;
 }
 
 /* ---- the pages of the schema ----------------------------------------------------------------- */

@@ -163,6 +163,8 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
     /* One request of a batch may have reverted the change that another one has seen. */
     const bool changed = writer->changed.differs || (writer->shared && writer->changed.count > 0);
     if (changed && !writer->maintenance) {
+        if (writer->state.changed_index == 0)
+            db_settings_complete(&d->config, &writer->state);
         writer->state.changed_index = DB_THIS_ENTRY;
         writer->state.changed_by_many = writer->shared;
     }

@@ -74,6 +74,14 @@ static int room_check(struct db *d, uint32_t last)
     return db_vfs_room_check(&d->files, db_limit_wal_end(d) + unsent * WAL_FRAME_BYTES, last);
 }
 
+/* REINDEX adds and removes entries without changing a row. */
+static void rowids_note(struct db_page_parts *c, const uint8_t *before, const uint8_t *after)
+{
+    db_btree_changed_rowids(before, after, &c->rowids);
+    c->lacks_rowids |= !db_btree_entry_rowids(after, before, &c->rowids);
+    c->lacks_rowids |= !db_btree_entry_rowids(before, after, &c->rowids);
+}
+
 static int page_append(struct db *d, struct db_position base, const struct wire_page *p,
                        uint32_t page_count, struct db_page_parts *c, struct err_text *why)
 {
@@ -99,7 +107,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
     } else {
         c->changes_schema = c->changes_schema || schema_has_page(d, p->number, p->number);
         if (buf_len(&d->writer.checks.indexes) > 0)
-            db_btree_changed_rowids(from_base ? old : zeros, now, &c->rowids);
+            rowids_note(c, from_base ? old : zeros, now);
     }
     if (rc == 0)
         rc = room_check(d, p->number);
@@ -172,6 +180,7 @@ static int pages_commit(struct db *d, const struct db_write *req,
     int rc = part_append(d, q, why);
 
     rc = rc ? rc : size_set(d, why);
+    rc = rc ? rc : db_settings_note_program(d);
     if (rc == 0 && c->changes_schema)
         rc = schema_check(d, why);
     if (rc == 0 && c->changes_schema)

@@ -36,9 +36,12 @@ int db_reindex(struct db *d, struct err_text *why)
     enum db_authorizer_mode mode = d->writer.authorizer.mode;
     sqlite3_stmt *find = NULL;
     struct buf names;
-    int rc = 0;
+    bool allowed;
 
     ASSERT(db_writer_is_idle(&d->writer));
+    int rc = db_settings_allow_maintenance(d, &allowed);
+    if (rc)
+        return rc;
     buf_init(&names, LIMIT_ENTRY_BYTES);
     d->writer.authorizer.mode = DB_AUTHORIZER_OFF;
     if (sqlite3_prepare_v2(d->writer.conn, DB_COMPUTED_INDEXES_SQL, -1, &find, NULL) == SQLITE_OK)
@@ -49,7 +52,13 @@ int db_reindex(struct db *d, struct err_text *why)
     d->writer.authorizer.mode = mode;
     rc = db_exec_context()->machine_rc ? db_exec_context()->machine_rc : names.failed;
     struct slice all = buf_slice(&names);
-    for (size_t at = 0; rc == 0 && at < all.len; at += strlen((const char *)all.data + at) + 1)
+    if (!allowed && all.len > 0)
+        env_warn(d->env, "store",
+                 "%sthe indexes on expressions are not rebuilt for SQLite %s, because the setting "
+                 "maintenance is off: run PRAGMA integrity_check, and REINDEX if that is needed",
+                 text_or(d->config.label, ""), sqlite3_libversion());
+    for (size_t at = 0; allowed && rc == 0 && at < all.len;
+         at += strlen((const char *)all.data + at) + 1)
         rc = rebuild(d, (const char *)all.data + at, why);
     buf_fini(&names);
     return rc;

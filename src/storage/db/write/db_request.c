@@ -40,17 +40,20 @@ static int session_enter(struct db *d, struct db_write *req, uint16_t flags)
 static void shared_settings_store(struct db *d, uint32_t settings)
 {
     struct db_replicated *shared = &d->writer.state;
-    uint32_t before = db_settings_shared(&d->config, shared);
+    uint32_t before = db_session_initial(d->writer.authorizer.database);
     bool foreign_keys = (settings & DB_SETTING_FOREIGN_KEYS) != 0;
+    struct wire_settings change = {0};
 
-    if (settings == before && (shared->foreign_keys_index == 0 || shared->settings == before))
+    if (settings == before && (shared->foreign_keys_index == 0 || shared->pragmas == before))
         return;
-    if (foreign_keys == d->config.foreign_keys)
+    if (db_settings_stored(&d->config, shared).foreign_keys != WIRE_SWITCH_AUTO)
+        change.foreign_keys = foreign_keys ? WIRE_SWITCH_ON : WIRE_SWITCH_OFF;
+    else if (foreign_keys == d->config.foreign_keys)
         shared->foreign_keys_index = 0;
     else if ((settings ^ before) & DB_SETTING_FOREIGN_KEYS)
         shared->foreign_keys_index = DB_THIS_ENTRY;
-    shared->settings = settings;
-    shared->plans_index = DB_THIS_ENTRY;
+    shared->pragmas = settings;
+    db_writer_settings_store(d, change);
 }
 
 /* A dump contains PRAGMA foreign_keys=OFF and does not reset it, so its settings are not kept. */
@@ -263,11 +266,28 @@ static int transaction_run(struct request *exec)
     return rc;
 }
 
+static int settings_run(struct request *exec, struct slice text)
+{
+    struct err_text why;
+    bool ok;
+    int rc = db_settings_change(exec->d, text, &why);
+
+    if (rc != ERR_INVALID) /* the client gets the result of a statement without effect */
+        return rc ? rc : db_run_text(&exec->run, slice_str("PRAGMA shrink_memory"), &ok);
+    exec->failed = true;
+    db_run_refuse(&exec->run, why.text);
+    return 0;
+}
+
 /* A transaction ends with its request. A truncated dump has a BEGIN without COMMIT. With the flag
  * `transaction` a dump begins and ends its transaction itself, and ends at its first failure. */
 static int alone_run(struct request *exec)
 {
     bool transaction = (exec->cmd.flags & WIRE_CMD_TRANSACTION) != 0;
+    struct slice settings;
+
+    if (!exec->req->describe && db_settings_change_is(exec->cmd, &settings))
+        return settings_run(exec, settings);
     int rc =
         transaction && !exec->run.dump ? transaction_run(exec) : statements_run(exec, transaction);
 
@@ -342,6 +362,9 @@ static int execute(struct request *exec, struct db_sink *sink)
         rc = reads_repeat(exec);
     if (rc == 0 && (exec->cmd.flags & (WIRE_CMD_IF | WIRE_CMD_IF_INDEX)))
         rc = db_cond_evaluate(d, &exec->cmd, &exec->run, &met);
+    if (rc == 0 && met &&
+        (exec->cmd.flags & WIRE_CMD_MAINTENANCE)) /* it may have waited for a program */
+        rc = db_settings_allow_maintenance(d, &met);
     if (rc == 0 && met && !exec->run.stopped)
         rc = body_run(exec);
     if (writer->schema_touched)

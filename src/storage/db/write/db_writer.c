@@ -64,6 +64,21 @@ static int auto_vacuum_set(struct db_writer *writer)
     return db_exec(writer->conn, sql, NULL);
 }
 
+static void settings_apply(struct db *d)
+{
+    struct db_writer *writer = &d->writer;
+
+    writer->authorizer.database = db_settings_effective(&d->config, &writer->state);
+    if (writer->conn)
+        db_digits_set(writer->conn, writer->authorizer.database.real_digits);
+}
+
+void db_writer_settings_store(struct db *d, struct wire_settings change)
+{
+    db_settings_store(&d->writer.state, change, DB_THIS_ENTRY);
+    settings_apply(d);
+}
+
 static int connect(struct db *d, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
@@ -87,6 +102,7 @@ static int connect(struct db *d, struct err_text *why)
     writer->authorizer = (struct db_authorizer){.mode = DB_AUTHORIZER_WRITER,
                                                 .auto_vacuum = (uint8_t)writer->state.auto_vacuum};
     writer->deferred_keys = DB_DEFERRED_UNKNOWN;
+    settings_apply(d);
     db_authorizer_install(writer->conn, &writer->authorizer);
     (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     db_limit_install(d);
@@ -122,7 +138,7 @@ void db_writer_close(struct db *d)
 uint32_t db_writer_settings(const struct db *d, const struct wire_session *client)
 {
     return client->has_settings ? client->settings
-                                : db_settings_shared(&d->config, &d->writer.state);
+                                : db_session_initial(d->writer.authorizer.database);
 }
 
 /* ---- taking writes back ---------------------------------------------------------------------- */
@@ -154,6 +170,7 @@ void db_undo_restore(struct db *d, const struct db_undo *u)
     for (unsigned i = 0; !writer->conn && !d->keys.conn && i < DB_SET_LOAD; i++)
         db_wal_rewind(db_files_of(d, i), u->at[i]);
     writer->state = u->state;
+    settings_apply(d);
     writer->deferred_keys = writer->schema_touched ? DB_DEFERRED_UNKNOWN : writer->deferred_keys;
     d->counters.executions = u->counters.executions;
     d->counters.requests = u->counters.requests;

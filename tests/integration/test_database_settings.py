@@ -1,0 +1,243 @@
+"""The settings of a database, and what the node leaves alone in the database of a program (docs/use/databases.md#settings)."""
+import contextlib
+import datetime
+import os
+import pathlib
+import sqlite3
+import subprocess
+
+import pytest
+
+from harness import eventually, librqlite, program, stores, wait_leader
+from harness.mount import Mount, Program
+
+NEW = {"foreign_keys": True, "real_digits": 17, "maintenance": True}
+CHANGED = {"foreign_keys": False, "real_digits": 15, "maintenance": False}
+CARDS = ("CREATE TABLE user(id INTEGER PRIMARY KEY); CREATE TABLE card(user REFERENCES user ON DELETE CASCADE);"
+         "INSERT INTO user VALUES(1); INSERT INTO card VALUES(1)")
+EXACT = "0.30000000000000004"
+
+
+def call(node, method, path, body=None, status=200, **options):
+    answer = node.request(method, "/databases/" + path, body, 60, **options)
+    assert answer.status == status, answer.body
+    return answer
+
+
+def run(node, name, sql):
+    return call(node, "POST", f"{name}/db/request?level=linearizable", [sql]).result().get("values", [])
+
+
+def failure(node, name, *sql):
+    return call(node, "POST", f"{name}/db/execute", list(sql)).json()["results"][0].get("error", "")
+
+
+def settings(node, name):
+    return call(node, "GET", name).json()["settings"]
+
+
+def connect(cluster, node):
+    return cluster.enter_context(contextlib.closing(librqlite.connect(librqlite.urls([node]))))
+
+
+def shell(node, *inputs):
+    words = [word for each in inputs for word in ("-e", each)]
+    return subprocess.run([program("rqlite"), "-p", str(node.http), "-m", "list", *words], capture_output=True, text=True, timeout=60, check=True)
+
+
+def start_current(cluster, **options):
+    node = cluster.start(**options)
+    if tuple(map(int, node.rows("SELECT sqlite_version()")[0][0].split("."))) < (3, 52):
+        pytest.skip("this SQLite has only 15 digits")
+    return node
+
+
+# ---- seeing, changing and keeping them ----
+
+def test_a_new_named_database_enforces_foreign_keys(cluster):
+    node = cluster.start()
+    call(node, "PUT", "shop", status=201)
+    for name, cards in ("shop", []), ("default", [[1]]):
+        run(node, name, CARDS + "; DELETE FROM user")
+        assert run(node, name, "SELECT * FROM card") == cards
+
+
+def test_a_follower_shows_and_changes_them(cluster):
+    start_current(cluster, name="probe").kill()
+    nodes = cluster.three()
+    leader = wait_leader(nodes)
+    one, other = (node for node in nodes if node is not leader)
+    call(one, "PUT", "a", {"settings": CHANGED, "limits": {"requests": 50, "size": 10 ** 6}}, 201)
+    call(other, "PUT", "b", {"from": "a", "settings": {"foreign_keys": True}, "limits": {"size": None}}, 201)
+    assert settings(one, "b") == CHANGED | {"foreign_keys": True}
+    assert call(one, "GET", "b").json()["limits"] == {"requests": 50}
+    for body in {"real_digits": 16}, {"foreign_keys": True, "other": 1}, {"maintenance": None}, []:
+        call(one, "PATCH", "a", {"settings": body}, 400)
+    call(one, "PATCH", "a", {"settings": NEW, "name": "b"}, 400)
+    call(one, "PATCH", "missing", {"settings": NEW}, 404)
+    assert "request of its own" in failure(one, "a", "PRAGMA rqlite_settings='foreign_keys=on'", "SELECT 1")
+    assert settings(other, "a") == CHANGED
+    call(one, "PATCH", "default", {"settings": {"foreign_keys": True}})
+    assert run(other, "default", "PRAGMA foreign_keys") == [[1]]
+    call(one, "PATCH", "default", {"settings": {"foreign_keys": "auto"}})
+    assert run(other, "default", "PRAGMA foreign_keys") == [[0]]
+
+
+def test_changing_them_needs_the_permission_execute(cluster):
+    node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status", "databases"]}))
+    call(node, "PUT", "a", {"settings": CHANGED}, 401)
+    call(node, "PUT", "a", status=201)
+    call(node, "PATCH", "a", {"settings": CHANGED}, 401)
+    assert settings(node, "a")["foreign_keys"]
+
+
+def test_they_survive_each_kind_of_copy(cluster):
+    path = stores.config(cluster, "db", type="file", sub={"dir": os.path.join(cluster.root, "store"), "name": "db"}, interval="50ms",
+                         archive=True, archive_interval="50ms", archive_retention="1h", archive_snapshot_interval="1h")
+    node = start_current(cluster, flags=["-auto-backup", path])
+
+    def stored():
+        def done():
+            status = node.status().get("auto_backups", {})
+            return status.get("last_current_time", "") > now and status["archive"].get("ranges") and status["archive"]["lag_entries"] == 0
+        now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+        eventually(done, node.tail, 60)
+
+    run(node, "default", CARDS)
+    stored()
+    run(node, "default", "PRAGMA foreign_keys=ON")  # no page changes
+    call(node, "PUT", "of-default", {"from": "default"}, 201)
+    assert run(node, "of-default", "PRAGMA foreign_keys") == [[1]]
+    call(node, "PUT", "empty", {"settings": CHANGED}, 201)
+    call(node, "PUT", "first", {"settings": CHANGED, "limits": {"requests": 50}}, 201)
+    call(node, "PATCH", "first", {"name": "a"})
+    index = call(node, "POST", "a/db/execute?raft_index", [CARDS, "VACUUM"]).json()["raft_index"]
+    call(node, "PUT", "fork", {"from": "a"}, 201)
+    call(node, "PUT", "file", call(node, "GET", "a/db/backup?vacuum&compress").body, 201)
+    call(node, "PUT", "loaded", status=201)
+    call(node, "POST", "loaded/db/load", call(node, "GET", "a/db/backup").body)
+    call(node, "PATCH", "a", {"settings": NEW})
+    stored()
+    call(node, "PUT", "past", {"from": "a", "at": index}, 201)
+    assert call(node, "GET", "past").json()["limits"] == {"requests": 50}
+    call(node, "POST", "a/db/restore", {"at": index})
+    stored()
+    node.kill()
+    expected = dict.fromkeys(["empty", "a", "fork", "file", "loaded", "past"], CHANGED) | {"default": NEW, "of-default": NEW}
+    restore = ["-auto-restore", path]
+    assert settings(cluster.start("one", flags=[*restore, "-restore-database", "a"]), "default") == CHANGED
+    restored = [cluster.start("backup", flags=restore), cluster.start("archive", flags=[*restore, "-restore-to", "latest"])]
+    node.start().wait_ready()
+    for each in node, *restored:
+        assert {name: settings(each, name) for name in expected} == expected, each.name
+
+
+def test_a_backup_of_default_does_not_switch_foreign_keys_off(cluster):
+    node = cluster.start()
+    run(node, "default", CARDS)
+    call(node, "PUT", "a", call(node, "GET", "default/db/backup").body, 201)
+    assert run(node, "a", "PRAGMA foreign_keys") == [[1]]
+
+
+def test_the_shell_warns_about_foreign_keys_that_are_not_enforced(cluster, tmp_path):
+    node, delete = cluster.start(), "DELETE FROM user WHERE id = 2"
+    assert shell(node, "CREATE TABLE t(n)", "DELETE FROM t").stderr == ""
+    run(node, "default", CARDS)
+    assert shell(node, delete, delete).stderr.count("foreign keys are not enforced") == 1
+    (tmp_path / "1.sql").write_text(delete)
+    assert "not enforced in the database default" in shell(node, f".apply {tmp_path}/1.sql *").stderr
+    done = shell(node, ".database settings default foreign_keys=on real_digits=15", delete, ".database settings default")
+    assert done.stderr == ""
+    assert "1|15|1" in done.stdout
+
+
+# ---- real numbers as text ----
+
+def test_a_file_of_a_current_sqlite_is_loaded_as_it_is(cluster):
+    node, path = start_current(cluster), pathlib.Path(cluster.root, "file.db")
+    with contextlib.closing(Program(path, "pinned")) as sql:
+        sql("CREATE TABLE t(v, g TEXT AS (v) UNIQUE)", "CREATE INDEX i ON t(v || ',')", "INSERT INTO t VALUES(0.3), (0.1 + 0.2)")
+    call(node, "PUT", "a", path.read_bytes(), 201)
+    assert call(node, "GET", "a/db/backup").body[100:] == path.read_bytes()[100:]
+    assert "UNIQUE" in call(node, "PATCH", "a", {"settings": CHANGED}, 400).text
+    assert settings(node, "a") == NEW
+    run(node, "a", "UPDATE t SET v = v")
+    assert run(node, "a", f"SELECT g FROM t WHERE v || ',' = '{EXACT},'") == [[EXACT]]
+    assert run(node, "a", "PRAGMA integrity_check") == [["ok"]]
+
+
+def test_other_digits_rebuild_the_indexes_that_depend_on_them(cluster):
+    node = start_current(cluster)
+    run(node, "default", "CREATE TABLE t(v); CREATE INDEX i ON t(CAST(v AS TEXT))")
+    for count, (digits, text) in enumerate([(15, "0.3"), (17, EXACT), (15, "0.3")], 1):
+        call(node, "PATCH", "default", {"settings": {"real_digits": digits}})
+        run(node, "default", "INSERT INTO t VALUES(0.1 + 0.2)")
+        assert node.rows(f"SELECT count(*) FROM t WHERE CAST(v AS TEXT) = '{text}'") == [[count]]
+        assert node.rows("PRAGMA integrity_check") == [["ok"]]
+    file = call(node, "GET", "default/db/backup").body
+    call(node, "PUT", "former", file[:84] + bytes(4) + file[88:], 201)  # as from a build without settings
+    assert settings(node, "former")["real_digits"] == 15
+
+
+def test_a_database_gets_the_digits_of_the_program_that_creates_it(cluster):
+    node = start_current(cluster)
+    db = connect(cluster, node)
+    db.executescript("CREATE TABLE t(v); CREATE INDEX i ON t(CAST(v AS TEXT)); INSERT INTO t VALUES(0.1 + 0.2)")
+    node.execute("INSERT INTO t VALUES(0.1 + 0.2)")
+    assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+
+
+# ---- indexes that the node computes differently ----
+
+@pytest.mark.parametrize(("index", "length"), [("(lower(a))", 1), ("(a) WHERE lower(a) != 'ä'", 1), ("(lower(a))", 900)], ids=["key", "condition", "long"])
+def test_a_reindex_of_a_program_is_checked(cluster, index, length):
+    node = cluster.start()
+    node.execute(f"CREATE TABLE t(a); CREATE INDEX i ON t{index}; INSERT INTO t(rowid, a) VALUES(-70000, '{'Ä' * length}'), (1, 'b')")
+    db = connect(cluster, node)
+    db.execute("INSERT INTO t VALUES('c')")
+    db.execute("REINDEX i")
+    db.create_function("lower", 1, str.lower, deterministic=True)
+    with pytest.raises(sqlite3.OperationalError):
+        db.execute("REINDEX i")
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
+
+
+@pytest.mark.parametrize("table", ["(a COLLATE NOCASE UNIQUE, b)", "(a COLLATE NOCASE PRIMARY KEY, b) WITHOUT ROWID"], ids=["index", "table"])
+def test_the_node_does_not_sort_an_index_with_the_collation_of_a_program(cluster, table):
+    node = cluster.start()
+    db = connect(cluster, node)
+    db.create_collation("NOCASE", lambda a, b: (a.lower() > b.lower()) - (a.lower() < b.lower()))
+    db.executescript(f"CREATE TABLE t{table}; INSERT INTO t(a) VALUES('a'), ('B')")
+    node.execute("VACUUM")
+    db.execute("INSERT INTO t(a) VALUES('äa'), ('Äb'), ('äc'), ('Äd')")
+    for sql in "VACUUM", "ALTER TABLE t ALTER COLUMN b TO b TEXT":
+        assert "would rebuild the index sqlite_autoindex_t_1" in failure(node, "default", sql)
+    assert "would rebuild" in node.request("GET", "/db/backup?vacuum").text
+    assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+
+
+# ---- automatic maintenance ----
+
+@pytest.mark.fuse
+def test_the_node_does_not_write_to_the_database_of_a_program(cluster):
+    node = cluster.start(flags=["-auto-optimize-int=100ms", "-auto-vacuum-int=300ms"])
+    mount = Mount(cluster, [node], flags=["--import"])
+    with contextlib.closing(sqlite3.connect(mount.path / "imported.db")) as db:
+        db.executescript("CREATE TABLE t(n); CREATE INDEX i ON t(n); INSERT INTO t VALUES(1)")
+    mount.start()
+    writer, reader = mount.connect(), mount.connect("imported.db")
+    writer("PRAGMA locking_mode=EXCLUSIVE", "CREATE TABLE t(n UNIQUE)", "INSERT INTO t VALUES(1)")
+    reader("PRAGMA locking_mode=EXCLUSIVE", "SELECT * FROM t")
+
+    def analyzed(name):
+        return run(node, name, "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_stat1'")
+    for name in "later", "last":
+        call(node, "PUT", name, status=201)
+        run(node, name, CARDS)
+        eventually(lambda name=name: analyzed(name), node.tail, 60)
+    for sql, name in (writer, "default"), (reader, "imported"):
+        sql("INSERT INTO t VALUES(2)")
+        assert not analyzed(name)
+        sql.close()
+    call(node, "PATCH", "default", {"settings": {"maintenance": True}})
+    eventually(lambda: analyzed("default"), node.tail, 60)
