@@ -42,6 +42,7 @@ class Run:
         self.node, self.programs, self.counts, self.random = node, programs, counts, random.Random(seed)
         self.url, self.path = f"/databases/d{seed}", mount.path / f"d{seed}.db"
         self.history, self.oldest_readable, self.open, self.trace = [{"total": 0}], 0, {}, []
+        self.settings = {}
         self.next_sync_fails = set()  # Linux reports a refused write-back once to each open descriptor
         self.local, self.local_bytes = mount.path / "local.db", b"local" * 2000
         self.local.write_bytes(self.local_bytes)
@@ -190,6 +191,8 @@ class Run:
         t, how = self.open[sql], self.random.choice(list(LOCK_LOSSES))
         if t.has_lost_locks or (t.has_writer and self.may_restart_wal()):  # SQLite would sleep for ten seconds, and then fail
             return
+        if self.settings[sql]["mmap_size"]:  # a mapped file must not get shorter
+            how = "open"
         self.note(f"locks: {how}", self.programs.index(sql))
         sql.lose_locks(how)
         if how == "open":  # a mount keeps them
@@ -206,9 +209,10 @@ class Run:
     def connect(self, sql):
         sql.reopen(self.path)
         self.next_sync_fails.discard(sql)
-        settings = {"cache_size": [2, 500], "mmap_size": [0, 1 << 24], "synchronous": [0, 2, 2], "secure_delete": [0, 1]}
+        settings = {"cache_size": [2, 500], "mmap_size": [0, 0, 0, 1 << 24], "synchronous": [0, 2, 2], "secure_delete": [0, 1]}
+        self.settings[sql] = {name: self.random.choice(values) for name, values in settings.items()}
         self.attempt(sql, f"PRAGMA busy_timeout={0 if self.open else 60000}",
-                     *(f"PRAGMA {name}={self.random.choice(values)}" for name, values in settings.items()))
+                     *(f"PRAGMA {name}={value}" for name, value in self.settings[sql].items()))
 
     def change_mode(self, sql):
         [other] = [each for each in self.programs if each is not sql]

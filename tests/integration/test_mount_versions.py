@@ -59,6 +59,19 @@ def db(node, mount):
         yield created
 
 
+@journals
+@pytest.mark.parametrize("vacuum", ["none", "full", "incremental"])
+def test_free_and_moved_pages_are_not_taken_for_wrong_ones(db, journal, vacuum):
+    """SQLite neither writes nor journals some free pages. With psow=0 it also repeats its commit frame."""
+    fill = "INSERT INTO u VALUES(randomblob(300000))"
+    sql = db.connect(f"{db.path.name}?psow=0")
+    sql(f"PRAGMA journal_mode={journal}", "PRAGMA secure_delete=0", f"PRAGMA auto_vacuum={vacuum}", "VACUUM", *TABLES)
+    for pages in (500, 2):
+        sql(f"PRAGMA cache_size={pages}", fill, "BEGIN", fill, LARGE, "DELETE FROM u", "COMMIT", "BEGIN", fill, "ROLLBACK")
+        sql("PRAGMA wal_checkpoint", fill, LARGE, "DELETE FROM u", "PRAGMA incremental_vacuum(50)", "VACUUM")
+    assert db.http("PRAGMA integrity_check") == [["ok"]]
+
+
 # ---- the kernel's cache
 
 

@@ -20,7 +20,7 @@
 enum { BUFFER_BYTES = 256 * 1024, FILE_NAME_BYTES = 1 + FS_NAME_BYTES, SILENCE_S = 60 };
 
 struct part {
-    enum { PART_END, PART_STORE, PART_LOAD, PART_SYNC, PART_DROP } operation;
+    enum { PART_END, PART_STORE, PART_LOAD, PART_WRITE_BACK, PART_SYNC, PART_DROP } operation;
     enum mount_kind kind;
     uint64_t offset, len;
 };
@@ -150,6 +150,18 @@ static bool part_load(struct target *t, struct part p)
     return pread(t->fds[p.kind], dst, (size_t)p.len, (off_t)p.offset) == (ssize_t)p.len;
 }
 
+/* Sends the stores to mappings to the mount; an error only repeats that it has refused them. A sync
+ * also waits for running writes, but is a call of FUSE even if nothing has changed. */
+static bool part_write_back(const struct target *t, struct part p)
+{
+    const unsigned flags =
+        SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
+
+    if (p.operation == PART_SYNC || sync_file_range(t->fds[p.kind], 0, 0, flags))
+        (void)fdatasync(t->fds[p.kind]);
+    return true;
+}
+
 static bool part_run(struct target *t, struct part p)
 {
     switch (p.operation) {
@@ -157,13 +169,9 @@ static bool part_run(struct target *t, struct part p)
         return target_open(t, p.kind) && part_store(t, p);
     case PART_LOAD:
         return target_open(t, p.kind) && part_load(t, p);
+    case PART_WRITE_BACK:
     case PART_SYNC:
-        if (!target_open(t, p.kind))
-            return false;
-        /* It waits for running writes, and writes mapped pages back. An error only repeats that the
-         * mount has refused those. */
-        (void)fdatasync(t->fds[p.kind]);
-        return true;
+        return target_open(t, p.kind) && part_write_back(t, p);
     case PART_DROP: {
         const int fd = file_open(t, p.kind, O_RDONLY); /* see database_open */
         if (fd >= 0)
@@ -377,11 +385,13 @@ int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mou
 /* The request is small, so sending it never waits for the reply to be read. */
 int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count, uint8_t *dst)
 {
-    struct part request[MOUNT_LOADS_MAX + 2] = {{.operation = PART_SYNC, .kind = MOUNT_MAIN}};
+    struct part request[MOUNT_LOADS_MAX + 2] = {{.kind = MOUNT_MAIN}};
+    const struct fs_node *main = d->main;
     size_t len = 0;
 
     ASSERT(count <= MOUNT_LOADS_MAX);
     ASSERT(d->fs->changes > 0); /* a COMMIT is running */
+    request[0].operation = main && main->plain_writers == 0 ? PART_WRITE_BACK : PART_SYNC;
     for (size_t i = 0; i < count; len += parts[i++].len)
         request[i + 1] = (struct part){PART_LOAD, parts[i].kind, parts[i].offset, parts[i].len};
     pthread_mutex_lock(&d->channel_mutex);

@@ -94,6 +94,8 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
         error = database_open(req, h, fi);
     else if (fd < 0) /* the kernel implements O_APPEND and O_SYNC */
         error = fs_errno_if((h->fd = fs_node_open(fs, n, fi->flags & (O_ACCMODE | O_TRUNC))) < 0);
+    h->is_plain_writer = !h->of_cache && (fi->flags & O_ACCMODE) != O_RDONLY;
+    n->plain_writers += h->is_plain_writer;
     if (error)
         fs_handle_close(fs, h);
     return error;
@@ -107,8 +109,17 @@ int fs_handle_file(struct fs_handle *h, struct mount_file **out)
     return error;
 }
 
+void fs_handle_uncount(struct fs_handle *h)
+{
+    if (!atomic_exchange(&h->is_plain_writer, false))
+        return;
+    ASSERT(h->node->plain_writers > 0);
+    h->node->plain_writers--;
+}
+
 void fs_handle_close(struct fs *fs, struct fs_handle *h)
 {
+    fs_handle_uncount(h);
     pthread_mutex_lock(&fs->mutex);
     list_remove(&h->link);
     pthread_mutex_unlock(&fs->mutex);

@@ -72,6 +72,7 @@ struct fs_node {
     struct fs_database *_Atomic database; /* NULL: a local file. It is set only once */
     enum mount_kind kind;
     atomic_bool cache_is_suspect; /* the kernel may have bytes that were refused in a local file */
+    atomic_uint plain_writers;    /* handles with is_plain_writer */
     struct list lockers;          /* fs_locks.c */
 };
 
@@ -103,6 +104,7 @@ struct fs_handle { /* an open file or directory */
     int fd;                          /* in the covered directory; -1: none */
     struct mount_file *_Atomic file; /* NULL: none yet */
     atomic_bool of_cache;
+    atomic_bool is_plain_writer; /* a program can write with it, and has taken no lock of SQLite */
     struct fs_watch watch;
 };
 
@@ -328,6 +330,7 @@ static inline struct fs_handle *fs_handle_of(const struct fuse_file_info *fi)
 }
 /* Sets *out; to NULL for a local file. The file may have become a database since it was opened. */
 int fs_handle_file(struct fs_handle *h, struct mount_file **out);
+void fs_handle_uncount(struct fs_handle *h); /* clears is_plain_writer */
 void fs_handle_close(struct fs *fs, struct fs_handle *h);
 
 /* ---- fs_locks.c, fs_files.c, fs_names.c: each adds its operations to the table --------------- */

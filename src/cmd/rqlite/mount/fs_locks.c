@@ -140,6 +140,8 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
     error = error ? error : locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
     if (error || !f)
         return error;
+    if (of_sqlite)
+        fs_handle_uncount(h);
     return fs_errno_of(
         mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start, last_of(range)));
 }
