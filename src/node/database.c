@@ -78,7 +78,7 @@ void database_free(struct database *d)
     node_capture_note(d);
     if (d->capture.cdc)
         cdc_destroy(d->capture.cdc);
-    snapshot_receive_fini(d);
+    snapshot_receive_free_buffers(d);
     snapshot_send_fini(d);
     snapshot_tasks_fini(d);
     list_remove(&d->link);

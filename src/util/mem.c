@@ -97,16 +97,16 @@ static inline void *block_new(size_t len, unsigned flags)
 }
 
 /* The block moves to the account of this thread, if it has entered one. */
-static void *block_resize(struct header *h, size_t bytes)
+static void *block_resize(struct header *block, size_t bytes)
 {
-    const struct header old = *h;
+    const struct header old = *block;
     struct mem_account *account = mem_scope_account();
     const size_t smaller = bytes < old.bytes ? bytes : old.bytes;
     const size_t kept = account == old.account ? smaller : 0;
 
     if (!mem_scope_add(bytes - kept, bytes > old.bytes))
         return NULL;
-    h = realloc(h, bytes);
+    struct header *h = realloc(block, bytes);
     if (!h) {
         mem_account_remove(account, bytes - kept);
         return NULL;

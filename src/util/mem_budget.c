@@ -87,12 +87,13 @@ bool mem_budget_is_short(const struct mem_budget *b)
     return b && mem_budget_work(b) > work_max(b) / 3;
 }
 
-/* malloc keeps freed memory for the thread that has used it, so it is not free for the others. */
+/* malloc keeps freed memory for the thread that has used it, so it is not free for the others. It
+ * also keeps memory that was never counted, so this begins well below the total. */
 static void freed_return(struct mem_budget *b)
 {
     const uint64_t freed = b->freed;
 
-    if (freed > b->limit / 32 && b->pages + mem_budget_work(b) + freed > b->total &&
+    if (freed > b->limit / 32 && b->pages + mem_budget_work(b) + freed > b->limit / 8 * 5 &&
         atomic_exchange(&b->freed, 0) >= freed)
         mem_trim();
 }

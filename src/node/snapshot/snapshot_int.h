@@ -314,7 +314,7 @@ void snapshot_send_close(struct database *d); /* APPLY */
 void snapshot_send_fini(struct database *d);
 
 void snapshot_receive_init(struct database *d);
-void snapshot_receive_fini(struct database *d);
+void snapshot_receive_free_buffers(struct database *d);
 /* The leader offers a snapshot (thesis §5.1). */
 void snapshot_receive_request(struct database *d, raft_id from, uint64_t index);
 /* Requests a snapshot that includes the entry at index. No effect during another transfer. */

@@ -46,6 +46,7 @@ static void dropped(struct snapshot_task *t)
     ASSERT(receiver_of(t)->over);
     ASSERT(!receiver_of(t)->receive);
     receiver_of(t)->active = false;
+    snapshot_receive_free_buffers(t->database);
 }
 
 static void receiver_drop(struct database *d)
@@ -281,6 +282,7 @@ void snapshot_receive_complete(struct database *d)
     ASSERT(receiver->active && receiver->ready);
     receiver->receive = NULL;
     receiver->active = receiver->needs_new_files = false;
+    snapshot_receive_free_buffers(d);
     snapshot_receive_clean_later(d);
     snapshot_install_start(d, receive);
 }
@@ -367,7 +369,10 @@ void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wir
     receiver->transfer = res.transfer;
     chunk->packed = res.packed;
     buf_reset(&chunk->bytes, NODE_CHUNK_MAX);
-    if (buf_append_slice(&chunk->bytes, res.chunk)) {
+    const struct mem_scope outer = request_memory_enter_node(d->node);
+    buf_append_slice(&chunk->bytes, res.chunk);
+    (void)mem_leave(outer);
+    if (chunk->bytes.failed) {
         receiver_end(d, err_text_of(chunk->bytes.failed));
         return;
     }
@@ -542,7 +547,7 @@ void snapshot_receive_close(struct database *d)
         snapshot_incoming_remove(d->snapshot.stored.store);
 }
 
-void snapshot_receive_fini(struct database *d)
+void snapshot_receive_free_buffers(struct database *d)
 {
     ASSERT(!d->snapshot.receiver.receive);
     ASSERT(!env_timer_armed(&d->snapshot.receiver.timer));
