@@ -61,12 +61,28 @@ static void run(sqlite3 *conn, const char *sql)
     (void)fflush(stdout);
 }
 
+/* For an extension that registers a VFS, which the argument then names in a URI. */
+static int extension_load(const char *path)
+{
+    sqlite3 *conn = NULL;
+    int rc = sqlite3_config(SQLITE_CONFIG_URI, 1);
+
+    rc = rc ? rc : sqlite3_open(":memory:", &conn);
+    rc = rc ? rc : sqlite3_enable_load_extension(conn, 1);
+    rc = rc ? rc : sqlite3_load_extension(conn, path, NULL, NULL);
+    (void)sqlite3_close(conn);
+    return rc;
+}
+
 int main(int argc, char **argv)
 {
     sqlite3 *conn;
     char *line = NULL;
     size_t cap = 0;
+    const char *extension = getenv("PLAIN_SQLITE_EXTENSION");
 
+    if (extension && extension_load(extension) != SQLITE_OK)
+        return 1;
     if (sqlite3_open(argc > 1 ? argv[1] : ":memory:", &conn) != SQLITE_OK)
         return 1;
     for (ssize_t len; (len = getline(&line, &cap, stdin)) > 0;) {

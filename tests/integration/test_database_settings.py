@@ -3,6 +3,7 @@ import contextlib
 import datetime
 import os
 import pathlib
+import re
 import sqlite3
 import subprocess
 
@@ -47,8 +48,8 @@ def shell(node, *inputs):
 
 def start_current(cluster, **options):
     node = cluster.start(**options)
-    if tuple(map(int, node.rows("SELECT sqlite_version()")[0][0].split("."))) < (3, 52):
-        pytest.skip("this SQLite has only 15 digits")
+    if not (3, 52) <= tuple(map(int, node.rows("SELECT sqlite_version()")[0][0].split("."))) < (3, 55):
+        pytest.skip("this SQLite cannot change its digits")
     return node
 
 
@@ -146,9 +147,9 @@ def test_the_shell_warns_about_foreign_keys_that_are_not_enforced(cluster, tmp_p
     assert shell(node, delete, delete).stderr.count("foreign keys are not enforced") == 1
     (tmp_path / "1.sql").write_text(delete)
     assert "not enforced in the database default" in shell(node, f".apply {tmp_path}/1.sql *").stderr
-    done = shell(node, ".database settings default foreign_keys=on real_digits=15", delete, ".database settings default")
+    done = shell(node, ".database settings default foreign_keys=on maintenance=off", delete, ".database settings default")
     assert done.stderr == ""
-    assert "1|15|1" in done.stdout
+    assert re.search(r"1\|1[57]\|0", done.stdout)
 
 
 # ---- real numbers as text ----
@@ -185,6 +186,16 @@ def test_a_database_gets_the_digits_of_the_program_that_creates_it(cluster):
     db.executescript("CREATE TABLE t(v); CREATE INDEX i ON t(CAST(v AS TEXT)); INSERT INTO t VALUES(0.1 + 0.2)")
     node.execute("INSERT INTO t VALUES(0.1 + 0.2)")
     assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+
+
+def test_the_library_gives_a_current_sqlite_the_digits_of_the_database(cluster):
+    node = start_current(cluster)
+    node.execute("CREATE TABLE t(v); CREATE INDEX i ON t(CAST(v AS TEXT))")
+    uri, loads = f"file:app?vfs=rqlite&url={librqlite.urls([node])}", ["env", f"PLAIN_SQLITE_EXTENSION={librqlite.library()}"]
+    with contextlib.closing(Program(uri, "pinned", loads)) as sql:
+        for digits, text in (17, EXACT), (15, "0.3"), (17, EXACT):
+            call(node, "PATCH", "default", {"settings": {"real_digits": digits}})
+            assert sql("INSERT INTO t VALUES(0.1 + 0.2) RETURNING CAST(v AS TEXT)") == [[text]]
 
 
 # ---- indexes that the node computes differently ----

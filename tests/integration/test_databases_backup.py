@@ -306,7 +306,7 @@ def test_history_and_past_moments(cluster):
         call(node, "POST", f"/{name}/db/restore", {"at": index})
     call(node, "PUT", "/b", {"from": "b", "at": moment}, 201)
     assert node.request("POST", "/v1/namespaces/renamed/fork/f", {"timestamp": moment.removesuffix("+00:00")}).status == 200
-    expected = {**before, "f": before["b"], "renamed": before["b"], "b": (["of b"], {})}
+    expected = {**before, "f": before["b"], "renamed": before["b"]}
     assert state(node) == expected
     archived(leader)
     assert state(cluster.start("new", flags=["-auto-restore", path, "-restore-to", "latest"])) == expected

@@ -410,7 +410,9 @@ def test_a_wrong_edit_of_any_page_of_the_schema_is_refused(cluster, columns):
 def test_both_sides_index_the_same_text_for_a_real_number(cluster):
     node = cluster.start()
     db = connect(cluster, [node])
-    node.execute("PRAGMA rqlite_settings='real_digits=15'")
+    digits = 15 if sqlite3.sqlite_version_info < (3, 52) else 17
+    if "is not possible" in node.request("POST", "/db/execute", [f"PRAGMA rqlite_settings='real_digits={digits}'"]).text:
+        pytest.skip("the SQLite of the node cannot use the digits of this one")
     node.execute("CREATE TABLE t(a, b); CREATE INDEX i ON t(CAST(a AS TEXT)); CREATE UNIQUE INDEX u ON t(a || ',' || b)")
     insert = "INSERT INTO t SELECT column1, ? FROM (VALUES(0.1 + 0.2), (1.0 / 3), (1e15), (1e20), (-1e-7))"
     node.execute(insert, 1)

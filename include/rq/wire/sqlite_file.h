@@ -30,10 +30,10 @@ enum {
 /* SQLite never uses the page that contains this byte (fileformat2.html §1.4). */
 enum { FILE_LOCK_PAGE = 0x40000000 / WIRE_PAGE_BYTES + 1 };
 /* Digits in the text of a real number, which can be the key of an index (docs/decisions/0066). The
- * option is SQLITE_DBCONFIG_FP_DIGITS. SQLite before 3.52 refuses it without an effect. */
+ * option is SQLITE_DBCONFIG_FP_DIGITS. Only SQLite 3.52 to 3.54 has it; others refuse it. */
 enum { FILE_DIGITS_SHORT = 15, FILE_DIGITS_EXACT = 17, FILE_DIGITS_OPTION = 1023 };
 
-/* Returns the default digits of this SQLITE_VERSION_NUMBER, which are also its maximum. */
+/* Returns the default digits of this SQLITE_VERSION_NUMBER. */
 static inline uint8_t file_digits_of(uint32_t version)
 {
     return version < 3052000 ? FILE_DIGITS_SHORT : FILE_DIGITS_EXACT;

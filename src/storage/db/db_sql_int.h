@@ -119,7 +119,8 @@ int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why);
 
 /* Returns the effective settings of the published view; none for a file that is no open database. */
 struct wire_settings db_settings_published(const struct db_files *files);
-uint8_t db_digits_max(void);                       /* of a real number as text, with this SQLite */
+/* Returns the digits of a real number as text that this SQLite uses after db_digits_set(wanted). */
+uint8_t db_digits_possible(uint8_t wanted);
 void db_digits_set(sqlite3 *conn, uint8_t digits); /* 0: no change */
 
 /* ---- comparing indexes with their tables (db_index.c) ---------------------------------------- */

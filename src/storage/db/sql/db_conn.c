@@ -63,9 +63,12 @@ struct wire_settings db_settings_published(const struct db_files *files)
     return wire_settings_unpack(atomic_load(&files->settings));
 }
 
-uint8_t db_digits_max(void)
+uint8_t db_digits_possible(uint8_t wanted)
 {
-    return file_digits_of((uint32_t)sqlite3_libversion_number());
+    const int version = sqlite3_libversion_number();
+    const bool has_option = version >= 3052000 && version < 3055000;
+
+    return has_option ? wanted : file_digits_of((uint32_t)version);
 }
 
 void db_digits_set(sqlite3 *conn, uint8_t digits)

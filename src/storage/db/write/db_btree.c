@@ -44,7 +44,7 @@ static bool is_index(const uint8_t *page)
     return page[0] == INDEX_LEAF || page[0] == INDEX_INTERIOR;
 }
 
-/* Appends the last value of the record between `at` and `end`, if that is an integer (§2.1). */
+/* Appends the last value of the record between `at` and `end`, if that is an integer. */
 static void last_integer_add(const uint8_t *page, size_t at, size_t end, struct buf *out)
 {
     enum { TYPE_REAL = 7, TYPE_ONE = 9 };

@@ -73,8 +73,11 @@ int db_settings_change(struct db *d, struct slice text, struct err_text *why)
     int rc = wire_settings_parse(&change, text, why);
 
     ASSERT(!db_writer_in_transaction(&d->writer));
-    if (rc == 0 && change.real_digits > db_digits_max())
-        return err_set(why, ERR_INVALID, "real_digits=%d needs SQLite 3.52, and the leader has %s",
+    if (rc == 0 && change.real_digits &&
+        change.real_digits != db_digits_possible(change.real_digits))
+        return err_set(why, ERR_INVALID,
+                       "real_digits=%d is not possible with SQLite %s of the leader: only 3.52 to "
+                       "3.54 support both values",
                        change.real_digits, sqlite3_libversion());
     if (rc == 0 && change.real_digits &&
         change.real_digits != d->writer.authorizer.database.real_digits)
