@@ -103,7 +103,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
     for (size_t i = 0; i < sizeof(permanent) / sizeof(permanent[0]); i++)
         known = known || fnmatch(permanent[i], plain, 0) == 0;
     /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */
-    if (c->server->sim->plan.disk_profile == SIM_DISK_WEIRD || c->server->corrupted)
+    if (c->server->sim->plan.disk.profile == SIM_DISK_WEIRD || c->server->corrupted)
         known = known || fnmatch("data/db.sqlite.kept-*", plain, 0) == 0;
     idle_require(c, SIM_N3, path, !known, 0);
     c->segments += fnmatch("data/raft/*.seg", path, 0) == 0;

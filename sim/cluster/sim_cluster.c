@@ -436,10 +436,10 @@ static void server_init(struct sim *s, struct sim_server *v, uint32_t at,
     c.wall_offset_ns = v->plan->wall_offset_ns;
     c.drift_ppm = v->plan->drift_ppm;
     c.cpu_percent = v->plan->cpu_percent;
-    c.disk.profile = s->plan.disk_profile;
-    c.disk.unsafe_overwrite = s->plan.unsafe_overwrite;
-    if (s->plan.sync_ns)
-        c.disk.sync_ns = s->plan.sync_ns;
+    c.disk.profile = s->plan.disk.profile;
+    c.disk.unsafe_overwrite = s->plan.disk.unsafe_overwrite;
+    if (s->plan.disk.sync_ns)
+        c.disk.sync_ns = s->plan.disk.sync_ns;
     c.disk.hides_cache = at % 3 == 2;
     c.disk.seed = 0;
     v->host = world_host_add(s->world, v->name, &c);

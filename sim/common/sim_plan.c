@@ -152,7 +152,7 @@ static void draw_hunt(struct sim_plan *p, struct prng *r)
     p->think_ns = PICK(r, 20, 50) * ENV_MS_NS;
     p->fault_ns = 5 * ENV_S_NS;
     p->answer_ms = (uint32_t)PICK(r, 50, 300, 5000);
-    p->sync_ns = PICK(r, 500, 2000, 10000) * 1000;
+    p->disk.sync_ns = PICK(r, 500, 2000, 10000) * 1000;
     p->world.lane_delay_max_ns *= PICK(r, 1, 30, 300);
     p->heartbeat_timeout_ms = PICK(r, 100, 200, 1000);
     p->client_timeout_ns = PICK(r, 100, 300, 1000) * ENV_MS_NS;
@@ -363,10 +363,11 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     p->answer_ms = 5000;
     p->client_timeout_ns = PICK(&r, 300, 1000, 3000, 10000) * ENV_MS_NS;
     p->power_loss_ppm = profile == SIM_CRASH_ONLY || profile == SIM_DISK_ONLY ? 1000000 : 100000;
-    p->disk_profile = (enum sim_disk_profile)prng_below(&r, SIM_DISK_PROFILE_COUNT);
-    p->unsafe_overwrite = p->disk_profile == SIM_DISK_WEIRD && prng_mix(p->world.seed, 1) % 2 == 0;
+    p->disk.profile = (enum sim_disk_profile)prng_below(&r, SIM_DISK_PROFILE_COUNT);
+    p->disk.unsafe_overwrite =
+        p->disk.profile == SIM_DISK_WEIRD && prng_mix(p->world.seed, 1) % 2 == 0;
     /* Not LATE: no single copy survives a disk that reports a successful sync and did not write. */
-    p->sync_eio_mode = prng_chance_ppm(&r, 500000) ? SIM_SYNC_EIO_CLEAN : SIM_SYNC_EIO_REVERT;
+    p->disk.sync_eio_mode = prng_chance_ppm(&r, 500000) ? SIM_SYNC_EIO_CLEAN : SIM_SYNC_EIO_REVERT;
     draw_families(p, &r);
     bool extreme = prng_chance_ppm(&r, 500000);
     for (uint32_t i = 0; i < SIM_NODES_MAX; i++)

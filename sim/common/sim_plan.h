@@ -118,6 +118,14 @@ struct sim_node_plan {
     uint32_t cpu_percent;
 };
 
+/* The disks of all hosts; see struct sim_disk_config. */
+struct sim_disk_plan {
+    enum sim_disk_profile profile;
+    bool unsafe_overwrite;
+    uint64_t sync_ns; /* approximate duration of a sync; 0: by the profile */
+    enum sim_disk_sync_eio sync_eio_mode;
+};
+
 struct sim_plan {
     uint64_t seed;
     enum sim_profile profile;
@@ -148,10 +156,7 @@ struct sim_plan {
     bool half_partitioned; /* after the faults one node stays half partitioned; the others must
                             * accept requests */
     bool family[SIM_FAMILY_COUNT];
-    enum sim_disk_profile disk_profile;
-    bool unsafe_overwrite; /* see struct sim_disk_config */
-    uint64_t sync_ns;      /* approximate duration of a sync; 0: by the disk profile */
-    enum sim_disk_sync_eio sync_eio_mode;
+    struct sim_disk_plan disk;
     const struct sim_scenario *scenario; /* replaces the nemesis; NULL: none */
     const struct sim_faults *faults; /* the nemesis injects exactly these; NULL: it draws them */
     struct sim_record *record;       /* filled during the run; starts as zeros. NULL: none */

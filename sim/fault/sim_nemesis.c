@@ -276,7 +276,7 @@ static bool inject_disk_once(struct sim *s, enum sim_disk_once kind)
     if (!v)
         return false;
     struct sim_disk_config *c = sim_disk_config(host_disk(v->host));
-    c->faults.sync_eio_mode = s->plan.sync_eio_mode;
+    c->faults.sync_eio_mode = s->plan.disk.sync_eio_mode;
     c->faults.stall_min_ns = 10 * ENV_MS_NS;
     c->faults.stall_max_ns = 5 * ENV_S_NS;
     v->halt_expected = v->halt_expected || kind != SIM_ONCE_STALL;

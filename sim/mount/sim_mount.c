@@ -243,8 +243,8 @@ void sim_mounts_create(struct sim *s)
         (void)snprintf(name, sizeof(name), "mount%u", m->number);
         world_stream_init(s->world, &m->rng, name, 0);
         m->host = world_host_add(s->world, name, NULL);
-        sim_disk_config(host_disk(m->host))->profile = s->plan.disk_profile;
-        sim_disk_config(host_disk(m->host))->unsafe_overwrite = s->plan.unsafe_overwrite;
+        sim_disk_config(host_disk(m->host))->profile = s->plan.disk.profile;
+        sim_disk_config(host_disk(m->host))->unsafe_overwrite = s->plan.disk.unsafe_overwrite;
         m->config.directory = "replicas";
         m->config.host = (struct mount_host){.ctx = m,
                                              .lock = mutex_lock,

@@ -29,7 +29,7 @@ static void plan(struct sim_plan *p)
     p->stream_idle_ms = 0;
     p->captures = false;
     p->services = stage_of(p)->services;
-    p->sync_ns = ENV_MS_NS / 2;
+    p->disk.sync_ns = ENV_MS_NS / 2;
     /* Slow steps let a statement reach its time limit in little real time. */
     p->world.step_ns = stage_of(p)->self ? 200 : 5000;
     p->world.lane_delay_max_ns = p->world.switch_delay_max_ns = ENV_MS_NS / 10;
