@@ -237,7 +237,8 @@ static void test_a_reader_keeps_neither_a_database_open_nor_its_files(void **sta
     assert_true(host_call(t.b.host, read_next, &k.reader));
     await_closed();
     assert_int_equal(k.read_rows, 6);
-    expect_bytes(12000, 20000);
+    /* Each write was followed by a sync, which fills the rest of a sector. */
+    expect_bytes(12000, 6 * DATABASES * 2 * 512);
     k.config.queue_bytes = 4096;
     await_closed();
     expect_bytes(0, 2048);

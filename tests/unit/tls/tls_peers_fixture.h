@@ -119,8 +119,7 @@ static struct end *end_new(void)
         d->used = true;
         d->base.env = &world.env;
         buf_init(&d->out, 256 * 1024 * 1024);
-        d->out.data =
-            malloc(64 * 1024); /* not from mem: injected failures must hit only the module */
+        d->out.data = mem_must_alloc(64 * 1024); /* injected failures must hit only the module */
         d->out.cap = 64 * 1024;
         return d;
     }
