@@ -1,6 +1,7 @@
 """What a cluster has stored is restored as it was, and one bad database does not take the others with it
 (docs/decisions/0065)."""
 import contextlib
+import gzip
 import os
 import pathlib
 import sqlite3
@@ -181,8 +182,7 @@ def test_a_load_can_be_told_to_accept_a_damaged_file(cluster, tmp_path):
     assert findings(node, "default") == [["ok"]]
 
 
-def test_a_stored_schema_that_sqlite_cannot_read_is_restored(cluster):
-    """Another version of SQLite may have accepted it."""
+def restore_with_unreadable_schema(cluster, pack):
     path = configure(cluster, no_compress=True)
     node = cluster.start("n", flags=["-auto-backup", path])
     populate(node)
@@ -190,9 +190,19 @@ def test_a_stored_schema_that_sqlite_cannot_read_is_restored(cluster):
     backed_up(node)
     node.kill()
     stored = pathlib.Path(cluster.root, "store", "db")
-    stored.write_bytes(stored.read_bytes().replace(b"CREATE TABLE", b"CREATE CHAIR"))
-    new = cluster.start("new", flags=["-auto-restore", path])
-    assert "restored although it is damaged" in new.log()
+    stored.write_bytes(pack(stored.read_bytes().replace(b"CREATE TABLE", b"CREATE CHAIR")))
+    return cluster.start("new", flags=["-auto-restore", path])
+
+
+def test_a_changed_file_without_a_checksum_is_not_restored(cluster):
+    new = restore_with_unreadable_schema(cluster, bytes)
+    assert "the database default is not restored" in new.log()
+    assert rows(new, "a", "SELECT v FROM t") == [["of a"]]
+
+
+def test_a_stored_schema_that_sqlite_cannot_read_is_restored(cluster):
+    """Another version of SQLite may have accepted it."""
+    new = restore_with_unreadable_schema(cluster, gzip.compress)
     assert rows(new, "a", "SELECT v FROM t") == [["of a"]]
     call(new, "PUT", "/fork", {"from": "default"}, 201)
     assert b"CREATE CHAIR" in call(new, "GET", "/fork/db/backup").body

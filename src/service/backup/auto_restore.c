@@ -228,9 +228,12 @@ static bool has_sqlite_header(struct auto_restore *r)
     return same;
 }
 
+/* In a directory, a changed file loses its mark. Without a checksum it cannot be trusted then. */
 static bool is_of_a_cluster(const struct auto_restore *r)
 {
-    return is_rebuilt(r) || r->mark.cluster[0] != '\0' || r->others.catalog.count > 0;
+    if (is_rebuilt(r) || r->mark.cluster[0] != '\0')
+        return true;
+    return r->has_checksum && r->others.catalog.count > 0;
 }
 
 static int file_check(struct auto_restore *r, struct err_text *why)
