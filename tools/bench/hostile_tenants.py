@@ -6,7 +6,8 @@
 
 Each row has a new cluster of three nodes, with an automatic backup and a log archive. The neighbour sends point reads and
 inserts to the leader at a fixed rate: by turns beside a process that only burns CPU, and beside the hostile tenant. The table
-has the medians of the p99 in ms, and their ratio. "Backup age" is the highest at the end of an attack; the interval is 2 s.
+has the medians of the p99 in ms, and their ratio. "First read" is the longest time of the neighbour's first request during
+an attack, when its database may be closed. "Backup age" is the highest at the end of an attack; the interval is 2 s.
 At last a new node restores the backup, and must have all rows of the neighbour.
 
 The exit status is 1 after a failed request of the neighbour, an election, or a backup that is late or incomplete.
@@ -58,8 +59,8 @@ SMALL = {"size": 1_000_000}
 FILLED = (f"CREATE TABLE t AS SELECT randomblob(10000) AS v FROM {numbers(2000)}",)
 COSTLY = "length(hex(zeroblob(2000000 + i)))"
 TENANTS = {
-    "event_loop": Tenant("query?level=none", ["SELECT costly FROM t"],
-                         setup=(f"CREATE TABLE t AS {numbers(50)[1:-1]}", f"ALTER TABLE t ADD COLUMN costly AS ({COSTLY})")),
+    "event_loop": Tenant("query?level=none", ["SELECT count(*) FROM t a JOIN t b USING (costly)"],
+                         setup=(f"CREATE TABLE t AS {numbers(7)[1:-1]}", f"ALTER TABLE t ADD COLUMN costly AS ({COSTLY})")),
     "threads": Tenant("query", [f"SELECT count(*) FROM {numbers(10**9)}"], clients=64),
     "read_connections": Tenant("query", [f"SELECT sum({COSTLY}) FROM {numbers(1000)}"], clients=32, limits={"statement_timeout": "100ms"}),
     "memory": Tenant("query", [f"SELECT hex(zeroblob(10000000)) FROM {numbers(5)}"], clients=10, reads_response=False),
@@ -169,6 +170,11 @@ class Bench:
             p99.append(json.loads(output)["servers"][0]["latency_ns"]["p99"] / 1e6 if output else float("inf"))
         return p99
 
+    def first_read_ms(self):
+        began = time.monotonic()
+        send(self.leader, "POST", "neighbour/db/query", ["SELECT 1"])
+        return (time.monotonic() - began) * 1000
+
     def backup_time(self):
         """When the backup last had all data, rounded down to a second."""
         text = self.leader.status().get("auto_backups", {}).get("last_current_time")
@@ -194,12 +200,13 @@ def measure(given, cluster, name):
     """Prints a row of the table. Returns what has failed."""
     bench = Bench(given, cluster, TENANTS[name])
     term = bench.leader.status("store.raft.term")
-    references, values, ages, statuses = [], [], [], collections.Counter()
+    references, values, first_reads, ages, statuses = [], [], [], [], collections.Counter()
     for _ in range(given.rounds):
         with busy_process():
             references.append(bench.neighbour(given.seconds))
         with Attack(bench.leader, TENANTS[name], statuses):
             time.sleep(0.5)
+            first_reads.append(bench.first_read_ms())
             values.append(bench.neighbour(given.seconds))
             ages.append(time.time() - bench.backup_time())
         bench.wait_for_backup()
@@ -211,7 +218,7 @@ def measure(given, cluster, name):
         bench.failures.append("the restored database lacks rows")
     reads, writes = map(comparison, zip(*values), zip(*references))
     requests = ", ".join(f"{count} {status}" for status, count in statuses.items())
-    print(f"| {name} | {reads} | {writes} | {max(ages):.0f} s | {requests} | {len(bench.failures)} |", flush=True)
+    print(f"| {name} | {reads} | {writes} | {max(first_reads):.0f} ms | {max(ages):.0f} s | {requests} | {len(bench.failures)} |", flush=True)
     return [f"{name}: {failure}" for failure in bench.failures]
 
 
@@ -224,7 +231,8 @@ def main():
     parser.add_argument("--in-memory", action="store_true", help="without -on-disk")
     given = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the servers are stopped
-    print("| Resource | p99 of reads | p99 of writes | Backup age | Hostile requests | Failures |\n|---|---|---|---|---|---|", flush=True)
+    print("| Resource | p99 of reads | p99 of writes | First read | Backup age | Hostile requests | Failures |")
+    print("|---|---|---|---|---|---|---|", flush=True)
     failures = []
     for name in given.only or TENANTS:
         try:
