@@ -108,6 +108,7 @@ def test_a_database_without_an_intact_image_stays_unavailable(cluster, suffix, f
     assert state(new) == {**expected, "a": NOT_RESTORED, "b": NOT_RESTORED}
     assert "the database a is not restored" in new.log()
     assert "could not be restored" in call(new, "POST", "/a/db/execute", ["CREATE TABLE u(v)"], 503).text
+    call(new, "POST", "/a/db/execute?queue", ["CREATE TABLE u(v)"], 503)
     call(new, "POST", "/a/db/load", content[:5000], 500)
     call(new, "POST", "/b/db/load", content)
     assert state(new) == {**expected, "a": NOT_RESTORED}
@@ -131,6 +132,7 @@ def test_a_damaged_copy_of_default_leaves_the_others(cluster, flags):
     new.start().wait_ready()
     assert state(new) == {**expected, "default": NOT_RESTORED}
     assert "could not be restored" in call(new, "POST", "/default/db/query", ["SELECT 1"], 503).text
+    call(new, "POST", "/default/db/execute?queue", ["CREATE TABLE u(v)"], 503)
     call(new, "POST", "/default/db/load", content)
     assert state(new) == expected
     eventually(lambda: "is not replaced" in new.log(), new.tail, 60)

@@ -7,11 +7,14 @@
 
 uint64_t node_term(const struct node *n);       /* the latest that it knows */
 uint64_t node_cluster_id(const struct node *n); /* 0: it is not open, or in no cluster yet */
-/* Returns true if its cluster has this id, which is not 0, or had it before a recovery with
+/* Returns true if its cluster has this id, which is not 0, or replaced that cluster by a recovery with
  * raft/peers.json. */
 bool node_is_of_cluster(const struct node *n, uint64_t cluster_id);
 /* Returns why the node neither reads nor writes data: it has created a second cluster by mistake.
  * NULL: it has not. Borrowed until the end of the turn. */
 const char *node_data_refusal(const struct node *n);
+/* Returns ERR_NOT_READY with `why` if the database could not be restored from its backup, as far as
+ * this node knows; else 0. id 0: `default`. */
+int node_database_refusal(const struct node *n, uint64_t id, struct err_text *why) MUST_USE;
 
 #endif

@@ -6,6 +6,7 @@
 #include "api_queue.h"
 
 #include <rq/json/fields.h>
+#include <rq/node/identity.h>
 #include <rq/util/text.h>
 
 struct queue_wait {   /* a request without a response */
@@ -294,8 +295,13 @@ static void decoded(struct api_request *r, void *state)
 static void database_bound(struct api_request *r, const struct node_answer *a)
 {
     struct decoding d = {.entry = {.user = api_auth_user(r), .password = api_auth_password(r)}};
+    const struct node *n = r->conn->api->node;
+    struct err_text why;
+
     if (a->rc)
         api_database_failed(r, a->rc, a->text);
+    else if (n && node_database_refusal(n, a->database_id, &why))
+        api_database_failed(r, ERR_NOT_READY, why.text);
     else
         api_job_run(r, api_request_bytes(r), decode, decoded, &d, sizeof(d));
 }

@@ -5,6 +5,7 @@
  * calls a name unknown only after it has caught up with the leader, so a database can be used through
  * any node as soon as its creation is acknowledged. */
 #include "node_int.h"
+#include <rq/node/identity.h>
 
 static uint64_t higher(uint64_t a, uint64_t b)
 {
@@ -47,15 +48,32 @@ static void unknown_name(struct request_pending *req, bool is_local)
     request_pending_fail(req, ERR_NO_DATABASE, why.text);
 }
 
+static int not_restored(const char *name, struct err_text *why)
+{
+    return err_set(
+        why, ERR_NOT_READY,
+        "the database \"%s\" could not be restored from its backup: load a SQLite file into it",
+        name);
+}
+
 void request_database_not_restored(struct request_pending *req, const char *name)
 {
     struct err_text why;
+    const int rc = not_restored(name, &why);
 
-    (void)err_set(
-        &why, 0,
-        "the database \"%s\" could not be restored from its backup: load a SQLite file into it",
-        name);
-    request_pending_fail(req, ERR_NOT_READY, why.text);
+    request_pending_fail(req, rc, why.text);
+}
+
+int node_database_refusal(const struct node *n, uint64_t id, struct err_text *why)
+{
+    if (n->phase != NODE_OPEN)
+        return 0;
+    if (id == 0 && db_state_is_not_restored(&n->default_db->request.apply.state))
+        return not_restored(WIRE_DEFAULT_DATABASE, why);
+    const struct catalog_record *record = id ? catalog_find_id(&n->catalog, id) : NULL;
+    if (record && record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
+        return not_restored(record->database.name, why);
+    return 0;
 }
 
 /* Before this index, the database may have been incomplete or have had another name. No read may

@@ -179,6 +179,12 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
         *ticket = 7;
     return 0;
 }
+int node_database_refusal(const struct node *n, uint64_t id, struct err_text *why)
+{
+    (void)n, (void)id, (void)why;
+    return 0;
+}
+
 const char *node_data_refusal(const struct node *n)
 {
     (void)n;
