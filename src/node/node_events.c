@@ -111,13 +111,15 @@ static void watch_other_lanes(struct node *n)
  * the former cluster, whichever member had it. */
 static void record_former(struct node *n)
 {
-    const uint64_t own = n->default_db->request.apply.state.changed_index,
+    const struct db_state *s = &n->default_db->request.apply.state;
+    const uint64_t own =
+                       s->changed_index > s->settings_index ? s->changed_index : s->settings_index,
                    others = n->catalog.changed_index;
 
     if (node_former_is_pending(n) && n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
         n->default_db->applied_index >= n->view.term_start_index &&
         !n->default_db->snapshot.repair.active)
-        member_change_record_former(n, own > others ? own : others);
+        former_cluster_record(n, own > others ? own : others);
 }
 
 static void step_ended(struct node *n)

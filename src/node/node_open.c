@@ -205,6 +205,7 @@ static int recover(struct node *n, const char *log_dir)
     n->start.recovered.hard = r.hard;
     n->start.peers_recovered = r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
+    former_cluster_note(n, r.cluster_id);
     if (peers_recovery_confs(&r, &n->replication.confs, n->default_db->snapshot.stored.index,
                              &n->default_db->snapshot.policy.wanted))
         return err_set(&n->start.why, ERR_CORRUPT,

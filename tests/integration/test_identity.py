@@ -14,6 +14,7 @@ import pytest
 from harness import eventually, free_ports, librqlite, until, wait_members
 from harness.librqlite import urls
 from harness.mount import Mount, SqlError
+from test_databases_backup import backed_up, call, configure, state, write
 
 ROWS = "SELECT n FROM t"
 COMMIT, HOLD = 5, 7
@@ -24,7 +25,7 @@ def with_table(node, value=1):
     return node
 
 
-def connect(cluster, url, **parameters):
+def connect(cluster, url, /, **parameters):
     """Returns a function like that of Mount.connect."""
     db = cluster.enter_context(contextlib.closing(librqlite.connect(url, **parameters)))
     return lambda *statements: [[list(row) for row in db.execute(sql)] for sql in statements][-1]
@@ -263,6 +264,41 @@ def test_a_copy_of_a_single_node_starts_only_as_a_separate_cluster(cluster):
     cluster.write_json(f"{copy.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{copy.raft}"}])
     copy.start().wait_ready()
     assert copy.rows(ROWS, "linearizable") == [[1]]
+
+
+def recover_alone(cluster, node):
+    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": "n", "address": f"localhost:{node.raft}"}])
+    node.start().wait_ready()
+
+
+def test_a_drill_takes_neither_the_backup_nor_the_programs(cluster):
+    path = configure(cluster)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    call(node, "PUT", "/a", status=201)
+    for name in "a", "default":
+        write(node, name, "production")
+    backed_up(node)
+    copy = cluster.node("copy", flags=["-node-id", "n", "-auto-backup", path])
+    node.pause()
+    shutil.copytree(node.folder, copy.folder)
+    node.resume()
+    recover_alone(cluster, copy)
+    for name in "a", "default":
+        write(copy, name, "drill")
+    sql = connect(cluster, urls([copy, node]), cluster=node.status("store.cluster_id"))
+    assert sql("SELECT v FROM t") == [["production"]]
+    eventually(lambda: "the stored backup belongs to another cluster" in copy.log(), copy.tail)
+    assert state(cluster.start("restored", flags=["-auto-restore", path])) == state(node)
+
+
+def test_a_recovery_continues_a_backup_whose_last_change_is_a_setting(cluster):
+    node = with_table(cluster.start("n", flags=["-auto-backup", configure(cluster)]))
+    call(node, "PATCH", "/default", {"settings": {"foreign_keys": True}})
+    backed_up(node)
+    node.terminate()
+    recover_alone(cluster, node)
+    node.execute("DELETE FROM t")
+    eventually(lambda: node.status("auto_backups.last_index") != "0", node.tail)
 
 
 def test_a_copy_replaces_a_silent_member(cluster):

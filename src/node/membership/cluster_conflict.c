@@ -214,6 +214,11 @@ static int other_cluster(const struct node *n, const struct wire_hello *h, struc
 {
     const struct wire_member *m = node_member(n, h->id);
 
+    if (m && m->store_id == h->store_id && !slice_equal_str(h->raft_addr, m->addr))
+        return err_set(why, n->view.leader ? ERR_IDENTITY : ERR_NO_LEADER,
+                       "it has a copy of the data directory of member %s, and belongs to another "
+                       "cluster since a recovery with raft/peers.json",
+                       m->name);
     if (m)
         return err_set(
             why, n->view.leader ? ERR_IDENTITY : ERR_NO_LEADER,

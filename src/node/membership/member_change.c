@@ -39,8 +39,7 @@ static void change_answer(struct node *n, struct member_change *c, int rc, const
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-/* Returns ERR_BUSY if the change must be tried again later. */
-static int change_propose(struct node *n, const struct wire_conf *conf)
+int member_change_propose(struct node *n, const struct wire_conf *conf)
 {
     struct raft_conf numbers;
     struct buf b;
@@ -79,7 +78,7 @@ static void change_move(struct node *n, struct member_change *c, const struct wi
     ASSERT(n->view.role == RAFT_LEADER);
     ASSERT(n->membership.changes.next == &c->link); /* one change at a time */
     ASSERT(step > c->step);
-    int rc = change_propose(n, conf);
+    int rc = member_change_propose(n, conf);
     /* Leadership ended in this step: all changes have been answered, and c is freed. */
     if (rc == 0 && n->view.role != RAFT_LEADER)
         return;
@@ -418,16 +417,8 @@ static void own_address_correct(struct node *n)
             return; /* address_change.c */
     struct wire_conf conf = *now;
     (void)snprintf(conf.members[self - now->members].addr, sizeof(self->addr), "%s", n->raft_addr);
-    if (change_propose(n, &conf) == 0)
+    if (member_change_propose(n, &conf) == 0)
         env_log(n->env, "store", "the address of this node is now %s", n->raft_addr);
-}
-
-void member_change_record_former(struct node *n, uint64_t last_index)
-{
-    struct wire_conf conf = *node_conf(n);
-    ASSERT(node_former_is_pending(n));
-    conf.former[0].last_index = last_index;
-    (void)change_propose(n, &conf);
 }
 
 void member_change_progress(struct node *n)

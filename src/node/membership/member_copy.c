@@ -108,7 +108,8 @@ static _Noreturn void halt_as_copy(struct node *n, struct slice member_addr)
     (void)err_set(&text, 0,
                   "this data directory is a copy of that of the member at %.*s, which is running. "
                   "To move that member, stop it first. To add a node, use an empty directory. To "
-                  "use the copy as a separate cluster, give it a raft/peers.json",
+                  "use the copy as a separate cluster, give it a raft/peers.json, and omit "
+                  "-join, -auto-backup and -cdc-config",
                   (int)member_addr.len, (const char *)member_addr.data);
     env_halt(n->env, text.text);
 }

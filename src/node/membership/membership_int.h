@@ -59,8 +59,8 @@ bool member_has_recent_contact(const struct node *n, raft_id id);
 /* Returns true if a removal of `name` would start at once, and that member is not joining. */
 bool member_change_allows_reaping(const struct node *n, const char *name);
 void member_change_resume(struct node *n); /* at intervals: promotes a learner without a request */
-/* On the leader: proposes wire_former.last_index. After a failure it is still pending. */
-void member_change_record_former(struct node *n, uint64_t last_index);
+/* Returns 0, or an error if the leader cannot append a configuration now. */
+int member_change_propose(struct node *n, const struct wire_conf *conf);
 void member_change_on_step_down(struct node *n);
 enum {
     MEMBER_CATCH_UP_SLACK = 64
@@ -99,6 +99,7 @@ struct peer_rpc {
     struct list link;
     struct node *node;
     enum peer_rpc_kind kind;
+    uint64_t cluster_id; /* of peer_rpc_find_cluster, else 0 */
     peer_conn conn;
     uint32_t stream;
     bool own_conn;    /* dialled for this request, and closed after it */
@@ -117,6 +118,9 @@ struct peer_rpc {
 
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx);
+/* A probe whose done() gets 0 only if the node belongs to this cluster, which is not that of n. */
+int peer_rpc_find_cluster(struct node *n, const char *raft_addr, uint64_t cluster_id,
+                          uint64_t timeout_ms, node_done_fn *done, void *ctx) MUST_USE;
 /* Like node_meta; wire_meta.reading concerns this database. */
 int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint64_t timeout_ms,
                   void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),
@@ -294,6 +298,21 @@ int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs
 /* Removes raft/forced, when the stored snapshot contains its configuration. */
 void peers_recovery_remove_file(const struct peers_recovery *r);
 
+/* ---- former_cluster.c ------------------------------------------------------------------------ */
+
+struct former_cluster {
+    struct wire_conf conf; /* the last one before a recovery; without members: unknown */
+    uint32_t next;         /* the first of its members that was not dialled yet */
+    uint32_t voters;       /* among the members before it */
+    uint32_t probing;      /* voters whose probe has not ended */
+    uint32_t running;      /* voters that have answered as members of the former cluster */
+};
+
+/* At the start, in LOG, before peers_recovery_confs. cluster_id: of this node. */
+void former_cluster_note(struct node *n, uint64_t cluster_id);
+/* The leader calls it at intervals while node_former_is_pending. last_index: of the last change. */
+void former_cluster_record(struct node *n, uint64_t last_index);
+
 /* ---- state of the module --------------------------------------------------------------------- */
 
 struct membership_module {
@@ -310,6 +329,7 @@ struct membership_module {
     struct member_lag lag;
     struct member_advice advice;
     struct cluster_conflict conflict;
+    struct former_cluster former;
     bool was_member; /* at some time since the start */
     bool started;    /* node_cluster_ready was called */
 

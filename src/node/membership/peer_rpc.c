@@ -134,6 +134,16 @@ int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr
     return rc;
 }
 
+int peer_rpc_find_cluster(struct node *n, const char *raft_addr, uint64_t cluster_id,
+                          uint64_t timeout_ms, node_done_fn *done, void *ctx)
+{
+    ASSERT(cluster_id != n->cluster_id);
+    const int rc = peer_rpc_dial(n, RPC_PROBE, raft_addr, timeout_ms, done, ctx);
+    if (rc == 0)
+        LIST_ENTRY(n->membership.rpcs.prev, struct peer_rpc, link)->cluster_id = cluster_id;
+    return rc;
+}
+
 int node_join(struct node *n, const char *raft_addr, uint64_t timeout_ms, node_done_fn *done,
               void *ctx)
 {
@@ -177,7 +187,8 @@ void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *an
         if (rpc->conn != c || !rpc->own_conn)
             continue;
         rpc->conn = 0;
-        rpc_end(rpc, answer->rc, NULL, text[0] ? text : NULL);
+        const bool found = rpc->cluster_id && rpc->cluster_id == answer->cluster_id;
+        rpc_end(rpc, found ? 0 : answer->rc, NULL, text[0] ? text : NULL);
         return;
     }
 }
@@ -373,8 +384,8 @@ void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         if (rpc->conn != c || rpc->stream != f->stream)
             continue;
-        if (rpc->kind == RPC_PROBE)
-            rpc_end(rpc, 0, NULL, NULL);
+        if (rpc->kind == RPC_PROBE) /* another cluster would have refused the handshake */
+            rpc_end(rpc, rpc->cluster_id ? ERR_IDENTITY : 0, NULL, NULL);
         else if (rpc->kind != RPC_META)
             leader_answered(rpc, f->body);
         else if (wire_meta_get(f->body, &m))

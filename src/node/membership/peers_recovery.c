@@ -19,7 +19,7 @@
  *                   u32      u32
  *
  * The configuration also names the former clusters, whose automatic backup the new cluster may
- * replace unless it has later changes. The first leader adds the index (node_events.c). */
+ * replace unless it has later changes. The first leader adds the index (former_cluster.c). */
 #include "node_int.h"
 #include <rq/json/value.h>
 #include <rq/util/crc.h>

@@ -17,7 +17,7 @@ bool node_is_of_cluster(const struct node *n, uint64_t cluster_id)
     ASSERT(cluster_id != 0);
     if (node_cluster_id(n) == 0)
         return false;
-    for (uint32_t i = 0; i < WIRE_FORMER_MAX; i++)
+    for (uint32_t i = 0; i < WIRE_FORMER_MAX && !node_former_is_pending(n); i++)
         if (node_conf(n)->former[i].cluster_id == cluster_id)
             return true;
     return n->cluster_id == cluster_id;
