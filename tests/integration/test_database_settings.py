@@ -11,6 +11,7 @@ import pytest
 
 from harness import eventually, librqlite, program, stores, wait_leader
 from harness.mount import Mount, Program
+from test_databases_backup import backed_up, configure
 
 NEW = {"foreign_keys": True, "real_digits": 17, "maintenance": True}
 CHANGED = {"foreign_keys": False, "real_digits": 15, "maintenance": False}
@@ -61,6 +62,38 @@ def test_a_new_named_database_enforces_foreign_keys(cluster):
     for name, cards in ("shop", []), ("default", [[1]]):
         run(node, name, CARDS + "; DELETE FROM user")
         assert run(node, name, "SELECT * FROM card") == cards
+
+
+def test_a_failed_migration_leaves_foreign_keys_on(cluster):
+    node, off, on = cluster.start(), "PRAGMA foreign_keys=OFF", "PRAGMA foreign_keys=ON"
+    call(node, "PUT", "a", status=201)
+    for texts in [f"{off}; BEGIN; bad; COMMIT; {on}"], [f"{off}; bad"], [off, f"bad; {on}"], [off, "BEGIN; bad; COMMIT", on]:
+        call(node, "POST", "a/db/execute", texts)
+        assert settings(node, "a")["foreign_keys"], texts
+    assert run(node, "a", CARDS + "; DELETE FROM user; SELECT * FROM card") == []
+    assert failure(node, "a", off, "bad") == ""
+    assert not settings(node, "a")["foreign_keys"], "the client relies on a PRAGMA that has succeeded"
+
+
+def test_a_change_beyond_the_time_limit_fails(cluster):
+    node = start_current(cluster)
+    call(node, "PUT", "a", status=201)
+    run(node, "a", "CREATE TABLE t AS WITH RECURSIVE c(v) AS (SELECT 0.5 UNION ALL SELECT v + 1 FROM c LIMIT 50000) SELECT v FROM c;"
+                   "CREATE INDEX i ON t(v || '')")
+    call(node, "PATCH", "a", {"limits": {"statement_timeout": "1ms"}})
+    assert "timeout" in call(node, "PATCH", "a", {"settings": CHANGED}, 400).text
+    call(node, "PATCH", "a", {"limits": {"statement_timeout": None}})
+    assert settings(node, "a") == NEW
+
+
+def test_the_backup_has_those_of_an_empty_default(cluster):
+    path = configure(cluster)
+    node = cluster.start(flags=["-auto-backup", path])
+    call(node, "PUT", "a", status=201)
+    backed_up(node)
+    call(node, "PATCH", "default", {"settings": {"foreign_keys": True}})
+    backed_up(node)
+    assert settings(cluster.start("new", flags=["-auto-restore", path]), "default") == settings(node, "default")
 
 
 def test_a_follower_shows_and_changes_them(cluster):

@@ -105,8 +105,10 @@ bool api_choose_by_host(struct api_request *r, bool libsql)
 
 void api_database_failed(struct api_request *r, int rc, const char *text)
 {
+    /* ERR_SQL has the status 200 only where the body has results. */
     if (!api_leader_refused(r, rc))
-        api_reply_text(r, err_http_status(rc), text_or(text, err_text_of(rc)));
+        api_reply_text(r, rc == ERR_SQL ? 400 : err_http_status(rc),
+                       text_or(text, err_text_of(rc)));
 }
 
 static void answered(void *ctx, const struct node_answer *a)

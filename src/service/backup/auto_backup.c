@@ -501,7 +501,8 @@ static void source_note(struct auto_backup *b)
                                 .vacuum = b->settings.vacuum,
                                 .wall_ns = b->settings.timestamp ? env_wall_ns(b->env) : 0};
     memcpy(s->former, position.former, sizeof(s->former));
-    if (s->index > 0 && status.db.settings_index > s->index)
+    const bool has_data = s->index > 0 || b->others.first_index != 0; /* else there is no backup */
+    if (has_data && status.db.settings_index > s->index)
         s->index = status.db.settings_index;
     /* With times in the names, a restore finds each state of the others by an object of its own. */
     const uint64_t others = b->settings.timestamp ? b->others.listed_index : b->others.first_index;

@@ -11,6 +11,7 @@ struct request {
     struct db_run run;
     bool plans_changed;
     bool failed;             /* a statement failed */
+    bool pragma_failed;      /* an error is the result of a text that may set foreign_keys */
     bool uncommitted;        /* a text has succeeded in a transaction that is still open */
     struct err_text failure; /* of the first statement that failed in that transaction */
 };
@@ -56,7 +57,19 @@ static void shared_settings_store(struct db *d, uint32_t settings)
     db_writer_settings_store(d, change);
 }
 
-/* A dump contains PRAGMA foreign_keys=OFF and does not reset it, so its settings are not kept. */
+/* A dump contains PRAGMA foreign_keys=OFF and does not reset it, so its settings are not kept.
+ * A failed migration does not reach its PRAGMA foreign_keys=ON either. But an OFF whose success was
+ * reported must last: a later DROP TABLE of that client would delete child rows. */
+static bool may_keep_settings(const struct request *exec)
+{
+    const struct db *d = exec->d;
+
+    if (exec->run.dump)
+        return false;
+    return !exec->pragma_failed || exec->req->session.own ||
+           db_settings_stored(&d->config, &d->writer.state).foreign_keys != WIRE_SWITCH_ON;
+}
+
 static int session_leave(struct db *d, struct db_write *req, bool keeps_settings)
 {
     struct db_replicated *shared = &d->writer.state;
@@ -167,6 +180,7 @@ static int statements_run(struct request *exec, bool stop_at_failure)
         counts->statements++;
         counts->errors += !ok;
         exec->failed |= !ok;
+        exec->pragma_failed |= !ok && db_text_contains(sql, "foreign_keys");
         exec->uncommitted |= ok;
         if (sqlite3_get_autocommit(exec->run.conn)) {
             exec->uncommitted = false;
@@ -219,7 +233,7 @@ static void report_unended(struct request *exec, const char *text)
 {
     struct err_text error;
 
-    exec->failed = true;
+    exec->failed = exec->pragma_failed = true;
     (void)err_set(&error, 0, "%s%s%s", text,
                   exec->failure.text[0] ? "; a statement in it failed: " : "", exec->failure.text);
     exec->run.sink->ops->request_error(exec->run.sink, slice_str(error.text));
@@ -372,7 +386,7 @@ static int execute(struct request *exec, struct db_sink *sink)
     if (exec->plans_changed)
         writer->state.plans_index = DB_THIS_ENTRY;
     if (rc == 0)
-        rc = session_leave(d, exec->req, !exec->run.dump);
+        rc = session_leave(d, exec->req, may_keep_settings(exec));
     /* The limit also interrupts internal statements. */
     return writer->limit_rc && rc != ERR_IO && rc != ERR_CORRUPT ? writer->limit_rc : rc;
 }
