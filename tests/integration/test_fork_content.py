@@ -60,6 +60,23 @@ def test_a_fork_has_no_deleted_content(cluster, tmp_path, auto_vacuum):
         assert content(tmp_path / name) == content(tmp_path / "source")
 
 
+def test_a_merged_full_text_index_has_no_deleted_words(cluster):
+    node = cluster.start()
+    for table, rows in ("small", 1), ("large", 2000):
+        node.execute(f"CREATE VIRTUAL TABLE {table} USING fts4(v, prefix=2)")
+        node.execute(f"WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT {rows}) "
+                     f"INSERT INTO {table} SELECT 'secret' UNION ALL SELECT 'public' || i FROM c")
+        node.execute(f"DELETE FROM {table} WHERE rowid = 1")
+        node.execute(f"INSERT INTO {table}({table}) VALUES('merge=100,2')")
+    node.execute("CREATE VIRTUAL TABLE f USING fts5(v); INSERT INTO f(f, rank) VALUES('secure-delete', 1);"
+                 "INSERT INTO f SELECT 'secret' || rowid FROM large UNION ALL VALUES('a'), ('z'); INSERT INTO f(f) VALUES('optimize')")
+    node.execute("DELETE FROM f WHERE length(v) > 1")
+    call(node, "PUT", "/fork", {"from": "default"}, 201)
+    assert call(node, "GET", "/fork/db/backup").body.count(b"secret") == 0
+    for sql, value in ("PRAGMA integrity_check", "ok"), ("SELECT count(*) FROM large WHERE v MATCH 'pu*'", 2000):
+        assert call(node, "POST", "/fork/db/query", [sql]).result()["values"] == [[value]]
+
+
 def test_a_fork_has_neither_deleted_rows_nor_their_stored_results(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t(v); INSERT INTO t VALUES('secret'), ('public')")

@@ -55,14 +55,42 @@ static void node_erase(sqlite3_context *c, int argc, sqlite3_value **argv)
     sqlite3_result_blob(c, copy, len, sqlite3_free);
 }
 
+/* 'optimize' skips an index of FTS3 or FTS4 that has one segment, although that can contain deleted
+ * words. So the segment is listed twice, and merged with itself. Each index has 1024 levels. */
+#define FTS3_OPTIMIZE_SQL                                                                          \
+    "INSERT INTO \"%w_segdir\" SELECT level, idx + 1, start_block, leaves_end_block, end_block,"   \
+    " root FROM \"%w_segdir\" GROUP BY level / 1024 HAVING count(*) = 1;"                          \
+    "INSERT INTO \"%w\"(\"%w\") VALUES('optimize')"
+
+/* With 'secure-delete', FTS5 removes a word from its segment at once, which sets the version to 5.
+ * But the key of a page can keep the word, and 'optimize' skips a single segment. Only a table that
+ * stores its own content can be rebuilt. */
+static bool fts5_needs_rebuild(const struct eraser *x, const char *name, const char *create)
+{
+    struct db_authorizer none = {.conn = x->conn};
+    int needed = 0;
+
+    if (db_text_contains(slice_str(create), "contentless_unindexed"))
+        return false;
+    char *sql = sqlite3_mprintf("SELECT v = 5, (SELECT 1 FROM \"%w_content\") FROM \"%w_config\""
+                                " WHERE k = 'version'",
+                                name, name);
+    const int rc = sql ? db_query_integer(&none, sql, &needed) : ERR_NOMEM;
+    sqlite3_free(sql);
+    return rc == 0 && needed;
+}
+
 static int table_erase(const struct eraser *x, const char *name, const char *create)
 {
     struct sql_tokens t;
     const struct slice module = db_module_take(&t, create).text;
     char *sql;
 
-    if (text_is_one_of(module, "fts3 fts4 fts5"))
-        sql = sqlite3_mprintf("INSERT INTO \"%w\"(\"%w\") VALUES('optimize')", name, name);
+    if (text_is_one_of(module, "fts3 fts4"))
+        sql = sqlite3_mprintf(FTS3_OPTIMIZE_SQL, name, name, name, name);
+    else if (text_is_one_of(module, "fts5"))
+        sql = sqlite3_mprintf("INSERT INTO \"%w\"(\"%w\") VALUES(%Q)", name, name,
+                              fts5_needs_rebuild(x, name, create) ? "rebuild" : "optimize");
     else if (text_is_one_of(module, "rtree rtree_i32")) /* both tables have the auxiliary columns */
         sql = sqlite3_mprintf("UPDATE \"%w_node\" SET data = rq_node_erase(data, 1 +"
                               " (SELECT count(*) FROM pragma_table_info('%q')) -"
