@@ -520,10 +520,15 @@ enum db_import_checks {
     DB_IMPORT_SCHEMA, /* all but integrity_check */
     DB_IMPORT_HEADER, /* for content that the cluster has stored before */
 };
-/* memory_bytes: limit for SQLite, which gives ERR_NOMEM; 0: none.
- * Any thread may set *canceled, which gives ERR_CANCELED; NULL: never. */
+struct db_import_limits {
+    uint64_t memory_bytes; /* for SQLite; more gives ERR_NOMEM; 0: no limit */
+    /* For SQLite, which gets further time for the size of the file; more gives ERR_INVALID; 0: none. */
+    uint64_t timeout_ns;
+    uint64_t copy_bytes;         /* of the file that db_import_rewrite writes; 0: no limit */
+    const atomic_bool *canceled; /* any thread may set it, which gives ERR_CANCELED; NULL: never */
+};
 int db_import_check(struct env *e, const char *path, enum db_import_checks checks,
-                    uint64_t memory_bytes, const atomic_bool *canceled, struct db_import *out,
+                    struct db_import_limits limits, struct db_import *out,
                     struct err_text *why) MUST_USE;
 /* Computes wire_load.sum of a file with pages of 4096 bytes. Start with zeros, and add its bytes in
  * order, after db_import_prepare. Any lane. */
@@ -535,9 +540,11 @@ void db_checksum_add(struct db_checksum *c, struct slice bytes);
 /* Append to the reason in why how to copy a database in WAL mode. Returns ERR_INVALID. Any lane. */
 int db_import_explain_wal(struct err_text *why);
 void db_import_prepare(void *first, size_t len); /* len: at least 100 */
-/* Write the database to a new file `into`, with pages of DB_PAGE_BYTES. run() of READ. Returns 0;
- * ERR_INVALID, ERR_NOSPC, ERR_IO, ERR_NOMEM. */
-int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_t *bytes,
+/* Write the database to a new file `into`, with pages of DB_PAGE_BYTES. *bytes: the size of `path`,
+ * and afterwards of `into`. run() of READ. Returns 0; ERR_INVALID, ERR_NOSPC, ERR_IO, ERR_NOMEM,
+ * ERR_CANCELED. */
+int db_import_rewrite(struct env *e, const char *path, const char *into,
+                      struct db_import_limits limits, uint64_t *bytes,
                       struct err_text *why) MUST_USE;
 
 /* Reasons why SQL text is not loaded. */
@@ -636,8 +643,9 @@ struct db_backup_config {
     const struct slice *tables; /* SQL: only these tables; count 0: all. Copied. */
     uint32_t table_count;
     const char *path; /* VACUUM: path of a temporary file, removed at the end; copied */
-    /* VACUUM: set to cancel it; NULL: never; borrowed until db_backup_end. */
+    /* VACUUM, SQL: set to cancel it; NULL: never; borrowed until db_backup_end. */
     const atomic_bool *canceled;
+    uint64_t timeout_ns; /* VACUUM, SQL: of each step, as in db_import_limits; gives ERR_SQL */
 };
 /* Begin a backup of the current state. Several are possible at the same time. Its pages are kept
  * within LIMIT_RETAINED_BYTES; beyond that, a step fails with ERR_CANCELED. run() of READ.
@@ -752,10 +760,10 @@ void db_short_batch_end(struct db_short *s);
 
 /* Returns in *read_only if each statement only reads (sqlite3_stmt_readonly), so that a read
  * connection can execute the request. EXPLAIN counts as a read; a statement that cannot be prepared
- * counts as a write, unless its syntax is wrong. own_settings: a PRAGMA that changes only
- * the session (db_query.session_after) counts as a read. user: as in struct db_query. READ. */
-int db_classify(struct db_reader *r, struct slice payload, struct slice user, bool own_settings,
-                bool *read_only) MUST_USE;
+ * counts as a write, unless its syntax is wrong. With q->session_after, a PRAGMA that changes only
+ * the session counts as a read. Of q, only payload, user, session_after,
+ * deadline_ns and canceled are used. A request that is too slow to classify counts as a write. READ. */
+int db_classify(struct db_reader *r, const struct db_query *q, bool *read_only) MUST_USE;
 
 /* Returns the client's SQL that the calling thread executes, from its current statement on; empty:
  * none. Borrowed until the thread continues. Async-signal-safe: it is for the report of a crash. */

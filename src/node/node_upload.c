@@ -95,6 +95,7 @@ static void job_done(struct env_job *job)
 
 void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *job))
 {
+    u->statement_ns = node_upload_statement_ns(u);
     u->target.memory = node_memory_account(u->node, node_database_id(u->node, u->config.database),
                                            NODE_MEMORY_EXECUTION);
     ASSERT(!u->job_out);

@@ -204,12 +204,20 @@ static void file_read(struct node_upload *u, uint64_t offset, size_t len)
         buf_commit(&u->bytes, len);
 }
 
+static struct db_import_limits limits_of(const struct node_upload *u)
+{
+    const uint64_t room = u->total + u->space.spare_bytes;
+
+    return (struct db_import_limits){.memory_bytes = u->node->config.db.memory_bytes / 2,
+                                     .timeout_ns = u->statement_ns,
+                                     .copy_bytes =
+                                         room < u->space.bytes_max ? room : u->space.bytes_max,
+                                     .canceled = &u->canceled};
+}
+
 static int deleted_erase(struct node_upload *u)
 {
-    const struct db_erase erase = {.path = u->body_path,
-                                   .memory_bytes = u->node->config.db.memory_bytes / 2,
-                                   .timeout_ns = u->node->config.write_timeout_ns,
-                                   .canceled = &u->canceled};
+    const struct db_erase erase = {.path = u->body_path, .limits = limits_of(u)};
 
     return db_erase_deleted(u->node->env, &erase, &u->file_facts.bytes, &u->why);
 }
@@ -229,9 +237,8 @@ void node_upload_check_run(struct env_job *job)
     env_file_close(u->file);
     u->file = NULL;
     if (u->rc == 0 && !u->is_text)
-        u->rc = db_import_check(u->node->env, u->body_path, u->config.checks,
-                                u->node->config.db.memory_bytes / 2, &u->canceled, &u->file_facts,
-                                &u->why);
+        u->rc = db_import_check(u->node->env, u->body_path, u->config.checks, limits_of(u),
+                                &u->file_facts, &u->why);
     if (u->rc == 0 && u->config.fork.on)
         u->rc = deleted_erase(u);
     (void)mem_leave(outer);
@@ -275,8 +282,11 @@ void node_upload_rewrite_run(struct env_job *job)
 
     ASSERT(!u->is_text);
     u->rc = space_check(u, u->total);
+    const struct mem_scope outer = mem_enter(u->target.memory, MEM_LIMITED);
     if (u->rc == 0)
-        u->rc = db_import_rewrite(u->node->env, u->body_path, u->pages_path, &u->total, &u->why);
+        u->rc = db_import_rewrite(u->node->env, u->body_path, u->pages_path, limits_of(u),
+                                  &u->total, &u->why);
+    (void)mem_leave(outer);
     /* If this fails, the file is removed at the end. */
     if (u->rc == 0)
         (void)!env_file_remove(u->node->env, u->body_path);

@@ -71,6 +71,7 @@ struct node_upload {
     struct db_import file_facts;
     bool is_text, pass_text; /* the file is SQL text; it is in `bytes`, for config.text() */
     atomic_bool canceled;
+    uint64_t statement_ns; /* node_upload_statement_ns, for the current job */
     struct {
         uint64_t ticket; /* of the backup that is being stored; 0: none */
         uint64_t index;  /* SQL text: the backup has all changes up to here; 0: no backup */

@@ -68,25 +68,94 @@ def test_disconnect_cancel_and_drop_interrupt_slow_functions(cluster, endpoint):
             until(lambda: not running(node, "default" if how == "drop" else "a"), "the end of the statement")
 
 
-def test_the_check_of_a_loaded_file_ends_with_its_database(cluster, tmp_path):
-    with contextlib.closing(sqlite3.connect(tmp_path / "slow.db")) as db:
-        db.create_function("hex", 1, lambda _: "", deterministic=True)  # so that only the node computes
-        db.create_function("zeroblob", 1, lambda _: "", deterministic=True)
-        db.executescript(f"CREATE TABLE t AS SELECT 5000000 v FROM json_each('{[0] * 3000}');"
-                         "CREATE INDEX i ON t(typeof(hex(zeroblob(v))))")
-    node, body = limited(cluster), (tmp_path / "slow.db").read_bytes()
-    client = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 30))
-    client.sendall(b"POST /databases/a/db/load HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
-    computes(node)
+@pytest.mark.parametrize("endpoint", ["query", "execute"])
+def test_the_time_limit_interrupts_the_counting_of_a_table(cluster, endpoint):
+    """SQLite counts in one instruction, and calls no progress handler between these."""
+    node = limited(cluster)
+    sql(node, "a", f"INSERT INTO t SELECT zeroblob(2100) FROM json_each('{[0] * 5000}')").result()
+    limit(node, statement_timeout="100ms")
+    with stops_soon(node):
+        assert "statement_timeout" in sql(node, "a", "SELECT " + ",".join(["(SELECT count(*) FROM t)"] * 1900), endpoint).text
+    limit(node, statement_timeout=None)
+    sql(node, "a", "INSERT INTO t VALUES(1)").result()
+    assert sql(node, "a", "SELECT count(*) FROM t", "query").rows() == [[5001]]
 
+
+def becomes_idle(node):
     def is_idle():
         before = node.cpu_seconds()
         time.sleep(0.3)
         return node.cpu_seconds() - before < 0.015
 
+    until(is_idle, "the end of the work")
+
+
+def test_the_preparing_of_many_statements_is_interrupted(cluster):
+    node, statements = limited(cluster), [f"SELECT {i} FROM wide" for i in range(3000)]
+    sql(node, "a", "CREATE VIEW wide AS " + " UNION ".join([f"SELECT v FROM t WHERE v IN {tuple(range(200))}"] * 50)).result()
+    client = unread(cluster, node, "POST /databases/a/db/request", *statements)
+    computes(node)
+    with stops_soon(node):
+        client.close()
+        becomes_idle(node)
+    limit(node, statement_timeout="100ms")
+    for endpoint in "query", "request":
+        with stops_soon(node):
+            assert "statement_timeout" in node.request("POST", f"/databases/a/db/{endpoint}", statements).text
+            becomes_idle(node)
+
+
+def file_with_a_costly_index(path, page_size=4096):
+    with contextlib.closing(sqlite3.connect(path / "slow.db")) as db:
+        db.create_function("hex", 1, lambda _: "", deterministic=True)  # so that only the node computes
+        db.create_function("zeroblob", 1, lambda _: "", deterministic=True)
+        db.executescript(f"PRAGMA page_size={page_size}; CREATE TABLE t AS SELECT 5000000 v FROM json_each('{[0] * 3000}');"
+                         "CREATE INDEX i ON t(typeof(hex(zeroblob(v))) COLLATE NOCASE)")
+    return (path / "slow.db").read_bytes()
+
+
+LOADS = pytest.mark.parametrize("page_size, load", [(4096, "load"), (1024, "load?no_integrity_check")], ids=["check", "page size"])
+
+
+@LOADS
+def test_the_work_on_a_loaded_file_ends_with_its_database(cluster, tmp_path, page_size, load):
+    node, body = limited(cluster), file_with_a_costly_index(tmp_path, page_size)
+    client = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 30))
+    client.sendall(f"POST /databases/a/db/{load} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+    computes(node)
     with stops_soon(node):
         assert node.request("DELETE", "/databases/a").status == 200
-        until(is_idle, "the end of the check")
+        becomes_idle(node)
+
+
+@pytest.mark.slow
+@LOADS
+def test_the_work_on_a_loaded_file_has_a_time_limit(cluster, tmp_path, page_size, load):
+    node = limited(cluster, statement_timeout="100ms")
+    answer = node.request("POST", f"/databases/a/db/{load}", file_with_a_costly_index(tmp_path, page_size))
+    assert answer.status == 500, "as for every refused file"
+    assert "statement_timeout" in answer.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["vacuum", "fmt=sql"])
+def test_a_backup_that_computes_has_a_time_limit(cluster, tmp_path, kind):
+    node = limited(cluster)
+    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(tmp_path)).status == 200
+    sql(node, "a", "ALTER TABLE t ADD g AS (length(hex(zeroblob(v))))").result()
+    limit(node, statement_timeout="100ms")
+    assert "statement_timeout" in node.request("GET", f"/databases/a/db/backup?{kind}").text
+
+
+def test_a_dump_that_computes_ends_with_its_client(cluster):
+    node = limited(cluster)
+    sql(node, "a", f"INSERT INTO t SELECT 5000000 FROM json_each('{[0] * 3000}');"
+                   "ALTER TABLE t ADD g AS (length(hex(zeroblob(v))))").result()
+    client = unread(cluster, node, "GET /databases/a/db/backup?fmt=sql")
+    computes(node)
+    with stops_soon(node):
+        client.close()
+        becomes_idle(node)
 
 
 @pytest.fixture

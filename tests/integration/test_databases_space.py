@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import sqlite3
 import subprocess
 
 import pytest
@@ -135,3 +136,13 @@ def test_a_tenant_leaves_descriptors_for_temporary_files(cluster):
     tables = ", ".join(f"m{i} AS MATERIALIZED ({rows(4)})" for i in range(40))
     text = f"WITH {tables} SELECT " + ", ".join(f"(SELECT sum(length(b)) FROM m{i})" for i in range(40))
     assert "share of the node's temporary files" in sql(node, "a", text).text
+
+
+def test_a_vacuumed_copy_is_not_much_larger_than_its_database(cluster, tmp_path):
+    with contextlib.closing(sqlite3.connect(tmp_path / "damaged.db")) as db:
+        db.executescript("CREATE TABLE t AS SELECT zeroblob(900000) v; CREATE TABLE a(v); CREATE TABLE b(v); CREATE TABLE c(v);"
+                         "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET rootpage=2")
+    node = limited(cluster)
+    assert node.request("POST", "/databases/a/db/load?no_integrity_check", (tmp_path / "damaged.db").read_bytes()).status == 200
+    assert "twice as large" in node.request("GET", "/databases/a/db/backup?vacuum").text[:500]
+    assert node.request("GET", "/databases/a/db/backup").status == 200

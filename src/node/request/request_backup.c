@@ -23,6 +23,7 @@ struct node_backup {      /* belongs to one request */
     uint32_t table_count;
     enum db_backup_format format;
     enum wire_backup_reader reader;
+    uint64_t timeout_ns;
     char path[DB_PATH_MAX + 64]; /* path of a vacuumed copy */
 };
 
@@ -78,6 +79,7 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
     b->format = format_of(want->format);
     d->request.backup_count++;
     b->reader = want->reader;
+    b->timeout_ns = request_quota_timeout_ns(req, d->node->config.write_timeout_ns);
     d->node->request.backups[b->reader]++;
     if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
         d->request.client_backups.count++;
@@ -110,6 +112,7 @@ static void begin_run(struct env_job *job)
         .table_count = b->table_count,
         .path = b->path,
         .canceled = &req->canceled,
+        .timeout_ns = b->timeout_ns,
     };
 
     const struct mem_scope outer = mem_enter(req->database->memory, MEM_LIMITED);

@@ -241,6 +241,8 @@ void request_quota_release(struct request_pending *req);
 bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, uint64_t max);
 /* Returns the deadline for statements that start now; 0: none. default_ns: without db_timeout. */
 uint64_t request_quota_deadline(struct request_pending *req, uint64_t default_ns);
+/* The same as a duration. */
+uint64_t request_quota_timeout_ns(struct request_pending *req, uint64_t default_ns);
 uint32_t request_quota_pages(const struct database *d); /* for db_batch.pages_max */
 void request_quota_space_update(struct database *d);    /* passes the size limit to d->space */
 bool request_quota_refuses_load(const struct request_pending *req);

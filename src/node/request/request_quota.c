@@ -119,14 +119,20 @@ static bool is_maintenance(const struct request_pending *req)
            wire_cmd_open(req->args.f.payload, false, &c) == 0 && (c.flags & WIRE_CMD_MAINTENANCE);
 }
 
-uint64_t request_quota_deadline(struct request_pending *req, uint64_t default_ns)
+uint64_t request_quota_timeout_ns(struct request_pending *req, uint64_t default_ns)
 {
     const uint64_t max_ms = setting(req->database, WIRE_DATABASE_STATEMENT_MS);
     uint64_t ns = req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : default_ns;
 
     req->quota.limits_time =
         max_ms && max_ms <= (ns ? ns : INT64_MAX) / ENV_MS_NS && !is_maintenance(req);
-    ns = req->quota.limits_time ? max_ms * ENV_MS_NS : ns;
+    return req->quota.limits_time ? max_ms * ENV_MS_NS : ns;
+}
+
+uint64_t request_quota_deadline(struct request_pending *req, uint64_t default_ns)
+{
+    const uint64_t ns = request_quota_timeout_ns(req, default_ns);
+
     return ns ? env_now_ns(req->node->env) + ns : 0;
 }
 

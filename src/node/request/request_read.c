@@ -148,6 +148,19 @@ static bool only_selects(const struct request_pending *req)
     return true;
 }
 
+static int read_classify(struct request_pending *req, bool *read_only)
+{
+    const struct db_query q = {
+        .payload = req->args.f.payload,
+        .user = req->args.f.user,
+        .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
+        .deadline_ns = req->read.deadline_ns,
+        .canceled = &req->canceled,
+    };
+
+    return db_classify(req->reader->reader, &q, read_only);
+}
+
 static void read_run(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
@@ -162,8 +175,7 @@ static void read_run(struct env_job *job)
     if (req->rc == 0 && req->state == REQUEST_CLASSIFY) {
         bool read_only = req->args.f.step && only_selects(req);
         if (!read_only)
-            req->rc = db_classify(r->reader, req->args.f.payload, req->args.f.user,
-                                  has_own_settings(req), &read_only);
+            req->rc = read_classify(req, &read_only);
         req->class = read_only ? CLASS_READS : CLASS_WRITES;
     }
     if (req->rc == 0 && req->args.f.kind == WIRE_PAGES)

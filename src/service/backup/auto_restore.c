@@ -238,14 +238,15 @@ static bool is_of_a_cluster(const struct auto_restore *r)
 
 static int file_check(struct auto_restore *r, struct err_text *why)
 {
+    const struct db_import_limits none = {0};
     struct db_import facts;
     struct err_text finding;
 
     if (!is_of_a_cluster(r))
-        return db_import_check(r->env, r->path, DB_IMPORT_ALL, 0, NULL, &facts, why);
-    const int rc = db_import_check(r->env, r->path, DB_IMPORT_HEADER, 0, NULL, &facts, why);
+        return db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, why);
+    const int rc = db_import_check(r->env, r->path, DB_IMPORT_HEADER, none, &facts, why);
     if (rc == 0 && !is_rebuilt(r) && !r->has_checksum &&
-        db_import_check(r->env, r->path, DB_IMPORT_ALL, 0, NULL, &facts, &finding) == ERR_INVALID)
+        db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, &finding) == ERR_INVALID)
         env_error(r->env, "store",
                   "the database default is restored although it is damaged. With no_compress a "
                   "backup has no checksum, so the store may be the cause: %s",

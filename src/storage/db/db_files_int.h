@@ -262,8 +262,9 @@ struct db_files {
     struct db_repairer repairer;
     struct db_shared shared;
     char path[DB_PATH_MAX];
-    bool of_self_test; /* a wrong page shows an unknown SQLite, and is not logged as damage */
-    bool shows_path;   /* to SQLite, and so in PRAGMA database_list */
+    uint64_t bytes_max; /* of a copy: a write of SQLite beyond it gets ERR_TOO_BIG; 0: no limit */
+    bool of_self_test;  /* a wrong page shows an unknown SQLite, and is not logged as damage */
+    bool shows_path;    /* to SQLite, and so in PRAGMA database_list */
     /* Each is held while the size or the content of its file changes. Readers do not use them. NULL: the file is not replicated. */
     sqlite3_mutex *writing[DB_SLOT_COUNT];
     /* Protects all fields below. It is never held while the disk is read or written. */
@@ -326,6 +327,7 @@ int db_files_truncate(struct db_files *f, enum db_slot slot, uint64_t size);
 /* Writes, or truncates at the offset if src is NULL. The caller holds f->writing[slot]. */
 int db_files_change(struct db_files *f, enum db_slot slot, const void *src, size_t len,
                     uint64_t offset);
+uint64_t db_files_bytes(struct db_files *f); /* of the main file and the WAL; takes the mutex */
 /* Shortens the WAL to this size, or to the end of its frames if that is more. */
 int db_files_wal_shorten(struct db_files *f, uint64_t size);
 

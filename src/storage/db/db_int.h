@@ -317,6 +317,10 @@ struct db_import_file {
     struct db_files files, target; /* target: of VACUUM INTO */
     sqlite3 *conn;
 };
+/* Enclose all use of SQLite on a file of this size: the expressions of its schema can need any time
+ * and memory. The second returns rc, unless the work was canceled or late. */
+void db_import_work_begin(struct env *e, struct db_import_limits limits, uint64_t bytes);
+int db_import_work_end(int rc, struct err_text *why);
 /* Open or create the file. The caller closes *out, also after a failure. */
 int db_import_open(struct env *e, const char *path, struct db_import_file **out,
                    struct err_text *why);
@@ -351,7 +355,7 @@ int db_dump_step(struct db_dump *d, struct buf *out, size_t bytes, struct err_te
 
 /* db_backup_vacuum.c: a vacuumed copy in an env file, which is removed at the end. */
 struct db_vacuum;
-struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path, const atomic_bool *canceled);
+struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path);
 void db_backup_vacuum_free(struct db_vacuum *v); /* may be NULL */
 int db_backup_vacuum_step(struct db_vacuum *v, struct buf *out, size_t bytes, struct err_text *why);
 

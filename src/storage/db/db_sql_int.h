@@ -27,7 +27,13 @@ struct db_progress {
     uint32_t steps;           /* since the last check */
     unsigned tick;            /* env_job_tick at that check */
     const struct db_run *run; /* during db_progress_step; else NULL */
-    bool stopped;             /* that step was refused memory, in order to stop it */
+    bool stopped;             /* that step was refused memory or a page, in order to stop it */
+    uint32_t pages;           /* fetched since the last call of a progress handler */
+    struct db_work {          /* see db_work_begin */
+        struct env *env;      /* NULL: there is none */
+        struct db_limit limit;
+        int rc; /* ERR_CANCELED or ERR_TIMEOUT, once it must stop */
+    } work;
 };
 struct db_exec_context {
     bool writer;
@@ -71,13 +77,27 @@ const char *db_context_error_text(int rc);
 
 /* ---- interrupting statements (vfs/db_progress.c) --------------------------------------------- */
 
-enum { DB_PROGRESS_STEPS = 16, DB_PROGRESS_BYTES = 32 * 1024 };
+enum { DB_PROGRESS_STEPS = 16, DB_PROGRESS_BYTES = 32 * 1024, DB_PROGRESS_PAGES = 256 };
 /* For a progress handler that runs every DB_PROGRESS_STEPS: returns true if it must check now. */
 bool db_progress_is_due(struct env *e);
 /* Like sqlite3_step for r->at.stmt, but r->must_stop can also interrupt it within a row. */
 int db_progress_step(const struct db_run *r);
 /* Before SQLite allocates DB_PROGRESS_BYTES or more: returns true if that must fail. */
 bool db_progress_refuses_memory(void);
+/* The same before it fetches a page, once db_progress.pages exceeds DB_PROGRESS_PAGES. */
+bool db_progress_refuses_page(void);
+
+/* Limits the module's own SQL on a client's schema, for all connections of this thread. Once the limit
+ * is reached, that SQL fails and machine_rc is set. */
+void db_work_begin(struct env *e, struct db_limit limit);
+/* The same for work on a whole file, which gets more time than a statement. timeout_ns: 0: none. */
+void db_work_begin_on_file(struct env *e, uint64_t bytes, uint64_t timeout_ns,
+                           const atomic_bool *canceled);
+bool db_work_must_stop(void);
+int db_work_on_progress(void *unused); /* the progress handler of a new connection */
+int db_work_end(void);                 /* returns db_work.rc */
+#define DB_WORK_LATE_TEXT                                                                          \
+    "takes longer than statement_timeout or -db-write-timeout allow for its size"
 
 /* ---- random numbers (vfs/db_random.c) -------------------------------------------------------- */
 
@@ -363,7 +383,8 @@ struct db_run {
     void *pause_ctx;
     /* Returns true if the SQL is canceled or late, and records that for the owner; NULL: never. */
     bool (*must_stop)(void *ctx);
-    void *must_stop_ctx;
+    int (*on_progress)(void *ctx); /* with must_stop: the progress handler of conn */
+    void *must_stop_ctx;           /* for both */
     struct db_run_at at;
 };
 /* Run all statements of the text. *ok: all succeeded; otherwise the sink has the error. Returns 0,

@@ -220,6 +220,7 @@ uint32_t db_writer_settings(const struct db *d, const struct wire_session *clien
 
 /* db_limit.c */
 void db_limit_install(struct db *d);
+int db_limit_on_progress(void *ctx); /* the handler that it installs; ctx: the struct db */
 /* Before a batch or a transaction: the space for its pages. */
 void db_limit_room(struct db *d, const struct db_batch *b);
 uint64_t db_limit_wal_end(const struct db *d); /* the offset after the last frame of the tip */

@@ -324,7 +324,8 @@ static bool reads_only(struct db_reader *r, const char *sql)
     struct payload p = payload_make('r', &sql, 1);
     bool yes = false;
 
-    assert_int_equal(db_classify(r, slice_of(p.bytes, p.len), slice_str(""), false, &yes), 0);
+    assert_int_equal(db_classify(r, &(struct db_query){.payload = slice_of(p.bytes, p.len)}, &yes),
+                     0);
     free(p.bytes);
     return yes;
 }

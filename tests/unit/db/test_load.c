@@ -463,7 +463,8 @@ static void file_put(const char *path, const struct payload *f, size_t len)
 static int check(const struct payload *f, size_t len, struct db_import *out, struct err_text *why)
 {
     file_put("n/upload", f, len);
-    int rc = db_import_check(node.env, "n/upload", DB_IMPORT_ALL, 0, NULL, out, why);
+    int rc = db_import_check(node.env, "n/upload", DB_IMPORT_ALL, (struct db_import_limits){0}, out,
+                             why);
     assert_true(rc || out->bytes == len);
     return rc;
 }
@@ -547,6 +548,25 @@ static void test_utf16_is_refused(void **state)
     free(f.bytes);
 }
 
+static void test_rewriting_has_limits(void **state)
+{
+    (void)state;
+    struct payload f = file_make(1024, "CREATE TABLE t AS SELECT zeroblob(2000000)");
+    struct err_text why;
+    uint64_t bytes = f.len;
+
+    file_put("n/upload", &f, f.len);
+    free(f.bytes);
+    struct db_import_limits limits = {.copy_bytes = 1 << 20};
+    assert_int_equal(db_import_rewrite(node.env, "n/upload", "n/a", limits, &bytes, &why),
+                     ERR_INVALID);
+    assert_non_null(strstr(why.text, "more than the 1 MB"));
+    bytes = f.len;
+    limits = (struct db_import_limits){.memory_bytes = 1 << 20};
+    assert_int_equal(db_import_rewrite(node.env, "n/upload", "n/b", limits, &bytes, &why),
+                     ERR_NOMEM);
+}
+
 static void test_other_page_sizes_are_rewritten(void **state)
 {
     (void)state;
@@ -563,7 +583,9 @@ static void test_other_page_sizes_are_rewritten(void **state)
         free(f.bytes);
         int removed = env_file_remove(node.env, "n/ready");
         assert_true(removed == 0 || removed == ERR_NOT_FOUND);
-        if (db_import_rewrite(node.env, "n/upload", "n/ready", &bytes, &why))
+        bytes = facts.bytes;
+        if (db_import_rewrite(node.env, "n/upload", "n/ready", (struct db_import_limits){0}, &bytes,
+                              &why))
             fail_msg("%s", why.text);
         g = (struct payload){malloc(bytes), bytes};
         assert_int_equal(env_file_open(node.env, "n/ready", 0, &e), 0);
@@ -631,6 +653,7 @@ int main(void)
         T(test_wal_mode_file_without_its_rows_is_refused),
         T(test_utf16_is_refused),
         T(test_other_page_sizes_are_rewritten),
+        T(test_rewriting_has_limits),
         T(test_file_with_an_invalid_check_is_refused),
         T(test_a_file_with_another_checksum_than_its_entry_is_damage),
     };

@@ -6,22 +6,9 @@
 #include <rq/util/text.h>
 
 struct eraser {
-    struct env *env;
-    const struct db_erase *config;
-    uint64_t began_ns;
     sqlite3 *conn;
     struct err_text *why;
 };
-
-static int on_progress(void *ctx)
-{
-    const struct eraser *x = ctx;
-
-    if (!db_progress_is_due(x->env))
-        return 0;
-    return atomic_load(x->config->canceled) ||
-           (x->config->timeout_ns && env_now_ns(x->env) - x->began_ns > x->config->timeout_ns);
-}
 
 static int failed(const struct eraser *x, const char *table, int sqlite_rc)
 {
@@ -112,7 +99,6 @@ static int tables_erase(struct eraser *x, struct buf *roots)
     sqlite3_stmt *s = NULL;
     int rc = 0;
 
-    sqlite3_progress_handler(x->conn, DB_PROGRESS_STEPS, on_progress, x);
     (void)sqlite3_db_config(x->conn, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, NULL);
     int step = sqlite3_create_function(x->conn, "rq_node_erase", 2, SQLITE_UTF8 | SQLITE_DIRECTONLY,
                                        NULL, node_erase, NULL, NULL);
@@ -140,13 +126,12 @@ int db_erase_deleted(struct env *e, const struct db_erase *config, uint64_t *byt
                      struct err_text *why)
 {
     struct err_text reason = {""};
-    struct eraser x = {.env = e, .config = config, .began_ns = env_now_ns(e), .why = &reason};
+    struct eraser x = {.why = &reason};
     struct db_import_file *file = NULL;
     struct buf roots;
 
     buf_init(&roots, LIMIT_ENTRY_BYTES);
-    db_context_query(0);
-    db_heap_limit(config->memory_bytes);
+    db_import_work_begin(e, config->limits, *bytes);
     int rc = db_import_open(e, config->path, &file, &reason);
     x.conn = file ? file->conn : NULL;
     if (x.conn && (rc == 0 || rc == ERR_SQL)) { /* ERR_SQL: its schema cannot be parsed */
@@ -154,8 +139,7 @@ int db_erase_deleted(struct env *e, const struct db_erase *config, uint64_t *byt
         rc = tables_erase(&x, &roots);
     }
     db_import_close(file);
-    db_heap_limit(0);
-    db_context_idle();
+    rc = db_import_work_end(rc, &reason);
     rc = rc ? rc : db_erase_pages(e, config, &roots, bytes, &reason);
     buf_fini(&roots);
     if (rc == 0)

@@ -211,7 +211,7 @@ static int page_erase(struct walk *w, uint32_t number)
 int db_erase_pages(struct env *e, const struct db_erase *config, struct buf *roots, uint64_t *bytes,
                    struct err_text *why)
 {
-    struct walk w = {.canceled = config->canceled};
+    struct walk w = {.canceled = config->limits.canceled};
 
     int rc = env_file_open(e, config->path, 0, &w.file);
     rc = rc ? rc : env_file_size(w.file, bytes);

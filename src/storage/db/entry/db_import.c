@@ -57,6 +57,25 @@ void db_import_prepare(void *first, size_t len)
 
 /* ---- checks by SQLite ------------------------------------------------------------------------ */
 
+void db_import_work_begin(struct env *e, struct db_import_limits limits, uint64_t bytes)
+{
+    db_context_query(0);
+    db_heap_limit(limits.memory_bytes);
+    db_work_begin_on_file(e, bytes, limits.timeout_ns, limits.canceled);
+}
+
+int db_import_work_end(int rc, struct err_text *why)
+{
+    const int stopped = db_work_end();
+
+    db_heap_limit(0);
+    db_context_idle();
+    if (stopped == ERR_TIMEOUT)
+        return err_set(why, ERR_INVALID,
+                       "the file " DB_WORK_LATE_TEXT ": raise the limit, or drop slow indexes");
+    return stopped ? err_set(why, stopped, "canceled") : rc;
+}
+
 int db_import_open(struct env *e, const char *path, struct db_import_file **out,
                    struct err_text *why)
 {
@@ -217,24 +236,14 @@ static int check_finding_digits(struct db_import_file *i, struct wire_settings *
     return 0;
 }
 
-/* The check evaluates the expressions of the file's indexes, which can take any time. */
-static int on_progress(void *ctx)
-{
-    const atomic_bool *const *canceled = ctx;
-
-    return atomic_load_explicit(*canceled, memory_order_relaxed) && db_context_failed(ERR_CANCELED);
-}
-
 static int content_check(struct env *e, const char *path, const struct db_head *h,
-                         enum db_import_checks checks, const atomic_bool *canceled,
+                         enum db_import_checks checks, struct db_import_limits limits,
                          struct db_import *out, struct err_text *why)
 {
     struct db_import_file *i = NULL;
 
-    db_context_query(0);
+    db_import_work_begin(e, limits, out->bytes);
     int rc = db_import_open(e, path, &i, why);
-    if (rc == 0 && canceled)
-        sqlite3_progress_handler(i->conn, DB_PROGRESS_STEPS, on_progress, (void *)&canceled);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
     const bool computed = rc == 0 && has_computed_indexes(i->conn);
@@ -260,8 +269,7 @@ static int content_check(struct env *e, const char *path, const struct db_head *
         rc = db_fulltext_check(i->conn, "main", why);
     rc = import_result(rc);
     db_import_close(i);
-    db_context_idle();
-    return rc;
+    return db_import_work_end(rc, why);
 }
 
 /* The main file of a database in WAL mode is incomplete. Appends to the reason how to make a
@@ -279,8 +287,7 @@ int db_import_explain_wal(struct err_text *why)
 }
 
 int db_import_check(struct env *e, const char *path, enum db_import_checks checks,
-                    uint64_t memory_bytes, const atomic_bool *canceled, struct db_import *out,
-                    struct err_text *why)
+                    struct db_import_limits limits, struct db_import *out, struct err_text *why)
 {
     struct env_file *f;
     struct db_head h = {0};
@@ -299,28 +306,38 @@ int db_import_check(struct env *e, const char *path, enum db_import_checks check
     out->unused = h.encoding == 0;
     out->rewrite = h.page_bytes != DB_PAGE_BYTES;
     bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
-    db_heap_limit(memory_bytes); /* the check evaluates the expressions of the file's schema */
     if (rc == 0 && checks != DB_IMPORT_HEADER)
-        rc = content_check(e, path, &h, checks, canceled, out, why);
-    db_heap_limit(0);
+        rc = content_check(e, path, &h, checks, limits, out, why);
     return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
 }
 
-int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_t *bytes,
-                      struct err_text *why)
+/* Each page of 512 bytes can become one of DB_PAGE_BYTES. */
+static uint64_t rewritten_bytes_max(struct db_import_limits limits, uint64_t bytes)
 {
+    enum { FACTOR = 10, SLACK_BYTES = 1024 * 1024 };
+    const uint64_t max = FACTOR * bytes + SLACK_BYTES;
+
+    return limits.copy_bytes && limits.copy_bytes < max ? limits.copy_bytes : max;
+}
+
+int db_import_rewrite(struct env *e, const char *path, const char *into,
+                      struct db_import_limits limits, uint64_t *bytes, struct err_text *why)
+{
+    const uint64_t bytes_max = rewritten_bytes_max(limits, *bytes);
     struct db_import_file *i = NULL;
     char *sql = sqlite3_mprintf("PRAGMA page_size=%d;VACUUM INTO %Q", DB_PAGE_BYTES, into);
 
-    db_context_query(0);
+    db_import_work_begin(e, limits, *bytes);
     int rc =
         sql ? db_import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
     const int guarded = rc ? 0
                            : db_index_guard(i->conn, DB_COLLATED_INDEXES_SQL, NULL,
                                             "changing the page size to 4096", why);
     rc = rc ? rc : guarded;
+    rc = rc ? rc : db_exec_context()->machine_rc; /* the guard has not seen all rows */
     if (rc == 0) {
         (void)snprintf(i->target.path, sizeof(i->target.path), "%s", into);
+        i->target.bytes_max = bytes_max;
         db_vfs_opening(&i->target);
         rc = db_exec(i->conn, sql, why);
         db_vfs_opening(NULL);
@@ -332,8 +349,14 @@ int db_import_rewrite(struct env *e, const char *path, const char *into, uint64_
                       "the page size cannot be changed: %.200s; execute PRAGMA page_size=%d and "
                       "VACUUM in the program that created the file",
                       sqlite3_errmsg(i->conn), DB_PAGE_BYTES);
+    else if (rc == ERR_TOO_BIG)
+        rc = err_set(why, ERR_INVALID,
+                     "with pages of %d bytes the file needs more than the %llu MB that it may use: "
+                     "execute PRAGMA page_size=%d and VACUUM in the program that created the file",
+                     DB_PAGE_BYTES, (unsigned long long)(bytes_max >> 20), DB_PAGE_BYTES);
+    else if (rc && rc != ERR_INVALID) /* without the SQL, which has the path */
+        (void)err_set(why, rc, "the page size cannot be changed: %s", db_context_error_text(rc));
     db_import_close(i);
-    db_context_idle();
     sqlite3_free(sql);
-    return rc;
+    return db_import_work_end(rc, why);
 }

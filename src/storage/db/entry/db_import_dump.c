@@ -171,6 +171,7 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
                             .timeout_text = "execute timeout",
                             .dump = true,
                             .must_stop = must_stop,
+                            .on_progress = on_progress,
                             .must_stop_ctx = &x,
                             .failure = &x.failure};
 

@@ -18,6 +18,8 @@ struct db_backup {
     struct db_dump *dump;
     struct db_vacuum *vacuum;
     struct wire_settings settings;
+    const atomic_bool *canceled;
+    uint64_t timeout_ns;
     uint16_t index_build;
     bool has_header; /* it was returned */
 };
@@ -29,7 +31,7 @@ static int backup_set(struct db_backup *b, const struct db_backup_config *c, str
     b->index_build = (uint16_t)d->view.state.build;
     b->settings = db_settings_exported(&d->config, &d->view.state);
     if (c->format == DB_BACKUP_VACUUM) {
-        b->vacuum = db_backup_vacuum_new(d, c->path, c->canceled);
+        b->vacuum = db_backup_vacuum_new(d, c->path);
         return b->vacuum ? 0 : err_set(why, ERR_NOMEM, "no memory for a backup");
     }
     /* A copy of the pages must not depend on a schema that SQLite can read. */
@@ -57,6 +59,8 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
         return err_set(why, ERR_NOMEM, "no memory for a backup");
     b->db = d;
     b->format = c->format;
+    b->canceled = c->canceled;
+    b->timeout_ns = c->timeout_ns;
 
     db_context_query(env_wall_ns(d->env));
     sqlite3_mutex_enter(d->view.mutex);
@@ -71,6 +75,19 @@ int db_backup_begin(struct db *d, const struct db_backup_config *c, struct db_ba
     return 0;
 }
 
+/* Both formats evaluate expressions of the schema. */
+static int sqlite_step(struct db_backup *b, struct buf *out, size_t bytes, struct err_text *why)
+{
+    db_work_begin_on_file(b->db->env, db_files_bytes(&b->db->files), b->timeout_ns, b->canceled);
+    const int rc = b->dump ? db_dump_step(b->dump, out, bytes, why)
+                           : db_backup_vacuum_step(b->vacuum, out, bytes, why);
+    const int stopped = db_work_end();
+    if (stopped == ERR_TIMEOUT)
+        return err_set(why, ERR_SQL,
+                       "the backup " DB_WORK_LATE_TEXT ": make a binary one without vacuum");
+    return stopped ? err_set(why, stopped, "canceled") : rc;
+}
+
 int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct err_text *why)
 {
     const size_t start = buf_len(out);
@@ -80,10 +97,8 @@ int db_backup_step(struct db_backup *b, struct buf *out, size_t bytes, struct er
     db_context_query(env_wall_ns(b->db->env));
     switch (b->format) {
     case DB_BACKUP_SQL:
-        rc = db_dump_step(b->dump, out, bytes, why);
-        break;
     case DB_BACKUP_VACUUM:
-        rc = db_backup_vacuum_step(b->vacuum, out, bytes, why);
+        rc = sqlite_step(b, out, bytes, why);
         break;
     case DB_BACKUP_WAL:
     case DB_BACKUP_DELETE:

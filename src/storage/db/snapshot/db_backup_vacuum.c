@@ -7,17 +7,16 @@
  * caller, which chose the path, removes it. */
 #include "db_int.h"
 
-enum { CHUNK_BYTES = 64 * 1024, PROGRESS_STEPS = 1000 };
+enum { CHUNK_BYTES = 64 * 1024, SLACK_BYTES = 1024 * 1024 };
 
 struct db_vacuum {
     struct db *db;
-    const atomic_bool *canceled;
     struct db_files files; /* of the copy */
     bool made;
     uint64_t given; /* bytes that were returned */
 };
 
-struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path, const atomic_bool *canceled)
+struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path)
 {
     struct db_vacuum *v = mem_zalloc(sizeof(*v));
 
@@ -26,7 +25,6 @@ struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path, const ato
     int len = snprintf(v->files.path, sizeof(v->files.path), "%s", path);
     ASSERT(len > 0 && len < (int)sizeof(v->files.path));
     v->db = d;
-    v->canceled = canceled;
     v->files.env = d->env;
     v->files.on_disk = true;
     v->files.dirty.all = true;
@@ -51,14 +49,7 @@ void db_backup_vacuum_free(struct db_vacuum *v)
 
 /* ---- creating the copy ----------------------------------------------------------------------- */
 
-static int on_progress(void *ctx)
-{
-    const struct db_vacuum *v = ctx;
-    return v->canceled && atomic_load_explicit(v->canceled, memory_order_relaxed);
-}
-
-/* The copy is at most as large as the database. Refuses if the disk does not have enough free space
- * for it. */
+/* Refuses if the disk does not have enough free space for a copy of the size of the database. */
 static int space_check(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
 {
     sqlite3_stmt *s = NULL;
@@ -82,8 +73,10 @@ static int space_check(struct db_vacuum *v, sqlite3 *conn, struct err_text *why)
 
 static int vacuum_failed(const struct db_vacuum *v, sqlite3 *conn, int rc, struct err_text *why)
 {
-    if ((rc & 0xFF) == SQLITE_INTERRUPT)
-        return err_set(why, ERR_CANCELED, "canceled");
+    if (db_exec_context()->machine_rc == ERR_TOO_BIG)
+        return err_set(why, ERR_SQL,
+                       "vacuum: the copy is more than twice as large as the database: run PRAGMA "
+                       "integrity_check, or make a backup without vacuum");
     if ((rc & 0xFF) == SQLITE_FULL || db_exec_context()->machine_rc == ERR_NOSPC)
         return err_set(why, ERR_NOSPC, "no space for a vacuumed copy");
     if ((rc & 0xFF) == SQLITE_NOMEM)
@@ -108,11 +101,10 @@ static int vacuum_make(struct db_vacuum *v, struct err_text *why)
         rc = db_exec(conn, "PRAGMA query_only=OFF;SELECT 1 FROM sqlite_schema", why);
     if (rc == 0)
         rc = space_check(v, conn, why);
-    if (rc == 0) {
-        sqlite3_progress_handler(conn, PROGRESS_STEPS, on_progress, v);
+    if (rc == 0)
         rc = db_index_guard(conn, DB_COLLATED_INDEXES_SQL, NULL, "VACUUM", why);
-    }
     if (rc == 0) {
+        v->files.bytes_max = 2 * db_files_bytes(&v->db->files) + SLACK_BYTES;
         char *sql = sqlite3_mprintf("VACUUM INTO %Q", v->files.path);
         db_vfs_opening(&v->files);
         int sqlite_rc = sql ? sqlite3_exec(conn, sql, NULL, NULL, NULL) : SQLITE_NOMEM;

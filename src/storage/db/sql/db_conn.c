@@ -144,6 +144,29 @@ static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, 
     return rc ? err_set(why, rc, "%s", error_of(conn)) : 0;
 }
 
+/* Opening reads the schema and the statistics, and often has no client whose time limit applies. In an
+ * intact file it needs each page only a few times. */
+static int set_up_bounded(struct db_files *files, sqlite3 *conn, const struct db_config *config,
+                          bool writer, struct err_text *why)
+{
+    enum { FETCHES_MIN = 1000, FETCHES_PER_PAGE = 8, PAGE_BYTES_MIN = 512 };
+    struct db_exec_context *now = db_exec_context();
+    const uint64_t pages =
+        db_files_bytes(files) / (files->wal.tip ? DB_PAGE_BYTES : PAGE_BYTES_MIN);
+    const uint64_t max = FETCHES_MIN + FETCHES_PER_PAGE * pages;
+
+    ASSERT(now->page_fetches_max == 0);
+    now->page_fetches_max = max < INT32_MAX ? (uint32_t)max : INT32_MAX;
+    int rc = set_up(files->env, conn, config, writer, why);
+    if (now->page_fetches > now->page_fetches_max && now->machine_rc == ERR_CANCELED) {
+        now->machine_rc = 0;
+        now->sql_error = "the pages of the schema or of its statistics are malformed";
+        rc = err_set(why, ERR_SQL, "%s", now->sql_error);
+    }
+    now->page_fetches_max = now->page_fetches = 0;
+    return rc;
+}
+
 int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
                  sqlite3 **out, struct err_text *why)
 {
@@ -158,7 +181,8 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
         rc = err_set(why, db_machine_code(rc), "cannot open the database: %s", sqlite3_errstr(rc));
     } else {
         db_digits_set(*out, db_settings_published(files).real_digits);
-        rc = set_up(files->env, *out, config, writer, why);
+        sqlite3_progress_handler(*out, DB_PROGRESS_STEPS, db_work_on_progress, NULL);
+        rc = set_up_bounded(files, *out, config, writer, why);
     }
     db_vfs_opening(NULL);
     return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;

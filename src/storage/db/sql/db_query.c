@@ -26,7 +26,9 @@ static int on_progress(void *ctx)
 {
     struct db_reader *r = ctx;
 
-    return r->under_way && db_progress_is_due(r->db->env) && must_stop(r);
+    if (!r->under_way)
+        return db_work_on_progress(NULL);
+    return db_progress_is_due(r->db->env) && must_stop(r);
 }
 
 static void reader_disconnect(struct db_reader *r)
@@ -334,6 +336,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         .pause = q->pause,
         .pause_ctx = q->pause_ctx,
         .must_stop = must_stop,
+        .on_progress = on_progress,
         .must_stop_ctx = r,
     };
     r->authorizer.own_settings = q->session_after != NULL;
@@ -402,6 +405,8 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
     if (sql_classify(sql) == SQL_CLASS_ALONE || db_alter_column_is(sql))
         return false;
     s = db_stmts_find(&r->stmts, sql);
+    if (!s && db_work_must_stop())
+        return false;
     if (!s &&
         db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) !=
             SQLITE_OK) /* other errors depend on the schema, which may be newer on the leader */
@@ -425,30 +430,34 @@ static bool text_reads(struct db_reader *r, struct slice sql)
     return true;
 }
 
-int db_classify(struct db_reader *r, struct slice payload, struct slice user, bool own_settings,
-                bool *read_only)
+int db_classify(struct db_reader *r, const struct db_query *q, bool *read_only)
 {
+    /* With a very short timeout, an ordinary read must still fail as a read. */
+    enum { GRACE_MS = 250 };
+    const uint64_t deadline_ns = q->deadline_ns ? q->deadline_ns + GRACE_MS * ENV_MS_NS : 0;
     struct wire_cmd c;
     struct slice sql;
     uint32_t params;
 
     ASSERT(!r->under_way);
     *read_only = true;
-    r->authorizer.own_settings = own_settings;
-    int rc = wire_cmd_open(payload, false, &c);
+    r->authorizer.own_settings = q->session_after != NULL;
+    int rc = wire_cmd_open(q->payload, false, &c);
     db_context_query(env_wall_ns(r->db->env));
     if (rc == 0 && !r->conn)
         rc = reader_connect(r, NULL);
     query_limit(r);
+    db_work_begin(r->db->env, (struct db_limit){deadline_ns, q->canceled});
     while (rc == 0 && *read_only && wire_cmd_next(&c, &sql, &params) == 0) {
         db_context_statement();
-        db_exec_context()->running = (struct db_running){.user = user, .sql = sql};
+        db_exec_context()->running = (struct db_running){.user = q->user, .sql = sql};
         *read_only = sql.len == 0 || text_reads(r, sql);
         rc = db_exec_context()->machine_rc;
     }
     db_heap_limit(0);
+    const bool late = db_work_end() == ERR_TIMEOUT && rc == ERR_CANCELED;
     /* The writer has higher limits, and it reports the error to the client. */
-    if (rc == ERR_SQL || rc == ERR_ABORTED ||
+    if (late || rc == ERR_SQL || rc == ERR_ABORTED ||
         (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)) {
         *read_only = false;
         rc = 0;

@@ -544,6 +544,8 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         *rest = tail;
         return true;
     }
+    if (r->must_stop && r->must_stop(r->must_stop_ctx)) /* preparing can be slow too */
+        return fail(r, r->mode == DB_RUN_QUERY, SQLITE_INTERRUPT, r->timeout_text);
     /* Only a client that writes may reach the code that translates libSQL's statements. */
     const bool alters = db_alter_column_is(*rest), translated = alters || db_vector_index_is(*rest);
     /* They have the description of any other change. SQLite would execute a PRAGMA while it

@@ -355,6 +355,14 @@ int db_files_truncate(struct db_files *f, enum db_slot slot, uint64_t size)
     return db_files_write(f, slot, NULL, 0, size);
 }
 
+uint64_t db_files_bytes(struct db_files *f)
+{
+    sqlite3_mutex_enter(f->mutex);
+    const uint64_t bytes = f->stores[DB_SLOT_MAIN].size + f->stores[DB_SLOT_WAL].size;
+    sqlite3_mutex_leave(f->mutex);
+    return bytes;
+}
+
 int db_files_wal_shorten(struct db_files *f, uint64_t size)
 {
     sqlite3_mutex_enter(f->writing[DB_SLOT_WAL]);

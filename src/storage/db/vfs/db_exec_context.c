@@ -23,7 +23,7 @@ void db_context_query(int64_t wall_ns)
     now_of_thread.sql_error = NULL;
     now_of_thread.wall_ns = wall_ns;
     now_of_thread.repeatable = NULL;
-    now_of_thread.progress.steps = 0;
+    now_of_thread.progress.steps = now_of_thread.progress.pages = 0;
     now_of_thread.stack_top = (uintptr_t)__builtin_frame_address(0);
     db_context_statement();
 }

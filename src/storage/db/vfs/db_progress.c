@@ -4,7 +4,8 @@
  * One instruction can call a slow function, so the number of instructions says little about time.
  * SQLite therefore calls the progress handler often, and the handler only looks whether the timer
  * of env has ticked. Within one row SQLite does not call it at all. But a slow function usually
- * needs a large value, so the allocator checks too. */
+ * needs a large value, so the allocator checks too. So does the page cache, because one instruction
+ * can visit all pages of a table. */
 #include "db_int.h"
 
 /* Simulated time passes only through env_job_computed, so a check also follows so many steps. */
@@ -15,6 +16,7 @@ bool db_progress_is_due(struct env *e)
     struct db_progress *p = &db_exec_context()->progress;
     const unsigned tick = env_job_tick(e);
 
+    p->pages = 0;
     p->steps += DB_PROGRESS_STEPS;
     if (p->steps < UNCHECKED_STEPS_MAX && tick == p->tick)
         return false;
@@ -31,6 +33,7 @@ int db_progress_step(const struct db_run *r)
 
     p->run = r->must_stop ? r : NULL;
     p->stopped = false;
+    p->pages = 0;
     const int rc = sqlite3_step(r->at.stmt->stmt);
     p->run = NULL;
     return p->stopped ? SQLITE_INTERRUPT : rc;
@@ -41,7 +44,64 @@ bool db_progress_refuses_memory(void)
     struct db_progress *p = &db_exec_context()->progress;
 
     if (!p->run)
-        return false;
+        return db_work_must_stop();
     p->stopped = p->stopped || p->run->must_stop(p->run->must_stop_ctx);
     return p->stopped;
+}
+
+bool db_progress_refuses_page(void)
+{
+    struct db_progress *p = &db_exec_context()->progress;
+
+    if (p->run && !p->stopped)
+        p->stopped = p->run->on_progress(p->run->must_stop_ctx);
+    const bool refuses = p->run ? p->stopped : db_work_must_stop();
+    p->pages = refuses ? DB_PROGRESS_PAGES : 0; /* SQLite asks twice before it gives up */
+    return refuses;
+}
+
+/* ---- the module's own SQL -------------------------------------------------------------------- */
+
+void db_work_begin(struct env *e, struct db_limit limit)
+{
+    db_exec_context()->progress.work = (struct db_work){.env = e, .limit = limit};
+}
+
+void db_work_begin_on_file(struct env *e, uint64_t bytes, uint64_t timeout_ns,
+                           const atomic_bool *canceled)
+{
+    enum { BASE_S = 5, BYTES_PER_S = 1024 * 1024 };
+    const uint64_t ns = timeout_ns + (BASE_S + bytes / BYTES_PER_S) * ENV_S_NS;
+
+    db_work_begin(e, (struct db_limit){timeout_ns ? env_now_ns(e) + ns : 0, canceled});
+}
+
+bool db_work_must_stop(void)
+{
+    struct db_work *w = &db_exec_context()->progress.work;
+
+    if (!w->env)
+        return false;
+    if (w->limit.canceled && atomic_load_explicit(w->limit.canceled, memory_order_relaxed))
+        w->rc = ERR_CANCELED;
+    else if (w->limit.deadline_ns && env_now_ns(w->env) >= w->limit.deadline_ns)
+        w->rc = ERR_TIMEOUT;
+    return w->rc && db_context_failed(ERR_CANCELED);
+}
+
+int db_work_on_progress(void *unused)
+{
+    const struct db_work *w = &db_exec_context()->progress.work;
+
+    (void)unused;
+    return w->env && (w->rc || db_progress_is_due(w->env)) && db_work_must_stop();
+}
+
+int db_work_end(void)
+{
+    struct db_work *w = &db_exec_context()->progress.work;
+
+    ASSERT(w->env);
+    w->env = NULL;
+    return w->rc;
 }

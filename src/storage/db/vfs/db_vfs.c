@@ -152,6 +152,8 @@ static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t 
     ASSERT(!is_replicated(f, DB_SLOT_MAIN)); /* no connection gets the lock for a checkpoint */
     if (!f->files)
         return db_temp_write(&f->own, src, len, offset);
+    if (f->files->bytes_max && offset + len > f->files->bytes_max)
+        return ERR_TOO_BIG;
     if (!is_replicated(f, DB_SLOT_WAL))
         return db_files_write(f->files, slot_of(f), src, len, offset);
     ASSERT(f->main->writes); /* no other connection gets the write lock */
@@ -427,6 +429,10 @@ static sqlite3_pcache_page *page_fetch(sqlite3_pcache *cache, unsigned number, i
         (void)db_context_failed(ERR_CANCELED);
         return NULL;
     }
+    /* A rollback needs the first page. */
+    if (create && number > 1 && ++now->progress.pages > DB_PROGRESS_PAGES &&
+        db_progress_refuses_page())
+        return NULL;
     now->fetched_page = number;
     return page_cache.xFetch(cache, number, create);
 }

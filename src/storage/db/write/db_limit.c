@@ -89,7 +89,7 @@ static void pause_if_wanted(struct db *d)
         (void)env_job_sleep(d->env, ENV_MS_NS, NULL);
 }
 
-static int on_progress(void *ctx)
+int db_limit_on_progress(void *ctx)
 {
     struct db *d = ctx;
 
@@ -103,7 +103,7 @@ static int on_progress(void *ctx)
 
 void db_limit_install(struct db *d)
 {
-    sqlite3_progress_handler(d->writer.conn, DB_PROGRESS_STEPS, on_progress, d);
+    sqlite3_progress_handler(d->writer.conn, DB_PROGRESS_STEPS, db_limit_on_progress, d);
 }
 
 void db_limit_set(struct db *d, const struct db_limit *limit)

@@ -368,6 +368,7 @@ static int execute(struct request *exec, struct db_sink *sink)
         .dump = (exec->cmd.flags & WIRE_CMD_LOAD_TEXT) != 0,
         .failure = &exec->failure,
         .must_stop = must_stop,
+        .on_progress = db_limit_on_progress,
         .must_stop_ctx = d,
     };
     db_exec_context()->running = (struct db_running){.user = exec->req->user};
