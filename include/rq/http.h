@@ -64,7 +64,8 @@ struct http_parser_limits {
      * limit. Called when the headers are complete, with an empty `start`. If it returned true, it
      * is called again with the first start_bytes of the body, or all of it. NULL: never. Servers
      * only. */
-    bool (*streams)(const struct http_message *m, struct slice start);
+    bool (*streams)(const void *ctx, const struct http_message *m, struct slice start);
+    const void *streams_ctx;
     size_t start_bytes;
 };
 

@@ -151,7 +151,7 @@ struct node_config {
     } maintenance;
     struct node_load_config {
         size_t chunk_bytes; /* of a database file in one entry; 0: LIMIT_LOAD_CHUNK_BYTES */
-        size_t text_bytes;  /* largest SQL text in one write; 0: LIMIT_LOAD_TEXT_BYTES */
+        size_t text_bytes;  /* largest SQL text in one write; 0: node_load_text_bytes */
     } load;
     uint32_t snapshot_chunk_bytes; /* chunk of a snapshot transfer, at most 512 KB; 0: 512 KB */
     /* -compress-snap-transport: compress snapshots that this node sends with zstd. */
@@ -347,7 +347,7 @@ void node_interrupt(struct node *n, uint64_t ticket);
 const struct catalog *node_catalog(const struct node *n);
 
 /* Each database has two accounts in the memory budget. Input that waits must not take the memory that
- * its execution needs, and its sender may not have been authenticated. */
+ * its execution needs. */
 enum node_memory_use { NODE_MEMORY_EXECUTION, NODE_MEMORY_INPUT };
 #define NODE_UNKNOWN_DATABASE UINT64_MAX /* in place of an id */
 /* name: empty for `default`. Returns NODE_UNKNOWN_DATABASE if this node does not know it. */
@@ -356,6 +356,13 @@ uint64_t node_database_id(const struct node *n, struct slice name);
 struct mem_budget *node_memory_budget(const struct node *n);
 struct mem_account *node_memory_account(const struct node *n, uint64_t database_id,
                                         enum node_memory_use use);
+/* Returns the size above which a SQL text is loaded as a file, because one write needs three copies of
+ * it in memory. b may be NULL. */
+static inline size_t node_load_text_bytes(const struct mem_budget *b)
+{
+    return b && b->limit / 8 < LIMIT_LOAD_TEXT_BYTES ? (size_t)(b->limit / 8)
+                                                     : LIMIT_LOAD_TEXT_BYTES;
+}
 /* Writes the text for a client whose request the budget has refused, and returns it. Any thread. */
 const char *node_memory_refusal(const struct node *n, struct slice database, struct err_text *out);
 

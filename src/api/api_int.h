@@ -412,14 +412,16 @@ typedef void api_job_fn(struct api_request *r, void *state);
  * state. Returns false, and calls nothing, if memory is short. */
 bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, api_job_fn *then,
                    const void *state, size_t state_bytes) MUST_USE;
-/* The same, but both are called now if the input of work() is small, or memory is short. */
+/* Calls work() now, within the memory budget. */
+void api_job_work_now(struct api_request *r, size_t input_bytes, api_job_fn *work, void *state);
+/* Like api_job_start, but both are called now if the input of work() is small, or memory is short. */
 static inline void api_job_run(struct api_request *r, size_t input_bytes, api_job_fn *work,
                                api_job_fn *then, void *state, size_t state_bytes)
 {
     if (input_bytes > r->conn->api->limits.loop_decode_bytes &&
         api_job_start(r, input_bytes, work, then, state, state_bytes))
         return;
-    work(r, state);
+    api_job_work_now(r, input_bytes, work, state);
     then(r, state);
 }
 static inline size_t api_request_bytes(const struct api_request *r)
@@ -475,7 +477,7 @@ void api_conn_retire(struct api_conn *c);
 enum { API_BODY_START_BYTES = 14 };
 bool api_body_is_sqlite(struct slice start);
 uint64_t api_body_announced_bytes(const struct http_message *m); /* 0: unknown */
-bool api_body_streams(const struct http_message *m, struct slice start);
+bool api_body_streams(const void *api, const struct http_message *m, struct slice start);
 
 /* Detect bodies in a form that no endpoint accepts (api_form.c). Both return the text for a 400, or
  * NULL if the form is not recognised. */
@@ -642,6 +644,13 @@ static inline struct mem_account *api_conn_account(const struct api_conn *c,
     if (c->has_owner)
         id = c->owner;
     return node_memory_account(c->api->node, id, use);
+}
+/* Like mem_enter, for input that c keeps. Anyone can fill the account of the connections without a
+ * database, so these still get small blocks. */
+static inline struct mem_scope api_conn_input_enter(const struct api_conn *c)
+{
+    return mem_enter(api_conn_account(c, NODE_MEMORY_INPUT),
+                     c->has_owner || !c->stream ? MEM_STRICT : MEM_LIMITED);
 }
 /* Like http_parser_feed for c->parser, within the memory budget. It may need more before it has used all bytes. */
 enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes, size_t *used,

@@ -76,7 +76,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     DEFAULT_TO(c->unpublished_bytes, LIMIT_UNPUBLISHED_BYTES);
     DEFAULT_TO(c->part_bytes, LIMIT_PART_BYTES);
     DEFAULT_TO(c->load.chunk_bytes, LIMIT_LOAD_CHUNK_BYTES);
-    DEFAULT_TO(c->load.text_bytes, LIMIT_LOAD_TEXT_BYTES);
+    DEFAULT_TO(c->load.text_bytes, node_load_text_bytes(c->db.budget));
     DEFAULT_TO(c->snapshot.entries, NODE_SNAPSHOT_ENTRIES);
     DEFAULT_TO(c->snapshot_chunk_bytes, NODE_CHUNK_BYTES);
     (void)err_set(

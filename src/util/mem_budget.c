@@ -131,9 +131,10 @@ void mem_budget_pages_remove(struct mem_budget *b, uint64_t bytes)
 
 static void account_add(struct mem_account *a, int64_t bytes)
 {
-    enum { PAGE_BYTES = 4096 }; /* less cannot be returned to the system */
+    /* Most smaller blocks are used again at once. Chunks of arenas can be freed by the thousand. */
+    enum { RETURNED_BYTES_MIN = 1024 };
 
-    if (bytes <= -PAGE_BYTES)
+    if (bytes <= -RETURNED_BYTES_MIN)
         a->budget->freed += (uint64_t)-bytes;
     a->bytes += bytes;
     held_add(a->budget, bytes);
@@ -175,6 +176,12 @@ bool mem_was_refused(void)
     return current.scope.refused;
 }
 
+static void refusal_count(struct mem_account *a)
+{
+    a->budget->last_refused = a;
+    a->budget->refusals++;
+}
+
 void mem_refusal_note(void)
 {
     struct mem_account *a = current.scope.account;
@@ -182,8 +189,7 @@ void mem_refusal_note(void)
     if (!a || current.scope.refused)
         return;
     current.scope.refused = true;
-    a->budget->last_refused = a;
-    a->budget->refusals++;
+    refusal_count(a);
 }
 
 /* Work that is only counted can fill the budget. Small accounts then use a part of the reserve. */
@@ -194,7 +200,15 @@ static bool share_allows(const struct mem_account *a, int64_t held, int64_t more
                    all = at_least_zero(held - owner_bytes + more);
     const uint64_t max = work_max(b), small = b->limit / 32;
 
-    return all + own <= max || (own <= small && all <= max + small);
+    return all + own <= max || (own <= small && all <= max + small) || own < MEM_STEP_BYTES;
+}
+
+bool mem_account_admits(struct mem_account *a, size_t len)
+{
+    if (!a || share_allows(a, a->budget->held, (int64_t)len))
+        return true;
+    refusal_count(a);
+    return false;
 }
 
 NOINLINE static bool step_take(int64_t bytes, bool may_fail)
@@ -204,7 +218,7 @@ NOINLINE static bool step_take(int64_t bytes, bool may_fail)
     account_update();
     int64_t held = a->budget->held;
     do {
-        if (may_fail && current.scope.mode == MEM_LIMITED && !share_allows(a, held, bytes)) {
+        if (may_fail && current.scope.mode != MEM_COUNTED && !share_allows(a, held, bytes)) {
             mem_refusal_note();
             return false;
         }
@@ -223,7 +237,7 @@ bool mem_scope_add(size_t len, bool may_fail)
 {
     if (!current.scope.account)
         return true;
-    if (current.uncounted + (int64_t)len >= MEM_STEP_BYTES)
+    if (current.uncounted + (int64_t)len >= MEM_STEP_BYTES || current.scope.mode == MEM_STRICT)
         return step_take((int64_t)len, may_fail);
     current.uncounted += (int64_t)len;
     return true;

@@ -1,4 +1,5 @@
 """Nodes with little memory: requests succeed, wait or are refused, and one database leaves memory for the others."""
+import base64
 import concurrent.futures
 import contextlib
 import json
@@ -12,8 +13,8 @@ import pytest
 
 from common import begin_transaction, errors, failure_text, kill_and_start, series, wait_applied, with_memory
 from harness import eventually, sanitized, until
-from harness.websocket import WebSocket
-from test_pages_parts import forge_free_pages
+from harness.websocket import WebSocket, frame
+from test_pages_parts import commit_file, forge_free_pages
 
 
 def index_in_little_memory(cluster, rows, megabytes, node_count):
@@ -286,6 +287,150 @@ def test_requests_of_one_database_leave_memory(cluster, flags, kind):
     assert metric(node, "memory_refusals_total") > 0
     eventually(lambda: "the last one for the database hostile" in node.log(), "the warning")
     eventually(lambda: sql(node, "hostile", ROW).status == 200, "the memory is free again")
+
+
+def websocket_with(clients, node, requests):
+    """Returns when the node has taken all requests, or has closed the socket."""
+    ws = clients.enter_context(contextlib.closing(WebSocket(node, headers="x-namespace: hostile\r\n"))).hello()
+    with contextlib.suppress(ConnectionError):
+        ws.socket.sendall(b"".join(frame(json.dumps({"type": "request", "request_id": 0, "request": r}).encode()) for r in requests))
+        ws.send("close_sql", sql_id=9)
+        received = b""
+        while b"close_sql" not in received and (data := ws.input.read1(MB)):
+            received += data
+
+
+def open_streams(count):
+    return [{"type": "open_stream", "stream_id": i} for i in range(count)]
+
+
+def stored_texts(clients, node):
+    websocket_with(clients, node, [
+        *open_streams(1), {"type": "store_sql", "sql_id": 1, "sql": "SELECT 1 --" + "x" * 20000},
+        {"type": "execute", "stream_id": 0, "stmt": {"sql": "DELETE FROM t"}},
+        *[{"type": "execute", "stream_id": 0, "stmt": {"sql_id": 1}}] * 150])
+
+
+def cursors(clients, node):
+    batch = {"steps": [{"stmt": {"sql": "SELECT zeroblob(10000)"}}]}
+    websocket_with(clients, node, [*open_streams(200), *({"type": "open_cursor", "stream_id": i, "cursor_id": i, "batch": batch} for i in range(200))])
+
+
+def small_batches(clients, node):
+    steps = [{"stmt": {"sql": "DELETE FROM t"}}] + [{"stmt": {"sql": "SELECT 1"}}] * 1100
+    post(clients, node, "/v2/pipeline", json.dumps({"requests": [{"type": "batch", "batch": {"steps": steps}}]}, separators=",:"))
+
+
+def idle_streams(clients, node):
+    websocket_with(clients, node, open_streams(256))
+
+
+@pytest.mark.real_disk
+@pytest.mark.parametrize("connect", [stored_texts, idle_streams, *(pytest.param(c, marks=pytest.mark.slow) for c in (cursors, small_batches))])
+def test_many_small_requests_leave_memory(cluster, connect):
+    node = small_node(cluster, "1", ["-on-disk", "-tx-lock-idle=5m", "-tx-lock-timeout=5m", "-tx-idle-timeout=5m", "-tx-busy-timeout=5m"])
+    create(node, "hostile", "neighbour")
+    path = "/databases/hostile/db/transaction"
+    path += "/" + node.request("POST", path).json()["transaction"]
+    node.request("POST", path, ["INSERT INTO t VALUES(1)"]).result()  # other writes now wait
+    with neighbour_of(node), contextlib.ExitStack() as clients:
+        for _ in range(150):
+            for _ in range(10):
+                connect(clients, node)
+            if metric(node, "memory_refusals_total") > 0:
+                break
+        assert metric(node, "memory_refusals_total") > 0
+        for _ in range(80):
+            connect(clients, node)
+        assert metric(node, "memory_work_bytes") < 170 * MB
+    assert node.request("POST", f"{path}/commit").status == 200
+
+
+@pytest.mark.real_disk
+def test_unread_change_streams_leave_memory(cluster):
+    node = small_node(cluster, "1", ["-on-disk", "-cdc-config", "stream"])
+    create(node, "hostile", "neighbour")
+    sql(node, "hostile", f"INSERT INTO t VALUES(zeroblob({10 * MB}))").result()
+    path = "/databases/hostile/db/changes?after=0"
+    with neighbour_of(node), contextlib.ExitStack() as clients:
+        for _ in range(30):
+            s = clients.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
+            s.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+            with s.makefile("rb") as response:
+                if b"200" in response.readline():
+                    response.read(2000)
+    assert metric(node, "memory_refusals_total") > 0
+    eventually(lambda: metric(node, "memory_work_bytes") < 50 * MB, "the memory is free again")
+    assert len(node.request("GET", f"{path}&nofollow").text) > 10 * MB
+
+
+@pytest.mark.real_disk
+@pytest.mark.parametrize(("path", "user"), [("/databases/neighbour", "neighbour:wrong"), ("/databases/neighbour", "hostile:p"), ("", "hostile:p")])
+def test_a_body_counts_only_for_a_database_of_its_credentials(cluster, path, user):
+    users = [{"username": name, "password": "p", "default_database": name, "databases": {name: ["all"]}} for name in ("hostile", "neighbour")]
+    users += [{"username": "*", "perms": ["ready", "status"]}, {"username": "root", "password": "p", "perms": ["all"]}]
+    with open(os.path.join(cluster.root, "users.json"), "w", encoding="utf-8") as f:
+        json.dump(users, f)
+    node = small_node(cluster, "1", ["-auth", f.name])
+    for name in "hostile", "neighbour":
+        assert node.request("PUT", f"/databases/{name}", user="root:p").status == 201
+    head = f"POST {path}/db/query HTTP/1.1\r\nHost: x\r\nAuthorization: Basic {base64.b64encode(user.encode()).decode()}\r\n"
+    for size in [8 * MB] * 14 + [MB] * 16 + [100000] * 30:
+        s = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 60))
+        with contextlib.suppress(ConnectionError):
+            s.sendall(f"{head}Content-Length: {size + 1}\r\n\r\n".encode() + bytes(size))
+    eventually(lambda: metric(node, "memory_refusals_total") > 0, "a body is refused")
+    assert node.request("POST", f"{path}/db/query", [["SELECT length(?)", "x" * 4 * MB]], user="neighbour:p").rows() == [[4 * MB]]
+
+
+@pytest.mark.real_disk
+def test_a_dump_too_large_for_one_write_is_loaded_as_a_file(cluster):
+    node = small_node(cluster, "1", ["-on-disk"])
+    text = "BEGIN; CREATE TABLE t(v);" + f"INSERT INTO t VALUES('{'x' * MB}');" * 45 + "COMMIT;"
+    assert not failure_text(node, "/db/load", text.encode())
+    assert node.rows("SELECT count(*) FROM t") == [[45]]
+
+
+VIEWS = [f"CREATE VIEW v{i} AS SELECT * FROM t WHERE v IN ({'1,' * 45000}2);" for i in range(12)]
+LARGE_SCHEMA = "the schema of this database would take more than 16 MB"
+
+
+@pytest.mark.real_disk
+def test_a_schema_takes_a_sixteenth_of_the_memory(cluster):
+    node = small_node(cluster, "1", ["-on-disk"])
+    node.execute("CREATE TABLE t(v)")
+    path = os.path.join(cluster.root, "views.db")
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.executescript("".join(VIEWS))
+    with open(path, "rb") as f:
+        data = f.read()
+    assert LARGE_SCHEMA in str(failure_text(node, "/db/load", data))
+    assert LARGE_SCHEMA in commit_file(node, data).text
+    for statements in VIEWS, [*VIEWS, "BEGIN; CREATE TABLE u(v); ROLLBACK"]:
+        assert LARGE_SCHEMA in str(failure_text(node, "/db/execute", statements))
+    assert LARGE_SCHEMA in str(failure_text(node, begin_transaction(node), VIEWS))
+    assert LARGE_SCHEMA in str(failure_text(node, "/db/load", ("".join(VIEWS) + f"/*{' ' * MB}*/ DELETE FROM t;" * 33).encode()))
+    assert node.rows("SELECT name FROM sqlite_schema") == [["t"]]
+    refused = next(view for view in VIEWS if failure_text(node, "/db/execute", [view]))
+    assert node.rows("SELECT count(*) FROM t") == [[0]]
+    assert metric(node, "memory_work_bytes") < 36 * MB, "only the writer and one read connection have the schema"
+    node.execute("DROP VIEW v0")
+    node.execute(refused)
+
+
+@pytest.mark.real_disk
+def test_a_schema_from_a_larger_node_stays_usable(cluster):
+    node = small_node(cluster, "1", ["-on-disk"])
+    wrapper, node.wrapper = node.wrapper, []
+    kill_and_start(node)
+    node.execute("CREATE TABLE t(v);" + "".join(VIEWS))
+    node.terminate()
+    node.wrapper = wrapper
+    start_small(node)
+    assert LARGE_SCHEMA in str(failure_text(node, "/db/execute", ["CREATE TABLE u(v)"]))
+    for statement in "INSERT INTO t VALUES(1)", "CREATE TABLE IF NOT EXISTS t(v)", "DROP VIEW v0":
+        node.execute(statement)
+    assert node.rows("SELECT * FROM v1") == [[1]]
 
 
 @pytest.mark.real_disk

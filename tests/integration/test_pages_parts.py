@@ -36,6 +36,16 @@ def forge_free_pages(node, database, count):
     return node.request("POST", t.path, t.body(COMMIT, *struct.unpack_from("<I", t.version, 24)) + edit)
 
 
+def commit_file(node, data):
+    """Commits all pages of a database file, except the start of its header."""
+    t = Transaction(node)
+    read = bytes([FORMAT, READ]) + t.version + struct.pack("<QII", 0, 0, 1)
+    data = node.request("POST", "/db/pages/read", read).body[-4096:][:24] + data[24:]
+    pages = [data[at:at + 4096] for at in range(0, len(data), 4096)]
+    edits = b"".join(struct.pack("<BIIHHH", 1, i + 1, crc32c(page), 4100, 0, 4096) + page for i, page in enumerate(pages))
+    return node.request("POST", t.path, t.body(COMMIT, len(pages)) + bytes(4) + edits)
+
+
 def test_a_forged_number_of_free_pages_stops_no_other_database(cluster):
     node = cluster.start()
     assert node.request("PUT", "/databases/own").status == 201

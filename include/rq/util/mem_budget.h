@@ -17,7 +17,7 @@
 
 enum {
     MEM_ACCOUNTS = 4093,
-    /* A thread updates its account after this much; only then can an allocation be refused. */
+    /* A thread updates its account after this much; only then does MEM_LIMITED refuse anything. */
     MEM_STEP_BYTES = 32 * 1024,
 };
 
@@ -54,6 +54,9 @@ void mem_budget_release(struct mem_budget *b);
  * keys, two may have the same account. One thread at a time. */
 struct mem_account *mem_budget_account(struct mem_budget *b, uint64_t key);
 uint64_t mem_budget_work(const struct mem_budget *b);
+/* For memory that will only be counted: returns false, and notes a refusal, if so many more bytes
+ * would exceed the share of the account. a may be NULL. */
+bool mem_account_admits(struct mem_account *a, size_t len);
 /* Returns true if caches must not be kept. b may be NULL. */
 bool mem_budget_is_short(const struct mem_budget *b);
 
@@ -73,6 +76,7 @@ void mem_budget_pages_remove(struct mem_budget *b, uint64_t bytes);
 enum mem_mode {
     MEM_COUNTED, /* for work that must not fail */
     MEM_LIMITED, /* an allocation beyond the share of the account returns NULL */
+    MEM_STRICT,  /* also a small one: for blocks of which a client can accumulate any number */
 };
 struct mem_scope {
     struct mem_account *account; /* NULL: nothing is counted */
@@ -86,8 +90,9 @@ void mem_mode_set(enum mem_mode mode);
 bool mem_was_refused(void);
 void mem_refusal_note(void); /* for a refusal that the caller has decided */
 
+struct mem_account *mem_scope_account(void); /* NULL: none */
+
 /* For mem.c. */
-struct mem_account *mem_scope_account(void);
 bool mem_scope_add(size_t len, bool may_fail);              /* false: refused, and not added */
 void mem_account_remove(struct mem_account *a, size_t len); /* a may be NULL */
 

@@ -195,6 +195,13 @@ static bool stream_lost_database(struct stream *s)
     return true;
 }
 
+/* The number of streams bounds the small parts. */
+static bool budget_admits(const struct api_request *r, size_t len)
+{
+    return len < MEM_STEP_BYTES ||
+           mem_account_admits(api_conn_account(r->conn, NODE_MEMORY_EXECUTION), len);
+}
+
 static void read_done(struct cdc_reader *reader, const struct cdc_chunk *chunk)
 {
     struct stream *s = LIST_ENTRY(reader, struct stream, reader);
@@ -219,7 +226,12 @@ static void read_done(struct cdc_reader *reader, const struct cdc_chunk *chunk)
     if (text.len > PART_SMALL_BYTES)
         (void)streams_count(r->conn->api, 0, &unsent);
     reader->after = chunk->through;
-    if (out.failed || unsent > UNSENT_BYTES_MAX)
+    const bool fits = !out.failed && unsent <= UNSENT_BYTES_MAX && budget_admits(r, text.len);
+    if (!fits && !r->in_parts)
+        stream_fail(s, 503,
+                    "\"error\":\"not enough memory for the change streams of this database: try "
+                    "again later\"");
+    else if (!fits)
         api_reply_abort(r, "not enough memory for all change streams");
     else if (text.len > 0 || !r->in_parts || reader->after >= s->end)
         stream_send(s, text);

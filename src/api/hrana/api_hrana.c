@@ -538,7 +538,7 @@ static bool has_step(const struct hrana *h)
             (p->request->kind == HRANA_SEQUENCE && p->action != API_HRANA_END));
 }
 
-static void plan_in_job(struct api_request *r, void *state)
+static void plan_make(struct api_request *r, void *state)
 {
     (void)r;
     api_hrana_plan_next(&(*(struct hrana **)state)->plan);
@@ -575,11 +575,11 @@ static void step_begin(struct hrana *h)
     h->plan.in_transaction = t != NULL;
     h->plan.holds_writer = t && t->state == API_TRANSACTION_WRITING;
     h->waits = h->input_bytes > h->api->limits.loop_decode_bytes &&
-               api_job_start(&h->op.conn->request, step_bytes(h), plan_in_job, planned,
+               api_job_start(&h->op.conn->request, step_bytes(h), plan_make, planned,
                              (const void *)&h, sizeof(struct hrana *));
     if (h->waits)
         return;
-    api_hrana_plan_next(&h->plan);
+    api_job_work_now(&h->op.conn->request, h->input_bytes, plan_make, (void *)&h);
     step_run(h);
 }
 

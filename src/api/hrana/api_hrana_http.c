@@ -250,8 +250,11 @@ static void parsed(struct api_request *r, void *state)
     struct parsing *p = state;
 
     if (p->rc) {
-        const struct api_hrana_error e = api_hrana_error_of(
-            "HRANA_PROTO_ERROR", p->rc == ERR_INVALID ? p->why.text : err_text_of(p->rc));
+        const struct node *n = r->conn->api->node;
+        const char *text = p->rc == ERR_INVALID ? p->why.text : err_text_of(p->rc);
+        if (p->rc == ERR_NOMEM && node_memory_budget(n))
+            text = node_memory_refusal(n, r->database, &p->why);
+        const struct api_hrana_error e = api_hrana_error_of("HRANA_PROTO_ERROR", text);
         refuse(r, p->rc == ERR_INVALID ? 400 : 503, &e);
         return;
     }

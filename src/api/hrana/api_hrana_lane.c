@@ -58,6 +58,22 @@ static void answer_begin(struct api_hrana_answer *a, const struct api_socket_mes
     api_hrana_begin(a, m->parsed.request.kind);
 }
 
+/* Returns false if the memory budget has no room for a frame with this response. */
+static bool frame_reserve(struct api_socket *s, size_t len)
+{
+    enum { FRAME_HEAD_BYTES = 16 };
+
+    if (len < MEM_STEP_BYTES)
+        return true;
+    const struct mem_scope outer =
+        mem_enter(api_conn_account(s->conn, NODE_MEMORY_EXECUTION), MEM_LIMITED);
+    (void)!buf_reserve(&s->out, len + FRAME_HEAD_BYTES);
+    if (!mem_leave(outer))
+        return true;
+    buf_truncate(&s->out, buf_len(&s->out)); /* clears the failure */
+    return false;
+}
+
 /* Sends the answer, or instead the error if it has a code. Frees a and m. */
 static void answer_send(struct api_socket *s, struct api_socket_message *m,
                         struct api_hrana_answer *a, struct api_hrana_error e)
@@ -66,6 +82,8 @@ static void answer_send(struct api_socket *s, struct api_socket_message *m,
         api_hrana_fail(a, &e);
     else
         api_hrana_end(a);
+    if (!a->out.failed && !frame_reserve(s, buf_len(&a->out)))
+        a->out.failed = ERR_NOMEM;
     if (a->out.failed)
         websocket_close(s->websocket, WEBSOCKET_TRY_AGAIN, err_text_of(a->out.failed));
     websocket_send(s->websocket, buf_slice(&a->out));
@@ -80,6 +98,12 @@ static struct api_hrana_error too_many_streams(void)
     return api_hrana_error_of("TOO_MANY_STREAMS", "too many streams are in use, try again");
 }
 
+static struct api_hrana_error no_room_for_response(void)
+{
+    return api_hrana_error_of("RESPONSE_TOO_LARGE", "the database has too little memory left for "
+                                                    "the response; the statements were executed");
+}
+
 static void respond(struct api_socket *s, struct api_socket_message *m, struct api_hrana_error e)
 {
     struct api_hrana_answer a;
@@ -90,17 +114,24 @@ static void respond(struct api_socket *s, struct api_socket_message *m, struct a
 
 /* ---- cursors --------------------------------------------------------------------------------- */
 
-/* entries: transferred; NULL: none. */
-static void entries_set(struct lane *l, struct buf *entries)
+static void entries_free(struct lane *l)
 {
     l->socket->cursor_bytes -= l->entries.cap;
     buf_fini(&l->entries);
     buf_init(&l->entries, 0);
-    if (entries) {
-        l->entries = *entries;
-        buf_init(entries, 0);
-    }
+}
+
+/* Copies the entries. Returns false if the memory budget has no room for them. */
+static bool entries_keep(struct lane *l, struct slice entries)
+{
+    entries_free(l);
+    buf_init(&l->entries, entries.len);
+    const struct mem_scope outer =
+        mem_enter(api_conn_account(&l->conn, NODE_MEMORY_EXECUTION), MEM_STRICT);
+    const int rc = buf_append_slice(&l->entries, entries);
+    (void)mem_leave(outer);
     l->socket->cursor_bytes += l->entries.cap;
+    return rc == 0;
 }
 
 static void cursor_fetch(struct lane *l, struct api_socket_message *m)
@@ -144,7 +175,7 @@ static void lane_free(struct lane *l)
         api_stream_close(l->stream);
     while (!list_empty(&l->queue))
         api_socket_message_free(l->socket, first_message(l));
-    entries_set(l, NULL);
+    entries_free(l);
     list_remove(&l->link);
     l->socket->lane_count--;
     api_job_release(&l->conn, lane_destroy, l);
@@ -170,22 +201,6 @@ static bool stream_open(struct lane *l)
     return !l->broken;
 }
 
-/* Returns false if the memory budget has no room for a frame with this response. */
-static bool frame_reserve(struct api_socket *s, size_t len)
-{
-    enum { FRAME_HEAD_BYTES = 16 };
-
-    if (len < MEM_STEP_BYTES)
-        return true;
-    const struct mem_scope outer =
-        mem_enter(api_conn_account(s->conn, NODE_MEMORY_EXECUTION), MEM_LIMITED);
-    (void)!buf_reserve(&s->out, len + FRAME_HEAD_BYTES);
-    if (!mem_leave(outer))
-        return true;
-    buf_truncate(&s->out, buf_len(&s->out)); /* clears the failure */
-    return false;
-}
-
 static void executed(struct api_request *r, const struct api_hrana_result *result)
 {
     struct lane *l = LIST_ENTRY(r, struct lane, conn.request);
@@ -203,19 +218,17 @@ static void executed(struct api_request *r, const struct api_hrana_result *resul
     if (result->error) {
         respond(s, m, *result->error);
     } else if (result->answer->form == HRANA_FORM_CURSOR) {
-        entries_set(l, &result->answer->out);
-        respond(s, m, no_error);
-    } else if (!frame_reserve(s, buf_len(&result->answer->out))) {
         respond(s, m,
-                api_hrana_error_of("RESPONSE_TOO_LARGE",
-                                   "the database has too little memory left for "
-                                   "the response; the statements were executed"));
+                entries_keep(l, buf_slice(&result->answer->out)) ? no_error
+                                                                 : no_room_for_response());
+    } else if (!frame_reserve(s, buf_len(&result->answer->out))) {
+        respond(s, m, no_room_for_response());
     } else {
         websocket_send(s->websocket, buf_slice(&result->answer->out));
         api_socket_message_free(s, m);
     }
-    buf_reset(&l->conn.payload, 4096);
-    arena_reset(&l->conn.arena);
+    buf_reset(&l->conn.payload, 0); /* there can be a million idle lanes */
+    arena_fini(&l->conn.arena);
     env_turn_schedule(&s->turn);
 }
 
@@ -255,7 +268,7 @@ static bool lane_step(struct lane *l)
         respond(l->socket, m, no_error);
         lane_free(l);
     } else if (kind == HRANA_CLOSE_CURSOR) {
-        entries_set(l, NULL);
+        entries_free(l);
         respond(l->socket, m, no_error);
     } else if (l->broken) {
         respond(l->socket, m,
@@ -332,8 +345,10 @@ static struct lane *lane_find(struct api_socket *s, const struct hrana_message *
 
 static struct api_hrana_error lane_open(struct api_socket *s, int32_t stream_id)
 {
+    const struct mem_scope outer = api_conn_input_enter(s->conn);
     struct lane *l = s->lane_count < LIMIT_SOCKET_STREAMS ? mem_zalloc(sizeof(*l)) : NULL;
 
+    (void)mem_leave(outer);
     if (!l)
         return too_many_streams();
     l->socket = s;
@@ -379,8 +394,12 @@ static void lane_add(struct lane *l, struct api_socket_message *m)
     const enum hrana_kind kind = m->parsed.request.kind;
 
     list_push_back(&l->queue, &m->link);
+    const struct mem_scope outer = api_conn_input_enter(l->socket->conn);
+    const bool copied = texts_copy(l->socket, m);
     /* An error for this request alone could let the later ones run outside of their transaction. */
-    if (!texts_copy(l->socket, m))
+    if (mem_leave(outer))
+        websocket_close(l->socket->websocket, WEBSOCKET_TRY_AGAIN, err_text_of(ERR_NOMEM));
+    else if (!copied)
         websocket_close(l->socket->websocket, WEBSOCKET_TOO_BIG, "a request needs too much memory");
     if (kind == HRANA_OPEN_CURSOR || kind == HRANA_CLOSE_CURSOR) {
         l->has_cursor = kind == HRANA_OPEN_CURSOR;

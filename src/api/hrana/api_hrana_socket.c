@@ -194,11 +194,14 @@ static void input_take(struct api_socket *s)
         if (!list_empty(&s->inbox)) {
             struct parsing p = {.message = inbox_first(s)};
             s->checking = true;
+            /* A socket keeps many messages, so even the smallest count. */
+            const struct mem_scope outer =
+                mem_enter(api_conn_account(s->conn, NODE_MEMORY_INPUT), MEM_COUNTED);
             api_job_run(&s->conn->request, p.message->text.len, parse, parsed, &p, sizeof(p));
+            (void)mem_leave(outer);
         } else if (buf_len(in) > 0 && s->pending_bytes < LIMIT_SOCKET_PENDING_BYTES) {
             const size_t len = buf_len(in) < FEED_BYTES ? buf_len(in) : FEED_BYTES;
-            const struct mem_scope outer =
-                mem_enter(api_conn_account(s->conn, NODE_MEMORY_INPUT), MEM_LIMITED);
+            const struct mem_scope outer = api_conn_input_enter(s->conn);
             websocket_feed(s->websocket, slice_of(buf_slice(in).data, len));
             (void)mem_leave(outer);
             buf_consume(in, len);

@@ -131,7 +131,7 @@ static void request_add(struct api_queued *d, struct api_request *r, struct queu
     struct api *a = d->api;
     uint64_t sequence = 0;
     const struct mem_scope outer =
-        mem_enter(node_memory_account(a->node, d->database_id, NODE_MEMORY_INPUT), MEM_LIMITED);
+        mem_enter(node_memory_account(a->node, d->database_id, NODE_MEMORY_INPUT), MEM_STRICT);
     int rc = exceeds_share(d, entry->payload.len)
                  ? ERR_FULL
                  : api_queue_add(&d->queue, entry, env_now_ns(a->env), &sequence);

@@ -4,8 +4,8 @@
  * another, is refused and never ignored. The catalog is consulted only after the credentials were
  * checked, so a client without permission cannot learn which databases exist. */
 #include "api_choice.h"
+#include "api_head.h"
 
-#include <rq/util/base64.h>
 #include <rq/util/text.h>
 
 bool api_choose_name(struct api_request *r, struct slice name)
@@ -33,17 +33,12 @@ bool api_choose_name(struct api_request *r, struct slice name)
 static bool choose_converted(struct api_request *r, struct slice text, bool is_base64)
 {
     uint8_t *name = arena_alloc(&r->conn->arena, WIRE_DATABASE_MAX);
-    size_t len = text.len;
 
     if (!name) {
         api_reply_text(r, 503, err_text_of(ERR_NOMEM));
         return false;
     }
-    if (is_base64 ? !base64_decode(text, name, WIRE_DATABASE_MAX, &len) : len > WIRE_DATABASE_MAX)
-        len = 0;
-    for (size_t i = 0; !is_base64 && i < len; i++)
-        name[i] = slice_byte_lower(text.data[i]);
-    return api_choose_name(r, slice_of(name, len));
+    return api_choose_name(r, api_head_name_convert(text, is_base64, name));
 }
 
 bool api_choose_by_headers(struct api_request *r)
@@ -67,33 +62,18 @@ bool api_choose_by_headers(struct api_request *r)
     return true;
 }
 
-/* Returns NAME if the host is NAME.domain and not the address of this node; else it is empty. */
-static struct slice host_label(const struct api_request *r, const char *domain)
-{
-    struct slice value = http_header_value(r->message, "Host");
-    struct slice own = slice_str(r->conn->api->adv_addr);
-    struct slice host = text_cut(&value, ':');
-    const size_t len = strlen(domain);
-
-    host.len -= host.len > 0 && host.data[host.len - 1] == '.';
-    if (host.len <= len || host.data[host.len - len - 1] != '.' ||
-        !slice_equal_str_nocase(slice_of(host.data + host.len - len, len), domain) ||
-        slice_equal(host, text_cut(&own, ':')))
-        return slice_of(NULL, 0);
-    return slice_of(host.data, host.len - len - 1);
-}
-
 bool api_choose_by_host(struct api_request *r, bool libsql)
 {
     const char *domain = r->conn->api->databases.domain;
-    struct slice label = domain ? host_label(r, domain) : slice_of(NULL, 0);
+    struct slice label =
+        domain ? api_head_host_label(r->conn->api, r->message, domain) : slice_of(NULL, 0);
 
     if (label.len > 0)
         return choose_converted(r, label, false);
     if (!libsql || r->names_database)
         return true;
     /* sqld needs no domain. Without this error, all tenants would share `default`. */
-    label = host_label(r, "localhost");
+    label = api_head_host_label(r->conn->api, r->message, "localhost");
     if (label.len == 0 || slice_equal_str_nocase(label, WIRE_DEFAULT_DATABASE))
         return true;
     api_reply_libsql_error(r, 404, "NOT_SUPPORTED",

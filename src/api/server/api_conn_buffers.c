@@ -2,12 +2,13 @@
  * arena. An idle connection has none of it. It returns its buffers after each response and takes
  * others when the next bytes arrive, usually some that are still in the CPU cache. Called by
  * api_conn.c. */
-#include "api_int.h"
+#include "api_head.h"
 #include <rq/util/gzip.h>
 #include <rq/util/text.h>
 
 enum {
     STORES_MAX = 256,       /* unused buffers that are kept */
+    STORES_MIN = 16,        /* the same while memory is short: they count for their last database */
     KEEP_BYTES = 32 * 1024, /* larger buffers are not kept */
     BUFFER_MAX_BYTES = 64 * 1024 * 1024,
     ARENA_MAX_BYTES = 256 * 1024 * 1024,
@@ -18,6 +19,8 @@ struct api_conn_buffers {
     struct http_conn_parser *parser;
     struct buf in, out, payload, text;
     struct arena arena;
+    bool has_body_owner;
+    uint64_t body_owner; /* api_head_body_owner of the current request */
 };
 
 /* The header of an SQLite file starts with "SQLite format 3" and a NUL; rqlite compares the first
@@ -34,9 +37,10 @@ uint64_t api_body_announced_bytes(const struct http_message *m)
     return text_number(http_header_value(m, "Content-Length"), UINT64_MAX, &bytes) ? bytes : 0;
 }
 
-bool api_body_streams(const struct http_message *m, struct slice start)
+bool api_body_streams(const void *api, const struct http_message *m, struct slice start)
 {
     static const char load[] = "/db/load", boot[] = "/boot";
+    const struct api *a = api;
     struct slice path, query;
     http_target_split(m->target, &path, &query);
     const bool named = text_take(&path, "/databases/");
@@ -49,7 +53,8 @@ bool api_body_streams(const struct http_message *m, struct slice start)
         return false;
     uint64_t bytes = api_body_announced_bytes(m);
     return start.len == 0 || !loads || api_body_is_sqlite(start) || gzip_is_start(start) ||
-           bytes == 0 || bytes > LIMIT_LOAD_TEXT_BYTES || http_header_find(m, "Upload-Offset");
+           bytes == 0 || bytes > node_load_text_bytes(node_memory_budget(a->node)) ||
+           http_header_find(m, "Upload-Offset");
 }
 
 static void store_free(struct api_conn_buffers *s)
@@ -69,6 +74,7 @@ static struct api_conn_buffers *store_new(const struct api *a)
         .header_bytes_max = a->limits.http_header_bytes,
         .body_bytes_max = a->limits.http_body_bytes,
         .streams = api_body_streams,
+        .streams_ctx = a,
         .start_bytes = API_BODY_START_BYTES,
     };
     struct api_conn_buffers *s = mem_zalloc(sizeof(*s));
@@ -123,18 +129,22 @@ bool api_conn_buffers_count(struct api_conn *c, size_t more_bytes)
            c->input_bytes <= c->api->limits.http_input_small_bytes;
 }
 
-/* The request is routed only after its body, so this is a guess. It only chooses the account. */
-static struct slice database_claimed(const struct api *a, const struct http_message *m)
+/* Anyone can fill the account without a database. Heads and small bodies must pass even then; the
+ * limit of connections bounds them. head: NULL while it is incomplete. */
+static struct mem_scope parser_account_enter(struct api_conn *c, const struct http_message *head)
 {
-    struct slice path, query, name = http_header_value(m, "x-namespace");
+    enum { SMALL_BYTES = 8192 };
+    const struct node *n = c->api->node;
+    struct api_conn_buffers *s = c->store;
+    const uint64_t announced = head ? api_body_announced_bytes(head) : 0;
 
-    http_target_split(m->target, &path, &query);
-    if (text_take(&path, "/databases/"))
-        return text_cut(&path, '/');
-    if (name.len > 0 || !a->databases.domain)
-        return name;
-    name = http_header_value(m, "Host");
-    return text_cut(&name, '.');
+    if (!head || (announced > 0 && announced <= SMALL_BYTES))
+        return mem_enter(node_memory_account(n, NODE_UNKNOWN_DATABASE, NODE_MEMORY_INPUT),
+                         MEM_LIMITED);
+    if (!s->has_body_owner)
+        s->body_owner = api_head_body_owner(c->api, head);
+    s->has_body_owner = true;
+    return mem_enter(node_memory_account(n, s->body_owner, NODE_MEMORY_INPUT), MEM_STRICT);
 }
 
 enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes, size_t *used,
@@ -147,14 +157,12 @@ enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes,
     if (!node_memory_budget(n))
         return http_parser_feed(c->parser, bytes, used, message, refusal);
     const struct http_message *head = http_parser_head(c->parser);
+    c->store->has_body_owner &= head != NULL;
     if (!head && bytes.len > FIRST_BYTES)
         bytes.len = FIRST_BYTES;
     if (http_parser_idle(c->parser))
         return http_parser_feed(c->parser, bytes, used, message, refusal);
-    const uint64_t id =
-        head ? node_database_id(n, database_claimed(c->api, head)) : NODE_UNKNOWN_DATABASE;
-    const struct mem_scope outer =
-        mem_enter(node_memory_account(n, id, NODE_MEMORY_INPUT), MEM_LIMITED);
+    const struct mem_scope outer = parser_account_enter(c, head);
     const enum http_progress progress = http_parser_feed(c->parser, bytes, used, message, refusal);
     if (mem_leave(outer))
         refusal->text = "not enough memory: the request bodies for this database would exceed its "
@@ -208,8 +216,11 @@ void api_conn_buffers_give(struct api_conn *c)
     trim(&s->text, &c->text);
     c->store = NULL;
     c->parser = NULL;
+    const bool has_enough =
+        a->spare.store_count >= STORES_MAX ||
+        (a->spare.store_count >= STORES_MIN && mem_budget_is_short(node_memory_budget(a->node)));
     /* After a refusal the parser cannot be used again. */
-    if (a->spare.store_count >= STORES_MAX || !http_parser_idle(s->parser)) {
+    if (has_enough || !http_parser_idle(s->parser)) {
         store_free(s);
         return;
     }

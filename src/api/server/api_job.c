@@ -103,6 +103,20 @@ bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, 
     return true;
 }
 
+void api_job_work_now(struct api_request *r, size_t input_bytes, api_job_fn *work, void *state)
+{
+    /* The limit of connections bounds these, and a COMMIT must pass the writes that wait for it. */
+    enum { UNCOUNTED_BYTES = 512 };
+
+    if (input_bytes <= UNCOUNTED_BYTES) {
+        work(r, state);
+        return;
+    }
+    const struct mem_scope outer = api_conn_input_enter(r->conn);
+    work(r, state);
+    (void)mem_leave(outer);
+}
+
 void api_job_drop(struct api_conn *c)
 {
     struct api_job *j = c->job;

@@ -433,7 +433,7 @@ int api_stream_store_text(struct api_stream *s, int32_t id, struct slice sql)
         return ERR_NOMEM;
     s->texts = texts;
     const struct mem_scope outer = mem_enter(
-        node_memory_account(s->all->api->node, s->database_id, NODE_MEMORY_INPUT), MEM_LIMITED);
+        node_memory_account(s->all->api->node, s->database_id, NODE_MEMORY_INPUT), MEM_STRICT);
     uint8_t *copy = mem_alloc(sql.len);
     (void)mem_leave(outer);
     if (!copy)

@@ -168,7 +168,8 @@ static enum http_progress head_understand(struct http_conn_parser *p)
     }
     struct http_parser_limits limits = p->limits;
     p->length = framing.kind == HTTP_BODY_LENGTH ? framing.length : 0;
-    if (p->limits.streams && p->limits.streams(&p->message, slice_of(NULL, 0))) {
+    if (p->limits.streams &&
+        p->limits.streams(p->limits.streams_ctx, &p->message, slice_of(NULL, 0))) {
         p->stream = UNDECIDED;
         limits.body_bytes_max = SIZE_MAX;
     }
@@ -208,7 +209,7 @@ static bool stream_decide(struct http_conn_parser *p)
         return true;
     if (start.len > p->limits.start_bytes)
         start.len = p->limits.start_bytes;
-    if (p->limits.streams(&p->message, start)) {
+    if (p->limits.streams(p->limits.streams_ctx, &p->message, start)) {
         p->stream = STREAMED;
         return true;
     }

@@ -352,6 +352,27 @@ uint32_t auth_queue_source(const char *peer)
     return crc32c(0, peer, end ? (size_t)(end - peer) : strlen(peer));
 }
 
+static bool token_allows(struct auth_queue *queue, const struct auth_request *q,
+                         enum auth_jwt_fault *fault)
+{
+    if (!queue->jwt || !slice_equal_str(q->user, AUTH_TOKEN_USER))
+        return false;
+    const int64_t now_s = env_wall_ns(queue->env) / (int64_t)ENV_S_NS;
+    return (q->perms & ~auth_jwt_perms(queue->jwt, q, now_s, NULL, fault)) == 0;
+}
+
+bool auth_queue_allows_now(struct auth_queue *queue, const struct auth_request *q)
+{
+    struct auth_hash hash;
+    enum auth_jwt_fault fault;
+
+    if (!queue)
+        return true;
+    const enum auth_decision verdict = auth_decide(queue->auth, q, &hash);
+    mem_wipe(&hash, sizeof(hash));
+    return verdict == AUTH_DECISION_YES || token_allows(queue, q, &fault);
+}
+
 enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct auth_request *q,
                                       struct auth_queue_request *w)
 {
@@ -362,11 +383,8 @@ enum auth_queue_result auth_queue_ask(struct auth_queue *queue, const struct aut
         return AUTH_QUEUE_YES;
     enum auth_decision verdict = auth_decide(queue->auth, q, &hash);
     w->fault = AUTH_JWT_OTHER;
-    if (verdict == AUTH_DECISION_NO && queue->jwt && slice_equal_str(q->user, AUTH_TOKEN_USER)) {
-        const int64_t now_s = env_wall_ns(queue->env) / (int64_t)ENV_S_NS;
-        if ((q->perms & ~auth_jwt_perms(queue->jwt, q, now_s, NULL, &w->fault)) == 0)
-            return AUTH_QUEUE_YES;
-    }
+    if (verdict == AUTH_DECISION_NO && token_allows(queue, q, &w->fault))
+        return AUTH_QUEUE_YES;
     if (verdict != AUTH_DECISION_HASH)
         return verdict == AUTH_DECISION_YES ? AUTH_QUEUE_YES : AUTH_QUEUE_NO;
     struct auth_queue_check *c = check_find(queue, &hash);

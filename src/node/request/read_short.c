@@ -172,7 +172,9 @@ static void batch_run(struct env_job *job)
 
     if (!db_short_is_current(s->conn)) {
         db_short_close(s->conn);
+        mem_mode_set(MEM_LIMITED);
         s->conn = db_short_open(d->db);
+        mem_mode_set(MEM_COUNTED);
     }
     uint64_t now_ns = env_now_ns(d->env);
     if (s->conn && has_several(&s->batch))

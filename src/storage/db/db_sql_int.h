@@ -120,6 +120,11 @@ enum db_conn_kind {
 int db_conn_open(struct db_files *files, const struct db_config *config, enum db_conn_kind kind,
                  sqlite3 **out, struct err_text *why);
 void db_conn_close(sqlite3 *conn); /* rolls back; conn may be NULL */
+/* Returns the memory of the schema that conn has read. The time is linear in the result. */
+uint64_t db_schema_bytes(sqlite3 *conn);
+/* Returns ERR_SQL if a schema with that much memory is too large for the budget in which this thread
+ * works; else 0. */
+int db_schema_size_check(uint64_t bytes, struct err_text *why) MUST_USE;
 /* Load the extensions into a new connection, and forbid further ones (db_extensions.c). */
 int db_extensions_install(struct env *e, sqlite3 *conn, struct err_text *why) MUST_USE;
 /* Execute internal SQL. Returns 0, or as db_machine_code. */

@@ -13,8 +13,9 @@
 #define HEAD "POST /up HTTP/1.1\r\nHost: h\r\n"
 
 /* Bodies of /up that begin with "BIN". */
-static bool streams(const struct http_message *m, struct slice start)
+static bool streams(const void *ctx, const struct http_message *m, struct slice start)
 {
+    (void)ctx;
     if (!slice_equal_str(m->target, "/up"))
         return false;
     return start.len == 0 || (start.len == 3 && memcmp(start.data, "BIN", 3) == 0);
@@ -49,7 +50,7 @@ static void run(const char *text, size_t segment, char *out, size_t cap)
         if (progress == HTTP_BODY)
             open = true;
         /* for a body in one segment, only its start shows whether it was streamed */
-        bool streamed = open || (m->body.len >= 3 && streams(m, slice_of(m->body.data, 3)));
+        bool streamed = open || (m->body.len >= 3 && streams(NULL, m, slice_of(m->body.data, 3)));
         n += (size_t)snprintf(out + n, cap - n, "%s%.*s", first ? streamed ? "{" : "<" : "",
                               (int)m->body.len, (const char *)m->body.data);
         if (progress == HTTP_BODY) {

@@ -65,6 +65,22 @@ static void test_small_blocks_add_up(void **state)
     arena_fini(&a);
 }
 
+static void test_only_strict_mode_refuses_one_small_block(void **state)
+{
+    const struct mem_scope outer = mem_enter(mem_budget_account(budget, 1), MEM_COUNTED);
+    void *large = mem_alloc(13 * MB);
+
+    (void)state;
+    mem_mode_set(MEM_LIMITED);
+    void *small = mem_alloc(100);
+    assert_non_null(small);
+    mem_mode_set(MEM_STRICT);
+    assert_null(mem_alloc(100));
+    assert_true(mem_leave(outer));
+    mem_free(small);
+    mem_free(large);
+}
+
 static void test_a_resized_block_moves_only_to_another_account(void **state)
 {
     void *p = mem_realloc(resize(2, resize(1, NULL, MB), 2 * MB), 3 * MB);
@@ -101,6 +117,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(test_an_account_gets_half_of_what_the_others_leave),
         TEST(test_small_blocks_add_up),
+        TEST(test_only_strict_mode_refuses_one_small_block),
         TEST(test_a_resized_block_moves_only_to_another_account),
         TEST(test_pages_never_take_all_room_for_work),
         TEST(test_a_block_may_outlive_the_owner_of_its_budget),

@@ -266,6 +266,8 @@ static int content_check(struct env *e, const char *path, const struct db_head *
             reason.text);
     }
     if (rc == 0)
+        rc = db_schema_size_check(db_schema_bytes(i->conn), why);
+    if (rc == 0)
         rc = db_fulltext_check(i->conn, "main", why);
     rc = import_result(rc);
     db_import_close(i);

@@ -151,6 +151,14 @@ static int connection_set_up(struct dump_run *x, sqlite3 *conn, uint64_t bytes,
     return rc;
 }
 
+/* After a rollback, SQLite reads the schema only when a statement needs it. */
+static int schema_check(struct dump_run *x, struct err_text *why)
+{
+    const int rc = db_exec_internal(&x->authorizer, "SELECT 1 FROM sqlite_schema LIMIT 1", why);
+
+    return rc ? rc : db_schema_size_check(db_schema_bytes(x->run.conn), why);
+}
+
 int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t *bytes,
                    struct err_text *why)
 {
@@ -190,6 +198,8 @@ int db_import_dump(struct env *e, const struct db_import_dump *config, uint64_t 
         rc = connection_set_up(&x, file->conn, file->files.stores[DB_SLOT_MAIN].size, why);
     if (rc == 0)
         rc = text_run(&x, why);
+    if (rc == 0)
+        rc = schema_check(&x, why);
     if (rc == 0)
         *bytes = file->files.stores[DB_SLOT_MAIN].size;
     db_import_close(file);

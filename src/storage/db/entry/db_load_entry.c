@@ -152,7 +152,7 @@ static int install(struct db *d, const struct wire_load *l, const char **refused
         return 0;
     if (l->if_index && d->view.state.changed_index > l->if_index)
         *refused = "another client changed the database while the SQL text was executed; nothing "
-                   "was loaded: stop the other writers, or send the text in parts below 60 MB";
+                   "was loaded: stop the other writers, or send the text in smaller parts";
     if (l->origin && d->view.state.changed_index > 0)
         *refused = "the backup is not restored, because the database has data";
     int rc = *refused ? 0 : staged_refused(d, head, refused);

@@ -188,6 +188,29 @@ int db_conn_open(struct db_files *files, const struct db_config *config, enum db
     return db_exec_context()->machine_rc ? db_exec_context()->machine_rc : rc;
 }
 
+uint64_t db_schema_bytes(sqlite3 *conn)
+{
+    int bytes = 0, most = 0;
+
+    (void)sqlite3_db_status(conn, SQLITE_DBSTATUS_SCHEMA_USED, &bytes, &most, 0);
+    return (uint32_t)bytes;
+}
+
+/* Each connection keeps a copy, and a node cannot refuse to open a database. */
+int db_schema_size_check(uint64_t bytes, struct err_text *why)
+{
+    const struct mem_account *account = mem_scope_account();
+    const uint64_t max = account ? account->budget->limit / 16 : UINT64_MAX;
+
+    if (bytes <= max)
+        return 0;
+    return err_set(
+        why, ERR_SQL,
+        "the schema of this database would take more than %llu MB, a sixteenth of the node's "
+        "memory: drop tables, views or triggers, or give the nodes more memory",
+        (unsigned long long)max >> 20);
+}
+
 static void file_abandon(sqlite3 *conn, const char *schema)
 {
     sqlite3_file *file = NULL;

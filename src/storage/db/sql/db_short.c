@@ -26,6 +26,7 @@ enum {
     TEXTS_MAX = 32,
     SELECTS_MAX = 32, /* that one request prepares, including subqueries and views */
     SCHEMA_BYTES_MAX = 1024 * 1024,
+    PARSED_SCHEMA_BYTES_MAX = 8 * 1024 * 1024,
     TABLE_SCHEMA_BYTES_MAX = 64 * 1024, /* the SQL of one view, or of a table and its indexes */
     PAGE_FETCHES_MAX = 1024,
     PAGE_READS_MAX = 32,
@@ -140,7 +141,7 @@ static bool schema_measure(struct db_short *s)
                    "FROM sqlite_schema GROUP BY lower(tbl_name))",
                    SCHEMA_BYTES_MAX, TABLE_SCHEMA_BYTES_MAX);
     const int rc = db_query_integer(&s->reader->authorizer, sql, &is_large);
-    s->schema_is_small = !is_large;
+    s->schema_is_small = !is_large && db_schema_bytes(s->reader->conn) <= PARSED_SCHEMA_BYTES_MAX;
     return rc == 0;
 }
 
@@ -166,6 +167,8 @@ static bool restrict_connection(struct db_short *s)
         db_exec(conn, sql, NULL) == 0 && schema_measure(s) && costly_functions_remove(conn) &&
         sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot, NULL) ==
             SQLITE_OK;
+    if (ok && !s->schema_is_small) /* frees the schema, which no query will use */
+        (void)sqlite3_exec(conn, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);
     db_context_idle();
     (void)sqlite3_set_authorizer(conn, authorize, s);
     sqlite3_progress_handler(conn, STEPS_PER_CHECK, on_progress, s);

@@ -145,6 +145,48 @@ static void commands_note(struct db_writer *writer, const struct db_write *req, 
         command_note(writer, slice_str(""), slice_str("-- this entry has more commands"));
 }
 
+/* ---- the memory of the schema ---------------------------------------------------------------- */
+
+static bool may_extend_schema(struct wire_cmd cmd)
+{
+    struct slice sql, statement;
+    uint32_t params;
+
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        while (sql_split_next(&sql, &statement))
+            if (sql_begins_with(statement, "CREATE") || sql_begins_with(statement, "ALTER"))
+                return true;
+    return (cmd.flags & WIRE_CMD_LOAD_TEXT) != 0; /* a dump can insert into sqlite_schema */
+}
+
+/* After a request. A schema that is already too large stays usable, but cannot grow. */
+static int schema_growth_check(struct db *d, struct wire_cmd cmd, struct err_text *why)
+{
+    struct db_writer *writer = &d->writer;
+    int unused;
+
+    if (!d->config.budget || !writer->conn || writer->state.plans_index != DB_THIS_ENTRY ||
+        !may_extend_schema(cmd))
+        return 0;
+    /* After a rollback, SQLite reads the schema only when a statement needs it. */
+    mem_mode_set(MEM_LIMITED);
+    int rc = db_query_integer(&writer->authorizer, "SELECT 1 FROM sqlite_schema", &unused);
+    mem_mode_set(MEM_COUNTED);
+    const uint64_t bytes = db_schema_bytes(writer->conn);
+    if (rc == 0 && bytes > writer->schema_bytes)
+        rc = db_schema_size_check(bytes, why);
+    if (rc == 0)
+        writer->schema_bytes = bytes;
+    return rc;
+}
+
+static bool schema_must_be_freed(const struct db *d)
+{
+    const struct mem_budget *b = d->config.budget;
+
+    return b && !mem_budget_is_small(b, d->writer.schema_bytes) && mem_budget_is_short(b);
+}
+
 /* ---- waiting requests ------------------------------------------------------------------------ */
 
 struct group {
@@ -270,6 +312,10 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     for (;;) {
         bool stopped = false;
         int rc = group_try(d, &g, &stopped);
+        if (rc == 0 && !stopped && effect != EFFECT_ROWS) {
+            rc = schema_growth_check(d, first, why);
+            b->done -= rc != 0;
+        }
         if (rc == 0 && !stopped && d->capture) {
             rc = db_capture_room_check(d, db_limit_wal_end(d));
             b->done -= rc != 0;
@@ -332,7 +378,7 @@ static int statements_run(struct db *d, struct db_batch *b, struct err_text *why
     rc = db_request_run(d, req, &cmd, DB_IN_HELD, &stopped);
     db_limit_set(d, NULL);
     commands_note(&d->writer, req, cmd);
-    return rc;
+    return rc ? rc : schema_growth_check(d, cmd, why);
 }
 
 static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
@@ -391,29 +437,6 @@ static int indexes_renew(struct db *d, struct err_text *why)
     return rc;
 }
 
-/* Prepares the writer while it has no transaction. */
-static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *why)
-{
-    ASSERT(buf_len(&d->writer.keys) == 0 && d->writer.command_count == 0);
-    if (d->writer.term == 0)
-        db_writer_begin(d, b->term);
-    ASSERT(d->writer.term == b->term);
-    ASSERT(d->writer.state.last_index != DB_THIS_ENTRY || b->proposed_index > 0);
-    db_replicated_resolve(&d->writer.state, b->proposed_index);
-    db_replicated_resolve(&d->writer.base.state, b->proposed_index);
-    int rc = d->view.damaged ? ERR_CORRUPT : db_checkpoint(d);
-    if (rc == 0)
-        rc = db_writer_open(d, why);
-    if (rc)
-        return rc;
-    cache_renew(d);
-    db_view_report(d);
-    db_limit_room(d, b);
-    d->writer.heap_bytes = 0;
-    d->writer.schema_touched = false;
-    return indexes_renew(d, why);
-}
-
 static bool only_deletes(const struct db_write *req)
 {
     struct slice sql, statement;
@@ -430,6 +453,41 @@ static bool only_deletes(const struct db_write *req)
                 sql_control_parse(statement).kind == SQL_CONTROL_NONE)
                 return false;
     return true;
+}
+
+/* Opening reads the schema. A deletion must be possible also when the memory budget is used up. */
+static int writer_open_for(struct db *d, const struct db_batch *b, struct err_text *why)
+{
+    if (d->writer.conn)
+        return 0;
+    if (b->count > 0 && !only_deletes(b->writes))
+        mem_mode_set(MEM_LIMITED);
+    const int rc = db_writer_open(d, why);
+    mem_mode_set(MEM_COUNTED);
+    return rc;
+}
+
+/* Prepares the writer while it has no transaction. */
+static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *why)
+{
+    ASSERT(buf_len(&d->writer.keys) == 0 && d->writer.command_count == 0);
+    if (d->writer.term == 0)
+        db_writer_begin(d, b->term);
+    ASSERT(d->writer.term == b->term);
+    ASSERT(d->writer.state.last_index != DB_THIS_ENTRY || b->proposed_index > 0);
+    db_replicated_resolve(&d->writer.state, b->proposed_index);
+    db_replicated_resolve(&d->writer.base.state, b->proposed_index);
+    int rc = d->view.damaged ? ERR_CORRUPT : db_checkpoint(d);
+    if (rc == 0)
+        rc = writer_open_for(d, b, why);
+    if (rc)
+        return rc;
+    cache_renew(d);
+    db_view_report(d);
+    db_limit_room(d, b);
+    d->writer.heap_bytes = 0;
+    d->writer.schema_touched = false;
+    return indexes_renew(d, why);
 }
 
 /* Deleting can need new pages, as in a full-text index. It is limited too, because a trigger can
@@ -505,7 +563,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
         writer->next_entry = DB_ENTRY_FIRST;
     else if (!b->in_transaction)
         db_writer_entry_reset(d);
-    if (!b->in_transaction && writer->authorizer.temporary)
+    if (!b->in_transaction && (writer->authorizer.temporary || schema_must_be_freed(d)))
         db_writer_close(d); /* temporary objects end here */
     ASSERT(b->in_transaction == db_writer_in_transaction(writer) &&
            !(b->in_transaction && b->has_entry));

@@ -153,10 +153,15 @@ static int size_set(struct db *d, struct err_text *why)
 /* A schema that this SQLite cannot read would stop all other clients. */
 static int schema_check(struct db *d, struct err_text *why)
 {
+    const uint64_t former_bytes = d->writer.schema_bytes;
     struct err_text reason;
 
     db_writer_close(d);
+    mem_mode_set(MEM_LIMITED);
     int rc = db_writer_open(d, &reason);
+    mem_mode_set(MEM_COUNTED);
+    if (rc == 0 && d->writer.schema_bytes > former_bytes)
+        rc = db_schema_size_check(d->writer.schema_bytes, &reason);
     if (rc == 0)
         rc = db_fulltext_check(d->writer.conn, "main", &reason);
     d->writer.state.plans_index = DB_THIS_ENTRY;

@@ -99,6 +99,7 @@ static int connect(struct db *d, struct err_text *why)
         return rc;
     writer->stmts.prepared = prepared;
     writer->stmts.hits = hits;
+    writer->schema_bytes = d->config.budget ? db_schema_bytes(writer->conn) : 0;
     writer->authorizer = (struct db_authorizer){.mode = DB_AUTHORIZER_WRITER,
                                                 .auto_vacuum = (uint8_t)writer->state.auto_vacuum};
     writer->deferred_keys = DB_DEFERRED_UNKNOWN;
