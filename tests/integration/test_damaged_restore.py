@@ -79,6 +79,19 @@ def test_databases_that_fail_integrity_check_are_restored_on_every_route(cluster
     assert [findings(node, name) for name in ("default", "a", "fork", "past")] == [found] * 4
 
 
+def test_a_replaced_file_of_default_does_not_make_the_others_foreign(cluster):
+    path = configure(cluster, no_compress=True)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    populate(node)
+    damage(node, "a")
+    backed_up(node)
+    expected = state(node)
+    node.kill()
+    with contextlib.closing(sqlite3.connect(os.path.join(cluster.root, "store", "db"))) as db:
+        db.execute("CREATE TABLE repaired(v)")
+    assert state(cluster.start("new", flags=["-auto-restore", path])) == expected
+
+
 def test_a_database_above_its_limit_is_restored(cluster):
     node = cluster.start("n", flags=["-auto-backup", configure(cluster, interval="1h", **ARCHIVE)])
     archived(node)

@@ -516,7 +516,7 @@ static void load(struct auto_restore *r, const struct node_status *status)
         .boot = !d && status->member_count == 1,
         .bytes = d ? 0 : r->bytes,
         .origin = r->origin,
-        .checks = is_of_a_cluster(r) ? DB_IMPORT_HEADER : DB_IMPORT_ALL,
+        .checks = d || is_of_a_cluster(r) ? DB_IMPORT_HEADER : DB_IMPORT_ALL,
         .timeout_ms = LOAD_TIMEOUT_MS,
         .waits_while_connected = true,
         .taken = load_taken,
