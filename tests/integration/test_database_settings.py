@@ -221,6 +221,33 @@ def test_a_database_gets_the_digits_of_the_program_that_creates_it(cluster):
     assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
 
 
+@pytest.mark.skipif(sqlite3.sqlite_version_info >= (3, 52), reason="it needs a SQLite with 15 digits")
+def test_the_first_program_decides_the_digits_of_an_existing_database(cluster):
+    node, index = start_current(cluster), "CREATE INDEX i ON t(v || '')"
+    for name, sql, digits in (("plain", "INSERT INTO t VALUES(0.1 + 0.2)", 15),
+                              ("equal", index + "; INSERT INTO t VALUES(0.5)", 15),
+                              ("differing", index + "; INSERT INTO t VALUES(0.1 + 0.2)", 17),
+                              ("chosen", "PRAGMA rqlite_settings='real_digits=17'", 17)):
+        call(node, "PUT", name, status=201)
+        run(node, name, "CREATE TABLE t(v)")
+        assert failure(node, name, sql) == ""
+        with contextlib.closing(librqlite.connect(librqlite.urls([node], name))) as db:
+            db.execute(index if name == "plain" else "CREATE TABLE u(v)")
+        assert settings(node, name)["real_digits"] == digits, name
+        assert run(node, name, "PRAGMA integrity_check") == [["ok"]]
+
+
+@pytest.mark.parametrize("name", ["a", "a?no_integrity_check"])
+def test_a_load_finds_the_digits_without_integrity_check(cluster, tmp_path, name):
+    node, path = start_current(cluster), tmp_path / "file"
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.create_collation("own", lambda a, b: (a > b) - (a < b))
+        db.executescript("CREATE TABLE t(v); CREATE INDEX i ON t(v || ''); INSERT INTO t VALUES(0.1 + 0.2); CREATE TABLE o(a COLLATE own UNIQUE)")
+    file, last_writer = path.read_bytes(), 3054000 if sqlite3.sqlite_version_info < (3, 52) else 3040000
+    call(node, "PUT", name, file[:96] + last_writer.to_bytes(4, "big") + file[100:], 201)
+    assert run(node, "a", "PRAGMA integrity_check(t)") == [["ok"]]
+
+
 def test_the_library_gives_a_current_sqlite_the_digits_of_the_database(cluster):
     node = start_current(cluster)
     node.execute("CREATE TABLE t(v); CREATE INDEX i ON t(CAST(v AS TEXT))")

@@ -8,7 +8,8 @@
 
 uint32_t wire_settings_pack(struct wire_settings s)
 {
-    return s.foreign_keys | (uint32_t)s.real_digits << 8 | (uint32_t)s.maintenance << 16;
+    return s.foreign_keys | (uint32_t)s.real_digits << 8 | (uint32_t)s.maintenance << 16 |
+           (uint32_t)s.digits_decided << 24;
 }
 
 static bool digits_are_valid(uint64_t digits)
@@ -20,9 +21,10 @@ struct wire_settings wire_settings_unpack(uint64_t packed)
 {
     const struct wire_settings s = {.foreign_keys = (uint8_t)packed,
                                     .real_digits = (uint8_t)(packed >> 8),
-                                    .maintenance = (uint8_t)(packed >> 16)};
+                                    .maintenance = (uint8_t)(packed >> 16),
+                                    .digits_decided = packed >> 24 != 0};
 
-    if (packed >> 24 || s.foreign_keys > WIRE_SWITCH_AUTO || s.maintenance > WIRE_SWITCH_AUTO ||
+    if (packed >> 25 || s.foreign_keys > WIRE_SWITCH_AUTO || s.maintenance > WIRE_SWITCH_AUTO ||
         (s.real_digits && !digits_are_valid(s.real_digits)))
         return (struct wire_settings){0};
     return s;
@@ -41,6 +43,7 @@ struct wire_settings wire_settings_merge(struct wire_settings base, struct wire_
         base.real_digits = change.real_digits;
     if (change.maintenance)
         base.maintenance = change.maintenance;
+    base.digits_decided |= change.digits_decided;
     return base;
 }
 
@@ -79,6 +82,7 @@ int wire_settings_set(struct wire_settings *s, struct slice name, struct slice v
     if (!text_number(value, UINT8_MAX, &digits) || !digits_are_valid(digits))
         return err_set(why, ERR_INVALID, "the setting real_digits must be 15 or 17");
     s->real_digits = (uint8_t)digits;
+    s->digits_decided = true;
     return 0;
 }
 

@@ -254,8 +254,9 @@ bool db_settings_change_is(struct wire_cmd cmd, struct slice *text);
 /* The writer has no transaction. Returns 0; ERR_INVALID with why: nothing has changed; an error of
  * db_write. */
 int db_settings_change(struct db *d, struct slice text, struct err_text *why);
-/* A program has appended pages to the tip. Returns 0 or a system error. */
-int db_settings_note_program(struct db *d);
+/* A program has appended pages to the tip. Returns 0, a system error, or writer.limit_rc.
+ * had_indexes: there were computed indexes before them. */
+int db_settings_note_program(struct db *d, bool had_indexes);
 /* *allowed: the node may change pages without a request of a client. Returns 0 or a system error. */
 int db_settings_allow_maintenance(struct db *d, bool *allowed);
 

@@ -216,24 +216,33 @@ static bool has_computed_indexes(sqlite3 *conn)
     return db_query_integer(&none, "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL ")", &some) || some;
 }
 
-/* The keys of computed indexes can depend on real_digits. They stay as they are, so the database gets
- * the digits with which they are valid; if both are, those of the last writer. */
-static int check_finding_digits(struct db_import_file *i, struct wire_settings *settings,
-                                struct err_text *why)
+static uint32_t differing_count(sqlite3 *conn, struct slice list, uint8_t digits)
 {
-    struct err_text ignored;
+    uint32_t count = 0;
 
-    db_digits_set(i->conn, settings->real_digits);
-    const int rc = check_reading_ahead(i, why);
-    if (rc != ERR_CORRUPT)
-        return rc;
-    const uint8_t other =
-        settings->real_digits == FILE_DIGITS_SHORT ? FILE_DIGITS_EXACT : FILE_DIGITS_SHORT;
-    db_digits_set(i->conn, other);
-    if (check_reading_ahead(i, &ignored))
-        return rc;
-    settings->real_digits = other;
-    return 0;
+    db_digits_set(conn, digits);
+    for (struct db_index index; !db_exec_context()->machine_rc && db_index_next(&list, &index);)
+        count += !db_index_agrees(conn, &index, NULL);
+    return count;
+}
+
+/* The keys of computed indexes can depend on real_digits. They stay as they are, so the database gets
+ * the digits with which more of them are valid; else those in *digits. integrity_check cannot decide
+ * that, because it also fails for other reasons, such as the collation of a program. */
+static int digits_find(sqlite3 *conn, uint8_t *digits, struct err_text *why)
+{
+    const uint8_t other = *digits == FILE_DIGITS_SHORT ? FILE_DIGITS_EXACT : FILE_DIGITS_SHORT;
+    struct buf list;
+
+    buf_init(&list, LIMIT_ENTRY_BYTES);
+    int rc = db_index_list(conn, DB_COMPUTED_INDEXES_SQL, NULL, &list);
+    const uint32_t differing = rc ? 0 : differing_count(conn, buf_slice(&list), *digits);
+    if (differing > 0 && differing_count(conn, buf_slice(&list), other) < differing)
+        *digits = other;
+    buf_fini(&list);
+    db_digits_set(conn, *digits);
+    rc = rc ? rc : db_exec_context()->machine_rc;
+    return rc ? err_set(why, rc, "the indexes cannot be checked: %s", err_text_of(rc)) : 0;
 }
 
 static int content_check(struct env *e, const char *path, const struct db_head *h,
@@ -249,9 +258,11 @@ static int content_check(struct env *e, const char *path, const struct db_head *
     const bool computed = rc == 0 && has_computed_indexes(i->conn);
     if (computed && !out->settings.real_digits)
         out->settings.real_digits = file_digits_of(h->library_version);
+    if (computed && (checks == DB_IMPORT_ALL || !h->settings.real_digits))
+        rc = digits_find(i->conn, &out->settings.real_digits, why);
     if (rc == 0 && checks == DB_IMPORT_ALL) {
         (void)sqlite3_drop_modules(i->conn, NULL);
-        rc = computed ? check_finding_digits(i, &out->settings, why) : check_reading_ahead(i, why);
+        rc = check_reading_ahead(i, why);
     }
     /* An index with a collation or a function of another program cannot be compared with its table.
      */

@@ -168,12 +168,14 @@ static int schema_check(struct db *d, struct err_text *why)
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
 
-static int indexes_check(struct db *d, const struct db_write *req, struct err_text *why)
+static int indexes_check(struct db *d, const struct db_write *req, bool had_indexes,
+                         struct err_text *why)
 {
-    struct err_text reason;
+    struct err_text reason = {""};
 
     db_limit_set(d, &req->limit);
-    int rc = db_index_check(d, &reason);
+    int rc = db_settings_note_program(d, had_indexes);
+    rc = rc ? rc : db_index_check(d, &reason);
     db_limit_set(d, NULL);
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
@@ -185,12 +187,12 @@ static int pages_commit(struct db *d, const struct db_write *req,
     int rc = part_append(d, q, why);
 
     rc = rc ? rc : size_set(d, why);
-    rc = rc ? rc : db_settings_note_program(d);
+    const bool had_indexes = buf_len(&d->writer.checks.indexes) > 0;
     if (rc == 0 && c->changes_schema)
         rc = schema_check(d, why);
     if (rc == 0 && c->changes_schema)
         rc = checks_renew(d, c);
-    return rc ? rc : indexes_check(d, req, why);
+    return rc ? rc : indexes_check(d, req, had_indexes, why);
 }
 
 /* The checksum also covers automatic maintenance, which does not set changed_index. */

@@ -104,19 +104,51 @@ static uint8_t maintenance_of(const struct db *d)
     return db_settings_stored(&d->config, &d->writer.state).maintenance;
 }
 
-int db_settings_note_program(struct db *d)
+/* The commit of a program waits for this check, so a large database counts as differing. */
+static bool indexes_agree_with(struct db *d, uint8_t digits)
 {
-    const struct db_replicated *state = &d->writer.state;
+    enum { PAGES_MAX = 1024 };
+    struct db_writer *writer = &d->writer;
+    struct slice list = buf_slice(&writer->checks.indexes);
+    struct db_index index;
+    bool agree = db_wal_tip(&d->files).page_count <= PAGES_MAX;
+
+    db_context_statement();
+    db_digits_set(writer->conn, digits);
+    while (agree && !writer->limit_rc && db_index_next(&list, &index))
+        agree = db_index_agrees(writer->conn, &index, NULL);
+    db_digits_set(writer->conn, writer->authorizer.database.real_digits);
+    return agree;
+}
+
+static bool digits_may_follow(struct db *d, uint32_t version, bool had_indexes)
+{
+    /* The library gives these versions the digits of the database. */
+    if (version >= 3052000 && version < 3055000)
+        return false;
+    return !had_indexes || indexes_agree_with(d, file_digits_of(version));
+}
+
+int db_settings_note_program(struct db *d, bool had_indexes)
+{
+    const struct wire_settings now = db_settings_stored(&d->config, &d->writer.state);
+    struct wire_settings change = {.digits_decided = true};
     uint32_t version = 0;
 
-    if (maintenance_of(d) == WIRE_SWITCH_AUTO)
+    if (now.maintenance == WIRE_SWITCH_AUTO)
         db_writer_settings_store(d, (struct wire_settings){.maintenance = WIRE_SWITCH_OFF});
-    if (state->changed_index > 0 || wire_settings_unpack(state->settings).real_digits)
+    if (now.digits_decided || !d->writer.parts.has_header)
         return 0;
-    int rc = program_version_read(d, &version);
-    if (version)
-        db_writer_settings_store(d, (struct wire_settings){.real_digits = file_digits_of(version)});
-    return rc;
+    const int rc = program_version_read(d, &version);
+    if (version == 0)
+        return rc;
+    if (file_digits_of(version) != now.real_digits && digits_may_follow(d, version, had_indexes))
+        change.real_digits = file_digits_of(version);
+    if (db_exec_context()->machine_rc)
+        return db_exec_context()->machine_rc;
+    if (!d->writer.limit_rc)
+        db_writer_settings_store(d, change);
+    return d->writer.limit_rc;
 }
 
 /* Only the header shows a program that wrote before there were settings. */
