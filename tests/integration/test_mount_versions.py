@@ -72,6 +72,16 @@ def test_free_and_moved_pages_are_not_taken_for_wrong_ones(db, journal, vacuum):
     assert db.http("PRAGMA integrity_check") == [["ok"]]
 
 
+def test_commit_after_all_spilled_frames_were_rolled_back(db):
+    """SQLite 3.40 then writes the header of the WAL again, and reads a checksum behind its new frames."""
+    fill = "WITH s(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM s LIMIT 10000) INSERT INTO u SELECT randomblob(400) FROM s"
+    sql = db.create()
+    sql("PRAGMA cache_size=20", fill, "DELETE FROM u WHERE rowid > 1000", "PRAGMA wal_checkpoint(TRUNCATE)")
+    sql("BEGIN", "SAVEPOINT a", fill, "ROLLBACK TO a", LARGE, "COMMIT", LARGE)
+    assert db.http(ROWS) == [["first"], ["large"], ["large"]]
+    assert db.http("PRAGMA integrity_check") == [["ok"]]
+
+
 # ---- the kernel's cache
 
 
@@ -228,6 +238,27 @@ def test_no_commit_goes_to_another_directory(db, change, is_second):
         sql("INSERT INTO t VALUES('local')")
     working(LARGE)
     assert db.http(ROWS) == [["first"], ["large"]]
+
+
+@pytest.mark.root
+def test_no_commit_goes_to_the_former_path_of_a_moved_directory(db):
+    db.create()
+    db.callback(db.sh, "umount -l former/data")
+    db.sh("mkdir -p current/data; mount --bind mount current/data")
+    sql = db.connect(f"../current/data/{db.path.name}")
+    db.sh(f"mv current former; mkdir -p current/data; touch current/data/{db.path.name}")
+    with pytest.raises(SqlError):
+        sql("INSERT INTO t VALUES('local')")
+
+
+@pytest.mark.root
+def test_no_commit_goes_to_a_new_root(db):
+    db.create()
+    sql = db.connect()
+    db.sh(f"mkdir -p jail{db.path.parent}; touch jail{db.path}")
+    sql(f"!os.chroot('{db.mount.cluster.root}/jail')")
+    with pytest.raises(SqlError):
+        sql("INSERT INTO t VALUES('local')")
 
 
 @pytest.mark.root

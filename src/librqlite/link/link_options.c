@@ -143,8 +143,9 @@ int link_options_parse(const struct remote_options *o, struct link_options *out,
     if (snprintf(out->ca_cert, sizeof(out->ca_cert), "%s", ca_cert) >= LINK_PATH_MAX)
         return err_set(why, ERR_INVALID, "the path of the certificate is too long");
     if (cluster && (!hex_parse(slice_str(cluster), &out->cluster) || out->cluster == 0))
-        return err_set(why, ERR_INVALID,
-                       "the cluster must be an ID as in /status?key=store.cluster_id");
+        return err_set(
+            why, ERR_INVALID,
+            "the cluster must be an ID as in /status?key=store.cluster_id, without the quotes");
     if (!o->url)
         return err_set(why, ERR_INVALID, "add the parameter url=http://HOST:PORT to the file name");
     int rc = duration_parse("staleness", option(o->staleness, "RQLITE_STALENESS", "0s"),

@@ -102,9 +102,13 @@ static int wal_write(struct replica *r, struct slice bytes, uint64_t offset)
     const bool is_header = offset == 0 && bytes.len == WAL_HEADER_BYTES &&
                            get_be32(bytes.data) == WAL_MAGIC &&
                            get_be32(bytes.data + WAL_PAGE_SIZE_AT) == PAGE;
+    const uint64_t former_bytes = r->wal.bytes;
     int rc = is_header ? wal_empty(r) : frame_write(r, bytes, offset);
 
     if (rc == 0 && is_header) {
+        /* A new header does not shorten a file. After ROLLBACK TO has discarded all frames, older
+         * versions of SQLite read the checksum of one of them at the commit. */
+        r->wal.bytes = former_bytes;
         memcpy(r->wal.salt, bytes.data + WAL_SALT_AT, sizeof(r->wal.salt));
         rc = replica_write(r, MOUNT_WAL, bytes, 0);
     }

@@ -92,10 +92,18 @@ struct fs_database { /* exists until the mount ends */
     int lock_fd; /* of the placeholder; -1: it is not locked */
 };
 
+enum { FS_POINTS_MAX = 16 };
 struct fs_watch { /* fs_paths.c: of the mounts of the process that has opened a file */
     pthread_mutex_t mutex;
-    int table_fd;     /* its mountinfo; -1: none */
-    bool is_verified; /* its paths have led to this mount, with that table */
+    int table_fd;      /* its mountinfo; -1: none */
+    bool is_verified;  /* its paths have led to this mount, with that table */
+    bool awaits_lock;  /* the main file is open, and has not been locked yet */
+    struct fs_points { /* where the process had this file system when it opened the file */
+        uint64_t count;
+        struct fs_point {
+            uint64_t mount_id, path_hash;
+        } at[FS_POINTS_MAX];
+    } points;
 };
 
 struct fs_handle { /* an open file or directory */

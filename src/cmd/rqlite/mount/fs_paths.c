@@ -1,15 +1,16 @@
 /* fs_paths.c — finds processes that would combine a file of the mount with one from elsewhere.
  *
  * SQLite keeps the main file open, and opens the WAL later, by its path. That path leads to another
- * directory if a bind mount was removed, if something was mounted over it, or if only the main file
- * is bind-mounted. A commit to that WAL would make no call to the mount, so the lock before it is
- * refused. fs_guards.c protects only the covered directory.
+ * directory if a bind mount was removed or moved, if something was mounted over it, if the process has
+ * changed its root, or if only the main file is bind-mounted. A commit to that WAL would make no call to
+ * the mount, so the lock before it is refused. fs_guards.c protects only the covered directory.
  *
  * This process must not use a path into its own mount, so it reads the tables of proc(5). */
 #include "fs_int.h"
 
 #include <dirent.h>
 #include <poll.h>
+#include <rq/util/prng.h>
 
 enum { TABLE_BYTES_MAX = 64 << 20, READ_BYTES = 4096, PROC_PATH_BYTES = 64 + NAME_MAX };
 
@@ -21,9 +22,10 @@ struct entry { /* a line of mountinfo */
 
 struct process {
     pid_t thread;
-    char path[PATH_MAX + 1];  /* of the database, from the root of our file system */
-    ino_t inode;              /* of its main file */
-    struct buf text, entries; /* of its mountinfo */
+    char path[PATH_MAX + 1];        /* of the database, from the root of our file system */
+    ino_t inode;                    /* of its main file */
+    struct buf text, entries;       /* of its mountinfo */
+    const struct fs_points *former; /* NULL: unknown */
 };
 
 struct descriptors { /* of a process, for one database */
@@ -143,13 +145,39 @@ static bool is_covered(const struct process *p, const struct entry *mount, const
     return false;
 }
 
+static struct fs_point point_of(const struct entry *e)
+{
+    return (struct fs_point){e->id, prng_hash(0, e->point, strlen(e->point))};
+}
+
+static struct fs_points points_of(const struct process *p)
+{
+    struct fs_points points = {0};
+    const struct entry *e;
+
+    for (size_t i = 0; (e = entry_at(p, i)) && points.count < FS_POINTS_MAX; i++)
+        if (e->is_ours)
+            points.at[points.count++] = point_of(e);
+    return points;
+}
+
+static bool has_moved(const struct process *p, const struct entry *mount)
+{
+    const struct fs_point now = point_of(mount);
+
+    for (size_t i = 0; p->former && i < p->former->count; i++)
+        if (p->former->at[i].mount_id == now.mount_id)
+            return p->former->at[i].path_hash != now.path_hash;
+    return false;
+}
+
 /* Returns true if the process reaches the directory of the database through this mount. */
 static bool is_reachable(const struct process *p, const struct entry *mount)
 {
     char file[2 * PATH_MAX];
     const char *path = file;
 
-    if (!mount || !is_below(p->path, mount->root))
+    if (!mount || !is_below(p->path, mount->root) || has_moved(p, mount))
         return false;
     ASSERT(mount->is_ours);
     (void)snprintf(file, sizeof(file), "%s%s", mount->point, p->path + strlen(mount->root));
@@ -208,7 +236,8 @@ static void descriptor_count(const struct process *p, const char *number, const 
 }
 
 /* Returns false if they cannot be listed. */
-static bool descriptors_count(struct fs_database *d, pid_t thread, struct descriptors *out)
+static bool descriptors_count(struct fs_database *d, pid_t thread, const struct fs_points *former,
+                              struct descriptors *out)
 {
     char path[PROC_PATH_BYTES], target[PATH_MAX + 1];
     struct process p;
@@ -217,6 +246,7 @@ static bool descriptors_count(struct fs_database *d, pid_t thread, struct descri
     *out = (struct descriptors){0};
     (void)snprintf(path, sizeof(path), "/proc/%d/fd", (int)thread);
     DIR *list = process_init(&p, d, thread) ? opendir(path) : NULL;
+    p.former = former;
     for (const struct dirent *e; list && (e = readdir(list));) {
         const ssize_t len = readlinkat(dirfd(list), e->d_name, target, PATH_MAX);
         if (len <= 0 || target[0] != '/')
@@ -241,12 +271,24 @@ void fs_paths_watch(struct fs_handle *h, pid_t thread)
     ASSERT(h->watch.table_fd < 0);
     h->watch.table_fd = table_open(thread);
     h->watch.is_verified = true; /* the process has just used its path */
-    if (h->node->kind != MOUNT_MAIN)
-        return;
-    if (process_init(&p, h->node->database, thread))
-        for (size_t i = 0; (e = entry_at(&p, i)); i++)
+    h->watch.awaits_lock = h->node->kind == MOUNT_MAIN;
+    if (process_init(&p, h->node->database, thread)) {
+        h->watch.points = points_of(&p);
+        for (size_t i = 0; h->node->kind == MOUNT_MAIN && (e = entry_at(&p, i)); i++)
             h->watch.is_verified &= !is_file_mount(&p, e);
+    }
     process_fini(&p);
+}
+
+/* poll(2) does not report a renamed directory, nor a new root or namespace of the process. */
+static bool points_have_changed(struct fs_handle *h, pid_t thread)
+{
+    struct process p;
+    const bool is_known = process_init(&p, h->node->database, thread);
+    const struct fs_points now = points_of(&p);
+
+    process_fini(&p);
+    return is_known && memcmp(&now, &h->watch.points, sizeof(now)) != 0;
 }
 
 /* The connections of a process share their locks, so all of them must have opened their WAL. */
@@ -259,9 +301,12 @@ int fs_paths_check_wal(struct fs_handle *h, pid_t thread)
     pthread_mutex_lock(&w->mutex);
     if (w->table_fd < 0 && !w->is_verified) /* it was opened as a local file */
         w->table_fd = table_open(thread);
+    if (w->awaits_lock && points_have_changed(h, thread))
+        w->is_verified = false;
+    w->awaits_lock = false;
     if (poll(&(struct pollfd){.fd = w->table_fd, .events = POLLPRI}, 1, 0) != 0 || !w->is_verified)
-        w->is_verified =
-            !descriptors_count(d, thread, &found) || found.stray_mains <= found.stray_wals;
+        w->is_verified = !descriptors_count(d, thread, &w->points, &found) ||
+                         found.stray_mains <= found.stray_wals;
     const bool is_verified = w->is_verified;
     pthread_mutex_unlock(&w->mutex);
     return is_verified ? 0
@@ -276,7 +321,7 @@ int fs_paths_check_main(struct fs_database *d, pid_t thread)
 {
     struct descriptors found;
 
-    if (!descriptors_count(d, thread, &found) ||
+    if (!descriptors_count(d, thread, NULL, &found) ||
         (found.mains > 0 && found.deleted_placeholders == 0))
         return 0;
     return fs_refuse(d->fs, EPERM,
