@@ -132,7 +132,8 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
     if (r->temp && bytes > db_temp_working_bytes(r->temp)) {
         r->exceeded = true;
         return db_temp_working_exceeded(r->temp, "the pages that one request writes",
-                                        "send fewer statements at a time");
+                                        "send fewer statements at a time, or put them into one "
+                                        "transaction, in which they share pages");
     }
     r->last_page = page > r->last_page ? page : r->last_page;
     if (db_memory_for_write(s, end))
