@@ -70,6 +70,7 @@ enum {
     LIMIT_BACKUPS = 4,
     LIMIT_BACKUP_TOTAL_MS = 60 * 60 * 1000,
     LIMIT_BACKUP_NS_PER_BYTE = 1000,
+    LIMIT_LOADS = 16, /* concurrent ones on a node, besides that of `default` */
     /* Older versions of pages that all reads and backups together need, or the size of the database
      * if that is more. An eighth of this value is in memory, the rest in a temporary file. Beyond: the
      * oldest read or backup ends with an error. */

@@ -118,7 +118,7 @@ struct node_stop {
 };
 
 /* node_upload.c */
-enum { NODE_UPLOADS = 1 + 16 };
+enum { NODE_UPLOADS = 1 + LIMIT_LOADS };
 struct node_uploads {
     struct node_upload *at[NODE_UPLOADS]; /* NULL: free; the first is for `default` */
     uint32_t count;

@@ -17,8 +17,9 @@
 #include "node_upload_int.h"
 
 enum { PROGRESS_S = 10 };
-/* Of databases other than `default`. Each takes a thread, and the memory of a connection. */
-enum { LONG_JOBS = 2 };
+/* Of databases other than `default`. Each takes a thread, and the memory of a connection. A job counts
+ * only during its turn, so that slow files do not stop the other loads. */
+enum { LONG_JOBS = 2, TURN_MS = 1000 };
 
 /* ---- end of a load --------------------------------------------------------------------------- */
 
@@ -66,15 +67,25 @@ static void long_jobs_start(struct node *n, uint32_t last)
     uint32_t running = 0;
 
     for (uint32_t i = 0; i < NODE_UPLOADS; i++)
-        running += has_long_job(n->uploads.at[i]) && !n->uploads.at[i]->job_waits;
+        running += has_long_job(n->uploads.at[i]) && env_timer_armed(&n->uploads.at[i]->job_turn);
     for (uint32_t i = 1; i <= NODE_UPLOADS && running < LONG_JOBS; i++) {
         struct node_upload *u = n->uploads.at[(last + i) % NODE_UPLOADS];
         if (!u || !u->job_waits)
             continue;
         u->job_waits = false;
         running++;
+        env_timer_arm(&u->job_turn, TURN_MS * ENV_MS_NS);
         env_job_submit(n->env, ENV_LANE_READ, &u->job);
     }
+}
+
+static void job_turn_ended(struct env_timer *t)
+{
+    struct node_upload *u = t->ctx;
+
+    ASSERT(has_long_job(u));
+    env_job_confine(&u->job);
+    long_jobs_start(u->node, u->place);
 }
 
 static void job_done(struct env_job *job)
@@ -83,6 +94,7 @@ static void job_done(struct env_job *job)
 
     ASSERT(u->job_out);
     u->job_out = false;
+    env_timer_disarm(&u->job_turn);
     long_jobs_start(u->node, u->place);
     if (u->state == UPLOAD_CLOSING) {
         upload_free(u);
@@ -105,6 +117,7 @@ void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *j
     u->why.text[0] = '\0';
     u->job.run = run;
     u->job.done = job_done;
+    env_timer_init(&u->job_turn, u->node->env, job_turn_ended, u);
     u->job_waits = has_long_job(u);
     if (u->job_waits)
         long_jobs_start(u->node, u->place);

@@ -63,7 +63,8 @@ struct node_upload {
     struct node_upload *next; /* replaces this load, and starts when its files are removed */
 
     struct env_job job;
-    bool job_out, job_waits; /* job_waits: for the long jobs of other loads */
+    bool job_out, job_waits;   /* job_waits: for the long jobs of other loads */
+    struct env_timer job_turn; /* armed while its long job makes those of other loads wait */
     struct env_file *file;
     struct buf bytes; /* received bytes that are being written, or the next chunks */
     bool last;

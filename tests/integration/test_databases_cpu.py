@@ -3,13 +3,15 @@
 import contextlib
 import os
 import re
+import select
 import socket
 import sqlite3
 import time
 
 import pytest
 
-from harness import until
+from common import with_memory
+from harness import sanitized, until
 from test_databases_access import ENDLESS, begin, limit, limited, running, sql, unread
 from test_extensions import compiled
 
@@ -68,17 +70,15 @@ def test_disconnect_cancel_and_drop_interrupt_slow_functions(cluster, endpoint):
             until(lambda: not running(node, "default" if how == "drop" else "a"), "the end of the statement")
 
 
-@pytest.mark.parametrize("endpoint", ["query", "execute"])
-def test_the_time_limit_interrupts_the_counting_of_a_table(cluster, endpoint):
-    """SQLite counts in one instruction, and calls no progress handler between these."""
+def test_the_time_limit_interrupts_the_counting_of_a_table(cluster):
+    """SQLite counts in one instruction. This one reads and verifies 32 MB."""
     node = limited(cluster)
-    sql(node, "a", f"INSERT INTO t SELECT zeroblob(2100) FROM json_each('{[0] * 5000}')").result()
-    limit(node, statement_timeout="100ms")
-    with stops_soon(node):
-        assert "statement_timeout" in sql(node, "a", "SELECT " + ",".join(["(SELECT count(*) FROM t)"] * 1900), endpoint).text
-    limit(node, statement_timeout=None)
+    sql(node, "a", f"INSERT INTO t SELECT zeroblob(2100) FROM json_each('{[0] * 8000}')").result()
+    for _ in range(5):
+        assert "error" in sql(node, "a", "SELECT count(*) FROM t", "query?db_timeout=500us").text
+        assert "timeout" in sql(node, "a", "INSERT INTO t SELECT count(*) FROM t", "execute?db_timeout=500us").text
     sql(node, "a", "INSERT INTO t VALUES(1)").result()
-    assert sql(node, "a", "SELECT count(*) FROM t", "query").rows() == [[5001]]
+    assert sql(node, "a", "SELECT count(*) FROM t", "query").rows() == [[8001]]
 
 
 def becomes_idle(node):
@@ -105,13 +105,30 @@ def test_the_preparing_of_many_statements_is_interrupted(cluster):
             becomes_idle(node)
 
 
-def file_with_a_costly_index(path, page_size=4096):
+def file_with_a_costly_index(path, page_size=4096, size=5000000):
     with contextlib.closing(sqlite3.connect(path / "slow.db")) as db:
         db.create_function("hex", 1, lambda _: "", deterministic=True)  # so that only the node computes
         db.create_function("zeroblob", 1, lambda _: "", deterministic=True)
-        db.executescript(f"PRAGMA page_size={page_size}; CREATE TABLE t AS SELECT 5000000 v FROM json_each('{[0] * 3000}');"
+        db.executescript(f"PRAGMA page_size={page_size}; CREATE TABLE t AS SELECT {size} v FROM json_each('{[0] * 3000}');"
                          "CREATE INDEX i ON t(typeof(hex(zeroblob(v))) COLLATE NOCASE)")
     return (path / "slow.db").read_bytes()
+
+
+def upload(cluster, node, path, body):
+    client = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 30))
+    client.sendall(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+    return client
+
+
+def test_slow_checks_of_loaded_files_do_not_stop_a_fork(cluster, tmp_path):
+    node, body = limited(cluster), file_with_a_costly_index(tmp_path)
+    assert node.request("PUT", "/databases/c").status == 201
+    clients = [upload(cluster, node, f"/databases/{name}/db/load", body) for name in "ac"]
+    computes(node)
+    assert node.request("PUT", "/databases/fork", {"from": "b"}, 15).status == 201
+    assert not select.select(clients, [], [], 0)[0], "both checks still run"
+    for client in clients:
+        client.close()
 
 
 LOADS = pytest.mark.parametrize("page_size, load", [(4096, "load"), (1024, "load?no_integrity_check")], ids=["check", "page size"])
@@ -119,9 +136,8 @@ LOADS = pytest.mark.parametrize("page_size, load", [(4096, "load"), (1024, "load
 
 @LOADS
 def test_the_work_on_a_loaded_file_ends_with_its_database(cluster, tmp_path, page_size, load):
-    node, body = limited(cluster), file_with_a_costly_index(tmp_path, page_size)
-    client = cluster.enter_context(socket.create_connection(("127.0.0.1", node.http), 30))
-    client.sendall(f"POST /databases/a/db/{load} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+    node = limited(cluster)
+    upload(cluster, node, f"/databases/a/db/{load}", file_with_a_costly_index(tmp_path, page_size))
     computes(node)
     with stops_soon(node):
         assert node.request("DELETE", "/databases/a").status == 200
@@ -145,6 +161,21 @@ def test_a_backup_that_computes_has_a_time_limit(cluster, tmp_path, kind):
     sql(node, "a", "ALTER TABLE t ADD g AS (length(hex(zeroblob(v))))").result()
     limit(node, statement_timeout="100ms")
     assert "statement_timeout" in node.request("GET", f"/databases/a/db/backup?{kind}").text
+
+
+def test_rebuilding_an_index_has_the_memory_limit_of_a_write(cluster, tmp_path):
+    if sanitized(cluster.binary):
+        pytest.skip("a sanitizer needs more memory than the limit allows")
+    flags = ["-extensions-path", compiled(cluster, "sample.so", 13, "sqlite3_extension_init")]
+    node = cluster.node("1", flags=flags, wrapper=with_memory(cluster, "1", 256)).start()
+    node.wait_ready()
+    assert node.request("POST", "/db/load?no_integrity_check", file_with_a_costly_index(tmp_path, size=120000000)).status == 200
+    node.execute("CREATE TABLE other(v)")
+    node.kill()
+    node.flags = []  # other functions, so the node rebuilds the index
+    node.start().wait_ready()
+    node.execute("INSERT INTO other VALUES(1)")
+    assert "the index i cannot be rebuilt" in node.log()
 
 
 def test_a_dump_that_computes_ends_with_its_client(cluster):

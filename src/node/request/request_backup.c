@@ -255,6 +255,7 @@ static void part_done(struct env_job *job)
     struct database *d = req->database;
 
     ASSERT(req->in_lane);
+    cpu_share_job_ended(&req->read.cpu);
     req->in_lane = false;
     if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !d->events->damaged(d, req->why.text)))
         env_halt(d->env, "the database cannot be read for a backup: the machine failed");
@@ -271,6 +272,7 @@ static void part_submit(struct request_pending *req)
     /* One allocation instead of repeated growth. */
     (void)!buf_reserve(&req->out, req->node->config.part_bytes);
     backup_submit(req, part_run, part_done);
+    cpu_share_job_started(&req->read.cpu, req->database, &req->job);
 }
 
 void request_backup_next_part(struct request_pending *req)

@@ -53,8 +53,10 @@ bool db_progress_refuses_page(void)
 {
     struct db_progress *p = &db_exec_context()->progress;
 
-    if (p->run && !p->stopped)
+    if (p->run && !p->stopped) {
+        p->steps += DB_PROGRESS_PAGES; /* each costs at least a step */
         p->stopped = p->run->on_progress(p->run->must_stop_ctx);
+    }
     const bool refuses = p->run ? p->stopped : db_work_must_stop();
     p->pages = refuses ? DB_PROGRESS_PAGES : 0; /* SQLite asks twice before it gives up */
     return refuses;

@@ -6,8 +6,12 @@
  * Source: https://sqlite.org/lang_reindex.html */
 #include "db_int.h"
 
+/* For all indexes of a database. The limit of a request could be too short for an ordinary index. */
+enum { BASE_S = 10 * 60, BYTES_PER_S = 1024 * 1024 };
+
 /* An index that cannot be rebuilt stays as it is: all other writes remain possible. */
-static int rebuild(struct db *d, const char *name, struct err_text *why)
+static int rebuild(struct db *d, const char *name, const struct db_limit *limit,
+                   struct err_text *why)
 {
     sqlite3 *conn = d->writer.conn;
     char *sql = sqlite3_mprintf("REINDEX main.\"%w\"", name);
@@ -15,7 +19,10 @@ static int rebuild(struct db *d, const char *name, struct err_text *why)
 
     db_undo_save(d, &before);
     db_context_statement();
+    db_limit_set(d, limit);
+    mem_mode_set(MEM_COUNTED); /* a passing shortage must not leave an outdated index */
     bool ok = sql && sqlite3_exec(conn, sql, NULL, NULL, NULL) == SQLITE_OK;
+    db_limit_set(d, NULL);
     int rc = db_exec_context()->machine_rc;
     sqlite3_free(sql);
     if (rc == ERR_IO || rc == ERR_CORRUPT)
@@ -57,9 +64,11 @@ int db_reindex(struct db *d, struct err_text *why)
                  "%sthe indexes on expressions are not rebuilt for SQLite %s, because the setting "
                  "maintenance is off: run PRAGMA integrity_check, and REINDEX if that is needed",
                  text_or(d->config.label, ""), sqlite3_libversion());
+    const uint64_t seconds = BASE_S + db_files_bytes(&d->files) / BYTES_PER_S;
+    const struct db_limit limit = {.deadline_ns = env_now_ns(d->env) + seconds * ENV_S_NS};
     for (size_t at = 0; allowed && rc == 0 && at < all.len;
          at += strlen((const char *)all.data + at) + 1)
-        rc = rebuild(d, (const char *)all.data + at, why);
+        rc = rebuild(d, (const char *)all.data + at, &limit, why);
     buf_fini(&names);
     return rc;
 }
