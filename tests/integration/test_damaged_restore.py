@@ -42,9 +42,9 @@ def image_of(cluster, node, name, suffix):
     return path
 
 
-def with_images(cluster):
+def with_images(cluster, **keys):
     """Returns a node whose databases are older than its archive, and the file of -auto-backup."""
-    path = configure(cluster, **ARCHIVE)
+    path = configure(cluster, **ARCHIVE, **keys)
     node = cluster.start("n")
     populate(node)
     write(node, "default", "of default")
@@ -149,6 +149,20 @@ def test_a_damaged_copy_of_default_leaves_the_others(cluster, flags):
     call(new, "POST", "/default/db/load", content)
     assert state(new) == expected
     eventually(lambda: "is not replaced" in new.log(), new.tail, 60)
+
+
+def test_a_damaged_header_of_age_concerns_only_default(cluster):
+    key = os.path.join(cluster.root, "key")
+    subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
+    subprocess.run(["age-keygen", "-y", "-o", key + ".pub", key], check=True)
+    node, path = with_images(cluster, age_recipients_file=key + ".pub", age_identity_file=key)
+    expected = {**state(node), "default": NOT_RESTORED}
+    node.kill()
+    for at, flags in (50, []), (51, ["-restore-to", "latest"]), (3, ["-restore-to", "latest"]):  # the key share; the magic
+        for stored in map(pathlib.Path, [os.path.join(cluster.root, "store", "db"), *objects(cluster, "*.snap*")]):
+            content = stored.read_bytes()
+            stored.write_bytes(content[:at] + (b"B" if content[at] == ord("A") else b"A") + content[at + 1:])
+        assert state(cluster.start(f"new{at}", flags=["-auto-restore", path, *flags])) == expected
 
 
 def make_file(path, sql):

@@ -1,6 +1,7 @@
 """The settings of a database, and what the node leaves alone in the database of a program (docs/use/databases.md#settings)."""
 import contextlib
 import datetime
+import gzip
 import os
 import pathlib
 import re
@@ -246,6 +247,26 @@ def test_a_load_finds_the_digits_without_integrity_check(cluster, tmp_path, name
     file, last_writer = path.read_bytes(), 3054000 if sqlite3.sqlite_version_info < (3, 52) else 3040000
     call(node, "PUT", name, file[:96] + last_writer.to_bytes(4, "big") + file[100:], 201)
     assert run(node, "a", "PRAGMA integrity_check(t)") == [["ok"]]
+
+
+def test_a_file_with_a_stored_column_brings_its_digits(cluster, tmp_path):
+    node, insert = start_current(cluster), "INSERT INTO t VALUES(0.1 + 0.2)"
+    with contextlib.closing(sqlite3.connect(tmp_path / "file")) as db:
+        db.executescript("CREATE TABLE t(v, g TEXT AS (v) STORED UNIQUE);" + insert)
+    call(node, "PUT", "a", (tmp_path / "file").read_bytes(), 201)
+    assert "UNIQUE" in failure(node, "a", insert)
+
+
+def test_a_file_in_place_of_the_backup_brings_its_digits(cluster):
+    path = configure(cluster)
+    node = start_current(cluster, flags=["-auto-backup", path])
+    call(node, "PUT", "a", status=201)
+    node.execute("CREATE TABLE t(v); CREATE INDEX i ON t(v || ''); INSERT INTO t VALUES(0.1 + 0.2)")
+    backed_up(node)
+    file = call(node, "GET", "default/db/backup").body
+    node.kill()
+    pathlib.Path(cluster.root, "store", "db").write_bytes(gzip.compress(file[:84] + bytes(8) + file[92:]))
+    assert cluster.start("new", flags=["-auto-restore", path]).rows("PRAGMA integrity_check") == [["ok"]]
 
 
 def test_the_library_gives_a_current_sqlite_the_digits_of_the_database(cluster):

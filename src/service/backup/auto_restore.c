@@ -23,6 +23,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/gzip.h>
 #include <rq/util/mem.h>
+#include <rq/wire/sqlite_file.h>
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -72,6 +73,7 @@ struct auto_restore {
     struct objstore_mark mark; /* of the stored backup */
     uint64_t downloaded;
     struct err_text damage; /* why `default` cannot be restored; "": it can */
+    bool has_own_digits;    /* see digits_check */
     bool has_checksum;      /* the backup was compressed or encrypted */
     uint64_t origin;        /* see struct wire_load */
 
@@ -233,7 +235,20 @@ static bool is_of_a_cluster(const struct auto_restore *r)
 {
     if (is_rebuilt(r) || r->mark.cluster[0] != '\0')
         return true;
-    return r->has_checksum && r->others.catalog.count > 0;
+    return r->has_checksum && r->others.catalog.count > 0 && !r->has_own_digits;
+}
+
+/* A file without mark and settings is from an earlier build, which had 15 digits, or an operator has
+ * put it there. If its indexes are valid with 17, it is loaded like the file of a client. */
+static void digits_check(struct auto_restore *r)
+{
+    const struct db_import_limits none = {0};
+    struct db_import facts;
+    struct err_text ignored;
+
+    r->has_own_digits =
+        db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, &ignored) == 0 &&
+        facts.settings.real_digits == FILE_DIGITS_EXACT;
 }
 
 static int file_check(struct auto_restore *r, struct err_text *why)
@@ -245,6 +260,8 @@ static int file_check(struct auto_restore *r, struct err_text *why)
     if (!is_of_a_cluster(r))
         return db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, why);
     const int rc = db_import_check(r->env, r->path, DB_IMPORT_HEADER, none, &facts, why);
+    if (rc == 0 && !is_rebuilt(r) && r->mark.cluster[0] == '\0' && !facts.settings.foreign_keys)
+        digits_check(r);
     if (rc == 0 && !is_rebuilt(r) && !r->has_checksum &&
         db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, &finding) == ERR_INVALID)
         env_error(r->env, "store",
@@ -344,9 +361,10 @@ static int others_fetch(struct auto_restore *r, struct objstore *store)
               : 0;
 }
 
+/* A damaged header of age looks like one for another key. A wrong key also fails the manifest. */
 static bool is_damage(int rc)
 {
-    return rc == ERR_INVALID || rc == ERR_CORRUPT;
+    return rc == ERR_INVALID || rc == ERR_CORRUPT || rc == ERR_DENIED;
 }
 
 static int files_prepare(struct auto_restore *r, struct objstore *store)

@@ -346,10 +346,14 @@ static int from_archive(struct restore *r)
     int rc = archive_catalog_list(&r->catalog, c->store, c->cancel, r->why);
     ranges_log(r);
     rc = rc ? rc : range_find(r);
-    if (rc == 0 && c->database.len > 0)
+    if (rc != 0)
+        return rc;
+    if (c->database.len > 0)
         return archive_restore_others(r);
-    rc = rc ? rc : replay(r);
-    if (rc == ERR_CORRUPT && !r->download_failed && c->others && c->default_damage)
+    rc = replay(r);
+    /* A damaged header of age looks like another format, or like one for another key. */
+    const bool is_damage = rc == ERR_CORRUPT || rc == ERR_INVALID || rc == ERR_DENIED;
+    if (is_damage && !r->download_failed && c->others && c->default_damage)
         return without_default(r);
     if (rc != 0 || !c->others || r->empty_index >= r->saved_index)
         return rc;

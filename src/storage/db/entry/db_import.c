@@ -208,12 +208,18 @@ static int check_reading_ahead(struct db_import_file *i, struct err_text *why)
     return rc;
 }
 
-static bool has_computed_indexes(sqlite3 *conn)
+/* A stored generated column counts too: new rows must get the same text as the old ones. */
+static bool has_computed_values(sqlite3 *conn)
 {
     struct db_authorizer none = {.conn = conn};
     int some = 0;
 
-    return db_query_integer(&none, "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL ")", &some) || some;
+    return db_query_integer(&none,
+                            "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL
+                            ") OR EXISTS(SELECT 1 FROM sqlite_schema t, pragma_table_xinfo(t.name) "
+                            "c WHERE t.type='table' AND t.rootpage>0 AND c.hidden=3)",
+                            &some) ||
+           some;
 }
 
 static uint32_t differing_count(sqlite3 *conn, struct slice list, uint8_t digits)
@@ -255,7 +261,7 @@ static int content_check(struct env *e, const char *path, const struct db_head *
     int rc = db_import_open(e, path, &i, why);
     if (rc == 0)
         rc = db_exec(i->conn, "PRAGMA ignore_check_constraints=ON", why);
-    const bool computed = rc == 0 && has_computed_indexes(i->conn);
+    const bool computed = rc == 0 && has_computed_values(i->conn);
     if (computed && !out->settings.real_digits)
         out->settings.real_digits = file_digits_of(h->library_version);
     if (computed && (checks == DB_IMPORT_ALL || !h->settings.real_digits))
