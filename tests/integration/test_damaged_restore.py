@@ -92,6 +92,15 @@ def test_a_replaced_file_of_default_does_not_make_the_others_foreign(cluster):
     assert state(cluster.start("new", flags=["-auto-restore", path])) == expected
 
 
+def test_a_copied_backup_is_restored_as_it_was(cluster):
+    node, store = cluster.start("n", flags=["-auto-backup", configure(cluster)]), pathlib.Path(cluster.root, "store")
+    damage(node, "default")
+    backed_up(node)
+    (store / "copy").write_bytes((store / "db").read_bytes())
+    new = cluster.start("new", flags=["-auto-restore", configure(cluster, "copy")])
+    assert findings(new, "default") == findings(node, "default")
+
+
 def test_a_database_above_its_limit_is_restored(cluster):
     node = cluster.start("n", flags=["-auto-backup", configure(cluster, interval="1h", **ARCHIVE)])
     archived(node)

@@ -249,6 +249,14 @@ def test_a_load_finds_the_digits_without_integrity_check(cluster, tmp_path, name
     assert run(node, "a", "PRAGMA integrity_check(t)") == [["ok"]]
 
 
+def test_a_file_with_another_page_size_is_converted_with_its_digits(cluster, tmp_path):
+    node = start_current(cluster)
+    with contextlib.closing(sqlite3.connect(tmp_path / "file")) as db:
+        db.executescript("PRAGMA page_size=1024; CREATE TABLE t(v, e); CREATE INDEX i ON t(v || '', e COLLATE NOCASE); INSERT INTO t VALUES(1.0 / 3, 'a')")
+    call(node, "PUT", "a", (tmp_path / "file").read_bytes(), 201)
+    assert run(node, "a", "PRAGMA integrity_check") == [["ok"]]
+
+
 def test_a_file_with_a_stored_column_brings_its_digits(cluster, tmp_path):
     node, insert = start_current(cluster), "INSERT INTO t VALUES(0.1 + 0.2)"
     with contextlib.closing(sqlite3.connect(tmp_path / "file")) as db:

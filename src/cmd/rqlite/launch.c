@@ -288,7 +288,10 @@ static int file_import(struct launch *l, const char *path, const char *url)
     if (child < 0 || waitpid(child, &status, 0) < 0)
         return system_error(l, "fork");
     if (status != 0)
-        return err_set(&l->why, ERR_IO, "%s was not imported", path);
+        return err_set(&l->why, ERR_IO,
+                       "%s was not imported; to load it with other options, use .restore of the "
+                       "shell, and move the file away",
+                       path);
     return rename(path, renamed) ? system_error(l, renamed) : 0;
 }
 

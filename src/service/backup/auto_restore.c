@@ -73,7 +73,7 @@ struct auto_restore {
     struct objstore_mark mark; /* of the stored backup */
     uint64_t downloaded;
     struct err_text damage; /* why `default` cannot be restored; "": it can */
-    bool has_own_digits;    /* see digits_check */
+    bool has_lost_mark;     /* but a cluster has written it */
     bool has_checksum;      /* the backup was compressed or encrypted */
     uint64_t origin;        /* see struct wire_load */
 
@@ -230,25 +230,29 @@ static bool has_sqlite_header(struct auto_restore *r)
     return same;
 }
 
-/* In a directory, a changed file loses its mark. Without a checksum it cannot be trusted then. */
 static bool is_of_a_cluster(const struct auto_restore *r)
 {
-    if (is_rebuilt(r) || r->mark.cluster[0] != '\0')
-        return true;
-    return r->has_checksum && r->others.catalog.count > 0 && !r->has_own_digits;
+    return is_rebuilt(r) || r->mark.cluster[0] != '\0' || r->has_lost_mark;
 }
 
-/* A file without mark and settings is from an earlier build, which had 15 digits, or an operator has
- * put it there. If its indexes are valid with 17, it is loaded like the file of a client. */
-static void digits_check(struct auto_restore *r)
+/* A backup loses its mark when it is copied or changed. Without a checksum it cannot be trusted then.
+ * One without settings is from an earlier build, with 15 digits, if other databases are stored beside
+ * it; but if its indexes are valid with 17, an operator may have put it there. */
+static bool is_backup_without_mark(const struct auto_restore *r)
 {
     const struct db_import_limits none = {0};
     struct db_import facts;
     struct err_text ignored;
 
-    r->has_own_digits =
-        db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, &ignored) == 0 &&
-        facts.settings.real_digits == FILE_DIGITS_EXACT;
+    if (!r->has_checksum ||
+        db_import_check(r->env, r->path, DB_IMPORT_HEADER, none, &facts, &ignored))
+        return false;
+    if (facts.settings.foreign_keys)
+        return true;
+    if (r->others.catalog.count == 0)
+        return false;
+    return db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, &ignored) != 0 ||
+           facts.settings.real_digits != FILE_DIGITS_EXACT;
 }
 
 static int file_check(struct auto_restore *r, struct err_text *why)
@@ -257,11 +261,10 @@ static int file_check(struct auto_restore *r, struct err_text *why)
     struct db_import facts;
     struct err_text finding;
 
+    r->has_lost_mark = !is_rebuilt(r) && r->mark.cluster[0] == '\0' && is_backup_without_mark(r);
     if (!is_of_a_cluster(r))
         return db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, why);
     const int rc = db_import_check(r->env, r->path, DB_IMPORT_HEADER, none, &facts, why);
-    if (rc == 0 && !is_rebuilt(r) && r->mark.cluster[0] == '\0' && !facts.settings.foreign_keys)
-        digits_check(r);
     if (rc == 0 && !is_rebuilt(r) && !r->has_checksum &&
         db_import_check(r->env, r->path, DB_IMPORT_ALL, none, &facts, &finding) == ERR_INVALID)
         env_error(r->env, "store",

@@ -349,6 +349,8 @@ int db_import_rewrite(struct env *e, const char *path, const char *into,
     db_import_work_begin(e, limits, *bytes);
     int rc =
         sql ? db_import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
+    uint8_t digits = FILE_DIGITS_EXACT;
+    rc = rc ? rc : digits_find(i->conn, &digits, why); /* the guard computes the keys */
     const int guarded = rc ? 0
                            : db_index_guard(i->conn, DB_COLLATED_INDEXES_SQL, NULL,
                                             "changing the page size to 4096", why);
