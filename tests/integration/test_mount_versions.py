@@ -221,6 +221,18 @@ def test_page_from_a_rolled_back_transaction_is_not_committed(db):
 # ---- paths
 
 
+def test_a_former_local_file_does_not_become_the_wal(db):
+    db.sh(f"touch {db.path}-wal; ln {db.path}-wal {db.path}.link")
+    db.connect()("PRAGMA journal_mode=wal", *TABLES)
+    assert db.http(ROWS) == [["first"]]
+
+
+def test_opening_for_append_changes_nothing(db):
+    sql = db.create()
+    db.sh(f": >> {db.path}")
+    assert sql(LARGE, ROWS) == db.http(ROWS)
+
+
 @pytest.mark.root
 @pytest.mark.parametrize("change", ["umount -l 'a b'", "mount -t tmpfs none 'a b'"], ids=["unmounted", "covered"])
 @pytest.mark.parametrize("is_second", [False, True])

@@ -53,8 +53,11 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     const enum mount_kind kind = h->node->kind;
     const bool is_cached = kind == MOUNT_MAIN || kind == MOUNT_SHM;
     const int access = fi->flags & O_ACCMODE;
+    /* Programs open the main file in this way to make sure that it exists. A write is refused. */
+    const bool may_append = kind == MOUNT_MAIN && access == O_WRONLY;
 
-    if (fi->flags & (O_TRUNC | O_APPEND) || (kind == MOUNT_SHM && fi->flags & O_WRONLY))
+    if (fi->flags & O_TRUNC || (fi->flags & O_APPEND && !may_append) ||
+        (kind == MOUNT_SHM && fi->flags & O_WRONLY))
         return fs_refuse(d->fs, EPERM,
                          "%s: the files of a database cannot be overwritten or appended to; to "
                          "replace its content, use .restore in the shell",

@@ -33,6 +33,19 @@ static void call_end(struct call *c)
     fs_place_close(c->fs, &c->place);
 }
 
+/* A local file such as app.db-wal must be hidden at once when app.db becomes a database. */
+static bool entry_may_be_cached(const struct call *c)
+{
+    char name[NAME_MAX + 1];
+
+    if (c->place.parent == &c->fs->hidden)
+        return false;
+    if (c->node->database)
+        return c->node->kind == MOUNT_MAIN || c->node->kind == MOUNT_SHM;
+    return !c->place.name || !text_copy(name, sizeof(name), slice_str(c->place.name)) ||
+           fs_ending_cut(name) == MOUNT_MAIN;
+}
+
 /* Replies with the error or the node, and ends the call. fi: opens it too, with fd if that is >= 0. */
 static void entry_reply(struct call *c, int error, struct fuse_file_info *fi, int fd)
 {
@@ -52,10 +65,7 @@ static void entry_reply(struct call *c, int error, struct fuse_file_info *fi, in
                                            .attr = c->st,
                                            .attr_timeout = fs_files_cached_s(n, &c->st),
                                            .entry_timeout =
-                                               n->kind == MOUNT_WAL || n->kind == MOUNT_JOURNAL ||
-                                                       c->place.parent == &c->fs->hidden
-                                                   ? 0
-                                                   : FS_CACHED_S};
+                                               entry_may_be_cached(c) ? FS_CACHED_S : 0};
         if ((fi ? libfuse.reply_create(c->req, &e, fi) : libfuse.reply_entry(c->req, &e)) == 0)
             c->node = NULL; /* the kernel has the reference */
         else if (fi)
