@@ -28,6 +28,14 @@ bool database_memory_is_large(const struct database *d)
     return d->id != 0 && !mem_budget_is_small(d->node->config.db.budget, pages_of(d));
 }
 
+bool database_memory_is_exceeded(const struct node *n)
+{
+    const struct mem_budget *b = n->config.db.budget;
+
+    return env_now_ns(n->env) < n->databases.memory.exceeded_until_ns &&
+           b->pages > mem_budget_pages_max(b, 12);
+}
+
 bool database_memory_admits(struct node *n, const struct database_slot *s, bool first)
 {
     struct database_memory *m = &n->databases.memory;
@@ -59,6 +67,13 @@ bool database_memory_admits(struct node *n, const struct database_slot *s, bool 
     return admits;
 }
 
+/* On a slow disk, the snapshot before a close takes much longer than EXCEED_MS. */
+static bool only_awaits_snapshot(const struct database *d)
+{
+    return d->users == 0 && database_slot_is_empty(d->slot) &&
+           d->snapshot.take.step != SNAPSHOT_IDLE;
+}
+
 /* Small databases free little. They are closed after a short idle time (disk_reserve_idle_ms). */
 void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *d))
 {
@@ -83,7 +98,7 @@ void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *
     for (struct list *l = by_use->next, *next; l != by_use && freed < b->limit / 8; l = next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         next = l->next;
-        if (database_memory_is_large(d) && try_close(d))
+        if (database_memory_is_large(d) && (try_close(d) || only_awaits_snapshot(d)))
             freed += pages_of(d);
     }
     if (freed > 0) {
@@ -98,6 +113,8 @@ void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *
             (unsigned long long)b->total >> 20);
         m->freeing_ns = now_ns;
         b->may_exceed = true;
+        if (b->pages > mem_budget_pages_max(b, 12))
+            m->exceeded_until_ns = now_ns + 2 * EXCEED_MS * ENV_MS_NS;
     }
 }
 

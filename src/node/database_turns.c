@@ -160,6 +160,27 @@ static void ending_continue(struct node *n, bool others_wait)
     }
 }
 
+/* Committed data cannot be refused. So a large database that only its readers keep open loses them,
+ * before the node runs out of memory. */
+static void readers_evict(struct node *n)
+{
+    const struct list *by_use = &n->databases.by_use;
+
+    EACH_DATABASE (n, d)
+        if (d->turn.state == TURN_OVER)
+            return;
+    for (struct list *l = by_use->next; l != by_use; l = l->next) {
+        struct database *d = LIST_ENTRY(l, struct database, idle_link);
+        if (!may_end(d) || !database_memory_is_large(d) || !database_slot_is_empty(d->slot) ||
+            d->request.writer.state != WRITER_IDLE || d->request.access != ACCESS_SERVING)
+            continue;
+        env_warn(n->env, "store",
+                 "%sending its requests, because another database needs its memory", d->label);
+        state_set(d, TURN_OVER);
+        return;
+    }
+}
+
 void database_turns_progress(struct node *n, bool frees)
 {
     struct database_pool *p = &n->databases;
@@ -179,7 +200,10 @@ void database_turns_progress(struct node *n, bool frees)
     if (((frees || !lacks_place) && !lacks_memory) ||
         (now_ns - p->freed_ns >= idle_ns && place_reclaim(n, w, idle_ns)))
         p->freed_ns = now_ns;
+    const bool exceeds_memory = database_memory_is_exceeded(n);
+    if (exceeds_memory)
+        readers_evict(n);
     if (p->turns_end)
-        ending_continue(n, lacks_memory ||
+        ending_continue(n, lacks_memory || exceeds_memory ||
                                (w.count > 0 && p->count >= n->config.limits.open_databases));
 }

@@ -460,6 +460,40 @@ def test_pages_of_one_database_leave_memory(cluster):
 
 
 @pytest.mark.real_disk
+def test_a_reader_gives_up_the_memory_that_committed_data_needs(cluster):
+    skip_with_sanitizers(cluster)
+    leader = cluster.start("1")
+    create(leader, "read", "written", "neighbour")
+    node = small_node(cluster, "2", replica_of(leader))
+
+    def fill(name):
+        for _ in range(70):
+            sql(leader, name, f"INSERT INTO t VALUES(zeroblob({2 * MB}))").result()
+        return sql(node, name, "SELECT count(*) FROM t", "query?level=linearizable&linearizable_timeout=1m&timeout=1m").rows()
+
+    fill("read")
+    with neighbour_of(node), contextlib.closing(node.client(60)) as reader:
+        reader.connect()
+        reader.connection.request("GET", "/databases/read/db/query?level=none&q=SELECT+v+FROM+t")
+        assert fill("written") == [[70]]
+
+
+@pytest.mark.real_disk
+@both_modes
+def test_concurrent_forks_leave_memory(cluster, flags):
+    node = small_node(cluster, "1", flags)
+    create(node, "template", "neighbour")
+    for _ in range(15):
+        sql(node, "template", f"INSERT INTO t VALUES(zeroblob({2 * MB}))").result()
+
+    def fork(i):
+        return node.request("PUT", f"/databases/fork{i}?timeout=2m", {"from": "template"}, 120).status
+
+    with neighbour_of(node), concurrent.futures.ThreadPoolExecutor(12) as pool:
+        assert set(pool.map(fork, range(12))) == {201}
+
+
+@pytest.mark.real_disk
 def test_an_open_transaction_gives_up_the_memory_of_its_database(cluster):
     node = small_node(cluster, "1", ["-on-disk"])
     create(node, "hostile", "other", "neighbour")

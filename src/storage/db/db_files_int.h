@@ -247,7 +247,7 @@ struct db_memory {                    /* db_memory.c */
     const atomic_bool *stops_waiting; /* see db_config */
     uint64_t bytes;                   /* its part of budget->pages */
     bool has_share;                   /* writes must leave room for other databases */
-    bool exceeds;                     /* it has waited in vain, and has found no room since */
+    uint64_t excess_until; /* it has waited in vain, and may grow to these bytes without room */
 };
 
 struct db_files {

@@ -82,6 +82,7 @@ struct db_load_staging_state {
 struct db_load_staging_part {
     uint64_t from, to;              /* byte range of the load in this part; equal: empty */
     struct db_backing memory, file; /* its first bytes; those that exceed the limit for memory */
+    uint64_t file_from;             /* the offset in this part at which `file` begins */
     unsigned slot;                  /* number in the file name */
 };
 struct db_load_staging {

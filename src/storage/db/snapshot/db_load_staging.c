@@ -7,7 +7,8 @@
  * (db_snapshot.c).
  *
  * The bytes are stored once: in the snapshot files, as the pages of DB_SET_LOAD. Only the
- * bytes that arrived after the last snapshot are here, in memory. If snapshots fall behind, a database on disk puts the excess into a file, which is useless after a crash:
+ * bytes that arrived after the last snapshot are here, in memory. If snapshots fall behind or memory is
+ * short, the excess goes into a file, which is useless after a crash:
  *
  *   | in the stored snapshot | older: copied by the current snapshot | newest: new bytes |
  *   0              older.from                              newest.from         now.bytes
@@ -17,6 +18,11 @@
  */
 #include "db_int.h"
 #include <rq/util/crc.h>
+
+static bool may_use_files(const struct db *d)
+{
+    return d->config.on_disk || d->config.budget;
+}
 
 static void path_of(const struct db *d, unsigned slot, char out[DB_PATH_MAX + 16])
 {
@@ -36,15 +42,27 @@ static void part_drop(struct db *d, struct db_load_staging_part *p)
     *p = (struct db_load_staging_part){.slot = p->slot};
 }
 
-/* Returns how many of len bytes at this offset of a part are in memory. No page is split. */
-static size_t in_memory(const struct db *d, uint64_t at, size_t len)
+/* Returns how much of a part may be in memory now, in whole pages. Many loads can run at once, so
+ * a part takes no further memory while the budget of the node is short. */
+static uint64_t memory_bytes_allowed(const struct db *d, const struct db_load_staging_part *p)
 {
     uint64_t max = d->config.limits.load_ahead_bytes / 3 * 2;
 
+    if (!may_use_files(d))
+        return UINT64_MAX;
     if (d->config.memory_bytes && d->config.memory_bytes / 16 < max)
         max = d->config.memory_bytes / 16;
-    max -= max % DB_PAGE_BYTES;
-    return !d->config.on_disk || at + len <= max ? len : at < max ? (size_t)(max - at) : 0;
+    if (mem_budget_is_short(d->config.budget))
+        max = p->to - p->from + DB_PAGE_BYTES - 1;
+    return max - max % DB_PAGE_BYTES;
+}
+
+/* Returns how many of len bytes at this offset of a part are in memory. */
+static size_t in_memory(const struct db_load_staging_part *p, uint64_t at, size_t len)
+{
+    if (at >= p->file_from)
+        return 0;
+    return at + len <= p->file_from ? len : (size_t)(p->file_from - at);
 }
 
 static int file_write(struct db *d, struct db_load_staging_part *p, struct slice bytes, uint64_t at)
@@ -54,18 +72,20 @@ static int file_write(struct db *d, struct db_load_staging_part *p, struct slice
     path_of(d, p->slot, path);
     int rc = p->file.exists ? 0 : env_file_open(d->env, path, ENV_FILE_CREATE, &p->file.file);
     p->file.exists = rc == 0;
-    return rc ? rc : db_backing_write(&p->file, bytes.data, bytes.len, at - in_memory(d, 0, at));
+    return rc ? rc : db_backing_write(&p->file, bytes.data, bytes.len, at - p->file_from);
 }
 
 static int part_write(struct db *d, struct db_load_staging_part *p, const uint8_t *bytes,
                       size_t len)
 {
     const uint64_t at = p->to - p->from;
-    const size_t first = in_memory(d, at, len);
 
     ASSERT(p->from <= p->to);
     ASSERT(p->from % DB_PAGE_BYTES == 0);
     ASSERT(p != &d->stage.older || !d->stage.in_snapshot);
+    if (!p->file.exists)
+        p->file_from = memory_bytes_allowed(d, p);
+    const size_t first = in_memory(p, at, len);
     p->memory.exists = true;
     int rc = first ? db_backing_write(&p->memory, bytes, first, at) : 0;
     if (rc == 0 && first < len)
@@ -77,17 +97,15 @@ static int part_write(struct db *d, struct db_load_staging_part *p, const uint8_
 }
 
 /* Reads from an offset of the load to the end of its page, or of the part. */
-static int part_read(const struct db *d, struct db_load_staging_part *p, uint64_t offset,
-                     uint8_t *dst, size_t *len)
+static int part_read(struct db_load_staging_part *p, uint64_t offset, uint8_t *dst, size_t *len)
 {
     const uint64_t at = offset - p->from, rest = DB_PAGE_BYTES - at % DB_PAGE_BYTES;
     size_t got = 0;
 
     ASSERT(p->from <= offset && offset < p->to);
     *len = (size_t)(p->to - offset < rest ? p->to - offset : rest);
-    int rc = in_memory(d, at, *len)
-                 ? db_backing_read(&p->memory, dst, *len, at, &got)
-                 : db_backing_read(&p->file, dst, *len, at - in_memory(d, 0, at), &got);
+    int rc = in_memory(p, at, *len) ? db_backing_read(&p->memory, dst, *len, at, &got)
+                                    : db_backing_read(&p->file, dst, *len, at - p->file_from, &got);
     return rc == 0 && got != *len ? ERR_IO : rc;
 }
 
@@ -107,7 +125,7 @@ int db_load_staging_open(struct db *d, const struct db_source *source)
     s->older = (struct db_load_staging_part){.slot = 0};
     s->newest = (struct db_load_staging_part){.slot = 1};
     s->stored = s->now.id != 0;
-    for (unsigned slot = 0; d->config.on_disk && !d->config.clean && slot < 2; slot++) {
+    for (unsigned slot = 0; may_use_files(d) && !d->config.clean && slot < 2; slot++) {
         char path[DB_PATH_MAX + 16];
         path_of(d, slot, path);
         int rc = env_file_remove(d->env, path);
@@ -261,7 +279,7 @@ static int bytes_copy(struct db *d, struct db_load_staging_part *to,
     ASSERT(offset == to->to);
     while (rc == 0 && offset < from->to) {
         size_t want;
-        rc = part_read(d, from, offset, bytes, &want);
+        rc = part_read(from, offset, bytes, &want);
         if (rc == 0)
             rc = part_write(d, to, bytes, want);
         offset += want;
@@ -333,11 +351,11 @@ int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
         uint64_t at = (uint64_t)*given * DB_PAGE_BYTES;
         uint32_t number = (uint32_t)((p->from + at) / DB_PAGE_BYTES) + 1;
         const uint8_t *from = bytes;
-        if (p->from + at + DB_PAGE_BYTES <= p->to && in_memory(d, at, DB_PAGE_BYTES)) {
+        if (p->from + at + DB_PAGE_BYTES <= p->to && in_memory(p, at, DB_PAGE_BYTES)) {
             from = p->memory.chunks[at / STORE_CHUNK_BYTES] + at % STORE_CHUNK_BYTES;
         } else {
             size_t len;
-            rc = part_read(d, p, p->from + at, bytes, &len);
+            rc = part_read(p, p->from + at, bytes, &len);
             memset(bytes + len, 0, sizeof(bytes) - len);
         }
         ++*given;

@@ -9,6 +9,7 @@ enum {
     SMALL_WRITE_BYTES = 256 * 1024,
     POLL_MS = 10,
     WAIT_MS_MAX = 60 * 1000,
+    EXCESS_STEPS = 32, /* after each such part of the limit, the node can free memory again */
 };
 
 static uint64_t whole_chunks(uint64_t a, uint64_t b)
@@ -73,6 +74,18 @@ int db_memory_for_write(struct db_files *f, uint64_t wal_end)
     return ERR_NOMEM;
 }
 
+/* Sleeps briefly, unless the database must continue without room. */
+static bool wait_ends(struct db_files *f, unsigned waited_ms)
+{
+    struct db_memory *m = &f->memory;
+
+    if (!m->stops_waiting || waited_ms >= WAIT_MS_MAX)
+        return true;
+    if (atomic_exchange(&m->budget->may_exceed, false))
+        return true;
+    return !env_job_sleep(f->env, POLL_MS * ENV_MS_NS, m->stops_waiting);
+}
+
 void db_memory_await(struct db_files *f, uint32_t page_count, uint64_t wal_end)
 {
     struct db_memory *m = &f->memory;
@@ -82,13 +95,12 @@ void db_memory_await(struct db_files *f, uint32_t page_count, uint64_t wal_end)
         return;
     for (unsigned ms = 0; !grow(m, bytes, mem_budget_pages_max(m->budget, 12)); ms += POLL_MS) {
         m->budget->wants_pages = true;
-        if (m->exceeds || !m->stops_waiting || ms >= WAIT_MS_MAX ||
-            atomic_exchange(&m->budget->may_exceed, false) ||
-            !env_job_sleep(f->env, POLL_MS * ENV_MS_NS, m->stops_waiting)) {
-            m->exceeds = true;
+        if (bytes > m->excess_until && wait_ends(f, ms))
+            m->excess_until = bytes + m->budget->limit / EXCESS_STEPS;
+        if (bytes <= m->excess_until) {
             (void)grow(m, bytes, UINT64_MAX);
             return;
         }
     }
-    m->exceeds = false;
+    m->excess_until = 0;
 }
