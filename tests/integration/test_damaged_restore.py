@@ -136,6 +136,7 @@ def test_a_database_without_an_intact_image_stays_unavailable(cluster, suffix, f
     assert state(new) == {**expected, "a": NOT_RESTORED}
     backed_up(new)
     assert state(cluster.start("third", flags=["-auto-restore", path])) == state(new)
+    eventually(lambda: "the database a is unavailable" in cluster.nodes[-1].log(), cluster.nodes[-1].tail)
 
     flip(flipped)  # the successor has left it in the store
     former = ["-restore-cluster", os.path.basename(flipped)[:16], "-restore-database", "a", *flags]

@@ -503,6 +503,19 @@ static void load_taken(void *ctx)
     env_task_run(&r->task, ENV_LANE_READ, read_run, part_read);
 }
 
+/* Also those that the cluster of the backup had not restored either. */
+static void unavailable_log(const struct auto_restore *r)
+{
+    for (uint32_t i = 0; i < r->others.catalog.count; i++) {
+        const struct wire_database *d = &r->others.catalog.by_id[i]->database;
+        if (d->settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
+            env_warn(r->env, "store",
+                     "the database %s is unavailable until a file is loaded into it; the backup of "
+                     "a former cluster may have it (-restore-cluster)",
+                     d->name);
+    }
+}
+
 static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *why,
                       const char *served_by)
 {
@@ -515,6 +528,7 @@ static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *
     } else if (rc == 0) {
         r->counters.restores++;
         env_log(r->env, "store", "node auto-restored successfully from %s", r->path);
+        unavailable_log(r);
     } else if (other_loading(r) && rc == ERR_INVALID && r->failures + 1 >= LOAD_ATTEMPTS) {
         env_error(r->env, "store", "the database %s is not restored: %s", other_loading(r)->name,
                   why);
