@@ -295,6 +295,12 @@ bool db_run_late(const struct db_run *r)
     return (r->deadline_ns && env_now_ns(r->env) >= r->deadline_ns) || env_halted(r->env);
 }
 
+static bool may_not_begin(const struct db_run *r)
+{
+    return db_run_late(r) ||
+           (r->must_stop && db_progress_is_due(r->env) && r->must_stop(r->must_stop_ctx));
+}
+
 /* A statement that a read must not start. The authorizer has already checked PRAGMAs. */
 static bool changes_in_query(const struct db_run *r, const struct db_stmt *s)
 {
@@ -324,8 +330,7 @@ static bool statement_begin(struct db_run *r)
     if (changes_in_query(r, at->stmt))
         return fail(r, true, SQLITE_READONLY, query_changes_text);
     /* A statement can be too short for a call of the progress handler. */
-    if (db_run_late(r) ||
-        (r->must_stop && db_progress_is_due(r->env) && r->must_stop(r->must_stop_ctx)))
+    if (may_not_begin(r))
         return fail(r, as_query(r, at->stmt), SQLITE_INTERRUPT, r->timeout_text);
     if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
         return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);
@@ -544,7 +549,7 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         *rest = tail;
         return true;
     }
-    if (r->must_stop && r->must_stop(r->must_stop_ctx)) /* preparing can be slow too */
+    if (may_not_begin(r)) /* preparing can be slow too */
         return fail(r, r->mode == DB_RUN_QUERY, SQLITE_INTERRUPT, r->timeout_text);
     /* Only a client that writes may reach the code that translates libSQL's statements. */
     const bool alters = db_alter_column_is(*rest), translated = alters || db_vector_index_is(*rest);
