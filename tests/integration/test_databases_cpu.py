@@ -163,6 +163,14 @@ def test_a_backup_that_computes_has_a_time_limit(cluster, tmp_path, kind):
     assert "statement_timeout" in node.request("GET", f"/databases/a/db/backup?{kind}").text
 
 
+@pytest.mark.slow
+def test_automatic_vacuum_has_a_time_limit(cluster, tmp_path):
+    node = limited(cluster, ["-auto-vacuum-int=1s"], statement_timeout="100ms")
+    assert node.request("POST", "/databases/a/db/load?no_integrity_check", file_with_a_costly_index(tmp_path)).status == 200
+    until(lambda: "automatic maintenance: execute timeout" in node.log(), "the end of the VACUUM")
+    becomes_idle(node)
+
+
 def test_rebuilding_an_index_has_the_memory_limit_of_a_write(cluster, tmp_path):
     if sanitized(cluster.binary):
         pytest.skip("a sanitizer needs more memory than the limit allows")

@@ -12,7 +12,7 @@
 enum {
     CHECK_MIN_MS = 100,
     CHECK_MAX_MS = 10 * 1000,
-    /* Minimum delay of a VACUUM after one was postponed for lack of disk space. */
+    /* Minimum delay of a VACUUM after one was postponed for lack of disk space, or timed out. */
     PUT_OFF_MS = 10 * 60 * 1000,
     ENTRY_MS = 60 * 1000,
 };
@@ -43,7 +43,7 @@ static void answered(void *ctx, const struct node_answer *a)
     struct database *d = ctx;
 
     d->request.maintenance.busy = false;
-    if (a->rc == ERR_NOSPC) /* each attempt holds the writer */
+    if (a->rc == ERR_NOSPC || a->rc == ERR_TIMEOUT) /* each attempt holds the writer */
         d->request.maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
         env_log(d->env, "store", "%sautomatic maintenance: %s", d->label,

@@ -119,13 +119,23 @@ static bool is_maintenance(const struct request_pending *req)
            wire_cmd_open(req->args.f.payload, false, &c) == 0 && (c.flags & WIRE_CMD_MAINTENANCE);
 }
 
+/* Maintenance reads the whole database, but it also evaluates the expressions of the schema. */
+static uint64_t statement_ms_max(const struct request_pending *req)
+{
+    enum { BASE_MS = 5000, PAGE_MS = 4 };
+    const uint64_t ms = setting(req->database, WIRE_DATABASE_STATEMENT_MS);
+
+    if (ms == 0 || !is_maintenance(req))
+        return ms;
+    return ms + BASE_MS + PAGE_MS * (uint64_t)req->database->request.apply.state.page_count;
+}
+
 uint64_t request_quota_timeout_ns(struct request_pending *req, uint64_t default_ns)
 {
-    const uint64_t max_ms = setting(req->database, WIRE_DATABASE_STATEMENT_MS);
+    const uint64_t max_ms = statement_ms_max(req);
     uint64_t ns = req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : default_ns;
 
-    req->quota.limits_time =
-        max_ms && max_ms <= (ns ? ns : INT64_MAX) / ENV_MS_NS && !is_maintenance(req);
+    req->quota.limits_time = max_ms && max_ms <= (ns ? ns : INT64_MAX) / ENV_MS_NS;
     return req->quota.limits_time ? max_ms * ENV_MS_NS : ns;
 }
 
