@@ -746,8 +746,13 @@ bool db_short_is_current(const struct db_short *s);
  * qualify_columns, and pause, which ends the attempt. Returns the number of SQL texts if all have
  * succeeded; the sink then has the results of db_query. Returns 0 after any error or limit: discard
  * the output of the sink, and use db_query; or, if *uncached is not 0, pass that page to
- * db_short_prefetch and try again. READ; also LOOP unless db_short_may_block. */
+ * db_short_prefetch and try again. READ. */
 uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *uncached) MUST_USE;
+/* The same on the LOOP, unless db_short_may_block. It prepares only simple queries. If it returns 0
+ * for that reason, db_short_needs_job is true until the next query: try db_short_query. */
+uint32_t db_short_query_on_loop(struct db_short *s, const struct db_query *q,
+                                uint32_t *uncached) MUST_USE;
+bool db_short_needs_job(const struct db_short *s); /* LOOP */
 /* Returns true if queries wait for the disk, because its file system does not tell which pages
  * are cached. LOOP or READ. */
 bool db_short_may_block(const struct db_short *s);

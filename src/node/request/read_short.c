@@ -6,15 +6,17 @@
  *     └──── a job reads the page ◄────┴─ a page is not cached
  *
  * The batch runs on the LOOP thread, and never waits for the disk. It is one job of the READ lane if
- * the connection must be opened first, or if the file system does not tell what is cached.
+ * the connection must be opened first, if a query that is not simple must be prepared, or
+ * if the file system does not tell what is cached.
  *
  * All databases share LOOP_MS in each turn, and LIMIT_PREFETCH_JOBS jobs. */
 #include "node_int.h"
 
 enum {
     BATCH_MAX = 128,
-    PREFETCHES_MAX = 8,   /* for one read */
-    LOOP_MS = 2,          /* on the LOOP thread: the remaining reads follow in the next turn */
+    PREFETCHES_MAX = 8, /* for one read */
+    LOOP_MS = 2,        /* on the LOOP thread: the remaining reads follow in the next turn */
+    JOB_MS = 100,       /* in a job: the remaining reads get jobs of their own, with their limits */
     TIMEOUT_MIN_MS = 100, /* a shorter db_timeout is checked by request_read.c */
     /* The share of one of several databases; see loop_charge. */
     AVERAGE_NS = 100 * 1000,
@@ -32,7 +34,8 @@ static bool output_is_large(void *ctx)
 }
 
 /* LOOP or READ. Returns the time of its end. */
-static uint64_t try_query(struct request_pending *req, struct db_short *conn, uint64_t now_ns)
+static uint64_t try_query(struct request_pending *req, struct db_short *conn, bool on_loop,
+                          uint64_t now_ns)
 {
     const struct node_codec *codec = req->node->config.codec;
     const struct db_query q = {
@@ -45,7 +48,11 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, ui
     };
 
     req->read.uncached_page = 0;
-    req->read.short_statements = q.sink ? db_short_query(conn, &q, &req->read.uncached_page) : 0;
+    req->read.short_statements = 0;
+    if (q.sink)
+        req->read.short_statements =
+            on_loop ? db_short_query_on_loop(conn, &q, &req->read.uncached_page)
+                    : db_short_query(conn, &q, &req->read.uncached_page);
     if (req->read.short_statements)
         codec->sink_finish(q.sink);
     if (q.sink)
@@ -177,10 +184,12 @@ static void batch_run(struct env_job *job)
         mem_mode_set(MEM_COUNTED);
     }
     uint64_t now_ns = env_now_ns(d->env);
+    const uint64_t until_ns = now_ns + JOB_MS * ENV_MS_NS;
     if (s->conn && has_several(&s->batch))
         db_short_batch_begin(s->conn);
     for (struct list *l = s->batch.next; l != &s->batch; l = l->next)
-        now_ns = try_query(LIST_ENTRY(l, struct request_pending, link), s->conn, now_ns);
+        now_ns = try_query(LIST_ENTRY(l, struct request_pending, link),
+                           now_ns < until_ns ? s->conn : NULL, false, now_ns);
     if (s->conn)
         db_short_batch_end(s->conn);
     (void)mem_leave(outer);
@@ -249,12 +258,18 @@ static void run_on_loop(struct database *d)
     if (has_several(&s->queue))
         db_short_batch_begin(s->conn);
     for (uint32_t i = 0; i < BATCH_MAX && (req = take(&s->queue)); i++) {
-        now_ns = try_query(req, s->conn, now_ns);
-        list_push_back(&batch, &req->link);
+        now_ns = try_query(req, s->conn, true, now_ns);
+        const bool needs_job = db_short_needs_job(s->conn);
+        if (needs_job) {
+            buf_reset(&req->out, 0);
+            list_push_front(&s->queue, &req->link);
+        } else {
+            list_push_back(&batch, &req->link);
+        }
         all->turn_ns += req->read.run_ns;
         if (d->node->catalog.count > 0)
             loop_charge(s, req->read.run_ns, now_ns);
-        if (all->turn_ns >= LOOP_MS * ENV_MS_NS || s->excluded_until_ns)
+        if (needs_job || all->turn_ns >= LOOP_MS * ENV_MS_NS || s->excluded_until_ns)
             break;
     }
     db_short_batch_end(s->conn);
@@ -277,7 +292,8 @@ void read_short_end_of_turn(struct database *d)
     if (!database_access_allows(d, USE_READ_START) || s->excluded_until_ns) {
         for (struct request_pending *req; (req = take(&s->queue));)
             request_read_start(req, false);
-    } else if (!db_short_is_current(s->conn) || db_short_may_block(s->conn)) {
+    } else if (!db_short_is_current(s->conn) || db_short_may_block(s->conn) ||
+               db_short_needs_job(s->conn)) {
         batch_submit(d);
     } else {
         run_on_loop(d);

@@ -99,6 +99,17 @@ int db_work_end(void);                 /* returns db_work.rc */
 #define DB_WORK_LATE_TEXT                                                                          \
     "takes longer than statement_timeout or -db-write-timeout allow for its size"
 
+/* ---- queries that are cheap to prepare (sql/db_simple.c) ------------------------------------- */
+
+enum { DB_SIMPLE_SLOTS = 1021 };
+struct db_simple {
+    /* Of the tables whose names have this hash, with their indexes; UINT16_MAX: they are not simple. */
+    uint16_t definition_bytes[DB_SIMPLE_SLOTS];
+};
+/* out: zeros. Returns false after any error. */
+bool db_simple_read_schema(struct db_simple *out, sqlite3 *conn);
+bool db_simple_is(const struct db_simple *schema, struct slice sql);
+
 /* ---- random numbers (vfs/db_random.c) -------------------------------------------------------- */
 
 /* Give the generator of the process a new seed from env, before SQL of clients runs. Any thread. */

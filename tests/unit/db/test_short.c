@@ -186,6 +186,56 @@ static void test_nothing_is_prepared_with_a_large_schema(void **state)
     assert_false(is_short("SELECT * FROM t WHERE id = 7"));
 }
 
+static bool runs_on_loop(const char *sql)
+{
+    struct payload p = payload_make('q', &sql, 1);
+    const struct db_query q = {.payload = slice_of(p.bytes, p.len), .sink = &got.sink};
+    uint32_t uncached;
+
+    on_reset(&got.sink);
+    const bool complete = db_short_query_on_loop(conn, &q, &uncached) == 1;
+    free(p.bytes);
+    return complete;
+}
+
+static void test_the_loop_prepares_simple_queries(void **state)
+{
+    (void)state;
+    assert_true(runs_on_loop("SELECT 1;"));
+    assert_true(runs_on_loop("SELECT * FROM t WHERE id = 7"));
+    assert_true(
+        runs_on_loop("select x.id, length(a) from \"T\" as x where id in (1, 2) order by 1, 2"));
+}
+
+static void test_other_queries_reach_the_loop_only_from_the_cache(void **state)
+{
+    static const char *const queries[] = {
+        "SELECT 1 FROM t, small LIMIT 1",
+        "SELECT 1 FROM t JOIN small LIMIT 1",
+        "SELECT 1 FROM [PLAIN] LIMIT 1",
+        "SELECT 1 FROM main.plain LIMIT 1",
+        "SELECT 1 FROM (plain) LIMIT 1",
+        "SELECT v FROM generated",
+        "SELECT 1 IN small LIMIT 0",
+        "SELECT (SELECT 1)",
+        "SELECT ((1))",
+        "WITH c AS (SELECT 1) SELECT * FROM c",
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(queries) / sizeof(queries[0]); i++) {
+        if (runs_on_loop(queries[i]))
+            fail_msg("prepared: %s", queries[i]);
+        assert_true(db_short_needs_job(conn));
+        assert_true(is_short(queries[i]));
+        assert_false(db_short_needs_job(conn));
+        assert_true(runs_on_loop(queries[i]));
+    }
+    assert_false(runs_on_loop("SELECT 1; SELECT 2"));
+    (void)apply(&node, 'e', "CREATE TABLE other(v)");
+    assert_false(runs_on_loop(queries[0])); /* SQLite would prepare it again */
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -199,6 +249,8 @@ int main(void)
         TEST(test_a_long_program_without_a_loop_is_not_short),
         TEST(test_many_statements_are_not_short),
         TEST(test_cached_pages_count_too),
+        TEST(test_the_loop_prepares_simple_queries),
+        TEST(test_other_queries_reach_the_loop_only_from_the_cache),
         TEST(test_nothing_is_prepared_with_a_large_schema),
     };
     library_once();

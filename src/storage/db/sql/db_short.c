@@ -10,7 +10,8 @@
  *   collations                     the connection has only those of SQLite, which are linear
  *   virtual tables                 the connection has no modules; SQLITE_PREPARE_NO_VTAB
  *   large values                   SQLITE_LIMIT_LENGTH
- *   preparing, also of views       memory limit; limits for SELECTs and for the size of the schema
+ *   preparing, also of views       memory limit; limits for SELECTs and for the size of the schema;
+ *                                  on the LOOP only simple queries (db_simple.c)
  *   count(*), overflow pages       limits for the pages from the cache and from the VFS
  *   the disk                       only pages that the operating system has cached are read
  *   locks                          no busy timeout; the VFS does not sleep
@@ -38,11 +39,14 @@ enum {
 
 struct db_short {
     struct db_reader *reader;
-    sqlite3_stmt *snapshot; /* stepped once: it keeps a read transaction open */
-    uint32_t checks;        /* calls of the progress handler for the current query */
-    bool may_block;         /* see db_short_may_block */
-    uint32_t selects;       /* that the current query has prepared */
-    bool schema_is_small;   /* otherwise no query is tried */
+    sqlite3_stmt *snapshot;  /* stepped once: it keeps a read transaction open */
+    uint32_t checks;         /* calls of the progress handler for the current query */
+    bool may_block;          /* see db_short_may_block */
+    uint32_t selects;        /* that the current query has prepared */
+    bool schema_is_small;    /* otherwise no query is tried */
+    bool on_loop, needs_job; /* see db_short_query_on_loop */
+    struct slice cached_sql; /* on the LOOP: the current text, if its statement is from the cache */
+    struct db_simple simple;
     struct skipped_text {
         uint64_t hash;
         uint32_t count;
@@ -58,12 +62,28 @@ static bool function_is_linear(const char *name)
                           "min nullif round substr sum total typeof unixepoch upper");
 }
 
+static bool may_prepare_on_loop(struct db_short *s, struct slice sql)
+{
+    s->needs_job |= !db_simple_is(&s->simple, sql);
+    return !s->needs_job;
+}
+
+/* SQLite asks before it resolves any name. It also prepares cached statements again, for other
+ * parameters or after it has read a newer schema than s->simple describes. */
+static bool select_is_allowed(struct db_short *s)
+{
+    if (s->on_loop && !db_short_is_current(s))
+        return false;
+    if (s->cached_sql.len > 0 && !may_prepare_on_loop(s, s->cached_sql))
+        return false;
+    return ++s->selects <= SELECTS_MAX;
+}
+
 static int authorize(void *ctx, int action, const char *a, const char *b, const char *schema,
                      const char *view)
 {
     struct db_short *s = ctx;
-    bool allowed = (action == SQLITE_SELECT && ++s->selects <= SELECTS_MAX) ||
-                   action == SQLITE_READ ||
+    bool allowed = (action == SQLITE_SELECT && select_is_allowed(s)) || action == SQLITE_READ ||
                    (action == SQLITE_FUNCTION && b && function_is_linear(b));
 
     (void)a;
@@ -163,10 +183,10 @@ static bool restrict_connection(struct db_short *s)
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
     db_context_query(0);
     (void)snprintf(sql, sizeof(sql), "PRAGMA cache_size=%u", cache_pages(&s->reader->db->config));
-    const bool ok =
-        db_exec(conn, sql, NULL) == 0 && schema_measure(s) && costly_functions_remove(conn) &&
-        sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot, NULL) ==
-            SQLITE_OK;
+    const bool ok = db_exec(conn, sql, NULL) == 0 && schema_measure(s) &&
+                    db_simple_read_schema(&s->simple, conn) && costly_functions_remove(conn) &&
+                    sqlite3_prepare_v2(conn, "SELECT 1 FROM sqlite_schema", -1, &s->snapshot,
+                                       NULL) == SQLITE_OK;
     if (ok && !s->schema_is_small) /* frees the schema, which no query will use */
         (void)sqlite3_exec(conn, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);
     db_context_idle();
@@ -274,10 +294,16 @@ static bool text_run(struct db_short *s, struct db_run *run, struct slice sql)
         skipped->count--;
         return false;
     }
-    if (db_run_text(run, sql, &ok) == 0 && ok)
+    if (s->on_loop && db_stmts_find(run->stmts, sql))
+        s->cached_sql = sql;
+    else if (s->on_loop && !may_prepare_on_loop(s, sql))
+        return false;
+    const int rc = db_run_text(run, sql, &ok);
+    s->cached_sql.len = 0;
+    if (rc == 0 && ok)
         return true;
     db_run_end(run);
-    if (db_exec_context()->uncached_page == 0)
+    if (db_exec_context()->uncached_page == 0 && !s->needs_job)
         *skipped = (struct skipped_text){.hash = hash, .count = SKIP_COUNT};
     return false;
 }
@@ -302,6 +328,7 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *
 
     ASSERT(q->payload.len <= LIMIT_SHORT_REQUEST_BYTES);
     *uncached = 0;
+    s->needs_job = false;
     if (!s->schema_is_small || wire_cmd_open(q->payload, false, &cmd) ||
         (cmd.flags & WIRE_CMD_TRANSACTION) || cmd.statement_count > TEXTS_MAX)
         return 0;
@@ -317,4 +344,17 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *
     limits_end();
     ASSERT(sqlite3_get_autocommit(r->conn));
     return ok ? count : 0;
+}
+
+uint32_t db_short_query_on_loop(struct db_short *s, const struct db_query *q, uint32_t *uncached)
+{
+    s->on_loop = true;
+    const uint32_t count = db_short_query(s, q, uncached);
+    s->on_loop = false;
+    return count;
+}
+
+bool db_short_needs_job(const struct db_short *s)
+{
+    return s->needs_job;
 }
