@@ -223,6 +223,9 @@ int db_query_integer(struct db_authorizer *g, const char *sql, int *out);
 /* db_fulltext.c: returns ERR_SQL if the schema ("main" or "temp") has full-text tables that could
  * depend on each other; else 0, or as db_machine_code. why: may be NULL. */
 int db_fulltext_check(sqlite3 *conn, const char *schema, struct err_text *why) MUST_USE;
+/* db_conn.c. SQLite reads the statistics with the schema, so they must be plain tables. Appends their
+ * root pages as u32 to roots, unless it is NULL. Returns 0; ERR_SQL: refused; a system error. */
+int db_statistics_check(sqlite3 *conn, struct buf *roots, struct err_text *why) MUST_USE;
 
 /* db_pragma.c: SQLITE_OK: SQLite executes it. SQLITE_IGNORE: no effect, no rows. SQLITE_DENY: an
  * error, *refusal is its text (static). value: NULL: none. */

@@ -229,9 +229,9 @@ void db_limit_wal_release(struct db *d); /* frees the disk space of writes that 
 void db_limit_set(struct db *d, const struct db_limit *limit); /* also limits memory; NULL: none */
 bool db_limit_reached(struct db *d); /* d->writer.limit_rc has the reason */
 
-/* db_btree.c: appends the u32 numbers of all pages of sqlite_schema at the tip. Returns 0;
- * ERR_INVALID: they are malformed; a system error. */
-int db_btree_schema_pages(struct db *d, struct buf *out);
+/* db_btree.c: appends the u32 numbers of all pages of sqlite_schema at the tip, and of the tables with
+ * these u32 roots. Returns 0; ERR_INVALID: they are malformed; a system error. */
+int db_btree_schema_pages(struct db *d, struct slice roots, struct buf *out);
 /* If `now` is a leaf of a table, appends the u64 rowids of the cells that `old` does not have. */
 void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf *out);
 /* If `page` is of an index, appends the u64 rowids of the entries that `other` does not have. Returns

@@ -548,6 +548,19 @@ static void test_utf16_is_refused(void **state)
     free(f.bytes);
 }
 
+static void test_unusual_statistics_are_refused(void **state)
+{
+    (void)state;
+    struct payload f =
+        file_make(4096, "PRAGMA writable_schema=ON;CREATE TABLE sqlite_stat1(tbl UNIQUE,idx,stat)");
+    struct db_import facts;
+    struct err_text why;
+
+    assert_int_equal(check(&f, f.len, &facts, &why), ERR_INVALID);
+    assert_non_null(strstr(why.text, "statistics"));
+    free(f.bytes);
+}
+
 static void test_rewriting_has_limits(void **state)
 {
     (void)state;
@@ -654,6 +667,7 @@ int main(void)
         T(test_utf16_is_refused),
         T(test_other_page_sizes_are_rewritten),
         T(test_rewriting_has_limits),
+        T(test_unusual_statistics_are_refused),
         T(test_file_with_an_invalid_check_is_refused),
         T(test_a_file_with_another_checksum_than_its_entry_is_damage),
     };

@@ -286,6 +286,8 @@ static int content_check(struct env *e, const char *path, const struct db_head *
         rc = db_schema_size_check(db_schema_bytes(i->conn), why);
     if (rc == 0)
         rc = db_fulltext_check(i->conn, "main", why);
+    if (rc == 0)
+        rc = db_statistics_check(i->conn, NULL, why);
     rc = import_result(rc);
     db_import_close(i);
     return db_import_work_end(rc, why);

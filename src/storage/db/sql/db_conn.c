@@ -211,6 +211,32 @@ int db_schema_size_check(uint64_t bytes, struct err_text *why)
         (unsigned long long)max >> 20);
 }
 
+int db_statistics_check(sqlite3 *conn, struct buf *roots, struct err_text *why)
+{
+    sqlite3_stmt *s = NULL;
+    bool differs = false;
+
+    int rc = sqlite3_prepare_v2(
+        conn,
+        "SELECT rootpage, sql FROM main.sqlite_schema WHERE lower(tbl_name) GLOB 'sqlite_stat[14]'",
+        -1, &s, NULL);
+    while (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW) {
+        const uint32_t root = (uint32_t)sqlite3_column_int64(s, 0);
+        const struct slice sql = slice_str(text_or((const char *)sqlite3_column_text(s, 1), ""));
+        differs |= sql_has_word(sql, "AS") || sql_has_word(sql, "INDEX") ||
+                   sql_has_word(sql, "PRIMARY") || sql_has_word(sql, "UNIQUE");
+        if (roots && root)
+            db_append_u32(roots, root);
+    }
+    rc = rc == SQLITE_OK ? sqlite3_finalize(s) : rc;
+    if (rc != SQLITE_OK)
+        return err_set(why, db_machine_code(rc), "%s", error_of(conn));
+    return differs ? err_set(why, ERR_SQL,
+                             "a table of statistics is not as ANALYZE creates it: drop "
+                             "sqlite_stat1 and sqlite_stat4")
+                   : 0;
+}
+
 static void file_abandon(sqlite3 *conn, const char *schema)
 {
     sqlite3_file *file = NULL;

@@ -130,7 +130,7 @@ static int listed_read(struct db *d, const struct buf *list, size_t at, uint8_t 
     return db_wal_read(&d->files, tip, number, page, NULL);
 }
 
-int db_btree_schema_pages(struct db *d, struct buf *out)
+int db_btree_schema_pages(struct db *d, struct slice roots, struct buf *out)
 {
     uint8_t page[DB_PAGE_BYTES];
     size_t next = 0, usable = DB_PAGE_BYTES;
@@ -139,6 +139,7 @@ int db_btree_schema_pages(struct db *d, struct buf *out)
 
     buf_init(&overflows, LIMIT_ENTRY_BYTES);
     number_add(out, 1);
+    (void)buf_append_slice(out, roots);
     for (; next < buf_len(out) && (rc = listed_read(d, out, next, page)) == 0; next += 4) {
         const size_t head = next == 0 ? FILE_HEADER_BYTES : 0;
         usable -= next == 0 ? page[RESERVED_BYTES_AT] : 0;

@@ -33,6 +33,19 @@ static int header_check(const uint8_t *old, const uint8_t *now, uint32_t page_co
     return 0;
 }
 
+/* SQLite reads the statistics with the schema, so their pages count as those of the schema. */
+static int schema_pages_list(struct db *d, struct buf *out)
+{
+    struct buf roots;
+
+    buf_init(&roots, LIMIT_ENTRY_BYTES);
+    int rc = db_statistics_check(d->writer.conn, &roots, NULL);
+    rc = rc ? rc : roots.failed;
+    rc = rc ? rc : db_btree_schema_pages(d, buf_slice(&roots), out);
+    buf_fini(&roots);
+    return rc == ERR_SQL ? ERR_INVALID : rc;
+}
+
 /* Brings writer.checks up to the tip. With auto_vacuum, pages move without a new schema cookie. */
 static int checks_renew(struct db *d, struct db_page_parts *c)
 {
@@ -48,7 +61,7 @@ static int checks_renew(struct db *d, struct db_page_parts *c)
     k->cookie = get_be32(first + FILE_SCHEMA_COOKIE_AT);
     buf_reset(&k->schema_pages, 0);
     rc = known ? 0 : db_index_check_prepare(d);
-    rc = rc ? rc : db_btree_schema_pages(d, &k->schema_pages);
+    rc = rc ? rc : schema_pages_list(d, &k->schema_pages);
     k->known = rc == 0;
     c->changes_schema |= rc == ERR_INVALID;
     return rc == ERR_INVALID ? 0 : rc;
@@ -151,19 +164,30 @@ static int size_set(struct db *d, struct err_text *why)
 }
 
 /* A schema that this SQLite cannot read would stop all other clients. */
-static int schema_check(struct db *d, struct err_text *why)
+static int schema_check(struct db *d, struct db_limit limit, struct err_text *why)
 {
+    enum { SCHEMA_S = 5 }; /* statement_timeout alone could be too short for a large schema */
     const uint64_t former_bytes = d->writer.schema_bytes;
     struct err_text reason;
 
     db_writer_close(d);
     mem_mode_set(MEM_LIMITED);
+    if (limit.deadline_ns)
+        limit.deadline_ns += SCHEMA_S * ENV_S_NS;
+    db_work_begin(d->env, limit);
     int rc = db_writer_open(d, &reason);
+    const int stopped = db_work_end();
+    if (stopped) {
+        db_context_statement();
+        rc = stopped;
+    }
     mem_mode_set(MEM_COUNTED);
     if (rc == 0 && d->writer.schema_bytes > former_bytes)
         rc = db_schema_size_check(d->writer.schema_bytes, &reason);
     if (rc == 0)
         rc = db_fulltext_check(d->writer.conn, "main", &reason);
+    if (rc == 0)
+        rc = db_statistics_check(d->writer.conn, NULL, &reason);
     d->writer.state.plans_index = DB_THIS_ENTRY;
     return rc == ERR_SQL ? refuse(why, reason.text) : rc;
 }
@@ -189,7 +213,7 @@ static int pages_commit(struct db *d, const struct db_write *req,
     rc = rc ? rc : size_set(d, why);
     const bool had_indexes = buf_len(&d->writer.checks.indexes) > 0;
     if (rc == 0 && c->changes_schema)
-        rc = schema_check(d, why);
+        rc = schema_check(d, req->limit, why);
     if (rc == 0 && c->changes_schema)
         rc = checks_renew(d, c);
     return rc ? rc : indexes_check(d, req, had_indexes, why);
