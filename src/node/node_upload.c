@@ -67,14 +67,15 @@ static void long_jobs_start(struct node *n, uint32_t last)
     uint32_t running = 0;
 
     for (uint32_t i = 0; i < NODE_UPLOADS; i++)
-        running += has_long_job(n->uploads.at[i]) && env_timer_armed(&n->uploads.at[i]->job_turn);
+        running +=
+            has_long_job(n->uploads.at[i]) && env_timer_armed(&n->uploads.at[i]->long_job.turn);
     for (uint32_t i = 1; i <= NODE_UPLOADS && running < LONG_JOBS; i++) {
         struct node_upload *u = n->uploads.at[(last + i) % NODE_UPLOADS];
-        if (!u || !u->job_waits)
+        if (!u || !u->long_job.waits)
             continue;
-        u->job_waits = false;
+        u->long_job.waits = false;
         running++;
-        env_timer_arm(&u->job_turn, TURN_MS * ENV_MS_NS);
+        env_timer_arm(&u->long_job.turn, TURN_MS * ENV_MS_NS);
         env_job_submit(n->env, ENV_LANE_READ, &u->job);
     }
 }
@@ -94,7 +95,7 @@ static void job_done(struct env_job *job)
 
     ASSERT(u->job_out);
     u->job_out = false;
-    env_timer_disarm(&u->job_turn);
+    env_timer_disarm(&u->long_job.turn);
     long_jobs_start(u->node, u->place);
     if (u->state == UPLOAD_CLOSING) {
         upload_free(u);
@@ -107,7 +108,7 @@ static void job_done(struct env_job *job)
 
 void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *job))
 {
-    u->statement_ns = node_upload_statement_ns(u);
+    u->long_job.statement_ns = node_upload_statement_ns(u);
     u->target.memory = node_memory_account(u->node, node_database_id(u->node, u->config.database),
                                            NODE_MEMORY_EXECUTION);
     ASSERT(!u->job_out);
@@ -117,9 +118,9 @@ void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *j
     u->why.text[0] = '\0';
     u->job.run = run;
     u->job.done = job_done;
-    env_timer_init(&u->job_turn, u->node->env, job_turn_ended, u);
-    u->job_waits = has_long_job(u);
-    if (u->job_waits)
+    env_timer_init(&u->long_job.turn, u->node->env, job_turn_ended, u);
+    u->long_job.waits = has_long_job(u);
+    if (u->long_job.waits)
         long_jobs_start(u->node, u->place);
     else
         env_job_submit(u->node->env, ENV_LANE_READ, &u->job);
@@ -321,8 +322,8 @@ static void upload_end(struct node_upload *u)
     if (u->copy.ticket)
         node_abandon(u->node, u->copy.ticket);
     u->copy.ticket = 0;
-    if (u->job_waits)
-        u->job_out = u->job_waits = false;
+    if (u->long_job.waits)
+        u->job_out = u->long_job.waits = false;
     if (u->target.incomplete && u->config.creates)
         node_upload_drop_incomplete(u);
     if (u->job_out || u->in_flight > 0)

@@ -209,7 +209,7 @@ static struct db_import_limits limits_of(const struct node_upload *u)
     const uint64_t room = u->total + u->space.spare_bytes;
 
     return (struct db_import_limits){.memory_bytes = u->node->config.db.memory_bytes / 2,
-                                     .timeout_ns = u->statement_ns,
+                                     .timeout_ns = u->long_job.statement_ns,
                                      .copy_bytes =
                                          room < u->space.bytes_max ? room : u->space.bytes_max,
                                      .canceled = &u->canceled};

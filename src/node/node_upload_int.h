@@ -63,8 +63,12 @@ struct node_upload {
     struct node_upload *next; /* replaces this load, and starts when its files are removed */
 
     struct env_job job;
-    bool job_out, job_waits;   /* job_waits: for the long jobs of other loads */
-    struct env_timer job_turn; /* armed while its long job makes those of other loads wait */
+    bool job_out;
+    struct {
+        bool waits;            /* for those of other loads */
+        struct env_timer turn; /* armed while it makes them wait */
+        uint64_t statement_ns; /* from node_upload_statement_ns */
+    } long_job;
     struct env_file *file;
     struct buf bytes; /* received bytes that are being written, or the next chunks */
     bool last;
@@ -72,7 +76,6 @@ struct node_upload {
     struct db_import file_facts;
     bool is_text, pass_text; /* the file is SQL text; it is in `bytes`, for config.text() */
     atomic_bool canceled;
-    uint64_t statement_ns; /* node_upload_statement_ns, for the current job */
     struct {
         uint64_t ticket; /* of the backup that is being stored; 0: none */
         uint64_t index;  /* SQL text: the backup has all changes up to here; 0: no backup */
