@@ -7,6 +7,7 @@ enum {
     STALLED_MS = 100, /* without a database to close; then less room is kept for writes */
     EXCEED_MS = 1000, /* the same; then committed data exceeds the budget */
     SHRINK_MS = 200,
+    IDLE_MS = 2000, /* then a database is closed for the memory of its connections */
 };
 
 static bool is_older(const struct node *n, uint64_t ns, uint64_t ms)
@@ -34,6 +35,18 @@ bool database_memory_is_exceeded(const struct node *n)
 
     return env_now_ns(n->env) < n->databases.memory.exceeded_until_ns &&
            b->pages > mem_budget_pages_max(b, 12);
+}
+
+/* Not if opening it again would load far more than closing it frees. */
+bool database_memory_wants_closed(const struct database *d)
+{
+    const struct db_config *c = &d->node->config.db;
+
+    if (!c->budget || !is_older(d->node, d->used_ns, IDLE_MS))
+        return false;
+    const int64_t bytes = d->memory->bytes;
+    return bytes > (int64_t)(c->budget->limit / 1024) &&
+           (c->on_disk || pages_of(d) / 4 < (uint64_t)bytes);
 }
 
 bool database_memory_admits(struct node *n, const struct database_slot *s, bool first)

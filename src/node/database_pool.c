@@ -138,6 +138,21 @@ static void idle_close(struct node *n)
     database_turns_progress(n, frees_regular);
 }
 
+static void idle_close_for_memory(struct node *n)
+{
+    const struct list *by_use = &n->databases.by_use;
+    uint32_t closing = n->databases.closing;
+
+    if (!mem_budget_is_short(n->config.db.budget))
+        return;
+    for (struct list *l = by_use->next, *next; l != by_use && closing < NODE_PARALLEL_DATABASES;
+         l = next) {
+        struct database *d = LIST_ENTRY(l, struct database, idle_link);
+        next = l->next;
+        closing += database_memory_wants_closed(d) && !has_programs(d) && close_begin(d);
+    }
+}
+
 /* ---- dropping -------------------------------------------------------------------------------- */
 
 /* The catalog is being changed, so replies follow in dropped_stop. */
@@ -422,6 +437,7 @@ static void progress(struct env_timer *timer)
     catalog_save_progress(n);
     node_upload_check_catalog(n);
     idle_close(n);
+    idle_close_for_memory(n);
     database_memory_reclaim(n, close_begin);
     n->events->job_ended(n);
 }

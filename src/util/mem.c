@@ -66,8 +66,11 @@ static void huge_pages_advise(void *p, size_t len)
 /* Before each block of libc's allocator. */
 struct header {
     _Alignas(max_align_t) struct mem_account *account; /* NULL: it is not counted */
-    size_t bytes;                                      /* with the header */
+    size_t bytes;                                      /* with the header and MALLOC_BYTES */
 };
+
+/* What malloc adds to a block, on average. It is a fifth of a parsed schema. */
+enum { MALLOC_BYTES = 16 };
 
 enum { ZEROED = 1, MUST = 2 };
 
@@ -83,22 +86,23 @@ static inline void *block_new(size_t len, unsigned flags)
         void *p = allocator->alloc(len);
         return p && (flags & ZEROED) ? memset(p, 0, len) : p;
     }
-    if (len > BLOCK_BYTES_MAX || !mem_scope_add(bytes, !(flags & MUST)))
+    if (len > BLOCK_BYTES_MAX || !mem_scope_add(bytes + MALLOC_BYTES, !(flags & MUST)))
         return NULL;
     struct header *h = untouched ? calloc(1, bytes) : malloc(bytes);
     if (!h) {
-        mem_account_remove(mem_scope_account(), bytes);
+        mem_account_remove(mem_scope_account(), bytes + MALLOC_BYTES);
         return NULL;
     }
-    *h = (struct header){mem_scope_account(), bytes};
+    *h = (struct header){mem_scope_account(), bytes + MALLOC_BYTES};
     if (flags == 0)
         huge_pages_advise(h, bytes);
     return (flags & ZEROED) && !untouched ? memset(h + 1, 0, len) : h + 1;
 }
 
 /* The block moves to the account of this thread, if it has entered one. */
-static void *block_resize(struct header *block, size_t bytes)
+static void *block_resize(struct header *block, size_t len)
 {
+    const size_t bytes = len + MALLOC_BYTES;
     const struct header old = *block;
     struct mem_account *account = mem_scope_account();
     const size_t smaller = bytes < old.bytes ? bytes : old.bytes;
@@ -106,14 +110,14 @@ static void *block_resize(struct header *block, size_t bytes)
 
     if (!mem_scope_add(bytes - kept, bytes > old.bytes))
         return NULL;
-    struct header *h = realloc(block, bytes);
+    struct header *h = realloc(block, len);
     if (!h) {
         mem_account_remove(account, bytes - kept);
         return NULL;
     }
     mem_account_remove(old.account, old.bytes - kept);
     *h = (struct header){account, bytes};
-    huge_pages_advise(h, bytes);
+    huge_pages_advise(h, len);
     return h + 1;
 }
 

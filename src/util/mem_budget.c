@@ -87,6 +87,16 @@ bool mem_budget_is_short(const struct mem_budget *b)
     return b && mem_budget_work(b) > work_max(b) / 3;
 }
 
+/* Reading a schema for each request is slow. So ordinary schemas are kept until the work exceeds what
+ * one account can cause. */
+bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes)
+{
+    enum { ALWAYS_KEPT_BYTES = 128 * 1024 };
+
+    return schema_bytes > b->limit / 128 ||
+           (schema_bytes > ALWAYS_KEPT_BYTES && mem_budget_work(b) > work_max(b) / 16 * 9);
+}
+
 /* malloc keeps freed memory for the thread that has used it, so it is not free for the others. It
  * also keeps memory that was never counted, so this begins well below the total. */
 static void freed_return(struct mem_budget *b)
@@ -144,14 +154,14 @@ static void account_update(void)
 {
     if (current.uncounted != 0)
         account_add(current.scope.account, current.uncounted);
+    current.scope.bytes += current.uncounted;
     current.uncounted = 0;
 }
 
 struct mem_scope mem_enter(struct mem_account *a, enum mem_mode mode)
 {
-    const struct mem_scope outer = current.scope;
-
     account_update();
+    const struct mem_scope outer = current.scope;
     current.scope = (struct mem_scope){.account = a, .mode = mode};
     return outer;
 }
@@ -169,11 +179,17 @@ void mem_mode_set(enum mem_mode mode)
 {
     current.scope.mode = mode;
     current.scope.refused &= mode != MEM_LIMITED;
+    current.scope.too_large &= mode != MEM_LIMITED;
 }
 
 bool mem_was_refused(void)
 {
     return current.scope.refused;
+}
+
+bool mem_refusal_is_final(void)
+{
+    return current.scope.too_large;
 }
 
 static void refusal_count(struct mem_account *a)
@@ -219,11 +235,14 @@ NOINLINE static bool step_take(int64_t bytes, bool may_fail)
     int64_t held = a->budget->held;
     do {
         if (may_fail && current.scope.mode != MEM_COUNTED && !share_allows(a, held, bytes)) {
+            current.scope.too_large |=
+                at_least_zero(current.scope.bytes + bytes) > a->budget->total / 16 * 7;
             mem_refusal_note();
             return false;
         }
     } while (!atomic_compare_exchange_weak(&a->budget->held, &held, held + bytes));
     a->bytes += bytes;
+    current.scope.bytes += bytes;
     freed_return(a->budget);
     return true;
 }

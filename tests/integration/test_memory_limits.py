@@ -434,6 +434,48 @@ def test_a_schema_from_a_larger_node_stays_usable(cluster):
 
 
 @pytest.mark.real_disk
+def test_schemas_of_many_databases_leave_memory(cluster):
+    node = small_node(cluster, "1", ["-on-disk"])
+    names = [f"d{i}" for i in range(60)]
+    columns = ",".join(f"c{i} DEFAULT 0" for i in range(200))
+    create(node, "neighbour", *names)
+    with neighbour_of(node):
+        for name in names:
+            sql(node, name, "".join(f"CREATE TABLE t{i}({columns});" for i in range(30)), "execute").result()
+        for name in names:
+            sql(node, name, "INSERT INTO t VALUES(1)").result()
+            assert sql(node, name, "SELECT v FROM t", "query").rows() == [[1]]
+    eventually(lambda: metric(node, "memory_work_bytes") < 80 * MB, "idle databases free their schemas")
+
+
+@pytest.mark.real_disk
+@pytest.mark.parametrize("statement", ["INSERT INTO t VALUES(length(randomblob(120000000)))",
+                                       f"INSERT INTO t VALUES(1) RETURNING CAST(zeroblob({20 * MB}) AS TEXT)"])
+def test_a_write_that_can_never_fit_is_not_retried(cluster, statement):
+    node = small_node(cluster, "1", ["-on-disk"])
+    node.execute("CREATE TABLE t(v)")
+    answer = node.request("POST", "/db/execute", [statement])
+    assert answer.status == 200
+    assert "memory" in answer.json()["error"]
+    node.request("POST", "/db/execute?queue", [statement])
+    assert node.request("POST", "/db/execute?queue&wait&timeout=20s", ["INSERT INTO t VALUES(2)"], 30).status == 200
+
+
+@pytest.mark.slow
+@pytest.mark.real_disk
+def test_a_queued_write_waits_for_memory_that_another_database_has(cluster):
+    node = small_node(cluster, "1", ["-on-disk"])
+    create(node, "hostile", "neighbour")
+    with contextlib.ExitStack() as clients:
+        while metric(node, "memory_refusals_total") == 0:
+            idle_streams(clients, node)
+        assert sql(node, "neighbour", f"INSERT INTO t VALUES(length(randomblob({70 * MB})))", "execute?queue").status == 200
+        time.sleep(70)
+        assert sql(node, "neighbour", "SELECT v FROM t").rows() == []
+    eventually(lambda: sql(node, "neighbour", "SELECT v FROM t").rows() == [[70 * MB]], "the write")
+
+
+@pytest.mark.real_disk
 @both_modes
 def test_forwarded_results_leave_memory(cluster, flags):
     leader = small_node(cluster, "1", flags)

@@ -59,6 +59,9 @@ uint64_t mem_budget_work(const struct mem_budget *b);
 bool mem_account_admits(struct mem_account *a, size_t len);
 /* Returns true if caches must not be kept. b may be NULL. */
 bool mem_budget_is_short(const struct mem_budget *b);
+/* While the budget is short: returns true if a connection whose schema takes so much must be closed
+ * after its request. */
+bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes);
 
 /* Returns true if a database with so many pages may use the part of the budget that others leave free. */
 static inline bool mem_budget_is_small(const struct mem_budget *b, uint64_t pages)
@@ -81,13 +84,17 @@ enum mem_mode {
 struct mem_scope {
     struct mem_account *account; /* NULL: nothing is counted */
     enum mem_mode mode;
-    bool refused; /* the budget has refused something since MEM_LIMITED was last set */
+    bool refused;   /* the budget has refused something since MEM_LIMITED was last set */
+    bool too_large; /* private: see mem_refusal_is_final */
+    int64_t bytes;  /* private: allocated minus freed in this scope */
 };
 /* Returns the outer scope, for mem_leave. a may be NULL. */
 struct mem_scope mem_enter(struct mem_account *a, enum mem_mode mode) MUST_USE;
 bool mem_leave(struct mem_scope outer); /* returns `refused` of the scope that ends */
 void mem_mode_set(enum mem_mode mode);
 bool mem_was_refused(void);
+/* Returns true if this scope alone has asked for about as much as an idle node would give it. */
+bool mem_refusal_is_final(void);
 void mem_refusal_note(void); /* for a refusal that the caller has decided */
 
 struct mem_account *mem_scope_account(void); /* NULL: none */

@@ -11,9 +11,10 @@
 
 enum {
     RETRY_MS = 1000,
-    ATTEMPT_MS = 10 * 1000,  /* limit of one attempt, including forwarding */
-    NO_MEMORY_ATTEMPTS = 60, /* after these, the statements count as the cause */
-    LOG_EVERY = 60,          /* one of so many failed attempts is logged */
+    ATTEMPT_MS = 10 * 1000,        /* limit of one attempt, including forwarding */
+    NO_MEMORY_ATTEMPTS = 60,       /* after these, the statements count as the cause */
+    SHARED_MEMORY_ATTEMPTS = 3600, /* the same, if other databases may have the memory */
+    LOG_EVERY = 60,                /* one of so many failed attempts is logged */
 };
 
 /* ---- end of an attempt ----------------------------------------------------------------------- */
@@ -96,13 +97,20 @@ static void attempt_failed(struct api_queued *d, int rc, const char *text)
         batch_end(d, rc);
 }
 
+/* Splitting a batch loses nothing, but a single request is dropped. */
+static uint32_t no_memory_attempts(const struct api_queued *d)
+{
+    return d->queue.batch.request_count == 1 && api_has_databases(d->api) ? SHARED_MEMORY_ATTEMPTS
+                                                                          : NO_MEMORY_ATTEMPTS;
+}
+
 static void attempt_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_queued *d = ctx;
     ASSERT(d->queue.batch.under_way && d->ticket != 0);
     d->ticket = 0;
     if (answer->rc == ERR_SQL ||
-        (answer->rc == ERR_NOMEM && ++d->no_memory_count >= NO_MEMORY_ATTEMPTS)) {
+        (answer->rc == ERR_NOMEM && ++d->no_memory_count >= no_memory_attempts(d))) {
         attempt_refused(d, answer->text);
         return;
     }

@@ -289,7 +289,9 @@ void read_short_end_of_turn(struct database *d)
         return;
     if (s->excluded_until_ns && env_now_ns(d->env) >= s->excluded_until_ns)
         s->excluded_until_ns = 0;
-    if (!database_access_allows(d, USE_READ_START) || s->excluded_until_ns) {
+    /* A further connection would keep its copy of the schema until the database is closed. */
+    const bool lacks_memory = !s->conn && mem_budget_is_short(d->node->config.db.budget);
+    if (!database_access_allows(d, USE_READ_START) || s->excluded_until_ns || lacks_memory) {
         for (struct request_pending *req; (req = take(&s->queue));)
             request_read_start(req, false);
     } else if (!db_short_is_current(s->conn) || db_short_may_block(s->conn) ||

@@ -230,13 +230,12 @@ static void query_over(struct db_reader *r)
     db_context_idle();
 }
 
-/* kind: SQLITE_DBSTATUS_*_USED. */
-static bool is_large(const struct db_reader *r, int kind)
+static bool cache_is_large(const struct db_reader *r)
 {
     enum { KEPT_BYTES = 1024 * 1024 };
     int bytes = 0, most = 0;
 
-    (void)sqlite3_db_status(r->conn, kind, &bytes, &most, 0);
+    (void)sqlite3_db_status(r->conn, SQLITE_DBSTATUS_CACHE_USED, &bytes, &most, 0);
     return bytes > KEPT_BYTES;
 }
 
@@ -267,12 +266,12 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
     const bool expired = rc == ERR_ABORTED && db_exec_context()->machine_rc == rc;
     /* Many connections can wait for the disk or hold a transaction at once, and each has a cache. */
     if (r->conn && ((r->query.disk_waits && atomic_load(r->query.disk_waits) > 0) ||
-                    (r->holds && is_large(r, SQLITE_DBSTATUS_CACHE_USED))))
+                    (r->holds && cache_is_large(r))))
         (void)sqlite3_db_release_memory(r->conn);
     r->holds = r->holds && rc == 0;
     query_over(r);
     if (r->conn && !r->holds && mem_budget_is_short(r->db->config.budget) &&
-        is_large(r, SQLITE_DBSTATUS_SCHEMA_USED))
+        mem_budget_frees_schema(r->db->config.budget, db_schema_bytes(r->conn)))
         reader_disconnect(r); /* each connection has its own copy of the schema */
     if (expired && r->query.seen)
         return err_set(why, rc,

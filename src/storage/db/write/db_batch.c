@@ -184,7 +184,7 @@ static bool schema_must_be_freed(const struct db *d)
 {
     const struct mem_budget *b = d->config.budget;
 
-    return b && !mem_budget_is_small(b, d->writer.schema_bytes) && mem_budget_is_short(b);
+    return mem_budget_is_short(b) && mem_budget_frees_schema(b, d->writer.schema_bytes);
 }
 
 /* ---- waiting requests ------------------------------------------------------------------------ */
@@ -552,7 +552,7 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
         size_limit_set(d, b);
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
-    if (rc == ERR_NOMEM && db_exec_context()->over_memory_limit)
+    if (rc == ERR_NOMEM && (db_exec_context()->over_memory_limit || mem_refusal_is_final()))
         rc = ERR_TOO_BIG;
     if (rc)
         b->has_entry = b->in_transaction = false;
