@@ -475,6 +475,24 @@ def test_a_queued_write_waits_for_memory_that_another_database_has(cluster):
     eventually(lambda: sql(node, "neighbour", "SELECT v FROM t").rows() == [[70 * MB]], "the write")
 
 
+@pytest.mark.slow
+@pytest.mark.real_disk
+def test_captured_rows_of_many_databases_leave_memory(cluster):
+    flags = ["-on-disk", "-cdc-config", "stream", "-raft-heartbeat-timeout=10s", "-raft-election-timeout=10s", "-raft-leader-lease-timeout=10s"]
+    leader = small_node(cluster, "1", flags)
+    follower = small_node(cluster, "2", [*flags, "-join", f"http://localhost:{leader.http}"])
+    names = [f"d{i}" for i in range(10)]
+    create(leader, "neighbour", *names)
+
+    def write(name):
+        while (answer := sql(leader, name, f"INSERT INTO t SELECT randomblob(3900) FROM {series(3500)}", "execute")).status == 503:
+            time.sleep(1 + names.index(name) / 5)
+        return answer.result()["rows_affected"]
+
+    with neighbour_of(leader, follower), concurrent.futures.ThreadPoolExecutor(len(names)) as pool:
+        assert list(pool.map(write, names)) == [3500] * len(names)
+
+
 @pytest.mark.real_disk
 @both_modes
 def test_forwarded_results_leave_memory(cluster, flags):

@@ -123,12 +123,43 @@ static bool many_wait(const struct writer_holder *holder)
     return l != &holder->waiting;
 }
 
+enum { LARGE_BYTES = 1024 * 1024 }; /* of an entry */
+
+/* Captured rows can make an entry of many megabytes, and each node needs several copies of it that the
+ * memory budget cannot refuse. So few such entries are replicated at a time. */
+static bool entry_awaits_memory(struct database *d)
+{
+    enum { RETRY_MS = 10 };
+    const struct mem_budget *budget = d->node->config.db.budget;
+    uint64_t total = 0;
+
+    if (!budget || buf_len(&d->request.writer.entry) < LARGE_BYTES)
+        return false;
+    EACH_DATABASE (d->node, other)
+        total += other == d ? 0 : other->request.writer.unpublished_bytes;
+    if (total < d->node->config.unpublished_bytes + budget->limit / 64)
+        return false;
+    env_timer_arm(&d->request.writer.pause, RETRY_MS * ENV_MS_NS);
+    return true;
+}
+
+/* The reserve of the memory budget covers only ordinary entries. */
+static struct log_entry *proposal_new(const struct node *n, size_t len)
+{
+    if (len < LARGE_BYTES)
+        return entry_cache_new_entry(len);
+    const struct mem_scope outer = request_memory_enter_node(n);
+    struct log_entry *e = entry_cache_new_entry(len);
+    (void)mem_leave(outer);
+    return e;
+}
+
 /* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
 static void entry_propose(struct database *d)
 {
     struct writer *writer = &d->request.writer;
-    struct log_entry *e =
-        d->node->view.transferring ? NULL : entry_cache_new_entry(buf_len(&writer->entry));
+    const bool waits = d->node->view.transferring || entry_awaits_memory(d);
+    struct log_entry *e = waits ? NULL : proposal_new(d->node, buf_len(&writer->entry));
 
     ASSERT(writer->state == WRITER_MADE && !writer->proposal);
     ASSERT(d->node->view.role == RAFT_LEADER);

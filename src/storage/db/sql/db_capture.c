@@ -36,7 +36,8 @@ struct savepoint {
 
 struct db_capture {
     struct db *db;
-    struct buf events;     /* each followed by a comma */
+    struct buf events; /* each followed by a comma */
+    void *for_copies;  /* never written: keeps room in the memory budget until the entry is made */
     struct buf savepoints; /* struct savepoint, the newest last */
     /* Lengths of events: at the last commit; before the statement; after a GAP event, or 0. */
     size_t committed_len, statement_len, gap_len;
@@ -354,6 +355,25 @@ void db_space_estimate(struct db *d, uint64_t free_bytes)
         atomic_store(&d->capture->free_bytes, free_bytes);
 }
 
+static void copies_release(struct db_capture *c)
+{
+    mem_free(c->for_copies);
+    c->for_copies = NULL;
+}
+
+/* Events are copied into the entry, the log, messages and the sink, which cannot be refused. An account
+ * leaves as much free as it has, so this asks for room for five copies. */
+static bool copies_reserve(struct db_capture *c)
+{
+    if (buf_len(&c->events) < KEEP_BYTES || !mem_scope_account())
+        return true;
+    copies_release(c);
+    mem_mode_set(MEM_LIMITED);
+    c->for_copies = mem_alloc(2 * buf_len(&c->events));
+    mem_mode_set(MEM_COUNTED);
+    return c->for_copies != NULL;
+}
+
 /* Events are stored in the log and by the sink. Those of a DELETE can be far larger than its pages,
  * which are all that db_vfs_room_check counts. Like there, the reserve covers small writes. */
 int db_capture_room_check(struct db *d, uint64_t end)
@@ -361,6 +381,8 @@ int db_capture_room_check(struct db *d, uint64_t end)
     enum { SMALL_BYTES = 16 * 1024 };
     const struct db_wal_room *r = &d->files.wal.room;
 
+    if (!copies_reserve(d->capture))
+        return ERR_NOMEM;
     if (buf_len(&d->capture->events) < SMALL_BYTES || r->dir[0] == '\0')
         return 0;
     uint64_t free_bytes = atomic_load(&d->capture->free_bytes);
@@ -377,6 +399,7 @@ void db_capture_truncate(struct db_capture *c, size_t len)
     events_truncate(c, len);
     if (len == 0) {
         buf_reset(&c->events, KEEP_BYTES);
+        copies_release(c);
         c->no_memory = false;
     }
     buf_reset(&c->savepoints, KEEP_BYTES);
@@ -422,6 +445,7 @@ void db_capture_destroy(struct db_capture *c)
     db_capture_tables_free(&c->tables);
     buf_fini(&c->probe.key);
     buf_fini(&c->savepoints);
+    copies_release(c);
     buf_fini(&c->events);
     mem_free(c);
 }

@@ -248,6 +248,15 @@ void db_reader_shrink(struct db_reader *r)
     (void)sqlite3_db_release_memory(r->conn);
 }
 
+/* Idle read connections must also leave room for the writer in the share of their database. */
+static bool schema_must_be_freed(const struct db_reader *r)
+{
+    const struct mem_account *a = mem_scope_account();
+
+    return a && (mem_budget_is_short(a->budget) || a->bytes > (int64_t)(a->budget->total / 5)) &&
+           mem_budget_frees_schema(a->budget, db_schema_bytes(r->conn));
+}
+
 static int query_left(struct db_reader *r, int rc, struct err_text *why)
 {
     ASSERT(r->under_way);
@@ -270,8 +279,7 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
         (void)sqlite3_db_release_memory(r->conn);
     r->holds = r->holds && rc == 0;
     query_over(r);
-    if (r->conn && !r->holds && mem_budget_is_short(r->db->config.budget) &&
-        mem_budget_frees_schema(r->db->config.budget, db_schema_bytes(r->conn)))
+    if (r->conn && !r->holds && schema_must_be_freed(r))
         reader_disconnect(r); /* each connection has its own copy of the schema */
     if (expired && r->query.seen)
         return err_set(why, rc,

@@ -159,6 +159,19 @@ static bool may_extend_schema(struct wire_cmd cmd)
     return (cmd.flags & WIRE_CMD_LOAD_TEXT) != 0; /* a dump can insert into sqlite_schema */
 }
 
+/* Before a request that may change the schema. SQLite adds to a parsed schema when it is used, which
+ * must not count as growth. */
+static int schema_change_begin(struct db *d, struct wire_cmd cmd, struct err_text *why)
+{
+    struct db_writer *writer = &d->writer;
+
+    if (db_schema_size_check(writer->schema_bytes, NULL) != 0) {
+        const uint64_t bytes = db_schema_bytes(writer->conn);
+        writer->schema_bytes = bytes > writer->schema_bytes ? bytes : writer->schema_bytes;
+    }
+    return db_program_syntax_check(d, cmd, why);
+}
+
 /* After a request. A schema that is already too large stays usable, but cannot grow. */
 static int schema_growth_check(struct db *d, struct wire_cmd cmd, struct err_text *why)
 {
@@ -180,11 +193,13 @@ static int schema_growth_check(struct db *d, struct wire_cmd cmd, struct err_tex
     return rc;
 }
 
+/* An idle writer must also leave room for a read connection in the share of its database. */
 static bool schema_must_be_freed(const struct db *d)
 {
-    const struct mem_budget *b = d->config.budget;
+    const struct mem_account *a = mem_scope_account();
 
-    return mem_budget_is_short(b) && mem_budget_frees_schema(b, d->writer.schema_bytes);
+    return a && mem_budget_frees_schema(a->budget, d->writer.schema_bytes) &&
+           (mem_budget_is_short(a->budget) || a->bytes > (int64_t)(a->budget->total / 5));
 }
 
 /* ---- waiting requests ------------------------------------------------------------------------ */
@@ -293,7 +308,7 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     ASSERT(d->writer.conn && db_writer_is_idle(&d->writer));
     cmd_open(b->writes, &first);
     enum effect effect = effect_of(d, &first);
-    int refused = effect == EFFECT_ROWS ? 0 : db_program_syntax_check(d, first, why);
+    int refused = effect == EFFECT_ROWS ? 0 : schema_change_begin(d, first, why);
     if (refused)
         return refused;
     struct group g = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};
@@ -371,7 +386,7 @@ static int statements_run(struct db *d, struct db_batch *b, struct err_text *why
         return rc;
     }
     ASSERT(open);
-    int rc = effect_of(d, &cmd) == EFFECT_ROWS ? 0 : db_program_syntax_check(d, cmd, why);
+    int rc = effect_of(d, &cmd) == EFFECT_ROWS ? 0 : schema_change_begin(d, cmd, why);
     if (rc)
         return rc;
     db_limit_set(d, &req->limit);
