@@ -494,6 +494,17 @@ def test_captured_rows_of_many_databases_leave_memory(cluster):
 
 
 @pytest.mark.real_disk
+def test_outcomes_of_idempotency_keys_leave_memory(cluster):
+    node = small_node(cluster, "1", [])
+    create(node, "hostile")
+    write = ["INSERT INTO t VALUES(1) RETURNING hex(zeroblob(30000))"]
+    for key in [*range(200), 0]:
+        node.request("POST", "/databases/hostile/db/request", write, headers={"Idempotency-Key": str(key)})
+    assert sql(node, "hostile", "SELECT count(*) FROM t").rows() == [[200]]
+    assert metric(node, "memory_pages_bytes") < 12 * MB
+
+
+@pytest.mark.real_disk
 @both_modes
 def test_forwarded_results_leave_memory(cluster, flags):
     leader = small_node(cluster, "1", flags)

@@ -15,10 +15,16 @@ struct pending {
     size_t key_len;
 };
 
-/* A quarter, because the keys themselves need space too, and a snapshot stores all of it again. */
+/* A quarter, because the keys themselves need space too, and a snapshot stores all of it again.
+ * In memory, the keys of one tenant also take room from the pages of all others. */
 static uint64_t share_bytes(const struct db *d)
 {
-    return db_temp_working_bytes(&d->temp) / 4;
+    const struct db_config *c = &d->config;
+    const uint64_t bytes = db_temp_working_bytes(&d->temp) / 4;
+
+    if (c->id == 0 || c->on_disk || !c->budget || bytes < c->budget->limit / 32)
+        return bytes;
+    return c->budget->limit / 32;
 }
 
 static uint64_t print_of(const struct db_write *req, const struct wire_cmd *c)
