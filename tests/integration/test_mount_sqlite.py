@@ -239,3 +239,15 @@ def test_process_that_has_waited_goes_first(db, journal):
         until(is_held_back, "a turn for the other process", 20)
         until(lambda follower=follower: begins(follower), "the lock")
         follower("ROLLBACK")
+
+
+def test_exclusive_program_is_killed_while_it_restarts_the_wal(db):
+    sql = db.connect("system")
+    sql("PRAGMA journal_mode=WAL", TABLE, FILL, "PRAGMA wal_checkpoint", "PRAGMA locking_mode=EXCLUSIVE")
+    sql("!import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))")  # the new header does not reach the mount
+    with pytest.raises(SqlError):
+        sql("INSERT INTO t(v) VALUES('lost')")
+    sql.process.kill()
+    survivor = db.connect("system")
+    survivor(CHANGE)
+    db.check(survivor)

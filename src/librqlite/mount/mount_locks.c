@@ -285,6 +285,10 @@ static void lock_lower(struct replica *r, uint64_t id, enum env_file_lock lock, 
     if (!o)
         return;
     const bool could_write = program_may_write(r);
+    /* With exclusive locking, SQLite empties the index without any call, before it writes a new
+     * header of the WAL. The program may have been killed in between. */
+    if (o->exclusive & locks & LOCK_FILE && !r->uses_journal && r->wal.committed > 0)
+        r->wal.index_is_old = true;
     owner_change(r, o, lock, locks);
     if (could_write && !program_may_write(r))
         write_end(r, o, locks & LOCK_INDEX_IN_USE);
