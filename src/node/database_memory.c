@@ -42,7 +42,13 @@ bool database_memory_wants_closed(const struct database *d)
 {
     const struct db_config *c = &d->node->config.db;
 
-    if (!c->budget || !is_older(d->node, d->used_ns, IDLE_MS))
+    ASSERT(c->budget);
+    /* After a VACUUM the main file keeps its size until a checkpoint, which only writes cause. */
+    if (!c->on_disk && d->request.apply.state.main_bytes >
+                           2 * (uint64_t)d->request.apply.state.page_count * WIRE_PAGE_BYTES +
+                               c->budget->limit / 32)
+        return true;
+    if (!mem_budget_is_short(c->budget) || !is_older(d->node, d->used_ns, IDLE_MS))
         return false;
     const int64_t bytes = d->memory->bytes;
     return bytes > (int64_t)(c->budget->limit / 1024) &&

@@ -143,7 +143,7 @@ static void idle_close_for_memory(struct node *n)
     const struct list *by_use = &n->databases.by_use;
     uint32_t closing = n->databases.closing;
 
-    if (!mem_budget_is_short(n->config.db.budget))
+    if (!n->config.db.budget)
         return;
     for (struct list *l = by_use->next, *next; l != by_use && closing < NODE_PARALLEL_DATABASES;
          l = next) {

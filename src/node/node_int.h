@@ -375,7 +375,7 @@ void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *
 bool database_memory_is_exceeded(const struct node *n);
 /* Returns true if closing d frees much memory. The node must have a budget. */
 bool database_memory_is_large(const struct database *d);
-/* Returns true if d is idle, and its connections have memory that requests may need. */
+/* Returns true if closing d frees memory that it does not need. The node must have a budget. */
 bool database_memory_wants_closed(const struct database *d);
 void database_memory_check(struct node *n); /* at intervals */
 

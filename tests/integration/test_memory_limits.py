@@ -505,6 +505,16 @@ def test_outcomes_of_idempotency_keys_leave_memory(cluster):
 
 
 @pytest.mark.real_disk
+def test_vacuum_returns_the_memory_of_a_database_that_stays_open(cluster):
+    node = small_node(cluster, "1", [])
+    create_tenants(node)
+    node.request("POST", "/snapshot", timeout_s=60)
+    for statement in "DROP TABLE large", "VACUUM":
+        sql(node, "hostile", statement).result()
+    eventually(lambda: sql(node, "hostile", "SELECT 1").rows() and metric(node, "memory_pages_bytes") < 10 * MB, "the memory is free")
+
+
+@pytest.mark.real_disk
 @both_modes
 def test_forwarded_results_leave_memory(cluster, flags):
     leader = small_node(cluster, "1", flags)
