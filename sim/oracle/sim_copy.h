@@ -11,6 +11,7 @@ struct sim_copy {
     const char *source;     /* static text, for messages */
     bool packed;            /* by gzip */
     int version;            /* of the file format in its header; 0: it is SQL text */
+    bool may_lack_vacuum;   /* it may have version 2 instead */
     bool may_be_empty;      /* it may be from before the tables were created */
     uint64_t complete_ns;   /* it has every write that was acknowledged before this time */
     bool follows;           /* it is not older than the last copy with this flag */

@@ -43,6 +43,7 @@ struct sim_store {
     uint64_t generation;
     uint64_t last_row; /* of the ledger, in the backup that was written last */
     bool has_backup;
+    bool vacuum_has_failed;    /* a node has reported that, so a backup may be a plain copy */
     bool delays_upload;        /* the next upload of a backup arrives late */
     bool is_read_only;         /* a request with a body gets status 403 */
     uint32_t broken_downloads; /* the next ones end early */
@@ -77,6 +78,7 @@ bool sim_s3_signature_is_valid(const struct sim_peer_request *r);
 
 /* sim_store.c */
 void sim_store_fill(struct sim *s); /* as the plan says */
+void sim_store_on_log(void *sim, struct host *h, const char *component, const char *line);
 void sim_store_fini(struct sim_store *store);
 struct sim_object *sim_store_find(struct sim_store *store, const char *name); /* NULL: none */
 /* Creates or replaces an object. o: its name, id and cluster. Returns the stored object. */

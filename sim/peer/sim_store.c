@@ -79,6 +79,16 @@ static uint64_t content_check(struct sim *s, struct sim_copy *copy, struct slice
     return row;
 }
 
+void sim_store_on_log(void *sim, struct host *h, const char *component, const char *line)
+{
+    struct sim *s = sim;
+
+    (void)h;
+    (void)component;
+    if (strstr(line, "the database default is copied without vacuum"))
+        s->peers->store.vacuum_has_failed = true;
+}
+
 /* Without conditions a late upload can win (operations.md §1.6). With a time in their names,
  * backups do not replace each other. */
 static void backup_check(struct sim *s, const struct sim_object *o, struct slice bytes)
@@ -88,6 +98,7 @@ static void backup_check(struct sim *s, const struct sim_object *o, struct slice
                             .source = "upload",
                             .packed = x->compress,
                             .version = x->vacuum ? 1 : 2,
+                            .may_lack_vacuum = s->peers->store.vacuum_has_failed,
                             .may_be_empty = x->stored != SIM_STORED_ORIGIN,
                             .follows = !x->refuses_conditions && !x->timestamp};
 
@@ -114,6 +125,7 @@ uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v)
                             .source = "backup file",
                             .packed = x->compress,
                             .version = x->vacuum ? 1 : 2,
+                            .may_lack_vacuum = s->peers->store.vacuum_has_failed,
                             .may_be_empty = true};
     uint64_t len = 0, row = 0;
     size_t got;
