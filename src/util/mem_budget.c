@@ -152,7 +152,7 @@ static void account_add(struct mem_account *a, int64_t bytes)
 
 static void account_update(void)
 {
-    if (current.uncounted != 0)
+    if (current.scope.account && current.uncounted != 0)
         account_add(current.scope.account, current.uncounted);
     current.scope.bytes += current.uncounted;
     current.uncounted = 0;
