@@ -197,6 +197,9 @@ struct node_request {
     /* The request. f.payload, f.database: borrowed for the call, copied. f.in_parts: replies may have
      * `more`. */
     struct wire_forward f;
+    /* With f.in_parts: a part is one byte for its kind, and a text that may be divided anywhere. The
+     * node then gives a large part in pieces, which all begin with that byte. */
+    bool divides_parts;
     bool forwarded;   /* from another node: do not forward it again (ERR_NOT_LEADER) */
     raft_id origin;   /* the member that has forwarded it; 0: none, or unknown */
     uint32_t address; /* f.kind HTTP: node_http_address of the member that executes it */

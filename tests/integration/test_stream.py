@@ -138,6 +138,17 @@ def check_stalled(nodes, body, limit_mb):
     return f"{growth.check_limit(f'{STALLED} clients that do not read')}; others took {longest * 1000:.0f} ms at most"
 
 
+def test_a_large_row_is_sent_in_small_chunks(cluster):
+    """The event loop copies each chunk."""
+    node = cluster.start("row")
+    answer = Raw(node, "SELECT printf('%.*c', 3000000, 'x')").response()
+    chunks = []
+    while size := int(answer.fp.readline(), 16):
+        chunks.append(answer.fp.read(size + 2)[:-2])
+    assert json.loads(b"".join(chunks))["results"][0]["values"] == [["x" * 3000000]]
+    assert max(map(len, chunks)) < 600000
+
+
 def test_one_more(cluster):
     """More large results than read connections: refused before the first byte, and served when others left."""
     node = cluster.start("few", flags=["-db-max-ro-conns", "6"])

@@ -326,6 +326,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
     request.f.db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0;
     request.f.wait_index = (uint64_t)p->wait_index;
     request.f.in_parts = true;
+    request.divides_parts = true;
     request.redirect = api_params_has(p, API_FLAG_REDIRECT);
     request.freshness_ns = p->freshness_ns > 0 ? p->freshness_ns : 0;
     request.freshness_strict = api_params_has(p, API_FLAG_FRESHNESS_STRICT);

@@ -191,6 +191,8 @@ static void read_run_on(struct env_job *job)
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
     ASSERT(req->reader->reader && req->sink);
+    if (buf_len(&req->out) > 0) /* the rest of a divided part is next */
+        return;
     uint64_t began_ns = env_now_ns(req->node->env);
     const struct mem_scope outer = mem_enter(req->database->memory, MEM_COUNTED);
 
@@ -312,18 +314,40 @@ static bool read_keep(struct request_pending *req)
     return false;
 }
 
+/* A part ends after a row, which can have many megabytes. Copying that to a connection at once would
+ * delay all other work of the LOOP. */
+static struct slice next_piece(const struct request_pending *req)
+{
+    const size_t max = 2 * (size_t)req->node->config.part_bytes;
+    struct slice piece = buf_slice(&req->out);
+
+    if (req->args.divides_parts && piece.len > max)
+        piece.len = max;
+    return piece;
+}
+
+static void piece_remove(struct buf *out, size_t len)
+{
+    if (len == buf_len(out)) {
+        buf_reset(out, 0);
+        return;
+    }
+    const uint8_t kind = out->data[out->start];
+    buf_consume(out, len - 1);
+    out->data[out->start] = kind;
+}
+
 /* The query pauses: sends the output to the requester, which then requests the next part. */
 static void read_paused(struct request_pending *req)
 {
-    struct node_answer a = {
-        .more = true, .body = buf_slice(&req->out), .raft_index = req->strong_index};
+    struct node_answer a = {.more = true, .body = next_piece(req), .raft_index = req->strong_index};
 
     ASSERT(req->args.f.in_parts);
     if (!read_keep(req))
         return;
     if (!request_pending_part(req, &a))
         return;
-    buf_reset(&req->out, 0);
+    piece_remove(&req->out, a.body.len);
     if (req->client == CLIENT_WAITING)
         request_read_next_part(req);
 }
