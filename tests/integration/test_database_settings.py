@@ -68,12 +68,14 @@ def test_a_new_named_database_enforces_foreign_keys(cluster):
 def test_a_failed_migration_leaves_foreign_keys_on(cluster):
     node, off, on = cluster.start(), "PRAGMA foreign_keys=OFF", "PRAGMA foreign_keys=ON"
     call(node, "PUT", "a", status=201)
-    for texts in [f"{off}; BEGIN; bad; COMMIT; {on}"], [f"{off}; bad"], [off, f"bad; {on}"], [off, "BEGIN; bad; COMMIT", on]:
+    for texts in [f"{off}; BEGIN; bad; COMMIT; {on}"], [f"{off}; bad"], [off, "BEGIN; bad; COMMIT", on]:
         call(node, "POST", "a/db/execute", texts)
         assert settings(node, "a")["foreign_keys"], texts
     assert run(node, "a", CARDS + "; DELETE FROM user; SELECT * FROM card") == []
-    assert failure(node, "a", off, "bad") == ""
-    assert not settings(node, "a")["foreign_keys"], "the client relies on a PRAGMA that has succeeded"
+    for texts in [off, "bad"], [off, "DROP TABLE old_foreign_keys"], [off, f"bad; {on}"], [f"{off}; bad", off]:
+        call(node, "POST", "a/db/execute", [on])
+        call(node, "POST", "a/db/execute", texts)
+        assert not settings(node, "a")["foreign_keys"], f"the client relies on a PRAGMA that has succeeded: {texts}"
 
 
 def test_a_change_beyond_the_time_limit_fails(cluster):
@@ -226,14 +228,18 @@ def test_a_database_gets_the_digits_of_the_program_that_creates_it(cluster):
 def test_the_first_program_decides_the_digits_of_an_existing_database(cluster):
     node, index = start_current(cluster), "CREATE INDEX i ON t(v || '')"
     for name, sql, digits in (("plain", "INSERT INTO t VALUES(0.1 + 0.2)", 15),
-                              ("equal", index + "; INSERT INTO t VALUES(0.5)", 15),
+                              ("equal", index + "; INSERT INTO t VALUES(0.5)", 17),
+                              ("unrelated", "INSERT INTO t VALUES(CAST(1.0 / 3 AS TEXT))", 17),
+                              ("stored", "CREATE TABLE s(v, g TEXT AS (v) STORED UNIQUE)", 17),
                               ("differing", index + "; INSERT INTO t VALUES(0.1 + 0.2)", 17),
                               ("chosen", "PRAGMA rqlite_settings='real_digits=17'", 17)):
         call(node, "PUT", name, status=201)
         run(node, name, "CREATE TABLE t(v)")
         assert failure(node, name, sql) == ""
         with contextlib.closing(librqlite.connect(librqlite.urls([node], name))) as db:
-            db.execute(index if name == "plain" else "CREATE TABLE u(v)")
+            db.execute("CREATE TABLE u(v)")
+            if name in ("plain", "stored", "chosen"):
+                db.execute(index)
         assert settings(node, name)["real_digits"] == digits, name
         assert run(node, name, "PRAGMA integrity_check") == [["ok"]]
 
@@ -247,6 +253,16 @@ def test_a_load_finds_the_digits_without_integrity_check(cluster, tmp_path, name
     file, last_writer = path.read_bytes(), 3054000 if sqlite3.sqlite_version_info < (3, 52) else 3040000
     call(node, "PUT", name, file[:96] + last_writer.to_bytes(4, "big") + file[100:], 201)
     assert run(node, "a", "PRAGMA integrity_check(t)") == [["ok"]]
+
+
+def test_a_file_whose_index_begins_with_a_constant_is_loaded_in_time(cluster, tmp_path):
+    node, path = start_current(cluster), tmp_path / "file"
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        db.executescript("CREATE TABLE t AS WITH RECURSIVE c(v) AS (SELECT 1 UNION ALL SELECT v + 1 FROM c LIMIT 40000) SELECT v FROM c;"
+                         "CREATE INDEX i ON t(0, v)")
+    call(node, "PUT", "a", {"limits": {"statement_timeout": "10s"}}, 201)
+    for query in "", "?no_integrity_check":
+        assert "error" not in call(node, "POST", "a/db/load" + query, path.read_bytes()).text
 
 
 def test_a_file_with_another_page_size_is_converted_with_its_digits(cluster, tmp_path):

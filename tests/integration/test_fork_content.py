@@ -77,6 +77,16 @@ def test_a_merged_full_text_index_has_no_deleted_words(cluster):
         assert call(node, "POST", "/fork/db/query", [sql]).result()["values"] == [[value]]
 
 
+@pytest.mark.parametrize("option", ["content='f_content'", "CONTENT = ''"])
+def test_a_full_text_index_without_its_own_content_keeps_its_matches(cluster, option):
+    node = cluster.start()
+    node.execute(f"CREATE TABLE f_content(v); CREATE VIRTUAL TABLE f USING fts5(v, {option});"
+                 "INSERT INTO f(f, rank) VALUES('secure-delete', 1); INSERT INTO f(rowid, v) VALUES(1, 'x'), (2, 'x')")
+    node.execute("INSERT INTO f(f, rowid, v) VALUES('delete', 2, 'x')")
+    call(node, "PUT", "/fork", {"from": "default"}, 201)
+    assert call(node, "POST", "/fork/db/query", ["SELECT rowid FROM f('x')"]).result()["values"] == [[1]]
+
+
 def test_a_fork_has_neither_deleted_rows_nor_their_stored_results(cluster):
     node = cluster.start()
     node.execute("CREATE TABLE t(v); INSERT INTO t VALUES('secret'), ('public')")

@@ -167,7 +167,11 @@ void db_digits_set(sqlite3 *conn, uint8_t digits); /* 0: no change */
     "SELECT DISTINCT i.name FROM sqlite_schema t, pragma_index_list(t.name) i,"                    \
     " pragma_index_xinfo(i.name) x LEFT JOIN pragma_table_xinfo(t.name) c ON c.cid=x.cid"          \
     " WHERE t.type='table' AND t.rootpage>0 AND (x.cid=-2 OR i.partial OR c.hidden=2)"
-/* Selects those whose order depends on a collation. A program can replace NOCASE and RTRIM. */
+/* Selects a row for each stored generated column. */
+#define DB_STORED_COLUMNS_SQL                                                                      \
+    "SELECT 1 FROM sqlite_schema t, pragma_table_xinfo(t.name) c"                                  \
+    " WHERE t.type='table' AND t.rootpage>0 AND c.hidden=3"
+/* Selects the indexes whose order depends on a collation. A program can replace NOCASE and RTRIM. */
 #define DB_COLLATED_INDEXES_SQL                                                                    \
     "SELECT i.name FROM sqlite_schema t, pragma_index_list(t.name) i, pragma_index_xinfo(i.name) " \
     "x"                                                                                            \
@@ -185,6 +189,8 @@ bool db_index_next(struct slice *list, struct db_index *out); /* false at the en
 /* Returns false if a row is not found through the index, or is found although it does not belong to
  * it. rowids: u64 each; NULL: all rows. After an interrupt or a system error it returns true. */
 bool db_index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids);
+/* The same for all rows, but stops and returns true once a lookup has to scan the index. */
+bool db_index_seems_to_agree(sqlite3 *conn, const struct db_index *index);
 /* Precedes a statement that rebuilds the listed indexes as a side effect. Returns 0; ERR_SQL with why,
  * which begins with `statement`: an index would change; a system error. */
 int db_index_guard(sqlite3 *conn, const char *names_sql, const char *table, const char *statement,

@@ -49,19 +49,28 @@ static void node_erase(sqlite3_context *c, int argc, sqlite3_value **argv)
     " root FROM \"%w_segdir\" GROUP BY level / 1024 HAVING count(*) = 1;"                          \
     "INSERT INTO \"%w\"(\"%w\") VALUES('optimize')"
 
+/* FTS5 accepts each prefix of the name of an option. */
+static bool has_content_option(struct sql_tokens t)
+{
+    for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
+        if (text_is_one_of(word.text, "c co con cont conte conten content") &&
+            sql_tokens_take(&t, "="))
+            return true;
+    return false;
+}
+
 /* With 'secure-delete', FTS5 removes a word from its segment at once, which sets the version to 5.
  * But the key of a page can keep the word, and 'optimize' skips a single segment. Only a table that
  * stores its own content can be rebuilt. */
-static bool fts5_needs_rebuild(const struct eraser *x, const char *name, const char *create)
+static bool fts5_needs_rebuild(const struct eraser *x, const char *name,
+                               struct sql_tokens arguments)
 {
     struct db_authorizer none = {.conn = x->conn};
     int needed = 0;
 
-    if (db_text_contains(slice_str(create), "contentless_unindexed"))
+    if (has_content_option(arguments))
         return false;
-    char *sql = sqlite3_mprintf("SELECT v = 5, (SELECT 1 FROM \"%w_content\") FROM \"%w_config\""
-                                " WHERE k = 'version'",
-                                name, name);
+    char *sql = sqlite3_mprintf("SELECT v = 5 FROM \"%w_config\" WHERE k = 'version'", name);
     const int rc = sql ? db_query_integer(&none, sql, &needed) : ERR_NOMEM;
     sqlite3_free(sql);
     return rc == 0 && needed;
@@ -77,7 +86,7 @@ static int table_erase(const struct eraser *x, const char *name, const char *cre
         sql = sqlite3_mprintf(FTS3_OPTIMIZE_SQL, name, name, name, name);
     else if (text_is_one_of(module, "fts5"))
         sql = sqlite3_mprintf("INSERT INTO \"%w\"(\"%w\") VALUES(%Q)", name, name,
-                              fts5_needs_rebuild(x, name, create) ? "rebuild" : "optimize");
+                              fts5_needs_rebuild(x, name, t) ? "rebuild" : "optimize");
     else if (text_is_one_of(module, "rtree rtree_i32")) /* both tables have the auxiliary columns */
         sql = sqlite3_mprintf("UPDATE \"%w_node\" SET data = rq_node_erase(data, 1 +"
                               " (SELECT count(*) FROM pragma_table_info('%q')) -"

@@ -216,8 +216,7 @@ static bool has_computed_values(sqlite3 *conn)
 
     return db_query_integer(&none,
                             "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL
-                            ") OR EXISTS(SELECT 1 FROM sqlite_schema t, pragma_table_xinfo(t.name) "
-                            "c WHERE t.type='table' AND t.rootpage>0 AND c.hidden=3)",
+                            ") OR EXISTS(" DB_STORED_COLUMNS_SQL ")",
                             &some) ||
            some;
 }
@@ -228,7 +227,7 @@ static uint32_t differing_count(sqlite3 *conn, struct slice list, uint8_t digits
 
     db_digits_set(conn, digits);
     for (struct db_index index; !db_exec_context()->machine_rc && db_index_next(&list, &index);)
-        count += !db_index_agrees(conn, &index, NULL);
+        count += !db_index_seems_to_agree(conn, &index);
     return count;
 }
 
@@ -251,6 +250,20 @@ static int digits_find(sqlite3 *conn, uint8_t *digits, struct err_text *why)
     return rc ? err_set(why, rc, "the indexes cannot be checked: %s", err_text_of(rc)) : 0;
 }
 
+/* digits_find reads a table once for each index, so it runs only if the expected digits fail. */
+static int check_finding_digits(struct db_import_file *i, uint8_t *digits, struct err_text *why)
+{
+    const uint8_t expected = *digits;
+    const int checked = check_reading_ahead(i, why);
+
+    if (checked == 0 || db_exec_context()->machine_rc)
+        return checked;
+    const int rc = digits_find(i->conn, digits, why);
+    if (rc)
+        return rc;
+    return *digits == expected ? checked : check_reading_ahead(i, why);
+}
+
 static int content_check(struct env *e, const char *path, const struct db_head *h,
                          enum db_import_checks checks, struct db_import_limits limits,
                          struct db_import *out, struct err_text *why)
@@ -264,11 +277,14 @@ static int content_check(struct env *e, const char *path, const struct db_head *
     const bool computed = rc == 0 && has_computed_values(i->conn);
     if (computed && !out->settings.real_digits)
         out->settings.real_digits = file_digits_of(h->library_version);
-    if (computed && (checks == DB_IMPORT_ALL || !h->settings.real_digits))
+    if (computed)
+        db_digits_set(i->conn, out->settings.real_digits);
+    if (computed && checks != DB_IMPORT_ALL && !h->settings.real_digits)
         rc = digits_find(i->conn, &out->settings.real_digits, why);
     if (rc == 0 && checks == DB_IMPORT_ALL) {
         (void)sqlite3_drop_modules(i->conn, NULL);
-        rc = check_reading_ahead(i, why);
+        rc = computed ? check_finding_digits(i, &out->settings.real_digits, why)
+                      : check_reading_ahead(i, why);
     }
     /* An index with a collation or a function of another program cannot be compared with its table.
      */

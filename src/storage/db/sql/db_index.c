@@ -147,8 +147,8 @@ bool db_index_next(struct slice *list, struct db_index *out)
 enum verdict { AGREES, DIFFERS, INTERRUPTED };
 
 /* SQLite does not evaluate the condition again for the entries of a partial index, so the lookup
- * also finds an entry that should not exist. */
-static enum verdict rows_compare(sqlite3_stmt *keys, sqlite3_stmt *lookup)
+ * also finds an entry that should not exist. steps_max: of one lookup; 0: no limit. */
+static enum verdict rows_compare(sqlite3_stmt *keys, sqlite3_stmt *lookup, int steps_max)
 {
     enum verdict verdict = AGREES;
 
@@ -157,13 +157,16 @@ static enum verdict rows_compare(sqlite3_stmt *keys, sqlite3_stmt *lookup)
             (void)sqlite3_bind_value(lookup, i, sqlite3_column_value(keys, i));
         if (sqlite3_step(lookup) == (sqlite3_column_int(keys, 0) ? SQLITE_DONE : SQLITE_ROW))
             verdict = DIFFERS;
+        else if (steps_max && sqlite3_stmt_status(lookup, SQLITE_STMTSTATUS_VM_STEP, 1) > steps_max)
+            verdict = INTERRUPTED;
         if (sqlite3_reset(lookup) == SQLITE_INTERRUPT)
             verdict = INTERRUPTED;
     }
     return sqlite3_reset(keys) == SQLITE_INTERRUPT ? INTERRUPTED : verdict;
 }
 
-bool db_index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids)
+static bool index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids,
+                         int steps_max)
 {
     char *sql = sqlite3_mprintf(rowids ? "%s WHERE %s=?" : "%s", index->keys_sql, index->rowid);
     sqlite3_stmt *keys = NULL, *lookup = NULL;
@@ -173,16 +176,28 @@ bool db_index_agrees(sqlite3 *conn, const struct db_index *index, const struct s
     if (sql && sqlite3_prepare_v2(conn, sql, -1, &keys, NULL) == SQLITE_OK &&
         sqlite3_prepare_v2(conn, index->lookup_sql, -1, &lookup, NULL) == SQLITE_OK) {
         if (!rowids)
-            verdict = rows_compare(keys, lookup);
+            verdict = rows_compare(keys, lookup, steps_max);
         for (size_t at = 0; rowids && verdict == AGREES && at < rowids->len; at += 8) {
             (void)sqlite3_bind_int64(keys, 1, (sqlite3_int64)get_u64(rowids->data + at));
-            verdict = rows_compare(keys, lookup);
+            verdict = rows_compare(keys, lookup, steps_max);
         }
     }
     (void)sqlite3_finalize(keys);
     (void)sqlite3_finalize(lookup);
     sqlite3_free(sql);
     return verdict != DIFFERS;
+}
+
+bool db_index_agrees(sqlite3 *conn, const struct db_index *index, const struct slice *rowids)
+{
+    return index_agrees(conn, index, rowids, 0);
+}
+
+bool db_index_seems_to_agree(sqlite3 *conn, const struct db_index *index)
+{
+    enum { LOOKUP_STEPS_MAX = 2000 };
+
+    return index_agrees(conn, index, NULL, LOOKUP_STEPS_MAX);
 }
 
 int db_index_guard(sqlite3 *conn, const char *names_sql, const char *table, const char *statement,

@@ -11,7 +11,7 @@ struct request {
     struct db_run run;
     bool plans_changed;
     bool failed;             /* a statement failed */
-    bool pragma_failed;      /* an error is the result of a text that may set foreign_keys */
+    bool pragma_failed;      /* an error is the result of the text that set foreign_keys=OFF */
     bool uncommitted;        /* a text has succeeded in a transaction that is still open */
     struct err_text failure; /* of the first statement that failed in that transaction */
 };
@@ -165,6 +165,14 @@ static int text_run(struct request *exec, struct slice sql, uint32_t param_count
     return rc == 0 && db_limit_reached(exec->d) ? writer->limit_rc : rc;
 }
 
+static bool enforces_foreign_keys(sqlite3 *conn)
+{
+    int on = 0;
+
+    (void)sqlite3_db_config(conn, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &on);
+    return on;
+}
+
 /* Executes the remaining statements in order. stop_at_failure: skip the rest after a failure. */
 static int statements_run(struct request *exec, bool stop_at_failure)
 {
@@ -173,6 +181,7 @@ static int statements_run(struct request *exec, bool stop_at_failure)
     uint32_t params;
 
     while (!(exec->failed && stop_at_failure) && wire_cmd_next(&exec->cmd, &sql, &params) == 0) {
+        const bool enforced = enforces_foreign_keys(exec->run.conn);
         bool ok;
         int rc = text_run(exec, sql, params, &ok);
         if (rc || exec->run.stopped)
@@ -180,7 +189,10 @@ static int statements_run(struct request *exec, bool stop_at_failure)
         counts->statements++;
         counts->errors += !ok;
         exec->failed |= !ok;
-        exec->pragma_failed |= !ok && db_text_contains(sql, "foreign_keys");
+        if (!ok && enforced && !enforces_foreign_keys(exec->run.conn))
+            exec->pragma_failed = true;
+        else if (ok && exec->pragma_failed && db_text_contains(sql, "foreign_keys"))
+            exec->pragma_failed = false; /* it may have repeated the PRAGMA */
         exec->uncommitted |= ok;
         if (sqlite3_get_autocommit(exec->run.conn)) {
             exec->uncommitted = false;

@@ -121,12 +121,24 @@ static bool indexes_agree_with(struct db *d, uint8_t digits)
     return agree;
 }
 
+static bool has_stored_columns(struct db *d)
+{
+    int some = 0;
+
+    return db_query_integer(&d->writer.authorizer, "SELECT EXISTS(" DB_STORED_COLUMNS_SQL ")",
+                            &some) ||
+           some;
+}
+
+/* Texts in existing rows have the present digits, so only the first computed index justifies a change. */
 static bool digits_may_follow(struct db *d, uint32_t version, bool had_indexes)
 {
     /* The library gives these versions the digits of the database. */
     if (version >= 3052000 && version < 3055000)
         return false;
-    return !had_indexes || indexes_agree_with(d, file_digits_of(version));
+    if (d->writer.state.changed_index == 0)
+        return true;
+    return !had_indexes && indexes_agree_with(d, file_digits_of(version)) && !has_stored_columns(d);
 }
 
 int db_settings_note_program(struct db *d, bool had_indexes)
@@ -142,7 +154,10 @@ int db_settings_note_program(struct db *d, bool had_indexes)
     const int rc = program_version_read(d, &version);
     if (version == 0)
         return rc;
-    if (file_digits_of(version) != now.real_digits && digits_may_follow(d, version, had_indexes))
+    const bool differs = file_digits_of(version) != now.real_digits;
+    if (differs && d->writer.state.changed_index > 0 && buf_len(&d->writer.checks.indexes) == 0)
+        return 0; /* the first computed index decides */
+    if (differs && digits_may_follow(d, version, had_indexes))
         change.real_digits = file_digits_of(version);
     if (db_exec_context()->machine_rc)
         return db_exec_context()->machine_rc;
