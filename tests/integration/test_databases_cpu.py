@@ -134,6 +134,16 @@ def test_slow_checks_of_loaded_files_do_not_stop_a_fork(cluster, tmp_path):
         client.close()
 
 
+@pytest.mark.slow
+def test_the_time_for_a_loaded_file_allows_for_a_shared_processor(cluster, tmp_path):
+    node = limited(cluster, statement_timeout="100ms")
+    with contextlib.closing(sqlite3.connect(tmp_path / "slow.db")) as db:
+        db.execute("CREATE TABLE megabyte AS SELECT zeroblob(1 << 20)")
+    client = upload(cluster, node, "/databases/a/db/load", file_with_a_costly_index(node, tmp_path))
+    assert not select.select([client], [], [], 9)[0], "the check still runs"
+    client.close()
+
+
 LOADS = pytest.mark.parametrize("page_size, load", [(4096, "load"), (1024, "load?no_integrity_check")], ids=["check", "page size"])
 
 

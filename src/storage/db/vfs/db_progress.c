@@ -72,7 +72,8 @@ void db_work_begin(struct env *e, struct db_limit limit)
 void db_work_begin_on_file(struct env *e, uint64_t bytes, uint64_t timeout_ns,
                            const atomic_bool *canceled)
 {
-    enum { BASE_S = 5, BYTES_PER_S = 1024 * 1024 };
+    /* All loads of a node may have to share one processor. */
+    enum { BASE_S = 5, BYTES_PER_S = 1024 * 1024 / LIMIT_LOADS };
     const uint64_t ns = timeout_ns + (BASE_S + bytes / BYTES_PER_S) * ENV_S_NS;
 
     db_work_begin(e, (struct db_limit){timeout_ns ? env_now_ns(e) + ns : 0, canceled});
