@@ -672,6 +672,8 @@ struct db_query {
     bool transaction;     /* all statements read the same state */
     bool qualify_columns;
     bool describe; /* statements are prepared and described, not executed */
+    /* The caller uses this reader whenever it is free, so it keeps its schema longer than others. */
+    bool on_first_reader;
     struct wire_session session;
     /* Not NULL: PRAGMAs may change the settings of the session. Receives it when the query has
      * ended. Must be NULL with `seen`. */

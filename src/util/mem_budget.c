@@ -87,6 +87,18 @@ bool mem_budget_is_short(const struct mem_budget *b)
     return b && mem_budget_work(b) > work_max(b) / 3;
 }
 
+static bool work_exceeds_one_share(const struct mem_budget *b)
+{
+    return mem_budget_work(b) > work_max(b) / 16 * 9;
+}
+
+/* Even if a connection with its cache takes twice the size of its schema, two of them leave a
+ * third of the largest share for requests. */
+bool mem_budget_keeps_two_schemas(const struct mem_budget *b, uint64_t schema_bytes)
+{
+    return schema_bytes <= work_max(b) / 12 && !work_exceeds_one_share(b);
+}
+
 /* Reading a schema for each request is slow. So ordinary schemas are kept until the work exceeds what
  * one account can cause. */
 bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes)
@@ -94,7 +106,7 @@ bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes)
     enum { ALWAYS_KEPT_BYTES = 128 * 1024 };
 
     return schema_bytes > b->limit / 128 ||
-           (schema_bytes > ALWAYS_KEPT_BYTES && mem_budget_work(b) > work_max(b) / 16 * 9);
+           (schema_bytes > ALWAYS_KEPT_BYTES && work_exceeds_one_share(b));
 }
 
 /* malloc keeps freed memory for the thread that has used it, so it is not free for the others. It

@@ -418,6 +418,18 @@ def test_a_schema_takes_a_sixteenth_of_the_memory(cluster):
     node.execute(refused)
 
 
+@pytest.mark.slow
+@pytest.mark.real_disk
+def test_the_writer_and_one_reader_keep_a_large_schema(cluster):
+    node = small_node(cluster, "1", ["-on-disk"])
+    columns = ",".join(f"column_{i} TEXT DEFAULT 0" for i in range(150))
+    node.execute("".join(f"CREATE TABLE t{i}({columns});" for i in range(520)))
+    for count in 1, 2, 3:
+        node.execute(f"INSERT INTO t0(column_0) SELECT zeroblob(3000) FROM {series(1000)}")
+        assert node.rows("SELECT count(*) FROM t0") == [[count * 1000]]
+    assert metric(node, "memory_work_bytes") > 44 * MB, "two copies of 19 MB, and cached pages"
+
+
 @pytest.mark.real_disk
 def test_a_schema_from_a_larger_node_stays_usable(cluster):
     node = small_node(cluster, "1", ["-on-disk"])

@@ -62,6 +62,8 @@ bool mem_budget_is_short(const struct mem_budget *b);
 /* While the budget is short: returns true if a connection whose schema takes so much must be closed
  * after its request. */
 bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes);
+/* Returns true if the writer and the first read connection of a database stay open nevertheless. */
+bool mem_budget_keeps_two_schemas(const struct mem_budget *b, uint64_t schema_bytes);
 
 /* Returns true if a database with so many pages may use the part of the budget that others leave free. */
 static inline bool mem_budget_is_small(const struct mem_budget *b, uint64_t pages)

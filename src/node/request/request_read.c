@@ -96,6 +96,7 @@ static void read_query(struct request_pending *req)
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = (req->args.f.encode_options & codec->describe_option) != 0,
+        .on_first_reader = req->reader == &req->database->request.readers[0],
         .session = req->args.f.session,
         .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
         .seen = req->args.f.step ? &req->args.seen : NULL,

@@ -253,8 +253,12 @@ static bool schema_must_be_freed(const struct db_reader *r)
 {
     const struct mem_account *a = mem_scope_account();
 
-    return a && (mem_budget_is_short(a->budget) || a->bytes > (int64_t)(a->budget->total / 5)) &&
-           mem_budget_frees_schema(a->budget, db_schema_bytes(r->conn));
+    if (!a || (!mem_budget_is_short(a->budget) && a->bytes <= (int64_t)(a->budget->total / 5)))
+        return false;
+    const uint64_t bytes = db_schema_bytes(r->conn);
+    if (r->query.on_first_reader && mem_budget_keeps_two_schemas(a->budget, bytes))
+        return false;
+    return mem_budget_frees_schema(a->budget, bytes);
 }
 
 static int query_left(struct db_reader *r, int rc, struct err_text *why)

@@ -199,6 +199,7 @@ static bool schema_must_be_freed(const struct db *d)
     const struct mem_account *a = mem_scope_account();
 
     return a && mem_budget_frees_schema(a->budget, d->writer.schema_bytes) &&
+           !mem_budget_keeps_two_schemas(a->budget, d->writer.schema_bytes) &&
            (mem_budget_is_short(a->budget) || a->bytes > (int64_t)(a->budget->total / 5));
 }
 
