@@ -359,6 +359,9 @@ uint64_t node_database_id(const struct node *n, struct slice name);
 struct mem_budget *node_memory_budget(const struct node *n);
 struct mem_account *node_memory_account(const struct node *n, uint64_t database_id,
                                         enum node_memory_use use);
+/* Returns true if this node is the leader, and nearly all of its used budget belongs to this open
+ * database. Then no other database is the cause if a write lacks memory. n may be NULL. */
+bool node_memory_is_used_only_by(const struct node *n, uint64_t database_id);
 /* Returns the size above which a SQL text is loaded as a file, because one write needs three copies of
  * it in memory. b may be NULL. */
 static inline size_t node_load_text_bytes(const struct mem_budget *b)

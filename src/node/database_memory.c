@@ -29,6 +29,23 @@ bool database_memory_is_large(const struct database *d)
     return d->id != 0 && !mem_budget_is_small(d->node->config.db.budget, pages_of(d));
 }
 
+bool node_memory_is_used_only_by(const struct node *n, uint64_t database_id)
+{
+    const struct mem_budget *b = node_memory_budget(n);
+
+    if (!b || n->view.role != RAFT_LEADER)
+        return false;
+    EACH_DATABASE (n, d) {
+        if (d->id != database_id || d->phase != NODE_OPEN)
+            continue;
+        const int64_t pages = n->config.db.on_disk ? 0 : (int64_t)pages_of(d);
+        const int64_t own =
+            pages + d->memory->bytes + node_memory_account(n, d->id, NODE_MEMORY_INPUT)->bytes;
+        return (int64_t)(b->pages + mem_budget_work(b)) - own < (int64_t)(b->limit / 16);
+    }
+    return false;
+}
+
 bool database_memory_is_exceeded(const struct node *n)
 {
     const struct mem_budget *b = n->config.db.budget;

@@ -475,6 +475,19 @@ def test_a_write_that_can_never_fit_is_not_retried(cluster, statement):
 
 @pytest.mark.slow
 @pytest.mark.real_disk
+def test_a_queued_write_is_dropped_if_its_own_database_has_the_memory(cluster):
+    node = small_node(cluster, "1", [])
+    create(node, "a")
+    for _ in range(28):
+        sql(node, "a", f"INSERT INTO t SELECT zeroblob(3900) FROM {series(1000)}").result()
+    assert sql(node, "a", f"INSERT INTO t SELECT zeroblob(3900) FROM {series(10000)}", "execute?queue").status == 200
+    eventually(lambda: "trying again every second" in node.log(), "the first refusal")
+    assert node.request("POST", "/databases/a/db/execute?queue&wait&timeout=110s", ["DELETE FROM t WHERE rowid=1"], 120).status == 200
+    assert sql(node, "a", "SELECT count(*) FROM t").rows() == [[27999]]
+
+
+@pytest.mark.slow
+@pytest.mark.real_disk
 def test_a_queued_write_waits_for_memory_that_another_database_has(cluster):
     node = small_node(cluster, "1", ["-on-disk"])
     create(node, "hostile", "neighbour")

@@ -112,9 +112,10 @@ struct api_queued {
     struct env_turn turn;
     /* Fires when the oldest request has waited long enough, or for the next attempt. */
     struct env_timer timer;
-    uint64_t ticket;          /* ticket of the current attempt; 0: none */
-    uint32_t attempts;        /* failed attempts of the current batch */
-    uint32_t no_memory_count; /* those that failed for lack of memory */
+    uint64_t ticket;           /* ticket of the current attempt; 0: none */
+    uint32_t attempts;         /* failed attempts of the current batch */
+    uint32_t no_memory_count;  /* those that failed for lack of memory */
+    uint32_t own_memory_count; /* the latest of those in a row that no other database has caused */
     /* Callbacks for api_queue_request.c: the queue has space again; a batch is complete (0) or was
      * dropped (ERR_*). */
     void (*room)(struct api_queued *d);

@@ -23,7 +23,7 @@ static void batch_end(struct api_queued *d, int rc)
 {
     struct api_queue *q = &d->queue;
     uint64_t sequence = q->batch.sequence;
-    d->attempts = d->no_memory_count = 0;
+    d->attempts = d->no_memory_count = d->own_memory_count = 0;
     api_queue_batch_end(q);
     api_queue_flush_schedule(d);
     d->ended(d, sequence, rc);
@@ -74,7 +74,7 @@ static void attempt_refused(struct api_queued *d, const char *text)
         batch_end(d, ERR_SQL);
         return;
     }
-    d->attempts = d->no_memory_count = 0;
+    d->attempts = d->no_memory_count = d->own_memory_count = 0;
     api_queue_batch_split(&d->queue);
     api_queue_flush_schedule(d);
 }
@@ -97,11 +97,18 @@ static void attempt_failed(struct api_queued *d, int rc, const char *text)
         batch_end(d, rc);
 }
 
-/* Splitting a batch loses nothing, but a single request is dropped. */
-static uint32_t no_memory_attempts(const struct api_queued *d)
+/* Counts an attempt that lacked memory. Returns true if it was the last one. */
+static bool no_memory_attempt_count(struct api_queued *d)
 {
-    return d->queue.batch.request_count == 1 && api_has_databases(d->api) ? SHARED_MEMORY_ATTEMPTS
-                                                                          : NO_MEMORY_ATTEMPTS;
+    const bool is_own = node_memory_is_used_only_by(d->api->node, d->database_id);
+
+    d->no_memory_count++;
+    d->own_memory_count = is_own ? d->own_memory_count + 1 : 0;
+    /* Splitting a batch loses nothing, but a single request is dropped. */
+    if (d->queue.batch.request_count > 1 || !api_has_databases(d->api))
+        return d->no_memory_count >= NO_MEMORY_ATTEMPTS;
+    return d->own_memory_count >= NO_MEMORY_ATTEMPTS ||
+           d->no_memory_count >= SHARED_MEMORY_ATTEMPTS;
 }
 
 static void attempt_replied(void *ctx, const struct node_answer *answer)
@@ -109,8 +116,7 @@ static void attempt_replied(void *ctx, const struct node_answer *answer)
     struct api_queued *d = ctx;
     ASSERT(d->queue.batch.under_way && d->ticket != 0);
     d->ticket = 0;
-    if (answer->rc == ERR_SQL ||
-        (answer->rc == ERR_NOMEM && ++d->no_memory_count >= no_memory_attempts(d))) {
+    if (answer->rc == ERR_SQL || (answer->rc == ERR_NOMEM && no_memory_attempt_count(d))) {
         attempt_refused(d, answer->text);
         return;
     }
