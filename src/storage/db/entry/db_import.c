@@ -109,6 +109,7 @@ void db_import_close(struct db_import_file *i)
         db_backing_drop(&i->files.stores[s]);
         db_backing_drop(&i->target.stores[s]);
     }
+    db_shm_free(&i->files);
     mem_free(i);
 }
 
