@@ -181,10 +181,13 @@ static int schema_growth_check(struct db *d, struct wire_cmd cmd, struct err_tex
     if (!d->config.budget || !writer->conn || writer->state.plans_index != DB_THIS_ENTRY ||
         !may_extend_schema(cmd))
         return 0;
-    /* After a rollback, SQLite reads the schema only when a statement needs it. */
+    /* After a rollback, SQLite reads the schema only when a statement needs it. In defensive mode it
+     * cannot read a trigger on a shadow table, which a load may have stored. */
+    (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
     mem_mode_set(MEM_LIMITED);
     int rc = db_query_integer(&writer->authorizer, "SELECT 1 FROM sqlite_schema", &unused);
     mem_mode_set(MEM_COUNTED);
+    (void)sqlite3_db_config(writer->conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     const uint64_t bytes = db_schema_bytes(writer->conn);
     if (rc == 0 && bytes > writer->schema_bytes)
         rc = db_schema_size_check(bytes, why);
