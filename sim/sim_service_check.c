@@ -31,6 +31,23 @@ static bool backup_has_tenants(const struct sim_server *leader, uint64_t index)
            sim_store_has_manifest(&leader->sim->peers->store, ".backup-manifest", &since);
 }
 
+/* A round in which some uploads have failed also writes a manifest. Only /status tells them apart. */
+static bool reports_complete_round(struct sim_server *leader, uint64_t index)
+{
+    const uint64_t changed = node_catalog(leader->node)->changed_index;
+    const uint64_t needed = changed < index ? changed : index;
+    int status = 0;
+
+    if (needed == 0)
+        return true;
+    char *text =
+        sim_single_request(leader->sim, leader, "GET", "/status?key=auto_backups.databases_index",
+                           "", 5 * ENV_S_NS, &status);
+    const bool is_complete = text && status == 200 && strtoull(text, NULL, 10) >= needed;
+    free(text);
+    return is_complete;
+}
+
 /* Returns the service that lacks the last row of the ledger, or the index; NULL: none. */
 static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
 {
@@ -49,7 +66,8 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
         (x->refuses_conditions ? !store->has_backup : store->last_row != row))
         return "the backup";
     if (sim_store_is_remote(x) && s->tenants &&
-        !(sim_leader(s) && backup_has_tenants(sim_leader(s), index)))
+        !(sim_leader(s) && backup_has_tenants(sim_leader(s), index) &&
+          reports_complete_round(sim_leader(s), index)))
         return "the backup of the other databases";
     if (x->store == SIM_STORE_FILE && !x->timestamp &&
         (!sim_leader(s) || sim_store_inspect_file(s, sim_leader(s)) != row))

@@ -70,8 +70,11 @@ void sim_peers_create(struct sim *s)
     world_stream_init(s->world, &s->peers->rng, "peers", 0);
     buf_init(&s->peers->record, SIZE_MAX);
     buf_init(&s->peers->recorded, SIZE_MAX);
-    if (x->vacuum && (s->plan.family[SIM_FAMILY_NO_MEMORY] || s->plan.family[SIM_FAMILY_NOSPC] ||
-                      s->plan.storage_case == SIM_STORAGE_CASE_FULL))
+    const bool *family = s->plan.family;
+    const bool vacuum_may_fail = family[SIM_FAMILY_NO_MEMORY] || family[SIM_FAMILY_NOSPC] ||
+                                 family[SIM_FAMILY_WRITE_EIO] || family[SIM_FAMILY_READ_EIO] ||
+                                 s->plan.storage_case == SIM_STORAGE_CASE_FULL;
+    if (x->vacuum && vacuum_may_fail)
         world_on_log(s->world, sim_store_on_log, s);
     if (sim_store_is_remote(x))
         peer_add(s, "store:9000", x->store == SIM_STORE_S3 ? sim_s3_serve : sim_gcs_serve);
