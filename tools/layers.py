@@ -27,7 +27,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 CYCLE_MAX = 2
 FIELDS_MAX = 45
 DOCUMENT = "docs/architecture.md"
-FOLDERS = ["util", "env", "raft", "format", "storage", "node", "api", "service", "daemon", "librqlite", "cmd"]  # lowest first
+FOLDERS = ["util", "env", "raft", "format", "storage", "auth", "node", "api", "service", "daemon", "librqlite", "cmd"]  # lowest first
 
 # Public headers whose name is not the one of their module.
 HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_task": "env"}

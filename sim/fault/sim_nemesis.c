@@ -344,7 +344,7 @@ static void rot_file(void *ctx, const char *path, uint64_t size)
 }
 
 /* Returns the offset of the last batch of a segment; 0: it has none. A segment that was used before
- * has old batches after that one, with another tag (src/storage/log/log_store_format.h). */
+ * has old batches after that one, with another tag (src/storage/log_store/log_store_format.h). */
 static uint64_t last_batch_offset(struct sim_disk *d, const char *path)
 {
     enum { HEAD_TAG_AT = 36, TAG_BYTES = 4, TYPE_AT = 12, TYPE_BATCH = 1 };

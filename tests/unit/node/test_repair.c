@@ -1,6 +1,6 @@
 /* test_repair.c — corrupts or edits the files or the memory of one of three nodes. */
 #include "../storage/db/db_int.h"
-#include "../storage/snapshot/snapshot_format.h"
+#include "../storage/snapshot_store/snapshot_format.h"
 #include "node_client.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
