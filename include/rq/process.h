@@ -3,7 +3,7 @@
 #ifndef RQ_PROCESS_H
 #define RQ_PROCESS_H
 
-#include <rq/embed/runner.h>
+#include <rq/runner.h>
 
 void banner_print(void); /* to stdout (daemon.md §1.8) */
 

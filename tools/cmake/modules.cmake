@@ -39,10 +39,10 @@ function(rq_dependencies result)
   set(${result} ${seen} PARENT_SCOPE)
 endfunction()
 
-# rq_list_modules(<program>): writes the names of all modules that the program links to <program>.modules in the build
-# directory, for tools/symbols.py.
+# rq_list_modules(<program> [<further modules…>]): writes the names of all modules that these link to <program>.modules in the
+# build directory, for tools/symbols.py.
 function(rq_list_modules program)
-  rq_dependencies(targets ${program})
+  rq_dependencies(targets ${program} ${ARGN})
   list(FILTER targets INCLUDE REGEX "^rq_")
   foreach(target ${targets})
     get_target_property(folders ${target} RQ_FOLDERS)

@@ -14,8 +14,8 @@
 #define RQ_EMBED_INT_H
 
 #include <rq/embed.h>
-#include <rq/embed/runner.h>
 #include <rq/node.h>
+#include <rq/runner.h>
 #include <rq/util/assert.h>
 #include <rq/util/list.h>
 #include <rq/util/mem.h>

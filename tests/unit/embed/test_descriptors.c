@@ -1,5 +1,5 @@
 /* File descriptors: connections never get those that the node needs for its files. */
-#include <rq/embed/runner.h>
+#include <rq/runner.h>
 
 #include <rq/limits.h>
 

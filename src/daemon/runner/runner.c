@@ -1,5 +1,5 @@
 /* runner.c — creates the libuv environment, and runs one daemon in it. */
-#include <rq/embed/runner.h>
+#include <rq/runner.h>
 
 #include "host_info.h"
 #include <rq/db.h>

@@ -2,8 +2,8 @@
  * in common: the former runs it on the main thread, the latter on a thread of its own.
  *
  *   runner_init ─► runner_start ─► runner_run ─► runner_fini      all on the same thread */
-#ifndef RQ_EMBED_RUNNER_H
-#define RQ_EMBED_RUNNER_H
+#ifndef RQ_RUNNER_H
+#define RQ_RUNNER_H
 
 #include <rq/daemon.h>
 #include <rq/env_uv.h>

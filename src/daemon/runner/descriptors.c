@@ -1,5 +1,5 @@
 /* descriptors.c — computes limits of connections and of open databases from RLIMIT_NOFILE (getrlimit(2)). */
-#include <rq/embed/runner.h>
+#include <rq/runner.h>
 
 #include <rq/limits.h>
 
