@@ -3,7 +3,7 @@
  * operation, a byte for the status, a length of two bytes, and its body. Every request of the
  * client must be valid, whatever it has received. */
 #include "fuzz_int.h"
-#include <rq/remote.h>
+#include <rq/client_pages.h>
 #include <rq/util/assert.h>
 #include <rq/util/endian.h>
 

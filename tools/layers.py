@@ -27,7 +27,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 CYCLE_MAX = 2
 FIELDS_MAX = 45
 DOCUMENT = "docs/architecture.md"
-FOLDERS = ["util", "env", "raft", "format", "storage", "auth", "node", "api", "service", "daemon", "librqlite", "cmd"]  # lowest first
+# The folders of src/, lowest first.
+FOLDERS = ["util", "env", "raft", "format", "storage", "auth", "node", "api", "service", "daemon", "client", "mount", "lib", "cmd"]
 
 # Public headers whose name is not the one of their module.
 HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_task": "env"}
@@ -37,8 +38,8 @@ TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 ONLY_FOR = {
     "rq/fetch.h": {"env_uv", "fetch", "shell"},
     "rq/env_impl.h": {"env", "fetch", "env_uv", "env_sim", "tls", "node"},
-    "rq/platform.h": {"platform", "env_uv", "runner", "embed", "process", "mount_fs"},
-    "rq/env_uv.h": {"env_uv", "runner", "embed", "process", "mount_fs", "bench"},
+    "rq/platform.h": {"platform", "env_uv", "runner", "embed", "process", "mount_fuse"},
+    "rq/env_uv.h": {"env_uv", "runner", "embed", "process", "mount_fuse", "bench"},
 }
 
 

@@ -11,8 +11,8 @@
 #ifndef RQ_LOCAL_H
 #define RQ_LOCAL_H
 
+#include <rq/client_pages.h>
 #include <rq/env.h>
-#include <rq/remote.h>
 
 struct local;
 struct local_conn;
@@ -88,7 +88,7 @@ void local_sleep(struct local_conn *c, uint64_t ns); /* within busy(); ends earl
  * the writer. That snapshot may contain transactions of other connections whose commits are pending.
  * Also fails with ERR_BUSY: busy() has given up; ERR_NOSPC. After an error there is no snapshot. */
 int local_begin(struct local_conn *c, bool for_writing) MUST_USE;
-/* These three are like those of rq/remote.h. */
+/* These three are like those of rq/client_pages.h. */
 uint32_t local_page_count(const struct local_conn *c);
 uint32_t local_generation(const struct local_conn *c);
 uint32_t local_replacements(const struct local_conn *c);

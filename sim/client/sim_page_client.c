@@ -1,10 +1,10 @@
-/* sim_page_client.c — a program with librqlite, in some seeds. It runs the logic of rq/remote.h,
+/* sim_page_client.c — a program with librqlite, in some seeds. It runs the logic of rq/client_pages.h,
  * and sends each request to any node. Its SQL runs on a copy of its snapshot (sim_page_copy.h).
  *
  *   begin ─► read all pages ─► SQL ─► lock ─► commit ─► end */
 #include "sim_actor.h"
 #include "sim_page_copy.h"
-#include <rq/remote.h>
+#include <rq/client_pages.h>
 #include <rq/util/assert.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,9 +1,9 @@
 /* sim_program_model.c — the rules of docs/use/programs.md, one after the other. Like
- * sim_page_client.c, a program runs the logic of rq/remote.h, and executes SQL on a copy of its
+ * sim_page_client.c, a program runs the logic of rq/client_pages.h, and executes SQL on a copy of its
  * pages. A backup is the model for those pages. */
 #include "sim_api_model.h"
 #include "sim_model.h"
-#include <rq/remote.h>
+#include <rq/client_pages.h>
 #include <rq/util/assert.h>
 #include <rq/wire/sqlite_file.h>
 #include <stdlib.h>

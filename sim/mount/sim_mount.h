@@ -1,4 +1,4 @@
-/* sim_mount — a host that runs rq/mount.h, with SQLite programs above it. Each thread of the mount
+/* sim_mount — a host that runs rq/mount_replica.h, with SQLite programs above it. Each thread of the mount
  * and each program is a job of that host. Files call only files further down:
  *
  *      sim_mount.c          start, faults and stop of the host; threads; oracle L8
@@ -12,7 +12,7 @@
 #include "env/sim_mem.h"
 #include "env/sim_mutex.h"
 #include "sim_workload_int.h"
-#include <rq/mount.h>
+#include <rq/mount_replica.h>
 #include <setjmp.h>
 
 #define SIM_MOUNT_DATABASE "default"
@@ -79,7 +79,7 @@ void sim_kernel_start(struct sim_mount *m); /* also sets the cache functions of 
 void sim_kernel_stop(struct sim_mount *m);
 /* Runs a process until it returns or is killed, and closes its files. */
 void sim_kernel_run(struct sim_program *p, void (*program)(struct sim_program *p));
-/* System calls of the process on this thread. They return the results of rq/mount.h. */
+/* System calls of the process on this thread. They return the results of rq/mount_replica.h. */
 int sim_kernel_open(enum mount_kind kind, struct sim_descriptor **out);
 void sim_kernel_close(struct sim_descriptor *d);
 int sim_kernel_size(enum mount_kind kind, uint64_t *bytes);

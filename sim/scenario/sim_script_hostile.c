@@ -5,7 +5,7 @@
  * have the same bytes (S2). */
 #include "sim_script_ask.h"
 #include "sim_sql_generator.h"
-#include <rq/remote.h>
+#include <rq/client_pages.h>
 #include <rq/util/assert.h>
 #include <sqlite3.h>
 #include <stdlib.h>

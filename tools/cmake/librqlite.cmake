@@ -1,15 +1,15 @@
 # librqlite.cmake — the two shared libraries (docs/use/programs.md). They are loaded into other programs, so they have their own
 # objects: without sanitizers, and with only the entry points visible. They use the SQLite of the program.
 set(library_sources "")
-foreach(module util http wire remote remote_link vfs_file vfs)
+foreach(module util http wire client_pages client_http client_vfs lib_rqlite)
   get_target_property(sources rq_${module} SOURCES)
   list(APPEND library_sources ${sources})
 endforeach()
-list(FILTER library_sources INCLUDE REGEX "/(librqlite|http)/|/(assert|base64|buf|crc|date|err|hex|mem|mem_budget|prng|text|wire_catalog|wire_cmd|wire_delta|wire_page_edits|wire_pages|wire_settings)\\.c$")
+list(FILTER library_sources INCLUDE REGEX "/src/(client|lib|format/http)/|/(assert|base64|buf|crc|date|err|hex|mem|mem_budget|prng|text|wire_catalog|wire_cmd|wire_delta|wire_page_edits|wire_pages|wire_settings)\\.c$")
 
 add_library(rqlite_objects OBJECT ${library_sources})
 add_library(rqlite_shared SHARED)
-add_library(rqlite_preload MODULE src/librqlite/preload/main.c)
+add_library(rqlite_preload MODULE src/lib/rqlite/preload/main.c)
 foreach(target rqlite_objects rqlite_shared rqlite_preload)
   set_target_properties(${target} PROPERTIES POSITION_INDEPENDENT_CODE ON C_VISIBILITY_PRESET hidden INTERPROCEDURAL_OPTIMIZATION OFF)
   target_compile_definitions(${target} PRIVATE _DEFAULT_SOURCE)

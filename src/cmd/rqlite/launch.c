@@ -6,8 +6,8 @@
 #include "launch.h"
 #include "reason.h"
 
+#include <rq/client_http.h>
 #include <rq/json/value.h>
-#include <rq/remote_link.h>
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>

@@ -11,7 +11,7 @@
 
 #include <limits.h>
 #include <openssl/crypto.h>
-#include <rq/mount_fs.h>
+#include <rq/mount_fuse.h>
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
 #include <rq/util/text.h>

@@ -1,0 +1,137 @@
+/* mount_replica.h — the databases of a cluster as files that any SQLite can use (docs/internals/mount.md).
+ * It keeps a replica of each database that is in use, and answers the reads, writes and fcntl(2)
+ * locks of its four files. `rqlite mount` calls it from FUSE, and the simulator from a VFS.
+ *
+ * All functions block, and may be called by many threads at once, which env must accept as run().
+ * Each refusal is logged with its reason, except an ordinary conflict of locks. */
+#ifndef RQ_MOUNT_REPLICA_H
+#define RQ_MOUNT_REPLICA_H
+
+#include <rq/client_pages.h>
+#include <rq/env.h>
+
+enum mount_kind { MOUNT_MAIN, MOUNT_WAL, MOUNT_SHM, MOUNT_JOURNAL };
+
+/* ---- what a mount needs besides env ---------------------------------------------------------- */
+
+struct mount_link;   /* defined by the host: a struct remote and its connection */
+struct mount_store { /* offset and length are multiples of 4 */
+    uint64_t offset;
+    struct slice bytes;
+};
+struct mount_load {
+    enum mount_kind kind; /* MAIN or SHM */
+    uint64_t offset;
+    size_t len; /* at most 32 KB, within the file */
+};
+enum { MOUNT_LOADS_MAX = 64 };
+
+/* `database` is always its name in the cluster. All arguments are borrowed for the call. */
+struct mount_host {
+    void *ctx;
+    /* One mutex. wait() releases it until wake() for the same channel, at most for ns, and may
+     * return early. wake() concerns all that wait. Both are called with the mutex. */
+    void (*lock)(void *ctx);
+    void (*unlock)(void *ctx);
+    void (*wait)(void *ctx, const void *channel, uint64_t ns);
+    void (*wake)(void *ctx, const void *channel);
+    /* Starts a thread that nobody joins. Returns 0 or ERR_NOMEM. Called with the mutex. */
+    int (*spawn)(void *ctx, void (*run)(void *argument), void *argument);
+
+    /* The other functions are called without the mutex. */
+
+    /* Does not connect. Its struct remote needs no cache. Returns NULL if memory is short. */
+    struct mount_link *(*link_create)(void *ctx, const char *database, struct remote **remote);
+    void (*link_destroy)(struct mount_link *link);
+    /* Completes an operation, like remote_link_run. It calls continues() before each repeated
+     * attempt, and at least every 250 ms while it waits for a response; after `false` it drops the
+     * request and returns ERR_BUSY. continues may be NULL. */
+    int (*link_run)(struct mount_link *link, int rc, bool (*continues)(void *argument),
+                    void *argument);
+
+    /* Programs may cache and map MAIN and SHM, but no other file. This stores bytes in that cache,
+     * one part after the other, and returns 0 when all programs see them; or ERR_IO. It may use
+     * files with MOUNT_OPEN_CACHE. MAIN: whole pages, which mount_read already returns. SHM: like
+     * a program's stores to its mapping, each aligned word at once. */
+    int (*cache_store)(void *ctx, const char *database, enum mount_kind kind,
+                       const struct mount_store *parts, size_t count);
+    /* Reads up to MOUNT_LOADS_MAX parts as a program would, and puts them into dst one after the
+     * other. Before that, it waits until the mount has been told of each change that a program has
+     * made to the cache of MAIN. Returns 0 or ERR_IO. */
+    int (*cache_load)(void *ctx, const char *database, const struct mount_load *parts, size_t count,
+                      uint8_t *dst);
+    /* Empties the cache of MAIN. It may wait for running writes. Returns 0 or ERR_IO. */
+    int (*cache_drop)(void *ctx, const char *database);
+    /* The replica was closed: close what these functions have kept open for it. */
+    void (*cache_close)(void *ctx, const char *database);
+};
+
+struct mount_config {
+    struct env *env; /* files, time, random numbers and log; no timer, job or stream */
+    struct mount_host host;
+    const char *directory; /* of the replicas; it exists, and no other process uses it */
+    /* No read transaction begins if the replica may be older. 0: no limit; else at least 100 ms. */
+    uint64_t staleness_ns;
+    uint64_t idle_ns;           /* a replica without open files is closed after so long */
+    uint32_t checkpoint_frames; /* at least 1; SQLite's default is 1000 */
+};
+
+struct mount;
+/* config: copied, but its directory is borrowed. Returns NULL if memory is short. */
+struct mount *mount_create(const struct mount_config *config) MUST_USE;
+/* Makes mount_open and new locks fail, also those that wait. A pending COMMIT continues. */
+void mount_stop(struct mount *m);
+/* Closes all files, syncs the replicas, ends their threads, and frees m. No program may have access
+ * any more, and no other call may be running. It does not begin a cache_store. */
+void mount_destroy(struct mount *m);
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+/* The caller must not cache sizes, or whether WAL and JOURNAL exist. It does not contact the
+ * cluster: MAIN and SHM always exist, and MAIN has at least one page. Returns 0, ERR_NOT_FOUND. */
+int mount_size(struct mount *m, const char *database, enum mount_kind kind,
+               uint64_t *bytes) MUST_USE;
+/* unlink(2). It is allowed only where SQLite does it, and can be a COMMIT. Returns as mount_write. */
+int mount_remove(struct mount *m, const char *database, enum mount_kind kind) MUST_USE;
+/* The cluster no longer has it: removes its replica in the background, unless that is in use. */
+void mount_forget(struct mount *m, const char *database);
+
+struct mount_file;
+enum { MOUNT_OPEN_CACHE = 1 }; /* for cache_store: it never waits, and writes to MAIN are ignored */
+/* Opens a file, also one that does not exist yet. If the replica is not open, this waits until it
+ * is current, which can mean a full copy. continues: as for link_run; called with the mutex.
+ * Returns 0 and *out; ERR_NO_DATABASE; ERR_DENIED; ERR_UNREACHABLE: no node has answered, and there
+ * is no replica that was closed in order; ERR_CANCELED; ERR_NOMEM; an error of the disk. */
+int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsigned flags,
+               bool (*continues)(void *argument), void *argument, struct mount_file **out) MUST_USE;
+/* Returns false if the cache of this file must be dropped before open(2) returns. */
+bool mount_keeps_cache(const struct mount_file *f);
+/* close(2) of one descriptor, also by the end of a process: releases the owner's locks of the file.
+ * Unlike in POSIX, a connection of SQLite keeps the locks that it has taken through another f. */
+void mount_flush(struct mount_file *f, uint64_t owner);
+void mount_close(struct mount_file *f); /* after the last descriptor and mapping; frees f */
+
+/* *got < len only at the end of the file. Returns 0; ERR_IO; ERR_CORRUPT: the replica is damaged
+ * there, and will be repaired. */
+int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, size_t *got) MUST_USE;
+/* The last write of a transaction returns when a quorum has synced it, so fsync(2) has nothing to
+ * do. Returns 0; ERR_TIMEOUT: the outcome of the transaction is unknown. After any other error it
+ * has not committed: ERR_PERMISSION: SQLite would not write this now; ERR_NOSPC; ERR_NOMEM; ERR_IO;
+ * ERR_CORRUPT. process: as an owner of locks; 0: unknown. */
+int mount_write(struct mount_file *f, uint64_t process, struct slice bytes,
+                uint64_t offset) MUST_USE;
+int mount_truncate(struct mount_file *f, uint64_t bytes) MUST_USE; /* returns as mount_write */
+/* The cache was changed in a way that SQLite never uses: SHM without a mapping, or MAIN with one.
+ * That is undone, and an open write transaction fails. */
+void mount_distrust(struct mount_file *f);
+
+/* F_SETLK for the bytes first to last. owner: the process, not 0. It can wait for the cluster's
+ * writer for a moment. Returns 0; ERR_BUSY (EAGAIN); ERR_NOMEM; ERR_PERMISSION: no lock of SQLite,
+ * or its transaction has lost an earlier one. */
+int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, uint64_t first,
+               uint64_t last) MUST_USE;
+/* F_GETLK: returns the kind of a conflicting lock of another owner, or ENV_UNLOCKED. */
+enum env_file_lock mount_lock_test(struct mount_file *f, uint64_t owner, enum env_file_lock lock,
+                                   uint64_t first, uint64_t last);
+
+#endif

@@ -1,0 +1,833 @@
+/* remote.c — the operations of rq/client_pages.h. Each is one request of rq/wire/pages.h, which is
+ * repeated at other nodes until it has a final response.
+ *
+ * The cache has pages of one version only. A new snapshot removes those that have changed.
+ *
+ * A COMMIT succeeds if its version is current and its transaction has the writer. If that is lost, the
+ * leader discards any parts, and this transaction number can never commit. The commit then starts
+ * again with a new one:
+ *
+ *   ┌─► LOCK ─► PART ─► … ─► COMMIT
+ *   └────────────┴── 409 ──────┘ */
+#include <rq/client_pages/changed.h>
+
+#include <rq/client_pages.h>
+#include <rq/limits.h>
+#include <rq/util/assert.h>
+#include <rq/util/crc.h>
+#include <rq/util/endian.h>
+#include <rq/util/mem.h>
+#include <rq/util/prng.h>
+#include <rq/util/text.h>
+#include <rq/wire/sqlite_file.h>
+
+enum {
+    MS_NS = 1000 * 1000,
+    PAUSE_MS = 20, /* after all nodes have failed; it doubles up to 16 times that */
+    WANTED_MAX = 32,
+    READ_ATTEMPTS_MIN = 4, /* one address may be a load balancer */
+    BODY_KEEP_BYTES = 64 * 1024,
+    PART_BYTES = 1000 * 1000, /* with one more page, it is below the default limit of nginx */
+    PART_PAGES = 2048,
+    PAGE_WORK_NS = MS_NS / 2, /* allowed for the replication of a page */
+    COMMIT_LOCKS_MAX = 5,
+    GROUP_MS = 10 * 1000, /* limits the use of a HOLD whose node has stopped unnoticed */
+};
+
+struct remote {
+    struct remote_config config;
+    struct prng random;
+    struct wire_version version;
+    uint32_t reader; /* a node keeps the last snapshot for this number */
+    uint32_t generation, replacements;
+    bool short_digits;
+    uint64_t fresh_until_ns;
+    struct remote_pages cache;
+    struct remote_changed changed;
+    uint64_t transaction; /* not 0: it has the writer, or may get it */
+    bool locked;          /* … it has got it, with this version */
+
+    struct {
+        uint64_t last;     /* the last number of a transaction */
+        uint64_t until_ns; /* the next one begins a new group from then on */
+        struct buf body;
+        struct remote_request request;
+    } hold;
+
+    struct remote_commit {
+        struct remote_changes changes; /* zeros: no commit is pending */
+        uint32_t page_count;
+        uint32_t part, next; /* of the request; the position in `changes` after it */
+        uint32_t locks;
+    } commit;
+
+    /* Read-ahead. */
+    uint32_t wanted[WANTED_MAX], wanted_count; /* were in the cache until they changed */
+    uint32_t run_end, run_length;              /* the last range of a sequential read */
+    uint32_t last_fetched;
+    bool scans; /* that range has the largest length */
+
+    /* The pending operation. */
+    enum wire_pages_operation operation;
+    struct remote_request request;
+    struct buf body;
+    uint64_t began_ns;
+    uint32_t failures, omissions;
+    uint32_t number;     /* READ: the page that is needed, or 0 */
+    bool keeps_snapshot; /* LOCK */
+    bool in_doubt;       /* an attempt may have reached a node */
+    int result;          /* UNLOCK: of the operation that it ends */
+    struct err_text error;
+
+    bool is_call;         /* the operation is that of remote_call */
+    bool has_replied;     /* any node, to any request */
+    bool node_has_failed; /* in the last attempt, which may have been that of another operation */
+    struct wire_pages_reply reply;
+    struct buf reply_list;
+};
+
+struct remote *remote_create(const struct remote_config *config, uint64_t seed)
+{
+    struct remote *r = mem_zalloc(sizeof(*r));
+
+    ASSERT(config->node_count > 0 && config->cache_pages >= REMOTE_CACHE_PAGES_MIN);
+    if (!r)
+        return NULL;
+    r->config = *config;
+    r->config.part_bytes = config->part_bytes ? config->part_bytes : PART_BYTES;
+    prng_init(&r->random, seed);
+    r->reader = (uint32_t)prng_mix(seed, 1) | 1;
+    buf_init(&r->hold.body, BODY_KEEP_BYTES);
+    buf_init(&r->body, LIMIT_ENTRY_BYTES);
+    buf_init(&r->reply_list, LIMIT_ENTRY_BYTES);
+    const bool has_cache = remote_pages_init(&r->cache, config->cache_pages);
+    if (remote_changed_init(&r->changed) && has_cache)
+        return r;
+    remote_destroy(r);
+    return NULL;
+}
+
+void remote_destroy(struct remote *r)
+{
+    if (!r)
+        return;
+    remote_pages_fini(&r->cache);
+    remote_changed_fini(&r->changed);
+    buf_fini(&r->hold.body);
+    buf_fini(&r->body);
+    buf_fini(&r->reply_list);
+    mem_free(r);
+}
+
+void remote_forked(struct remote *r, uint64_t seed)
+{
+    prng_init(&r->random, seed);
+    r->reader = (uint32_t)prng_mix(seed, 1) | 1;
+    r->transaction = r->hold.until_ns = 0;
+    r->locked = false;
+}
+
+void remote_timeout_set(struct remote *r, uint64_t timeout_ns)
+{
+    r->config.timeout_ns = timeout_ns;
+}
+
+const char *remote_error(const struct remote *r)
+{
+    return r->error.text;
+}
+
+uint32_t remote_page_count(const struct remote *r)
+{
+    return r->version.page_count;
+}
+
+uint32_t remote_generation(const struct remote *r)
+{
+    return r->generation;
+}
+
+uint32_t remote_replacements(const struct remote *r)
+{
+    return r->replacements;
+}
+
+bool remote_short_digits(const struct remote *r)
+{
+    return r->short_digits;
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+const struct remote_request *remote_request(const struct remote *r)
+{
+    return &r->request;
+}
+
+/* No other client changes the snapshot of a transaction that has the writer. One that asks for it
+ * after reading may be refused, and then reads on. */
+static uint32_t page_count_of(const struct remote *r)
+{
+    if (r->operation > WIRE_PAGES_LOCK)
+        return r->commit.page_count;
+    return r->locked || (r->operation == WIRE_PAGES_LOCK && r->keeps_snapshot) ? 0 : r->reader;
+}
+
+/* The caller appends the list. */
+static void body_begin(struct remote *r, enum wire_pages_operation operation)
+{
+    r->operation = operation;
+    r->is_call = false;
+    buf_reset(&r->body, BODY_KEEP_BYTES);
+    wire_pages_request_put(&r->body, &(struct wire_pages_request){.operation = operation,
+                                                                  .version = r->version,
+                                                                  .transaction = r->transaction,
+                                                                  .page_count = page_count_of(r),
+                                                                  .part = r->commit.part});
+}
+
+static int body_send(struct remote *r)
+{
+    r->request = (struct remote_request){
+        .path = wire_pages_writes(r->operation) ? "/db/pages/write" : "/db/pages/read",
+        .body = buf_slice(&r->body),
+        .other_node = r->node_has_failed,
+        .work_ns = r->operation == WIRE_PAGES_COMMIT
+                       ? (uint64_t)r->commit.changes.count * PAGE_WORK_NS
+                       : 0,
+        .waits = r->operation == WIRE_PAGES_LOCK && !r->commit.changes.get};
+    r->node_has_failed = false;
+    r->request.any_node = !r->locked && !r->request.other_node &&
+                          (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT ||
+                           (r->operation == WIRE_PAGES_LOCK && !r->keeps_snapshot));
+    return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : REMOTE_PENDING;
+}
+
+static int operation_begin(struct remote *r, uint64_t now_ns)
+{
+    r->began_ns = now_ns;
+    r->failures = r->omissions = 0;
+    r->in_doubt = false;
+    return body_send(r);
+}
+
+const struct remote_request *remote_hold_request(const struct remote *r)
+{
+    return r->locked && !r->hold.body.failed ? &r->hold.request : NULL;
+}
+
+static void hold_prepare(struct remote *r)
+{
+    const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
+                                         .version.cluster = r->version.cluster,
+                                         .transaction = r->transaction | UINT32_MAX};
+
+    buf_reset(&r->hold.body, BODY_KEEP_BYTES);
+    wire_pages_request_put(&r->hold.body, &q);
+    r->hold.request =
+        (struct remote_request){.path = r->request.path, .body = buf_slice(&r->hold.body)};
+}
+
+static void lock_body(struct remote *r, uint64_t now_ns)
+{
+    if (now_ns >= r->hold.until_ns) {
+        r->hold.last = prng_u64(&r->random) | 1;
+        r->hold.until_ns = now_ns + (uint64_t)GROUP_MS * MS_NS;
+    }
+    r->hold.last += 2;
+    r->transaction = r->hold.last;
+    body_begin(r, WIRE_PAGES_LOCK);
+}
+
+/* Each attempt has a new number, because the leader may still have the last one: a proxy may keep a
+ * request whose client has disconnected. That request must not get the writer. */
+static void lock_repeat(struct remote *r, uint64_t now_ns)
+{
+    uint8_t earlier[8];
+
+    put_u64(earlier, r->transaction);
+    lock_body(r, now_ns);
+    if (get_u64(earlier) != 0)
+        (void)buf_append(&r->body, earlier, sizeof(earlier));
+}
+
+/* Frees the writer, and then ends the operation with this result. */
+static int unlock(struct remote *r, uint64_t now_ns, int result)
+{
+    if (r->transaction == 0)
+        return result;
+    body_begin(r, WIRE_PAGES_UNLOCK);
+    if (!r->locked) /* the node may have stopped */
+        r->hold.until_ns = 0;
+    r->transaction = 0;
+    r->locked = false;
+    r->result = result;
+    return operation_begin(r, now_ns) == REMOTE_PENDING ? REMOTE_PENDING : result;
+}
+
+/* ---- for a client that stores the pages itself ----------------------------------------------- */
+
+const struct wire_version *remote_version(const struct remote *r)
+{
+    return &r->version;
+}
+
+void remote_version_set(struct remote *r, const struct wire_version *v)
+{
+    remote_pages_truncate(&r->cache, 0);
+    r->version = *v;
+    r->generation++;
+    r->wanted_count = 0;
+    r->fresh_until_ns = 0;
+}
+
+const struct wire_pages_reply *remote_reply(const struct remote *r)
+{
+    return &r->reply;
+}
+
+static void reply_reset(struct remote *r)
+{
+    buf_reset(&r->reply_list, BODY_KEEP_BYTES);
+    r->reply = (struct wire_pages_reply){.version = r->version};
+}
+
+/* remote_begin can need two requests, whose changes add up. */
+static int reply_add(struct remote *r, const struct wire_pages_reply *reply)
+{
+    r->reply.flags |= reply->flags;
+    r->reply.version = reply->version;
+    if (r->reply.flags & WIRE_PAGES_ALL_CHANGED)
+        buf_reset(&r->reply_list, BODY_KEEP_BYTES);
+    else if (buf_append_slice(&r->reply_list, reply->list))
+        return err_set(&r->error, ERR_NOMEM, "out of memory");
+    r->reply.list = buf_slice(&r->reply_list);
+    return 0;
+}
+
+int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_request *q)
+{
+    ASSERT(!wire_pages_writes(q->operation));
+    r->operation = q->operation;
+    r->is_call = true;
+    buf_reset(&r->body, BODY_KEEP_BYTES);
+    wire_pages_request_put(&r->body, q);
+    (void)buf_append_slice(&r->body, q->list);
+    reply_reset(r);
+    return operation_begin(r, now_ns);
+}
+
+/* ---- databases ------------------------------------------------------------------------------- */
+
+/* It is repeated like a SYNC. */
+static int plain_begin(struct remote *r, uint64_t now_ns, const char *method, const char *path)
+{
+    int rc = remote_call(r, now_ns, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
+
+    r->request = (struct remote_request){
+        .method = method, .path = path, .body = slice_str(""), .any_node = true};
+    return rc;
+}
+
+int remote_database_create(struct remote *r, uint64_t now_ns)
+{
+    return plain_begin(r, now_ns, "PUT", "");
+}
+
+int remote_get(struct remote *r, uint64_t now_ns, const char *path)
+{
+    return plain_begin(r, now_ns, "GET", path);
+}
+
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
+{
+    ASSERT(r->changed.memory.count == 0 && r->transaction == 0);
+    r->keeps_snapshot = r->scans = false;
+    reply_reset(r);
+    r->commit = (struct remote_commit){.part = 0};
+    if (for_writing)
+        lock_body(r, now_ns);
+    else if (now_ns < r->fresh_until_ns)
+        return 0;
+    else
+        body_begin(r, WIRE_PAGES_SYNC);
+    return operation_begin(r, now_ns);
+}
+
+int remote_lock(struct remote *r, uint64_t now_ns)
+{
+    if (r->locked)
+        return 0;
+    r->keeps_snapshot = true;
+    lock_body(r, now_ns);
+    return operation_begin(r, now_ns);
+}
+
+int remote_lock_again(struct remote *r, uint64_t now_ns)
+{
+    r->hold.until_ns = now_ns + 1;
+    return remote_lock(r, now_ns);
+}
+
+static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
+{
+    r->generation++;
+    r->replacements += (reply->flags & WIRE_PAGES_ALL_CHANGED) != 0;
+    r->wanted_count = 0;
+    if (reply->flags & WIRE_PAGES_ALL_CHANGED)
+        remote_pages_truncate(&r->cache, 0);
+    else if (reply->version.page_count < r->version.page_count)
+        remote_pages_truncate(&r->cache, reply->version.page_count);
+    for (size_t at = 0; at < reply->list.len; at += 4) {
+        const uint32_t number = get_u32(reply->list.data + at);
+        if (remote_pages_remove(&r->cache, number) && r->wanted_count < WANTED_MAX)
+            r->wanted[r->wanted_count++] = number;
+    }
+}
+
+static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire_pages_reply *reply)
+{
+    const bool unchanged = wire_pages_unchanged(&r->version, reply);
+    /* The version of the reply replaces the base of a pending commit. */
+    const bool base_differs = r->commit.changes.get && reply->version.sum != r->version.sum;
+
+    if (r->keeps_snapshot &&
+        (!unchanged || base_differs || reply->version.cluster != r->version.cluster)) {
+        r->fresh_until_ns = 0;
+        return unlock(r, now_ns,
+                      err_set(&r->error, ERR_ABORTED,
+                              "another client has written since this transaction began"));
+    }
+    if (!r->keeps_snapshot && reply_add(r, reply))
+        return ERR_NOMEM;
+    if (!unchanged)
+        cache_update(r, reply);
+    r->short_digits = (reply->flags & WIRE_PAGES_SHORT_DIGITS) != 0;
+    r->version = reply->version;
+    r->fresh_until_ns = r->config.staleness_ns ? r->began_ns + r->config.staleness_ns : 0;
+    r->locked = r->operation == WIRE_PAGES_LOCK;
+    if (r->locked)
+        hold_prepare(r);
+    if (r->locked || !(reply->flags & WIRE_PAGES_VERSIONS_BEGUN) || r->omissions++ > 0)
+        return 0;
+    body_begin(r, WIRE_PAGES_SYNC);
+    int rc = body_send(r);
+    r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS;
+    return rc;
+}
+
+/* ---- pages ----------------------------------------------------------------------------------- */
+
+const uint8_t *remote_page(struct remote *r, uint32_t number)
+{
+    static const uint8_t zeros[WIRE_PAGE_BYTES];
+
+    if (remote_changed_has(&r->changed, number))
+        return remote_changed_get(&r->changed, number);
+    if (number > r->version.page_count || number == FILE_LOCK_PAGE)
+        return zeros;
+    struct remote_page *p = remote_pages_find(&r->cache, number);
+    if (p)
+        remote_pages_touch(&r->cache, p);
+    return p ? p->bytes : NULL;
+}
+
+static void number_put(struct remote *r, uint32_t number)
+{
+    uint8_t bytes[4];
+
+    put_u32(bytes, number);
+    if (number <= r->version.page_count && !remote_pages_find(&r->cache, number))
+        (void)buf_append(&r->body, bytes, sizeof(bytes));
+}
+
+static uint32_t range_max(const struct remote *r)
+{
+    return r->cache.max / 4 < WIRE_PAGES_READ_MAX ? r->cache.max / 4 : WIRE_PAGES_READ_MAX;
+}
+
+/* Returns the first page of the range to read; it ends before run_end. 0: there is no scan. The
+ * range doubles while a scan continues after the last one. A single page elsewhere, such as an
+ * inner page of the b-tree, does not end the scan. */
+static uint32_t range_next(struct remote *r, uint32_t number)
+{
+    const bool continues = number >= r->run_end && number - r->run_end <= r->run_length / 2;
+    const bool begins = number > r->last_fetched && number - r->last_fetched <= 2;
+    const uint32_t first = continues && r->run_end > 0 ? r->run_end : number;
+
+    r->last_fetched = number;
+    if (!continues && !begins)
+        return 0;
+    r->run_length = continues ? 2 * r->run_length : 4;
+    r->run_length = r->run_length < range_max(r) ? r->run_length : range_max(r);
+    r->run_end = first + r->run_length;
+    return first;
+}
+
+int remote_fetch(struct remote *r, uint64_t now_ns, uint32_t number)
+{
+    const uint32_t first = range_next(r, number), length = first ? r->run_length : 1;
+
+    if (remote_changed_has(&r->changed, number))
+        return err_set(&r->error, ERR_IO, "cannot read the temporary file of the transaction");
+    ASSERT(number >= 1 && number <= r->version.page_count);
+    r->number = number;
+    r->scans = first ? length == range_max(r) : r->scans;
+    body_begin(r, WIRE_PAGES_READ);
+    number_put(r, number);
+    for (uint32_t i = first; first && i < r->run_end; i++)
+        if (i != number)
+            number_put(r, i);
+    for (uint32_t count = length; r->wanted_count > 0 && count < range_max(r); count++)
+        if (r->wanted[--r->wanted_count] != number)
+            number_put(r, r->wanted[r->wanted_count]);
+    return operation_begin(r, now_ns);
+}
+
+int remote_fetch_ahead(struct remote *r, uint64_t now_ns, uint32_t number)
+{
+    if (!r->scans || r->run_end > r->version.page_count || r->run_end - number > r->run_length)
+        return 0;
+    r->number = 0;
+    body_begin(r, WIRE_PAGES_READ);
+    for (uint32_t i = 0; i < r->run_length; i++)
+        number_put(r, r->run_end++);
+    return operation_begin(r, now_ns) == REMOTE_PENDING ? REMOTE_PENDING : 0;
+}
+
+static int pages_replied(struct remote *r, const struct wire_pages_reply *reply)
+{
+    for (size_t at = 0; at < reply->list.len; at += 4 + WIRE_PAGE_BYTES) {
+        const uint32_t number = get_u32(reply->list.data + at);
+        if (number <= r->version.page_count &&
+            !remote_pages_put(&r->cache, number, reply->list.data + at + 4))
+            return err_set(&r->error, ERR_NOMEM, "out of memory");
+    }
+    if (r->number == 0 || remote_pages_find(&r->cache, r->number))
+        return 0;
+    if (++r->omissions < r->config.node_count || r->omissions < READ_ATTEMPTS_MIN) {
+        r->request.other_node = true;
+        r->request.delay_ns = 0;
+        return REMOTE_PENDING;
+    }
+    r->fresh_until_ns = 0;
+    return err_set(&r->error, ERR_STALE,
+                   "the snapshot of this transaction is too old: others have changed too much "
+                   "since it began, or the database was replaced");
+}
+
+/* ---- commits --------------------------------------------------------------------------------- */
+
+void remote_spill_set(struct remote *r, const struct remote_spill *spill)
+{
+    ASSERT(r->changed.memory.count == 0);
+    ASSERT(!spill || (spill->memory_pages >= 2 && spill->memory_pages <= WIRE_PAGES_COMMIT_MAX));
+    r->changed.spill = spill ? *spill : (struct remote_spill){0};
+}
+
+int remote_page_write(struct remote *r, uint32_t number, const uint8_t *bytes)
+{
+    return remote_changed_put(&r->changed, number, bytes, &r->error);
+}
+
+static int commit_lock(struct remote *r, uint64_t now_ns)
+{
+    if (++r->commit.locks > COMMIT_LOCKS_MAX)
+        return ERR_ABORTED;
+    r->commit.part = r->commit.next = 0;
+    r->keeps_snapshot = true;
+    r->locked = false;
+    lock_repeat(r, now_ns);
+    return operation_begin(r, now_ns);
+}
+
+/* Appends the next pages that differ, and counts them. */
+static int part_fill(struct remote *r, uint32_t *count)
+{
+    struct remote_commit *c = &r->commit;
+
+    while (c->next < c->changes.count && *count < PART_PAGES &&
+           (*count == 0 || buf_len(&r->body) < r->config.part_bytes)) {
+        struct remote_change change;
+        int rc = c->changes.get(c->changes.ctx, c->next++, &change);
+        if (rc)
+            return err_set(&r->error, rc, "cannot read a changed page: %s", err_text_of(rc));
+        const struct wire_page p = {.file = change.old ? WIRE_PAGE_FROM_BASE : WIRE_PAGE_FROM_ZEROS,
+                                    .number = change.number,
+                                    .crc = crc32c(0, change.now, WIRE_PAGE_BYTES)};
+        *count += wire_delta_page(&r->body, &p, change.old, change.now);
+    }
+    return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : 0;
+}
+
+static int part_send(struct remote *r, uint64_t now_ns)
+{
+    const struct remote_commit *c = &r->commit;
+    uint32_t count = 0;
+
+    body_begin(r, WIRE_PAGES_COMMIT);
+    int rc = part_fill(r, &count);
+    if (rc)
+        return rc;
+    if (count == 0 && c->part == 0 && c->page_count == r->version.page_count) {
+        r->generation++;
+        return remote_end(r, now_ns);
+    }
+    if (!r->locked)
+        return commit_lock(r, now_ns);
+    if (c->next < c->changes.count) {
+        r->operation = WIRE_PAGES_PART;
+        r->body.data[WIRE_PAGES_OPERATION_AT] = WIRE_PAGES_PART;
+    }
+    return operation_begin(r, now_ns);
+}
+
+static int commit_begin(struct remote *r, uint64_t now_ns, uint32_t page_count,
+                        const struct remote_changes *changes)
+{
+    if (page_count == 0 || page_count > WIRE_PAGES_COUNT_MAX)
+        return err_set(&r->error, ERR_NOSPC, "a database cannot have %u pages", page_count);
+    r->commit = (struct remote_commit){.changes = *changes, .page_count = page_count};
+    return part_send(r, now_ns);
+}
+
+int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_version *base,
+                          uint32_t page_count, const struct remote_changes *changes)
+{
+    ASSERT(r->changed.memory.count == 0);
+    remote_pages_truncate(&r->cache, 0);
+    r->version = *base;
+    r->fresh_until_ns = 0;
+    return commit_begin(r, now_ns, page_count, changes);
+}
+
+static int own_change_get(void *ctx, uint32_t at, struct remote_change *out)
+{
+    struct remote *r = ctx;
+    const uint32_t number = r->changed.numbers[at];
+    const struct remote_page *old = remote_pages_find(&r->cache, number);
+
+    *out = (struct remote_change){number, old ? old->bytes : NULL, remote_page(r, number)};
+    return out->now ? 0 : ERR_IO;
+}
+
+int remote_commit(struct remote *r, uint64_t now_ns, uint32_t page_count)
+{
+    if (!r->locked)
+        return err_set(&r->error, ERR_INVALID, "a transaction cannot continue after fork()");
+    if (!remote_changed_list(&r->changed, page_count))
+        return err_set(&r->error, ERR_NOMEM, "out of memory");
+    return commit_begin(r, now_ns, page_count,
+                        &(struct remote_changes){r->changed.count, own_change_get, r});
+}
+
+static void changes_forget(struct remote *r)
+{
+    remote_changed_reset(&r->changed);
+    r->commit = (struct remote_commit){.part = 0};
+}
+
+static int commit_replied(struct remote *r, const struct wire_pages_reply *reply)
+{
+    const uint32_t page_count = r->commit.page_count;
+
+    if (page_count < r->version.page_count)
+        remote_pages_truncate(&r->cache, page_count);
+    for (uint32_t i = 0; i < r->changed.count; i++) {
+        const struct remote_page *p = remote_pages_find(&r->changed.memory, r->changed.numbers[i]);
+        if (p)
+            (void)remote_pages_put(&r->cache, p->number, p->bytes);
+        else
+            (void)remote_pages_remove(&r->cache, r->changed.numbers[i]);
+    }
+    changes_forget(r);
+    r->version = (struct wire_version){.cluster = r->version.cluster,
+                                       .index = reply->version.index,
+                                       .sum = reply->version.sum,
+                                       .page_count = page_count};
+    r->generation++;
+    r->transaction = 0;
+    r->locked = false;
+    return 0;
+}
+
+int remote_end(struct remote *r, uint64_t now_ns)
+{
+    changes_forget(r);
+    return unlock(r, now_ns, 0);
+}
+
+/* ---- responses ------------------------------------------------------------------------------- */
+
+static int outcome_unknown(struct remote *r)
+{
+    const struct err_text reason = r->error;
+
+    return err_set(&r->error, ERR_TIMEOUT, "it is not known if the transaction has committed: %s",
+                   reason.text);
+}
+
+bool remote_has_tried_all(const struct remote *r)
+{
+    return r->failures >= r->config.node_count;
+}
+
+/* After a failed call, a mount uses what it has stored. One node must not cause that. */
+static bool must_try_next(const struct remote *r)
+{
+    return r->is_call && r->failures + 1 < r->config.node_count;
+}
+
+/* The first contact is not repeated if no node can be reached. */
+static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
+{
+    const bool is_late =
+        !must_try_next(r) && now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns;
+    const uint32_t rounds = ++r->failures / r->config.node_count;
+
+    r->node_has_failed = true;
+    if (r->config.timeout_ns == 0 || is_late ||
+        (r->version.page_count == 0 && !r->has_replied && !r->in_doubt && rounds > 0))
+        return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
+                                                                : ERR_UNREACHABLE;
+    if (r->operation == WIRE_PAGES_LOCK && was_sent)
+        lock_repeat(r, now_ns);
+    int rc = body_send(r);
+    if (r->failures % r->config.node_count == 0)
+        r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS << (rounds < 5 ? rounds - 1 : 4);
+    return rc;
+}
+
+/* Returns the error with which a node has refused this attempt; 0: another attempt may succeed. */
+static int refusal_of(int status)
+{
+    switch (status) {
+    case 400:
+        return ERR_INVALID;
+    case 401:
+    case 403:
+        return ERR_DENIED;
+    case 409:
+    case 410:
+        return ERR_ABORTED;
+    case 413:
+    case 507:
+        return ERR_NOSPC;
+    default:
+        return status >= 200 && status < 500 && status != 408 && status != 423 && status != 429
+                   ? ERR_PROTOCOL
+                   : 0;
+    }
+}
+
+/* A proxy, or another kind of server, can respond with the same status. */
+static bool lacks_database(int status, struct slice text)
+{
+    return (status == 404 || status == 410) && text_contains(text, "the database");
+}
+
+static void error_note(struct remote *r, int status, struct slice text)
+{
+    const int len = (int)slice_trim(slice_of(text.data, text.len < 300 ? text.len : 300)).len;
+
+    if (refusal_of(status) == ERR_DENIED)
+        (void)err_set(&r->error, 0,
+                      "wrong user or password, or a missing permission: reads need `pages` and "
+                      "`query`, writes also `execute`");
+    else if (status == 413)
+        (void)err_set(
+            &r->error, 0,
+            "the commit is too large: raise the limit for request bodies in the proxy or the node");
+    else if (status / 100 == 3)
+        (void)err_set(&r->error, 0,
+                      "the server redirects (status %d): check the URL and its scheme", status);
+    else if (refusal_of(status) == ERR_PROTOCOL && !lacks_database(status, text))
+        (void)err_set(&r->error, 0, "the server is no rqlited that supports librqlite (status %d)",
+                      status);
+    else
+        (void)err_set(&r->error, 0, "%.*s", len - (len > 0 && text.data[len - 1] == '\n'),
+                      len > 0 ? (const char *)text.data : "");
+}
+
+/* Only a conflict shows that no earlier attempt of a COMMIT has succeeded, or ever will. */
+static int attempt_failed(struct remote *r, uint64_t now_ns, int status, struct slice body)
+{
+    const bool commits = r->operation == WIRE_PAGES_COMMIT;
+    const bool begins =
+        !r->keeps_snapshot && (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_LOCK);
+    const int refusal = refusal_of(status);
+
+    error_note(r, status, body);
+    r->node_has_failed = refusal == ERR_PROTOCOL; /* such as a proxy without its node */
+    r->fresh_until_ns = 0;
+    if (lacks_database(status, body) && (r->is_call || (begins && status == 404)))
+        return ERR_NO_DATABASE;
+    if (refusal == ERR_PROTOCOL && must_try_next(r))
+        return attempt_repeat(r, now_ns, true);
+    if (commits && r->in_doubt && status == 410)
+        return outcome_unknown(r);
+    if (refusal == ERR_ABORTED && wire_pages_has_changes(r->operation))
+        return commit_lock(r, now_ns);
+    if (refusal && (!commits || !r->in_doubt))
+        return refusal;
+    r->in_doubt |= status != REMOTE_NOT_SENT;
+    if (status == 423 && !r->commit.changes.get) /* the caller limits the wait for the writer */
+        r->began_ns = now_ns;
+    return attempt_repeat(r, now_ns, status != REMOTE_NOT_SENT);
+}
+
+static int plain_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
+{
+    const struct remote_request sent = r->request;
+    const bool creates = sent.path[0] == '\0';
+
+    if (status / 100 == 2 || (creates && status == 409))
+        return reply_add(r, &(struct wire_pages_reply){.list = body});
+    if (creates && refusal_of(status) == ERR_DENIED)
+        return err_set(
+            &r->error, ERR_DENIED,
+            "the database does not exist, and creating it needs the permission `databases`");
+    int rc = attempt_failed(r, now_ns, status, body);
+    r->request.method = sent.method;
+    r->request.path = sent.path;
+    r->request.body = sent.body;
+    return rc;
+}
+
+int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
+{
+    struct wire_pages_reply reply;
+
+    if (status == 421) /* a node of another cluster has executed nothing */
+        status = REMOTE_NOT_SENT;
+    if (r->request.method)
+        return plain_replied(r, now_ns, status, body);
+    /* The HOLD may be at the failed node, which must not free the writer of a later transaction. */
+    if (status != 200)
+        r->hold.until_ns = 0;
+    if (r->operation == WIRE_PAGES_UNLOCK) { /* otherwise the leader frees the writer later */
+        r->request.other_node = true;
+        return status > REMOTE_NO_RESPONSE || r->failures++ > 0 ? r->result : REMOTE_PENDING;
+    }
+    if (status != 200 || wire_pages_reply_get(body, r->operation, &reply)) {
+        if (r->operation == WIRE_PAGES_READ && r->number == 0 && !r->is_call)
+            return 0;
+        r->in_doubt |= status == 200;
+        return attempt_failed(r, now_ns, status, body);
+    }
+    r->has_replied = true;
+    if (r->is_call)
+        return reply_add(r, &reply);
+    if (r->operation == WIRE_PAGES_READ)
+        return pages_replied(r, &reply);
+    if (r->operation == WIRE_PAGES_COMMIT)
+        return commit_replied(r, &reply);
+    if (r->operation == WIRE_PAGES_PART) {
+        r->commit.part++;
+        return part_send(r, now_ns);
+    }
+    int rc = snapshot_replied(r, now_ns, &reply);
+    return rc == 0 && r->commit.changes.get ? part_send(r, now_ns) : rc;
+}

@@ -1,0 +1,111 @@
+/* remote_changed.c — keeps each changed page either in memory or in the temporary file. */
+#include <rq/client_pages/changed.h>
+
+#include <rq/util/mem.h>
+#include <stdlib.h>
+
+bool remote_changed_init(struct remote_changed *c)
+{
+    memset(c, 0, sizeof(*c));
+    buf_init(&c->spilled, UINT32_MAX / 8 + 1);
+    return remote_pages_init(&c->memory, WIRE_PAGES_COMMIT_MAX);
+}
+
+void remote_changed_reset(struct remote_changed *c)
+{
+    remote_pages_truncate(&c->memory, 0);
+    buf_reset(&c->spilled, 0);
+    mem_free(c->numbers);
+    c->numbers = NULL;
+    c->spilled_count = c->count = 0;
+}
+
+void remote_changed_fini(struct remote_changed *c)
+{
+    remote_pages_fini(&c->memory);
+    buf_fini(&c->spilled);
+    mem_free(c->numbers);
+}
+
+static bool is_spilled(const struct remote_changed *c, size_t number)
+{
+    return number / 8 < buf_len(&c->spilled) && (c->spilled.data[number / 8] >> number % 8 & 1);
+}
+
+static int oldest_spill(struct remote_changed *c)
+{
+    const struct remote_page *p = LIST_ENTRY(c->memory.by_use.next, struct remote_page, link);
+
+    if (p->number == 1)
+        p = LIST_ENTRY(p->link.next, struct remote_page, link);
+    while (buf_len(&c->spilled) <= p->number / 8)
+        if (buf_append_byte(&c->spilled, 0))
+            return ERR_NOMEM;
+    int rc = c->spill.write(c->spill.ctx, p->number, p->bytes);
+    if (rc)
+        return rc;
+    c->spilled.data[p->number / 8] |= (uint8_t)(1U << p->number % 8);
+    c->spilled_count++;
+    (void)remote_pages_remove(&c->memory, p->number);
+    return 0;
+}
+
+static int put(struct remote_changed *c, uint32_t number, const uint8_t *bytes)
+{
+    const uint32_t max = c->spill.write ? c->spill.memory_pages : c->memory.max;
+    int rc = 0;
+
+    if (is_spilled(c, number))
+        return c->spill.write(c->spill.ctx, number, bytes);
+    if (c->memory.count == max && !remote_pages_find(&c->memory, number))
+        rc = c->spill.write ? oldest_spill(c) : ERR_TOO_BIG;
+    return rc || remote_pages_put(&c->memory, number, bytes) ? rc : ERR_NOMEM;
+}
+
+int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t *bytes,
+                       struct err_text *why)
+{
+    int rc = put(c, number, bytes);
+
+    return rc ? err_set(why, rc,
+                        "cannot keep the changed pages in memory or in a temporary file "
+                        "(SQLITE_TMPDIR): %s",
+                        err_text_of(rc))
+              : 0;
+}
+
+bool remote_changed_has(const struct remote_changed *c, uint32_t number)
+{
+    return remote_pages_find(&c->memory, number) || is_spilled(c, number);
+}
+
+const uint8_t *remote_changed_get(struct remote_changed *c, uint32_t number)
+{
+    if (is_spilled(c, number))
+        return c->spill.read(c->spill.ctx, number, c->page) ? NULL : c->page;
+    return remote_pages_find(&c->memory, number)->bytes;
+}
+
+static int compare(const void *a, const void *b)
+{
+    const uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+
+    return (x > y) - (x < y);
+}
+
+bool remote_changed_list(struct remote_changed *c, uint32_t page_count)
+{
+    remote_pages_truncate(&c->memory, page_count);
+    mem_free(c->numbers);
+    c->count = 0;
+    c->numbers = mem_alloc(((size_t)c->memory.count + c->spilled_count) * sizeof(*c->numbers));
+    if (!c->numbers)
+        return false;
+    for (size_t number = 1; number <= page_count && number / 8 < buf_len(&c->spilled); number++)
+        if (is_spilled(c, number))
+            c->numbers[c->count++] = (uint32_t)number;
+    for (struct list *l = c->memory.by_use.next; l != &c->memory.by_use; l = l->next)
+        c->numbers[c->count++] = LIST_ENTRY(l, struct remote_page, link)->number;
+    qsort(c->numbers, c->count, sizeof(*c->numbers), compare);
+    return true;
+}

@@ -1,0 +1,207 @@
+/* fs_locks.c — the locks of fcntl(2). Those of a database go to rq/mount_replica.h. For a local file, each
+ * owner gets an open file description, so the kernel keeps its ranges. flock(2) does not get here.
+ *
+ * An owner is a process, whose locks end when it closes any descriptor (flush), or an open file
+ * description, whose locks end with it (release). FUSE does not tell which. But a process has
+ * always flushed before the release, so the owners that are left then are of the second kind. */
+#include "fs_int.h"
+
+/* Each waiting lock has a thread. Others must remain for the unlock, and for signals. */
+enum { RETRY_MS = 5, WAITERS_MAX = 256 };
+enum { WRITE_LOCK_AT = 120, INDEX_IN_USE_AT = 128 }; /* in SHM (walformat.html §2.3) */
+
+struct locker {
+    struct list link;
+    uint64_t owner;
+    struct fs_handle *handle; /* of its first lock */
+    int fd;                   /* for a local file; else -1 */
+};
+
+/* With the mutex. Finds one by its handle, or if that is NULL by its owner. */
+static struct locker *locker_find(struct fs_node *n, const struct fs_handle *h, uint64_t owner)
+{
+    for (struct list *l = n->lockers.next; l != &n->lockers; l = l->next) {
+        struct locker *k = LIST_ENTRY(l, struct locker, link);
+        if (h ? k->handle == h : k->owner == owner)
+            return k;
+    }
+    return NULL;
+}
+
+/* Records the owner. For a local file it also runs the command of fcntl(2). */
+static int locker_use(struct fs *fs, const struct fuse_file_info *fi, int command,
+                      struct flock *local)
+{
+    struct fs_handle *h = fs_handle_of(fi);
+
+    pthread_mutex_lock(&fs->mutex);
+    struct locker *k = locker_find(h->node, NULL, fi->lock_owner);
+    if (!k && (k = mem_alloc(sizeof(*k)))) {
+        *k = (struct locker){.owner = fi->lock_owner, .handle = h, .fd = -1};
+        list_push_back(&h->node->lockers, &k->link);
+    }
+    int error = k ? 0 : ENOLCK;
+    if (k && local) {
+        if (k->fd < 0 && (k->fd = open(fs_fd_path(h->fd).text, O_RDWR | O_CLOEXEC)) < 0)
+            k->fd = open(fs_fd_path(h->fd).text, O_RDONLY | O_CLOEXEC);
+        local->l_pid = 0;
+        error = k->fd < 0 ? ENOLCK : fs_errno_if(fcntl(k->fd, command, local));
+    }
+    pthread_mutex_unlock(&fs->mutex);
+    return error;
+}
+
+/* Releases the locks of the owner, or with `any` of one owner of the handle. false: it had none. */
+static bool locker_end(struct fs *fs, struct fs_handle *h, bool any, uint64_t owner)
+{
+    pthread_mutex_lock(&fs->mutex);
+    struct locker *k = locker_find(h->node, any ? h : NULL, owner);
+    if (k)
+        list_remove(&k->link);
+    pthread_mutex_unlock(&fs->mutex);
+    struct mount_file *f = h->file;
+    if (k && !any) /* it may have locked through another handle, after this one was opened */
+        (void)fs_handle_file(h, &f);
+    if (f && (k || !any))
+        mount_flush(f, k ? k->owner : owner);
+    if (!k)
+        return false;
+    if (k->fd >= 0)
+        (void)close(k->fd);
+    mem_free(k);
+    return true;
+}
+
+void fs_locks_release(struct fs *fs, struct fs_handle *h)
+{
+    while (locker_end(fs, h, true, 0))
+        continue;
+}
+
+static enum env_file_lock kind_of(const struct flock *range)
+{
+    return range->l_type == F_UNLCK   ? ENV_UNLOCKED
+           : range->l_type == F_RDLCK ? ENV_LOCKED_SHARED
+                                      : ENV_LOCKED_EXCLUSIVE;
+}
+
+static uint64_t last_of(const struct flock *range)
+{
+    return range->l_len ? (uint64_t)range->l_start + (uint64_t)range->l_len - 1 : INT64_MAX;
+}
+
+/* Returns true if the owner has locked the main file, and opens the WAL index for the first time. */
+static bool index_follows_main(struct fs_database *d, struct fs_handle *h, uint64_t owner)
+{
+    pthread_mutex_lock(&d->fs->mutex);
+    struct fs_node *main = d->main;
+    const struct locker *of_index = locker_find(h->node, NULL, owner);
+    const bool follows = main && locker_find(main, NULL, owner) && !of_index;
+    pthread_mutex_unlock(&d->fs->mutex);
+    return follows;
+}
+
+/* Checks that the connection which asks for this lock will see only the files of the mount. */
+static int connection_check(fuse_req_t req, const struct fuse_file_info *fi,
+                            const struct flock *range)
+{
+    struct fs_handle *h = fs_handle_of(fi);
+    struct fs_node *n = h->node;
+    const pid_t thread = libfuse.req_ctx(req)->pid;
+
+    ASSERT(n->database);
+    if (n->kind == MOUNT_MAIN && n->cache_is_suspect) {
+        if (fs_cache_drop(n->database))
+            return fs_refuse(n->database->fs, EIO, "%s: the kernel's cache could not be dropped",
+                             n->database->name);
+        n->cache_is_suspect = false;
+    }
+    if (n->kind == MOUNT_MAIN || range->l_start == WRITE_LOCK_AT)
+        return fs_paths_check_wal(h, thread);
+    if (range->l_start == INDEX_IN_USE_AT && !index_follows_main(n->database, h, fi->lock_owner))
+        return fs_paths_check_main(n->database, thread);
+    return 0;
+}
+
+static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    struct fs_handle *h = fs_handle_of(fi);
+    const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= FS_SQLITE_LOCKS_AT &&
+                           last_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
+    struct mount_file *f = NULL;
+    int error = of_sqlite && !h->node->database ? fs_database_adopt(fs, h->node) : 0;
+
+    error = error ? error : fs_handle_file(h, &f);
+    if (!error && f && of_sqlite) /* it may have failed at the open */
+        error = fs_guards_create(h->node->database);
+    if (!error && f && range->l_type != F_UNLCK)
+        error = connection_check(req, fi, range);
+    error = error ? error : locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
+    if (error || !f)
+        return error;
+    if (of_sqlite)
+        fs_handle_uncount(h);
+    return fs_errno_of(
+        mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start, last_of(range)));
+}
+
+static int lock_await(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
+{
+    struct fs *fs = libfuse.req_userdata(req);
+    int error = ++fs->lock_waiters <= WAITERS_MAX
+                    ? EAGAIN
+                    : fs_refuse(fs, ENOLCK, "at most %d calls can wait for locks", WAITERS_MAX);
+
+    while (error == EAGAIN) {
+        fs_sleep(RETRY_MS);
+        error = fs->stopping                   ? EIO
+                : libfuse.req_interrupted(req) ? EINTR
+                                               : lock_try(req, fi, range);
+    }
+    fs->lock_waiters--;
+    return error;
+}
+
+static void on_setlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi,
+                     struct flock *range, int waits)
+{
+    int error = lock_try(req, fi, range);
+
+    (void)number;
+    if (error == EAGAIN && waits)
+        error = lock_await(req, fi, range);
+    libfuse.reply_err(req, error);
+}
+
+static void on_getlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi,
+                     struct flock *range)
+{
+    static const short types[] = {
+        [ENV_UNLOCKED] = F_UNLCK, [ENV_LOCKED_SHARED] = F_RDLCK, [ENV_LOCKED_EXCLUSIVE] = F_WRLCK};
+    struct mount_file *f;
+    int error = fs_handle_file(fs_handle_of(fi), &f);
+
+    (void)number;
+    if (f)
+        range->l_type = types[mount_lock_test(f, fi->lock_owner, kind_of(range),
+                                              (uint64_t)range->l_start, last_of(range))];
+    else if (!error)
+        error = locker_use(libfuse.req_userdata(req), fi, F_OFD_GETLK, range);
+    range->l_pid = 0;
+    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_lock(req, range));
+}
+
+static void on_flush(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
+{
+    (void)number;
+    (void)locker_end(libfuse.req_userdata(req), fs_handle_of(fi), false, fi->lock_owner);
+    libfuse.reply_err(req, 0);
+}
+
+void fs_locks_register(struct fuse_lowlevel_ops *ops)
+{
+    ops->getlk = on_getlk;
+    ops->setlk = on_setlk;
+    ops->flush = on_flush;
+}
