@@ -25,7 +25,7 @@ FACTS = "tests/compat/facts.md"
 NOT_TEXT = {".git", "build", "findings", "node_modules", "__pycache__"}
 SUFFIXES = (".c", ".h", ".py", ".md", ".txt", ".cmake", ".patch", ".sh", ".yml", ".yaml", "")
 # Their bare § are those of the Raft thesis.
-ABOUT_RAFT = ("src/raft/", "include/rq/raft.h", "tests/golden/raft/", "tests/unit/raft/", "tests/contract/raft")
+ABOUT_RAFT = ("src/raft/", "include/internal/rq/raft.h", "tests/golden/raft/", "tests/unit/raft/", "tests/contract/raft")
 
 NUMBER = r"\d+(?:\.\d+)*"
 BETWEEN = r"[\s,:;()\"'`*\]]*"

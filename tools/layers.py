@@ -103,14 +103,14 @@ def modules_from_cmake():
 
 def headers():
     found = []
-    for folder, _, names in os.walk(os.path.join(ROOT, "include/rq")):
+    for folder, _, names in os.walk(os.path.join(ROOT, "include/internal/rq")):
         found += [os.path.relpath(os.path.join(folder, n), ROOT) for n in names if n.endswith(".h")]
     return sorted(found)
 
 
 def header_module(header):
-    """include/rq/util/buf.h or rq/raft.h -> name of the module"""
-    parts = header.replace("include/", "").split("/")
+    """include/internal/rq/util/buf.h or rq/raft.h -> name of the module"""
+    parts = header.replace("include/internal/", "").split("/")
     if len(parts) == 3:
         return parts[1]
     stem = parts[1][:-2]
@@ -140,11 +140,11 @@ class Map:
                 self.add_private(name, path, header)
 
     def add_public(self, name, path, header):
-        if not os.path.exists(os.path.join(ROOT, "include", header)):
+        if not os.path.exists(os.path.join(ROOT, "include/internal", header)):
             self.problem(f"{path}: <{header}> does not exist")
             return
         target = header_module(header)
-        self.file_edges[path].append("include/" + header)
+        self.file_edges[path].append("include/internal/" + header)
         if target != name:
             key = (name, target)
             self.module_edges[key] = self.module_edges.get(key, 0) + 1

@@ -1,4 +1,4 @@
-"""WAIT and COMPARE of include/rq/wire/pages.h, with which a client follows a database."""
+"""WAIT and COMPARE of include/internal/rq/wire/pages.h, with which a client follows a database."""
 import concurrent.futures
 import hashlib
 import struct

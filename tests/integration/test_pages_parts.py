@@ -1,4 +1,4 @@
-"""COMMIT, PART and HOLD of include/rq/wire/pages.h, from hostile clients."""
+"""COMMIT, PART and HOLD of include/internal/rq/wire/pages.h, from hostile clients."""
 import socket
 import struct
 

@@ -13,7 +13,7 @@ from common import request_as
 from harness import Writers, eventually, free_ports, wait_equal
 from harness.checksum import crc32c
 
-# ---- the protocol, as far as it is needed here (include/rq/wire.h, src/format/wire/wire_msg.c) ---------------------------------
+# ---- the protocol, as far as it is needed here (include/internal/rq/wire.h, src/format/wire/wire_msg.c) ---------------------------------
 
 HELLO, JOIN_REQ, FORWARD_REQ, FORWARD_RES, REMOVE_REQ = 1, 3, 5, 6, 9
 PING, REFUSED = 12, 25
