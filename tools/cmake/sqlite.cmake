@@ -3,13 +3,13 @@
 #   RQ_SQLITE=pinned                 (default) the version that tools/sqlite names, compiled in
 #   RQ_SQLITE=system                 the shared library of the operating system
 #   RQ_SQLITE_AMALGAMATION=<folder>  the sqlite3.c, sqlite3.h and sqlite3ext.h in that folder, compiled in
-#   RQ_SQLITE_ARCHIVE=<file>         librq_sqlite.a of another build directory of the same tree, instead of compiling it again
+#   RQ_SQLITE_REUSE=ON               (in all presets) compile the pinned version once, and keep it in the cache beside its source
 #
 # Why: docs/decisions/0009-pinned-sqlite.md.
 set(RQ_SQLITE "pinned" CACHE STRING "SQLite to link: pinned or system")
 set_property(CACHE RQ_SQLITE PROPERTY STRINGS pinned system)
 set(RQ_SQLITE_AMALGAMATION "" CACHE PATH "folder with sqlite3.c and sqlite3.h to compile in instead of the pinned version")
-set(RQ_SQLITE_ARCHIVE "$ENV{RQ_SQLITE_ARCHIVE}" CACHE FILEPATH "librq_sqlite.a of another build directory of the same tree")
+option(RQ_SQLITE_REUSE "share the compiled SQLite with other build directories of this user" OFF)
 
 # What SQL can do. Options with an influence on results are part of what nodes compare (src/storage/db/sql/db_library.c).
 set(sqlite_features
@@ -66,16 +66,33 @@ elseif(NOT EXISTS ${sqlite_folder}/sqlite3.c OR NOT EXISTS ${sqlite_folder}/sqli
 endif()
 
 # The same optimized code in every preset, without sanitizers and warnings: it is tested by its authors, and the simulator
-# and the tests spend much of their time in it. It takes as long to compile as all the rest, so that .ci/run does it once.
-if(RQ_SQLITE_ARCHIVE)
+# and the tests spend much of their time in it. On arm64, a fused multiply-add would round some time stamps to another day than
+# on amd64.
+set(sqlite_options -O2 -w -fPIC -fvisibility=hidden -ffp-contract=off)
+
+# It takes about as long to compile as all the rest. The compiler is no part of the name, so that the fuzzers use it too.
+set(sqlite_archive "")
+if(RQ_SQLITE_REUSE AND NOT RQ_SQLITE_AMALGAMATION AND NOT CMAKE_CROSSCOMPILING AND NOT CMAKE_C_FLAGS)
+  list(APPEND sqlite_options -g1)
+  cmake_host_system_information(RESULT sqlite_system QUERY OS_PLATFORM DISTRIB_ID DISTRIB_VERSION_ID)
+  string(MD5 sqlite_key "${sqlite_system};${sqlite_features};${sqlite_build};${sqlite_options}")
+  set(sqlite_archive ${sqlite_folder}/compiled-${sqlite_key}.a)
+endif()
+
+if(EXISTS "${sqlite_archive}")
   add_library(rq_sqlite STATIC IMPORTED GLOBAL)
-  set_target_properties(rq_sqlite PROPERTIES IMPORTED_LOCATION ${RQ_SQLITE_ARCHIVE})
+  set_target_properties(rq_sqlite PROPERTIES IMPORTED_LOCATION ${sqlite_archive})
 else()
   add_library(rq_sqlite STATIC ${sqlite_folder}/sqlite3.c)
   target_include_directories(rq_sqlite SYSTEM PRIVATE ${sqlite_folder})
   target_compile_definitions(rq_sqlite PRIVATE ${sqlite_features} ${sqlite_build})
-  # On arm64, a fused multiply-add would round some time stamps to another day than on amd64.
-  target_compile_options(rq_sqlite PRIVATE -O2 -w -fPIC -fvisibility=hidden -ffp-contract=off ${speed_options})
+  target_compile_options(rq_sqlite PRIVATE ${sqlite_options} ${speed_options})
+  if(sqlite_archive) # renamed at last, because another build may be running
+    string(MD5 own_suffix ${CMAKE_BINARY_DIR})
+    add_custom_command(TARGET rq_sqlite POST_BUILD VERBATIM
+      COMMAND ${CMAKE_COMMAND} -E copy $<TARGET_FILE:rq_sqlite> ${sqlite_archive}.${own_suffix}
+      COMMAND ${CMAKE_COMMAND} -E rename ${sqlite_archive}.${own_suffix} ${sqlite_archive})
+  endif()
 endif()
 target_include_directories(rq_sqlite SYSTEM INTERFACE ${sqlite_folder})
 target_compile_definitions(rq_sqlite INTERFACE RQ_SQLITE_HAS_PREUPDATE=1)

@@ -43,7 +43,7 @@ class Toolchain:
         self.env = {
             "ZIG_GLOBAL_CACHE_DIR": str(release.work / "zig-cache"), "ZIG_LOCAL_CACHE_DIR": str(release.work / "zig-cache"),
             "PKG_CONFIG_LIBDIR": f"{root.libraries}/pkgconfig", "PKG_CONFIG_SYSROOT_DIR": str(root.files), "PKG_CONFIG_PATH": "",
-            "RQ_SQLITE_ARCHIVE": "", "RQ_COMMIT": release.commit, "CMAKE_C_COMPILER_LAUNCHER": "", "CFLAGS": "", "LDFLAGS": "",
+            "RQ_COMMIT": release.commit, "CMAKE_C_COMPILER_LAUNCHER": "", "CFLAGS": "", "LDFLAGS": "",
             "RQ_TOOLCHAIN": str(self.folder), "RQ_LIBRARIES": str(root.libraries), "RQ_BINUTILS": f"{processor}-linux-gnu",  # for link-node
         }
         self.settings = {
