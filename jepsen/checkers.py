@@ -1,5 +1,5 @@
 """Checks the histories of the workloads bank, lists, floats and databases. Each checker takes the results of load(), and returns a
-summary or raises Violation. tests/integration/test_history_checkers.py has correct and incorrect histories."""
+summary or raises Violation. tests/integration/tools/test_history_checkers.py has correct and incorrect histories."""
 import collections
 import graphlib
 import json

@@ -20,19 +20,19 @@ endif()
 
 # The tests with real processes run with tools/pytest. ctest knows only those that find a mutant (tools/mutants).
 add_test(NAME process/extensions
-  COMMAND ${CMAKE_SOURCE_DIR}/tools/pytest --build=${CMAKE_BINARY_DIR} ${CMAKE_SOURCE_DIR}/tests/integration/test_extensions.py)
+  COMMAND ${CMAKE_SOURCE_DIR}/tools/pytest --build=${CMAKE_BINARY_DIR} ${CMAKE_SOURCE_DIR}/tests/integration/sql/test_extensions.py)
 add_test(NAME process/ownership
   COMMAND ${CMAKE_SOURCE_DIR}/tools/pytest --build=${CMAKE_BINARY_DIR}
-          ${CMAKE_SOURCE_DIR}/tests/integration/test_ownership.py::test_late_upload_does_not_replace_a_newer_backup)
+          ${CMAKE_SOURCE_DIR}/tests/integration/storage/test_ownership.py::test_late_upload_does_not_replace_a_newer_backup)
 set_tests_properties(process/extensions process/ownership PROPERTIES LABELS process)
 
-add_executable(plain_sqlite integration/plain_sqlite.c) # for test_differential.py
+add_executable(plain_sqlite integration/sql/plain_sqlite.c) # for test_differential.py
 target_link_libraries(plain_sqlite PRIVATE rq_flags rq_sqlite)
 
 # Programs with a node and the system's SQLite, for test_node_sqlite.py.
 pkg_check_modules(PROGRAM_SQLITE IMPORTED_TARGET sqlite3)
 if(PROGRAM_SQLITE_FOUND AND TARGET rqlite_node_shared)
-  add_executable(node_threads integration/node_threads.c)
+  add_executable(node_threads integration/programs/node_threads.c)
   add_executable(example_counter ${CMAKE_SOURCE_DIR}/docs/use/examples/library/counter.c)
   foreach(target node_threads example_counter)
     target_link_libraries(${target} PRIVATE rq_flags rqlite_node_shared PkgConfig::PROGRAM_SQLITE Threads::Threads)

@@ -6,7 +6,7 @@ import subprocess
 
 from .node import ROOT, free_ports
 
-PROJECT = pathlib.Path(ROOT, "tests/integration/installed")
+PROJECT = pathlib.Path(ROOT, "tests/integration/programs/installed")
 
 
 def output(*command, **options):

@@ -99,7 +99,7 @@ class SqlError(Exception):
     pass
 
 
-# Reads and writes the lines of tests/integration/plain_sqlite.c. After "!", a line has Python instead of SQL.
+# Reads and writes the lines of tests/integration/sql/plain_sqlite.c. After "!", a line has Python instead of SQL.
 PYTHON_PROGRAM = """
 import fcntl, json, os, sys
 sqlite, uri, db = __import__(sys.argv[1]), "file:" + sys.argv[2], None

@@ -66,9 +66,9 @@ class Node:
                 "-raft-addr", f"{self.host}:{self.raft}", *self.flags, self.folder]
 
     def preload(self, name, **variables):
-        """Compiles tests/integration/NAME.c. Later starts have it in LD_PRELOAD, and these variables."""
+        """Compiles tests/integration/preload/NAME.c. Later starts have it in LD_PRELOAD, and these variables."""
         library = f"{self.folder}-{name}.so"
-        subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, f"{ROOT}/tests/integration/{name}.c"], check=True)
+        subprocess.run(["cc", "-shared", "-fPIC", "-D_GNU_SOURCE", "-o", library, f"{ROOT}/tests/integration/preload/{name}.c"], check=True)
         self.env = {"LD_PRELOAD": library, "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0", **variables}
         return self
 

@@ -23,8 +23,8 @@
     "OTHERWISE, ARISING FROM, OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER\n"     \
     "DEALINGS IN THE SOFTWARE.\n"
 
-/* Each linked library needs an element: tests/integration/test_diagnostics.py compares the table
- * with the libraries that the program loads. version NULL: determined at run time. */
+/* Each linked library needs an element: tests/integration/daemon/test_diagnostics.py compares
+ * the table with the libraries that the program loads. version NULL: determined at run time. */
 struct notice {
     const char *name, *version, *licence, *home, *text;
 };

@@ -7,8 +7,8 @@ import pytest
 
 from common import BOTH_MODES
 from harness import eventually, librqlite
-from test_databases_backup import ARCHIVE, archived, backed_up, call, configure, populate, state, write
-from test_databases_load import rows
+from integration.databases.test_databases_backup import ARCHIVE, archived, backed_up, call, configure, populate, state, write
+from integration.databases.test_databases_load import rows
 
 
 def send(node, line, body=""):

@@ -11,8 +11,21 @@ import pytest
 
 from harness import eventually, librqlite
 from harness.node import program
-from test_databases_backup import ARCHIVE, NOT_RESTORED, archived, backed_up, call, configure, lose_files, objects, populate, rounds_fail, state, write
-from test_databases_load import rows
+from integration.databases.test_databases_backup import (
+    ARCHIVE,
+    NOT_RESTORED,
+    archived,
+    backed_up,
+    call,
+    configure,
+    lose_files,
+    objects,
+    populate,
+    rounds_fail,
+    state,
+    write,
+)
+from integration.databases.test_databases_load import rows
 
 # The index keeps the entries of its former definition.
 STALE_INDEX = """CREATE TABLE s(a, b); CREATE INDEX i ON s(a); INSERT INTO s VALUES(1, 2); PRAGMA writable_schema=ON;

@@ -14,7 +14,7 @@ import pytest
 from harness import eventually, free_ports, librqlite, until, wait_members
 from harness.librqlite import urls
 from harness.mount import Mount, SqlError
-from test_databases_backup import backed_up, call, configure, state, write
+from integration.databases.test_databases_backup import backed_up, call, configure, state, write
 
 ROWS = "SELECT n FROM t"
 COMMIT, HOLD = 5, 7

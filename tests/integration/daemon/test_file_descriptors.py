@@ -12,7 +12,7 @@ import pytest
 from common import output_of
 from harness import ROOT, program, until
 from harness.discovery import Resolver
-from test_databases_access import ENDLESS, running, sql, unread
+from integration.databases.test_databases_access import ENDLESS, running, sql, unread
 
 
 def idle_connections(node, count):

@@ -14,7 +14,7 @@ import pytest
 from common import begin_transaction, errors, failure_text, kill_and_start, series, wait_applied, with_memory
 from harness import eventually, sanitized, until
 from harness.websocket import WebSocket, frame
-from test_pages_parts import commit_file, forge_free_pages
+from integration.programs.test_pages_parts import commit_file, forge_free_pages
 
 
 def index_in_little_memory(cluster, rows, megabytes, node_count):

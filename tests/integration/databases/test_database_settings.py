@@ -12,7 +12,7 @@ import pytest
 
 from harness import eventually, librqlite, program, stores, wait_leader
 from harness.mount import Mount, Program
-from test_databases_backup import backed_up, configure
+from integration.databases.test_databases_backup import backed_up, configure
 
 NEW = {"foreign_keys": True, "real_digits": 17, "maintenance": True}
 CHANGED = {"foreign_keys": False, "real_digits": 15, "maintenance": False}

@@ -11,8 +11,8 @@ import pytest
 
 from harness import ROOT, librqlite, until
 from harness.websocket import WebSocket
-from test_auth import HASH_OF_SECRET
-from test_libsql_server import key_and_flags
+from integration.api.test_auth import HASH_OF_SECRET
+from integration.api.test_libsql_server import key_and_flags
 
 GUIDE = pathlib.Path(ROOT, "docs/use/databases.md").read_text(encoding="utf-8")
 USERS = [*json.loads(re.search(r"## Permissions.*?```json(.*?)```", GUIDE, re.S)[1]),

@@ -2,8 +2,8 @@
 import json
 
 from harness import until, wait_leader
-from test_changes import OPENER, Receiver, flags_of
-from test_databases_load import create, rows
+from integration.api.test_changes import OPENER, Receiver, flags_of
+from integration.databases.test_databases_load import create, rows
 
 
 def insert(node, name, value):

@@ -12,8 +12,8 @@ import pytest
 
 from common import with_memory
 from harness import sanitized, until
-from test_databases_access import ENDLESS, begin, limit, limited, running, sql, unread
-from test_extensions import compiled
+from integration.databases.test_databases_access import ENDLESS, begin, limit, limited, running, sql, unread
+from integration.sql.test_extensions import compiled
 
 CALL = "length(randomblob(20000000))"  # some tens of milliseconds
 SEARCH = "hex(zeroblob(2500)) || value LIKE '%' || hex(zeroblob(2500)) || 1"  # as slow, without large allocations

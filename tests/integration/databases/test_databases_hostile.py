@@ -4,9 +4,9 @@ import contextlib
 import pytest
 
 from harness.websocket import WebSocket
-from test_databases_access import ENDLESS, ask, begin, guarded, limited, sql, unread
-from test_databases_api import pipeline
-from test_databases_backup import ARCHIVE, archived, configure
+from integration.databases.test_databases_access import ENDLESS, ask, begin, guarded, limited, sql, unread
+from integration.databases.test_databases_api import pipeline
+from integration.databases.test_databases_backup import ARCHIVE, archived, configure
 
 
 def test_a_baton_cannot_claim_the_id_of_another_database(cluster):

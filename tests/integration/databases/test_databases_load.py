@@ -7,8 +7,8 @@ import socket
 
 from common import BOTH_MODES, post_file
 from harness import until
-from test_load import follower_of, leftovers, make_file
-from test_resumed_load import drain
+from integration.backup.test_load import follower_of, leftovers, make_file
+from integration.backup.test_resumed_load import drain
 
 SUMMARY = "SELECT count(*), min(marker), max(marker) FROM t"
 

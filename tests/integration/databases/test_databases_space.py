@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from harness import until
-from test_databases_access import begin, blob, limit, limited, sql
+from integration.databases.test_databases_access import begin, blob, limit, limited, sql
 
 MB = 1 << 20
 WORKING = 12 * MB  # of a limit of 1 MB

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from harness import until
-from test_databases_access import COUNT, ENDLESS, limited, running, sql, unread
+from integration.databases.test_databases_access import COUNT, ENDLESS, limited, running, sql, unread
 
 ROWS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c) SELECT zeroblob(50000) FROM c"
 

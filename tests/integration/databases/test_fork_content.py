@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from test_databases_backup import ARCHIVE, archived, call, configure
+from integration.databases.test_databases_backup import ARCHIVE, archived, call, configure
 
 TABLES = ["plain", "keyed", "f4", "f5"]
 COORDINATE = struct.unpack(">i", b"QZQZ")[0]

@@ -13,7 +13,7 @@ from harness import ROOT, Client, eventually, free_ports, program, sanitized, un
 
 EXAMPLES = os.path.join(ROOT, "docs/use/examples/library")
 # From 3.12 on, Python warns of a fork() beside threads.
-PROGRAMS = [sys.executable, "-B", "-Wignore::DeprecationWarning", os.path.join(ROOT, "tests/integration/node_programs.py")]
+PROGRAMS = [sys.executable, "-B", "-Wignore::DeprecationWarning", os.path.join(ROOT, "tests/integration/programs/node_programs.py")]
 
 
 def need_plain_library():

@@ -12,9 +12,9 @@ import time
 
 import pytest
 
-from harness import program
+from harness import ROOT, program
 
-GOLDEN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "golden", "shell")
+GOLDEN = os.path.join(ROOT, "tests", "golden", "shell")
 PROMPT = re.compile(r"^(127\.0\.0\.1:4001\*?> | +\.\.\.> )(.*)", re.S)
 LIMIT_S = 30
 TIMES = [(re.compile(r"(sequence number) \d+"), r"\1 <N>"), (re.compile(r"(, commit) \S+,"), r"\1 <C>,"),

@@ -1,5 +1,6 @@
 /* Tests the age format at the limits of chunks, and with damage. The files of the corpus were
- * written by the program age; tests/integration/test_encryption.py has the other direction. */
+ * written by the program age; tests/integration/backup/test_encryption.py has the other
+ * direction. */
 #include <rq/age.h>
 
 #include <setjmp.h>

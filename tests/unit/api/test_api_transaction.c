@@ -1,5 +1,5 @@
 /* Tests /db/transaction with raw HTTP: the request to the node for each step, what is freed at the
- * end of a transaction, and IDs of other nodes. tests/integration/test_transaction_rules.py uses
+ * end of a transaction, and IDs of other nodes. tests/integration/api/test_transaction_rules.py uses
  * real nodes. */
 #include "api_fixture.h"
 

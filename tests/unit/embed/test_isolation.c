@@ -68,7 +68,7 @@ static rqlite_node node_with_extension(int i, int shift)
 {
     assert_int_equal(
         system(text("${CC:-cc} -shared -fPIC -DSHIFT=%d -DENTRY=sqlite3_extension_init -o rot.so "
-                    "'%s/tests/integration/sample_extension.c'",
+                    "'%s/tests/integration/sql/sample_extension.c'",
                     shift, source_dir)),
         0);
     return ready_node(i, OPTIONS(with_http(i), "-extensions-path=rot.so"), NULL);

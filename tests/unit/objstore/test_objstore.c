@@ -1,5 +1,5 @@
 /* Configuration files, names, signatures and the directory store (docs/spec/operations.md §1, §2).
- * Servers are in tests/integration/test_object_store.py. */
+ * Servers are in tests/integration/backup/test_object_store.py. */
 #include "objstore_int.h"
 
 #include <rq/env_uv.h>
