@@ -280,12 +280,12 @@ struct db_files {
     uint8_t *shm[DB_SHM_REGIONS_FIRST], **more_shm;
 };
 
-static inline uint8_t *db_shm_region(const struct db_files *f,
-                                     size_t region) /* NULL: not created */
+/* Returns a region of the WAL index, or NULL if it has not been created. */
+static inline uint8_t *db_shm_region(const struct db_files *f, size_t region)
 {
-    return region < DB_SHM_REGIONS_FIRST ? f->shm[region]
-           : f->more_shm                 ? f->more_shm[region]
-                                         : NULL;
+    if (region < DB_SHM_REGIONS_FIRST)
+        return f->shm[region];
+    return f->more_shm ? f->more_shm[region] : NULL;
 }
 
 /* A file handle that SQLite has opened. */

@@ -266,7 +266,10 @@ int log_store_segment_drop(struct log_store *l)
         rc = log_store_file_rename(l, name, spare);
         keep = rc != ERR_NOSPC; /* for the new name */
     }
-    rc = !keep ? log_store_file_remove(l, name) : rc ? log_store_poison(l, ERR_IO) : 0;
+    if (!keep)
+        rc = log_store_file_remove(l, name);
+    else if (rc)
+        rc = log_store_poison(l, ERR_IO);
     if (rc == 0)
         rc = log_store_dir_sync(l);
     if (rc == 0 && keep)

@@ -206,8 +206,9 @@ static enum match version_match(struct db_versions *v, const struct wire_version
     if (known->sum == 0 || (!current && known->index < v->floor))
         return MATCH_POSSIBLE;
     const uint32_t next = current ? v->count : ring_after(v, known->index);
-    return known->sum == (next < v->count ? ring_at(v, next)->sum : now->sum) ? MATCH_VERIFIED
-                                                                              : MATCH_NO;
+    /* An element of the ring has the checksum that the file had before its transaction. */
+    const uint64_t sum = next < v->count ? ring_at(v, next)->sum : now->sum;
+    return known->sum == sum ? MATCH_VERIFIED : MATCH_NO;
 }
 
 static void changes_put(const struct db_versions *v, const struct wire_version *known,
@@ -330,13 +331,17 @@ struct version_read { /* of one request */
 /* Returns 0; ERR_NOT_FOUND: that version of the page is not kept; an error of db_pin_read. */
 static int page_read(const struct version_read *r, uint32_t number, uint8_t *page)
 {
-    const enum source source =
-        !r->known       ? SOURCE_NONE
-        : r->pin.leased ? SOURCE_FILE
-                        : page_find(r->versions, r->request->version.index, number, page);
-    int rc = source == SOURCE_FILE ? db_pin_read(&r->pin, number, page, NULL) : 0;
-
-    return source == SOURCE_NONE || rc == ERR_EOF || rc == ERR_ABORTED ? ERR_NOT_FOUND : rc;
+    if (!r->known)
+        return ERR_NOT_FOUND;
+    if (!r->pin.leased) { /* then the pin is at the published state, which may be newer */
+        const enum source source = page_find(r->versions, r->request->version.index, number, page);
+        if (source == SOURCE_RING)
+            return 0;
+        if (source == SOURCE_NONE)
+            return ERR_NOT_FOUND;
+    }
+    const int rc = db_pin_read(&r->pin, number, page, NULL);
+    return rc == ERR_EOF || rc == ERR_ABORTED ? ERR_NOT_FOUND : rc;
 }
 
 static int pages_put(const struct version_read *r, struct buf *out)

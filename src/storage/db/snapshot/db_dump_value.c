@@ -100,7 +100,9 @@ void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column,
         v->rest = slice_of(bytes, bytes ? (size_t)sqlite3_column_bytes(row, column) : 0);
         v->cast = type == SQLITE_TEXT && !is_plain(v->rest);
         v->hex = type == SQLITE_BLOB || v->cast;
-        (void)buf_append_str(out, v->cast ? "CAST(X'" : v->hex ? "X'" : "'");
+        if (v->cast)
+            (void)buf_append_str(out, "CAST(");
+        (void)buf_append_str(out, v->hex ? "X'" : "'");
         db_dump_value_continue(v, out);
     }
 }

@@ -165,10 +165,12 @@ static void event_put(struct db_capture *c, int op, struct row r, int64_t old_ro
     ASSERT(c->gap_len == 0);
     json_writer_init(&w, &c->events, false, 0);
     json_object_begin(&w);
-    json_put_text(&w, "op",
-                  op == SQLITE_INSERT   ? "INSERT"
-                  : op == SQLITE_UPDATE ? "UPDATE"
-                                        : "DELETE");
+    if (op == SQLITE_INSERT)
+        json_put_text(&w, "op", "INSERT");
+    else if (op == SQLITE_UPDATE)
+        json_put_text(&w, "op", "UPDATE");
+    else
+        json_put_text(&w, "op", "DELETE");
     json_put_text(&w, "table", r.table->name);
     if (op != SQLITE_DELETE && new_rowid)
         json_put_i64(&w, "new_row_id", new_rowid);

@@ -77,8 +77,11 @@ static bool columns_read(struct db *d, struct db_capture_table *t)
     s = prepare(d, sqlite3_mprintf("PRAGMA main.index_info(%Q)", t->name));
     int rc = s ? sqlite3_step(s) : SQLITE_ERROR;
     (void)sqlite3_finalize(s);
-    if (rc == SQLITE_DONE)
-        t->rowid = rowids[0] ? rowids[0] : rowids[1] ? rowids[1] : rowids[2];
+    if (rc == SQLITE_DONE) {
+        t->rowid = NULL;
+        for (size_t i = 0; !t->rowid && i < sizeof(rowids) / sizeof(rowids[0]); i++)
+            t->rowid = rowids[i];
+    }
     return rc == SQLITE_DONE || rc == SQLITE_ROW;
 }
 

@@ -156,9 +156,11 @@ static void object_add(struct check *c, const char *name, const char *sql)
     if (!name || !(is_view || text_is_one_of(module.text, "fts3 fts4 fts5")))
         return;
     const bool is_full = (c->count & (c->count - 1)) == 0; /* the capacity is a power of two */
-    struct object *all =
-        is_full ? sqlite3_realloc64(c->objects, (c->count ? 2 * c->count : 1) * sizeof(*all))
-                : c->objects;
+    struct object *all = c->objects;
+    if (is_full) {
+        const size_t capacity = c->count ? 2 * c->count : 1;
+        all = sqlite3_realloc64(all, capacity * sizeof(*all));
+    }
     if (!all)
         return;
     c->objects = all;

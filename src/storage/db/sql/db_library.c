@@ -72,9 +72,8 @@ static void *sqlite_realloc(void *p, int len)
     if (len >= DB_PROGRESS_BYTES && db_progress_refuses_memory())
         return NULL;
     int64_t more = len - (int64_t)sqlite_size(p);
-    uint8_t *grown = heap_take(more) ? mem_realloc(p ? (uint8_t *)p - ALLOC_HEADER : NULL,
-                                                   (size_t)len + ALLOC_HEADER)
-                                     : NULL;
+    uint8_t *block = p ? (uint8_t *)p - ALLOC_HEADER : NULL;
+    uint8_t *grown = heap_take(more) ? mem_realloc(block, (size_t)len + ALLOC_HEADER) : NULL;
     if (!grown) {
         (void)db_context_failed(ERR_NOMEM);
         return NULL;

@@ -110,7 +110,10 @@ enum { MEMORY_SHARE = 8, MEMORY_MIN_BYTES = 32 * 1024 * 1024 };
 static uint64_t memory_max(const struct db_reader *r)
 {
     uint64_t share = r->db->config.memory_bytes / MEMORY_SHARE;
-    return share == 0 ? 0 : share < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : share;
+
+    if (share == 0)
+        return 0; /* no limit */
+    return share < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : share;
 }
 
 /* Until db_heap_limit(0), this thread works for a query: large sorts go to temporary files. */

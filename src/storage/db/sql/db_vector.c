@@ -132,6 +132,9 @@ static bool text_read(struct slice text, enum db_vector_type type, struct db_vec
     return false;
 }
 
+static const char *const value_type_names[] = {
+    [SQLITE_INTEGER] = "INTEGER", [SQLITE_FLOAT] = "FLOAT", [SQLITE_NULL] = "NULL"};
+
 bool db_vector_read(sqlite3_value *value, enum db_vector_type text_type, struct db_vector *out,
                     struct err_text *why)
 {
@@ -139,9 +142,7 @@ bool db_vector_read(sqlite3_value *value, enum db_vector_type text_type, struct 
 
     if (type != SQLITE_BLOB && type != SQLITE_TEXT)
         return err_set(why, 0, "vector: unexpected value type: got %s, expected TEXT or BLOB",
-                       type == SQLITE_NULL      ? "NULL"
-                       : type == SQLITE_INTEGER ? "INTEGER"
-                                                : "FLOAT");
+                       value_type_names[type]);
     const void *data = sqlite3_value_blob(value);
     const struct slice bytes = slice_of(data, data ? (size_t)sqlite3_value_bytes(value) : 0);
     return type == SQLITE_BLOB ? blob_read(bytes, out, why) : text_read(bytes, text_type, out, why);

@@ -47,9 +47,12 @@ static bool type_parse(const char *type, struct definition *d)
     struct sql_tokens t;
 
     sql_tokens_init(&t, slice_str(type));
-    d->type = sql_tokens_take(&t, "F32_BLOB(") || sql_tokens_take(&t, "FLOAT32(")   ? DB_VECTOR_32
-              : sql_tokens_take(&t, "F64_BLOB(") || sql_tokens_take(&t, "FLOAT64(") ? DB_VECTOR_64
-                                                                                    : 0;
+    if (sql_tokens_take(&t, "F32_BLOB(") || sql_tokens_take(&t, "FLOAT32("))
+        d->type = DB_VECTOR_32;
+    else if (sql_tokens_take(&t, "F64_BLOB(") || sql_tokens_take(&t, "FLOAT64("))
+        d->type = DB_VECTOR_64;
+    else
+        d->type = 0;
     uint64_t count = 0;
     (void)text_number(sql_tokens_next(&t).text, DB_VECTOR_COUNT_MAX, &count);
     d->count = (uint32_t)count;

@@ -129,7 +129,8 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
     ASSERT(s->exists);
     *got = 0;
     if (s->read) {
-        *got = offset >= s->size ? 0 : s->size - offset < len ? (size_t)(s->size - offset) : len;
+        const uint64_t available = offset < s->size ? s->size - offset : 0;
+        *got = available < len ? (size_t)available : len;
         return *got ? s->read(s->read_ctx, dst, *got, offset) : 0;
     }
     if (s->file) {

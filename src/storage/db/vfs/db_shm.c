@@ -27,8 +27,19 @@ int db_shm_region_create(struct db_files *s, uint32_t region)
         rc = db_shared_map(s, region, &created);
     else if (!(created = mem_zalloc(WAL_REGION_BYTES)))
         rc = ERR_NOMEM;
-    (region < DB_SHM_REGIONS_FIRST ? s->shm : s->more_shm)[region] = created;
+    if (region < DB_SHM_REGIONS_FIRST)
+        s->shm[region] = created;
+    else
+        s->more_shm[region] = created;
     return rc;
+}
+
+/* Returns the region that this connection uses in place of the shared one; NULL: it has none. */
+static uint8_t *private_region(const struct db_file *f, int region)
+{
+    if (!f->writes)
+        return f->files->wal.readers;
+    return region == 0 ? f->files->wal.tip : NULL;
 }
 
 int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile **out)
@@ -39,13 +50,16 @@ int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile
     ASSERT(s);
     ASSERT(region >= 0);
     ASSERT(bytes == WAL_REGION_BYTES);
-    uint8_t *own = !self(f)->writes ? s->wal.readers : region == 0 ? s->wal.tip : NULL;
-    int rc = own ? 0 : db_shm_region_create(s, (uint32_t)region);
-    *out = rc ? NULL : own ? own : db_shm_region(s, (size_t)region);
-    if (rc == 0)
+    *out = private_region(self(f), region);
+    if (*out)
         return SQLITE_OK;
-    (void)db_context_failed(rc);
-    return SQLITE_IOERR_SHMMAP;
+    const int rc = db_shm_region_create(s, (uint32_t)region);
+    if (rc) {
+        (void)db_context_failed(rc);
+        return SQLITE_IOERR_SHMMAP;
+    }
+    *out = db_shm_region(s, (size_t)region);
+    return SQLITE_OK;
 }
 
 int db_shm_lock(sqlite3_file *file, int offset, int n, int flags)

@@ -36,10 +36,12 @@ static int io_error(int rc, int sqlite_rc)
 
 static void count_operation(const struct db_file *f)
 {
-    if (db_exec_context()->writer)
-        db_files_count_operation(f->files      ? f->files->operations
-                                 : f->own.temp ? f->own.temp->operations
-                                               : NULL);
+    if (!db_exec_context()->writer)
+        return;
+    if (f->files)
+        db_files_count_operation(f->files->operations);
+    else if (f->own.temp)
+        db_files_count_operation(f->own.temp->operations);
 }
 
 static enum db_slot slot_of(const struct db_file *f)
@@ -277,6 +279,13 @@ static struct db_backing *store_by_name(const char *name, struct db_files **file
     return strcmp(name, main_name(*files)) == 0 ? &(*files)->stores[DB_SLOT_MAIN] : NULL;
 }
 
+static enum db_slot slot_to_open(int flags)
+{
+    if (flags & SQLITE_OPEN_MAIN_DB)
+        return DB_SLOT_MAIN;
+    return (flags & SQLITE_OPEN_WAL) ? DB_SLOT_WAL : DB_SLOT_JOURNAL;
+}
+
 static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int flags,
                     int *out_flags)
 {
@@ -290,9 +299,7 @@ static int vfs_open(sqlite3_vfs *vfs, const char *name, sqlite3_file *file, int 
         f->files = (flags & SQLITE_OPEN_MAIN_DB) ? opening : files_by_name(name);
         if (!f->files)
             return SQLITE_CANTOPEN; /* a path that a client chose */
-        f->store = &f->files->stores[flags & SQLITE_OPEN_MAIN_DB ? DB_SLOT_MAIN
-                                     : flags & SQLITE_OPEN_WAL   ? DB_SLOT_WAL
-                                                                 : DB_SLOT_JOURNAL];
+        f->store = &f->files->stores[slot_to_open(flags)];
         f->main = (flags & SQLITE_OPEN_MAIN_DB) ? f : self(sqlite3_database_file_object(name));
         f->writes = (flags & SQLITE_OPEN_MAIN_DB) && vfs->zName == db_vfs_writer_name;
         int rc = db_backing_open(f->files, f->store);

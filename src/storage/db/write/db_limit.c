@@ -11,9 +11,12 @@ static uint64_t memory_max(struct db *d)
 {
     uint64_t all = d->config.memory_bytes;
     uint64_t stored = d->view.reported.main_bytes + d->view.reported.wal_bytes;
-    uint64_t part = d->config.on_disk ? all / 2 : stored < all ? (all - stored) / 3 : 0;
+    uint64_t unused = stored < all ? all - stored : 0;
+    uint64_t part = d->config.on_disk ? all / 2 : unused / 3;
 
-    return all == 0 ? 0 : part < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : part;
+    if (all == 0)
+        return 0; /* no limit */
+    return part < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : part;
 }
 
 uint64_t db_limit_wal_end(const struct db *d)
@@ -115,7 +118,10 @@ void db_limit_set(struct db *d, const struct db_limit *limit)
     writer->limit_rc = 0;
     if (!limit)
         writer->heap_bytes += db_heap_used();
-    db_heap_limit(max == 0                   ? 0
-                  : max > writer->heap_bytes ? (uint64_t)(max - writer->heap_bytes)
-                                             : 1);
+    if (max == 0)
+        db_heap_limit(0);
+    else if (max > writer->heap_bytes)
+        db_heap_limit((uint64_t)(max - writer->heap_bytes));
+    else
+        db_heap_limit(1); /* nothing is left, but 0 would remove the limit */
 }

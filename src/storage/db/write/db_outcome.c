@@ -390,5 +390,7 @@ int db_outcome_replay(struct slice outcome, uint64_t index, struct db_sink *clie
     while (rc == 0 && !p.bad && p.rest.len)
         rc = replay_call(&p);
     arena_fini(&p.arena);
-    return rc ? rc : p.bad ? ERR_CORRUPT : 0;
+    if (rc)
+        return rc;
+    return p.bad ? ERR_CORRUPT : 0;
 }

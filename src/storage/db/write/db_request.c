@@ -338,10 +338,14 @@ static int body_run(struct request *exec)
     /* Only a dump may write the tables in which virtual tables store their data. */
     if (exec->run.dump)
         (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
-    if (rc == 0)
-        rc = exec->place == DB_ALONE ? alone_run(exec)
-             : transaction           ? savepoint_run(exec)
-                                     : statements_run(exec, false);
+    if (rc == 0) {
+        if (exec->place == DB_ALONE)
+            rc = alone_run(exec);
+        else if (transaction)
+            rc = savepoint_run(exec);
+        else
+            rc = statements_run(exec, false);
+    }
     if (exec->run.dump)
         (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     int ended = maintenance ? db_maintenance_end(exec->d, &whole, exec->failed, began_ns) : 0;
