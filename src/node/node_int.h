@@ -17,7 +17,7 @@
  *   node_capture.c      connects change capture to the database and to the other members
  *   node_capture_pool.c the captured changes of closed databases
  *   node_status.c       status and counters
- *   node_upload.c       loads a database file that a client sends; its jobs: node_upload_file.c
+ *   node_load.c       loads a database file that a client sends; its jobs: node_load_file.c
  *   snapshot/           snapshots taken, sent, received and installed; repair of a database
  *   request/            requests of clients and of other nodes; applies committed entries
  *   membership/         joins, removals, bootstrap, requests to other members
@@ -117,7 +117,7 @@ struct node_stop {
     void *ctx;
 };
 
-/* node_upload.c */
+/* node_load.c */
 enum { NODE_UPLOADS = 1 + LIMIT_LOADS };
 struct node_uploads {
     struct node_upload *at[NODE_UPLOADS]; /* NULL: free; the first is for `default` */

@@ -522,7 +522,7 @@ static void test_wal_mode_file_without_its_rows_is_refused(void **state)
     struct err_text why;
     struct db_import facts;
 
-    assert_int_equal(check(&f, f.len, &facts, &why), 0); /* node_upload.c decides */
+    assert_int_equal(check(&f, f.len, &facts, &why), 0); /* node_load.c decides */
     assert_true(facts.wal && facts.unused);
     f.bytes[18] = f.bytes[19] = 1; /* an empty database that is complete */
     assert_int_equal(check(&f, f.len, &facts, &why), 0);

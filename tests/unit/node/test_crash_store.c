@@ -259,7 +259,7 @@ static int database_open(struct node *n, struct err_text *why)
 static uint8_t first_file[3 * PIECE_BYTES];
 static bool offering; /* this node has received that file */
 
-/* As node_upload_file.c. */
+/* As node_load_file.c. */
 static int file_offer(struct node *n)
 {
     struct env_file *f = NULL;

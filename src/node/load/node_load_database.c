@@ -1,10 +1,10 @@
-/* node_upload_database.c — ties a load (node_upload.c) to one database, which it may create.
+/* node_load_database.c — ties a load (node_load.c) to one database, which it may create.
  *
  * The name is resolved once, and all later requests have the id. A created database is incomplete, and
  * so refuses all clients, until its file is installed. The load drops it after a failure. In case it
  * cannot, it also alters the record at intervals, and the leader drops incomplete databases whose
  * record stays unchanged. Neither drop has any effect on a database that was completed meanwhile. */
-#include "node_upload_int.h"
+#include "node_load_int.h"
 
 enum { RENEW_HEARTBEATS = 10, ABANDONED_HEARTBEATS = 60, DROPS_MAX = 64 };
 

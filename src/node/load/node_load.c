@@ -1,4 +1,4 @@
-/* node_upload.c — loads a database file that a client sends.
+/* node_load.c — loads a database file that a client sends.
  *
  *   OPENING ─► WAITING ⇄ WRITING ─► CHECKING ─┬─ a database ─► (REWRITING) ────────┐
  *                                             └─ SQL text ─► (COPYING) ─► EXECUTING ┤
@@ -8,13 +8,13 @@
  * dropped before CLOSING.
  *
  * The file is decompressed and written to disk while it arrives, so memory does not depend on its
- * size, and is validated completely before anything is proposed (node_upload_send.c). The file
+ * size, and is validated completely before anything is proposed (node_load_send.c). The file
  * itself becomes part of the stored snapshot of this node (snapshot_load.c). The request of the
- * client enters through node_upload_client.c.
+ * client enters through node_load_client.c.
  *
  * A database other than `default` adds FINDING at the beginning and, if the load creates it, COMPLETING
- * after the installation (node_upload_database.c). The jobs are in node_upload_file.c. */
-#include "node_upload_int.h"
+ * after the installation (node_load_database.c). The jobs are in node_load_file.c. */
+#include "node_load_int.h"
 
 enum { PROGRESS_S = 10 };
 /* Of databases other than `default`. Each takes a thread, and the memory of a connection. A job counts

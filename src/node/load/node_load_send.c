@@ -1,11 +1,11 @@
-/* node_upload_send.c — proposes the chunks and the installation of a load, and sets its outcome.
+/* node_load_send.c — proposes the chunks and the installation of a load, and sets its outcome.
  *
  * Each chunk is a log entry. LIMIT_LOAD_WINDOW of them are proposed at a time, and other writes
  * between them. The first chunk is proposed alone, with the client's credentials. If this node is
  * not the leader, chunks are forwarded like all writes. If the leader is lost, the unconfirmed
  * chunks are repeated. Only if the outcome of the installation is unknown, the client does not know
  * if the database was replaced. */
-#include "node_upload_int.h"
+#include "node_load_int.h"
 
 enum { INSTALL_BYTES_PER_MS = 10 * 1024, INTERRUPTION_MS = 15 * 60 * 1000 };
 

@@ -1,5 +1,5 @@
-/* node_upload_int.h — state of a load, shared by its steps on the LOOP thread (node_upload.c) and
- * its jobs (node_upload_file.c). */
+/* node_load_int.h — state of a load, shared by its steps on the LOOP thread (node_load.c) and
+ * its jobs (node_load_file.c). */
 #ifndef RQ_NODE_UPLOAD_INT_H
 #define RQ_NODE_UPLOAD_INT_H
 
@@ -115,13 +115,13 @@ struct node_upload {
 /* The paths of the received file, and of the database that is made from it. */
 void node_upload_paths(const struct node *n, uint32_t place, char *body, char *pages, size_t cap);
 
-/* node_upload.c */
+/* node_load.c */
 void node_upload_start(struct node_upload *u);    /* takes its place, which must be free */
 void node_upload_progress(struct node_upload *u); /* continues after any event */
 void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *job));
 const char *node_upload_label(const struct node_upload *u); /* begins its lines in the log */
 
-/* node_upload_send.c */
+/* node_load_send.c */
 /* Proposes what is due. Returns true if node_upload_read_run must follow. */
 bool node_upload_send(struct node_upload *u);
 void node_upload_drop_chunks(const struct node_upload *u);
@@ -133,7 +133,7 @@ void node_upload_notify(struct node_upload *u); /* tells the client the outcome,
 /* Returns true if a proposal that has failed or was refused is sent again. */
 bool node_upload_repeats(const struct node_upload *u, const struct node_answer *a);
 
-/* node_upload_database.c */
+/* node_load_database.c */
 /* Returns a request for the database of the load, with the credentials of its client. */
 struct node_request node_upload_request(const struct node_upload *u, enum wire_request_kind kind);
 /* Each submits a request, which counts in in_flight, or ends the load. */

@@ -1,8 +1,8 @@
-/* node_upload_client.c — begins, feeds, suspends and continues a load for its client.
+/* node_load_client.c — begins, feeds, suspends and continues a load for its client.
  *
  * A resumable load that loses its client before INSTALLING is suspended. It keeps its state and
  * proposes nothing until a client continues it, so it cannot replace later writes by itself. */
-#include "node_upload_int.h"
+#include "node_load_int.h"
 
 /* ---- suspended loads ------------------------------------------------------------------------- */
 

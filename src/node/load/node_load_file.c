@@ -1,8 +1,8 @@
-/* node_upload_file.c — the jobs of a load (node_upload.c): they store the received file, check it,
+/* node_load_file.c — the jobs of a load (node_load.c): they store the received file, check it,
  * convert it to a database with this node's page size, and read that back in chunks.
  *
  * The next start removes the files of a crashed process. */
-#include "node_upload_int.h"
+#include "node_load_int.h"
 #include <rq/db/erase.h>
 #include <rq/util/crc.h>
 
