@@ -10,7 +10,7 @@ here as well, because an include alone links nothing:
   - private headers ("…") are included only from their own module;
   - no module uses one in a higher folder of src/ (FOLDERS), and src/ has no other folder;
   - there is no include cycle;
-  - a subdirectory of src/node uses no field of struct node that belongs to a higher one;
+  - a subfolder of src/node uses only its parts of struct node and struct database (NODE_STATE);
   - no struct has more than 45 fields, except the table of functions that a driver of env implements.
 With --build the objects of each module are searched for call cycles, groups of files that all reach one another through calls (two
 files are tolerated), and for calls between the subfolders of a module that go up (SUBDIRS in CMakeLists.txt has their order).
@@ -29,6 +29,22 @@ FIELDS_MAX = 45
 DOCUMENT = "docs/architecture.md"
 # The folders of src/, lowest first.
 FOLDERS = ["util", "env", "raft", "format", "storage", "auth", "node", "api", "service", "daemon", "client", "mount", "lib", "cmd"]
+
+# For each subfolder of src/node, the parts of struct node and struct database that it may use; its own come first.
+NODE_STATE = {
+    "replication": "replication",
+    "membership": "membership replication",
+    "slot": "cpu apply databases request route",
+    "request": "request apply read space write",
+    "forward": "forward replication",
+    "read": "read apply cpu replication request write",
+    "write": "write space apply capture cpu read replication request route",
+    "apply": "apply route capture read replication request space write",
+    "dispatch": "dispatch apply read request route",
+    "snapshot": "snapshot apply capture databases opening read replication route space write",
+    "load": "uploads apply replication space",
+    "database": "databases capture opening apply cpu read replication request route snapshot space start write",
+}
 
 # Public headers whose name is not the one of their module.
 HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_task": "env"}
@@ -256,13 +272,14 @@ def code_of(path):
 
 
 def check_node_fields(m):
-    """The fields of struct node have the names of the subdirectories; start, stop and upload belong to src/node itself."""
+    """Pointers to struct node and struct database are recognised by the names that src/node gives them."""
     node = m.modules["node"]
-    for i, name in enumerate(node.subfolders):
-        higher = "|".join(node.subfolders[i + 1:] + ["start", "stop", "upload"])
-        for path in (p for p in node.sources() if os.path.dirname(p).endswith(name)):
-            for field in sorted(set(re.findall(rf"\b(?:n|node)->({higher})\b", code_of(path)))):
-                m.problem(f"{path} uses n->{field}, which belongs to a higher subdirectory")
+    parts = "|".join(sorted({"stop", *" ".join(NODE_STATE.values()).split()}))
+    for name in node.subfolders:
+        for path in (p for p in node.sources() if os.path.dirname(p).endswith("/" + name)):
+            used = set(re.findall(rf"\b(?:n|node|d|database|default_db)->({parts})\b", code_of(path)))
+            for part in sorted(used - set(NODE_STATE[name].split())):
+                m.problem(f"{path} uses the state `{part}`, which NODE_STATE does not allow for its subfolder")
 
 
 def check_folders(m):

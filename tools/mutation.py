@@ -14,7 +14,8 @@ from dataclasses import dataclass
 GROUPS = {
     "raft": (["raft/*.c"], ["raft"]),
     "log_store": (["storage/log/*.c"], ["log_store"]),
-    "node": (["node/*.c", *(f"node/{part}/*.c" for part in ("replication", "membership", "request", "snapshot"))], ["node"]),
+    "node": (["node/*.c", *(f"node/{part}/*.c" for part in (
+        "replication", "membership", "slot", "request", "forward", "read", "write", "apply", "dispatch", "snapshot", "load", "database"))], ["node"]),
     "delta": (["format/wire/wire_delta.c", "storage/db/*/db_delta_*.c"], ["wire", "db"]),
 }
 OPERATORS = {

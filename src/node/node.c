@@ -80,7 +80,7 @@ static int copy_config(struct node *n, const struct node_config *config, struct 
     DEFAULT_TO(c->snapshot.entries, NODE_SNAPSHOT_ENTRIES);
     DEFAULT_TO(c->snapshot_chunk_bytes, NODE_CHUNK_BYTES);
     (void)err_set(
-        &n->request.read_timeout_text, 0,
+        &n->read.timeout_text, 0,
         "query timeout: it computed for more than %llu s; a request can set another limit "
         "with the parameter db_timeout",
         (unsigned long long)(c->read_timeout_ns / ENV_S_NS));
@@ -119,20 +119,20 @@ static int create_peers(struct node *n)
 static void init_state(struct node *n)
 {
     list_init(&n->request.submitted);
-    list_init(&n->request.confirming);
-    list_init(&n->request.changes);
+    list_init(&n->read.confirming);
+    list_init(&n->write.changes);
     list_init(&n->request.due);
     log_route_init(n);
     database_pool_init(n);
     request_read_init(n);
-    list_init(&n->request.forwarded_replies);
-    list_init(&n->request.forwarding);
+    list_init(&n->dispatch.forwarded_replies);
+    list_init(&n->forward.sent);
     read_index_init(n);
     request_retry_init(n);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
-    list_init(&n->request.http.running);
-    list_init(&n->request.authorizing);
+    list_init(&n->forward.http.running);
+    list_init(&n->dispatch.authorizing);
     log_writer_init(n);
     disk_reserve_init(n);
     sqlite_build_init(n);
@@ -168,17 +168,16 @@ int node_create(struct env *e, const struct node_config *config,
     init_state(n);
     struct database_slot *slot = database_slot_new(n, NULL);
     n->default_db = database_new(slot);
-    n->request.propose_bytes = mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->request.propose_bytes));
+    n->write.propose_bytes = mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->write.propose_bytes));
     n->replication.incoming.confs =
         mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->replication.incoming.confs));
-    rc = n->default_db && n->request.propose_bytes && n->replication.incoming.confs
-             ? create_peers(n)
-             : ERR_NOMEM;
+    rc = n->default_db && n->write.propose_bytes && n->replication.incoming.confs ? create_peers(n)
+                                                                                  : ERR_NOMEM;
     if (rc) {
         if (n->default_db)
             database_free(n->default_db);
         database_slot_free(slot);
-        mem_free(n->request.propose_bytes);
+        mem_free(n->write.propose_bytes);
         mem_free(n->replication.incoming.confs);
         mem_free(n);
         return rc;
@@ -209,7 +208,7 @@ void node_destroy(struct node *n)
         raft_destroy(n->replication.raft);
     peer_set_destroy(n->peers);
     mem_free(n->replication.conns);
-    mem_free(n->request.propose_bytes);
+    mem_free(n->write.propose_bytes);
     mem_free(n->replication.incoming.entries);
     mem_free(n->replication.incoming.meta);
     mem_free(n->replication.incoming.confs);
@@ -251,13 +250,13 @@ const struct catalog *node_catalog(const struct node *n)
 
 static void database_check(const struct database *d)
 {
-    const struct list *proposed = &d->request.proposed;
+    const struct list *proposed = &d->write.proposed;
     uint64_t index = 0;
 
     ASSERT(!d->snapshot.receiver.active || d->snapshot.install.step == INSTALL_IDLE);
     ASSERT(list_empty(&d->snapshot.senders) == (d->snapshot.sender_count == 0));
-    ASSERT(d->request.access == access_state(d));
-    ASSERT(d->node->view.role == RAFT_LEADER || d->request.holder.transaction == 0);
+    ASSERT(d->access == access_state(d));
+    ASSERT(d->node->view.role == RAFT_LEADER || d->write.holder.transaction == 0);
     for (const struct list *l = proposed->next; l != proposed; l = l->next) {
         const struct request_pending *w = LIST_ENTRY(l, struct request_pending, link);
         ASSERT(w->index >= index && w->term != 0 && w->database == d);
@@ -274,9 +273,9 @@ void node_check(const struct node *n)
     ASSERT(n->membership.joining == (n->cluster_id == 0));
     ASSERT(list_empty(&n->membership.rpcs) == (n->membership.rpc_count == 0));
     ASSERT(n->replication.cache.first + n->replication.cache.count == n->view.last_index + 1);
-    ASSERT(n->default_db->applied_index <= n->request.route.target);
-    ASSERT(n->routed_index <= n->request.route.target && n->routed_index <= n->catalog.index);
-    ASSERT(n->request.route.target <= n->view.commit_index);
+    ASSERT(n->default_db->applied_index <= n->route.target);
+    ASSERT(n->routed_index <= n->route.target && n->routed_index <= n->catalog.index);
+    ASSERT(n->route.target <= n->view.commit_index);
     ASSERT(n->replication.log.seq_stored <= n->replication.log.seq_pending);
     ASSERT(n->request.table.live_count + n->request.table.free_count == n->request.table.cap);
 

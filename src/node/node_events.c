@@ -26,9 +26,9 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     if (was_leader && n->view.role != RAFT_LEADER) {
         EACH_DATABASE (n, d) {
             writer_on_step_down(d);
-            request_write_on_step_down(n, &d->request.proposed);
+            request_write_on_step_down(n, &d->write.proposed);
         }
-        request_write_on_step_down(n, &n->request.changes);
+        request_write_on_step_down(n, &n->write.changes);
         member_change_on_step_down(n);
     }
     leader_transfer_progress(n);
@@ -51,28 +51,28 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     if (was_leader != (n->view.role == RAFT_LEADER))
         EACH_DATABASE (n, d)
             node_capture_update(d);
-    if (n->request.space.awaits_member)
+    if (n->space.awaits_member)
         writes_resume(n);
     if (n->view.leader != was->leader) {
         log_leader(n);
         cluster_conflict_leader_changed(n);
         member_advice_check(n);
     }
-    if (n->request.observer && (n->view.leader != was->leader || n->view.hard.term != was->term))
-        n->request.observer->leader_changed(n->request.observer->ctx);
+    if (n->read.observer && (n->view.leader != was->leader || n->view.hard.term != was->term))
+        n->read.observer->leader_changed(n->read.observer->ctx);
 }
 
 /* Returns how long the current file operation of the database's writer has lasted; 0: none is
  * running. The duration of a statement does not matter: another leader would need as long. */
 static uint64_t file_operation_ns(struct database *d, uint64_t now_ns)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
     unsigned operation = atomic_load_explicit(&a->file_operations, memory_order_relaxed);
 
     if (operation != a->operation || operation % 2 == 0)
         a->operation_ns = now_ns;
     a->operation = operation;
-    return a->busy || d->request.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
+    return a->busy || d->write.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
 }
 
 /* Transfers leadership if a disk does not respond for an election timeout while there is work. */
@@ -82,8 +82,8 @@ static void watch_lanes(struct node *n)
     uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
     bool log_stuck = n->replication.log.full ||
                      (n->replication.log.busy && now - n->replication.log.started_ns > limit_ns);
-    bool apply_stuck = file_operation_ns(n->default_db, now) > limit_ns ||
-                       n->default_db->request.apply.obstacle.text[0];
+    bool apply_stuck =
+        file_operation_ns(n->default_db, now) > limit_ns || n->default_db->apply.obstacle.text[0];
 
     if (n->view.role != RAFT_LEADER || !(log_stuck || apply_stuck) || n->view.transferring)
         return;
@@ -103,7 +103,7 @@ static void watch_other_lanes(struct node *n)
     n->databases.watch.lanes_ns = now_ns;
     for (struct database *d = n->default_db; (d = database_next(d));)
         if (d->phase == NODE_OPEN &&
-            (file_operation_ns(d, now_ns) > limit_ns || d->request.apply.obstacle.text[0]))
+            (file_operation_ns(d, now_ns) > limit_ns || d->apply.obstacle.text[0]))
             repair_yield_leadership(d);
 }
 
@@ -111,7 +111,7 @@ static void watch_other_lanes(struct node *n)
  * the former cluster, whichever member had it. */
 static void record_former(struct node *n)
 {
-    const struct db_state *s = &n->default_db->request.apply.state;
+    const struct db_state *s = &n->default_db->apply.state;
     const uint64_t own =
                        s->changed_index > s->settings_index ? s->changed_index : s->settings_index,
                    others = n->catalog.changed_index;
@@ -164,7 +164,7 @@ static void database_job_ended(struct database *d)
     disk_reserve_check(n);
     main_file_replace_progress(d);
     snapshot_install_progress(d);
-    if (n->request.route.paused_ns && n->phase == NODE_OPEN)
+    if (n->route.paused_ns && n->phase == NODE_OPEN)
         env_turn_schedule(&n->request.turn);
     database_pool_close_if_stopped(d);
     node_stop_progress(n);
@@ -199,18 +199,18 @@ static void space_checked(struct node *n)
 
 static uint64_t database_disk_bytes(const struct node *n)
 {
-    const struct db_state *db = &n->default_db->request.apply.state;
+    const struct db_state *db = &n->default_db->apply.state;
 
     return n->config.db.on_disk ? db->main_bytes + db->wal_bytes : 0;
 }
 
 static void appended(struct node *n, uint64_t first, uint32_t count)
 {
-    struct database *d = n->request.proposer;
+    struct database *d = n->write.proposer;
 
     if (!d)
         request_database_on_appended(n);
-    else if (d->request.writer.proposal)
+    else if (d->write.writer.proposal)
         writer_on_appended(d);
     else
         request_write_on_appended(d, first, count);

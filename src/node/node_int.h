@@ -1,25 +1,26 @@
 /* node_int.h — one node of the cluster: Raft, its log, the database, the stored snapshot and the
  * other members.
  *
- * The subdirectories are modules. Each has one header, and its own struct in struct node and struct database. A module uses
- * functions and fields only of those to its right; tools/layers.py checks that.
- *
- *   src/node  →  snapshot  →  request  →  membership  →  replication
+ * The subfolders are modules, listed here from the highest to the lowest. Each has one header, and
+ * calls only lower ones. NODE_STATE in tools/layers.py lists the parts of struct node and struct
+ * database that each may use.
  *
  *   node.c              create, destroy
  *   node_open.c         start: lock, snapshot files, log, database, Raft
  *   node_stop.c         shutdown in a fixed order
- *   database.c          opens and closes one database; database_pool.c decides which are open
- *   database_turns.c    makes them give up their places while others wait
- *   database_watch.c    reports their trouble; database_recovery.c checks them for peers.json
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
- *   node_capture.c      connects change capture to the database and to the other members
- *   node_capture_pool.c the captured changes of closed databases
  *   node_status.c       status and counters
- *   node_load.c       loads a database file that a client sends; its jobs: node_load_file.c
+ *   database/           opens and closes databases, and decides which are open
+ *   load/               loads a database file that a client sends
  *   snapshot/           snapshots taken, sent, received and installed; repair of a database
- *   request/            requests of clients and of other nodes; applies committed entries
+ *   dispatch/           accepts requests, and chooses their path
+ *   apply/              applies committed entries
+ *   write/              admits, executes and proposes writes on the leader
+ *   read/               queries and backups
+ *   forward/            passes requests to other members
+ *   request/            what all requests share: table, limits, replies
+ *   slot/               the queue of entries and the lane of each database
  *   membership/         joins, removals, bootstrap, requests to other members
  *   replication/        Raft, its log entries and its messages
  *
@@ -29,10 +30,17 @@
 #ifndef RQ_NODE_INT_H
 #define RQ_NODE_INT_H
 
+#include "apply_int.h"
+#include "database_int.h"
+#include "dispatch_int.h"
+#include "forward_int.h"
+#include "load_int.h"
 #include "membership_int.h"
+#include "read_int.h"
 #include "replication_int.h"
 #include "request_int.h"
 #include "snapshot_int.h"
+#include "write_int.h"
 #include <rq/auth_queue.h>
 #include <rq/cdc.h>
 #include <rq/limits.h>
@@ -117,51 +125,6 @@ struct node_stop {
     void *ctx;
 };
 
-/* node_load.c */
-enum { NODE_UPLOADS = 1 + LIMIT_LOADS };
-struct node_uploads {
-    struct node_upload *at[NODE_UPLOADS]; /* NULL: free; the first is for `default` */
-    uint32_t count;
-    struct {
-        uint64_t term, index, ns;
-    } searched; /* when this leader last looked for abandoned incomplete databases */
-};
-
-/* node_capture.c */
-struct node_capture {
-    struct cdc *cdc; /* NULL: changes are not captured */
-    const struct cdc_config *config;
-    struct db_capture_sink sink;
-};
-
-/* node_capture_pool.c: the changes of the databases other than `default`. */
-enum { CAPTURE_VISITS = 32 };
-struct capture_pool {
-    struct list readers;   /* of those that are not open */
-    struct capture_visit { /* a database that is opened for its stored changes */
-        uint64_t id;       /* 0: none */
-        uint64_t until_ns;
-    } visits[CAPTURE_VISITS];
-    uint32_t visit_next; /* position in the catalog */
-    struct capture_sum {
-        uint32_t next, count; /* the same; databases with stored changes before it */
-        uint64_t bytes, largest;
-    } sum;
-    struct cdc_share share;
-    uint64_t lowered_ns; /* when its retention_bytes last was */
-};
-
-/* database.c. Its job opens and closes a database other than `default`. */
-struct database_opening {
-    struct env_job job;
-    uint64_t least_index; /* that its stored snapshot must have */
-    bool may_repair;
-    bool trims; /* its close returns free memory to the system */
-    int rc;
-    struct err_text why;
-    struct err_text damage; /* of the stored snapshot; "": none */
-};
-
 /* One open database. */
 struct database {
     struct list link, idle_link, due_link; /* in databases.all, databases.by_use, request.due */
@@ -186,7 +149,15 @@ struct database {
     uint64_t applied_index; /* of db; see database_current_index */
     uint64_t opened_index;  /* reads wait for the entries that were queued when it was opened */
 
-    struct database_requests request;
+    enum database_access access; /* set by access_state.c, like the next */
+    const char *write_refusal;   /* the response to writes while `access` does not allow them */
+    uint64_t leased_until_ns;    /* snapshots of librqlite may be kept until then; 0: none is */
+    struct database_lane lane;
+    struct database_cpu cpu;
+
+    struct database_reads read;
+    struct database_writes write;
+    struct log_apply apply;
     struct database_snapshots snapshot;
     struct node_capture capture;
     struct database_opening opening;
@@ -194,48 +165,6 @@ struct database {
     /* The start of its log lines; "" for `default`. Jobs read it, so a rename does not change it. */
     char label[WIRE_DATABASE_MAX + 48];
     char dir[DB_PATH_MAX], db_path[DB_PATH_MAX + 16];
-};
-
-/* database_watch.c: about the databases other than `default`. */
-struct database_watch {
-    uint32_t damaged;
-    bool refuses_entries;    /* wal_pace_refuses_entries of any */
-    struct err_text trouble; /* for /status; "": none */
-    uint64_t logged_ns, lanes_ns;
-};
-
-/* database_memory.c */
-struct database_memory {
-    uint64_t wanted_ns;         /* when a database last lacked room for pages */
-    uint64_t freeing_ns;        /* when room was last being made, or none was needed */
-    uint64_t lacks_until_ns;    /* databases in use have recently kept another from being opened */
-    uint64_t exceeded_until_ns; /* committed data has recently had to exceed the budget */
-    uint64_t shrunk_ns;         /* when caches were last freed */
-    uint64_t refusals;          /* of the budget, at the last log line */
-    struct env_log_limit log;
-};
-
-/* database_pool.c */
-struct database_pool {
-    struct list all;         /* every struct database; `default` is the first */
-    struct list by_use;      /* the other open ones, longest idle first */
-    uint32_t count, opening; /* without `default`; those of them whose first job runs */
-    uint32_t closing;        /* those of them that are stopping or stopped */
-    uint32_t extra;          /* those of them with is_extra */
-    uint32_t peak;           /* of count, since memory was last returned to the system */
-    uint64_t freed_ns;       /* when a place was last freed, or none was needed */
-    uint64_t turned_ns;      /* when turns were last ended, a place was given, or none was needed */
-    bool turns_end;          /* a database may have another state than TURN_RUNNING */
-    uint64_t none_waited_ns; /* like the next, but requests in an extra place also wait */
-    uint64_t had_place_ns;   /* when no database last waited for a place */
-    bool has_dropped;        /* an open database must be stopped */
-    struct list frames;      /* requests of other members that wait for a database */
-    atomic_int temp_files;   /* db_space.pooled_files */
-    struct database_watch watch;
-    struct database_memory memory;
-    struct env_timer soon, check;
-    struct capture_pool capture;
-    struct env_log_limit log;
 };
 
 /* A database is freed only by the end of a job, so the body may do anything. */
@@ -269,7 +198,14 @@ struct node {
 
     struct replication_module replication;
     struct membership_module membership;
+    struct cpu_share cpu;
     struct request_module request;
+    struct forward_module forward;
+    struct read_module read;
+    struct write_module write;
+    struct disk_reserve space;
+    struct log_route route;
+    struct dispatch_module dispatch;
     struct snapshot_module snapshot;
 
     struct env_lock *lock; /* of the data directory */
@@ -290,8 +226,7 @@ static inline struct database *database_next(const struct database *d)
 /* Returns the index up to which the databases other than `default` do not need the log. */
 static inline uint64_t node_saved_index(const struct node *n)
 {
-    const uint64_t first = atomic_load(&n->first_database_index),
-                   saved = n->request.route.saved_index;
+    const uint64_t first = atomic_load(&n->first_database_index), saved = n->route.saved_index;
     return first == 0 ? UINT64_MAX : saved >= first ? saved : first - 1;
 }
 
@@ -325,8 +260,7 @@ enum { NODE_AWAIT_INDEX = 2 };
 /* Returns true if requests are refused, because a backup will replace the database. */
 static inline bool node_awaits_restore(const struct node *n)
 {
-    return n->config.awaits_restore ||
-           db_state_awaits_restore(&n->default_db->request.apply.state) ||
+    return n->config.awaits_restore || db_state_awaits_restore(&n->default_db->apply.state) ||
            (n->start.restore_logged && n->default_db->applied_index < NODE_AWAIT_INDEX);
 }
 
@@ -341,65 +275,7 @@ static inline uint64_t node_member_dial_ms(const struct node *n)
 extern const struct node_events node_events_table;
 extern const struct peer_events node_peer_events;
 
-struct database *database_new(struct database_slot *s); /* NULL: memory is short */
-void database_free(struct database *d);
-/* In a job, in this order. Damage that can be repaired is no error: opening.damage has it. */
-int database_open_snapshot(struct database *d, struct err_text *why);
-int database_open_files(struct database *d, struct err_text *why);
-void database_start(struct database *d);
-void database_stop(struct database *d);
-bool database_has_jobs(const struct database *d);
-void database_close_files(struct database *d); /* APPLY */
-
-void database_pool_init(struct node *n);
-void database_pool_stop(struct node *n); /* also stops `default` */
-void database_pool_fini(struct node *n);
-void database_pool_wake(struct node *n);
-void database_pool_close_if_stopped(struct database *d);
-/* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
-void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
-
-/* database_turns.c */
-void database_turns_begin(struct database *d); /* it is open, or has got a regular place */
-/* After idle databases were closed. frees: one of them will free its place soon. */
-void database_turns_progress(struct node *n, bool frees);
-/* Returns true if transactions of this process keep d open. They make no requests. */
-bool database_turns_has_local(const struct database *d);
-
-/* Returns true if there is memory to open this database. Otherwise it asks for some.
- * first: no database that was wanted earlier waits for memory. */
-bool database_memory_admits(struct node *n, const struct database_slot *s, bool first);
-/* Calls try_close for databases whose memory is needed; it returns true if that will be free soon. */
-void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *d));
-/* Returns true while committed data keeps growing beyond the budget. */
-bool database_memory_is_exceeded(const struct node *n);
-/* Returns true if closing d frees much memory. The node must have a budget. */
-bool database_memory_is_large(const struct database *d);
-/* Returns true if closing d frees memory that it does not need. The node must have a budget. */
-bool database_memory_wants_closed(const struct database *d);
-void database_memory_check(struct node *n); /* at intervals */
-
-void database_watch_check(struct node *n); /* at intervals */
-/* LOG, at a start: sets r->ahead_index. Returns 0, or an error with start.why. */
-int database_recovery_check(struct node *n, struct peers_recovery *r);
-
-void node_counters_add(const struct database *d, struct node_counters *out);
-void node_capture_update(struct database *d);
-void node_capture_on_message(struct node *n, raft_id from, struct slice body);
-/* Steps of database.c, for a database other than `default`. */
-void node_capture_create(struct database *d);
-void node_capture_start(struct database *d);
-void node_capture_note(struct database *d);   /* copies its progress to the catalog */
-void node_capture_pool_check(struct node *n); /* at intervals */
 bool node_is_ready(const struct node *n);
 int node_open_start(struct node *n);
 void node_stop_progress(struct node *n);
-void node_upload_stop(struct node *n);
-/* Returns true if a load keeps d open for work that ends by itself, unlike the SQL of a dump. */
-bool node_upload_needs_place(const struct database *d);
-void node_upload_end_turn(const struct database *d); /* ends a load that executes a dump for d */
-void node_upload_check_catalog(struct node *n);      /* after it has changed, and at intervals */
-/* Removes files of a crashed process. LOG. */
-void node_upload_remove_leftovers(struct node *n);
-
 #endif

@@ -135,8 +135,7 @@ static int open_catalog(struct node *n)
 
     s->files = (struct catalog_files){.env = n->env, .data_dir = n->dir};
     s->has_dropped = true;
-    int rc =
-        catalog_files_load(&s->files, &n->catalog, &n->request.route.saved_index, &n->start.why);
+    int rc = catalog_files_load(&s->files, &n->catalog, &n->route.saved_index, &n->start.why);
     s->origin = s->files.origin;
     if (n->catalog.first_index)
         atomic_store(&n->first_database_index, n->catalog.first_index);
@@ -320,9 +319,9 @@ static void route_begin(struct node *n)
 {
     const struct snapshot_tasks *stored = &n->default_db->snapshot.stored;
 
-    n->request.route.target = stored->index;
+    n->route.target = stored->index;
     n->routed_index = node_saved_index(n) < stored->index ? node_saved_index(n) : stored->index;
-    n->request.route.term = n->routed_index == stored->index ? stored->term : 0;
+    n->route.term = n->routed_index == stored->index ? stored->term : 0;
     if (n->catalog.index < n->routed_index)
         n->catalog.index = n->routed_index;
 }

@@ -57,10 +57,10 @@ static int obstacle_of(const struct node *n, struct err_text *why)
     if (n->default_db->snapshot.repair.exclusive)
         return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
                        n->default_db->snapshot.repair.text.text);
-    if (n->default_db->applied_index < n->default_db->request.apply.former_index)
+    if (n->default_db->applied_index < n->default_db->apply.former_index)
         return err_set(why, ERR_NOT_READY, "the database is being repaired from the log");
-    if (n->default_db->request.apply.obstacle.text[0])
-        return err_set(why, ERR_NOT_READY, "%s", n->default_db->request.apply.obstacle.text);
+    if (n->default_db->apply.obstacle.text[0])
+        return err_set(why, ERR_NOT_READY, "%s", n->default_db->apply.obstacle.text);
     if (n->view.leader == 0)
         return err_set(why, ERR_NO_LEADER, "no leader is known");
     if (n->default_db->snapshot.receiver.active ||
@@ -115,50 +115,6 @@ static int64_t status_contact_ns(const struct node *n)
     return (int64_t)((ms ? ms : 1) * ENV_MS_NS); /* 0 would mean the leader */
 }
 
-static void counts_add(struct db_query_counts *sum, const struct db_query_counts *c)
-{
-    sum->statements += c->statements;
-    sum->errors += c->errors;
-    sum->transactions += c->transactions;
-}
-
-static void writer_counters_add(const struct database *d, struct node_writer_counters *sum)
-{
-    const struct db_state *s = &d->request.apply.state;
-    const struct db_counters *c = &s->counters;
-
-    sum->statements_prepared += s->statements_prepared;
-    sum->statements_cached += s->statements_cached;
-    sum->batches += s->batches;
-    sum->batches_redone += s->batches_redone;
-    counts_add(&sum->db.executions, &c->executions);
-    counts_add(&sum->db.requests, &c->requests);
-    sum->db.loads += c->loads;
-    sum->db.vacuums.done += c->vacuums.done;
-    sum->db.vacuums.failed += c->vacuums.failed;
-    sum->db.optimizes.done += c->optimizes.done;
-    sum->db.optimizes.failed += c->optimizes.failed;
-    sum->db.checkpoints += c->checkpoints;
-    sum->db.checkpoint_errors += c->checkpoint_errors;
-    sum->db.readers_ended += c->readers_ended;
-    if (d->id != 0)
-        return;
-    sum->db.vacuums.last_ns = c->vacuums.last_ns;
-    sum->db.optimizes.last_ns = c->optimizes.last_ns;
-    sum->db.open_ns = c->open_ns;
-    sum->db.checkpoint_last_ns = c->checkpoint_last_ns;
-}
-
-void node_counters_add(const struct database *d, struct node_counters *out)
-{
-    writer_counters_add(d, &out->writers);
-    out->scrub.pages += d->snapshot.scrub.pages;
-    out->scrub.passes += d->snapshot.scrub.passes;
-    out->scrub.damaged += d->snapshot.scrub.damaged;
-    for (uint32_t i = 0; i < d->node->config.reader_count; i++)
-        counts_add(&out->queries, &d->request.readers[i].counts);
-}
-
 void node_counters_get(const struct node *n, struct node_counters *out)
 {
     *out = n->counters;
@@ -168,12 +124,12 @@ void node_counters_get(const struct node *n, struct node_counters *out)
     EACH_DATABASE (n, d) {
         node_counters_add(d, out);
         out->writers.waiting +=
-            list_length(&d->request.write_queue) + list_length(&d->request.holder.waiting);
-        out->writers.held += d->request.holder.transaction != 0;
+            list_length(&d->write.queue) + list_length(&d->write.holder.waiting);
+        out->writers.held += d->write.holder.transaction != 0;
     }
     out->databases.count = n->catalog.count;
     out->databases.open = n->databases.count;
-    out->databases.saved_index = n->request.route.saved_index;
+    out->databases.saved_index = n->route.saved_index;
     for (uint32_t i = 0; i < n->catalog.count; i++)
         out->databases.bytes += n->catalog.by_id[i]->database.local.bytes;
 }
@@ -191,7 +147,7 @@ void node_status_get(const struct node *n, struct node_status *out)
         return; /* the job that opens the node is writing the other fields */
     memcpy(out->name, n->name, sizeof(out->name));
     out->append_count_max = n->config.replication.append_count_max;
-    out->strong_read_term = n->request.strong_read_term;
+    out->strong_read_term = n->write.strong_read_term;
     out->cluster_id = n->cluster_id;
     out->store_id = n->store_id;
     const struct raft_view *v = &n->view;
@@ -216,7 +172,7 @@ void node_status_get(const struct node *n, struct node_status *out)
         if (out->awaits_restore)
             (void)err_set(&out->not_ready, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
     }
-    out->db = n->default_db->request.apply.state;
+    out->db = n->default_db->apply.state;
     out->db_settings = n->default_db->db_settings;
     out->log.first_index = n->replication.log.stat.first_index;
     out->log.oldest_segment_entries = n->replication.log.stat.oldest_segment_entries;
@@ -226,14 +182,14 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->log.sync_count = n->replication.log.stat.sync_count;
     out->pending_writes = n->request.table.live_count;
     out->pending_bytes = n->request.table.live_bytes;
-    out->applied_wall_ns = n->default_db->request.apply.wall_ns;
-    out->writer_busy = n->default_db->request.apply.busy ||
-                       n->default_db->request.writer.state != WRITER_IDLE ||
-                       n->default_db->request.holder.transaction != 0;
+    out->applied_wall_ns = n->default_db->apply.wall_ns;
+    out->writer_busy = n->default_db->apply.busy ||
+                       n->default_db->write.writer.state != WRITER_IDLE ||
+                       n->default_db->write.holder.transaction != 0;
     out->cache_bytes = n->replication.cache.bytes;
-    out->disk.free_bytes = n->request.space.free_bytes;
-    out->disk.reserve_bytes = n->request.space.reserve_bytes;
-    out->disk.low = n->request.space.low;
+    out->disk.free_bytes = n->space.free_bytes;
+    out->disk.reserve_bytes = n->space.reserve_bytes;
+    out->disk.low = n->space.low;
 
     const struct repair *r = &n->default_db->snapshot.repair;
     out->repair.state = r->text.text[0] || n->databases.watch.damaged ? NODE_DAMAGED : NODE_WHOLE;
@@ -242,20 +198,20 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->repair.since_ns = r->since_ns;
     out->database_access = database_access_name(n->default_db);
     out->snapshot_step = snapshot_take_step_name(n->default_db);
-    out->transfers.write_pause_ms = n->default_db->request.writer.pause_ms;
+    out->transfers.write_pause_ms = n->default_db->write.writer.pause_ms;
     out->transfers.receiving = n->default_db->snapshot.receiver.active;
     out->transfers.sending = n->default_db->snapshot.sender_count;
 
     out->readers.max = n->config.reader_count;
     for (uint32_t i = 0; i < n->config.reader_count; i++) {
-        out->readers.open += n->default_db->request.readers[i].open;
-        out->readers.busy += n->default_db->request.readers[i].busy;
+        out->readers.open += n->default_db->read.readers[i].open;
+        out->readers.busy += n->default_db->read.readers[i].busy;
     }
-    out->pending_reads = list_length(&n->default_db->request.blocked_reads) +
+    out->pending_reads = list_length(&n->default_db->read.blocked) +
 
-                         list_length(&n->request.reading.waiting);
+                         list_length(&n->read.places.waiting);
     EACH_DATABASE (n, d)
-        out->pending_reads += list_length(&d->request.cpu.read_queue);
+        out->pending_reads += list_length(&d->cpu.read_queue);
 
     status_leader(n, out);
     status_members(n, out);

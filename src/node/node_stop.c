@@ -9,8 +9,8 @@ enum { STOP_SNAPSHOT_MS = 20 * 1000 };
 
 static bool lanes_idle(const struct node *n)
 {
-    if (n->start.busy || n->replication.log.busy || n->request.route.reader.busy ||
-        n->snapshot.catalog.busy || n->membership.adopt_id || n->request.space.in_lane ||
+    if (n->start.busy || n->replication.log.busy || n->route.reader.busy ||
+        n->snapshot.catalog.busy || n->membership.adopt_id || n->space.in_lane ||
         n->uploads.count || n->membership.address_check_count)
         return false;
     if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
@@ -74,8 +74,8 @@ void node_stop_progress(struct node *n)
         return;
     n->stop.closing = true;
     env_timer_disarm(&n->replication.log.retry);
-    env_timer_disarm(&n->request.reading.timer);
-    env_timer_disarm(&n->request.cpu.timer);
+    env_timer_disarm(&n->read.places.timer);
+    env_timer_disarm(&n->cpu.timer);
     n->stop.job.run = close_db_run;
     n->stop.job.done = close_db_done;
     env_job_submit(n->env, ENV_LANE_APPLY, &n->stop.job);
@@ -107,21 +107,21 @@ static void stop_now(struct node *n)
     address_check_cancel_all(n);
     member_change_on_step_down(n);
     bootstrap_cancel(n);
-    request_pending_cancel_all(&n->request.http.running);
+    request_pending_cancel_all(&n->forward.http.running);
     peer_rpc_cancel_all(n);
     request_pending_cancel_all(&n->request.submitted);
-    request_pending_cancel_all(&n->request.confirming);
+    request_pending_cancel_all(&n->read.confirming);
     read_long_stop(n);
     change_watch_check(n);
     EACH_DATABASE (n, d)
-        request_pending_cancel_all(&d->request.cpu.read_queue);
-    request_pending_cancel_all(&n->request.reading.waiting);
-    request_pending_cancel_all(&n->request.paused);
-    request_pending_cancel_all(&n->request.forwarding);
-    request_pending_cancel_all(&n->request.read_index.unsent);
-    request_pending_cancel_all(&n->request.read_index.sent);
-    request_pending_cancel_all(&n->request.read_index.unrouted);
-    request_pending_cancel_all(&n->request.changes);
+        request_pending_cancel_all(&d->cpu.read_queue);
+    request_pending_cancel_all(&n->read.places.waiting);
+    request_pending_cancel_all(&n->read.paused);
+    request_pending_cancel_all(&n->forward.sent);
+    request_pending_cancel_all(&n->read.index.unsent);
+    request_pending_cancel_all(&n->read.index.sent);
+    request_pending_cancel_all(&n->read.index.unrouted);
+    request_pending_cancel_all(&n->write.changes);
     request_pending_cancel_all(&n->request.retrying);
     env_turn_cancel(&n->request.turn);
     peer_set_stop(n->peers, peers_stopped, n);

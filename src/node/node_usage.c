@@ -7,13 +7,12 @@ enum { RECOUNT_EVERY = 16 };
 
 static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
 {
-    const struct request_module *r = &n->request;
     const struct node_config *c = &n->config;
     uint64_t count = 0, bytes = 0, readers = 0, kept = 0, backups = 0;
     uint64_t busy = 0, jobs = 0, probes = 0, probe_bytes = 0;
 
-    for (uint32_t i = 0; i < r->table.cap; i++) {
-        const struct request_pending *w = r->table.slots[i];
+    for (uint32_t i = 0; i < n->request.table.cap; i++) {
+        const struct request_pending *w = n->request.table.slots[i];
         if (!w || w->state == REQUEST_FREE)
             continue;
         count++;
@@ -28,32 +27,33 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
                   w->args.f.kind == WIRE_HTTP ? HTTP_RESULT_BYTES : c->limits.result_bytes);
     }
     visit(ctx, "pending requests", count - probes, c->limits.pending_count);
-    visit(ctx, "counted requests", r->table.live_count, count);
+    visit(ctx, "counted requests", n->request.table.live_count, count);
     visit(ctx, "bytes of pending requests", bytes - probe_bytes, c->limits.pending_bytes);
-    visit(ctx, "counted bytes of requests", r->table.live_bytes, bytes);
-    visit(ctx, "bytes that wait for a password check", r->authorizing_bytes,
+    visit(ctx, "counted bytes of requests", n->request.table.live_bytes, bytes);
+    visit(ctx, "bytes that wait for a password check", n->dispatch.authorizing_bytes,
           c->limits.pending_bytes);
     visit(ctx, "read connections in use", readers, c->reader_count);
     EACH_DATABASE (n, d) {
-        const struct read_short *s = &d->request.short_reads;
-        busy += d->request.readers_busy;
+        const struct read_short *s = &d->read.short_reads;
+        busy += d->read.readers_busy;
         jobs += !list_empty(&s->batch) + s->prefetch_jobs + d->snapshot.pages.lookups;
-        visit(ctx, "vacuumed backups", d->request.client_backups.vacuumed,
-              d->request.backup_count > 0);
+        visit(ctx, "vacuumed backups", d->read.client_backups.vacuumed, d->read.backup_count > 0);
     }
-    visit(ctx, "jobs for short reads", r->short_reads.jobs, LIMIT_PREFETCH_JOBS);
-    visit(ctx, "counted jobs for short reads", r->short_reads.jobs, jobs);
+    visit(ctx, "jobs for short reads", n->read.short_reads.jobs, LIMIT_PREFETCH_JOBS);
+    visit(ctx, "counted jobs for short reads", n->read.short_reads.jobs, jobs);
     visit(ctx, "counted read connections", busy, readers + jobs);
     visit(ctx, "paused reads", kept, c->reader_count - c->reader_jobs - c->reader_long_jobs - 1);
-    visit(ctx, "counted paused reads", r->parts_count, kept);
-    visit(ctx, "counted running reads", r->reads_running + r->reading.long_count, readers);
-    const uint32_t of_node = r->backups[WIRE_BACKUP_FOR_LOAD] + r->backups[WIRE_BACKUP_FOR_STORE];
+    visit(ctx, "counted paused reads", n->read.parts_count, kept);
+    visit(ctx, "counted running reads", n->read.reads_running + n->read.places.long_count, readers);
+    const uint32_t of_node =
+        n->read.backups[WIRE_BACKUP_FOR_LOAD] + n->read.backups[WIRE_BACKUP_FOR_STORE];
     visit(ctx, "backups", backups - of_node, c->limits.backups);
     visit(ctx, "backups of the node", of_node, NODE_UPLOADS + 1);
-    visit(ctx, "counted backups", r->backups[WIRE_BACKUP_FOR_CLIENT] + of_node, backups);
+    visit(ctx, "counted backups", n->read.backups[WIRE_BACKUP_FOR_CLIENT] + of_node, backups);
     /* Each belongs to a pending request, or sends the rest of its result. */
     uint64_t running = 0;
-    for (const struct list *l = r->forwarded_replies.next; l != &r->forwarded_replies; l = l->next)
+    for (const struct list *l = n->dispatch.forwarded_replies.next;
+         l != &n->dispatch.forwarded_replies; l = l->next)
         running += LIST_ENTRY(l, struct forwarded_reply, link)->state != REPLY_SENDING;
     visit(ctx, "forwarded requests", running, count);
 }
@@ -98,16 +98,16 @@ static void writer_usage(const struct database *d, limit_usage_fn *visit, void *
     const struct node *n = d->node;
     struct unpublished u = {0};
 
-    if (d->request.writer.batch.term == n->view.hard.term) {
+    if (d->write.writer.batch.term == n->view.hard.term) {
         for (size_t i = d->slot->first; i < d->slot->end; i++)
             unpublished_add(&u, d, d->slot->entries[i].entry);
         for (uint64_t index = n->routed_index + 1; index <= n->view.last_index; index++)
             unpublished_add(&u, d, entry_cache_get(&n->replication.cache, index));
     }
     visit(ctx, "unpublished entries", u.count, DB_UNPUBLISHED_MAX);
-    visit(ctx, "counted unpublished entries", d->request.writer.unpublished_count, u.count);
+    visit(ctx, "counted unpublished entries", d->write.writer.unpublished_count, u.count);
     visit(ctx, "unpublished bytes", u.bytes - u.newest, n->config.unpublished_bytes);
-    visit(ctx, "counted unpublished bytes", d->request.writer.unpublished_bytes, u.bytes);
+    visit(ctx, "counted unpublished bytes", d->write.writer.unpublished_bytes, u.bytes);
 }
 
 static void wal_usage(const struct database *d, limit_usage_fn *visit, void *ctx)
@@ -116,7 +116,7 @@ static void wal_usage(const struct database *d, limit_usage_fn *visit, void *ctx
     const struct wal_pace *p = &d->snapshot.wal_pace;
 
     if (p->start_bytes)
-        visit(ctx, "bytes of the WAL", d->request.apply.state.wal_used_bytes,
+        visit(ctx, "bytes of the WAL", d->apply.state.wal_used_bytes,
               2 * p->start_bytes + WRITES_UNDER_WAY * p->growth_bytes);
 }
 

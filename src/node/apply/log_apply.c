@@ -13,14 +13,14 @@ enum { APPLY_NEAR_RESERVE_BYTES = 32 * 1024, LONG_WRITE_MS = 100 };
 
 static void capture_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, request.apply.capture_job);
+    struct database *d = LIST_ENTRY(job, struct database, apply.capture_job);
 
-    d->request.apply.run_captured_index = db_capture_flush(d->db);
+    d->apply.run_captured_index = db_capture_flush(d->db);
 }
 
 static void capture_start(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
 
     if (!d->capture.cdc || a->capture_busy || a->captured_index >= d->applied_index ||
         d->phase != NODE_OPEN || !database_access_allows(d, USE_WRITER))
@@ -31,18 +31,18 @@ static void capture_start(struct database *d)
 
 static void captured(struct database *d, uint64_t index)
 {
-    if (index > d->request.apply.captured_index)
-        d->request.apply.captured_index = index;
+    if (index > d->apply.captured_index)
+        d->apply.captured_index = index;
     d->events->captured(d);
 }
 
 static void capture_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, request.apply.capture_job);
+    struct database *d = LIST_ENTRY(job, struct database, apply.capture_job);
 
-    ASSERT(d->request.apply.capture_busy);
-    d->request.apply.capture_busy = false;
-    captured(d, d->request.apply.run_captured_index);
+    ASSERT(d->apply.capture_busy);
+    d->apply.capture_busy = false;
+    captured(d, d->apply.run_captured_index);
     capture_start(d);
     d->events->database_job_ended(d);
 }
@@ -62,7 +62,7 @@ static void batch_drop(struct log_apply *a, uint32_t count)
 
 void log_apply_abandon(struct database *d, int rc, const char *why)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
 
     if (a->count > 0) {
         request_write_fail_through(d, a->entries[a->count - 1].index, rc, why);
@@ -75,8 +75,8 @@ void log_apply_abandon(struct database *d, int rc, const char *why)
  * which must not start a batch while the arrays of this one are read. */
 static void batch_applied(struct database *d, uint32_t done)
 {
-    struct log_apply *a = &d->request.apply;
-    struct writer *writer = &d->request.writer;
+    struct log_apply *a = &d->apply;
+    struct writer *writer = &d->write.writer;
 
     ASSERT(done <= a->count && a->entries[0].index > d->applied_index);
     ASSERT(a->busy && done > 0);
@@ -117,7 +117,7 @@ static void applied_notify(struct database *d)
 /* The entries are applied again later. A snapshot or other programs may free space meanwhile. */
 static void obstacle_met(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
     bool known = a->obstacle.text[0] != '\0';
 
     ASSERT(a->rc == ERR_NOMEM || a->rc == ERR_NOSPC);
@@ -132,7 +132,7 @@ static void obstacle_met(struct database *d)
 
 void log_apply_finished(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
     const uint64_t applied = a->run_state.applied_index;
     uint32_t done = 0;
 
@@ -175,7 +175,7 @@ void log_apply_finished(struct database *d)
 
 void log_apply_run(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
 
     ASSERT(d->db && a->count > 0);
     const struct mem_scope outer = request_memory_enter_node(d->node);
@@ -187,12 +187,12 @@ void log_apply_run(struct database *d)
 
 static void apply_run(struct env_job *job)
 {
-    log_apply_run(LIST_ENTRY(job, struct database, request.apply.job));
+    log_apply_run(LIST_ENTRY(job, struct database, apply.job));
 }
 
 static void apply_done(struct env_job *job)
 {
-    log_apply_finished(LIST_ENTRY(job, struct database, request.apply.job));
+    log_apply_finished(LIST_ENTRY(job, struct database, apply.job));
 }
 
 /* ---- start of a batch ------------------------------------------------------------------------ */
@@ -203,7 +203,7 @@ static struct log_entry *entry_find(struct database *d, const struct queued_entr
     struct log_entry *e =
         q->entry ? q->entry : entry_cache_get(&d->node->replication.cache, q->index);
 
-    e = e ? e : log_reader_get(&d->request.apply.load, q->index);
+    e = e ? e : log_reader_get(&d->apply.load, q->index);
     return e ? entry_cache_ref(e) : NULL;
 }
 
@@ -212,7 +212,7 @@ static struct log_entry *entry_find(struct database *d, const struct queued_entr
 static uint64_t delta_bytes_max(const struct database *d)
 {
     enum { WAL_SHARE = 1024 };
-    const bool in_series = d->request.apply.state.complete_index != d->applied_index;
+    const bool in_series = d->apply.state.complete_index != d->applied_index;
 
     return in_series ? 0 : d->node->config.limits.wal_bytes / WAL_SHARE;
 }
@@ -228,7 +228,7 @@ static bool belongs_to(const struct database *d, const struct log_entry *e)
 
 static void batch_fill(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
     const struct database_slot *s = d->slot;
     uint64_t delta_bytes = 0;
     /* The pages of small entries are many times larger than the entries. */
@@ -267,22 +267,20 @@ static void batch_fill(struct database *d)
  * must not wait with them; the WAL is then restarted later. */
 static bool is_paused(const struct database *d)
 {
-    const struct writer *writer = &d->request.writer;
+    const struct writer *writer = &d->write.writer;
 
-    return d->request.apply.paused &&
-           (writer->state != WRITER_RUNNING || !writer->executes ||
-            env_now_ns(d->env) - writer->started_ns < LONG_WRITE_MS * ENV_MS_NS);
+    return d->apply.paused && (writer->state != WRITER_RUNNING || !writer->executes ||
+                               env_now_ns(d->env) - writer->started_ns < LONG_WRITE_MS * ENV_MS_NS);
 }
 
 static bool may_start(const struct database *d)
 {
-    const struct log_apply *a = &d->request.apply;
+    const struct log_apply *a = &d->apply;
     /* The entries of a leader's own term are already in its WAL. */
     const bool awaits_snapshot =
         d->node->view.role == RAFT_LEADER
-            ? d->request.wal_is_full &&
-                  database_current_index(d) + 1 < d->node->view.term_start_index
-            : d->request.wal_is_full || d->node->request.space.reclaim != RECLAIM_IDLE;
+            ? d->write.wal_is_full && database_current_index(d) + 1 < d->node->view.term_start_index
+            : d->write.wal_is_full || d->node->space.reclaim != RECLAIM_IDLE;
 
     /* Within a series, the WAL could not restart. */
     if (awaits_snapshot && a->state.complete_index == d->applied_index)
@@ -295,7 +293,7 @@ static bool may_start(const struct database *d)
 /* Returns false if the first entry of the batch needs a job. */
 static bool batch_publish(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
     bool busy = false;
 
     ASSERT(a->busy && a->count > 0);
@@ -319,7 +317,7 @@ static bool batch_publish(struct database *d)
 
 static void batch_start(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
     const struct database_slot *s = d->slot;
 
     ASSERT(!a->busy && !database_slot_is_empty(d->slot));
@@ -352,7 +350,7 @@ void log_apply_start_next(struct database *d)
 
 static void apply_loaded(struct log_reader *l)
 {
-    struct database *d = LIST_ENTRY(l, struct database, request.apply.load);
+    struct database *d = LIST_ENTRY(l, struct database, apply.load);
 
     if (l->rc == ERR_NOMEM || l->count == 0)
         env_halt(d->env, "committed entries cannot be read back for applying");
@@ -367,7 +365,7 @@ static void retry_fired(struct env_timer *t)
 
 void log_apply_init(struct database *d)
 {
-    struct log_apply *a = &d->request.apply;
+    struct log_apply *a = &d->apply;
 
     env_timer_init(&a->retry, d->env, retry_fired, d);
     a->job.run = apply_run;
@@ -379,8 +377,8 @@ void log_apply_init(struct database *d)
 
 void log_apply_fini(struct database *d)
 {
-    ASSERT(!d->request.apply.busy && !d->request.apply.load.busy);
-    log_reader_free(&d->request.apply.load);
-    mem_free(d->request.apply.entries);
-    mem_free(d->request.apply.refs);
+    ASSERT(!d->apply.busy && !d->apply.load.busy);
+    log_reader_free(&d->apply.load);
+    mem_free(d->apply.entries);
+    mem_free(d->apply.refs);
 }

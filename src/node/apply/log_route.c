@@ -14,21 +14,21 @@ void log_route_skip(struct database *d)
 {
     const struct node *n = d->node;
 
-    if (d->phase != NODE_OPEN || n->request.route.term == 0 || n->routed_index <= d->applied_index)
+    if (d->phase != NODE_OPEN || n->route.term == 0 || n->routed_index <= d->applied_index)
         return;
-    database_slot_push(d->slot, n->routed_index, n->request.route.term, NULL);
+    database_slot_push(d->slot, n->routed_index, n->route.term, NULL);
     if (d->id != 0)
         database_schedule(d);
 }
 
 static void advance(struct node *n, uint64_t index, uint64_t term)
 {
-    const bool is_new_term = term != n->request.route.term;
+    const bool is_new_term = term != n->route.term;
 
-    ASSERT(index > n->routed_index && term >= n->request.route.term);
+    ASSERT(index > n->routed_index && term >= n->route.term);
     n->routed_index = index;
-    n->request.route.term = term;
-    n->request.route.paused_ns = 0;
+    n->route.term = term;
+    n->route.paused_ns = 0;
     if (n->catalog.index < index)
         n->catalog.index = index;
     if (is_new_term)
@@ -63,13 +63,13 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
                                             : ERR_LEADERSHIP_LOST;
     if (rc == 0 && n->view.role == RAFT_LEADER)
         rename_report(n, &cmd);
-    n->request.route.changed = true;
-    if (!list_empty(&n->request.route.slots)) /* see entry_route */
-        n->request.route.bytes += e->len;
+    n->route.changed = true;
+    if (!list_empty(&n->route.slots)) /* see entry_route */
+        n->route.bytes += e->len;
     advance(n, index, e->term);
     n->events->databases_changed(n);
-    if (n->request.observer)
-        n->request.observer->catalog_changed(n->request.observer->ctx);
+    if (n->read.observer)
+        n->read.observer->catalog_changed(n->read.observer->ctx);
     request_database_on_applied(n, index, rc, why.text);
     change_watch_check(n);
 }
@@ -77,7 +77,7 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
 /* An entry that was proposed while its database was being dropped has no effect. */
 static void named_push(struct node *n, uint64_t id, uint64_t index, struct log_entry *e)
 {
-    struct log_route *r = &n->request.route;
+    struct log_route *r = &n->route;
     struct catalog_record *record = catalog_find_id(&n->catalog, id);
 
     r->bytes += e->len;
@@ -106,15 +106,15 @@ static void entry_route(struct node *n, uint64_t index, struct log_entry *e)
     const bool only_reads = id != 0 && wire_cmd_kind_of(payload) == WIRE_CMD_QUERY;
 
     /* One unsaved change of a database that stays open keeps these entries in the log too. */
-    if ((id == 0 || only_reads) && !list_empty(&n->request.route.slots))
-        n->request.route.bytes += e->len;
+    if ((id == 0 || only_reads) && !list_empty(&n->route.slots))
+        n->route.bytes += e->len;
     if (id == 0 && index > n->default_db->applied_index)
         database_slot_push(n->default_db->slot, index, e->term, e);
     else if (id != 0 && !only_reads)
         named_push(n, id, index, e);
     advance(n, index, e->term);
     struct database *d = only_reads ? database_find_open(n, id) : NULL;
-    if (d && !list_empty(&d->request.proposed))
+    if (d && !list_empty(&d->write.proposed))
         log_route_skip(d);
 }
 
@@ -123,9 +123,9 @@ static void entry_route(struct node *n, uint64_t index, struct log_entry *e)
 /* Returns the next entry, borrowed; NULL: it is being read, or must wait. */
 static struct log_entry *entry_next(struct node *n)
 {
-    struct log_route *r = &n->request.route;
+    struct log_route *r = &n->route;
     const uint64_t index = n->routed_index + 1;
-    const enum database_access access = n->default_db->request.access;
+    const enum database_access access = n->default_db->access;
 
     if (index > r->target || r->reader.busy)
         return NULL;
@@ -146,7 +146,7 @@ static struct log_entry *entry_next(struct node *n)
 
 static void route(struct node *n, bool may_reply)
 {
-    struct log_route *r = &n->request.route;
+    struct log_route *r = &n->route;
     uint32_t count = 0;
 
     if (n->phase != NODE_OPEN || n->routed_index == r->target || r->running)
@@ -168,7 +168,7 @@ static void route(struct node *n, bool may_reply)
     if (!r->reader.busy && r->reader.count > 0 && !log_reader_get(&r->reader, n->routed_index + 1))
         log_reader_free(&r->reader);
     log_route_skip(n->default_db);
-    if (count > 0 && !may_reply && !list_empty(&n->request.read_index.unrouted))
+    if (count > 0 && !may_reply && !list_empty(&n->read.index.unrouted))
         env_turn_schedule(&n->request.turn);
 }
 
@@ -187,7 +187,7 @@ void log_route_end_of_turn(struct node *n)
 /* The databases that hold the memory may be unable to apply anything. */
 void log_route_check(struct node *n)
 {
-    struct log_route *r = &n->request.route;
+    struct log_route *r = &n->route;
 
     if (r->paused_ns && env_now_ns(n->env) - r->paused_ns >= PAUSE_MAX_MS * ENV_MS_NS) {
         database_slot_release_payloads(n->default_db->slot);
@@ -200,15 +200,15 @@ void log_route_check(struct node *n)
 void log_route_on_committed(struct node *n, uint64_t first, uint64_t last)
 {
     ASSERT(last <= n->view.commit_index);
-    ASSERT(first == n->request.route.target + 1);
-    n->request.route.target = last;
+    ASSERT(first == n->route.target + 1);
+    n->route.target = last;
     latency_on_commit(n, last);
 }
 
 /* Entries that other databases have not saved are still in the log, and are routed as usual. */
 void log_route_on_installed(struct node *n, uint64_t index, uint64_t term)
 {
-    struct log_route *r = &n->request.route;
+    struct log_route *r = &n->route;
 
     r->target = r->target > index ? r->target : index;
     if (index <= n->routed_index || index > node_saved_index(n))
@@ -229,7 +229,7 @@ static void entries_read(struct log_reader *l)
 
 void log_route_init(struct node *n)
 {
-    n->request.route.reader.done = entries_read;
-    list_init(&n->request.route.slots);
-    list_init(&n->request.route.wanted);
+    n->route.reader.done = entries_read;
+    list_init(&n->route.slots);
+    list_init(&n->route.wanted);
 }

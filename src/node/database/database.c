@@ -8,13 +8,13 @@ static void modules_init(struct database *d)
 {
     list_init(&d->idle_link);
     list_init(&d->due_link);
-    list_init(&d->request.write_queue);
-    list_init(&d->request.entry_queue);
-    list_init(&d->request.proposed);
-    list_init(&d->request.indexed);
-    list_init(&d->request.blocked_reads);
-    list_init(&d->request.cpu.read_queue);
-    list_init(&d->request.cpu.turn_link);
+    list_init(&d->write.queue);
+    list_init(&d->write.entry_queue);
+    list_init(&d->write.proposed);
+    list_init(&d->read.indexed);
+    list_init(&d->read.blocked);
+    list_init(&d->cpu.read_queue);
+    list_init(&d->cpu.turn_link);
     list_init(&d->snapshot.senders);
     read_short_init(d);
     log_apply_init(d);
@@ -49,7 +49,7 @@ struct database *database_new(struct database_slot *s)
     d->memory = node_memory_account(n, d->id, NODE_MEMORY_EXECUTION);
     d->env = n->env;
     d->events = n->events;
-    d->request.readers = (struct read_connection *)(void *)(d + 1);
+    d->read.readers = (struct read_connection *)(void *)(d + 1);
     if (d->id == 0)
         memcpy(d->dir, n->dir, sizeof(d->dir));
     else
@@ -71,7 +71,7 @@ struct database *database_new(struct database_slot *s)
 
 void database_free(struct database *d)
 {
-    ASSERT(!d->db && !d->snapshot.stored.store && !d->request.lane.running);
+    ASSERT(!d->db && !d->snapshot.stored.store && !d->lane.running);
     ASSERT(d->users == 0);
     writer_fini(d);
     log_apply_fini(d);
@@ -83,8 +83,8 @@ void database_free(struct database *d)
     snapshot_tasks_fini(d);
     list_remove(&d->link);
     list_remove(&d->due_link);
-    list_remove(&d->request.cpu.turn_link);
-    list_remove(&d->request.short_reads.link);
+    list_remove(&d->cpu.turn_link);
+    list_remove(&d->read.short_reads.link);
     d->slot->database = NULL;
     mem_free(d);
 }
@@ -150,14 +150,13 @@ int database_open_files(struct database *d, struct err_text *why)
     /* Other nodes may have valid data (repair.c). */
     if (o->damage.text[0]) {
         *why = o->damage;
-        d->request.apply.run_state =
-            (struct db_state){.applied_index = index, .complete_index = index};
+        d->apply.run_state = (struct db_state){.applied_index = index, .complete_index = index};
         return o->may_repair || d->id != 0 ? 0 : ERR_CORRUPT;
     }
     if (rc == 0 && d->id == 0) /* for /status */
         db_settings(d->db, &d->db_settings);
     if (rc == 0)
-        db_state(d->db, &d->request.apply.run_state);
+        db_state(d->db, &d->apply.run_state);
     return rc;
 }
 
@@ -165,9 +164,9 @@ void database_start(struct database *d)
 {
     ASSERT(d->phase == NODE_OPENING);
     ASSERT(d->db || d->opening.damage.text[0]);
-    d->request.apply.state = d->request.apply.run_state;
-    d->request.observed_index = d->request.apply.state.changed_index;
-    d->request.apply.captured_index = d->applied_index = d->request.apply.state.applied_index;
+    d->apply.state = d->apply.run_state;
+    d->read.observed_index = d->apply.state.changed_index;
+    d->apply.captured_index = d->applied_index = d->apply.state.applied_index;
     database_slot_trim(d->slot, d->applied_index);
     d->opened_index = d->slot->routed_index;
     d->phase = NODE_OPEN;
@@ -183,10 +182,14 @@ void database_start(struct database *d)
 
 void database_stop(struct database *d)
 {
-    struct database_requests *r = &d->request;
-    struct list *const queues[] = {
-        &r->write_queue,   &r->proposed,    &r->short_reads.queue, &r->short_reads.uncached,
-        &r->blocked_reads, &r->entry_queue, &r->holder.waiting,    &r->indexed};
+    struct list *const queues[] = {&d->write.queue,
+                                   &d->write.proposed,
+                                   &d->read.short_reads.queue,
+                                   &d->read.short_reads.uncached,
+                                   &d->read.blocked,
+                                   &d->write.entry_queue,
+                                   &d->write.holder.waiting,
+                                   &d->read.indexed};
 
     if (d->phase > NODE_OPEN)
         return;
@@ -210,8 +213,8 @@ void database_stop(struct database *d)
     atomic_store(&d->snapshot.stored.stopping, true);
     snapshot_install_stop(d);
     main_file_replace_stop(d);
-    env_timer_disarm(&r->apply.retry);
-    env_timer_disarm(&r->pace.timer);
+    env_timer_disarm(&d->apply.retry);
+    env_timer_disarm(&d->write.pace.timer);
     writer_on_step_down(d);
     for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++)
         request_pending_cancel_all(queues[i]);
@@ -219,18 +222,18 @@ void database_stop(struct database *d)
 
 bool database_has_jobs(const struct database *d)
 {
-    const struct database_requests *r = &d->request;
 
-    return r->lane.running || r->apply.busy || r->apply.capture_busy || r->apply.load.busy ||
-           r->writer.state == WRITER_RUNNING || r->writer.vacuum.survey.asking || r->readers_busy ||
-           r->backup_count || r->maintenance.in_lane || r->maintenance.busy ||
-           d->snapshot.stored.running || (d->capture.cdc && !cdc_idle(d->capture.cdc));
+    return d->lane.running || d->apply.busy || d->apply.capture_busy || d->apply.load.busy ||
+           d->write.writer.state == WRITER_RUNNING || d->write.writer.vacuum.survey.asking ||
+           d->read.readers_busy || d->read.backup_count || d->write.maintenance.in_lane ||
+           d->write.maintenance.busy || d->snapshot.stored.running ||
+           (d->capture.cdc && !cdc_idle(d->capture.cdc));
 }
 
 void database_close_files(struct database *d)
 {
     ASSERT(!d->snapshot.stored.running);
-    ASSERT(d->request.backup_count == 0);
+    ASSERT(d->read.backup_count == 0);
     request_read_close_connections(d);
     if (d->snapshot.take.pinned)
         db_snapshot_end(d->snapshot.take.pinned, false);

@@ -17,7 +17,7 @@ static bool is_older(const struct node *n, uint64_t ns, uint64_t ms)
 
 static uint64_t pages_of(const struct database *d)
 {
-    const struct db_state *s = &d->request.apply.state;
+    const struct db_state *s = &d->apply.state;
 
     if (d->phase == NODE_OPENING && d->slot->record)
         return d->slot->record->database.local.bytes;
@@ -61,9 +61,9 @@ bool database_memory_wants_closed(const struct database *d)
 
     ASSERT(c->budget);
     /* After a VACUUM the main file keeps its size until a checkpoint, which only writes cause. */
-    if (!c->on_disk && d->request.apply.state.main_bytes >
-                           2 * (uint64_t)d->request.apply.state.page_count * WIRE_PAGE_BYTES +
-                               c->budget->limit / 32)
+    if (!c->on_disk &&
+        d->apply.state.main_bytes >
+            2 * (uint64_t)d->apply.state.page_count * WIRE_PAGE_BYTES + c->budget->limit / 32)
         return true;
     if (!mem_budget_is_short(c->budget) || !is_older(d->node, d->used_ns, IDLE_MS))
         return false;
@@ -159,8 +159,8 @@ static void caches_free(struct database *d)
     if (d->phase != NODE_OPEN || !database_access_allows(d, USE_READ_START))
         return;
     for (uint32_t i = 0; i < d->node->config.reader_count; i++)
-        if (!d->request.readers[i].busy && d->request.readers[i].reader)
-            db_reader_shrink(d->request.readers[i].reader);
+        if (!d->read.readers[i].busy && d->read.readers[i].reader)
+            db_reader_shrink(d->read.readers[i].reader);
 }
 
 void database_memory_check(struct node *n)

@@ -70,21 +70,21 @@ void database_pool_close_if_stopped(struct database *d)
 
 static bool is_in_use(const struct database *d)
 {
-    const struct writer *writer = &d->request.writer;
+    const struct writer *writer = &d->write.writer;
     const struct database_snapshots *s = &d->snapshot;
 
     /* Damage stays visible in /status until the place is needed. */
     if (s->repair.text.text[0] &&
-        (list_empty(&d->node->request.route.wanted) ||
+        (list_empty(&d->node->route.wanted) ||
          d->node->databases.count < d->node->config.limits.open_databases))
         return true;
     if (repair_may_pause(d))
         return d->users > 0 || s->receiver.active || s->sender_count > 0;
-    if (d->request.maintenance.busy || d->request.maintenance.in_lane || scrub_keeps_open(d))
+    if (d->write.maintenance.busy || d->write.maintenance.in_lane || scrub_keeps_open(d))
         return true;
-    return d->users > 0 || !database_slot_is_empty(d->slot) || d->request.holder.transaction ||
+    return d->users > 0 || !database_slot_is_empty(d->slot) || d->write.holder.transaction ||
            writer->state != WRITER_IDLE || writer->needs_entry || writer->unpublished_count > 0 ||
-           writer->barrier_index > d->applied_index || d->request.access != ACCESS_SERVING ||
+           writer->barrier_index > d->applied_index || d->access != ACCESS_SERVING ||
            s->repair.active || s->receiver.active || s->sender_count > 0 || node_export_uses(d);
 }
 
@@ -103,7 +103,7 @@ static bool close_begin(struct database *d)
 
 static bool has_programs(const struct database *d)
 {
-    return d->request.leased_until_ns ||
+    return d->leased_until_ns ||
            (d->phase == NODE_OPEN && database_access_allows(d, USE_READ_START) &&
             db_local_any_attached(d->db));
 }
@@ -111,7 +111,7 @@ static bool has_programs(const struct database *d)
 static void idle_close(struct node *n)
 {
     struct database_pool *p = &n->databases;
-    const struct list *wanted = &n->request.route.wanted;
+    const struct list *wanted = &n->route.wanted;
     const uint64_t now_ns = env_now_ns(n->env);
     const uint64_t idle_ms = disk_reserve_idle_ms(n);
     const uint32_t needed = p->count - p->closing;
@@ -275,7 +275,7 @@ static uint64_t share_bytes(const struct node *n)
 static void wanted_open(struct node *n)
 {
     struct database_pool *p = &n->databases;
-    struct list *wanted = &n->request.route.wanted;
+    struct list *wanted = &n->route.wanted;
     const uint64_t now_ns = env_now_ns(n->env), places = n->config.limits.open_databases;
     bool all_had_memory = true;
 
@@ -349,7 +349,7 @@ struct waiting_frame {
  * without the receiver, which then has to continue without this database, as if it were damaged. */
 static bool is_series_stalled(const struct database *d, const struct waiting_frame *w)
 {
-    return d->request.apply.state.complete_index < w->index && w->index <= d->applied_index &&
+    return d->apply.state.complete_index < w->index && w->index <= d->applied_index &&
            d->node->view.role == RAFT_LEADER && d->node->view.commit_index == w->commit_index;
 }
 
@@ -364,7 +364,7 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
         database_slot_want(n, record)->for_transfer = true;
     if (record && may_wait &&
         (!d || (d->snapshot.stored.index < w->index && !d->snapshot.repair.exclusive))) {
-        if (d && d->request.apply.state.complete_index < w->index)
+        if (d && d->apply.state.complete_index < w->index)
             log_route_skip(d);
         else if (d)
             (void)catalog_save_snapshot(d);
@@ -504,7 +504,7 @@ void database_pool_init(struct node *n)
 
 void database_pool_stop(struct node *n)
 {
-    const struct list *slots = &n->request.route.slots;
+    const struct list *slots = &n->route.slots;
 
     ASSERT(n->phase == NODE_STOPPING);
     env_timer_disarm(&n->databases.soon);
@@ -519,11 +519,11 @@ void database_pool_stop(struct node *n)
 
 void database_pool_fini(struct node *n)
 {
-    struct list *slots = &n->request.route.slots;
+    struct list *slots = &n->route.slots;
 
     ASSERT(n->databases.count == 0);
     while (!list_empty(slots))
         database_slot_free(LIST_ENTRY(slots->next, struct database_slot, link));
-    log_reader_free(&n->request.route.reader);
+    log_reader_free(&n->route.reader);
     catalog_fini(&n->catalog);
 }

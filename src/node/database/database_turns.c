@@ -28,7 +28,7 @@ static void waiter_add(struct waiters *w, const struct database_slot *s)
 /* A transfer keeps a database in its extra place, so it is not among the wanted ones. */
 static struct waiters waiters_find(struct node *n)
 {
-    const struct list *wanted = &n->request.route.wanted;
+    const struct list *wanted = &n->route.wanted;
     struct waiters w = {.since_ns = UINT64_MAX};
 
     for (struct list *l = wanted->next; l != wanted && w.count < NODE_PARALLEL_DATABASES;
@@ -57,7 +57,7 @@ static bool may_end(const struct database *d)
     const struct database_snapshots *s = &d->snapshot;
 
     return d->id != 0 && d->phase == NODE_OPEN && database_admits_requests(d) &&
-           !d->request.maintenance.busy && !s->receiver.active && s->sender_count == 0 &&
+           !d->write.maintenance.busy && !s->receiver.active && s->sender_count == 0 &&
            !node_export_uses(d) && !node_upload_needs_place(d);
 }
 
@@ -172,7 +172,7 @@ static void readers_evict(struct node *n)
     for (struct list *l = by_use->next; l != by_use; l = l->next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         if (!may_end(d) || !database_memory_is_large(d) || !database_slot_is_empty(d->slot) ||
-            d->request.writer.state != WRITER_IDLE || d->request.access != ACCESS_SERVING)
+            d->write.writer.state != WRITER_IDLE || d->access != ACCESS_SERVING)
             continue;
         env_warn(n->env, "store",
                  "%sending its requests, because another database needs its memory", d->label);

@@ -29,7 +29,7 @@ static void holder_report(struct node *n, const struct database_slot *s)
 void database_watch_check(struct node *n)
 {
     struct database_watch *w = &n->databases.watch;
-    const struct list *slots = &n->request.route.slots;
+    const struct list *slots = &n->route.slots;
     const struct database_slot *holder = NULL;
     char ids[IDS_MAX * ID_BYTES] = "";
 

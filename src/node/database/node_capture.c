@@ -60,7 +60,7 @@ static void watermark_note(struct node *n, struct wire_database *d, uint64_t wat
     watermark = watermark < n->catalog.index ? watermark : n->catalog.index;
     if (watermark <= d->local.delivered_index)
         return;
-    n->request.route.changed |= d->local.delivered_index < d->last_index;
+    n->route.changed |= d->local.delivered_index < d->last_index;
     d->local.delivered_index = watermark;
 }
 
@@ -111,8 +111,7 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
 void node_capture_update(struct database *d)
 {
     if (d->capture.cdc && (d->id == 0 || d->phase == NODE_OPEN))
-        cdc_update(d->capture.cdc, d->request.apply.captured_index,
-                   d->node->view.role == RAFT_LEADER);
+        cdc_update(d->capture.cdc, d->apply.captured_index, d->node->view.role == RAFT_LEADER);
 }
 
 void node_capture_note(struct database *d)
@@ -123,7 +122,7 @@ void node_capture_note(struct database *d)
     if (!record || !d->capture.cdc || !cdc_progress(d->capture.cdc, &watermark, &bytes))
         return;
     watermark_note(d->node, &record->database, watermark);
-    d->node->request.route.changed |= record->database.local.changes_bytes != bytes;
+    d->node->route.changed |= record->database.local.changes_bytes != bytes;
     record->database.local.changes_bytes = bytes;
 }
 

@@ -64,7 +64,7 @@ static uint64_t lowered(uint64_t bytes, uint64_t total, uint32_t count)
 static void share_update(struct node *n)
 {
     const struct cdc_config *config = n->default_db->capture.config;
-    const struct disk_reserve *space = &n->request.space;
+    const struct disk_reserve *space = &n->space;
     struct capture_pool *p = &n->databases.capture;
     const struct capture_sum *sum = &p->sum;
     const uint64_t now_ns = env_now_ns(n->env), former = p->share.retention_bytes;

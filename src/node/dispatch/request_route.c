@@ -172,7 +172,7 @@ static bool is_part_of_file(const struct request_pending *req)
 
 static bool needs_lost_default(const struct request_pending *req)
 {
-    return db_state_is_not_restored(&req->node->default_db->request.apply.state) &&
+    return db_state_is_not_restored(&req->node->default_db->apply.state) &&
            req->args.f.database.len == 0 && !req->args.finds && !req->args.health &&
            !is_part_of_file(req);
 }
@@ -181,8 +181,8 @@ static bool needs_lost_default(const struct request_pending *req)
 static void dispatch_before_restore(struct request_pending *req)
 {
     const struct node *n = req->node;
-    const bool may_be_committed = n->default_db->request.apply.state.changed_index > 0 ||
-                                  n->default_db->applied_index < n->request.route.target ||
+    const bool may_be_committed = n->default_db->apply.state.changed_index > 0 ||
+                                  n->default_db->applied_index < n->route.target ||
                                   n->default_db->applied_index < n->view.term_start_index;
 
     if (req->args.forwarded && may_be_committed)
@@ -220,7 +220,7 @@ static void dispatch_of_restore(struct request_pending *req, bool leader)
     const struct node *n = req->node;
 
     if (leader && n->view.hard.term == req->args.restore_term &&
-        db_state_awaits_restore(&n->default_db->request.apply.state))
+        db_state_awaits_restore(&n->default_db->apply.state))
         request_database_change(req);
     else
         request_pending_fail(req, ERR_NOT_READY, "the leader has changed");
@@ -311,7 +311,7 @@ void request_route_end_of_turn(struct env_turn *t)
     }
     read_index_end_of_turn(n);
     writer_end_of_turn(n->default_db);
-    n->request.short_reads.turn_ns = 0;
+    n->read.short_reads.turn_ns = 0;
     read_short_end_of_turn(n->default_db);
     for (struct list *l; (l = list_pop_front(&n->request.due));)
         list_push_back(&arrived, l);

@@ -88,7 +88,7 @@ void forwarded_http_start(struct request_pending *req)
         .stream_finish = stream_close,
         .stream_close = stream_close,
     };
-    struct forwarded_http *all = &req->node->request.http;
+    struct forwarded_http *all = &req->node->forward.http;
     struct http_stream *h = all->accepted ? mem_zalloc(sizeof(*h)) : NULL;
 
     ASSERT(req->args.forwarded && req->state == REQUEST_SUBMITTED);
@@ -114,6 +114,6 @@ void forwarded_http_start(struct request_pending *req)
 
 void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s), void *ctx)
 {
-    n->request.http.accepted = accepted;
-    n->request.http.ctx = ctx;
+    n->forward.http.accepted = accepted;
+    n->forward.http.ctx = ctx;
 }

@@ -78,7 +78,7 @@ static bool forward_send(struct request_pending *req, peer_conn c)
     req->release = forward_release;
     req->forward.conn = c;
     req->forward.stream = forward_stream(req);
-    list_push_back(&n->request.forwarding, &req->link);
+    list_push_back(&n->forward.sent, &req->link);
     return true;
 }
 
@@ -142,7 +142,7 @@ void request_forward_http(struct request_pending *req)
 
 static struct request_pending *forward_find(struct node *n, peer_conn c, uint32_t stream)
 {
-    for (struct list *l = n->request.forwarding.next; l != &n->request.forwarding; l = l->next) {
+    for (struct list *l = n->forward.sent.next; l != &n->forward.sent; l = l->next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         /* Replies arrive roughly in the order of the requests, so the search is short. */
         if (req->forward.stream == stream && req->forward.conn == c)
@@ -313,7 +313,7 @@ void request_forward_on_disconnect(struct node *n, peer_conn c)
                    m ? m->addr : "leader");
 
     list_init(&lost);
-    for (struct list *l = n->request.forwarding.next; l != &n->request.forwarding;) {
+    for (struct list *l = n->forward.sent.next; l != &n->forward.sent;) {
         struct list *next = l->next;
         if (LIST_ENTRY(l, struct request_pending, link)->forward.conn == c) {
             list_remove(l);

@@ -172,7 +172,7 @@ static void execute_start(struct node_upload *u)
     ASSERT(u->is_text);
     ASSERT(u->copy.ticket == 0);
     u->state = UPLOAD_EXECUTING;
-    struct wire_settings settings = u->database->request.apply.state.settings;
+    struct wire_settings settings = u->database->apply.state.settings;
     if (!u->config.text)
         settings.foreign_keys = WIRE_SWITCH_OFF;
     u->file_facts.settings.real_digits = settings.real_digits;
@@ -348,7 +348,7 @@ static bool may_have_data(const struct database *d)
 {
     const struct node *n = d->node;
 
-    return d->request.apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
+    return d->apply.state.page_count > 1 || n->view.role != RAFT_LEADER ||
            database_current_index(d) < n->view.term_start_index ||
            !database_access_allows(d, USE_WRITER);
 }

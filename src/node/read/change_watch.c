@@ -6,7 +6,7 @@
 
 static struct list *bucket_of(struct node *n, uint64_t id)
 {
-    return &n->request.watches[id % WATCH_BUCKETS];
+    return &n->read.watches[id % WATCH_BUCKETS];
 }
 
 void change_watch_init(struct node *n)
@@ -21,7 +21,7 @@ bool node_watch_begin(struct node *n, struct node_watch *w)
         w->database_id ? database_find_open(n, w->database_id) : n->default_db;
 
     ASSERT(w->changed && list_empty(&w->link));
-    if (n->phase != NODE_OPEN || !d || d->request.apply.state.transaction_index > w->index)
+    if (n->phase != NODE_OPEN || !d || d->apply.state.transaction_index > w->index)
         return false;
     list_push_back(bucket_of(n, w->database_id), &w->link);
     return true;
@@ -52,22 +52,22 @@ static bool is_behind(const struct node_watch *w, const void *ctx)
 {
     const struct database *d = ctx;
 
-    return w->database_id == d->id && w->index < d->request.apply.state.transaction_index;
+    return w->database_id == d->id && w->index < d->apply.state.transaction_index;
 }
 
 void node_observe(struct node *n, const struct node_observer *o)
 {
-    n->request.observer = o;
+    n->read.observer = o;
 }
 
 void change_watch_on_applied(struct database *d)
 {
-    const struct node_observer *o = d->node->request.observer;
-    const uint64_t index = d->request.apply.state.changed_index;
+    const struct node_observer *o = d->node->read.observer;
+    const uint64_t index = d->apply.state.changed_index;
 
     bucket_notify(bucket_of(d->node, d->id), is_behind, d);
-    if (o && index > d->request.observed_index && !database_slot_is_dropped(d->slot)) {
-        d->request.observed_index = index;
+    if (o && index > d->read.observed_index && !database_slot_is_dropped(d->slot)) {
+        d->read.observed_index = index;
         o->database_changed(o->ctx, database_name(d), index);
     }
 }

@@ -22,9 +22,9 @@ _Static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a sl
 
 void read_index_init(struct node *n)
 {
-    list_init(&n->request.read_index.unsent);
-    list_init(&n->request.read_index.sent);
-    list_init(&n->request.read_index.unrouted);
+    list_init(&n->read.index.unsent);
+    list_init(&n->read.index.sent);
+    list_init(&n->read.index.unrouted);
 }
 
 static void move(struct request_pending *req, struct list *to, enum request_state state)
@@ -65,7 +65,7 @@ static void wait_in(struct list *queue, struct request_pending *req, uint64_t in
         after = after->prev; /* most reads need a recent index, so the loop is short */
     list_push_back(after->next, &req->link);
     if (index == req->args.f.wait_index && index > req->node->view.commit_index) {
-        req->node->request.read_index.wanted = true;
+        req->node->read.index.wanted = true;
         env_turn_schedule(&req->node->request.turn);
     }
 }
@@ -74,7 +74,7 @@ void read_index_wait(struct request_pending *req, uint64_t index)
 {
     ASSERT(index > database_current_index(req->database));
     ASSERT(req->database->id == 0 || index <= req->node->routed_index);
-    wait_in(&req->database->request.indexed, req, index);
+    wait_in(&req->database->read.indexed, req, index);
 }
 
 void read_index_wait_routed(struct request_pending *req, uint64_t index)
@@ -82,7 +82,7 @@ void read_index_wait_routed(struct request_pending *req, uint64_t index)
     ASSERT(index > req->node->routed_index);
     if (!env_timer_armed(&req->timer))
         request_pending_set_timeout(req, req->until_ns);
-    wait_in(&req->node->request.read_index.unrouted, req, index);
+    wait_in(&req->node->read.index.unrouted, req, index);
 }
 
 static void dispatch_through(struct node *n, struct list *queue, uint64_t index)
@@ -98,12 +98,12 @@ static void dispatch_through(struct node *n, struct list *queue, uint64_t index)
 
 void read_index_on_applied(struct database *d)
 {
-    dispatch_through(d->node, &d->request.indexed, database_current_index(d));
+    dispatch_through(d->node, &d->read.indexed, database_current_index(d));
 }
 
 void read_index_on_routed(struct node *n)
 {
-    dispatch_through(n, &n->request.read_index.unrouted, n->routed_index);
+    dispatch_through(n, &n->read.index.unrouted, n->routed_index);
 }
 
 /* ---- determining the index ------------------------------------------------------------------- */
@@ -113,8 +113,8 @@ static void want_here(struct request_pending *req)
     struct node *n = req->node;
 
     ASSERT(n->view.role == RAFT_LEADER);
-    move(req, &n->request.confirming, REQUEST_CONFIRM);
-    req->read_index.group = n->request.read_index.group;
+    move(req, &n->read.confirming, REQUEST_CONFIRM);
+    req->read_index.group = n->read.index.group;
     req->read_index.awaited = n->view.commit_index;
     request_pending_set_timeout(req, req->read_index.until_ns);
     env_turn_schedule(&n->request.turn);
@@ -124,7 +124,7 @@ static void want_here(struct request_pending *req)
 static struct request_pending *of_group(struct node *n, struct list *l, uint32_t group)
 {
     struct request_pending *req =
-        l == &n->request.confirming ? NULL : LIST_ENTRY(l, struct request_pending, link);
+        l == &n->read.confirming ? NULL : LIST_ENTRY(l, struct request_pending, link);
 
     return req && req->read_index.group == group ? req : NULL;
 }
@@ -132,18 +132,18 @@ static struct request_pending *of_group(struct node *n, struct list *l, uint32_t
 /* On the leader: passes all reads that have arrived since the last call to Raft as one. */
 static void group_confirm(struct node *n)
 {
-    struct read_index_state *reads = &n->request.read_index;
+    struct read_index_state *reads = &n->read.index;
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = (uint64_t)reads->group << 32};
     uint32_t group = reads->group;
     struct request_pending *req;
     struct list refused;
 
-    if (!of_group(n, n->request.confirming.prev, group))
+    if (!of_group(n, n->read.confirming.prev, group))
         return;
     reads->group++;
     int rc = raft_driver_step(n, &in); /* may call read_index_on_confirmed before it returns */
     list_init(&refused);
-    while (rc && (req = of_group(n, n->request.confirming.prev, group)))
+    while (rc && (req = of_group(n, n->read.confirming.prev, group)))
         move(req, &refused, REQUEST_CONFIRM);
     if (rc == ERR_NOT_LEADER)
         dispatch_all(n, &refused);
@@ -170,7 +170,7 @@ void read_index_request(struct request_pending *req)
         req->read_index.until_ns = 0;
         request_retry_leaderless(req);
     } else {
-        move(req, &n->request.read_index.unsent, REQUEST_LEADER_INDEX);
+        move(req, &n->read.index.unsent, REQUEST_LEADER_INDEX);
         request_pending_set_timeout(req, req->read_index.until_ns);
         env_turn_schedule(&n->request.turn);
     }
@@ -188,7 +188,7 @@ static void retry_all(struct list *from, int rc, const char *text)
 
 static bool rpc_send(struct node *n)
 {
-    struct read_index_state *reads = &n->request.read_index;
+    struct read_index_state *reads = &n->read.index;
     peer_conn c = peer_conn_of(n->peers, n->view.leader);
 
     ASSERT(!reads->in_flight && n->view.leader != 0);
@@ -209,7 +209,7 @@ static bool rpc_send(struct node *n)
  * others. */
 static void rpc_drop(struct node *n)
 {
-    struct read_index_state *reads = &n->request.read_index;
+    struct read_index_state *reads = &n->read.index;
 
     ASSERT(reads->in_flight);
     reads->in_flight = false;
@@ -221,7 +221,7 @@ static void rpc_drop(struct node *n)
 /* Sends one request for all reads that have arrived. Without a leader they wait. */
 void read_index_end_of_turn(struct node *n)
 {
-    struct read_index_state *reads = &n->request.read_index;
+    struct read_index_state *reads = &n->read.index;
     struct err_text t;
 
     group_confirm(n);
@@ -242,7 +242,7 @@ void read_index_end_of_turn(struct node *n)
 
 void read_index_on_leader_changed(struct node *n)
 {
-    struct read_index_state *reads = &n->request.read_index;
+    struct read_index_state *reads = &n->read.index;
 
     if (reads->in_flight && (reads->leader != n->view.leader || reads->term != n->view.hard.term)) {
         PROBE(INDEX_OVERTAKEN, true);
@@ -254,7 +254,7 @@ void read_index_on_leader_changed(struct node *n)
 
 void read_index_on_disconnect(struct node *n, peer_conn c)
 {
-    struct read_index_state *reads = &n->request.read_index;
+    struct read_index_state *reads = &n->read.index;
     struct err_text t;
 
     if (!reads->in_flight || reads->conn != c)
@@ -267,7 +267,7 @@ void read_index_on_disconnect(struct node *n, peer_conn c)
 
 void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f)
 {
-    struct read_index_state *reads = &n->request.read_index;
+    struct read_index_state *reads = &n->read.index;
     struct wire_index a;
 
     if (!reads->in_flight || reads->conn != c || reads->stream != f->stream)
@@ -316,7 +316,7 @@ static struct read_index_peer_request *rpc_slot(struct node *n, raft_id id)
     struct read_index_peer_request *q = NULL;
 
     for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
-        struct read_index_peer_request *at = &n->request.read_index.peer_requests[i];
+        struct read_index_peer_request *at = &n->read.index.peer_requests[i];
         if (at->id == id)
             return at;
         if (!q && !is_member(n, at->id))
@@ -331,12 +331,9 @@ static int rpc_confirm(struct node *n, raft_id id, peer_conn c, uint32_t stream)
     if (n->view.role != RAFT_LEADER)
         return ERR_NOT_LEADER;
     struct read_index_peer_request *q = rpc_slot(n, id);
-    uint32_t slot = (uint32_t)(q - n->request.read_index.peer_requests);
-    *q = (struct read_index_peer_request){.id = id,
-                                          .conn = c,
-                                          .stream = stream,
-                                          .token = ++n->request.read_index.next_token,
-                                          .open = true};
+    uint32_t slot = (uint32_t)(q - n->read.index.peer_requests);
+    *q = (struct read_index_peer_request){
+        .id = id, .conn = c, .stream = stream, .token = ++n->read.index.next_token, .open = true};
     struct raft_in in = {.kind = RAFT_IN_READ,
                          .reader = id,
                          .u.read_token = (uint64_t)q->token << 32 | PEER_BIT | slot};
@@ -362,7 +359,7 @@ void read_index_on_request(struct node *n, peer_conn c, const struct wire_frame 
 static void rpc_confirmed(struct node *n, const struct raft_read *r)
 {
     struct read_index_peer_request *q =
-        &n->request.read_index.peer_requests[r->token & (RAFT_NODES_MAX - 1)];
+        &n->read.index.peer_requests[r->token & (RAFT_NODES_MAX - 1)];
     struct wire_index a = {.term = n->view.hard.term, .index = r->index};
 
     if (!q->open || q->token != r->token >> 32)
@@ -375,13 +372,13 @@ static void rpc_confirmed(struct node *n, const struct raft_read *r)
 
 void read_index_confirm_idle(struct node *n)
 {
-    struct node_idle *pending = &n->request.read_index.idle_unconfirmed;
+    struct node_idle *pending = &n->read.index.idle_unconfirmed;
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = IDLE_TOKEN};
 
     if (pending->index != 0 || n->default_db->applied_index != n->view.last_index)
         return;
     EACH_DATABASE (n, d)
-        if (d->request.writer.state != WRITER_IDLE)
+        if (d->write.writer.state != WRITER_IDLE)
             return;
     *pending = (struct node_idle){n->default_db->applied_index, env_wall_ns(n->env)};
     if (raft_driver_step(n, &in) != 0)
@@ -392,8 +389,8 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
 {
     if (r->token == IDLE_TOKEN) {
         if (r->ok)
-            n->request.read_index.idle = n->request.read_index.idle_unconfirmed;
-        n->request.read_index.idle_unconfirmed.index = 0;
+            n->read.index.idle = n->read.index.idle_unconfirmed;
+        n->read.index.idle_unconfirmed.index = 0;
         return;
     }
     if (r->token & PEER_BIT) {
@@ -403,7 +400,7 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
     /* Raft answers in order. The group can be empty, if its requests were canceled. */
     uint64_t now_ns = env_now_ns(n->env);
     for (struct request_pending *req;
-         (req = of_group(n, n->request.confirming.next, (uint32_t)(r->token >> 32)));) {
+         (req = of_group(n, n->read.confirming.next, (uint32_t)(r->token >> 32)));) {
         list_remove(&req->link);
         n->counters.confirm_last_ns = now_ns - req->read_index.confirm_ns;
         n->counters.reads_confirmed += r->ok;
@@ -416,11 +413,11 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
 
 void read_index_check(const struct database *d)
 {
-    const struct read_index_state *reads = &d->node->request.read_index;
+    const struct read_index_state *reads = &d->node->read.index;
     uint64_t index = d->applied_index;
 
     ASSERT(reads->in_flight || list_empty(&reads->sent));
-    for (const struct list *l = d->request.indexed.next; l != &d->request.indexed; l = l->next) {
+    for (const struct list *l = d->read.indexed.next; l != &d->read.indexed; l = l->next) {
         const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         ASSERT(req->state == REQUEST_INDEX && req->read_index.awaited >= index);
         index = req->read_index.awaited;

@@ -51,31 +51,30 @@ static uint32_t first_places(const struct database *d)
 static bool has_place(const struct request_pending *req)
 {
     const struct node *n = req->node;
-    const uint32_t own = req->database->request.long_count;
+    const uint32_t own = req->database->read.long_count;
     const uint32_t borrowed = is_bound(req) || own == 0 ? n->config.reader_jobs - 1 : 0;
     const uint32_t first = own == 0 && n->catalog.count > 0 ? LIMIT_FIRST_READS / 4 : 0;
 
-    return request_quota_has_share(n, own, n->request.reading.long_count,
+    return request_quota_has_share(n, own, n->read.places.long_count,
                                    n->config.reader_long_jobs + borrowed + first);
 }
 
 static struct database *database_of_turn(struct list *link)
 {
-    return LIST_ENTRY(link, struct database, request.cpu.turn_link);
+    return LIST_ENTRY(link, struct database, cpu.turn_link);
 }
 
 /* Returns true if a long read must give up its place for short reads. It does not for a database that
  * has such a place itself, and it does not fail because of the long reads of other databases. */
 static bool is_in_the_way(const struct request_pending *req)
 {
-    const struct read_long *r = &req->node->request.reading;
+    const struct read_long *r = &req->node->read.places;
 
-    if (is_bound(req) && 2 * req->database->request.long_count < r->long_count)
+    if (is_bound(req) && 2 * req->database->read.long_count < r->long_count)
         return false;
     for (struct list *l = r->turns.next; l != &r->turns; l = l->next) {
         const struct database *d = database_of_turn(l);
-        if (!list_empty(&d->request.cpu.read_queue) &&
-            (d == req->database || d->request.cpu.reads_running == 0))
+        if (!list_empty(&d->cpu.read_queue) && (d == req->database || d->cpu.reads_running == 0))
             return true;
     }
     return false;
@@ -84,7 +83,7 @@ static bool is_in_the_way(const struct request_pending *req)
 /* Reads that have lent their places continue beside those that took them. */
 static bool is_crowded(const struct node *n)
 {
-    return n->request.reads_running + n->request.reading.long_count > places(n);
+    return n->read.reads_running + n->read.places.long_count > places(n);
 }
 
 static void too_long(struct request_pending *req)
@@ -99,18 +98,18 @@ static void too_long(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, stopping_text);
     } else if (has_place(req)) {
         req->read.place = PLACE_LONG;
-        n->request.reads_running--;
-        req->database->request.cpu.reads_running--;
-        n->request.reading.long_count++;
-        req->database->request.long_count++;
+        n->read.reads_running--;
+        req->database->cpu.reads_running--;
+        n->read.places.long_count++;
+        req->database->read.long_count++;
     } else if (is_bound(req) && req->read.extensions < LIMIT_READS_AT_DISK &&
                (disk_waits % 2 || disk_waits != req->read.disk_waits_seen || is_crowded(n) ||
-                n->request.reading.crowded_ns > req->read.job_submitted_ns)) {
+                n->read.places.crowded_ns > req->read.job_submitted_ns)) {
         /* It may be slow only because it shares the disk or the processors with so many others. */
         req->read.extensions++;
         req->read.disk_waits_seen = disk_waits;
         req->read.job_submitted_ns = env_now_ns(n->env);
-        list_push_back(&n->request.reading.running, &req->link);
+        list_push_back(&n->read.places.running, &req->link);
     } else if (is_bound(req)) {
         request_pending_fail(req, ERR_FULL, "too many long queries are running, try again later");
     } else {
@@ -121,7 +120,7 @@ static void too_long(struct request_pending *req)
 
 void read_long_check(struct node *n)
 {
-    struct read_long *r = &n->request.reading;
+    struct read_long *r = &n->read.places;
     const uint64_t now_ns = env_now_ns(n->env);
     uint64_t next_ns = now_ns + short_ns(n);
 
@@ -157,7 +156,7 @@ void read_long_stop(struct node *n)
  * a health check. */
 static uint32_t further_places(const struct node *n, uint32_t wanted)
 {
-    const uint32_t used = places(n) + 1 + n->request.parts_count, all = n->config.reader_count;
+    const uint32_t used = places(n) + 1 + n->read.parts_count, all = n->config.reader_count;
 
     if (used >= all)
         return 0;
@@ -172,7 +171,7 @@ static uint32_t disk_places_max(const struct node *n)
 
 static uint32_t disk_places(const struct node *n)
 {
-    const struct list *running = &n->request.reading.running;
+    const struct list *running = &n->read.places.running;
     uint32_t count = 0, max = disk_places_max(n);
 
     for (struct list *l = running->next; l != running && count < max; l = l->next)
@@ -182,38 +181,37 @@ static uint32_t disk_places(const struct node *n)
 
 static bool has_thread(const struct node *n, uint32_t more)
 {
-    return n->request.reads_running + n->request.reading.long_count < places(n) + more;
+    return n->read.reads_running + n->read.places.long_count < places(n) + more;
 }
 
 static bool has_short_place(const struct node *n, uint32_t more)
 {
-    return n->request.reads_running < n->config.reader_jobs + more && has_thread(n, more);
+    return n->read.reads_running < n->config.reader_jobs + more && has_thread(n, more);
 }
 
 /* Returns the oldest waiting long read of the database that has the fewest running, if it can start.
  * The list is short: each of its reads has computed for read_short_ms. */
 static struct request_pending *waiting_next(struct node *n, uint32_t at_disk)
 {
-    struct list *waiting = &n->request.reading.waiting;
+    struct list *waiting = &n->read.places.waiting;
     struct request_pending *next = NULL;
 
     for (struct list *l = waiting->next; l != waiting; l = l->next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
-        if (!next || req->database->request.long_count < next->database->request.long_count)
+        if (!next || req->database->read.long_count < next->database->read.long_count)
             next = req;
         if (n->catalog.count == 0)
             break;
     }
     if (!next || !has_place(next))
         return NULL;
-    const uint32_t first =
-        next->database->request.long_count == 0 ? first_places(next->database) : 0;
+    const uint32_t first = next->database->read.long_count == 0 ? first_places(next->database) : 0;
     return has_thread(n, further_places(n, at_disk + first)) ? next : NULL;
 }
 
 static struct request_pending *queue_first(struct database *d)
 {
-    struct list *queue = &d->request.cpu.read_queue;
+    struct list *queue = &d->cpu.read_queue;
 
     return list_empty(queue) ? NULL : LIST_ENTRY(queue->next, struct request_pending, link);
 }
@@ -222,7 +220,7 @@ static bool may_start(const struct request_pending *req, uint32_t at_disk)
 {
     const struct node *n = req->node;
     const struct database *d = req->database;
-    const uint32_t own = d->request.cpu.reads_running;
+    const uint32_t own = d->cpu.reads_running;
 
     if (req->args.health) {
         const uint32_t first = n->catalog.count > 0 ? LIMIT_FIRST_READS : 0;
@@ -231,14 +229,14 @@ static bool may_start(const struct request_pending *req, uint32_t at_disk)
     if (own == 0)
         return has_short_place(n, further_places(n, at_disk + first_places(d)));
     return has_short_place(n, at_disk) &&
-           (!cpu_share_is_contended(d) || request_quota_has_share(n, own, n->request.reads_running,
+           (!cpu_share_is_contended(d) || request_quota_has_share(n, own, n->read.reads_running,
                                                                   n->config.reader_jobs + at_disk));
 }
 
 /* Returns the next queued read that can start, and moves its database to the end of the turns. */
 static struct request_pending *queued_next(struct node *n, uint32_t at_disk)
 {
-    struct list *turns = &n->request.reading.turns;
+    struct list *turns = &n->read.places.turns;
 
     for (struct list *l = turns->next, *next; l != turns; l = next) {
         struct request_pending *req = queue_first(database_of_turn(l));
@@ -258,8 +256,8 @@ static struct request_pending *queued_next(struct node *n, uint32_t at_disk)
 
 void read_long_enqueue(struct request_pending *req)
 {
-    struct database_cpu *own = &req->database->request.cpu;
-    struct list *turns = &req->node->request.reading.turns;
+    struct database_cpu *own = &req->database->cpu;
+    struct list *turns = &req->node->read.places.turns;
 
     if (req->args.health) {
         list_push_front(&own->read_queue, &req->link);
@@ -274,7 +272,7 @@ void read_long_enqueue(struct request_pending *req)
 
 struct request_pending *read_long_start_next(struct node *n)
 {
-    struct read_long *r = &n->request.reading;
+    struct read_long *r = &n->read.places;
     const uint32_t at_disk = disk_places(n);
     struct request_pending *req = waiting_next(n, at_disk);
 
@@ -300,32 +298,32 @@ void read_long_job_started(struct request_pending *req)
     ASSERT(req->reader && !req->in_lane);
     req->read.job_submitted_ns = env_now_ns(n->env);
     if (req->read.place == PLACE_LONG) {
-        n->request.reading.long_count++;
-        req->database->request.long_count++;
+        n->read.places.long_count++;
+        req->database->read.long_count++;
         return;
     }
-    n->request.reads_running++;
-    req->database->request.cpu.reads_running++;
-    list_push_back(&n->request.reading.running, &req->link);
-    if (!env_timer_armed(&n->request.reading.timer)) /* otherwise it is armed for an older read */
-        env_timer_arm(&n->request.reading.timer, short_ns(n));
+    n->read.reads_running++;
+    req->database->cpu.reads_running++;
+    list_push_back(&n->read.places.running, &req->link);
+    if (!env_timer_armed(&n->read.places.timer)) /* otherwise it is armed for an older read */
+        env_timer_arm(&n->read.places.timer, short_ns(n));
 }
 
 void read_long_job_ended(struct request_pending *req)
 {
     struct node *n = req->node;
 
-    ASSERT(req->read.place == PLACE_LONG ? n->request.reading.long_count > 0
-                                         : n->request.reads_running > 0);
+    ASSERT(req->read.place == PLACE_LONG ? n->read.places.long_count > 0
+                                         : n->read.reads_running > 0);
     if (is_crowded(n) && atomic_load(&req->read.disk_waits) > 0)
-        n->request.reading.crowded_ns = env_now_ns(n->env);
+        n->read.places.crowded_ns = env_now_ns(n->env);
     list_remove(&req->link);
-    req->database->request.cpu.reads_running -= req->read.place != PLACE_LONG;
-    req->database->request.long_count -= req->read.place == PLACE_LONG;
+    req->database->cpu.reads_running -= req->read.place != PLACE_LONG;
+    req->database->read.long_count -= req->read.place == PLACE_LONG;
     if (req->read.place == PLACE_LONG)
-        n->request.reading.long_count--;
+        n->read.places.long_count--;
     else
-        n->request.reads_running--;
+        n->read.reads_running--;
     if (req->read.place == PLACE_LONG)
         req->read.place = PLACE_SHORT;
 }
@@ -353,5 +351,5 @@ void read_long_wait(struct request_pending *req)
     req->read.place = PLACE_LONG;
     req->read.queued_ns = env_now_ns(n->env);
     request_pending_set_timeout(req, req->read.queued_ns + req->args.f.timeout_ms * ENV_MS_NS);
-    list_push_back(&n->request.reading.waiting, &req->link);
+    list_push_back(&n->read.places.waiting, &req->link);
 }

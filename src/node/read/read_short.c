@@ -77,7 +77,7 @@ static void tried(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else if (req->read.uncached_page && req->read.prefetches++ < PREFETCHES_MAX) {
         buf_reset(&req->out, 0);
-        list_push_back(&d->request.short_reads.uncached, &req->link);
+        list_push_back(&d->read.short_reads.uncached, &req->link);
         database_schedule(d);
     } else {
         buf_reset(&req->out, 0);
@@ -100,8 +100,8 @@ static bool has_several(const struct list *queue)
 /* Counts a further job. Returns false if the database must wait for its turn instead. */
 static bool job_take(struct database *d)
 {
-    struct read_short *s = &d->request.short_reads;
-    struct read_short_totals *all = &d->node->request.short_reads;
+    struct read_short *s = &d->read.short_reads;
+    struct read_short_totals *all = &d->node->read.short_reads;
 
     if (request_quota_has_share(d->node, s->prefetch_jobs, all->jobs, LIMIT_PREFETCH_JOBS)) {
         all->jobs++;
@@ -115,12 +115,12 @@ static bool job_take(struct database *d)
 /* Those that get no job wait again, in the same order. */
 static void job_give_back(struct node *n)
 {
-    struct read_short_totals *all = &n->request.short_reads;
+    struct read_short_totals *all = &n->read.short_reads;
 
     ASSERT(all->jobs > 0);
     all->jobs--;
     for (struct list *l; (l = list_pop_front(&all->waiting));)
-        database_schedule(LIST_ENTRY(l, struct database, request.short_reads.link));
+        database_schedule(LIST_ENTRY(l, struct database, read.short_reads.link));
 }
 
 static void prefetch_run(struct env_job *job)
@@ -135,15 +135,15 @@ static void prefetch_done(struct env_job *job)
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
     struct database *d = req->database;
 
-    ASSERT(req->in_lane && d->request.short_reads.prefetch_jobs > 0);
+    ASSERT(req->in_lane && d->read.short_reads.prefetch_jobs > 0);
     req->in_lane = false;
     job_give_back(d->node);
-    d->request.short_reads.prefetch_jobs--;
-    d->request.readers_busy--;
+    d->read.short_reads.prefetch_jobs--;
+    d->read.readers_busy--;
     if (req->client == CLIENT_GONE || d->phase != NODE_OPEN)
         tried(req);
     else
-        list_push_back(&d->request.short_reads.queue, &req->link);
+        list_push_back(&d->read.short_reads.queue, &req->link);
     if (d->phase == NODE_OPEN)
         database_schedule(d);
     d->events->database_job_ended(d);
@@ -151,7 +151,7 @@ static void prefetch_done(struct env_job *job)
 
 static void prefetches_start(struct database *d)
 {
-    struct read_short *s = &d->request.short_reads;
+    struct read_short *s = &d->read.short_reads;
 
     while (!list_empty(&s->uncached)) {
         if (!database_access_allows(d, USE_READ_START)) {
@@ -163,7 +163,7 @@ static void prefetches_start(struct database *d)
         struct request_pending *req =
             LIST_ENTRY(list_pop_front(&s->uncached), struct request_pending, link);
         s->prefetch_jobs++;
-        d->request.readers_busy++;
+        d->read.readers_busy++;
         req->in_lane = true;
         req->job.run = prefetch_run;
         req->job.done = prefetch_done;
@@ -173,8 +173,8 @@ static void prefetches_start(struct database *d)
 
 static void batch_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, request.short_reads.job);
-    struct read_short *s = &d->request.short_reads;
+    struct database *d = LIST_ENTRY(job, struct database, read.short_reads.job);
+    struct read_short *s = &d->read.short_reads;
     const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
 
     if (!db_short_is_current(s->conn)) {
@@ -197,16 +197,16 @@ static void batch_run(struct env_job *job)
 
 static void batch_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, request.short_reads.job);
-    struct read_short *s = &d->request.short_reads;
+    struct database *d = LIST_ENTRY(job, struct database, read.short_reads.job);
+    struct read_short *s = &d->read.short_reads;
 
-    ASSERT(d->request.readers_busy > 0);
+    ASSERT(d->read.readers_busy > 0);
     job_give_back(d->node);
     for (struct request_pending *req; (req = take(&s->batch));) {
         req->in_lane = false;
         tried(req);
     }
-    d->request.readers_busy--;
+    d->read.readers_busy--;
     if (!list_empty(&s->queue))
         database_schedule(d);
     d->events->database_job_ended(d);
@@ -214,7 +214,7 @@ static void batch_done(struct env_job *job)
 
 static void batch_submit(struct database *d)
 {
-    struct read_short *s = &d->request.short_reads;
+    struct read_short *s = &d->read.short_reads;
     struct request_pending *req;
 
     ASSERT(list_empty(&s->batch));
@@ -224,7 +224,7 @@ static void batch_submit(struct database *d)
         req->in_lane = true;
         list_push_back(&s->batch, &req->link);
     }
-    d->request.readers_busy++;
+    d->read.readers_busy++;
     env_job_submit(d->env, ENV_LANE_READ, &s->job);
 }
 
@@ -246,8 +246,8 @@ static void loop_charge(struct read_short *s, uint64_t run_ns, uint64_t now_ns)
 /* Each database gets one read even if the time of this turn is used up. */
 static void run_on_loop(struct database *d)
 {
-    struct read_short *s = &d->request.short_reads;
-    struct read_short_totals *all = &d->node->request.short_reads;
+    struct read_short *s = &d->read.short_reads;
+    struct read_short_totals *all = &d->node->read.short_reads;
     uint64_t now_ns = env_now_ns(d->env);
     struct request_pending *req;
     struct list batch;
@@ -282,7 +282,7 @@ static void run_on_loop(struct database *d)
 
 void read_short_end_of_turn(struct database *d)
 {
-    struct read_short *s = &d->request.short_reads;
+    struct read_short *s = &d->read.short_reads;
 
     prefetches_start(d);
     if (list_empty(&s->queue) || !list_empty(&s->batch))
@@ -328,13 +328,13 @@ void read_short_start(struct request_pending *req)
         request_pending_set_timeout(req, req->until_ns);
     req->state = REQUEST_READ;
     list_remove(&req->link);
-    list_push_back(&d->request.short_reads.queue, &req->link);
+    list_push_back(&d->read.short_reads.queue, &req->link);
     database_schedule(d);
 }
 
 void read_short_init(struct database *d)
 {
-    struct read_short *s = &d->request.short_reads;
+    struct read_short *s = &d->read.short_reads;
 
     list_init(&s->queue);
     list_init(&s->batch);

@@ -51,11 +51,11 @@ static void backup_free(struct request_pending *req)
     struct node_backup *b = req->backup;
 
     ASSERT(!b->db);
-    req->database->request.backup_count--;
-    req->node->request.backups[b->reader]--;
+    req->database->read.backup_count--;
+    req->node->read.backups[b->reader]--;
     if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
-        req->database->request.client_backups.count--;
-        req->database->request.client_backups.vacuumed -= b->format == DB_BACKUP_VACUUM;
+        req->database->read.client_backups.count--;
+        req->database->read.client_backups.vacuumed -= b->format == DB_BACKUP_VACUUM;
     }
     gzip_free(b->gzip);
     buf_fini(&b->raw);
@@ -77,13 +77,13 @@ static int backup_new(struct request_pending *req, const struct wire_backup *wan
         return ERR_NOMEM;
     req->backup = b;
     b->format = format_of(want->format);
-    d->request.backup_count++;
+    d->read.backup_count++;
     b->reader = want->reader;
     b->timeout_ns = request_quota_timeout_ns(req, d->node->config.write_timeout_ns);
-    d->node->request.backups[b->reader]++;
+    d->node->read.backups[b->reader]++;
     if (b->reader == WIRE_BACKUP_FOR_CLIENT) {
-        d->request.client_backups.count++;
-        d->request.client_backups.vacuumed += b->format == DB_BACKUP_VACUUM;
+        d->read.client_backups.count++;
+        d->read.client_backups.vacuumed += b->format == DB_BACKUP_VACUUM;
     }
     buf_init(&b->raw, LIMIT_RESULT_BYTES);
     (void)snprintf(b->path, sizeof(b->path), "%s/%s%llu.sqlite", d->dir, copy_prefix,
@@ -241,7 +241,7 @@ static void paused(struct request_pending *req)
         return;
     }
     req->state = REQUEST_PAUSED;
-    list_push_back(&d->node->request.paused, &req->link);
+    list_push_back(&d->node->read.paused, &req->link);
     if (!request_pending_part(req, &a))
         return;
     buf_reset(&req->out, 2 * d->node->config.part_bytes);
@@ -302,13 +302,13 @@ static void begun(struct env_job *job)
 static bool has_share(const struct database *d, const struct wire_backup *want)
 {
     const struct node *n = d->node;
-    const uint32_t running = n->request.backups[want->reader];
+    const uint32_t running = n->read.backups[want->reader];
 
     switch (want->reader) {
     case WIRE_BACKUP_FOR_CLIENT:
-        return request_quota_has_share(n, d->request.client_backups.count, running,
+        return request_quota_has_share(n, d->read.client_backups.count, running,
                                        n->config.limits.backups) &&
-               (want->format != WIRE_BACKUP_VACUUM || d->request.client_backups.vacuumed == 0);
+               (want->format != WIRE_BACKUP_VACUUM || d->read.client_backups.vacuumed == 0);
     case WIRE_BACKUP_FOR_LOAD:
         return running < NODE_UPLOADS;
     case WIRE_BACKUP_FOR_STORE:

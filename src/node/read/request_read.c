@@ -22,10 +22,10 @@
 static struct read_connection *reader_take(struct database *d)
 {
     for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
-        if (!d->request.readers[i].busy) {
-            d->request.readers[i].busy = true;
-            d->request.readers_busy++;
-            return &d->request.readers[i];
+        if (!d->read.readers[i].busy) {
+            d->read.readers[i].busy = true;
+            d->read.readers_busy++;
+            return &d->read.readers[i];
         }
     }
     UNREACHABLE(); /* the limits of running and paused reads are lower than reader_count */
@@ -36,16 +36,15 @@ static void reader_give_back(struct request_pending *req)
     struct database *d = req->database;
 
     ASSERT(req->reader && req->reader->busy && !req->in_lane);
-    ASSERT(d->request.readers_busy > 0 &&
-           d->node->request.parts_count >= req->read.keeps_connection);
+    ASSERT(d->read.readers_busy > 0 && d->node->read.parts_count >= req->read.keeps_connection);
     req->reader->busy = false;
     req->reader->open = req->reader->reader != NULL;
     req->reader->counts = req->reader->run_counts;
     req->reader = NULL;
     req->release = NULL;
-    d->request.readers_busy--;
-    d->request.parts_count -= req->read.keeps_connection;
-    d->node->request.parts_count -= req->read.keeps_connection;
+    d->read.readers_busy--;
+    d->read.parts_count -= req->read.keeps_connection;
+    d->node->read.parts_count -= req->read.keeps_connection;
     req->read.keeps_connection = false;
 }
 
@@ -96,14 +95,14 @@ static void read_query(struct request_pending *req)
         .transaction = (cmd.flags & WIRE_CMD_TRANSACTION) != 0,
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = (req->args.f.encode_options & codec->describe_option) != 0,
-        .on_first_reader = req->reader == &req->database->request.readers[0],
+        .on_first_reader = req->reader == &req->database->read.readers[0],
         .session = req->args.f.session,
         .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
         .seen = req->args.f.step ? &req->args.seen : NULL,
         .deadline_ns = req->read.deadline_ns,
         .timeout_text = req->quota.limits_time      ? "query " QUOTA_TIMEOUT_TEXT
                         : req->args.f.db_timeout_ns ? NULL
-                                                    : req->node->request.read_timeout_text.text,
+                                                    : req->node->read.timeout_text.text,
         .sink = req->sink,
         .pause = req->args.f.in_parts ? part_full : NULL,
         .pause_ctx = req,
@@ -299,17 +298,17 @@ static bool read_keep(struct request_pending *req)
     } else if (req->cancel_rc || !database_access_allows(d, USE_READ_PAUSE)) {
         request_pending_fail(req, ERR_CANCELED, replaced_text);
     } else if (!req->read.keeps_connection &&
-               !request_quota_has_share(d->node, d->request.parts_count,
-                                        d->node->request.parts_count, parts_max(d->node))) {
+               !request_quota_has_share(d->node, d->read.parts_count, d->node->read.parts_count,
+                                        parts_max(d->node))) {
         request_pending_fail(req, ERR_FULL,
                              req->args.f.step ? "too many transactions are reading, try again"
                                               : "too many large results are being read, try again");
     } else {
-        d->request.parts_count += !req->read.keeps_connection;
-        d->node->request.parts_count += !req->read.keeps_connection;
+        d->read.parts_count += !req->read.keeps_connection;
+        d->node->read.parts_count += !req->read.keeps_connection;
         req->read.keeps_connection = true;
         req->state = REQUEST_PAUSED;
-        list_push_back(&d->node->request.paused, &req->link);
+        list_push_back(&d->node->read.paused, &req->link);
         return true;
     }
     return false;
@@ -418,12 +417,12 @@ void request_read_init(struct node *n)
 {
     change_watch_init(n);
     cpu_share_init(n);
-    list_init(&n->request.short_reads.waiting);
-    list_init(&n->request.reading.turns);
-    list_init(&n->request.paused);
-    list_init(&n->request.reading.running);
-    list_init(&n->request.reading.waiting);
-    env_timer_init(&n->request.reading.timer, n->env, long_timer_fired, n);
+    list_init(&n->read.short_reads.waiting);
+    list_init(&n->read.places.turns);
+    list_init(&n->read.paused);
+    list_init(&n->read.places.running);
+    list_init(&n->read.places.waiting);
+    env_timer_init(&n->read.places.timer, n->env, long_timer_fired, n);
 }
 
 /* The client does not wait for a statement that is in one long call when its time is over. */
@@ -444,7 +443,7 @@ void request_read_start_next(struct node *n)
                                       (req = read_long_start_next(n)) != NULL;) {
         bool begins = req->parts_end_ns == 0;
         if (!database_access_allows(req->database, USE_READ_START)) {
-            list_push_back(&req->database->request.blocked_reads, &req->link);
+            list_push_back(&req->database->read.blocked, &req->link);
             continue;
         }
         if (!req->reader) {
@@ -472,12 +471,11 @@ void request_read_start_next(struct node *n)
 
 void request_read_resume(struct database *d)
 {
-    struct request_module *r = &d->node->request;
 
-    for (struct list *l; (l = list_pop_front(&d->request.blocked_reads));) {
+    for (struct list *l; (l = list_pop_front(&d->read.blocked));) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (req->read.place == PLACE_LONG)
-            list_push_back(&r->reading.waiting, l);
+            list_push_back(&d->node->read.places.waiting, l);
         else
             read_long_enqueue(req);
     }
@@ -518,7 +516,7 @@ void request_read_start(struct request_pending *req, bool classify)
 /* Returns the answered read that keeps the snapshot of a transaction; NULL: none. */
 static struct request_pending *snapshot_find(struct node *n, uint64_t transaction)
 {
-    for (struct list *l = n->request.paused.next; l != &n->request.paused; l = l->next) {
+    for (struct list *l = n->read.paused.next; l != &n->read.paused; l = l->next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (req->args.f.step && req->args.f.transaction == transaction &&
             req->client != CLIENT_GONE)
@@ -560,7 +558,7 @@ void node_snapshot_release(struct node *n, uint64_t transaction)
 
 bool request_read_end_snapshots(struct database *d)
 {
-    const struct list *paused = &d->node->request.paused;
+    const struct list *paused = &d->node->read.paused;
     bool found = false;
 
     for (struct list *l = paused->next, *next; l != paused; l = next) {
@@ -576,21 +574,20 @@ bool request_read_end_snapshots(struct database *d)
 
 void request_read_close_connections(struct database *d)
 {
-    ASSERT(d->request.readers_busy == 0);
-    db_short_close(d->request.short_reads.conn);
-    d->request.short_reads.conn = NULL;
+    ASSERT(d->read.readers_busy == 0);
+    db_short_close(d->read.short_reads.conn);
+    d->read.short_reads.conn = NULL;
     for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
-        if (d->request.readers[i].reader)
-            db_reader_close(d->request.readers[i].reader);
-        d->request.readers[i].reader = NULL;
+        if (d->read.readers[i].reader)
+            db_reader_close(d->read.readers[i].reader);
+        d->read.readers[i].reader = NULL;
     }
 }
 
 /* Returns a paused query or backup: its part is being read, or it is queued for the next one. */
 static struct request_pending *paused_find(struct database *d)
 {
-    struct list *const queues[] = {&d->node->request.paused, &d->request.cpu.read_queue,
-                                   &d->request.blocked_reads};
+    struct list *const queues[] = {&d->node->read.paused, &d->cpu.read_queue, &d->read.blocked};
 
     for (size_t i = 0; i < sizeof(queues) / sizeof(queues[0]); i++) {
         for (struct list *l = queues[i]->next; l != queues[i]; l = l->next) {

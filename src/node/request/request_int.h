@@ -1,5 +1,5 @@
-/* request_int.h — requests of clients and of other nodes, from node_submit to the reply. Uses
- * membership/ and replication/. Included by node_int.h. LOOP, except within jobs.
+/* request_int.h — requests of clients and of other nodes, from node_submit to the reply. This
+ * folder has what all kinds of requests share. LOOP, except within jobs.
  *
  * Guarantees: a request gets exactly one last reply, unless its caller abandons it. A write is
  * reported as successful only after its entry is applied. It is executed or forwarded again only if
@@ -17,10 +17,12 @@
  * A COMMIT waits for the writer's job in WRITE_QUEUED, and for a quorum in PROPOSED. If leadership
  * is lost before PROPOSED, it has changed nothing (writer_on_step_down); afterwards its outcome is
  * unknown (request_write_on_step_down). Limits are in rq/limits.h. */
-#ifndef RQ_REQUEST_INT_H
-#define RQ_REQUEST_INT_H
+#ifndef RQ_NODE_REQUEST_INT_H
+#define RQ_NODE_REQUEST_INT_H
 
-#include "log_apply_int.h"
+#include "slot_int.h"
+#include <rq/sql.h>
+#include <stdatomic.h>
 
 /* ---- request_pending.c ----------------------------------------------------------------------- */
 
@@ -75,14 +77,6 @@ enum read_place {
     PLACE_SHORT,
     PLACE_YIELDING, /* interrupted, because no place for long reads is free: it starts again */
     PLACE_LONG,     /* it has such a place, or waits for one */
-};
-
-/* A job that executes statements, for cpu_share.c. */
-struct cpu_job {
-    struct list link;
-    struct database *database; /* NULL: it is not in the list */
-    struct env_job *job;
-    uint64_t started_ns;
 };
 
 /* The part of a request for queries and backups. */
@@ -247,90 +241,29 @@ uint32_t request_quota_pages(const struct database *d); /* for db_batch.pages_ma
 void request_quota_space_update(struct database *d);    /* passes the size limit to d->space */
 bool request_quota_refuses_load(const struct request_pending *req);
 
-/* ---- request_route.c ------------------------------------------------------------------------- */
+/* ---- request_memory.c ------------------------------------------------------------------------ */
 
-void request_route_end_of_turn(struct env_turn *t);
-/* Starts the next step of a request, from its kind, its level and the role of this node. */
-void request_route_dispatch(struct request_pending *req);
+/* Enters the account for the execution of a database's requests. */
+struct mem_scope request_memory_enter(const struct node *n, struct slice database,
+                                      enum mem_mode mode);
+/* Any thread: enters the account for work that belongs to no request. */
+struct mem_scope request_memory_enter_node(const struct node *n);
+/* Ends the scope of a job of req. If the budget has caused req->rc, req->why says so. */
+void request_memory_leave(struct request_pending *req, struct mem_scope outer);
+const char *request_memory_owner(const struct node *n, const struct mem_account *a); /* a name */
 
-/* ---- request_write.c ------------------------------------------------------------------------- */
+/* ---- request_retry.c ------------------------------------------------------------------------- */
 
-/* Queues a request for the log: in `queue`, or with NULL in the one for its kind. It fails if the
- * leader accepts no writes. */
-void request_write_queue(struct request_pending *req, struct list *queue);
-/* Queues an executed request before all others, without its results. */
-void request_write_again(struct request_pending *req);
-/* Returns true if the next batch must run even without requests. */
-bool request_write_is_due(const struct database *d);
-/* Proposes the requests that are entries themselves: strong reads and, with `loads`, chunks. */
-void request_write_propose(struct database *d, bool loads);
-/* The request, which is in no queue, waits until entry `index` is applied. */
-void request_write_proposed(struct request_pending *req, uint64_t index, struct list *proposed);
-/* Passes a proposal that Raft has appended to the entry cache, which takes a reference. */
-void request_write_cache(struct node *n, struct log_entry *e);
-/* Raft has appended the entries of request_write_propose. */
-void request_write_on_appended(struct database *d, uint64_t first, uint32_t count);
-/* Fails the writes that wait, or passes them to another leader (ERR_NOT_LEADER). text: may be NULL.
- */
-void request_write_refuse_all(struct database *d, int rc, const char *text);
-void request_write_on_step_down(struct node *n, struct list *proposed);
-/* Proposals may be possible again. */
-void request_write_resume(struct database *d);
-/* Replies to the requests of applied entries. entries: the last ones; count 0 after a snapshot. */
-void request_write_on_applied(struct database *d, const struct db_entry *entries, uint32_t count);
-/* Fails the requests of the committed entries up to index. */
-void request_write_fail_through(struct database *d, uint64_t index, int rc, const char *text);
-
-/* ---- request_read.c, read_long.c ------------------------------------------------------------- */
-
-struct read_connection {
-    struct db_reader *reader; /* opened by the first job; NULL: not yet */
-    bool busy;
-    bool open;                         /* reader != NULL, after the last job */
-    struct db_query_counts run_counts; /* written by the job */
-    struct db_query_counts counts;     /* after the last job */
-};
-
-struct read_long {
-    struct list turns;   /* the databases that may have queued reads; the first one is next */
-    struct list running; /* short reads in a job, oldest first */
-    struct list waiting; /* long reads without a place */
-    uint32_t long_count; /* long reads in a job */
-    uint64_t crowded_ns; /* when more reads than places were last running because of the disk */
-    struct env_timer timer;
-    bool polls; /* the timer is armed to look for reads that wait for the disk */
-};
-
-void request_read_init(struct node *n);
-/* Queues the request for a read connection. */
-void request_read_start(struct request_pending *req, bool classify);
-void request_read_start_next(struct node *n);
-void request_read_resume(struct database *d); /* it allows USE_READ_START again */
-/* Starts a request of step SNAPSHOT or READ. */
-void request_read_step(struct request_pending *req);
-/* Replies with rc, why and out of a read that has ended. */
-void request_read_reply(struct request_pending *req);
-/* Ends the read transactions that are between two requests. Returns false if there is none. */
-bool request_read_end_snapshots(struct database *d);
-void request_read_next_part(struct request_pending *req);
-/* The database is being replaced: fails paused queries, and optionally interrupts running ones. */
-void request_read_cancel_all(struct database *d, bool running);
-/* All connections must be idle. READ. */
-void request_read_close_connections(struct database *d);
-
-/* Finds running reads that have become long. Places may be free afterwards. */
-void read_long_check(struct node *n);
-void read_long_stop(struct node *n);
-/* Queues a read for a place for short reads. */
-void read_long_enqueue(struct request_pending *req);
-/* Removes the next read from its queue; NULL: none may start now. */
-struct request_pending *read_long_start_next(struct node *n);
-void read_long_job_started(struct request_pending *req);
-void read_long_job_ended(struct request_pending *req);
-/* After a job: returns true if the read was interrupted because no place was free. */
-bool read_long_yielded(struct request_pending *req);
-/* Queues such a read for a place. */
-void read_long_wait(struct request_pending *req);
+void request_retry_init(struct node *n);
+/* The leader was not reachable: dispatches the request again later, or fails it with rc and text,
+ * which may be NULL. */
+void request_retry(struct request_pending *req, int rc, const char *text);
+/* The same for an obstacle on this node. It uses none of the attempts. */
+void request_retry_until_timeout(struct request_pending *req, int rc, const char *text);
+void request_retry_leaderless(struct request_pending *req);
+/* There is a new connection, or another leader. */
+void request_retry_now(struct node *n);
+void request_retry_end_of_turn(struct node *n);
 
 /* ---- request_pages.c ------------------------------------------------------------------------- */
 
@@ -348,198 +281,6 @@ bool request_pages_grow(const struct request_pending *req); /* the database woul
 /* Returns the id of the database in which its transaction began; 0: it begins one. */
 uint64_t request_pages_database_id(const struct request_pending *req);
 
-/* ---- change_watch.c -------------------------------------------------------------------------- */
-
-enum { WATCH_BUCKETS = 61 };
-
-void change_watch_init(struct node *n);
-void change_watch_on_applied(struct database *d);
-void change_watch_check(struct node *n); /* the catalog has changed, or the node stops */
-
-/* ---- read_short.c ---------------------------------------------------------------------------- */
-
-struct read_short {
-    struct list queue;
-    struct list batch; /* of the running job; empty: there is none */
-    struct env_job job;
-    struct list uncached; /* wait for a job that prefetches their page */
-    uint32_t prefetch_jobs;
-    struct db_short *conn; /* NULL: not open */
-    struct list link;      /* in read_short_totals.waiting */
-    uint64_t excess_ns;    /* by which its reads on the LOOP have exceeded their average time */
-    uint64_t excluded_until_ns; /* until then each read gets a job; 0: not excluded */
-};
-
-/* For all databases together. */
-struct read_short_totals {
-    uint64_t turn_ns;    /* spent on the LOOP in this turn */
-    uint32_t jobs;       /* batches and prefetches */
-    struct list waiting; /* struct read_short that need a job, oldest first */
-};
-
-void read_short_init(struct database *d);
-/* Starts a request that only reads. It is passed to request_read_start if it is not short. */
-void read_short_start(struct request_pending *req);
-void read_short_end_of_turn(struct database *d);
-
-/* ---- cpu_share.c ----------------------------------------------------------------------------- */
-
-struct cpu_share {
-    struct env_timer timer; /* armed while statements run in jobs */
-    struct list jobs;       /* struct cpu_job */
-    uint64_t last_id;       /* the database that was used last */
-    /* Until when these count as active: that database, any other, and any that is not costly. */
-    uint64_t last_until_ns, other_until_ns, light_until_ns;
-};
-
-void cpu_share_init(struct node *n);
-void cpu_share_on_use(struct database *d, uint64_t now_ns); /* by a request or an entry */
-/* Returns true if another database was used within the last seconds. */
-bool cpu_share_is_contended(const struct database *d);
-/* Returns true if its statements have recently kept a thread busy for most of the time. */
-bool cpu_share_is_costly(const struct database *d);
-/* Call them after a job with statements of d was submitted, and in its done(). */
-void cpu_share_job_started(struct cpu_job *c, struct database *d, struct env_job *job);
-void cpu_share_job_ended(struct cpu_job *c);
-
-/* ---- read_index.c ---------------------------------------------------------------------------- */
-
-struct read_index_state {
-    struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_idle; zeros: none */
-    struct list unsent;   /* LEADER_INDEX: arrived after the request in flight was sent */
-    struct list sent;     /* LEADER_INDEX: covered by it */
-    struct list unrouted; /* INDEX, by the awaited index: those that wait for the catalog */
-
-    /* On a follower: its request to the leader. */
-    bool in_flight;
-    bool wanted; /* also without reads: it makes the leader send delayed entries, for wait_index */
-    bool late;   /* a read has timed out while it waited for the reply */
-    raft_id leader;
-    uint64_t term;
-    peer_conn conn;
-    uint32_t stream;
-
-    /* On the leader: the newest request of each member. */
-    struct read_index_peer_request {
-        raft_id id; /* 0: free */
-        peer_conn conn;
-        uint32_t stream;
-        uint32_t token; /* identifies Raft's confirmation */
-        bool open;
-    } peer_requests[RAFT_NODES_MAX];
-    uint32_t next_token;
-    uint32_t group; /* of reads of this node that were not passed to Raft yet */
-};
-
-void read_index_init(struct node *n);
-/* Determines the index of a linearizable read, then dispatches it. */
-void read_index_request(struct request_pending *req);
-/* Dispatches the request when the index is applied. */
-void read_index_wait(struct request_pending *req, uint64_t index);
-/* On a leader that has applied all its writes: updates `idle` once a quorum has confirmed it. */
-void read_index_confirm_idle(struct node *n);
-void read_index_end_of_turn(struct node *n);
-void read_index_on_applied(struct database *d);
-/* The same as read_index_wait and read_index_on_applied, for node.routed_index. */
-void read_index_wait_routed(struct request_pending *req, uint64_t index);
-void read_index_on_routed(struct node *n);
-void read_index_on_confirmed(struct node *n, const struct raft_read *r);
-void read_index_on_leader_changed(struct node *n);
-void read_index_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
-void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
-void read_index_on_disconnect(struct node *n, peer_conn c);
-void read_index_check(const struct database *d);
-
-/* ---- read_freshness.c ------------------------------------------------------------------------ */
-
-struct read_freshness {
-    uint64_t contact_ns;      /* last contact with the leader; 0: never */
-    uint64_t announced;       /* highest commit index that a leader has sent */
-    int64_t appended_wall_ns; /* the leader's clock in the last applied entry; 0: none */
-    int64_t applied_wall_ns;  /* this node's clock when it applied that entry */
-};
-
-struct read_freshness_input {
-    uint64_t now_ns, contact_ns;
-    uint64_t applied, announced;
-    int64_t appended_wall_ns, applied_wall_ns;
-};
-
-bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_ns, bool strict);
-bool read_freshness_check(const struct node *n, const struct request_pending *req);
-void read_freshness_on_contact(struct node *n, const struct raft_msg *m);
-void read_freshness_on_applied(struct node *n, const struct db_entry *entries, uint32_t count);
-
-/* ---- request_backup.c ------------------------------------------------------------------------ */
-
-void request_backup_start(struct request_pending *req);
-void request_backup_next_part(struct request_pending *req);
-/* Removes files of a crashed process, in a job. */
-void request_backup_remove_leftovers(struct database *d);
-
-/* ---- request_forward.c, request_retry.c: on the node that the client uses -------------------- */
-
-void request_forward(struct request_pending *req);
-void request_forward_http(struct request_pending *req); /* to the member with args.address */
-void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
-void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *f);
-void request_forward_on_disconnect(struct node *n, peer_conn c);
-void request_forward_next_part(struct request_pending *req);
-/* Makes the leader call node_cancel() for the request. */
-void request_forward_cancel(struct request_pending *req);
-
-void request_retry_init(struct node *n);
-/* The leader was not reachable: dispatches the request again later, or fails it with rc and text,
- * which may be NULL. */
-void request_retry(struct request_pending *req, int rc, const char *text);
-/* The same for an obstacle on this node. It uses none of the attempts. */
-void request_retry_until_timeout(struct request_pending *req, int rc, const char *text);
-void request_retry_leaderless(struct request_pending *req);
-/* There is a new connection, or another leader. */
-void request_retry_now(struct node *n);
-void request_retry_end_of_turn(struct node *n);
-
-/* ---- forwarded_request.c, forwarded_reply.c: on the leader ----------------------------------- */
-
-enum forwarded_reply_state { REPLY_RUNNING, REPLY_SENDING, REPLY_PART_SENT };
-
-/* The reply to one request of another node. In memory of the caller, until over() is called. */
-struct forwarded_reply {
-    struct list link;
-    struct node *node;
-    peer_conn conn;
-    uint32_t stream;
-    uint64_t ticket;
-    enum forwarded_reply_state state;
-    struct wire_forward_answer answer; /* the last one; its text and body are not valid */
-    struct buf unsent;                 /* SENDING: the body, or the text of rc */
-    void (*over)(struct forwarded_reply *r);
-};
-
-void forwarded_request_run(struct node *n, peer_conn c, const struct wire_frame *f);
-void forwarded_request_cancel_all(struct node *n);
-void forwarded_reply_init(struct forwarded_reply *r, struct node *n, peer_conn c, uint32_t stream,
-                          void (*over)(struct forwarded_reply *r));
-/* The request was submitted, and can be canceled from now on. */
-void forwarded_reply_started(struct forwarded_reply *r);
-/* A node_reply_fn; ctx is the struct forwarded_reply. */
-void forwarded_reply_send(void *ctx, const struct node_answer *a);
-void forwarded_reply_next_part(struct node *n, peer_conn c, const struct wire_frame *f);
-void forwarded_reply_on_drained(struct node *n, peer_conn c);
-void forwarded_reply_on_disconnect(struct node *n, peer_conn c);
-void forwarded_reply_fini(struct node *n);
-
-/* ---- forwarded_http.c ------------------------------------------------------------------------ */
-
-struct forwarded_http {
-    struct list running;                               /* requests in the state HTTP */
-    void (*accepted)(void *ctx, struct env_stream *s); /* of node_http_listen */
-    void *ctx;
-};
-
-/* Executes a request of kind WIRE_HTTP that another node has forwarded. */
-void forwarded_http_start(struct request_pending *req);
-
 /* ---- request_running.c ----------------------------------------------------------------------- */
 
 /* Logs a request that has computed for config.slow_ns or longer. kind: "read" or "write". */
@@ -550,92 +291,14 @@ bool request_running_end_turn(struct database *d, bool only_unread);
 
 /* ---- state of the module --------------------------------------------------------------------- */
 
-struct database_requests {
-    /* Queues of struct request_pending. indexed: state INDEX, by the awaited index. */
-    struct list write_queue, entry_queue, proposed, indexed;
-    struct list blocked_reads; /* that `access` keeps from starting */
-    struct database_lane lane;
-    struct database_cpu {
-        struct list read_queue; /* reads that wait for a place for short reads */
-        struct list turn_link;  /* in read_long.turns */
-        uint32_t reads_running; /* its part of those of the node */
-        struct cpu_job writer;
-        uint64_t busy_until_ns; /* ahead of the clock by the recent time of its statements */
-    } cpu;
-
-    /* Set by the module snapshot. */
-    bool wal_is_full; /* writes wait for the snapshot in progress (wal_pace.c) */
-    enum database_access access;
-    const char *write_refusal; /* the response to writes while `access` does not allow them */
-    uint64_t snapshot_bytes;   /* what the running snapshot stores */
-
-    /* Reads. */
-    struct read_connection *readers;                /* config.reader_count */
-    uint32_t readers_busy;                          /* with a running or paused query */
-    uint32_t backup_count, parts_count, long_count; /* its part of those of the node */
-    struct {
-        uint32_t count, vacuumed;
-    } client_backups; /* within backup_count */
-    struct read_short short_reads;
-    uint64_t observed_index;  /* the observer needs no report of the changes up to here */
-    uint64_t leased_until_ns; /* snapshots of librqlite may be kept until then; 0: none is */
-
-    /* Writes. */
-    struct disk_use counted; /* its part of space.others */
-    struct log_apply apply;
-    struct writer writer;
-    struct writer_holder holder;
-    struct auto_maintenance maintenance;
-    struct load_pace pace;
-};
-
-/* request_memory.c. Enters the account for the execution of a database's requests. */
-struct mem_scope request_memory_enter(const struct node *n, struct slice database,
-                                      enum mem_mode mode);
-/* Any thread: enters the account for work that belongs to no request. */
-struct mem_scope request_memory_enter_node(const struct node *n);
-/* Ends the scope of a job of req. If the budget has caused req->rc, req->why says so. */
-void request_memory_leave(struct request_pending *req, struct mem_scope outer);
-const char *request_memory_owner(const struct node *n, const struct mem_account *a); /* a name */
-
 struct request_module {
-    struct env_log_limit slow_log;
     struct request_table table;
-    /* Queues of struct request_pending, by state. changes: those of the catalog that are proposed. */
-    struct list submitted, changes, confirming, paused, forwarding, retrying;
-    struct env_turn turn; /* request_route_end_of_turn */
-    struct list due;      /* the databases that have work in it */
-
-    /* Writes. */
-    uint32_t *propose_bytes; /* sizes of the entries of one proposal */
-    /* During the Raft step of a proposal, one of these two is its origin. */
-    struct database *proposer;
-    struct request_pending *change;
-    struct log_route route;
-    struct disk_reserve space;
-    struct ended_holders ended_holders;
-
-    /* Reads. */
-    uint32_t reads_running; /* short reads in a job */
-    uint32_t parts_count;   /* reads that keep their connection between two jobs */
-    struct read_long reading;
-    struct read_short_totals short_reads;
-    struct cpu_share cpu;
-    struct list watches[WATCH_BUCKETS];   /* struct node_watch, by the id of its database */
-    const struct node_observer *observer; /* NULL: none */
-    struct read_index_state read_index;
-    struct read_freshness freshness;
-    struct err_text read_timeout_text;     /* error of a read that exceeds config.read_timeout_ns */
-    uint64_t strong_read_term;             /* of the last strong read */
-    uint32_t backups[WIRE_BACKUP_READERS]; /* in progress */
-
-    /* Requests to and from other nodes. */
+    struct list submitted, retrying; /* struct request_pending in the states SUBMITTED and RETRY */
+    struct env_turn turn;            /* request_route_end_of_turn */
+    struct list due;                 /* the databases that have work at the end of this turn */
     struct env_timer retry_timer;
-    bool retry_now;          /* all of `retrying` are due at the end of this turn */
-    struct list authorizing; /* incoming requests during the check of their credentials */
-    size_t authorizing_bytes;
-    struct list forwarded_replies; /* struct forwarded_reply */
-    struct forwarded_http http;
+    bool retry_now; /* all of `retrying` are due at the end of this turn */
+    struct env_log_limit slow_log;
 };
 
 #endif

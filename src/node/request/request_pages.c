@@ -14,7 +14,7 @@ static struct wire_pages_request decode(const struct request_pending *req)
 
 static struct wire_version version_of(const struct database *d)
 {
-    const struct db_state *s = &d->request.apply.state;
+    const struct db_state *s = &d->apply.state;
 
     return (struct wire_version){d->node->cluster_id ^ d->id, s->transaction_index, s->main_sum,
                                  (uint32_t)s->page_count};
@@ -35,8 +35,8 @@ bool request_pages_start(struct request_pending *req)
     req->read.version = version_of(d);
     req->read.run_started_ns = env_now_ns(d->env);
     if (q.operation <= WIRE_PAGES_READ && q.page_count != 0) /* its job may start late */
-        d->request.leased_until_ns = req->read.run_started_ns +
-                                     (LIMIT_TRANSACTION_MS + (uint64_t)LEASE_CHECK_MS) * ENV_MS_NS;
+        d->leased_until_ns = req->read.run_started_ns +
+                             (LIMIT_TRANSACTION_MS + (uint64_t)LEASE_CHECK_MS) * ENV_MS_NS;
     return req->args.attaches ||
            (!wire_pages_reads_version(q.operation) && is_readable(d) &&
             db_pages_sync(d->db, &q, &req->read.version, false, &req->out) == 0);
@@ -50,7 +50,7 @@ bool node_attach(struct node *n, uint64_t database_id, struct db_local *r,
     if (!d || !is_readable(d))
         return false;
     *out = (struct node_attachment){.version = version_of(d),
-                                    .changed_index = d->request.apply.state.changed_index,
+                                    .changed_index = d->apply.state.changed_index,
                                     .is_new = db_local_attach(r, d->db),
                                     .leads = n->view.role == RAFT_LEADER &&
                                              database_current_index(d) >= n->view.term_start_index};

@@ -59,8 +59,8 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 /* See load_pace_awaits_member. */
 static bool chunks_are_delayed(const struct database *d)
 {
-    const uint64_t since_ns = d->request.pace.member_ns;
-    const uint64_t limit_ms = d->node->config.heartbeat_timeout_ms + d->request.pace.archive_ms;
+    const uint64_t since_ns = d->write.pace.member_ns;
+    const uint64_t limit_ms = d->node->config.heartbeat_timeout_ms + d->write.pace.archive_ms;
 
     return since_ns && env_now_ns(d->env) - since_ns < limit_ms * ENV_MS_NS;
 }
@@ -83,16 +83,16 @@ static int idle_writer_wait(struct request_pending *req, struct err_text *t)
 static int writer_wait(struct request_pending *req, struct err_text *t)
 {
     const struct database *d = req->database;
-    const struct writer *writer = &d->request.writer;
-    const struct writer_holder *holder = &d->request.holder;
+    const struct writer *writer = &d->write.writer;
+    const struct writer_holder *holder = &d->write.holder;
     uint64_t now_ns = env_now_ns(d->env),
              limit_ns = d->node->config.transaction.wait_ms * ENV_MS_NS;
     bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
     bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
                  d->applied_index < writer->barrier_index ||
                  d->applied_index < d->node->view.term_start_index ||
-                 d->node->default_db->request.writer.pause_ms > 0 || chunks_are_delayed(d) ||
-                 d->request.wal_is_full;
+                 d->node->default_db->write.writer.pause_ms > 0 || chunks_are_delayed(d) ||
+                 d->write.wal_is_full;
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     bool locked = req->args.f.step
                       ? transactions
@@ -140,8 +140,7 @@ static void timed_out(struct env_timer *timer)
         return;
     }
     if (req->state == REQUEST_LEADER_INDEX) {
-        n->request.read_index.late =
-            true; /* the reply may never arrive: the other reads request again */
+        n->read.index.late = true; /* the reply may never arrive: the other reads request again */
         env_turn_schedule(&n->request.turn);
     }
     switch (req->state) {

@@ -127,7 +127,7 @@ static uint64_t statement_ms_max(const struct request_pending *req)
 
     if (ms == 0 || !is_maintenance(req))
         return ms;
-    return ms + BASE_MS + PAGE_MS * (uint64_t)req->database->request.apply.state.page_count;
+    return ms + BASE_MS + PAGE_MS * (uint64_t)req->database->apply.state.page_count;
 }
 
 uint64_t request_quota_timeout_ns(struct request_pending *req, uint64_t default_ns)
@@ -157,7 +157,7 @@ uint32_t request_quota_pages(const struct database *d)
 /* A database that is larger than its limit needs the space to delete rows, and to shrink. */
 void request_quota_space_update(struct database *d)
 {
-    const uint64_t limit = request_quota_pages(d), pages = d->request.apply.state.page_count;
+    const uint64_t limit = request_quota_pages(d), pages = d->apply.state.page_count;
     const uint64_t bytes =
         db_space_working_bytes((limit > pages ? limit : pages) * WIRE_PAGE_BYTES);
 

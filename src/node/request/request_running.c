@@ -75,7 +75,7 @@ void request_running_log_slow(const struct request_pending *req, const char *kin
 /* Only the first write of a group can take long, and only it can be interrupted. */
 static bool follows_in_group(const struct request_pending *req)
 {
-    return req->state == REQUEST_EXECUTE && req->database->request.writer.requests[0] != req;
+    return req->state == REQUEST_EXECUTE && req->database->write.writer.requests[0] != req;
 }
 
 static const char *state_text(const struct request_pending *req)

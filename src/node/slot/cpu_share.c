@@ -16,7 +16,7 @@ enum {
 
 static bool is_costly(const struct database *d, uint64_t now_ns)
 {
-    return d->request.cpu.busy_until_ns > now_ns + COSTLY_MS * ENV_MS_NS;
+    return d->cpu.busy_until_ns > now_ns + COSTLY_MS * ENV_MS_NS;
 }
 
 bool cpu_share_is_costly(const struct database *d)
@@ -26,7 +26,7 @@ bool cpu_share_is_costly(const struct database *d)
 
 void cpu_share_on_use(struct database *d, uint64_t now_ns)
 {
-    struct cpu_share *s = &d->node->request.cpu;
+    struct cpu_share *s = &d->node->cpu;
 
     if (s->last_id != d->id)
         s->other_until_ns = s->last_until_ns;
@@ -38,7 +38,7 @@ void cpu_share_on_use(struct database *d, uint64_t now_ns)
 
 bool cpu_share_is_contended(const struct database *d)
 {
-    const struct cpu_share *s = &d->node->request.cpu;
+    const struct cpu_share *s = &d->node->cpu;
 
     return env_now_ns(d->env) < (s->last_id == d->id ? s->other_until_ns : s->last_until_ns);
 }
@@ -46,12 +46,12 @@ bool cpu_share_is_contended(const struct database *d)
 static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
 {
     struct database *d = c->database;
-    struct database_lane *lane = &d->request.lane;
+    struct database_lane *lane = &d->lane;
 
-    if (!is_costly(d, now_ns) || now_ns >= d->node->request.cpu.light_until_ns ||
+    if (!is_costly(d, now_ns) || now_ns >= d->node->cpu.light_until_ns ||
         !cpu_share_is_contended(d))
         return;
-    if (c != &d->request.cpu.writer || d->id == 0)
+    if (c != &d->cpu.writer || d->id == 0)
         env_job_confine(c->job);
     else if (lane->running == c->job)
         env_job_confine(&lane->job);
@@ -68,13 +68,13 @@ static void charge(struct database_cpu *cpu, uint64_t now_ns)
 static void sample(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
-    struct list *jobs = &n->request.cpu.jobs;
+    struct list *jobs = &n->cpu.jobs;
     const uint64_t now_ns = env_now_ns(n->env);
 
     for (struct list *l = jobs->next; l != jobs; l = l->next) {
         const struct cpu_job *c = LIST_ENTRY(l, struct cpu_job, link);
         if (now_ns - c->started_ns >= BRIEF_MS * ENV_MS_NS)
-            charge(&c->database->request.cpu, now_ns);
+            charge(&c->database->cpu, now_ns);
         confine_if_costly(c, now_ns);
     }
     if (!list_empty(jobs))
@@ -83,7 +83,7 @@ static void sample(struct env_timer *timer)
 
 void cpu_share_job_started(struct cpu_job *c, struct database *d, struct env_job *job)
 {
-    struct cpu_share *s = &d->node->request.cpu;
+    struct cpu_share *s = &d->node->cpu;
 
     ASSERT(!c->database);
     if (d->node->catalog.count == 0)
@@ -105,6 +105,6 @@ void cpu_share_job_ended(struct cpu_job *c)
 
 void cpu_share_init(struct node *n)
 {
-    list_init(&n->request.cpu.jobs);
-    env_timer_init(&n->request.cpu.timer, n->env, sample, n);
+    list_init(&n->cpu.jobs);
+    env_timer_init(&n->cpu.timer, n->env, sample, n);
 }

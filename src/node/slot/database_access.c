@@ -20,13 +20,13 @@ static const struct {
 
 bool database_access_allows(const struct database *d, enum database_use use)
 {
-    if (d->applied_index < d->request.apply.former_index &&
+    if (d->applied_index < d->apply.former_index &&
         (use & (USE_READ_QUEUE | USE_READ_START | USE_BACKUP)) != 0)
         return false;
-    return (states[d->request.access].uses & use) != 0;
+    return (states[d->access].uses & use) != 0;
 }
 
 const char *database_access_name(const struct database *d)
 {
-    return states[d->request.access].name;
+    return states[d->access].name;
 }

@@ -19,7 +19,7 @@ struct database_slot *database_slot_new(struct node *n, struct catalog_record *r
         record->ctx = s;
         s->record = record;
         s->id = record->database.id;
-        list_push_back(&n->request.route.slots, &s->link);
+        list_push_back(&n->route.slots, &s->link);
     }
     return s;
 }
@@ -45,7 +45,7 @@ struct database_slot *database_slot_want(struct node *n, struct catalog_record *
         database_touch(s->database);
     } else if (list_empty(&s->wanted_link)) {
         s->wanted_ns = env_now_ns(n->env);
-        list_push_back(&n->request.route.wanted, &s->wanted_link);
+        list_push_back(&n->route.wanted, &s->wanted_link);
         n->events->databases_changed(n);
     }
     return s;
@@ -93,7 +93,7 @@ void database_slot_push(struct database_slot *s, uint64_t index, uint64_t term, 
     s->entries[s->end++] =
         (struct queued_entry){index, term, holds ? entry_cache_ref(e) : NULL, !e};
     s->held_bytes += holds ? e->len : 0;
-    s->node->request.route.held_bytes += holds ? e->len : 0;
+    s->node->route.held_bytes += holds ? e->len : 0;
 }
 
 static void payload_release(struct database_slot *s, struct queued_entry *q)
@@ -102,7 +102,7 @@ static void payload_release(struct database_slot *s, struct queued_entry *q)
         return;
     ASSERT(s->held_bytes >= q->entry->len);
     s->held_bytes -= q->entry->len;
-    s->node->request.route.held_bytes -= q->entry->len;
+    s->node->route.held_bytes -= q->entry->len;
     entry_cache_unref(q->entry);
     q->entry = NULL;
 }
@@ -178,7 +178,7 @@ const struct queued_entry *database_slot_oldest(const struct database_slot *s)
 
 uint64_t database_applied_index(const struct node *n)
 {
-    const struct list *slots = &n->request.route.slots;
+    const struct list *slots = &n->route.slots;
     uint64_t index = n->default_db->applied_index;
 
     index = n->routed_index < index ? n->routed_index : index;
@@ -231,7 +231,7 @@ static void lane_run(struct env_job *job)
 
 static void lane_start_next(struct database *d)
 {
-    struct database_lane *lane = &d->request.lane;
+    struct database_lane *lane = &d->lane;
 
     lane->running = lane->head;
     if (!lane->running)
@@ -242,8 +242,8 @@ static void lane_start_next(struct database *d)
 
 static void lane_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, request.lane.job);
-    struct env_job *ended = d->request.lane.running;
+    struct database *d = LIST_ENTRY(job, struct database, lane.job);
+    struct env_job *ended = d->lane.running;
 
     lane_start_next(d);
     ended->done(ended); /* may free d */
@@ -251,7 +251,7 @@ static void lane_done(struct env_job *job)
 
 void database_job_submit(struct database *d, enum env_lane lane, struct env_job *job)
 {
-    struct database_lane *own = &d->request.lane;
+    struct database_lane *own = &d->lane;
 
     if (lane != ENV_LANE_APPLY || d->id == 0) {
         env_job_submit(d->env, lane, job);

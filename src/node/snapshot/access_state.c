@@ -22,8 +22,8 @@ enum database_access access_state(const struct database *d)
 
 void access_state_update(struct database *d)
 {
-    d->request.access = access_state(d);
-    d->request.write_refusal = d->request.access == ACCESS_STALLED ? d->snapshot.replace.stall.text
-                               : d->id != 0                        ? DATABASE_DAMAGED_TEXT
-                                            : "the leader's database is being repaired";
+    d->access = access_state(d);
+    d->write_refusal = d->access == ACCESS_STALLED ? d->snapshot.replace.stall.text
+                       : d->id != 0                ? DATABASE_DAMAGED_TEXT
+                                                   : "the leader's database is being repaired";
 }

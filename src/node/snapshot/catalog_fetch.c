@@ -101,7 +101,7 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
             (struct catalog_origin){n->snapshot.fetch.index, n->snapshot.fetch.term};
         /* Before a crash, this node may have opened a database that neither catalog has. */
         n->snapshot.catalog.has_dropped = true;
-        n->request.route.changed = true;
+        n->route.changed = true;
         n->events->databases_changed(n);
     }
 }
@@ -113,7 +113,7 @@ static void database_give_up(struct database *d, uint64_t index)
 {
     struct database_slot *s = d->slot;
 
-    if (d->snapshot.receiver.active || d->request.apply.busy || d->request.apply.load.busy ||
+    if (d->snapshot.receiver.active || d->apply.busy || d->apply.load.busy ||
         d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE)
         return;
     d->node->counters.databases.postponed++;
@@ -149,7 +149,7 @@ static raft_id source_choose(const struct database *d)
 /* Takes the next step towards a stored snapshot with this index. */
 static void database_fetch(struct database *d, uint64_t index)
 {
-    const struct log_apply *a = &d->request.apply;
+    const struct log_apply *a = &d->apply;
     const bool is_usable = !d->snapshot.repair.exclusive;
     const struct snapshot_receiver *receiver = &d->snapshot.receiver;
     struct catalog_fetch *f = &d->node->snapshot.fetch;

@@ -14,7 +14,7 @@ enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
 void catalog_save_note(struct database *d)
 {
     struct database_slot *s = d->slot;
-    const struct db_state *state = &d->request.apply.state;
+    const struct db_state *state = &d->apply.state;
     const uint64_t stored = d->snapshot.stored.index;
 
     if (!s->record || d->phase != NODE_OPEN || d->snapshot.repair.exclusive)
@@ -22,7 +22,7 @@ void catalog_save_note(struct database *d)
     struct wire_database_local *local = &s->record->database.local;
     if (stored > local->stored_index) {
         local->stored_index = stored;
-        d->node->request.route.changed = true;
+        d->node->route.changed = true;
     }
     if (s->unsaved_index && stored >= s->unsaved_index)
         s->unsaved_index = stored >= s->routed_index ? 0 : stored + 1;
@@ -39,7 +39,7 @@ void catalog_save_demand(struct node *n)
         return;
     n->snapshot.catalog.demanded_index = n->routed_index;
     n->snapshot.catalog.is_blocked = false;
-    n->request.route.bytes = 0;
+    n->route.bytes = 0;
     n->events->databases_changed(n);
 }
 
@@ -60,10 +60,10 @@ const char *catalog_save_obstacle(const struct database_slot *s)
         return NULL;
     if (d->snapshot.repair.exclusive)
         return "it is damaged";
-    if (d->request.access == ACCESS_STALLED)
+    if (d->access == ACCESS_STALLED)
         return d->snapshot.replace.stall.text;
-    if (d->request.apply.obstacle.text[0])
-        return d->request.apply.obstacle.text;
+    if (d->apply.obstacle.text[0])
+        return d->apply.obstacle.text;
     return d->snapshot.take.obstacle.text[0] ? d->snapshot.take.obstacle.text : NULL;
 }
 
@@ -167,7 +167,7 @@ static void store_done(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, snapshot.catalog.job);
     struct catalog_save *s = &n->snapshot.catalog;
 
-    ASSERT(s->busy && s->run_saved_index >= n->request.route.saved_index);
+    ASSERT(s->busy && s->run_saved_index >= n->route.saved_index);
     if (s->rc == ERR_IO)
         env_halt(n->env, "the catalog of databases cannot be written: the machine failed");
     if (s->rc || s->prune_rc)
@@ -176,9 +176,9 @@ static void store_done(struct env_job *job)
                               : "a dropped database cannot be removed",
                         err_text_of(s->rc ? s->rc : s->prune_rc));
     s->has_dropped |= s->ids && s->rc;
-    n->request.route.changed |= s->rc != 0;
+    n->route.changed |= s->rc != 0;
     if (s->rc == 0)
-        n->request.route.saved_index = s->durable_index = s->run_saved_index;
+        n->route.saved_index = s->durable_index = s->run_saved_index;
     s->busy = false;
     s->stored_ns = env_now_ns(n->env);
     buf_fini(&s->encoded);
@@ -221,7 +221,7 @@ static void store_start(struct node *n, uint64_t saved_index)
     s->total_bytes = 0;
     for (uint32_t i = 0; i < n->catalog.count; i++)
         s->total_bytes += n->catalog.by_id[i]->database.local.bytes;
-    n->request.route.changed = false;
+    n->route.changed = false;
     s->run_saved_index = saved_index;
     s->files.origin = s->origin;
     s->busy = true;
@@ -250,7 +250,7 @@ bool catalog_save_snapshot(struct database *d)
 /* Starts the snapshots that are demanded. Returns the highest possible saved index. */
 static uint64_t snapshots_start(struct node *n)
 {
-    const struct log_route *r = &n->request.route;
+    const struct log_route *r = &n->route;
     uint64_t index = n->routed_index;
     uint32_t running = 0, demanded = 0, blocked = 0;
 
@@ -275,8 +275,8 @@ static uint64_t snapshots_start(struct node *n)
 
 static bool log_is_long(const struct node *n)
 {
-    const struct disk_reserve *space = &n->request.space;
-    const uint64_t bytes = n->request.route.bytes;
+    const struct disk_reserve *space = &n->space;
+    const uint64_t bytes = n->route.bytes;
 
     return bytes >= n->config.limits.databases_log_bytes ||
            (bytes > 0 && disk_reserve_is_near(n) &&
@@ -305,8 +305,8 @@ void catalog_save_progress(struct node *n)
     if (s->reclaim_index == 0 && log_is_long(n)) {
         catalog_save_demand(n);
         s->default_index = n->routed_index;
-        if (disk_reserve_is_near(n) && n->request.space.reclaim == RECLAIM_IDLE)
-            n->request.space.reclaim = RECLAIM_RUNNING;
+        if (disk_reserve_is_near(n) && n->space.reclaim == RECLAIM_IDLE)
+            n->space.reclaim = RECLAIM_RUNNING;
     }
     if (n->default_db->snapshot.stored.index < s->default_index &&
         n->default_db->applied_index >= s->default_index)
@@ -317,7 +317,7 @@ void catalog_save_progress(struct node *n)
     if (s->busy || index == 0) /* a new member can have the catalog before any entry */
         return;
     manual_check(n);
-    const bool is_useful = n->request.route.changed || s->has_dropped ||
+    const bool is_useful = n->route.changed || s->has_dropped ||
                            (s->compact_index > s->durable_index && index > s->durable_index);
     const uint64_t pause_ms = PAUSE_MS + (uint64_t)n->catalog.count * PAUSE_MS_PER_DATABASE;
     if ((is_awaited(n, index) && s->rc == 0) ||

@@ -37,7 +37,7 @@ static bool log_may_grow(const struct node *n)
     bytes -= bytes < of_others ? bytes : of_others;
     return n->view.role == RAFT_LEADER && !disk_reserve_is_near(n) && !n->replication.log.full &&
            (bytes < n->config.limits.snapshot_postponed_bytes ||
-            bytes < n->default_db->request.apply.state.page_count * WIRE_PAGE_BYTES);
+            bytes < n->default_db->apply.state.page_count * WIRE_PAGE_BYTES);
 }
 
 void catch_up_compact(struct node *n, uint64_t index)
@@ -107,7 +107,7 @@ static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint3
 void catch_up_tick(struct node *n)
 {
     struct catch_up *c = &n->snapshot.catch_up;
-    struct writer *writer = &n->default_db->request.writer;
+    struct writer *writer = &n->default_db->write.writer;
 
     if (n->phase != NODE_OPEN || node_now_ms(n) - c->checked_ms < CHECK_MS)
         return;

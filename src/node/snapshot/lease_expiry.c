@@ -12,15 +12,15 @@ static void expired(struct snapshot_task *t)
 {
     struct database *d = t->database;
 
-    if (d->snapshot.lease_expiry.began_ns >= d->request.leased_until_ns)
-        d->request.leased_until_ns = 0;
+    if (d->snapshot.lease_expiry.began_ns >= d->leased_until_ns)
+        d->leased_until_ns = 0;
 }
 
 void lease_expiry_check(struct database *d)
 {
     struct lease_expiry *e = &d->snapshot.lease_expiry;
 
-    if (d->request.leased_until_ns == 0 || e->task.queued || d->phase != NODE_OPEN ||
+    if (d->leased_until_ns == 0 || e->task.queued || d->phase != NODE_OPEN ||
         !database_access_allows(d, USE_SNAPSHOT) ||
         env_now_ns(d->env) - e->began_ns < LEASE_CHECK_MS * ENV_MS_NS)
         return;

@@ -69,9 +69,9 @@ void log_compact_for_space(struct node *n)
         !database_access_allows(n->default_db, USE_SNAPSHOT))
         return;
     /* A node that cannot store or apply entries needs the space of the old ones. */
-    bool blocked = n->replication.log.full || n->request.space.others.obstacles ||
-                   n->default_db->request.apply.obstacle.text[0];
-    uint64_t keep_bytes = blocked ? 0 : n->request.space.reserve_bytes / 2;
+    bool blocked = n->replication.log.full || n->space.others.obstacles ||
+                   n->default_db->apply.obstacle.text[0];
+    uint64_t keep_bytes = blocked ? 0 : n->space.reserve_bytes / 2;
     uint64_t index = trailing_start(n, n->default_db->snapshot.stored.index, keep_bytes);
     uint64_t now_ns = env_now_ns(n->env);
     raft_view_get(n->replication.raft, &n->view);

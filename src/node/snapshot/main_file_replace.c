@@ -103,17 +103,17 @@ static void replace_run(struct snapshot_task *t)
 {
     struct database *d = t->database;
 
-    ASSERT(d->request.readers_busy == 0);
-    ASSERT(d->request.backup_count == 0);
+    ASSERT(d->read.readers_busy == 0);
+    ASSERT(d->read.backup_count == 0);
     t->rc = spare_create(d);
     if (t->rc)
         return;
-    d->request.apply.entries[0].prepared = true;
+    d->apply.entries[0].prepared = true;
     d->snapshot.replace.done =
         false; /* snapshot_tasks.c sets it when the stored snapshot was replaced */
     log_apply_run(d);
     (void)snapshot_tasks_remove_spare(d);
-    if (d->snapshot.replace.done && d->request.apply.run_state.applied_index != 0)
+    if (d->snapshot.replace.done && d->apply.run_state.applied_index != 0)
         db_settings(d->db, &d->snapshot.replace.settings);
 }
 
@@ -184,8 +184,8 @@ void main_file_replace_progress(struct database *d)
 {
     struct main_file_replace *r = &d->snapshot.replace;
 
-    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || d->request.apply.busy ||
-        r->task.queued || given_back(d, "the database of this node is being replaced"))
+    if (r->step == REPLACE_IDLE || r->step == REPLACE_APPLY || d->apply.busy || r->task.queued ||
+        given_back(d, "the database of this node is being replaced"))
         return;
     if (r->step == REPLACE_STALLED) {
         if (!snapshot_is_current(d) || r->lacks_space)
@@ -200,7 +200,7 @@ void main_file_replace_progress(struct database *d)
         stall(d);
         return;
     }
-    if (d->request.readers_busy > 0 || d->request.backup_count > 0 ||
+    if (d->read.readers_busy > 0 || d->read.backup_count > 0 ||
         d->snapshot.take.step != SNAPSHOT_IDLE)
         return;
     env_timer_disarm(&r->timer);
@@ -214,9 +214,9 @@ void main_file_replace_progress(struct database *d)
         return;
     }
     step_set(d, REPLACE_APPLY);
-    ASSERT(d->request.apply.count > 0);
-    r->index = d->request.apply.entries[0].index;
-    r->term = d->request.apply.entries[0].term;
+    ASSERT(d->apply.count > 0);
+    r->index = d->apply.entries[0].index;
+    r->term = d->apply.entries[0].term;
     snapshot_tasks_submit(d, &r->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
@@ -236,8 +236,8 @@ void main_file_replace_begin(struct database *d)
     struct main_file_replace *r = &d->snapshot.replace;
 
     ASSERT(r->step == REPLACE_IDLE);
-    ASSERT(!d->request.apply.busy);
-    ASSERT(d->request.apply.count > 0);
+    ASSERT(!d->apply.busy);
+    ASSERT(d->apply.count > 0);
     r->lacks_space = false;
     step_set(d, REPLACE_WAIT_READERS);
     request_read_cancel_all(d, false);

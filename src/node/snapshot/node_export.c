@@ -13,7 +13,7 @@ enum { WRITE_WAIT_MS = 5000 };
 /* A restore loads `default` last. */
 static bool is_only_restored(const struct node *n)
 {
-    const struct db_state *state = &n->default_db->request.apply.state;
+    const struct db_state *state = &n->default_db->apply.state;
 
     return db_state_is_only_restored(state) && n->catalog.changed_index <= state->origin_index;
 }
@@ -28,12 +28,12 @@ struct node_export_position node_export_position(const struct node *n)
                  !member_copy_is_unchecked(n),
         .routed_index = n->routed_index,
         .term_start_index = n->view.term_start_index,
-        .proposed_bytes = n->request.space.archive.proposed_bytes,
+        .proposed_bytes = n->space.archive.proposed_bytes,
         .cluster_id = n->cluster_id,
-        .idle = n->request.read_index.idle,
+        .idle = n->read.index.idle,
         .term = n->view.hard.term,
         .index = n->default_db->applied_index,
-        .checksum = n->default_db->request.apply.state.checksum,
+        .checksum = n->default_db->apply.state.checksum,
     };
     if (p.leads)
         memcpy(p.former, node_conf(n)->former, sizeof(p.former));
@@ -161,7 +161,7 @@ uint64_t node_export_first_index(const struct node *n)
 
 void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(void *ctx), void *ctx)
 {
-    struct archive_pace *pace = &n->request.space.archive;
+    struct archive_pace *pace = &n->space.archive;
 
     ASSERT(archived_bytes <= pace->proposed_bytes);
     pace->archived_bytes = archived_bytes;
@@ -206,7 +206,7 @@ static void chunk_done(struct snapshot_task *t)
 {
     struct database *d = t->database;
     struct node_export *x = LIST_ENTRY(t, struct node_export, task);
-    int64_t now_ns = env_wall_ns(d->env), entry_ns = d->request.apply.state.entry_wall_ns;
+    int64_t now_ns = env_wall_ns(d->env), entry_ns = d->apply.state.entry_wall_ns;
 
     ASSERT(!x->part.last || !*x->send);
     if (!*x->send)
@@ -262,7 +262,7 @@ void node_export_database(struct node *n, const struct node_export_source *sourc
         part_end(x, now_ns - d->snapshot.stored.write_wait_ns < WRITE_WAIT_MS * ENV_MS_NS
                         ? ERR_BUSY
                         : ERR_TIMEOUT);
-    else if (d->request.apply.state.complete_index < source->index)
+    else if (d->apply.state.complete_index < source->index)
         part_end(x, ERR_BUSY);
     else
         chunk_get(d, x, source);

@@ -185,7 +185,7 @@ static void lookup_done(struct env_job *job)
                          slice_of(l->page, l->found ? sizeof(l->page) : 0));
     mem_free(l);
     d->snapshot.pages.lookups--;
-    d->request.readers_busy--;
+    d->read.readers_busy--;
     d->events->database_job_ended(d);
 }
 
@@ -193,8 +193,7 @@ static void lookup_done(struct env_job *job)
 static bool has_pages(const struct database *d)
 {
     return database_access_allows(d, USE_SNAPSHOT) ||
-           (d->request.access == ACCESS_REPAIRING && d->snapshot.replace.step == REPLACE_IDLE &&
-            d->db);
+           (d->access == ACCESS_REPAIRING && d->snapshot.replace.step == REPLACE_IDLE && d->db);
 }
 
 uint64_t page_repair_database(const struct wire_frame *request)
@@ -225,6 +224,6 @@ void page_repair_on_request(struct node *n, struct database *d, const struct pee
                          .stream = f->stream,
                          .wanted = page_of(get_u64(f->body.data))};
     d->snapshot.pages.lookups++;
-    d->request.readers_busy++; /* the database stays open */
+    d->read.readers_busy++; /* the database stays open */
     env_job_submit(d->env, ENV_LANE_READ, &l->job);
 }

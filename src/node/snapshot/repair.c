@@ -100,13 +100,13 @@ void repair_yield_leadership(struct database *d)
 static bool writer_silence(struct database *d)
 {
     struct repair *r = &d->snapshot.repair;
-    const bool in_series = d->request.writer.needs_entry;
+    const bool in_series = d->write.writer.needs_entry;
 
     r->quiet_term = d->node->view.hard.term;
     r->quiet_index = d->node->view.last_index;
     r->led_tries = r->tries;
     writer_on_step_down(d);
-    request_write_refuse_all(d, ERR_NOT_READY, d->request.write_refusal);
+    request_write_refuse_all(d, ERR_NOT_READY, d->write_refusal);
     return in_series;
 }
 
@@ -159,7 +159,7 @@ static void tried(struct env_timer *timer)
     ASSERT(d->phase == NODE_OPEN);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
     if (d->id != 0 && d->snapshot.repair.exclusive) /* these requests have no timeout */
-        request_write_fail_through(d, d->node->request.route.target, ERR_LEADERSHIP_LOST,
+        request_write_fail_through(d, d->node->route.target, ERR_LEADERSHIP_LOST,
                                    "the database of this node is damaged");
     if (!d->snapshot.repair.exclusive) {
         d->snapshot.repair.tries++;

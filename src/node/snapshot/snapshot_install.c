@@ -43,17 +43,17 @@ static void notify_raft(struct database *d)
         .u.snapshot = {.index = install->index, .term = install->term, .installed = true}};
 
     ASSERT(install->step == INSTALL_SWITCH || install->step == INSTALL_RESET_LOG);
-    ASSERT(!d->request.apply.busy);
+    ASSERT(!d->apply.busy);
     ASSERT(!install->receive);
     uint64_t before = d->applied_index;
-    if (d->snapshot.repair.exclusive && before > d->request.apply.former_index)
-        d->request.apply.former_index = before;
+    if (d->snapshot.repair.exclusive && before > d->apply.former_index)
+        d->apply.former_index = before;
     wire_conf_to_raft(&install->conf, d->node->id, d->node->store_id, &conf);
     in.u.snapshot.conf = &conf;
     d->applied_index = install->index;
     (install->index < before ? database_slot_rewind : database_slot_trim)(d->slot, install->index);
     log_route_skip(d);
-    d->request.apply.state = install->state;
+    d->apply.state = install->state;
     d->db_settings = install->settings;
     d->snapshot.stored.index = install->index;
     d->snapshot.stored.term = install->term;
@@ -64,12 +64,11 @@ static void notify_raft(struct database *d)
         log_route_on_installed(d->node, install->index, install->term);
     if (d->id == 0 && install->index && raft_driver_step(d->node, &in))
         env_halt(d->env, "the snapshot that was received contradicts the log");
-    if (d->node->on_applied && install->index > before &&
-        install->index > d->request.apply.former_index)
+    if (d->node->on_applied && install->index > before && install->index > d->apply.former_index)
         d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, NULL, 0,
                             &install->state);
-    d->request.apply.captured_index = install->index;
-    d->request.apply.obstacle.text[0] = '\0';
+    d->apply.captured_index = install->index;
+    d->apply.obstacle.text[0] = '\0';
     d->events->captured(d);
     request_write_on_applied(d, NULL, 0);
     read_index_on_applied(d);
@@ -198,8 +197,8 @@ static void switch_run(struct snapshot_task *t)
     const bool is_empty = !d->snapshot.install.receive;
 
     ASSERT(!is_empty || snapshot_store_now(d->snapshot.stored.store)->index == 0);
-    ASSERT(d->request.readers_busy == 0);
-    ASSERT(d->request.backup_count == 0);
+    ASSERT(d->read.readers_busy == 0);
+    ASSERT(d->read.backup_count == 0);
     PROBE(INSTALL_BEGUN, true);
     if (is_empty)
         snapshot_tasks_close_database(d);
@@ -260,10 +259,9 @@ void snapshot_install_progress(struct database *d)
         !repair_is_quiet_after(&d->snapshot.repair, d->node->view.hard.term, install->index);
 
     if (install->step != INSTALL_WAIT || d->phase != NODE_OPEN ||
-        d->snapshot.replace.step != REPLACE_IDLE || d->request.apply.busy ||
-        d->request.apply.load.busy || d->request.apply.capture_busy ||
-        d->request.writer.state == WRITER_RUNNING || d->request.readers_busy ||
-        d->request.backup_count || (d->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
+        d->snapshot.replace.step != REPLACE_IDLE || d->apply.busy || d->apply.load.busy ||
+        d->apply.capture_busy || d->write.writer.state == WRITER_RUNNING || d->read.readers_busy ||
+        d->read.backup_count || (d->snapshot.take.step != SNAPSHOT_IDLE && !stalled))
         return;
     ASSERT(install->receive || install->index == 0);
     step_set(d, INSTALL_SWITCH);

@@ -1,5 +1,5 @@
 /* snapshot_int.h — the stored snapshot: take, send, receive and install it; detect and
- * repair damage. Uses request/ and replication/. Included by node_int.h.
+ * repair damage. Included by node_int.h.
  *
  * node_events.c starts the work when a job has ended or Raft offers a snapshot, and
  * node_peer_frames.c passes on the frames of transfers. This module guarantees:
@@ -229,7 +229,7 @@ struct wal_pace {
 };
 
 uint64_t wal_pace_limit(const struct database *d);
-/* The size of the WAL or the step of the snapshot may have changed. Sets request.wal_is_full. */
+/* The size of the WAL or the step of the snapshot may have changed. Sets write.wal_is_full. */
 void wal_pace_update(struct database *d);
 /* A snapshot has written so many bytes, to the journal or to the files. */
 void wal_pace_on_progress(struct database *d, uint64_t bytes);

@@ -8,7 +8,7 @@ static int chunk_flush(struct snapshot_take *take, uint64_t started_ns)
     struct database *d = take->task.database;
 
     ASSERT(take->step == SNAPSHOT_WRITE || take->step == SNAPSHOT_COPY);
-    if (d->request.apply.paused)
+    if (d->apply.paused)
         return 0;
     int rc = snapshot_update_flush(d->snapshot.stored.store);
     io_throttle_measured(&take->throttle, env_now_ns(d->env) - started_ns);
@@ -101,7 +101,7 @@ static int copy_chunk(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
     uint64_t started_ns = env_now_ns(d->env);
-    uint64_t bytes = d->request.apply.paused ? UINT64_MAX : take->throttle.chunk_bytes;
+    uint64_t bytes = d->apply.paused ? UINT64_MAX : take->throttle.chunk_bytes;
     bool complete = false;
 
     ASSERT(take->journal == JOURNAL_SEALED);
@@ -123,7 +123,7 @@ static int release(struct snapshot_take *take)
     ASSERT(take->pinned);
     db_snapshot_end(take->pinned, sealed);
     take->pinned = NULL;
-    if (d->request.apply.paused && (sealed || take->result == SNAPSHOT_NOTHING_NEW))
+    if (d->apply.paused && (sealed || take->result == SNAPSHOT_NOTHING_NEW))
         rc = db_wal_restart(d->db);
     db_state(d->db, &take->released_state);
     return rc;

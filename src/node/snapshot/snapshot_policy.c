@@ -21,15 +21,15 @@ static bool due_by_entries(const struct database *d)
                                                                        : d->snapshot.stored.index;
 
     /* Most of these entries belong to others; catalog_save.c limits the log for them. */
-    return d->id == 0 && d->request.apply.state.complete_index > since &&
-           d->request.apply.state.complete_index - since >= d->node->config.snapshot.entries;
+    return d->id == 0 && d->apply.state.complete_index > since &&
+           d->apply.state.complete_index - since >= d->node->config.snapshot.entries;
 }
 
 static bool due_by_bytes(const struct database *d)
 {
     bool given_up = d->snapshot.take.index > d->snapshot.stored.index;
     uint64_t before = given_up ? d->snapshot.policy.started_bytes : 0;
-    uint64_t waiting = d->request.apply.state.bytes_since_snapshot;
+    uint64_t waiting = d->apply.state.bytes_since_snapshot;
 
     return d->node->config.snapshot.wal_bytes && waiting > before &&
            waiting - before >= d->node->config.snapshot.wal_bytes;
@@ -41,17 +41,16 @@ static bool due_by_load(const struct database *d)
 {
     bool given_up = d->snapshot.take.index > d->snapshot.stored.index;
     uint64_t before = given_up ? d->snapshot.policy.started_load_bytes : 0;
-    uint64_t waiting = d->request.apply.state.load_bytes_since_snapshot;
+    uint64_t waiting = d->apply.state.load_bytes_since_snapshot;
 
-    return (d->request.apply.state.load_dropped && !given_up) ||
+    return (d->apply.state.load_dropped && !given_up) ||
            (waiting > before &&
             waiting - before >= d->node->config.limits.load_bytes_since_snapshot);
 }
 
 static bool may_begin(const struct database *d)
 {
-    return snapshot_take_possible(d) &&
-           d->request.apply.state.complete_index > d->snapshot.stored.index;
+    return snapshot_take_possible(d) && d->apply.state.complete_index > d->snapshot.stored.index;
 }
 
 /* Each snapshot changes pages that a transfer must send again, and deletes entries that its
@@ -72,12 +71,12 @@ static bool waits_for_receiver(struct database *d)
     }
     uint64_t log_bytes = d->node->replication.log.stat.disk_bytes;
     uint64_t bytes_max = d->node->config.limits.snapshot_postponed_bytes;
-    const struct disk_reserve *space = &d->node->request.space;
+    const struct disk_reserve *space = &d->node->space;
     if (space->reserve_bytes && space->free_bytes < space->reserve_bytes + bytes_max)
         return false;
     if (p->log_bytes_max == 0)
         p->log_bytes_max = log_bytes + bytes_max;
-    return log_bytes < p->log_bytes_max && d->request.apply.state.bytes_since_snapshot < bytes_max;
+    return log_bytes < p->log_bytes_max && d->apply.state.bytes_since_snapshot < bytes_max;
 }
 
 static void check_now(struct database *d)
@@ -94,8 +93,8 @@ static void check_now(struct database *d)
         return;
     d->snapshot.policy.log_bytes_max = 0;
     d->node->counters.snapshots_wal += due_by_bytes(d);
-    d->snapshot.policy.started_bytes = d->request.apply.state.bytes_since_snapshot;
-    d->snapshot.policy.started_load_bytes = d->request.apply.state.load_bytes_since_snapshot;
+    d->snapshot.policy.started_bytes = d->apply.state.bytes_since_snapshot;
+    d->snapshot.policy.started_load_bytes = d->apply.state.load_bytes_since_snapshot;
     snapshot_take_begin(d);
 }
 
@@ -114,7 +113,7 @@ void snapshot_policy_check(struct database *d)
         return;
     const bool soon_full = d->live && d->snapshot.take.index <= d->snapshot.stored.index &&
                            !d->snapshot.policy.late_receiver && due_by_bytes(d) &&
-                           d->request.apply.state.bytes_since_snapshot > wal_pace_limit(d) / 2;
+                           d->apply.state.bytes_since_snapshot > wal_pace_limit(d) / 2;
     if (interval_ms == 0 || soon_full || wal_pace_is_exceeded(d) || d->snapshot.policy.wanted ||
         due_by_load(d))
         check_now(d);
@@ -124,11 +123,11 @@ void snapshot_policy_check(struct database *d)
 
 static bool due_by_space(const struct node *n)
 {
-    const struct disk_reserve *s = &n->request.space;
-    const struct db_state *db = &n->default_db->request.apply.state;
+    const struct disk_reserve *s = &n->space;
+    const struct db_state *db = &n->default_db->apply.state;
 
     return db->complete_index > n->default_db->snapshot.stored.index &&
-           (n->replication.log.full || n->default_db->request.apply.obstacle.text[0] ||
+           (n->replication.log.full || n->default_db->apply.obstacle.text[0] ||
             db->bytes_since_snapshot >
                 (s->low || s->reclaim == RECLAIM_RUNNING ? 0 : s->reserve_bytes / 4));
 }
@@ -150,7 +149,7 @@ static bool is_hindered(const struct node *n, uint64_t now_ns)
 
 void snapshot_policy_reclaim(struct node *n)
 {
-    struct disk_reserve *s = &n->request.space;
+    struct disk_reserve *s = &n->space;
     const struct log_writer *log = &n->replication.log;
     bool running = n->default_db->snapshot.take.step != SNAPSHOT_IDLE;
 
@@ -178,8 +177,7 @@ bool snapshot_policy_final(struct database *d, void (*done)(void *ctx, int rc, c
 {
     ASSERT(!d->snapshot.take.final);
     d->snapshot.take.final = true;
-    return d->request.apply.state.bytes_since_snapshot > 0 &&
-           d->snapshot.replace.step == REPLACE_IDLE &&
+    return d->apply.state.bytes_since_snapshot > 0 && d->snapshot.replace.step == REPLACE_IDLE &&
            snapshot_take_manual(d->node, d->node->config.snapshot.trailing, done, ctx) == 0;
 }
 

@@ -129,7 +129,7 @@ static void timed_out(struct env_timer *timer)
     struct database *d = sender->task.database;
     const bool is_late = sender->conn && sender->sent == sender->acked;
     const bool is_working = sender->has_paused || (d->node->view.role == RAFT_LEADER &&
-                                                   d->request.writer.state == WRITER_RUNNING);
+                                                   d->write.writer.state == WRITER_RUNNING);
 
     sender->has_paused = false;
     sender->silent_ms = is_late ? 0 : sender->silent_ms + LATE_MS;

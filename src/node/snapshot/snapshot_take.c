@@ -75,16 +75,15 @@ static bool is_urgent(const struct snapshot_take *take)
 {
     const struct database *d = take->task.database;
 
-    if (d->request.apply.paused || take->final || d->snapshot.replace.step != REPLACE_IDLE ||
-        d->snapshot.install.step != INSTALL_IDLE ||
-        d->node->request.space.reclaim != RECLAIM_IDLE ||
-        d->request.apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
+    if (d->apply.paused || take->final || d->snapshot.replace.step != REPLACE_IDLE ||
+        d->snapshot.install.step != INSTALL_IDLE || d->node->space.reclaim != RECLAIM_IDLE ||
+        d->apply.state.bytes_since_snapshot > URGENT_WAL_BYTES)
         return true;
     if (take->step == SNAPSHOT_COPY && d->snapshot.sender_count > 0) /* transfers wait for it */
         return true;
     /* Chunks of a load arrive as fast as the log can store them, and need space until a snapshot
      * contains them. */
-    if (d->request.apply.state.load_bytes_since_snapshot >=
+    if (d->apply.state.load_bytes_since_snapshot >=
         d->node->config.limits.load_bytes_since_snapshot)
         return true;
     return take->repeats > THROTTLED_REPEATS ||
@@ -94,7 +93,7 @@ static bool is_urgent(const struct snapshot_take *take)
 static void step_start_throttled(struct snapshot_take *take, enum snapshot_step step)
 {
     const struct database *d = take->task.database;
-    const bool is_behind = d->request.apply.state.wal_used_bytes > wal_pace_limit(d) / 2 &&
+    const bool is_behind = d->apply.state.wal_used_bytes > wal_pace_limit(d) / 2 &&
                            (take->repeats > 0 || wal_pace_is_exceeded(d));
 
     ASSERT(steps[step].lane == ENV_LANE_READ);
@@ -113,15 +112,15 @@ static bool wal_is_long(const struct database *d)
 {
     const bool is_short_of_space = d->id != 0 && disk_reserve_is_near(d->node);
 
-    return d->live && d->request.apply.state.wal_used_bytes >
+    return d->live && d->apply.state.wal_used_bytes >
                           (is_short_of_space ? 0 : d->node->config.db.wal_limit_bytes);
 }
 
 static void apply_resume(struct database *d)
 {
-    if (!d->request.apply.paused)
+    if (!d->apply.paused)
         return;
-    d->request.apply.paused = false;
+    d->apply.paused = false;
     log_apply_start_next(d);
     request_write_resume(d);
 }
@@ -142,10 +141,10 @@ void snapshot_take_begin(struct database *d)
     take->journal = JOURNAL_NONE;
     take->result = SNAPSHOT_FAILED;
     take->blocked_ns = 0;
-    d->request.snapshot_bytes = d->request.apply.state.bytes_since_snapshot;
+    d->write.snapshot_bytes = d->apply.state.bytes_since_snapshot;
     take->obstacle.text[0] = '\0';
     take->manual.started = take->manual.done != NULL;
-    d->request.apply.paused = take->restart_wal = wal_is_long(d);
+    d->apply.paused = take->restart_wal = wal_is_long(d);
     step_start(take, SNAPSHOT_CAPTURE);
     wal_pace_update(d);
 }
@@ -183,7 +182,7 @@ static void end(struct snapshot_take *take)
     ASSERT(take->journal == JOURNAL_NONE || result == SNAPSHOT_DONE || d->phase != NODE_OPEN);
     move(take, SNAPSHOT_IDLE);
     take->rewrite_all = false;
-    d->request.snapshot_bytes = 0;
+    d->write.snapshot_bytes = 0;
     apply_resume(d);
     if (take->manual.started && result == SNAPSHOT_FAILED)
         manual_reply(take, ERR_IO,
@@ -309,7 +308,7 @@ static void captured(struct snapshot_take *take)
 
     ASSERT((take->task.rc == 0) == (take->pinned != NULL));
     if (take->task.rc) {
-        take->index = d->request.apply.state.complete_index;
+        take->index = d->apply.state.complete_index;
         log_failure(take);
         end(take);
         return;
@@ -367,7 +366,7 @@ static void copy_next(struct snapshot_take *take)
 static void released(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
-    struct db_state *s = &d->request.apply.state;
+    struct db_state *s = &d->apply.state;
 
     ASSERT(!take->pinned);
     /* Copies these values now, because the next entry may be applied much later. */
@@ -464,7 +463,7 @@ int snapshot_take_manual(struct node *n, uint64_t trailing, node_done_fn *done, 
         return ERR_NOT_READY;
     if (take->manual.done)
         return ERR_BUSY;
-    if (n->default_db->request.apply.state.complete_index == n->default_db->snapshot.stored.index &&
+    if (n->default_db->apply.state.complete_index == n->default_db->snapshot.stored.index &&
         snapshot_take_possible(n->default_db))
         return ERR_EXISTS;
     take->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
@@ -483,8 +482,7 @@ void snapshot_take_resume(struct database *d)
 void snapshot_take_request(struct database *d)
 {
     if (snapshot_take_possible(d) &&
-        (d->request.apply.state.complete_index > d->snapshot.stored.index ||
-         d->snapshot.policy.wanted))
+        (d->apply.state.complete_index > d->snapshot.stored.index || d->snapshot.policy.wanted))
         snapshot_take_begin(d);
 }
 

@@ -31,7 +31,7 @@ static void write_resume(struct database *d)
 static bool is_behind_write(const struct database *d, const struct snapshot_task *t)
 {
     return t == &d->snapshot.take.task && t->lane == ENV_LANE_APPLY &&
-           d->request.writer.state == WRITER_RUNNING && d->request.writer.executes;
+           d->write.writer.state == WRITER_RUNNING && d->write.writer.executes;
 }
 
 /* Returns false if the write has not paused yet. A short write is left to end, because the WAL
@@ -39,7 +39,7 @@ static bool is_behind_write(const struct database *d, const struct snapshot_task
 static bool write_pause(struct database *d)
 {
     struct snapshot_tasks *tasks = &d->snapshot.stored;
-    const uint64_t long_ns = d->request.writer.started_ns + LONG_WRITE_MS * ENV_MS_NS;
+    const uint64_t long_ns = d->write.writer.started_ns + LONG_WRITE_MS * ENV_MS_NS;
 
     if (tasks->write_wait_ns == 0)
         tasks->write_wait_ns = env_now_ns(d->env);
@@ -382,7 +382,7 @@ static int open_from(struct database *d, struct err_text *why)
     if (!config.repairer.fetch)
         config.repairer = (struct db_repairer){.fetch = page_repair_fetch, .ctx = d};
 
-    config.file_operations = &d->request.apply.file_operations;
+    config.file_operations = &d->apply.file_operations;
     if (snapshot_store_now(d->snapshot.stored.store)->index == 0)
         return db_open(d->env, &config, NULL, &d->db, why);
     int rc = source_fill(d, &source, why);

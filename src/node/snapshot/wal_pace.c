@@ -44,7 +44,7 @@ static bool snapshots_proceed(const struct database *d)
 void wal_pace_update(struct database *d)
 {
     struct wal_pace *p = &d->snapshot.wal_pace;
-    const uint64_t bytes = d->request.apply.state.wal_used_bytes;
+    const uint64_t bytes = d->apply.state.wal_used_bytes;
 
     if (bytes <= wal_pace_limit(d) || !snapshots_proceed(d))
         p->start_bytes = 0;
@@ -53,10 +53,10 @@ void wal_pace_update(struct database *d)
     if (bytes > p->last_bytes + p->growth_bytes)
         p->growth_bytes = bytes - p->last_bytes;
     p->last_bytes = bytes;
-    const bool was_full = d->request.wal_is_full;
-    d->request.wal_is_full = wal_pace_is_exceeded(d) && d->snapshot.take.step != SNAPSHOT_IDLE;
-    PROBE(WAL_DELAYS_WRITES, d->request.wal_is_full);
-    if (was_full && !d->request.wal_is_full && d->phase == NODE_OPEN) {
+    const bool was_full = d->write.wal_is_full;
+    d->write.wal_is_full = wal_pace_is_exceeded(d) && d->snapshot.take.step != SNAPSHOT_IDLE;
+    PROBE(WAL_DELAYS_WRITES, d->write.wal_is_full);
+    if (was_full && !d->write.wal_is_full && d->phase == NODE_OPEN) {
         log_apply_start_next(d);
         request_write_resume(d);
     }
@@ -76,7 +76,7 @@ bool wal_pace_is_exceeded(const struct database *d)
 {
     const struct wal_pace *p = &d->snapshot.wal_pace;
 
-    return p->start_bytes && d->request.apply.state.wal_used_bytes > p->allowed_bytes &&
+    return p->start_bytes && d->apply.state.wal_used_bytes > p->allowed_bytes &&
            snapshots_proceed(d);
 }
 
@@ -86,11 +86,11 @@ bool wal_pace_refuses_entries(const struct database *d)
 {
     const struct log_store_stat *s = &d->node->replication.log.stat;
     const uint64_t waiting =
-        d->node->request.route.target - d->node->routed_index + (d->slot->end - d->slot->first);
+        d->node->route.target - d->node->routed_index + (d->slot->end - d->slot->first);
 
     if (d->applied_index + 1 >= d->node->replication.cache.first ||
         d->node->view.role != RAFT_FOLLOWER || !database_access_allows(d, USE_WRITER) ||
-        d->request.apply.obstacle.text[0])
+        d->apply.obstacle.text[0])
         return false;
     return waiting * (s->disk_bytes / (s->last_index - s->first_index + 2)) > node_limit(d->node);
 }

@@ -20,7 +20,7 @@ static void truncated(struct snapshot_task *t)
     struct database *d = t->database;
 
     ASSERT(s->active);
-    d->request.apply.state.wal_has_free_tail = false; /* until the next entries are applied */
+    d->apply.state.wal_has_free_tail = false; /* until the next entries are applied */
     if (s->more && d->phase == NODE_OPEN)
         io_throttle_submit(&s->throttle, false, truncate_run, truncated);
     else
@@ -31,7 +31,7 @@ void wal_truncate_check(struct database *d)
 {
     struct wal_truncate *s = &d->snapshot.wal_truncate;
 
-    if (s->active || !d->request.apply.state.wal_has_free_tail || d->phase != NODE_OPEN ||
+    if (s->active || !d->apply.state.wal_has_free_tail || d->phase != NODE_OPEN ||
         !database_access_allows(d, USE_SNAPSHOT))
         return;
     ASSERT(d->live);

@@ -20,14 +20,14 @@ enum {
 static bool may_check(const struct database *d)
 {
     return database_admits_requests(d) && d->node->view.role == RAFT_LEADER &&
-           !d->node->view.transferring && !d->request.maintenance.busy &&
-           !d->request.maintenance.in_lane;
+           !d->node->view.transferring && !d->write.maintenance.busy &&
+           !d->write.maintenance.in_lane;
 }
 
 static bool due(const struct database *d, const struct db_maintenance_time *last,
                 uint64_t interval_ms)
 {
-    const struct db_state *s = &d->request.apply.state;
+    const struct db_state *s = &d->apply.state;
     int64_t base = last->wall_ns ? last->wall_ns : s->maintenance.first_wall_ns;
     int64_t now = env_wall_ns(d->env);
 
@@ -42,9 +42,9 @@ static void answered(void *ctx, const struct node_answer *a)
 {
     struct database *d = ctx;
 
-    d->request.maintenance.busy = false;
+    d->write.maintenance.busy = false;
     if (a->rc == ERR_NOSPC || a->rc == ERR_TIMEOUT) /* each attempt holds the writer */
-        d->request.maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
+        d->write.maintenance.not_before_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
     if (a->rc)
         env_log(d->env, "store", "%sautomatic maintenance: %s", d->label,
                 a->text && a->text[0] ? a->text : err_text_of(a->rc));
@@ -64,11 +64,11 @@ static void submit(struct database *d, const char *sql)
     r.f.database_id = d->id;
     r.f.timeout_ms = ENTRY_MS;
     r.f.payload = buf_slice(&b);
-    d->request.maintenance.busy = true;
+    d->write.maintenance.busy = true;
     if (rc == 0)
         rc = node_submit(d->node, &r, answered, d, NULL);
     if (rc)
-        d->request.maintenance.busy = false; /* the next check tries again */
+        d->write.maintenance.busy = false; /* the next check tries again */
     buf_fini(&b);
 }
 
@@ -76,17 +76,17 @@ static void submit(struct database *d, const char *sql)
 
 static void space_run(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, request.maintenance.job);
+    struct database *d = LIST_ENTRY(job, struct database, write.maintenance.job);
 
     /* Unknown: a full disk is reported by the write itself. */
-    if (env_disk_free(d->env, d->dir, &d->request.maintenance.free_bytes))
-        d->request.maintenance.free_bytes = UINT64_MAX;
+    if (env_disk_free(d->env, d->dir, &d->write.maintenance.free_bytes))
+        d->write.maintenance.free_bytes = UINT64_MAX;
 }
 
 /* The temporary file takes the size of the database, and so does a WAL on disk. So do log and journal, up to a limit. */
 static uint64_t space_needed(const struct database *d)
 {
-    uint64_t bytes = d->request.apply.state.page_count * WIRE_PAGE_BYTES;
+    uint64_t bytes = d->apply.state.page_count * WIRE_PAGE_BYTES;
     uint64_t max = d->node->config.limits.vacuum_file_bytes;
 
     return bytes * (d->node->config.db.on_disk ? 2 : 1) + 2 * (bytes < max ? bytes : max);
@@ -94,8 +94,8 @@ static uint64_t space_needed(const struct database *d)
 
 static void space_known(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, request.maintenance.job);
-    struct auto_maintenance *u = &d->request.maintenance;
+    struct database *d = LIST_ENTRY(job, struct database, write.maintenance.job);
+    struct auto_maintenance *u = &d->write.maintenance;
     uint64_t needed = space_needed(d);
 
     u->in_lane = false;
@@ -124,8 +124,8 @@ static uint64_t check_every_ms(const struct database *d)
 
 static void check(struct database *d)
 {
-    struct auto_maintenance *u = &d->request.maintenance;
-    const struct db_maintenance *last = &d->request.apply.state.maintenance;
+    struct auto_maintenance *u = &d->write.maintenance;
+    const struct db_maintenance *last = &d->apply.state.maintenance;
 
     if (!may_check(d))
         return;
@@ -149,7 +149,7 @@ static void check_fired(struct env_timer *timer)
 bool auto_maintenance_before_close(struct database *d)
 {
     enum { KINDS = 2 }; /* a failing statement must not keep it open */
-    struct auto_maintenance *u = &d->request.maintenance;
+    struct auto_maintenance *u = &d->write.maintenance;
 
     if (u->closing_checks == KINDS || !database_access_allows(d, USE_WRITER))
         return false;
@@ -161,27 +161,27 @@ bool auto_maintenance_before_close(struct database *d)
 /* A batch was applied. Logs if it contained a VACUUM. */
 void auto_maintenance_on_applied(struct database *d)
 {
-    const struct db_maintenance_counts *c = &d->request.apply.state.counters.vacuums;
+    const struct db_maintenance_counts *c = &d->apply.state.counters.vacuums;
 
-    if (c->done > d->request.maintenance.vacuums)
+    if (c->done > d->write.maintenance.vacuums)
         env_log(d->env, "store", "%sdatabase vacuumed in %llu ms", d->label,
                 (unsigned long long)(c->last_ns / ENV_MS_NS));
-    d->request.maintenance.vacuums = c->done;
+    d->write.maintenance.vacuums = c->done;
 }
 
 void auto_maintenance_start(struct database *d)
 {
     if (d->node->config.maintenance.vacuum_interval_ms ||
         d->node->config.maintenance.optimize_interval_ms)
-        env_timer_arm(&d->request.maintenance.timer, check_every_ms(d) * ENV_MS_NS);
+        env_timer_arm(&d->write.maintenance.timer, check_every_ms(d) * ENV_MS_NS);
 }
 
 void auto_maintenance_stop(struct database *d)
 {
-    env_timer_disarm(&d->request.maintenance.timer);
+    env_timer_disarm(&d->write.maintenance.timer);
 }
 
 void auto_maintenance_init(struct database *d)
 {
-    env_timer_init(&d->request.maintenance.timer, d->env, check_fired, d);
+    env_timer_init(&d->write.maintenance.timer, d->env, check_fired, d);
 }

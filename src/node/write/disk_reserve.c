@@ -36,7 +36,7 @@ static void check_run(struct env_job *job)
 
 static void became_low(struct node *n)
 {
-    const struct disk_reserve *s = &n->request.space;
+    const struct disk_reserve *s = &n->space;
 
     env_error(
         n->env, "store",
@@ -48,7 +48,7 @@ static void became_low(struct node *n)
 
 static bool tenants_are_refused(const struct node *n)
 {
-    const uint64_t ns = n->request.space.refused_ns;
+    const uint64_t ns = n->space.refused_ns;
 
     return n->catalog.count > 0 && ns && env_now_ns(n->env) - ns < PAUSE_MS * ENV_MS_NS;
 }
@@ -57,7 +57,7 @@ static bool tenants_are_refused(const struct node *n)
  * failed, and is repeated at once. */
 static void transfer_leadership(struct node *n)
 {
-    struct disk_reserve *s = &n->request.space;
+    struct disk_reserve *s = &n->space;
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     uint64_t now_ns = env_now_ns(n->env), term = n->view.hard.term;
 
@@ -68,8 +68,8 @@ static void transfer_leadership(struct node *n)
     if (s->transfer_due_ns == 0 || !tenants_are_refused(n))
         s->transfer_due_ns = now_ns;
     EACH_DATABASE (n, d)
-        if (d->request.writer.state != WRITER_IDLE &&
-            d->request.writer.started_ns <= s->transfer_due_ns)
+        if (d->write.writer.state != WRITER_IDLE &&
+            d->write.writer.started_ns <= s->transfer_due_ns)
             return;
     s->transfer_due_ns = 0;
     s->transfer_ns = now_ns;
@@ -80,19 +80,19 @@ static void transfer_leadership(struct node *n)
 /* Each changed page goes to the journal, and may extend the page file. */
 static struct disk_use use_of(const struct database *d)
 {
-    const struct db_state *db = &d->request.apply.state;
-    const uint64_t changed = db->bytes_since_snapshot + d->request.snapshot_bytes;
+    const struct db_state *db = &d->apply.state;
+    const uint64_t changed = db->bytes_since_snapshot + d->write.snapshot_bytes;
     const uint64_t all = db->page_count * WIRE_PAGE_BYTES + db->load_bytes_since_snapshot;
 
     return (struct disk_use){.changed = db->bytes_since_snapshot,
-                             .obstacles = d->request.apply.obstacle.text[0] != '\0',
+                             .obstacles = d->apply.obstacle.text[0] != '\0',
                              .pending = 2 * (changed < all ? changed : all),
                              .memory = db->page_count * WIRE_PAGE_BYTES + db->wal_bytes};
 }
 
 void disk_reserve_count(struct database *d)
 {
-    struct disk_use *sum = &d->node->request.space.others, *counted = &d->request.counted;
+    struct disk_use *sum = &d->node->space.others, *counted = &d->write.counted;
     const struct disk_use now =
         d->id != 0 && d->phase == NODE_OPEN ? use_of(d) : (struct disk_use){0};
 
@@ -105,12 +105,12 @@ void disk_reserve_count(struct database *d)
 
 static uint64_t changed_bytes(const struct node *n)
 {
-    return use_of(n->default_db).changed + n->request.space.others.changed;
+    return use_of(n->default_db).changed + n->space.others.changed;
 }
 
 static uint64_t memory_used(const struct node *n)
 {
-    return use_of(n->default_db).memory + n->request.space.others.memory;
+    return use_of(n->default_db).memory + n->space.others.memory;
 }
 
 static bool memory_exceeds(const struct node *n, uint64_t quarters)
@@ -125,8 +125,8 @@ static bool memory_exceeds(const struct node *n, uint64_t quarters)
 static bool memory_is_low(const struct database *d)
 {
     const struct db_config *c = &d->node->config.db;
-    const uint64_t own = d->request.apply.state.page_count * WIRE_PAGE_BYTES;
-    const uint64_t unused = d->request.apply.state.freelist_count * WIRE_PAGE_BYTES;
+    const uint64_t own = d->apply.state.page_count * WIRE_PAGE_BYTES;
+    const uint64_t unused = d->apply.state.freelist_count * WIRE_PAGE_BYTES;
     const uint64_t for_others = d->id != 0 ? (own - unused) / 3 : 0;
 
     ASSERT(unused <= own);
@@ -139,18 +139,18 @@ uint64_t disk_reserve_idle_ms(const struct node *n)
 {
     const uint64_t ms = n->config.limits.database_idle_ms;
 
-    return ms > CHECK_MS && (memory_exceeds(n, 2) || n->request.space.low) ? CHECK_MS : ms;
+    return ms > CHECK_MS && (memory_exceeds(n, 2) || n->space.low) ? CHECK_MS : ms;
 }
 
 uint64_t disk_reserve_pending(const struct node *n)
 {
-    return use_of(n->default_db).pending + n->request.space.others.pending;
+    return use_of(n->default_db).pending + n->space.others.pending;
 }
 
 /* The last check may not include the newest entries in log and WAL, so they count twice. */
 bool disk_reserve_is_near(const struct node *n)
 {
-    const struct disk_reserve *s = &n->request.space;
+    const struct disk_reserve *s = &n->space;
 
     return s->reserve_bytes &&
            (s->repeats || s->free_bytes < 4 * s->reserve_bytes + 2 * disk_reserve_pending(n));
@@ -160,7 +160,7 @@ bool disk_reserve_is_near(const struct node *n)
 bool disk_reserve_awaits_member(struct node *n)
 {
     enum { PROGRESS_MS = 3000 };
-    struct disk_reserve *s = &n->request.space;
+    struct disk_reserve *s = &n->space;
     uint64_t bytes = 0;
 
     s->awaits_member = false;
@@ -187,7 +187,7 @@ bool disk_reserve_awaits_member(struct node *n)
  * disk was low, slightly more must be free. */
 static bool disk_is_low(const struct node *n, uint64_t free_pages)
 {
-    const struct disk_reserve *s = &n->request.space;
+    const struct disk_reserve *s = &n->space;
     uint64_t unused = free_pages * WIRE_PAGE_BYTES;
     uint64_t unused_max = s->reserve_bytes / 4 * 3;
 
@@ -198,7 +198,7 @@ static bool disk_is_low(const struct node *n, uint64_t free_pages)
 static void check_done(struct env_job *job)
 {
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
-    struct node *n = LIST_ENTRY(s, struct node, request.space);
+    struct node *n = LIST_ENTRY(s, struct node, space);
     bool was_low = s->low;
 
     s->in_lane = false;
@@ -209,8 +209,7 @@ static void check_done(struct env_job *job)
     /* If the free space is unknown, a full disk is reported by the write itself. */
     if (s->reclaim == RECLAIM_IDLE)
         s->low = s->run_known &&
-                 disk_is_low(
-                     n, n->catalog.count ? 0 : n->default_db->request.apply.state.freelist_count);
+                 disk_is_low(n, n->catalog.count ? 0 : n->default_db->apply.state.freelist_count);
     if (s->low && !was_low)
         became_low(n);
     else if (!s->low && was_low)
@@ -220,7 +219,7 @@ static void check_done(struct env_job *job)
     s->for_write &= s->reclaim != RECLAIM_IDLE;
     /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
     if (n->view.role == RAFT_LEADER && memory_exceeds(n, 3))
-        n->default_db->request.writer.needs_entry = true;
+        n->default_db->write.writer.needs_entry = true;
     n->events->space_checked(n);
     n->events->job_ended(n);
 }
@@ -232,7 +231,7 @@ static bool is_old(const struct node *n, uint64_t ns)
 
 static void check_start(struct node *n)
 {
-    struct disk_reserve *s = &n->request.space;
+    struct disk_reserve *s = &n->space;
 
     s->checked_ns = env_now_ns(n->env);
     s->checked_bytes = changed_bytes(n);
@@ -244,7 +243,7 @@ static void check_start(struct node *n)
 
 uint64_t disk_reserve_spare(struct node *n)
 {
-    const struct disk_reserve *s = &n->request.space;
+    const struct disk_reserve *s = &n->space;
 
     ASSERT(n->phase == NODE_OPEN);
     if (!s->in_lane && is_old(n, s->checked_ns))
@@ -257,7 +256,7 @@ uint64_t disk_reserve_spare(struct node *n)
 /* Captured rows fill the log and cdc/ even if few pages change. Returns true if a check is due. */
 static bool captured_rows_count(struct node *n)
 {
-    struct disk_reserve *s = &n->request.space;
+    struct disk_reserve *s = &n->space;
 
     if (!n->default_db->capture.cdc)
         return false;
@@ -270,11 +269,11 @@ static bool captured_rows_count(struct node *n)
 
 void disk_reserve_check(struct node *n)
 {
-    struct disk_reserve *s = &n->request.space;
+    struct disk_reserve *s = &n->space;
     struct log_writer *log = &n->replication.log;
     uint64_t bytes = changed_bytes(n);
-    bool lacks = log->full || s->others.obstacles ||
-                 n->default_db->request.apply.obstacle.text[0] || disk_reserve_is_near(n);
+    bool lacks = log->full || s->others.obstacles || n->default_db->apply.obstacle.text[0] ||
+                 disk_reserve_is_near(n);
 
     /* The leader has checked the space for its entries before it made them. */
     log->keep_free_bytes =
@@ -340,22 +339,22 @@ static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
 /* With several databases, free pages count only for the one that has them. */
 static bool has_own_room(const struct node *n, const struct request_pending *req)
 {
-    if (!n->request.space.low || n->catalog.count == 0 || request_command(req) == WIRE_CMD_CATALOG)
+    if (!n->space.low || n->catalog.count == 0 || request_command(req) == WIRE_CMD_CATALOG)
         return false;
-    const uint64_t free_pages = req->database->request.apply.state.freelist_count;
+    const uint64_t free_pages = req->database->apply.state.freelist_count;
     return free_pages > 0 && !disk_is_low(n, free_pages);
 }
 
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *req)
 {
     const struct log_entry *e = req->payload;
-    struct disk_reserve *s = &n->request.space;
+    struct disk_reserve *s = &n->space;
 
     if (is_old(n, s->write_ns)) {
         s->write_ns = env_now_ns(n->env);
         s->for_write = !has_own_room(n, req);
         if (memory_is_low(req->database) && req->database->id != 0) /* see check_done */
-            req->database->request.writer.needs_entry = true;
+            req->database->write.writer.needs_entry = true;
         if (!s->in_lane)
             check_start(n);
     }
@@ -386,8 +385,8 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
 
 void disk_reserve_init(struct node *n)
 {
-    n->request.space.env = n->env;
-    n->request.space.dir = n->dir;
-    n->request.space.job.run = check_run;
-    n->request.space.job.done = check_done;
+    n->space.env = n->env;
+    n->space.dir = n->dir;
+    n->space.job.run = check_run;
+    n->space.job.done = check_done;
 }

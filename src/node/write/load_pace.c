@@ -11,8 +11,8 @@ enum { POLL_MS = 5, MEASURE_POLLS = 100 };
 
 static void poll_arm(struct database *d)
 {
-    if (d->phase == NODE_OPEN && !env_timer_armed(&d->request.pace.timer))
-        env_timer_arm(&d->request.pace.timer, POLL_MS * ENV_MS_NS);
+    if (d->phase == NODE_OPEN && !env_timer_armed(&d->write.pace.timer))
+        env_timer_arm(&d->write.pace.timer, POLL_MS * ENV_MS_NS);
 }
 
 static bool waits(struct database *d, bool ahead, uint64_t *since_ns, uint64_t limit_ms)
@@ -30,9 +30,8 @@ static bool waits(struct database *d, bool ahead, uint64_t *since_ns, uint64_t l
 bool load_pace_awaits_snapshot(struct database *d)
 {
     return waits(d,
-                 d->request.apply.state.load_bytes_since_snapshot >
-                     d->node->config.limits.load_ahead_bytes,
-                 &d->request.pace.snapshot_ns, LIMIT_LOAD_AHEAD_MS);
+                 d->apply.state.load_bytes_since_snapshot > d->node->config.limits.load_ahead_bytes,
+                 &d->write.pace.snapshot_ns, LIMIT_LOAD_AHEAD_MS);
 }
 
 /* Returns true if the member responds, and lacks a quarter of what a compaction would keep. */
@@ -61,7 +60,7 @@ static bool is_behind(const struct database *d, const struct raft_peer_view *p)
 static uint64_t archive_wait_ms(struct database *d)
 {
     enum { FIRST_MS = 10, STEPS = 32, HURRY_STEP = 2, WAIT_STEP = 4, LAST_STEP = 16 };
-    const struct archive_pace *pace = &d->node->request.space.archive;
+    const struct archive_pace *pace = &d->node->space.archive;
     const uint64_t kept = pace->keep_bytes / STEPS;
     const uint64_t most = d->node->config.limits.load_bytes_since_snapshot;
     const uint64_t step =
@@ -74,9 +73,9 @@ static uint64_t archive_wait_ms(struct database *d)
 
 bool load_pace_awaits_member(struct database *d)
 {
-    struct load_pace *pace = &d->request.pace;
+    struct load_pace *pace = &d->write.pace;
     /* A read replica on a slow link must not prolong a VACUUM. */
-    const bool blocks_writes = d->request.writer.state == WRITER_SERIES;
+    const bool blocks_writes = d->write.writer.state == WRITER_SERIES;
     bool ahead = false;
 
     raft_view_get(d->node->replication.raft, &d->node->view);
@@ -99,9 +98,9 @@ static void vacuum_space_check(struct database *d, const char *name, uint64_t sp
 {
     if (spare == 0 || spare >= bytes || bytes < d->node->config.limits.load_bytes_since_snapshot)
         return;
-    d->request.writer.vacuum.choice = VACUUM_REFUSED;
+    d->write.writer.vacuum.choice = VACUUM_REFUSED;
     (void)err_set(
-        &d->request.writer.why, ERR_NOSPC,
+        &d->write.writer.why, ERR_NOSPC,
         "no space left for VACUUM: it needs %llu MB beyond the reserve, node %s has %llu%s",
         (unsigned long long)(bytes >> 20), name, (unsigned long long)(spare >> 20),
         reading ? "; it needs less while no backup, read transaction or long read is open" : "");
@@ -111,11 +110,11 @@ static void vacuum_space_check(struct database *d, const char *name, uint64_t sp
 static bool vacuum_choose(struct database *d)
 {
     enum { SERIES_COPIES = 4 }; /* log, WAL, journal, and the pages that readers retain */
-    struct writer_vacuum *v = &d->request.writer.vacuum;
+    struct writer_vacuum *v = &d->write.writer.vacuum;
     struct member_survey *s = &v->survey;
     struct wire_meta own;
 
-    if (s->asking || env_now_ns(d->env) < s->again_ns || d->request.writer.unpublished_count > 0)
+    if (s->asking || env_now_ns(d->env) < s->again_ns || d->write.writer.unpublished_count > 0)
         return false;
     if (!v->surveys)
         *s = (struct member_survey){.database_id = d->id};
@@ -123,7 +122,7 @@ static bool vacuum_choose(struct database *d)
     member_survey_fill(d->node, d->id, &own);
     if (!member_survey_step(d->node, s))
         return false;
-    if (own.spare_bytes == 0 && d->node->request.space.in_lane && ++s->attempts < MEASURE_POLLS) {
+    if (own.spare_bytes == 0 && d->node->space.in_lane && ++s->attempts < MEASURE_POLLS) {
         s->again_ns = env_now_ns(d->env) + POLL_MS * ENV_MS_NS;
         return false;
     }
@@ -142,9 +141,9 @@ static bool vacuum_choose(struct database *d)
 
 bool load_pace_vacuum_waits(struct database *d)
 {
-    struct writer_vacuum *v = &d->request.writer.vacuum;
+    struct writer_vacuum *v = &d->write.writer.vacuum;
 
-    ASSERT(d->request.writer.state == WRITER_SERIES && d->request.writer.batch.as_file);
+    ASSERT(d->write.writer.state == WRITER_SERIES && d->write.writer.batch.as_file);
     v->choice = VACUUM_FILE;
     if (v->left_bytes > 0 && v->left_bytes < v->bytes)
         return load_pace_awaits_snapshot(d) || load_pace_awaits_member(d);
@@ -161,5 +160,5 @@ static void timer_fired(struct env_timer *t)
 
 void load_pace_init(struct database *d)
 {
-    env_timer_init(&d->request.pace.timer, d->env, timer_fired, d);
+    env_timer_init(&d->write.pace.timer, d->env, timer_fired, d);
 }

@@ -7,15 +7,14 @@ enum { ATTEMPTS = 25, AGAIN_MS = 20 }; /* while a member measures its space */
 
 void member_survey_fill(struct node *n, uint64_t database_id, struct wire_meta *m)
 {
-    const struct request_module *r = &n->request;
     const struct database *d = database_find_open(n, database_id);
 
     m->spare_bytes = disk_reserve_spare(n);
-    m->reading = d && d->request.backup_count > 0;
-    if (!d || r->parts_count + r->reading.long_count == 0)
+    m->reading = d && d->read.backup_count > 0;
+    if (!d || n->read.parts_count + n->read.places.long_count == 0)
         return;
-    for (uint32_t i = 0; i < r->table.cap && !m->reading; i++) {
-        const struct request_pending *req = r->table.slots[i];
+    for (uint32_t i = 0; i < n->request.table.cap && !m->reading; i++) {
+        const struct request_pending *req = n->request.table.slots[i];
         m->reading = req && req->state != REQUEST_FREE && req->database == d && req->reader &&
                      (req->read.keeps_connection || req->read.place == PLACE_LONG);
     }

@@ -68,7 +68,7 @@ int node_database_refusal(const struct node *n, uint64_t id, struct err_text *wh
 {
     if (n->phase != NODE_OPEN)
         return 0;
-    if (id == 0 && db_state_is_not_restored(&n->default_db->request.apply.state))
+    if (id == 0 && db_state_is_not_restored(&n->default_db->apply.state))
         return not_restored(WIRE_DEFAULT_DATABASE, why);
     const struct catalog_record *record = id ? catalog_find_id(&n->catalog, id) : NULL;
     if (record && record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
@@ -89,7 +89,7 @@ static uint64_t named_index(const struct request_pending *req, const struct cata
 static bool turn_admits(const struct database *d, const struct request_pending *req, bool writes)
 {
     const struct wire_forward *f = &req->args.f;
-    const uint64_t holder = d->request.holder.transaction;
+    const uint64_t holder = d->write.holder.transaction;
 
     if (d->turn.state != TURN_ENDING)
         return d->turn.state == TURN_RUNNING;
@@ -183,15 +183,15 @@ void request_database_change(struct request_pending *req)
                          .u.propose = {.count = 1, .bytes = &req->payload->len}};
     const char *refusal = disk_reserve_refusal(n, req);
 
-    ASSERT(n->view.role == RAFT_LEADER && !n->request.proposer && !n->request.change);
+    ASSERT(n->view.role == RAFT_LEADER && !n->write.proposer && !n->write.change);
     if (n->replication.log.full || refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
     } else {
-        n->request.change = req;
+        n->write.change = req;
         if (!node_former_is_pending(n))
             (void)raft_driver_step(n, &in); /* refused during a leadership transfer */
-        const bool refused = n->request.change != NULL;
-        n->request.change = NULL;
+        const bool refused = n->write.change != NULL;
+        n->write.change = NULL;
         if (refused)
             request_retry_until_timeout(req, ERR_NOT_READY, "the leader is changing");
     }
@@ -199,14 +199,14 @@ void request_database_change(struct request_pending *req)
 
 void request_database_on_appended(struct node *n)
 {
-    struct request_pending *req = n->request.change;
+    struct request_pending *req = n->write.change;
     struct log_entry *e = req->payload;
 
-    n->request.change = NULL;
+    n->write.change = NULL;
     list_remove(&req->link);
     wire_cmd_set_database(e->payload, 0);
     wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
-    request_write_proposed(req, n->view.last_index, &n->request.changes);
+    request_write_proposed(req, n->view.last_index, &n->write.changes);
     request_write_cache(n, e);
 }
 
@@ -218,9 +218,9 @@ void request_database_on_applied(struct node *n, uint64_t index, int rc, const c
                                   .outcome = rc == ERR_LEADERSHIP_LOST ? WIRE_OUTCOME_UNKNOWN
                                                                        : WIRE_OUTCOME_NOT_EXECUTED};
 
-    while (!list_empty(&n->request.changes)) {
+    while (!list_empty(&n->write.changes)) {
         struct request_pending *req =
-            LIST_ENTRY(n->request.changes.next, struct request_pending, link);
+            LIST_ENTRY(n->write.changes.next, struct request_pending, link);
         if (req->index > index)
             break;
         ASSERT(req->index == index || rc == ERR_LEADERSHIP_LOST);

@@ -71,7 +71,7 @@ void request_write_queue(struct request_pending *req, struct list *queue)
     ASSERT(!req->sink && !req->reader);
     ASSERT(d->node->view.role == RAFT_LEADER && !req->in_lane);
     if (!database_access_allows(d, USE_PROPOSE)) {
-        request_pending_fail(req, ERR_NOT_READY, d->request.write_refusal);
+        request_pending_fail(req, ERR_NOT_READY, d->write_refusal);
     } else if (refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
     } else if (request_quota_refuses_load(req)) {
@@ -81,7 +81,7 @@ void request_write_queue(struct request_pending *req, struct list *queue)
         request_pending_fail(req, ERR_NOMEM, NULL);
     } else {
         if (!queue)
-            queue = is_entry_itself(req) ? &d->request.entry_queue : &d->request.write_queue;
+            queue = is_entry_itself(req) ? &d->write.entry_queue : &d->write.queue;
         enqueue(req, queue);
         request_pending_wait_for_writer(req);
         database_schedule(d);
@@ -107,7 +107,7 @@ void request_write_again(struct request_pending *req)
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else {
         /* The transaction of a step has ended, so it is dispatched again. */
-        list_push_front(req->args.f.step ? &d->node->request.submitted : &d->request.write_queue,
+        list_push_front(req->args.f.step ? &d->node->request.submitted : &d->write.queue,
                         &req->link);
         request_pending_wait_for_writer(req);
         database_schedule(d);
@@ -116,8 +116,8 @@ void request_write_again(struct request_pending *req)
 
 void request_write_refuse_all(struct database *d, int rc, const char *text)
 {
-    struct list *const queues[] = {&d->request.entry_queue, &d->request.write_queue,
-                                   &d->request.holder.waiting};
+    struct list *const queues[] = {&d->write.entry_queue, &d->write.queue,
+                                   &d->write.holder.waiting};
     struct list refused;
 
     list_init(&refused);
@@ -137,23 +137,22 @@ void request_write_refuse_all(struct database *d, int rc, const char *text)
 
 bool request_write_is_due(const struct database *d)
 {
-    const struct writer *writer = &d->request.writer;
+    const struct writer *writer = &d->write.writer;
 
     return writer->needs_entry ||
-           (d->node->view.role == RAFT_LEADER && d->request.apply.state.needs_reindex &&
+           (d->node->view.role == RAFT_LEADER && d->apply.state.needs_reindex &&
             writer->batch.term != d->node->view.hard.term);
 }
 
 void request_write_resume(struct database *d)
 {
-    const struct database_requests *r = &d->request;
-    bool has_work = first_of(&r->write_queue) || first_of(&r->holder.waiting) ||
-                    first_of(&r->holder.steps) || r->holder.ending ||
-                    (r->holder.transaction && !env_timer_armed(&r->holder.timer)) ||
-                    r->writer.state != WRITER_IDLE || request_write_is_due(d);
+    bool has_work = first_of(&d->write.queue) || first_of(&d->write.holder.waiting) ||
+                    first_of(&d->write.holder.steps) || d->write.holder.ending ||
+                    (d->write.holder.transaction && !env_timer_armed(&d->write.holder.timer)) ||
+                    d->write.writer.state != WRITER_IDLE || request_write_is_due(d);
 
     if (d->phase == NODE_OPEN &&
-        (first_of(&r->entry_queue) || (has_work && r->writer.state != WRITER_RUNNING)))
+        (first_of(&d->write.entry_queue) || (has_work && d->write.writer.state != WRITER_RUNNING)))
         database_schedule(d);
 }
 
@@ -179,7 +178,7 @@ void request_write_proposed(struct request_pending *req, uint64_t index, struct 
 void request_write_cache(struct node *n, struct log_entry *e)
 {
     e->term = n->view.hard.term;
-    n->request.space.archive.proposed_bytes += e->len;
+    n->space.archive.proposed_bytes += e->len;
     entry_cache_push(&n->replication.cache, e);
     n->counters.command_bytes_proposed += e->len;
 }
@@ -188,7 +187,7 @@ void request_write_cache(struct node *n, struct log_entry *e)
  * search of the history end at the first entry that is later than their target. */
 static int64_t entry_wall_ns(const struct database *d)
 {
-    const struct writer *writer = &d->request.writer;
+    const struct writer *writer = &d->write.writer;
 
     return writer->state == WRITER_IDLE ? env_wall_ns(d->env) : writer->started_wall_ns;
 }
@@ -197,33 +196,33 @@ void request_write_on_appended(struct database *d, uint64_t first, uint32_t coun
 {
     ASSERT(first + count - 1 == d->node->view.last_index);
     for (uint32_t i = 0; i < count; i++) {
-        struct request_pending *req = first_of(&d->request.entry_queue);
+        struct request_pending *req = first_of(&d->write.entry_queue);
         struct log_entry *e = entry_of(req);
         list_remove(&req->link);
         wire_cmd_set_database(e->payload, d->id);
         wire_cmd_seal(e->payload, e->len, entry_wall_ns(d), d->node->replication.builds.own);
-        request_write_proposed(req, first + i, &d->request.proposed);
+        request_write_proposed(req, first + i, &d->write.proposed);
         request_write_cache(d->node, e);
     }
 }
 
 void request_write_propose(struct database *d, bool loads)
 {
-    struct list *queue = &d->request.entry_queue;
+    struct list *queue = &d->write.entry_queue;
     uint32_t count = 0;
 
-    ASSERT(!d->request.writer.proposal);
+    ASSERT(!d->write.writer.proposal);
     for (struct list *l = queue->next; l != queue && count < RAFT_ENTRIES_PER_STEP; l = l->next) {
         const struct log_entry *e = entry_of(LIST_ENTRY(l, struct request_pending, link));
         if (!loads && wire_cmd_kind_of(slice_of(e->payload, e->len)) != WIRE_CMD_QUERY)
             break;
-        d->node->request.propose_bytes[count++] = e->len;
+        d->node->write.propose_bytes[count++] = e->len;
     }
     struct raft_in in = {.kind = RAFT_IN_PROPOSE,
-                         .u.propose = {.count = count, .bytes = d->node->request.propose_bytes}};
-    d->node->request.proposer = d;
+                         .u.propose = {.count = count, .bytes = d->node->write.propose_bytes}};
+    d->node->write.proposer = d;
     int rc = count > 0 ? raft_driver_step(d->node, &in) : 0;
-    d->node->request.proposer = NULL;
+    d->node->write.proposer = NULL;
     if (rc)
         request_write_refuse_all(d, rc, NULL);
     else if (count == RAFT_ENTRIES_PER_STEP)
@@ -284,7 +283,7 @@ static void read_continue(struct request_pending *req)
 
     ASSERT(req->index <= d->applied_index);
     ASSERT(req->state == REQUEST_PROPOSED && !req->sink);
-    d->node->request.strong_read_term = req->term;
+    d->node->write.strong_read_term = req->term;
     req->strong_index = req->index;
     d->events->dispatch(req);
 }
@@ -295,7 +294,7 @@ void request_write_on_applied(struct database *d, const struct db_entry *entries
 
     ASSERT(count == 0 || entries[count - 1].index == d->applied_index);
     for (struct request_pending *req;
-         (req = first_of(&d->request.proposed)) && req->index <= d->applied_index;) {
+         (req = first_of(&d->write.proposed)) && req->index <= d->applied_index;) {
         uint64_t committed_ns = latency_commit_ns(d->node, req->index);
         list_remove(&req->link);
         req->committed_ns = committed_ns > req->proposed_ns ? committed_ns : req->proposed_ns;
@@ -319,9 +318,9 @@ void request_write_on_applied(struct database *d, const struct db_entry *entries
 
 void request_write_fail_through(struct database *d, uint64_t index, int rc, const char *text)
 {
-    ASSERT(index <= d->node->request.route.target);
+    ASSERT(index <= d->node->route.target);
     for (struct request_pending *req;
-         (req = first_of(&d->request.proposed)) && req->index <= index;) {
+         (req = first_of(&d->write.proposed)) && req->index <= index;) {
         list_remove(&req->link);
         if (request_may_write(req) && req->rc == 0)
             request_pending_reply(
@@ -343,7 +342,7 @@ void request_write_on_step_down(struct node *n, struct list *proposed)
     for (struct list *l = proposed->next, *next; l != proposed; l = next) {
         const struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         next = l->next;
-        if (req->index > n->request.route.target ||
+        if (req->index > n->route.target ||
             raft_term_at(n->replication.raft, req->index) != req->term) {
             list_remove(l);
             list_push_back(&lost, l);

@@ -50,7 +50,7 @@ static bool vacuum_continues(struct writer *writer)
 static void job_run(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
-    const struct database *d = LIST_ENTRY(writer, struct database, request.writer);
+    const struct database *d = LIST_ENTRY(writer, struct database, write.writer);
     struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
 
     ASSERT(writer->db);
@@ -76,7 +76,7 @@ static void job_run(struct env_job *job)
 
 void writer_on_appended(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
     bool last = writer->rc != DB_MORE;
 
     ASSERT(writer->state == WRITER_MADE && writer->proposal);
@@ -106,7 +106,7 @@ void writer_on_appended(struct database *d)
         if (req->client == CLIENT_GONE)
             request_pending_free(req);
         else
-            request_write_proposed(req, writer->proposed_index, &d->request.proposed);
+            request_write_proposed(req, writer->proposed_index, &d->write.proposed);
     }
     writer->count = last ? 0 : writer->count;
     request_write_cache(d->node, writer->proposal);
@@ -133,13 +133,13 @@ static bool entry_awaits_memory(struct database *d)
     const struct mem_budget *budget = d->node->config.db.budget;
     uint64_t total = 0;
 
-    if (!budget || buf_len(&d->request.writer.entry) < LARGE_BYTES)
+    if (!budget || buf_len(&d->write.writer.entry) < LARGE_BYTES)
         return false;
     EACH_DATABASE (d->node, other)
-        total += other == d ? 0 : other->request.writer.unpublished_bytes;
+        total += other == d ? 0 : other->write.writer.unpublished_bytes;
     if (total < d->node->config.unpublished_bytes + budget->limit / 64)
         return false;
-    env_timer_arm(&d->request.writer.pause, RETRY_MS * ENV_MS_NS);
+    env_timer_arm(&d->write.writer.pause, RETRY_MS * ENV_MS_NS);
     return true;
 }
 
@@ -157,7 +157,7 @@ static struct log_entry *proposal_new(const struct node *n, size_t len)
 /* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
 static void entry_propose(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
     const bool waits = d->node->view.transferring || entry_awaits_memory(d);
     struct log_entry *e = waits ? NULL : proposal_new(d->node, buf_len(&writer->entry));
 
@@ -169,11 +169,11 @@ static void entry_propose(struct database *d)
     memcpy(e->payload, buf_slice(&writer->entry).data, e->len);
     e->of_writer = true;
     struct raft_in in = {.kind = RAFT_IN_PROPOSE, .u.propose = {.count = 1, .bytes = &e->len}};
-    in.u.propose.more = many_wait(&d->request.holder);
+    in.u.propose.more = many_wait(&d->write.holder);
     writer->proposal = e;
-    d->node->request.proposer = d;
+    d->node->write.proposer = d;
     (void)!raft_driver_step(d->node, &in); /* calls writer_on_appended, unless it fails */
-    d->node->request.proposer = NULL;
+    d->node->write.proposer = NULL;
     writer->proposal = NULL;
     entry_cache_unref(e);
 }
@@ -187,8 +187,8 @@ static bool may_succeed_later(int rc)
 
 static void request_refuse(struct database *d, struct request_pending *req)
 {
-    const struct writer *writer = &d->request.writer;
-    const char *ending = d->request.holder.ending;
+    const struct writer *writer = &d->write.writer;
+    const char *ending = d->write.holder.ending;
 
     ASSERT(req->state == REQUEST_EXECUTE);
     req->in_lane = false;
@@ -215,15 +215,15 @@ static void request_refuse(struct database *d, struct request_pending *req)
 
 static void repeats_set(struct database *d, bool repeats)
 {
-    d->node->request.space.repeats -= d->request.writer.repeats;
-    d->node->request.space.repeats += repeats;
-    d->request.writer.repeats = repeats;
+    d->node->space.repeats -= d->write.writer.repeats;
+    d->node->space.repeats += repeats;
+    d->write.writer.repeats = repeats;
 }
 
 /* Nothing was changed. The first request has the blame, or all that were executed. */
 static void job_failed(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     ASSERT(writer->rc != 0 && writer->rc != DB_MORE);
     if (writer->rc == ERR_IO ||
@@ -234,7 +234,7 @@ static void job_failed(struct database *d)
     }
     bool interrupted = writer->lost || writer->rc == ERR_CORRUPT ||
                        (writer->stopping && writer->rc == ERR_CANCELED);
-    struct disk_reserve *space = &d->node->request.space;
+    struct disk_reserve *space = &d->node->space;
     repeats_set(d, writer->rc == ERR_NOSPC && !writer->repeats && !interrupted &&
                        writer->count > 0 && !writer->batch.has_entry &&
                        writer->writes[0].step == WIRE_STEP_NONE);
@@ -272,13 +272,13 @@ static void step_reply(struct writer *writer)
 static void job_done(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
-    struct database *d = LIST_ENTRY(writer, struct database, request.writer);
-    struct writer_holder *holder = &d->request.holder;
+    struct database *d = LIST_ENTRY(writer, struct database, write.writer);
+    struct writer_holder *holder = &d->write.holder;
     bool ok = writer->rc == 0 || writer->rc == DB_MORE,
          made = ok && !writer->lost && writer->batch.has_entry;
 
     ASSERT(writer->state == WRITER_RUNNING);
-    cpu_share_job_ended(&d->request.cpu.writer);
+    cpu_share_job_ended(&d->cpu.writer);
     writer->state = made ? WRITER_MADE : WRITER_IDLE;
     holder->idle_ns = env_now_ns(d->env);
     if (writer->executes && writer->count > 0) /* only the first write of a batch can take long */
@@ -306,7 +306,7 @@ static void job_done(struct env_job *job)
 
 static void job_submit(struct database *d, bool executes)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     ASSERT(buf_len(&writer->entry) == 0);
     ASSERT(writer->state == (executes ? WRITER_IDLE : WRITER_SERIES));
@@ -317,12 +317,12 @@ static void job_submit(struct database *d, bool executes)
     writer->started_ns = executes ? env_now_ns(d->env) : writer->started_ns;
     writer->state = WRITER_RUNNING;
     database_job_submit(d, ENV_LANE_APPLY, &writer->job);
-    cpu_share_job_started(&d->request.cpu.writer, d, &writer->job);
+    cpu_share_job_started(&d->cpu.writer, d, &writer->job);
 }
 
 static void batch_submit(struct database *d, uint32_t count)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     ASSERT(d->node->view.role == RAFT_LEADER && d->applied_index >= d->node->view.term_start_index);
     ASSERT(count <= WRITER_BATCH_MAX);
@@ -331,9 +331,9 @@ static void batch_submit(struct database *d, uint32_t count)
     writer->started_wall_ns = env_wall_ns(d->env);
     writer->batch.proposed_index = writer->proposed_index;
     writer->batch.pages_max = request_quota_pages(d);
-    writer->batch.reserve_bytes = d->node->request.space.reserve_bytes;
+    writer->batch.reserve_bytes = d->node->space.reserve_bytes;
     writer->batch.pending_bytes = disk_reserve_pending(d->node) + 3 * writer->unpublished_bytes;
-    db_space_estimate(d->db, d->node->request.space.free_bytes);
+    db_space_estimate(d->db, d->node->space.free_bytes);
     job_submit(d, true);
 }
 
@@ -342,11 +342,11 @@ static void take(struct database *d, struct list *queue)
 {
     struct request_pending *req = LIST_ENTRY(list_pop_front(queue), struct request_pending, link);
     const struct node_codec *codec = d->node->config.codec;
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     ASSERT(req->state == REQUEST_WRITE_QUEUED && !req->in_lane);
     ASSERT(writer->count < WRITER_BATCH_MAX);
-    const char *refusal = d->node->request.space.low ? disk_reserve_refusal(d->node, req) : NULL;
+    const char *refusal = d->node->space.low ? disk_reserve_refusal(d->node, req) : NULL;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
     req->sink =
         refusal || of_program ? NULL : codec->sink_new(req->args.f.encode_options, &req->out);
@@ -382,19 +382,19 @@ static bool next_installs(const struct list *queue)
 /* The end of a load replaces the pages that further writes would be based on. */
 static void install_propose(struct database *d)
 {
-    ASSERT(d->request.writer.state == WRITER_IDLE && !d->request.writer.needs_entry);
-    list_push_front(&d->request.entry_queue, list_pop_front(&d->request.write_queue));
+    ASSERT(d->write.writer.state == WRITER_IDLE && !d->write.writer.needs_entry);
+    list_push_front(&d->write.entry_queue, list_pop_front(&d->write.queue));
     request_write_propose(d, true);
     if (d->node->view.role == RAFT_LEADER)
-        d->request.writer.barrier_index = d->node->view.last_index;
+        d->write.writer.barrier_index = d->node->view.last_index;
 }
 
 static void requests_start(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
-    struct list *queue = &d->request.write_queue;
+    struct writer *writer = &d->write.writer;
+    struct list *queue = &d->write.queue;
 
-    ASSERT(writer->count == 0 && d->request.holder.transaction == 0);
+    ASSERT(writer->count == 0 && d->write.holder.transaction == 0);
     writer->had_requests = true;
     if (next_installs(queue)) {
         install_propose(d);
@@ -408,11 +408,11 @@ static void requests_start(struct database *d)
 
 static void transaction_start(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
-    ASSERT(writer->count == 0 && d->request.holder.transaction == 0);
+    ASSERT(writer->count == 0 && d->write.holder.transaction == 0);
     writer->had_requests = false;
-    take(d, &d->request.holder.waiting);
+    take(d, &d->write.holder.waiting);
     if (writer->count == 0)
         return;
     if (writer->writes[0].step == WIRE_STEP_BEGIN)
@@ -422,8 +422,8 @@ static void transaction_start(struct database *d)
 
 static void holder_continue(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
-    struct writer_holder *holder = &d->request.holder;
+    struct writer *writer = &d->write.writer;
+    struct writer_holder *holder = &d->write.holder;
 
     ASSERT(writer->count == 0 && holder->transaction != 0);
     if (holder->ending) {
@@ -440,7 +440,7 @@ static void holder_continue(struct database *d)
 /* Returns the size of the last batch of d in the log; 0: d has not written recently. */
 static uint64_t recent_bytes(const struct database *d, uint64_t now_ns)
 {
-    const struct writer *writer = &d->request.writer;
+    const struct writer *writer = &d->write.writer;
 
     return now_ns - writer->last_batch.ns < RECENT_MS * ENV_MS_NS ? writer->last_batch.bytes : 0;
 }
@@ -451,21 +451,21 @@ static bool has_log_share(const struct database *d)
 {
     uint64_t total = 0;
 
-    if (d->request.writer.unpublished_bytes < SMALL_BYTES)
+    if (d->write.writer.unpublished_bytes < SMALL_BYTES)
         return true;
     const uint64_t now_ns = env_now_ns(d->env);
     EACH_DATABASE (d->node, other) {
         const uint64_t bytes = recent_bytes(other, now_ns);
         if (other != d && bytes > 0 && bytes < SMALL_BYTES)
             return false;
-        total += other->request.writer.unpublished_bytes;
+        total += other->write.writer.unpublished_bytes;
     }
     return total < d->node->config.unpublished_bytes;
 }
 
 static bool may_make_entry(const struct database *d)
 {
-    const struct writer *writer = &d->request.writer;
+    const struct writer *writer = &d->write.writer;
 
     return !d->node->view.transferring && writer->unpublished_count < DB_UNPUBLISHED_MAX &&
            writer->unpublished_bytes < d->node->config.unpublished_bytes && has_log_share(d);
@@ -475,10 +475,10 @@ static bool may_make_entry(const struct database *d)
  * writes would keep it from restarting the WAL. */
 static bool may_execute(const struct database *d)
 {
-    return may_make_entry(d) && !d->request.writer.stopping && !d->request.apply.paused &&
-           !d->request.wal_is_full && d->node->request.space.reclaim == RECLAIM_IDLE &&
+    return may_make_entry(d) && !d->write.writer.stopping && !d->apply.paused &&
+           !d->write.wal_is_full && d->node->space.reclaim == RECLAIM_IDLE &&
            d->applied_index >= d->node->view.term_start_index &&
-           d->applied_index >= d->request.writer.barrier_index;
+           d->applied_index >= d->write.writer.barrier_index;
 }
 
 static void pause_ended(struct env_timer *timer)
@@ -489,9 +489,9 @@ static void pause_ended(struct env_timer *timer)
 /* The database with the largest batches gets the whole pause, and the others a proportional part. */
 static bool pauses(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
-    const uint32_t pause_ms = d->node->default_db->request.writer.pause_ms;
+    const uint32_t pause_ms = d->node->default_db->write.writer.pause_ms;
     if (pause_ms == 0)
         return false;
     const uint64_t now_ns = env_now_ns(d->env);
@@ -510,10 +510,10 @@ static void waiting_start(struct database *d)
 {
     bool arrived;
     const bool reserved = writer_holder_is_reserved(d, &arrived);
-    const bool requests = !reserved && !list_empty(&d->request.write_queue);
-    const bool transactions = reserved ? arrived : !list_empty(&d->request.holder.waiting);
+    const bool requests = !reserved && !list_empty(&d->write.queue);
+    const bool transactions = reserved ? arrived : !list_empty(&d->write.holder.waiting);
 
-    if (transactions && (d->request.writer.had_requests || !requests))
+    if (transactions && (d->write.writer.had_requests || !requests))
         transaction_start(d);
     else if (requests)
         requests_start(d);
@@ -521,14 +521,14 @@ static void waiting_start(struct database *d)
 
 static void start_next(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
     ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
     if (writer->state == WRITER_SERIES && may_make_entry(d) &&
         !(writer->batch.as_file && load_pace_vacuum_waits(d)))
         job_submit(d, false);
-    else if (writer->state == WRITER_IDLE && d->request.holder.transaction)
+    else if (writer->state == WRITER_IDLE && d->write.holder.transaction)
         holder_continue(d);
     else if (writer->state != WRITER_IDLE || !may_execute(d) ||
              disk_reserve_awaits_member(d->node) || pauses(d))
@@ -542,7 +542,7 @@ static void start_next(struct database *d)
 /* Chunks are at the end of their queue. */
 static bool chunks_wait(struct database *d)
 {
-    const struct list *queue = &d->request.entry_queue;
+    const struct list *queue = &d->write.entry_queue;
 
     return queue->prev != queue &&
            request_command(LIST_ENTRY(queue->prev, struct request_pending, link)) ==
@@ -552,7 +552,7 @@ static bool chunks_wait(struct database *d)
 
 void writer_end_of_turn(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     if (d->phase != NODE_OPEN)
         return;
@@ -567,8 +567,7 @@ void writer_end_of_turn(struct database *d)
      * all later entries. It would also end a series. */
     if (!d->node->view.transferring)
         request_write_propose(d, writer->state == WRITER_IDLE && !writer->needs_entry &&
-                                     d->node->request.space.reclaim == RECLAIM_IDLE &&
-                                     !chunks_wait(d));
+                                     d->node->space.reclaim == RECLAIM_IDLE && !chunks_wait(d));
     writer_holder_check(d);
     if (d->node->view.role == RAFT_LEADER && database_access_allows(d, USE_WRITER))
         start_next(d);
@@ -586,7 +585,7 @@ static void job_interrupt(struct writer *writer)
  * dispatched again; the next leader does not know the transaction, and so refuses its steps. */
 void writer_on_step_down(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     ASSERT(d->node->view.role != RAFT_LEADER || d->phase != NODE_OPEN ||
            !database_access_allows(d, USE_PROPOSE));
@@ -607,13 +606,13 @@ void writer_on_step_down(struct database *d)
 
 void writer_stop(struct database *d)
 {
-    d->request.writer.stopping = true;
-    job_interrupt(&d->request.writer);
+    d->write.writer.stopping = true;
+    job_interrupt(&d->write.writer);
 }
 
 void writer_init(struct database *d)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
     buf_init(&writer->entry, LIMIT_ENTRY_BYTES);
     env_timer_init(&writer->pause, d->env, pause_ended, d);
@@ -623,6 +622,6 @@ void writer_init(struct database *d)
 
 void writer_fini(struct database *d)
 {
-    ASSERT(d->request.writer.state == WRITER_IDLE);
-    buf_fini(&d->request.writer.entry);
+    ASSERT(d->write.writer.state == WRITER_IDLE);
+    buf_fini(&d->write.writer.entry);
 }

@@ -26,7 +26,7 @@ static const char unreachable_text[] = "the leader has lost contact with this no
 
 static const char *end_reason(const struct node *n, uint64_t transaction)
 {
-    const struct ended_holders *ended = &n->request.ended_holders;
+    const struct ended_holders *ended = &n->write.ended_holders;
 
     ASSERT(transaction != 0);
     for (uint32_t i = 0; i < HOLDER_ENDED_MAX; i++)
@@ -38,11 +38,11 @@ static const char *end_reason(const struct node *n, uint64_t transaction)
 /* Makes the writer roll the transaction back. A COMMIT that is running completes. */
 static void ending_set(struct database *d, const char *reason)
 {
-    struct writer *writer = &d->request.writer;
+    struct writer *writer = &d->write.writer;
 
-    ASSERT(d->request.holder.transaction != 0);
-    ASSERT(reason && !d->request.holder.ending);
-    d->request.holder.ending = reason;
+    ASSERT(d->write.holder.transaction != 0);
+    ASSERT(reason && !d->write.holder.ending);
+    d->write.holder.ending = reason;
     if (writer->state == WRITER_RUNNING && writer->count > 0)
         atomic_store_explicit(&writer->requests[0]->canceled, true, memory_order_relaxed);
     database_schedule(d);
@@ -53,7 +53,7 @@ static void ending_set(struct database *d, const char *reason)
 static void roll_back(struct request_pending *req)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
     const struct node_answer a = {.session = req->args.f.session};
 
     if (holder->transaction == req->args.f.transaction && !holder->ending)
@@ -79,7 +79,7 @@ static void roll_back(struct request_pending *req)
 static void program_report(struct request_pending *req)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
 
     if (!holder->transaction || !holder->of_program || holder->ending ||
         wire_pages_group(holder->transaction) != wire_pages_group(req->args.f.transaction)) {
@@ -89,7 +89,7 @@ static void program_report(struct request_pending *req)
     holder->alive_ns = env_now_ns(d->env);
     if (req->args.f.step == WIRE_STEP_BEGIN && holder->reserved_by == 0)
         holder->reserved_by = holder->transaction;
-    if (req->args.f.step == WIRE_STEP_ROLLBACK && d->request.writer.state == WRITER_IDLE)
+    if (req->args.f.step == WIRE_STEP_ROLLBACK && d->write.writer.state == WRITER_IDLE)
         ending_set(d, unknown_text);
     else if (req->args.f.step == WIRE_STEP_ROLLBACK) /* a COMMIT is not interrupted */
         holder->ending = unknown_text;
@@ -99,7 +99,7 @@ static void program_report(struct request_pending *req)
 void writer_holder_dispatch(struct request_pending *req)
 {
     struct database *d = req->database;
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
     enum wire_step step = req->args.f.step;
     bool holds = holder->transaction == req->args.f.transaction;
@@ -134,7 +134,7 @@ void writer_holder_dispatch(struct request_pending *req)
 
 void writer_holder_begin(struct database *d, const struct db_write *first)
 {
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
 
     ASSERT(first->transaction != 0 && d->node->view.role == RAFT_LEADER);
     ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
@@ -146,9 +146,9 @@ void writer_holder_begin(struct database *d, const struct db_write *first)
 
 void writer_holder_end(struct database *d)
 {
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
 
-    if (holder->ending || holder->reserved_by != holder->transaction || d->request.writer.lost)
+    if (holder->ending || holder->reserved_by != holder->transaction || d->write.writer.lost)
         holder->reserved_by = 0;
     holder->transaction = 0;
     holder->ending = NULL;
@@ -161,7 +161,7 @@ void writer_holder_end(struct database *d)
 
 bool writer_holder_is_reserved(struct database *d, bool *arrived)
 {
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
     const uint64_t until_ns = holder->idle_ns + d->node->config.transaction.idle_ms * ENV_MS_NS;
 
     ASSERT(holder->transaction == 0);
@@ -187,7 +187,7 @@ bool writer_holder_is_reserved(struct database *d, bool *arrived)
  * transaction that it has forwarded would hold the writer for the whole idle time. */
 static void unreachable_waiters_fail(struct database *d)
 {
-    struct list *waiting = &d->request.holder.waiting;
+    struct list *waiting = &d->write.holder.waiting;
 
     for (struct list *l = waiting->next, *next; l != waiting; l = next) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
@@ -201,8 +201,8 @@ static void unreachable_waiters_fail(struct database *d)
 /* Returns when the holder has had the writer for too long; UINT64_MAX: not during this step. */
 static uint64_t hold_end_ns(const struct database *d, bool idle)
 {
-    const struct writer_holder *holder = &d->request.holder;
-    const struct writer *writer = &d->request.writer;
+    const struct writer_holder *holder = &d->write.holder;
+    const struct writer *writer = &d->write.writer;
     const uint64_t hold_ns = d->node->config.transaction.hold_ms * ENV_MS_NS;
     uint64_t upload_ns = holder->upload_until_ns;
 
@@ -216,10 +216,10 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
 /* Ends the transaction, and keeps the reason for its next request. */
 static void limit_exceeded(struct database *d, const char *reason)
 {
-    struct ended_holders *ended = &d->node->request.ended_holders;
+    struct ended_holders *ended = &d->node->write.ended_holders;
 
     ending_set(d, reason);
-    ended->ring[ended->next].transaction = d->request.holder.transaction;
+    ended->ring[ended->next].transaction = d->write.holder.transaction;
     ended->ring[ended->next].reason = reason;
     ended->next = (ended->next + 1) % HOLDER_ENDED_MAX;
 }
@@ -230,7 +230,7 @@ static void abandoned_check(struct database *d, uint64_t seen_ns)
     const uint64_t ms = d->node->config.transaction.abandoned_ms, end_ns = seen_ns + ms * ENV_MS_NS;
 
     if (env_now_ns(d->env) < end_ns) {
-        env_timer_arm_at(&d->request.holder.timer, end_ns);
+        env_timer_arm_at(&d->write.holder.timer, end_ns);
         return;
     }
     env_warn(d->env, "store",
@@ -241,14 +241,14 @@ static void abandoned_check(struct database *d, uint64_t seen_ns)
 
 void writer_holder_check(struct database *d)
 {
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
 
     ASSERT(holder->transaction != 0 || (!holder->ending && list_empty(&holder->steps)));
     if (holder->transaction == 0 || holder->ending)
         return;
-    bool idle = d->request.writer.state == WRITER_IDLE && list_empty(&holder->steps);
+    bool idle = d->write.writer.state == WRITER_IDLE && list_empty(&holder->steps);
     uint64_t seen_ns = holder->alive_ns > holder->idle_ns ? holder->alive_ns : holder->idle_ns;
-    if (list_empty(&holder->waiting) && list_empty(&d->request.write_queue)) {
+    if (list_empty(&holder->waiting) && list_empty(&d->write.queue)) {
         if (idle)
             abandoned_check(d, seen_ns);
         return;
@@ -276,7 +276,7 @@ void writer_holder_check(struct database *d)
 
 void writer_holder_on_rename(struct database *d)
 {
-    struct writer_holder *holder = &d->request.holder;
+    struct writer_holder *holder = &d->write.holder;
 
     holder->reserved_by = 0;
     if (holder->transaction && holder->of_program && !holder->ending)
@@ -289,7 +289,7 @@ void writer_holder_on_rename(struct database *d)
 
 bool writer_holder_expire(struct database *d)
 {
-    const struct writer_holder *holder = &d->request.holder;
+    const struct writer_holder *holder = &d->write.holder;
 
     if (holder->transaction && !holder->ending && d->users == 0)
         ending_set(d, unknown_text);
@@ -305,7 +305,7 @@ static void timer_fired(struct env_timer *t)
 
 void writer_holder_init(struct database *d)
 {
-    list_init(&d->request.holder.steps);
-    list_init(&d->request.holder.waiting);
-    env_timer_init(&d->request.holder.timer, d->env, timer_fired, d);
+    list_init(&d->write.holder.steps);
+    list_init(&d->write.holder.waiting);
+    env_timer_init(&d->write.holder.timer, d->env, timer_fired, d);
 }

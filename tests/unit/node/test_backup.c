@@ -190,9 +190,8 @@ static void free_now(struct env *e, void *ctx)
 static int tear_down(void **state)
 {
     (void)state;
-    assert_int_equal(t.node.request.backups[WIRE_BACKUP_FOR_CLIENT],
-                     0); /* every test leaves none */
-    assert_int_equal(t.node.default_db->request.client_backups.vacuumed, 0);
+    assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0); /* every test leaves none */
+    assert_int_equal(t.node.default_db->read.client_backups.vacuumed, 0);
     assert_int_equal(t.node.request.table.live_count, 0);
     in_lane(list_run);
     assert_int_equal(t.copies, 0);
@@ -340,7 +339,7 @@ static void test_a_backup_that_is_not_pulled_ends_with_an_error(void **state)
         run_ms(LIMIT_PARTS_STALL_MS);
         assert_int_equal(k->ends, 1);
         assert_int_equal(k->rc, ERR_TIMEOUT);
-        assert_int_equal(t.node.request.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+        assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
     }
 }
 
@@ -432,7 +431,7 @@ static void test_a_backup_can_be_canceled_at_any_time(void **state)
             run_ms(1000);
             assert_int_equal(k->parts, parts);
             assert_int_equal(k->ends, ends);
-            assert_int_equal(t.node.request.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+            assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
         }
     }
 }
@@ -455,11 +454,11 @@ static void test_a_new_database_ends_it(void **state)
 
     (void)state;
     ask(k, WIRE_BACKUP_BINARY);
-    t.node.default_db->request.access = ACCESS_INSTALLING;
+    t.node.default_db->access = ACCESS_INSTALLING;
     pull(k);
     assert_int_equal(k->ends, 1);
     assert_int_equal(k->rc, ERR_CANCELED);
-    assert_int_equal(t.node.request.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+    assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
     ask(&t.requesters[1], WIRE_BACKUP_BINARY);
     assert_int_equal(t.requesters[1].rc, ERR_FULL);
 }
@@ -473,7 +472,7 @@ static void test_a_stop_ends_it(void **state)
     t.node.default_db->phase = NODE_STOPPING;
     pull(k);
     assert_int_equal(k->rc, ERR_CANCELED);
-    assert_int_equal(t.node.request.backups[WIRE_BACKUP_FOR_CLIENT], 0);
+    assert_int_equal(t.node.read.backups[WIRE_BACKUP_FOR_CLIENT], 0);
 }
 
 static void test_leftovers_of_a_crash_are_removed(void **state)

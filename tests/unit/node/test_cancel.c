@@ -213,7 +213,7 @@ static void test_a_group_that_is_ended_too_late_reports_success(void **state)
     for (int way = 0; way < 3; way++) { /* by the first client, the second, an operator */
         begin();
         assert_true(host_call(t.a.host, submit_two_now, asked));
-        const struct writer *x = &t.a.node->default_db->request.writer;
+        const struct writer *x = &t.a.node->default_db->write.writer;
         while (!(x->count == 2 && x->batch.done == 2) && !asked[0].answered)
             (void)world_run_for(t.world, 1000);
         assert_int_equal(x->state, WRITER_RUNNING);

@@ -150,7 +150,7 @@ static void test_a_repair_ends_a_series_of_the_leader(void **state)
 
     (void)state;
     submit(&c, &t.a, "INSERT INTO t VALUES(randomblob(4000000))");
-    RUN_UNTIL(one_of(&t.a)->request.writer.needs_entry);
+    RUN_UNTIL(one_of(&t.a)->write.writer.needs_entry);
     assert_true(host_call(t.a.host, damage_now, one_of(&t.a)));
     RUN_UNTIL(t.a.node->counters.repairs == 1);
     const bool written = await(&c) == 0;
@@ -307,7 +307,7 @@ static void test_a_leader_that_cannot_apply_rarely_transfers_leadership(void **s
     for (int step = 0; step < 300; step++, run_ms(100)) {
         for (int i = 0; i < 3; i++) {
             all[i]->node->config.limits.database_idle_ms = 60000;
-            (void)err_set(&one_of(all[i])->request.apply.obstacle, 0, "a test");
+            (void)err_set(&one_of(all[i])->apply.obstacle, 0, "a test");
         }
     }
     assert_in_range(t.a.node->view.hard.term, term + 1, term + 3);
@@ -317,7 +317,7 @@ static void test_a_leader_that_cannot_apply_rarely_transfers_leadership(void **s
 static void test_idle_databases_leave_memory_that_is_short(void **state)
 {
     (void)state;
-    t.a.node->config.db.memory_bytes = t.a.node->request.space.others.memory / 2;
+    t.a.node->config.db.memory_bytes = t.a.node->space.others.memory / 2;
     run_ms(2000);
     assert_int_equal(t.a.node->databases.count, on_disk ? 2 : 0);
 }
@@ -351,9 +351,9 @@ static void fresh_check(struct env *e, void *ctx)
     bool *fresh = ctx;
 
     (void)e;
-    t.c.node->request.freshness.announced++; /* a committed entry has not arrived yet */
+    t.c.node->read.freshness.announced++; /* a committed entry has not arrived yet */
     *fresh = read_freshness_check(t.c.node, &req);
-    t.c.node->request.freshness.announced--;
+    t.c.node->read.freshness.announced--;
 }
 
 static void test_strict_freshness_compares_two_times_of_one_entry(void **state)
@@ -361,10 +361,10 @@ static void test_strict_freshness_compares_two_times_of_one_entry(void **state)
     bool fresh;
 
     (void)state;
-    one_of(&t.c)->request.apply.paused = true;
+    one_of(&t.c)->apply.paused = true;
     rows_add("one", 1);
     run_ms(1000);
-    one_of(&t.c)->request.apply.paused = false;
+    one_of(&t.c)->apply.paused = false;
     run_ms(200);
     assert_true(host_call(t.c.host, fresh_check, &fresh));
     assert_false(fresh);
@@ -379,7 +379,7 @@ static void test_a_slow_database_makes_its_node_late(void **state)
     const uint64_t index = t.a.node->view.last_index;
 
     (void)state;
-    one_of(&t.c)->request.apply.paused = true;
+    one_of(&t.c)->apply.paused = true;
     rows_add("one", 1);
     run_ms(1000);
     rows_add("two", 1);
@@ -387,7 +387,7 @@ static void test_a_slow_database_makes_its_node_late(void **state)
     assert_int_equal(status_of(&t.c)->applied_index, index);
     assert_false(node_has_caught_up(&status, status.term, status.commit_index));
     assert_true(host_call(t.c.host, stale_check, NULL));
-    one_of(&t.c)->request.apply.paused = false;
+    one_of(&t.c)->apply.paused = false;
     run_ms(200);
     assert_int_equal(status_of(&t.c)->applied_index, index + 2);
 }
@@ -400,11 +400,11 @@ static void test_a_follower_does_not_store_far_more_than_it_applies(void **state
     host_crash(t.c.host, HOST_CRASH_POWER);
     host_start(t.c.host, boot, &t.c);
     run_ms(2000);
-    one_of(&t.c)->request.apply.paused = true;
+    one_of(&t.c)->apply.paused = true;
     for (int i = 0; i < 40; i++, run_ms(50))
         rows_add("one", 1);
     assert_true(t.c.node->view.last_index + 10 < t.a.node->view.last_index);
-    one_of(&t.c)->request.apply.paused = false;
+    one_of(&t.c)->apply.paused = false;
     expect_everywhere("SELECT count(*) FROM t", 0);
     expect_rows("one", 41);
 }
@@ -454,11 +454,11 @@ static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
     rows_add("one", 1);
     log_delete();
     submit(&c, &t.a, "INSERT INTO t VALUES(randomblob(20000000))");
-    RUN_UNTIL(d->applied_index > d->request.apply.state.complete_index);
+    RUN_UNTIL(d->applied_index > d->apply.state.complete_index);
     host_crash(t.b.host, HOST_CRASH_POWER);
     run_ms(20);
     assert_true(host_call(t.a.host, default_snapshot_now, NULL));
-    RUN_UNTIL(t.a.node->default_db->snapshot.stored.index > d->request.apply.state.complete_index);
+    RUN_UNTIL(t.a.node->default_db->snapshot.stored.index > d->apply.state.complete_index);
     host_start(t.c.host, boot, &t.c);
     run_ms(20 * 1000);
     assert_true(t.c.node->snapshot.fetch.index == 0 && t.c.node->counters.installs > 0);

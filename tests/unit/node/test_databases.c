@@ -145,7 +145,7 @@ static void test_only_a_running_statement_delays_the_transfer_for_disk_space(voi
         RUN_UNTIL(answered(&deletes[i]));
         run_ms(1500);
         long_delete_submit(&deletes[i]);
-        assert_true(leads(&t.a) && t.a.node->request.space.low);
+        assert_true(leads(&t.a) && t.a.node->space.low);
     }
     for (; leads(&t.a); run_ms(500)) {
         assert_false(answered(&deletes[1]));
@@ -230,7 +230,7 @@ static void test_an_open_database_does_not_keep_the_entries_of_default(void **st
 
     (void)state;
     t.a.node->config.snapshot.entries = 2;
-    t.a.node->config.limits.databases_log_bytes = t.a.node->request.route.bytes + 100000;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->route.bytes + 100000;
     for (int i = 0; i < 20; i++, run_ms(200))
         execute("INSERT INTO t(x) VALUES(randomblob(30000))");
     assert_int_equal(t.a.node->counters.databases.closed, 0);
@@ -414,7 +414,7 @@ static int64_t rows_after_rename(bool knows_name)
     expect_rows("one", 1);
     const struct database_slot *s = catalog_find(&t.c.node->catalog, slice_str("one"))->ctx;
     links_set(&t.c, knows_name);
-    s->database->request.apply.paused = true;
+    s->database->apply.paused = true;
     rows_add("one", knows_name ? 2 : 0);
     assert_int_equal(change(&t.a, WIRE_CATALOG_ALTER, "one", "live"), 0);
     rows_add("live", knows_name ? 0 : 2);
@@ -423,7 +423,7 @@ static int64_t rows_after_rename(bool knows_name)
     run_ms(1);
     links_set(&t.c, true);
     run_ms(3000);
-    s->database->request.apply.paused = false;
+    s->database->apply.paused = false;
     return await(&c) ? c.reply.rc : c.reply.value;
 }
 
@@ -459,7 +459,7 @@ static void test_an_open_database_does_not_keep_changes_of_the_catalog(void **st
     const uint64_t index = t.a.node->routed_index;
 
     (void)state;
-    t.a.node->config.limits.databases_log_bytes = t.a.node->request.route.bytes + 200;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->route.bytes + 200;
     for (int i = 0; i < 20; i++, run_ms(200))
         assert_int_equal(change(&t.a, WIRE_CATALOG_CREATE, "one", ""), ERR_EXISTS);
     assert_true(node_saved_index(t.a.node) > index);
@@ -492,8 +492,8 @@ static void catch_up_during_a_long_write(bool pauses)
     submit(&endless, &t.a, ENDLESS "INSERT INTO t SELECT i FROM c WHERE i < 0");
     run_ms(100);
     EACH_DATABASE (t.a.node, d) /* like one long instruction, which cannot pause */
-        if (!pauses && d->request.writer.state == WRITER_RUNNING)
-            d->request.writer.started_ns += 3600 * ENV_S_NS;
+        if (!pauses && d->write.writer.state == WRITER_RUNNING)
+            d->write.writer.started_ns += 3600 * ENV_S_NS;
     execute("INSERT INTO t(x) VALUES(1)");
     assert_true(host_call(t.a.host, snapshot_now, NULL));
     run_ms(1000);

@@ -122,7 +122,7 @@ static void test_the_busy_timeout_applies_only_to_transactions(void **state)
 
     (void)state;
     t.a.node->config.transaction.wait_ms = 1;
-    t.a.node->default_db->request.writer.stopping = true; /* it is idle, but starts nothing */
+    t.a.node->default_db->write.writer.stopping = true; /* it is idle, but starts nothing */
     submit(&c, &t.b, "DELETE FROM t");
     run_ms(t.a.node->config.apply_timeout_ms - 100);
     assert_false(answered(&c));

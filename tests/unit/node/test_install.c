@@ -177,7 +177,7 @@ static void test_a_received_snapshot_is_dropped_if_a_snapshot_waits_for_space(vo
         call_run(receive_run);
         assert_true(host_call(t.host, install_now, NULL));
         run_ms(1000);
-        assert_int_equal(t.node.default_db->request.access, ACCESS_SERVING);
+        assert_int_equal(t.node.default_db->access, ACCESS_SERVING);
         assert_null(t.node.default_db->snapshot.install.receive);
     }
     assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
@@ -198,12 +198,12 @@ static void test_a_repair_does_not_install_a_malformed_snapshot(void **state)
 static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
 {
     (void)state;
-    t.node.default_db->applied_index = t.node.routed_index = t.node.request.route.target = 10;
+    t.node.default_db->applied_index = t.node.routed_index = t.node.route.target = 10;
     for (int i = 0; i < 2; i++) {
         call_run(receive_run);
         assert_true(host_call(t.host, install_now, NULL));
         run_ms(1000);
-        assert_int_equal(t.node.default_db->request.access, ACCESS_SERVING);
+        assert_int_equal(t.node.default_db->access, ACCESS_SERVING);
     }
     assert_int_equal(t.node.default_db->applied_index, 10);
 }
@@ -211,20 +211,20 @@ static void test_a_snapshot_that_came_too_late_is_dropped(void **state)
 static void test_nothing_is_switched_during_a_read(void **state)
 {
     (void)state;
-    t.node.default_db->request.readers_busy = 1;
+    t.node.default_db->read.readers_busy = 1;
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
     run_ms(60000);
-    assert_int_equal(t.node.default_db->request.access, ACCESS_INSTALLING);
+    assert_int_equal(t.node.default_db->access, ACCESS_INSTALLING);
     assert_int_equal(t.node.default_db->snapshot.install.step, INSTALL_WAIT);
-    t.node.default_db->request.readers_busy = 0;
+    t.node.default_db->read.readers_busy = 0;
 }
 
 static void look_again(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    t.node.default_db->request.readers_busy = 0;
+    t.node.default_db->read.readers_busy = 0;
     t.node.default_db->snapshot.install.index = 10;
     snapshot_install_progress(t.node.default_db);
 }
@@ -235,13 +235,13 @@ static void test_a_snapshot_of_a_later_term_is_dropped(void **state)
 {
     (void)state;
     t.node.view.hard.term = 0; /* the stored snapshot's is 1 */
-    t.node.default_db->request.readers_busy = 1;
+    t.node.default_db->read.readers_busy = 1;
     call_run(receive_run);
     assert_true(host_call(t.host, install_now, NULL));
-    assert_int_equal(t.node.default_db->request.access, ACCESS_INSTALLING);
+    assert_int_equal(t.node.default_db->access, ACCESS_INSTALLING);
     assert_true(host_call(t.host, look_again, NULL));
     run_ms(1000);
-    assert_int_equal(t.node.default_db->request.access, ACCESS_SERVING);
+    assert_int_equal(t.node.default_db->access, ACCESS_SERVING);
     assert_null(t.node.default_db->snapshot.install.receive);
     assert_int_equal(snapshot_store_now(t.node.default_db->snapshot.stored.store)->index, 0);
 }

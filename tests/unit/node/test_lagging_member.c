@@ -66,7 +66,7 @@ static void expect_a_postponed_snapshot(const char *sql)
     n->default_db->snapshot.policy.late_receiver = t.c.node->id;
     while (waiting <= 2 * POSTPONED_BYTES && n->default_db->snapshot.stored.index == index) {
         uint64_t grown = n->replication.log.stat.disk_bytes - log_bytes;
-        uint64_t changed = n->default_db->request.apply.state.bytes_since_snapshot;
+        uint64_t changed = n->default_db->apply.state.bytes_since_snapshot;
         waiting = grown > changed ? grown : changed;
         execute_at(&t.a, sql);
         run_ms(100);
@@ -304,7 +304,7 @@ static void test_writes_are_not_slowed_down_forever(void **state)
 
     (void)state;
     join_over_a_slow_link();
-    const struct writer *writer = &t.a.node->default_db->request.writer;
+    const struct writer *writer = &t.a.node->default_db->write.writer;
     for (int i = 0; i < 3000 && !t.a.node->snapshot.catch_up.learner.given_up; i++) {
         execute_at(&t.a, "REPLACE INTO t VALUES(1, randomblob(12000))");
         run_ms(50);

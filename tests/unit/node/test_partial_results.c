@@ -125,8 +125,8 @@ static void close_run(struct env_job *j)
 {
     (void)j;
     for (uint32_t i = 0; i < CONNECTIONS; i++)
-        if (t.node.default_db->request.readers[i].reader)
-            db_reader_close(t.node.default_db->request.readers[i].reader);
+        if (t.node.default_db->read.readers[i].reader)
+            db_reader_close(t.node.default_db->read.readers[i].reader);
     db_close(t.node.default_db->db);
     t.node.default_db->db = NULL;
 }
@@ -214,9 +214,9 @@ static void free_now(struct env *e, void *ctx)
 static int tear_down(void **state)
 {
     (void)state;
-    assert_int_equal(t.node.default_db->request.readers_busy, 0); /* every test leaves them free */
-    assert_int_equal(t.node.request.reads_running, 0);
-    assert_int_equal(t.node.request.parts_count, 0);
+    assert_int_equal(t.node.default_db->read.readers_busy, 0); /* every test leaves them free */
+    assert_int_equal(t.node.read.reads_running, 0);
+    assert_int_equal(t.node.read.parts_count, 0);
     assert_int_equal(t.node.request.table.live_count, 0);
     assert_true(host_call(t.host, close_now, NULL));
     run_ms(1000);
@@ -357,7 +357,7 @@ static void replace_now(struct env *e, void *ctx)
     ask_now(e, &p->test_request);
     if (p->pulled)
         pull_now(e, p->pulled);
-    t.node.default_db->request.access = ACCESS_INSTALLING;
+    t.node.default_db->access = ACCESS_INSTALLING;
     request_read_cancel_all(t.node.default_db, p->running);
 }
 
@@ -462,10 +462,10 @@ static void test_a_cancel_at_any_time_frees_the_connection(void **state)
         ask(k, rows_sql);
         for (uint32_t i = 0; i < pulls; i++)
             pull(k);
-        assert_int_equal(t.node.default_db->request.readers_busy, 1);
+        assert_int_equal(t.node.default_db->read.readers_busy, 1);
         assert_true(host_call(t.host, forget_now, k));
         run_ms(1000);
-        assert_int_equal(t.node.default_db->request.readers_busy, 0);
+        assert_int_equal(t.node.default_db->read.readers_busy, 0);
         assert_int_equal(k->ends, 0);
     }
 }
@@ -477,7 +477,7 @@ static void test_a_read_canceled_while_running_gets_no_reply(void **state)
 
     (void)state;
     assert_true(host_call(t.host, ask_now, &q));
-    assert_int_equal(t.node.request.reads_running, 1);
+    assert_int_equal(t.node.read.reads_running, 1);
     assert_true(host_call(t.host, forget_now, k));
     run_ms(1000);
     assert_int_equal(k->parts + k->ends, 0);
@@ -556,7 +556,7 @@ static void test_a_long_read_frees_its_slot_for_others(void **state)
     run_ms(2 * LIMIT_READ_SHORT_MS);
     expect_text(&t.requesters[1], "7\n");
     assert_int_equal(t.requesters[0].ends, 0);
-    assert_int_equal(t.node.request.reading.long_count, 1);
+    assert_int_equal(t.node.read.places.long_count, 1);
     run_ms(20000);
     expect_text(&t.requesters[0], "50000\n");
 }
@@ -605,10 +605,10 @@ static void test_a_canceled_read_does_not_run_to_its_end(void **state)
     submit(&t.requesters[0], seconds_sql(1));
     submit(&t.requesters[1], seconds_sql(15));
     run_ms(2 * LIMIT_READ_SHORT_MS);
-    assert_int_equal(t.node.default_db->request.readers_busy, 2);
+    assert_int_equal(t.node.default_db->read.readers_busy, 2);
     assert_true(host_call(t.host, forget_now, &t.requesters[1]));
     run_ms(3000);
-    assert_int_equal(t.node.default_db->request.readers_busy, 0);
+    assert_int_equal(t.node.default_db->read.readers_busy, 0);
     assert_int_equal(t.requesters[1].ends, 0);
 }
 

@@ -50,7 +50,7 @@ static void boot(struct env *e, void *ctx)
     env_turn_init(&n->request.turn, e, turn_ran, n);
     node_parts_init(&t.node);
     read_index_init(n);
-    list_init(&n->request.confirming);
+    list_init(&n->read.confirming);
     request_retry_init(n);
     t.count = 0;
     for (uint32_t i = 0; i < WAITS; i++) {
@@ -109,7 +109,7 @@ static void apply_to(struct env *e, void *ctx)
 /* Two reads share a request. A third read arrives after the request was sent. */
 static void ask_two_and_one(struct env *e, void *ctx)
 {
-    struct read_index_state *x = &t.node.request.read_index;
+    struct read_index_state *x = &t.node.read.index;
 
     (void)e;
     (void)ctx;
@@ -168,7 +168,7 @@ static void give_up(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     list_remove(&t.waits[0].link);
-    t.node.request.read_index.late = true;
+    t.node.read.index.late = true;
     t.node.view.leader = 0; /* no leader for a new request yet */
     read_index_end_of_turn(&t.node);
 }
@@ -176,7 +176,7 @@ static void give_up(struct env *e, void *ctx)
 /* Returns the reads that wait for the next request, in order, as digits. */
 static uint32_t unsent(void)
 {
-    const struct list *head = &t.node.request.read_index.unsent;
+    const struct list *head = &t.node.read.index.unsent;
     uint32_t digits = 0;
 
     for (const struct list *l = head->next; l != head; l = l->next)

@@ -80,8 +80,8 @@ static void expect_healed(struct server *s)
     assert_true(s->open);
     assert_false(s->node->default_db->snapshot.repair.active);
     assert_int_equal(s->node->default_db->applied_index, t.a.node->default_db->applied_index);
-    assert_int_equal(s->node->default_db->request.apply.state.checksum,
-                     t.a.node->default_db->request.apply.state.checksum);
+    assert_int_equal(s->node->default_db->apply.state.checksum,
+                     t.a.node->default_db->apply.state.checksum);
     node_check(s->node);
 }
 
@@ -781,10 +781,10 @@ static void test_running_nodes_that_all_await_a_repair_apply_their_log_again(voi
                   t.c.node->default_db->applied_index < applied);
         struct server *first = t.b.node->default_db->applied_index < applied ? &t.b : &t.c;
         assert_false(node_is_ready(first->node));
-        first->node->default_db->request.apply.paused = true;
+        first->node->default_db->apply.paused = true;
         submit(&read, first, "SELECT count(*) FROM u");
         assert_true(await(&read) == ERR_NOT_READY || read.reply.value == 3);
-        first->node->default_db->request.apply.paused = false;
+        first->node->default_db->apply.paused = false;
         expect_everywhere("SELECT count(*) FROM u", 3);
         assert_int_equal(t.a.node->view.hard.term, term + 1);
         assert_int_equal(repairs_begun(), 3);

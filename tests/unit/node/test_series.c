@@ -121,7 +121,7 @@ static void test_each_contact_announces_the_commit_index(void **state)
 
     (void)state;
     for (int i = 0; i < 500; i++) {
-        const struct read_freshness *f = &followers[i % 2]->request.freshness;
+        const struct read_freshness *f = &followers[i % 2]->read.freshness;
         uint64_t committed = t.a.node->view.commit_index;
         run_ms(STEP_MS);
         uint64_t contact_ns = f->contact_ns;

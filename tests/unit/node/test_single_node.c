@@ -45,7 +45,7 @@ static void abandon_reads(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    assert_false(list_empty(&t.a.node->default_db->request.short_reads.batch));
+    assert_false(list_empty(&t.a.node->default_db->read.short_reads.batch));
     for (int i = 0; i < READS; i++)
         node_abandon(t.a.node, tickets[i]);
 }

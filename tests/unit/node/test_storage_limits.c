@@ -166,7 +166,7 @@ static void test_vacuum_needs_five_times_the_database(void **state)
     struct sim_disk *disk = host_disk(t.a.host);
     sim_disk_config(disk)->quota_bytes = sim_disk_used_bytes(disk) + (uint64_t)LONG_BYTES / 10 * 52;
     execute("VACUUM");
-    assert_int_equal(t.a.node->default_db->request.apply.state.counters.vacuums.failed, 0);
+    assert_int_equal(t.a.node->default_db->apply.state.counters.vacuums.failed, 0);
     run_ms(10000);
     assert_int_equal(t.a.node->default_db->snapshot.stored.index,
                      t.a.node->default_db->applied_index);

@@ -329,7 +329,7 @@ static void test_a_load_that_waits_for_space_blocks_neither_reads_nor_the_cluste
 static bool before_chunks(void *ctx)
 {
     (void)ctx;
-    return t.a.node->default_db->request.apply.state.load_bytes_since_snapshot == 0;
+    return t.a.node->default_db->apply.state.load_bytes_since_snapshot == 0;
 }
 
 static void test_a_load_that_loses_its_leader_names_a_slow_disk(void **state)
@@ -415,8 +415,8 @@ static void costs_measure(void)
     run_ms(1000);
     for (int i = 0; i < 3; i++) {
         cost[i].written = bytes_written(servers[i]) - cost[i].written;
-        assert_int_equal(servers[i]->node->default_db->request.apply.state.checksum,
-                         t.a.node->default_db->request.apply.state.checksum);
+        assert_int_equal(servers[i]->node->default_db->apply.state.checksum,
+                         t.a.node->default_db->apply.state.checksum);
         print_message("%s: %llu KB written, at most %llu KB used\n", servers[i]->name,
                       (unsigned long long)cost[i].written / 1024,
                       (unsigned long long)cost[i].used_most / 1024);
@@ -542,13 +542,13 @@ static void test_an_interrupted_vacuum_frees_its_space(void **state)
     cluster_start();
     upload_start(file_large, true);
     costs_measure();
-    const uint64_t checksum = t.b.node->default_db->request.apply.state.checksum;
+    const uint64_t checksum = t.b.node->default_db->apply.state.checksum;
     assert_true(host_call(t.a.host, execute_now, (void *)(uintptr_t)"VACUUM"));
     (void)world_run_while(t.world, 10 * ENV_S_NS, before_half, NULL);
     assert_false(before_half(NULL));
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     run_ms(10000);
-    assert_int_equal(t.b.node->default_db->request.apply.state.checksum, checksum);
+    assert_int_equal(t.b.node->default_db->apply.state.checksum, checksum);
     assert_int_equal(snapshot_store_now(t.b.node->default_db->snapshot.stored.store)
                          ->set[SNAPSHOT_LOAD]
                          .page_count,
@@ -697,7 +697,7 @@ static void text_add(const char *sql)
 
 static uint64_t loads(void)
 {
-    return t.a.node->default_db->request.apply.state.counters.loads;
+    return t.a.node->default_db->apply.state.counters.loads;
 }
 
 static void test_a_large_text_is_executed_on_a_copy(void **state)
@@ -732,7 +732,7 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
         assert_true(host_call(t.a.host, cancel_now, NULL));
         run_ms(1000);
         assert_null(t.a.node->uploads.at[0]);
-        assert_int_equal(t.a.node->default_db->request.backup_count, 0);
+        assert_int_equal(t.a.node->default_db->read.backup_count, 0);
         expect_nothing_left();
     }
     assert_int_equal(up.rc, 0);

@@ -29,7 +29,7 @@ static void end(bool vacuumed, bool as_file)
                       251);
     run_ms(5000);
     const struct node *n = t.c.node;
-    assert_int_equal(n->default_db->request.apply.state.page_count < 300, vacuumed);
+    assert_int_equal(n->default_db->apply.state.page_count < 300, vacuumed);
     assert_int_equal(n->default_db->snapshot.replace.index != 0, as_file);
     assert_int_equal(
         snapshot_store_now(n->default_db->snapshot.stored.store)->set[SNAPSHOT_LOAD].page_count, 0);
@@ -59,7 +59,7 @@ static int vacuum_beside_reader(struct server *at, bool is_backup, bool late)
 
     if (late) {
         submit(&vacuum, &t.a, "VACUUM");
-        RUN_UNTIL(t.b.node->default_db->request.apply.state.load_bytes_since_snapshot > 0);
+        RUN_UNTIL(t.b.node->default_db->apply.state.load_bytes_since_snapshot > 0);
     }
     if (!is_backup)
         reader = (struct call){.is_query = true, .step = WIRE_STEP_SNAPSHOT, .transaction = 7};
@@ -188,7 +188,7 @@ static void test_the_leader_stops_while_it_asks(void **state)
     begin(true);
     links_set(&t.b, false);
     submit(&c, &t.a, "VACUUM");
-    RUN_UNTIL(t.a.node->default_db->request.writer.vacuum.survey.asking);
+    RUN_UNTIL(t.a.node->default_db->write.writer.vacuum.survey.asking);
     t.statements_may_fail = true; /* the next leader executes it, and is interrupted */
     stop_a();
     assert_true(answered(&c));

@@ -34,8 +34,8 @@ static void end(void)
 /* Notes the size of the WAL, and returns `done`. */
 static bool measure(const struct server *s, bool done)
 {
-    if (s->node->default_db->request.apply.state.wal_used_bytes > longest_bytes)
-        longest_bytes = s->node->default_db->request.apply.state.wal_used_bytes;
+    if (s->node->default_db->apply.state.wal_used_bytes > longest_bytes)
+        longest_bytes = s->node->default_db->apply.state.wal_used_bytes;
     return done;
 }
 
@@ -91,12 +91,12 @@ static void test_a_new_leader_applies_its_backlog(void **state)
 {
     (void)state;
     begin();
-    t.c.node->default_db->request.apply.paused = true;
+    t.c.node->default_db->apply.paused = true;
     for (int i = 0; i < WRITES; i++)
         execute_at(&t.a, "UPDATE u SET n = n + 1");
     leadership_transfer(&t.a, &t.c);
     sim_disk_config(host_disk(t.c.host))->sync_ns = 20 * ENV_MS_NS;
-    t.c.node->default_db->request.apply.paused = false;
+    t.c.node->default_db->apply.paused = false;
     RUN_UNTIL(measure(&t.c, caught_up(&t.c)));
     end();
 }
@@ -108,14 +108,14 @@ static void test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log(vo
     begin();
     struct node *n = t.c.node;
     n->replication.cache.bytes_max = WAL_BYTES / 4;
-    n->default_db->request.apply.paused = true;
+    n->default_db->apply.paused = true;
     for (int i = 0; i < WRITES; i++)
         execute_at(&t.a, "UPDATE u SET n = n + 1, x = randomblob(3900)");
     run_ms(5000);
     assert_in_range(n->replication.cache.bytes, 0, WAL_BYTES / 2);
     assert_in_range(n->view.last_index, 0, t.a.node->view.last_index / 2);
     assert_int_equal(n->view.leader, t.a.node->id);
-    n->default_db->request.apply.paused = false;
+    n->default_db->apply.paused = false;
     RUN_UNTIL(measure(&t.c, caught_up(&t.c)));
     end();
 }

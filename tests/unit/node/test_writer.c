@@ -15,12 +15,12 @@ static void small_entries(struct node_config *c)
 
 static bool is_running(void)
 {
-    return t.a.node->default_db->request.writer.state == WRITER_RUNNING;
+    return t.a.node->default_db->write.writer.state == WRITER_RUNNING;
 }
 
 static bool is_unpublished(void)
 {
-    return t.a.node->default_db->request.writer.unpublished_count > 0;
+    return t.a.node->default_db->write.writer.unpublished_count > 0;
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */
@@ -101,7 +101,7 @@ static void test_other_entries_do_not_wait_for_a_long_write(void **state)
         RUN_UNTIL(is_running());
         t.a.node->config.db.wal_limit_bytes = 1;
         assert_true(host_call(t.a.host, snapshot_request_now, &stored));
-        assert_int_equal(t.a.node->default_db->request.apply.paused, on_disk);
+        assert_int_equal(t.a.node->default_db->apply.paused, on_disk);
         assert_true(host_call(t.a.host, remove_c_now, &removed));
         submit(&read, &t.b, ROWS);
         run_ms(500);
@@ -110,10 +110,8 @@ static void test_other_entries_do_not_wait_for_a_long_write(void **state)
         assert_int_equal(await(&long_one), 0);
         assert_true(long_one.reply.index > read.reply.index);
         RUN_UNTIL(stored && caught_up(&t.b));
-        assert_int_equal(t.a.node->default_db->request.apply.state.changed_index,
-                         long_one.reply.index);
-        assert_int_equal(t.b.node->default_db->request.apply.state.changed_index,
-                         long_one.reply.index);
+        assert_int_equal(t.a.node->default_db->apply.state.changed_index, long_one.reply.index);
+        assert_int_equal(t.b.node->default_db->apply.state.changed_index, long_one.reply.index);
         world_destroy(t.world);
     }
 }
@@ -342,7 +340,7 @@ static void test_leadership_ends_in_the_step_that_proposes(void **state)
         RUN_UNTIL(t.a.node->view.last_index > last || !leads(&t.a));
         assert_true(t.a.node->view.last_index > last && !leads(&t.a));
         assert_int_equal(await(&lost), ERR_LEADERSHIP_LOST);
-        assert_int_equal(t.a.node->default_db->request.writer.state, WRITER_IDLE);
+        assert_int_equal(t.a.node->default_db->write.writer.state, WRITER_IDLE);
         assert_false(is_unpublished());
         expect_taken_back();
     }
@@ -369,7 +367,7 @@ static void test_a_write_that_runs_during_a_transfer_is_executed_once(void **sta
 static bool within_series(const struct server *s)
 {
     return s->node->default_db->applied_index >=
-           s->node->default_db->request.apply.state.complete_index + 3;
+           s->node->default_db->apply.state.complete_index + 3;
 }
 
 static void test_a_large_write_is_published_at_once_and_has_few_bytes_in_flight(void **state)
@@ -386,8 +384,7 @@ static void test_a_large_write_is_published_at_once_and_has_few_bytes_in_flight(
         world_link_set(t.world, t.a.host, t.b.host, false);
         assert_int_equal(number(&t.a, ROWS) | number(&t.b, ROWS), 0);
         run_ms(100);
-        assert_in_range(t.a.node->default_db->request.writer.unpublished_bytes, 32 * 1024,
-                        48 * 1024);
+        assert_in_range(t.a.node->default_db->write.writer.unpublished_bytes, 32 * 1024, 48 * 1024);
         assert_false(answered(&large));
         world_links_heal(t.world);
         host_resume(t.c.host);
@@ -494,8 +491,7 @@ static void test_a_node_stops_while_it_classifies_requests(void **state)
 
     (void)state;
     cluster_begin(1, false, NULL);
-    t.a.node->default_db->request.apply.state.bytes_since_snapshot =
-        0; /* no snapshot delays the stop */
+    t.a.node->default_db->apply.state.bytes_since_snapshot = 0; /* no snapshot delays the stop */
     for (size_t i = 0; i < CALLS; i++) {
         calls[i] = (struct call){.is_request = true, .on_leader = true};
         submit(&calls[i], &t.a, "INSERT INTO t(x) VALUES(1)");

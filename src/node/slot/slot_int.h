@@ -1,20 +1,20 @@
-/* database_int.h — how entries and requests reach one of many databases (docs/internals/databases.md).
- * Included by request_int.h.
+/* slot_int.h — how entries and requests reach one of many databases (docs/internals/databases.md).
+ * LOOP.
  *
  *   catalog_record   every database has one; it is all that a closed database needs
  *   database_slot    exists while the database is open, or entries or requests wait for that
  *   struct database  exists while it is open (node_int.h) */
-#ifndef RQ_DATABASE_INT_H
-#define RQ_DATABASE_INT_H
+#ifndef RQ_NODE_SLOT_INT_H
+#define RQ_NODE_SLOT_INT_H
 
 #include "replication_int.h"
 #include <rq/catalog.h>
+#include <rq/db.h>
 #include <rq/db/space.h>
 #include <rq/node/local.h>
 #include <rq/util/list.h>
 
 struct database;
-struct request_pending;
 
 /* ---- database_slot.c ------------------------------------------------------------------------- */
 
@@ -104,44 +104,72 @@ void database_schedule(struct database *d);          /* it has work at the end o
 /* Like env_job_submit, but each database has a lane APPLY of its own. */
 void database_job_submit(struct database *d, enum env_lane lane, struct env_job *job);
 
-/* ---- log_route.c ----------------------------------------------------------------------------- */
+/* ---- database_access.c ----------------------------------------------------------------------- */
 
-struct log_route {
-    uint64_t target;          /* last committed entry */
-    uint64_t term;            /* of node.routed_index; 0: unknown */
-    struct log_reader reader; /* entries that are no longer in the cache */
-    bool running;
-    uint64_t held_bytes; /* of all slots */
-    uint64_t paused_ns;  /* since when that has kept it from advancing; 0: it has not */
-
-    /* Of the databases other than `default`. */
-    struct list slots;
-    struct list wanted;   /* slots that wait to be opened, oldest first */
-    uint64_t saved_index; /* their stored snapshots have all entries up to here */
-    uint64_t bytes; /* of their entries, since all of them were last made to take a snapshot */
-    bool changed;   /* the stored catalog is older than the one in memory */
+enum database_access {
+    ACCESS_SERVING,
+    ACCESS_LOADING,           /* a loaded file replaces the main file */
+    ACCESS_STALLED,           /* that waits for a snapshot that cannot be taken now */
+    ACCESS_INSTALLING,        /* a received snapshot replaces the database */
+    ACCESS_REPAIRING,         /* the database is damaged */
+    ACCESS_REPAIR_INSTALLING, /* a received snapshot replaces such a database */
+    ACCESS_CLOSED,            /* it is not `default`, and has stopped */
 };
 
-void log_route_init(struct node *n);
-void log_route_on_committed(struct node *n, uint64_t first, uint64_t last);
-void log_route_start_next(struct node *n); /* also within a Raft step */
-void log_route_end_of_turn(struct node *n);
-void log_route_check(struct node *n); /* at intervals */
-/* A snapshot of `default` was installed. */
-void log_route_on_installed(struct node *n, uint64_t index, uint64_t term);
-/* Advances an open database to node.routed_index, after its queued entries. */
-void log_route_skip(struct database *d);
+enum database_use {
+    USE_WRITER = 1 << 0,         /* apply entries; execute writes */
+    USE_READ_QUEUE = 1 << 1,     /* accept a read */
+    USE_READ_START = 1 << 2,     /* start an accepted one */
+    USE_READ_PAUSE = 1 << 3,     /* keep a query open between two parts of its result */
+    USE_BACKUP = 1 << 4,         /* start or continue a backup */
+    USE_PROPOSE = 1 << 5,        /* accept a write as the leader */
+    USE_SNAPSHOT_QUEUE = 1 << 6, /* accept POST /snapshot */
+    USE_SNAPSHOT = 1 << 7,       /* start a snapshot */
+    USE_SCRUB = 1 << 8,          /* check stored pages */
+};
 
-/* ---- request_database.c ---------------------------------------------------------------------- */
+#define DATABASE_DAMAGED_TEXT                                                                      \
+    "the database is damaged on this node, and is being repaired if another member has an intact " \
+    "copy; otherwise drop it, and create it from a backup"
 
-/* Finds the database of a request that this node executes. Returns true if it is open: req->database
- * is set. Otherwise the request has ended, or will be dispatched again. */
-bool request_database_bind(struct request_pending *req, bool writes);
-void request_database_not_restored(struct request_pending *req, const char *name); /* fails req */
-/* On the leader: proposes a change of the catalog. */
-void request_database_change(struct request_pending *req);
-void request_database_on_appended(struct node *n);
-/* Replies to the changes up to this entry. rc, reason: of catalog_apply. */
-void request_database_on_applied(struct node *n, uint64_t index, int rc, const char *reason);
+bool database_access_allows(const struct database *d, enum database_use use);
+const char *database_access_name(const struct database *d); /* for /status */
+
+/* ---- cpu_share.c ----------------------------------------------------------------------------- */
+
+/* A job that executes statements, for cpu_share.c. */
+struct cpu_job {
+    struct list link;
+    struct database *database; /* NULL: it is not in the list */
+    struct env_job *job;
+    uint64_t started_ns;
+};
+
+/* The use of threads and processors by one database. */
+struct database_cpu {
+    struct list read_queue; /* reads that wait for a place for short reads */
+    struct list turn_link;  /* in read_long.turns */
+    uint32_t reads_running; /* its part of those of the node */
+    struct cpu_job writer;
+    uint64_t busy_until_ns; /* ahead of the clock by the recent time of its statements */
+};
+
+struct cpu_share {
+    struct env_timer timer; /* armed while statements run in jobs */
+    struct list jobs;       /* struct cpu_job */
+    uint64_t last_id;       /* the database that was used last */
+    /* Until when these count as active: that database, any other, and any that is not costly. */
+    uint64_t last_until_ns, other_until_ns, light_until_ns;
+};
+
+void cpu_share_init(struct node *n);
+void cpu_share_on_use(struct database *d, uint64_t now_ns); /* by a request or an entry */
+/* Returns true if another database was used within the last seconds. */
+bool cpu_share_is_contended(const struct database *d);
+/* Returns true if its statements have recently kept a thread busy for most of the time. */
+bool cpu_share_is_costly(const struct database *d);
+/* Call them after a job with statements of d was submitted, and in its done(). */
+void cpu_share_job_started(struct cpu_job *c, struct database *d, struct env_job *job);
+void cpu_share_job_ended(struct cpu_job *c);
 
 #endif

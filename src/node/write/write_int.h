@@ -1,90 +1,53 @@
-/* log_apply_int.h — what changes the database: committed entries, and the writer of the leader.
- * Included by request_int.h. */
-#ifndef RQ_LOG_APPLY_INT_H
-#define RQ_LOG_APPLY_INT_H
+/* write_int.h — requests that go through the log, on the leader: it admits them, executes them,
+ * proposes their entries, and replies when these are applied. LOOP, except within jobs. */
+#ifndef RQ_NODE_WRITE_INT_H
+#define RQ_NODE_WRITE_INT_H
 
-#include "database_int.h"
-#include <rq/db.h>
-#include <rq/sql.h>
-#include <rq/util/list.h>
-#include <stdatomic.h>
+#include "request_int.h"
 
-/* ---- database_access.c ----------------------------------------------------------------------- */
+/* ---- request_write.c ------------------------------------------------------------------------- */
 
-enum database_access {
-    ACCESS_SERVING,
-    ACCESS_LOADING,           /* a loaded file replaces the main file */
-    ACCESS_STALLED,           /* that waits for a snapshot that cannot be taken now */
-    ACCESS_INSTALLING,        /* a received snapshot replaces the database */
-    ACCESS_REPAIRING,         /* the database is damaged */
-    ACCESS_REPAIR_INSTALLING, /* a received snapshot replaces such a database */
-    ACCESS_CLOSED,            /* it is not `default`, and has stopped */
-};
+/* Queues a request for the log: in `queue`, or with NULL in the one for its kind. It fails if the
+ * leader accepts no writes. */
+void request_write_queue(struct request_pending *req, struct list *queue);
+/* Queues an executed request before all others, without its results. */
+void request_write_again(struct request_pending *req);
+/* Returns true if the next batch must run even without requests. */
+bool request_write_is_due(const struct database *d);
+/* Proposes the requests that are entries themselves: strong reads and, with `loads`, chunks. */
+void request_write_propose(struct database *d, bool loads);
+/* The request, which is in no queue, waits until entry `index` is applied. */
+void request_write_proposed(struct request_pending *req, uint64_t index, struct list *proposed);
+/* Passes a proposal that Raft has appended to the entry cache, which takes a reference. */
+void request_write_cache(struct node *n, struct log_entry *e);
+/* Raft has appended the entries of request_write_propose. */
+void request_write_on_appended(struct database *d, uint64_t first, uint32_t count);
+/* Fails the writes that wait, or passes them to another leader (ERR_NOT_LEADER). text: may be NULL.
+ */
+void request_write_refuse_all(struct database *d, int rc, const char *text);
+void request_write_on_step_down(struct node *n, struct list *proposed);
+/* Proposals may be possible again. */
+void request_write_resume(struct database *d);
+/* Replies to the requests of applied entries. entries: the last ones; count 0 after a snapshot. */
+void request_write_on_applied(struct database *d, const struct db_entry *entries, uint32_t count);
+/* Fails the requests of the committed entries up to index. */
+void request_write_fail_through(struct database *d, uint64_t index, int rc, const char *text);
 
-enum database_use {
-    USE_WRITER = 1 << 0,         /* apply entries; execute writes */
-    USE_READ_QUEUE = 1 << 1,     /* accept a read */
-    USE_READ_START = 1 << 2,     /* start an accepted one */
-    USE_READ_PAUSE = 1 << 3,     /* keep a query open between two parts of its result */
-    USE_BACKUP = 1 << 4,         /* start or continue a backup */
-    USE_PROPOSE = 1 << 5,        /* accept a write as the leader */
-    USE_SNAPSHOT_QUEUE = 1 << 6, /* accept POST /snapshot */
-    USE_SNAPSHOT = 1 << 7,       /* start a snapshot */
-    USE_SCRUB = 1 << 8,          /* check stored pages */
-};
+/* ---- request_database.c ---------------------------------------------------------------------- */
 
-#define DATABASE_DAMAGED_TEXT                                                                      \
-    "the database is damaged on this node, and is being repaired if another member has an intact " \
-    "copy; otherwise drop it, and create it from a backup"
+/* Finds the database of a request that this node executes. Returns true if it is open: req->database
+ * is set. Otherwise the request has ended, or will be dispatched again. */
+bool request_database_bind(struct request_pending *req, bool writes);
+void request_database_not_restored(struct request_pending *req, const char *name); /* fails req */
+/* On the leader: proposes a change of the catalog. */
+void request_database_change(struct request_pending *req);
+void request_database_on_appended(struct node *n);
+/* Replies to the changes up to this entry. rc, reason: of catalog_apply. */
+void request_database_on_applied(struct node *n, uint64_t index, int rc, const char *reason);
 
-bool database_access_allows(const struct database *d, enum database_use use);
-const char *database_access_name(const struct database *d); /* for /status */
+/* ---- member_survey.c ------------------------------------------------------------------------- */
 
-/* ---- log_apply.c ----------------------------------------------------------------------------- */
-
-struct log_apply {
-    struct env_job job;
-    bool busy;             /* a job applies entries */
-    bool paused;           /* by a snapshot that restarts SQLite's WAL */
-    uint64_t former_index; /* applied before a repair; reads must not see an older state */
-    uint64_t started_ns;
-    struct env_timer retry;      /* armed: the next batch waits */
-    struct err_text obstacle;    /* memory or disk space is short; "": no */
-    int64_t wall_ns;             /* end of the last batch; 0: none */
-    struct db_state state;       /* after the last batch */
-    struct log_reader load;      /* entries that are no longer in the cache */
-    atomic_uint file_operations; /* db_config.file_operations */
-    unsigned operation;          /* its value at the last check */
-    uint64_t operation_ns;       /* first check with that value */
-
-    /* Passes captured rows to their store, after entries were applied without a job. */
-    struct env_job capture_job;
-    bool capture_busy;
-    uint64_t captured_index, run_captured_index; /* the store has the rows up to here */
-    /* The running batch. */
-    uint32_t count;
-    struct db_entry *entries;
-    struct log_entry **refs;
-    uint64_t run_ended_ns;
-    struct db_state run_state;
-    int rc;
-    struct err_text why;
-};
-
-void log_apply_init(struct database *d);
-void log_apply_fini(struct database *d);
-void log_apply_start_next(struct database *d);
-void log_apply_end_of_turn(struct database *d);
-/* Applies the remaining entries of the batch within a job of the caller: first in APPLY, then on
- * the LOOP thread. */
-void log_apply_run(struct database *d);
-void log_apply_finished(struct database *d);
-/* Fails the requests of the batch. Its entries are applied later, or a snapshot contains them. */
-void log_apply_abandon(struct database *d, int rc, const char *why);
-
-/* ---- writer.c ------------------------------------------------------------------------------- */
-
-/* member_survey.c. Zeros begin a survey. It must stay unchanged while `asking`. */
+/* Zeros begin a survey. It must stay unchanged while `asking`. */
 struct member_survey {
     uint64_t database_id; /* whose readers count */
     struct node *node;
@@ -103,6 +66,8 @@ bool member_survey_step(struct node *n, struct member_survey *s);
 void member_survey_fill(struct node *n, uint64_t database_id,
                         struct wire_meta *m); /* the answer of this node */
 
+/* ---- writer.c ------------------------------------------------------------------------------- */
+
 /* Of a batch with as_file. */
 struct writer_vacuum {
     uint64_t bytes, left_bytes; /* of the new file; of those, not in an entry yet */
@@ -110,9 +75,6 @@ struct writer_vacuum {
     bool surveys;
     struct member_survey survey;
 };
-/* load_pace.c. Returns true if its next job must wait; a timer then resumes the writer. Otherwise it
- * has set the choice, and writer.why for a refusal. */
-bool load_pace_vacuum_waits(struct database *d);
 
 enum { WRITER_BATCH_MAX = 256 };
 enum writer_state {
@@ -246,12 +208,6 @@ struct disk_use {
     uint64_t obstacles; /* databases with log_apply.obstacle */
 };
 
-struct load_pace {
-    struct env_timer timer;
-    uint64_t snapshot_ns, member_ns; /* since when a chunk waits for them; 0: it does not */
-    uint64_t archive_ms;             /* how long the present chunks wait for the archive */
-};
-
 struct disk_reserve {
     struct env_job job; /* reads the free disk space */
     struct env *env;
@@ -282,11 +238,6 @@ struct disk_reserve {
     uint64_t run_free_bytes, run_reserve_bytes;
 };
 
-/* load_pace.c. Both return true if the next chunk must wait; a timer then resumes the writer. */
-bool load_pace_awaits_snapshot(struct database *d);
-bool load_pace_awaits_member(struct database *d); /* on the leader */
-void load_pace_init(struct database *d);
-
 void disk_reserve_init(struct node *n);
 void disk_reserve_count(struct database *d); /* its state may have changed */
 /* Returns wire_meta.spare_bytes. If that is 0, the space is being measured. */
@@ -303,5 +254,50 @@ bool disk_reserve_is_near(const struct node *n);
 uint64_t disk_reserve_idle_ms(const struct node *n);
 /* Returns a text for the client if disk space or memory is too low for this write; else NULL. */
 const char *disk_reserve_refusal(struct node *n, const struct request_pending *req);
+
+/* ---- load_pace.c ----------------------------------------------------------------------------- */
+
+struct load_pace {
+    struct env_timer timer;
+    uint64_t snapshot_ns, member_ns; /* since when a chunk waits for them; 0: it does not */
+    uint64_t archive_ms;             /* how long the present chunks wait for the archive */
+};
+
+/* Returns true if the next job of a VACUUM must wait; a timer then resumes the writer. Otherwise it
+ * has set the choice, and writer.why for a refusal. */
+bool load_pace_vacuum_waits(struct database *d);
+/* Both return true if the next chunk must wait; a timer then resumes the writer. */
+bool load_pace_awaits_snapshot(struct database *d);
+bool load_pace_awaits_member(struct database *d); /* on the leader */
+void load_pace_init(struct database *d);
+
+/* ---- state of the module --------------------------------------------------------------------- */
+
+struct database_writes {
+    /* Queues of struct request_pending. */
+    struct list queue;       /* wait for the writer */
+    struct list entry_queue; /* are entries themselves, and wait to be proposed */
+    struct list proposed;    /* by index */
+
+    struct writer writer;
+    struct writer_holder holder;
+    struct auto_maintenance maintenance;
+    struct load_pace pace;
+    struct disk_use counted; /* its part of space.others */
+
+    /* Set by snapshot/. */
+    bool wal_is_full;        /* writes wait for the snapshot in progress (wal_pace.c) */
+    uint64_t snapshot_bytes; /* what the running snapshot stores */
+};
+
+struct write_module {
+    struct list changes;     /* struct request_pending: proposed changes of the catalog */
+    uint32_t *propose_bytes; /* sizes of the entries of one proposal */
+    /* During the Raft step of a proposal, one of these two is its origin. */
+    struct database *proposer;
+    struct request_pending *change;
+    struct ended_holders ended_holders;
+    uint64_t strong_read_term; /* of the last strong read */
+};
 
 #endif

@@ -1,0 +1,79 @@
+/* apply_int.h — passes each committed entry to its database, which applies its entries in the order
+ * of the log. LOOP, except within jobs. */
+#ifndef RQ_NODE_APPLY_INT_H
+#define RQ_NODE_APPLY_INT_H
+
+#include "slot_int.h"
+#include <stdatomic.h>
+
+/* ---- log_route.c ----------------------------------------------------------------------------- */
+
+struct log_route {
+    uint64_t target;          /* last committed entry */
+    uint64_t term;            /* of node.routed_index; 0: unknown */
+    struct log_reader reader; /* entries that are no longer in the cache */
+    bool running;
+    uint64_t held_bytes; /* of all slots */
+    uint64_t paused_ns;  /* since when that has kept it from advancing; 0: it has not */
+
+    /* Of the databases other than `default`. */
+    struct list slots;
+    struct list wanted;   /* slots that wait to be opened, oldest first */
+    uint64_t saved_index; /* their stored snapshots have all entries up to here */
+    uint64_t bytes; /* of their entries, since all of them were last made to take a snapshot */
+    bool changed;   /* the stored catalog is older than the one in memory */
+};
+
+void log_route_init(struct node *n);
+void log_route_on_committed(struct node *n, uint64_t first, uint64_t last);
+void log_route_start_next(struct node *n); /* also within a Raft step */
+void log_route_end_of_turn(struct node *n);
+void log_route_check(struct node *n); /* at intervals */
+/* A snapshot of `default` was installed. */
+void log_route_on_installed(struct node *n, uint64_t index, uint64_t term);
+/* Advances an open database to node.routed_index, after its queued entries. */
+void log_route_skip(struct database *d);
+
+/* ---- log_apply.c ----------------------------------------------------------------------------- */
+
+struct log_apply {
+    struct env_job job;
+    bool busy;             /* a job applies entries */
+    bool paused;           /* by a snapshot that restarts SQLite's WAL */
+    uint64_t former_index; /* applied before a repair; reads must not see an older state */
+    uint64_t started_ns;
+    struct env_timer retry;      /* armed: the next batch waits */
+    struct err_text obstacle;    /* memory or disk space is short; "": no */
+    int64_t wall_ns;             /* end of the last batch; 0: none */
+    struct db_state state;       /* after the last batch */
+    struct log_reader load;      /* entries that are no longer in the cache */
+    atomic_uint file_operations; /* db_config.file_operations */
+    unsigned operation;          /* its value at the last check */
+    uint64_t operation_ns;       /* first check with that value */
+
+    /* Passes captured rows to their store, after entries were applied without a job. */
+    struct env_job capture_job;
+    bool capture_busy;
+    uint64_t captured_index, run_captured_index; /* the store has the rows up to here */
+    /* The running batch. */
+    uint32_t count;
+    struct db_entry *entries;
+    struct log_entry **refs;
+    uint64_t run_ended_ns;
+    struct db_state run_state;
+    int rc;
+    struct err_text why;
+};
+
+void log_apply_init(struct database *d);
+void log_apply_fini(struct database *d);
+void log_apply_start_next(struct database *d);
+void log_apply_end_of_turn(struct database *d);
+/* Applies the remaining entries of the batch within a job of the caller: first in APPLY, then on
+ * the LOOP thread. */
+void log_apply_run(struct database *d);
+void log_apply_finished(struct database *d);
+/* Fails the requests of the batch. Its entries are applied later, or a snapshot contains them. */
+void log_apply_abandon(struct database *d, int rc, const char *why);
+
+#endif

@@ -1,0 +1,138 @@
+/* database_int.h — the life cycle of a database: opens and closes it, decides which databases are
+ * open, and connects them to change capture. LOOP, unless a function names a lane. */
+#ifndef RQ_NODE_DATABASE_INT_H
+#define RQ_NODE_DATABASE_INT_H
+
+#include "membership_int.h"
+#include "slot_int.h"
+#include <rq/cdc.h>
+
+/* node_capture.c */
+struct node_capture {
+    struct cdc *cdc; /* NULL: changes are not captured */
+    const struct cdc_config *config;
+    struct db_capture_sink sink;
+};
+
+/* node_capture_pool.c: the changes of the databases other than `default`. */
+enum { CAPTURE_VISITS = 32 };
+struct capture_pool {
+    struct list readers;   /* of those that are not open */
+    struct capture_visit { /* a database that is opened for its stored changes */
+        uint64_t id;       /* 0: none */
+        uint64_t until_ns;
+    } visits[CAPTURE_VISITS];
+    uint32_t visit_next; /* position in the catalog */
+    struct capture_sum {
+        uint32_t next, count; /* the same; databases with stored changes before it */
+        uint64_t bytes, largest;
+    } sum;
+    struct cdc_share share;
+    uint64_t lowered_ns; /* when its retention_bytes last was */
+};
+
+/* database.c. Its job opens and closes a database other than `default`. */
+struct database_opening {
+    struct env_job job;
+    uint64_t least_index; /* that its stored snapshot must have */
+    bool may_repair;
+    bool trims; /* its close returns free memory to the system */
+    int rc;
+    struct err_text why;
+    struct err_text damage; /* of the stored snapshot; "": none */
+};
+
+/* database_watch.c: about the databases other than `default`. */
+struct database_watch {
+    uint32_t damaged;
+    bool refuses_entries;    /* wal_pace_refuses_entries of any */
+    struct err_text trouble; /* for /status; "": none */
+    uint64_t logged_ns, lanes_ns;
+};
+
+/* database_memory.c */
+struct database_memory {
+    uint64_t wanted_ns;         /* when a database last lacked room for pages */
+    uint64_t freeing_ns;        /* when room was last being made, or none was needed */
+    uint64_t lacks_until_ns;    /* databases in use have recently kept another from being opened */
+    uint64_t exceeded_until_ns; /* committed data has recently had to exceed the budget */
+    uint64_t shrunk_ns;         /* when caches were last freed */
+    uint64_t refusals;          /* of the budget, at the last log line */
+    struct env_log_limit log;
+};
+
+/* database_pool.c */
+struct database_pool {
+    struct list all;         /* every struct database; `default` is the first */
+    struct list by_use;      /* the other open ones, longest idle first */
+    uint32_t count, opening; /* without `default`; those of them whose first job runs */
+    uint32_t closing;        /* those of them that are stopping or stopped */
+    uint32_t extra;          /* those of them with is_extra */
+    uint32_t peak;           /* of count, since memory was last returned to the system */
+    uint64_t freed_ns;       /* when a place was last freed, or none was needed */
+    uint64_t turned_ns;      /* when turns were last ended, a place was given, or none was needed */
+    bool turns_end;          /* a database may have another state than TURN_RUNNING */
+    uint64_t none_waited_ns; /* like the next, but requests in an extra place also wait */
+    uint64_t had_place_ns;   /* when no database last waited for a place */
+    bool has_dropped;        /* an open database must be stopped */
+    struct list frames;      /* requests of other members that wait for a database */
+    atomic_int temp_files;   /* db_space.pooled_files */
+    struct database_watch watch;
+    struct database_memory memory;
+    struct env_timer soon, check;
+    struct capture_pool capture;
+    struct env_log_limit log;
+};
+
+struct database *database_new(struct database_slot *s); /* NULL: memory is short */
+void database_free(struct database *d);
+/* In a job, in this order. Damage that can be repaired is no error: opening.damage has it. */
+int database_open_snapshot(struct database *d, struct err_text *why);
+int database_open_files(struct database *d, struct err_text *why);
+void database_start(struct database *d);
+void database_stop(struct database *d);
+bool database_has_jobs(const struct database *d);
+void database_close_files(struct database *d); /* APPLY */
+
+void database_pool_init(struct node *n);
+void database_pool_stop(struct node *n); /* also stops `default` */
+void database_pool_fini(struct node *n);
+void database_pool_wake(struct node *n);
+void database_pool_close_if_stopped(struct database *d);
+/* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
+void database_pool_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
+
+/* database_turns.c */
+void database_turns_begin(struct database *d); /* it is open, or has got a regular place */
+/* After idle databases were closed. frees: one of them will free its place soon. */
+void database_turns_progress(struct node *n, bool frees);
+/* Returns true if transactions of this process keep d open. They make no requests. */
+bool database_turns_has_local(const struct database *d);
+
+/* Returns true if there is memory to open this database. Otherwise it asks for some.
+ * first: no database that was wanted earlier waits for memory. */
+bool database_memory_admits(struct node *n, const struct database_slot *s, bool first);
+/* Calls try_close for databases whose memory is needed; it returns true if that will be free soon. */
+void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *d));
+/* Returns true while committed data keeps growing beyond the budget. */
+bool database_memory_is_exceeded(const struct node *n);
+/* Returns true if closing d frees much memory. The node must have a budget. */
+bool database_memory_is_large(const struct database *d);
+/* Returns true if closing d frees memory that it does not need. The node must have a budget. */
+bool database_memory_wants_closed(const struct database *d);
+void database_memory_check(struct node *n); /* at intervals */
+
+void database_watch_check(struct node *n); /* at intervals */
+/* LOG, at a start: sets r->ahead_index. Returns 0, or an error with start.why. */
+int database_recovery_check(struct node *n, struct peers_recovery *r);
+
+void node_counters_add(const struct database *d, struct node_counters *out);
+void node_capture_update(struct database *d);
+void node_capture_on_message(struct node *n, raft_id from, struct slice body);
+/* Steps of database.c, for a database other than `default`. */
+void node_capture_create(struct database *d);
+void node_capture_start(struct database *d);
+void node_capture_note(struct database *d);   /* copies its progress to the catalog */
+void node_capture_pool_check(struct node *n); /* at intervals */
+
+#endif

@@ -1,0 +1,197 @@
+/* read_int.h — requests that do not go through the log: queries and backups. Decides which state
+ * a read must see, and on which connection and thread it runs. LOOP, except within jobs. */
+#ifndef RQ_NODE_READ_INT_H
+#define RQ_NODE_READ_INT_H
+
+#include "request_int.h"
+
+/* ---- request_read.c, read_long.c ------------------------------------------------------------- */
+
+struct read_connection {
+    struct db_reader *reader; /* opened by the first job; NULL: not yet */
+    bool busy;
+    bool open;                         /* reader != NULL, after the last job */
+    struct db_query_counts run_counts; /* written by the job */
+    struct db_query_counts counts;     /* after the last job */
+};
+
+struct read_long {
+    struct list turns;   /* the databases that may have queued reads; the first one is next */
+    struct list running; /* short reads in a job, oldest first */
+    struct list waiting; /* long reads without a place */
+    uint32_t long_count; /* long reads in a job */
+    uint64_t crowded_ns; /* when more reads than places were last running because of the disk */
+    struct env_timer timer;
+    bool polls; /* the timer is armed to look for reads that wait for the disk */
+};
+
+void request_read_init(struct node *n);
+/* Queues the request for a read connection. */
+void request_read_start(struct request_pending *req, bool classify);
+void request_read_start_next(struct node *n);
+void request_read_resume(struct database *d); /* it allows USE_READ_START again */
+/* Starts a request of step SNAPSHOT or READ. */
+void request_read_step(struct request_pending *req);
+/* Replies with rc, why and out of a read that has ended. */
+void request_read_reply(struct request_pending *req);
+/* Ends the read transactions that are between two requests. Returns false if there is none. */
+bool request_read_end_snapshots(struct database *d);
+void request_read_next_part(struct request_pending *req);
+/* The database is being replaced: fails paused queries, and optionally interrupts running ones. */
+void request_read_cancel_all(struct database *d, bool running);
+/* All connections must be idle. READ. */
+void request_read_close_connections(struct database *d);
+
+/* Finds running reads that have become long. Places may be free afterwards. */
+void read_long_check(struct node *n);
+void read_long_stop(struct node *n);
+/* Queues a read for a place for short reads. */
+void read_long_enqueue(struct request_pending *req);
+/* Removes the next read from its queue; NULL: none may start now. */
+struct request_pending *read_long_start_next(struct node *n);
+void read_long_job_started(struct request_pending *req);
+void read_long_job_ended(struct request_pending *req);
+/* After a job: returns true if the read was interrupted because no place was free. */
+bool read_long_yielded(struct request_pending *req);
+/* Queues such a read for a place. */
+void read_long_wait(struct request_pending *req);
+
+/* ---- read_short.c ---------------------------------------------------------------------------- */
+
+struct read_short {
+    struct list queue;
+    struct list batch; /* of the running job; empty: there is none */
+    struct env_job job;
+    struct list uncached; /* wait for a job that prefetches their page */
+    uint32_t prefetch_jobs;
+    struct db_short *conn; /* NULL: not open */
+    struct list link;      /* in read_short_totals.waiting */
+    uint64_t excess_ns;    /* by which its reads on the LOOP have exceeded their average time */
+    uint64_t excluded_until_ns; /* until then each read gets a job; 0: not excluded */
+};
+
+/* For all databases together. */
+struct read_short_totals {
+    uint64_t turn_ns;    /* spent on the LOOP in this turn */
+    uint32_t jobs;       /* batches and prefetches */
+    struct list waiting; /* struct read_short that need a job, oldest first */
+};
+
+void read_short_init(struct database *d);
+/* Starts a request that only reads. It is passed to request_read_start if it is not short. */
+void read_short_start(struct request_pending *req);
+void read_short_end_of_turn(struct database *d);
+
+/* ---- read_index.c ---------------------------------------------------------------------------- */
+
+struct read_index_state {
+    struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_idle; zeros: none */
+    struct list unsent;   /* LEADER_INDEX: arrived after the request in flight was sent */
+    struct list sent;     /* LEADER_INDEX: covered by it */
+    struct list unrouted; /* INDEX, by the awaited index: those that wait for the catalog */
+
+    /* On a follower: its request to the leader. */
+    bool in_flight;
+    bool wanted; /* also without reads: it makes the leader send delayed entries, for wait_index */
+    bool late;   /* a read has timed out while it waited for the reply */
+    raft_id leader;
+    uint64_t term;
+    peer_conn conn;
+    uint32_t stream;
+
+    /* On the leader: the newest request of each member. */
+    struct read_index_peer_request {
+        raft_id id; /* 0: free */
+        peer_conn conn;
+        uint32_t stream;
+        uint32_t token; /* identifies Raft's confirmation */
+        bool open;
+    } peer_requests[RAFT_NODES_MAX];
+    uint32_t next_token;
+    uint32_t group; /* of reads of this node that were not passed to Raft yet */
+};
+
+void read_index_init(struct node *n);
+/* Determines the index of a linearizable read, then dispatches it. */
+void read_index_request(struct request_pending *req);
+/* Dispatches the request when the index is applied. */
+void read_index_wait(struct request_pending *req, uint64_t index);
+/* On a leader that has applied all its writes: updates `idle` once a quorum has confirmed it. */
+void read_index_confirm_idle(struct node *n);
+void read_index_end_of_turn(struct node *n);
+void read_index_on_applied(struct database *d);
+/* The same as read_index_wait and read_index_on_applied, for node.routed_index. */
+void read_index_wait_routed(struct request_pending *req, uint64_t index);
+void read_index_on_routed(struct node *n);
+void read_index_on_confirmed(struct node *n, const struct raft_read *r);
+void read_index_on_leader_changed(struct node *n);
+void read_index_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
+void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
+void read_index_on_disconnect(struct node *n, peer_conn c);
+void read_index_check(const struct database *d);
+
+/* ---- read_freshness.c ------------------------------------------------------------------------ */
+
+struct read_freshness {
+    uint64_t contact_ns;      /* last contact with the leader; 0: never */
+    uint64_t announced;       /* highest commit index that a leader has sent */
+    int64_t appended_wall_ns; /* the leader's clock in the last applied entry; 0: none */
+    int64_t applied_wall_ns;  /* this node's clock when it applied that entry */
+};
+
+struct read_freshness_input {
+    uint64_t now_ns, contact_ns;
+    uint64_t applied, announced;
+    int64_t appended_wall_ns, applied_wall_ns;
+};
+
+bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_ns, bool strict);
+bool read_freshness_check(const struct node *n, const struct request_pending *req);
+void read_freshness_on_contact(struct node *n, const struct raft_msg *m);
+void read_freshness_on_applied(struct node *n, const struct db_entry *entries, uint32_t count);
+
+/* ---- request_backup.c ------------------------------------------------------------------------ */
+
+void request_backup_start(struct request_pending *req);
+void request_backup_next_part(struct request_pending *req);
+/* Removes files of a crashed process, in a job. */
+void request_backup_remove_leftovers(struct database *d);
+
+/* ---- change_watch.c -------------------------------------------------------------------------- */
+
+enum { WATCH_BUCKETS = 61 };
+
+void change_watch_init(struct node *n);
+void change_watch_on_applied(struct database *d);
+void change_watch_check(struct node *n); /* the catalog has changed, or the node stops */
+
+/* ---- state of the module --------------------------------------------------------------------- */
+
+struct database_reads {
+    struct list indexed;             /* requests in the state INDEX, by the awaited index */
+    struct list blocked;             /* requests that database.access keeps from starting */
+    struct read_connection *readers; /* config.reader_count */
+    uint32_t readers_busy;           /* with a running or paused query */
+    uint32_t backup_count, parts_count, long_count; /* its part of the node's counts */
+    struct {
+        uint32_t count, vacuumed;
+    } client_backups; /* within backup_count */
+    struct read_short short_reads;
+    uint64_t observed_index; /* the observer needs no report of the changes up to here */
+};
+
+struct read_module {
+    struct list confirming, paused; /* struct request_pending in the states CONFIRM and PAUSED */
+    uint32_t reads_running;         /* short reads in a job */
+    uint32_t parts_count;           /* reads that keep their connection between two jobs */
+    struct read_long places;
+    struct read_short_totals short_reads;
+    struct list watches[WATCH_BUCKETS];   /* struct node_watch, by the id of its database */
+    const struct node_observer *observer; /* NULL: none */
+    struct read_index_state index;
+    struct read_freshness freshness;
+    struct err_text timeout_text;          /* error of a read that exceeds config.read_timeout_ns */
+    uint32_t backups[WIRE_BACKUP_READERS]; /* in progress */
+};
+
+#endif
