@@ -9,6 +9,7 @@ here as well, because an include alone links nothing:
   - a file includes public headers of its own module and of modules below it only;
   - private headers ("…") are included only from their own module;
   - no module uses one in a higher folder of src/ (FOLDERS), and src/ has no other folder;
+  - a module has the name of its folder, optionally after that of the parent: env/uv is env_uv;
   - there is no include cycle;
   - a subfolder of src/node uses only its parts of struct node and struct database (NODE_STATE);
   - no struct has more than 45 fields, except the table of functions that a driver of env implements.
@@ -287,6 +288,11 @@ def check_folders(m):
     if found != sorted(FOLDERS):
         m.problem(f"src/ has {' '.join(found)}; expected {' '.join(FOLDERS)}")
         return
+    for name, module in m.modules.items():
+        parent, last = os.path.split(module.folder)
+        is_exempt = module.folder.startswith(("sim", "src/cmd/"))  # there the programs have the names of the folders
+        if not is_exempt and name not in (last, f"{os.path.basename(parent)}_{last}"):
+            m.problem(f"the module {name} does not have the name of its folder, {module.folder}")
     rank = {name: FOLDERS.index(module.folder.split("/")[1]) for name, module in m.modules.items() if module.folder.startswith("src/")}
     for name in rank:
         for used in sorted(m.modules[name].below):
