@@ -58,10 +58,12 @@ static void check_json(struct slice body)
 
 static void deliver(enum delivery how, struct slice bytes)
 {
-    size_t piece = how == PIECES   ? bytes.len / PIECES_MAX + 7
-                   : how == HALVES ? bytes.len / 2 + 1
-                                   : bytes.len;
+    size_t piece = bytes.len;
 
+    if (how == PIECES)
+        piece = bytes.len / PIECES_MAX + 7;
+    else if (how == HALVES)
+        piece = bytes.len / 2 + 1;
     for (size_t at = 0; at < bytes.len; at += piece) {
         size_t len = bytes.len - at < piece ? bytes.len - at : piece;
         api_world_send(&world, slice_of(bytes.data + at, len));

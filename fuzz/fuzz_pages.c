@@ -46,9 +46,11 @@ static int operation_begin(struct remote *r, uint64_t now_ns, uint8_t choice)
     if (rc == 0 && choice % 8 == 4)
         return remote_commit_changes(r, now_ns, &(struct wire_version){.page_count = 8}, 8,
                                      &(struct remote_changes){choice / 8U % 8, change_get, NULL});
-    return rc                         ? rc
-           : choice == 5 && count > 0 ? remote_lock(r, now_ns)
-                                      : remote_begin(r, now_ns, choice % 2);
+    if (rc != 0)
+        return rc;
+    if (choice == 5 && count > 0)
+        return remote_lock(r, now_ns);
+    return remote_begin(r, now_ns, choice % 2);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -32,7 +32,12 @@ static void frames_check(struct slice bytes)
     for (at += 4; at < bytes.len;) {
         const uint8_t first = bytes.data[at++];
         ASSERT(at < bytes.len && (first == 0x81 || (first >= 0x88 && first <= 0x8A)));
-        size_t len = bytes.data[at++], digits = len == 126 ? 2 : len == 127 ? 8 : 0;
+        size_t len = bytes.data[at++];
+        size_t digits = 0; /* bytes of the extended length */
+        if (len == 126)
+            digits = 2;
+        else if (len == 127)
+            digits = 8;
         ASSERT(len <= 127 && digits <= bytes.len - at);
         for (len = digits ? 0 : len; digits > 0; digits--)
             len = len << 8 | bytes.data[at++];

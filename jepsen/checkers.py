@@ -53,11 +53,21 @@ def databases(operations, final):
     for o in [*operations, *({"type": "ok", "f": "read", "name": name, "tables": tables} for name, tables in final)]:
         states = possible[o["name"]]
         if o["f"] == "read" and o["type"] == "ok":
-            reason = "a database is missing" if o["tables"] is None else "a database must not exist" if states == [None] else "wrong tables"
+            if o["tables"] is None:
+                reason = "a database is missing"
+            elif states == [None]:
+                reason = "a database must not exist"
+            else:
+                reason = "wrong tables"
             require(o["tables"] in states, f"{reason}: {o}, expected one of {states}")
             del states[:states.index(o["tables"])]  # a change that was seen stays
         elif o["f"] != "read" and o["type"] != "fail":
-            after = [] if o["f"] == "create" else None if o["f"] == "drop" else [*states[0], o["table"]]
+            if o["f"] == "create":
+                after = []
+            elif o["f"] == "drop":
+                after = None
+            else:
+                after = [*states[0], o["table"]]
             states[:] = [after] if o["type"] == "ok" else [*states, after]
     done = collections.Counter(o["f"] for o in operations if o["type"] == "ok")
     return f"{done['create']} creations and {done['drop']} drops of {len(possible)} names"

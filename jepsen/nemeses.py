@@ -114,7 +114,11 @@ class Nemeses:
         """Chooses an available node, and prefers the leader half of the time. Returns None if no node is available."""
         leader = self.cluster.leader() if self.rng.random() < 0.5 else None
         nodes = self.available()
-        return leader if leader in nodes else self.rng.choice(nodes) if nodes else None
+        if not nodes:
+            return None
+        if leader in nodes:
+            return leader
+        return self.rng.choice(nodes)
 
     def others(self, node):
         return [n for n in self.cluster.nodes if n is not node]

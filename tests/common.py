@@ -151,7 +151,11 @@ def failure_text(node, path, body):
         answer = node.request("POST", path, body, 60)
         status, text = answer.status, answer.body.decode()
     found = re.search(r'"error":"[^"]*"', text)
-    return found[0] if found else text if status != 200 else None
+    if found:
+        return found[0]
+    if status != 200:
+        return text
+    return None
 
 
 def output_of(*command, **options):

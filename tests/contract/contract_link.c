@@ -17,10 +17,12 @@ static void record_event(struct end *x, const char *word, int rc)
     contract_callback(x->c);
     CHECK(!x->closed);
     x->in_data = false;
-    int more = strcmp(word, "closed") == 0
-                   ? snprintf(x->event_text + len, space, "%sclosed", len ? " " : "")
-                   : snprintf(x->event_text + len, space, "%s%s:%s", len ? " " : "", word,
-                              err_name_of(rc));
+    const char *separator = len ? " " : "";
+    int more;
+    if (strcmp(word, "closed") == 0)
+        more = snprintf(x->event_text + len, space, "%sclosed", separator);
+    else
+        more = snprintf(x->event_text + len, space, "%s%s:%s", separator, word, err_name_of(rc));
     CHECK(more > 0 && (size_t)more < space);
 }
 

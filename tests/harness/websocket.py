@@ -9,7 +9,12 @@ TEXT, BINARY, CLOSE, PING, PONG = 1, 2, 8, 9, 10
 def frame(payload, opcode=TEXT, last=True):
     """Its mask is zero."""
     n = len(payload)
-    size = bytes([0x80 | n]) if n < 126 else struct.pack(">BH", 0xFE, n) if n < 65536 else struct.pack(">BQ", 0xFF, n)
+    if n < 126:
+        size = bytes([0x80 | n])
+    elif n < 65536:
+        size = struct.pack(">BH", 0xFE, n)
+    else:
+        size = struct.pack(">BQ", 0xFF, n)
     return bytes([0x80 * last | opcode]) + size + bytes(4) + payload
 
 

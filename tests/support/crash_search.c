@@ -131,7 +131,12 @@ static void fates_draw(enum sim_disk_outcome *fate, size_t n, struct prng *p)
 
     for (size_t i = 0; i < n; i++) {
         uint64_t draw = prng_below(p, 100);
-        fate[i] = draw < keep[mood] ? SIM_KEEP : draw % 3 == 0 ? SIM_TEAR : SIM_DROP;
+        if (draw < keep[mood])
+            fate[i] = SIM_KEEP;
+        else if (draw % 3 == 0)
+            fate[i] = SIM_TEAR;
+        else
+            fate[i] = SIM_DROP;
     }
 }
 

@@ -64,7 +64,11 @@ def stopped_node(cluster, name, path, flags):
 
 def phase_of(node, target):
     files = glob.glob(os.path.join(node.folder, "rqlite-backup-temp-upload*"))
-    return "upload" if os.path.isdir(target) and os.listdir(target) else "compression" if len(files) == 2 else "copy"
+    if os.path.isdir(target) and os.listdir(target):
+        return "upload"
+    if len(files) == 2:
+        return "compression"
+    return "copy"
 
 
 def measure(plain, busy, target):

@@ -177,7 +177,12 @@ class Bench:
         good = (next_max is None or statistics.median(nexts) <= next_max) and (gap_max is None or max(gaps) <= gap_max)
         if not good:
             self.missed.append(name)
-        promise = f"next p50 ≤ {1000 * next_max:.0f}" if next_max else f"gap ≤ {1000 * gap_max:.0f}" if gap_max else ""
+        if next_max:
+            promise = f"next p50 ≤ {1000 * next_max:.0f}"
+        elif gap_max:
+            promise = f"gap ≤ {1000 * gap_max:.0f}"
+        else:
+            promise = ""
         print(f"{name:<28}{times:6}{figures(nexts)}{figures(gaps)}   {'MISS ' if not good else ''}{promise}", flush=True)
 
     def event(self, do, others, then=None):

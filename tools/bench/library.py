@@ -58,7 +58,12 @@ class Application:
         folder = stack.enter_context(tempfile.TemporaryDirectory(dir=o.root))
         self.process, self.seconds = spawn(stack, compiled(o, side), folder, *arguments), o.seconds
         self.target = target or f"{folder}/local.db"
-        self.sharing = [0] if side != "dqlite" else [0, 1] if queues_writers(o.dqlite) else [1]
+        if side != "dqlite":
+            self.sharing = [0]
+        elif queues_writers(o.dqlite):
+            self.sharing = [0, 1]
+        else:
+            self.sharing = [1]
         self.ask("start")
         if side == "file":
             self.once("PRAGMA journal_mode=WAL")

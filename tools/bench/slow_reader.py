@@ -62,7 +62,12 @@ def measure(given, nodes, asked, leader, writes):
     how = f"ended by the node after {ended:.0f} s" if ended else f"{given.seconds:.0f} s"
     print(f"{taken / 1e6:.1f} MB of {given.gigabytes * 1000:.0f} MB read at {given.rate:.0f} kB/s, {written} MB written meanwhile; {how}")
     for n in nodes:
-        role = "asked" if n is asked else "leader" if n is leader else "follower"
+        if n is asked:
+            role = "asked"
+        elif n is leader:
+            role = "leader"
+        else:
+            role = "follower"
         print(f"  node {n.name} ({role}): {before[n]:.0f} MB before, {most[n]:.0f} MB at most, {after[n]:.0f} MB {AFTER_S} s after", flush=True)
     return all(most[n] - before[n] <= given.limit and after[n] - before[n] <= 100 for n in nodes)
 

@@ -26,7 +26,12 @@ missed = []
 
 def report(name, message, good=None):
     """Prints a result. good is None if there is no target."""
-    verdict = "    " if good is None else "ok  " if good else "MISS"
+    if good is None:
+        verdict = "    "
+    elif good:
+        verdict = "ok  "
+    else:
+        verdict = "MISS"
     if good is False:
         missed.append(name)
     print(f"{verdict} {name}: {message}", flush=True)

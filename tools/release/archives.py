@@ -39,7 +39,12 @@ def tar(entries, mtime):
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as archive:
         for name, entry in sorted({**folders, **entries}.items()):
             info = tarfile.TarInfo(name)
-            info.type = tarfile.SYMTYPE if entry.link else tarfile.DIRTYPE if entry.data is None else tarfile.REGTYPE
+            if entry.link:
+                info.type = tarfile.SYMTYPE
+            elif entry.data is None:
+                info.type = tarfile.DIRTYPE
+            else:
+                info.type = tarfile.REGTYPE
             info.size, info.linkname = len(entry.data or b""), entry.link or ""
             info.mode, info.mtime, info.uid, info.gid = entry.mode, mtime, entry.owner, entry.owner
             archive.addfile(info, io.BytesIO(entry.data or b""))

@@ -59,7 +59,9 @@ class Receiver:
 
     def forward(self, body):
         self.requests += 1
-        fault = 503 if self.down else self.faults.pop(0) if self.faults else None
+        if self.down:
+            return 503, {}
+        fault = self.faults.pop(0) if self.faults else None
         if isinstance(fault, int):
             return fault, {}
         with OPENER.open(self.direct, body) as reply:

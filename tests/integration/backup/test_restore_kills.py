@@ -16,10 +16,20 @@ from harness.restore import BEGUN, Restore, database
 def kill(restore, rng):
     """Kills nodes and starts them again. Returns the phase of the restore."""
     target = rng.choice(["leader", "leader", "any", "all"])
-    victims = restore.nodes if target == "all" else [(leader_of(restore.nodes) if target == "leader" else None) or rng.choice(restore.nodes)]
+    if target == "all":
+        victims = restore.nodes
+    elif target == "leader" and (leader := leader_of(restore.nodes)):
+        victims = [leader]
+    else:
+        victims = [rng.choice(restore.nodes)]
     for node in victims:
         node.kill()
-    phase = "after the load" if restore.logged("auto-restored successfully") else "during the load" if restore.logged(BEGUN) else "before the load"
+    if restore.logged("auto-restored successfully"):
+        phase = "after the load"
+    elif restore.logged(BEGUN):
+        phase = "during the load"
+    else:
+        phase = "before the load"
     restore.observe_for(rng.choice([0, 0.3, 2]))
     for node in victims:
         node.start()

@@ -213,8 +213,10 @@ def check_dumps(routes, path, choices):
 
 def rounded(found):
     """Versions of SQLite differ in the last digit when they read a real."""
-    return {key: sorted(([f"{v:.12g}" if isinstance(v, float) else v for v in row] for row in value), key=repr) if key[0] == "rows" else value
-            for key, value in found.items()}
+    def rounded_row(row):
+        return [f"{v:.12g}" if isinstance(v, float) else v for v in row]
+
+    return {key: sorted(map(rounded_row, value), key=repr) if key[0] == "rows" else value for key, value in found.items()}
 
 
 def check_database(routes, seed, path):

@@ -218,7 +218,9 @@ static void *work(void *argument)
         usleep(2000); /* the node may be closing now */
         if (!node || (w->is_rare && w->wanted_steps <= 0))
             continue;
-        const int steps = !database_open(w, node) ? 0 : w->is_rare ? 1 : 8;
+        int steps = 0;
+        if (database_open(w, node))
+            steps = w->is_rare ? 1 : 8;
         for (int i = 0; i < steps && nodes[at] && !stopping; i++) {
             w->wanted_steps -= w->step(w);
             if (!sqlite3_get_autocommit(w->db))

@@ -172,7 +172,12 @@ def test_alter_column_has_the_values_of_libsql_or_changes_nothing(cluster, libsq
         if not kept and not refusal:
             assert error(node, f"ALTER TABLE t ALTER COLUMN c TO c {old} {unique}") == "" or new in ("", "BLOB", "ANY"), seed
         assert ours() == values, seed
-        outcomes["kept" if kept else "refused" if refusal else "converted"] += 1
+        if kept:
+            outcomes["kept"] += 1
+        elif refusal:
+            outcomes["refused"] += 1
+        else:
+            outcomes["converted"] += 1
     print(outcomes)
     assert min(outcomes[name] for name in ("kept", "refused", "converted")) > count / 20
 

@@ -327,7 +327,13 @@ class S3(Directory):
                     self.wfile.write(data if self.command == "GET" else b"")
 
             def do_GET(self):
-                self.reply(403 if not readable else 404 if store.data is None else 200, store.data or b"")
+                if not readable:
+                    status = 403
+                elif store.data is None:
+                    status = 404
+                else:
+                    status = 200
+                self.reply(status, store.data or b"")
 
             do_HEAD = do_GET
 

@@ -122,13 +122,21 @@ static struct object *object_find(const char *name)
     return NULL;
 }
 
+/* Three jobs upload at the same time, so each needs its own buffer. */
+static size_t upload_job_of(const char *name)
+{
+    if (strstr(name, ".snapshot"))
+        return 1;
+    if (strstr(name, ".log") || strstr(name, ".idle"))
+        return 0;
+    return 2;
+}
+
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why)
 {
-    static uint8_t copies[3][1 << 22]; /* three jobs upload at the same time */
-    uint8_t *copy = copies[strstr(name, ".snapshot")                       ? 1
-                           : strstr(name, ".log") || strstr(name, ".idle") ? 0
-                                                                           : 2];
+    static uint8_t copies[3][1 << 22];
+    uint8_t *copy = copies[upload_job_of(name)];
     size_t len;
     while (snapshots == SNAPSHOTS_WAIT && strstr(name, ".snapshot"))
         (void)env_job_sleep((struct env *)s, 50 * ENV_MS_NS, cancel);

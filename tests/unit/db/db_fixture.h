@@ -234,17 +234,21 @@ static UNUSED struct payload payload_make_keyed(char kind, struct slice key, con
 {
     struct buf b;
     char lower = (char)(kind | 0x20);
+    enum wire_cmd_kind command = WIRE_CMD_EXECUTE;
+    uint8_t flags = 0;
 
+    if (lower == 'q')
+        command = WIRE_CMD_QUERY;
+    else if (lower == 'r')
+        command = WIRE_CMD_REQUEST;
+    if (kind != lower)
+        flags = WIRE_CMD_TRANSACTION;
+    else if (kind == 'u')
+        flags = WIRE_CMD_MAINTENANCE;
+    else if (kind == 'l')
+        flags = WIRE_CMD_LOAD_TEXT;
     buf_init(&b, 16 * 1024 * 1024);
-    wire_cmd_begin(&b,
-                   lower == 'q'   ? WIRE_CMD_QUERY
-                   : lower == 'r' ? WIRE_CMD_REQUEST
-                                  : WIRE_CMD_EXECUTE,
-                   kind < 'a'     ? WIRE_CMD_TRANSACTION
-                   : lower == 'u' ? WIRE_CMD_MAINTENANCE
-                   : lower == 'l' ? WIRE_CMD_LOAD_TEXT
-                                  : 0,
-                   key);
+    wire_cmd_begin(&b, command, flags, key);
     for (size_t i = 0; i < count; i++)
         add_statement(&b, sql[i]);
     assert_int_equal(wire_cmd_finish(&b), 0);

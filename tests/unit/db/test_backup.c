@@ -110,13 +110,12 @@ static void expect_rows(sqlite3 *c, const char *sql, const char *want)
     if (sqlite3_prepare_v2(c, sql, -1, &s, NULL) != SQLITE_OK)
         fail_msg("%s: %s", sql, sqlite3_errmsg(c));
     int rc;
-    while ((rc = sqlite3_step(s)) == SQLITE_ROW)
+    while ((rc = sqlite3_step(s)) == SQLITE_ROW) {
+        const char *before_row = got[0] ? ";" : "";
         for (int i = 0; i < sqlite3_column_count(s); i++)
             snprintf(got + strlen(got), sizeof(got) - strlen(got), "%s%s",
-                     i        ? "|"
-                     : got[0] ? ";"
-                              : "",
-                     (const char *)sqlite3_column_text(s, i));
+                     i == 0 ? before_row : "|", (const char *)sqlite3_column_text(s, i));
+    }
     if (rc != SQLITE_DONE)
         fail_msg("%s: %s", sql, sqlite3_errmsg(c));
     sqlite3_finalize(s);

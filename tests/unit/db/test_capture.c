@@ -137,9 +137,10 @@ static void run(uint64_t seed, uint32_t at_once)
     struct prng rng;
 
     prng_init(&rng, seed);
-    for (uint32_t i = 0; i < ENTRIES; i++) {
-        p[i] = i % (ENTRIES - 1) ? random_entry(&rng) : payload_make('e', i ? &last : &first, 1);
-    }
+    p[0] = payload_make('e', &first, 1);
+    for (uint32_t i = 1; i < ENTRIES - 1; i++)
+        p[i] = random_entry(&rng);
+    p[ENTRIES - 1] = payload_make('e', &last, 1);
     begin(&n, true);
     apply_in_batches(&n, p, ENTRIES, at_once, reported);
     for (uint32_t i = 0; i < ENTRIES; i++)

@@ -221,12 +221,10 @@ static bool step_run(struct prng *r, bool *open)
     if (draw == 0)
         return both_read(SUM);
     if (*open) {
-        *open = draw < 8;
-        return both_write(sql,
-                          *open       ? WIRE_STEP_CONTINUE
-                          : draw < 10 ? WIRE_STEP_COMMIT
-                                      : WIRE_STEP_ROLLBACK,
-                          "");
+        if (draw < 8)
+            return both_write(sql, WIRE_STEP_CONTINUE, "");
+        *open = false;
+        return both_write(sql, draw < 10 ? WIRE_STEP_COMMIT : WIRE_STEP_ROLLBACK, "");
     }
     if (draw == 1)
         return victim_snapshot();

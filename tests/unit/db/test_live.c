@@ -226,9 +226,10 @@ static void some_entry(struct prng *p)
         "DELETE FROM t WHERE x>(SELECT max(x)/2+9 FROM t)",
         "VACUUM",
     };
-    uint64_t draw = prng_below(p, 15);
+    /* The first four statements are three times as likely as the others. */
+    static const uint8_t choices[] = {0, 1, 2, 3, 4, 5, 2, 3, 0, 1, 2, 3, 0, 1, 6};
 
-    apply(&node, 'e', sql[draw < 6 ? draw : draw < 14 ? draw % 4 : 6]);
+    apply(&node, 'e', sql[choices[prng_below(p, sizeof(choices))]]);
 }
 
 static void test_the_main_file_has_the_state_of_the_snapshot(void **state)

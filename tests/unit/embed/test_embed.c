@@ -205,10 +205,14 @@ static void *call_until_closed(void *arg)
     int code;
 
     do {
-        code = kind >= 6       ? rqlite_node_close(node)
-               : kind % 3 == 0 ? rqlite_node_status(node, &s)
-               : kind % 3 == 1 ? rqlite_node_wait_ready(node, WAIT_MS)
-                               : rqlite_node_leave(node, WAIT_MS);
+        if (kind >= 6)
+            code = rqlite_node_close(node);
+        else if (kind % 3 == 0)
+            code = rqlite_node_status(node, &s);
+        else if (kind % 3 == 1)
+            code = rqlite_node_wait_ready(node, WAIT_MS);
+        else
+            code = rqlite_node_leave(node, WAIT_MS);
         closes += kind >= 6 && code == RQLITE_NODE_OK;
         embed_log(node, "still here");
     } while (code == RQLITE_NODE_OK || code == RQLITE_NODE_CLUSTER);

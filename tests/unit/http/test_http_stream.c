@@ -51,8 +51,9 @@ static void run(const char *text, size_t segment, char *out, size_t cap)
             open = true;
         /* for a body in one segment, only its start shows whether it was streamed */
         bool streamed = open || (m->body.len >= 3 && streams(NULL, m, slice_of(m->body.data, 3)));
-        n += (size_t)snprintf(out + n, cap - n, "%s%.*s", first ? streamed ? "{" : "<" : "",
-                              (int)m->body.len, (const char *)m->body.data);
+        const char *opening = streamed ? "{" : "<";
+        n += (size_t)snprintf(out + n, cap - n, "%s%.*s", first ? opening : "", (int)m->body.len,
+                              (const char *)m->body.data);
         if (progress == HTTP_BODY) {
             http_parser_take(p, m->body.len);
             assert_int_equal(m->body.len, 0);

@@ -136,7 +136,12 @@ static void test_every_byte_is_found_at_every_place(void **state)
             json_string(&w, slice_of(text, sizeof(text)));
             bool plain = c >= 0x20 && c < 0x80 && !strchr("\"\\<>&", (int)c);
             bool two = c != 0 && strchr("\"\\\n\r\t\b\f", (int)c);
-            assert_int_equal(buf_len(&out), 22 + (plain ? 0 : two ? 1 : 5));
+            size_t written = strlen("\\u0000");
+            if (plain)
+                written = 1;
+            else if (two)
+                written = 2;
+            assert_int_equal(buf_len(&out), 21 + written); /* 19 other bytes and two quotes */
         }
     }
 }

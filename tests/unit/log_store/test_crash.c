@@ -307,10 +307,13 @@ static void test_a_repair_keeps_the_only_valid_hard_state(void **state)
 /* Where the sync matters most comes first. */
 static void search_without(struct crash_search *s, int site)
 {
-    bool save = site == SITE_SAVE_A || site == SITE_SAVE_B,
-         open = site == SITE_OPEN_A || site == SITE_OPEN_B;
+    size_t first = 0;
 
-    script_search(s, save ? SCRIPT_HARD : open ? SCRIPT_MARKS : 0, true);
+    if (site == SITE_SAVE_A || site == SITE_SAVE_B)
+        first = SCRIPT_HARD;
+    else if (site == SITE_OPEN_A || site == SITE_OPEN_B)
+        first = SCRIPT_MARKS;
+    script_search(s, first, true);
     for (size_t i = 0; i < SCRIPT_COUNT && !s->found; i++)
         script_search(s, i, true);
 }

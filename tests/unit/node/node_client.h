@@ -53,12 +53,8 @@ static void call_replied(void *ctx, const struct node_answer *a)
 static void call_submit(struct env *e, void *ctx)
 {
     struct call *c = ctx;
-    struct node_request r = {.f = {.kind = c->is_query                ? WIRE_QUERY
-                                           : c->step || c->is_request ? WIRE_REQUEST
-                                                                      : WIRE_EXECUTE,
-                                   .level = c->is_strong   ? WIRE_LEVEL_STRONG
-                                            : c->on_leader ? WIRE_LEVEL_WEAK
-                                                           : WIRE_LEVEL_NONE,
+    struct node_request r = {.f = {.kind = WIRE_EXECUTE,
+                                   .level = WIRE_LEVEL_NONE,
                                    .encode_options = ENCODE_VALUES,
                                    .timeout_ms = 30000,
                                    .db_timeout_ns = c->db_timeout_ns,
@@ -66,15 +62,23 @@ static void call_submit(struct env *e, void *ctx)
                                    .step = c->step,
                                    .transaction = c->transaction},
                              .waits_while_connected = c->waits_while_connected};
+    enum wire_cmd_kind command = WIRE_CMD_EXECUTE;
     struct buf b;
 
     (void)e;
+    if (c->is_query) {
+        r.f.kind = WIRE_QUERY;
+        command = WIRE_CMD_QUERY;
+    } else if (c->step || c->is_request) {
+        r.f.kind = WIRE_REQUEST;
+        command = WIRE_CMD_REQUEST;
+    }
+    if (c->is_strong)
+        r.f.level = WIRE_LEVEL_STRONG;
+    else if (c->on_leader)
+        r.f.level = WIRE_LEVEL_WEAK;
     buf_init(&b, 4096);
-    wire_cmd_begin(&b,
-                   c->is_query                ? WIRE_CMD_QUERY
-                   : c->step || c->is_request ? WIRE_CMD_REQUEST
-                                              : WIRE_CMD_EXECUTE,
-                   0, slice_str(c->key ? c->key : ""));
+    wire_cmd_begin(&b, command, 0, slice_str(c->key ? c->key : ""));
     if (c->sql)
         wire_cmd_statement(&b, slice_str(c->sql));
     assert_int_equal(wire_cmd_finish(&b), 0);
@@ -233,10 +237,12 @@ static void transfer_done(void *ctx, int rc, const char *why)
 
 static UNUSED void transfer_now(struct env *e, void *ctx)
 {
-    struct node *n = e == host_env(t.a.host)   ? t.a.node
-                     : e == host_env(t.b.host) ? t.b.node
-                                               : t.c.node;
+    struct node *n = t.c.node;
 
+    if (e == host_env(t.a.host))
+        n = t.a.node;
+    else if (e == host_env(t.b.host))
+        n = t.b.node;
     assert_int_equal(node_transfer(n, slice_str(((struct server *)ctx)->name), transfer_done, NULL),
                      0);
 }

@@ -661,10 +661,13 @@ static int site_of_file(struct env_file *f, const char *name)
 
 static int site_of_dir(const char *path)
 {
-    return ends_in(path, "/raft") ? SITE_LOG_NAMES
-           : receiving            ? SITE_RECEIVED_NAMES
-           : replacing            ? SITE_REPLACED_NAMES
-                                  : SITE_NONE;
+    if (ends_in(path, "/raft"))
+        return SITE_LOG_NAMES;
+    if (receiving)
+        return SITE_RECEIVED_NAMES;
+    if (replacing)
+        return SITE_REPLACED_NAMES;
+    return SITE_NONE;
 }
 
 static struct crash_syncs syncs = {.site_of_file = site_of_file, .site_of_dir = site_of_dir};

@@ -115,9 +115,12 @@ static int tap_open(struct env *e, const char *path, unsigned flags, struct env_
 
 static int tap_rename(struct env *e, const char *from, const char *to)
 {
-    tap.names = strstr(to, "peers.info") ? SITE_INFO_NAME
-                : strstr(to, "forced")   ? SITE_FORCED_NAME
-                                         : SITE_NONE;
+    if (strstr(to, "peers.info"))
+        tap.names = SITE_INFO_NAME;
+    else if (strstr(to, "forced"))
+        tap.names = SITE_FORCED_NAME;
+    else
+        tap.names = SITE_NONE;
     return tap.real->file_rename(e, from, to);
 }
 

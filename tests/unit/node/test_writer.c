@@ -469,7 +469,12 @@ static void test_a_node_stops_in_the_midst_of_a_write(void **state)
         cluster_begin(3, i % 2, i < 4 ? NULL : small_entries);
         t.statements_may_fail = true;
         submit(&large, &t.a, LARGE);
-        RUN_UNTIL(i < 2 ? is_running() : i < 4 ? is_unpublished() : within_series(&t.b));
+        if (i < 2)
+            RUN_UNTIL(is_running());
+        else if (i < 4)
+            RUN_UNTIL(is_unpublished());
+        else
+            RUN_UNTIL(within_series(&t.b));
         stop_a();
         assert_true(answered(&large) && (leads(&t.b) || leads(&t.c)));
         host_crash(t.a.host, HOST_CRASH_PROCESS);

@@ -34,7 +34,12 @@ static int fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
     for (size_t i = 0; i < f->header_count; i++)
         if (strcmp(f->headers[i].name, "range") == 0)
             t.from = strtoul(f->headers[i].value + strlen("bytes="), NULL, 10);
-    f->status = t.from >= t.total ? 416 : t.from ? 206 : 200;
+    if (t.from >= t.total)
+        f->status = 416;
+    else if (t.from > 0)
+        f->status = 206;
+    else
+        f->status = 200;
     f->on_header(f->ctx, slice_str("etag"), slice_str(t.etag));
     (void)snprintf(text, sizeof(text), "%zu", t.total - t.from);
     f->on_header(f->ctx, slice_str("content-length"), slice_str(text));

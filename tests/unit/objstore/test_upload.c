@@ -35,7 +35,9 @@ static int reply(struct env_fetch *f, int status, const char *body, const char *
     f->status = status;
     if (range)
         f->on_header(f->ctx, slice_str("range"), slice_str(range));
-    return status ? buf_append_str(f->answer, body ? body : "") : ERR_UNREACHABLE;
+    if (status == 0)
+        return ERR_UNREACHABLE;
+    return buf_append_str(f->answer, body ? body : "");
 }
 
 static int s3_serve(struct env_fetch *f)

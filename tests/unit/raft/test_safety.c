@@ -155,11 +155,14 @@ static void do_links(struct world *w, struct prng *p, struct event_mix *t)
 
 static void do_net(struct world *w, struct prng *p, struct event_mix *t, uint64_t pick)
 {
-    uint32_t at = w->net_count;
+    uint32_t candidates = w->net_count;
 
     if (w->net_count == 0)
         return;
-    at = (uint32_t)prng_below(p, prng_below(p, 3) ? (at < 3 ? at : 3) : at); /* mostly in order */
+    const bool nearly_in_order = prng_below(p, 3) != 0;
+    if (nearly_in_order && candidates > 3)
+        candidates = 3;
+    uint32_t at = (uint32_t)prng_below(p, candidates);
     if (pick < t->drop)
         rworld_net_drop(w, at);
     else if (pick - t->drop < t->duplicate)
@@ -378,7 +381,8 @@ static void test_random_runs_keep_every_invariant(void **state)
     (void)state;
     const char *one = getenv("RQ_SEED"), *many = getenv("RQ_SEEDS");
     uint64_t first = one ? strtoull(one, NULL, 10) : 1;
-    uint64_t count = many ? strtoull(many, NULL, 10) : one ? 1 : SEEDS;
+    uint64_t default_count = one ? 1 : SEEDS;
+    uint64_t count = many ? strtoull(many, NULL, 10) : default_count;
     struct world *w = mem_must_alloc(sizeof(*w));
     uint64_t elected = 0, served = 0, changes = 0, installs = 0, truncations = 0, commits = 0;
 

@@ -140,7 +140,11 @@ static struct sim_history *random_history(struct prng *p, uint32_t count)
         struct sim_op op = {.kind = (enum sim_op_kind)prng_below(p, 3)};
         int64_t some = (int64_t)prng_below(p, count + 1);
         uint64_t draw = prng_below(p, 10);
-        enum sim_op_end end = draw < 7 ? SIM_END_OK : draw < 8 ? SIM_END_FAIL : SIM_END_INFO;
+        enum sim_op_end end = SIM_END_INFO;
+        if (draw < 7)
+            end = SIM_END_OK;
+        else if (draw < 8)
+            end = SIM_END_FAIL;
         op.invoke_ns = free_at[client] + prng_below(p, 12);
         op.process = client + 4 * generation[client];
         op.value = op.kind == SIM_OP_READ ? 0 : (int64_t)i + 1;

@@ -98,15 +98,19 @@ static int site_of_file(struct env_file *f, const char *name)
         return table ? SITE_RECEIVE_TABLE : SITE_RECEIVE_MAIN;
     if (strstr(name, ".load"))
         return SITE_UPDATE_LOAD;
-    return table ? SITE_UPDATE_TABLE : main ? SITE_UPDATE_MAIN : SITE_UPDATE_KEYS;
+    if (table)
+        return SITE_UPDATE_TABLE;
+    return main ? SITE_UPDATE_MAIN : SITE_UPDATE_KEYS;
 }
 
 static int site_of_dir(const char *path)
 {
     (void)path;
-    return doing == DOING_RECEIVE   ? SITE_INSTALL_NAMES
-           : doing == DOING_REPLACE ? SITE_REPLACE_NAMES
-                                    : SITE_FIRST_NAMES;
+    if (doing == DOING_RECEIVE)
+        return SITE_INSTALL_NAMES;
+    if (doing == DOING_REPLACE)
+        return SITE_REPLACE_NAMES;
+    return SITE_FIRST_NAMES;
 }
 
 static struct crash_syncs syncs = {.site_of_file = site_of_file, .site_of_dir = site_of_dir};
@@ -227,8 +231,13 @@ static void search_without(struct crash_search *s, int site)
                (site >= SITE_UPDATE_MAIN && site <= SITE_UPDATE_KEYS) || site >= SITE_RECORD_A;
 
     bool replaces = site >= SITE_UPDATE_LOAD && site <= SITE_REPLACE_NAMES;
+    size_t first = SCRIPT_RECEIVE;
 
-    script_search(s, replaces ? SCRIPT_REPLACE : cut ? 0 : SCRIPT_RECEIVE, created, false);
+    if (replaces)
+        first = SCRIPT_REPLACE;
+    else if (cut)
+        first = 0;
+    script_search(s, first, created, false);
     for (size_t i = 0; i < SCRIPT_COUNT && !s->found; i++)
         script_search(s, i, created, false);
 }

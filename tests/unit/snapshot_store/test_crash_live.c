@@ -410,10 +410,12 @@ static bool site_exempt(int site)
 static void search_without(struct crash_search *s, int site)
 {
     uint64_t created = crash_creation_ops(s);
-    size_t first = site == SITE_RECEIVED_NAMES ? SCRIPT_RECEIVE
-                   : site == SITE_PLACE        ? SCRIPT_OWN
-                                               : 0;
+    size_t first = 0;
 
+    if (site == SITE_RECEIVED_NAMES)
+        first = SCRIPT_RECEIVE;
+    else if (site == SITE_PLACE)
+        first = SCRIPT_OWN;
     script_search(s, first, created, false);
     for (size_t i = 0; i < SCRIPT_COUNT && !s->found; i++)
         script_search(s, i, created, false);
