@@ -33,7 +33,8 @@ static void original_make(void)
     int rc = age_keys_parse(slice_str(recipient), AGE_RECIPIENTS, &keys, &why);
     rc = rc ? rc : age_writer_open((struct age_random){.next = constant}, &keys, &file, &w);
     rc = rc ? rc : age_write(w, slice_of(plain, sizeof(plain)), true, &file);
-    ASSERT(rc == 0 && buf_len(&file) == sizeof(original));
+    ASSERT(rc == 0);
+    ASSERT(buf_len(&file) == sizeof(original));
     memcpy(original, file.data, sizeof(original));
     age_writer_close(w);
     buf_fini(&file);
@@ -58,7 +59,8 @@ static void rearranged_read(struct slice recipe, const struct age_keys *keys)
     int rc = age_reader_open((struct age_source){.bytes = {file, len}}, keys, &r, &why);
     rc = rc ? rc : age_read(r, text, sizeof(text), 0, &got, &why);
     ASSERT((rc == 0) == slice_equal(slice_of(file, len), slice_of(original, sizeof(original))));
-    ASSERT((rc == 0) == (got == sizeof(plain)) && memcmp(text, plain, got) == 0);
+    ASSERT((rc == 0) == (got == sizeof(plain)));
+    ASSERT(memcmp(text, plain, got) == 0);
     age_reader_close(r);
 }
 
@@ -72,8 +74,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size_t got = 0;
 
     for (enum age_key_kind kind = AGE_RECIPIENTS; kind <= AGE_IDENTITIES; kind++)
-        if (age_keys_parse(source.bytes, kind, &keys, &why) == 0)
-            ASSERT(keys.count > 0 && keys.count <= AGE_KEYS_MAX);
+        if (age_keys_parse(source.bytes, kind, &keys, &why) == 0) {
+            ASSERT(keys.count > 0);
+            ASSERT(keys.count <= AGE_KEYS_MAX);
+        }
     int rc = age_keys_parse(slice_str(identity), AGE_IDENTITIES, &keys, &why);
     ASSERT(rc == 0);
     if (size <= RECIPE_MAX)

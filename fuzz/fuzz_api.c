@@ -17,7 +17,8 @@ static bool header_is(const struct http_message *m, const char *name, const char
 
 static void check_answer(const struct http_message *m)
 {
-    ASSERT(m->status >= 200 && m->status <= 599);
+    ASSERT(m->status >= 200);
+    ASSERT(m->status <= 599);
     ASSERT(m->status >= 400 ||
            http_header_find(m, "Date")); /* a refused request has but the refusal */
     ASSERT(!http_header_find(m, "Server"));

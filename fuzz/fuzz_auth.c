@@ -12,9 +12,9 @@ static const uint8_t key[AUTH_KEY_BYTES] = {1, 2, 3};
 
 static void check_basic(const struct auth_basic *b)
 {
-    ASSERT(b->user.len <= AUTH_USER_MAX &&
-           b->password.len <=
-               (slice_equal_str(b->user, AUTH_TOKEN_USER) ? AUTH_JWT_MAX : AUTH_PASSWORD_MAX));
+    ASSERT(b->user.len <= AUTH_USER_MAX);
+    ASSERT(b->password.len <=
+           (slice_equal_str(b->user, AUTH_TOKEN_USER) ? AUTH_JWT_MAX : AUTH_PASSWORD_MAX));
     ASSERT(b->user.len == 0 || !memchr(b->user.data, 0, b->user.len));
     ASSERT(b->password.len == 0 || !memchr(b->password.data, 0, b->password.len));
 }
@@ -65,7 +65,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_basic(&basic);
     int rc = auth_create(slice_of(data + file_at, size - file_at), key, &a, &why);
     if (rc != 0) {
-        ASSERT(why.text[0] != '\0' && a == NULL);
+        ASSERT(why.text[0] != '\0');
+        ASSERT(a == NULL);
         return 0;
     }
     check_decisions(a, &basic, header_len % 2 == 0);

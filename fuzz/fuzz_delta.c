@@ -51,9 +51,12 @@ static void walk(struct wire_delta *d)
         encode(p, old, now);
         memcpy(old, now, PAGE);
     }
-    while (wire_delta_next_command(&d->commands, &user, &sql))
-        ASSERT(user.len <= WIRE_USER_MAX && sql.len <= WIRE_COMMAND_TEXT_MAX);
-    ASSERT(d->pages.len == 0 && d->commands.len == 0);
+    while (wire_delta_next_command(&d->commands, &user, &sql)) {
+        ASSERT(user.len <= WIRE_USER_MAX);
+        ASSERT(sql.len <= WIRE_COMMAND_TEXT_MAX);
+    }
+    ASSERT(d->pages.len == 0);
+    ASSERT(d->commands.len == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

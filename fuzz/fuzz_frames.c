@@ -38,8 +38,10 @@ static void report_check(struct wal *w, uint32_t number, const struct mount_fram
 {
     struct frame *f = &w->frames[number];
 
-    ASSERT(out->frame == number && f->header_len == HEADER);
-    ASSERT(out->page == get_be32(f->header) && out->page_count == get_be32(f->header + 4));
+    ASSERT(out->frame == number);
+    ASSERT(f->header_len == HEADER);
+    ASSERT(out->page == get_be32(f->header));
+    ASSERT(out->page_count == get_be32(f->header + 4));
     f->header_len = f->page_len = 0;
     w->unreported = 0;
 }
@@ -51,7 +53,8 @@ static enum mount_frames_result checked_write(struct wal *w, struct slice bytes,
 
     if (result == FRAMES_REFUSED)
         return result;
-    ASSERT(offset >= WAL_HEADER_BYTES && (offset - WAL_HEADER_BYTES) / WAL_FRAME_BYTES <= w->tail);
+    ASSERT(offset >= WAL_HEADER_BYTES);
+    ASSERT((offset - WAL_HEADER_BYTES) / WAL_FRAME_BYTES <= w->tail);
     const uint32_t number = (uint32_t)((offset - WAL_HEADER_BYTES) / WAL_FRAME_BYTES) + 1;
     const size_t at = (size_t)((offset - WAL_HEADER_BYTES) % WAL_FRAME_BYTES);
     struct frame *f = &w->frames[number];
@@ -59,18 +62,21 @@ static enum mount_frames_result checked_write(struct wal *w, struct slice bytes,
     ASSERT(w->unreported == 0 || w->unreported == number);
     ASSERT((number <= w->committed) == (result == FRAMES_HEADER_AGAIN));
     if (at < HEADER) {
-        ASSERT(at <= f->header_len && at + bytes.len <= HEADER);
+        ASSERT(at <= f->header_len);
+        ASSERT(at + bytes.len <= HEADER);
         memcpy(f->header + at, bytes.data, bytes.len);
         f->header_len = at + bytes.len;
         w->unreported = number;
     } else {
-        ASSERT(number > w->committed && at - HEADER <= f->page_len);
+        ASSERT(number > w->committed);
+        ASSERT(at - HEADER <= f->page_len);
         f->page_len = at - HEADER + bytes.len;
         ASSERT(f->page_len <= PAGE);
         ASSERT(result == FRAMES_COMPLETE || f->header_len < HEADER || f->page_len < PAGE);
     }
     if (result == FRAMES_COMPLETE) {
-        ASSERT(f->page_len == PAGE && out.page > 0);
+        ASSERT(f->page_len == PAGE);
+        ASSERT(out.page > 0);
         w->tail = number;
         w->committed = out.page_count ? number : w->committed;
     }

@@ -81,7 +81,8 @@ static void check_colors(struct slice input)
                 i++;
             continue;
         }
-        ASSERT(at < input.len && text.data[i] == input.data[at]);
+        ASSERT(at < input.len);
+        ASSERT(text.data[i] == input.data[at]);
         at++;
     }
     ASSERT(at == input.len);
@@ -121,7 +122,8 @@ static void check_csv(struct slice input)
     if (input.len == 0)
         return;
     uint64_t sum = csv_sum(input, input.len, &whole);
-    ASSERT(csv_sum(input, 1 + input.data[0] % 7, &pieces) == sum && pieces == whole);
+    ASSERT(csv_sum(input, 1 + input.data[0] % 7, &pieces) == sum);
+    ASSERT(pieces == whole);
 }
 
 /* What is bound goes into a request: it must be JSON. */
@@ -173,8 +175,11 @@ static void check_address(struct slice input)
         memcpy(text, input.data, len);
     text[len] = '\0';
     ASSERT(options_parse(&o, 1, argv, &why) == 0);
-    if (options_url_parse(&o, text, storage, &why) == 0)
-        ASSERT(o.host[0] != '\0' && o.port >= 0 && o.port <= UINT16_MAX);
+    if (options_url_parse(&o, text, storage, &why) == 0) {
+        ASSERT(o.host[0] != '\0');
+        ASSERT(o.port >= 0);
+        ASSERT(o.port <= UINT16_MAX);
+    }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -44,9 +44,11 @@ static void fuzz_flags(struct slice in)
         ASSERT(outcome == FLAGS_VERSION || outcome == FLAGS_HELP || why.text[0] != '\0');
         return;
     }
-    ASSERT(first.dir[0] != '\0' && first.join_count <= FLAGS_JOIN_MAX);
+    ASSERT(first.dir[0] != '\0');
+    ASSERT(first.join_count <= FLAGS_JOIN_MAX);
     ASSERT(flags_parse(argc, argv, exists, &second, &why) == FLAGS_RUN);
-    ASSERT(first.join_count == second.join_count && first.raft_snap == second.raft_snap);
+    ASSERT(first.join_count == second.join_count);
+    ASSERT(first.raft_snap == second.raft_snap);
     ASSERT(strcmp(first.node_id, second.node_id) == 0);
     int rc = raft_timeouts_of(&first, &timing, &why);
     ASSERT(rc != 0 || (timing.heartbeat >= 5 * FLAGS_MS && timing.lease <= timing.heartbeat &&

@@ -14,8 +14,11 @@ static int on_file(void *ctx, const char *name, struct slice content, struct err
     size_t *bytes = ctx;
 
     (void)why;
-    ASSERT(name[0] != '\0' && strlen(name) <= UNPACK_NAME_MAX);
-    ASSERT(!strchr(name, '/') && strcmp(name, ".") != 0 && strcmp(name, "..") != 0);
+    ASSERT(name[0] != '\0');
+    ASSERT(strlen(name) <= UNPACK_NAME_MAX);
+    ASSERT(!strchr(name, '/'));
+    ASSERT(strcmp(name, ".") != 0);
+    ASSERT(strcmp(name, "..") != 0);
     (void)crc32c(0, content.data, content.len); /* reads each byte */
     *bytes += content.len;
     ASSERT(*bytes <= BYTES_MAX);

@@ -26,19 +26,22 @@ static void frames_check(struct slice bytes)
 {
     size_t at = 0;
 
-    ASSERT(bytes.len > 12 && memcmp(bytes.data, "HTTP/1.1 101", 12) == 0);
+    ASSERT(bytes.len > 12);
+    ASSERT(memcmp(bytes.data, "HTTP/1.1 101", 12) == 0);
     while (memcmp(bytes.data + at, "\r\n\r\n", 4) != 0)
         at++;
     for (at += 4; at < bytes.len;) {
         const uint8_t first = bytes.data[at++];
-        ASSERT(at < bytes.len && (first == 0x81 || (first >= 0x88 && first <= 0x8A)));
+        ASSERT(at < bytes.len);
+        ASSERT(first == 0x81 || (first >= 0x88 && first <= 0x8A));
         size_t len = bytes.data[at++];
         size_t digits = 0; /* bytes of the extended length */
         if (len == 126)
             digits = 2;
         else if (len == 127)
             digits = 8;
-        ASSERT(len <= 127 && digits <= bytes.len - at);
+        ASSERT(len <= 127);
+        ASSERT(digits <= bytes.len - at);
         for (len = digits ? 0 : len; digits > 0; digits--)
             len = len << 8 | bytes.data[at++];
         ASSERT(len <= bytes.len - at);

@@ -24,7 +24,8 @@ static void fuzz_frame(struct slice in, struct buf *out)
     ASSERT(rc != ERR_EOF || need > in.len);
     if (rc)
         return;
-    ASSERT(used <= in.len && f.body.len + WIRE_FRAME_HEADER == used);
+    ASSERT(used <= in.len);
+    ASSERT(f.body.len + WIRE_FRAME_HEADER == used);
     ASSERT(wire_frame_put(out, f.kind, f.stream, f.body) == 0);
     same(out, slice_of(in.data, used));
 }
@@ -38,7 +39,8 @@ static int collect(void *ctx, uint64_t index, const struct wire_entry *e)
 {
     struct entries *es = ctx;
 
-    ASSERT(index > 0 && es->count < RAFT_ENTRIES_PER_STEP);
+    ASSERT(index > 0);
+    ASSERT(es->count < RAFT_ENTRIES_PER_STEP);
     es->entry[es->count++] = *e;
     return 0;
 }
@@ -96,7 +98,8 @@ static void change_apply(struct catalog *c, const struct wire_catalog_change *ch
     struct err_text why;
 
     buf_truncate(out, 0);
-    ASSERT(wire_cmd_catalog(out, change) == 0 && wire_cmd_open(buf_slice(out), false, cmd) == 0);
+    ASSERT(wire_cmd_catalog(out, change) == 0);
+    ASSERT(wire_cmd_open(buf_slice(out), false, cmd) == 0);
     (void)catalog_apply(c, cmd, c->index + 1, &why);
 }
 
@@ -123,7 +126,8 @@ static void catalog_check_and_free(struct catalog *c, struct buf *out)
         ASSERT(catalog_find_id(c, r->database.id) == r);
     }
     buf_truncate(out, 0);
-    ASSERT(catalog_encode(c, 0, out) == 0 && catalog_merge(&loaded, buf_slice(out), true) == 0);
+    ASSERT(catalog_encode(c, 0, out) == 0);
+    ASSERT(catalog_merge(&loaded, buf_slice(out), true) == 0);
     ASSERT(loaded.count == c->count);
     catalog_fini(&loaded);
     catalog_fini(c);
@@ -146,8 +150,10 @@ static void fuzz_catalog(struct slice in, struct buf *out)
 {
     struct catalog c = catalog_of_a_and_b(out);
 
-    if (catalog_merge(&c, in, false))
-        ASSERT(c.index == 2 && c.count == 2);
+    if (catalog_merge(&c, in, false)) {
+        ASSERT(c.index == 2);
+        ASSERT(c.count == 2);
+    }
     catalog_check_and_free(&c, out);
 }
 

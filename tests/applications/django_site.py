@@ -22,7 +22,8 @@ def request(target, form=None):
         try:
             return browser.post(target, form) if form else browser.get(target)
         except django.db.OperationalError as error:
-            assert "locked" in str(error) and attempt < 2, error
+            assert "locked" in str(error), error
+            assert attempt < 2, error
         finally:
             django.db.connection.close()  # as a server does after each request
     return None

@@ -49,6 +49,7 @@ def test_same_results_as_with_local_files(cluster):
     run = librqlite.run_command("default.db", librqlite.urls(nodes), "--db", f"other.db={librqlite.urls([other])}", "--")
     started = suite_start(cluster, "local"), suite_start(cluster, "cluster", run)
     local, replicated = (suite_result(*suite) for suite in started)
-    assert replicated == local and local[0] > 17000
+    assert replicated == local
+    assert local[0] > 17000
     assert nodes[2].rows("SELECT count(*) > 1000 FROM sqlite_schema WHERE type = 'table'", "linearizable") == [[1]]
     wait_equal_bytes(nodes)

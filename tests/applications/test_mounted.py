@@ -60,7 +60,8 @@ def test_application(cluster, name):
     assert [key for key in acknowledged if not second.has(key)] == []
     database, sql = kind.stored
     keys, integrity = (wait_leader(nodes).request("POST", f"/databases/{database}/db/query", [query]).rows() for query in (sql, "PRAGMA integrity_check"))
-    assert integrity == [["ok"]] and all(keys.count([key]) == 1 for key in acknowledged)
+    assert integrity == [["ok"]]
+    assert all(keys.count([key]) == 1 for key in acknowledged)
 
 
 @pytest.mark.needs("go")

@@ -95,7 +95,8 @@ def test_python_counts_exactly(programs, total, kills):
         eventually(lambda: programs.nodes[1].rows("SELECT n FROM counter")[0][0] > total * (kill + 0.3) / (kills + 1), "progress", 120)  # noqa: B023
         assert any(worker.poll() is None for worker in workers)
         programs.leader_kill()
-    assert [worker.wait() for worker in workers] == [0, 0, 0] and programs.rows("SELECT n FROM counter") == [[total]]
+    assert [worker.wait() for worker in workers] == [0, 0, 0]
+    assert programs.rows("SELECT n FROM counter") == [[total]]
 
 
 def test_django(programs):
@@ -132,7 +133,8 @@ with atomic(), atomic("other"):
     assert process.stdout.readline() == "ready\n"
     programs.leader_kill()
     process.communicate("\n")
-    assert process.returncode == 0 and all(programs.rows_of(name, "SELECT name FROM auth_group") == [[name]] for name in ("default", "other"))
+    assert process.returncode == 0
+    assert all(programs.rows_of(name, "SELECT name FROM auth_group") == [[name]] for name in ("default", "other"))
 
 
 @slow
@@ -157,7 +159,8 @@ def test_mediawiki(programs):
     for name, table in files.items():
         assert programs.rows_of(name, f"SELECT count(*) > 0 FROM {table}") == [[1]], name
     programs.run(*php, wiki / "maintenance/runJobs.php")
-    assert programs.rows_of("wiki_jobqueue", "SELECT * FROM job") == [] and all(b"placeholder" in file.read_bytes() for file in root.glob("*.sqlite"))
+    assert programs.rows_of("wiki_jobqueue", "SELECT * FROM job") == []
+    assert all(b"placeholder" in file.read_bytes() for file in root.glob("*.sqlite"))
 
 
 @slow
@@ -178,7 +181,8 @@ def test_alembic(programs):
     assert process.stdout.readline() == "ready\n"
     programs.leader_kill()
     process.communicate("\n")
-    assert process.returncode == 0 and programs.rows("SELECT n, version_num FROM t, alembic_version") == [["7", "r2"]]
+    assert process.returncode == 0
+    assert programs.rows("SELECT n, version_num FROM t, alembic_version") == [["7", "r2"]]
 
 
 @slow
@@ -199,7 +203,8 @@ def test_sqlite_utils_and_datasette(programs):
     eventually(lambda: found("7") == [7], "Datasette")
     programs.leader_kill()
     programs.run(*utils, "db.sqlite3", "UPDATE pets SET name = 'rex' WHERE id = 3")
-    assert found("rex") == [3] and programs.rows("SELECT count(*) FROM pets WHERE name LIKE 'pet%'") == [[499]]
+    assert found("rex") == [3]
+    assert programs.rows("SELECT count(*) FROM pets WHERE name LIKE 'pet%'") == [[499]]
 
 
 @pytest.mark.needs("php")
@@ -211,4 +216,5 @@ def test_php(programs):
     assert process.stdout.readline() == "ready\n"
     programs.leader_kill()
     process.communicate("\n")
-    assert process.returncode == 0 and programs.rows("SELECT n FROM t") == [["kept"]]
+    assert process.returncode == 0
+    assert programs.rows("SELECT n FROM t") == [["kept"]]

@@ -37,7 +37,8 @@ def test_exchanges(cluster, stage):
                 problems += [] if deviates else [f"{each.number}: {why}"]
         player.close()  # a file has a connection of its own
     print(f"{player.seen} responses compared")
-    assert player.seen and not problems, "\n".join(problems)
+    assert player.seen, "\n".join(problems)
+    assert not problems, "\n".join(problems)
 
 
 # ---- kills and restarts ------------------------------------------------------------------------------------------

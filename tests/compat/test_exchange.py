@@ -85,7 +85,9 @@ class TestReading:
     def test_an_exchange(self):
         one, two = self.read("source: spec\non: node auth\n\n[1] a\n  as bob:s\n  POST /x\n  A: b\n  | [1\n  | ]\n  200 or 204\n  no B\n"
                              "  | c⏎\n  GET /y\n  404\n\n[2] b\n  on node\n  raw\n  | x\n  pause\n  | y\n  400\n  closed\n")
-        assert (one.number, one.stages, len(one.requests)) == ("1", ["node", "auth"], 2)
+        assert one.number == "1"
+        assert one.stages == ["node", "auth"]
+        assert len(one.requests) == 2
         first = one.requests[0]
         assert (first.user, first.headers, first.body) == ("bob:s", [("A", "b")], ["[1", "]"])
         assert (first.answers[0].statuses, first.answers[0].absent, first.answers[0].body) == ([200, 204], ["B"], ["c⏎"])
@@ -102,6 +104,7 @@ class TestReading:
         files = exchange.load(folder)
         for name, exchanges in files:
             for d in exchanges:
-                assert d.requests and all(r.answers for r in d.requests), f"{name} [{d.number}] has no answer"
+                assert d.requests, f"{name} [{d.number}] has no answer"
+                assert all(r.answers for r in d.requests), f"{name} [{d.number}] has no answer"
         numbers = {d.number for _, exchanges in files for d in exchanges}
         assert [n for n in range(1, 199) if str(n) not in numbers] == []

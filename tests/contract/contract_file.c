@@ -14,7 +14,8 @@ static struct path path_of(struct contract *c, const char *name)
     struct path p;
     int len = snprintf(p.text, sizeof(p.text), "%s/%s", c->driver->folder(), name);
 
-    CHECK(len > 0 && (size_t)len < sizeof(p.text));
+    CHECK(len > 0);
+    CHECK((size_t)len < sizeof(p.text));
     return p;
 }
 
@@ -56,28 +57,37 @@ static void job_write_read(struct contract *c)
     size_t got = 99;
     uint64_t size = 99;
 
-    CHECK(env_file_size(f, &size) == 0 && size == 0);
-    CHECK(env_file_read(f, bytes, 4, 0, &got) == 0 && got == 0);
+    CHECK(env_file_size(f, &size) == 0);
+    CHECK(size == 0);
+    CHECK(env_file_read(f, bytes, 4, 0, &got) == 0);
+    CHECK(got == 0);
     CHECK(env_file_write(f, "hello", 5, 0) == 0);
     static _Alignas(ENV_DIRECT_ALIGN) uint8_t block[ENV_DIRECT_ALIGN] = "hallo";
     CHECK(env_file_write_direct(f, block, sizeof(block), 0) == 0); /* over cached bytes */
-    CHECK(env_file_read(f, bytes, 5, 0, &got) == 0 && memcmp(bytes, "hallo", 5) == 0);
+    CHECK(env_file_read(f, bytes, 5, 0, &got) == 0);
+    CHECK(memcmp(bytes, "hallo", 5) == 0);
     CHECK(env_file_write_direct(f, "e", 1, 1) == 0); /* not aligned */
     CHECK(env_file_truncate(f, 5) == 0);
     CHECK(env_file_write(f, "J", 1, 0) == 0); /* in place */
-    CHECK(env_file_read(f, bytes, 5, 0, &got) == 0 && got == 5);
+    CHECK(env_file_read(f, bytes, 5, 0, &got) == 0);
+    CHECK(got == 5);
     CHECK(memcmp(bytes, "Jello", 5) == 0);
     int rc = ERR_BUSY;
     for (int i = 0; rc == ERR_BUSY && i < 100; i++)
         rc = env_file_read_cached(f, bytes, 4, 1);
     CHECK(rc == ERR_NOT_SUPPORTED || (rc == 0 && memcmp(bytes, "ello", 4) == 0));
     CHECK(env_file_read_cached(f, bytes, 5, 1) != 0);
-    CHECK(env_file_read(f, bytes, 16, 3, &got) == 0 && got == 2); /* short at the end */
+    /* short at the end */
+    CHECK(env_file_read(f, bytes, 16, 3, &got) == 0);
+    CHECK(got == 2);
     CHECK(memcmp(bytes, "lo", 2) == 0);
-    CHECK(env_file_read(f, bytes, 16, 5, &got) == 0 && got == 0);
-    CHECK(env_file_read(f, bytes, 16, 1000, &got) == 0 && got == 0);
+    CHECK(env_file_read(f, bytes, 16, 5, &got) == 0);
+    CHECK(got == 0);
+    CHECK(env_file_read(f, bytes, 16, 1000, &got) == 0);
+    CHECK(got == 0);
     CHECK(env_file_write(f, "", 0, 0) == 0);
-    CHECK(env_file_size(f, &size) == 0 && size == 5);
+    CHECK(env_file_size(f, &size) == 0);
+    CHECK(size == 5);
     CHECK(env_file_sync(f) == 0);
     env_file_close(f);
     check_file(c, "a", "Jello");
@@ -97,8 +107,10 @@ static void job_gap(struct contract *c)
     uint64_t size;
 
     CHECK(env_file_write(f, "end", 3, 10000) == 0);
-    CHECK(env_file_size(f, &size) == 0 && size == 10003);
-    CHECK(env_file_read(f, bytes, sizeof(bytes), 0, &got) == 0 && got == 10003);
+    CHECK(env_file_size(f, &size) == 0);
+    CHECK(size == 10003);
+    CHECK(env_file_read(f, bytes, sizeof(bytes), 0, &got) == 0);
+    CHECK(got == 10003);
     for (size_t i = 0; i < 10000; i++)
         CHECK(bytes[i] == 0);
     CHECK(memcmp(bytes + 10000, "end", 3) == 0);
@@ -119,10 +131,13 @@ static void job_truncate(struct contract *c)
 
     CHECK(env_file_write(f, "0123456789", 10, 0) == 0);
     CHECK(env_file_truncate(f, 4) == 0);
-    CHECK(env_file_size(f, &size) == 0 && size == 4);
-    CHECK(env_file_read(f, bytes, 16, 0, &got) == 0 && got == 4);
+    CHECK(env_file_size(f, &size) == 0);
+    CHECK(size == 4);
+    CHECK(env_file_read(f, bytes, 16, 0, &got) == 0);
+    CHECK(got == 4);
     CHECK(env_file_truncate(f, 8) == 0);
-    CHECK(env_file_read(f, bytes, 16, 0, &got) == 0 && got == 8);
+    CHECK(env_file_read(f, bytes, 16, 0, &got) == 0);
+    CHECK(got == 8);
     CHECK(memcmp(bytes, "0123\0\0\0\0", 8) == 0);
     env_file_close(f);
 }
@@ -190,12 +205,15 @@ static void job_link(struct contract *c)
           ERR_NOT_FOUND);
     CHECK(env_file_stat(c->env, path_of(c, "one").text, &one) == 0);
     CHECK(env_file_stat(c->env, path_of(c, "two").text, &two) == 0);
-    CHECK(one.size == 1 && one.inode == two.inode && one.changed_ns == two.changed_ns);
+    CHECK(one.size == 1);
+    CHECK(one.inode == two.inode);
+    CHECK(one.changed_ns == two.changed_ns);
     CHECK(env_file_remove(c->env, path_of(c, "one").text) == 0);
     check_file(c, "two", "1");
     put_file(c, "one", "longer");
     CHECK(env_file_stat(c->env, path_of(c, "one").text, &one) == 0);
-    CHECK(one.size == 6 && one.inode != two.inode);
+    CHECK(one.size == 6);
+    CHECK(one.inode != two.inode);
     CHECK(env_file_stat(c->env, path_of(c, "none").text, &one) == ERR_NOT_FOUND);
     CHECK(env_file_protect(c->env, path_of(c, "none").text, true) == ERR_NOT_FOUND);
     CHECK(env_file_protect(c->env, path_of(c, "two").text, true) == 0);
@@ -243,7 +261,8 @@ static void check_scan(struct contract *c)
     struct env_file_facts facts;
 
     CHECK(env_dir_scan(c->env, path_of(c, "list").text, on_scanned, &all) == 0);
-    CHECK(all.files == 2 && all.directories == 1);
+    CHECK(all.files == 2);
+    CHECK(all.directories == 1);
     CHECK(env_dir_scan(c->env, path_of(c, "list").text, on_scanned, &first) == 0);
     CHECK(first.files + first.directories == 1);
     CHECK(env_dir_scan(c->env, path_of(c, "nowhere").text, on_scanned, &all) == ERR_NOT_FOUND);
@@ -279,7 +298,10 @@ static void job_list(struct contract *c)
     put_file(c, "list/b", "");
     put_file(c, "list/deep/c", "");
     CHECK(env_dir_list(c->env, path_of(c, "list").text, on_entry, &l) == 0);
-    CHECK(l.a == 1 && l.b == 1 && l.others == 0); /* plain files of this directory only */
+    /* plain files of this directory only */
+    CHECK(l.a == 1);
+    CHECK(l.b == 1);
+    CHECK(l.others == 0);
     check_scan(c);
     check_dir_remove(c);
     CHECK(env_dir_list(c->env, path_of(c, "nowhere").text, on_entry, &l) == ERR_NOT_FOUND);
@@ -354,10 +376,12 @@ static void job_map(struct contract *c)
     CHECK(env_file_map(f, 0, 8, &first) == 0);
     CHECK(env_file_write(f, "abcdefgh", 8, 5000) == 0); /* not at the start of a page */
     CHECK(env_file_map(f, 5000, 8, &second) == 0);
-    CHECK(memcmp(first, "01234567", 8) == 0 && memcmp(second, "abcdefgh", 8) == 0);
+    CHECK(memcmp(first, "01234567", 8) == 0);
+    CHECK(memcmp(second, "abcdefgh", 8) == 0);
     ((uint8_t *)first)[7] = 'X';
     ((uint8_t *)second)[1] = 'Y';
-    CHECK(c->driver->other_byte(p.text, 7) == 'X' && c->driver->other_byte(p.text, 5001) == 'Y');
+    CHECK(c->driver->other_byte(p.text, 7) == 'X');
+    CHECK(c->driver->other_byte(p.text, 5001) == 'Y');
     env_file_close(f);
 }
 
@@ -373,7 +397,8 @@ static void job_disk_free(struct contract *c)
     CHECK(env_dir_create(c->env, c->driver->folder()) == 0);
     CHECK(env_disk_free(c->env, c->driver->folder(), &bytes) == 0);
     CHECK(env_disk_size(c->env, c->driver->folder(), &all) == 0);
-    CHECK(bytes > 0 && bytes <= all);
+    CHECK(bytes > 0);
+    CHECK(bytes <= all);
 }
 
 static void test_disk_reports_its_space(struct contract *c)

@@ -23,7 +23,8 @@ static void record_event(struct end *x, const char *word, int rc)
         more = snprintf(x->event_text + len, space, "%sclosed", separator);
     else
         more = snprintf(x->event_text + len, space, "%s%s:%s", separator, word, err_name_of(rc));
-    CHECK(more > 0 && (size_t)more < space);
+    CHECK(more > 0);
+    CHECK((size_t)more < space);
 }
 
 static void record_data(struct end *x)
@@ -77,7 +78,8 @@ void on_data(void *ctx, struct slice bytes)
     struct end *x = ctx;
 
     contract_callback(x->c);
-    CHECK(!x->ended && !x->closed);
+    CHECK(!x->ended);
+    CHECK(!x->closed);
     CHECK(bytes.len >= 1);
     record_data(x);
     for (size_t i = 0; i < bytes.len; i++)

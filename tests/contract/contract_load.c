@@ -227,7 +227,8 @@ void contract_many_inputs_are_high_load_for_a_short_time(struct contract *c)
 
     CHECK(u->load.high_until_ms == 0);
     links_open(c);
-    CHECK(u->load.high_until_ms > 0 && u->load.high_until_ms < uv_now(&u->loop) + 1000);
+    CHECK(u->load.high_until_ms > 0);
+    CHECK(u->load.high_until_ms < uv_now(&u->loop) + 1000);
 }
 
 void contract_io_uring_can_be_switched_off(struct contract *c)
@@ -240,7 +241,8 @@ void contract_io_uring_can_be_switched_off(struct contract *c)
     CHECK(env_uv_create(&config, &e, &why) == 0);
     struct uv_env *u = uv_env_of(e);
     u->workers.keeps_loop = true;
-    CHECK(!uv_env_batches_wanted(u) && !u->batches.ring);
+    CHECK(!uv_env_batches_wanted(u));
+    CHECK(!u->batches.ring);
     env_uv_destroy(e);
 }
 

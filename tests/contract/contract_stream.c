@@ -349,7 +349,8 @@ static void test_listener_reports_its_address(struct contract *c)
 
     link_listen(&l, c);
     const char *colon = strrchr(l.addr, ':');
-    CHECK(colon != NULL && colon != l.addr);
+    CHECK(colon != NULL);
+    CHECK(colon != l.addr);
     CHECK(strcmp(colon, ":0") != 0);
     link_fini(&l);
 }

@@ -217,7 +217,8 @@ static void test_timer_for_a_past_time_fires_and_blocks_no_other(struct contract
     contract_call(c, arm_past_and_future, &p);
     contract_until(c, first_fired, &p);
     contract_linger(c);
-    CHECK(p.second.fired > 0 && !env_timer_armed(&p.second.timer));
+    CHECK(p.second.fired > 0);
+    CHECK(!env_timer_armed(&p.second.timer));
 }
 
 static void arm_short_then_long(void *ctx)
@@ -246,7 +247,8 @@ static void test_arming_again_replaces_the_time(struct contract *c)
     contract_call(c, arm_short_then_long, &p);
     contract_until(c, both_fired, &p);
     contract_linger(c);
-    CHECK(p.first.fired == 1 && p.second.fired == 1);
+    CHECK(p.first.fired == 1);
+    CHECK(p.second.fired == 1);
 }
 
 static void on_rearming_alarm(struct env_timer *t)
@@ -360,7 +362,8 @@ static void test_cancelled_hook_does_not_run(struct contract *c)
     contract_call(c, schedule_and_cancel, &w);
     contract_until(c, hook_ran, &w);
     contract_linger(c);
-    CHECK(w.ran == 1 && w.other_ran == 0);
+    CHECK(w.ran == 1);
+    CHECK(w.other_ran == 0);
 }
 
 static void on_cancelling_hook(struct env_turn *t)

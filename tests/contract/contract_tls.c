@@ -17,7 +17,8 @@ static void text_of(BIO *bio, char *dst, size_t cap)
     char *bytes = NULL;
     long len = BIO_get_mem_data(bio, &bytes);
 
-    CHECK(len > 0 && (size_t)len < cap);
+    CHECK(len > 0);
+    CHECK((size_t)len < cap);
     memcpy(dst, bytes, (size_t)len);
     dst[len] = '\0';
     BIO_free(bio);
@@ -29,7 +30,10 @@ static void make_certificate(void)
     EVP_PKEY *key = EVP_EC_gen("P-256");
     BIO *cert_bio = BIO_new(BIO_s_mem()), *key_bio = BIO_new(BIO_s_mem());
 
-    CHECK(cert && key && cert_bio && key_bio);
+    CHECK(cert);
+    CHECK(key);
+    CHECK(cert_bio);
+    CHECK(key_bio);
     ASN1_INTEGER_set(X509_get_serialNumber(cert), 1);
     X509_gmtime_adj(X509_getm_notBefore(cert), -3600);
     X509_gmtime_adj(X509_getm_notAfter(cert), 3600);

@@ -145,9 +145,11 @@ static uint8_t uv_other_byte(const char *path, uint64_t offset)
 {
     FILE *file = fopen(path, "rb");
 
-    CHECK(file && fseek(file, (long)offset, SEEK_SET) == 0);
+    CHECK(file);
+    CHECK(fseek(file, (long)offset, SEEK_SET) == 0);
     int byte = fgetc(file);
-    CHECK(byte != EOF && fclose(file) == 0);
+    CHECK(byte != EOF);
+    CHECK(fclose(file) == 0);
     return (uint8_t)byte;
 }
 
@@ -243,7 +245,8 @@ static void test_log_line_has_its_shape_and_stays_one_line(struct contract *c)
     CHECK(capture_stderr(say_line, output, sizeof(output)) == 0);
     check_line(output, "[http] ", "from a b [2J: 7\n");
     CHECK(capture_stderr(log_long_line, output, sizeof(output)) == 0);
-    CHECK(strlen(output) <= 4096 && output[strlen(output) - 1] == '\n');
+    CHECK(strlen(output) <= 4096);
+    CHECK(output[strlen(output) - 1] == '\n');
 }
 
 static void halt_with_message(struct env *e)
@@ -278,7 +281,8 @@ static void job_modes(struct contract *c)
     (void)snprintf(private_path, sizeof(private_path), "%s-private", folder_text);
     CHECK(env_file_open(c->env, public_path, ENV_FILE_CREATE | ENV_FILE_PUBLIC, &public_file) == 0);
     CHECK(env_file_open(c->env, private_path, ENV_FILE_CREATE, &private_file) == 0);
-    CHECK(mode_of(public_path) == 0644 && mode_of(private_path) == 0600);
+    CHECK(mode_of(public_path) == 0644);
+    CHECK(mode_of(private_path) == 0600);
     CHECK(env_file_protect(c->env, public_path, true) == 0);
     CHECK(env_file_copy_mode(private_file, public_file) == 0);
     CHECK(mode_of(private_path) == 0444);

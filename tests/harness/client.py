@@ -23,7 +23,8 @@ class Response:
         """The result of the first statement, which must have succeeded."""
         assert self.status == 200, self
         decoded = self.json()
-        assert "error" not in decoded and "error" not in decoded["results"][0], self
+        assert "error" not in decoded, self
+        assert "error" not in decoded["results"][0], self
         return decoded["results"][0]
 
     def rows(self):

@@ -78,7 +78,8 @@ class Increments:
         assert len(stored) == len(rows), "an increment was applied twice"
         assert not self.acknowledged.items() - stored.items(), "an acknowledged increment was lost"
         assert not stored.keys() - self.acknowledged.keys() - self.unknown, "a failed increment was applied"
-        assert list(stored.values()) == list(range(1, len(rows) + 1)) and leader.rows("SELECT n FROM counter") == [[len(rows)]]
+        assert list(stored.values()) == list(range(1, len(rows) + 1))
+        assert leader.rows("SELECT n FROM counter") == [[len(rows)]]
         assert languages.keys() == self.commands.keys()
         for mount in self.mounts:
             assert mount.connect()("BEGIN IMMEDIATE", "COMMIT", "SELECT n, integrity_check FROM counter, pragma_integrity_check") == [[len(rows), "ok"]]

@@ -26,7 +26,8 @@ def check_symbols(prefix):
         assert defined == declared, (library, defined ^ declared)
         assert not [name for name in undefined if name.startswith("sqlite3")], library
     dynamic = output("readelf", "--dynamic", shared)
-    assert "[librqlite-node.so.1]" in dynamic and "NODELETE" in dynamic, dynamic
+    assert "[librqlite-node.so.1]" in dynamic, dynamic
+    assert "NODELETE" in dynamic, dynamic
     assert not re.search("STATIC_TLS|TEXTREL|libsqlite3", dynamic), dynamic  # dlopen can fail with static thread-local storage
 
 

@@ -16,12 +16,16 @@ def metrics_parse(text):
             assert helped, f"/metrics: {line!r}"
         elif line.startswith("#"):
             found = re.match(rf"# TYPE ({NAME}) (counter|gauge|histogram)$", line)
-            assert found and helped and helped[1] == found[1] and found[1] not in families, f"/metrics: {line!r}"
+            assert found, f"/metrics: {line!r}"
+            assert helped, f"/metrics: {line!r}"
+            assert helped[1] == found[1], f"/metrics: {line!r}"
+            assert found[1] not in families, f"/metrics: {line!r}"
             name, kind = found[1], found[2]
             families[name] = (kind, {})
         else:
             found = SAMPLE.match(line)
-            assert found and name, f"/metrics: {line!r}"
+            assert found, f"/metrics: {line!r}"
+            assert name, f"/metrics: {line!r}"
             suffixes = ("_bucket", "_sum", "_count") if kind == "histogram" else ("",)
             assert found[1] in [name + s for s in suffixes], f"/metrics: {line!r} stands among {name}"
             key = (found[1], found[2] or "")

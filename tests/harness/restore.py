@@ -64,7 +64,8 @@ class Restore:
         if self.inode != (now := os.stat(self.path).st_ino):
             self.inode = now
             rows, values = stored(self.path)
-            assert rows == self.rows and values >= self.backed_up, f"the backup went back: {rows} of {self.rows} rows, {len(values)} writes"
+            assert rows == self.rows, f"the backup went back: {rows} of {self.rows} rows, {len(values)} writes"
+            assert values >= self.backed_up, f"the backup went back: {rows} of {self.rows} rows, {len(values)} writes"
             self.backed_up = values
 
     def observe(self):

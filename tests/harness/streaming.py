@@ -66,7 +66,8 @@ def other_clients_latency(nodes, count):
             write = client.request("POST", "/db/execute", [["INSERT INTO small(x) VALUES(?)", i]])
             read = client.request("GET", query_path("SELECT count(*) FROM small", level="linearizable"))
             longest = max(longest, time.monotonic() - begun)
-            assert b"rows_affected" in write.body and b"values" in read.body, f"{write.body!r} {read.body!r}"
+            assert b"rows_affected" in write.body, f"{write.body!r} {read.body!r}"
+            assert b"values" in read.body, f"{write.body!r} {read.body!r}"
     for client in clients:
         client.close()
     return longest

@@ -142,7 +142,8 @@ def test_deb(cluster, suite):
     sh("cc", f"-I{prefix}/include", installed.PROJECT / "app.c", f"-L{prefix}/lib", "-lrqlite-node", "-lsqlite3", "-o", root / "tmp/app")
     installed.check_run(["chroot", root, "/tmp/app"], "/tmp/data")
     sh("chroot", root, "dpkg", "-r", "rqlited")
-    assert (root / "etc/rqlited/rqlited.env").exists() and not (root / "usr/bin/rqlited").exists()
+    assert (root / "etc/rqlited/rqlited.env").exists()
+    assert not (root / "usr/bin/rqlited").exists()
 
 
 @pytest.mark.needs("rpm")

@@ -77,7 +77,8 @@ static int tap_remove(struct env *e, const char *path)
 /* Counts the sync. Returns true if it must be skipped. */
 static bool sync_skipped(int site)
 {
-    assert_true(site >= 0 && site < CRASH_SITES_MAX);
+    assert_true(site >= 0);
+    assert_true(site < CRASH_SITES_MAX);
     tap.syncs->met[site]++;
     return site != 0 && site == tap.syncs->skip_site;
 }

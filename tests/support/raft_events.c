@@ -24,7 +24,8 @@ void rworld_stored(struct world *w, raft_id id, bool notify)
     struct world_node *n = &w->nodes[id];
     struct world_batch b = n->batches[n->batch_head];
 
-    ASSERT(n->up && n->batch_count > 0);
+    ASSERT(n->up);
+    ASSERT(n->batch_count > 0);
     n->batch_head = (n->batch_head + 1) % WORLD_BATCHES;
     n->batch_count--;
     if (b.hard_set) {
@@ -175,7 +176,8 @@ void rworld_snapshot(struct world *w, raft_id id, uint64_t index)
     struct raft_conf conf =
         conf_index > n->snapshot_index ? n->log[conf_index].conf : n->snapshot_conf;
 
-    ASSERT(index > n->snapshot_index && index <= n->applied);
+    ASSERT(index > n->snapshot_index);
+    ASSERT(index <= n->applied);
     in.u.snapshot.index = index;
     in.u.snapshot.term = n->log[index].term;
     in.u.snapshot.conf = &conf;

@@ -10,7 +10,9 @@
 void rworld_post(struct world *w, struct world_node *n, const struct raft_msg *m)
 {
     rworld_watch_durable(w, n, m);
-    ASSERT(m->from == n->id && m->to != n->id && m->to != 0);
+    ASSERT(m->from == n->id);
+    ASSERT(m->to != n->id);
+    ASSERT(m->to != 0);
     if (m->to > w->node_count || w->net_count == WORLD_NET || w->cut[n->id][m->to])
         return;
     struct world_msg *slot = &w->net[w->net_count++];
@@ -18,7 +20,8 @@ void rworld_post(struct world *w, struct world_node *n, const struct raft_msg *m
     slot->entries = NULL;
     if (m->kind != RAFT_MSG_APPEND_REQ || m->span.count == 0)
         return;
-    ASSERT(m->span.first == m->log_index + 1 && m->log_index + m->span.count <= n->last);
+    ASSERT(m->span.first == m->log_index + 1);
+    ASSERT(m->log_index + m->span.count <= n->last);
     slot->entries = mem_must_alloc(m->span.count * sizeof(*slot->entries));
     memcpy(slot->entries, &n->log[m->span.first], m->span.count * sizeof(*slot->entries));
 }
@@ -29,7 +32,9 @@ static void rworld_append(struct world *w, struct world_node *n, const struct ra
 {
     uint64_t first = out->append.first;
 
-    ASSERT(first >= 1 && first <= n->last + 1 && first + out->append.count < WORLD_LOG);
+    ASSERT(first >= 1);
+    ASSERT(first <= n->last + 1);
+    ASSERT(first + out->append.count < WORLD_LOG);
     ASSERT((n->view.role != RAFT_LEADER || first == n->last + 1) && "leader append-only");
     w->truncations += first <= n->last;
     for (uint32_t i = 0; i < out->append.count; i++) {
@@ -91,7 +96,8 @@ static void rworld_reads(struct world *w, const struct raft_out *out, uint64_t c
         const struct raft_read *q = &out->reads.reads[i];
         if (!q->ok)
             continue;
-        ASSERT(q->token < WORLD_READS && q->index <= committed);
+        ASSERT(q->token < WORLD_READS);
+        ASSERT(q->index <= committed);
         ASSERT(q->index >= w->read_floor[q->token] && "stale read");
         w->served++;
     }

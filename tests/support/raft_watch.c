@@ -57,7 +57,8 @@ void rworld_watch_view(struct world *w, struct world_node *n, const struct raft_
 
     ASSERT(v->hard.term >= old->hard.term && "term never falls");
     ASSERT(v->commit_index >= old->commit_index && "commit index never falls");
-    ASSERT(v->hard.term == n->hard.term && v->last_index == n->last);
+    ASSERT(v->hard.term == n->hard.term);
+    ASSERT(v->last_index == n->last);
     ASSERT(n->last == 0 || v->last_index == v->snapshot_index ||
            v->last_term == n->log[n->last].term);
     if (v->commit_index > old->commit_index)

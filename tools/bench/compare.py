@@ -77,7 +77,8 @@ def wrk(url, clients, seconds, body="", rows=0):
     out = subprocess.check_output(["wrk", "-t1", f"-c{clients}", f"-d{seconds}s", "-s", os.path.join(HERE, "compare.lua"),
                                    url, "--", body, str(rows)], text=True)
     requests, us, p99_us, errors = map(float, out.split("result")[-1].split())
-    assert errors == 0 and requests > 0, f"{url}:\n{out}"
+    assert errors == 0, f"{url}:\n{out}"
+    assert requests > 0, f"{url}:\n{out}"
     return Run(requests / us * 1e6, p99_us, int(requests))
 
 

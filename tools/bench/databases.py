@@ -42,7 +42,8 @@ def report(measure, value, reference=None):
 
 def send(client, method, path, body=None, **options):
     response = client.request(method, path, body, **options)
-    assert response.status < 300 and '"error"' not in response.text, f"{path}: {response.status} {response.text}"
+    assert response.status < 300, f"{path}: {response.status} {response.text}"
+    assert '"error"' not in response.text, f"{path}: {response.status} {response.text}"
     return response
 
 
@@ -110,7 +111,8 @@ def restart_ms(node):
     begun = time.perf_counter()
     node.start()
     while not node.ready():  # wait_ready polls too rarely
-        assert node.running() and time.perf_counter() - begun < LIMIT_S, node.tail()
+        assert node.running(), node.tail()
+        assert time.perf_counter() - begun < LIMIT_S, node.tail()
         time.sleep(0.001)
     return 1000 * (time.perf_counter() - begun)
 
@@ -174,7 +176,8 @@ def create_in_sqld(name, client, admin):
         reply = client.request("POST", "/v2/pipeline", {"requests": requests}, headers={"x-namespace": name})
         if reply.status != 404:
             break
-    assert reply.status == 200 and all(result["type"] == "ok" for result in reply.json()["results"]), reply.text
+    assert reply.status == 200, reply.text
+    assert all(result["type"] == "ok" for result in reply.json()["results"]), reply.text
 
 
 def create(b):

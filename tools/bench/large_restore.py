@@ -57,13 +57,15 @@ def main():
                 with open(f"{folder}/source", "rb") as f:
                     status, _, body = lib.stream(node, "POST", "/boot" if args.by == "boot" else "/db/load", f,
                                                  None if args.chunked else size, limit_s)
-                assert status == 200 and b"error" not in body, f"{status} {body}"
+                assert status == 200, f"{status} {body}"
+                assert b"error" not in body, f"{status} {body}"
         print(f"{args.size} MB in {time.monotonic() - began:.0f} s, CPU {node.cpu_seconds():.0f} s; peak memory {watch.memory_most / MB:.0f} MB, "
               f"peak disk {watch.disk_most / size:.2f} ×", flush=True)
         node.execute("INSERT INTO t VALUES('new')")
         node.terminate(limit_s)
         print(f"restart in {lib.seconds_to_ready(node, limit_s):.1f} s")
-        assert node.rows("SELECT v FROM t", "strong") == [["last"], ["new"]] and lib.db_bytes(node) == size
+        assert node.rows("SELECT v FROM t", "strong") == [["last"], ["new"]]
+        assert lib.db_bytes(node) == size
 
 
 if __name__ == "__main__":

@@ -26,7 +26,8 @@ function response(status, headers, body) if status ~= 200 or body:find('"error"'
 def post(port, path, body):
     with contextlib.closing(Client(port, 30, "127.0.0.1", None)) as client:
         response = client.request("POST", path, body)
-    assert response.status == 200 and '"error"' not in response.text, response
+    assert response.status == 200, response
+    assert '"error"' not in response.text, response
     return True
 
 

@@ -127,7 +127,8 @@ class Bench:
     def send_file(self, path):
         with open(self.args.file, "rb") as f:
             status, _, body = lib.stream(self.roles()[0], "POST", path, f, self.size, self.limit_s)
-        assert status == 200 and b"error" not in body, f"{path}: {status} {body}"
+        assert status == 200, f"{path}: {status} {body}"
+        assert b"error" not in body, f"{path}: {status} {body}"
 
 
 # ---- rows: each returns its text, and a figure to compare between programs or None -------------------------

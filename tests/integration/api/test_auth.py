@@ -18,7 +18,8 @@ ALL_USERS = {"username": "*", "perms": ["ready"]}
 
 
 def check_response(answer, status, body=None):
-    assert answer.status == status and (body is None or answer.body == body.encode()), f"got {answer.status} {answer.body!r}, want {status} {body!r}"
+    assert answer.status == status, f"got {answer.status} {answer.body!r}, want {status} {body!r}"
+    assert body is None or answer.body == body.encode(), f"got {answer.status} {answer.body!r}, want {status} {body!r}"
 
 
 def state(node):
@@ -51,7 +52,8 @@ def test_hashed(cluster):
         begun = time.monotonic()
         check_response(request_as(node, "GET", "/db/query?q=SELECT+1", "ann:secret"), 200)
         slowest = max(slowest, time.monotonic() - begun)
-    assert set(answers) <= {401, 503} and 401 in answers, f"answers to guesses: {sorted(set(answers))}"
+    assert set(answers) <= {401, 503}, f"answers to guesses: {sorted(set(answers))}"
+    assert 401 in answers, f"answers to guesses: {sorted(set(answers))}"
     assert slowest < 1.5, f"a known client waited {slowest:.2f} s while others guessed"
     assert state(node)["term"] == before, "an election happened meanwhile"
     node.terminate()

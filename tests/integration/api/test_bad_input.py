@@ -383,7 +383,8 @@ def test_too_many_connections(node):
     for s in refused:
         s.sendall(query)
     statuses = [read_answer(s)[0] for s in refused]
-    assert set(statuses) <= {503, CLOSED} and 503 in statuses, "many connections too many"
+    assert set(statuses) <= {503, CLOSED}, "many connections too many"
+    assert 503 in statuses, "many connections too many"
     for s in sockets[1:] + refused:
         s.close()
     time.sleep(0.5)
@@ -396,7 +397,8 @@ def test_large_body(node):
     value = b"x" * (8 * 1024 * 1024)
     body = b'[["SELECT length(?)","' + value + b'"]]'
     status, answer = exchange(node, post(b"/db/query", body), timeout_s=60)
-    assert (status, b"8388608" in answer) == (200, True), "8 MiB parameter"
+    assert status == 200, "8 MiB parameter"
+    assert b"8388608" in answer, "8 MiB parameter"
 
 
 @pytest.mark.slow

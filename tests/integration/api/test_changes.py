@@ -222,7 +222,8 @@ def test_refusals(cluster):
             ({}, "endpoint is required"), ({"endpoint": "stdout", "table_filter": "a\\"}, "table_filter"),
             ({"endpoint": "stdout", "max_batch_delay": "soon"}, "max_batch_delay must be a duration")]):
         node = launch(cluster, f"bad{i}", config, *flags)
-        assert node.process.wait(30) == 1 and message in node.log(), node.tail()
+        assert node.process.wait(30) == 1, node.tail()
+        assert message in node.log(), node.tail()
 
 
 def test_nofollow_has_acknowledged_writes(cluster):
@@ -251,7 +252,8 @@ def test_stream(cluster):
     assert [e["after"] for e in group["events"]] == [{"op": text}], group
     headers = {"Accept": "text/event-stream", "Last-Event-ID": str(index + 1)}
     body = OPENER.open(urllib.request.Request(url + "?after=0&nofollow", headers=headers)).read().decode()
-    assert body.startswith(f"id: {index + 2}\ndata: {{") and body.endswith("}\n\n"), body
+    assert body.startswith(f"id: {index + 2}\ndata: {{"), body
+    assert body.endswith("}\n\n"), body
     for query in ("after=-1", "after=", "after=" + "9" * 20, "fmt=x"):
         assert node.request("GET", "/db/changes?" + query).status == 400, query
     with urllib.request.urlopen(url + "?nofollow") as response:

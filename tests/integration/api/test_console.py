@@ -155,15 +155,16 @@ def test_sql(stage):
     page.click("=Run")
     page.wait_text(".results", "Ken Thompson")
     stage.sql("CREATE TABLE made (n INTEGER); INSERT INTO made VALUES(1),(2); SELECT sum(n) FROM made; DROP TABLE made")
-    assert page.text(".tabs").count("\n") >= 0 and len(page.run("return [...document.querySelectorAll('.tabs button')].map((e) => e.innerText)")) == 4, \
-        "four results"
+    assert page.text(".tabs").count("\n") >= 0, "four results"
+    assert len(page.run("return [...document.querySelectorAll('.tabs button')].map((e) => e.innerText)")) == 4, "four results"
     stage.sql("SELECT nowhere", ".results .error")
     assert "no such column: nowhere" in page.text(".results"), page.text(".results")
     page.type(".editor textarea", "SELECT * FROM orders o JOIN customers c ON c.id = o.customer_id WHERE o.total > 100")
     page.click("=Plan")
     page.wait_text(".plan", "SEARCH c USING INTEGER PRIMARY KEY")
     page.click("=History")
-    assert "no such" not in page.text("dialog") and "SELECT nowhere" in page.text("dialog"), page.text("dialog")
+    assert "no such" not in page.text("dialog"), page.text("dialog")
+    assert "SELECT nowhere" in page.text("dialog"), page.text("dialog")
     page.click("=Close")
 
 
@@ -178,19 +179,24 @@ def test_transaction(stage):
     """BEGIN, COMMIT and ROLLBACK use a transaction of the node, and a bar shows that it is open."""
     page, ids = stage.browser, notes_open(stage)
     stage.sql("BEGIN")
-    assert "changed" not in page.text(".results") and "A transaction is open" in page.text(".transaction"), page.text("body")
+    assert "changed" not in page.text(".results"), page.text("body")
+    assert "A transaction is open" in page.text(".transaction"), page.text("body")
     stage.sql("DELETE FROM notes", "dialog")
     page.click("=Run anyway")
     page.wait_text(".results", "3 rows changed in the open transaction")
     stage.sql("SELECT count(*) FROM notes")
-    assert (stage.cells(), ids()) == ([["0"]], [1, 2, 3]), f"inside {stage.cells()}, outside {ids()}"
+    assert stage.cells() == [["0"]], f"inside {stage.cells()}, outside {ids()}"
+    assert ids() == [1, 2, 3], f"inside {stage.cells()}, outside {ids()}"
     stage.sql("ROLLBACK")
-    assert ids() == [1, 2, 3] and not page.find(".transaction"), f"after ROLLBACK: {ids()}"
+    assert ids() == [1, 2, 3], f"after ROLLBACK: {ids()}"
+    assert not page.find(".transaction"), f"after ROLLBACK: {ids()}"
     for button, text, kept in (("Roll back", "Rolled back: this statement", [1, 2, 3]), ("Commit", "1 row changed", [2, 3])):
         stage.sql("BEGIN; DELETE FROM notes WHERE id = 1;")
         page.click(f"={button}")
         page.until(lambda: not page.find(".transaction"), "the end of the transaction")
-        assert ids() == kept and text in page.text(".panel") and "open" not in page.text(".panel"), f"{button}: {ids()}, {page.text('.panel')}"
+        assert ids() == kept, f"{button}: {ids()}, {page.text('.panel')}"
+        assert text in page.text(".panel"), f"{button}: {ids()}, {page.text('.panel')}"
+        assert "open" not in page.text(".panel"), f"{button}: {ids()}, {page.text('.panel')}"
     stage.sql("BEGIN; SELECT nope; SAVEPOINT a", ".results .error")
     assert page.find(".transaction"), "a failed statement has ended a transaction that the script leaves open"
     stage.sql("ROLLBACK")
@@ -217,7 +223,8 @@ def test_failed_commit(stage):
     stage.leader.execute("CREATE TABLE links(id INTEGER PRIMARY KEY, next REFERENCES links DEFERRABLE INITIALLY DEFERRED)")
     try:
         stage.sql("BEGIN; INSERT INTO links VALUES(1, 2); COMMIT; BEGIN; COMMIT", ".results .error")
-        assert "still open" in page.text(".results") and page.find(".transaction"), page.text("main")
+        assert "still open" in page.text(".results"), page.text("main")
+        assert page.find(".transaction"), page.text("main")
         stage.sql("ROLLBACK")
     finally:
         stage.leader.execute("PRAGMA foreign_keys = OFF")
@@ -235,12 +242,14 @@ def test_transaction_ends(stage):
         node.request("DELETE", f"/db/transaction/{each['id']}")
     for _ in range(2):
         stage.sql("DELETE FROM notes WHERE id = 2", ".results .error")
-    assert ids() == [1, 2, 3] and "nothing was changed" in page.text(".transaction.failed"), f"{ids()}, {page.text('.transaction')}"
+    assert ids() == [1, 2, 3], f"{ids()}, {page.text('.transaction')}"
+    assert "nothing was changed" in page.text(".transaction.failed"), f"{ids()}, {page.text('.transaction')}"
     page.click("=Close")
     stage.sql("BEGIN; SELECT count(*) FROM notes")
     stage.leader.execute("INSERT INTO notes VALUES(4)")
     stage.sql("DELETE FROM notes WHERE id = 1", ".results .error")
-    assert ids() == [1, 2, 3, 4] and "conflict" in page.text(".results"), f"{ids()}, {page.text('.results')}"
+    assert ids() == [1, 2, 3, 4], f"{ids()}, {page.text('.results')}"
+    assert "conflict" in page.text(".results"), f"{ids()}, {page.text('.results')}"
     page.click("=Close")
     stage.sql("BEGIN; DELETE FROM notes WHERE id = 1")
     assert len(listed()) == 1, listed()
@@ -256,13 +265,16 @@ def test_scripts(stage):
                       (f"BEGIN; {first}; ROLLBACK", 2), (f"BEGIN; SAVEPOINT a; {first}; ROLLBACK TO a; COMMIT", 3)):
         stage.sql(text)
         page.click(f".tabs button:nth-child({tab})")
-        assert ids() == [1, 2, 3] and "Rolled back" in page.text(".panel") and not page.find(".transaction"), f"{text}: {ids()}, {page.text('main')}"
+        assert ids() == [1, 2, 3], f"{text}: {ids()}, {page.text('main')}"
+        assert "Rolled back" in page.text(".panel"), f"{text}: {ids()}, {page.text('main')}"
+        assert not page.find(".transaction"), f"{text}: {ids()}, {page.text('main')}"
     for text in (f"{first}; ROLLBACK", f"BEGIN {first}; {first}", f"SAVEPOINT a; {first}"):
         stage.sql(text, ".results .error")
         assert ids() == [1, 2, 3], f"{text}: {ids()}"
     stage.sql("PRAGMA foreign_keys=ON; BEGIN; INSERT INTO notes VALUES(4); COMMIT;")
     stage.sql("PRAGMA foreign_keys=ON; INSERT INTO orders(customer_id) VALUES(999);", ".results .error")
-    assert ids() == [1, 2, 3, 4] and "FOREIGN KEY" in page.text(".results"), f"{ids()}, {page.text('.results')}"
+    assert ids() == [1, 2, 3, 4], f"{ids()}, {page.text('.results')}"
+    assert "FOREIGN KEY" in page.text(".results"), f"{ids()}, {page.text('.results')}"
     stage.leader.execute("INSERT INTO orders(customer_id) VALUES(999); DELETE FROM orders WHERE customer_id = 999")
 
 
@@ -627,7 +639,8 @@ def test_databases(stage):
     wait_listed(["acme"])
     submit("[aria-label='Drop acme']", "acm")
     page.wait_text("dialog .error", "This is not")
-    assert (count("acme", "pets"), count("default", "sqlite_schema")) == (1, 0)
+    assert count("acme", "pets") == 1
+    assert count("default", "sqlite_schema") == 0
     submit("dialog input", "acme")
     page.wait_text("body > .error", "does not exist")
     page.go(f"http://localhost:{node.http}/console/?database=..#sql")
@@ -636,7 +649,8 @@ def test_databases(stage):
     page.click("=Sign out")
     sign_in("tenant")
     wait_listed(["zeta"])
-    assert not page.find(".actions button") and not page.find("=New database…")
+    assert not page.find(".actions button")
+    assert not page.find("=New database…")
     page.click("=zeta")
     page.wait_text(".grid", "rex")
     page.run("sessionStorage.clear()")

@@ -38,7 +38,9 @@ def serial_seen(node, context):
 
 def check_requests(node, context):
     tls = node.status("http.tls")
-    assert tls["enabled"] == "true" and tls["client_auth"] == "NoClientCert" and tls["next_protos"] == ["http/1.1"], tls
+    assert tls["enabled"] == "true", tls
+    assert tls["client_auth"] == "NoClientCert", tls
+    assert tls["next_protos"] == ["http/1.1"], tls
     assert node.request("GET", "/nodes").json()[node.name]["api_addr"] == f"https://localhost:{node.http}", "api_addr"
     node.execute("CREATE TABLE big(x TEXT)")
     kept = connect(node, context)
@@ -132,7 +134,8 @@ class SlowHandshake:
 
     def wait(self):
         self.thread.join(HANDSHAKE_LIMIT_S + 25)
-        assert self.seconds is not None and self.got == b"", f"it was not ended, or answered with {self.got!r}"
+        assert self.seconds is not None, "the node did not end the connection"
+        assert self.got == b"", f"the node answered with {self.got!r}"
         return self.seconds
 
 
@@ -221,7 +224,8 @@ def check_join(cluster, certificates, context, first, flags):
     own = flags + ["-http-ca-cert", certificates.ca[0], "-join", f"https://localhost:{first.http}"]
     second = start(cluster, "second", context, own)
     answer = second.request("POST", "/db/execute?redirect", ["SELECT 1"])
-    assert answer.status == 301 and answer.headers["Location"] == f"https://localhost:{first.http}/db/execute?redirect", answer.headers
+    assert answer.status == 301, answer.headers
+    assert answer.headers["Location"] == f"https://localhost:{first.http}/db/execute?redirect", answer.headers
     assert second.execute("INSERT INTO load VALUES(2)")["rows_affected"] == 1, "a write through the follower"
     listed = second.request("GET", "/nodes").json()
     assert all(m["api_addr"].startswith("https://localhost:") for m in listed.values()), f"D2.4: {listed}"
@@ -276,7 +280,8 @@ def test_https(cluster):
     idle = [context.wrap_socket(socket.create_connection(("localhost", node.http), 5), server_hostname="localhost")
             for _ in range(3)]
     seconds = node.terminate()
-    assert node.process.returncode == 0 and seconds < 3, f"the stop took {seconds:.1f} s"
+    assert node.process.returncode == 0, f"the stop took {seconds:.1f} s"
+    assert seconds < 3, f"the stop took {seconds:.1f} s"
     for s in idle:
         s.close()
     print(f"{written} writes while certificates changed; a connection with its handshake takes {milliseconds:.1f} ms")

@@ -54,16 +54,21 @@ def others(nodes, node):
 def key_through_every_node(nodes):
     sql = [["INSERT INTO t(n) VALUES(?) RETURNING id, n", 1]]
     first = post(nodes[0], "/db/execute?raft_index", sql, "every-node")
-    assert first.status == 200 and not replayed(first), f"first: {first}"
+    assert first.status == 200, f"first: {first}"
+    assert not replayed(first), f"first: {first}"
     for node in nodes:
         again = post(node, "/db/execute?raft_index", sql, "every-node")
-        assert replayed(again) and again.body == first.body, f"{again} instead of {first}"
+        assert replayed(again), f"{again} instead of {first}"
+        assert again.body == first.body, f"{again} instead of {first}"
         other = post(node, "/db/execute", [["INSERT INTO t(n) VALUES(2)"]], "every-node")
-        assert other.status == 422 and b"different request" in other.body, f"reused: {other}"
+        assert other.status == 422, f"reused: {other}"
+        assert b"different request" in other.body, f"reused: {other}"
     shown = post(nodes[1], "/db/execute?associative", sql, "every-node")
-    assert replayed(shown) and shown.json()["results"][0]["rows"] == [{"id": 1, "n": 1}], f"associative: {shown}"
+    assert replayed(shown), f"associative: {shown}"
+    assert shown.json()["results"][0]["rows"] == [{"id": 1, "n": 1}], f"associative: {shown}"
     failed = [post(node, "/db/execute", [["INSERT INTO t(id) VALUES(1)"]], "fails") for node in nodes]
-    assert len({f.body for f in failed}) == 1 and [replayed(f) for f in failed] == [False, True, True], f"fails: {failed}"
+    assert len({f.body for f in failed}) == 1, f"fails: {failed}"
+    assert [replayed(f) for f in failed] == [False, True, True], f"fails: {failed}"
     bad = post(nodes[0], "/db/execute", sql, "not visible")
     assert bad.status == 400, f"bad key: {bad}"
 
@@ -76,7 +81,8 @@ def leader_killed_between_write_and_retry(nodes):
     assert first.status == 200, f"first: {first}"
     leader.kill()
     again, tries = post_until_done(others(nodes, leader), "/db/execute?raft_index", sql, "killed")
-    assert replayed(again) and again.body == first.body, f"{again} instead of {first}"
+    assert replayed(again), f"{again} instead of {first}"
+    assert again.body == first.body, f"{again} instead of {first}"
     print(f"leader killed between write and retry: the same answer at the {tries}. try")
     leader.start().wait_ready()
 
@@ -113,7 +119,8 @@ def keys_outlive_a_restart_of_all(nodes):
     before = nodes[0].rows("SELECT count(*) FROM t", "strong")
     for key, number in (("killed", 1000), ("w10000", 10000)):
         again, _ = post_until_done(nodes, "/db/execute", [["INSERT INTO t(n) VALUES(?)", number]], key)
-        assert replayed(again) and again.json()["results"][0]["rows_affected"] == 1, f"{key}: {again}"
+        assert replayed(again), f"{key}: {again}"
+        assert again.json()["results"][0]["rows_affected"] == 1, f"{key}: {again}"
     assert nodes[0].rows("SELECT count(*) FROM t", "strong") == before, "a retry after the restart wrote again"
 
 
@@ -128,9 +135,12 @@ def conditions_are_checked_at_apply(nodes):
     update = ["UPDATE doc SET version=version+1 WHERE id=7"]
     query = ["SELECT version FROM doc WHERE id=?", 7]
     met = post(follower, condition(query, [[0]], if_index=since), update)
-    assert met.status == 200 and met.json()["results"][0]["rows_affected"] == 1, f"met: {met}"
+    assert met.status == 200, f"met: {met}"
+    assert met.json()["results"][0]["rows_affected"] == 1, f"met: {met}"
     unmet = post(follower, condition(query, [[0]]), update)
-    assert unmet.status == 412 and unmet.json()["error"] == "condition not met" and "raft_index" in unmet.json(), f"unmet: {unmet}"
+    assert unmet.status == 412, f"unmet: {unmet}"
+    assert unmet.json()["error"] == "condition not met", f"unmet: {unmet}"
+    assert "raft_index" in unmet.json(), f"unmet: {unmet}"
     stale = post(follower, f"/db/execute?if_index={since}", update)
     assert stale.status == 412, f"if_index: {stale}"
     error = post(follower, condition("SELECT * FROM nowhere"), update)

@@ -146,7 +146,8 @@ def test_a_large_strong_read_is_not_copied_to_the_log(cluster):
         assert node.request("POST", path + "?level=strong", [["SELECT length(?)", "large" * 20000]]).rows() == [[100000]]
     assert node.rows("SELECT 'a small one'", "strong") == [["a small one"]]
     log = b"".join(path.read_bytes() for path in pathlib.Path(cluster.root).rglob("*.seg"))
-    assert (log.count(b"a small one"), log.count(b"large")) == (1, 0)
+    assert log.count(b"a small one") == 1
+    assert log.count(b"large") == 0
 
 
 def test_clients_disconnect_while_their_requests_are_decoded(cluster):

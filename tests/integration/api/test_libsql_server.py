@@ -45,7 +45,8 @@ def test_foreign_keys(cluster):
     node.execute(FAMILY)
     assert execute(node, "INSERT INTO c VALUES(7)")["extended_code"] == "SQLITE_CONSTRAINT_FOREIGNKEY"
     execute(node, "DELETE FROM p WHERE id = 1")
-    assert node.rows("SELECT * FROM c") == [[2]] and node.rows("PRAGMA foreign_keys") == [[0]]
+    assert node.rows("SELECT * FROM c") == [[2]]
+    assert node.rows("PRAGMA foreign_keys") == [[0]]
 
 
 def test_the_name_of_another_table_does_not_change_drop_table(cluster):
@@ -70,7 +71,8 @@ def test_a_declared_rebuild_keeps_child_rows_and_checks_their_parents(cluster):
     for sql in (copy, "DROP TABLE `p`", rename):
         assert execute(node, sql) == []
     results = pipeline(node, None, "BEGIN", create, copy, ";DROP TABLE IF EXISTS [main].p;", rename, "INSERT INTO c VALUES(7)", "COMMIT")["results"]
-    assert [result["type"] for result in results] == ["ok"] * 5 + ["error", "ok"] and node.rows("SELECT * FROM c") == [[1], [2]]
+    assert [result["type"] for result in results] == ["ok"] * 5 + ["error", "ok"]
+    assert node.rows("SELECT * FROM c") == [[1], [2]]
     node.execute("DROP TABLE d; CREATE TABLE new_p(id)")
     assert execute(node, "DROP TABLE p") == [] == node.rows("SELECT * FROM c")
 
@@ -82,7 +84,8 @@ def test_the_pragmas_of_an_application_start_succeed_without_effect(cluster):
     show = [setting.split("=")[0] for setting in settings]
     for begin in ("SELECT 1", "BEGIN", "BEGIN IMMEDIATE"):
         results = pipeline(node, None, begin, *show, *settings[:3], *show, *settings[3:], "ROLLBACK")["results"][1:-1]
-        assert {result["type"] for result in results} == {"ok"} and results[:5] == results[8:13]
+        assert {result["type"] for result in results} == {"ok"}
+        assert results[:5] == results[8:13]
     assert "mode read" in execute(node, "PRAGMA query_only=ON")["message"]
 
 
@@ -101,11 +104,14 @@ def test_other_endpoints(cluster):
     node = cluster.start()
     steps = [{"stmt": {"sql": sql}} for sql in ("CREATE TABLE t(a)", "INSERT INTO t VALUES(1)", "SELECT * FROM missing")]
     result = node.request("POST", "/v1/batch", {"batch": {"steps": steps}}).json()["result"]
-    assert [r and r["last_insert_rowid"] for r in result["step_results"]] == [None, "1", None] and result["step_errors"][2]
+    assert [r and r["last_insert_rowid"] for r in result["step_results"]] == [None, "1", None]
+    assert result["step_errors"][2]
     assert [node.request("POST", "/v1/execute", {"stmt": {"sql": sql}}).status for sql in ("x", "SELECT * FROM missing")] == [400, 500]
-    assert node.request("GET", "/health").status == 200 and node.request("GET", "/version").text.startswith("rqlited ")
+    assert node.request("GET", "/health").status == 200
+    assert node.request("GET", "/version").text.startswith("rqlited ")
     assert "CREATE TABLE t(a)" in node.request("GET", "/dump").text
-    assert "use JSON" in node.request("GET", "/v3-protobuf").text and "read replica" in node.request("GET", "/info").text
+    assert "use JSON" in node.request("GET", "/v3-protobuf").text
+    assert "read replica" in node.request("GET", "/info").text
 
 
 def test_parameters(cluster):
@@ -138,7 +144,8 @@ def test_what_is_not_supported_is_refused_and_writes_nothing(cluster):
                                       ("x-namespace-bin", "YQ", 404, "does not exist"), ("x-turso-encryption-key", "k", 400, "not supported")):
         for path, body in {**libsql, "/db/execute": [sql], "/db/load": sql, "/dump": None}.items():
             response = node.request("POST" if body else "GET", path, body, headers={name: value})
-            assert response.status == status and text in response.text, (name, path)
+            assert response.status == status, (name, path)
+            assert text in response.text, (name, path)
         with contextlib.closing(WebSocket(node, headers=f"x-namespace: default\r\n{name}: {value}\r\n")) as socket:
             assert " 400 " in socket.head
     for path, body in libsql.items():
@@ -183,7 +190,8 @@ def test_streams_of_a_socket_are_independent(cluster):
     socket.send("store_sql", sql_id=1, sql="SELECT sum(a) FROM t")
     behind = socket.send("execute", stream_id=2, stmt={"sql_id": 1})
     socket.call("close_sql", sql_id=1)
-    assert socket.run("COMMIT") == [] and socket.response(waiting)["result"]["affected_row_count"] == 1
+    assert socket.run("COMMIT") == []
+    assert socket.response(waiting)["result"]["affected_row_count"] == 1
     assert socket.response(behind)["result"]["rows"][0][0]["value"] == "3"
     socket.call("close_stream", stream_id=2)
     assert socket.run("SELECT 1", stream=2) == "STREAM_NOT_OPEN"
@@ -208,7 +216,8 @@ def test_frames_and_violations(cluster):
     node = cluster.start()
     socket = cluster.enter_context(contextlib.closing(WebSocket(node)))
     socket.socket.sendall(frame(b'{"type":', last=False) + frame(b"ping", PING) + frame(b'"hello"}', 0))
-    assert [socket.read(), socket.read()] == [(PONG, b"ping"), (1, b'{"type":"hello_ok"}')]
+    assert socket.read() == (PONG, b"ping")
+    assert socket.read() == (1, b'{"type":"hello_ok"}')
     for data, status in [(frame(b"{}", BINARY), 1003), (frame(b"\xff"), 1007), (frame(b""), 1008), (b"\x81\x00", 1002),
                          (b"\x81\xff" + (1 << 40).to_bytes(8, "big") + bytes(5), 1009)]:
         socket = connect(cluster, node)
@@ -217,7 +226,8 @@ def test_frames_and_violations(cluster):
     socket = connect(cluster, node)
     assert socket.run("SELECT 1") == [["1"]]
     node.process.terminate()
-    assert socket.close_status() == 1001 and node.process.wait(5) == 0
+    assert socket.close_status() == 1001
+    assert node.process.wait(5) == 0
 
 
 def test_a_client_that_does_not_read_is_slowed_down(cluster):
@@ -251,7 +261,8 @@ def test_limits_of_sockets(cluster):
     for _ in range(17):  # idle streams do not count against the limit of the node
         socket = connect(cluster, node)
         assert "code" not in socket.response([socket.send("open_stream", stream_id=i) for i in range(3, 257)][-1])
-    assert socket.run("PRAGMA foreign_keys=OFF") == [] and socket.run("PRAGMA foreign_keys") == [["0"]]
+    assert socket.run("PRAGMA foreign_keys=OFF") == []
+    assert socket.run("PRAGMA foreign_keys") == [["0"]]
 
 
 def test_socket_with_tls_and_a_password(cluster):
@@ -331,7 +342,8 @@ def test_long_tokens_work_on_every_route(cluster):
     node, other = (node for node in nodes if node is not leader)
     token = key.sign(sub="x" * 6040)
     headers, insert = {"Authorization": f"Bearer {token}"}, "INSERT INTO t VALUES(1)"
-    assert len(token) == 8192 and execute(node, "CREATE TABLE t(a)", token=token) == [] == connect(cluster, node, token).run(insert)
+    assert len(token) == 8192
+    assert execute(node, "CREATE TABLE t(a)", token=token) == [] == connect(cluster, node, token).run(insert)
     transaction = "/db/transaction/" + other.request("POST", "/db/transaction", headers=headers).json()["transaction"]
     for path in transaction, transaction + "/commit", "/db/execute", "/db/request", "/db/execute?queue&wait":
         assert node.request("POST", path, None if "commit" in path else [insert], headers=headers).status == 200
@@ -350,7 +362,8 @@ def test_tokens(cluster):
     assert execute(node, "SELECT 1", token=old.sign(exp=now - 1)) == {"error": "Unauthorized: `The JWT has expired`"}
     assert execute(node, "SELECT 1", token=old.sign(nbf=now + 30)) == [["1"]], "the clock of the issuer may be ahead"
     socket = connect(cluster, node, old.sign())
-    assert socket.run("BEGIN IMMEDIATE") == [] and socket.hello(old.sign(a="ro")).run("INSERT INTO t VALUES(1)") == "SQLITE_BUSY"
+    assert socket.run("BEGIN IMMEDIATE") == []
+    assert socket.hello(old.sign(a="ro")).run("INSERT INTO t VALUES(1)") == "SQLITE_BUSY"
     for token in (None, new.sign(), old.sign(nbf=now + 600), old.sign(exp="never"), old.sign(a="x"), old.sign(id="other"), old.sign(aud="other"),
                   old.sign(p={"rw": {"ns": ["other"]}}), old.sign().rpartition(".")[0] + "."):
         assert "Unauthorized" in execute(node, "SELECT 1", token=token)["error"]
@@ -360,7 +373,8 @@ def test_tokens(cluster):
         writes = ["INSERT INTO t VALUES(1)", "WITH x AS (SELECT 1) DELETE FROM t", "CREATE TEMP TABLE u(a)", "ALTER TABLE t ALTER COLUMN a TO a TEXT", "VACUUM"]
         assert [socket.run(sql) for sql in writes] == ["BLOCKED"] * len(writes)
         assert [socket.run(sql) for sql in ("BEGIN IMMEDIATE", "SELECT count(*) FROM t", writes[0], "COMMIT")] == [[], [["0"]], "BLOCKED", []]
-        assert "code" in execute(node, "PRAGMA user_version=1", token=token) and execute(node, "PRAGMA user_version", token=token) == [["0"]]
+        assert "code" in execute(node, "PRAGMA user_version=1", token=token)
+        assert execute(node, "PRAGMA user_version", token=token) == [["0"]]
 
     def keys_become(text):
         before = node.log().count("reloaded")

@@ -84,7 +84,8 @@ def test_read_beside_a_failing_statement_counts_for_conflicts(cluster):
             assert "UNIQUE" in t.run(*failing), f"{mode}: the request"
             write = clients.submit(other.execute, "UPDATE t SET n = n + 1")
             wait_for_waiter(leader)
-            assert (t.run("UPDATE t SET n = 10"), t.commit()) == ([], "committed"), f"{mode}: the transaction overwrites the row"
+            assert t.run("UPDATE t SET n = 10") == [], f"{mode}: the transaction overwrites the row"
+            assert t.commit() == "committed", f"{mode}: the transaction overwrites the row"
             write.result()
             assert stored(leader, "SELECT n FROM t") == [[11]], f"{mode}: the other write follows it"
     for name, reads in (("a read beside a failing read", ["SELECT n FROM t", "SELECT x FROM t"]),
@@ -94,7 +95,8 @@ def test_read_beside_a_failing_statement_counts_for_conflicts(cluster):
         assert isinstance(t.run(*reads), str), f"{name}"
         other.execute("UPDATE t SET n = 12")
         assert "conflict:" in t.run("UPDATE t SET n = 0"), "the write"
-        assert (t.commit(), stored(leader, "SELECT n FROM t")) == (409, [[12]]), "the commit, and the row"
+        assert t.commit() == 409
+        assert stored(leader, "SELECT n FROM t") == [[12]]
 
 
 def test_raise_rollback_and_or_rollback_end_the_transaction(cluster):
@@ -105,14 +107,17 @@ def test_raise_rollback_and_or_rollback_end_the_transaction(cluster):
         t.run("INSERT INTO t VALUES(1)")
         text = t.run(sql, "INSERT INTO t VALUES(2)")
         assert "negative" in text or "UNIQUE" in text, f"node {node.name}: {sql}"
-        assert (t.post("", "INSERT INTO t VALUES(3)").status, t.commit()) == (409, 409), "a further statement, and the commit"
+        assert t.post("", "INSERT INTO t VALUES(3)").status == 409
+        assert t.commit() == 409
         s = Stream(node)
         assert s.run("BEGIN", "INSERT INTO t VALUES(1)", sql) == "SQLITE_CONSTRAINT", "a libSQL stream"
-        assert (s.autocommit(), s.run("COMMIT")) == (True, "SQLITE_UNKNOWN"), "it is in autocommit mode"
+        assert s.autocommit() is True, "it is in autocommit mode"
+        assert s.run("COMMIT") == "SQLITE_UNKNOWN", "it is in autocommit mode"
     assert stored(leader, "SELECT * FROM t") == [], "rows"
     t = Transaction(follower)
     assert "UNIQUE" in t.run("INSERT OR FAIL INTO t VALUES(1), (2), (1), (3)"), "OR FAIL keeps earlier rows"
-    assert (t.commit(), stored(leader, "SELECT * FROM t")) == ("committed", [[1], [2]]), "rows"
+    assert t.commit() == "committed", "rows"
+    assert stored(leader, "SELECT * FROM t") == [[1], [2]], "rows"
 
 
 def test_slow_statement_fails_no_other_write(cluster):
@@ -127,7 +132,8 @@ def test_slow_statement_fails_no_other_write(cluster):
         t.run("INSERT INTO t VALUES(2)")
         slow = clients.submit(t.post, "", SLOW)
         assert errors(other, "/db/execute", ["INSERT INTO t VALUES(3)"]) == [], "a write behind a slow holder of the writer"
-        assert (slow.result().status, t.commit()) == (409, 409), "the holder, and its commit"
+        assert slow.result().status == 409
+        assert t.commit() == 409
     t = Transaction(follower)
     t.run("INSERT INTO t VALUES(4)")
     assert "timeout" in t.post("?db_timeout=100ms", SLOW).body.decode(), "db_timeout of a statement"
@@ -170,14 +176,15 @@ def test_settings_belong_to_the_stream(cluster):
         a.run("PRAGMA foreign_keys=OFF")
         b.run("PRAGMA foreign_keys=ON")
         assert [s.run("PRAGMA foreign_keys") for s in (a, b)] == [[[0]], [[1]]], f"node {node.name}: the settings of A and B"
-        assert (a.run(*statements), stored(node, "SELECT * FROM c")) == ([], [[1]]), f"A rebuilds the parent table with {statements[0]}"
+        assert a.run(*statements) == [], f"A rebuilds the parent table with {statements[0]}"
+        assert stored(node, "SELECT * FROM c") == [[1]], f"A rebuilds the parent table with {statements[0]}"
         assert [s.run(orphan) for s in (b, Stream(node))] == ["SQLITE_CONSTRAINT"] * 2, "an orphan of other streams"
         a.send({"type": "close"})
         assert errors(node, "/db/execute", [orphan]) == ["FOREIGN KEY constraint failed"], "an orphan after A has ended"
     a = Stream(members[1])
     members[0].execute("CREATE TABLE positive(n CHECK(n > 0))")
-    assert (a.run("PRAGMA ignore_check_constraints=ON", "INSERT INTO positive VALUES(0)"),
-            Stream(members[1]).run("INSERT INTO positive VALUES(0)")) == ([], "SQLITE_CONSTRAINT"), "ignore_check_constraints"
+    assert a.run("PRAGMA ignore_check_constraints=ON", "INSERT INTO positive VALUES(0)") == [], "ignore_check_constraints"
+    assert Stream(members[1]).run("INSERT INTO positive VALUES(0)") == "SQLITE_CONSTRAINT", "ignore_check_constraints"
 
 
 @pytest.mark.quick
@@ -196,7 +203,8 @@ def test_begin_immediate_gets_no_conflict_and_begin_reads_one_snapshot(cluster):
             write.result()
         assert s.run("BEGIN", count) == [[2]], "BEGIN and a read"
         other.execute("INSERT INTO t VALUES('c')")
-        assert (s.run(count), s.run("COMMIT")) == ([[2]], []), "the next read, and COMMIT"
+        assert s.run(count) == [[2]]
+        assert s.run("COMMIT") == []
         s.run("BEGIN", count, "SELECT random(), datetime('now', 'subsec')")
         other.execute("INSERT INTO u VALUES(1)")
         assert s.run("INSERT INTO t VALUES('d')", "COMMIT") == [], "a write after a change of other rows"
@@ -219,17 +227,24 @@ def test_savepoint_and_sequence_begin_a_transaction_that_survives_a_failed_commi
         assert s.run("SAVEPOINT a", "SAVEPOINT b", parents, "ROLLBACK TO b", "INSERT INTO p VALUES(9)",
                      "ROLLBACK TO a", "INSERT INTO p VALUES(1)", "SAVEPOINT a", "RELEASE a") == [], \
             f"node {node.name}: savepoints"
-        assert (s.autocommit(), stored(leader, parents)) == (False, []), "nothing is committed yet"
-        assert (s.run("RELEASE a"), s.autocommit(), stored(leader, parents)) == ([], True, [[1]]), "RELEASE commits"
-        assert (s.sequence("BEGIN"), s.autocommit()) == ([], False), "a sequence with BEGIN"
-        assert (s.sequence("DELETE FROM p; ROLLBACK"), stored(leader, parents)) == ([], [[1]]), "a sequence with ROLLBACK"
+        assert s.autocommit() is False, "nothing is committed yet"
+        assert stored(leader, parents) == [], "nothing is committed yet"
+        assert s.run("RELEASE a") == [], "RELEASE commits"
+        assert s.autocommit() is True, "RELEASE commits"
+        assert stored(leader, parents) == [[1]], "RELEASE commits"
+        assert s.sequence("BEGIN") == [], "a sequence with BEGIN"
+        assert s.autocommit() is False, "a sequence with BEGIN"
+        assert s.sequence("DELETE FROM p; ROLLBACK") == [], "a sequence with ROLLBACK"
+        assert stored(leader, parents) == [[1]], "a sequence with ROLLBACK"
         for key, (begin, end) in enumerate((("BEGIN", "COMMIT"), ("SAVEPOINT a", "RELEASE a")), 2):
             assert s.run(begin, f"INSERT INTO c VALUES({key})", end) == "SQLITE_CONSTRAINT", f"{end} with a missing parent"
-            assert (s.run(f"INSERT INTO p VALUES({key})", end), s.autocommit()) == ([], True), "with the parent"
+            assert s.run(f"INSERT INTO p VALUES({key})", end) == [], "with the parent"
+            assert s.autocommit() is True, "with the parent"
         t = Transaction(node)
         t.run("INSERT INTO c VALUES(4)")
         assert "FOREIGN KEY" in t.commit(), "/db/transaction"
-        assert (t.run("INSERT INTO p VALUES(4)"), t.commit()) == ([], "committed"), "with the parent"
+        assert t.run("INSERT INTO p VALUES(4)") == [], "with the parent"
+        assert t.commit() == "committed", "with the parent"
         assert stored(leader, "SELECT p FROM c") == [[2], [3], [4]], "rows"
 
 
@@ -248,7 +263,8 @@ def test_each_request_may_go_to_another_node(cluster):
     t, large = Transaction(members[1]), "x" * (12 << 20)
     t.nodes = itertools.repeat(members[2])
     assert t.run(["UPDATE t SET large = ? RETURNING large", large]) == [[large]], "a large request and response"
-    assert (members[0].request("DELETE", t.path).status, t.commit()) == (200, 404), "DELETE at a third node"
+    assert members[0].request("DELETE", t.path).status == 200, "DELETE at a third node"
+    assert t.commit() == 404, "DELETE at a third node"
 
 
 def test_error_tells_whether_the_owner_is_down_or_has_restarted(cluster):

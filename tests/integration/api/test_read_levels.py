@@ -99,11 +99,13 @@ def test_table(c):
             for given in (query(node, level, "SELECT count(*) FROM t", "&raft_index"),
                           node.request("POST", f"/db/request?level={level}", ["SELECT count(*) FROM t"])):
                 what = f"{level} on {node.name} (leader {c.leader.name}): {given}"
-                assert given.status == 200 and given.rows() == count, what
+                assert given.status == 200, what
+                assert given.rows() == count, what
                 assert served_by(given) == (own(node) if local else raft(c.leader)), what
                 assert level == "strong" or "raft_index" not in given.text, what
     given = c.followers[0].request("POST", "/db/request?level=linearizable", ["SELECT 1", "INSERT INTO t(v) VALUES(2)"])
-    assert served_by(given) == raft(c.leader) and '"error"' not in given.text, f"a request that writes: {given}"
+    assert served_by(given) == raft(c.leader), f"a request that writes: {given}"
+    assert '"error"' not in given.text, f"a request that writes: {given}"
 
 
 @pytest.mark.quick
@@ -119,9 +121,11 @@ def test_redirects(c):
             assert c.leader.request(method, at + path, body).status == 200, f"redirect of {at} on the leader"
     for level in ("none", "linearizable"):
         given = query(follower, level, "SELECT 1", "&redirect")
-        assert given.status == 200 and served_by(given) == own(follower), f"redirect of what it can serve: {given}"
+        assert given.status == 200, f"redirect of what it can serve: {given}"
+        assert served_by(given) == own(follower), f"redirect of what it can serve: {given}"
     given = follower.request("DELETE", "/remove", {"id": "nobody"})
-    assert given.status == 200 and served_by(given) == raft(c.leader), f"remove through a follower: {given}"
+    assert given.status == 200, f"remove through a follower: {given}"
+    assert served_by(given) == raft(c.leader), f"remove through a follower: {given}"
 
 
 # ---- waiting ---------------------------------------------------------------------------------------------
@@ -133,7 +137,9 @@ def test_wait_index(c):
         count = query(c.leader, "strong", "SELECT count(*) FROM t").rows()
         for node in c.nodes:
             given = query(node, "none", "SELECT count(*) FROM t", f"&wait_index={index}")
-            assert given.text and given.rows() == count and served_by(given) == own(node), f"{node.name}: {given}"
+            assert given.text, f"{node.name}: {given}"
+            assert given.rows() == count, f"{node.name}: {given}"
+            assert served_by(given) == own(node), f"{node.name}: {given}"
     far = (1 << 63) - 1
     for node in c.nodes:
         for level in ("none", "auto", "weak", "linearizable"):
@@ -153,7 +159,8 @@ def test_wait_index(c):
     raft_index(c.followers[0])
     for t in threads:
         t.join(5)
-    assert len(got) == 20 and all(g.status == 200 and "error" not in g.text for g in got), f"waiters: {got}"
+    assert len(got) == 20, f"waiters: {got}"
+    assert all(g.status == 200 and "error" not in g.text for g in got), f"waiters: {got}"
 
 
 def test_limits(c):
@@ -184,7 +191,8 @@ def test_freshness(c):
 def test_stepdown(c):
     heir = c.followers[1]
     given = c.followers[0].request("POST", "/leader?wait", {"id": heir.name})
-    assert given.status == 200 and served_by(given) == raft(c.leader), f"stepdown through a follower: {given}"
+    assert given.status == 200, f"stepdown through a follower: {given}"
+    assert served_by(given) == raft(c.leader), f"stepdown through a follower: {given}"
     end = time.monotonic() + 5
     while wait_leader(c.voters) is not heir:
         assert time.monotonic() < end, "the named successor does not lead"
@@ -300,7 +308,8 @@ def test_retries(c):
     c.leader.kill()
     given = follower.request("POST", "/db/execute?retries=50&timeout=10s", ["INSERT INTO t(v) VALUES(3)"])
     # Sent before the connection was known to be dead: its outcome is unknown, and it is not sent again.
-    assert given.status == 200 and ("error" not in given.text or "connection reset" in given.text), f"write: {given}"
+    assert given.status == 200, f"write: {given}"
+    assert "error" not in given.text or "connection reset" in given.text, f"write: {given}"
     c.leader.start()
     c.steady()
     c.leader.kill()

@@ -53,7 +53,8 @@ def check_values(leader, follower):
         follower.execute("INSERT INTO v(x) VALUES(?)", v)
     for node in (leader, follower):
         got = [row[0] for row in node.rows("SELECT x FROM v ORDER BY id", "linearizable")]
-        assert got == values and list(map(type, got)) == list(map(type, values)), f"values came back as {got}"
+        assert got == values, f"values came back as {got}"
+        assert list(map(type, got)) == list(map(type, values)), f"values came back as {got}"
 
 
 def check_blob(leader, follower, size):
@@ -64,7 +65,8 @@ def check_blob(leader, follower, size):
     assert b'"rows_affected":1' in answer.body, f"a blob of {size} bytes: {answer.status} {answer.body[:300]!r}"
     for node in (leader, follower):
         row = node.rows("SELECT x, length(x) FROM b", "weak")[0]
-        assert row[1] == size and base64.b64decode(row[0], validate=True) == blob, f"a blob of {size} bytes was damaged"
+        assert row[1] == size, f"a blob of {size} bytes was damaged"
+        assert base64.b64decode(row[0], validate=True) == blob, f"a blob of {size} bytes was damaged"
     answer = get(follower, f"SELECT substr(x,1,{size // 10}) AS x FROM b UNION ALL SELECT x FROM b WHERE 0", blob_array="")
     assert answer.status == 200, "blob_array failed"
     return f"a blob of {size >> 20} MB, in and out twice: {time.monotonic() - begun:.1f} s"
@@ -79,7 +81,8 @@ def check_result(nodes, body, limit_mb, pause_s):
     for node in nodes:
         raw = Raw(node, "SELECT x, y FROM big")
         response = raw.response()
-        assert response.status == 200 and response.getheader("Transfer-Encoding") == "chunked", "not in chunks"
+        assert response.status == 200, "not in chunks"
+        assert response.getheader("Transfer-Encoding") == "chunked", "not in chunks"
         got = read_all(response, growth, pause_s)
         raw.close()
         assert got == body, f"node {node.name} gave another result: {len(got)} bytes instead of {len(body)}"
@@ -92,7 +95,8 @@ def check_forms(node, rows):
     sql = f"SELECT x, y FROM big WHERE x<={min(rows, 20000)}"
     whole = [[i, f"row {i}"] for i in range(1, min(rows, 20000) + 1)]
     got = get(node, sql, pretty="", timings="").json()
-    assert got["results"][0]["values"] == whole and got["time"] > 0, "pretty and timings"
+    assert got["results"][0]["values"] == whole, "pretty and timings"
+    assert got["time"] > 0, "pretty and timings"
     got = get(node, sql, associative="").json()
     assert [[r["x"], r["y"]] for r in got["results"][0]["rows"]] == whole, "associative"
     raw = Raw(node, sql, version="1.0")
@@ -107,9 +111,11 @@ def check_ends(node, rows):
     last = min(rows, 50000)
     body = get(node, f"SELECT abs(CASE WHEN x={last} THEN -9223372036854775808 ELSE x END) AS a FROM big").json()
     entry = body["results"][0]
-    assert entry["error"] == "integer overflow" and len(entry["values"]) == last - 1, f"{str(body)[-200:]}"
+    assert entry["error"] == "integer overflow", f"{str(body)[-200:]}"
+    assert len(entry["values"]) == last - 1, f"{str(body)[-200:]}"
     values = get(node, f"SELECT CASE WHEN x={last} THEN 1e999 ELSE x END AS a FROM big").json()["results"][0]["values"]
-    assert len(values) == rows and values[last - 1] == [float("inf")], "infinity is a number that overflows"
+    assert len(values) == rows, "infinity is a number that overflows"
+    assert values[last - 1] == [float("inf")], "infinity is a number that overflows"
     raw = Raw(node, f"SELECT CASE WHEN x={last} THEN zeroblob(300000000) ELSE x END AS a FROM big")
     response = raw.response()
     assert response.status == 200, "the row that is too large is far behind"
@@ -167,7 +173,8 @@ def test_one_more(cluster):
     end = time.monotonic() + 20
     while (answer := get(node, sql)).status == 503 and time.monotonic() < end:
         time.sleep(0.05)
-    assert answer.status == 200 and answer.body.endswith(b"[2000000]]}]}"), "read connections did not come back"
+    assert answer.status == 200, "read connections did not come back"
+    assert answer.body.endswith(b"[2000000]]}]}"), "read connections did not come back"
     node.terminate()
 
 

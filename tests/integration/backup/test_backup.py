@@ -166,12 +166,15 @@ def check_all_equal(cluster, nodes):
 
 def check_redirect_and_counters(leader, follower):
     response, body = fetch(follower, "redirect&fmt=sql")
-    assert response.status == 301 and body == b"", f"redirect: {response.status}"
+    assert response.status == 301, f"redirect: {response.status}"
+    assert body == b"", f"redirect: {response.status}"
     assert response.headers.get("Location") == f"http://localhost:{leader.http}/db/backup?redirect&fmt=sql", response.headers.get("Location")
     counts = follower.request("GET", "/debug/vars").json()
-    assert counts["proxy"]["remote_backups"] > 0 and counts["http"]["backups"] > 0, "counters of the follower"
+    assert counts["proxy"]["remote_backups"] > 0, "counters of the follower"
+    assert counts["http"]["backups"] > 0, "counters of the follower"
     counts = leader.request("GET", "/debug/vars").json()
-    assert counts["store"]["num_backups"] > 0 and counts["cluster"]["num_backup_req"] > 0, "counters of the leader"
+    assert counts["store"]["num_backups"] > 0, "counters of the leader"
+    assert counts["cluster"]["num_backup_req"] > 0, "counters of the leader"
     assert "last_backup_time" in follower.status(), "last_backup_time"
 
 
@@ -203,7 +206,8 @@ def check_memory(nodes, megabytes, limit_mb):
         for node in nodes[:2]:
             raw = Raw(node, form)
             response = raw.answer()
-            assert response.status == 200 and response.headers.get("Transfer-Encoding") == "chunked", f"{form}: {response.status}"
+            assert response.status == 200, f"{form}: {response.status}"
+            assert response.headers.get("Transfer-Encoding") == "chunked", f"{form}: {response.status}"
             total += read_all(response, growth)
             raw.close()
         assert total > (megabytes << 20) / 2, f"{form}: {total} bytes"
@@ -235,7 +239,8 @@ def check_slow_clients(nodes, limit_mb):
     assert [a.status for a in answers] == [200] * AT_ONCE, "as many as are allowed"
     for node in (leader, follower):
         response, body = fetch(node, "")
-        assert response.status == 503 and response.headers.get("Retry-After") == "1", f"one more: {response.status}"
+        assert response.status == 503, f"one more: {response.status}"
+        assert response.headers.get("Retry-After") == "1", f"one more: {response.status}"
         assert b"too many backups" in body, body
     assert fetch(follower, "noleader&fmt=sql&tables=small")[0].status == 200, "the follower itself makes none"
     longest = other_clients_latency(nodes, 8)
@@ -257,7 +262,8 @@ def start_backup(node, form, limit_s=10):
         if status == 200:
             return raw
         raw.close()
-        assert status == 503 and time.monotonic() < end, f"{form}: {status}"
+        assert status == 503, f"{form}: {status}"
+        assert time.monotonic() < end, f"{form}: {status}"
         time.sleep(0.05)
 
 
@@ -318,4 +324,5 @@ def test_a_partial_dump_has_only_the_shadow_tables_of_the_module(cluster):
     node.execute("""CREATE VIRTUAL TABLE f USING "FTS5"(rtree); CREATE VIRTUAL TABLE v using fts5vocab(f, row);
                     CREATE TABLE f_parent(private); CREATE TABLE f_stat(private); CREATE TABLE v_data(private)""")
     dump = node.request("GET", "/db/backup?fmt=sql&tables=f,v").text
-    assert "private" not in dump and all(f"f_{name}" in dump for name in ("data", "idx", "config", "content", "docsize")), dump
+    assert "private" not in dump, dump
+    assert all(f"f_{name}" in dump for name in ("data", "idx", "config", "content", "docsize")), dump

@@ -66,14 +66,16 @@ BROKEN, OTHER, SHORT = {"sent": CUT}, {"value": "b" * 6000, "etag": '"2"'}, {"va
 def test_the_file_is_one_version_of_the_object(cluster, responses, expected):
     node, offsets = restoring(cluster, responses)
     node.wait_ready()
-    assert node.rows("SELECT v FROM t") == [[responses[-1].get("value", "a" * 6000)]] and offsets == expected
+    assert node.rows("SELECT v FROM t") == [[responses[-1].get("value", "a" * 6000)]]
+    assert offsets == expected
 
 
 @pytest.mark.slow
 def test_a_slow_download_outlasts_the_timeout_and_logs_its_progress(cluster):
     node, offsets = restoring(cluster, [{"pause_s": 0.1}], "5s")
     node.wait_ready(60)
-    assert offsets == [0] and "downloaded 0 of 0 MiB" in node.log()
+    assert offsets == [0]
+    assert "downloaded 0 of 0 MiB" in node.log()
 
 
 @pytest.mark.slow

@@ -51,7 +51,9 @@ def test_pages_and_filters(cluster):
     for request in (texts[:1], texts[1:4], texts[4:5], texts[5:]):
         node.request("POST", "/db/execute", request, user="ann:x").result()
     commands, first_index = history(node)
-    assert [c["sql"] for c in commands] == texts[::-1] and {c["user"] for c in commands} == {"ann"} and first_index == 1
+    assert [c["sql"] for c in commands] == texts[::-1]
+    assert {c["user"] for c in commands} == {"ann"}
+    assert first_index == 1
     assert history(node, limit=1)[0] == commands, "a page ends between two entries"
     assert len(page(node, limit=1)["commands"]) == 5
     assert history(node, match="create table")[0] == commands[-1:] == history(node, before=commands[-1]["index"] + 1)[0]
@@ -97,7 +99,8 @@ def test_it_continues_in_the_archive(cluster):
     wait_archived(node)
     os.rename(store := os.path.join(cluster.root, "store"), store + ".away")  # like a volume that is not mounted
     eventually(lambda: "failed to update the archive" in node.log_since_start(), "an upload fails")
-    assert page(node, before=9)["commands"] == [] and not os.path.exists(store)
+    assert page(node, before=9)["commands"] == []
+    assert not os.path.exists(store)
     os.rename(store + ".away", store)
     commands = history(node, limit=7)[0]
     assert [c["sql"] for c in commands] == texts[::-1]
@@ -149,7 +152,8 @@ def test_what_is_missing_and_what_failed(cluster):
     node.request("POST", "/db/execute", ["DROP TABLE t junk"])
     node.request("POST", "/db/execute", [f"INSERT INTO t VALUES({i})" for i in range(40)]).result()
     commands = [c["sql"] for c in history(node)[0]]
-    assert commands[0] == "-- this entry has more commands" and "DROP TABLE t junk" not in commands
+    assert commands[0] == "-- this entry has more commands"
+    assert "DROP TABLE t junk" not in commands
 
 
 def test_damage_in_an_old_entry_does_not_stop_the_node(cluster):

@@ -384,7 +384,8 @@ def test_load_without_content(cluster):
     assert text_load(node, "-- nothing\n")[0] == 400, "only a comment"
     assert text_load(node, "\0" * 4096)[0] == 400, "zeros"
     status, body = text_load(node, "BEGIN;CREATE TABLE lost(v);INSERT INTO lost VALUES(1);")
-    assert (status, "ends inside a transaction" in body) == (200, True), "a dump without its end"
+    assert status == 200, "a dump without its end"
+    assert "ends inside a transaction" in body, "a dump without its end"
     assert node.rows("SELECT name FROM sqlite_schema") == [["kept"]], "old table"
 
 
@@ -393,7 +394,8 @@ def test_dump_does_not_leave_foreign_keys_off(cluster):
     status, body = text_load(node, "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n"
                              "CREATE TABLE child(p REFERENCES parent(id));\nINSERT INTO child VALUES(1);\n"
                              "CREATE TABLE parent(id INTEGER PRIMARY KEY);\nINSERT INTO parent VALUES(1);\nCOMMIT;\n")
-    assert (status, "error" in body) == (200, False), "load"
+    assert status == 200, "load"
+    assert "error" not in body, "load"
     answer = node.request("POST", "/db/execute", [["INSERT INTO child VALUES(99)"]]).json()
     assert answer["results"][0].get("error") == "FOREIGN KEY constraint failed", "orphan row"
     assert node.rows("PRAGMA foreign_keys", "strong") == [[1]], "PRAGMA foreign_keys"

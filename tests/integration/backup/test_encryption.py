@@ -64,7 +64,9 @@ def test_backup_and_restore(cluster, no_compress):
     eventually(stored.exists, node.tail)
     node.kill()
     plain = a.decrypt(stored)
-    assert stores.rows_of(plain) == [VALUE] and b.decrypt(stored) == plain and plain.startswith(b"SQLite") == no_compress
+    assert stores.rows_of(plain) == [VALUE]
+    assert b.decrypt(stored) == plain
+    assert plain.startswith(b"SQLite") == no_compress
     assert values(restoring(cluster, age_identity_file=joined(other.secret, b.secret))) == [VALUE]
     stored.write_bytes(other.encrypt(plain))
     assert values(restoring(cluster, age_identity_file=other.secret)) == [VALUE]
@@ -198,4 +200,6 @@ def test_the_history_names_the_segment_that_it_cannot_read(cluster):
     for identities, plain, count, reason in (b.secret, False, 1, "another key"), (both, False, 2, "not encrypted"), (both, True, 3, ""):
         restarted(cluster, node, b, age_identity_file=identities, archive_allow_plaintext=plain, **ARCHIVE)
         found, unreadable = search()
-        assert found == count and reason in unreadable and bool(reason) == bool(unreadable)
+        assert found == count
+        assert reason in unreadable
+        assert bool(reason) == bool(unreadable)

@@ -75,7 +75,8 @@ def kinds(root, nodes):
             f.write(content)
         for node in (leader, follower):
             status, body = post_file(node, bad)
-            assert status == 500 and body.startswith("error swapping databases: "), f"{name}: {status} {body}"
+            assert status == 500, f"{name}: {status} {body}"
+            assert body.startswith("error swapping databases: "), f"{name}: {status} {body}"
     wait_equal(nodes)
     assert nodes[1].rows("SELECT count(*), max(v) FROM t") == before, "a refused file has changed the database"
     assert not any(leftovers(n) for n in nodes), "files were left behind"

@@ -64,7 +64,8 @@ def test_restores(cluster, options, kind):
 
     def refused(message, *flags):
         node = cluster.node(f"r{len(cluster.nodes)}", flags=flags).start()
-        assert node.process.wait(60) == 1 and message in node.log(), node.tail()
+        assert node.process.wait(60) == 1, node.tail()
+        assert message in node.log(), node.tail()
         return node
 
     nodes, model = cluster.three(flags=["-auto-backup", path]), {}
@@ -79,7 +80,8 @@ def test_restores(cluster, options, kind):
     leader = wait_leader(nodes, 30)
     write(leader, model, 30)
     last = archived(leader)
-    assert len(last["ranges"]) == 1 and last["gaps"] == 0, last
+    assert len(last["ranges"]) == 1, last
+    assert last["gaps"] == 0, last
     assert f"\nrqlited_archive_index {last['last_index']}\n" in leader.request("GET", "/metrics").body.decode(), "no metric"
     listed = subprocess.run([program("rqlite"), "-p", str(leader.http), "-e", ".restore --list"], capture_output=True, text=True, check=False)
     print(listed.stdout, end="")

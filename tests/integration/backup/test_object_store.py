@@ -55,17 +55,21 @@ def test_files_backup(cluster):
     uploads, skipped = count(node, "num_uploads_ok"), count(node, "num_uploads_skipped")
     stored_metadata = json.loads(read(f"{folder}/METADATA.json"))
     applied = node.status("store.db_applied_index")
-    assert stored_metadata["id"] == str(applied) and stored_metadata["name"] == f"{folder}/db", f"{stored_metadata}, applied {applied}"
+    assert stored_metadata["id"] == str(applied), f"{stored_metadata}, applied {applied}"
+    assert stored_metadata["name"] == f"{folder}/db", f"{stored_metadata}, applied {applied}"
     assert abs(stored_metadata["timestamp"] / 1000 - time.time()) < 60, stored_metadata
     node.rows("SELECT * FROM t", "strong")
     wait_count(node, "num_uploads_skipped", skipped + 3)
     assert count(node, "num_uploads_ok") == uploads, "uploaded without a change"
     status = node.status("auto_backups")
-    assert (status["upload_destination"] == f"dir:{folder}, file:db" and status["upload_interval"] == "200ms" and
-            status["last_index"] == stored_metadata["id"] and status["last_upload_time"] > "2020"), status
+    assert status["upload_destination"] == f"dir:{folder}, file:db", status
+    assert status["upload_interval"] == "200ms", status
+    assert status["last_index"] == stored_metadata["id"], status
+    assert status["last_upload_time"] > "2020", status
     metrics = node.request("GET", "/metrics").body.decode()
     last = int(metrics.split("\nrqlited_auto_backup_last_success_seconds ")[1].split()[0])
-    assert abs(last - time.time()) < 60 and f'rqlited_auto_backups_total{{result="ok"}} {uploads}\n' in metrics, metrics
+    assert abs(last - time.time()) < 60, metrics
+    assert f'rqlited_auto_backups_total{{result="ok"}} {uploads}\n' in metrics, metrics
     node.terminate()
     assert leftovers(node) == [], leftovers(node)
     node.start().wait_ready()
@@ -92,7 +96,8 @@ def test_files_forms(cluster):
     names = sorted(n for n in os.listdir(folder) if n != "METADATA.json" and ".part-" not in n)
     assert all(len(n) == len("20260131235959_db.gz") and n.endswith("_db.gz") for n in names), names
     data = read(f"{folder}/{names[0]}")
-    assert data[:3] == b"\x1f\x8b\x08" and gzip.decompress(data)[18:20] == b"\1\1", "not a compressed database in DELETE mode"
+    assert data[:3] == b"\x1f\x8b\x08", "not a compressed database in DELETE mode"
+    assert gzip.decompress(data)[18:20] == b"\1\1", "not a compressed database in DELETE mode"
     assert 2 not in rows_of(data), "the first file was replaced"
 
 
@@ -159,7 +164,8 @@ def test_files_restore(cluster):
         node = started(cluster, f"to{packed}", "-auto-restore", path)
         node.wait_ready()
         assert node.rows("SELECT v FROM t ORDER BY rowid") == [[1], ["two"], [None]], "ready before the restore was done"
-        assert count(node, "num_auto_restores", "store") == 1 and count(node, "num_downloads_ok", "downloader") == 1, "counters"
+        assert count(node, "num_auto_restores", "store") == 1, "counters"
+        assert count(node, "num_downloads_ok", "downloader") == 1, "counters"
         assert leftovers(node) == [], leftovers(node)
         node.execute("DELETE FROM t")
         node.terminate()
@@ -258,7 +264,8 @@ def test_a_download_continues_after_a_stop_and_a_kill(cluster):
         allowed[0] = size
         node.start()
     node.wait_ready()
-    assert starts.count(0) == 1 and count(node, "num_downloads_ok", "downloader") == 1, starts
+    assert starts.count(0) == 1, starts
+    assert count(node, "num_downloads_ok", "downloader") == 1, starts
     server.shutdown()
 
 
@@ -296,7 +303,8 @@ def test_files_requests(cluster):
         headers = {k.lower(): v for k, v in headers.items()}
         assert (command, at, headers["host"]) == ("PUT", path, host), f"{command} {at} {headers}"
         assert headers["x-amz-meta-x-rqlite-auto-backup-id"].isdigit(), headers
-        assert headers["authorization"].startswith(f"AWS4-HMAC-SHA256 Credential={KEY}/") and "/lab/s3/aws4_request" in headers["authorization"], headers
+        assert headers["authorization"].startswith(f"AWS4-HMAC-SHA256 Credential={KEY}/"), headers
+        assert "/lab/s3/aws4_request" in headers["authorization"], headers
         node.terminate()
     server.shutdown()
 
@@ -371,14 +379,16 @@ def test_minio(cluster):
     eventually(lambda: "failed to upload to" in node.log(), "no failure", 60)
     began = time.monotonic()
     fill(node, 3)
-    assert node.ready() and time.monotonic() - began < 2, "the failing server disturbs the node"
+    assert node.ready(), "the failing server disturbs the node"
+    assert time.monotonic() - began < 2, "the failing server disturbs the node"
     server.start()
     eventually(lambda: rows_of(client.get_object(Bucket="nightly", Key=sub["path"])["Body"].read()) == [1, 2, 3], lambda: node.tail(), 30)
     random_rows(node, 20)
     last = node.status("store.db_applied_index")
     eventually(lambda: node.status("auto_backups")["last_index"] == str(last), lambda: node.tail(), 60)
     head = client.head_object(Bucket="nightly", Key=sub["path"])
-    assert head["ContentLength"] > 16 * 1024 * 1024 and head["ETag"].endswith('-2"'), f"not in parts: {head}"
+    assert head["ContentLength"] > 16 * 1024 * 1024, f"not in parts: {head}"
+    assert head["ETag"].endswith('-2"'), f"not in parts: {head}"
     assert head["Metadata"]["x-rqlite-auto-backup-id"] == str(last), head
     assert "does not support conditional writes" not in node.log(), node.tail()
     assert client.list_multipart_uploads(Bucket="nightly").get("Uploads", []) == [], "an unfinished upload is left"
@@ -490,7 +500,8 @@ def test_gcs(cluster):
     fill(node, 1, 2)
     last = node.status("store.db_applied_index")
     eventually(lambda: node.status("auto_backups")["last_index"] == str(last), lambda: node.tail())
-    assert Tokens.given == 1 and not Tokens.problems, f"{Tokens.given} tokens, {Tokens.problems}"
+    assert Tokens.given == 1, f"{Tokens.given} tokens, {Tokens.problems}"
+    assert not Tokens.problems, f"{Tokens.given} tokens, {Tokens.problems}"
     node.terminate()
     node.start().wait_ready()
     wait_count(node, "num_uploads_skipped_id", 1)

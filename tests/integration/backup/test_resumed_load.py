@@ -89,7 +89,8 @@ def test_the_shell_continues_by_itself(node, file):
                 drain(far)
 
     done = restore_through(Breaking, file)
-    assert done.returncode == 0 and done.stderr.count("continuing") >= 2, done
+    assert done.returncode == 0, done
+    assert done.stderr.count("continuing") >= 2, done
     assert node.rows("SELECT length(b) FROM t") == [[SIZE]]
 
 
@@ -116,8 +117,11 @@ def test_after_a_restart_the_shell_repeats_only_an_incomplete_upload(node, file,
                 node.start().wait_ready()
 
     done = restore_through(Restarting, file)
-    assert restarted.is_set() and ("beginning again" in done.stderr) != complete, done
+    assert restarted.is_set(), done
+    assert ("beginning again" in done.stderr) != complete, done
     if complete:
-        assert done.returncode != 0 and "may or may not" in done.stdout + done.stderr, done
+        assert done.returncode != 0, done
+        assert "may or may not" in done.stdout + done.stderr, done
     else:
-        assert done.returncode == 0 and node.rows("SELECT length(b) FROM t") == [[SIZE]], done
+        assert done.returncode == 0, done
+        assert node.rows("SELECT length(b) FROM t") == [[SIZE]], done

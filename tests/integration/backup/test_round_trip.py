@@ -93,7 +93,8 @@ class Routes:
 
     def post(self, path, body):
         answer = self.target.send("POST", path, body, "application/octet-stream", 600)
-        assert answer.status == 200 and b'"error"' not in answer.body, f"{answer.status} {answer.body!r}"
+        assert answer.status == 200, f"{answer.status} {answer.body!r}"
+        assert b'"error"' not in answer.body, f"{answer.status} {answer.body!r}"
 
     def save(self, node):
         with open(self.output, "wb") as f:

@@ -66,7 +66,8 @@ def test_a_follower_gets_only_the_pages_that_it_missed(cluster, flags):
     got = transfers(away)
     print(f"{got['received_bytes']} of {before.st_size} bytes, both directions")
     assert 0.009 < got["received_bytes"] / before.st_size < 0.03
-    assert got["installed_in_place"] == 1 and os.stat(main_file(away)).st_ino == before.st_ino
+    assert got["installed_in_place"] == 1
+    assert os.stat(main_file(away)).st_ino == before.st_ino
     assert not glob.glob(f"{away.folder}/snapshot/incoming.*")
     away.kill()
     away.start().wait_ready()
@@ -97,7 +98,8 @@ def test_a_file_that_cannot_be_patched_is_built_from_local_pages(cluster, case):
     for node in nodes:
         node.wait_ready()
     wait_equal(nodes)
-    assert transfers(away)["installed_in_place"] == 0 and transfers(away)["received_bytes"] < 50 * PAGE
+    assert transfers(away)["installed_in_place"] == 0
+    assert transfers(away)["received_bytes"] < 50 * PAGE
     assert foreign.read_bytes() == b"of a user" * PAGE
 
 
@@ -114,4 +116,5 @@ def test_nodes_with_different_damaged_pages_repair_each_other_at_the_start(clust
     wait_leader(nodes).execute("DELETE FROM t WHERE id = 1")
     wait_equal(nodes)
     for node in nodes:
-        assert node.rows("PRAGMA integrity_check") == [["ok"]] and transfers(node)["received_bytes"] < 50 * PAGE
+        assert node.rows("PRAGMA integrity_check") == [["ok"]]
+        assert transfers(node)["received_bytes"] < 50 * PAGE

@@ -35,11 +35,14 @@ def terminate_all(nodes):
 def test_command_line(cluster):
     """D1.1 D1.2 D1.4 D1.5 D1.6 D1.7 D1.8 D1.9 D1.15"""
     status, out, err = cluster.run()
-    assert status == 1 and "missing required argument: DataPath" in err and not out, f"no arguments: {status} {err}"
+    assert status == 1, f"no arguments: {status} {err}"
+    assert "missing required argument: DataPath" in err, f"no arguments: {status} {err}"
+    assert not out, f"no arguments: {status} {err}"
     status, out, err = cluster.run("-version")
-    assert status == 0 and out == "" and re.fullmatch(
-        r"rqlited \S+ \S+ \S+ \S+ sqlite3\.\d+\.\d+ \(commit \S+, compiler \S+\)\nrelease \d+\.\d+\.\d+, compatible with rqlite v10\.\S+\n", err), \
-        f"-version: {status} {err!r}"
+    assert status == 0, f"-version: {status} {err!r}"
+    assert out == "", f"-version: {status} {err!r}"
+    version = r"rqlited \S+ \S+ \S+ \S+ sqlite3\.\d+\.\d+ \(commit \S+, compiler \S+\)\nrelease \d+\.\d+\.\d+, compatible with rqlite v10\.\S+\n"
+    assert re.fullmatch(version, err), f"-version: {status} {err!r}"
     for arguments, want_status, want_text in [
             (["-nope", "d"], 2, "flag provided but not defined: -nope\n"),
             (["-join-interval=5", "d"], 2, 'invalid value "5" for flag -join-interval: parse error\n'),
@@ -51,9 +54,14 @@ def test_command_line(cluster):
             (["-disco-mode", "foo", "d"], 1, "fatal: disco mode must be one of"),
             (["-otlp-insecure", "d"], 1, "fatal: OTLP options require -otlp-endpoint\n")]:
         status, out, err = cluster.run(*arguments)
-        assert status == want_status and err.startswith(want_text) and not out, f"{arguments}: {status} {err[:300]!r}"
+        assert status == want_status, f"{arguments}: {status} {err[:300]!r}"
+        assert err.startswith(want_text), f"{arguments}: {status} {err[:300]!r}"
+        assert not out, f"{arguments}: {status} {err[:300]!r}"
     status, out, err = cluster.run("-h")
-    assert status == 0 and not out and "-join string" in err and "Usage:" in err, f"-h: {status}"
+    assert status == 0, f"-h: {status}"
+    assert not out, f"-h: {status}"
+    assert "-join string" in err, f"-h: {status}"
+    assert "Usage:" in err, f"-h: {status}"
 
 
 @pytest.mark.quick
@@ -74,12 +82,14 @@ def test_single_node_lifecycle(cluster):
         assert status["store"]["node_id"] == f"localhost:{ports[1]}", "the default ID is the Raft address"
         taken = subprocess.run([cluster.binary, "-http-addr", f"localhost:{ports[0]}", "-raft-addr", "localhost:0", folder + "2"],
                                capture_output=True, text=True, timeout=10, check=False)
-        assert taken.returncode == 1 and "failed to start HTTP server: " in taken.stderr and "address already in use" in taken.stderr, \
-            f"a taken HTTP port: {taken}"
+        assert taken.returncode == 1, f"a taken HTTP port: {taken}"
+        assert "failed to start HTTP server: " in taken.stderr, f"a taken HTTP port: {taken}"
+        assert "address already in use" in taken.stderr, f"a taken HTTP port: {taken}"
         taken = subprocess.run([cluster.binary, "-http-addr", "localhost:0", "-raft-addr", f"localhost:{ports[1]}", folder + "3"],
                                capture_output=True, text=True, timeout=10, check=False)
-        assert taken.returncode == 1 and f"failed to listen on localhost:{ports[1]}: " in taken.stderr and "address already in use" in taken.stderr, \
-            f"a taken Raft port: {taken}"
+        assert taken.returncode == 1, f"a taken Raft port: {taken}"
+        assert f"failed to listen on localhost:{ports[1]}: " in taken.stderr, f"a taken Raft port: {taken}"
+        assert "address already in use" in taken.stderr, f"a taken Raft port: {taken}"
         process.send_signal(signal.SIGTERM)
         assert process.wait(10) == 0, "status of a graceful end"
     finally:
@@ -98,7 +108,8 @@ def test_single_node_lifecycle(cluster):
         assert message in printed, f"stderr lacks {message!r}:\n{printed}"
     assert printed.rstrip().endswith("rqlite server stopped"), f"the last line:\n{printed[-300:]}"
     banner = open(out, encoding="utf-8").read()
-    assert "www.rqlite.io" in banner and "[rqlited]" not in banner, "stdout holds the banner alone"
+    assert "www.rqlite.io" in banner, "stdout holds the banner alone"
+    assert "[rqlited]" not in banner, "stdout holds the banner alone"
     assert os.path.isdir(os.path.join(folder, "raft")), "raft/ exists"
 
 
@@ -117,9 +128,11 @@ def test_advertised_addresses(cluster):
                                       "-raft-addr", f"0.0.0.0:{r}", "-raft-adv-addr", f"localhost:{r}"]).start()
     node.wait_ready()
     store = node.status()["store"]
-    assert store["addr"] == f"localhost:{r}" and store["leader"]["addr"] == f"localhost:{r}", store
+    assert store["addr"] == f"localhost:{r}", store
+    assert store["leader"]["addr"] == f"localhost:{r}", store
     only = node.members()["1"]
-    assert only["api_addr"] == f"http://localhost:{h}" and only["addr"] == f"localhost:{r}", only
+    assert only["api_addr"] == f"http://localhost:{h}", only
+    assert only["addr"] == f"localhost:{r}", only
 
 
 # ---- §3.3: -join -----------------------------------------------------------------------------------------
@@ -172,8 +185,9 @@ def test_join_gives_up(cluster):
     node = cluster.node("1", flags=["-join", f"localhost:{dead}", "-join-attempts", "2", "-join-interval", "1s"]).start()
     node.exits_with(1, "clustering failure: failed to join cluster: failed to join cluster", 10)
     printed = node.log()
-    assert printed.count("[cluster-join]") == 2 and f"failed to join via node at localhost:{dead}: " in printed and "-join-as" not in printed, \
-        f"each failure is logged:\n{printed}"
+    assert printed.count("[cluster-join]") == 2, f"each failure is logged:\n{printed}"
+    assert f"failed to join via node at localhost:{dead}: " in printed, f"each failure is logged:\n{printed}"
+    assert "-join-as" not in printed, f"each failure is logged:\n{printed}"
 
 
 def test_address_must_resolve(cluster):
@@ -303,7 +317,8 @@ def test_name_and_address_of_two_members(cluster):
     mix.folder += "-mixed"
     mix.start().wait_ready()
     seen = wait_members([one, two, five, mix], 4)
-    assert sorted(seen) == ["1", "2", "3", "5"] and seen["3"]["addr"] == f"localhost:{four.raft}", seen
+    assert sorted(seen) == ["1", "2", "3", "5"], seen
+    assert seen["3"]["addr"] == f"localhost:{four.raft}", seen
 
 
 def test_voter_moves_to_the_address_of_a_dead_voter(cluster):
@@ -483,7 +498,8 @@ def test_joins_with_credentials(cluster):
     bob = cluster.start("bob", flags=["-auth", users, "-join-as", "bob", "-join", f"http://localhost:{one.http}"])
     replica = cluster.start("replica", flags=join + ["-join-as", "replica", "-raft-non-voter"])
     seen = wait_members([one, bob, replica], 3)
-    assert seen["bob"]["voter"] and not seen["replica"]["voter"], seen
+    assert seen["bob"]["voter"], seen
+    assert not seen["replica"]["voter"], seen
 
 
 def test_expect_with_credentials(cluster):

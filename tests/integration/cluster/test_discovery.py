@@ -33,7 +33,8 @@ def test_dns_hosts_of_the_environment(cluster):
     seen = wait_members([*nodes, replica], 4)
     assert seen["r"]["voter"] is False, seen
     reported = disco(nodes[0])
-    assert reported["mode"] == "dns" and reported["name"] == "nowhere.invalid", reported
+    assert reported["mode"] == "dns", reported
+    assert reported["name"] == "nowhere.invalid", reported
     os.environ["RQLITE_DISCO_DNS_HOSTS"] = "localhost"
     bad = cluster.node("bad", flags=["-disco-mode", "dns", "-bootstrap-expect", "3", "-bootstrap-expect-timeout", "1s"]).start()
     bad.exits_with(1, "boot timeout", 10)
@@ -57,7 +58,9 @@ def test_dns(cluster):
     wait_members(nodes, 3)
     assert f"[{ips[0]}:{raft} {ips[1]}:{raft} {ips[2]}:{raft}]" in nodes[0].log(), "the addresses are logged"
     reported = disco(nodes[1])
-    assert reported["name"] == "nodes.example" and reported["port"] == raft and reported["last_addresses"] == [f"{ip}:{raft}" for ip in ips], reported
+    assert reported["name"] == "nodes.example", reported
+    assert reported["port"] == raft, reported
+    assert reported["last_addresses"] == [f"{ip}:{raft}" for ip in ips], reported
     assert ("AAAA", "nodes.example") in resolver.asked, "IPv6 is asked for, too"
     resolver.close()
 
@@ -74,9 +77,10 @@ def test_dns_srv(cluster):
     start_all(nodes)
     wait_members(nodes, 3)
     reported = disco(nodes[0])
-    assert (reported["mode"] == "dns-srv" and reported["service"] == "db"
-            and reported["dns_name:"] == reported["dns_name"] == "_db._tcp.cluster.example."
-            and sorted(reported["last_addresses"]) == sorted(f"127.0.0.1:{r}" for _, r in pairs)), reported
+    assert reported["mode"] == "dns-srv", reported
+    assert reported["service"] == "db", reported
+    assert reported["dns_name:"] == reported["dns_name"] == "_db._tcp.cluster.example.", reported
+    assert sorted(reported["last_addresses"]) == sorted(f"127.0.0.1:{r}" for _, r in pairs), reported
     resolver.close()
 
 
@@ -106,7 +110,8 @@ def test_bad_configurations(cluster):
     for arguments, text in [(["-disco-mode", "dns", "d"], "bootstrap-expect value required when using dns with a voting node"),
                             (["-disco-mode", "etcd-kv", "-bootstrap-expect", "3", "d"], "bootstrapping not applicable when using etcd-kv")]:
         status, _, err = cluster.run(*arguments)
-        assert status == 1 and err == f"fatal: {text}\n", f"{arguments}: {err}"
+        assert status == 1, f"{arguments}: {err}"
+        assert err == f"fatal: {text}\n", f"{arguments}: {err}"
 
 
 # ---- key-value stores ---------------------------------------------------------------------------------------
@@ -129,10 +134,13 @@ def cluster_lifecycle(cluster, store):
         n.wait_ready()
     replica.wait_ready()
     seen = wait_members([first, *rest, replica], 4)
-    assert seen["r"]["voter"] is False and all(seen[i]["voter"] for i in "123"), seen
+    assert seen["r"]["voter"] is False, seen
+    assert all(seen[i]["voter"] for i in "123"), seen
     reported = disco(first)
-    assert (reported["mode"] == store.mode and reported["register_interval"] == 3000000000 and reported["report_interval"] == 10000000000
-            and reported["last_contact"] > "2020"), reported
+    assert reported["mode"] == store.mode, reported
+    assert reported["register_interval"] == 3000000000, reported
+    assert reported["report_interval"] == 10000000000, reported
+    assert reported["last_contact"] > "2020", reported
     first.execute("CREATE TABLE t (n INTEGER)")
     leader = wait_leader([first, *rest])
     leader.kill()
@@ -179,7 +187,8 @@ def test_consul_token_and_key(cluster):
     config = json.dumps({"address": f"127.0.0.1:{store.port}", "token": "$CONSUL_TEST_TOKEN", "datacenter": "dc 1"})
     os.environ["CONSUL_TEST_TOKEN"] = "secret"
     cluster.start("good", flags=["-disco-mode", "consul-kv", "-disco-config", config, "-disco-key", "a b/c"])
-    assert store.record("a b/c")["id"] == "good" and store.writes[0][1]["dc"] == "dc 1", store.writes
+    assert store.record("a b/c")["id"] == "good", store.writes
+    assert store.writes[0][1]["dc"] == "dc 1", store.writes
     store.close()
 
 

@@ -111,7 +111,8 @@ def test_syncs(cluster):
     client = node.client(ANSWER_LIMIT_S)
     for i in range(writes):
         answer = client.request("POST", "/db/execute", [["INSERT INTO ops(number) VALUES(?)", i]])
-        assert answer.status == 200 and b"error" not in answer.body, f"write {i}: {answer.body!r}"
+        assert answer.status == 200, f"write {i}: {answer.body!r}"
+        assert b"error" not in answer.body, f"write {i}: {answer.body!r}"
     client.close()
     done = count() - before
     print(f"{done} syncs for {writes} writes, each sent after the answer to the one before: {done / writes:.3f}")

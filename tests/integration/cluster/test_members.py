@@ -48,9 +48,11 @@ def test_remove_through_any_node(cluster):
     assert one.request("DELETE", "/remove", {"id": "2"}).status == 200, "through the leader"
     wait_members([one], 1)
     answer = one.request("DELETE", "/remove", {"id": "1"})
-    assert answer.status == 500 and b"need at least one voter in configuration" in answer.body, f"{answer.status} {answer.body}"
+    assert answer.status == 500, f"{answer.status} {answer.body}"
+    assert b"need at least one voter in configuration" in answer.body, f"{answer.status} {answer.body}"
     one.execute("CREATE TABLE t (n INTEGER)")
-    assert three.process.poll() is None and two.process.poll() is None, "the removed keep running"
+    assert three.process.poll() is None, "the removed keep running"
+    assert two.process.poll() is None, "the removed keep running"
 
 
 def test_removed_node_comes_back(cluster):
@@ -107,8 +109,9 @@ def test_leaving_on_shutdown(cluster):
     stay = [n for n in nodes if n is not goes]
     goes.terminate()
     printed = goes.log_since_start()
-    assert (goes.process.returncode == 0 and "initiating removal of this node from cluster before shutdown" in printed
-         and "removed this node successfully from cluster before shutdown" in printed), printed
+    assert goes.process.returncode == 0, printed
+    assert "initiating removal of this node from cluster before shutdown" in printed, printed
+    assert "removed this node successfully from cluster before shutdown" in printed, printed
     wait_members(stay, 2)
     goes.start().wait_ready()
     wait_members(nodes, 3)
@@ -126,7 +129,8 @@ def test_leader_leaves(cluster):
     gap_s([last])
     wait_members([last], 1)
     last.terminate()
-    assert last.process.returncode == 0 and "initiating removal" not in last.log(), last.tail()
+    assert last.process.returncode == 0, last.tail()
+    assert "initiating removal" not in last.log(), last.tail()
 
 
 def test_leaving_fails_without_quorum(cluster):
@@ -197,9 +201,11 @@ def test_transfer_to_a_chosen_node(cluster):
             eventually(lambda: len({n.members()[to.name]["leader"] for n in nodes}) == 1, "all agree")
     leader = wait_leader(nodes)
     answer = leader.request("POST", "/leader?wait", {"id": leader.name})
-    assert answer.status == 500 and answer.body == b"stepdown: cannot step down to the current Leader\n", answer.body
+    assert answer.status == 500, answer.body
+    assert answer.body == b"stepdown: cannot step down to the current Leader\n", answer.body
     answer = leader.request("POST", "/leader?wait", {"id": "nobody"})
-    assert answer.status == 500 and answer.body == b"stepdown: node not found in cluster\n", answer.body
+    assert answer.status == 500, answer.body
+    assert answer.body == b"stepdown: node not found in cluster\n", answer.body
 
 
 def test_leadership_transfer_at_shutdown(cluster):
@@ -231,8 +237,10 @@ def test_replica(cluster):
     """D5.1 D5.2 D5.3 D5.4 D5.6"""
     nodes = cluster.three_by_join()
     replica = replica_of(cluster, "r", nodes[1])
-    assert replica.status("store.raft.voter") is False and nodes[0].status("store.raft.voter") is True, "suffrage"
-    assert "r" not in nodes[0].members("") and nodes[0].members()["r"]["voter"] is False, "/nodes hides it unless asked"
+    assert replica.status("store.raft.voter") is False, "suffrage"
+    assert nodes[0].status("store.raft.voter") is True, "suffrage"
+    assert "r" not in nodes[0].members(""), "/nodes hides it unless asked"
+    assert nodes[0].members()["r"]["voter"] is False, "/nodes hides it unless asked"
     replica.execute("CREATE TABLE t (n INTEGER)")
     replica.execute("INSERT INTO t VALUES (1)")
     assert nodes[0].rows("SELECT n FROM t", "strong") == [[1]], "a write through a replica"
@@ -260,7 +268,8 @@ def test_replica_does_not_count(cluster):
     wait_equal([one, replica])
     one.kill()
     eventually(lambda: replica.request("GET", "/readyz", timeout_s=5).status == 503, "the replica detects that there is no leader")
-    assert replica.rows("SELECT n FROM t", "auto") == [[1]] and replica.rows("SELECT n FROM t", "none") == [[1]], "it still answers"
+    assert replica.rows("SELECT n FROM t", "auto") == [[1]], "it still answers"
+    assert replica.rows("SELECT n FROM t", "none") == [[1]], "it still answers"
     answer = replica.request("POST", "/db/query?level=weak", ["SELECT n FROM t"], 60)
     assert answer.status != 200 or b"error" in answer.body, f"weak fails: {answer.status} {answer.body}"
 
@@ -281,4 +290,5 @@ def test_timeouts_are_checked(cluster):
                                      "-raft-election-timeout=300ms"]).start()
     node.wait_ready()
     config = node.status()["store"]["raft"]["config"]
-    assert config["ElectionTimeout"] == 300_000_000 and config["HeartbeatTimeout"] == 100_000_000, config
+    assert config["ElectionTimeout"] == 300_000_000, config
+    assert config["HeartbeatTimeout"] == 100_000_000, config

@@ -56,7 +56,8 @@ def check_cluster(cluster, certs, prefix, flags_for):
     path = "/db/transaction/" + nodes[0].request("POST", "/db/transaction").json()["transaction"]
     for node, action, body in ((nodes[1], "", [["INSERT INTO foo VALUES(-length(?))", "x" * 300000]]), (nodes[2], "/commit", [])):
         answer = node.request("POST", path + action, body)  # passed to the node of the transaction
-        assert answer.status == 200 and b'"error"' not in answer.body, answer.body
+        assert answer.status == 200, answer.body
+        assert b'"error"' not in answer.body, answer.body
     assert nodes[0].status("mux.tls") == "enabled", "mux.tls"
     message = nodes[0].log()
     assert "enabling node-to-node encryption with cert: " in message, message
@@ -145,7 +146,8 @@ def test_refused_at_start(cluster, certs):
                          (["-node-cert", "/nowhere.pem", "-node-key", certs.ca[1]], "failed to start node mux: ")):
         node = cluster.node(f"bad{len(cluster.nodes)}", flags=flags).start()
         node.process.wait(20)
-        assert node.process.returncode == 1 and message in node.log(), f"{flags}: {node.process.returncode} {node.log()}"
+        assert node.process.returncode == 1, f"{flags}: {node.process.returncode} {node.log()}"
+        assert message in node.log(), f"{flags}: {node.process.returncode} {node.log()}"
 
 
 def test_encryption(cluster, certs):

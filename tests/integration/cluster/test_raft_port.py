@@ -241,7 +241,8 @@ def test_unknown_node_without_password(cluster):
         for user, password in (("", ""), ("bob", "wrong"), ("reader", "r"), ("nobody", "s")):
             conn.send(forward(insert, flags, user, password))
             kind, body = conn.frame()
-            assert kind == FORWARD_RES and body[:2] != b"\0\0", f"flags {flags}, {user}: {body[:60]}"
+            assert kind == FORWARD_RES, f"flags {flags}, {user}: {body[:60]}"
+            assert body[:2] != b"\0\0", f"flags {flags}, {user}: {body[:60]}"
     conn.send(frame(REMOVE_REQ, text("1") + text("") + text(""), 2))
     assert conn.frame()[1][:2] != b"\0\0", "a removal"
     conn.send(frame(JOIN_REQ, struct.pack("<QBQ", 77, 1, 0) + text(UNKNOWN_NODE) + text("localhost:1") + text("") + text(""), 3))
@@ -250,7 +251,8 @@ def test_unknown_node_without_password(cluster):
     assert "values" not in rows, f"an unknown node wrote {rows}"
     conn.send(forward(insert, 0, "bob", "s"))  # the frames are right: with the password it would have been written
     kind, body = conn.frame()
-    assert kind == FORWARD_RES and body[:2] == b"\0\0", f"bob himself: {body[:80]}"
+    assert kind == FORWARD_RES, f"bob himself: {body[:80]}"
+    assert body[:2] == b"\0\0", f"bob himself: {body[:80]}"
     conn.close()
 
 
@@ -264,7 +266,8 @@ def test_other_versions(cluster):
         conn = Connection(node.raft)
         conn.send(hello(identity, name, (lowest, highest)))
         kind, body = conn.frame()
-        assert kind == HELLO and struct.unpack("<HH", body[:4]) == (9, 9), f"its own versions: {body[:4]}"
+        assert kind == HELLO, f"its own versions: {body[:4]}"
+        assert struct.unpack("<HH", body[:4]) == (9, 9), f"its own versions: {body[:4]}"
         conn.close()
         message = f"refusing node {name} at localhost:1, version v10.0.0: it supports protocol versions {lowest} to {highest}, this node 9 to 9"
         eventually(lambda: message in node.log(), node.tail)
@@ -312,5 +315,6 @@ def test_a_forwarded_command_of_another_kind_than_its_request_gets_a_reply(clust
         for case in itertools.product(statements, range(1, 8), range(5), range(1, 4), flags):
             conn.send(forward(case[0], 0, "", "", *case[1:]))
             reply = conn.frame()
-            assert reply and reply[0] == FORWARD_RES, case
+            assert reply, case
+            assert reply[0] == FORWARD_RES, case
     assert node.rows("SELECT count(*) FROM t", "strong") == [[0]]

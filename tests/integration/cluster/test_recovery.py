@@ -43,7 +43,8 @@ def recovered(nodes, rows):
         node.start()
     for node in nodes:
         node.wait_ready()
-        assert not os.path.exists(peers_path(node)) and os.path.exists(peers_path(node, "peers.info")), f"{node.name}: peers.json became peers.info"
+        assert not os.path.exists(peers_path(node)), f"{node.name}: peers.json became peers.info"
+        assert os.path.exists(peers_path(node, "peers.info")), f"{node.name}: peers.json became peers.info"
         assert "node recovered successfully using" in node.log(), f"{node.name} says so"
         assert node.counter("store.num_recoveries") == 1, f"{node.name} counts it"
     leader = wait_leader(nodes)
@@ -213,7 +214,8 @@ def test_refused(cluster):
         start = len(node.log())
         node.start()
         assert node.process.wait(30) == 1, f"{text}: status {node.process.returncode}"
-        assert "failed to open store: failed to re" in node.log()[start:] and message in node.log()[start:], f"{text}: {node.log()[start:]}"
+        assert "failed to open store: failed to re" in node.log()[start:], f"{text}: {node.log()[start:]}"
+        assert message in node.log()[start:], f"{text}: {node.log()[start:]}"
         assert os.path.exists(peers_path(node)), f"{text}: the file stays"
     force(node, "null trailing")
     os.remove(peers_path(node))
@@ -224,7 +226,8 @@ def test_refused(cluster):
     os.makedirs(os.path.join(empty.folder, "raft"))
     force(empty, [member("empty", empty.raft)])
     empty.start()
-    assert empty.process.wait(30) == 1 and "there is no state to recover" in empty.log(), "nothing to recover"
+    assert empty.process.wait(30) == 1, "nothing to recover"
+    assert "there is no state to recover" in empty.log(), "nothing to recover"
 
 
 def test_second_daemon(cluster):

@@ -24,11 +24,14 @@ def test_first_node_restarts_without_its_disk(cluster):
     answer = one.request("POST", "/db/execute", ["CREATE TABLE lost(v)"])
     assert answer.status == 503, "write to the new node"
     assert b"-join localhost:" in answer.body, "the answer says how to join"
-    assert (lambda a: (a.status, b"-join" in a.body))(one.request("GET", "/readyz")) == (503, True), "its /readyz"
+    readiness = one.request("GET", "/readyz")
+    assert readiness.status == 503
+    assert "-join" in readiness.text
     assert "conflict" in one.status()["store"], "its /status names the conflict"
     eventually(lambda: two.request("POST", "/db/execute", ["INSERT INTO t VALUES(1)"]).status == 200, "the cluster accepts writes")
     listed = two.request("GET", "/nodes").json()["1"]
-    assert (listed["reachable"], "another cluster" in listed["error"]) == (False, True), "/nodes of a member"
+    assert listed["reachable"] is False, "/nodes of a member"
+    assert "another cluster" in listed["error"], "/nodes of a member"
     assert two.request("DELETE", "/remove", {"id": "1"}).status == 200, "the operator removes it from the old cluster"
     eventually(lambda: one.request("POST", "/db/execute", ["CREATE TABLE kept(v)"]).status == 200, "the new cluster accepts writes")
 
@@ -36,12 +39,17 @@ def test_first_node_restarts_without_its_disk(cluster):
 def test_removed_node_returns(cluster):
     one, two, three = three_members(cluster)
     three.terminate()
-    assert (lambda a: (a.status, a.body))(two.request("DELETE", "/remove", {"id": "3"})) == (200, b""), "it is removed"
+    removal = two.request("DELETE", "/remove", {"id": "3"})
+    assert removal.status == 200
+    assert removal.body == b""
     eventually(lambda: f"node with ID 3, at localhost:{three.raft}, removed from the cluster" in one.log(), "the leader logs the removal")
     three.flags = []  # as an operator restarts a member
     three.start()
     eventually(lambda: "was removed from its cluster" in three.log_since_start(), "the node logs the reason")
-    assert (lambda a: (a.status, b"was removed" in a.body and b"-join" in a.body))(three.request("GET", "/readyz")) == (503, True), "its /readyz"
+    readiness = three.request("GET", "/readyz")
+    assert readiness.status == 503
+    assert "was removed" in readiness.text
+    assert "-join" in readiness.text
     assert "was removed" in three.status()["store"].get("conflict", ""), "its /status names the reason"
 
 
@@ -83,6 +91,7 @@ def test_member_that_is_behind(cluster):
     listed = one.status()["store"]["behind"]
     assert [(n["id"], n["reason"]) for n in listed] == [("3", "it does not answer")], "/status of the leader"
     node = two.request("GET", "/nodes").json()["3"]
-    assert (node.get("behind"), node.get("behind_reason")) == (listed[0]["entries"], "it does not answer"), "/nodes of a follower"
+    assert node.get("behind") == listed[0]["entries"], "/nodes of a follower"
+    assert node.get("behind_reason") == "it does not answer", "/nodes of a follower"
     metric = f'rqlited_member_behind_entries{{id="3"}} {listed[0]["entries"]}\n'
     assert metric.encode() in one.request("GET", "/metrics").body, "/metrics of the leader"

@@ -43,7 +43,8 @@ def test_what_a_first_start_creates(cluster):
     """D1.13"""
     node = cluster.start("1", flags=["-on-disk"])
     have = set(os.listdir(node.folder))
-    assert {"db.sqlite", "raft"} <= have and os.path.isdir(os.path.join(node.folder, "raft")), have
+    assert {"db.sqlite", "raft"} <= have, have
+    assert os.path.isdir(os.path.join(node.folder, "raft")), have
     assert os.stat(node.folder).st_mode & 0o777 == 0o755, "the folder's mode"
 
 
@@ -120,7 +121,8 @@ def test_leader_without_quorum_steps_down(cluster):
     assert not write(leader, 3), "D6.3: a write without a quorum"
     assert leader.status("store.leader") == {"node_id": "", "addr": ""}, f"D11.7: {leader.status('store.leader')}"
     answer = leader.request("GET", "/readyz")
-    assert answer.status == 503 and answer.body == b"[+]node ok\n[+]leader does not exist", f"D11.7: {answer.body}"
+    assert answer.status == 503, f"D11.7: {answer.body}"
+    assert answer.body == b"[+]node ok\n[+]leader does not exist", f"D11.7: {answer.body}"
     for n in nodes:
         n.resume()
 
@@ -161,13 +163,17 @@ def test_permissions(cluster):
         return request_as(node, method, path, user, body).status
 
     query, request = ("GET", "/db/query?q=SELECT+1"), ("POST", "/db/request", '["SELECT 1"]')
-    assert [answer(None, *query), answer("bob:secret", *query), answer("bob:wrong", *query)] == [401, 200, 401], "D9.1"
+    assert answer(None, *query) == 401, "D9.1"
+    assert answer("bob:secret", *query) == 200, "D9.1"
+    assert answer("bob:wrong", *query) == 401, "D9.1"
     connection = http.client.HTTPConnection("localhost", node.http, timeout=10)
     connection.request("GET", "/db/query?q=SELECT+1")
     assert connection.getresponse().getheader("WWW-Authenticate") == 'Basic realm="rqlite"', "D9.1: the header"
     connection.close()
-    assert [answer(None, "GET", "/status"), answer(None, *query)] == [200, 401], "D9.2"
-    assert [answer("writer:w", *request), answer("both:b", *request)] == [401, 200], "D9.3"
+    assert answer(None, "GET", "/status") == 200, "D9.2"
+    assert answer(None, *query) == 401, "D9.2"
+    assert answer("writer:w", *request) == 401, "D9.3"
+    assert answer("both:b", *request) == 200, "D9.3"
 
 
 # ---- monitoring ----------------------------------------------------------------------------------------------
@@ -177,8 +183,10 @@ def test_monitoring_of_one(cluster):
     """D11.2 D11.3 D11.4 D11.5 D11.13 D11.14"""
     node = cluster.start("1", flags=["-http-allow-origin", "https://example.com"])
     whole = node.request("GET", "/debug/vars").json()
-    assert "cmdline" in whole and list(node.request("GET", "/debug/vars?key=http").json()) == ["http"], "D11.2"
-    assert node.status("store.raft.state") == "Leader" and node.status("no.such.key") == {}, "D11.3"
+    assert "cmdline" in whole, "D11.2"
+    assert list(node.request("GET", "/debug/vars?key=http").json()) == ["http"], "D11.2"
+    assert node.status("store.raft.state") == "Leader", "D11.3"
+    assert node.status("no.such.key") == {}, "D11.3"
     raft = node.status("store.raft")
     numbers = ("term", "last_log_index", "last_log_term", "commit_index", "applied_index", "fsm_pending", "last_snapshot_index",
                "last_snapshot_term", "protocol_version", "num_peers", "latest_configuration_index", "log_size")
@@ -201,14 +209,17 @@ def test_monitoring_of_three(cluster):
     leader = wait_leader(nodes)
     follower, third = [n for n in nodes if n is not leader]
     answer = follower.request("GET", "/readyz?sync&timeout=5s")
-    assert answer.status == 200 and b"[+]sync ok" in answer.body, f"D11.6: {answer.body}"
+    assert answer.status == 200, f"D11.6: {answer.body}"
+    assert b"[+]sync ok" in answer.body, f"D11.6: {answer.body}"
     here, there = (n.request("GET", "/leader").json() for n in (leader, follower))
     assert (here["addr"], here["api_addr"]) == (there["addr"], there["api_addr"]), f"D11.9: {here} {there}"
     listed = follower.request("GET", "/nodes?ver=2").json()
-    assert list(listed) == ["nodes"] and [n["id"] for n in listed["nodes"]] == ["1", "2", "3"], f"D11.11: {listed}"
+    assert list(listed) == ["nodes"], f"D11.11: {listed}"
+    assert [n["id"] for n in listed["nodes"]] == ["1", "2", "3"], f"D11.11: {listed}"
     third.kill()
     seen = leader.members()
-    assert seen[third.name]["reachable"] is False and seen[third.name]["error"], f"D11.8: {seen}"
+    assert seen[third.name]["reachable"] is False, f"D11.8: {seen}"
+    assert seen[third.name]["error"], f"D11.8: {seen}"
     assert all(m["time"] > 0 for name, m in seen.items() if name != third.name), f"D11.8: {seen}"
 
 
@@ -246,7 +257,8 @@ def test_database_on_disk(cluster):
     node.kill()
     shutil.rmtree(os.path.dirname(path))
     node.start().wait_ready()
-    assert os.path.exists(path) and node.rows("SELECT n FROM t") == [[1]], "D12.7: rebuilt"
+    assert os.path.exists(path), "D12.7: rebuilt"
+    assert node.rows("SELECT n FROM t") == [[1]], "D12.7: rebuilt"
 
 
 @pytest.mark.quick
@@ -262,7 +274,8 @@ def test_mixed_modes(cluster):
     one.execute("UPDATE t SET v = v || 'x' WHERE id % 2")
     rest[0].start().wait_ready()
     wait_equal([one, *rest])
-    assert one.status("store.sqlite3.path") == ":memory:" and rest[0].status("store.sqlite3.path").endswith("db.sqlite"), "modes"
+    assert one.status("store.sqlite3.path") == ":memory:", "modes"
+    assert rest[0].status("store.sqlite3.path").endswith("db.sqlite"), "modes"
 
 
 # ---- DNS changes -----------------------------------------------------------------------------------------------

@@ -184,7 +184,8 @@ def fits(value, kind):
 
 def at(tree, path):
     for part in path.split("."):
-        assert isinstance(tree, dict) and part in tree, f"/status has no {path}"
+        assert isinstance(tree, dict), f"/status has no {path}"
+        assert part in tree, f"/status has no {path}"
         tree = tree[part]
     return tree
 
@@ -208,7 +209,8 @@ def check_status(node, state, voter, contact):
     sorted_keys(tree)
     for side in ("ro", "rw"):
         pool = at(tree, f"store.sqlite3.conn_pool_stats.{side}")
-        assert list(pool) == POOL and all(fits(v, INT) for v in pool.values()), f"pool {side}: {pool}"
+        assert list(pool) == POOL, f"pool {side}: {pool}"
+        assert all(fits(v, INT) for v in pool.values()), f"pool {side}: {pool}"
     raft = at(tree, "store.raft")
     assert (raft["state"], raft["voter"]) == (state, voter), f"{node.name} is {raft['state']}, voter {raft['voter']}"
     assert contact(raft["last_contact"]), f"last_contact of {node.name}: {raft['last_contact']!r}"
@@ -216,7 +218,8 @@ def check_status(node, state, voter, contact):
     stats = at(tree, "store.sqlite3.mem_stats")
     assert at(tree, "store.sqlite3.db_size") == stats["page_count"] * stats["page_size"], "db_size"
     for member in at(tree, "store.nodes"):
-        assert list(member) == ["id", "addr", "suffrage"] and member["suffrage"] in ("voter", "nonvoter"), member
+        assert list(member) == ["id", "addr", "suffrage"], member
+        assert member["suffrage"] in ("voter", "nonvoter"), member
     return tree
 
 
@@ -241,19 +244,23 @@ def check_vars(node):
         assert sorted(keys.split()) == list(tree[name]), f"{name}: {set(keys.split()) ^ set(tree[name])}"
         assert all(fits(v, INT) for v in tree[name].values()), f"{name}: not all integers"
         assert node.request("GET", f"/debug/vars?key={name}").body.decode().startswith(f'{{\n"{name}": {{"'), f"key={name}"
-    assert fits(tree["cmdline"], LIST) and tree["cmdline"][0].endswith("rqlited"), f"cmdline: {tree['cmdline']}"
+    assert fits(tree["cmdline"], LIST), f"cmdline: {tree['cmdline']}"
+    assert tree["cmdline"][0].endswith("rqlited"), f"cmdline: {tree['cmdline']}"
     assert tree["memstats"]["Alloc"] > 1 << 20, f"memstats: {tree['memstats']}"
     # http-api.md §15.2: every entry on a line of its own, names ascending, a blank after ':' and ','.
     lines = text.split("\n")
-    assert lines[0] == "{" and lines[-2:] == ["}", ""], f"/debug/vars: {lines[0]!r} … {lines[-2:]!r}"
+    assert lines[0] == "{", f"/debug/vars: {lines[0]!r} … {lines[-2:]!r}"
+    assert lines[-2:] == ["}", ""], f"/debug/vars: {lines[0]!r} … {lines[-2:]!r}"
     names = []
     for i, line in enumerate(lines[1:-2]):
         found = re.match(r'"([\w.]+)": (.*?)(,?)$', line)
-        assert found and bool(found[3]) == (i < len(lines) - 4), f"/debug/vars: {line!r}"
+        assert found, f"/debug/vars: {line!r}"
+        assert bool(found[3]) == (i < len(lines) - 4), f"/debug/vars: {line!r}"
         names.append(found[1])
         if found[1] != "cmdline":
             assert found[2] == json.dumps(json.loads(found[2]), sort_keys=True), f"/debug/vars: layout of {found[1]}"
-    assert names == sorted(names) and len(set(names)) == len(names), "/debug/vars: names are not ascending"
+    assert names == sorted(names), "/debug/vars: names are not ascending"
+    assert len(set(names)) == len(names), "/debug/vars: names are not ascending"
     return tree
 
 
@@ -270,7 +277,8 @@ def check_histogram(name, samples):
     buckets = [(re.match(r'le="([^"]+)"$', labels)[1], v) for (n, labels), v in samples.items() if n.endswith("_bucket")]
     bounds = [math.inf if le == "+Inf" else float(le) for le, _ in buckets]
     counts = [v for _, v in buckets]
-    assert bounds == sorted(set(bounds)) and bounds[-1] == math.inf, f"{name}: bounds {bounds}"
+    assert bounds == sorted(set(bounds)), f"{name}: bounds {bounds}"
+    assert bounds[-1] == math.inf, f"{name}: bounds {bounds}"
     assert counts == sorted(counts), f"{name}: buckets are not cumulative: {counts}"
     count, total = samples[name + "_count", ""], samples[name + "_sum", ""]
     assert counts[-1] == count, f"{name}: +Inf is {counts[-1]}, count {count}"
@@ -281,7 +289,8 @@ def check_histogram(name, samples):
 
 def check_metrics(node):
     answer = node.request("GET", "/metrics")
-    assert answer.status == 200 and len(answer.body) < 64 * 1024, f"/metrics: {answer.status}, {len(answer.body)} bytes"
+    assert answer.status == 200, f"/metrics: {answer.status}, {len(answer.body)} bytes"
+    assert len(answer.body) < 64 * 1024, f"/metrics: {answer.status}, {len(answer.body)} bytes"
     families = metrics_parse(answer.body.decode())
     flat = {}
     for name, (kind, samples) in families.items():
@@ -298,7 +307,8 @@ def check_metrics(node):
 
 def check_phases(answer, names):
     phases = answer.json().get("phases")
-    assert phases is not None and list(phases) == names, f"phases: {answer.body!r}"
+    assert phases is not None, f"phases: {answer.body!r}"
+    assert list(phases) == names, f"phases: {answer.body!r}"
     assert all(isinstance(v, (int, float)) and v >= 0 for v in phases.values()), f"phases: {phases}"
     parts = sum(v for k, v in phases.items() if k in ("queue", "quorum", "apply", "wait", "run"))
     assert parts <= phases["total"], f"the parts are more than the whole: {phases}"
@@ -315,11 +325,15 @@ def check_nodes(node, voters, others):
         listed = node.request("GET", path + ("&" if "?" in path else "?") + "ver=2").json()["nodes"]
         assert [n["id"] for n in listed] == sorted(names), f"{path} ver=2: {listed}"
         for member in list(legacy.values()) + listed:
-            assert list(member) == NODE_MEMBERS and member["reachable"], f"{path}: {member}"
-            assert DURATION.match(member["time_s"]) and member["voter"] == (member["id"] in voters), f"{path}: {member}"
+            assert list(member) == NODE_MEMBERS, f"{path}: {member}"
+            assert member["reachable"], f"{path}: {member}"
+            assert DURATION.match(member["time_s"]), f"{path}: {member}"
+            assert member["voter"] == (member["id"] in voters), f"{path}: {member}"
         assert [n["leader"] for n in listed].count(True) == 1, f"{path}: {listed}"
     answer = node.request("GET", "/leader").json()
-    assert list(answer) == NODE_MEMBERS and answer["leader"] and answer["voter"], f"/leader: {answer}"
+    assert list(answer) == NODE_MEMBERS, f"/leader: {answer}"
+    assert answer["leader"], f"/leader: {answer}"
+    assert answer["voter"], f"/leader: {answer}"
 
 
 def check_licenses(node, binary):
@@ -334,7 +348,8 @@ def check_licenses(node, binary):
     for library in loaded:
         if library in ("asan", "ubsan", "tsan", "gcc_s", "stdc++"):
             continue  # only in builds for testing
-        assert library in names and names[library] in text, f"/licenses says nothing of {library}"
+        assert library in names, f"/licenses says nothing of {library}"
+        assert names[library] in text, f"/licenses says nothing of {library}"
 
 
 def test_single_node(cluster):
@@ -343,7 +358,8 @@ def test_single_node(cluster):
     while not seen_early:  # http-api.md §19: 200 as soon as the process listens
         try:
             early = node.request("GET", "/status")
-            assert early.status == 200 and "store" in early.json(), f"early /status: {early.status} {early.body!r}"
+            assert early.status == 200, f"early /status: {early.status} {early.body!r}"
+            assert "store" in early.json(), f"early /status: {early.status} {early.body!r}"
             check_vars(node)
             metrics_parse(node.request("GET", "/metrics").body.decode())
             seen_early = True
@@ -435,7 +451,8 @@ def under_load(node, seconds=1.5):
     def look(client):
         tree = client.request("GET", "/status").json()["store"]
         assert tree["raft"]["applied_index"] <= tree["raft"]["commit_index"] <= tree["raft"]["last_log_index"], "indexes"
-        assert client.request("GET", "/debug/vars").status == 200 and client.request("GET", "/nodes").status == 200, "vars, nodes"
+        assert client.request("GET", "/debug/vars").status == 200
+        assert client.request("GET", "/nodes").status == 200
 
     with concurrent.futures.ThreadPoolExecutor(5) as pool:
         counts = list(pool.map(repeat, (write, write, read, scrape, look)))
@@ -472,17 +489,21 @@ def test_leader_follower_and_replica(cluster):
         pools = tree["http"]["cluster"].get("conn_pool_stats", {})
         assert all(list(p) == ["idle", "open_connections", "max_open_connections"] for p in pools.values()), f"pools: {pools}"
     counted = {n.name: check_vars(n) for n in (first, second, replica)}
-    assert counted["a"]["store"]["num_joins"] == 2 and counted["a"]["cluster"]["num_join_req"] >= 2, "joins"
+    assert counted["a"]["store"]["num_joins"] == 2, "joins"
+    assert counted["a"]["cluster"]["num_join_req"] >= 2, "joins"
     assert counted["a"]["cluster"]["num_execute_req"] == 6 == counted["b"]["proxy"]["remote_executions"], "forwarded writes"
     assert counted["a"]["mux"]["num_connections_handled"] >= 2, "connections between nodes"
     assert counted["a"]["cluster"]["num_get_node_api_req"] >= 1, "questions about nodes"
     assert [counted[n]["db"]["executions"] for n in "abr"] == [7, 0, 0], "only the leader executes writes"
     values = {n.name: check_metrics(n) for n in (first, second, replica)}
-    assert values["a"]['rqlited_raft_role{role="leader"}'] == 1 and values["b"]['rqlited_raft_role{role="follower"}'] == 1, "roles"
+    assert values["a"]['rqlited_raft_role{role="leader"}'] == 1, "roles"
+    assert values["b"]['rqlited_raft_role{role="follower"}'] == 1, "roles"
     assert [values[n]["rqlited_raft_voter"] for n in "abr"] == [1, 1, 0], "voters"
     assert all(v['rqlited_members{suffrage="voter"}'] == 2 and v['rqlited_members{suffrage="nonvoter"}'] == 1 for v in values.values()), "members"
-    assert values["a"]["rqlited_write_queue_seconds"] == 7 and values["b"]["rqlited_write_queue_seconds"] == 0, "writes on the leader"
-    assert values["b"]["rqlited_forward_seconds"] == 6 and values["b"]["rqlited_write_total_seconds"] == 6, "writes through a follower"
+    assert values["a"]["rqlited_write_queue_seconds"] == 7, "writes on the leader"
+    assert values["b"]["rqlited_write_queue_seconds"] == 0, "writes on the leader"
+    assert values["b"]["rqlited_forward_seconds"] == 6, "writes through a follower"
+    assert values["b"]["rqlited_write_total_seconds"] == 6, "writes through a follower"
     unreachable(first, second, replica)
 
 
@@ -490,7 +511,8 @@ def unreachable(first, second, replica):
     second.kill()
     member = first.request("GET", "/nodes?timeout=2s&retries=1", timeout_s=10).json()["b"]
     assert list(member) == ["id", "addr", "version", "voter", "reachable", "leader", "error"], f"unreachable: {member}"
-    assert (member["version"], member["reachable"], member["leader"]) == ("", False, False) and member["error"], member
+    assert (member["version"], member["reachable"], member["leader"]) == ("", False, False), member
+    assert member["error"], member
     for node in (first, replica):
         node.terminate()
         assert node.process.returncode == 0, f"node {node.name} ended with {node.process.returncode}\n{node.tail()}"

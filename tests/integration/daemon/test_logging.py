@@ -36,7 +36,8 @@ def test_local_time_zone_does_not_change_sql(cluster):
 @pytest.mark.parametrize("flag", ["-log-level=loud", "-log-format=xml", "-log-timezone=Europe/Atlantis", "-log-timezone=Europe"])
 def test_invalid_values(cluster, flag):
     status, _, errors = cluster.run(flag, os.path.join(cluster.root, "data"))
-    assert status == 1 and errors.startswith("fatal: " + flag.split("=")[0]), errors
+    assert status == 1, errors
+    assert errors.startswith("fatal: " + flag.split("=")[0]), errors
 
 
 def test_slow_requests(cluster):
@@ -47,7 +48,8 @@ def test_slow_requests(cluster):
     node.rows(SLOW + "SELECT count(*) FROM c")
     assert re.search(r"\[WARN\] a write with 1 statement took \d+ ms: WITH .* INSERT INTO t", node.log())
     assert re.search(r"\[WARN\] a read with 1 statement took \d+ ms: WITH .* SELECT count", node.log())
-    assert "private" not in node.log() and "opening store" not in node.log()
+    assert "private" not in node.log()
+    assert "opening store" not in node.log()
 
 
 def test_schema_changes(cluster):

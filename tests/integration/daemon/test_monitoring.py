@@ -40,7 +40,8 @@ def check_disk(node):
 def check_lag(leader, replica):
     wait(leader, 'member_lag_entries{id="2"}', lambda v: v == 0)
     before = metrics(leader)
-    assert before['member_lag_seconds{id="2"}'] == 0 and before['member_connected{id="2"}'] == 1, before
+    assert before['member_lag_seconds{id="2"}'] == 0, before
+    assert before['member_connected{id="2"}'] == 1, before
     assert not any(name.startswith("member_") for name in metrics(replica)), "a follower reports progress"
     replica.kill()
     for _ in range(3):
@@ -48,7 +49,8 @@ def check_lag(leader, replica):
     wait(leader, 'member_lag_seconds{id="2"}', lambda v: 0.3 < v < 60)
     wait(leader, 'member_connected{id="2"}', lambda v: v == 0)
     after = metrics(leader)
-    assert after['member_lag_entries{id="2"}'] == 3 and after['member_match_index{id="2"}'] == before["raft_commit_index"], after
+    assert after['member_lag_entries{id="2"}'] == 3, after
+    assert after['member_match_index{id="2"}'] == before["raft_commit_index"], after
     replica.start().wait_ready()
     wait(leader, 'member_lag_seconds{id="2"}', lambda v: v == 0)
 
@@ -103,7 +105,8 @@ def test_monitoring(cluster):
     check_lag(leader, replica)
     check_backup(leader, backups)
     check_documents(cluster, leader)
-    assert metrics(replica)["removed"] == 0 and leader.request("DELETE", "/remove", {"id": "2"}).status == 200, "remove"
+    assert metrics(replica)["removed"] == 0, "remove"
+    assert leader.request("DELETE", "/remove", {"id": "2"}).status == 200, "remove"
     wait(replica, "removed", lambda v: v == 1)
     check_certificate(leader, certificates)
     leader.terminate()

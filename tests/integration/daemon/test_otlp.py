@@ -72,7 +72,8 @@ def test_exports(cluster, collector):
     collector.failing = False
     until(lambda: collector.executions(node) == 1, node.tail)
     attributes, metrics = collector.last["plain"]
-    assert attributes["service.name"] == "rqlite" and attributes["service.version"].startswith("v10"), attributes
+    assert attributes["service.name"] == "rqlite", attributes
+    assert attributes["service.version"].startswith("v10"), attributes
     names = {f"rqlite.{name}.{key}" for name, keys in node.request("GET", "/debug/vars").json().items()
              if name not in ("cmdline", "memstats") for key in keys}
     assert names == set(metrics), f"{names ^ set(metrics)}"
@@ -83,7 +84,9 @@ def test_exports(cluster, collector):
         assert (metric.WhichOneof("data"), metric.unit) == expected, metric
     total = metrics["rqlite.http.executions"].sum
     point = total.data_points[0]
-    assert total.is_monotonic and total.aggregation_temporality == 2 and 0 < point.start_time_unix_nano < point.time_unix_nano, total
+    assert total.is_monotonic, total
+    assert total.aggregation_temporality == 2, total
+    assert 0 < point.start_time_unix_nano < point.time_unix_nano, total
     node.kill()
 
 
@@ -98,11 +101,13 @@ def test_last_export_and_tls(cluster, collector, certificates):
         node = start(cluster, name, endpoint, *flags)
         node.execute("CREATE TABLE t(a)")
         node.terminate()
-        assert node.process.returncode == 0 and (collector.executions(node) == 1) == arrives and ("error exporting metrics" in node.log()) != arrives, \
-            f"{name}\n{node.tail()}"
+        assert node.process.returncode == 0, f"{name}\n{node.tail()}"
+        assert (collector.executions(node) == 1) == arrives, f"{name}\n{node.tail()}"
+        assert ("error exporting metrics" in node.log()) != arrives, f"{name}\n{node.tail()}"
     assert collector.last["mutual"][1]["rqlite.db.executions"].sum.data_points[0].as_int == 1, "the last export lacks the database"
     node = cluster.node("bad", flags=["-otlp-endpoint", collector.secure, "-otlp-ca-cert", key]).start()
-    assert node.process.wait(30) == 1 and "failed to start OTLP metrics reporting: failed to create TLS config" in node.log(), node.tail()
+    assert node.process.wait(30) == 1, node.tail()
+    assert "failed to start OTLP metrics reporting: failed to create TLS config" in node.log(), node.tail()
 
 
 @pytest.mark.slow
@@ -114,4 +119,5 @@ def test_silent_collector(cluster):
         with server.accept()[0]:
             node.execute("CREATE TABLE t(a)")
             took_s = node.terminate()
-        assert took_s < 6 and node.process.returncode == 0, f"the shutdown took {took_s} s"
+        assert took_s < 6, f"the shutdown took {took_s} s"
+        assert node.process.returncode == 0, f"the shutdown took {took_s} s"

@@ -51,7 +51,9 @@ def test_users(cluster):
     node = guarded(cluster)
     for user, reads, writes in (("acme", ["acme"], ["acme"]), ("hashed", ["acme"], []), ("reports", NAMES, []),
                                 ("plain", ["default"], ["default"]), ("root", NAMES, NAMES)):
-        assert (listed(node, user), usable(node, user, "query"), usable(node, user, "execute")) == (reads, reads, writes), user
+        assert listed(node, user) == reads, user
+        assert usable(node, user, "query") == reads, user
+        assert usable(node, user, "execute") == writes, user
     for user, name in (("acme", "acme"), ("hashed", "acme"), ("reports", "default")):
         assert ask(node, user, "POST /db/query", ["SELECT v FROM t"]).rows() == [[name]]
     assert ask(node, "acme", "GET /databases/acme").json()["name"] == "acme"
@@ -102,7 +104,9 @@ def test_tokens(cluster):
     for claims, reads, writes in (({}, NAMES, NAMES), ({"id": "acme"}, ["acme"], ["acme"]), ({"id": "acme", "a": "ro"}, ["acme"], []),
                                   ({"p": both}, ["acme", "other"], ["acme"]), ({"id": "other", "p": both}, ["other"], [])):
         token = key.sign(**claims)
-        assert (listed(node, token), usable(node, token, "query"), usable(node, token, "execute")) == (reads, reads, writes), claims
+        assert listed(node, token) == reads, claims
+        assert usable(node, token, "query") == reads, claims
+        assert usable(node, token, "execute") == writes, claims
         assert ask(node, token, "DELETE /databases/acme").status == 401
     for claims in ({"id": "*"}, {"id": ""}, {"id": "acme", "exp": 1}):
         assert ask(node, key.sign(**claims), "GET /databases").status == 401
@@ -180,7 +184,8 @@ def test_size(cluster, flags):
 
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
         refused = sum(pool.map(lambda _: "size limit" in sql(node, "a", blob(3000), "execute").text, range(100)))
-    assert refused == 52 and sql(node, "a", "SELECT count(*), page_count FROM t, pragma_page_count").rows() == [[48, 50]]
+    assert refused == 52
+    assert sql(node, "a", "SELECT count(*), page_count FROM t, pragma_page_count").rows() == [[48, 50]]
     limit(node, size=4096)
     for text in ("DELETE FROM t", blob(100000), "DELETE FROM t", "VACUUM"):
         sql(node, "a", text).result()
@@ -221,12 +226,15 @@ def test_pending_requests_and_their_list(cluster):
         unread(cluster, node, "POST /databases/a/db/execute?db_timeout=1h", f"INSERT INTO t {ENDLESS}")
     until(lambda: len(running(node, "a")) == 2, "two requests")
     refused = sql(node, "a", "SELECT 1")
-    assert refused.status == 503 and "limit of pending requests" in refused.text
+    assert refused.status == 503
+    assert "limit of pending requests" in refused.text
     sql(node, "b", blob(1)).result()
-    assert node.request("PATCH", "/databases/a", {"name": "renamed"}).status == 200 and node.request("PUT", "/databases/a").status == 201
+    assert node.request("PATCH", "/databases/a", {"name": "renamed"}).status == 200
+    assert node.request("PUT", "/databases/a").status == 201
     first = running(node, "renamed")[0]["id"]
     for name in ("a", "b", "default"):
-        assert running(node, name) == [] and node.request("DELETE", f"/databases/{name}/db/running/{first}").status == 404
+        assert running(node, name) == []
+        assert node.request("DELETE", f"/databases/{name}/db/running/{first}").status == 404
     until(lambda: not [node.request("DELETE", f"/databases/renamed/db/running/{r['id']}") for r in running(node, "renamed")], "their end")
     sql(node, "renamed", blob(1)).result()
 
@@ -236,7 +244,8 @@ def test_transactions_and_their_list(cluster):
     assert [sum(begin(node, name).status == 200 for _ in range(10)) for name in "ab"] == [2, 6]
     assert begin(node, "default").status == 200
     shown = [node.request("GET", f"/databases/{name}/db/running").json()["transactions"] for name in ("a", "b", "default")]
-    assert [len(s) for s in shown] == [2, 6, 1] and len(node.status("http.transactions")) == 1
+    assert [len(s) for s in shown] == [2, 6, 1]
+    assert len(node.status("http.transactions")) == 1
     assert node.request("POST", f"/databases/a/db/transaction/{shown[0][0]['id']}/rollback").status == 200
     assert begin(node, "a").status == 200
 
@@ -281,7 +290,8 @@ def test_totals_have_no_names_and_log_lines_do(cluster):
     node = guarded(cluster, ["-log-slow=1ns"])
     status, metrics, variables = (ask(node, "plain", f"GET /{path}") for path in ("status", "metrics", "debug/vars"))
     assert "acme" not in status.text + metrics.text + variables.text
-    assert status.json()["databases"]["count"] == 3 and "\nrqlited_databases 3\n" in metrics.text
+    assert status.json()["databases"]["count"] == 3
+    assert "\nrqlited_databases 3\n" in metrics.text
     assert variables.json()["db"]["executions"] == 4
     log = pathlib.Path(node.log_path).read_text(encoding="utf-8")
     assert all(re.search(rf"database acme \(id \d+\): {line}.*CREATE TABLE", log) for line in ("index", "a write"))

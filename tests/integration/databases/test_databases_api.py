@@ -29,7 +29,8 @@ def values(node, name):
 
 
 def refused(response, status, text):
-    assert response.status == status and text in response.text, response
+    assert response.status == status, response
+    assert text in response.text, response
 
 
 def test_list(nodes):
@@ -45,7 +46,9 @@ def test_list(nodes):
     assert listed("after=zzz") == ([], None)
     refused(nodes[0].request("GET", "/databases?limit=0"), 400, "limit")
     shown = nodes[0].request("GET", "/databases/da").json()
-    assert shown["size"] == 8192 and shown["created"] and shown["last_write"]
+    assert shown["size"] == 8192
+    assert shown["created"]
+    assert shown["last_write"]
     assert nodes[0].request("GET", "/databases/default").json()["id"] == 0
 
 
@@ -85,21 +88,25 @@ def test_the_admin_routes_of_sqld(nodes):
     assert admin("POST", "n1/create", {"max_db_size": "1.5 MiB", "dump_url": None, "allow_attach": False}).status == 200
     refused(admin("POST", "n1/create", {}), 400, "already exists")
     config = admin("GET", "n1/config").json()
-    assert config["max_db_size"] == "1572864 B" and admin("POST", "n1/config", config).status == 200
+    assert config["max_db_size"] == "1572864 B"
+    assert admin("POST", "n1/config", config).status == 200
     assert admin("POST", "n1/config", {"max_db_size": "10mb"}).status == admin("POST", "n1/config", {"block_reads": False}).status == 200
     sizes = ("1x", "MB", -1, 0, "9999999PB", [], "1.2.3")
     for key, value in ("block_writes", True), ("jwt_key", "k"), ("dump_url", "file:///a"), *(("max_db_size", v) for v in sizes):
         for path in "n1/config", "n2/create":
             refused(admin("POST", path, {key: value}), 400, key)
     nodes[0].request("POST", "/databases/n1/db/execute", ["CREATE TABLE t AS SELECT 7 AS v"])
-    assert admin("POST", "n1/fork/n2").status == 200 and values(nodes[0], "n2") == [7]
+    assert admin("POST", "n1/fork/n2").status == 200
+    assert values(nodes[0], "n2") == [7]
     assert nodes[0].request("GET", "/databases/n2").json()["limits"] == {"size": 10_000_000}
     assert nodes[0].request("GET", "/v1/namespaces/n1/stats").json() == {"storage_bytes_used": 8192}
     refused(admin("POST", "n1/fork/../x"), 400, "lower case")
     refused(admin("POST", "n1/checkpoint"), 404, "not supported")
     refused(admin("DELETE", "n1/stats/top"), 404, "not supported")
     refused(admin("DELETE", "n1", {"keep_backup": False}), 400, "keep_backup")
-    assert [admin("DELETE", "n1").status, admin("GET", "n1/config").status, admin("POST", "n1/fork/n3").status] == [200, 404, 404]
+    assert admin("DELETE", "n1").status == 200
+    assert admin("GET", "n1/config").status == 404
+    assert admin("POST", "n1/fork/n3").status == 404
 
 
 def test_the_admin_routes_check_permissions(cluster):
@@ -241,7 +248,8 @@ def test_a_queue_delays_no_other_and_follows_its_database(nodes, how):
     for i in range(3):
         queue(slow, "", [["INSERT INTO t VALUES(?)", i]])
         queue(fast, "&wait", [INSERT])  # each time in a new queue, which must not repeat a key
-    assert values(nodes[0], fast) == [fast, 1, 1, 1] and values(nodes[0], slow) == [slow]
+    assert values(nodes[0], fast) == [fast, 1, 1, 1]
+    assert values(nodes[0], slow) == [slow]
     replace(nodes[0], slow, how)
     nodes[0].request("DELETE", holder)
     if how == "rename":

@@ -72,7 +72,9 @@ def test_backup(cluster):
     call(node, "DELETE", "/c")
     call(node, "PATCH", "/b", {"name": "c"})
     backed_up(node)
-    assert (len(before), len(before & objects(cluster, "*")), len(objects(cluster, "*"))) == (3, 1, 3)
+    assert len(before) == 3
+    assert len(before & objects(cluster, "*")) == 1
+    assert len(objects(cluster, "*")) == 3
     expected = state(node)
     node.kill()
 
@@ -91,7 +93,8 @@ def test_backup(cluster):
     assert state(wait_leader([node])) == expected
     shutil.rmtree(os.path.join(cluster.root, "store", "db.archive"))
     failed = cluster.node("failed", flags=["-auto-restore", path]).start()
-    assert failed.process.wait(60) == 1 and "the backup has several databases" in failed.log(), failed.tail()
+    assert failed.process.wait(60) == 1, failed.tail()
+    assert "the backup has several databases" in failed.log(), failed.tail()
 
 
 def test_a_failure_is_reported_and_default_is_still_uploaded(cluster):
@@ -101,7 +104,8 @@ def test_a_failure_is_reported_and_default_is_still_uploaded(cluster):
     populate(node)
     index = write(node, "default", "x")
     eventually(lambda: node.status()["auto_backups"]["last_index"] == str(index), node.tail, 60)
-    assert node.status()["auto_backups"]["last_error"] and "failed to upload" in node.log()
+    assert node.status()["auto_backups"]["last_error"]
+    assert "failed to upload" in node.log()
 
 
 def lose_files(node, names, flags):
@@ -150,7 +154,8 @@ def test_a_damaged_database_does_not_stop_the_backup_of_others(cluster, timestam
     node.kill()
     new = restored("new")
     assert state(new) == expected
-    assert "the database a is restored from an older" in new.log() and "the database empty is not restored" in new.log()
+    assert "the database a is restored from an older" in new.log()
+    assert "the database empty is not restored" in new.log()
     put_back()
     backed_up(node)
     assert state(restored("complete")) == state(node)
@@ -183,7 +188,8 @@ def test_an_archive_that_begins_with_a_damaged_database_has_the_others(cluster):
     expected["c"][0].append("later")
     expected["b"] = NOT_RESTORED
     new = cluster.start("new", flags=restore)
-    assert state(new) == expected and "the database b is not restored" in new.log()
+    assert state(new) == expected
+    assert "the database b is not restored" in new.log()
     assert b"could not read" in call(node, "PUT", "/fork", {"from": "b", "at": index}, 400).body
     put_back()
     archived(node)
@@ -196,7 +202,8 @@ def test_a_copy_of_only_the_backup_object_causes_a_warning(cluster):
     backed_up(node)
     shutil.copyfile(os.path.join(cluster.root, "store", "db"), os.path.join(cluster.root, "store", "copy"))
     new = cluster.start("new", flags=["-auto-restore", configure(cluster, "copy")])
-    assert list(state(new)) == ["default"] and 'only "default" is restored' in new.log()
+    assert list(state(new)) == ["default"]
+    assert 'only "default" is restored' in new.log()
 
 
 def test_a_restore_uses_the_successor_of_a_removed_image(cluster):
@@ -235,7 +242,8 @@ def test_backups_with_times(cluster):
         os.rename(path, path + "2")  # the backups of another name do not count
     write(node, "a", "last")
     backed_up(node)
-    assert (len(objects(cluster, "*manifest")), len(objects(cluster, "*image"))) == (2, 4)
+    assert len(objects(cluster, "*manifest")) == 2
+    assert len(objects(cluster, "*image")) == 4
     assert state(cluster.start("kept", flags=["-auto-restore", configure(cluster, os.path.basename(kept))])) == expected
 
 
@@ -269,7 +277,8 @@ def test_an_encrypted_archive_of_an_existing_cluster(cluster):
     call(node, "DELETE", "/a")
     archived(node)
     backed_up(node)
-    assert len(objects(cluster, "*.image.age")) == 3 and not objects(cluster, "*image") | objects(cluster, "*manifest")
+    assert len(objects(cluster, "*.image.age")) == 3
+    assert not objects(cluster, "*image") | objects(cluster, "*manifest")
     assert state(cluster.start("past", flags=["-auto-restore", path, "-restore-index", str(index)])) == expected
     assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)
     call(node, "POST", "/a/db/restore", {"at": index})

@@ -8,7 +8,8 @@ from integration.databases.test_databases_load import create, rows
 
 def insert(node, name, value):
     response = node.request("POST", f"/databases/{name}/db/execute", [["CREATE TABLE IF NOT EXISTS t(v)"], ["INSERT INTO t VALUES(?)", value]])
-    assert response.status == 200 and "error" not in response.text, response
+    assert response.status == 200, response
+    assert "error" not in response.text, response
 
 
 def stream(node, name, query=""):

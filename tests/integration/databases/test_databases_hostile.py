@@ -38,7 +38,8 @@ def test_stored_texts_of_one_database_leave_space(cluster):
         ws = cluster.enter_context(contextlib.closing(WebSocket(node, headers=f"x-namespace: {name}\r\n"))).hello()
         return "code" not in ws.response(ws.send("store_sql", sql_id=1, sql="x" * (8 << 20)))
 
-    assert (sum(stores("a") for _ in range(16)), stores("b")) == (12, True)
+    assert sum(stores("a") for _ in range(16)) == 12
+    assert stores("b") is True
 
 
 @pytest.mark.parametrize("kind", ["keep-alive", "websocket", "changes"])
@@ -57,7 +58,9 @@ def test_one_database_cannot_have_all_connections(cluster, kind):
         return unread(cluster, node, f"GET /databases/{name}/db/{path}").recv(4096).startswith(b"HTTP/1.1 200")
 
     accepted = sum(connects("a") for _ in range(limit + 4))
-    assert connects("b") and connects("b") and connects("default")
+    assert connects("b")
+    assert connects("b")
+    assert connects("default")
     assert accepted == limit * 3 // 4 or kind == "keep-alive"  # after a second, unused ones are closed instead
 
 
@@ -118,7 +121,8 @@ def test_transactions_leave_pending_bytes(cluster):
     """A node has 256 MB. The last request of a transaction is pending while it keeps the snapshot."""
     node = limited(cluster, ["-tx-idle-timeout=5m", "-tx-timeout=5m"])
     accepted = sum(transaction(node, "a", "read", "SELECT * FROM t", large(31)) == 200 for _ in range(8))
-    assert (accepted, sql(node, "b", large(9)).status) == (6, 200)
+    assert accepted == 6
+    assert sql(node, "b", large(9)).status == 200
 
 
 @pytest.mark.slow

@@ -72,7 +72,8 @@ def test_a_suspended_load_belongs_to_its_database(cluster, tmp_path):
         with begin(node, f"POST /databases/{name}/db/load", body, f"Repr-Digest: {digest}\r\n") as s:
             drain(s)
     a, b = offset_of("a"), offset_of("b")
-    assert a > 0 and b > 0
+    assert a > 0
+    assert b > 0
     assert node.request("DELETE", "/databases/b").status == 200
     create(node, "b")
     assert post("b", body[b:], b).status == 409
@@ -137,6 +138,7 @@ def test_a_fork_needs_the_permission_to_read_its_source(cluster):
     def put(name, body=None):
         return node.request("PUT", f"/databases/{name}", body, headers={"Authorization": "Basic dTpw"}).status
 
-    assert [put("u-1"), put("other")] == [201, 201]
+    assert put("u-1") == 201
+    assert put("other") == 201
     assert [put("u-2", {"from": source}) for source in ("other", "default", "unknown", "u-1")] == [401, 401, 401, 201]
     assert put("another", {"from": "u-1"}) == 401

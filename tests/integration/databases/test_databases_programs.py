@@ -44,7 +44,8 @@ except sqlite3.OperationalError:
 """
     command = librqlite.run_command("a.db", urls([node], "a"), "--db", f"b.db={urls([node], 'b')}", "--import", sys.executable, "-c", script)
     done = subprocess.run(command, cwd=cluster.root, capture_output=True, text=True, check=False)
-    assert done.returncode == 0 and "a transaction cannot change two databases" in done.stderr, done.stderr
+    assert done.returncode == 0, done.stderr
+    assert "a transaction cannot change two databases" in done.stderr, done.stderr
     assert [rows(node, name, "SELECT group_concat(n) FROM t") for name in "ab"] == [[["a,1"]], [["b,a,2"]]]
     assert node.rows("SELECT * FROM sqlite_schema") == []
 
@@ -118,8 +119,12 @@ for name in "c.db", "C.sqlite", "sub/c.sqlite", "file:c.sqlite?mode=rw":
 assert sorted(os.listdir()) == ["Main", "a.sqlite", "b-2.sqlite", "cache.sqlite", "default.sqlite", "sub"]
 """
     done = run_in(cluster, node, "one", script, "--suffix=.sqlite", "--local", "cache.*", "--local=*.tmp", f"--db=one/Main={urls([node])}")
-    assert done.returncode == 0 and done.stderr.count("--local") == 3 and "does not exist" in done.stderr, done.stderr
-    assert names(node) == ["a", "b-2", "default"] and rows(node, "a", "SELECT * FROM t") == [["a.sqlite"]] and node.rows("SELECT * FROM t") == [["Main"]]
+    assert done.returncode == 0, done.stderr
+    assert done.stderr.count("--local") == 3, done.stderr
+    assert "does not exist" in done.stderr, done.stderr
+    assert names(node) == ["a", "b-2", "default"]
+    assert rows(node, "a", "SELECT * FROM t") == [["a.sqlite"]]
+    assert node.rows("SELECT * FROM t") == [["Main"]]
     done = run_in(cluster, node, "two", "assert 'placeholder' in open('a.db').read(); print(*sqlite3.connect('a.db').execute('SELECT * FROM t'))")
     assert done.stdout == "('a.sqlite',)\n", done.stderr
     for option in "--suffix=db", "--suffix=./x", "--local=a\tb", f"--dir=missing={urls([node])}", f"--dir=one={urls([node], 'a')}", "--dir=one=http://127.0.0.1:1":
@@ -132,17 +137,21 @@ def test_a_directory_hides_no_local_data(cluster):
     script += "; sqlite3.connect('a.db')"
     for status in 1, 125:
         done = run_in(cluster, node, "data", script)
-        assert done.returncode == status and "add --import" in done.stderr and names(node) == ["default"], done.stderr
+        assert done.returncode == status, done.stderr
+        assert "add --import" in done.stderr, done.stderr
+        assert names(node) == ["default"], done.stderr
     for _ in range(2):
         assert run_in(cluster, node, "data", "assert open('bolt.db').read() == 'other'", "--import").returncode == 0
-    assert rows(node, "a", "SELECT * FROM t") == [[7]] and names(node) == ["a", "default"]
+    assert rows(node, "a", "SELECT * FROM t") == [[7]]
+    assert names(node) == ["a", "default"]
 
 
 def test_a_file_is_created_only_with_the_permission(cluster):
     users = {"username": "app", "password": "secret", "databases": {"*": ["all"], "own-*": ["databases"]}}, {"username": "*", "perms": ["ready", "status"]}
     node = cluster.start(flags=cluster.credentials("users.json", *users))
     done = run_in(cluster, node, "data", "sqlite3.connect('own-1.db').execute('CREATE TABLE t(n)'); sqlite3.connect('b.db')", "--user=app:secret")
-    assert "permission `databases`" in done.stderr and sorted(os.listdir(f"{cluster.root}/data")) == ["default.db", "own-1.db", "sub"], done.stderr
+    assert "permission `databases`" in done.stderr, done.stderr
+    assert sorted(os.listdir(f"{cluster.root}/data")) == ["default.db", "own-1.db", "sub"], done.stderr
 
 
 def test_opening_a_file_creates_its_dropped_database_again(cluster):
@@ -158,4 +167,5 @@ for _ in range(2):
     except sqlite3.OperationalError:
         db.close()
 """)
-    assert done.returncode == 0 and names(node) == ["default"], done.stderr
+    assert done.returncode == 0, done.stderr
+    assert names(node) == ["default"], done.stderr

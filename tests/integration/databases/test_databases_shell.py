@@ -25,7 +25,8 @@ def start(port, *inputs, flags=()):
 
 def output(process, status=0):
     text = process.communicate(timeout=120)[0]
-    assert process.returncode == status and not any(report in text for report in REPORTS), text
+    assert process.returncode == status, text
+    assert not any(report in text for report in REPORTS), text
     return text
 
 
@@ -53,7 +54,9 @@ def test_commands_act_on_the_chosen_database(cluster):
     shell(node, ".database create a", ".database create b", ".use a", "BEGIN; CREATE TABLE t(n); COMMIT", ".import rows.csv t",
           ".queue on", "INSERT INTO t VALUES(3)", ".backup a.db", ".dump a.sql", ".status", ".nodes", ".ready", ".use leader",
           ".database fork a c", ".database rename a d", "INSERT INTO t VALUES(4)", ".use b", ".restore a.db")
-    assert names_of(node) == ["b", "c", "d", "default"] and node.rows(TABLES) == [] and "CREATE TABLE t" in pathlib.Path("a.sql").read_text()
+    assert names_of(node) == ["b", "c", "d", "default"]
+    assert node.rows(TABLES) == []
+    assert "CREATE TABLE t" in pathlib.Path("a.sql").read_text()
     assert [rows(node, name, "SELECT sum(n) FROM t") for name in "bcd"] == [[[5]], [[5]], [[9]]]
     url = f"http://localhost:{node.http}/databases/d/"
     for flags in (["-D", "d"], [url], [url, "--database=d"], ["-P", "/databases/d"], ["-e", f".connect {url}"]):
@@ -70,7 +73,8 @@ def test_a_wrong_name_reaches_no_database(cluster):
                            (["-e", ".database create a"], "409"), (["-e", ".database"], "use .database create"),
                            (["-D", "a", "-e", ".database drop a --yes"], "does not exist"), (["-D", "1", "-e", ".verify"], "only the checksum")):
         assert message in shell(node, "CREATE TABLE lost(n)", flags=flags, status=1)
-    assert node.rows(TABLES) == [] and shell(node, ".use database 1", ".use node 1", ".tables") == "name\nt\n"
+    assert node.rows(TABLES) == []
+    assert shell(node, ".use database 1", ".use node 1", ".tables") == "name\nt\n"
 
 
 def test_prompt_completion_and_confirmation(cluster):
@@ -94,7 +98,9 @@ def test_a_tenant_needs_no_permission_for_the_cluster(cluster):
     node = cluster.start(flags=["-auth", cluster.write_json("users.json", users)])
     pathlib.Path("1.sql").write_text("CREATE TABLE t(n)")
     printed = shell(node, ".database create a", ".apply 1.sql *", ".use a", ".backup f", ".restore f", "SELECT * FROM t", ".databases", flags=["-uu:p"])
-    assert "1 applied" in printed and "\na|" in printed and "default" not in printed
+    assert "1 applied" in printed
+    assert "\na|" in printed
+    assert "default" not in printed
     assert "unauthorized" in shell(node, ".use b", flags=["-uu:p"], status=4)
 
 
@@ -125,7 +131,8 @@ def test_apply_is_atomic_and_reports_failures(cluster, setting):
         file.write_text(text)
         assert message in shell(node, apply, status=1)
     file.write_text("SELECT 1")
-    assert "no database matches" in shell(node, apply + "x", status=1) and "1 to 64" in shell(node, apply + " --jobs 0", status=1)
+    assert "no database matches" in shell(node, apply + "x", status=1)
+    assert "1 to 64" in shell(node, apply + " --jobs 0", status=1)
 
 
 def test_apply_repeats_after_a_lost_leader():
@@ -152,7 +159,8 @@ def test_apply_is_parallel_and_happens_once_despite_interruptions(cluster):
     process = start(leader.http, ".apply 1.sql t* --jobs 2")
     eventually(lambda: rows(leader, "t05", "SELECT * FROM t"), "the second job passes the first")
     process.send_signal(signal.SIGINT)
-    assert "left; the same command continues" in output(process, 130) and rows(leader, "t11", "SELECT * FROM t") == []
+    assert "left; the same command continues" in output(process, 130)
+    assert rows(leader, "t11", "SELECT * FROM t") == []
     processes = [start(node.http, ".apply 1.sql t*", flags=["-a", f"localhost:{follower.http}"]) for node in (leader, follower)]
     eventually(lambda: rows(leader, "t11", "SELECT * FROM t"), "the shells have begun")
     leader.kill()

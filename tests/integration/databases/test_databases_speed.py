@@ -15,7 +15,8 @@ FOREVER = "CREATE TABLE n AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i
 
 def run(node, name, sql, endpoint="execute", **options):
     response = node.request("POST", f"/databases/{name}/db/{endpoint}", [sql], timeout_s=60, **options)
-    assert response.status == 200 and '"error"' not in response.text, response
+    assert response.status == 200, response
+    assert '"error"' not in response.text, response
     return response.json()["results"][0].get("values")
 
 

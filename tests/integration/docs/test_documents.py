@@ -52,10 +52,12 @@ def test_quick_start(shell, name):
     blocks = readme_block() if name == "README.md" else blocks_of(os.path.join(QUICK_START, name))
     shell.start(shell_of(blocks))
     shell.wait_for("curl -s -m 5 localhost:4001/nodes", three_voters)
-    assert (shell.home / "node1").is_dir() and (shell.home / "node3").is_dir()
+    assert (shell.home / "node1").is_dir()
+    assert (shell.home / "node3").is_dir()
     if "requests" in blocks:
         printed = shell.run(blocks["requests"])
-        assert '"columns":["id","name"]' in printed and '"error"' not in printed
+        assert '"columns":["id","name"]' in printed
+        assert '"error"' not in printed
         assert "INSERT" not in blocks["requests"] or blocks["requests"].count("SELECT * FROM foo") == printed.count('"values":[[1,"bar"]]')
 
 
@@ -109,7 +111,8 @@ def test_a_database_for_each_tenant(shell):
     shell.wait_for("curl -s localhost:4001/readyz", lambda seen: "[+]leader ok" in seen)
     shell.run("sqlite3 template.db 'CREATE TABLE orders(item)'")
     printed = "".join(shell.run('curl() { command curl -sS --fail-with-body "$@"; }\n' + commands) for commands in examples)
-    assert '"error"' not in printed and "002-price.sql: 2 applied, 0 had it already, 0 failed" in printed, printed
+    assert '"error"' not in printed, printed
+    assert "002-price.sql: 2 applied, 0 had it already, 0 failed" in printed, printed
     assert "lamp|NULL" in shell.run("rqlite -m list -D shop-bob -e 'SELECT item, price FROM orders'")
 
 

@@ -62,7 +62,8 @@ class Site:
         """At its first 200, a node must have the data, and vote."""
         for node in nodes:
             until(node.ready, f"node {node.name} is ready", LIMIT_S)
-            assert node.rows("SELECT count(*) FROM large") == [[self.megabytes]] and node.status("store.raft.voter")
+            assert node.rows("SELECT count(*) FROM large") == [[self.megabytes]]
+            assert node.status("store.raft.voter")
 
 
 @pytest.fixture

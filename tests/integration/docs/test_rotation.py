@@ -41,8 +41,10 @@ def finish_current_writes(writers):
 
 def test_password(cluster):
     nodes = cluster.three(cluster.credentials("users.json", READY, user("old")))
-    assert write_as(nodes[0], "old") == 200 and write_as(nodes[1], "new") == 401
-    assert "[WARN] refused user new from 127.0.0.1:" in nodes[1].log() and "'s password" not in nodes[1].log()
+    assert write_as(nodes[0], "old") == 200
+    assert write_as(nodes[1], "new") == 401
+    assert "[WARN] refused user new from 127.0.0.1:" in nodes[1].log()
+    assert "'s password" not in nodes[1].log()
     current = ["old"]
 
     def send(client, number):
@@ -55,7 +57,8 @@ def test_password(cluster):
         change_files(nodes, lambda: pathlib.Path(cluster.root, "users.json").write_text("[{"), "previous content stays in use", hangup=True)
         change_files(nodes, lambda: cluster.credentials("users.json", READY, user("new")), "reloaded ", hangup=True)
         assert [write_as(n, "old") for n in nodes] == [401] * 3
-    assert writers.acknowledged() and not writers.failed()
+    assert writers.acknowledged()
+    assert not writers.failed()
 
 
 def test_credentials_from_a_pipe_are_read_once(cluster):
@@ -107,7 +110,8 @@ def test_ca(cluster):
         clients_present(new)
         finish_current_writes(writers)
         change_files(nodes, lambda: trust(made.strange), "reloading CA certificates", hangup=True)
-    assert writers.acknowledged() and not writers.failed()
+    assert writers.acknowledged()
+    assert not writers.failed()
     follower = next(n for n in nodes if n is not wait_leader(nodes))
     follower.terminate()
     follower.start().wait_ready()  # its new connections need the new CA on all nodes
@@ -130,7 +134,8 @@ def test_secret(cluster):
     with Writers(nodes, count=3, pause_s=0.005) as writers:
         for secrets in ((OLD, NEW), (NEW, OLD), (NEW,)):
             change_files(nodes, lambda secrets=secrets: secret_flags(cluster, "secret", *secrets), "reloaded ", hangup=True)
-    assert writers.acknowledged() and not writers.failed()
+    assert writers.acknowledged()
+    assert not writers.failed()
     join = ["-join", f"localhost:{nodes[0].raft}", "-join-attempts=1"]
     cluster.node("old", flags=join + secret_flags(cluster, "old.txt", OLD)).start().exits_with(1, "different secrets")
     cluster.node("none", flags=join).start().exits_with(1, "lacks -node-secret-file")
@@ -168,7 +173,8 @@ def test_handshake_cannot_be_replayed(cluster):
             upstream.sendall(challenge := frame_read(joining))
             joining.sendall(frame_read(upstream))
             upstream.sendall(hello := frame_read(joining))
-            assert b"different secrets" not in frame_read(upstream) and OLD.encode() not in hello
+            assert b"different secrets" not in frame_read(upstream)
+            assert OLD.encode() not in hello
     with socket.create_connection(("127.0.0.1", first.raft), 10) as again:
         again.sendall(challenge)
         frame_read(again)

@@ -111,7 +111,9 @@ def check_attach(_node):
     assert outcome(db.executescript, both) == "IOERR_WRITE"
     assert os.listdir() == ["copy"]
     db.executescript("PRAGMA file.journal_mode = WAL;" + both)
-    assert (value(db), value(other), value(sqlite3.connect("copy"))) == (6, 2, 5)
+    assert value(db) == 6
+    assert value(other) == 2
+    assert value(sqlite3.connect("copy")) == 5
 
 
 def check_lost_writer(_node):
@@ -131,7 +133,10 @@ def check_lost_writer(_node):
         each.executescript(begin)
         assert value(each, f"SELECT n FROM {schema}.t") == n
         http("POST", "/db/execute", ["UPDATE t SET n = n + 1"])
-        assert (outcome(each.commit), each.in_transaction, value(other), value(file)) == ("IOERR_WRITE", False, 1, 1), begin
+        assert outcome(each.commit) == "IOERR_WRITE", begin
+        assert each.in_transaction is False, begin
+        assert value(other) == 1, begin
+        assert value(file) == 1, begin
 
 
 def check_attached_reads(_node):
@@ -156,7 +161,8 @@ def check_attached_reads(_node):
     work += [(attached("a", "b"), f"BEGIN {kind}; {to_attached}; COMMIT") for kind in ("IMMEDIATE", "EXCLUSIVE")]
     with concurrent.futures.ThreadPoolExecutor(len(work)) as pool:
         list(pool.map(lambda each: repeat(*each), work))
-    assert (value(a), value(b)) == (101, 203)
+    assert value(a) == 101
+    assert value(b) == 203
 
 
 def check_size_limit(_node):
@@ -217,7 +223,8 @@ def check_backup(_node):
     source.backup(db)
     db.executescript("UPDATE t SET n = n + 1, b = NULL; VACUUM")
     connect().backup(copy)
-    assert (value(copy), value(copy, "PRAGMA integrity_check")) == (8, "ok")
+    assert value(copy) == 8
+    assert value(copy, "PRAGMA integrity_check") == "ok"
 
 
 def check_fork(_node):

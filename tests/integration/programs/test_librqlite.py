@@ -47,8 +47,10 @@ def test_programs_and_http_clients_share_the_database(cluster):
     nodes[0].execute("INSERT INTO t VALUES(2); CREATE TABLE u(n)")
     b.executescript("INSERT INTO u SELECT sum(n) FROM t; ALTER TABLE t ADD COLUMN m")
     nodes[2].execute("UPDATE t SET m = 5")
-    assert value(a, "SELECT sum(m) + (SELECT n FROM u) FROM t") == 13 and nodes[1].rows("SELECT * FROM u", "linearizable") == [[3]]
-    assert a.execute("SELECT 1").fetchall() and not os.path.exists("app")
+    assert value(a, "SELECT sum(m) + (SELECT n FROM u) FROM t") == 13
+    assert nodes[1].rows("SELECT * FROM u", "linearizable") == [[3]]
+    assert a.execute("SELECT 1").fetchall()
+    assert not os.path.exists("app")
     wait_equal_bytes(nodes)
 
 
@@ -59,16 +61,20 @@ def test_transactions_follow_the_rules_of_wal_mode(cluster):
     b.executescript("BEGIN; SELECT * FROM u")
     node.execute("UPDATE t SET n = 0, b = zeroblob(900)")
     assert value(b, "SELECT sum(n) FROM t") == 125250, "it reads pages that were replaced before it first asked for them"
-    assert error(b, "UPDATE u SET n = 1") == "SQLITE_BUSY_SNAPSHOT" and value(b, "SELECT max(n) FROM t") == 500
+    assert error(b, "UPDATE u SET n = 1") == "SQLITE_BUSY_SNAPSHOT"
+    assert value(b, "SELECT max(n) FROM t") == 500
     b.execute("ROLLBACK")
     a.executescript("BEGIN IMMEDIATE; UPDATE u SET n = 2")
     began = time.monotonic()
-    assert value(b, "SELECT n FROM u") == 0 and error(b, "UPDATE u SET n = 3") == "SQLITE_BUSY" and time.monotonic() - began >= 0.3
+    assert value(b, "SELECT n FROM u") == 0
+    assert error(b, "UPDATE u SET n = 3") == "SQLITE_BUSY"
+    assert time.monotonic() - began >= 0.3
     a.execute("COMMIT")
     for _ in a.execute("SELECT n FROM t LIMIT 3"):  # it commits while a statement reads
         a.execute("UPDATE u SET n = n + 1")
     b.executescript("PRAGMA cache_size=2; BEGIN; DELETE FROM t; SAVEPOINT s; DROP TABLE u; ROLLBACK TO s; ROLLBACK; BEGIN IMMEDIATE; COMMIT")
-    assert node.rows("SELECT (SELECT count(*) FROM t), n FROM u") == [[500, 5]] and value(b, "SELECT count(*) FROM t") == 500
+    assert node.rows("SELECT (SELECT count(*) FROM t), n FROM u") == [[500, 5]]
+    assert value(b, "SELECT count(*) FROM t") == 500
 
 
 def test_a_transaction_that_loses_the_writer(cluster):
@@ -76,11 +82,16 @@ def test_a_transaction_that_loses_the_writer(cluster):
     db = connect(cluster, nodes)
     db.executescript("CREATE TABLE t(n); BEGIN; INSERT INTO t VALUES(1)")
     nodes[1].execute("INSERT INTO t VALUES(2)")
-    assert error(db, "COMMIT") == "SQLITE_BUSY" and db.in_transaction, "otherwise a repeated commit() of Python would do nothing, and succeed"
-    assert error(db, "COMMIT") == "SQLITE_IOERR_WRITE" and not db.in_transaction and value(db, "SELECT sum(n) FROM t") == 2
+    assert error(db, "COMMIT") == "SQLITE_BUSY"
+    assert db.in_transaction, "otherwise a repeated commit() of Python would do nothing, and succeed"
+    assert error(db, "COMMIT") == "SQLITE_IOERR_WRITE"
+    assert not db.in_transaction
+    assert value(db, "SELECT sum(n) FROM t") == 2
     db.executescript(f"PRAGMA cache_size=2; BEGIN; INSERT INTO t SELECT 100 + 0 * i FROM ({ROWS.format(9000, 1)})")
     nodes[1].execute("INSERT INTO t VALUES(0)")
-    assert error(db, "COMMIT") == "SQLITE_BUSY" and db.execute("ROLLBACK") and value(db, "SELECT sum(n) FROM t") == 2
+    assert error(db, "COMMIT") == "SQLITE_BUSY"
+    assert db.execute("ROLLBACK")
+    assert value(db, "SELECT sum(n) FROM t") == 2
     db.executescript("BEGIN; INSERT INTO t VALUES(3)")
     wait_leader(nodes).kill()
     db.execute("COMMIT")  # nobody else has written
@@ -93,7 +104,8 @@ def test_a_commit_without_a_response_has_an_unknown_outcome(cluster, capfd):
     db.executescript("CREATE TABLE t(n); BEGIN; INSERT INTO t VALUES(1)")
     for node in others:
         node.kill()
-    assert error(db, "COMMIT") == "SQLITE_IOERR_FSYNC" and "not known" in capfd.readouterr().err
+    assert error(db, "COMMIT") == "SQLITE_IOERR_FSYNC"
+    assert "not known" in capfd.readouterr().err
 
 
 def test_a_child_cannot_commit_the_transaction_of_its_parent(cluster):
@@ -107,7 +119,9 @@ def test_a_child_cannot_commit_the_transaction_of_its_parent(cluster):
         os.wait()
         db.execute('COMMIT')"""
     done = run(cluster, urls([node]), sys.executable, "-c", script)
-    assert done.returncode == 0 and "after fork()" in done.stderr and node.rows("SELECT n FROM t") == [[1]]
+    assert done.returncode == 0
+    assert "after fork()" in done.stderr
+    assert node.rows("SELECT n FROM t") == [[1]]
 
 
 def test_a_discarded_write_hides_no_earlier_one(cluster):
@@ -200,10 +214,12 @@ def test_a_snapshot_and_a_cache_survive_large_changes(cluster, flags):
     for _ in range(10):
         node.execute("UPDATE t SET n = -abs(n) - 1 WHERE rowid > 1")
     reply = pages_send(node, 1, version, count=7).body
-    assert reply[1] == 0 and len(reply) == 30 + 4 * 999, "it names the changed pages"
+    assert reply[1] == 0, "it names the changed pages"
+    assert len(reply) == 30 + 4 * 999, "it names the changed pages"
     node.execute("DROP TABLE t")
     node.request("POST", "/snapshot")
-    assert value(reader, "SELECT sum(n) FROM t") == 500500 and value(reader, "PRAGMA integrity_check") == "ok"
+    assert value(reader, "SELECT sum(n) FROM t") == 500500
+    assert value(reader, "PRAGMA integrity_check") == "ok"
 
 
 def test_a_snapshot_survives_a_smaller_file(cluster):
@@ -214,7 +230,8 @@ def test_a_snapshot_survives_a_smaller_file(cluster):
         db.executescript("BEGIN; SELECT * FROM sqlite_schema")
     nodes[0].execute("DELETE FROM t WHERE n > 10")
     wait_equal_bytes(nodes)
-    assert nodes[0].rows("PRAGMA page_count")[0][0] < 20 and [value(db, "SELECT sum(n) FROM t") for db in readers] == [1275] * 3
+    assert nodes[0].rows("PRAGMA page_count")[0][0] < 20
+    assert [value(db, "SELECT sum(n) FROM t") for db in readers] == [1275] * 3
 
 
 @pytest.mark.parametrize("journal_mode", ["DELETE", "OFF", "WAL"])
@@ -274,7 +291,8 @@ assert sqlite3.connect("copy").execute("SELECT * FROM t").fetchall() == [(1,)]
 """
     done = subprocess.run([sys.executable, "-c", script], cwd=cluster.root, env={**os.environ, "PYTHONPATH": f"{ROOT}/tests"},
                           capture_output=True, text=True, check=False)
-    assert done.returncode == 0 and done.stderr.count("no URL has reached") == 2, done.stderr
+    assert done.returncode == 0, done.stderr
+    assert done.stderr.count("no URL has reached") == 2, done.stderr
 
 
 def test_no_parameter_is_ignored(cluster, capfd):
@@ -296,9 +314,12 @@ def test_limits(cluster):
     for number in range(1, 257):  # these readers take all leases
         pages_send(node, 1, count=number)
     assert error(reader, "SELECT sum(n) FROM t") == "SQLITE_BUSY_SNAPSHOT"
-    assert error(reader, "INSERT INTO copy SELECT n FROM t") == "SQLITE_IOERR_READ" and value(reader, "SELECT count(*) FROM copy") == 0
+    assert error(reader, "INSERT INTO copy SELECT n FROM t") == "SQLITE_IOERR_READ"
+    assert value(reader, "SELECT count(*) FROM copy") == 0
     db.executescript("DELETE FROM t WHERE n < -100; VACUUM")
-    assert value(reader, "SELECT sum(n) FROM t") == -5050 and node.rows("PRAGMA integrity_check") == [["ok"]] and value(db, "PRAGMA page_count") < 200
+    assert value(reader, "SELECT sum(n) FROM t") == -5050
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert value(db, "PRAGMA page_count") < 200
 
 
 def test_random_sql_equals_a_local_file(cluster):
@@ -367,12 +388,14 @@ def test_permissions_and_tls(cluster, capfd):
     open_as("writer:p%40ss", "127.0.0.1", ca_cert=made.ca[0]).executescript(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(300, 3000)}")
     reader = open_as("reader:p%40ss", ca_cert=made.ca[0])
     reader.execute("CREATE TEMP TABLE copy AS SELECT * FROM t")
-    assert value(reader, "SELECT count(*) FROM copy") == 300 and error(reader, "DELETE FROM t") == "SQLITE_READONLY"
+    assert value(reader, "SELECT count(*) FROM copy") == 300
+    assert error(reader, "DELETE FROM t") == "SQLITE_READONLY"
     for user, options, text in [("sql:p%40ss", {"ca_cert": made.ca[0]}, "missing permission"), ("writer:wrong", {"ca_cert": made.ca[0]}, "wrong user"),
                                 ("writer:p%40ss", {}, "certificate"), ("writer:p%40ss", {"host": "127.0.0.2", "ca_cert": made.ca[0]}, "127.0.0.2")]:
         with pytest.raises(sqlite3.Error):
             open_as(user, **options)
-        assert text in (said := capfd.readouterr().err) and "p%40ss" not in said
+        assert text in (said := capfd.readouterr().err)
+        assert "p%40ss" not in said
 
 
 def test_a_schema_with_the_functions_of_the_program(cluster):
@@ -389,7 +412,8 @@ def test_a_schema_with_the_functions_of_the_program(cluster):
     assert "INSERT INTO" in node.request("GET", "/db/backup?fmt=sql&tables=plain").text
     node.execute("DELETE FROM plain")
     assert node.send("POST", "/db/load", backup, "application/octet-stream").status == 200
-    assert node.rows("SELECT * FROM plain") == [[1]] and value(db, "SELECT sum(g) + (SELECT count(*) FROM plain) FROM own") == 7
+    assert node.rows("SELECT * FROM plain") == [[1]]
+    assert value(db, "SELECT sum(g) + (SELECT count(*) FROM plain) FROM own") == 7
 
 
 @pytest.mark.parametrize("columns", ["last", f"{'x' * 9000}, last"], ids=["leaf", "overflow"])
@@ -418,7 +442,8 @@ def test_both_sides_index_the_same_text_for_a_real_number(cluster):
     node.execute(insert, 1)
     db.execute(insert, [2])
     assert error(db, "INSERT INTO t VALUES(0.1 + 0.2, 1)") == "SQLITE_CONSTRAINT_UNIQUE"
-    assert value(db, "PRAGMA integrity_check") == "ok" and node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert value(db, "PRAGMA integrity_check") == "ok"
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
     assert db.execute("DELETE FROM t WHERE b = 1").rowcount == node.execute("DELETE FROM t WHERE b = 2")["rows_affected"] == 5
 
 
@@ -430,7 +455,8 @@ def test_a_file_whose_index_has_17_digits_can_be_loaded(cluster):
     if tuple(map(int, node.rows("SELECT sqlite_version()")[0][0].split("."))) < (3, 52):
         pytest.skip("this SQLite cannot verify such an index")
     assert node.send("POST", "/db/load", path.read_bytes(), "application/octet-stream").status == 200
-    assert node.rows("SELECT count(*) FROM t WHERE lower(a) = '0.30000000000000004'") == [[1]] and node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert node.rows("SELECT count(*) FROM t WHERE lower(a) = '0.30000000000000004'") == [[1]]
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
 
 
 def test_an_index_that_the_program_computes_differently_is_refused(cluster, capfd):
@@ -526,7 +552,8 @@ def test_a_load_repairs_what_a_client_has_damaged(cluster):
     nodes = cluster.three()
     nodes[0].execute(SCHEMA_OF_SEVERAL_PAGES)
     backup = nodes[0].request("GET", "/db/backup").body
-    assert table_damage(nodes[1], "sqlite_schema") == 400 and table_damage(nodes[1], "t") == 200
+    assert table_damage(nodes[1], "sqlite_schema") == 400
+    assert table_damage(nodes[1], "t") == 200
     for node in nodes:
         for path, sql in [("/db/query?level=none", "SELECT * FROM t"), ("/db/request", "DELETE FROM t"), ("/db/execute", "CREATE TABLE u(n)")]:
             node.request("POST", path, [sql])
@@ -538,7 +565,8 @@ def test_a_load_repairs_what_a_client_has_damaged(cluster):
     assert nodes[1].send("POST", "/db/load", backup, "application/octet-stream").status == 200
     nodes[2].execute("DELETE FROM t WHERE n > 10")
     wait_equal_bytes(nodes)
-    assert nodes[2].rows("SELECT count(*) FROM t") == [[10]] and not any("damaged" in node.log() for node in nodes)
+    assert nodes[2].rows("SELECT count(*) FROM t") == [[10]]
+    assert not any("damaged" in node.log() for node in nodes)
 
 
 def test_the_archive_undoes_what_a_client_has_damaged(cluster):
@@ -554,9 +582,11 @@ def test_the_archive_undoes_what_a_client_has_damaged(cluster):
     connect(cluster, [node]).executescript(SCHEMA_OF_SEVERAL_PAGES)
     good = archived_index()
     assert table_damage(node, "t") == 200
-    assert archived_index() > good and error(connect(cluster, [node]), "SELECT * FROM t") == "SQLITE_CORRUPT"
+    assert archived_index() > good
+    assert error(connect(cluster, [node]), "SELECT * FROM t") == "SQLITE_CORRUPT"
     restored = cluster.start("restored", flags=["-auto-restore", settings, "-restore-index", str(good)])
-    assert value(connect(cluster, [restored]), "SELECT sum(n) FROM t") == 1275 and restored.rows("PRAGMA integrity_check") == [["ok"]]
+    assert value(connect(cluster, [restored]), "SELECT sum(n) FROM t") == 1275
+    assert restored.rows("PRAGMA integrity_check") == [["ok"]]
 
 
 # ---- rqlite run ----
@@ -571,11 +601,15 @@ def test_run_never_falls_back_to_a_local_file(cluster):
     for url, words, text in [("http://127.0.0.1:1", ["true"], "refused"), ("http://", ["true"], "http://HOST:PORT"),
                              (urls([node]), ["--staleness=x", "true"], "duration"), (urls([node]), ["/sbin/ldconfig"], "linked statically")]:
         done = run(cluster, url, *words)
-        assert (done.returncode, text in done.stderr, path.exists()) == (125, True, False), done.stderr
+        assert done.returncode == 125, done.stderr
+        assert text in done.stderr, done.stderr
+        assert path.exists() is False, done.stderr
     assert "not a database" in run(cluster, urls([node]), sys.executable, "-c", script, "file:db.sqlite3?vfs=unix").stderr
-    assert run(cluster, urls([node]), sys.executable, "-c", script, "other.db").returncode == 0 and node.rows("SELECT * FROM sqlite_schema") == []
+    assert run(cluster, urls([node]), sys.executable, "-c", script, "other.db").returncode == 0
+    assert node.rows("SELECT * FROM sqlite_schema") == []
     assert run(cluster, urls([node]), sys.executable, "-c", script, f"../{path.parent.name}/db.sqlite3").returncode == 0
-    assert node.rows("SELECT name FROM sqlite_schema") == [["t"]] and "placeholder" in path.read_text()
+    assert node.rows("SELECT name FROM sqlite_schema") == [["t"]]
+    assert "placeholder" in path.read_text()
 
 
 def test_the_options_survive_a_cleared_environment(cluster):
@@ -583,7 +617,8 @@ def test_the_options_survive_a_cleared_environment(cluster):
     node = cluster.start(flags=cluster.credentials("users.json", *users))
     script = "import os, sqlite3; os.environ.clear(); sqlite3.connect('db.sqlite3').execute('CREATE TABLE t AS SELECT 7')"
     done = run(cluster, urls([node]), "--user=app:secret", sys.executable, "-c", script)
-    assert done.returncode == 0 and node.rows("SELECT * FROM t") == [[7]], done.stderr
+    assert done.returncode == 0, done.stderr
+    assert node.rows("SELECT * FROM t") == [[7]], done.stderr
     assert "secret" not in pathlib.Path(cluster.root, "db.sqlite3").read_text()
 
 
@@ -592,7 +627,8 @@ def test_import(cluster):
     script = "import os, sqlite3; db = sqlite3.connect('db.sqlite3'); db.executescript('PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 7'); os._exit(0)"
     subprocess.run([sys.executable, "-c", script], cwd=cluster.root, check=True)
     assert "add --import" in run(cluster, urls([node]), "true").stderr
-    assert run(cluster, f"http://127.0.0.1:1,{urls([node])}", "--import").returncode == 0 and node.rows("SELECT * FROM t") == [[7]]
+    assert run(cluster, f"http://127.0.0.1:1,{urls([node])}", "--import").returncode == 0
+    assert node.rows("SELECT * FROM t") == [[7]]
     os.replace(f"{path}.imported", path)
     assert "already has tables" in run(cluster, urls([node]), "--import").stderr
 
@@ -604,7 +640,8 @@ def test_the_path_is_a_link(cluster):
     target.unlink()
     with contextlib.closing(sqlite3.connect(target)) as db:
         db.execute("CREATE TABLE t AS SELECT 7")
-    assert run(cluster, urls([node]), "--import").returncode == 0 and node.rows("SELECT * FROM t") == [[7]]
+    assert run(cluster, urls([node]), "--import").returncode == 0
+    assert node.rows("SELECT * FROM t") == [[7]]
 
 
 def test_the_default_vfs_keeps_its_file_size(cluster):
@@ -632,7 +669,8 @@ def test_a_linked_program(cluster):
                    cwd=cluster.root, check=True)
     subprocess.run(["./a.out", f"file:app?vfs=rqlite&url={urls([node])}"], cwd=cluster.root, check=True)
     assert subprocess.run(["./a.out", "file:app?vfs=rqlite"], cwd=cluster.root, check=False).returncode == 1
-    assert node.rows("SELECT * FROM t") == [[7]] and not os.path.exists(f"{cluster.root}/app")
+    assert node.rows("SELECT * FROM t") == [[7]]
+    assert not os.path.exists(f"{cluster.root}/app")
     source.write_text('#include <dlfcn.h>\nint main(void) { return !dlopen("librqlite.so", RTLD_NOW); }')
     subprocess.run(["cc", source, f"-Wl,--enable-new-dtags,-rpath,{folder}"], cwd=cluster.root, check=True)
     assert run(cluster, urls([node]), "./a.out").returncode == 0, "under rqlite run, dlopen still uses the run path of its caller"

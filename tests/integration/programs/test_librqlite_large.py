@@ -50,7 +50,8 @@ def test_a_killed_program_frees_the_writer_although_its_child_lives(cluster, pro
     assert process.stdout.readline() == "locked\n"
     process.kill()
     nodes[0].execute("INSERT INTO t VALUES(2)")
-    assert nodes[0].rows("SELECT n FROM t") == [[2]] and "rolling back a transaction" not in nodes[0].log()
+    assert nodes[0].rows("SELECT n FROM t") == [[2]]
+    assert "rolling back a transaction" not in nodes[0].log()
 
 
 def test_the_writer_is_freed_if_the_node_of_the_program_dies(cluster):
@@ -70,8 +71,10 @@ def test_a_large_transaction_needs_little_memory(cluster):
         db.execute('DROP TABLE t')
         print(open('/proc/self/status').read().split('VmHWM:')[1].split()[0])""")
     ones, rows, peak_kb = map(int, process.stdout.read().split())
-    assert (ones, rows) == (3999, 17000) and peak_kb < 100_000
-    assert node.rows("PRAGMA integrity_check") == [["ok"]] and node.rows("PRAGMA freelist_count")[0][0] > 17000
+    assert (ones, rows) == (3999, 17000)
+    assert peak_kb < 100_000
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert node.rows("PRAGMA freelist_count")[0][0] > 17000
 
 
 def test_a_child_does_not_change_the_temporary_files_of_its_parent(cluster):
@@ -83,7 +86,8 @@ def test_a_child_does_not_change_the_temporary_files_of_its_parent(cluster):
         else:
             os.wait()
             db.execute('COMMIT')""")
-    assert process.wait() == 0 and node.rows("SELECT sum(n) FROM t") == [[3000]]
+    assert process.wait() == 0
+    assert node.rows("SELECT sum(n) FROM t") == [[3000]]
 
 
 def test_a_failed_temporary_file_changes_nothing(cluster, capfd):
@@ -94,7 +98,9 @@ def test_a_failed_temporary_file_changes_nothing(cluster, capfd):
         with contextlib.suppress(sqlite3.OperationalError):
             db.executescript('CREATE TABLE t(n, b); {INSERT.format(3000, 4000)}')
         db.execute('{INSERT.format(2, 10)}')""")
-    assert process.wait() == 0 and node.rows("SELECT count(*) FROM t") == [[2]] and "temporary file" in capfd.readouterr().err
+    assert process.wait() == 0
+    assert node.rows("SELECT count(*) FROM t") == [[2]]
+    assert "temporary file" in capfd.readouterr().err
 
 
 def test_a_large_commit_starts_again_at_a_new_leader(cluster):

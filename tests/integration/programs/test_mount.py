@@ -78,12 +78,15 @@ def test_databases_are_files(node, mount):
     assert rows(node, "app") == [[1]]
     for name in ("found", "listed"):
         assert node.request("PUT", f"/databases/{name}").status == 201
-    assert (mount.path / "found.db").read_bytes().startswith(b"SQLite format 3") and not (mount.path / "missing.db").exists()
+    assert (mount.path / "found.db").read_bytes().startswith(b"SQLite format 3")
+    assert not (mount.path / "missing.db").exists()
     (mount.path / "bolt.db").write_text("no SQLite")
     assert sorted(os.listdir(mount.path)) == ["app.db", "bolt.db", "default.db", "found.db", "listed.db"]
     assert names(node) == ["app", "default", "found", "listed"]
     mount.terminate()
-    assert mount.process.returncode == 0 and not mount.mounted() and (mount.path / "bolt.db").read_text() == "no SQLite"
+    assert mount.process.returncode == 0
+    assert not mount.mounted()
+    assert (mount.path / "bolt.db").read_text() == "no SQLite"
     with pytest.raises(SqlError, match="not a database"):
         mount.connect("app.db")(TABLE)
 
@@ -92,7 +95,8 @@ def test_a_database_has_its_size_before_it_is_opened(node, mount):
     assert (mount.path / "default.db").stat().st_size == 4096
     node.execute(TABLE)
     until(lambda: (mount.path / "default.db").stat().st_size == 8192, "the size in the cluster")
-    assert "copied" not in mount.log() and mount.connect()(ROWS) == [[1]]
+    assert "copied" not in mount.log()
+    assert mount.connect()(ROWS) == [[1]]
 
 
 def test_other_names(cluster, node):
@@ -106,7 +110,8 @@ def test_other_names(cluster, node):
         assert f"{file}: SQLite may not use this file" in mount.log()
     with pytest.raises(PermissionError):
         (mount.path / "data").rename(mount.path / "moved")
-    assert names(node) == ["a", "app", "default"] and rows(node, "app") == [[1]]
+    assert names(node) == ["a", "app", "default"]
+    assert rows(node, "app") == [[1]]
 
 
 def test_two_hosts_create_one_database(cluster, node, mount):
@@ -123,7 +128,8 @@ def test_import(cluster, node):
     mount.flags = ["--import"]
     for _ in range(2):
         assert mount.start().connect("app.db")(ROWS) == rows(node, "app") == [[7]]
-        assert (mount.path / "app.db.imported").exists() and (mount.path / "app.db").stat().st_mode & 0o777 == 0o640
+        assert (mount.path / "app.db.imported").exists()
+        assert (mount.path / "app.db").stat().st_mode & 0o777 == 0o640
         mount.terminate()
     assert mount.log().count("importing app.db (0 MB) into the database app") == 1
 
@@ -199,9 +205,11 @@ def test_other_writes_are_refused(cluster, node, mount, commands):
     sql(TABLE, "PRAGMA wal_checkpoint", "CREATE TABLE u(n)")
     for command in commands:
         logged = mount.log().count("[WARN]")
-        assert sh(command, mount.path).returncode != 0 and mount.log().count("[WARN]") > logged, command
+        assert sh(command, mount.path).returncode != 0, command
+        assert mount.log().count("[WARN]") > logged, command
         assert sql("PRAGMA shrink_memory", ROWS) == [[1]], command
-    assert sql("UPDATE t SET n = n + 1", "PRAGMA integrity_check") == [["ok"]] and rows(node, "app") == [[2]]
+    assert sql("UPDATE t SET n = n + 1", "PRAGMA integrity_check") == [["ok"]]
+    assert rows(node, "app") == [[2]]
 
 
 @pytest.mark.parametrize("parameter", ["nolock=1", "vfs=unix-none", "vfs=unix-dotfile"])
@@ -212,7 +220,8 @@ def test_sqlite_without_locks_is_refused(node, mount, parameter):
             mount.connect(f"{file}?{parameter}")("PRAGMA locking_mode=EXCLUSIVE", TABLE)
         # With nolock, SQLite itself refuses to open a file in WAL mode.
         assert mount.log().count("[WARN]") > logged or (file, parameter) == ("default.db", "nolock=1")
-    assert node.rows("SELECT * FROM sqlite_schema") == [] and (mount.path / "new.db").stat().st_size == 0
+    assert node.rows("SELECT * FROM sqlite_schema") == []
+    assert (mount.path / "new.db").stat().st_size == 0
 
 
 def test_write_to_the_index_is_undone(node, mount):
@@ -299,7 +308,9 @@ def test_locks_end_with_their_owner(mount, file, offset):
         waiting = [pool.submit(take, fcntl.F_OFD_SETLKW) for _ in range(30)]
         seen, finished = take(fcntl.F_GETLK), any(each.done() for each in waiting)
         os.close(fd)
-    assert seen[:2] == lock[:2] and not finished and all(each.result() for each in waiting)
+    assert seen[:2] == lock[:2]
+    assert not finished
+    assert all(each.result() for each in waiting)
 
 
 def test_waiting_locks_cannot_take_all_threads(mount):
@@ -367,7 +378,8 @@ def test_without_root(cluster, node):
     done = sh(f"""mkdir data; {command} sh -c 'kill -9 $PPID' || grep -c $PWD/data /proc/mounts
                   {command} {sys.executable} -c "import sqlite3; sqlite3.connect('data/app.db', 60).execute('{TABLE}')"
                   grep -c $PWD/data /proc/mounts""", cluster.root, private)
-    assert done.stdout.split() == ["1", "0"] and rows(node, "app") == [[1]], done.stderr
+    assert done.stdout.split() == ["1", "0"], done.stderr
+    assert rows(node, "app") == [[1]], done.stderr
 
 
 # ---- processes
@@ -421,7 +433,8 @@ def test_umount(cluster, node):
         assert sql(ROWS) == [[2]]
     until(lambda: sh("umount mount", cluster.root).returncode == 0, "umount")
     mount.exits_with(0, "another process has ended the mount")
-    assert volume.is_mount() and (volume / ".rqlite/default.version").exists()
+    assert volume.is_mount()
+    assert (volume / ".rqlite/default.version").exists()
 
 
 @pytest.mark.root
@@ -469,7 +482,8 @@ def test_no_write_goes_to_the_covered_directory(cluster, node, end, before, afte
         with pytest.raises(SqlError):
             sql(*after)
     mount.wait_exit()
-    assert sorted(os.listdir(mount.path)) == [".rqlite", "default.db"] and rows(node, "default") == [[1]]
+    assert sorted(os.listdir(mount.path)) == [".rqlite", "default.db"]
+    assert rows(node, "default") == [[1]]
 
 
 def test_guards_are_hidden_and_removed(node, mount):
@@ -499,7 +513,8 @@ def test_a_listing_continues_after_many_guards(cluster, node):
     for file in files:
         (mount.path / file).read_bytes()
     (mount.path / "last").touch()
-    assert len(files) == 41 and set(os.listdir(mount.path)) == {*files, "last"}
+    assert len(files) == 41
+    assert set(os.listdir(mount.path)) == {*files, "last"}
 
 
 def test_guards_follow_no_link(cluster, node):
@@ -593,7 +608,8 @@ def test_end_under_load_loses_no_commit(cluster, node, mount, options, number):
                 mount.process.send_signal(number)
         mount.wait_exit()
         sql = mount.start().connect()
-        assert sql("BEGIN IMMEDIATE", "COMMIT", ROWS)[0][0] - before - len(committed) in (0, 1) and sql("PRAGMA integrity_check") == [["ok"]]
+        assert sql("BEGIN IMMEDIATE", "COMMIT", ROWS)[0][0] - before - len(committed) in (0, 1)
+        assert sql("PRAGMA integrity_check") == [["ok"]]
 
 
 def test_end_after_a_late_interrupt(cluster, node):
@@ -613,7 +629,8 @@ def test_restart_copies_only_changes(node, mount, end):
     node.execute("UPDATE t SET n = 2")
     assert mount.start().connect()("BEGIN IMMEDIATE", ROWS) == [[2]]
     first, *later = map(int, re.findall(r"copied (\d+) of", mount.log()))
-    assert first > 900 and sum(later) < 5
+    assert first > 900
+    assert sum(later) < 5
 
 
 @pytest.mark.root
@@ -637,7 +654,8 @@ def test_reads_without_the_cluster(cluster, node, mount):
     fresh = bounded.connect()
     assert fresh(ROWS) == [[1]]
     node.kill()
-    assert sql(ROWS) == [[1]] and os.listdir(mount.path) == ["default.db"]
+    assert sql(ROWS) == [[1]]
+    assert os.listdir(mount.path) == ["default.db"]
     with pytest.raises(SqlError, match="locked"):
         sql("PRAGMA busy_timeout=0", "DELETE FROM t")
     with pytest.raises(OSError, match="Input/output"):

@@ -103,7 +103,8 @@ def test_modes_without_a_journal_are_replicated_or_refused(db, sqlite, journal, 
         else:
             with pytest.raises(SqlError, match="I/O error"):
                 sql(f"PRAGMA journal_mode={journal}", FILL)
-            assert db.http(SUMMARY) == rows and f"{db.name}: a change was refused" in db.mounts[0].log()
+            assert db.http(SUMMARY) == rows
+            assert f"{db.name}: a change was refused" in db.mounts[0].log()
         sql.close()
     db.check(db.connect(sqlite))
 

@@ -48,7 +48,8 @@ def test_a_wait_ends_with_a_change_or_after_its_time(cluster, database):
     write("CREATE TABLE t(n)")
     for node in leader, follower:
         version, began = current(node, database), time.monotonic()
-        assert call(node, WAIT, version, count=150, database=database).body[1:] == b"\0" + version and time.monotonic() - began >= 0.14
+        assert call(node, WAIT, version, count=150, database=database).body[1:] == b"\0" + version
+        assert time.monotonic() - began >= 0.14
         assert any(ends_early(node) for _ in range(5))
 
 
@@ -97,9 +98,13 @@ def test_compare_finds_the_pages_that_differ(cluster):
     node.execute("UPDATE t SET b = randomblob(3000) WHERE n % 1000 = 0; INSERT INTO t VALUES(0, randomblob(9000))")
     new = current(node)
     after = digests(node, new)
-    assert digests(node, new, old).items() == after.items() - before.items() and not digests(node, new, new) and digests(node, old) == before
-    assert call(node, COMPARE, new, count=2**32 - 1).body[26:] == bytes(4) and call(node, COMPARE, new, rest=b"1234").status == 400
+    assert digests(node, new, old).items() == after.items() - before.items()
+    assert not digests(node, new, new)
+    assert digests(node, old) == before
+    assert call(node, COMPARE, new, count=2**32 - 1).body[26:] == bytes(4)
+    assert call(node, COMPARE, new, rest=b"1234").status == 400
     node.terminate()
     node.start()
     node.wait_ready()
-    assert digests(node, current(node), old) == after and set(digests(node, old).values()) == {bytes(16)}
+    assert digests(node, current(node), old) == after
+    assert set(digests(node, old).values()) == {bytes(16)}

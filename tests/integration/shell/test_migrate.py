@@ -67,11 +67,15 @@ def test_directory(cluster):
     node, folder = cluster.start(), stopped_rqlite(cluster, [NOOP, READ])
     before = files_of(folder)
     status, output = migrate(node, folder)
-    assert status == 0 and "up to index 2." in output, output
-    assert node.rows("SELECT * FROM t") == [[1]] and files_of(folder) == before
+    assert status == 0, output
+    assert "up to index 2." in output, output
+    assert node.rows("SELECT * FROM t") == [[1]]
+    assert files_of(folder) == before
     node.execute("INSERT INTO t VALUES(2)")
     status, output = migrate(node, folder)
-    assert status != 0 and "is not empty" in output and node.rows("SELECT count(*) FROM t") == [[2]]
+    assert status != 0
+    assert "is not empty" in output
+    assert node.rows("SELECT count(*) FROM t") == [[2]]
 
 
 def test_what_could_be_incomplete_is_refused(cluster):
@@ -79,7 +83,8 @@ def test_what_could_be_incomplete_is_refused(cluster):
 
     def refused(message):
         status, output = migrate(node, folder)
-        assert status != 0 and message in output, output
+        assert status != 0, output
+        assert message in output, output
 
     database = (folder / "db.sqlite").read_bytes()
     for name, data, message in [("db.sqlite-wal", b"frames", "not stopped gracefully"), ("clean_snapshot", b"", "no complete snapshot"),
@@ -105,9 +110,12 @@ def test_running_cluster(cluster):
     with Writers(sources, count=3) as writers:
         eventually(writers.acknowledged, "a write")
         status, output = migrate(node, f"http://localhost:{sources[2].http}")
-    assert status != 0 and "so nothing was loaded" in output and node.rows("SELECT count(*) FROM sqlite_schema") == [[0]], output
+    assert status != 0, output
+    assert "so nothing was loaded" in output, output
+    assert node.rows("SELECT count(*) FROM sqlite_schema") == [[0]], output
     status, output = migrate(node, f"http://localhost:{sources[2].http}")
-    assert status == 0 and "It has all writes" in output, output
+    assert status == 0, output
+    assert "It has all writes" in output, output
     assert node.rows("SELECT count(*) FROM t") == [[len(writers.acknowledged())]]
 
 
@@ -133,7 +141,9 @@ def test_a_write_at_the_target_is_kept(cluster):
     old, new = cluster.start("old"), cluster.start("new")
     old.execute("CREATE TABLE t(x)")
     status, output = migrate_while(cluster, old, new, lambda: new.execute("CREATE TABLE mine AS SELECT 1"))
-    assert status != 0 and "is not empty" in output and new.rows("SELECT * FROM mine") == [[1]]
+    assert status != 0
+    assert "is not empty" in output
+    assert new.rows("SELECT * FROM mine") == [[1]]
     assert "secret" not in migrate(new, "ann:secret@localhost:4001")[1]
 
 
@@ -148,7 +158,10 @@ def test_the_permissions_of_the_guide_suffice(cluster):
     assert f":{new.http} without credentials: the new cluster needs a user with the permissions query, status and load" in migrate(new, url)[1]
     os.environ.update(RQLITE_USER="new:x", RQLITE_MIGRATE_USER="old:x")
     status, output = migrate(new, url.replace("//", "//ann:secret@"))
-    assert status != 0 and f"{url} as user ann: the old cluster" in output and "backup" in output and "secret" not in output
+    assert status != 0
+    assert f"{url} as user ann: the old cluster" in output
+    assert "backup" in output
+    assert "secret" not in output
     assert migrate(new, url)[0] == 0
     assert new.request("POST", "/db/query", ["SELECT * FROM t"], user="new:x").rows() == [[7]]
 
@@ -188,7 +201,8 @@ def test_real_directory(cluster):
     before = files_of(old.folder)
     status, output = migrate(new, old.folder)
     assert status == 0, output
-    assert content(new) == expected and files_of(old.folder) == before
+    assert content(new) == expected
+    assert files_of(old.folder) == before
 
 
 @pytest.mark.slow
@@ -196,7 +210,8 @@ def test_real_write_with_returning(cluster):
     [old], new = rqlite_start(cluster, 1), cluster.start()
     old.execute("CREATE TABLE t(x)")
     status, output = migrate_while(cluster, old, new, lambda: old.request("POST", "/db/request", ["INSERT INTO t VALUES(1) RETURNING x"]))
-    assert status != 0 and "so nothing was loaded" in output
+    assert status != 0
+    assert "so nothing was loaded" in output
 
 
 @pytest.mark.slow

@@ -73,7 +73,8 @@ def after_banner(played):
 def test_options():
     for flags in (["-v"], ["--version"]):
         done = play(None, flags=flags)  # S4.1
-        assert re.fullmatch(rb"Version \S+, commit \S+, built on .+\nrelease [\d.]+, compatible with rqlite \S+\n", done.out) and done.status == 0, done.out
+        assert re.fullmatch(rb"Version \S+, commit \S+, built on .+\nrelease [\d.]+, compatible with rqlite \S+\n", done.out), done.out
+        assert done.status == 0, done.out
     usage = play(None, flags=["-p=x", "-h"])  # S1.3.9
     first = usage.out.decode().split("\n\nWithout a prompt")[0]
     names = re.findall(r"^  -(\w), --([\w-]+)(\[=.*\])?$", first, re.M)
@@ -82,7 +83,10 @@ def test_options():
     for flags, text in ((["--nope"], "ERR! undefined option --nope\n"), (["-p", "70000"], "ERR! value overflow\n"),  # S1.3.7 S1.3.8
                         (["-"], "ERR! undefined option -\n"), (["-h", "--nope"], "ERR! undefined option --nope\n")):
         done = play(None, flags=flags)
-        assert (done.out, done.err.decode(), done.status) == (b"", text, 1)  # S1.18.1
+        # S1.18.1
+        assert done.out == b""
+        assert done.err.decode() == text
+        assert done.status == 1
 
 
 @pytest.mark.quick
@@ -118,7 +122,9 @@ def test_addresses():
                       ("http://localhost:99999999", "port number 99999999 is outside of valid range [0, 65535]"),  # S1.4.3
                       ("http://localhost:port", "'http://localhost:port' is not an address: use http://host:port")):  # S1.4.4
         done = play(None, env={"RQLITE_HOST": url})
-        assert (done.out, done.err.decode(), done.status) == (b"", text + "\n", 1)
+        assert done.out == b""
+        assert done.err.decode() == text + "\n"
+        assert done.status == 1
 
 
 def test_first_request():
@@ -133,7 +139,9 @@ def test_first_request():
         assert b"running version unknown\n" in play(node).out  # S1.1.3
     port = free_ports(1)[0]
     done = play(None, flags=["-p", str(port)])
-    assert (done.out.decode(), done.status) == (f"ERR! Unable to connect to rqlited at http://127.0.0.1:{port} - is it running?\n", 1)  # S1.16.5
+    # S1.16.5
+    assert done.out.decode() == f"ERR! Unable to connect to rqlited at http://127.0.0.1:{port} - is it running?\n"
+    assert done.status == 1
     assert play(None, flags=["-p", str(port), "-e", "SELECT 1"]).status == 3
 
 
@@ -152,7 +160,8 @@ def test_credentials():
                     ".backup f", ".dump f", ".restore f", ".boot f", ".remove 1", ".snapshot", ".reap", ".stepdown", ".sysdump f"]
         done = play(node, *commands, folder=folder)
         assert done.out.count(b"> ERR! unauthorized\n") == len(commands)  # S1.16.2
-        assert (os.listdir(folder), done.status) == ([], 4)
+        assert os.listdir(folder) == []
+        assert done.status == 4
         assert play(node, flags=["-e", "SELECT 1"]).status == 4
 
 
@@ -278,10 +287,13 @@ def test_downloads():
                                                       "/db/backup?fmt=sql&tables=x"]
         node.replies["GET /db/backup"] = Reply(503, b"")
         play(node, ".backup f", ".backup new", folder=folder)
-        assert (sorted(os.listdir(folder)), os.stat(path).st_size) == (["f", "g h"], 27)  # S4.46
+        # S4.46
+        assert sorted(os.listdir(folder)) == ["f", "g h"]
+        assert os.stat(path).st_size == 27
         node.replies["GET /db/backup"] = Reply(disconnect=True)
         assert b"ERR! no response from" in play(node, ".backup f", ".backup new", folder=folder).out
-        assert (sorted(os.listdir(folder)), os.stat(path).st_size) == (["f", "g h"], 27)
+        assert sorted(os.listdir(folder)) == ["f", "g h"]
+        assert os.stat(path).st_size == 27
 
 
 @pytest.mark.quick
@@ -386,7 +398,8 @@ def test_help():
         lines = text[text.index(".backup"):].split("\n\n")[0].split("\n")
         assert [line[:46].rstrip() for line in lines] == \
             SYNOPSES.replace("\n", "").replace("/", "~").replace("|", "\n").replace("~", "|").split("\n")  # S4.29 S1.12.1
-        assert all(line[45] == " " and line[46] != " " for line in lines) and "Show" in text, text
+        assert all(line[45] == " " and line[46] != " " for line in lines), text
+        assert "Show" in text, text
         assert "[--limit N] Show" in text, "a long synopsis is separated from its description"
 
 
@@ -442,7 +455,8 @@ def test_ca_cert_replaces_the_authorities_of_the_system(tmp_path, system):
         shell = [*wrapper, SHELL, "-s", "https", "-p", str(node.port), "-e", "SELECT 1"]
         assert run(*shell).returncode == 0
         refused = run(*shell, "--ca-cert", "other.pem")
-        assert refused.returncode != 0 and b"certificate" in refused.stderr
+        assert refused.returncode != 0
+        assert b"certificate" in refused.stderr
 
 
 # ---- several nodes ---------------------------------------------------------------------------------------------------
@@ -458,7 +472,9 @@ def test_failover():
         assert f"\nlocalhost:{first.port}> ".encode() in done.out
         assert f"host '127.0.0.1:{down}' is unavailable, retrying with the next available host\n".encode() in done.err  # S1.6.3
         assert re.search(rb"^\[client\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d host", done.err, re.M), done.err
-        assert (len(first.asked()), len(second.requests)) == (1, 0)  # S1.6.10
+        # S1.6.10
+        assert len(first.asked()) == 1
+        assert len(second.requests) == 0
         first.replies["POST /db/request"] = Reply(503, b"")
         first.replies["GET /readyz"] = Reply(disconnect=True)
         done = play(None, "SELECT 1", ".ready", "SELECT 1", ".timer", flags=["-p", str(first.port), *others])
@@ -480,7 +496,8 @@ def test_lost_response():
             flags = ["-t", "1", "-a", f"127.0.0.1:{second.port}"]
             done = play(first, "INSERT INTO t VALUES(1)", ".timer", flags=flags)  # S4.74 S1.5.7
             assert f"> ERR! no response from 127.0.0.1:{first.port}, the statement may or may not have been applied".encode() in done.out
-            assert (len(first.asked()), len(second.requests)) == (1, 0)
+            assert len(first.asked()) == 1
+            assert len(second.requests) == 0
             keyed(first)
             assert b"2 rows affected" in play(first, "INSERT INTO t VALUES(1)", flags=flags).out
             sent, again = first.asked("request")[-1], second.requests[-1]
@@ -492,7 +509,8 @@ def test_lost_response():
     with FakeNode({"POST /db/request": Reply(disconnect=True)}) as node:
         keyed(node)
         assert b"ERR! no response from" in play(node, "DELETE FROM t").out
-        assert [len(node.asked("request")) >= 2, len({r.headers["Idempotency-Key"] for r in node.asked("request")})] == [True, 1]
+        assert len(node.asked("request")) >= 2
+        assert len({r.headers["Idempotency-Key"] for r in node.asked("request")}) == 1
         node.replies["POST /db/request"] = lambda _: node.stop() or Reply(disconnect=True)
         done = play(node, "SELECT 1", ".ready", ".timer")
         assert done.out.count(b"> ERR! no host available to perform the request\n") == 2  # S1.6.4
@@ -530,7 +548,8 @@ def test_commit_is_repeated_with_its_key():
     with transaction_node(commits=[Reply(disconnect=True), Reply(body={"results": []})]) as node:
         assert type_in(node, "BEGIN", "DELETE FROM t", "COMMIT", flags=["--bail"]).status == 0
         first, second = [r.headers["Idempotency-Key"] for r in node.asked("/commit")]
-        assert first and first == second, (first, second)
+        assert first, (first, second)
+        assert first == second, (first, second)
     with transaction_node(commits=[Reply(disconnect=True)] + [Reply(503, b"the outcome is not known")] * 3) as node:
         assert b"may or may not have been committed" in type_in(node, "BEGIN", "DELETE FROM t", "COMMIT").out
     with transaction_node(commits=[Reply(409, {"error": "conflict: x"})]) as node:
@@ -576,8 +595,8 @@ def test_piped_dump_is_one_request():
             done = subprocess.run([SHELL, "-p", str(node.port)], capture_output=True, timeout=LIMIT_S, check=False,
                                   input=b"/* a note */\n.dbconfig defensive off\nPRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n"
                                   + rows_of * count + b"COMMIT;\n")
-            assert (done.returncode, [r.body for r in node.asked()]) == \
-                (0, [b"PRAGMA foreign_keys=OFF;\nBEGIN;\n" + rows_of * count + b"COMMIT;\nPRAGMA foreign_keys=ON;"])
+            assert done.returncode == 0
+            assert [r.body for r in node.asked()] == [b"PRAGMA foreign_keys=OFF;\nBEGIN;\n" + rows_of * count + b"COMMIT;\nPRAGMA foreign_keys=ON;"]
             assert b"%d statements committed\n" % count in done.stdout
         assert b"ERR! values of .param cannot be sent" in play(node, "PRAGMA foreign_keys=OFF", ".param set a 1", "DELETE FROM t WHERE x = :a").out
         assert len(node.asked()) == 1

@@ -91,7 +91,7 @@ def check_scripts(shell, scripts, routes=ROUTES):
         for route in routes:
             shell.reset(ROWS)
             seen[route] = (shell.script(route, text)[0], shell.ids())
-        assert seen == dict.fromkeys(routes, (status, ids)), f"{what}: status and rows"
+        assert seen == dict.fromkeys(routes, (status, ids)), f"{what}"
 
 
 @pytest.mark.quick
@@ -130,11 +130,11 @@ def test_failed_transaction_is_neither_kept_nor_reported(cluster):
         ("a command that fails", "BEGIN;\nDELETE FROM t;\n.import nosuch t\nCOMMIT;\n", 1, [1, 2, 3]),
         ("a dump that sqlite3 could not finish", "BEGIN TRANSACTION;\nDELETE FROM t;\nROLLBACK; -- due to errors\n", 1, [1, 2, 3]),
     ], ("-f", "pipe"))
-    assert (shell.script("-f", "DELETE FROM t WHERE id=1;\nCOMMIT;\nDELETE FROM t;\nSELEKT;\n", "--transaction")[0], shell.ids()) == (1, [1, 2, 3]), \
-        "a COMMIT inside --transaction"
+    assert shell.script("-f", "DELETE FROM t WHERE id=1;\nCOMMIT;\nDELETE FROM t;\nSELEKT;\n", "--transaction")[0] == 1, "a COMMIT inside --transaction"
+    assert shell.ids() == [1, 2, 3], "a COMMIT inside --transaction"
     shell.script("-f", "BEGIN;\nDELETE FROM t WHERE id=1;\n")
-    assert (shell.run(input=b".read script\nDELETE FROM t;\nCOMMIT;\n")[0], shell.ids()) == (1, [1, 2, 3]), \
-        "statements after a file that ends inside a transaction"
+    assert shell.run(input=b".read script\nDELETE FROM t;\nCOMMIT;\n")[0] == 1, "statements after a file that ends inside a transaction"
+    assert shell.ids() == [1, 2, 3], "statements after a file that ends inside a transaction"
     assert shell.script("-f", "BEGIN;\nDELETE FROM t;\nSELEKT;\nCOMMIT;\n")[1].count("affected") == 0, "changes reported by a failed transaction"
     text = shell.script("-f", "DELETE FROM t;\nCREATE TABLE u(x);\nBEGIN;\nINSERT INTO u VALUES(1);\nDROP TABLE u;\nCOMMIT;\n")[1]
     assert [line.split()[0] for line in text.splitlines()] == ["3", "0", "1", "0"], "rows reported for DELETE, CREATE, INSERT, DROP"
@@ -150,7 +150,8 @@ def test_input_cut_off_by_a_read_error(cluster):
                 far.sendall(b"DELETE FROM t WHERE id=1;\n" + cut)
                 far.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 far.close()  # the reader gets the bytes, and then ECONNRESET
-                assert (shell.run(*flags, stdin=near)[0], shell.ids()) == (1, [2, 3]), f"{flags} {cut}: status and rows"
+                assert shell.run(*flags, stdin=near)[0] == 1, f"{flags} {cut}"
+                assert shell.ids() == [2, 3], f"{flags} {cut}"
 
 
 def test_lines_pasted_at_a_terminal(cluster):
@@ -160,7 +161,8 @@ def test_lines_pasted_at_a_terminal(cluster):
         shell.terminal(keys.format("DELETE FROM t\rWHERE id=1" + ";" * (what != "marked")))
         assert shell.ids() == [2, 3], f"rows after a paste that is {what}"
         shell.terminal(keys.format("PRAGMA foreign_keys=OFF;\rBEGIN;\rINSERT INTO c VALUES(7);\rCOMMIT;"))
-        assert (shell.column("SELECT p FROM c"), shell.enforces()) == ([1, 7], True), "a dump: its rows, and enforcement for others"
+        assert shell.column("SELECT p FROM c") == [1, 7], "a dump"
+        assert shell.enforces(), "a dump"
 
 
 def test_script_stops_at_its_first_error(cluster):
@@ -179,9 +181,12 @@ def test_script_stops_at_its_first_error(cluster):
     shell.terminal("\x1b[200~BEGIN;\rDELETE FROM t;\rSELEKT;\rROLLBACK;\x1b[201~\rCOMMIT;\r.exit\r")
     assert shell.ids() == [1, 2, 3], "rows after the COMMIT of a paste that has stopped"
     shell.script("-f", "SELEKT;\n")
-    assert (shell.run("-e", ".read script", "-e", "DELETE FROM t")[0], shell.ids()) == (1, [1, 2, 3]), "after a file of .read that fails"
-    assert (shell.script("-f", "SELEKT;\nDELETE FROM t WHERE id=1;\n", "--bail=false")[0], shell.ids()) == (1, [2, 3]), "--bail=false"
-    assert (shell.script("pipe", ".bail off\nSELEKT;\nDELETE FROM t WHERE id=2;\n")[0], shell.ids()) == (1, [3]), ".bail off"
+    assert shell.run("-e", ".read script", "-e", "DELETE FROM t")[0] == 1, "after a file of .read that fails"
+    assert shell.ids() == [1, 2, 3], "after a file of .read that fails"
+    assert shell.script("-f", "SELEKT;\nDELETE FROM t WHERE id=1;\n", "--bail=false")[0] == 1, "--bail=false"
+    assert shell.ids() == [2, 3], "--bail=false"
+    assert shell.script("pipe", ".bail off\nSELEKT;\nDELETE FROM t WHERE id=2;\n")[0] == 1, ".bail off"
+    assert shell.ids() == [3], ".bail off"
 
 
 def test_rows_are_not_deleted_after_a_failed_export(cluster):
@@ -206,7 +211,8 @@ def test_rows_are_not_deleted_after_a_failed_export(cluster):
                 f"{text!r}: status, exported, rows"
     shell.reset(FAMILY)
     status, text = shell.script("-f", "PRAGMA foreign_keys=OFF;\nBEGIN;\nDELETE FROM p;\nPRAGMA foreign_key_check;\nCOMMIT;\n", "-m", "csv")
-    assert (status, text.splitlines()[-1]) == (0, "c,1,p,0"), "foreign_key_check before COMMIT: status, last line"
+    assert status == 0, "foreign_key_check before COMMIT"
+    assert text.splitlines()[-1] == "c,1,p,0", "foreign_key_check before COMMIT"
 
 
 def test_queued_writes_keep_their_order(cluster):
@@ -228,7 +234,7 @@ def test_truncated_backup_does_not_replace_the_file(cluster):
     shell, path = Shell(cluster), os.path.join(cluster.root, "out")
     for command in (".backup", ".dump"):
         assert shell.run("-e", f"{command} out")[0] == 0, f"{command} of an empty database: status"
-    assert shell.run("-f", "out") == (0, ""), "the dump of an empty database: status and output"
+    assert shell.run("-f", "out") == (0, ""), "the dump of an empty database"
     shell.reset(ROWS)
     for command, query in ((".backup", ""), (".dump", "?fmt=sql")):
         whole = shell.node.request("GET", "/db/backup" + query).body
@@ -236,7 +242,8 @@ def test_truncated_backup_does_not_replace_the_file(cluster):
             with FakeNode({"GET /db/backup": Reply(body=whole[:size])}) as proxy:
                 status = shell.run("-p", str(proxy.port), "-e", f"{command} out")[0]
             with open(path, "rb") as f:
-                assert (status, f.read() == whole) == (int(size < len(whole)), True), f"{command}, {size} of {len(whole)} bytes: status, the file is complete"
+                assert status == int(size < len(whole)), f"{command}, {size} of {len(whole)} bytes"
+                assert f.read() == whole, f"{command}, {size} of {len(whole)} bytes"
 
 
 def test_foreign_keys_off_holds_for_one_script(cluster):
@@ -246,8 +253,9 @@ def test_foreign_keys_off_holds_for_one_script(cluster):
         for what, text in (("in a transaction", f"BEGIN TRANSACTION;\n{rebuild}COMMIT;\n"), ("without one", rebuild)):
             shell.reset(FAMILY)
             status = shell.script(route, "PRAGMA foreign_keys=OFF;\n" + text)[0]
-            assert (status, shell.column("SELECT p FROM c"), shell.enforces()) == (0, [1], True), \
-                f"{route}, a table is rebuilt {what}: status, children, enforcement"
+            assert status == 0, f"{route}, a table is rebuilt {what}"
+            assert shell.column("SELECT p FROM c") == [1], f"{route}, a table is rebuilt {what}"
+            assert shell.enforces(), f"{route}, a table is rebuilt {what}"
     shell.reset(FAMILY)
     with subprocess.Popen(shell.command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as process:
         process.stdin.write(b"PRAGMA foreign_keys=OFF;\nINSERT INTO c VALUES(7);\n")
@@ -263,11 +271,14 @@ def test_other_settings_hold_for_one_script(cluster):
     shell.reset(f"{FAMILY}; CREATE TABLE k(x CHECK (x > 0)); CREATE TABLE r(x);"
                 "CREATE TRIGGER g AFTER INSERT ON r WHEN new.x % 10 < 3 BEGIN INSERT INTO r VALUES(new.x + 1); END")
     status, text = shell.script("-f", ".bail off\nPRAGMA main.\"Foreign_Keys\"('yes');\nINSERT INTO c VALUES(7);\n.mode list\nPRAGMA foreign_keys;\n")
-    assert (status, "FOREIGN KEY constraint failed" in text and text.endswith("foreign_keys\n1\n"), shell.enforces()) == (1, True, False), \
-        "foreign_keys=ON: status, output, enforcement for others"
+    assert status == 1, "foreign_keys=ON"
+    assert "FOREIGN KEY constraint failed" in text, "foreign_keys=ON"
+    assert text.endswith("foreign_keys\n1\n"), "foreign_keys=ON"
+    assert not shell.enforces(), "foreign_keys=ON"
     status = shell.script(
         "-f", "PRAGMA foreign_keys=ON;\nPRAGMA defer_foreign_keys=ON;\nBEGIN;\nINSERT INTO c VALUES(8);\nINSERT INTO p VALUES(8);\nCOMMIT;\n")[0]
-    assert (status, shell.column("SELECT id FROM p")) == (0, [1, 8]), "defer_foreign_keys: status, parents"
+    assert status == 0, "defer_foreign_keys"
+    assert shell.column("SELECT id FROM p") == [1, 8], "defer_foreign_keys"
     shell.script("-f", "BEGIN;\nPRAGMA foreign_keys=ON;\nPRAGMA defer_foreign_keys=ON;\nDELETE FROM k;\nCOMMIT;\nEXPLAIN PRAGMA foreign_keys=ON;\n")
     assert not shell.enforces(), "enforcement for others after foreign_keys=ON inside a transaction, and behind EXPLAIN"
     for n, text in enumerate(("{};\n{};\n", "BEGIN;\n{};\n{};\nCOMMIT;\n", "BEGIN;\n{};\nCOMMIT;\n{};\n")):
@@ -275,8 +286,8 @@ def test_other_settings_hold_for_one_script(cluster):
         shell.script("pipe", text.format("PRAGMA ignore_check_constraints=1;\nPRAGMA recursive_triggers=1",
                                          "INSERT INTO k VALUES(-1);\nINSERT INTO r VALUES(0)"))
         shell.node.request("POST", "/db/execute", ["INSERT INTO k VALUES(-2)", "INSERT INTO r VALUES(10)"])
-        assert (shell.column("SELECT x FROM k"), shell.column("SELECT x FROM r ORDER BY x")) == ([-1], [0, 1, 2, 3, 10, 11]), \
-            f"CHECK and triggers, script {n + 1}: its rows, then those of another client"
+        assert shell.column("SELECT x FROM k") == [-1], f"CHECK and triggers, script {n + 1}"
+        assert shell.column("SELECT x FROM r ORDER BY x") == [0, 1, 2, 3, 10, 11], f"CHECK and triggers, script {n + 1}"
 
 
 def test_strings_keep_line_ends_and_backslashes(cluster):
@@ -310,11 +321,12 @@ def test_dump_with_a_multiline_view_restores(cluster):
     dump, before = dump_of(shell), content(shell.node)
     for route in (*ROUTES, ".restore"):
         shell.reset("SELECT 1")
-        assert (shell.script(route, dump)[0], content(shell.node) == before, shell.enforces()) == (0, True, True), \
-            f"{route}: status, equal content, enforcement"
+        assert shell.script(route, dump)[0] == 0, route
+        assert content(shell.node) == before, route
+        assert shell.enforces(), route
         shell.reset("SELECT 1")
-        assert (shell.script(route, dump[:dump.rindex(b"COMMIT")])[0], shell.column("SELECT name FROM sqlite_schema")) == (1, []), \
-            f"{route}, without its COMMIT: status, objects"
+        assert shell.script(route, dump[:dump.rindex(b"COMMIT")])[0] == 1, f"{route}, without its COMMIT"
+        assert shell.column("SELECT name FROM sqlite_schema") == [], f"{route}, without its COMMIT"
 
 
 def test_dumps_of_sqlite3_and_compressed_files_restore(cluster):
@@ -342,7 +354,9 @@ def test_large_dump_restores_in_linear_time(cluster):
             before = resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime
             status, text = shell.script(route, f"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCREATE TABLE t(id INTEGER PRIMARY KEY, x);\n{rows}COMMIT;\n")
             seconds.append(resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before)
-            assert (status, len(text) < 1000, shell.column("SELECT count(*) FROM t")) == (0, True, [count]), f"{route}: status, short output, rows"
+            assert status == 0, route
+            assert len(text) < 1000, route
+            assert shell.column("SELECT count(*) FROM t") == [count], route
         assert seconds[1] < 20 * seconds[0], f"CPU seconds of the shell, {seconds[0]:.2f} and {seconds[1]:.2f}: less than 20 times"
 
 

@@ -59,7 +59,8 @@ def through_pipe(command, lines, folder):
     flags = ["--bail=false"] if any(line.startswith(("ERR! ", "Error: ")) for line in lines) else []
     done = subprocess.run(command + flags, input=text, capture_output=True, text=True, timeout=LIMIT_S, cwd=folder, check=False)
     failed = "ERR! " in done.stdout or "Error: " in done.stdout
-    assert done.returncode == failed and not done.stderr, f"status {done.returncode}, standard error {done.stderr!r}"
+    assert done.returncode == failed, f"status {done.returncode}, standard error {done.stderr!r}"
+    assert not done.stderr, f"status {done.returncode}, standard error {done.stderr!r}"
     return done.stdout.replace("  bail: off\n", ""), "".join(PROMPT.match(line).group(1) if PROMPT.match(line) else line for line in lines)
 
 

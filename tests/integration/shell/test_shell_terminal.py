@@ -103,7 +103,8 @@ def test_colors(home):
         s.leave()
         for env, flags in (({"NO_COLOR": "1"}, []), ({}, ["--no-color"])):
             s = Session(node, home, env, flags).keys("SELECT 1", "SELECT 1").type("\n").shows("Error: x\n" + s.prompt)
-            assert b"\x1b[3" not in s.raw and b"\x1b[1;3" not in s.raw, s.raw
+            assert b"\x1b[3" not in s.raw, s.raw
+            assert b"\x1b[1;3" not in s.raw, s.raw
             s.leave()
 
 
@@ -122,7 +123,9 @@ def test_interrupt(home):
         piped.stdin.flush()
         node.wait_asked("request")
         piped.send_signal(signal.SIGINT)
-        assert (piped.wait(10), len(node.asked())) == (130, 1)  # S1.8.4 S1.8.3
+        # S1.8.4 S1.8.3
+        assert piped.wait(10) == 130
+        assert len(node.asked()) == 1
         piped.stdin.close()
 
 
@@ -167,7 +170,8 @@ def test_pipes(home):
         for term, prompts in (("xterm", 0), ("dumb", 2)):  # S4.15
             t = Terminal(["/bin/sh", "-c", f"echo 'SELECT 1;' | {SHELL} -p {node.port}"], {"TERM": term, "HOME": home})
             t.end()
-            assert (t.screen.text().count("127.0.0.1"), t.screen.text().count(f":{node.port}> ")) == (prompts + 1, prompts)
+            assert t.screen.text().count("127.0.0.1") == prompts + 1
+            assert t.screen.text().count(f":{node.port}> ") == prompts
         path = os.path.join(home, "out")
         t = Terminal(["/bin/sh", "-c", f"{SHELL} -p {node.port} >{path}"], {"HOME": home}).type("SELECT 1\n\x04")
         t.end()

@@ -73,7 +73,8 @@ def test_off(cluster):
     node = cluster.start("off", flags=["-auto-optimize-int", "0s"])
     fill(node)
     time.sleep(2)
-    assert counters(node)["num_auto_vacuums"] == 0 and counters(node)["num_auto_optimizes"] == 0, "neither"
+    assert counters(node)["num_auto_vacuums"] == 0, "neither"
+    assert counters(node)["num_auto_optimizes"] == 0, "neither"
     assert "auto_vacuum" not in node.status()["store"], "nor in the status"
     node.terminate()
 

@@ -59,7 +59,8 @@ def start(node, path, *flags):
 def refused(node, path, text):
     node.flags = ["-extensions-path", path]
     code = node.start().process.wait(30)
-    assert code == 1 and text in node.log_since_start(), f"{text}: exit status {code}\n{node.tail()}"
+    assert code == 1, f"{text}: exit status {code}\n{node.tail()}"
+    assert text in node.log_since_start(), f"{text}: exit status {code}\n{node.tail()}"
 
 
 def fails(node, sql, text):
@@ -137,7 +138,8 @@ def test_every_connection(cluster, rot13, rot1):
     assert b"'hello'" in node.request("GET", "/db/backup?fmt=sql").body, "dump"
     for backup, load in (("vacuum", "/boot"), ("fmt=delete", "/db/load")):
         answer = node.send("POST", load, node.request("GET", "/db/backup?" + backup).body, "application/octet-stream")
-        assert answer.status == 200 and b"error" not in answer.body, f"{load}: {answer.body}"
+        assert answer.status == 200, f"{load}: {answer.body}"
+        assert b"error" not in answer.body, f"{load}: {answer.body}"
         has_rows(node, "SELECT b FROM t", b'[["uryyb"]]')
     node.execute("UPDATE t SET a='a'")
     node.request("POST", "/snapshot?trailing_logs=1")

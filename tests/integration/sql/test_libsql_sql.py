@@ -38,7 +38,8 @@ def test_alter_column(cluster):
     assert error(node, 'ALTER TABLE "a ""t" ALTER COLUMN "x, y" TO `X, Y` TEXT NOT NULL DEFAULT \'a,b\';') == ""
     node.execute("""ALTER TABLE "a ""t" ALTER COLUMN late TO late DEFAULT 'new'; INSERT INTO "a ""t"(z) VALUES(1)""")
     assert node.rows('SELECT id, [x, y], late FROM "a ""t" ORDER BY 2', "linearizable") == [[5, "10", "old"], [6, "9", "old"], [7, "a,b", "new"]]
-    assert node.rows("SELECT * FROM c") == [[5]] and node.rows("PRAGMA integrity_check") == [["ok"]]
+    assert node.rows("SELECT * FROM c") == [[5]]
+    assert node.rows("PRAGMA integrity_check") == [["ok"]]
     wait_equal_bytes(nodes)
 
 
@@ -103,7 +104,9 @@ def test_alter_column_keeps_other_tables_consistent(cluster):
             "BEGIN; CREATE TABLE t(c INT, half AS (c / 2)); INSERT INTO t VALUES(5)", setup, f"ALTER TABLE t ALTER COLUMN c TO {change}",
             "SELECT quote(c) FROM t", "ROLLBACK"]).json()["results"]
         assert ["error" in result for result in results] == [False, False, bool(text), False, False], (setup, change, results)
-        assert not text or (text in results[2]["error"] and results[3]["values"] == [["5"]]), results
+        if text:
+            assert text in results[2]["error"], results
+            assert results[3]["values"] == [["5"]], results
 
 
 @pytest.fixture
@@ -168,7 +171,8 @@ def test_alter_column_has_the_values_of_libsql_or_changes_nothing(cluster, libsq
         except ValueError:
             kept = False
         assert not (kept and refusal), (seed, refusal)
-        assert node.rows(columns) == (before if refusal else definition) and node.rows("PRAGMA integrity_check") == [["ok"]], seed
+        assert node.rows(columns) == (before if refusal else definition), seed
+        assert node.rows("PRAGMA integrity_check") == [["ok"]], seed
         if not kept and not refusal:
             assert error(node, f"ALTER TABLE t ALTER COLUMN c TO c {old} {unique}") == "" or new in ("", "BLOB", "ANY"), seed
         assert ours() == values, seed

@@ -25,7 +25,8 @@ def test_newer_functions_exist(cluster):
             "datetime(0.25,'unixepoch','subsec')": "1970-01-01 00:00:00.250"}.items():
         assert query(node, f"SELECT {expression}")[0].get("values") == [[value]], expression
     v = query(node, "SELECT strftime('%F','now')")[0].get("values")
-    assert bool(v and re.fullmatch(r"\d{4}-\d\d-\d\d", v[0][0] or "")), "strftime('%F','now')"
+    assert v, "strftime('%F','now')"
+    assert re.fullmatch(r"\d{4}-\d\d-\d\d", v[0][0] or ""), "strftime('%F','now')"
 
 
 SOLD = "SELECT rounded, day FROM sold"

@@ -206,7 +206,8 @@ class Run:
         noticed = self.check_changes(path) if target == "changes" else "damaged" in self.victim.log(logged)
         self.outcomes[target, "noticed" if noticed else "no effect"] += 1
         for node in self.healthy:
-            assert node.running() and not repairs(node), node.tail()
+            assert node.running(), node.tail()
+            assert not repairs(node), node.tail()
 
 
 def test_single_bits(cluster, options):

@@ -60,7 +60,8 @@ def test_a_full_cluster_can_be_emptied_and_takes_writes_again(cluster, flags, di
         stored, free = nodes[0].rows("SELECT sum(length(b)) FROM t")[0][0], [shutil.disk_usage(n.folder).free for n in nodes]
         print(f"{stored // MB} MB of rows; free: {free}")
         assert all(write(nodes[0], sql) for sql in empty)
-        assert stored > disk_mb * MB / 4 and write(nodes[0], f"INSERT INTO t VALUES(randomblob({row_bytes // 10}))")
+        assert stored > disk_mb * MB / 4
+        assert write(nodes[0], f"INSERT INTO t VALUES(randomblob({row_bytes // 10}))")
         wait_rows(nodes)
 
 

@@ -127,7 +127,8 @@ def test_database_copied_to_a_used_path_is_refused_untouched(cluster):
         replace_file(path, mine)
         node.flags = [] if own else on_disk
         assert contains(outcome(node), "status 1", "not as this node left it" if own else "is not the database of this node"), name
-        assert os.path.exists(path) and stores.read(path) == mine, "the file is unchanged"
+        assert os.path.exists(path), "the file is unchanged"
+        assert stores.read(path) == mine, "the file is unchanged"
         if name == "stopped":
             with contextlib.closing(sqlite3.connect(path)) as db:
                 assert db.execute("SELECT v FROM t").fetchall() == [("mine",)], "no WAL of the node is applied to it"
@@ -393,7 +394,8 @@ def test_backup_of_rqlite_is_replaced_only_if_the_operator_names_it(cluster):
         stores.fill(node, "new")
         error = refusal(node)
         assert contains(error, "written by rqlite", '"replace": "'), "error"
-        assert error != "" and error in node.log(), "log"
+        assert error != "", "log"
+        assert error in node.log(), "log"
         assert stores.rows_of(store.get()) == ["old"], "backup"
         node.terminate()
         store.config(**json.loads("{" + re.search(r'"replace": "\w+"', error)[0] + "}"))

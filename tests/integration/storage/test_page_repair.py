@@ -45,7 +45,8 @@ def test_a_bad_sector_is_repaired(cluster):
     node.preload("bad_sector", BAD_SECTOR=str(bad)).start().wait_ready()
     bad.write_text(sector)
     check_rows(node)
-    assert not bad.exists() and node.status("store.snapshot.repaired_pages") == 1
+    assert not bad.exists()
+    assert node.status("store.snapshot.repaired_pages") == 1
 
     node.kill()
     node.flags.remove("-on-disk")  # now the start reads all pages of that file

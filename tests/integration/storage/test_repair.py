@@ -115,7 +115,9 @@ def test_damaged_page(cluster, flags):
     wait_logged(victim, "repaired: the database is valid again")
     victim.wait_ready()
     snapshot = snapshot_of(victim)
-    assert snapshot["state"] == "whole" and snapshot["serving"] and snapshot["repair"] == {"begun": 1, "done": 1}, f"/status: {snapshot}"
+    assert snapshot["state"] == "whole", f"/status: {snapshot}"
+    assert snapshot["serving"], f"/status: {snapshot}"
+    assert snapshot["repair"] == {"begun": 1, "done": 1}, f"/status: {snapshot}"
     leader.execute("UPDATE t SET v = v || '.'")
     wait_equal(nodes)
     assert victim.rows("PRAGMA integrity_check") == [["ok"]], "integrity_check"
@@ -149,7 +151,8 @@ def test_edited_by_hand(cluster, flags):
     victim.wait_ready()
     assert victim.rows("SELECT count(*) FROM t WHERE v LIKE 'no longer%'") == [[0]], "the edit has remained"
     assert snapshot_of(victim)["repair"] == {"begun": 1, "done": 1}, f"/status: {snapshot_of(victim)}"
-    assert snapshot_of(leader)["state"] == "whole" and snapshot_of(leader)["repair"]["begun"] == 0, f"/status: {snapshot_of(leader)}"
+    assert snapshot_of(leader)["state"] == "whole", f"/status: {snapshot_of(leader)}"
+    assert snapshot_of(leader)["repair"]["begun"] == 0, f"/status: {snapshot_of(leader)}"
     leader.execute("INSERT INTO t(v) VALUES('goes on')")
     wait_equal(nodes)
 

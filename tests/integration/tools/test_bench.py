@@ -31,7 +31,9 @@ def check_totals(out):
 def test_options():
     for arguments, status in (((), 1), (("-h",), 0), (("-z",), 2), (("-t", "ftp", "SELECT 1"), 2), (("-c", "0", "SELECT 1"), 2)):  # S4.75
         done = bench(None, *arguments)
-        assert done.returncode == status and done.stdout == "" and done.stderr != "", (arguments, done)
+        assert done.returncode == status, (arguments, done)
+        assert done.stdout == "", (arguments, done)
+        assert done.stderr != "", (arguments, done)
 
 
 def test_requests():
@@ -63,15 +65,19 @@ def test_failures():
     with FakeNode({"POST /db/execute": lambda _: next(replies)}) as node:
         done = bench(node.port, "-k", "-json", "-n", "10", "SELECT 1")
         server = json.loads(done.stdout)["servers"][0]
-        assert done.returncode == 1 and server["requests"] == 5 and server["failures"] == {
+        assert done.returncode == 1, done
+        assert server["requests"] == 5, done
+        assert server["failures"] == {
             "received 503 Service Unavailable": 1, "received error: no such table: t": 1, "expected at least 1 result, got 0": 1,
             "connection reset by peer": 1, "the response is not the JSON of rqlite": 1}, done
     with FakeNode({"POST /db/execute": Reply(body={"results": [{"error": "no such table: t"}]})}) as node:
         done = bench(node.port, "SELECT 1")  # S4.81
-        assert done.returncode == 1 and done.stdout.endswith("\nfailed to run test: received error: no such table: t\n"), done
+        assert done.returncode == 1, done
+        assert done.stdout.endswith("\nfailed to run test: received error: no such table: t\n"), done
         assert len(node.asked()) == 1, node.asked()
     done = subprocess.run([BENCH, "-a", f"127.0.0.1:{free_ports(1)[0]}", "SELECT 1"], capture_output=True, text=True, check=False)
-    assert done.returncode == 1 and done.stdout.endswith("failed to run test: connection refused\n"), done
+    assert done.returncode == 1, done
+    assert done.stdout.endswith("failed to run test: connection refused\n"), done
 
 
 def run_workload(port, text, *arguments):
@@ -86,11 +92,14 @@ def test_entries_with_several_statements():
     with FakeNode({"POST /db/execute": GOOD}) as node:
         run_workload(node.port, "1*2 /db/execute " + statements, "-n", "1")
         sent = json.loads(node.asked()[0].body)
-        assert len(sent) == 6 and re.fullmatch("[0-9A-F]{8}", sent[0][1]) and sent[0][1:] != sent[3][1:], sent
+        assert len(sent) == 6, sent
+        assert re.fullmatch("[0-9A-F]{8}", sent[0][1]), sent
+        assert sent[0][1:] != sent[3][1:], sent
         assert [sent[2][1], sent[5][1]] == [sent[0][2], sent[3][2]], sent
     for text in ("+ SELECT 1", "1 / SELECT :same(1)", "1 / SELECT :str(1), :same(1)", "1 / SELECT 1" + "\n+ SELECT 1" * 16):
         done = run_workload(None, text)
-        assert done.returncode == 1 and done.stderr.startswith("line "), done
+        assert done.returncode == 1, done
+        assert done.stderr.startswith("line "), done
 
 
 def test_transactions():
@@ -129,12 +138,15 @@ def test_waiting_requests_count_as_slow():
 def test_a_real_node(cluster):
     node = cluster.start("1")
     done = bench(node.http, "-q", "-n", "20", "-o", "CREATE TABLE t(a)", "INSERT INTO t VALUES(1)")  # S4.79
-    assert done.returncode == 0 and "Queued tester wait request took" in done.stdout, done
+    assert done.returncode == 0, done
+    assert "Queued tester wait request took" in done.stdout, done
     assert node.request("POST", "/db/query", ["SELECT count(*) FROM t"]).json()["results"][0]["values"] == [[20]], "queued rows"
     for workload in ("insert", "batch", "queued", "read-none", "read-weak", "read-linearizable", "read-strong", "scan", "mixed", "counter"):
         done = bench(node.http, "-c", "4", "-n", "40", "-workload", workload)
-        assert done.returncode == 0 and "Requests: 40 succeeded, 0 failed" in done.stdout, done
+        assert done.returncode == 0, done
+        assert "Requests: 40 succeeded, 0 failed" in done.stdout, done
         assert ("wait request" in done.stdout) == (workload == "queued")
         check_totals(done.stdout)
     done = bench(node.http, "-n", "20", "-rounds", "2", "-against", f"127.0.0.1:{node.http}", "SELECT 1")
-    assert done.returncode == 0 and "Ratio of the second to the first" in done.stdout, done
+    assert done.returncode == 0, done
+    assert "Ratio of the second to the first" in done.stdout, done

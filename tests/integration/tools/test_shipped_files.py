@@ -77,7 +77,8 @@ def test_manual_pages_have_all_flags_and_commands(cluster):
                                      ("rqlite", ["-p", str(cluster.start().http), "-e", ".help"], command)):
         listed = set(re.findall(pattern, output_of(program(name), *arguments), re.M))
         described = set(re.findall(r"^\.TP\n\.BI? (\S+)", pathlib.Path(ROOT, f"docs/man/{name}.1").read_text().replace("\\", ""), re.M))
-        assert listed and not listed - described, name
+        assert listed, name
+        assert not listed - described, name
 
 
 def test_documents_name_the_version():

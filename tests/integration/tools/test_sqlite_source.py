@@ -27,7 +27,8 @@ def test_changed_file_is_refused(tool, tmp_path, name):
 
 def test_added_file_is_not_unpacked(tool, tmp_path):
     tool.unpack_check_in({**FILES, "added": b""}, tmp_path)
-    assert (tmp_path / "configure").exists() and not (tmp_path / "added").exists()
+    assert (tmp_path / "configure").exists()
+    assert not (tmp_path / "added").exists()
 
 
 def test_source_with_other_content_is_passed_over(tool):

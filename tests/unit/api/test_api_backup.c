@@ -58,8 +58,10 @@ static void test_names_of_tables_are_trimmed(void **state)
     (void)state;
     (void)get("?fmt=sql&tables=a%2C%20b%20b%09");
     rest = asked.tables;
-    assert_true(wire_backup_next(&rest, &name) && slice_equal_str(name, "a"));
-    assert_true(wire_backup_next(&rest, &name) && slice_equal_str(name, "b b"));
+    assert_true(wire_backup_next(&rest, &name));
+    assert_true(slice_equal_str(name, "a"));
+    assert_true(wire_backup_next(&rest, &name));
+    assert_true(slice_equal_str(name, "b b"));
     assert_false(wire_backup_next(&rest, &name));
     finish();
 }
@@ -105,7 +107,8 @@ static void test_an_empty_last_part_ends_the_response(void **state)
     (void)fake_written(&conn);
     fake_reply(0, "");
     assert_string_equal(fake_written(&conn), "0\r\n\r\n");
-    assert_false(conn.closed || conn.finished);
+    assert_false(conn.closed);
+    assert_false(conn.finished);
 }
 
 static void test_a_failed_backup_has_no_last_chunk(void **state)

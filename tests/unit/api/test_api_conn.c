@@ -26,7 +26,11 @@ static void test_pipelined_answers_come_in_order_and_in_one_write(void **state)
     const char *all = fake_written(&conn);
     const char *first = strstr(all, "[+]node ok"), *second = strstr(all, "404 Not Found"),
                *third = strstr(all, "libuv");
-    assert_true(first && second && third && first < second && second < third);
+    assert_true(first);
+    assert_true(second);
+    assert_true(third);
+    assert_true(first < second);
+    assert_true(second < third);
 }
 
 static void test_a_request_in_flight_delays_later_requests(void **state)
@@ -207,7 +211,8 @@ static void test_stop_lets_running_requests_finish(void **state)
     assert_false(fake.listening);
     fake_pass(100);
     assert_true(idle.finished);
-    assert_false(conn.closed || conn.finished);
+    assert_false(conn.closed);
+    assert_false(conn.finished);
     fake_turn();
     assert_int_equal(stop_calls, 0);
     fake_reply(0, results_one);
@@ -224,7 +229,8 @@ static void test_stop_answers_a_request_that_was_in_transit(void **state)
     expect_has(get("/nope"), "404");
     api_stop(api, 5000, fixture_stopped, &stop_calls);
     fake_pass(99);
-    assert_false(conn.finished || conn.closed);
+    assert_false(conn.finished);
+    assert_false(conn.closed);
     const char *answer = get("/nope");
     expect_has(answer, "404");
     expect_has(answer, "Connection: close");

@@ -110,7 +110,10 @@ static void test_the_longest_unused_connection_is_evicted(void **state)
     fake_send(&conn, "GET /nope HT"); /* a request that is not complete */
     fake_pass(1);
     fake_connect(&new);
-    assert_true(second.closed && !first.closed && !busy.closed && !conn.closed);
+    assert_true(second.closed);
+    assert_false(first.closed);
+    assert_false(busy.closed);
+    assert_false(conn.closed);
     fake_send(&new, small_request);
     expect_has(fake_written(&new), "HTTP/1.1 404 ");
     assert_int_equal(api->overflow.unused_closed, 1);
@@ -262,7 +265,8 @@ static void test_a_full_node_is_503_with_retry_after(void **state)
     const char *answer = fake_written(&conn);
     expect_has(answer, "HTTP/1.1 503 ");
     expect_has(answer, "Retry-After: 1\r\n");
-    assert_false(conn.closed || conn.finished);
+    assert_false(conn.closed);
+    assert_false(conn.finished);
 }
 
 /* ---- clients that do not read ---------------------------------------------------------------- */
@@ -302,7 +306,8 @@ static void test_ten_thousand_requests_and_no_reader_stay_bounded(void **state)
         conn.stream.events->drained(conn.stream.ctx);
         answered += answers_take(&conn);
     }
-    assert_true(conn.reading && rounds > 3);
+    assert_true(conn.reading);
+    assert_true(rounds > 3);
     assert_int_equal(answered, REQUESTS);
     buf_fini(&all);
 }

@@ -55,7 +55,8 @@ static void test_file_is_passed_as_the_node_consumes_it(void **state)
     fake_send(&conn, "SQLite format");
     assert_false(fake.uploading); /* one byte short of being sure */
     fake_send(&conn, " ");
-    assert_true(fake.uploading && !fake.upload.boot);
+    assert_true(fake.uploading);
+    assert_false(fake.upload.boot);
     assert_int_equal(fake.upload.bytes, 54);
     assert_int_equal(fake.upload.retries, 3);
     assert_int_equal(fake.upload.timeout_ms, 5000);
@@ -69,7 +70,8 @@ static void test_file_is_passed_as_the_node_consumes_it(void **state)
     fake.upload.taken(fake.upload.ctx); /* then nothing is there */
     assert_int_equal(fake.upload_gives, 2);
     fake_send(&conn, "more than thirty-two bytes, again");
-    assert_true(fake.upload_last && fake.upload_gives == 3);
+    assert_true(fake.upload_last);
+    assert_true(fake.upload_gives == 3);
     expect_uploaded("SQLite format 3, and more than thirty-two bytes, again");
     done(0, false, NULL, NULL);
     expect_answer(200, "{\"results\":[]}");
@@ -98,7 +100,8 @@ static void test_chunked_file_has_no_announced_length(void **state)
     (void)state;
     fake_send(&conn, "POST /db/load HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n"
                      "10\r\nSQLite format 3.\r\n4\r\nabcd\r\n0\r\n\r\n");
-    assert_true(fake.uploading && fake.upload.bytes == 0);
+    assert_true(fake.uploading);
+    assert_true(fake.upload.bytes == 0);
     fake.upload.taken(fake.upload.ctx);
     while (!fake.upload_last)
         fake.upload.taken(fake.upload.ctx);
@@ -192,7 +195,8 @@ static void test_client_that_pauses_too_long_is_closed(void **state)
     fake_pass(LIMIT_HTTP_BODY_IDLE_MS - 1000);
     assert_false(fake.upload_canceled);
     fake_pass(2000);
-    assert_true(fake.upload_canceled && conn.closed);
+    assert_true(fake.upload_canceled);
+    assert_true(conn.closed);
 }
 
 /* Checking and installing a large file takes longer than a body may pause. */
@@ -297,7 +301,8 @@ static void test_boot_loads_and_answers_empty(void **state)
     fake.status.member_count = 1;
     begin("/boot", strlen(FILE_HEAD));
     fake_send(&conn, FILE_HEAD);
-    assert_true(fake.uploading && fake.upload.boot);
+    assert_true(fake.uploading);
+    assert_true(fake.upload.boot);
     done(0, false, NULL, NULL);
     expect_answer(200, "");
     begin("/boot", strlen(FILE_HEAD));

@@ -120,7 +120,8 @@ static void test_timeouts_have_defaults_and_a_floor(void **state)
     assert_int_equal(api_params_retries(&f->params), 0);
     assert_int_equal(f->params.wait_index, 0);
     assert_int_equal(parse(f, "wait_index=9223372036854775807&retries=3"), 0);
-    assert_true(f->params.wait_index == INT64_MAX && api_params_retries(&f->params) == 3);
+    assert_true(f->params.wait_index == INT64_MAX);
+    assert_true(api_params_retries(&f->params) == 3);
 }
 
 int main(void)

@@ -37,7 +37,8 @@ static void test_parts_leave_as_chunks(void **state)
     fake_reply(0, "R]}]");
     assert_string_equal(fake_written(&conn), "4\r\n]}]}\r\n0\r\n\r\n");
     assert_int_equal(fake.pulled, 3);
-    assert_false(conn.closed || conn.finished);
+    assert_false(conn.closed);
+    assert_false(conn.finished);
     get("/nope", "1.1");
     assert_non_null(strstr(fake_written(&conn), "404"));
 }
@@ -92,7 +93,9 @@ static void test_later_requests_wait(void **state)
     assert_int_equal(fake.submitted, 2);
     const char *all = fake_written(&conn);
     const char *before = strstr(all, "404"), *end = strstr(all, "\r\n2\r\n]}\r\n0\r\n\r\n");
-    assert_true(before && end && before < end);
+    assert_true(before);
+    assert_true(end);
+    assert_true(before < end);
     fake_reply(0, "R[]");
     assert_string_equal(body_of(fake_written(&conn)), "{\"results\":[]}");
 }

@@ -95,7 +95,8 @@ static void test_condition_travels_in_the_payload(void **state)
     wire_cmd_if_open(&c, &condition);
     assert_true(slice_equal_str(next_text(&condition, &params), "SELECT v WHERE id=?"));
     assert_int_equal(wire_cmd_next_param(&condition, &p), 0);
-    assert_true(p.type == WIRE_INTEGER && p.integer == 7);
+    assert_true(p.type == WIRE_INTEGER);
+    assert_true(p.integer == 7);
     assert_int_equal(next_text(&condition, &params).len, 0);
     assert_int_equal(params, 2);
     assert_int_equal(next_text(&condition, &params).len, 0);

@@ -146,7 +146,8 @@ int objstore_archive_put(struct objstore *s, const char *name, struct env_file *
         return ERR_REFUSED;
     if (t.ns_per_byte)
         (void)env_job_sleep((struct env *)s, bytes * t.ns_per_byte, cancel);
-    assert_true(bytes < sizeof(copies[0]) && t.object_count < OBJECTS_MAX);
+    assert_true(bytes < sizeof(copies[0]));
+    assert_true(t.object_count < OBJECTS_MAX);
     if (chance(t.failure_percent) || env_file_read(from, copy, bytes, 0, &len) != 0)
         return ERR_REFUSED;
     struct object *o = object_find(name) ? object_find(name) : &t.objects[t.object_count++];
@@ -566,7 +567,8 @@ static void test_restores_equal_the_model_after_faults(void **state)
         for (int i = 0; i < 6; i++)
             disturb_leader();
         const struct archive_range g = settle(1);
-        assert_true(g.first < 5 && g.last > 30);
+        assert_true(g.first < 5);
+        assert_true(g.last > 30);
         for (int i = 0; i < RESTORES_PER_SEED; i++) {
             uint64_t index = prng_range(&t.rng, g.first, g.last);
             check_restore(at_index(index), index);

@@ -96,7 +96,8 @@ static void test_two_nodes_of_a_process_can_hash_at_once(void **state)
     assert_int_equal(pthread_create(&thread, NULL, digests_repeat, keys[0]), 0);
     const void *own = digests_repeat(keys[1]);
     assert_int_equal(pthread_join(thread, &other), 0);
-    assert_true(!own && !other);
+    assert_false(own);
+    assert_false(other);
 }
 
 /* ---- the file -------------------------------------------------------------------------------- */

@@ -41,7 +41,8 @@ static void test_a_call_leaves_snapshot_and_writer(void **state)
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
     assert_int_equal(remote_replied(r, 0, 503, slice_str("later")), REMOTE_PENDING);
     assert_int_equal(wire_pages_request_get(remote_request(r)->body, &sent), 0);
-    assert_true(sent.version.index == 3 && slice_equal(sent.list, slice_of(numbers, 8)));
+    assert_true(sent.version.index == 3);
+    assert_true(slice_equal(sent.list, slice_of(numbers, 8)));
     assert_int_equal(reply(r, 0, 3, slice_of(numbers, 0)), 0);
     assert_int_equal(remote_reply(r)->list.len, 0);
     assert_int_equal(remote_version(r)->index, 4);
@@ -117,8 +118,10 @@ static void test_each_wait_ends_when_the_caller_gives_up(void **state)
     char url[64];
 
     (void)state;
-    assert_true(fd >= 0 && bind(fd, (struct sockaddr *)&address, len) == 0 && listen(fd, 8) == 0 &&
-                getsockname(fd, (struct sockaddr *)&address, &len) == 0);
+    assert_true(fd >= 0);
+    assert_true(bind(fd, (struct sockaddr *)&address, len) == 0);
+    assert_true(listen(fd, 8) == 0);
+    assert_true(getsockname(fd, (struct sockaddr *)&address, &len) == 0);
     (void)snprintf(url, sizeof(url), "http://127.0.0.1:%u", ntohs(address.sin_port));
     assert_int_equal(
         remote_link_create(&(struct remote_options){.url = url, .timeout = "1ms"}, &l, &why), 0);

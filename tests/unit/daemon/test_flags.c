@@ -65,8 +65,10 @@ static void test_syntax_of_values(void **state)
     assert_true(flags.join_attempts == 1000);
     assert_true(flags.raft_heartbeat_timeout == 90 * FLAGS_S);
     assert_int_equal(parse("-join-attempts -3 -join-interval=0 -raft-snap=010 -fk=F d"), FLAGS_RUN);
-    assert_true(flags.join_attempts == -3 && flags.join_interval == 0 && flags.raft_snap == 8 &&
-                !flags.fk);
+    assert_true(flags.join_attempts == -3);
+    assert_true(flags.join_interval == 0);
+    assert_true(flags.raft_snap == 8);
+    assert_false(flags.fk);
     assert_int_equal(parse("-node-id 1 -node-id 2 d"), FLAGS_RUN);
     assert_string_equal(flags.node_id, "2");
 }

@@ -36,12 +36,17 @@ static void test_defaults_are_filled_in(void **state)
     struct err_text why;
     (void)state;
     struct raft_timeouts t = timing_read(NULL, NULL, NULL, NULL, &why);
-    assert_true(t.heartbeat == FLAGS_S && t.election == FLAGS_S && t.lease == 500 * FLAGS_MS &&
-                t.commit == 50 * FLAGS_MS && t.apply == 10 * FLAGS_S);
+    assert_true(t.heartbeat == FLAGS_S);
+    assert_true(t.election == FLAGS_S);
+    assert_true(t.lease == 500 * FLAGS_MS);
+    assert_true(t.commit == 50 * FLAGS_MS);
+    assert_true(t.apply == 10 * FLAGS_S);
     t = timing_read("-raft-heartbeat-timeout", "0", "-raft-election-timeout", "0", &why);
-    assert_true(t.heartbeat == FLAGS_S && t.election == FLAGS_S);
+    assert_true(t.heartbeat == FLAGS_S);
+    assert_true(t.election == FLAGS_S);
     t = timing_read("-raft-snap-int", "0", "-raft-commit-timeout", "0", &why);
-    assert_true(t.snapshot_interval == 120 * FLAGS_S && t.commit == 50 * FLAGS_MS);
+    assert_true(t.snapshot_interval == 120 * FLAGS_S);
+    assert_true(t.commit == 50 * FLAGS_MS);
 }
 
 static void test_contradictions_are_named(void **state)

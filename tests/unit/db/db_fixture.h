@@ -235,7 +235,7 @@ static UNUSED struct payload payload_make_keyed(char kind, struct slice key, con
     struct buf b;
     char lower = (char)(kind | 0x20);
     enum wire_cmd_kind command = WIRE_CMD_EXECUTE;
-    uint8_t flags = 0;
+    uint16_t flags = 0;
 
     if (lower == 'q')
         command = WIRE_CMD_QUERY;

@@ -84,7 +84,8 @@ struct fake_store {
 static int fake_store_put(void *ctx, unsigned set, uint32_t number, const void *bytes)
 {
     struct fake_store *s = ctx;
-    assert_true(number >= 1 && number < 4096);
+    assert_true(number >= 1);
+    assert_true(number < 4096);
     if (!s->page[set][number])
         s->page[set][number] = malloc(65536);
     memcpy(s->page[set][number], bytes,
@@ -187,7 +188,8 @@ static UNUSED int fake_store_apply(struct fake_store *s, struct db *d, struct db
         struct db_snapshot *cut;
         db_state(d, &state);
         uint32_t at = (uint32_t)(state.applied_index + 1 - entries[0].index);
-        assert_true(at < count && s);
+        assert_true(at < count);
+        assert_true(s);
         if (s->reader && *s->reader) {
             db_reader_close(*s->reader);
             *s->reader = NULL;

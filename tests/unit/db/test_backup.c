@@ -166,7 +166,8 @@ static void check_point_in_time(int version, enum db_backup_format format, int r
     while (more(b, &all, 10000) && round < 1000)
         write_some(&n, ++round);
     db_backup_end(b);
-    assert_true(round > rounds_before + 1 && round < 1000);
+    assert_true(round > rounds_before + 1);
+    assert_true(round < 1000);
     sqlite3 *c = open_file(&all, version);
     expect_rows(c, "PRAGMA integrity_check", "ok");
     expect_rows(c, "SELECT (SELECT count(*) FROM a)-n FROM b", "0");

@@ -529,7 +529,8 @@ static void test_corpus_with_keys_is_equal_on_all_nodes(void **state)
         replayed += strncmp(log_of_test.answer[i], "note replayed", 13) == 0;
         reused += strncmp(log_of_test.answer[i], "note key reused", 15) == 0;
     }
-    assert_true(replayed > 20 && reused > 5);
+    assert_true(replayed > 20);
+    assert_true(reused > 5);
     log_fini(&log_of_test);
     run_corpus(true, corpus_load_keyed);
 }

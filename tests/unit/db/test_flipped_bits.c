@@ -123,7 +123,8 @@ static bool victim_snapshot(void)
 
 static void both_apply(const char *sql)
 {
-    assert_true(both_write(sql, 0, "") && both_commit());
+    assert_true(both_write(sql, 0, ""));
+    assert_true(both_commit());
 }
 
 static void table_create(uint64_t wal_pages, const char *rows)

@@ -51,7 +51,8 @@ static int keep_page(void *ctx, unsigned set, uint32_t number, const void *bytes
 {
     uint32_t len = kept.metadata.page_bytes[set];
     (void)ctx;
-    assert_true(number >= 1 && number < PAGES_MAX);
+    assert_true(number >= 1);
+    assert_true(number < PAGES_MAX);
     if (!kept.page[set][number])
         kept.page[set][number] = malloc(65536);
     memcpy(kept.page[set][number], bytes, len);
@@ -298,7 +299,9 @@ static void test_the_main_file_has_the_state_of_the_snapshot(void **state)
     }
     if (snapshot)
         db_snapshot_end(snapshot, false);
-    assert_true(snapshots > 50 && retaining > 20 && opened > 5);
+    assert_true(snapshots > 50);
+    assert_true(retaining > 20);
+    assert_true(opened > 5);
 }
 
 static void test_a_page_changed_after_the_snapshot_is_copied(void **state)
@@ -474,12 +477,14 @@ static void test_a_long_wal_is_truncated_in_steps_after_its_restart(void **state
     snapshot_whole();
     db_state(node.db, &s);
     uint64_t longest = s.wal_bytes;
-    assert_true(longest > 16 << 20 && !s.wal_has_free_tail);
+    assert_true(longest > 16 << 20);
+    assert_false(s.wal_has_free_tail);
     assert_int_equal(db_wal_truncate(node.db), 0);
     assert_int_equal(db_wal_restart(node.db), 0);
     db_state(node.db, &s);
     assert_int_equal(s.wal_bytes, longest);
-    assert_true(s.wal_has_free_tail && s.wal_used_bytes == 0);
+    assert_true(s.wal_has_free_tail);
+    assert_true(s.wal_used_bytes == 0);
     apply(&node, 'e', "UPDATE t SET y='first' WHERE x<3");
     held_begin(&h);
     apply(&node, 'e', "UPDATE t SET y='second' WHERE x<3");
@@ -492,7 +497,8 @@ static void test_a_long_wal_is_truncated_in_steps_after_its_restart(void **state
     assert_int_equal(rc, 0);
     assert_true(pieces >= 2);
     db_state(node.db, &s);
-    assert_true(s.wal_bytes <= 4 * node.config.wal_limit_bytes && !s.wal_has_free_tail);
+    assert_true(s.wal_bytes <= 4 * node.config.wal_limit_bytes);
+    assert_false(s.wal_has_free_tail);
     held_end(&h);
     db_reader_close(h.reader);
     assert_int_equal(db_integrity_check(node.db, &why), 0);
@@ -526,7 +532,8 @@ static void test_a_truncation_during_a_restart_keeps_the_unpublished_frames(void
     node.env->ops = real_ops;
     assert_int_equal(rc, 0);
     db_state(node.db, &s);
-    assert_true(s.wal_has_free_tail && s.wal_used_bytes == 0);
+    assert_true(s.wal_has_free_tail);
+    assert_true(s.wal_used_bytes == 0);
     commit_to(&node, node.applied + 1);
     assert_int_equal(db_integrity_check(node.db, &why), 0);
 }

@@ -142,7 +142,8 @@ static void test_counters_and_settings_outlive_a_load(void **state)
     db_state(node.db, &after);
     assert_int_equal(after.sticky_last_insert_id, before.sticky_last_insert_id);
     assert_int_equal(after.sticky_rows_affected, before.sticky_rows_affected);
-    assert_true(after.settings.foreign_keys == WIRE_SWITCH_ON && after.checksum != before.checksum);
+    assert_true(after.settings.foreign_keys == WIRE_SWITCH_ON);
+    assert_true(after.checksum != before.checksum);
     assert_int_equal(after.changed_index, node.next - 1);
     assert_rows("SELECT total_changes()", "5");
     free(f.bytes);
@@ -486,7 +487,8 @@ static void test_check_accepts_databases(void **state)
     size_t got;
     assert_int_equal(env_file_open(node.env, "n/upload", 0, &e), 0);
     assert_int_equal(env_file_read(e, version, 2, 18, &got), 0);
-    assert_true(version[0] == 1 && version[1] == 1);
+    assert_true(version[0] == 1);
+    assert_true(version[1] == 1);
     env_file_close(e);
     free(f.bytes);
 }
@@ -523,7 +525,8 @@ static void test_wal_mode_file_without_its_rows_is_refused(void **state)
     struct db_import facts;
 
     assert_int_equal(check(&f, f.len, &facts, &why), 0); /* node_load.c decides */
-    assert_true(facts.wal && facts.unused);
+    assert_true(facts.wal);
+    assert_true(facts.unused);
     f.bytes[18] = f.bytes[19] = 1; /* an empty database that is complete */
     assert_int_equal(check(&f, f.len, &facts, &why), 0);
     assert_false(facts.wal);

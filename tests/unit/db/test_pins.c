@@ -186,9 +186,12 @@ static void test_a_lease_moves_and_ends_before_other_readers(void **state)
     for (uint32_t i = 0; i < 6; i++)
         versions[i] = lease(1 + i);
     assert_int_equal(read_all(held), 0);
-    assert_true(!is_readable(2, versions[1]) && db_lease_verifies(&node.db->files, &versions[1]));
-    assert_true(is_readable(5, versions[4]) && is_readable(6, versions[5]));
-    assert_true(is_readable(6, lease(6)) && !is_readable(6, versions[5]));
+    assert_false(is_readable(2, versions[1]));
+    assert_true(db_lease_verifies(&node.db->files, &versions[1]));
+    assert_true(is_readable(5, versions[4]));
+    assert_true(is_readable(6, versions[5]));
+    assert_true(is_readable(6, lease(6)));
+    assert_false(is_readable(6, versions[5]));
     assert_int_equal(state_of(&node).counters.readers_ended, 0);
     for (uint32_t i = 0; i < 6; i++)
         db_lease_release(&node.db->files, 1 + i);

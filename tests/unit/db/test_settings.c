@@ -70,7 +70,8 @@ static void test_page_counts_follow_every_commit(void **state)
     apply(&n, 'e', "DELETE FROM t WHERE rowid % 2");
     expect_pages_match_sqlite(&n);
     db_state(n.db, &s);
-    assert_true(s.freelist_count > 50 && s.counters.checkpoints > 0);
+    assert_true(s.freelist_count > 50);
+    assert_true(s.counters.checkpoints > 0);
     apply(&n, 'E', "INSERT INTO t SELECT x FROM t"); /* and what is rolled back leaves none */
     apply(&n, 'E', "INSERT INTO t SELECT abs(-9223372036854775808)");
     expect_pages_match_sqlite(&n);

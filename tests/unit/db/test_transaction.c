@@ -69,7 +69,8 @@ static void test_a_client_sees_its_writes_and_others_do_not(void **state)
     assert_string_equal(next("INSERT INTO t(n) VALUES(2)"), "write 8 1\n");
     assert_non_null(
         strstr(next("SELECT sum(n), last_insert_rowid(), changes() FROM t"), "row 3|8|1\n"));
-    assert_true(node.batch.in_transaction && !node.batch.has_entry);
+    assert_true(node.batch.in_transaction);
+    assert_false(node.batch.has_entry);
     assert_string_equal(row_of(&node, "SELECT sum(n) FROM t"), "1");
     assert_string_equal(commit(""), "");
     assert_string_equal(values(), "1,2");
@@ -129,10 +130,12 @@ static void test_every_other_end_takes_all_back(void **state)
             assert_int_equal(step_try(WIRE_STEP_CONTINUE, payload_make('r', ARRAY(endless)),
                                       env_now_ns(node.env) + 3 * ENV_MS_NS),
                              ERR_TIMEOUT);
-        if (end == 3)
+        if (end == 3) {
             term_begin(&node);
-        else
-            assert_false(node.batch.in_transaction || node.batch.has_entry);
+        } else {
+            assert_false(node.batch.in_transaction);
+            assert_false(node.batch.has_entry);
+        }
         assert_string_equal(values(), "1");
         (void)apply(&node, 'e', "VACUUM");
         assert_string_equal(row_of(&node, "PRAGMA auto_vacuum"), "0");

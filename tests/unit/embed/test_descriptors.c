@@ -27,7 +27,8 @@ static void test_connections_leave_the_reserve(void **state)
         assert_true(d.database_max == 1 ||
                     connections + LIMIT_FILES_RESERVED + (d.database_max + 2ULL) * 14 <= limit);
         assert_true(d.database_max >= 1 + limit / 800);
-        assert_true(d.http_max >= 16 && d.http_max >= http_before);
+        assert_true(d.http_max >= 16);
+        assert_true(d.http_max >= http_before);
         assert_true(d.peer_max >= 2 * LIMIT_CLUSTER_NODES);
         http_before = d.http_max;
     }
@@ -57,7 +58,8 @@ static void test_an_application_keeps_half(void **state)
         uint64_t used = (has_http ? d.http_max : 0) + LIMIT_HTTP_REFUSALS + d.peer_max +
                         LIMIT_CLUSTER_NODES + LIMIT_FILES_RESERVED;
         assert_true(used + (d.database_max > 1 ? (d.database_max + 2ULL) * 14 : 0) <= limit / 2);
-        assert_true(d.http_max >= 8 && d.database_max >= (limit < 1024 ? 1 : 7));
+        assert_true(d.http_max >= 8);
+        assert_true(d.database_max >= (limit < 1024 ? 1 : 7));
     }
 }
 

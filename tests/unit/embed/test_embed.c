@@ -66,7 +66,9 @@ static void test_a_wrong_option_gets_its_text_and_creates_nothing(void **state)
     file_put("cdc.json", "{\"endpoint\": \"stdout\"}");
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         EXPECT(try_open(1, OPTIONS(cases[i][0]), watch(&seen, ""), &node), OPTION, cases[i][1]);
-        assert_true(node == 0 && seen.stops == 0 && access("n1", F_OK) != 0);
+        assert_true(node == 0);
+        assert_true(seen.stops == 0);
+        assert_true(access("n1", F_OK) != 0);
     }
     EXPECT(rqlite_node_open("", NULL, NULL, &node), OPTION, "required");
     EXPECT(rqlite_node_open(text("%01000d", 0), NULL, NULL, &node), OPTION, "too long");
@@ -83,7 +85,8 @@ static void test_a_directory_or_port_in_use_is_refused(void **state)
            FAILED, "failed to listen");
     SUCCEEDS(rqlite_node_close(node));
     node = ready_node(1, OPTIONS(with_http(1)), NULL);
-    assert_true(has_row(1) && http(1, "GET /console/", "", "200 OK"));
+    assert_true(has_row(1));
+    assert_true(http(1, "GET /console/", "", "200 OK"));
     SUCCEEDS(rqlite_node_close(node));
 }
 
@@ -112,7 +115,8 @@ static void test_without_http_the_log_mentions_none(void **state)
     SUCCEEDS(rqlite_node_close(ready_node(1, NULL, watch(&seen, "HTTP"))));
     assert_int_equal(seen.lines, 0);
     SUCCEEDS(rqlite_node_close(ready_node(1, OPTIONS(with_http(1)), watch(&seen, "HTTP API"))));
-    assert_true(seen.lines == 1 && seen.stops == 0);
+    assert_true(seen.lines == 1);
+    assert_true(seen.stops == 0);
 }
 
 static void test_relative_paths_survive_chdir(void **state)
@@ -236,7 +240,9 @@ static void test_close_ends_the_calls_of_other_threads(void **state)
             assert_int_equal(pthread_create(&threads[i], NULL, call_until_closed, &node), 0);
         for (int i = 0; i < 8; i++)
             pthread_join(threads[i], NULL);
-        assert_true(closes == round && surprises == 0 && seen.stops == 0);
+        assert_true(closes == round);
+        assert_true(surprises == 0);
+        assert_true(seen.stops == 0);
     }
 }
 

@@ -21,7 +21,10 @@ static void test_leadership_moves_and_members_leave(void **state)
     const rqlite_node b = ready_node(2, OPTIONS(PATIENT, joining(1)), watch(&seen, ""));
     const rqlite_node c = ready_node(3, OPTIONS(PATIENT, joining(2)), NULL);
     const struct rqlite_node_status s = status_of(c);
-    assert_true(s.ready && s.is_voter && !s.is_leader && s.member_count == 4);
+    assert_true(s.ready);
+    assert_true(s.is_voter);
+    assert_false(s.is_leader);
+    assert_true(s.member_count == 4);
     assert_string_equal(text("%s %s", s.id, s.leader_id), "n3 n1");
     EVENTUALLY(seen.leader == 1 && !seen.leads);
 

@@ -57,7 +57,8 @@ static void test_the_settings_of_the_process_stay(void **state)
     pthread_sigmask(SIG_SETMASK, NULL, &mask);
     for (int i = 1; i < 32; i++) {
         sigaction(i, NULL, &action);
-        assert_true(action.sa_handler == actions[i].sa_handler && !sigismember(&mask, i));
+        assert_true(action.sa_handler == actions[i].sa_handler);
+        assert_false(sigismember(&mask, i));
     }
     getrlimit(RLIMIT_NOFILE, &files);
     assert_int_equal(files.rlim_cur, 1000);
@@ -247,7 +248,8 @@ static void halt_and_reopen(void)
     embed_connection_end(left_open);
     SUCCEEDS(rqlite_node_close(left_open));
     left_open = 0;
-    assert_true(seen.leader == 0 && entry_count("/proc/self/fd") == files);
+    assert_true(seen.leader == 0);
+    assert_true(entry_count("/proc/self/fd") == files);
     reopen_and_check();
 }
 

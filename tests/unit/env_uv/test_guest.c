@@ -253,15 +253,19 @@ static void signals_run(struct env_job *j)
     (void)j;
     ASSERT(uselocale((locale_t)0) != LC_GLOBAL_LOCALE);
     ASSERT(pthread_sigmask(SIG_BLOCK, NULL, &mask) == 0);
-    ASSERT(sigismember(&mask, SIGINT) && sigismember(&mask, SIGCHLD) &&
-           !sigismember(&mask, SIGSEGV));
-    ASSERT(pipe(ends) == 0 && close(ends[0]) == 0);
-    ASSERT(write(ends[1], "x", 1) == -1 && close(ends[1]) == 0);
+    ASSERT(sigismember(&mask, SIGINT));
+    ASSERT(sigismember(&mask, SIGCHLD));
+    ASSERT(!sigismember(&mask, SIGSEGV));
+    ASSERT(pipe(ends) == 0);
+    ASSERT(close(ends[0]) == 0);
+    ASSERT(write(ends[1], "x", 1) == -1);
+    ASSERT(close(ends[1]) == 0);
     ASSERT(getrlimit(RLIMIT_FSIZE, &before) == 0);
     small = (struct rlimit){1, before.rlim_max};
     ASSERT(setrlimit(RLIMIT_FSIZE, &small) == 0);
     const int rc = env_file_write(t.file, "x", 1, 100);
-    ASSERT(setrlimit(RLIMIT_FSIZE, &before) == 0 && rc == ERR_IO);
+    ASSERT(setrlimit(RLIMIT_FSIZE, &before) == 0);
+    ASSERT(rc == ERR_IO);
 }
 
 static void test_signals_are_blocked_and_keep_their_dispositions(void **state)
@@ -275,7 +279,8 @@ static void test_signals_are_blocked_and_keep_their_dispositions(void **state)
         env_uv_run(t.env);
     }
     guest_destroy(client);
-    assert_true(signal(SIGPIPE, SIG_DFL) == SIG_DFL && signal(SIGXFSZ, SIG_DFL) == SIG_DFL);
+    assert_true(signal(SIGPIPE, SIG_DFL) == SIG_DFL);
+    assert_true(signal(SIGXFSZ, SIG_DFL) == SIG_DFL);
 }
 
 static void long_run(struct env_job *j)
@@ -285,9 +290,12 @@ static void long_run(struct env_job *j)
     (void)j;
     ASSERT(mem_group_zalloc(1000) != NULL); /* for the leak check */
     uv_sem_post(&t.signal);
-    ASSERT(!env_job_sleep(t.env, UINT64_MAX, NULL) && env_halted(t.env));
-    ASSERT(env_file_write(t.file, "b", 1, 0) == ERR_IO && env_file_sync(t.file) == ERR_IO);
-    ASSERT(env_file_truncate(t.file, 0) == ERR_IO && env_file_remove(t.env, file_path) == ERR_IO);
+    ASSERT(!env_job_sleep(t.env, UINT64_MAX, NULL));
+    ASSERT(env_halted(t.env));
+    ASSERT(env_file_write(t.file, "b", 1, 0) == ERR_IO);
+    ASSERT(env_file_sync(t.file) == ERR_IO);
+    ASSERT(env_file_truncate(t.file, 0) == ERR_IO);
+    ASSERT(env_file_remove(t.env, file_path) == ERR_IO);
     ASSERT(env_file_rename(t.env, file_path, lock_path) == ERR_IO);
     ASSERT(env_file_open(t.env, lock_path, 0, &f) == ERR_IO);
     env_error(t.env, "test", "a consequence of the halt");

@@ -108,7 +108,8 @@ static void test_request_and_response_are_passed_unchanged(void **state)
     f.ctx = &has_etag;
     assert_int_equal(env_fetch(env, &f, &cancel, &why), 0);
     assert_int_equal(f.status, 200);
-    assert_true(has_etag && slice_equal_str(buf_slice(&answer), "ok"));
+    assert_true(has_etag);
+    assert_true(slice_equal_str(buf_slice(&answer), "ok"));
     assert_int_equal(env_fetch(env, &f, &cancel, &why), ERR_TOO_BIG);
     buf_fini(&answer);
     finish();

@@ -163,11 +163,14 @@ static void test_numbers_keep_64_bits_and_report_overflow(void **state)
                      &arena);
     (void)json_next(&r);
     assert_int_equal(json_next(&r), JSON_NUMBER);
-    assert_true(r.integer == INT64_MIN && r.real == -0x1p63);
+    assert_true(r.integer == INT64_MIN);
+    assert_true(r.real == -0x1p63);
     (void)json_next(&r);
-    assert_true(r.integer == 0 && r.real == 0x1p63);
+    assert_true(r.integer == 0);
+    assert_true(r.real == 0x1p63);
     (void)json_next(&r);
-    assert_true(r.number_kind == JSON_INT64 && r.integer == 0);
+    assert_true(r.number_kind == JSON_INT64);
+    assert_true(r.integer == 0);
     (void)json_next(&r);
     assert_true(r.real < -1.7e308);
 }

@@ -216,7 +216,8 @@ static void test_a_slow_transaction_delays_no_commit_and_keeps_the_writer(void *
     pair_start(&first, &slow);
     submit(&other, &t.c, "INSERT INTO t(x) VALUES(1)");
     assert_int_equal(result(&first), 0);
-    assert_true(slow.began && !slow.done);
+    assert_true(slow.began);
+    assert_false(slow.done);
     assert_int_equal(result(&slow), 0);
     assert_int_equal(await(&other), 0);
     assert_int_equal(number(&t.a, "PRAGMA user_version"), 2);
@@ -294,7 +295,8 @@ static int writes_delayed_by(const struct thread *th, uint64_t limit_ms)
         count += world_now_ns(t.world) - began_ns > limit_ms * ENV_MS_NS;
         run_ms(20);
     }
-    assert_true(th->done && th->rc == 0);
+    assert_true(th->done);
+    assert_true(th->rc == 0);
     return count;
 }
 

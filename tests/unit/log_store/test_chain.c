@@ -88,7 +88,8 @@ static void power_failure(struct sim_disk *d, uint64_t limit, bool front_kept)
         fate[i] = (p.value < limit) == front_kept ? SIM_KEEP : SIM_DROP;
         kept += fate[i] == SIM_KEEP;
     }
-    assert_true(kept > 0 && kept < n);
+    assert_true(kept > 0);
+    assert_true(kept < n);
     sim_disk_power_cut_choose(d, fate);
     free(fate);
 }

@@ -356,8 +356,10 @@ static void test_all_parts_together_have_a_limit(void **state)
             pull(k);
     }
     assert_int_equal(k->rc, ERR_TIMEOUT);
-    assert_true(ms >= LIMIT_BACKUP_TOTAL_MS - 60000 && ms <= LIMIT_BACKUP_TOTAL_MS + 60000);
-    assert_true(k->parts > 60 && k->parts < PAGES);
+    assert_true(ms >= LIMIT_BACKUP_TOTAL_MS - 60000);
+    assert_true(ms <= LIMIT_BACKUP_TOTAL_MS + 60000);
+    assert_true(k->parts > 60);
+    assert_true(k->parts < PAGES);
 }
 
 static void test_the_limit_grows_with_the_bytes_sent(void **state)

@@ -113,8 +113,10 @@ static void test_what_was_canceled_has_changed_nothing(void **state)
     }
     for (int i = 0; i < WRITES; i++)
         expect_row(i, asked[i].rc == 0);
-    for (int i = 0; i < 2; i++)
-        assert_true(canceled[i] > 0 && done[i] > 0);
+    for (int i = 0; i < 2; i++) {
+        assert_true(canceled[i] > 0);
+        assert_true(done[i] > 0);
+    }
     world_destroy(t.world);
 }
 
@@ -182,7 +184,8 @@ static void test_what_an_operator_ended_has_changed_nothing(void **state)
         run_ms(100);
     }
     for (int i = 0; i < count; i++) {
-        assert_true(asked[i].answered && (asked[i].rc == 0 || asked[i].rc == ERR_SQL));
+        assert_true(asked[i].answered);
+        assert_true(asked[i].rc == 0 || asked[i].rc == ERR_SQL);
         expect_row(i, asked[i].rc == 0);
         ended += asked[i].rc != 0;
     }
@@ -222,7 +225,8 @@ static void test_a_group_that_is_ended_too_late_reports_success(void **state)
         run_ms(100);
         for (int i = 0; i < 2; i++) {
             expect_row(1000 + i, true);
-            assert_true(asked[i].answered && asked[i].rc == 0);
+            assert_true(asked[i].answered);
+            assert_true(asked[i].rc == 0);
         }
         world_destroy(t.world);
     }

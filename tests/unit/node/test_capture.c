@@ -259,7 +259,8 @@ static void test_another_voter_delivers_what_a_snapshot_skipped(void **state)
     assert_true(t.c.node->counters.installs > 0);
     leadership_transfer(&t.a, &t.c);
     run_ms(1000);
-    assert_true(t.c.node->view.role == RAFT_LEADER && k.rows == 0);
+    assert_true(t.c.node->view.role == RAFT_LEADER);
+    assert_true(k.rows == 0);
     end();
 }
 
@@ -275,7 +276,8 @@ static void test_changes_that_no_voter_has_are_reported(void **state)
     run_ms(500);
     k.fail_percent = 0;
     run_ms(2000);
-    assert_true(was_logged("max_queue_bytes is reached") && was_logged("delivery waits"));
+    assert_true(was_logged("max_queue_bytes is reached"));
+    assert_true(was_logged("delivery waits"));
     k.gap_allowed = true;
     end();
     assert_true(k.gaps > 0);

@@ -461,7 +461,8 @@ static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
     RUN_UNTIL(t.a.node->default_db->snapshot.stored.index > d->apply.state.complete_index);
     host_start(t.c.host, boot, &t.c);
     run_ms(20 * 1000);
-    assert_true(t.c.node->snapshot.fetch.index == 0 && t.c.node->counters.installs > 0);
+    assert_true(t.c.node->snapshot.fetch.index == 0);
+    assert_true(t.c.node->counters.installs > 0);
     rows_add("two", 1);
     rows_add("one", 1);
     host_start(t.b.host, boot, &t.b);

@@ -145,7 +145,8 @@ static void test_only_a_running_statement_delays_the_transfer_for_disk_space(voi
         RUN_UNTIL(answered(&deletes[i]));
         run_ms(1500);
         long_delete_submit(&deletes[i]);
-        assert_true(leads(&t.a) && t.a.node->space.low);
+        assert_true(leads(&t.a));
+        assert_true(t.a.node->space.low);
     }
     for (; leads(&t.a); run_ms(500)) {
         assert_false(answered(&deletes[1]));

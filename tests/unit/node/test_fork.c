@@ -128,7 +128,8 @@ static void test_a_fork_is_complete_or_absent(void **state)
         run_ms(150 * t.a.config.heartbeat_timeout_ms);
         const int64_t rows = rows_of(&t.c, "fork");
         assert_true(rows == ROWS || rows == ERR_NO_DATABASE);
-        assert_true(rows_of(&t.a, "fork") == rows && rows_of(&t.b, "fork") == rows);
+        assert_true(rows_of(&t.a, "fork") == rows);
+        assert_true(rows_of(&t.b, "fork") == rows);
         if (k.done && (k.rc == 0 || wire_changed_nothing(k.outcome)))
             assert_int_equal(rows == ROWS, k.rc == 0);
         absent += rows != ROWS;

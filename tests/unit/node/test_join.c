@@ -178,7 +178,8 @@ static void test_a_learner_can_become_a_read_replica(void **state)
         assert_true(world_step(t.world));
     host_post(t.b.host, 0, join_now, &t.b);
     run_ms(5000);
-    assert_true(t.b.joined && t.b.node->view.am_member);
+    assert_true(t.b.joined);
+    assert_true(t.b.node->view.am_member);
     assert_false(t.b.node->view.am_voter);
     world_destroy(t.world);
 }

@@ -179,7 +179,8 @@ static void test_a_node_that_is_removed_during_its_start_keeps_raft_running(void
     cluster_begin(3, false, shuts_down_when_removed);
     assert_true(host_call(t.a.host, remove_now, &t.a));
     run_ms(100 * 1000);
-    assert_true(removal.done && removal.rc == 0);
+    assert_true(removal.done);
+    assert_true(removal.rc == 0);
     assert_false(t.a.node->replication.stopped);
     node_cluster_ready(t.a.node);
     run_ms(5000);
@@ -217,7 +218,9 @@ static void test_a_learner_is_removed_while_it_catches_up(void **state)
     start_a_slow_join(&t.b, "b");
     assert_true(host_call(t.a.host, remove_now, &t.b));
     run_ms(1000);
-    assert_true(removal.done && removal.rc == 0 && t.b.refused);
+    assert_true(removal.done);
+    assert_true(removal.rc == 0);
+    assert_true(t.b.refused);
     assert_int_equal(node_conf(t.a.node)->count, 1);
     world_destroy(t.world);
 }
@@ -312,7 +315,8 @@ static void test_writes_are_not_slowed_down_forever(void **state)
     }
     assert_true(was_logged("writes are slowed down so that node b can catch up"));
     assert_int_equal(longest_ms, 128);
-    assert_true(t.a.node->snapshot.catch_up.learner.given_up && writer->pause_ms == 0);
+    assert_true(t.a.node->snapshot.catch_up.learner.given_up);
+    assert_true(writer->pause_ms == 0);
     world_destroy(t.world);
 }
 

@@ -64,7 +64,9 @@ static void test_more_commits_than_samples_stay_in_order_and_known(void **state)
     uint64_t before_ns = 0;
     for (uint64_t i = 1; i <= 3 * NODE_COMMIT_SAMPLES; i++) {
         uint64_t ns = latency_commit_ns(node, i);
-        assert_true(ns != 0 && ns >= before_ns && ns <= env_now_ns(node->env));
+        assert_true(ns != 0);
+        assert_true(ns >= before_ns);
+        assert_true(ns <= env_now_ns(node->env));
         assert_true(i < NODE_COMMIT_SAMPLES ||
                     ns == last_mark_ns); /* the newest stands for the rest */
         before_ns = ns;

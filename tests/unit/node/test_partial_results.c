@@ -335,7 +335,8 @@ static void test_each_part_comes_when_the_one_before_was_pulled(void **state)
     assert_int_equal(k->parts, 1);
     run_ms(LIMIT_PARTS_STALL_MS / 2);
     assert_int_equal(k->parts, 1);
-    assert_true(k->got_len >= PART_BYTES && k->got_len < PART_BYTES + 8);
+    assert_true(k->got_len >= PART_BYTES);
+    assert_true(k->got_len < PART_BYTES + 8);
     for (uint32_t n = 2; k->ends == 0; n++) {
         pull(k);
         assert_int_equal(k->parts + k->ends, n);

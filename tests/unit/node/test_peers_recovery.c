@@ -38,8 +38,12 @@ static void test_a_file_becomes_members_in_their_order(void **state)
     assert_true(c.members[0].id < c.members[1].id);
     const struct wire_member *a = conf_member_by_name(&c, slice_str("a"));
     const struct wire_member *b = conf_member_by_name(&c, slice_str("b c"));
-    assert_true(a->voter && !a->replica && strcmp(a->addr, "h:1") == 0);
-    assert_true(!b->voter && b->replica && strcmp(b->addr, "[::1]:2") == 0);
+    assert_true(a->voter);
+    assert_false(a->replica);
+    assert_true(strcmp(a->addr, "h:1") == 0);
+    assert_false(b->voter);
+    assert_true(b->replica);
+    assert_true(strcmp(b->addr, "[::1]:2") == 0);
 }
 
 static void test_invalid_files_are_refused_with_exact_texts(void **state)
@@ -479,12 +483,15 @@ static void test_a_snapshot_of_a_former_cluster_without_the_recovery_file_is_dam
     r.forced = true;
     r.conf = own;
     assert_int_equal(peers_recovery_confs(&r, &c, 10, &base), 0);
-    assert_true(base && c.count == 1 && c.at[0].index == 10);
+    assert_true(base);
+    assert_true(c.count == 1);
+    assert_true(c.at[0].index == 10);
     assert_int_equal(c.at[0].conf.cluster_id, 9);
     conf_list_push(
         &c, 11, &former); /* after the stored snapshot, by a node that joined later: not counted */
     assert_int_equal(peers_recovery_confs(&r, &c, 10, &base), 0);
-    assert_true(!base && c.count == 1);
+    assert_false(base);
+    assert_true(c.count == 1);
 }
 
 int main(void)

@@ -199,7 +199,10 @@ static void test_waits_wake_in_the_order_of_their_index_and_not_before(void **st
         assert_true(host_call(t.host, apply_to, &to));
         assert_int_equal(t.count, woken[i]);
     }
-    assert_true(t.order[0] == 1 && t.order[1] == 3 && t.order[2] == 2 && t.order[3] == 0);
+    assert_true(t.order[0] == 1);
+    assert_true(t.order[1] == 3);
+    assert_true(t.order[2] == 2);
+    assert_true(t.order[3] == 0);
 }
 
 static void test_a_reply_serves_only_reads_from_before_the_request(void **state)
@@ -210,8 +213,10 @@ static void test_a_reply_serves_only_reads_from_before_the_request(void **state)
     assert_true(host_call(t.host, ask_two_and_one, NULL));
     assert_true(host_call(t.host, answer, &r));
     assert_int_equal(t.count, 2);
-    assert_true(t.order[0] == 0 && t.order[1] == 1);
-    assert_true(t.waits[0].read_index.index == 11 && t.waits[0].read_index.term == 4);
+    assert_true(t.order[0] == 0);
+    assert_true(t.order[1] == 1);
+    assert_true(t.waits[0].read_index.index == 11);
+    assert_true(t.waits[0].read_index.term == 4);
     assert_int_equal(t.waits[2].read_index.index, 0);
     assert_int_equal(unsent(), 3);
 }

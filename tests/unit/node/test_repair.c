@@ -185,8 +185,9 @@ static void test_a_damaged_node_serves_nothing_but_still_votes(void **state)
     host_crash(t.a.host, HOST_CRASH_PROCESS); /* no leader */
     host_crash(t.b.host, HOST_CRASH_PROCESS);
     restart();
-    assert_true(t.c.open && t.c.node->default_db->snapshot.repair.exclusive &&
-                !t.c.node->default_db->db);
+    assert_true(t.c.open);
+    assert_true(t.c.node->default_db->snapshot.repair.exclusive);
+    assert_false(t.c.node->default_db->db);
     uint64_t last = t.c.node->view.last_index;
     host_start(t.a.host, boot, &t.a); /* two of three are a quorum: the damaged one votes */
     run_ms(20000);

@@ -155,7 +155,8 @@ static void test_reads_on_the_lagging_follower_do_not_wait_for_a_delay(void **st
         s.read = false;
         assert_true(host_call(f->host, read_now, &r));
         run_ms(DELAY_MS / 2);
-        assert_true(s.read && f->node->default_db->applied_index >= index);
+        assert_true(s.read);
+        assert_true(f->node->default_db->applied_index >= index);
     }
 }
 

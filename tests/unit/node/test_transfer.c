@@ -59,8 +59,8 @@ static void test_an_undisturbed_transfer_sends_each_chunk_once(void **state)
     begin(false);
     expect_equal();
     const struct node_counters *c = &t.b.node->counters;
-    assert_true(c->snapshot_receive.bytes > ROWS * ROW_BYTES &&
-                c->snapshot_receive.bytes < 2 * ROWS * ROW_BYTES);
+    assert_true(c->snapshot_receive.bytes > ROWS * ROW_BYTES);
+    assert_true(c->snapshot_receive.bytes < 2 * ROWS * ROW_BYTES);
     assert_int_equal(c->snapshot_receive.chunks, t.a.node->counters.snapshot_send.chunks);
     assert_int_equal(c->snapshot_receive.resumed + c->snapshot_receive.failed, 0);
     world_destroy(t.world);

@@ -634,7 +634,8 @@ static void test_canceled_at_any_time_it_leaves_nothing(void **state)
         expect_table();
     }
     print_message("%u canceled, %u were over before\n", canceled, installed);
-    assert_true(canceled > 50 && installed == 3);
+    assert_true(canceled > 50);
+    assert_true(installed == 3);
     world_destroy(t.world);
 }
 

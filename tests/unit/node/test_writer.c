@@ -105,7 +105,9 @@ static void test_other_entries_do_not_wait_for_a_long_write(void **state)
         assert_true(host_call(t.a.host, remove_c_now, &removed));
         submit(&read, &t.b, ROWS);
         run_ms(500);
-        assert_true(removed && answered(&read) && !answered(&long_one));
+        assert_true(removed);
+        assert_true(answered(&read));
+        assert_false(answered(&long_one));
         assert_int_equal(read.reply.value, 0);
         assert_int_equal(await(&long_one), 0);
         assert_true(long_one.reply.index > read.reply.index);
@@ -152,7 +154,8 @@ static void test_a_follower_waits_as_long_as_its_leader_works(void **state)
     submit(&other, &t.c, "INSERT INTO t(x) VALUES(1)");
     submit(&brief, &t.c, "INSERT INTO t(x) VALUES(0)");
     run_ms(31000);
-    assert_false(answered(&long_one) || answered(&other));
+    assert_false(answered(&long_one));
+    assert_false(answered(&other));
     assert_int_equal(brief.reply.rc, ERR_TIMEOUT);
     assert_int_equal(await(&long_one), 0);
     assert_int_equal(await(&other), 0);
@@ -211,7 +214,9 @@ static void test_nothing_is_answered_or_read_before_it_is_committed(void **state
         }
         run_ms(100);
         assert_int_equal(number(&t.a, ROWS), 0);
-        assert_false(answered(&calls[0]) || answered(&calls[1]) || answered(&calls[2]));
+        assert_false(answered(&calls[0]));
+        assert_false(answered(&calls[1]));
+        assert_false(answered(&calls[2]));
         host_resume(t.b.host);
         assert_int_equal(await(&calls[0]), 0);
         assert_int_equal(number(&t.a, ROWS), 1);
@@ -338,7 +343,8 @@ static void test_leadership_ends_in_the_step_that_proposes(void **state)
         run_ms(600);
         submit(&lost, &t.a, "INSERT INTO t(x) VALUES(100)");
         RUN_UNTIL(t.a.node->view.last_index > last || !leads(&t.a));
-        assert_true(t.a.node->view.last_index > last && !leads(&t.a));
+        assert_true(t.a.node->view.last_index > last);
+        assert_false(leads(&t.a));
         assert_int_equal(await(&lost), ERR_LEADERSHIP_LOST);
         assert_int_equal(t.a.node->default_db->write.writer.state, WRITER_IDLE);
         assert_false(is_unpublished());
@@ -476,7 +482,8 @@ static void test_a_node_stops_in_the_midst_of_a_write(void **state)
         else
             RUN_UNTIL(within_series(&t.b));
         stop_a();
-        assert_true(answered(&large) && (leads(&t.b) || leads(&t.c)));
+        assert_true(answered(&large));
+        assert_true(leads(&t.b) || leads(&t.c));
         host_crash(t.a.host, HOST_CRASH_PROCESS);
         host_start(t.a.host, boot, &t.a);
         run_ms(5000);

@@ -114,7 +114,8 @@ static void test_the_queue_is_fair(void **state)
         submit(&writes[i][1], &t.a, INSERT);
         assert_int_equal(step(&calls[i], WIRE_STEP_CONTINUE, INSERT), 0);
         run_ms(100);
-        assert_false(answered(&writes[i][0]) || (i + 1 < COUNT && answered(&calls[i + 1])));
+        assert_false(answered(&writes[i][0]));
+        assert_false(i + 1 < COUNT && answered(&calls[i + 1]));
         assert_int_equal(step(&calls[i], WIRE_STEP_COMMIT, NULL), 0);
     }
     expect_everywhere(ROWS, 3 * COUNT);
@@ -302,7 +303,8 @@ static void commits_submit(struct call *first, struct call *second)
     assert_int_equal(second->reply.value, 1);
     step_submit(second, WIRE_STEP_COMMIT, NULL);
     run_ms(100);
-    assert_false(answered(first) || answered(second));
+    assert_false(answered(first));
+    assert_false(answered(second));
     assert_int_equal(number(&t.a, ROWS), 0);
 }
 
@@ -429,7 +431,8 @@ static void test_a_node_that_stops_ends_holder_and_waiters(void **state)
     step_submit(&holder, WIRE_STEP_CONTINUE, ENDLESS "SELECT max(i) FROM c");
     RUN_UNTIL(t.a.node->default_db->write.writer.state == WRITER_RUNNING);
     stop_a();
-    assert_true(answered(&holder) && answered(&waiter));
+    assert_true(answered(&holder));
+    assert_true(answered(&waiter));
     assert_int_not_equal(holder.reply.rc, 0);
     host_crash(t.a.host, HOST_CRASH_PROCESS);
     host_start(t.a.host, boot, &t.a);

@@ -112,7 +112,8 @@ static void test_a_full_disk_only_delays_the_first_backup(void **state)
     struct env *env = env_sim_create(disk, 1);
     assert_int_equal(objstore_parse(env, slice_str(json), OBJSTORE_BACKUP, &config, &s, &why), 0);
     sim_disk_config(disk)->quota_bytes = 0;
-    assert_true(backup_upload(s, &rc) && rc == 0);
+    assert_true(backup_upload(s, &rc));
+    assert_true(rc == 0);
     objstore_free(s);
     env_sim_destroy(env);
     sim_disk_destroy(disk);

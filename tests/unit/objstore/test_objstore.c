@@ -291,7 +291,9 @@ static void test_settings_and_defaults(void **state)
                                 "SECRET\",\"access_key_id\":"
                                 "\"k\",\"region\":\"lab\",\"bucket\":\"b\",\"path\":\"p/q\"}}",
                                 &c);
-    assert_true(c.vacuum && c.no_compress && c.timestamp);
+    assert_true(c.vacuum);
+    assert_true(c.no_compress);
+    assert_true(c.timestamp);
     assert_int_equal(c.interval_ns, INT64_C(5400) * (int64_t)ENV_S_NS);
     assert_string_equal(s->s3.secret, "s3cret");
     assert_string_equal(s->s3.endpoint, "https://s3.lab.amazonaws.com");
@@ -302,7 +304,8 @@ static void test_settings_and_defaults(void **state)
                "9000/\",\"region\":\"r\"}}",
                &c);
     assert_int_equal(c.timeout_ns, INT64_C(30) * (int64_t)ENV_S_NS);
-    assert_false(c.continue_on_failure || c.vacuum);
+    assert_false(c.continue_on_failure);
+    assert_false(c.vacuum);
     assert_string_equal(objstore_destination(s), "https://minio.lan:9000/b/p");
     objstore_free(s);
     s = opened(OBJSTORE_BACKUP, "{\"interval\":1000000," S3 "}", &c);
@@ -390,7 +393,8 @@ static void test_a_directory_keeps_the_object_and_its_identifier(void **state)
     const struct objstore_found second = found_at(s, 0);
     assert_string_equal(second.mark.id, "12");
     assert_string_equal(second.mark.cluster, "c1");
-    assert_true(first.fingerprint > 1 && second.fingerprint != first.fingerprint);
+    assert_true(first.fingerprint > 1);
+    assert_true(second.fingerprint != first.fingerprint);
     assert_int_equal(objstore_get(s, to, INT64_C(1000000000), &cancel, &bytes, &why), 0);
     assert_int_equal(bytes, 3);
     expect_file(to, "2nd");

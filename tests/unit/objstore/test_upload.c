@@ -159,7 +159,8 @@ static void test_s3_continues_after_an_outage(void **state)
                                              .body = "<Error><Code>RequestTimeout</Code></Error>",
                                              .fails_at_end = true}),
         0);
-    assert_true(t.paused_ns > 300 * ENV_S_NS && t.sent < t.total + t.total / 50);
+    assert_true(t.paused_ns > 300 * ENV_S_NS);
+    assert_true(t.sent < t.total + t.total / 50);
 }
 
 static void test_gcs_continues_after_an_outage(void **state)
@@ -167,7 +168,8 @@ static void test_gcs_continues_after_an_outage(void **state)
     (void)state;
     assert_int_equal(upload(&objstore_gcs, (struct server){.failures = 90, .fails_at_end = true}),
                      0);
-    assert_true(t.paused_ns > 300 * ENV_S_NS && t.sent < t.total + t.total / 100);
+    assert_true(t.paused_ns > 300 * ENV_S_NS);
+    assert_true(t.sent < t.total + t.total / 100);
 }
 
 static void test_an_upload_without_progress_ends(void **state)

@@ -80,7 +80,8 @@ static inline bool body_right(struct slice body, uint32_t *number)
 static inline int app_greeted(void *ctx, peer_conn c, bool dialled, const struct wire_hello *h)
 {
     struct app *a = ctx;
-    assert_true(h->store_id != 0 && h->name.len > 0);
+    assert_true(h->store_id != 0);
+    assert_true(h->name.len > 0);
     if (a->greet_rc)
         return a->greet_rc;
     a->handshake_done++;
@@ -143,7 +144,8 @@ static inline int app_refusing(void *ctx, int rc, const struct wire_hello *h, st
 {
     struct app *a = ctx;
 
-    assert_true(rc != 0 && h->store_id != 0);
+    assert_true(rc != 0);
+    assert_true(h->store_id != 0);
     a->refusing++;
     return err_set(why, rc, "%s refuses %.*s", a->name, (int)h->name.len,
                    (const char *)h->name.data);

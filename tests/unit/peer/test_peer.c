@@ -698,7 +698,8 @@ static void test_same_seed_gives_the_same_history(void **state)
 {
     (void)state;
     struct world_hash a = rough_hour(26), b = rough_hour(26), c = rough_hour(27);
-    assert_true(a.a == b.a && a.b == b.b);
+    assert_true(a.a == b.a);
+    assert_true(a.b == b.b);
     assert_false(a.a == c.a && a.b == c.b);
 }
 

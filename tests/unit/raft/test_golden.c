@@ -87,7 +87,8 @@ static struct words split(char *line)
 static struct world_node *node_at(struct world *w, const struct words *s, uint32_t i)
 {
     uint64_t id = number_at(s, i);
-    assert_true(id >= 1 && id <= w->node_count);
+    assert_true(id >= 1);
+    assert_true(id <= w->node_count);
     return &w->nodes[id];
 }
 

@@ -233,7 +233,8 @@ static void test_a_node_does_not_campaign_as_its_predecessor(void **state)
     assert_int_equal(step_stored(r, &in, &out), 0);
     raft_view_get(r, &v);
     assert_int_equal(v.role, RAFT_FOLLOWER);
-    assert_false(v.am_member || v.am_voter);
+    assert_false(v.am_member);
+    assert_false(v.am_voter);
     raft_destroy(r);
 }
 
@@ -280,9 +281,11 @@ static void test_reads_beyond_the_bound_are_refused(void **state)
     in.u.stored_seq = no_op_order;
     assert_int_equal(raft_step(r, &in, &out), 0);
     assert_int_equal(out.reads.count, RAFT_READS_MAX);
-    for (uint64_t i = 0; i < RAFT_READS_MAX; i++) /* confirmed, though nothing is applied */
-        assert_true(out.reads.reads[i].ok && out.reads.reads[i].token == i &&
-                    out.reads.reads[i].index == 1);
+    for (uint64_t i = 0; i < RAFT_READS_MAX; i++) { /* confirmed, though nothing is applied */
+        assert_true(out.reads.reads[i].ok);
+        assert_true(out.reads.reads[i].token == i);
+        assert_true(out.reads.reads[i].index == 1);
+    }
     raft_destroy(r);
 }
 
@@ -309,7 +312,8 @@ static void test_more_unstored_outputs_than_the_ring_holds_count_late_but_right(
     assert_int_equal(raft_step(r, &in, &out), 0);
     raft_check(r);
     raft_view_get(r, &v);
-    assert_true(v.durable_index <= v.last_index - 1 && v.durable_index >= 1000);
+    assert_true(v.durable_index <= v.last_index - 1);
+    assert_true(v.durable_index >= 1000);
     in.u.stored_seq = last;
     assert_int_equal(raft_step(r, &in, &out), 0);
     raft_view_get(r, &v);
@@ -330,7 +334,8 @@ static void test_an_error_changes_nothing(void **state)
     in.u.propose.count = 1;
     in.u.propose.bytes = bytes;
     assert_int_equal(raft_step(r, &in, &out), ERR_NOT_LEADER);
-    assert_true(out.wake_ms >= 100 && out.wake_ms < 200);
+    assert_true(out.wake_ms >= 100);
+    assert_true(out.wake_ms < 200);
     in.kind = RAFT_IN_READ;
     assert_int_equal(raft_step(r, &in, &out), ERR_NOT_LEADER);
     in.kind = RAFT_IN_TRANSFER;

@@ -407,8 +407,12 @@ static void test_random_runs_keep_every_invariant(void **state)
         (unsigned long long)changes, (unsigned long long)installs, (unsigned long long)truncations);
     if (count < 100)
         return;
-    assert_true(elected > count && commits > 10 * count); /* the runs made progress */
-    assert_true(served > count && changes > count / 10 && truncations > count / 100);
+    /* the runs made progress */
+    assert_true(elected > count);
+    assert_true(commits > 10 * count);
+    assert_true(served > count);
+    assert_true(changes > count / 10);
+    assert_true(truncations > count / 100);
     assert_true(installs > count / 20);
 }
 

@@ -73,7 +73,8 @@ static void test_booleans(void **state)
     assert_true(o.insecure);
     assert_int_equal(parse("-i=maybe"), ERR_INVALID);
     assert_int_equal(parse("-iv"), 0);
-    assert_true(o.insecure && o.version);
+    assert_true(o.insecure);
+    assert_true(o.version);
 }
 
 static void test_errors_name_the_option(void **state)

@@ -178,7 +178,8 @@ static void test_search_agrees_with_trying_every_order(void **state)
         no += !want;
         sim_history_destroy(h);
     }
-    assert_true(yes > 4000 && no > 4000);
+    assert_true(yes > 4000);
+    assert_true(no > 4000);
 }
 
 /* ---- size ------------------------------------------------------------------------------------ */

@@ -106,7 +106,8 @@ static void test_an_update_costs_only_the_changed_pages(void **state)
     assert_int_equal(update_seal(f.stored, &m, &next), 0);
     sim_disk_stat(f.disk, &after);
     uint64_t journal = after.bytes_written - before.bytes_written;
-    assert_true(journal > 5 * 512 && journal <= 512 + 100 + 5 * (24 + 512) + 4 * (24 + 512) + 24);
+    assert_true(journal > 5 * 512);
+    assert_true(journal <= 512 + 100 + 5 * (24 + 512) + 4 * (24 + 512) + 24);
     assert_int_equal(update_apply(f.stored, 1), 0);
     assert_null(model_differs(f.stored, &next));
     field_fini(&f);
@@ -149,7 +150,8 @@ static void test_an_update_in_steps_leaves_little_for_its_end(void **state)
     sim_disk_stat(f.disk, &before);
     assert_int_equal(snapshot_update_apply(f.stored, UINT64_MAX, &done), 0);
     sim_disk_stat(f.disk, &after);
-    assert_true(done && after.bytes_written - before.bytes_written < 3000);
+    assert_true(done);
+    assert_true(after.bytes_written - before.bytes_written < 3000);
     assert_null(model_differs(f.stored, &next));
     field_fini(&f);
 }

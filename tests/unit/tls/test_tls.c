@@ -39,7 +39,8 @@ static void test_pieces_of_any_size_make_no_difference(void **state)
         assert_int_equal(acceptor.ended_rc, ERR_EOF);
         env_stream_close(acceptor.stream);
         world_run();
-        assert_true(!acceptor.stream && !dialer.stream);
+        assert_false(acceptor.stream);
+        assert_false(dialer.stream);
         buf_reset(&acceptor.got, 0);
         buf_reset(&dialer.got, 0);
         acceptor.ended = dialer.ended = acceptor.closed = dialer.closed = 0;

@@ -34,7 +34,9 @@ static UNUSED void on_opened(void *ctx, int rc)
 static UNUSED void on_data(void *ctx, struct slice bytes)
 {
     struct owner *o = ctx;
-    assert_true(bytes.len > 0 && o->ended == 0 && o->closed == 0);
+    assert_true(bytes.len > 0);
+    assert_true(o->ended == 0);
+    assert_true(o->closed == 0);
     buf_append_slice(&o->got, bytes);
     if (o->slow)
         env_stream_read_stop(o->stream);

@@ -156,7 +156,8 @@ static int w_write(struct env_stream *s, const struct slice *parts, size_t count
 {
     struct end *d = end_of(s);
     size_t total = 0;
-    assert_false(d->finishing || d->closed);
+    assert_false(d->finishing);
+    assert_false(d->closed);
     for (size_t i = 0; i < count; i++)
         total += parts[i].len;
     if (w_pending(s) + total > pending_max + world.window)
@@ -176,7 +177,8 @@ static const char *w_peer(const struct env_stream *s)
 static void w_finish(struct env_stream *s)
 {
     struct end *d = end_of(s);
-    assert_false(d->finishing || d->closed);
+    assert_false(d->finishing);
+    assert_false(d->closed);
     d->finishing = true;
 }
 static void w_close(struct env_stream *s)
@@ -401,7 +403,8 @@ static struct cert cert_make(const char *name, const struct cert *issuer)
     static long serial = 1;
     struct cert c = {.x509 = X509_new(), .key = EVP_EC_gen("P-256")};
     char san[300];
-    assert_true(c.x509 && c.key);
+    assert_true(c.x509);
+    assert_true(c.key);
     X509_set_version(c.x509, 2);
     ASN1_INTEGER_set(X509_get_serialNumber(c.x509), serial++);
     X509_gmtime_adj(X509_getm_notBefore(c.x509), -3600);

@@ -26,8 +26,10 @@ static void test_base64_has_the_vectors_of_its_standard(void **state)
         assert_int_equal(base64_append(&text, slice_of("foobar", i)), 0);
         assert_true(slice_equal_str(buf_slice(&text), texts[i]));
         buf_fini(&text);
-        assert_true(base64_decode(slice_str(texts[i]), bytes, i, &len) && len == i);
-        assert_true(base64_decode(unpadded, bytes, i, &len) && len == i);
+        assert_true(base64_decode(slice_str(texts[i]), bytes, i, &len));
+        assert_true(len == i);
+        assert_true(base64_decode(unpadded, bytes, i, &len));
+        assert_true(len == i);
         assert_memory_equal(bytes, "foobar", i);
         assert_true(i == 0 || !base64_decode(unpadded, bytes, i - 1, &len));
     }
@@ -54,11 +56,14 @@ static void test_dates_equal_those_of_the_c_library(void **state)
     for (time_t s = -62167219200; s <= 253402300799; s += 29 * 86400 + 3671) { /* years 0 to 9999 */
         const struct date d = date_of_seconds(s);
         assert_non_null(gmtime_r(&s, &t));
-        assert_true(d.year == t.tm_year + 1900 && (int)d.month == t.tm_mon + 1 &&
-                    (int)d.day == t.tm_mday);
-        assert_true((int)d.hour == t.tm_hour && (int)d.minute == t.tm_min &&
-                    (int)d.second == t.tm_sec);
-        assert_true(date_parse(date_text(d, text), &parsed) && date_seconds(&parsed) == s);
+        assert_true(d.year == t.tm_year + 1900);
+        assert_true((int)d.month == t.tm_mon + 1);
+        assert_true((int)d.day == t.tm_mday);
+        assert_true((int)d.hour == t.tm_hour);
+        assert_true((int)d.minute == t.tm_min);
+        assert_true((int)d.second == t.tm_sec);
+        assert_true(date_parse(date_text(d, text), &parsed));
+        assert_true(date_seconds(&parsed) == s);
     }
 }
 

@@ -41,9 +41,12 @@ static void test_round_trip(void **state)
         assert_int_equal(got.compress, (i & 4) != 0);
         assert_int_equal(got.table_count, i & 8 ? 3 : 0);
         if (i & 8) {
-            assert_true(wire_backup_next(&got.tables, &name) && slice_equal_str(name, "a"));
-            assert_true(wire_backup_next(&got.tables, &name) && name.len == 0);
-            assert_true(wire_backup_next(&got.tables, &name) && slice_equal_str(name, "two words"));
+            assert_true(wire_backup_next(&got.tables, &name));
+            assert_true(slice_equal_str(name, "a"));
+            assert_true(wire_backup_next(&got.tables, &name));
+            assert_true(name.len == 0);
+            assert_true(wire_backup_next(&got.tables, &name));
+            assert_true(slice_equal_str(name, "two words"));
         }
         assert_false(wire_backup_next(&got.tables, &name));
         buf_fini(&b);

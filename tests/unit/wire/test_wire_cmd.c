@@ -41,16 +41,23 @@ static void check_first_params(struct wire_cmd *c)
     struct wire_param p;
 
     assert_int_equal(wire_cmd_next_param(c, &p), 0);
-    assert_true(p.type == WIRE_NULL && p.name.len == 0);
+    assert_true(p.type == WIRE_NULL);
+    assert_true(p.name.len == 0);
     assert_int_equal(wire_cmd_next_param(c, &p), 0);
-    assert_true(p.type == WIRE_INTEGER && p.integer == INT64_MIN && slice_equal_str(p.name, "id"));
+    assert_true(p.type == WIRE_INTEGER);
+    assert_true(p.integer == INT64_MIN);
+    assert_true(slice_equal_str(p.name, "id"));
     assert_int_equal(wire_cmd_next_param(c, &p), 0);
-    assert_true(p.type == WIRE_REAL && p.real < -0.4 && p.real > -0.6);
+    assert_true(p.type == WIRE_REAL);
+    assert_true(p.real < -0.4);
+    assert_true(p.real > -0.6);
     assert_int_equal(wire_cmd_next_param(c, &p), 0);
-    assert_true(p.type == WIRE_TEXT && slice_equal_str(p.bytes, "text"));
+    assert_true(p.type == WIRE_TEXT);
+    assert_true(slice_equal_str(p.bytes, "text"));
     assert_int_equal(wire_cmd_next_param(c, &p), 0);
-    assert_true(p.type == WIRE_BLOB && slice_equal(p.bytes, slice_of(blob, 3)) &&
-                slice_equal_str(p.name, "b"));
+    assert_true(p.type == WIRE_BLOB);
+    assert_true(slice_equal(p.bytes, slice_of(blob, 3)));
+    assert_true(slice_equal_str(p.name, "b"));
     assert_int_equal(wire_cmd_next_param(c, &p), ERR_EOF);
 }
 
@@ -66,8 +73,11 @@ static void test_cmd_reads_back_what_was_built(void **state)
     wire_cmd_seal(b.data + b.start, buf_len(&b), 1234567890, 42);
     assert_int_equal(wire_cmd_open(buf_slice(&b), true, &c), ERR_PROTOCOL); /* never in the log */
     assert_int_equal(wire_cmd_open(buf_slice(&b), false, &c), 0);
-    assert_true(c.kind == WIRE_CMD_REQUEST && c.flags == WIRE_CMD_TRANSACTION);
-    assert_true(c.wall_ns == 1234567890 && c.build == 42 && c.statement_count == 2);
+    assert_true(c.kind == WIRE_CMD_REQUEST);
+    assert_true(c.flags == WIRE_CMD_TRANSACTION);
+    assert_true(c.wall_ns == 1234567890);
+    assert_true(c.build == 42);
+    assert_true(c.statement_count == 2);
     assert_true(slice_equal_str(c.idempotency_key, "key"));
     assert_int_equal(wire_cmd_next(&c, &sql, &params), 0);
     assert_true(slice_equal_str(sql, "INSERT INTO t VALUES(?,:id,?,?,:b)"));

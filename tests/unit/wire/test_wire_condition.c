@@ -59,7 +59,8 @@ static void test_condition_reads_back_apart_from_the_statements(void **state)
     expect_next(&condition, "SELECT a,b FROM t WHERE c=?", 1);
     expect_next(&condition, "", 2);
     assert_int_equal(wire_cmd_next_param(&condition, &p), 0);
-    assert_true(p.type == WIRE_INTEGER && p.integer == 7);
+    assert_true(p.type == WIRE_INTEGER);
+    assert_true(p.integer == 7);
     expect_next(&condition, "", 2);
     assert_int_equal(wire_cmd_next(&condition, &sql, &params), ERR_EOF);
     expect_next(&c, "DELETE FROM t WHERE c=?", 1);

@@ -168,14 +168,22 @@ static void test_all_parts_read_back_and_match_the_golden_file(void **state)
     assert_int_equal(delta_make(&b), 0);
     assert_int_equal(wire_cmd_open(buf_slice(&b), false, &c), ERR_PROTOCOL); /* never a request */
     assert_int_equal(wire_cmd_open(buf_slice(&b), true, &c), 0);
-    assert_true(c.kind == WIRE_CMD_DELTA && c.wall_ns == 1234567890 && c.build == 42);
+    assert_true(c.kind == WIRE_CMD_DELTA);
+    assert_true(c.wall_ns == 1234567890);
+    assert_true(c.build == 42);
     wire_delta_open(&c, &d);
-    assert_true(slice_equal_str(d.state, "state") && slice_equal_str(d.events, "{}"));
-    assert_true(wire_delta_next_page(&d.pages, &p) && p.file == 0 && p.crc == 0xA1B2C3D4);
-    assert_true(wire_delta_next_page(&d.pages, &p) && p.file == 1 && p.number == 2);
+    assert_true(slice_equal_str(d.state, "state"));
+    assert_true(slice_equal_str(d.events, "{}"));
+    assert_true(wire_delta_next_page(&d.pages, &p));
+    assert_true(p.file == 0);
+    assert_true(p.crc == 0xA1B2C3D4);
+    assert_true(wire_delta_next_page(&d.pages, &p));
+    assert_true(p.file == 1);
+    assert_true(p.number == 2);
     assert_false(wire_delta_next_page(&d.pages, &p));
     assert_true(wire_delta_next_command(&d.commands, &user, &sql));
-    assert_true(slice_equal_str(user, "ann") && slice_equal_str(sql, "DELETE FROM t"));
+    assert_true(slice_equal_str(user, "ann"));
+    assert_true(slice_equal_str(sql, "DELETE FROM t"));
     assert_false(wire_delta_next_command(&d.commands, &user, &sql));
     golden_dump(text, sizeof(text), "delta", buf_slice(&b).data, buf_len(&b));
     golden_check("wire_delta.txt", text);

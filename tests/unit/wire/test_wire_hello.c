@@ -38,8 +38,11 @@ static void test_hello_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_hello_put(&b, &h), 0);
     assert_int_equal(wire_hello_get(buf_slice(&b), &g), 0);
-    assert_true(g.cluster_id == 1 && g.store_id == 2 && g.id == 3 && g.expect_id == 4 &&
-                g.expect_store_id == 5);
+    assert_true(g.cluster_id == 1);
+    assert_true(g.store_id == 2);
+    assert_true(g.id == 3);
+    assert_true(g.expect_id == 4);
+    assert_true(g.expect_store_id == 5);
     assert_true(slice_equal_str(g.name, "n1"));
     assert_true(slice_equal_str(g.raft_addr, "h:4002"));
     assert_true(slice_equal_str(g.api_url, "http://h:4001"));
@@ -72,7 +75,8 @@ static void test_hello_of_a_later_version_is_read_as_far_as_it_is_known(void **s
     assert_int_equal(wire_hello_put(&b, &h), 0);
     (void)buf_append_slice(&b, slice_str("something new"));
     assert_int_equal(wire_hello_get(buf_slice(&b), &g), 0);
-    assert_true(g.protocol_max == WIRE_PROTOCOL_MAX + 1 && slice_equal_str(g.name, "n1"));
+    assert_true(g.protocol_max == WIRE_PROTOCOL_MAX + 1);
+    assert_true(slice_equal_str(g.name, "n1"));
     assert_int_equal(g.start_id, 6);
     note("hello of a later version", &b);
     buf_reset(&b, 0);

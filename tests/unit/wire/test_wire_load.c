@@ -32,13 +32,18 @@ static void test_loads_read_back_as_built(void **state)
     uint32_t params;
 
     assert_int_equal(load_open(WIRE_CMD_LOAD_CHUNK, 100, &c), 0);
-    assert_true(wire_cmd_loads(&c) && c.load.id == 77 && c.load.at == 12345678901);
+    assert_true(wire_cmd_loads(&c));
+    assert_true(c.load.id == 77);
+    assert_true(c.load.at == 12345678901);
     assert_int_equal(c.load.bytes.len, 100);
     assert_int_equal(wire_cmd_next(&c, &sql, &params), ERR_EOF); /* no statements */
     assert_int_equal(load_open(WIRE_CMD_LOAD_INSTALL, 0, &c), 0);
-    assert_true(c.load.at == 12345678901 && c.load.digest == 0xCAFE && c.load.bytes.len == 0);
+    assert_true(c.load.at == 12345678901);
+    assert_true(c.load.digest == 0xCAFE);
+    assert_true(c.load.bytes.len == 0);
     assert_int_equal(load_open(WIRE_CMD_LOAD_DROP, 0, &c), 0);
-    assert_true(c.load.id == 77 && c.load.at == 0);
+    assert_true(c.load.id == 77);
+    assert_true(c.load.at == 0);
 }
 
 static void test_chunks_have_a_size(void **state)

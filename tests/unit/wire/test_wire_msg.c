@@ -65,13 +65,24 @@ static void test_raft_append_carries_its_entries(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_raft_put(&b, &m, three), 0);
     assert_int_equal(wire_raft_get(buf_slice(&b), &g, see, &s), 0);
-    assert_true(g.kind == m.kind && g.from == 11 && g.to == 12 && g.term == 13);
-    assert_true(g.log_index == 14 && g.log_term == 15 && g.commit == 16 && g.read_round == 17);
-    assert_true(g.span.first == 15 && g.span.count == 3 && !g.granted && !g.transfer && !g.entries);
+    assert_true(g.kind == m.kind);
+    assert_true(g.from == 11);
+    assert_true(g.to == 12);
+    assert_true(g.term == 13);
+    assert_true(g.log_index == 14);
+    assert_true(g.log_term == 15);
+    assert_true(g.commit == 16);
+    assert_true(g.read_round == 17);
+    assert_true(g.span.first == 15);
+    assert_true(g.span.count == 3);
+    assert_false(g.granted);
+    assert_false(g.transfer);
+    assert_false(g.entries);
     assert_int_equal(s.count, 3);
     for (uint32_t i = 0; i < 3; i++) {
         assert_true(s.index[i] == 15 + i);
-        assert_true(s.entry[i].term == three[i].term && s.entry[i].kind == three[i].kind);
+        assert_true(s.entry[i].term == three[i].term);
+        assert_true(s.entry[i].kind == three[i].kind);
         assert_true(slice_equal(s.entry[i].payload, three[i].payload));
     }
     check_form(&b, raft_get);
@@ -100,8 +111,12 @@ static void test_raft_answers_keep_flags_and_hints(void **state)
             buf_reset(&b, 4096);
             assert_int_equal(wire_raft_put(&b, &m, NULL), 0);
             assert_int_equal(wire_raft_get(buf_slice(&b), &g, see, NULL), 0);
-            assert_true(g.kind == m.kind && g.granted == m.granted && g.transfer == m.transfer);
-            assert_true(g.hint_index == UINT64_MAX && g.hint_term == 8 && g.span.count == 0);
+            assert_true(g.kind == m.kind);
+            assert_true(g.granted == m.granted);
+            assert_true(g.transfer == m.transfer);
+            assert_true(g.hint_index == UINT64_MAX);
+            assert_true(g.hint_term == 8);
+            assert_true(g.span.count == 0);
         }
     note("raft snapshot answer, granted and transfer", &b);
     buf_fini(&b);
@@ -205,13 +220,16 @@ static void test_conf_round_trip_is_exact_to_the_padding(void **state)
     check_form(&b, conf_get);
     const struct wire_member *self = &conf_made.members[0];
     wire_conf_to_raft(&conf_read, self->id, self->store_id + 1, &r);
-    assert_true(r.members[0].predecessor && !r.members[1].predecessor);
+    assert_true(r.members[0].predecessor);
+    assert_false(r.members[1].predecessor);
     wire_conf_to_raft(&conf_read, self->id, self->store_id, &r);
-    assert_false(r.members[0].predecessor || r.members[1].predecessor);
+    assert_false(r.members[0].predecessor);
+    assert_false(r.members[1].predecessor);
     assert_int_equal(r.count, 2);
-    for (uint32_t i = 0; i < 2; i++)
-        assert_true(r.members[i].id == conf_made.members[i].id &&
-                    r.members[i].voter == conf_made.members[i].voter);
+    for (uint32_t i = 0; i < 2; i++) {
+        assert_true(r.members[i].id == conf_made.members[i].id);
+        assert_true(r.members[i].voter == conf_made.members[i].voter);
+    }
     note("conf, two members", &b);
     buf_truncate(&b, 0);
     conf_made.former[0] = (struct wire_former){98, WIRE_FORMER_PENDING};
@@ -311,9 +329,14 @@ static void test_join_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_join_put(&b, &j), 0);
     assert_int_equal(wire_join_get(buf_slice(&b), &g), 0);
-    assert_true(slice_equal(g.name, j.name) && slice_equal(g.addr, j.addr) && g.store_id == 5 &&
-                g.voter && !g.reserve && g.serial == 9);
-    assert_true(slice_equal(g.user, j.user) && slice_equal(g.password, j.password));
+    assert_true(slice_equal(g.name, j.name));
+    assert_true(slice_equal(g.addr, j.addr));
+    assert_true(g.store_id == 5);
+    assert_true(g.voter);
+    assert_false(g.reserve);
+    assert_true(g.serial == 9);
+    assert_true(slice_equal(g.user, j.user));
+    assert_true(slice_equal(g.password, j.password));
     check_form(&b, join_get);
     assert_int_equal(get_changed(&b, 8, 2, join_get), 0);
     assert_int_equal(get_changed(&b, 8, 4, join_get), ERR_PROTOCOL); /* no such flag */
@@ -337,8 +360,10 @@ static void test_answer_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_answer_put(&b, &a), 0);
     assert_int_equal(wire_answer_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == ERR_NOT_LEADER && g.cluster_id == 9);
-    assert_true(slice_equal(g.leader_addr, a.leader_addr) && slice_equal(g.text, a.text));
+    assert_true(g.rc == ERR_NOT_LEADER);
+    assert_true(g.cluster_id == 9);
+    assert_true(slice_equal(g.leader_addr, a.leader_addr));
+    assert_true(slice_equal(g.text, a.text));
     check_form(&b, answer_get);
     assert_int_equal(get_changed(&b, 0, 200, answer_get), ERR_PROTOCOL); /* no such failure */
     note("answer", &b);
@@ -403,8 +428,13 @@ static void test_meta_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_meta_put(&b, &m), 0);
     assert_int_equal(wire_meta_get(buf_slice(&b), &g), 0);
-    assert_true(g.commit_index == 1 && g.applied_index == 2 && g.term == 3 && !g.leader && g.ready);
-    assert_true(slice_equal(g.api_url, m.api_url) && slice_equal(g.version, m.version));
+    assert_true(g.commit_index == 1);
+    assert_true(g.applied_index == 2);
+    assert_true(g.term == 3);
+    assert_false(g.leader);
+    assert_true(g.ready);
+    assert_true(slice_equal(g.api_url, m.api_url));
+    assert_true(slice_equal(g.version, m.version));
     check_form(&b, meta_get);
     assert_int_equal(get_changed(&b, 24, 4, meta_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 24, 8, meta_get), ERR_PROTOCOL);
@@ -418,8 +448,10 @@ static void test_meta_round_trip(void **state)
     assert_int_equal(wire_meta_put(&b, &m), 0);
     assert_int_equal(wire_meta_get(buf_slice(&b), &g), 0);
     assert_int_equal(g.behind_count, 2);
-    assert_true(g.behind[0].id == 7 && g.behind[0].entries == 1000 &&
-                g.behind[0].why == WIRE_BEHIND_SILENT && g.behind[1].why == WIRE_BEHIND_SLOW);
+    assert_true(g.behind[0].id == 7);
+    assert_true(g.behind[0].entries == 1000);
+    assert_true(g.behind[0].why == WIRE_BEHIND_SILENT);
+    assert_true(g.behind[1].why == WIRE_BEHIND_SLOW);
     assert_int_equal(get_changed(&b, len, 0, meta_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, len + 17, 5, meta_get), ERR_PROTOCOL);
     note("meta of a leader", &b);
@@ -428,8 +460,11 @@ static void test_meta_round_trip(void **state)
     buf_truncate(&b, 0);
     assert_int_equal(wire_meta_put(&b, &m), 0);
     assert_int_equal(wire_meta_get(buf_slice(&b), &g), 0);
-    assert_true(g.usage.known && g.usage.disk_bytes == 4 && g.usage.memory_bytes == 5 &&
-                g.usage.contact_ms == 6 && g.behind_count == 2);
+    assert_true(g.usage.known);
+    assert_true(g.usage.disk_bytes == 4);
+    assert_true(g.usage.memory_bytes == 5);
+    assert_true(g.usage.contact_ms == 6);
+    assert_true(g.behind_count == 2);
     buf_fini(&b);
 }
 
@@ -448,7 +483,9 @@ static void test_index_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_index_put(&b, &a), 0);
     assert_int_equal(wire_index_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == 0 && g.term == 7 && g.index == 41);
+    assert_true(g.rc == 0);
+    assert_true(g.term == 7);
+    assert_true(g.index == 41);
     refuse_other_lengths(buf_slice(&b), index_get);
     assert_int_equal(get_changed(&b, 2, 0, index_get), ERR_PROTOCOL);  /* success without a term */
     assert_int_equal(get_changed(&b, 10, 0, index_get), ERR_PROTOCOL); /* or without an index */
@@ -457,7 +494,9 @@ static void test_index_round_trip(void **state)
     buf_reset(&b, 1 << 20);
     assert_int_equal(wire_index_put(&b, &refused), 0);
     assert_int_equal(wire_index_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == ERR_NOT_LEADER && g.term == 0 && g.index == 0);
+    assert_true(g.rc == ERR_NOT_LEADER);
+    assert_true(g.term == 0);
+    assert_true(g.index == 0);
     note("no index", &b);
     buf_fini(&b);
 }
@@ -491,11 +530,20 @@ static void test_forward_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_forward_put(&b, &f), 0);
     assert_int_equal(wire_forward_get(buf_slice(&b), &g), 0);
-    assert_true(g.kind == f.kind && g.level == f.level && g.encode_options == 0x8001);
-    assert_true(g.timeout_ms == 10 && g.linearizable_timeout_ms == 20 && g.db_timeout_ns == 30);
-    assert_true(g.wait_index == INT64_MAX && g.repeated && g.begin_index == 77);
-    assert_true(slice_equal(g.payload, f.payload) && g.in_parts);
-    assert_true(g.further && slice_equal(g.user, f.user) && slice_equal(g.password, f.password));
+    assert_true(g.kind == f.kind);
+    assert_true(g.level == f.level);
+    assert_true(g.encode_options == 0x8001);
+    assert_true(g.timeout_ms == 10);
+    assert_true(g.linearizable_timeout_ms == 20);
+    assert_true(g.db_timeout_ns == 30);
+    assert_true(g.wait_index == INT64_MAX);
+    assert_true(g.repeated);
+    assert_true(g.begin_index == 77);
+    assert_true(slice_equal(g.payload, f.payload));
+    assert_true(g.in_parts);
+    assert_true(g.further);
+    assert_true(slice_equal(g.user, f.user));
+    assert_true(slice_equal(g.password, f.password));
     check_form(&b, forward_get);
     assert_int_equal(get_changed(&b, 0, 0, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 0, WIRE_HTTP + 1, forward_get), ERR_PROTOCOL);
@@ -523,7 +571,8 @@ static void test_order_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_member_request_put(&b, &o), 0);
     assert_int_equal(wire_member_request_get(buf_slice(&b), &g), 0);
-    assert_true(slice_equal(g.name, o.name) && slice_equal(g.user, o.user));
+    assert_true(slice_equal(g.name, o.name));
+    assert_true(slice_equal(g.user, o.user));
     assert_true(slice_equal(g.password, o.password));
     check_form(&b, order_get);
     note("order", &b);
@@ -551,11 +600,15 @@ static void test_forward_answer_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_forward_answer_put(&b, &a), 0);
     assert_int_equal(wire_forward_answer_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == ERR_SQL && g.outcome == a.outcome && g.raft_index == 41);
+    assert_true(g.rc == ERR_SQL);
+    assert_true(g.outcome == a.outcome);
+    assert_true(g.raft_index == 41);
     assert_int_equal(get_changed(&b, 3, WIRE_OUTCOME_COMMITTED + 1, forward_answer_get),
                      ERR_PROTOCOL);
     assert_memory_equal(&g.phases, &a.phases, sizeof(g.phases));
-    assert_true(slice_equal(g.text, a.text) && slice_equal(g.body, a.body) && !g.more);
+    assert_true(slice_equal(g.text, a.text));
+    assert_true(slice_equal(g.body, a.body));
+    assert_false(g.more);
     check_form(&b, forward_answer_get);
     assert_int_equal(get_changed(&b, 2, 1, forward_answer_get),
                      ERR_PROTOCOL); /* a failure has no more */
@@ -565,7 +618,10 @@ static void test_forward_answer_round_trip(void **state)
     a = (struct wire_forward_answer){.more = true, .body = slice_str("R[1")};
     assert_int_equal(wire_forward_answer_put(&b, &a), 0);
     assert_int_equal(wire_forward_answer_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == 0 && g.more && slice_equal(g.body, a.body) && g.text.len == 0);
+    assert_true(g.rc == 0);
+    assert_true(g.more);
+    assert_true(slice_equal(g.body, a.body));
+    assert_true(g.text.len == 0);
     note("forward answer, more", &b);
     buf_fini(&b);
 }
@@ -589,7 +645,8 @@ static void test_forward_pull_round_trip(void **state)
         buf_init(&b, 64);
         assert_int_equal(wire_forward_pull_put(&b, &p), 0);
         assert_int_equal(wire_forward_pull_get(buf_slice(&b), &g), 0);
-        assert_true(g.stop == p.stop && g.cancel == p.cancel);
+        assert_true(g.stop == p.stop);
+        assert_true(g.cancel == p.cancel);
         check_form(&b, forward_pull_get);
         assert_int_equal(get_changed(&b, 0, 4, forward_pull_get), ERR_PROTOCOL);
         note(names[kind], &b);
@@ -623,8 +680,13 @@ static void test_snapshot_request_and_chunk_round_trip(void **state)
     buf_init(&b, 1 << 20);
     assert_int_equal(wire_snapshot_req_put(&b, &q), 0);
     assert_int_equal(wire_snapshot_req_get(buf_slice(&b), &p), 0);
-    assert_true(p.transfer == 7 && p.index == 1000 && p.next == 3 && p.window == 4 && p.zstd);
-    assert_true(p.last_resort && slice_equal(p.summary, q.summary));
+    assert_true(p.transfer == 7);
+    assert_true(p.index == 1000);
+    assert_true(p.next == 3);
+    assert_true(p.window == 4);
+    assert_true(p.zstd);
+    assert_true(p.last_resort);
+    assert_true(slice_equal(p.summary, q.summary));
     check_form(&b, snapshot_req_get);
     assert_int_equal(get_changed(&b, 0, 0, snapshot_req_get), ERR_PROTOCOL); /* goes on with none */
     assert_int_equal(get_changed(&b, 20, 0, snapshot_req_get), ERR_PROTOCOL);
@@ -633,8 +695,11 @@ static void test_snapshot_request_and_chunk_round_trip(void **state)
     buf_reset(&b, 1 << 20);
     assert_int_equal(wire_snapshot_res_put(&b, &a), 0);
     assert_int_equal(wire_snapshot_res_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == 0 && g.transfer == 7 && g.seq == 3 && g.packed &&
-                slice_equal(g.chunk, a.chunk));
+    assert_true(g.rc == 0);
+    assert_true(g.transfer == 7);
+    assert_true(g.seq == 3);
+    assert_true(g.packed);
+    assert_true(slice_equal(g.chunk, a.chunk));
     check_form(&b, snapshot_res_get);
     assert_int_equal(get_changed(&b, 0, 1, snapshot_res_get),
                      ERR_PROTOCOL); /* a failure with a chunk */
@@ -645,7 +710,8 @@ static void test_snapshot_request_and_chunk_round_trip(void **state)
     a = (struct wire_snapshot_res){.rc = ERR_BUSY, .text = slice_str("later")};
     assert_int_equal(wire_snapshot_res_put(&b, &a), 0);
     assert_int_equal(wire_snapshot_res_get(buf_slice(&b), &g), 0);
-    assert_true(g.rc == ERR_BUSY && slice_equal(g.text, a.text));
+    assert_true(g.rc == ERR_BUSY);
+    assert_true(slice_equal(g.text, a.text));
     note("no snapshot", &b);
     buf_fini(&b);
 }
