@@ -139,5 +139,7 @@ int bench_options_parse(int argc, const char *const *argv, struct bench_options 
     if (outcome == CLI_BAD)
         (void)fprintf(stderr, "%s\n", why.text);
     (void)fputs(usage, stderr);
-    return outcome == CLI_HELP ? 0 : outcome == CLI_BAD ? 2 : 1;
+    if (outcome == CLI_HELP)
+        return 0;
+    return outcome == CLI_BAD ? 2 : 1;
 }

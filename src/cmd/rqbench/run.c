@@ -138,14 +138,22 @@ static void entry_send(struct sender *s)
 /* Sends the next request of a transaction. good: the previous one succeeded. */
 static void transaction_continue(struct sender *s, bool good)
 {
-    const enum step step = !good ? STEP_ROLLBACK : s->unsent.len > 0 ? STEP_STATEMENT : STEP_COMMIT;
+    enum step step = STEP_STATEMENT;
+    const char *path_suffix = "";
+    struct slice body = slice_str("");
     char path[CHECK_ID_MAX + 32];
-    (void)snprintf(path, sizeof(path), "/db/transaction/%s%s", s->id,
-                   step == STEP_ROLLBACK ? "/rollback"
-                   : step == STEP_COMMIT ? "/commit"
-                                         : "");
-    request_send(s, step, slice_str(path),
-                 step == STEP_STATEMENT ? text_cut(&s->unsent, '\n') : slice_str(""));
+
+    if (!good) {
+        step = STEP_ROLLBACK;
+        path_suffix = "/rollback";
+    } else if (s->unsent.len == 0) {
+        step = STEP_COMMIT;
+        path_suffix = "/commit";
+    } else {
+        body = text_cut(&s->unsent, '\n');
+    }
+    (void)snprintf(path, sizeof(path), "/db/transaction/%s%s", s->id, path_suffix);
+    request_send(s, step, slice_str(path), body);
 }
 
 static bool step_succeeded(struct sender *s, const struct http_client_reply *reply)

@@ -85,12 +85,14 @@ static int workload_load(struct session *s, struct err_text *why)
 static void path_build(struct session *s)
 {
     const struct bench_options *o = s->options;
-    const char *flag = o->queued ? "queue" : o->transaction ? "transaction" : NULL;
-    (void)snprintf(s->path, sizeof(s->path), "%s%s%s", o->path,
-                   !flag                  ? ""
-                   : strchr(o->path, '?') ? "&"
-                                          : "?",
-                   flag ? flag : "");
+    const char *separator = strchr(o->path, '?') ? "&" : "?";
+
+    if (o->queued)
+        (void)snprintf(s->path, sizeof(s->path), "%s%squeue", o->path, separator);
+    else if (o->transaction)
+        (void)snprintf(s->path, sizeof(s->path), "%s%stransaction", o->path, separator);
+    else
+        (void)snprintf(s->path, sizeof(s->path), "%s", o->path);
 }
 
 static void server_add(struct session *s, const char *address)

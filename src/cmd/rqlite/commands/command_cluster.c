@@ -68,8 +68,8 @@ void command_extensions(struct session *s, const struct statement_words *w)
 /* ---- changes of the cluster ------------------------------------------------------------------ */
 
 /* Sends a change, like session_fetch. id: of the node that it concerns; NULL: none. */
-static const struct client_reply *order(struct session *s, const char *method, const char *path,
-                                        const char *id)
+static const struct client_reply *change_send(struct session *s, const char *method,
+                                              const char *path, const char *id)
 {
     const bool removes = strcmp(method, "DELETE") == 0; /* for rqlite's header and message */
     struct buf body;
@@ -107,7 +107,7 @@ void command_ready(struct session *s, const struct statement_words *w)
 void command_remove(struct session *s, const struct statement_words *w)
 {
 
-    const struct client_reply *reply = order(s, "DELETE", "remove", w->all);
+    const struct client_reply *reply = change_send(s, "DELETE", "remove", w->all);
     if (reply && buf_len(&reply->body))
         (void)printf("%.*s", (int)buf_len(&reply->body),
                      (const char *)buf_slice(&reply->body).data);
@@ -115,7 +115,7 @@ void command_remove(struct session *s, const struct statement_words *w)
 
 void command_stepdown(struct session *s, const struct statement_words *w)
 {
-    (void)order(s, "POST", "leader?wait=true", w->count > 0 ? w->all : NULL);
+    (void)change_send(s, "POST", "leader?wait=true", w->count > 0 ? w->all : NULL);
 }
 
 void command_snapshot(struct session *s, const struct statement_words *w)
@@ -128,12 +128,12 @@ void command_snapshot(struct session *s, const struct statement_words *w)
         return;
     }
     (void)snprintf(path, sizeof(path), "snapshot?trailing_logs=%llu", (unsigned long long)trailing);
-    (void)order(s, "POST", path, NULL);
+    (void)change_send(s, "POST", path, NULL);
 }
 
 void command_reap(struct session *s, const struct statement_words *w)
 {
-    const struct client_reply *reply = order(s, "POST", "reap", NULL);
+    const struct client_reply *reply = change_send(s, "POST", "reap", NULL);
 
     (void)w;
     if (reply)

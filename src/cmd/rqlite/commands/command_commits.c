@@ -32,9 +32,11 @@ static bool arguments_parse(const struct statement_words *w, struct search *s)
             http_percent_encode(&s->filter, slice_str(w->words[i]), false);
             continue;
         }
-        uint64_t *number = strcmp(word, "--limit") == 0    ? &s->left
-                           : strcmp(word, "--before") == 0 ? &s->before
-                                                           : NULL;
+        uint64_t *number = NULL;
+        if (strcmp(word, "--limit") == 0)
+            number = &s->left;
+        else if (strcmp(word, "--before") == 0)
+            number = &s->before;
         if (!number || !text_number(slice_str(w->words[i]), INT64_MAX, number) || *number == 0)
             return false;
     }

@@ -83,19 +83,22 @@ void command_backup(struct session *s, const struct statement_words *w)
 /* Appends the comma-separated names, without surrounding spaces, as one query parameter. */
 static void put_tables(struct buf *path, const struct statement_words *w)
 {
-    bool any = false, between = false;
+    bool has_name = false, after_comma = false;
 
     for (size_t i = 1; i < w->count; i++) {
-        if (any && !between && w->words[i][0] != ',')
+        if (has_name && !after_comma && w->words[i][0] != ',')
             (void)buf_append_str(path, "%20"); /* a space within a name */
         for (const char *c = w->words[i]; *c != '\0'; c++) {
             if (*c == ',') {
-                between = true;
+                after_comma = true;
                 continue;
             }
-            (void)buf_append_str(path, !any ? "&tables=" : between ? "%2C" : "");
-            any = true;
-            between = false;
+            if (!has_name)
+                (void)buf_append_str(path, "&tables=");
+            else if (after_comma)
+                (void)buf_append_str(path, "%2C");
+            has_name = true;
+            after_comma = false;
             http_percent_encode(path, slice_of(c, 1), false);
         }
     }
@@ -131,9 +134,12 @@ static FILE *source_open(struct session *s, const char *path, enum source *kind)
         /* Its size is unknown, and its first bytes cannot be read again. */
         session_error(s, "%s is not a regular file: copy it to one, or run SQL with .read", path);
     } else {
-        *kind = memcmp(head, magic, sizeof(head)) == 0 ? SOURCE_SQLITE
-                : memcmp(head, "\x1f\x8b", 2) == 0     ? SOURCE_GZIP
-                                                       : SOURCE_TEXT;
+        if (memcmp(head, magic, sizeof(head)) == 0)
+            *kind = SOURCE_SQLITE;
+        else if (memcmp(head, "\x1f\x8b", 2) == 0)
+            *kind = SOURCE_GZIP;
+        else
+            *kind = SOURCE_TEXT;
         return f;
     }
     (void)fclose(f);
@@ -156,6 +162,14 @@ static bool status_check(struct session *s)
     return false;
 }
 
+/* Prints a number of a result. The server omits a number that is 0. */
+static void number_print(const char *label, struct slice digits)
+{
+    if (digits.len == 0)
+        digits = slice_str("0");
+    (void)printf("%s: %.*s\n", label, (int)digits.len, (const char *)digits.data);
+}
+
 static void say_restored(struct session *s, const struct json_value *root, enum source kind)
 {
     const struct json_value *results = json_member(root, "results"),
@@ -171,10 +185,10 @@ static void say_restored(struct session *s, const struct json_value *root, enum 
     } else if (!results && kind != SOURCE_SQLITE) {
         session_error(s, "unexpected results length: 0");
     } else {
-        if (first && kind != SOURCE_SQLITE)
-            (void)printf("last inserted ID: %.*s\nrows affected: %.*s\n", id.len ? (int)id.len : 1,
-                         id.len ? (const char *)id.data : "0", rows.len ? (int)rows.len : 1,
-                         rows.len ? (const char *)rows.data : "0");
+        if (first && kind != SOURCE_SQLITE) {
+            number_print("last inserted ID", id);
+            number_print("rows affected", rows);
+        }
         (void)printf("Database restored successfully.\n");
     }
 }

@@ -78,7 +78,8 @@ static int digits_keep(char *number)
     return len;
 }
 
-/* number: the text of real; it is overwritten. */
+/* Returns true if the double does not have all digits of the text that it was parsed from. That
+ * text, `number`, is overwritten. */
 static bool loses_digits(char *number, double real)
 {
     char printed[80];
@@ -104,8 +105,10 @@ static unsigned changed_by(struct slice text)
         return magnitude > UINT64_C(1) << 53 ? NOT_REAL : 0;
     errno = 0;
     double real = strtod(copy, &end);
-    return *end || errno || !strpbrk(copy, ".eE") || loses_digits(copy, real) ? NOT_NUMBER
-                                                                              : NOT_INTEGER;
+    const bool is_real = *end == '\0' && errno == 0 && strpbrk(copy, ".eE");
+    if (!is_real || loses_digits(copy, real))
+        return NOT_NUMBER;
+    return NOT_INTEGER;
 }
 
 static void value_note(struct import *m, size_t column, struct slice text)
@@ -154,12 +157,18 @@ static const struct json_value *first_error(const struct json_value *root, size_
     return NULL;
 }
 
-/* Sends the rows. Returns 1; 0 after an error of a statement, with *error and *place; -1 after
- * printing a message. */
-static int send_rows(struct import *m, bool single, struct err_text *error, size_t *place)
+enum send_result {
+    SEND_WRITTEN,
+    SEND_STATEMENT_FAILED, /* nothing was written; *error and *place describe the statement */
+    SEND_FAILED,           /* a message was printed */
+};
+
+/* Sends the collected rows as one transaction. single: each row gets its own statement. */
+static enum send_result send_rows(struct import *m, bool single, struct err_text *error,
+                                  size_t *place)
 {
     struct buf body, create;
-    int outcome = -1;
+    enum send_result outcome = SEND_FAILED;
 
     buf_init(&body, SIZE_MAX / 4);
     buf_init(&create, 1 << 24);
@@ -170,11 +179,14 @@ static int send_rows(struct import *m, bool single, struct err_text *error, size
     } else if (query_send(m->session, "db/execute?transaction=", buf_slice(&body))) {
         const struct json_value *root = client_reply(m->session->client)->json;
         const struct json_value *first = first_error(root, place);
-        outcome = !root ? -1 : first ? 0 : 1;
-        if (!root)
+        if (!root) {
             (void)fail(m, "the response is not one of rqlite's");
-        if (first)
+        } else if (first) {
             err_set(error, ERR_SQL, "%.*s", (int)first->text.len, (const char *)first->text.data);
+            outcome = SEND_STATEMENT_FAILED;
+        } else {
+            outcome = SEND_WRITTEN;
+        }
     }
     buf_fini(&create);
     buf_fini(&body);
@@ -205,14 +217,15 @@ static bool flush_rows(struct import *m)
         insert_clear(&m->insert);
         return true;
     }
-    if (m->insert.rows == 0 && !(m->create && m->rows == 0 && m->ended))
+    const bool creates_empty_table = m->create && m->rows == 0 && m->ended;
+    if (m->insert.rows == 0 && !creates_empty_table)
         return true;
-    int outcome = send_rows(m, false, &error, &place);
-    if (outcome == 0 && m->insert.rows > 1) /* nothing was written: find out which row failed */
+    enum send_result outcome = send_rows(m, false, &error, &place);
+    if (outcome == SEND_STATEMENT_FAILED && m->insert.rows > 1) /* find out which row failed */
         outcome = send_rows(m, true, &error, &place);
-    if (outcome == 0)
+    if (outcome == SEND_STATEMENT_FAILED)
         explain(m, error.text, place);
-    if (outcome != 1)
+    if (outcome != SEND_WRITTEN)
         return false;
     m->rows += m->insert.rows;
     insert_clear(&m->insert);
@@ -269,7 +282,8 @@ static bool value_of_json(struct import *m, size_t column, const struct json_val
         insert_json(&m->insert, slice_str("null"));
     } else if (v->kind == JSON_VALUE_NUMBER) {
         /* The server would round a number to a double, also for a column of text. */
-        if (((m->kinds ? m->kinds[column] : changed_by(v->text)) & NOT_NUMBER) == NOT_NUMBER)
+        const unsigned kinds = m->kinds ? m->kinds[column] : changed_by(v->text);
+        if ((kinds & NOT_NUMBER) == NOT_NUMBER)
             rc = insert_text(&m->insert, v->text);
         else
             insert_json(&m->insert, v->text);
@@ -392,7 +406,7 @@ static bool is_number(const char *text, uint64_t *number)
 static bool options_take(struct import *m, const struct statement_words *w)
 {
     for (size_t i = 0; i < w->count; i++) {
-        const char *word = w->words[i], *next = w->words[i + 1];
+        const char *word = w->words[i];
         bool good = true;
         if (strcmp(word, "--csv") == 0)
             m->format = FORMAT_CSV;
@@ -403,11 +417,11 @@ static bool options_take(struct import *m, const struct statement_words *w)
         else if (strcmp(word, "--create") == 0)
             m->create = true;
         else if (strcmp(word, "--skip") == 0)
-            good = is_number(next, &m->skip) && ++i;
+            good = is_number(w->words[++i], &m->skip);
         else if (strcmp(word, "--batch") == 0)
-            good = is_number(next, &m->batch_rows) && m->batch_rows > 0 && ++i;
+            good = is_number(w->words[++i], &m->batch_rows) && m->batch_rows > 0;
         else if (strcmp(word, "--columns") == 0)
-            good = (m->columns = next) != NULL && ++i;
+            good = (m->columns = w->words[++i]) != NULL;
         else if (strncmp(word, "--", 2) == 0)
             good = false;
         else if (!m->path)
@@ -463,8 +477,10 @@ static bool pipe_copy(struct import *m)
     char chunk[BUFSIZ];
     size_t got = 1;
 
-    while (copy && got > 0 && !ferror(copy) && !interrupt_pending())
-        (void)fwrite(chunk, 1, got = fread(chunk, 1, sizeof(chunk), m->file), copy);
+    while (copy && got > 0 && !ferror(copy) && !interrupt_pending()) {
+        got = fread(chunk, 1, sizeof(chunk), m->file);
+        (void)fwrite(chunk, 1, got, copy);
+    }
     bool good = got == 0 && !ferror(m->file) && fflush(copy) == 0;
     if (copy) {
         (void)fclose(m->file);

@@ -81,6 +81,12 @@ static int value_add(struct launch *l, struct values *values, char *value, const
     return 0;
 }
 
+static int option_refuse(struct launch *l, struct slice name)
+{
+    return err_set(&l->why, ERR_INVALID, "%.*s is no option, or lacks its value; see -h",
+                   (int)name.len, (const char *)name.data);
+}
+
 static int option_set(struct launch *l, struct slice name, char *value)
 {
     static const char *const variables[][2] = {
@@ -89,20 +95,22 @@ static int option_set(struct launch *l, struct slice name, char *value)
         {"--staleness", "RQLITE_STALENESS"}, {"--timeout", "RQLITE_TIMEOUT"}};
     char path[PATH_MAX];
 
-    if (value && slice_equal_str(name, "--ca-cert") && !(value = realpath(value, path)))
-        return system_error(l, "--ca-cert");
-    for (size_t i = 0; value && i < sizeof(variables) / sizeof(variables[0]); i++)
+    if (slice_equal_str(name, "--ca-cert")) {
+        if (!realpath(value, path))
+            return system_error(l, "--ca-cert");
+        value = path;
+    }
+    for (size_t i = 0; i < sizeof(variables) / sizeof(variables[0]); i++)
         if (slice_equal_str(name, variables[i][0]))
             return setenv(variables[i][1], value, 1) ? system_error(l, "setenv") : 0;
-    if (value && slice_equal_str(name, "--db"))
+    if (slice_equal_str(name, "--db"))
         return value_add(l, &l->files, value, "--db needs FILE=http://HOST:PORT");
-    if (value && slice_equal_str(name, "--dir"))
+    if (slice_equal_str(name, "--dir"))
         return value_add(l, &l->directories, value, "--dir needs DIR=http://HOST:PORT");
-    if (value && slice_equal_str(name, "--local"))
+    if (slice_equal_str(name, "--local"))
         return value_add(l, &l->locals, value, "--local needs a pattern such as 'cache/*'");
-    if (!value || !slice_equal_str(name, "--suffix"))
-        return err_set(&l->why, ERR_INVALID, "%.*s is no option, or lacks its value; see -h",
-                       (int)name.len, (const char *)name.data);
+    if (!slice_equal_str(name, "--suffix"))
+        return option_refuse(l, name);
     if (value[0] != '.' || strpbrk(value, "/\t\n") || strlen(value) > WIRE_DATABASE_MAX)
         return err_set(&l->why, ERR_INVALID, "--suffix needs a value such as .sqlite");
     l->suffix = value;
@@ -122,11 +130,12 @@ static int options_read(struct launch *l, char **argv)
             break;
         if (strcmp(word, "--import") == 0)
             l->imports = true;
+        else if (equals)
+            rc = option_set(l, slice_of(word, (size_t)(equals - word)), equals + 1);
+        else if (*argv)
+            rc = option_set(l, slice_str(word), *argv++);
         else
-            rc = option_set(l, slice_of(word, strcspn(word, "=")),
-                            equals  ? equals + 1
-                            : *argv ? *argv++
-                                    : NULL);
+            rc = option_refuse(l, slice_str(word));
     }
     l->program = argv;
     if (rc == 0 && l->directories.count == 0 && (l->suffix || l->locals.count > 0))
@@ -156,6 +165,7 @@ static bool is_static(FILE *f)
     return true;
 }
 
+/* Finds the program as execvp(3) does, and refuses it if LD_PRELOAD would have no effect. */
 static int program_check(struct launch *l, const char *name)
 {
     const char *folders = strchr(name, '/') || !getenv("PATH") ? "" : getenv("PATH");
@@ -213,13 +223,15 @@ static int path_resolve(struct launch *l, char *file, char path[PATH_MAX])
     (void)snprintf(path, PATH_MAX, "%.*s.", slash ? (int)(slash + 1 - file) : 0, file);
     if (!realpath(path, folder))
         return system_error(l, file);
-    return snprintf(path, PATH_MAX, "%s/%s", folder[1] ? folder : "", slash ? slash + 1 : file) <
-                   PATH_MAX
-               ? 0
-               : err_set(&l->why, ERR_INVALID, "the path is too long: %s", file);
+    const char *name = slash ? slash + 1 : file;
+    const bool is_in_root = strcmp(folder, "/") == 0;
+    if (snprintf(path, PATH_MAX, "%s/%s", is_in_root ? "" : folder, name) >= PATH_MAX)
+        return err_set(&l->why, ERR_INVALID, "the path is too long: %s", file);
+    return 0;
 }
 
-/* *empty: the cluster has no table. */
+/* Checks that the database can be read. creates: a missing database is created. *empty: with
+ * --import, the database has no table. */
 static int cluster_check(struct launch *l, struct remote_link *link, bool creates, bool *empty)
 {
     enum { KIND_AT = 100, CELL_COUNT_AT = 103, LEAF = 13 }; /* fileformat2.html §1.6 */
@@ -265,7 +277,9 @@ static void command_format(char command[COMMAND_MAX], const char *path)
     (void)stpcpy(at, "'");
 }
 
-/* The shell loads it, with its progress and its messages. Automatic maintenance is switched off, because it could precede the first write of the program. url: ends at a comma. */
+/* Loads the file into the cluster, and renames it to FILE.imported. A child process runs the shell
+ * for that, so the user sees its progress and its messages. Automatic maintenance is switched off,
+ * because it could precede the first write of the program. url: ends at a comma. */
 static int file_import(struct launch *l, const char *path, const char *url)
 {
     const char *ca_cert = getenv("RQLITE_CA_CERT");
@@ -275,8 +289,10 @@ static int file_import(struct launch *l, const char *path, const char *url)
     command_format(command, path);
     (void)snprintf(renamed, sizeof(renamed), "%s.imported", path);
     (void)snprintf(host, sizeof(host), "%.*s", (int)strcspn(url, ","), url);
-    if (rc || access(renamed, F_OK) == 0)
-        return rc ? rc : err_set(&l->why, ERR_EXISTS, "%s exists: move it away", renamed);
+    if (rc)
+        return rc;
+    if (access(renamed, F_OK) == 0)
+        return err_set(&l->why, ERR_EXISTS, "%s exists: move it away", renamed);
     const pid_t child = fork();
     if (child == 0) {
         (void)dup2(STDERR_FILENO, STDOUT_FILENO);
@@ -308,18 +324,27 @@ static int database_prepare(struct launch *l, const char *text, const char *path
     for (uint32_t i = rc ? 0 : remote_link_node(link); i > 0; i--)
         reachable += strcspn(reachable, ",") + 1;
     remote_link_destroy(link);
-    if (rc == 0 && remote_path_has_data(path))
-        rc = empty ? file_import(l, path, reachable)
-                   : err_set(&l->why, ERR_EXISTS, "%s is a local file%s", text,
-                             l->imports
-                                 ? ", and the cluster already has tables: move the file "
-                                   "away, or replace the cluster's data with .restore"
-                                 : ": add --import to load it into the cluster, or move it away");
-    else if (rc == 0 && l->imports && empty && *l->program)
+    if (rc)
+        return rc;
+    if (remote_path_has_data(path)) {
+        if (empty)
+            rc = file_import(l, path, reachable);
+        else if (l->imports)
+            rc = err_set(&l->why, ERR_EXISTS,
+                         "%s is a local file, and the cluster already has tables: move the file "
+                         "away, or replace the cluster's data with .restore",
+                         text);
+        else
+            rc = err_set(&l->why, ERR_EXISTS,
+                         "%s is a local file: add --import to load it into the cluster, or "
+                         "move it away",
+                         text);
+    } else if (l->imports && empty) {
+        if (!*l->program)
+            return err_set(&l->why, ERR_NOT_FOUND, "%s has no data to import", text);
         (void)fprintf(stderr, "rqlite run: %s has no data to import; the database is empty\n",
                       text);
-    else if (rc == 0 && l->imports && empty)
-        rc = err_set(&l->why, ERR_NOT_FOUND, "%s has no data to import", text);
+    }
     if (rc == 0)
         remote_path_reserve(path);
     return rc;
@@ -418,7 +443,8 @@ static int directory_check(struct launch *l, const struct directory *d)
     return rc;
 }
 
-/* body: of GET /databases. Sets `target` to that of the next request; "": the list is complete. */
+/* Creates a placeholder for each database in a response to GET /databases. Sets `target` to the
+ * path of the next request, or to "" if the list is complete. */
 static int listed_reserve(struct launch *l, const struct directory *d, struct slice body,
                           char target[TARGET_MAX])
 {
@@ -466,7 +492,7 @@ static int directory_fill(struct launch *l, const struct directory *d)
 
 /* ---- all of it ------------------------------------------------------------------------------- */
 
-/* The lines of an enclosing `rqlite run` stay, after the new ones. */
+/* Sets the environment variable to these lines, followed by those of an enclosing `rqlite run`. */
 static int lines_export(struct launch *l, const char *variable, struct buf *lines)
 {
     const char *outer = getenv(variable);

@@ -41,10 +41,14 @@ static int hosts_split(struct client *c, const char *list)
     for (struct slice rest = slice_str(list); rest.len > 0;) {
         const struct slice host = slice_trim(text_cut(&rest, ','));
         char **longer = mem_realloc(c->hosts, (c->host_count + 1) * sizeof(*longer));
-        c->hosts = longer ? longer : c->hosts;
-        if (!longer || !(longer[c->host_count] = arena_dup(&c->names, host.data, host.len)))
+        if (!longer)
             return ERR_NOMEM;
-        c->host_count += host.len > 0;
+        c->hosts = longer;
+        c->hosts[c->host_count] = arena_dup(&c->names, host.data, host.len);
+        if (!c->hosts[c->host_count])
+            return ERR_NOMEM;
+        if (host.len > 0)
+            c->host_count++;
     }
     return c->host_count > 0 ? 0 : ERR_INVALID;
 }
@@ -120,8 +124,12 @@ int client_create(struct client **out, const struct client_settings *s, struct e
     buf_init(&c->url, 1 << 20);
     buf_init(&c->location, 1 << 16);
     rc = hosts_split(c, s->hosts);
-    rc = rc ? err_set(why, rc, "%s", rc == ERR_INVALID ? "no host is given" : "out of memory")
-            : prefix_split(c, why);
+    if (rc == 0)
+        rc = prefix_split(c, why);
+    else if (rc == ERR_INVALID)
+        (void)err_set(why, rc, "no host is given");
+    else
+        (void)err_set(why, rc, "out of memory");
     if (rc != 0) {
         client_destroy(c);
         return rc;
@@ -199,6 +207,7 @@ struct exchange {
     int io_error;      /* errno of the upload or the download */
 };
 
+/* Supplies the body of a request: first the bytes of its file, and then those of request->body. */
 static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
 {
     struct exchange *x = ctx;
@@ -220,6 +229,8 @@ static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
     return len > 0 ? 0 : ERR_IO;
 }
 
+/* Stores a part of a response. Of a download it also keeps the first and the last bytes, by which
+ * the caller checks that the file is complete. */
 static int body_write(void *ctx, struct slice bytes)
 {
     struct exchange *x = ctx;
@@ -244,8 +255,13 @@ static void on_header(void *ctx, struct slice name, struct slice value)
     struct exchange *x = ctx;
     struct client *c = x->client;
 
-    if (slice_equal_str(name, "x-rqlite-version"))
-        (void)text_copy(c->reply.version, x->versions++ ? 1 : sizeof(c->reply.version), value);
+    if (slice_equal_str(name, "x-rqlite-version")) {
+        x->versions++;
+        if (x->versions == 1)
+            (void)text_copy(c->reply.version, sizeof(c->reply.version), value);
+        else
+            c->reply.version[0] = '\0'; /* the version is ambiguous */
+    }
     if (slice_equal_str(name, "upload-offset") &&
         !text_number(value, INT64_MAX, &c->reply.upload_offset))
         c->reply.upload_offset = 0;
@@ -269,8 +285,10 @@ static int explain(const struct exchange *x, int rc, bool sent, struct err_text 
     const char *url = x->fetch.url, *host = strstr(url, "://") ? strstr(url, "://") + 3 : url;
     const int host_len = (int)strcspn(host, "/?");
 
-    if (rc == ERR_CANCELED || rc == ERR_PERMISSION)
-        return rc == ERR_CANCELED ? err_set(why, rc, "interrupted") : rc;
+    if (rc == ERR_CANCELED)
+        return err_set(why, rc, "interrupted");
+    if (rc == ERR_PERMISSION)
+        return rc;
     if (rc == ERR_IO)
         return err_set(why, rc, "%s: %s", x->request->download ? "write" : "read",
                        reason_of(x->io_error));
@@ -429,10 +447,14 @@ static uint64_t upload_offset(struct client *c, const struct client_request *r, 
     struct err_text why;
     int rc;
 
-    while (((rc = ask_node(c, &ask, client_address(c), &why)) == ERR_UNREACHABLE ||
-            rc == ERR_RESET || (rc == 0 && c->reply.status >= 500)) &&
-           progress_clock_ms() < until_ms)
+    for (;;) {
+        rc = ask_node(c, &ask, client_address(c), &why);
+        const bool may_be_restarting =
+            rc == ERR_UNREACHABLE || rc == ERR_RESET || (rc == 0 && c->reply.status >= 500);
+        if (!may_be_restarting || progress_clock_ms() >= until_ms)
+            break;
         (void)poll(NULL, 0, AGAIN_MS);
+    }
     return rc ? 0 : c->reply.upload_offset;
 }
 
@@ -450,7 +472,8 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
         if (before)
             log_line("continuing the interrupted upload to '", client_host(c), "'");
         int rc = before ? ask_node(c, &rest, client_address(c), why) : ask_nodes(c, &rest, why);
-        if (rc != ERR_RESET && (rc != ERR_UNREACHABLE || before == 0))
+        const bool was_interrupted = rc == ERR_RESET || (rc == ERR_UNREACHABLE && before > 0);
+        if (!was_interrupted)
             return rc;
         rest.upload_offset = upload_offset(c, r, RECONNECT_MS);
         idle = rest.upload_offset > before ? 0 : idle + 1;

@@ -93,9 +93,12 @@ static void learn(struct session *s, const struct client *c)
     s->keys =
         client_database(c)[0] || json_member_is_true(json_member(root, "http"), "idempotency_keys");
     /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. */
-    s->load_tail = s->keys || !store ? ""
-                   : foreign_keys    ? "\nPRAGMA foreign_keys=ON;"
-                                     : "\nPRAGMA foreign_keys=OFF;";
+    if (s->keys || !store)
+        s->load_tail = "";
+    else if (foreign_keys)
+        s->load_tail = "\nPRAGMA foreign_keys=ON;";
+    else
+        s->load_tail = "\nPRAGMA foreign_keys=OFF;";
 }
 
 bool connect_greet(struct session *s, struct client *c, const char *banner)

@@ -22,11 +22,13 @@ bool databases_name_check(struct session *s, const char *name)
 static const struct json_value *get_with_retries(struct session *s, const char *path)
 {
     const struct client_request r = {.method = "GET", .path = path};
-    const struct client_reply *reply;
+    const int64_t until_ms = progress_clock_ms() + ELECTION_MS;
+    const struct client_reply *reply = session_send(s, &r);
 
-    for (const int64_t until_ms = progress_clock_ms() + ELECTION_MS;
-         (reply = session_send(s, &r)) && reply->status >= 500 && progress_clock_ms() < until_ms;)
+    while (reply && reply->status >= 500 && progress_clock_ms() < until_ms) {
         repeat_pause_until(progress_clock_ms() + PAUSE_MS);
+        reply = session_send(s, &r);
+    }
     if (reply && reply->status == 200 && reply->json)
         return reply->json;
     if (reply)
@@ -64,7 +66,8 @@ bool databases_list(struct session *s, const char *pattern, databases_put_fn *pu
         (void)text_copy(next, sizeof(next), json_member_text(page, "next"));
         const bool advances =
             wire_database_name_is_valid(slice_str(next)) && strcmp(next, after) > 0;
-        if (!list || d || out->failed || (next[0] && !advances)) {
+        const bool has_invalid_name = d != NULL;
+        if (!list || has_invalid_name || out->failed || (next[0] && !advances)) {
             session_error(s, "the list of databases is invalid or too long");
             return false;
         }

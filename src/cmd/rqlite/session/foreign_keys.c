@@ -38,7 +38,8 @@ void foreign_keys_check(struct session *s, struct slice sql)
     if (strcmp(k->database, database) != 0 ||
         (k->state == SESSION_FOREIGN_KEYS_CHECKED && sql_begins_with(sql, "CREATE ALTER PRAGMA")))
         k->state = SESSION_FOREIGN_KEYS_UNKNOWN;
-    /* A script with its own settings has decided about them. rqlite lacks the remedy. */
+    /* A script with its own settings has decided about them. A server without idempotency keys is
+     * rqlite, which lacks the PRAGMA that the warning recommends. */
     if (k->state != SESSION_FOREIGN_KEYS_UNKNOWN || s->settings.given || !s->keys ||
         !(statement_changes_rows(sql) || sql_begins_with(sql, "DROP")))
         return;

@@ -36,7 +36,7 @@ const char *members_host(const struct session *s, const struct members_node *n)
     return host[0] != '\0' && host[strspn(host, allowed)] == '\0' ? host : NULL;
 }
 
-/* root NULL: there is no status, because of failure. */
+/* root: the response to /status. If it is NULL, the text `failure` is shown as the state. */
 static void status_store(struct members_node *n, const struct json_value *root, const char *failure)
 {
     const struct json_value *store = json_member(root, "store");
@@ -64,10 +64,12 @@ bool members_fetch_status(struct session *s, struct members *m)
         const struct client_reply *reply = client_reply(s->client);
         struct err_text why;
         if (!members_host(s, n)) {
-            status_store(n, NULL,
-                         n->address[0]  ? "no usable address"
-                         : n->reachable ? "no HTTP API"
-                                        : "unreachable");
+            if (n->address[0])
+                status_store(n, NULL, "no usable address");
+            else if (n->reachable)
+                status_store(n, NULL, "no HTTP API");
+            else
+                status_store(n, NULL, "unreachable");
             continue;
         }
         int rc = client_send(s->client, &r, &why);

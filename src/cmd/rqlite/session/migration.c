@@ -20,7 +20,10 @@ enum { REPEAT_MS = 20 * 1000, PAUSE_MS = 500, REFUSALS_MAX = 3 };
  * precedes them. Returns why the file is refused, or NULL. */
 static const char *statements_put(struct slice rest, struct buf *out, struct slice *setting)
 {
-    bool any = false, begun = false, ended = false, open = false;
+    bool has_statement = false;
+    bool has_non_pragma = false;
+    bool has_final_setting = false; /* a PRAGMA foreign_keys has followed such a statement */
+    bool awaits_commit = false;
     struct slice sql;
 
     (void)text_take(&rest, "\xef\xbb\xbf");
@@ -33,23 +36,29 @@ static const char *statements_put(struct slice rest, struct buf *out, struct sli
         struct sql_pragma pragma;
         const bool is_pragma = sql_pragma_parse(sql, &pragma);
         if (control == SQL_CONTROL_BEGIN || control == SQL_CONTROL_COMMIT) {
-            open = control == SQL_CONTROL_BEGIN;
+            awaits_commit = control == SQL_CONTROL_BEGIN;
         } else if (control < SQL_CONTROL_SAVEPOINT && sql_controls_transaction(sql)) {
             return "it has a ROLLBACK, or an invalid BEGIN or COMMIT";
         } else if (is_pragma && pragma.has_value &&
                    slice_equal_str_nocase(pragma.name, "foreign_keys")) {
-            *setting = begun ? *setting : sql;
-            ended = begun;
-        } else if (ended && !is_pragma) {
+            if (has_non_pragma)
+                has_final_setting = true;
+            else
+                *setting = sql;
+        } else if (has_final_setting && !is_pragma) {
             return "it runs as one transaction, so PRAGMA foreign_keys must be at its start or end";
         } else {
-            any = true;
-            begun = begun || !is_pragma;
+            has_statement = true;
+            has_non_pragma = has_non_pragma || !is_pragma;
             (void)buf_append_slice(out, sql);
             (void)buf_append_str(out, statement_is_terminated(sql) ? "\n" : "\n;\n");
         }
     }
-    return open ? "it has a BEGIN without a COMMIT" : any ? NULL : "it has no statement";
+    if (awaits_commit)
+        return "it has a BEGIN without a COMMIT";
+    if (!has_statement)
+        return "it has no statement";
+    return NULL;
 }
 
 static void body_put(struct migration *m, struct slice setting, struct slice statements)
@@ -108,8 +117,8 @@ bool migration_read(struct session *s, const char *file, struct migration *m)
     buf_init(&m->lookup, SIZE_MAX / 4);
     buf_init(&content, SUBMIT_FILE_BYTES_MAX);
     const bool loaded = submit_load(s, file, &content);
-    const char *refusal =
-        loaded ? requests_make(m, slice_str(slash ? slash + 1 : file), buf_slice(&content)) : NULL;
+    const struct slice name = slice_str(slash ? slash + 1 : file);
+    const char *refusal = loaded ? requests_make(m, name, buf_slice(&content)) : NULL;
     buf_fini(&content);
     if (refusal)
         session_error(s, "%s was not applied: %s", file, refusal);
@@ -146,8 +155,8 @@ static int outcome_of(const struct client_reply *reply, struct err_text *why)
         return 0;
     error = error.len ? error : slice_trim(buf_slice(&reply->body));
     error = error.len ? error : slice_str(reply->status_text);
-    const bool passes = status == 429 || status / 100 != 4;
-    return err_set(why, passes ? ERR_BUSY : ERR_SQL, "%.*s", (int)error.len,
+    const bool is_temporary = status == 429 || status / 100 != 4;
+    return err_set(why, is_temporary ? ERR_BUSY : ERR_SQL, "%.*s", (int)error.len,
                    (const char *)error.data);
 }
 
@@ -169,17 +178,20 @@ static int attempt(const struct migration *m, struct client *c, struct err_text 
                        : outcome_of(reply, why);
     if (rc == 0)
         return 0;
-    const int sent = client_send(c, &lookup, &other);
-    if (sent)
-        return err_set(why, sent == ERR_CANCELED ? sent : ERR_UNREACHABLE, "%s", other.text);
+    /* The write also fails if the migration was applied before, or its response may be lost. */
+    const int lookup_rc = client_send(c, &lookup, &other);
+    if (lookup_rc)
+        return err_set(why, lookup_rc == ERR_CANCELED ? lookup_rc : ERR_UNREACHABLE, "%s",
+                       other.text);
     const struct json_value *result = json_first(json_member(reply->json, "results"));
     const struct json_value *stored = json_first(json_first(json_member(result, "values")));
-    if (!stored)
-        return outcome_of(reply, &other) == ERR_BUSY ? err_set(why, ERR_NOT_READY, "%s", other.text)
-                                                     : rc;
-    return slice_equal_str(stored->text, m->sha256)
-               ? ERR_EXISTS
-               : err_set(why, ERR_SQL, "a different file with this name was applied before");
+    if (stored && slice_equal_str(stored->text, m->sha256))
+        return ERR_EXISTS;
+    if (stored)
+        return err_set(why, ERR_SQL, "a different file with this name was applied before");
+    if (outcome_of(reply, &other) == ERR_BUSY)
+        return err_set(why, ERR_NOT_READY, "%s", other.text);
+    return rc;
 }
 
 int migration_apply(const struct migration *m, struct client *c, struct err_text *why)

@@ -146,9 +146,13 @@ static void put_results(struct session *s, const struct json_value *results, enu
 /* Sends the request and prints each result. Returns false if there are no results. */
 static bool run_request(struct session *s, const struct client_request *r, enum request_kind kind)
 {
-    if (!queue_wait(s) || !(r->address ? session_send(s, r) : session_fetch(s, r)))
+    if (!queue_wait(s))
         return false;
-    if (client_reply(s->client)->status != 200) {
+    /* Only a request of an open transaction names its node. Its refusal is handled below. */
+    const struct client_reply *reply = r->address ? session_send(s, r) : session_fetch(s, r);
+    if (!reply)
+        return false;
+    if (reply->status != 200) {
         transaction_refused(s);
         return false;
     }
@@ -498,8 +502,9 @@ void query_skip(struct session *s, struct slice sql)
         t->state = SESSION_TRANSACTION_FAILED;
     }
     /* Later statements depend on a setting, and on the end of the transaction. */
-    if (begun ? kind == STATEMENT_COMMIT || kind == STATEMENT_ROLLBACK
-              : settings_parse(sql, &setting) && setting.assigned)
+    const bool ends_transaction = begun && (kind == STATEMENT_COMMIT || kind == STATEMENT_ROLLBACK);
+    const bool assigns_setting = !begun && settings_parse(sql, &setting) && setting.assigned;
+    if (ends_transaction || assigns_setting)
         query_run(s, sql);
 }
 

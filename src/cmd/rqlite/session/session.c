@@ -155,7 +155,8 @@ FILE *session_open(struct session *s, const char *path, const char *mode)
 void session_output(struct session *s, const char *path, bool append)
 {
     bool standard = !path || path[0] == '\0' || strcmp(path, "stdout") == 0;
-    FILE *target = standard ? stdout : session_open(s, path, append ? "ab" : "wb");
+    const char *mode = append ? "ab" : "wb";
+    FILE *target = standard ? stdout : session_open(s, path, mode);
 
     if (!target)
         return;

@@ -25,7 +25,9 @@ static long size_wanted(void)
 
     if (text && (end == text || *end != '\0'))
         return SIZE_DEFAULT;
-    return size < 0 ? 0 : size > SIZE_MAX_ENTRIES ? SIZE_MAX_ENTRIES : size;
+    if (size < 0)
+        return 0;
+    return size > SIZE_MAX_ENTRIES ? SIZE_MAX_ENTRIES : size;
 }
 
 static void remember(struct past *p, const char *line)

@@ -23,14 +23,17 @@ int target_open(struct target *t, const char *path, struct err_text *why)
 
     (void)umask(mask);
     *t = (struct target){.path = path};
-    int fd = -1;
     if (replace) {
         (void)snprintf(t->temporary, sizeof(t->temporary), "%s.XXXXXX", path);
-        fd = mkstemp(t->temporary);
-        if (fd >= 0)
+        const int fd = mkstemp(t->temporary);
+        t->file = NULL;
+        if (fd >= 0) {
             (void)fchmod(fd, 0644 & ~mask);
+            t->file = fdopen(fd, "wb");
+        }
+    } else {
+        t->file = fopen(path, "wb");
     }
-    t->file = replace ? (fd >= 0 ? fdopen(fd, "wb") : NULL) : fopen(path, "wb");
     return t->file ? 0 : explain(why, "open", path);
 }
 

@@ -123,13 +123,19 @@ static void put_statement(struct buf *out, const struct insert *i, size_t first,
     buf_fini(&sql);
 }
 
+/* Returns how many rows fit into one INSERT; at least 1. */
+static size_t statement_rows_max(const struct insert *i)
+{
+    if (i->columns == 0 || i->columns > INSERT_PARAMETERS_MAX)
+        return 1;
+    const size_t rows = INSERT_PARAMETERS_MAX / i->columns;
+    return rows < INSERT_STATEMENT_ROWS ? rows : INSERT_STATEMENT_ROWS;
+}
+
 bool insert_body(const struct insert *i, struct slice first, bool single, struct buf *out)
 {
     const uint8_t *values = buf_slice(&i->values).data, *ends = buf_slice(&i->ends).data;
-    size_t fit = i->columns ? INSERT_PARAMETERS_MAX / i->columns : 1;
-    size_t group = single || fit == 0            ? 1
-                   : fit < INSERT_STATEMENT_ROWS ? fit
-                                                 : INSERT_STATEMENT_ROWS;
+    const size_t rows_max = single ? 1 : statement_rows_max(i);
     size_t begin = 0, end = 0, cast = 0;
 
     (void)buf_append_byte(out, '[');
@@ -137,7 +143,7 @@ bool insert_body(const struct insert *i, struct slice first, bool single, struct
         print_json_string(out, first);
     for (size_t row = 0, count = 0; row < i->rows; row += count) {
         size_t special = cast_at(i, cast).row;
-        count = i->rows - row < group ? i->rows - row : group;
+        count = i->rows - row < rows_max ? i->rows - row : rows_max;
         if (special == row)
             count = 1;
         else if (special < row + count)

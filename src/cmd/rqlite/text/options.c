@@ -101,9 +101,12 @@ static bool integer_parse(const char *text, int64_t *out)
     int base = 10;
 
     if (digits[0] == '0' && digits[1] != '\0' && strchr("xXoObB", digits[1])) {
-        base = digits[1] == 'x' || digits[1] == 'X'   ? 16
-               : digits[1] == 'o' || digits[1] == 'O' ? 8
-                                                      : 2;
+        if (strchr("xX", digits[1]))
+            base = 16;
+        else if (strchr("oO", digits[1]))
+            base = 8;
+        else
+            base = 2;
         digits += 2;
     }
     if (digits[0] == '\0' || digits[strspn(digits, "0123456789abcdefABCDEF")] != '\0')
@@ -224,10 +227,15 @@ static int take_argument(struct options *o, struct words *w, int *bad, struct er
         if (!option)
             return err_set(why, ERR_INVALID, "undefined option -%c", *at);
         bool more = option->kind == KIND_BOOL && at[1] != '=' && at[1] != '\0';
-        const char *value = more            ? ""
-                            : at[1] == '='  ? at + 2
-                            : at[1] != '\0' ? at + 1
-                                            : next_value(w, option->kind);
+        const char *value;
+        if (more) /* further letters are further options */
+            value = "";
+        else if (at[1] == '=') /* -p=4001 */
+            value = at + 2;
+        else if (at[1] != '\0') /* -p4001 */
+            value = at + 1;
+        else
+            value = next_value(w, option->kind);
         const int rc = value_store(o, option, value, *bad ? NULL : why);
         *bad = *bad ? *bad : rc;
         if (!more)

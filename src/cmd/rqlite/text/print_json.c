@@ -90,7 +90,12 @@ void print_objects(struct buf *out, struct print_parts p, const struct print_sty
             print_json_value(out, v);
             (void)buf_append_str(out, v->next ? "," : "");
         }
-        (void)buf_append_str(out, lines ? "}\n" : row->next ? "\n  },\n" : "\n  }\n]\n");
+        if (lines)
+            (void)buf_append_str(out, "}\n");
+        else if (row->next)
+            (void)buf_append_str(out, "\n  },\n");
+        else
+            (void)buf_append_str(out, "\n  }\n]\n");
     }
     buf_fini(&keys);
 }

@@ -47,7 +47,12 @@ void statement_scan_line(struct statement_scan *scan, struct slice line)
             i++;
         } else if (c != ' ' && (c < '\t' || c > '\r')) {
             scan->last = c;
-            scan->closer = c == '[' ? ']' : c == '\'' || c == '"' || c == '`' ? c : 0;
+            if (c == '[')
+                scan->closer = ']';
+            else if (c == '\'' || c == '"' || c == '`')
+                scan->closer = c;
+            else
+                scan->closer = 0;
         }
     }
 }

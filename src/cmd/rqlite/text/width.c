@@ -20,11 +20,16 @@ uint32_t width_next_char(struct slice *text)
 {
     const uint8_t *p = text->data;
     size_t len = utf8_len(p, text->len);
-    uint32_t c = len == 0 ? REPLACEMENT : len == 1 ? p[0] : p[0] & (0x7fU >> len);
+    uint32_t c = p[0];
 
-    for (size_t i = 1; i < len; i++)
-        c = c << 6 | (p[i] & 0x3f);
-    len += len == 0;
+    if (len == 0) { /* an invalid byte */
+        c = REPLACEMENT;
+        len = 1;
+    } else if (len > 1) {
+        c &= 0x7fU >> len;
+        for (size_t i = 1; i < len; i++)
+            c = c << 6 | (p[i] & 0x3f);
+    }
     *text = slice_of(p + len, text->len - len);
     return c;
 }
