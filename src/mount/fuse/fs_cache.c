@@ -26,20 +26,20 @@ struct part {
 };
 
 /* A message of one byte with one descriptor (unix(7)). */
-struct transfer {
+struct fd_message {
     _Alignas(struct cmsghdr) uint8_t control[CMSG_SPACE(sizeof(int))];
     struct msghdr message;
     struct iovec vector;
     uint8_t byte;
 };
 
-static struct cmsghdr *transfer_init(struct transfer *t)
+static struct cmsghdr *fd_message_init(struct fd_message *t)
 {
-    *t = (struct transfer){.vector = {&t->byte, 1},
-                           .message = {.msg_iov = &t->vector,
-                                       .msg_iovlen = 1,
-                                       .msg_control = t->control,
-                                       .msg_controllen = sizeof(t->control)}};
+    *t = (struct fd_message){.vector = {&t->byte, 1},
+                             .message = {.msg_iov = &t->vector,
+                                         .msg_iovlen = 1,
+                                         .msg_control = t->control,
+                                         .msg_controllen = sizeof(t->control)}};
     return (struct cmsghdr *)(void *)t->control;
 }
 
@@ -74,13 +74,13 @@ static bool byte_receive(int socket)
 
 /* ---- the cache process ----------------------------------------------------------------------- */
 
-struct target {
+struct target { /* the files of the database that one channel serves */
     FILE *in;
     char name[FILE_NAME_BYTES];
     int fds[MOUNT_SHM + 1];    /* -1: not open */
     _Atomic uint32_t *mapping; /* of SHM; NULL: none */
     size_t mapped_bytes;
-    size_t loaded_bytes; /* in words, and not sent yet */
+    size_t loaded_bytes; /* at the start of `words`; not sent yet */
     uint32_t words[BUFFER_BYTES / 4];
 };
 
@@ -102,9 +102,9 @@ static bool target_open(struct target *t, enum mount_kind kind)
         return false;
     if (kind == MOUNT_MAIN)
         return posix_fadvise(fd, 0, 0, POSIX_FADV_RANDOM) == 0;
-    void *at = fstat(fd, &st)
-                   ? MAP_FAILED
-                   : mmap(NULL, (size_t)st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (fstat(fd, &st))
+        return false;
+    void *at = mmap(NULL, (size_t)st.st_size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (at == MAP_FAILED)
         return false;
     t->mapping = at;
@@ -122,11 +122,15 @@ static bool part_store(struct target *t, struct part p)
         return false;
     for (size_t len; p.len > 0; p.offset += len, p.len -= len) {
         len = p.len < BUFFER_BYTES ? (size_t)p.len : BUFFER_BYTES;
-        if (fread(t->words, len, 1, t->in) != 1 ||
-            (!maps && pwrite(t->fds[p.kind], t->words, len, (off_t)p.offset) != (ssize_t)len))
+        if (fread(t->words, len, 1, t->in) != 1)
             return false;
-        for (size_t i = 0; maps && i < len / 4; i++)
-            atomic_store_explicit(&t->mapping[p.offset / 4 + i], t->words[i], memory_order_release);
+        if (maps) {
+            for (size_t i = 0; i < len / 4; i++)
+                atomic_store_explicit(&t->mapping[p.offset / 4 + i], t->words[i],
+                                      memory_order_release);
+        } else if (pwrite(t->fds[p.kind], t->words, len, (off_t)p.offset) != (ssize_t)len) {
+            return false;
+        }
     }
     return true;
 }
@@ -139,7 +143,7 @@ static bool loaded_send(struct target *t)
     return bytes_send(fileno(t->in), t->words, len);
 }
 
-/* It leaves room for the last byte of the reply. */
+/* Appends bytes of the file to the reply, and leaves room for the byte that ends the reply. */
 static bool part_load(struct target *t, struct part p)
 {
     ASSERT(p.len < BUFFER_BYTES);
@@ -150,8 +154,9 @@ static bool part_load(struct target *t, struct part p)
     return pread(t->fds[p.kind], dst, (size_t)p.len, (off_t)p.offset) == (ssize_t)p.len;
 }
 
-/* Sends the stores to mappings to the mount; an error only repeats that it has refused them. A sync
- * also waits for running writes, but is a call of FUSE even if nothing has changed. */
+/* Makes the kernel send the pages that programs have changed through mappings to the mount. An
+ * error is ignored, because it only repeats that the mount has refused them. PART_SYNC also waits
+ * for running writes, but costs a call of FUSE even if nothing has changed. */
 static bool part_write_back(const struct target *t, struct part p)
 {
     const unsigned flags =
@@ -173,7 +178,7 @@ static bool part_run(struct target *t, struct part p)
     case PART_SYNC:
         return target_open(t, p.kind) && part_write_back(t, p);
     case PART_DROP: {
-        const int fd = file_open(t, p.kind, O_RDONLY); /* see database_open */
+        const int fd = file_open(t, p.kind, O_RDONLY); /* the mount answers without keep_cache */
         if (fd >= 0)
             (void)close(fd);
         return fd >= 0;
@@ -245,8 +250,8 @@ static void process_run(const struct fs *fs, int socket)
     mount_copy_enter();
     (void)bytes_send(socket, &device, sizeof(device));
     for (;;) {
-        struct transfer t;
-        const struct cmsghdr *control = transfer_init(&t);
+        struct fd_message t;
+        const struct cmsghdr *control = fd_message_init(&t);
         int channel;
         if (TEMP_FAILURE_RETRY(recvmsg(socket, &t.message, 0)) != 1)
             return;
@@ -254,8 +259,10 @@ static void process_run(const struct fs *fs, int socket)
             continue;
         memcpy(&channel, t.control + CMSG_LEN(0), sizeof(channel));
         FILE *in = fdopen(channel, "rb");
-        if (!in || !fs_thread_start(channel_serve, in))
-            (void)(in ? fclose(in) : close(channel));
+        if (!in)
+            (void)close(channel);
+        else if (!fs_thread_start(channel_serve, in))
+            (void)fclose(in);
     }
 }
 
@@ -267,10 +274,12 @@ int fs_cache_fork(struct fs *fs, struct err_text *why)
 
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) || (fs->cache_pid = fork()) < 0)
         return fs_system_error(why, "cannot start the cache process");
-    (void)close(pair[fs->cache_pid != 0]);
     fs->cache_socket = pair[0];
-    if (fs->cache_pid != 0)
+    if (fs->cache_pid != 0) {
+        (void)close(pair[1]);
         return 0;
+    }
+    (void)close(pair[0]);
     (void)prctl(PR_SET_NAME, "rqlite-cache");
     (void)signal(SIGBUS, SIG_DFL); /* a store after the mount has ended is no bug */
     process_run(fs, pair[1]);
@@ -299,14 +308,14 @@ bool fs_cache_is_caller(const struct fs *fs, pid_t thread)
 static int channel_open(const struct fs_database *d)
 {
     const struct timeval limit = {.tv_sec = SILENCE_S};
-    struct transfer t;
+    struct fd_message t;
     int pair[2];
 
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair))
         return -1;
     (void)setsockopt(pair[0], SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
     (void)setsockopt(pair[0], SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
-    *transfer_init(&t) = (struct cmsghdr){
+    *fd_message_init(&t) = (struct cmsghdr){
         .cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
     memcpy(t.control + CMSG_LEN(0), &pair[1], sizeof(int));
     const bool sent = bytes_send(pair[0], d->name, FS_NAME_BYTES) &&
@@ -330,17 +339,20 @@ static bool parts_send(int channel, enum mount_kind kind, const struct mount_sto
         struct part joined = {PART_STORE, kind, parts[i].offset, 0};
         ASSERT(parts[i].offset % unit == 0);
         ASSERT(parts[i].bytes.len % unit == 0);
-        for (const bool begins = i == end;
-             begins && end < count && parts[end].offset == joined.offset + joined.len; end++)
-            joined.len += parts[end].bytes.len;
-        good = buf_append(&out, &joined, joined.len ? sizeof(joined) : 0) == 0 &&
-               buf_append_slice(&out, parts[i].bytes) == 0;
+        if (i == end) { /* a run of adjacent parts begins, which gets one header */
+            for (; end < count && parts[end].offset == joined.offset + joined.len; end++)
+                joined.len += parts[end].bytes.len;
+        }
+        if (joined.len > 0)
+            good = buf_append(&out, &joined, sizeof(joined)) == 0;
+        good = good && buf_append_slice(&out, parts[i].bytes) == 0;
         if (good && buf_len(&out) >= BUFFER_BYTES) {
             good = bytes_send(channel, out.data, buf_len(&out));
             buf_truncate(&out, 0);
         }
     }
-    good = good && buf_append(&out, &(struct part){0}, sizeof(struct part)) == 0 &&
+    good = good &&
+           buf_append(&out, &(struct part){.operation = PART_END}, sizeof(struct part)) == 0 &&
            bytes_send(channel, out.data, buf_len(&out));
     buf_fini(&out);
     return good;
@@ -361,23 +373,33 @@ static void channel_close(const struct fs *fs, int *channel)
     *channel = -1;
 }
 
+/* Returns true when the cache process has stored the parts. channel: may be -1. */
+static bool parts_store(int channel, enum mount_kind kind, const struct mount_store *parts,
+                        size_t count)
+{
+    return channel >= 0 && parts_send(channel, kind, parts, count) && byte_receive(channel);
+}
+
 int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mount_store *parts,
                    size_t count)
 {
-    const bool keeps = kind == MOUNT_SHM;
-    int once = -1, *channel = keeps ? &d->channel : &once;
+    bool stored;
 
+    ASSERT(kind == MOUNT_MAIN || kind == MOUNT_SHM);
     d->fs->changes++;
-    if (keeps)
+    if (kind == MOUNT_SHM) { /* the channel of the database keeps SHM mapped */
         pthread_mutex_lock(&d->channel_mutex);
-    if (*channel < 0)
-        *channel = channel_open(d);
-    const bool stored =
-        *channel >= 0 && parts_send(*channel, kind, parts, count) && byte_receive(*channel);
-    if (!stored || !keeps)
-        channel_close(d->fs, channel);
-    if (keeps)
+        if (d->channel < 0)
+            d->channel = channel_open(d);
+        stored = parts_store(d->channel, kind, parts, count);
+        if (!stored)
+            channel_close(d->fs, &d->channel);
         pthread_mutex_unlock(&d->channel_mutex);
+    } else {
+        int channel = channel_open(d);
+        stored = parts_store(channel, kind, parts, count);
+        channel_close(d->fs, &channel);
+    }
     d->fs->changes--;
     return stored ? 0 : ERR_IO;
 }

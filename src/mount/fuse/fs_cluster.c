@@ -47,13 +47,13 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
     buf_reset(&r->body, 0);
     if (env_fetch(fs->env, &f, &fs->stopping, why))
         return ERR_UNREACHABLE;
-    if (f.status / 100 == 2 || f.status == 409) {
+    if (f.status / 100 == 2 || f.status == 409) { /* 409: the database exists already */
         if (!remote_link_cluster_confirm(fs->identity.link, cluster, slice_str(answered)))
             return err_set(why, ERR_UNREACHABLE, "the node is of another cluster");
         fs_identity_store(fs);
         return 0;
     }
-    if (f.status == 421) { /* the result of the next node would hide this */
+    if (f.status == 421) { /* another cluster; the next node's result would hide that */
         const char *text = text_terminate(&r->body);
         (void)fs_refuse(fs, EIO, "a node of --url is skipped: %.*s", (int)strcspn(text, "\n"),
                         text);
@@ -77,10 +77,11 @@ static int nodes_ask(struct fs *fs, struct request *r, struct err_text *why)
     for (struct slice rest = slice_str(text); rest.len > 0 && count < FS_RULES_MAX;)
         urls[count++] = text_cut(&rest, ',');
     for (unsigned i = 0, first = fs->url_index; rc == ERR_UNREACHABLE && i < count; i++) {
-        rc = node_ask(fs, urls[(first + i) % count], r->timeout_ms / (count < 3 ? count : 3), r,
-                      why);
+        const unsigned index = (first + i) % count;
+        const unsigned shares = count < 3 ? count : 3;
+        rc = node_ask(fs, urls[index], r->timeout_ms / shares, r, why);
         if (rc != ERR_UNREACHABLE)
-            fs->url_index = (first + i) % count;
+            fs->url_index = index;
     }
     return rc;
 }
@@ -123,8 +124,9 @@ uint64_t fs_cluster_size(struct fs *fs, const char *name)
     return bytes / WIRE_PAGE_BYTES <= UINT32_MAX ? bytes : 0;
 }
 
-/* after: becomes the name after which the next page begins; "": there is none. */
-static bool page_read(struct slice text, struct buf *names, char after[FS_NAME_BYTES])
+/* Appends the names in one response to GET /databases. Sets `after` to the name after which the
+ * next request continues, or to "" if the list is complete. */
+static bool names_parse(struct slice text, struct buf *names, char after[FS_NAME_BYTES])
 {
     struct arena arena;
 
@@ -153,7 +155,7 @@ int fs_cluster_list(struct fs *fs, struct buf *names, struct err_text *why)
     do {
         (void)snprintf(query, sizeof(query), "%s%s", after[0] ? "?after=" : "", after);
         rc = lookup(fs, &r, why);
-        if (rc == 0 && !page_read(buf_slice(&r.body), names, after))
+        if (rc == 0 && !names_parse(buf_slice(&r.body), names, after))
             rc = err_set(why, ERR_UNREACHABLE, "the list of databases is invalid or too long");
     } while (rc == 0 && after[0]);
     buf_fini(&r.body);
@@ -170,8 +172,10 @@ int fs_cluster_create(struct fs *fs, const char *name, struct err_text *why)
     for (;; fs_sleep(PAUSE_MS)) {
         r.method = "GET"; /* the user may be allowed to use it, but not to create it */
         rc = nodes_ask(fs, &r, why);
-        r.method = "PUT";
-        rc = rc == ERR_NO_DATABASE ? nodes_ask(fs, &r, why) : rc;
+        if (rc == ERR_NO_DATABASE) {
+            r.method = "PUT";
+            rc = nodes_ask(fs, &r, why);
+        }
         if (rc != ERR_UNREACHABLE || fs->stopping || env_now_ns(fs->env) >= end_ns)
             break;
     }

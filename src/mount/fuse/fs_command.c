@@ -42,12 +42,15 @@ static int mount_point_find(struct fs *fs, struct err_text *why)
 }
 
 /* Returns the part of an absolute path below the mount point; NULL: it is elsewhere. */
-static const char *below(const struct fs *fs, const char *path)
+static const char *path_within_mount(const struct fs *fs, const char *path)
 {
     const size_t len = strlen(fs->path);
 
-    return strncmp(path, fs->path, len) == 0 && (path[len] == '/' || !path[len]) ? path + len
-                                                                                 : NULL;
+    if (strncmp(path, fs->path, len) != 0)
+        return NULL;
+    if (path[len] != '/' && path[len] != '\0')
+        return NULL;
+    return path + len;
 }
 
 /* For a mount with --state. After a lazy unmount, the programs of an earlier mount would use their main
@@ -63,29 +66,58 @@ static int hidden_lock(struct fs *fs, struct err_text *why)
     return 0;
 }
 
+/* Creates the directory if it is missing. Returns its descriptor, or -1 with errno. */
+static int directory_ensure(int parent_fd, const char *path, int flags)
+{
+    if (mkdirat(parent_fd, path, 0700) && errno != EEXIST)
+        return -1;
+    return openat(parent_fd, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+}
+
+/* Opens the directory of --state. */
+static int given_state_open(const struct fs *fs, int *state_fd, struct err_text *why)
+{
+    char path[PATH_MAX];
+
+    *state_fd = directory_ensure(AT_FDCWD, fs->options.state, 0);
+    if (*state_fd < 0)
+        return fs_system_error(why, fs->options.state);
+    if (realpath(fs->options.state, path) && path_within_mount(fs, path))
+        return err_set(why, ERR_INVALID, "--state must be outside of %s", fs->path);
+    return 0;
+}
+
+/* Without --state, the replicas are in the covered directory. */
+static int hidden_state_open(const struct fs *fs, int *state_fd, struct err_text *why)
+{
+    struct stat st;
+
+    *state_fd = directory_ensure(fs->root.pinned, FS_HIDDEN, O_NOFOLLOW);
+    if (*state_fd < 0)
+        return err_set(why, ERR_IO, "%s/%s: %s", fs->path, FS_HIDDEN, strerror(errno));
+    /* Its owner could make this process write to other files, with symbolic links. */
+    if (fstat(*state_fd, &st) || st.st_uid != geteuid())
+        return err_set(why, ERR_PERMISSION,
+                       "%s/%s belongs to another user; delete it, or use --state", fs->path,
+                       FS_HIDDEN);
+    return 0;
+}
+
 /* Opens the covered directory, and locks that of the replicas until the process ends. */
 static int directories_open(struct fs *fs, int *state_fd, struct err_text *why)
 {
-    const char *given = fs->options.state, *state = given ? given : FS_HIDDEN;
-    const int top = fs->root.pinned = open(fs->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    char path[PATH_MAX];
+    const char *given = fs->options.state;
     struct stat st;
 
-    if (top < 0)
+    fs->root.pinned = open(fs->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fs->root.pinned < 0)
         return fs_system_error(why, fs->path);
-    if (fstatat(top, FS_HIDDEN, &st, 0) == 0 && st.st_ino == HIDDEN_INODE)
+    if (fstatat(fs->root.pinned, FS_HIDDEN, &st, 0) == 0 && st.st_ino == HIDDEN_INODE)
         return err_set(why, ERR_BUSY, "%s is mounted already", fs->path);
-    if ((mkdirat(given ? AT_FDCWD : top, state, 0700) && errno != EEXIST) ||
-        (*state_fd = openat(given ? AT_FDCWD : top, state,
-                            O_RDONLY | O_DIRECTORY | O_CLOEXEC | (given ? 0 : O_NOFOLLOW))) < 0)
-        return err_set(why, ERR_IO, "%s%s%s: %s", given ? "" : fs->path, given ? "" : "/", state,
-                       strerror(errno));
-    if (given && realpath(given, path) && below(fs, path))
-        return err_set(why, ERR_INVALID, "--state must be outside of %s", fs->path);
-    /* Its owner could make this process write to other files, with symbolic links. */
-    if (!given && (fstat(*state_fd, &st) || st.st_uid != geteuid()))
-        return err_set(why, ERR_PERMISSION,
-                       "%s/%s belongs to another user; delete it, or use --state", fs->path, state);
+    const int rc =
+        given ? given_state_open(fs, state_fd, why) : hidden_state_open(fs, state_fd, why);
+    if (rc)
+        return rc;
     if (flock(*state_fd, LOCK_EX | LOCK_NB))
         return err_set(why, ERR_BUSY, "another mount uses the replicas in %s",
                        given ? given : fs->path);
@@ -101,7 +133,7 @@ static int paths_detach(struct fs *fs, int state_fd, struct err_text *why)
     if (*ca_cert) {
         if (!realpath(*ca_cert, path))
             return fs_system_error(why, *ca_cert);
-        const char *rest = below(fs, path);
+        const char *rest = path_within_mount(fs, path);
         const struct fs_fd_path top = fs_fd_path(fs->root.pinned);
         (void)snprintf(fs->ca_cert, sizeof(fs->ca_cert), "%s%s", rest ? top.text : "",
                        rest ? rest : path);
@@ -112,6 +144,7 @@ static int paths_detach(struct fs *fs, int state_fd, struct err_text *why)
 
 /* ---- the program ----------------------------------------------------------------------------- */
 
+/* The child executes the program when supervise() sends it a byte. */
 static int program_fork(struct fs *fs, struct err_text *why)
 {
     char **program = fs->options.program, directory[PATH_MAX], byte;
@@ -119,15 +152,19 @@ static int program_fork(struct fs *fs, struct err_text *why)
 
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) || (fs->program_pid = fork()) < 0)
         return fs_system_error(why, "cannot start the program");
-    (void)close(pair[fs->program_pid != 0]);
     fs->program_socket = pair[0];
-    if (fs->program_pid != 0)
+    if (fs->program_pid != 0) {
+        (void)close(pair[1]);
         return 0;
+    }
+    (void)close(pair[0]);
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (read(pair[1], &byte, 1) != 1)
         _exit(FS_FAILED);
-    /* Otherwise relative paths would lead to the covered directory. */
-    if (!getcwd(directory, sizeof(directory)) || !below(fs, directory) || chdir(directory) == 0)
+    /* Without a new chdir, relative paths would lead to the covered directory. */
+    const bool must_reenter =
+        getcwd(directory, sizeof(directory)) && path_within_mount(fs, directory);
+    if (!must_reenter || chdir(directory) == 0)
         execvp(*program, program);
     (void)fprintf(stderr, "rqlite mount: %s: %s\n", *program, strerror(errno));
     _exit(FS_NOT_STARTED);
@@ -138,7 +175,7 @@ static int children_check(struct fs *fs)
 {
     for (;;) {
         siginfo_t child = {0};
-        /* Our own two keep their ids until stop(). */
+        /* WNOWAIT: the program and the cache process keep their ids until stop(). */
         if (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) || child.si_pid == 0)
             return -1;
         if (child.si_pid == fs->program_pid)
@@ -162,6 +199,8 @@ static bool has_open_files(struct fs *fs)
     return found;
 }
 
+/* Lets the program begin, and forwards signals to it until the mount has to end. Returns the exit
+ * status. */
 static int supervise(struct fs *fs)
 {
     const sigset_t handled = signals_handled();
@@ -244,7 +283,7 @@ static void stop(struct fs *fs)
     /* A pending COMMIT gets its result. */
     for (int64_t ms = fs->options.timeout_ns / (int64_t)ENV_MS_NS; fs->changes > 0 && ms > 0; ms--)
         fs_sleep(1);
-    /* It closes its files while the mount still answers, and no call waits for it afterwards. */
+    /* The cache process must close its files while the mount still answers. */
     if (fs->cache_pid > 0 && kill(fs->cache_pid, SIGKILL) == 0)
         (void)waitpid(fs->cache_pid, NULL, 0);
     fs_session_stop(fs);

@@ -19,9 +19,9 @@ enum fs_content fs_content_of(struct slice start)
 
     if (start.len >= sizeof(magic) && memcmp(start.data, magic, sizeof(magic)) == 0)
         return FS_SQLITE;
-    return start.len >= MARK_BYTES && memcmp(start.data, placeholder, MARK_BYTES) == 0
-               ? FS_PLACEHOLDER
-               : FS_OTHER;
+    if (start.len >= MARK_BYTES && memcmp(start.data, placeholder, MARK_BYTES) == 0)
+        return FS_PLACEHOLDER;
+    return FS_OTHER;
 }
 
 enum fs_content fs_content_take(int fd)
@@ -43,11 +43,12 @@ static enum fs_content content_at(int directory_fd, const char *name)
 
 static int placeholder_write(int fd)
 {
-    errno = ENOSPC;
+    errno = ENOSPC; /* a short write sets no errno */
     return fs_errno_if(pwrite(fd, placeholder, strlen(placeholder), 0) < MARK_BYTES);
 }
 
-/* It gets the owner of its directory, and what that allows to owner and group. */
+/* Does nothing if the name exists. The placeholder gets the owner and the group of its directory.
+ * The group may read or write it if it may do so in the directory. */
 static int placeholder_create(struct fs *fs, int directory_fd, const char *name)
 {
     struct stat st;
@@ -59,7 +60,10 @@ static int placeholder_create(struct fs *fs, int directory_fd, const char *name)
                           0600 | (st.st_mode & 0060));
     const int error = fd >= 0 ? placeholder_write(fd) : fs_errno_if(errno != EEXIST);
     if (fd >= 0) {
-        (void)!(error ? unlinkat(directory_fd, name, 0) : fchown(fd, st.st_uid, st.st_gid));
+        if (error)
+            (void)unlinkat(directory_fd, name, 0);
+        else
+            (void)!fchown(fd, st.st_uid, st.st_gid);
         (void)close(fd);
     }
     pthread_mutex_unlock(&fs->tree_mutex);
@@ -82,7 +86,8 @@ struct fs_database *fs_database_known(struct fs *fs, const char *name)
     return d;
 }
 
-/* Makes n the main file. With tree_mutex. */
+/* Makes n the main file of the database, which is added to the table if it is new. The caller holds
+ * tree_mutex. */
 static int database_bind(struct fs *fs, const char *name, struct fs_node *n, const struct stat *st)
 {
     struct fs_database *fresh = mem_alloc(sizeof(*fresh));
@@ -114,7 +119,11 @@ static int database_bind(struct fs *fs, const char *name, struct fs_node *n, con
     pthread_mutex_unlock(&fs->mutex);
     if (d != fresh)
         mem_free(fresh);
-    return !d ? ENOMEM : d->main == n ? 0 : EIO;
+    if (!d)
+        return ENOMEM;
+    if (d->main != n) /* the database or the node is bound to another one */
+        return EIO;
+    return 0;
 }
 
 static void database_free(void *database)
@@ -133,8 +142,10 @@ void fs_databases_fini(struct fs *fs)
 
 /* ---- lookups --------------------------------------------------------------------------------- */
 
-static int main_find(struct fs *fs, const struct fs_place *p, bool asks, struct fs_node **out,
-                     struct stat *st)
+/* Like fs_tree_find, but binds a placeholder to its database. asks_cluster: a missing placeholder
+ * is created if the cluster has the database. */
+static int main_find(struct fs *fs, const struct fs_place *p, bool asks_cluster,
+                     struct fs_node **out, struct stat *st)
 {
     char name[FS_NAME_BYTES];
     struct err_text why;
@@ -142,7 +153,7 @@ static int main_find(struct fs *fs, const struct fs_place *p, bool asks, struct 
 
     if (!fs_options_database(&fs->options, slice_str(p->path), name))
         return error;
-    if (error == ENOENT && asks) {
+    if (error == ENOENT && asks_cluster) {
         const int rc = fs_cluster_find(fs, name, &why);
         if (rc == ERR_UNREACHABLE)
             return fs_refuse(fs, EIO, "%s: cannot find out if this database exists: %s", p->path,
@@ -181,11 +192,11 @@ struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p)
     return d && d->main ? &d->nodes[kind] : NULL;
 }
 
-int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks, struct fs_node **out,
-                      struct stat *st)
+int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks_cluster,
+                      struct fs_node **out, struct stat *st)
 {
     *out = fs_databases_companion(fs, p);
-    return *out ? 0 : main_find(fs, p, asks, out, st);
+    return *out ? 0 : main_find(fs, p, asks_cluster, out, st);
 }
 
 /* Some programs, such as Fossil, check the size before they open a file. So the cluster supplies it
@@ -199,9 +210,10 @@ static int size_get(struct fs_database *d, enum mount_kind kind, uint64_t *bytes
     if (d->cluster_bytes <= WIRE_PAGE_BYTES)
         d->cluster_bytes = fs_cluster_size(d->fs, d->name);
     *bytes = d->cluster_bytes;
-    return d->was_opened || *bytes < WIRE_PAGE_BYTES
-               ? mount_size(d->fs->mount, d->name, kind, bytes)
-               : 0;
+    /* The request may have failed, or a program may have opened the database meanwhile. */
+    if (d->was_opened || *bytes < WIRE_PAGE_BYTES)
+        return mount_size(d->fs->mount, d->name, kind, bytes);
+    return 0;
 }
 
 int fs_database_stat(struct fs_node *n, struct stat *st)
@@ -209,13 +221,13 @@ int fs_database_stat(struct fs_node *n, struct stat *st)
     struct fs_database *d = n->database;
     uint64_t bytes = 0;
 
-    if (n->kind == MOUNT_MAIN ? d->main != n : !d->main)
+    if (fs_node_is_stale(n))
         return ESTALE;
     const int rc = size_get(d, n->kind, &bytes);
     pthread_mutex_lock(&d->fs->mutex);
     *st = d->facts;
     pthread_mutex_unlock(&d->fs->mutex);
-    st->st_ino ^= (ino_t)n->kind << 60;
+    st->st_ino ^= (ino_t)n->kind << 60; /* each companion needs its own number */
     st->st_nlink = 1;
     st->st_mode |= S_IRUSR | S_IWUSR; /* for the cache process */
     st->st_size = rc ? 0 : (off_t)bytes;
@@ -225,17 +237,19 @@ int fs_database_stat(struct fs_node *n, struct stat *st)
 
 /* ---- new and dropped databases --------------------------------------------------------------- */
 
-static bool is_new(int fd, struct stat *st)
+static bool is_empty_with_one_name(int fd, struct stat *st)
 {
     return fstat(fd, st) == 0 && st->st_size == 0 && st->st_nlink == 1;
 }
 
+/* Turns the empty local file n into the placeholder of a database, which is created in the cluster
+ * if necessary. Returns EEXIST if the file has content or a second name. */
 static int database_create(struct fs *fs, struct fs_node *n, int fd, const char *name)
 {
     struct err_text why;
     struct stat st;
     int error = 0;
-    const int rc = is_new(fd, &st) ? fs_cluster_create(fs, name, &why) : ERR_EXISTS;
+    const int rc = is_empty_with_one_name(fd, &st) ? fs_cluster_create(fs, name, &why) : ERR_EXISTS;
 
     if (rc && rc != ERR_EXISTS)
         return fs_refuse(fs, rc == ERR_DENIED ? EPERM : EIO, "cannot create the database %s: %s",
@@ -243,7 +257,8 @@ static int database_create(struct fs *fs, struct fs_node *n, int fd, const char 
     pthread_mutex_lock(&fs->tree_mutex);
     if (!n->database) { /* in this order, no program sees the placeholder */
         n->cache_is_suspect = true;
-        error = rc == 0 && is_new(fd, &st) ? database_bind(fs, name, n, &st) : EEXIST;
+        error =
+            rc == 0 && is_empty_with_one_name(fd, &st) ? database_bind(fs, name, n, &st) : EEXIST;
         error = error ? error : placeholder_write(fd);
     }
     pthread_mutex_unlock(&fs->tree_mutex);
@@ -257,14 +272,15 @@ int fs_database_adopt(struct fs *fs, struct fs_node *n)
 
     if (error)
         return error;
-    if (!fs_options_database(&fs->options, slice_str(path), name))
-        return fs_options_is_local(&fs->options, path)
-                   ? 0
-                   : fs_refuse(fs, EPERM,
-                               "%s: SQLite may not use this file, because it would not be "
-                               "replicated; call it NAME%s in the top directory, or use --suffix, "
-                               "--db FILE=NAME or --local GLOB",
-                               path, fs->options.suffix);
+    if (!fs_options_database(&fs->options, slice_str(path), name)) {
+        if (fs_options_is_local(&fs->options, path))
+            return 0;
+        return fs_refuse(fs, EPERM,
+                         "%s: SQLite may not use this file, because it would not be "
+                         "replicated; call it NAME%s in the top directory, or use --suffix, "
+                         "--db FILE=NAME or --local GLOB",
+                         path, fs->options.suffix);
+    }
     const int fd = fs_node_open(fs, n, O_WRONLY);
     if (fd < 0)
         return fs_refuse(fs, EIO, "%s: %s", path, strerror(errno));
@@ -287,11 +303,13 @@ bool fs_database_dropped(struct fs_database *d)
     pthread_mutex_lock(&fs->tree_mutex);
     const bool unused = d->handle_count == 0 && !fs_guards_is_open(fs, d->name);
     struct fs_node *n = unused ? atomic_exchange(&d->main, NULL) : NULL;
-    struct fs_node *parent = n ? n->parent : NULL;
-    (void)text_copy(name, sizeof(name), slice_str(n ? n->name : ""));
-    pthread_mutex_unlock(&fs->tree_mutex);
-    if (!n)
+    if (!n) {
+        pthread_mutex_unlock(&fs->tree_mutex);
         return false;
+    }
+    struct fs_node *parent = n->parent;
+    (void)text_copy(name, sizeof(name), slice_str(n->name));
+    pthread_mutex_unlock(&fs->tree_mutex);
     ASSERT(n->database == d);
     mount_forget(fs->mount, d->name);
     fs_guards_remove(fs, d->name);
@@ -308,7 +326,8 @@ static DIR *top_open(struct fs *fs)
     return opendir(fs_fd_path(fs->root.pinned).text);
 }
 
-/* The list may be older than the placeholder, so the cluster is asked again. */
+/* Removes the placeholder of a database that the cluster has not listed. The list may be older than
+ * the placeholder, so the cluster is asked again. */
 static void unlisted_check(struct fs *fs, const char *file)
 {
     struct fs_node *n = NULL;
@@ -388,6 +407,8 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
     return 0;
 }
 
+/* Imports or refuses a local SQLite file at the path of a database. Sets *known for a
+ * placeholder. */
 static int file_prepare(struct fs *fs, const char *path, bool *known, struct err_text *why)
 {
     char name[FS_NAME_BYTES];
@@ -406,7 +427,8 @@ static int file_prepare(struct fs *fs, const char *path, bool *known, struct err
     return content == FS_SQLITE ? file_import(fs, path, name, why) : 0;
 }
 
-/* known: the directory has databases, which may be readable without the cluster. */
+/* Waits until the cluster answers. known: the directory has databases, which may be readable
+ * without the cluster, so one failed attempt only gives a warning. */
 static int cluster_check(struct fs *fs, bool known, struct err_text *why)
 {
     const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
@@ -427,7 +449,7 @@ static int cluster_check(struct fs *fs, bool known, struct err_text *why)
     }
 }
 
-/* A killed mount leaves them. */
+/* Removes the guards that a killed mount has left. */
 static void old_guards_remove(struct fs *fs, DIR *top)
 {
     char path[PATH_MAX], name[FS_NAME_BYTES];

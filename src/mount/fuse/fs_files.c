@@ -12,7 +12,8 @@ double fs_files_cached_s(const struct fs_node *n, const struct stat *st)
 
 static int local_stat(struct fs *fs, struct fs_node *n, struct stat *st)
 {
-    const int fd = fs_node_open(fs, n, O_PATH), error = fs_errno_if(fd < 0 || fstat(fd, st));
+    const int fd = fs_node_open(fs, n, O_PATH);
+    const int error = fs_errno_if(fd < 0 || fstat(fd, st));
 
     if (fd >= 0)
         (void)close(fd);
@@ -29,8 +30,10 @@ static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info 
     (void)fi;
     if (n->database && (error = fs_database_stat(n, &st)) == ENOENT)
         error = 0; /* it is open, and still empty */
-    (void)(error ? libfuse.reply_err(req, error)
-                 : libfuse.reply_attr(req, &st, fs_files_cached_s(n, &st)));
+    if (error)
+        libfuse.reply_err(req, error);
+    else
+        libfuse.reply_attr(req, &st, fs_files_cached_s(n, &st));
 }
 
 static int size_set(struct fs *fs, struct fs_node *n, struct fs_handle *h, off_t bytes)
@@ -58,10 +61,15 @@ static int size_set(struct fs *fs, struct fs_node *n, struct fs_handle *h, off_t
 
 static struct timespec time_of(struct timespec given, bool set, bool now)
 {
-    return set && !now ? given : (struct timespec){.tv_nsec = now ? UTIME_NOW : UTIME_OMIT};
+    if (now)
+        return (struct timespec){.tv_nsec = UTIME_NOW};
+    if (set)
+        return given;
+    return (struct timespec){.tv_nsec = UTIME_OMIT};
 }
 
-/* For a database it changes the placeholder. */
+/* Sets the owner, mode and times that `which` selects. Those of a database are in its
+ * placeholder. */
 static int facts_set(struct fs *fs, struct fs_node *n, const struct stat *to, int which)
 {
     const struct timespec times[] = {
@@ -72,12 +80,15 @@ static int facts_set(struct fs *fs, struct fs_node *n, const struct stat *to, in
 
     if (fd < 0)
         return errno;
-    const int error =
-        fs_errno_if((which & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID) &&
-                     fchownat(fd, "", which & FUSE_SET_ATTR_UID ? to->st_uid : (uid_t)-1,
-                              which & FUSE_SET_ATTR_GID ? to->st_gid : (gid_t)-1, AT_EMPTY_PATH)) ||
-                    (which & FUSE_SET_ATTR_MODE && chmod(fs_fd_path(fd).text, to->st_mode)) ||
-                    utimensat(AT_FDCWD, fs_fd_path(fd).text, times, 0));
+    const uid_t uid = which & FUSE_SET_ATTR_UID ? to->st_uid : (uid_t)-1;
+    const gid_t gid = which & FUSE_SET_ATTR_GID ? to->st_gid : (gid_t)-1;
+    int error = 0;
+    if (which & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID))
+        error = fs_errno_if(fchownat(fd, "", uid, gid, AT_EMPTY_PATH));
+    if (!error && which & FUSE_SET_ATTR_MODE)
+        error = fs_errno_if(chmod(fs_fd_path(fd).text, to->st_mode));
+    if (!error)
+        error = fs_errno_if(utimensat(AT_FDCWD, fs_fd_path(fd).text, times, 0));
     if (n->database && fstat(fd, &st) == 0) {
         pthread_mutex_lock(&fs->mutex);
         n->database->facts = st;
@@ -92,9 +103,11 @@ static void on_setattr(fuse_req_t req, fuse_ino_t number, struct stat *to, int w
 {
     struct fs *fs = libfuse.req_userdata(req);
     struct fs_node *n = fs_node_of(fs, number);
-    int error =
-        which & FUSE_SET_ATTR_SIZE ? size_set(fs, n, fi ? fs_handle_of(fi) : NULL, to->st_size) : 0;
+    struct fs_handle *h = fi ? fs_handle_of(fi) : NULL;
+    int error = 0;
 
+    if (which & FUSE_SET_ATTR_SIZE)
+        error = size_set(fs, n, h, to->st_size);
     /* The other files of a database have the attributes of its main file. */
     if (!error && n->kind == MOUNT_MAIN && which != FUSE_SET_ATTR_SIZE)
         error = facts_set(fs, n, to, which);
@@ -110,8 +123,10 @@ static void on_statfs(fuse_req_t req, fuse_ino_t number)
     struct statvfs st;
 
     (void)number;
-    (void)(fstatvfs(fs->root.pinned, &st) ? libfuse.reply_err(req, errno)
-                                          : libfuse.reply_statfs(req, &st));
+    if (fstatvfs(fs->root.pinned, &st))
+        libfuse.reply_err(req, errno);
+    else
+        libfuse.reply_statfs(req, &st);
 }
 
 /* ---- content --------------------------------------------------------------------------------- */
@@ -147,14 +162,22 @@ static void on_read(fuse_req_t req, fuse_ino_t number, size_t len, off_t offset,
     int error = bytes ? 0 : ENOMEM;
 
     ASSERT(h->node == fs_node_of(libfuse.req_userdata(req), number));
-    if (!error && !h->node->database)
-        error = fs_errno_if((got = (size_t)pread(h->fd, bytes, len, offset)) == SIZE_MAX);
+    if (!error && !h->node->database) {
+        const ssize_t result = pread(h->fd, bytes, len, offset);
+        if (result < 0)
+            error = errno;
+        else
+            got = (size_t)result;
+    }
     /* It may have become a database meanwhile. */
     error = error ? error : fs_handle_file(h, &f);
     if (f)
         error = fs_errno_of(mount_read(f, bytes, len, (uint64_t)offset, &got));
     ASSERT(error || got <= len);
-    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_buf(req, bytes, got));
+    if (error)
+        libfuse.reply_err(req, error);
+    else
+        libfuse.reply_buf(req, bytes, got);
     mem_free(bytes);
 }
 
@@ -171,6 +194,7 @@ int fs_files_refuse_copy(struct fs *fs, const char *path)
         path);
 }
 
+/* Sets bytes->len to the number of bytes that were written. */
 static int local_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset)
 {
     char path[PATH_MAX];
@@ -180,8 +204,11 @@ static int local_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, 
     if (offset == 0 && fs_content_of(*bytes) == FS_SQLITE &&
         fs_node_path(fs, h->node, NULL, path) == 0 && fs_files_refuse_copy(fs, path))
         return EPERM;
-    bytes->len = (size_t)pwrite(h->fd, bytes->data, bytes->len, offset);
-    return fs_errno_if(bytes->len == SIZE_MAX);
+    const ssize_t written = pwrite(h->fd, bytes->data, bytes->len, offset);
+    if (written < 0)
+        return errno;
+    bytes->len = (size_t)written;
+    return 0;
 }
 
 static int database_write(struct mount_file *f, const struct fuse_file_info *fi, struct slice bytes,
@@ -211,14 +238,20 @@ static void on_write(fuse_req_t req, fuse_ino_t number, const char *data, size_t
     int error = fs_handle_file(h, &f);
 
     ASSERT(h->node == fs_node_of(fs, number));
-    fs->changes += f != NULL;
-    if (!error)
-        error =
-            f ? database_write(f, fi, bytes, (uint64_t)offset) : local_write(fs, h, &bytes, offset);
+    if (f)
+        fs->changes++;
+    if (!error && f)
+        error = database_write(f, fi, bytes, (uint64_t)offset);
+    else if (!error)
+        error = local_write(fs, h, &bytes, offset);
     if (!f && (error || bytes.len < len))
         h->node->cache_is_suspect = true;
-    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_write(req, bytes.len));
-    fs->changes -= f != NULL;
+    if (error)
+        libfuse.reply_err(req, error);
+    else
+        libfuse.reply_write(req, bytes.len);
+    if (f) /* only after the reply, so that a mount that stops delivers the result of a COMMIT */
+        fs->changes--;
 }
 
 static void on_fsync(fuse_req_t req, fuse_ino_t number, int only_data, struct fuse_file_info *fi)
@@ -226,8 +259,12 @@ static void on_fsync(fuse_req_t req, fuse_ino_t number, int only_data, struct fu
     const struct fs_handle *h = fs_handle_of(fi);
 
     (void)number;
-    libfuse.reply_err(
-        req, fs_errno_if(!h->node->database && (only_data ? fdatasync(h->fd) : fsync(h->fd))));
+    if (h->node->database) /* a commit is durable when its last write returns */
+        libfuse.reply_err(req, 0);
+    else if (only_data)
+        libfuse.reply_err(req, fs_errno_if(fdatasync(h->fd)));
+    else
+        libfuse.reply_err(req, fs_errno_if(fsync(h->fd)));
 }
 
 static void on_fallocate(fuse_req_t req, fuse_ino_t number, int mode, off_t offset, off_t len,

@@ -80,9 +80,9 @@ int fs_guards_create(struct fs_database *d)
     if (!d->guarded && guards_change(d->fs, d->name, guard_create))
         d->guarded = true;
     /* A full or read-only disk must not stop the programs. */
-    return d->guarded || !fs_session_is_unmounted(d->fs)
-               ? 0
-               : fs_refuse(d->fs, EIO, "%s: the directory is no longer mounted", d->name);
+    if (d->guarded || !fs_session_is_unmounted(d->fs))
+        return 0;
+    return fs_refuse(d->fs, EIO, "%s: the directory is no longer mounted", d->name);
 }
 
 void fs_guards_remove(const struct fs *fs, const char *name)
@@ -118,11 +118,14 @@ bool fs_guards_is_open(const struct fs *fs, const char *name)
     return is_open;
 }
 
-/* With lock_mutex. */
+/* Takes all of SQLite's locks on the placeholder. Returns EAGAIN if a program uses that file. The
+ * caller holds lock_mutex. */
 static int placeholder_lock(struct fs_database *d)
 {
     struct flock range = {
         .l_type = F_WRLCK, .l_start = FS_SQLITE_LOCKS_AT, .l_len = FS_SQLITE_LOCKS_BYTES};
+
+    ASSERT(d->lock_fd < 0);
     const int fd = main_open(d->fs, d->name, O_WRONLY);
     const int error = fs_errno_if(fd < 0 || fcntl(fd, F_OFD_SETLK, &range));
 
@@ -163,7 +166,9 @@ void fs_guards_release(struct fs_database *d)
     pthread_mutex_unlock(&d->lock_mutex);
 }
 
-/* SQLite locks a new file before it creates the journal, and that lock would have made it a database. */
+/* Refuses a journal for an empty local file at the path of a database. SQLite locks a new file
+ * before it creates the journal, and if the mount had seen that lock, the file would be a
+ * database. */
 int fs_guards_check_new(struct fs *fs, const struct fs_place *p)
 {
     char path[PATH_MAX], name[FS_NAME_BYTES];

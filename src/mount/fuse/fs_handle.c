@@ -6,40 +6,45 @@ static bool open_continues(void *req)
     return !req || !libfuse.req_interrupted(req);
 }
 
-/* Counts the handle of a program, unless it fails. */
+/* Counts a new handle of a program, and makes sure that the database has its guards and the lock of
+ * its placeholder. After an error the handle is not counted. */
 static int program_admit(struct fs_node *n)
 {
     struct fs_database *d = n->database;
     const bool is_main = n->kind == MOUNT_MAIN;
 
+    ASSERT(d);
     d->handle_count++;
-    /* Whoever opens only another file has the conflicting lock itself. */
-    int error = (is_main ? d->main != n : !d->main) ? ESTALE : fs_guards_lock(d, is_main);
+    /* Only the open of the main file waits for the lock. A program that opens only a companion
+     * holds the conflicting lock itself. */
+    int error = fs_node_is_stale(n) ? ESTALE : fs_guards_lock(d, is_main);
     error = error ? error : fs_guards_create(d);
     if (error)
         fs_guards_release(d);
     return error;
 }
 
-/* req: NULL if a signal shall not end the wait. */
+/* Opens the file of the replica, and sets h->file. req: NULL if a signal shall not end the wait. */
 static int file_attach(struct fs_handle *h, fuse_req_t req)
 {
     struct fs_database *d = h->node->database;
-    struct mount_file *f, *none = NULL;
+    struct mount_file *f = NULL, *none = NULL;
     const int error = h->of_cache ? 0 : program_admit(h->node);
 
     if (error)
         return error;
-    const int rc = h->node->kind == MOUNT_MAIN && d->main != h->node
-                       ? ERR_STALE
-                       : mount_open(d->fs->mount, d->name, h->node->kind,
-                                    h->of_cache ? MOUNT_OPEN_CACHE : 0, open_continues, req, &f);
-    if (rc == 0)
+    const unsigned flags = h->of_cache ? MOUNT_OPEN_CACHE : 0;
+    int rc;
+    if (h->node->kind == MOUNT_MAIN && fs_node_is_stale(h->node))
+        rc = ERR_STALE;
+    else
+        rc = mount_open(d->fs->mount, d->name, h->node->kind, flags, open_continues, req, &f);
+    if (rc == 0) {
         d->was_opened = true;
-    if (rc == 0 && atomic_compare_exchange_strong(&h->file, &none, f))
-        return 0;
-    if (rc == 0) /* another thread was first */
-        mount_close(f);
+        if (atomic_compare_exchange_strong(&h->file, &none, f))
+            return 0;
+        mount_close(f); /* another thread was first */
+    }
     if (!h->of_cache)
         fs_guards_release(d);
     if (rc == ERR_STALE || (rc == ERR_NO_DATABASE && !h->of_cache && fs_database_dropped(d)))

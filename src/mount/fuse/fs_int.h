@@ -4,6 +4,14 @@
  *   - The process that holds /dev/fuse never waits for its own mount. So it can always be killed,
  *     and the kernel then fails all pending calls.
  *
+ * Terms:
+ *   covered directory   the directory on disk that the mount hides; it stores the local files
+ *   local file          any file that does not belong to a database
+ *   placeholder         a text file in the covered directory, at the path of a database
+ *   companion           the WAL, SHM or JOURNAL of a database
+ *   guard               an empty directory in the covered directory, at the path of a companion
+ *   cache process       a child that reads and writes the kernel's page cache (fs_cache.c)
+ *
  * Unless stated otherwise, any thread may call a function, and an int is 0 or an errno. Functions
  * with `why` return 0 or an ERR_*. */
 #ifndef RQ_FS_INT_H
@@ -84,13 +92,23 @@ struct fs_database { /* exists until the mount ends */
     struct stat facts;              /* of the placeholder */
     atomic_uint handle_count;       /* of programs */
     atomic_bool was_opened;
-    _Atomic uint64_t cluster_bytes; /* its size until then; 0: unknown */
+    _Atomic uint64_t cluster_bytes; /* the size that is shown until was_opened; 0: unknown */
     pthread_mutex_t channel_mutex;
     int channel;         /* to the thread of the cache process that maps SHM; -1: none */
     atomic_bool guarded; /* this and the rest: fs_guards.c */
     pthread_mutex_t lock_mutex;
     int lock_fd; /* of the placeholder; -1: it is not locked */
 };
+
+/* n: a file of a database. Returns true if that database was dropped since n was looked up. */
+static inline bool fs_node_is_stale(const struct fs_node *n)
+{
+    const struct fs_node *main_node = n->database->main;
+
+    if (n->kind == MOUNT_MAIN)
+        return main_node != n;
+    return main_node == NULL;
+}
 
 enum { FS_POINTS_MAX = 16 };
 struct fs_watch { /* fs_paths.c: of the mounts of the process that has opened a file */
@@ -129,7 +147,7 @@ struct fs {
     char path[PATH_MAX]; /* of the mount point */
     atomic_uint device;  /* its minor number; 0: not known yet */
     char ca_cert[PATH_MAX + 32];
-    bool locks_hidden; /* although the replicas are elsewhere */
+    bool locks_hidden; /* with --state: FS_HIDDEN exists only for its lock */
     struct env *env;
     struct mount *mount;
     struct fs_host *host;
@@ -164,10 +182,12 @@ extern const char fs_usage[];
 int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_text *why) MUST_USE;
 /* Paths are relative to the directory. Returns true and name if the path is one for a database. */
 bool fs_options_database(const struct fs_options *o, struct slice path, char name[FS_NAME_BYTES]);
+/* The inverse: writes the path of the database with this name. */
 void fs_options_path(const struct fs_options *o, const char *name, char path[PATH_MAX]);
 bool fs_options_is_local(const struct fs_options *o, const char *path);
 /* Returns true if --db names a file below this path. */
 bool fs_options_is_parent(const struct fs_options *o, const char *path);
+/* Writes the URLs of a database on all nodes, with commas. name "": of the list of databases. */
 void fs_options_urls(const struct fs_options *o, const char *name, char urls[FS_URLS_BYTES]);
 
 /* ---- fs_util.c ------------------------------------------------------------------------------- */
@@ -214,6 +234,7 @@ struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t number);
 int fs_node_open(struct fs *fs, struct fs_node *n, int flags);
 /* name: of a child of n; NULL: the path of n. */
 int fs_node_path(struct fs *fs, struct fs_node *n, const char *name, char path[PATH_MAX]);
+/* These add one reference, and release `count` of them. fs_node_forget accepts NULL. */
 void fs_node_hold(struct fs *fs, struct fs_node *n);
 void fs_node_forget(struct fs *fs, struct fs_node *n, uint64_t count);
 
@@ -237,20 +258,20 @@ void fs_tree_fini(struct fs *fs);
 
 enum fs_content { FS_OTHER, FS_PLACEHOLDER, FS_SQLITE };
 enum fs_content fs_content_of(struct slice start);
-enum fs_content fs_content_take(int fd); /* closes it; it may be -1 */
+enum fs_content fs_content_take(int fd); /* reads the start, and closes fd, which may be -1 */
 
 struct fs_database *fs_database_known(struct fs *fs, const char *name); /* NULL: none */
 /* Returns the WAL, SHM or JOURNAL of a database that this name is; NULL: none. */
 struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p);
 /* Like fs_tree_find, but also finds the files of databases, even a WAL or journal that does not
- * exist. *st is valid only for a local file. asks: the cluster, if the name is not known. */
-int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks, struct fs_node **out,
-                      struct stat *st);
+ * exist. *st is valid only for a local file. asks_cluster: if the name has no placeholder yet. */
+int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks_cluster,
+                      struct fs_node **out, struct stat *st);
 /* Returns ENOENT, with *st of an empty file, if it does not exist; ESTALE after a drop. */
 int fs_database_stat(struct fs_node *n, struct stat *st);
 /* At a lock of SQLite on a local file: makes it a database, or allows or refuses the lock. */
 int fs_database_adopt(struct fs *fs, struct fs_node *n);
-/* Removes the placeholder, unless a program has the database open. Returns true if it has. */
+/* Removes the placeholder, unless a program has the database open. Returns true if it was removed. */
 bool fs_database_dropped(struct fs_database *d);
 /* Makes the placeholders in the top directory match the cluster, if that answers. */
 void fs_databases_refresh(struct fs *fs);
@@ -262,7 +283,7 @@ void fs_databases_fini(struct fs *fs);
 
 /* Makes the path of a WAL, SHM or JOURNAL that of its main file. Returns which it was. */
 enum mount_kind fs_ending_cut(char *path);
-/* Does nothing if they exist. Without an error, SQLite may open the WAL or journal. */
+/* Creates the missing guards. Without an error, SQLite may open the WAL or journal. */
 int fs_guards_create(struct fs_database *d);
 void fs_guards_remove(const struct fs *fs, const char *name); /* of an unused database */
 /* Returns true if the covered file is open. Only its owner, or CAP_LEASE, can find that out. */

@@ -51,41 +51,48 @@ static int locker_use(struct fs *fs, const struct fuse_file_info *fi, int comman
     return error;
 }
 
-/* Releases the locks of the owner, or with `any` of one owner of the handle. false: it had none. */
-static bool locker_end(struct fs *fs, struct fs_handle *h, bool any, uint64_t owner)
+/* Like locker_find, but it takes the mutex, and removes the result from the list. */
+static struct locker *locker_take(struct fs *fs, struct fs_node *n, const struct fs_handle *h,
+                                  uint64_t owner)
 {
     pthread_mutex_lock(&fs->mutex);
-    struct locker *k = locker_find(h->node, any ? h : NULL, owner);
+    struct locker *k = locker_find(n, h, owner);
     if (k)
         list_remove(&k->link);
     pthread_mutex_unlock(&fs->mutex);
-    struct mount_file *f = h->file;
-    if (k && !any) /* it may have locked through another handle, after this one was opened */
-        (void)fs_handle_file(h, &f);
-    if (f && (k || !any))
-        mount_flush(f, k ? k->owner : owner);
-    if (!k)
-        return false;
+    return k;
+}
+
+/* Closing the descriptor releases the locks of a local file. */
+static void locker_free(struct locker *k)
+{
     if (k->fd >= 0)
         (void)close(k->fd);
     mem_free(k);
-    return true;
 }
 
 void fs_locks_release(struct fs *fs, struct fs_handle *h)
 {
-    while (locker_end(fs, h, true, 0))
-        continue;
+    for (struct locker *k; (k = locker_take(fs, h->node, h, 0));) {
+        if (h->file)
+            mount_flush(h->file, k->owner);
+        locker_free(k);
+    }
 }
 
 static enum env_file_lock kind_of(const struct flock *range)
 {
-    return range->l_type == F_UNLCK   ? ENV_UNLOCKED
-           : range->l_type == F_RDLCK ? ENV_LOCKED_SHARED
-                                      : ENV_LOCKED_EXCLUSIVE;
+    switch (range->l_type) {
+    case F_UNLCK:
+        return ENV_UNLOCKED;
+    case F_RDLCK:
+        return ENV_LOCKED_SHARED;
+    default:
+        return ENV_LOCKED_EXCLUSIVE;
+    }
 }
 
-static uint64_t last_of(const struct flock *range)
+static uint64_t last_byte_of(const struct flock *range)
 {
     return range->l_len ? (uint64_t)range->l_start + (uint64_t)range->l_len - 1 : INT64_MAX;
 }
@@ -123,41 +130,47 @@ static int connection_check(fuse_req_t req, const struct fuse_file_info *fi,
     return 0;
 }
 
+/* One attempt to change a lock; EAGAIN means a conflict. The first lock of SQLite on a new local
+ * file makes that file a database. */
 static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
 {
     struct fs *fs = libfuse.req_userdata(req);
     struct fs_handle *h = fs_handle_of(fi);
     const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= FS_SQLITE_LOCKS_AT &&
-                           last_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
+                           last_byte_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
     struct mount_file *f = NULL;
     int error = of_sqlite && !h->node->database ? fs_database_adopt(fs, h->node) : 0;
 
     error = error ? error : fs_handle_file(h, &f);
-    if (!error && f && of_sqlite) /* it may have failed at the open */
+    if (!error && f && of_sqlite) /* creating the guards may have failed at the open */
         error = fs_guards_create(h->node->database);
     if (!error && f && range->l_type != F_UNLCK)
         error = connection_check(req, fi, range);
-    error = error ? error : locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
+    if (!error)
+        error = locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
     if (error || !f)
         return error;
     if (of_sqlite)
         fs_handle_uncount(h);
-    return fs_errno_of(
-        mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start, last_of(range)));
+    return fs_errno_of(mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start,
+                                  last_byte_of(range)));
 }
 
 static int lock_await(fuse_req_t req, const struct fuse_file_info *fi, struct flock *range)
 {
     struct fs *fs = libfuse.req_userdata(req);
-    int error = ++fs->lock_waiters <= WAITERS_MAX
-                    ? EAGAIN
-                    : fs_refuse(fs, ENOLCK, "at most %d calls can wait for locks", WAITERS_MAX);
+    int error = EAGAIN;
 
+    if (++fs->lock_waiters > WAITERS_MAX)
+        error = fs_refuse(fs, ENOLCK, "at most %d calls can wait for locks", WAITERS_MAX);
     while (error == EAGAIN) {
         fs_sleep(RETRY_MS);
-        error = fs->stopping                   ? EIO
-                : libfuse.req_interrupted(req) ? EINTR
-                                               : lock_try(req, fi, range);
+        if (fs->stopping)
+            error = EIO;
+        else if (libfuse.req_interrupted(req))
+            error = EINTR;
+        else
+            error = lock_try(req, fi, range);
     }
     fs->lock_waiters--;
     return error;
@@ -185,17 +198,30 @@ static void on_getlk(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
     (void)number;
     if (f)
         range->l_type = types[mount_lock_test(f, fi->lock_owner, kind_of(range),
-                                              (uint64_t)range->l_start, last_of(range))];
+                                              (uint64_t)range->l_start, last_byte_of(range))];
     else if (!error)
         error = locker_use(libfuse.req_userdata(req), fi, F_OFD_GETLK, range);
     range->l_pid = 0;
-    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_lock(req, range));
+    if (error)
+        libfuse.reply_err(req, error);
+    else
+        libfuse.reply_lock(req, range);
 }
 
+/* A process has closed a descriptor, which ends its locks of that file. */
 static void on_flush(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
 {
+    struct fs_handle *h = fs_handle_of(fi);
+    struct locker *k = locker_take(libfuse.req_userdata(req), h->node, NULL, fi->lock_owner);
+    struct mount_file *f = h->file;
+
     (void)number;
-    (void)locker_end(libfuse.req_userdata(req), fs_handle_of(fi), false, fi->lock_owner);
+    if (k) /* the owner may have locked through another handle, after this one was opened */
+        (void)fs_handle_file(h, &f);
+    if (f)
+        mount_flush(f, fi->lock_owner);
+    if (k)
+        locker_free(k);
     libfuse.reply_err(req, 0);
 }
 

@@ -13,9 +13,10 @@ struct call { /* a request about one name */
     struct stat st;
 };
 
-/* Call call_end also after an error. asks: as for fs_databases_find. */
+/* Looks the name up; a missing name is no error. Call call_end also after an error. asks_cluster:
+ * as for fs_databases_find. */
 static int call_begin(struct call *c, fuse_req_t req, fuse_ino_t parent, const char *name,
-                      bool asks)
+                      bool asks_cluster)
 {
     c->req = req;
     c->fs = libfuse.req_userdata(req);
@@ -23,7 +24,7 @@ static int call_begin(struct call *c, fuse_req_t req, fuse_ino_t parent, const c
     int error = fs_place_open(c->fs, fs_node_of(c->fs, parent), name, &c->place);
     if (error)
         return error;
-    error = fs_databases_find(c->fs, &c->place, asks, &c->node, &c->st);
+    error = fs_databases_find(c->fs, &c->place, asks_cluster, &c->node, &c->st);
     return error == ENOENT ? 0 : error;
 }
 
@@ -51,9 +52,13 @@ static void entry_reply(struct call *c, int error, struct fuse_file_info *fi, in
 {
     struct fs_node *n = c->node;
 
-    error = error ? error : n ? 0 : ENOENT;
-    if (!error && n->database && (error = fs_database_stat(n, &c->st)) == ENOENT && fi)
-        error = 0;
+    if (!error && !n)
+        error = ENOENT;
+    if (!error && n->database) {
+        error = fs_database_stat(n, &c->st);
+        if (error == ENOENT && fi) /* this call creates the WAL or journal */
+            error = 0;
+    }
     if (!error && fi)
         error = fs_handle_open(c->req, n, fd, fi);
     else if (fd >= 0)
@@ -74,6 +79,7 @@ static void entry_reply(struct call *c, int error, struct fuse_file_info *fi, in
     call_end(c);
 }
 
+/* Returns EPERM if the name is a file of a database, and otherwise 0. */
 static int database_refuse(const struct call *c, const char *action)
 {
     if (!c->node || !c->node->database)
@@ -127,7 +133,8 @@ static void on_forget(fuse_req_t req, fuse_ino_t number, uint64_t count)
     libfuse.reply_none(req);
 }
 
-/* SQLite opens the target itself, so the mount sees nothing else of a file outside of it. */
+/* Warns of a symbolic link at the path of a database. SQLite opens the target itself, so if that is
+ * outside of the mount, reading the link is the only call that the mount gets. */
 static void link_report(struct fs *fs, struct fs_node *n, const char *target)
 {
     char path[PATH_MAX], name[FS_NAME_BYTES];
@@ -146,7 +153,10 @@ static void on_readlink(fuse_req_t req, fuse_ino_t number)
     const int error = fs_errno_if(fd < 0 || readlinkat(fd, "", target, PATH_MAX) < 0);
 
     link_report(fs, fs_node_of(fs, number), target);
-    (void)(error ? libfuse.reply_err(req, error) : libfuse.reply_readlink(req, target));
+    if (error)
+        libfuse.reply_err(req, error);
+    else
+        libfuse.reply_readlink(req, target);
     if (fd >= 0)
         (void)close(fd);
 }
@@ -196,13 +206,16 @@ static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offs
             break;
         len += needed;
     }
-    (void)(got < 0 ? libfuse.reply_err(req, errno) : libfuse.reply_buf(req, out, len));
+    if (got < 0)
+        libfuse.reply_err(req, errno);
+    else
+        libfuse.reply_buf(req, out, len);
 }
 
 /* ---- creating -------------------------------------------------------------------------------- */
 
 /* Gives a new file to the caller, which only root can do, and finds its node. */
-static int created(struct call *c)
+static int new_file_finish(struct call *c)
 {
     const struct fuse_ctx *caller = libfuse.req_ctx(c->req);
     const struct fs_place *p = &c->place;
@@ -252,7 +265,9 @@ static int companion_access_check(struct call *c, int flags)
         return ESTALE;
     if (user == 0 || user == c->st.st_uid)
         return 0;
-    const mode_t granted = c->st.st_mode >> (creator_has_group(c, c->st.st_gid) ? 3 : 0);
+    mode_t granted = c->st.st_mode;
+    if (creator_has_group(c, c->st.st_gid))
+        granted >>= 3; /* the bits of the group replace those of other users */
     return needed & ~granted ? EACCES : 0;
 }
 
@@ -266,7 +281,7 @@ static void on_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_
         error = fs_guards_check_new(c.fs, &c.place);
     if (!error && !c.node) {
         fd = openat(c.place.fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode_of(mode));
-        error = fd < 0 ? errno : created(&c);
+        error = fd < 0 ? errno : new_file_finish(&c);
     } else if (!error && c.node->kind == MOUNT_MAIN) {
         error = ESTALE; /* the kernel looks it up again, and checks its permissions */
     } else if (!error) {
@@ -281,7 +296,9 @@ static int making_begin(struct call *c, fuse_req_t req, fuse_ino_t parent, const
     int error = call_begin(c, req, parent, name, false);
 
     error = error ? error : database_refuse(c, "replaced");
-    return error ? error : c->node ? EEXIST : 0;
+    if (!error && c->node)
+        return EEXIST;
+    return error;
 }
 
 static void on_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode, dev_t device)
@@ -290,7 +307,7 @@ static void on_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
     int error = making_begin(&c, req, parent, name);
 
     error = error ? error : fs_errno_if(mknodat(c.place.fd, name, mode_of(mode), device));
-    entry_reply(&c, error ? error : created(&c), NULL, -1);
+    entry_reply(&c, error ? error : new_file_finish(&c), NULL, -1);
 }
 
 static void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
@@ -299,7 +316,7 @@ static void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t
     int error = making_begin(&c, req, parent, name);
 
     error = error ? error : fs_errno_if(mkdirat(c.place.fd, name, mode));
-    entry_reply(&c, error ? error : created(&c), NULL, -1);
+    entry_reply(&c, error ? error : new_file_finish(&c), NULL, -1);
 }
 
 static void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, const char *name)
@@ -308,11 +325,11 @@ static void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, co
     int error = making_begin(&c, req, parent, name);
 
     error = error ? error : fs_errno_if(symlinkat(target, c.place.fd, name));
-    entry_reply(&c, error ? error : created(&c), NULL, -1);
+    entry_reply(&c, error ? error : new_file_finish(&c), NULL, -1);
 }
 
 /* Checks that a file may get the name of `to`. */
-static int arrival_check(struct fs_node *n, const struct call *to)
+static int new_name_check(struct fs_node *n, const struct call *to)
 {
     char name[FS_NAME_BYTES];
 
@@ -334,7 +351,7 @@ static void on_link(fuse_req_t req, fuse_ino_t number, fuse_ino_t parent, const 
     int fd = -1, error = making_begin(&c, req, parent, name);
     struct fs_node *n = fs_node_of(c.fs, number);
 
-    error = error ? error : arrival_check(n, &c);
+    error = error ? error : new_name_check(n, &c);
     if (!error)
         error =
             fs_errno_if((fd = fs_node_open(c.fs, n, O_PATH)) < 0 ||
@@ -385,8 +402,12 @@ static int rename_check(const struct call *from, const struct call *to, unsigned
     if (fs_options_is_parent(o, from->place.path) || fs_options_is_parent(o, to->place.path))
         return fs_refuse(from->fs, EPERM, "%s cannot be renamed to %s: --db names a file below it",
                          from->place.path, to->place.path);
-    const int error = from->node ? arrival_check(from->node, to) : ENOENT;
-    return !error && to->node && flags & FS_RENAME_EXCHANGE ? arrival_check(to->node, from) : error;
+    if (!from->node)
+        return ENOENT;
+    int error = new_name_check(from->node, to);
+    if (!error && to->node && flags & FS_RENAME_EXCHANGE)
+        error = new_name_check(to->node, from);
+    return error;
 }
 
 static void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,

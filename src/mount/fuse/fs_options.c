@@ -52,10 +52,12 @@ static struct slice relative(const struct fs_options *o, struct slice path)
 {
     struct slice rest = path;
 
-    return o->directory[0] == '/' && text_take(&rest, o->directory) &&
-                   (text_take(&rest, "/") || rest.data[-1] == '/')
-               ? rest
-               : path;
+    if (o->directory[0] != '/' || !text_take(&rest, o->directory))
+        return path;
+    const bool directory_ends_with_slash = rest.data[-1] == '/';
+    if (text_take(&rest, "/") || directory_ends_with_slash)
+        return rest;
+    return path;
 }
 
 static int mapping_check(struct fs_options *o, struct fs_mapping *m, struct err_text *why)
@@ -108,10 +110,11 @@ static int rule_add(struct parsed *p, struct err_text *why)
     if ((p->mapping && p->o.mapping_count == FS_RULES_MAX) ||
         (p->local && p->o.local_count == FS_RULES_MAX))
         return err_set(why, ERR_INVALID, "--db and --local can be given %d times", FS_RULES_MAX);
-    if (p->mapping)
+    if (equals)
         p->o.mappings[p->o.mapping_count++] =
-            (struct fs_mapping){slice_of(p->mapping, equals ? (size_t)(equals - p->mapping) : 0),
-                                equals ? equals + 1 : ""};
+            (struct fs_mapping){slice_of(p->mapping, (size_t)(equals - p->mapping)), equals + 1};
+    else if (p->mapping) /* mapping_check will refuse it */
+        p->o.mappings[p->o.mapping_count++] = (struct fs_mapping){slice_str(""), ""};
     if (p->local)
         p->o.locals[p->o.local_count++] = p->local;
     p->mapping = p->local = NULL;
@@ -137,7 +140,9 @@ int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_tex
         p.o.help = outcome == CLI_HELP;
     }
     *o = p.o;
-    o->program = argv + at + (at < argc);
+    if (at < argc) /* skip the "--" */
+        at++;
+    o->program = argv + at;
     o->remote.user = text_or(o->remote.user, text_or(getenv("RQLITE_USER"), NULL));
     o->remote.cluster = text_or(o->remote.cluster, text_or(getenv("RQLITE_CLUSTER"), NULL));
     o->remote.timeout = text_or(o->remote.timeout, text_or(getenv("RQLITE_TIMEOUT"), "30s"));

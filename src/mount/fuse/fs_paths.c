@@ -80,7 +80,8 @@ static bool table_parse(struct process *p, unsigned device)
     return true;
 }
 
-/* Call process_fini also after `false`. */
+/* Reads the table of mounts of a process. Returns false if that fails; call process_fini in any
+ * case. */
 static bool process_init(struct process *p, struct fs_database *d, pid_t thread)
 {
     const int fd = table_open(thread);
@@ -190,6 +191,7 @@ static bool is_reachable(const struct process *p, const struct entry *mount)
     return !mount || !is_covered(p, mount, path);
 }
 
+/* Returns true for a bind mount of only the main file. */
 static bool is_file_mount(const struct process *p, const struct entry *e)
 {
     return e && e->is_ours && strcmp(e->root, p->path) == 0;
@@ -205,6 +207,8 @@ static uint64_t field_of(const char *info, const char *name)
     return at ? strtoull(at + strlen(name), NULL, 10) : 0;
 }
 
+/* Adds one descriptor of the process to *out, if it is a main file, a WAL or a deleted placeholder
+ * of the database. number, target: the name and the content of its link in /proc/PID/fd. */
 static void descriptor_count(const struct process *p, const char *number, const char *target,
                              struct descriptors *out)
 {
@@ -304,17 +308,22 @@ int fs_paths_check_wal(struct fs_handle *h, pid_t thread)
     if (w->awaits_lock && points_have_changed(h, thread))
         w->is_verified = false;
     w->awaits_lock = false;
-    if (poll(&(struct pollfd){.fd = w->table_fd, .events = POLLPRI}, 1, 0) != 0 || !w->is_verified)
-        w->is_verified = !descriptors_count(d, thread, &w->points, &found) ||
-                         found.stray_mains <= found.stray_wals;
+    const bool table_has_changed =
+        poll(&(struct pollfd){.fd = w->table_fd, .events = POLLPRI}, 1, 0) != 0;
+    if (table_has_changed || !w->is_verified) {
+        /* A connection that has opened its WAL already no longer depends on the path. */
+        const bool is_listed = descriptors_count(d, thread, &w->points, &found);
+        w->is_verified = !is_listed || found.stray_mains <= found.stray_wals;
+    }
     const bool is_verified = w->is_verified;
     pthread_mutex_unlock(&w->mutex);
-    return is_verified ? 0
-                       : fs_refuse(d->fs, EPERM,
-                                   "%s: the commits of process %d would not be replicated, because "
-                                   "its path does not lead to the mounted directory; mount the "
-                                   "whole directory there, and restart the program",
-                                   d->name, (int)thread);
+    if (is_verified)
+        return 0;
+    return fs_refuse(d->fs, EPERM,
+                     "%s: the commits of process %d would not be replicated, because "
+                     "its path does not lead to the mounted directory; mount the "
+                     "whole directory there, and restart the program",
+                     d->name, (int)thread);
 }
 
 int fs_paths_check_main(struct fs_database *d, pid_t thread)

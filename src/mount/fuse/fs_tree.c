@@ -34,6 +34,7 @@ static void node_free(void *node)
     mem_free(n);
 }
 
+/* Releases references. A node without any is freed, and then releases its parent. */
 static void node_release(struct fs *fs, struct fs_node *n, uint64_t count)
 {
     for (struct fs_node *parent; n && !n->embedded; n = parent, count = 1) {
@@ -48,10 +49,13 @@ static void node_release(struct fs *fs, struct fs_node *n, uint64_t count)
     }
 }
 
+/* Records the name by which the node is found from now on. */
 static void node_move(struct fs *fs, struct fs_node *n, const struct fs_place *p)
 {
     struct fs_node *former = n->parent;
 
+    ASSERT(!n->embedded);
+    ASSERT(n->references > 0);
     if (n->pinned >= 0)
         (void)close(n->pinned);
     n->pinned = -1;
@@ -74,7 +78,8 @@ static int node_at(struct fs *fs, const struct fs_place *p, struct fs_node **out
     return 0;
 }
 
-/* Before a name is removed. *out: its node, or NULL. */
+/* Before a name is removed: gives its node a descriptor, by which the file stays accessible. *out:
+ * that node, or NULL. */
 static int node_pin(struct fs *fs, const struct fs_place *p, struct fs_node **out)
 {
     struct stat st;
@@ -85,6 +90,8 @@ static int node_pin(struct fs *fs, const struct fs_place *p, struct fs_node **ou
     return fs_errno_if((*out)->pinned < 0);
 }
 
+/* Writes the path of n from the top directory, followed by `name` unless that is NULL. The path is
+ * built from its end. */
 static int path_build(const struct fs_node *n, const char *name, char path[PATH_MAX])
 {
     size_t at = PATH_MAX;
@@ -104,6 +111,8 @@ static int path_build(const struct fs_node *n, const char *name, char path[PATH_
     return 0;
 }
 
+/* Returns a new descriptor of the file, or -1 with errno; ESTALE: its name now leads to another
+ * file. */
 static int node_resolve(struct fs *fs, const struct fs_node *n)
 {
     char path[PATH_MAX];
@@ -111,7 +120,8 @@ static int node_resolve(struct fs *fs, const struct fs_node *n)
 
     if (n->pinned >= 0)
         return fcntl(n->pinned, F_DUPFD_CLOEXEC, 0);
-    if ((errno = n->embedded ? EACCES : path_build(n, NULL, path)))
+    errno = n->embedded ? EACCES : path_build(n, NULL, path);
+    if (errno)
         return -1;
     const int fd = openat(fs->root.pinned, path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0 || (fstat(fd, &st) == 0 && st.st_dev == n->device && st.st_ino == n->inode))
@@ -238,8 +248,10 @@ int fs_tree_rename(struct fs *fs, const struct fs_place *from, const struct fs_p
     error = error ? error : node_pin(fs, to, &replaced);
     if (!error)
         error = fs_errno_if(syscall(SYS_renameat2, from->fd, from->name, to->fd, to->name, flags));
-    if (replaced && (error || flags & FS_RENAME_EXCHANGE))
-        node_move(fs, replaced, error ? to : from);
+    if (replaced && error) /* it keeps its name, so it needs no descriptor */
+        node_move(fs, replaced, to);
+    else if (replaced && flags & FS_RENAME_EXCHANGE)
+        node_move(fs, replaced, from);
     if (moved && !error)
         node_move(fs, moved, to);
     pthread_mutex_unlock(&fs->tree_mutex);

@@ -78,7 +78,8 @@ void mount_forget(struct mount *m, const char *database)
     mount_enter(m);
     struct replica *r = replica_find(m, database);
 
-    r = r ? r : replica_create(m, database);
+    if (!r) /* the thread of a replica removes its files */
+        r = replica_create(m, database);
     if (r && r->users == 0) {
         r->refusal = ERR_NO_DATABASE;
         r->phase = REPLICA_CLOSING;
@@ -94,8 +95,10 @@ static bool room_make(struct mount *m)
     for (struct list *l = m->replicas.next; l != &m->replicas && count < REPLICAS_MAX / 8;
          l = l->next) {
         struct replica *r = LIST_ENTRY(l, struct replica, link);
-        r->phase = r->users == 0 && r->phase == REPLICA_OPEN ? REPLICA_CLOSING : r->phase;
-        count += r->phase == REPLICA_CLOSING;
+        if (r->users == 0 && r->phase == REPLICA_OPEN)
+            r->phase = REPLICA_CLOSING;
+        if (r->phase == REPLICA_CLOSING)
+            count++;
     }
     if (count == 0)
         env_warn(m->config.env, "mount", "at most %d databases can be open at once", REPLICAS_MAX);
@@ -104,10 +107,14 @@ static bool room_make(struct mount *m)
 
 static void file_attach(struct mount_file *f, struct replica *r)
 {
+    ASSERT(!f->replica);
+    ASSERT(r->phase != REPLICA_CLOSING);
     f->replica = r;
     r->references++;
-    r->users += !f->for_cache;
-    r->journal_users += f->kind == MOUNT_JOURNAL;
+    if (!f->for_cache)
+        r->users++;
+    if (f->kind == MOUNT_JOURNAL)
+        r->journal_users++;
     list_push_back(&r->mount->files, &f->link);
 }
 
@@ -125,9 +132,15 @@ static void file_free(struct mount_file *f)
             if (o->file_of[f->kind] == f)
                 o->file_of[f->kind] = NULL;
         }
-        r->users -= !f->for_cache;
-        r->journal_users -= f->kind == MOUNT_JOURNAL;
-        r->used_ns = f->for_cache ? r->used_ns : mount_time(r->mount, 0);
+        if (!f->for_cache) {
+            ASSERT(r->users > 0);
+            r->users--;
+            r->used_ns = mount_time(r->mount, 0);
+        }
+        if (f->kind == MOUNT_JOURNAL) {
+            ASSERT(r->journal_users > 0);
+            r->journal_users--;
+        }
         list_remove(&f->link);
         replica_release(r);
     }
@@ -139,17 +152,28 @@ static int open_attempt(struct mount *m, const char *name, struct mount_file *f)
 {
     struct replica *r = f->replica ? f->replica : replica_find(m, name);
 
-    if (f->for_cache ? !r || r->phase != REPLICA_OPEN : m->stopping)
+    /* The cache is needed only for an open replica, but also while the mount stops. */
+    if (f->for_cache && (!r || r->phase != REPLICA_OPEN))
         return ERR_CANCELED;
-    if (!r && list_length(&m->replicas) >= REPLICAS_MAX)
-        return room_make(m) ? ERR_BUSY : ERR_OPEN_FILES;
-    if (!r && !(r = replica_create(m, name)))
-        return ERR_NOMEM;
-    if (!f->replica && r->phase != REPLICA_CLOSING)
+    if (!f->for_cache && m->stopping)
+        return ERR_CANCELED;
+    if (!r) {
+        if (list_length(&m->replicas) >= REPLICAS_MAX)
+            return room_make(m) ? ERR_BUSY : ERR_OPEN_FILES;
+        r = replica_create(m, name);
+        if (!r)
+            return ERR_NOMEM;
+    }
+    if (!f->replica) {
+        if (r->phase == REPLICA_CLOSING) /* a later attempt creates a new replica */
+            return ERR_BUSY;
         file_attach(f, r);
-    if (!f->replica || r->phase == REPLICA_OPENING)
+    }
+    if (r->phase == REPLICA_OPENING)
         return ERR_BUSY;
-    return r->phase == REPLICA_OPEN ? 0 : r->refusal ? r->refusal : ERR_CANCELED;
+    if (r->phase == REPLICA_OPEN)
+        return 0;
+    return r->refusal ? r->refusal : ERR_CANCELED;
 }
 
 int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsigned flags,
@@ -166,7 +190,8 @@ int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsi
         (void)mount_wait(m, m, mount_time(m, POLL_MS));
     if (rc == 0) {
         f->keeps_cache = kind == MOUNT_SHM || (kind == MOUNT_MAIN && f->replica->cache.is_known);
-        f->replica->transaction.wal_is_removed &= kind != MOUNT_WAL;
+        if (kind == MOUNT_WAL)
+            f->replica->transaction.wal_is_removed = false;
     } else {
         file_free(f);
     }
@@ -195,27 +220,48 @@ static uint64_t size_of(const struct replica *r, enum mount_kind kind)
 {
     const uint32_t staged = r->transaction.last_page;
 
-    if (kind == MOUNT_MAIN)
+    switch (kind) {
+    case MOUNT_MAIN:
         return (uint64_t)(staged > r->cache.page_count ? staged : r->cache.page_count) * PAGE;
-    return kind == MOUNT_WAL   ? r->wal.bytes
-           : kind == MOUNT_SHM ? SHM_REGIONS * WAL_REGION_BYTES
-                               : r->transaction.journal_bytes;
+    case MOUNT_WAL:
+        return r->wal.bytes;
+    case MOUNT_SHM:
+        return SHM_REGIONS * WAL_REGION_BYTES;
+    case MOUNT_JOURNAL:
+        return r->transaction.journal_bytes;
+    }
+    UNREACHABLE();
+}
+
+/* r: NULL if the replica is not open. */
+static bool file_exists(const struct replica *r, enum mount_kind kind)
+{
+    if (kind == MOUNT_MAIN || kind == MOUNT_SHM)
+        return true;
+    if (!r)
+        return false;
+    if (kind == MOUNT_WAL)
+        return !r->uses_journal && !r->transaction.wal_is_removed;
+    return r->journal_users > 0 || r->transaction.journal_bytes > 0;
 }
 
 int mount_size(struct mount *m, const char *database, enum mount_kind kind, uint64_t *bytes)
 {
     mount_enter(m);
     const struct replica *r = replica_find_open(m, database);
-    const bool exists =
-        kind == MOUNT_WAL
-            ? r && !r->uses_journal && !r->transaction.wal_is_removed
-            : kind != MOUNT_JOURNAL || (r && (r->journal_users || r->transaction.journal_bytes));
+    const bool exists = file_exists(r, kind);
 
-    *bytes = r                    ? size_of(r, kind)
-             : kind == MOUNT_MAIN ? replica_stored_bytes(m, database)
-                                  : SHM_REGIONS * WAL_REGION_BYTES;
+    if (!exists)
+        *bytes = 0;
+    else if (r)
+        *bytes = size_of(r, kind);
+    else if (kind == MOUNT_MAIN)
+        *bytes = replica_stored_bytes(m, database);
+    else
+        *bytes = SHM_REGIONS * WAL_REGION_BYTES;
     mount_leave(m);
-    *bytes = !exists ? 0 : kind == MOUNT_MAIN && *bytes < PAGE ? PAGE : *bytes;
+    if (kind == MOUNT_MAIN && *bytes < PAGE) /* every database has its first page */
+        *bytes = PAGE;
     return exists ? 0 : ERR_NOT_FOUND;
 }
 
@@ -259,12 +305,14 @@ static int staged_read(struct replica *r, uint8_t *dst, size_t len, uint64_t off
     return rc;
 }
 
+/* Returns true if some pages that programs see in the main file are stored in the WAL. */
 static bool main_has_frames(const struct replica *r)
 {
     return r->transaction.last_page || r->cache.has_frames;
 }
 
-/* The kernel's read-ahead can outlast the transaction, and then its frames may be used again. */
+/* The kernel's read-ahead can outlast a transaction, whose frames may then be overwritten during
+ * the read. In that case the read is repeated. */
 static int main_read(struct replica *r, uint8_t *dst, size_t len, uint64_t offset)
 {
     while (main_has_frames(r)) {

@@ -71,7 +71,11 @@ static int shared_admit(struct replica *r)
         if (!mount_wait(r->mount, r, r->cache.is_torn || end_ns < readers_ns ? end_ns : readers_ns))
             break;
     }
-    return r->cache.is_torn ? ERR_BUSY : r->uses_journal || r->refusal ? freshness_check(r) : 0;
+    if (r->cache.is_torn)
+        return ERR_BUSY;
+    if (r->uses_journal || r->refusal)
+        return freshness_check(r);
+    return 0; /* in WAL mode a transaction begins later, with its read lock */
 }
 
 /* A connection that leaves WAL mode keeps its cached pages if the change counter is the same, but a
@@ -226,7 +230,11 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
         return write_admit(r, held, locks);
     if (locks & LOCK_FILE)
         return shared_admit(r);
-    return !(locks & LOCK_READ) ? 0 : r->wal.index_is_old ? ERR_BUSY : freshness_check(r);
+    if (!(locks & LOCK_READ))
+        return 0;
+    if (r->wal.index_is_old)
+        return ERR_BUSY;
+    return freshness_check(r);
 }
 
 /* ---- changing a lock ------------------------------------------------------------------------- */

@@ -285,6 +285,17 @@ static bool may_stage(struct replica *r, bool repairs)
             (repairs && !(r->cache.has_frames && r->held & LOCK_FILE)));
 }
 
+/* Returns for how long a node may delay its reply to a WAIT. Each reply confirms that the replica is
+ * current, so several must arrive within the limit of staleness. */
+static uint32_t wait_limit_ms(const struct mount *m)
+{
+    const uint64_t quarter_ms = m->config.staleness_ns / 4 / ENV_MS_NS;
+
+    if (quarter_ms == 0 || quarter_ms > WAIT_MS)
+        return WAIT_MS;
+    return (uint32_t)quarter_ms;
+}
+
 int replica_update(struct replica *r, const struct replica_link *l,
                    enum wire_pages_operation operation, const uint64_t *end_ns)
 {
@@ -292,11 +303,8 @@ int replica_update(struct replica *r, const struct replica_link *l,
     const bool repairs = r->is_suspect;
     struct transfer t = {
         .replica = r, .link = l, .end_ns = end_ns, .from = repairs ? none : before};
-    const uint64_t sent_ns = mount_time(r->mount, 0),
-                   ms = r->mount->config.staleness_ns / 4 / ENV_MS_NS;
-    const uint32_t wait_ms = operation != WIRE_PAGES_WAIT ? 0
-                             : ms && ms < WAIT_MS         ? (uint32_t)ms
-                                                          : WAIT_MS;
+    const uint64_t sent_ns = mount_time(r->mount, 0);
+    const uint32_t wait_ms = operation == WIRE_PAGES_WAIT ? wait_limit_ms(r->mount) : 0;
     int rc = call(&t, &(struct wire_pages_request){
                           .operation = operation, .version = t.from, .page_count = wait_ms});
 

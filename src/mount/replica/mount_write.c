@@ -306,9 +306,13 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
     if (!write_begin(f))
         return refuse_other_program(r);
     r->transaction.file_of[f->kind] = f;
-    int rc = f->kind == MOUNT_WAL    ? wal_write(r, bytes, offset)
-             : f->kind == MOUNT_MAIN ? main_write(r, bytes, offset)
-                                     : journal_write(r, bytes, offset);
+    int rc;
+    if (f->kind == MOUNT_WAL)
+        rc = wal_write(r, bytes, offset);
+    else if (f->kind == MOUNT_MAIN)
+        rc = main_write(r, bytes, offset);
+    else
+        rc = journal_write(r, bytes, offset);
     replica_give(r);
     return rc;
 }

@@ -59,9 +59,10 @@ static void writer_run(void *replica)
         const bool obtains =
             w->held ? w->confirm_ns > r->confirmed_ns && !program_may_write(r) : w->wanted;
         if (w->link_in_use || !(frees || obtains)) {
-            (void)mount_wait(m, w,
-                             is_unused && !frees ? w->kept_until_ns
-                                                 : mount_time(m, w->held ? KEPT_MS : LINK_MS));
+            if (is_unused && !frees)
+                (void)mount_wait(m, w, w->kept_until_ns);
+            else
+                (void)mount_wait(m, w, mount_time(m, w->held ? KEPT_MS : LINK_MS));
             continue;
         }
         w->link_in_use = true;
