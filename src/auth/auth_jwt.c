@@ -33,8 +33,14 @@ static size_t decode(struct slice text, uint8_t out[AUTH_JWT_MAX])
 
     if (text.len > sizeof(standard))
         return 0;
-    for (size_t i = 0; i < text.len; i++)
-        standard[i] = text.data[i] == '-' ? '+' : text.data[i] == '_' ? '/' : text.data[i];
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] == '-')
+            standard[i] = '+';
+        else if (text.data[i] == '_')
+            standard[i] = '/';
+        else
+            standard[i] = text.data[i];
+    }
     return base64_decode(slice_of(standard, text.len), out, AUTH_JWT_MAX, &len) ? len : 0;
 }
 
@@ -167,12 +173,13 @@ struct verdict {
 static uint32_t access_perms(struct verdict *v, const char *access)
 {
     static const char *const reads[] = {"ro", "roa"}, *const writes[] = {"rw", "rwa", "ddl"};
-    const uint32_t perms = name_bit(access, reads, COUNT(reads))     ? PERMS_READ
-                           : name_bit(access, writes, COUNT(writes)) ? PERMS_WRITE
-                                                                     : 0;
 
-    v->unsupported |= perms == 0;
-    return perms;
+    if (name_bit(access, reads, COUNT(reads)))
+        return PERMS_READ;
+    if (name_bit(access, writes, COUNT(writes)))
+        return PERMS_WRITE;
+    v->unsupported = true;
+    return 0;
 }
 
 /* sqld's `p`: {"ro":{"ns":["default"]}, …}. */
@@ -238,11 +245,15 @@ static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
         v->perms = (double)(now_s + CLOCK_SKEW_S) >= cJSON_GetNumberValue(claim) ? v->perms : 0;
     } else if (is_named(claim, "id")) {
         v->perms = is_database(claim, v->database) ? v->perms : 0;
-    } else if (is_named(claim, "a") || is_named(claim, "p") || is_named(claim, "perm")) {
+    } else if (is_named(claim, "a")) {
         v->states_access = true;
-        v->perms &= is_named(claim, "a")   ? access_perms(v, cJSON_GetStringValue(claim))
-                    : is_named(claim, "p") ? scopes_perms(v, claim)
-                                           : rules_perms(v, claim);
+        v->perms &= access_perms(v, cJSON_GetStringValue(claim));
+    } else if (is_named(claim, "p")) {
+        v->states_access = true;
+        v->perms &= scopes_perms(v, claim);
+    } else if (is_named(claim, "perm")) {
+        v->states_access = true;
+        v->perms &= rules_perms(v, claim);
     } else if (name_bit(claim->string, restrictive, COUNT(restrictive))) {
         v->unsupported = true;
     } else if (!name_bit(claim->string, descriptive, COUNT(descriptive))) {
@@ -316,10 +327,12 @@ uint32_t auth_jwt_perms(struct auth_jwt *j, const struct auth_request *q, int64_
     struct verdict v = verdict_for(
         valid, q->database.len > 0 ? q->database : slice_str(AUTH_DEFAULT_DATABASE), now_s);
     v.unsupported |= cJSON_HasObjectItem(header, "crit") != 0; /* RFC 7515 §4.1.11 */
-    *fault = v.expired                           ? AUTH_JWT_EXPIRED
-             : v.unsupported                     ? AUTH_JWT_UNSUPPORTED
-             : v.has_unknown && !v.states_access ? AUTH_JWT_AMBIGUOUS
-                                                 : AUTH_JWT_OTHER;
+    if (v.expired)
+        *fault = AUTH_JWT_EXPIRED;
+    else if (v.unsupported)
+        *fault = AUTH_JWT_UNSUPPORTED;
+    else if (v.has_unknown && !v.states_access)
+        *fault = AUTH_JWT_AMBIGUOUS;
     if (*fault == AUTH_JWT_OTHER && q->perms == AUTH_LIST &&
         patterns_append(valid, now_s, patterns))
         v.perms |= AUTH_LIST;

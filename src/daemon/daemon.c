@@ -29,6 +29,7 @@
 
 #include <rq/limits.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/mem.h>
 
 #include <stdio.h>
@@ -567,7 +568,7 @@ static void state_done(struct env_job *job)
 
 static uint32_t count_of(int64_t v)
 {
-    return v < 1 ? 1 : v > UINT32_MAX ? UINT32_MAX : (uint32_t)v;
+    return (uint32_t)clamp_i64(v, 1, UINT32_MAX);
 }
 
 static void status_disco(void *ctx, struct buf *out)
@@ -674,7 +675,7 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
     (void)snprintf(db_path, sizeof(db_path), "%s/db.sqlite", d->dir);
     facts_of_flags(f, &api.facts);
     api.facts.dir = d->dir;
-    api.facts.db_path = !f->on_disk ? NULL : f->on_disk_path[0] != '\0' ? f->on_disk_path : db_path;
+    api.facts.db_path = f->on_disk ? text_or(f->on_disk_path, db_path) : NULL;
     api.facts.sqlite_version = db_library_version();
     api.facts.kubernetes = env_variable(d->env, "KUBERNETES_SERVICE_HOST") != NULL;
     api.facts.disco = status_disco;

@@ -3,6 +3,7 @@
 #include "node_config.h"
 
 #include <rq/limits.h>
+#include <rq/util/clamp.h>
 
 #include <strings.h>
 
@@ -25,17 +26,15 @@ static const uint64_t wal_limit_bytes = 64 * 1024 * 1024;
 static uint32_t cache_pages(uint64_t memory_bytes)
 {
     enum { PAGE_BYTES = 4096, SHARE = 64, PAGES_MIN = 500 };
-    uint64_t pages = memory_bytes / SHARE / PAGE_BYTES;
-    return memory_bytes == 0 || pages > CACHE_PAGES ? CACHE_PAGES
-           : pages < PAGES_MIN                      ? PAGES_MIN
-                                                    : (uint32_t)pages;
+
+    if (memory_bytes == 0) /* unknown */
+        return CACHE_PAGES;
+    return (uint32_t)clamp_u64(memory_bytes / SHARE / PAGE_BYTES, PAGES_MIN, CACHE_PAGES);
 }
 
 static uint32_t short_read_jobs(uint32_t cpu_count)
 {
-    return cpu_count < READ_JOBS_MIN   ? READ_JOBS_MIN
-           : cpu_count > READ_JOBS_MAX ? READ_JOBS_MAX
-                                       : cpu_count;
+    return (uint32_t)clamp_u64(cpu_count, READ_JOBS_MIN, READ_JOBS_MAX);
 }
 
 static uint32_t long_read_jobs(uint32_t cpu_count)
@@ -64,13 +63,14 @@ static uint32_t reader_count(int64_t flag)
 static uint32_t open_databases(int64_t flag, const struct daemon_config *c)
 {
     enum { DATABASE_BYTES = 4 * 1024 * 1024 };
-    const uint64_t by_memory = c->memory_bytes / DATABASE_BYTES,
-                   max = c->database_max ? c->database_max : LIMIT_DATABASES;
-    const uint64_t wanted = flag > 0 ? (uint64_t)flag
-                            : by_memory > 0 && by_memory < LIMIT_OPEN_DATABASES
-                                ? by_memory
-                                : LIMIT_OPEN_DATABASES;
+    const uint64_t by_memory = c->memory_bytes / DATABASE_BYTES;
+    const uint64_t max = c->database_max ? c->database_max : LIMIT_DATABASES;
+    uint64_t wanted = LIMIT_OPEN_DATABASES;
 
+    if (flag > 0)
+        wanted = (uint64_t)flag;
+    else if (by_memory > 0 && by_memory < wanted)
+        wanted = by_memory;
     return (uint32_t)(wanted < max ? wanted : max);
 }
 

@@ -44,7 +44,10 @@ int env_fetch_body_read(const struct env_fetch_body *b, uint64_t at, void *dst, 
     } else if (at < file_end) {
         size_t len = file_end - at < cap ? (size_t)(file_end - at) : cap;
         int rc = env_file_read(b->file, dst, len, b->offset + (at - b->head.len), got);
-        return rc ? rc : *got == 0 ? ERR_IO : 0;
+        if (rc != 0)
+            return rc;
+        if (*got == 0)
+            return ERR_IO; /* the file is shorter than announced */
     } else if (at < env_fetch_body_len(b)) {
         *got = copy_from(b->tail, at - file_end, dst, cap);
     }

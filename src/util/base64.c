@@ -38,7 +38,11 @@ static int digit_of(uint8_t c)
         return c - 'a' + 26;
     if (c >= '0' && c <= '9')
         return c - '0' + 52;
-    return c == '+' ? 62 : c == '/' ? 63 : -1;
+    if (c == '+')
+        return 62;
+    if (c == '/')
+        return 63;
+    return -1;
 }
 
 bool base64_decode(struct slice text, uint8_t *dst, size_t cap, size_t *len)

@@ -120,11 +120,10 @@ void api_licenses(struct api_request *r)
     struct buf text;
     (void)snprintf(own, sizeof(own), "%s, compatible with rqlite %s", a->facts.release, a->version);
     buf_init(&text, 256 * 1024);
-    for (size_t i = 0; i < sizeof(notices) / sizeof(notices[0]); i++)
+    notice_put(&text, &notices[0], own);
+    for (size_t i = 1; i < sizeof(notices) / sizeof(notices[0]); i++)
         notice_put(&text, &notices[i],
-                   i == 0               ? own
-                   : notices[i].version ? notices[i].version
-                                        : a->facts.sqlite_version);
+                   notices[i].version ? notices[i].version : a->facts.sqlite_version);
     api_reply_buf(r, API_TYPE_TEXT, &text);
     buf_fini(&text);
 }

@@ -34,9 +34,11 @@ static void meta_ask(struct api_meta *m)
 {
     uint64_t now_ns = env_now_ns(m->api->env);
     uint64_t left_ms = now_ns < m->deadline_ns ? (m->deadline_ns - now_ns) / ENV_MS_NS : 0;
-    int rc = m->api->node ? node_meta(m->api->node, slice_str(m->name), left_ms > 0 ? left_ms : 1,
-                                      meta_answered, m)
-                          : ERR_NOT_READY;
+    int rc = ERR_NOT_READY;
+
+    if (m->api->node)
+        rc = node_meta(m->api->node, slice_str(m->name), left_ms > 0 ? left_ms : 1, meta_answered,
+                       m);
     if (rc != 0)
         meta_end(m, rc, NULL, NULL);
 }

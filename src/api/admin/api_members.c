@@ -165,6 +165,16 @@ static void ignore_done(void *ctx, int rc, const char *why)
     (void)why;
 }
 
+/* Explains an error of id_parse(). */
+static const char *id_error_text(int rc)
+{
+    if (rc == ERR_NOMEM)
+        return err_text_of(rc);
+    if (rc == ERR_INVALID)
+        return "invalid JSON: syntax error";
+    return "invalid JSON: want {\"id\": \"name\"}";
+}
+
 static void leader_post(struct api_request *r)
 {
     struct api *a = r->conn->api;
@@ -177,10 +187,7 @@ static void leader_post(struct api_request *r)
         slice_equal_str(http_header_value(r->message, "Content-Type"), "application/json")) {
         int rc = id_parse(r->message->body, &r->conn->arena, &id, &members);
         if (rc != 0) {
-            api_reply_text(r, err_http_status(rc),
-                           rc == ERR_NOMEM     ? err_text_of(rc)
-                           : rc == ERR_INVALID ? "invalid JSON: syntax error"
-                                               : "invalid JSON: want {\"id\": \"name\"}");
+            api_reply_text(r, err_http_status(rc), id_error_text(rc));
             return;
         }
     }

@@ -16,39 +16,49 @@ static void changed(struct api_request *r, const struct node_answer *a)
         api_database_failed(r, a->rc, a->text);
 }
 
-/* Reads "4096", "10MB" or "1.5 GiB". */
-static bool size_parse(struct slice text, uint64_t *bytes)
+/* Returns 0 if the unit is unknown. */
+static uint64_t unit_bytes(struct slice unit)
 {
     static const char *const decimal[] = {"b", "k kb", "m mb", "g gb", "t tb", "p pb"};
     static const char *const binary[] = {"b", "ki kib", "mi mib", "gi gib", "ti tib", "pi pib"};
-    double thousands = 1;
+    uint64_t decimal_bytes = 1, binary_bytes = 1;
+
+    for (size_t i = 0; i < sizeof(decimal) / sizeof(decimal[0]); i++) {
+        if (text_is_one_of(unit, decimal[i]))
+            return decimal_bytes;
+        if (text_is_one_of(unit, binary[i]))
+            return binary_bytes;
+        decimal_bytes *= 1000;
+        binary_bytes *= 1024;
+    }
+    return 0;
+}
+
+/* Reads "4096", "10MB" or "1.5 GiB". */
+static bool size_parse(struct slice text, uint64_t *bytes)
+{
     size_t len = 0;
-    uint64_t whole, fraction = 0;
+    uint64_t whole, decimals = 0;
 
     while (len < text.len &&
            (text.data[len] == '.' || (text.data[len] >= '0' && text.data[len] <= '9')))
         len++;
-    struct slice rest = slice_of(text.data, len);
-    if (len == 0 || !text_number(text_cut(&rest, '.'), INT64_MAX, &whole) ||
-        (rest.len > 0 && !text_number(rest, INT64_MAX, &fraction)))
+    struct slice digits = slice_of(text.data, len);
+    if (len == 0 || !text_number(text_cut(&digits, '.'), INT64_MAX, &whole))
         return false;
-    const struct slice unit =
-        len < text.len ? slice_trim(slice_of(text.data + len, text.len - len)) : slice_str("b");
-    double number = (double)fraction;
-    for (size_t i = 0; i < rest.len; i++)
-        number /= 10;
-    for (size_t i = 0; i < sizeof(decimal) / sizeof(decimal[0]); i++) {
-        const double factor = text_is_one_of(unit, decimal[i])  ? thousands
-                              : text_is_one_of(unit, binary[i]) ? (double)(UINT64_C(1) << 10 * i)
-                                                                : 0;
-        const double value = ((double)whole + number) * factor;
-        if (value >= 1 && value < 9e18) {
-            *bytes = (uint64_t)value;
-            return true;
-        }
-        thousands *= 1000;
-    }
-    return false;
+    if (digits.len > 0 && !text_number(digits, INT64_MAX, &decimals))
+        return false;
+    double fraction = (double)decimals;
+    for (size_t i = 0; i < digits.len; i++)
+        fraction /= 10;
+
+    double value = (double)whole + fraction;
+    if (len < text.len)
+        value *= (double)unit_bytes(slice_trim(slice_of(text.data + len, text.len - len)));
+    if (value < 1 || value >= 9e18)
+        return false;
+    *bytes = (uint64_t)value;
+    return true;
 }
 
 static int field_parse(const struct json_value *v, struct api_database_plan *plan,

@@ -165,21 +165,24 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
     switch (body.len > 0 ? body.data[0] : API_BODY_RESULTS) {
     case API_BODY_RESULTS:
         v.results = rest;
-        envelope_reply(r, &v);
-        return;
+        break;
     case API_BODY_ERROR:
-    case API_BODY_UNMET:
-    case API_BODY_KEY_REUSED:
-        v.status = body.data[0] == API_BODY_UNMET        ? 412
-                   : body.data[0] == API_BODY_KEY_REUSED ? 422
-                                                         : 200;
+        v.status = 200;
         v.error = rest;
-        envelope_reply(r, &v);
-        return;
+        break;
+    case API_BODY_UNMET:
+        v.status = 412;
+        v.error = rest;
+        break;
+    case API_BODY_KEY_REUSED:
+        v.status = 422;
+        v.error = rest;
+        break;
     default:
         fail_reply(r, rest, v.served_by);
         return;
     }
+    envelope_reply(r, &v);
 }
 
 /* The whole request failed (§11.3 to §11.5). If something may have been written, the response is

@@ -85,11 +85,12 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
         api_reply_text(r, 503, error_text);
         return;
     default:
-        reply_message(r, 500,
-                      served_by           ? "remote node failed to load: "
-                      : rc == ERR_INVALID ? "error swapping databases: "
-                                          : "",
-                      error_text, "");
+        if (served_by)
+            reply_message(r, 500, "remote node failed to load: ", error_text, "");
+        else if (rc == ERR_INVALID)
+            reply_message(r, 500, "error swapping databases: ", error_text, "");
+        else
+            reply_message(r, 500, "", error_text, "");
         return;
     }
 }
@@ -248,11 +249,12 @@ static void upload_begin(struct api_request *r, struct node_upload_config ask)
         return;
     }
     if (rc != 0) {
-        load_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED,
-                  rc == ERR_BUSY   ? "another load is in progress"
-                  : rc == ERR_FULL ? too_many_text
-                                   : err_text_of(rc),
-                  NULL);
+        const char *text = err_text_of(rc);
+        if (rc == ERR_BUSY)
+            text = "another load is in progress";
+        else if (rc == ERR_FULL)
+            text = too_many_text;
+        load_done(op, rc, WIRE_OUTCOME_NOT_EXECUTED, text, NULL);
         return;
     }
     op->op.disconnected = load_disconnected;

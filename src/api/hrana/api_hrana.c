@@ -231,6 +231,20 @@ static void record_take(struct hrana *h, uint8_t kind, struct slice record)
     }
 }
 
+/* Returns the size of the numbers with which a record of this kind begins. */
+static size_t record_bytes_min(uint8_t kind)
+{
+    switch (kind) {
+    case 'D':
+        return 2 * sizeof(uint64_t);
+    case 'X':
+    case 'Q':
+        return sizeof(uint32_t);
+    default:
+        return 0;
+    }
+}
+
 /* Returns false if the records are malformed: the other node has another version of this
  * program. */
 static bool records_take(struct hrana *h, struct slice body)
@@ -242,10 +256,10 @@ static bool records_take(struct hrana *h, struct slice body)
             return false;
         uint32_t len = get_u32(body.data + at + 1);
         uint8_t kind = body.data[at];
-        size_t least = kind == 'D' ? 16 : kind == 'X' || kind == 'Q' ? 4 : 0;
-        if (len > body.len - at - 5 || len < least ||
-            (!h->over && is_batch(h) && h->plan.step == h->plan.request->step_count))
+        if (len > body.len - at - 5 || len < record_bytes_min(kind))
             return false;
+        if (!h->over && is_batch(h) && h->plan.step == h->plan.request->step_count)
+            return false; /* more results than steps */
         record_take(h, kind, slice_of(body.data + at + 5, len));
         at += 5 + len;
     }
@@ -256,16 +270,26 @@ static bool records_take(struct hrana *h, struct slice body)
 
 /* Clients repeat a transaction after SQLITE_BUSY, so that code requires that nothing was changed.
  */
+static const char *code_of_error(int rc)
+{
+    switch (rc) {
+    case ERR_SQL:
+        return "SQLITE_UNKNOWN";
+    case ERR_ABORTED:
+    case ERR_BUSY:
+        return "SQLITE_BUSY";
+    case ERR_READ_ONLY:
+        return "SQLITE_READONLY";
+    default:
+        return err_name_of(rc) + strlen("ERR_");
+    }
+}
+
 static struct api_hrana_error error_of_answer(const struct hrana *h, const struct node_answer *a)
 {
     if (a->rc == ERR_READ_ONLY && is_read_only(h))
         return blocked();
-    const char *code = a->rc == ERR_SQL                            ? "SQLITE_UNKNOWN"
-                       : a->rc == ERR_ABORTED || a->rc == ERR_BUSY ? "SQLITE_BUSY"
-                       : a->rc == ERR_READ_ONLY                    ? "SQLITE_READONLY"
-                                                                   : err_name_of(a->rc) + 4;
-
-    return api_hrana_error_of(code, a->text ? a->text : err_text_of(a->rc));
+    return api_hrana_error_of(code_of_error(a->rc), a->text ? a->text : err_text_of(a->rc));
 }
 
 /* Ends a request to src/node after its records. e: an error that has no record; NULL: none. */
@@ -605,11 +629,16 @@ struct api_hrana_error api_hrana_text_store(struct api_stream *s, const struct h
 {
     int rc = api_stream_store_text(s, text->id, text->sql);
 
-    return rc == 0            ? (struct api_hrana_error){0}
-           : rc == ERR_EXISTS ? api_hrana_error_of("SQL_STORE_EXISTS", "this sql_id is in use")
-           : rc == ERR_NOMEM
-               ? api_hrana_error_of("SQLITE_NOMEM", err_text_of(rc))
-               : api_hrana_error_of("SQL_STORE_TOO_MANY", "too many SQL texts are stored");
+    switch (rc) {
+    case 0:
+        return (struct api_hrana_error){0};
+    case ERR_EXISTS:
+        return api_hrana_error_of("SQL_STORE_EXISTS", "this sql_id is in use");
+    case ERR_NOMEM:
+        return api_hrana_error_of("SQLITE_NOMEM", err_text_of(rc));
+    default:
+        return api_hrana_error_of("SQL_STORE_TOO_MANY", "too many SQL texts are stored");
+    }
 }
 
 static void request_begin(struct hrana *h)

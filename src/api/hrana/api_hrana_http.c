@@ -91,20 +91,31 @@ static void baton_write(struct api_stream *s, char *out, size_t cap)
     }
 }
 
+static void refuse_with(struct api_request *r, int status, const char *code, const char *text)
+{
+    const struct api_hrana_error e = api_hrana_error_of(code, text);
+
+    refuse(r, status, &e);
+}
+
 static void relay_failed(struct api_request *r, int rc)
 {
-    const struct api_hrana_error e = api_hrana_error_of(rc == ERR_RESET       ? "OUTCOME_UNKNOWN"
-                                                        : rc == ERR_NOT_FOUND ? "STREAM_EXPIRED"
-                                                        : rc == ERR_TOO_BIG   ? "SQLITE_TOOBIG"
-                                                                              : "NODE_UNREACHABLE",
-                                                        api_relay_text(rc));
+    const char *text = api_relay_text(rc);
 
-    refuse(r,
-           rc == ERR_RESET       ? 502
-           : rc == ERR_NOT_FOUND ? 400
-           : rc == ERR_TOO_BIG   ? 413
-                                 : 503,
-           &e);
+    switch (rc) {
+    case ERR_RESET:
+        refuse_with(r, 502, "OUTCOME_UNKNOWN", text);
+        break;
+    case ERR_NOT_FOUND:
+        refuse_with(r, 400, "STREAM_EXPIRED", text);
+        break;
+    case ERR_TOO_BIG:
+        refuse_with(r, 413, "SQLITE_TOOBIG", text);
+        break;
+    default:
+        refuse_with(r, 503, "NODE_UNREACHABLE", text);
+        break;
+    }
 }
 
 /* Returns NULL if the request is refused or relayed. */
@@ -112,8 +123,8 @@ static struct api_stream *stream_of(struct api_request *r, struct slice baton)
 {
     struct wire_session session;
     bool elsewhere = api_stream_is_elsewhere(r, baton);
-    const bool has_session = session_parse(r, baton, &session, &elsewhere),
-               opens = has_session || baton.len == 0;
+    const bool has_session = session_parse(r, baton, &session, &elsewhere);
+    const bool opens = has_session || baton.len == 0;
     uint32_t address;
 
     if (elsewhere) {
@@ -126,16 +137,15 @@ static struct api_stream *stream_of(struct api_request *r, struct slice baton)
     if (s)
         return s;
     enum api_baton_origin origin = api_baton_origin(r->conn->api, baton, &address);
-    const struct api_hrana_error e =
-        opens ? api_hrana_error_of("TOO_MANY_STREAMS", "too many streams are in use, try again")
-        : origin == API_BATON_EARLIER_START
-            ? api_hrana_error_of("STREAM_EXPIRED",
-                                 "The stream has expired because its node has restarted")
-            : api_hrana_error_of("STREAM_EXPIRED", "The stream has expired due to inactivity");
     if (origin == API_BATON_OTHER_NODE)
         api_relay(r, address, relay_failed);
+    else if (opens)
+        refuse_with(r, 503, "TOO_MANY_STREAMS", "too many streams are in use, try again");
+    else if (origin == API_BATON_EARLIER_START)
+        refuse_with(r, 400, "STREAM_EXPIRED",
+                    "The stream has expired because its node has restarted");
     else
-        refuse(r, opens ? 503 : 400, &e);
+        refuse_with(r, 400, "STREAM_EXPIRED", "The stream has expired due to inactivity");
     return NULL;
 }
 

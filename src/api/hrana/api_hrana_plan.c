@@ -69,6 +69,15 @@ static void batch_begin(struct api_hrana_plan *p, struct hrana_request *q,
 
 /* ---- payloads -------------------------------------------------------------------------------- */
 
+static enum wire_cmd_kind command_of(enum wire_request_kind kind)
+{
+    if (kind == WIRE_QUERY)
+        return WIRE_CMD_QUERY;
+    if (kind == WIRE_EXECUTE)
+        return WIRE_CMD_EXECUTE;
+    return WIRE_CMD_REQUEST;
+}
+
 static struct buf *payload_begin(struct api_hrana_plan *p, enum wire_request_kind kind,
                                  uint16_t flags)
 {
@@ -76,11 +85,7 @@ static struct buf *payload_begin(struct api_hrana_plan *p, enum wire_request_kin
 
     p->kind = kind;
     buf_reset(payload, 64 * 1024);
-    wire_cmd_begin(payload,
-                   kind == WIRE_QUERY     ? WIRE_CMD_QUERY
-                   : kind == WIRE_EXECUTE ? WIRE_CMD_EXECUTE
-                                          : WIRE_CMD_REQUEST,
-                   flags, slice_of(NULL, 0));
+    wire_cmd_begin(payload, command_of(kind), flags, slice_of(NULL, 0));
     return payload;
 }
 

@@ -298,14 +298,22 @@ static bool origin_is_allowed(const struct api_request *r)
                         http_header_value(r->message, "Host")));
 }
 
+/* Returns the newest subprotocol that the client offers and this server supports, or NULL. */
+static const char *protocol_choose(const struct http_message *m)
+{
+    static const char *const supported[] = {"hrana3", "hrana2", "hrana1"};
+
+    for (size_t i = 0; i < sizeof(supported) / sizeof(supported[0]); i++)
+        if (header_lists(m, "sec-websocket-protocol", supported[i]))
+            return supported[i];
+    return NULL;
+}
+
 /* Writes the response to `head`. Returns 0, or the status of a refusal and its text. */
 static int handshake_answer(const struct api_request *r, struct buf *head, const char **text)
 {
     const struct http_message *m = r->message;
-    const char *protocol = header_lists(m, "sec-websocket-protocol", "hrana3")   ? "hrana3"
-                           : header_lists(m, "sec-websocket-protocol", "hrana2") ? "hrana2"
-                           : header_lists(m, "sec-websocket-protocol", "hrana1") ? "hrana1"
-                                                                                 : NULL;
+    const char *protocol = protocol_choose(m);
 
     *text = "this origin is not allowed: see -http-allow-origin";
     if (!origin_is_allowed(r))

@@ -2,6 +2,7 @@
  * (http-api.md §2). Called by api_route.c for every request except OPTIONS. No side effects. */
 #include "api_int.h"
 
+#include <rq/util/clamp.h>
 #include <rq/util/text.h>
 
 enum { PARAMS_MAX = 64 };
@@ -176,6 +177,6 @@ uint64_t api_params_timeout_ms(const struct api_params *p)
 
 uint32_t api_params_retries(const struct api_params *p)
 {
-    int64_t most = 1000000;
-    return (uint32_t)(p->retries < 0 ? 0 : p->retries > most ? most : p->retries);
+    enum { RETRIES_MAX = 1000000 };
+    return (uint32_t)clamp_i64(p->retries, 0, RETRIES_MAX);
 }

@@ -320,6 +320,20 @@ static void outcome_ask(struct api_request *r)
 
 /* ---- dispatch -------------------------------------------------------------------------------- */
 
+static int relay_status(int rc)
+{
+    switch (rc) {
+    case ERR_NOT_FOUND:
+        return 404;
+    case ERR_TOO_BIG:
+        return 413;
+    case ERR_RESET:
+        return 502;
+    default:
+        return 503;
+    }
+}
+
 static void relay_failed(struct api_request *r, int rc)
 {
     if (target_of(r).key.len > 0)
@@ -327,12 +341,7 @@ static void relay_failed(struct api_request *r, int rc)
     else if (rc == ERR_RESET && target_of(r).action == ACTION_COMMIT)
         api_db_reply_error(r, 200, api_relay_text(rc)); /* as for a write (http-api.md §11.4) */
     else
-        api_reply_text(r,
-                       rc == ERR_NOT_FOUND ? 404
-                       : rc == ERR_TOO_BIG ? 413
-                       : rc == ERR_RESET   ? 502
-                                           : 503,
-                       api_relay_text(rc));
+        api_reply_text(r, relay_status(rc), api_relay_text(rc));
 }
 
 static void not_here(struct api_request *r, const struct target *t)

@@ -552,14 +552,17 @@ void api_streams_show(const struct api *a, struct slice database, cJSON *parent,
     const struct api_streams *all = a->streams;
     const struct catalog_record *record =
         a->node ? catalog_find(node_catalog(a->node), database) : NULL;
-    const uint64_t id = record ? record->database.id : database.len > 0 ? UINT64_MAX : 0;
+    if (!record && database.len > 0)
+        return; /* no database has this name */
+    const uint64_t id = record ? record->database.id : 0;
     cJSON *list = NULL;
 
     for (uint32_t i = 0; i < all->cap; i++) {
         const struct api_stream *s = all->slots[i];
         if (!s || !s->transaction || s->database_id != id)
             continue;
-        list = list ? list : cJSON_AddArrayToObject(parent, "transactions");
+        if (!list)
+            list = cJSON_AddArrayToObject(parent, "transactions");
         if (list && api_transaction_is_open(s->transaction))
             transaction_show(list, s, with_sql);
     }

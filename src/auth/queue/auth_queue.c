@@ -219,9 +219,10 @@ static void check_done(struct env_job *job)
         struct auth_queue_request *w = LIST_ENTRY(l, struct auth_queue_request, link);
         ASSERT(w->waiting);
         w->waiting = false;
-        w->done(w, failed                  ? AUTH_QUEUE_FULL
-                   : matched && w->granted ? AUTH_QUEUE_YES
-                                           : AUTH_QUEUE_NO);
+        if (failed)
+            w->done(w, AUTH_QUEUE_FULL);
+        else
+            w->done(w, matched && w->granted ? AUTH_QUEUE_YES : AUTH_QUEUE_NO);
     }
 }
 

@@ -2,6 +2,7 @@
 #include <rq/runner.h>
 
 #include <rq/limits.h>
+#include <rq/util/clamp.h>
 
 #include <sys/resource.h>
 
@@ -34,19 +35,18 @@ static uint32_t databases_for(uint64_t descriptors)
 {
     const uint64_t count = descriptors / PER_DATABASE;
 
-    return count > DATABASES_MAX      ? DATABASES_MAX
-           : count > DATABASES_BEYOND ? (uint32_t)count - DATABASES_BEYOND
-                                      : 1;
+    if (count > DATABASES_MAX)
+        return DATABASES_MAX;
+    if (count > DATABASES_BEYOND)
+        return (uint32_t)count - DATABASES_BEYOND;
+    return 1;
 }
 
 int descriptors_divide(uint64_t limit, struct descriptors *out, struct err_text *why)
 {
     if (limit < NEEDED)
         return too_few(limit, NEEDED, why);
-    uint64_t peers = limit / 8;
-    out->peer_max = peers < PEER_MIN                 ? PEER_MIN
-                    : peers > LIMIT_PEER_CONNECTIONS ? LIMIT_PEER_CONNECTIONS
-                                                     : (uint32_t)peers;
+    out->peer_max = (uint32_t)clamp_u64(limit / 8, PEER_MIN, LIMIT_PEER_CONNECTIONS);
     uint64_t left = limit - FIXED - out->peer_max;
     uint64_t http = left > HTTP_UNSHARED ? left - (left - HTTP_UNSHARED) / 4 : left;
     out->http_max = http < LIMIT_HTTP_CONNECTIONS ? (uint32_t)http : LIMIT_HTTP_CONNECTIONS;

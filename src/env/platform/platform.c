@@ -153,9 +153,11 @@ enum platform_event platform_waiter_wait(struct platform_waiter *w)
 
     if (count != 1)
         return count == 0 || errno == EINTR ? PLATFORM_INTERRUPTED : PLATFORM_FAILED;
-    return event.data.fd == w->wake_fd    ? PLATFORM_WOKEN
-           : event.data.fd == w->timer_fd ? PLATFORM_TIMER
-                                          : PLATFORM_LOOP;
+    if (event.data.fd == w->wake_fd)
+        return PLATFORM_WOKEN;
+    if (event.data.fd == w->timer_fd)
+        return PLATFORM_TIMER;
+    return PLATFORM_LOOP;
 }
 
 void platform_waiter_wake(struct platform_waiter *w)
@@ -248,7 +250,9 @@ int platform_ring_run(struct platform_ring *r)
     for (int i = 0; i < submitted; i++)
         if (!result_take(&r->queue))
             return UV_EIO;
-    return submitted >= count ? 0 : submitted < 0 ? submitted : UV_ENOMEM;
+    if (submitted < 0)
+        return submitted;
+    return submitted < count ? UV_ENOMEM : 0;
 }
 
 /* ---- Linux: files and facts ------------------------------------------------------------------ */

@@ -280,15 +280,19 @@ int uv_env_file_link(struct env *e, const char *from, const char *to)
 
 static struct env_file_facts facts_of(const struct stat *st)
 {
-    return (struct env_file_facts){
+    struct env_file_facts facts = {
         .size = (uint64_t)st->st_size,
         .inode = (uint64_t)st->st_ino,
         .changed_ns = platform_modified_ns(st),
         .allocated_bytes = (uint64_t)st->st_blocks * BLOCK_BYTES,
-        .kind = S_ISREG(st->st_mode)   ? ENV_KIND_REGULAR
-                : S_ISDIR(st->st_mode) ? ENV_KIND_DIRECTORY
-                                       : ENV_KIND_OTHER,
+        .kind = ENV_KIND_OTHER,
     };
+
+    if (S_ISREG(st->st_mode))
+        facts.kind = ENV_KIND_REGULAR;
+    else if (S_ISDIR(st->st_mode))
+        facts.kind = ENV_KIND_DIRECTORY;
+    return facts;
 }
 
 int uv_env_file_stat(struct env *e, const char *path, struct env_file_facts *out)

@@ -6,6 +6,8 @@
  * longer counts as one of them: another one is woken, or started. */
 #include "env_uv_int.h"
 
+#include <rq/util/clamp.h>
+
 enum { LONG_US = 1000, WIDTH_MAX = 8 };
 
 struct uv_pool_thread {
@@ -136,7 +138,7 @@ void uv_env_pool_start(struct uv_env *u)
     struct uv_pool *p = &u->pool;
     const unsigned others = uv_available_parallelism() - 1; /* the loop needs a processor too */
 
-    p->width = others < 1 ? 1 : others > WIDTH_MAX ? WIDTH_MAX : others;
+    p->width = (unsigned)clamp_u64(others, 1, WIDTH_MAX);
     list_init(&p->running);
     list_init(&p->idle);
     env_turn_init(&p->turn, &u->base, on_turn, u);

@@ -213,9 +213,12 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *out)
 
     (void)suggested;
     out->base = (char *)s->u->read_bytes;
-    out->len = s->short_input && uv_env_batches_wanted(s->u) ? 0
-               : s->base.bulk                                ? ENV_BULK_BYTES
-                                                             : UV_READ_BYTES;
+    if (s->short_input && uv_env_batches_wanted(s->u))
+        out->len = 0;
+    else if (s->base.bulk)
+        out->len = ENV_BULK_BYTES;
+    else
+        out->len = UV_READ_BYTES;
 }
 
 static void on_read(uv_stream_t *handle, ssize_t count, const uv_buf_t *bytes)
@@ -361,7 +364,11 @@ static ssize_t try_write(struct uv_stream *s, const uv_buf_t *chunks, unsigned c
     if (count > 1 || uv_fileno((uv_handle_t *)&s->tcp, &fd) != 0)
         return uv_try_write(transport(s), chunks, count);
     ssize_t sent = send(fd, chunks->base, chunks->len, MSG_NOSIGNAL);
-    return sent >= 0 ? sent : errno == EINTR || errno == ENOBUFS ? UV_EAGAIN : -errno;
+    if (sent >= 0)
+        return sent;
+    if (errno == EINTR || errno == ENOBUFS)
+        return UV_EAGAIN;
+    return -errno;
 }
 
 /* Write without blocking. Returns the number of bytes that the kernel accepted, or UV_E*. */

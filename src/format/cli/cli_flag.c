@@ -39,10 +39,20 @@ static unsigned base_parse(const char **text)
     const char *t = *text;
     if (t[0] != '0' || t[1] == '\0')
         return 10;
-    char mark = (char)(t[1] | 0x20);
-    unsigned base = mark == 'x' ? 16 : mark == 'o' ? 8 : mark == 'b' ? 2 : 0;
-    *text += base ? 2 : 1;
-    return base ? base : 8;
+    switch (slice_byte_lower((uint8_t)t[1])) {
+    case 'x':
+        *text += 2;
+        return 16;
+    case 'o':
+        *text += 2;
+        return 8;
+    case 'b':
+        *text += 2;
+        return 2;
+    default:
+        *text += 1;
+        return 8;
+    }
 }
 
 /* Parses the magnitude of a Go integer literal; "_" may be only between digits or after the prefix.

@@ -91,9 +91,9 @@ static int values_assign(struct hrana_statement *s, const struct slot *slots, ui
 
     for (uint32_t i = 0; i < count; i++) {
         const bool positional = i < s->param_count && s->params[i].name.len == 0;
-        const struct wire_param *value = slots[i].value ? slots[i].value
-                                         : positional   ? &s->params[i]
-                                                        : NULL;
+        const struct wire_param *value = slots[i].value;
+        if (!value && positional)
+            value = &s->params[i];
         if (!value && !explains && slots[i].name.len > 0)
             return err_set(why, ERR_INVALID, "value for parameter %.*s not found",
                            (int)slots[i].name.len, (const char *)slots[i].name.data);

@@ -243,6 +243,14 @@ const char *hrana_kind_name(enum hrana_kind kind)
     return kind_names[kind];
 }
 
+/* WebSocket and HTTP have different sets of requests. */
+static bool is_request_kind(enum hrana_kind kind, bool socket)
+{
+    if (socket)
+        return kind != HRANA_CLOSE && kind != HRANA_HELLO;
+    return kind <= HRANA_CLOSE;
+}
+
 /* Returns 0 if the type is unknown. */
 static enum hrana_kind kind_of(const struct json_value *n, bool socket)
 {
@@ -250,7 +258,7 @@ static enum hrana_kind kind_of(const struct json_value *n, bool socket)
 
     for (enum hrana_kind k = HRANA_EXECUTE; k <= HRANA_CLOSE_CURSOR; k++)
         if (slice_equal_str(type, kind_names[k]))
-            return (socket ? k != HRANA_CLOSE && k != HRANA_HELLO : k <= HRANA_CLOSE) ? k : 0;
+            return is_request_kind(k, socket) ? k : 0;
     return 0;
 }
 
@@ -312,9 +320,10 @@ int hrana_parse(struct slice body, enum hrana_form form, struct arena *arena,
         return refuse(&p, "baton must be a string");
     if (baton)
         out->baton = baton->text;
-    uint32_t count = form != HRANA_FORM_PIPELINE              ? 1
-                     : list && list->kind == JSON_VALUE_ARRAY ? list->count
-                                                              : 0;
+    const bool has_list = list && list->kind == JSON_VALUE_ARRAY;
+    uint32_t count = 1;
+    if (form == HRANA_FORM_PIPELINE)
+        count = has_list ? list->count : 0;
     out->requests = arena_alloc(arena, (count + 1) * sizeof(*out->requests));
     if (!out->requests)
         return ERR_NOMEM;
@@ -324,7 +333,7 @@ int hrana_parse(struct slice body, enum hrana_form form, struct arena *arena,
         return request_read(&p, root, form == HRANA_FORM_V1_EXECUTE ? HRANA_EXECUTE : HRANA_BATCH,
                             out->requests);
     }
-    if (!list || list->kind != JSON_VALUE_ARRAY)
+    if (!has_list)
         return refuse(&p, "requests must be an array");
     for (const struct json_value *n = list->child; rc == 0 && n; n = n->next)
         rc = request_read(&p, n, kind_of(n, false), &out->requests[out->count++]);

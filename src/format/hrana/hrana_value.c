@@ -32,7 +32,9 @@ static int base64_read(struct slice text, struct arena *arena, struct slice *out
     uint8_t *bytes = arena_alloc(arena, cap);
 
     *out = slice_of(bytes, 0);
-    return !bytes ? ERR_NOMEM : base64_decode(text, bytes, cap, &out->len) ? 0 : ERR_INVALID;
+    if (!bytes)
+        return ERR_NOMEM;
+    return base64_decode(text, bytes, cap, &out->len) ? 0 : ERR_INVALID;
 }
 
 int hrana_value_read(const struct json_value *n, struct arena *arena, struct wire_param *out)

@@ -64,7 +64,13 @@ static size_t escape(const uint8_t *s, size_t len, uint32_t *rune)
 
 static size_t rune_len(uint32_t rune)
 {
-    return rune < 0x80 ? 1 : rune < 0x800 ? 2 : rune < 0x10000 ? 3 : 4;
+    if (rune < 0x80)
+        return 1;
+    if (rune < 0x800)
+        return 2;
+    if (rune < 0x10000)
+        return 3;
+    return 4;
 }
 
 static uint8_t *rune_put(uint8_t *p, uint32_t rune)

@@ -174,9 +174,12 @@ static size_t put_escape(struct buf *out, const uint8_t *s, size_t len)
     }
     /* At a valid sequence, plain_len stops only for U+2028 and U+2029. Otherwise the byte is
      * invalid UTF-8. */
-    bool separator = c == 0xE2 && utf8_len(s, len) == 3;
-    (void)buf_append_str(out, !separator ? "\\ufffd" : s[2] == 0xA8 ? "\\u2028" : "\\u2029");
-    return separator ? 3 : 1;
+    if (c == 0xE2 && utf8_len(s, len) == 3) {
+        (void)buf_append_str(out, s[2] == 0xA8 ? "\\u2028" : "\\u2029");
+        return 3;
+    }
+    (void)buf_append_str(out, "\\ufffd");
+    return 1;
 }
 
 NOINLINE static void put_string(struct buf *out, struct slice text)

@@ -44,7 +44,11 @@ struct cluster {
 
 static uint64_t ms_of(int64_t ns)
 {
-    return ns <= 0 ? 0 : ns < (int64_t)ENV_MS_NS ? 1 : (uint64_t)(ns / (int64_t)ENV_MS_NS);
+    if (ns <= 0)
+        return 0;
+    if (ns < (int64_t)ENV_MS_NS)
+        return 1;
+    return (uint64_t)ns / ENV_MS_NS;
 }
 
 static void cluster_ready(struct cluster *c)

@@ -14,6 +14,15 @@ static const char extensions[ARCHIVE_SETS][ARCHIVE_KINDS][20] = {
     [ARCHIVE_SET_BACKUP] = {"backup-manifest", "", "backup-image", "backup-dropped"},
 };
 
+static const char *extension_of(const struct archive_object *o)
+{
+    if (o->set != ARCHIVE_SET_LOG)
+        return extensions[o->set][o->kind];
+    if (o->idle)
+        return "idle";
+    return archive_is_snapshot(o) ? "snapshot" : "log";
+}
+
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
     char keys[sizeof("-12345678")] = "";
@@ -21,11 +30,7 @@ const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE
         (void)snprintf(keys, sizeof(keys), "-%08" PRIx32, o->keys);
     (void)snprintf(out, ARCHIVE_NAME_MAX,
                    "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "%s.%s%s",
-                   o->cluster_id, o->base, o->last, o->ms, o->term, keys,
-                   o->set != ARCHIVE_SET_LOG ? extensions[o->set][o->kind]
-                   : o->idle                 ? "idle"
-                   : archive_is_snapshot(o)  ? "snapshot"
-                                             : "log",
+                   o->cluster_id, o->base, o->last, o->ms, o->term, keys, extension_of(o),
                    o->encrypted ? ".age" : "");
     return out;
 }

@@ -254,7 +254,10 @@ static int successor_open(struct restore *r, uint64_t id, uint64_t least_index)
 static uint64_t image_index(const struct wire_database *d)
 {
     const uint64_t older = d->local.stored_index;
-    return older == 0 ? d->last_index : older == ARCHIVE_NO_IMAGE ? 0 : older;
+
+    if (older == ARCHIVE_NO_IMAGE)
+        return 0;
+    return older != 0 ? older : d->last_index;
 }
 
 static int database_rebuild(struct restore *r, const struct wire_database *d)
@@ -272,15 +275,20 @@ static int database_rebuild(struct restore *r, const struct wire_database *d)
     if (c->settings)
         memcpy(c->settings, d->settings, sizeof(d->settings));
     archive_restore_path(c->dir, d->id, path, sizeof(path));
-    int rc = before && image_index(&before->database) > (image ? image->last : 0)
-                 ? err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store")
-                 : archive_restore_open(r, d->id, image);
+    const uint64_t needed_index = before ? image_index(&before->database) : 0;
+    const uint64_t found_index = image ? image->last : 0;
+    int rc;
+    if (found_index < needed_index)
+        rc = err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store");
+    else
+        rc = archive_restore_open(r, d->id, image);
     if (rc == ERR_NOT_FOUND && before && s->objects.set == ARCHIVE_SET_BACKUP && c->backup_ms == 0)
-        rc = successor_open(r, d->id, image_index(&before->database));
+        rc = successor_open(r, d->id, needed_index);
     rc = rc ? rc : entries_apply(r, d->id);
     if (rc == 0 && before && r->index < before->database.last_index)
         rc = err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store");
-    rc = rc ? rc : archive_db_save(&r->db, r->env, s->only_id ? c->path : path, c->cancel, r->why);
+    if (rc == 0)
+        rc = archive_db_save(&r->db, r->env, s->only_id ? c->path : path, c->cancel, r->why);
     (void)snprintf(r->name, sizeof(r->name), "the database %s", d->name);
     return rc;
 }

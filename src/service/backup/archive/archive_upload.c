@@ -179,15 +179,22 @@ static void part_request(void *ctx)
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
+/* Uploads of different kinds run at the same time, so each has its own temporary file. */
+static const char *path_suffix(const struct archive_upload_config *config)
+{
+    if (config->set == ARCHIVE_SET_BACKUP)
+        return "-backup";
+    if (config->set == ARCHIVE_SET_DATABASES)
+        return "-database";
+    return config->of_snapshots ? "-snapshot" : "";
+}
+
 void archive_upload_init(struct archive_upload *u, const struct archive_upload_config *config)
 {
     *u = (struct archive_upload){.config = *config};
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
     (void)snprintf(u->path, sizeof(u->path), "%s/rqlite-backup-temp-archive%s", config->dir,
-                   config->set == ARCHIVE_SET_BACKUP      ? "-backup"
-                   : config->set == ARCHIVE_SET_DATABASES ? "-database"
-                   : config->of_snapshots                 ? "-snapshot"
-                                                          : "");
+                   path_suffix(config));
     buf_init(&u->part, 0);
     env_task_init(&u->task, config->env, u);
 }

@@ -29,11 +29,11 @@ static int duration_get(const struct json_value *root, const char *key, int64_t 
     }
     if (v->kind != JSON_VALUE_STRING)
         return err_set(why, ERR_INVALID, "invalid duration");
-    int rc = http_duration_parse(v->text, out);
-    return rc ? err_set(why, ERR_INVALID, "time: invalid duration \"%.*s\"",
-                        (int)(v->text.len < 100 ? v->text.len : 100),
-                        v->text.len ? (const char *)v->text.data : "")
-              : 0;
+    if (http_duration_parse(v->text, out) == 0)
+        return 0;
+    return err_set(why, ERR_INVALID, "time: invalid duration \"%.*s\"",
+                   (int)(v->text.len < 100 ? v->text.len : 100),
+                   v->text.len ? (const char *)v->text.data : "");
 }
 
 static int archive_read(const struct json_value *root, struct objstore_config *c,

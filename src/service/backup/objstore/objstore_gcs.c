@@ -40,8 +40,12 @@ static int base64url_put(struct buf *out, struct slice bytes)
 
     if (base64_append(out, bytes))
         return out->failed;
-    for (uint8_t *text = out->data + out->start; at < buf_len(out) && text[at] != '='; at++)
-        text[at] = text[at] == '+' ? '-' : text[at] == '/' ? '_' : text[at];
+    for (uint8_t *text = out->data + out->start; at < buf_len(out) && text[at] != '='; at++) {
+        if (text[at] == '+')
+            text[at] = '-';
+        else if (text[at] == '/')
+            text[at] = '_';
+    }
     buf_truncate(out, at);
     return 0;
 }
@@ -130,10 +134,14 @@ static int token_keep(struct objstore *s, struct slice answer, int64_t now_s, st
 static int refused(const struct objstore_exchange *x, struct err_text *why)
 {
     const struct slice text = buf_slice(&x->answer);
-    int rc = x->status == STATUS_NOT_FOUND             ? ERR_NOT_FOUND
-             : x->status == STATUS_PRECONDITION_FAILED ? ERR_STALE
-             : x->status == STATUS_UNAUTHORIZED        ? ERR_DENIED
-                                                       : ERR_PROTOCOL;
+    int rc = ERR_PROTOCOL;
+
+    if (x->status == STATUS_NOT_FOUND)
+        rc = ERR_NOT_FOUND;
+    else if (x->status == STATUS_PRECONDITION_FAILED)
+        rc = ERR_STALE;
+    else if (x->status == STATUS_UNAUTHORIZED)
+        rc = ERR_DENIED;
     return err_set(why, rc, "%s %.*s: status %ld: %.*s", x->method, (int)strcspn(x->url, "?"),
                    x->url, x->status, (int)(text.len < 200 ? text.len : 200),
                    text.len ? (const char *)text.data : "");

@@ -189,6 +189,25 @@ static int call_once(void *ctx)
     return rc;
 }
 
+/* `code` is the element Code of the response, or "". */
+static int error_of_refusal(const struct call *c, const char *code)
+{
+    const long status = c->x.status;
+
+    if (c->expected && status == STATUS_NOT_IMPLEMENTED)
+        return ERR_NOT_SUPPORTED;
+    if (c->expected &&
+        (status == STATUS_PRECONDITION_FAILED || strcmp(code, "PreconditionFailed") == 0))
+        return ERR_STALE;
+    if (objstore_http_is_passing(0, status))
+        return ERR_BUSY;
+    if (status == STATUS_NOT_FOUND)
+        return ERR_NOT_FOUND;
+    if (status == STATUS_FORBIDDEN || status == STATUS_UNAUTHORIZED)
+        return ERR_DENIED;
+    return ERR_PROTOCOL;
+}
+
 /* Code and message of the server, if it sent some. */
 static int refused(const struct call *c)
 {
@@ -197,16 +216,7 @@ static int refused(const struct call *c)
     arena_init(&a, OBJSTORE_ANSWER_MAX);
     const char *code = objstore_xml(buf_slice(&x->answer), "Code", &a);
     const char *message = objstore_xml(buf_slice(&x->answer), "Message", &a);
-    int rc = x->status == STATUS_NOT_FOUND                                       ? ERR_NOT_FOUND
-             : x->status == STATUS_FORBIDDEN || x->status == STATUS_UNAUTHORIZED ? ERR_DENIED
-                                                                                 : ERR_PROTOCOL;
-    if (objstore_http_is_passing(0, x->status))
-        rc = ERR_BUSY;
-    if (c->expected &&
-        (x->status == STATUS_PRECONDITION_FAILED || strcmp(code, "PreconditionFailed") == 0))
-        rc = ERR_STALE;
-    if (c->expected && x->status == STATUS_NOT_IMPLEMENTED)
-        rc = ERR_NOT_SUPPORTED;
+    const int rc = error_of_refusal(c, code);
     (void)err_set(c->why, rc, "%s %.200s: status %ld%s%.64s%s%.160s", x->method, c->key, x->status,
                   code[0] ? ", " : "", code, message[0] ? ": " : "", message);
     arena_fini(&a);

@@ -75,9 +75,9 @@ static int first_key(const char *secret, struct slice day, uint8_t key[HASH_BYTE
     (void)buf_append_str(&text, "AWS4");
     (void)buf_append_str(&text, secret);
     const struct slice s = buf_slice(&text);
-    int rc = text.failed                                                            ? text.failed
-             : HMAC(EVP_sha256(), s.data, (int)s.len, day.data, day.len, key, &len) ? 0
-                                                                                    : ERR_NOMEM;
+    int rc = text.failed;
+    if (rc == 0 && !HMAC(EVP_sha256(), s.data, (int)s.len, day.data, day.len, key, &len))
+        rc = ERR_NOMEM;
     buf_wipe(&text);
     return rc;
 }

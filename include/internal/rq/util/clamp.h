@@ -1,0 +1,22 @@
+/* clamp.h — limits a number to a range. Pure: any thread. */
+#ifndef RQ_UTIL_CLAMP_H
+#define RQ_UTIL_CLAMP_H
+
+#include <stdint.h>
+
+/* Both functions return the number of min .. max that is nearest to value; min <= max. */
+static inline uint64_t clamp_u64(uint64_t value, uint64_t min, uint64_t max)
+{
+    if (value < min)
+        return min;
+    return value > max ? max : value;
+}
+
+static inline int64_t clamp_i64(int64_t value, int64_t min, int64_t max)
+{
+    if (value < min)
+        return min;
+    return value > max ? max : value;
+}
+
+#endif
