@@ -276,10 +276,13 @@ static bool parse_profile(const char *text, struct options *o)
 
 static bool parse_flag(struct sim_campaign *c, const char *name)
 {
-    bool *flag = strcmp(name, "--twice") == 0         ? &c->twice
-                 : strcmp(name, "--quiet") == 0       ? &c->quiet
-                 : strcmp(name, "--until-found") == 0 ? &c->until_found
-                                                      : NULL;
+    bool *flag = NULL;
+    if (strcmp(name, "--twice") == 0)
+        flag = &c->twice;
+    else if (strcmp(name, "--quiet") == 0)
+        flag = &c->quiet;
+    else if (strcmp(name, "--until-found") == 0)
+        flag = &c->until_found;
     if (flag)
         *flag = true;
     return flag != NULL;
@@ -307,11 +310,15 @@ static bool parse_option(struct options *o, const char *name, const char *value)
         return parse_profile(value, o);
     if (strcmp(name, "--tries") == 0)
         return parse_number(value, 0, UINT32_MAX, &o->tries);
-    const char **path = strcmp(name, "--trace") == 0      ? &o->trace
-                        : strcmp(name, "--from") == 0     ? &o->from
-                        : strcmp(name, "--output") == 0   ? &o->output
-                        : strcmp(name, "--coverage") == 0 ? &o->coverage
-                                                          : NULL;
+    const char **path = NULL;
+    if (strcmp(name, "--trace") == 0)
+        path = &o->trace;
+    else if (strcmp(name, "--from") == 0)
+        path = &o->from;
+    else if (strcmp(name, "--output") == 0)
+        path = &o->output;
+    else if (strcmp(name, "--coverage") == 0)
+        path = &o->coverage;
     if (path)
         *path = value;
     return path != NULL;

@@ -26,9 +26,12 @@ void sim_thread_op_begin(struct sim_thread *t, bool writes, enum local_level lev
     const struct raft_view view = view_of(a->server);
 
     sim_page_copy_begin(&t->copy, &a->rng, writes);
-    op->level = level == LOCAL_LEVEL_NONE   ? SIM_NONE
-                : level == LOCAL_LEVEL_WEAK ? SIM_WEAK
-                                            : SIM_LINEARIZABLE;
+    if (level == LOCAL_LEVEL_NONE)
+        op->level = SIM_NONE;
+    else if (level == LOCAL_LEVEL_WEAK)
+        op->level = SIM_WEAK;
+    else
+        op->level = SIM_LINEARIZABLE;
     op->mount = (uint32_t)a->incarnation * 100 + a->server->at + 1;
     op->leader_index = view.applied_index;
     if (level == LOCAL_LEVEL_WEAK && op->invoke_ns > WEAK_AGE_MS * ENV_MS_NS)
@@ -111,9 +114,11 @@ static void counter_check(struct sim_thread *t)
 {
     struct sim_application *a = t->app;
     struct sim_applications *all = a->sim->programs.applications;
-    const int64_t least = t->copy.commits                        ? t->counter_of_all + 1
-                          : t->copy.op.level == SIM_LINEARIZABLE ? t->counter_of_all
-                                                                 : t->counter_of_app;
+    int64_t least = t->counter_of_app;
+    if (t->copy.commits)
+        least = t->counter_of_all + 1;
+    else if (t->copy.op.level == SIM_LINEARIZABLE)
+        least = t->counter_of_all;
 
     sim_evaluated(a->sim, SIM_T1);
     if (t->counter < least || t->counter > all->counter_max)

@@ -224,7 +224,9 @@ static int snapshot_change(struct sim_thread *t)
     holder_pause(t);
     if (result(t, "write", rc) == 0 && sim_thread_chance(t, 20))
         rc = pages_read(t, after, sim_file_page_count(after), "than it has written");
-    return rc ? rc : sim_thread_chance(t, 90) ? commit(t) : ERR_CANCELED;
+    if (rc)
+        return rc;
+    return sim_thread_chance(t, 90) ? commit(t) : ERR_CANCELED;
 }
 
 enum start { DEFERRED, IMMEDIATE, CONTINUED /* a statement has kept the last snapshot */ };
@@ -250,8 +252,13 @@ static void step(struct sim_thread *t)
     const uint64_t dice = prng_below(&t->app->rng, 100);
 
     t->busy_left = (uint32_t)PICK(&t->app->rng, 0, 3, 40, 40);
-    bool usable = dice < 55 ? write_transaction(t, dice < 42 ? IMMEDIATE : DEFERRED)
-                            : read_transaction(t, dice < 67) == 0;
+    bool usable;
+    if (dice < 42)
+        usable = write_transaction(t, IMMEDIATE);
+    else if (dice < 55)
+        usable = write_transaction(t, DEFERRED);
+    else
+        usable = read_transaction(t, dice < 67) == 0;
     while (usable && sim_thread_chance(t, 30) && !t->app->sim->stop_clients) {
         if (sim_thread_chance(t, 40))
             pause_up_to(t, PICK(&t->app->rng, 50, 2000) * ENV_MS_NS);

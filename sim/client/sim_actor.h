@@ -32,6 +32,12 @@ void sim_actor_build(struct sim_actor *a, const char *method, const char *target
 /* Sends a->request. v NULL: to any server, usually the last one if it has responded. */
 void sim_actor_send(struct sim_actor *a, struct sim_server *v);
 
+/* The outcome of the last request, if it got no response. */
+static inline enum sim_op_end sim_actor_unanswered_end(const struct sim_actor *a)
+{
+    return a->http.sent ? SIM_END_INFO : SIM_END_FAIL;
+}
+
 static inline bool sim_actor_chance(struct sim_actor *a, uint32_t percent)
 {
     return prng_below(&a->rng, 100) < percent;

@@ -62,8 +62,8 @@ static void group_take(struct sim_change_client *c, const char *text)
     const cJSON *index = cJSON_GetObjectItem(group, "index");
     const cJSON *available = cJSON_GetObjectItem(group, "available_after");
     bool has_events = cJSON_GetArraySize(cJSON_GetObjectItem(group, "events")) > 0;
-    uint64_t lowest =
-        has_events ? (c->after > c->complete_to ? c->after : c->complete_to) + 1 : c->after;
+    const uint64_t known_to = c->after > c->complete_to ? c->after : c->complete_to;
+    const uint64_t lowest = has_events ? known_to + 1 : c->after;
 
     sim_evaluated(s, SIM_S8);
     if (cJSON_IsNumber(available)) {

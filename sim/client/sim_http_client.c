@@ -206,7 +206,11 @@ static size_t socket_take(struct sim_http_conn *k, struct slice in)
     }
     if (in.len < 2)
         return 0;
-    const size_t head = in.data[1] == 127 ? 10 : in.data[1] == 126 ? 4 : 2;
+    size_t head = 2;
+    if (in.data[1] == 126)
+        head = 4;
+    else if (in.data[1] == 127)
+        head = 10;
     size_t len = head == 2 ? in.data[1] : 0;
     for (size_t i = 2; i < head && i < in.len; i++)
         len = len << 8 | in.data[i];

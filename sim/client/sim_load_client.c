@@ -275,7 +275,7 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     if (a && l->bad && a->status == 200 && !strstr(a->body, "\"error\""))
         sim_violate(actor->sim, SIM_C8, "load %llu, of a corrupt file, got the response: %.200s",
                     (unsigned long long)l->loads, a->body);
-    load_end(l, a ? outcome_of(l, a) : actor->http.sent ? SIM_END_INFO : SIM_END_FAIL);
+    load_end(l, a ? outcome_of(l, a) : sim_actor_unanswered_end(actor));
     return prng_range(&actor->rng, 1, 2 * THINK_MS) * ENV_MS_NS;
 }
 

@@ -176,8 +176,9 @@ static int columns_get(sqlite3_stmt *s, bool has_row, const struct sim_form *f, 
         all[i].at = i;
         (void)snprintf(all[i].name, NAME_BYTES, "%s%s%s", table ? table : "", table ? "." : "",
                        sqlite3_column_name(s, i));
-        (void)snprintf(all[i].type, NAME_BYTES, "%s",
-                       type && *type ? type : by_value[has_row ? sqlite3_column_type(s, i) : 0]);
+        if (!type || !*type)
+            type = by_value[has_row ? sqlite3_column_type(s, i) : 0];
+        (void)snprintf(all[i].type, NAME_BYTES, "%s", type);
         for (char *c = all[i].type; *c; c++)
             *c = (char)tolower(*c);
     }
@@ -359,21 +360,35 @@ static int result_put(struct sim_text *out, sqlite3_stmt *s, const struct sim_fo
     long long id = sqlite3_last_insert_rowid(sqlite3_db_handle(s));
     bool any = id == SIM_ROWID_UNKNOWN || (f->any_id && changes == 0);
     bool inserts = begins_with_one_of(s, ",INSERT,REPLACE,WITH,") && strstr(sqlite3_sql(s), "INTO");
-    sim_text_add(out, !inserts ? "null}" : any ? "\"*\"}" : "\"%lld\"}", id);
+    if (!inserts)
+        sim_text_add(out, "null}");
+    else if (any)
+        sim_text_add(out, "\"*\"}");
+    else
+        sim_text_add(out, "\"%lld\"}", id);
     return rc;
 }
 
 /* ---- texts ----------------------------------------------------------------------------------- */
 
+static const char *error_code(sqlite3 *model, int rc, const char *text)
+{
+    if (rc == SQLITE_CONSTRAINT)
+        return "SQLITE_CONSTRAINT";
+    if (rc == SQLITE_MISMATCH)
+        return "SQLITE_MISMATCH";
+    if (strstr(text, "syntax error"))
+        return "SQL_PARSE_ERROR";
+    if (sqlite3_error_offset(model) >= 0)
+        return "SQL_INPUT_ERROR";
+    return "SQLITE_UNKNOWN";
+}
+
 static void error_put(struct sim_text *out, sqlite3 *model, int rc, const struct sim_form *f)
 {
     const char *text = rc == SQLITE_READONLY ? "attempt to change database via query operation"
                                              : sqlite3_errmsg(model);
-    const char *code = rc == SQLITE_CONSTRAINT            ? "SQLITE_CONSTRAINT"
-                       : rc == SQLITE_MISMATCH            ? "SQLITE_MISMATCH"
-                       : strstr(text, "syntax error")     ? "SQL_PARSE_ERROR"
-                       : sqlite3_error_offset(model) >= 0 ? "SQL_INPUT_ERROR"
-                                                          : "SQLITE_UNKNOWN";
+    const char *code = error_code(model, rc, text);
     struct sim_text message = {0};
 
     if (!is_libsql(f)) {
@@ -388,10 +403,12 @@ static void error_put(struct sim_text *out, sqlite3 *model, int rc, const struct
     }
     /* The server follows the transactions of a stream itself, and has its own texts for them. The
      * text of an input error ends with an offset, which differs for a statement with parameters. */
-    sim_text_add(&message, "*%s",
-                 strstr(text, "savepoint") ? ""
-                 : strstr(code, "INPUT")   ? ")"
-                                           : text);
+    const char *ending = text;
+    if (strstr(text, "savepoint"))
+        ending = "";
+    else if (strstr(code, "INPUT"))
+        ending = ")";
+    sim_text_add(&message, "*%s", ending);
     sim_text_add(out, "{\"message\":");
     sim_text_add_json(out, sim_text_slice(&message));
     sim_text_add(out, ",\"code\":\"%s\",\"?extended_code\":\"*\"}%s", code,

@@ -175,10 +175,15 @@ enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t lar
     if (end != SIM_END_OK)
         return end;
     sim_evaluated(s, large ? SIM_C11 : SIM_C8);
-    bool fits = large && large_rows == 0        ? ledger_fits(d, a->body)
-                : large                         ? large_fits(d, large_rows, a->body)
-                : sim_client_op_writes(d->kind) ? write_fits(d, a->body)
-                                                : read_fits(s, d, a->body);
+    bool fits;
+    if (large && large_rows == 0)
+        fits = ledger_fits(d, a->body);
+    else if (large)
+        fits = large_fits(d, large_rows, a->body);
+    else if (sim_client_op_writes(d->kind))
+        fits = write_fits(d, a->body);
+    else
+        fits = read_fits(s, d, a->body);
     if (fits)
         return end;
     sim_violate(s, large ? SIM_C11 : SIM_C8, "%s %llu got an invalid response: %.200s",

@@ -145,9 +145,11 @@ static void hold_renew(struct sim_page_client *c)
 static uint64_t answered(struct sim_actor *a, const struct sim_answer *answer)
 {
     struct sim_page_client *c = (struct sim_page_client *)a;
-    const int status = answer         ? answer->status
-                       : a->http.sent ? REMOTE_NO_RESPONSE
-                                      : REMOTE_NOT_SENT;
+    int status = REMOTE_NOT_SENT;
+    if (answer)
+        status = answer->status;
+    else if (a->http.sent)
+        status = REMOTE_NO_RESPONSE;
 
     advance(c, remote_replied(c->remote, now_of(c), status,
                               answer ? slice_of(answer->body, answer->len) : slice_str("broken")));

@@ -133,7 +133,12 @@ void sim_page_copy_end(struct sim_page_copy *c, int rc)
 {
     struct sim *s = c->sim;
 
-    c->op.end = rc == 0 ? SIM_END_OK : rc == ERR_TIMEOUT ? SIM_END_INFO : SIM_END_FAIL;
+    if (rc == 0)
+        c->op.end = SIM_END_OK;
+    else if (rc == ERR_TIMEOUT)
+        c->op.end = SIM_END_INFO;
+    else
+        c->op.end = SIM_END_FAIL;
     c->op.return_ns = world_now_ns(s->world);
     c->op.position = rc == 0 ? c->op.position : 0;
     s->result->client_ops_ok[c->op.kind] += rc == 0;

@@ -59,9 +59,9 @@ static void mixture_draw(struct sim_schema_client *c, bool only_reads)
 
     for (uint64_t n = prng_range(rng, 1, prng_range(rng, 1, 5)); n > 0; n--) {
         /* A query refuses a write. */
-        size_t count = !only_reads     ? sizeof(patterns) / sizeof(patterns[0])
-                       : chance(c, 10) ? 4U
-                                       : 3U;
+        size_t count = sizeof(patterns) / sizeof(patterns[0]);
+        if (only_reads)
+            count = chance(c, 10) ? 4U : 3U;
         (void)sim_schema_step_add(c, patterns[prng_below(rng, count)], true);
     }
 }
@@ -145,13 +145,20 @@ static void options_draw(struct sim_schema_client *c, struct sim_text *target)
     (void)option_draw(c, target, "timeout=1.5s", 50);
 }
 
+static enum sim_endpoint endpoint_draw(struct sim_schema_client *c)
+{
+    if (c->handle[0])
+        return SIM_REQUEST;
+    if (!c->has_tables)
+        return SIM_EXECUTE;
+    return (enum sim_endpoint)prng_below(&c->actor.rng, 3);
+}
+
 static void statements_build(struct sim_schema_client *c)
 {
     static const char *const paths[] = {"/db/execute", "/db/query", "/db/request"};
     struct sim_text target = {0}, header = {0}, body = {0};
-    enum sim_endpoint endpoint = c->handle[0]     ? SIM_REQUEST
-                                 : !c->has_tables ? SIM_EXECUTE
-                                                  : (enum sim_endpoint)prng_below(&c->actor.rng, 3);
+    enum sim_endpoint endpoint = endpoint_draw(c);
 
     c->form.endpoint = endpoint;
     sim_text_add(&target, "%s%s", c->handle[0] ? "/db/transaction/" : paths[endpoint], c->handle);
@@ -294,11 +301,15 @@ static enum sim_schema_request kind_draw(struct sim_schema_client *c)
         return c->rows_affected > 0 || dice < 10 ? SIM_SCHEMA_COMMIT : SIM_SCHEMA_ROLLBACK;
     if (c->dump.len)
         return SIM_SCHEMA_LOAD;
-    return c->handle[0] || !c->has_tables || dice < 66 ? SIM_SCHEMA_STATEMENTS
-           : dice < 80                                 ? SIM_SCHEMA_BEGIN
-           : dice < 94                                 ? SIM_SCHEMA_STREAM
-           : dice < 97                                 ? SIM_SCHEMA_BACKUP
-                                                       : SIM_SCHEMA_DUMP;
+    if (c->handle[0] || !c->has_tables || dice < 66)
+        return SIM_SCHEMA_STATEMENTS;
+    if (dice < 80)
+        return SIM_SCHEMA_BEGIN;
+    if (dice < 94)
+        return SIM_SCHEMA_STREAM;
+    if (dice < 97)
+        return SIM_SCHEMA_BACKUP;
+    return SIM_SCHEMA_DUMP;
 }
 
 static void transaction_build(struct sim_schema_client *c)

@@ -60,11 +60,12 @@ static void transaction_draw(struct sim_schema_client *c)
 
     (void)sim_schema_step_add(c, "BEGIN IMMEDIATE", false);
     for (uint32_t i = 1; i <= commit + 1; i++) {
-        struct sim_schema_step *s = sim_schema_step_add(c,
-                                                        i < commit    ? pattern_draw(c, false)
-                                                        : i == commit ? "COMMIT"
-                                                                      : "ROLLBACK",
-                                                        true);
+        const char *pattern = "ROLLBACK";
+        if (i < commit)
+            pattern = pattern_draw(c, false);
+        else if (i == commit)
+            pattern = "COMMIT";
+        struct sim_schema_step *s = sim_schema_step_add(c, pattern, true);
         s->condition = i <= commit ? IF_OK : IF_NOT_OK;
         s->first = i - 1;
     }

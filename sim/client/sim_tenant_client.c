@@ -192,6 +192,19 @@ static void write_build(struct sim_tenant *t)
     }
 }
 
+static const char *method_of(enum operation op)
+{
+    if (op == CREATE || op == FORK)
+        return "PUT";
+    if (op == RENAME)
+        return "PATCH";
+    if (op == DROP)
+        return "DELETE";
+    if (op == BACKUP || op == CHANGES)
+        return "GET";
+    return "POST";
+}
+
 /* Completes target and body, and returns the method. */
 static const char *request_build(struct sim_tenant *t)
 {
@@ -221,11 +234,7 @@ static const char *request_build(struct sim_tenant *t)
                      op == BACKUP ? "/db/backup?fmt=sql" : "/db/changes?nofollow&after=0");
     }
     t->visit.may_be_stale |= op == CHANGES;
-    return op <= FORK     ? "PUT"
-           : op == RENAME ? "PATCH"
-           : op == DROP   ? "DELETE"
-           : op >= BACKUP ? "GET"
-                          : "POST";
+    return method_of(op);
 }
 
 static void next(struct sim_actor *a)
@@ -348,9 +357,7 @@ static void doubt_note(struct sim_tenant *t)
 static void change_answered(struct sim_tenant *t, const struct sim_answer *a)
 {
     const bool continues = t->operation == TRANSACTION && t->step != STEP_COMMIT;
-    const enum sim_op_end end = a                    ? change_outcome(t, a)
-                                : t->actor.http.sent ? SIM_END_INFO
-                                                     : SIM_END_FAIL;
+    const enum sim_op_end end = a ? change_outcome(t, a) : sim_actor_unanswered_end(&t->actor);
     const char *id = a ? strstr(a->body, "\"transaction\":") : NULL;
 
     if (id)

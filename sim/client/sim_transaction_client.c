@@ -154,7 +154,12 @@ static void transaction_draw(struct sim_transaction_client *c)
     t->session.stream = percent(c, 50);
     t->session.socket = t->session.stream && percent(c, 40);
     t->foreign_keys = t->session.stream;
-    t->mode = percent(c, 50) ? SIM_MODE_WRITE : percent(c, 75) ? SIM_MODE_DEFERRED : SIM_MODE_READ;
+    if (percent(c, 50))
+        t->mode = SIM_MODE_WRITE;
+    else if (percent(c, 75))
+        t->mode = SIM_MODE_DEFERRED;
+    else
+        t->mode = SIM_MODE_READ;
     t->writes = t->mode != SIM_MODE_READ && percent(c, t->mode == SIM_MODE_WRITE ? 60 : 85);
     t->slow = !t->writes && percent(c, 4);
     t->keyed = !t->session.stream && percent(c, 60);
@@ -416,11 +421,16 @@ static void pause_begin(struct sim_transaction_client *c)
         transaction_end(c, SIM_END_FAIL);
     /* Other keys can displace that of a COMMIT meanwhile. */
     bool lingers = c->t.in_doubt && p->limits.keys_count;
-    env_timer_arm(&c->pause, c->t.count == 0 || lingers ? prng_range(&c->rng, 1, 4 * p->think_ns)
-                             : c->t.slow                ? idle_ns / 2
-                             : percent(c, 2)            ? prng_range(&c->rng, idle_ns, 4 * idle_ns)
-                             : percent(c, 5)            ? prng_below(&c->rng, idle_ns)
-                                                        : 0);
+    uint64_t pause_ns = 0;
+    if (c->t.count == 0 || lingers)
+        pause_ns = prng_range(&c->rng, 1, 4 * p->think_ns);
+    else if (c->t.slow)
+        pause_ns = idle_ns / 2;
+    else if (percent(c, 2))
+        pause_ns = prng_range(&c->rng, idle_ns, 4 * idle_ns);
+    else if (percent(c, 5))
+        pause_ns = prng_below(&c->rng, idle_ns);
+    env_timer_arm(&c->pause, pause_ns);
 }
 
 static void on_answered(void *ctx, const struct sim_answer *a)

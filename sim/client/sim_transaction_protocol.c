@@ -117,7 +117,9 @@ static int64_t integer_of(const cJSON *value)
 {
     const char *text = cJSON_GetStringValue(member(value, "value"));
 
-    return text ? strtoll(text, NULL, 10) : cJSON_IsNumber(value) ? (int64_t)value->valuedouble : 0;
+    if (text)
+        return strtoll(text, NULL, 10);
+    return cJSON_IsNumber(value) ? (int64_t)value->valuedouble : 0;
 }
 
 static void fail(struct sim_results *out, const char *text)

@@ -239,7 +239,8 @@ static void attempt_end(struct sim_client *c, enum sim_op_end end)
         !c->sim->stop_clients) {
         c->server = NULL;
     } else {
-        op_end(c, end == SIM_END_OK ? end : c->in_doubt ? SIM_END_INFO : end);
+        const bool stays_in_doubt = c->in_doubt && end != SIM_END_OK;
+        op_end(c, stays_in_doubt ? SIM_END_INFO : end);
         c->in_doubt = false;
         if (c->busy)
             return; /* more responses are expected */
@@ -342,17 +343,21 @@ static void op_draw(struct sim_client *c, struct sim_client_op *d)
     d->number = writes ? ++g->next_number : UINT64_C(1000000000) + ++g->next_mark;
     d->wait_index = g->last_index;
     uint64_t dice = prng_below(&c->rng, 10);
-    c->large_rows = dice == 0 ? LARGE_ROWS_MAX : dice < 6 ? LARGE_ROWS_MAX / 20 : 0;
+    if (dice == 0)
+        c->large_rows = LARGE_ROWS_MAX;
+    else if (dice < 6)
+        c->large_rows = LARGE_ROWS_MAX / 20;
+    else
+        c->large_rows = 0;
 }
 
 static void history_begin(struct sim_client *c)
 {
     const struct sim_client_op *d = &c->client_ops[0];
     bool writes = sim_client_op_writes(d->kind);
+    const enum sim_op_kind write_kind = sim_client_op_swaps(d->kind) ? SIM_OP_CAS : SIM_OP_WRITE;
     struct sim_op op = {
-        .kind = !writes                        ? SIM_OP_READ
-                : sim_client_op_swaps(d->kind) ? SIM_OP_CAS
-                                               : SIM_OP_WRITE,
+        .kind = writes ? write_kind : SIM_OP_READ,
         .invoke_ns = d->invoke_ns,
         .process = c->process,
         .value = d->value,

@@ -68,7 +68,9 @@ int sim_library_init(void)
 {
     int rc = sim_sqlite_init();
 
-    return rc ? rc : sqlite3_auto_extension((void (*)(void))extension_init) ? ERR_NOMEM : 0;
+    if (rc)
+        return rc;
+    return sqlite3_auto_extension((void (*)(void))extension_init) ? ERR_NOMEM : 0;
 }
 
 /* ---- the daemon on its host ------------------------------------------------------------------ */

@@ -137,9 +137,12 @@ static void draw_net(struct sim_plan *p, struct prng *r)
     c->latency = (enum sim_net_latency)prng_below(r, 4);
     c->latency_min_ns = PICK(r, 20000, 100000, 500000);
     c->latency_max_ns = c->latency_min_ns * PICK(r, 1, 3, 10);
-    c->cut = prng_chance_ppm(r, 20000)    ? SIM_SPLIT_BYTE
-             : prng_chance_ppm(r, 500000) ? SIM_SPLIT_WHOLE
-                                          : SIM_SPLIT_RANDOM;
+    if (prng_chance_ppm(r, 20000))
+        c->cut = SIM_SPLIT_BYTE;
+    else if (prng_chance_ppm(r, 500000))
+        c->cut = SIM_SPLIT_WHOLE;
+    else
+        c->cut = SIM_SPLIT_RANDOM;
 }
 
 /* Leaders change often while many clients wait for each of them. This gives logs of different

@@ -1,6 +1,15 @@
 /* sim_services.c — draws the services of a seed. */
 #include "sim_plan.h"
 
+static enum sim_stored stored_draw(struct prng *r)
+{
+    if (prng_chance_ppm(r, 400000))
+        return SIM_STORED_ORIGIN;
+    if (prng_chance_ppm(r, 100000))
+        return SIM_STORED_FOREIGN;
+    return SIM_STORED_NOTHING;
+}
+
 static void draw_store(struct sim_services *x, struct prng *r)
 {
     x->store = (enum sim_store_kind)PICK(r, SIM_STORE_S3, SIM_STORE_S3, SIM_STORE_S3, SIM_STORE_GCS,
@@ -20,9 +29,7 @@ static void draw_store(struct sim_services *x, struct prng *r)
     x->loses_metadata =
         x->store == SIM_STORE_S3 && !x->refuses_conditions && prng_chance_ppm(&copy, 300000);
     if (x->store != SIM_STORE_FILE) /* each node has its own directory */
-        x->stored = prng_chance_ppm(r, 400000)   ? SIM_STORED_ORIGIN
-                    : prng_chance_ppm(r, 100000) ? SIM_STORED_FOREIGN
-                                                 : SIM_STORED_NOTHING;
+        x->stored = stored_draw(r);
     x->encrypts = prng_mix(prng_below(&copy, UINT32_MAX), 0) % 2;
 }
 

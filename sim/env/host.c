@@ -33,10 +33,12 @@ static void host_end(struct host *h)
     enum end_why why = h->ending;
 
     ASSERT(h->up && w->running != h && why != END_NONE);
-    if (why != END_EXIT)
-        world_fault(w, why == END_POWER  ? WORLD_FAULT_POWER
-                       : why == END_HALT ? WORLD_FAULT_HALT
-                                         : WORLD_FAULT_CRASH);
+    if (why == END_POWER)
+        world_fault(w, WORLD_FAULT_POWER);
+    else if (why == END_HALT)
+        world_fault(w, WORLD_FAULT_HALT);
+    else if (why != END_EXIT)
+        world_fault(w, WORLD_FAULT_CRASH);
     h->exit_leak = why == END_EXIT ? sim_pool_live_blocks(h->pool) : 0;
     net_host_ended(h, why == END_POWER);
     waiting_drop(h);

@@ -53,9 +53,11 @@ static void lane_start_next(struct host *h, enum env_lane lane)
     struct lane *l = &h->lanes[lane];
     struct world *w = h->world;
     unsigned read_width = h->process.read_width ? h->process.read_width : w->config.read_width;
-    unsigned width = lane == ENV_LANE_READ        ? read_width
-                     : lane == ENV_LANE_DATABASES ? UINT32_MAX
-                                                  : 1;
+    unsigned width = 1;
+    if (lane == ENV_LANE_READ)
+        width = read_width;
+    else if (lane == ENV_LANE_DATABASES)
+        width = UINT32_MAX;
 
     while (l->starting < l->queued && l->running + l->starting < width) {
         uint64_t delay_ns = prng_range(&w->schedule, 0, w->config.lane_delay_max_ns);

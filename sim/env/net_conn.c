@@ -625,7 +625,11 @@ static uint64_t reset_point(struct conn *c, unsigned side, uint64_t len, enum si
         *learn = prng_below(&w->net_prng, 2) ? SIM_LEARN_SENDER : SIM_LEARN_RECEIVER;
     uint64_t extreme = prng_below(&w->net_prng, 4); /* "nothing" and "everything" are more likely
                                                      * than other values */
-    return extreme == 0 ? 0 : extreme == 1 ? len : prng_range(&w->net_prng, 0, len);
+    if (extreme == 0)
+        return 0;
+    if (extreme == 1)
+        return len;
+    return prng_range(&w->net_prng, 0, len);
 }
 
 static void swap_halves(uint8_t *p, size_t len)

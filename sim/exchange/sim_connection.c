@@ -252,7 +252,11 @@ bool sim_connection_message(struct sim_connection *c, struct sim_text *out)
     sim_text_truncate(out, 0);
     while (has(c, 2)) {
         const size_t kind = number_at(c, 0, 1), short_len = number_at(c, 1, 1);
-        const size_t head = short_len == 127 ? 10 : short_len == 126 ? 4 : 2;
+        size_t head = 2;
+        if (short_len == 126)
+            head = 4;
+        else if (short_len == 127)
+            head = 10;
         if (!has(c, head))
             return false;
         const size_t len = head == 2 ? short_len : number_at(c, 2, head - 2);

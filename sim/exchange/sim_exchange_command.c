@@ -323,6 +323,15 @@ static void name_define(struct sim_player *p, const char *text)
     sim_names_set(&p->names, name, slice_str(text));
 }
 
+static int base64url_digit(int base64_digit)
+{
+    if (base64_digit == '+')
+        return '-';
+    if (base64_digit == '/')
+        return '_';
+    return base64_digit;
+}
+
 static void base64_put(struct sim_text *out, struct slice bytes, bool for_url)
 {
     unsigned char text[1024];
@@ -330,7 +339,7 @@ static void base64_put(struct sim_text *out, struct slice bytes, bool for_url)
     ASSERT(bytes.len < sizeof(text) / 2);
     const int len = EVP_EncodeBlock(text, bytes.data, (int)bytes.len);
     for (const unsigned char *c = text; c < text + len && !(for_url && *c == '='); c++)
-        sim_text_add(out, "%c", for_url && *c == '+' ? '-' : for_url && *c == '/' ? '_' : *c);
+        sim_text_add(out, "%c", for_url ? base64url_digit(*c) : *c);
 }
 
 static void password_use(struct sim_player *p, const char *credentials)

@@ -88,11 +88,20 @@ static bool skip(const char **at, const char *prefix)
     return found;
 }
 
+static const char *byte_take(const char **at)
+{
+    if (skip(at, "⏎"))
+        return "\n";
+    if (skip(at, "␍"))
+        return "\r";
+    return (*at)++;
+}
+
 /* Appends one byte, or all of those between « and ». */
 static void bytes_take(const char **at, struct sim_text *out)
 {
     if (!skip(at, "«")) {
-        sim_text_put(out, slice_of(skip(at, "⏎") ? "\n" : skip(at, "␍") ? "\r" : (*at)++, 1));
+        sim_text_put(out, slice_of(byte_take(at), 1));
         return;
     }
     while (!skip(at, "»")) {

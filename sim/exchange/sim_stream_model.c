@@ -198,16 +198,19 @@ static bool chain_condition_add(struct stream *x, bool last)
         const bool part = condition_add(x, 1);
         value = variant ? value && part : value || part;
     }
-    sim_text_add(&x->request, last ? "}" : combines ? "]}" : "");
+    if (last)
+        sim_text_add(&x->request, "}");
+    else if (combines)
+        sim_text_add(&x->request, "]}");
     return value != last;
 }
 
 static void step_run(struct stream *x, const char *sql, bool runs)
 {
     struct sim_text result = {0};
-    const enum outcome outcome = !runs                                             ? SKIPPED
-                                 : sim_model_run(x->model, sql, &x->form, &result) ? SUCCEEDED
-                                                                                   : FAILED;
+    enum outcome outcome = SKIPPED;
+    if (runs)
+        outcome = sim_model_run(x->model, sql, &x->form, &result) ? SUCCEEDED : FAILED;
     const bool cursor = x->form.endpoint == SIM_CURSOR;
 
     x->outcomes[x->form.step] = outcome;
@@ -233,11 +236,17 @@ static void steps_add(struct stream *x)
         sim_text_add(&x->request, "%s{\"condition\":", i ? "," : "");
         const bool runs =
             chain && draw(x, 15) ? chain_condition_add(x, i + 1 == count) : condition_add(x, 0);
-        const char *sql = !chain           ? NULL
-                          : i == 0         ? control_statements[draw(x, 2)]
-                          : i + 2 == count ? "COMMIT"
-                          : i + 1 == count ? "ROLLBACK"
-                                           : sql_draw(x, draw(x, 4) == 0, room);
+        const char *sql = NULL;
+        if (chain) {
+            if (i == 0)
+                sql = control_statements[draw(x, 2)];
+            else if (i + 2 == count)
+                sql = "COMMIT";
+            else if (i + 1 == count)
+                sql = "ROLLBACK";
+            else
+                sql = sql_draw(x, draw(x, 4) == 0, room);
+        }
         if (sql && strstr(sql, "OR ROLLBACK")) /* the final ROLLBACK would differ (libsql.md) */
             sql = "DELETE FROM d";
         sim_text_separate(&x->request);

@@ -81,9 +81,11 @@ static int64_t field_get(const struct field *f, const void *base)
 {
     const void *at = (const char *)base + f->offset;
 
-    return f->size == sizeof(bool)      ? *(const bool *)at
-           : f->size == sizeof(int32_t) ? *(const int32_t *)at
-                                        : *(const int64_t *)at;
+    if (f->size == sizeof(bool))
+        return *(const bool *)at;
+    if (f->size == sizeof(int32_t))
+        return *(const int32_t *)at;
+    return *(const int64_t *)at;
 }
 
 static void field_set(const struct field *f, void *base, int64_t value)

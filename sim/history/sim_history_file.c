@@ -160,9 +160,12 @@ static enum sim_check_result ended(struct checker *j, const cJSON *line, uint32_
     op->return_ns = u64_of(line, "t");
     if (op->return_ns < op->invoke_ns)
         return FAIL_WITH(j, SIM_CHECK_INVALID, "line %u: ends before it begins", j->line);
-    op->end = strcmp(type, "ok") == 0     ? SIM_END_OK
-              : strcmp(type, "fail") == 0 ? SIM_END_FAIL
-                                          : SIM_END_INFO;
+    if (strcmp(type, "ok") == 0)
+        op->end = SIM_END_OK;
+    else if (strcmp(type, "fail") == 0)
+        op->end = SIM_END_FAIL;
+    else
+        op->end = SIM_END_INFO;
     j->counts->ok += op->end == SIM_END_OK;
     j->counts->failed += op->end == SIM_END_FAIL;
     j->counts->unknown += op->end == SIM_END_INFO;
@@ -250,11 +253,18 @@ static enum sim_check_result check_keys(struct checker *j,
 
 /* ---- registers ------------------------------------------------------------------------------- */
 
+static enum sim_op_kind register_kind(const struct op *op)
+{
+    if (op->f == READ)
+        return SIM_OP_READ;
+    if (op->f == WRITE)
+        return SIM_OP_WRITE;
+    return SIM_OP_CAS;
+}
+
 static void register_add(struct sim_history *h, const struct op *op)
 {
-    struct sim_op s = {.kind = op->f == READ    ? SIM_OP_READ
-                               : op->f == WRITE ? SIM_OP_WRITE
-                                                : SIM_OP_CAS,
+    struct sim_op s = {.kind = register_kind(op),
                        .process = op->process,
                        .invoke_ns = op->invoke_ns,
                        .value = op->value,

@@ -156,15 +156,23 @@ static bool check_serial(struct sight *s, const struct sim_client_op *d)
                   (long long)s->values[before][d->read_key]);
 }
 
+static enum sim_oracle oracle_of_write(const struct sim_client_op *d)
+{
+    if (d->kind == SIM_CLIENT_OP_KEYED && d->attempts > 1)
+        return SIM_C7;
+    if (has_condition(d))
+        return SIM_C9;
+    if (d->kind == SIM_CLIENT_OP_QUEUED)
+        return SIM_C6;
+    return SIM_C2;
+}
+
 static bool check_write(struct sight *s, const struct sim_client_op *d)
 {
     uint32_t times = s->times[d->number];
     uint64_t row = s->row_of[d->number];
     bool ok = d->end == SIM_END_OK;
-    enum sim_oracle of = d->kind == SIM_CLIENT_OP_KEYED && d->attempts > 1 ? SIM_C7
-                         : has_condition(d)                                ? SIM_C9
-                         : d->kind == SIM_CLIENT_OP_QUEUED                 ? SIM_C6
-                                                                           : SIM_C2;
+    enum sim_oracle of = oracle_of_write(d);
     /* A queue only guarantees a write while its node runs. */
     bool must = ok && adds_row(d) && (d->kind != SIM_CLIENT_OP_QUEUED || d->survived) &&
                 !(s->o->forgets && sim_client_op_queues(d->kind));

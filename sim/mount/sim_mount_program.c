@@ -246,7 +246,12 @@ static bool commit(struct program *p, struct sim_client_op *op, size_t op_at)
     p->process->commits = true;
     const bool good = execute(p, p->conn, "COMMIT");
     p->process->commits = false;
-    op->end = good ? SIM_END_OK : p->process->in_doubt ? SIM_END_INFO : SIM_END_FAIL;
+    if (good)
+        op->end = SIM_END_OK;
+    else if (p->process->in_doubt)
+        op->end = SIM_END_INFO;
+    else
+        op->end = SIM_END_FAIL;
     op->return_ns = now_of(p);
     op->position = good ? op->position : 0;
     sim_clients_ops(s)->at[op_at] = *op;

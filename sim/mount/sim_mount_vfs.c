@@ -70,7 +70,9 @@ static int file_write(sqlite3_file *base, const void *src, int len, sqlite3_int6
         rc = sim_kernel_write(f->descriptor, slice_of(f->header, FRAME_HEADER_BYTES),
                               (uint64_t)f->header_offset);
     f->header_offset = 0;
-    return rc == 0 ? SQLITE_OK : rc == ERR_NOSPC ? SQLITE_FULL : SQLITE_IOERR_WRITE;
+    if (rc == ERR_NOSPC)
+        return SQLITE_FULL;
+    return rc ? SQLITE_IOERR_WRITE : SQLITE_OK;
 }
 
 static int file_truncate(sqlite3_file *f, sqlite3_int64 bytes)
@@ -147,18 +149,24 @@ static bool exclusive_take(struct file *f)
     return main_lock(ENV_LOCKED_EXCLUSIVE, SHARED, SHARED_BYTES);
 }
 
+static bool level_take(struct file *f, int level)
+{
+    if (level == SQLITE_LOCK_SHARED)
+        return shared_take();
+    if (f->level < process.level)
+        return false;
+    if (level == SQLITE_LOCK_RESERVED)
+        return main_lock(ENV_LOCKED_EXCLUSIVE, RESERVED, 1);
+    return exclusive_take(f);
+}
+
 static int file_lock(sqlite3_file *base, int level)
 {
     struct file *f = file_of(base);
 
     if (f->level >= level)
         return SQLITE_OK;
-    const bool taken = level == SQLITE_LOCK_SHARED ? shared_take()
-                       : f->level < process.level  ? false
-                       : level == SQLITE_LOCK_RESERVED
-                           ? main_lock(ENV_LOCKED_EXCLUSIVE, RESERVED, 1)
-                           : exclusive_take(f);
-    if (!taken)
+    if (!level_take(f, level))
         return SQLITE_BUSY;
     f->level = level;
     process.readers += level == SQLITE_LOCK_SHARED;
@@ -205,10 +213,14 @@ static int index_open(void)
     const enum env_file_lock other = sim_kernel_lock_test(d, INDEX_IN_USE);
     int rc = other == ENV_LOCKED_EXCLUSIVE ? SQLITE_BUSY : SQLITE_OK;
 
-    if (other == ENV_UNLOCKED)
-        rc = sim_kernel_lock(d, ENV_LOCKED_EXCLUSIVE, INDEX_IN_USE, 1) ? SQLITE_BUSY
-             : sim_kernel_truncate(d, 3)                               ? SQLITE_IOERR_SHMOPEN
-                                                                       : SQLITE_OK;
+    if (other == ENV_UNLOCKED) {
+        if (sim_kernel_lock(d, ENV_LOCKED_EXCLUSIVE, INDEX_IN_USE, 1))
+            rc = SQLITE_BUSY;
+        else if (sim_kernel_truncate(d, 3))
+            rc = SQLITE_IOERR_SHMOPEN;
+        else
+            rc = SQLITE_OK;
+    }
     if (rc == SQLITE_OK && sim_kernel_lock(d, ENV_LOCKED_SHARED, INDEX_IN_USE, 1))
         rc = SQLITE_BUSY;
     if (rc)
@@ -239,13 +251,20 @@ static int index_map(sqlite3_file *base, int region, int len, int extends, void 
     return SQLITE_OK;
 }
 
+static enum env_file_lock lock_of_flags(int flags)
+{
+    if (flags & SQLITE_SHM_UNLOCK)
+        return ENV_UNLOCKED;
+    if (flags & SQLITE_SHM_SHARED)
+        return ENV_LOCKED_SHARED;
+    return ENV_LOCKED_EXCLUSIVE;
+}
+
 static int index_lock(sqlite3_file *base, int first, int count, int flags)
 {
     struct file *f = file_of(base);
     const unsigned slots = ((1U << count) - 1) << first;
-    const enum env_file_lock lock = flags & SQLITE_SHM_UNLOCK   ? ENV_UNLOCKED
-                                    : flags & SQLITE_SHM_SHARED ? ENV_LOCKED_SHARED
-                                                                : ENV_LOCKED_EXCLUSIVE;
+    const enum env_file_lock lock = lock_of_flags(flags);
     int *holders = process.slot_holders + first;
 
     if (!f->maps)
@@ -255,10 +274,13 @@ static int index_lock(sqlite3_file *base, int first, int count, int flags)
     for (int i = 0; lock != ENV_UNLOCKED && i < count; i++)
         if (holders[i] < 0 || (holders[i] > 0 && lock == ENV_LOCKED_EXCLUSIVE))
             return SQLITE_BUSY;
-    const int after = lock == ENV_LOCKED_EXCLUSIVE ? -1
-                      : lock == ENV_LOCKED_SHARED  ? *holders + 1
-                      : *holders > 0               ? *holders - 1
-                                                   : 0;
+    int after = 0;
+    if (lock == ENV_LOCKED_EXCLUSIVE)
+        after = -1;
+    else if (lock == ENV_LOCKED_SHARED)
+        after = *holders + 1;
+    else if (*holders > 0)
+        after = *holders - 1;
     if ((*holders == 0 || after == 0) &&
         sim_kernel_lock(process.index, lock, INDEX_LOCKS + (uint64_t)first, (uint64_t)count))
         return SQLITE_BUSY;
@@ -294,7 +316,11 @@ static int index_unmap(sqlite3_file *base, int removes)
 static enum mount_kind kind_of(const char *name)
 {
     ASSERT(name); /* temporary files are in memory */
-    return strstr(name, "-wal") ? MOUNT_WAL : strstr(name, "-journal") ? MOUNT_JOURNAL : MOUNT_MAIN;
+    if (strstr(name, "-wal"))
+        return MOUNT_WAL;
+    if (strstr(name, "-journal"))
+        return MOUNT_JOURNAL;
+    return MOUNT_MAIN;
 }
 
 static int file_close(sqlite3_file *base)
@@ -351,7 +377,9 @@ static int vfs_delete(sqlite3_vfs *vfs, const char *name, int syncs)
     (void)vfs;
     (void)syncs;
     rc = rc ? rc : sim_kernel_remove(kind_of(name));
-    return rc == ERR_NOT_FOUND ? SQLITE_IOERR_DELETE_NOENT : rc ? SQLITE_IOERR_DELETE : SQLITE_OK;
+    if (rc == ERR_NOT_FOUND)
+        return SQLITE_IOERR_DELETE_NOENT;
+    return rc ? SQLITE_IOERR_DELETE : SQLITE_OK;
 }
 
 static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)

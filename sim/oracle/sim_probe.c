@@ -98,9 +98,11 @@ uint32_t sim_server_states(const struct sim_server *v, uint64_t *term)
     *term = view.hard.term;
     for (uint32_t i = 0; i < view.peer_count; i++)
         sending |= view.peers[i].snapshotting;
-    enum sim_state role = view.role == RAFT_LEADER     ? SIM_STATE_LEADER
-                          : view.role == RAFT_FOLLOWER ? SIM_STATE_FOLLOWER
-                                                       : SIM_STATE_CANDIDATE;
+    enum sim_state role = SIM_STATE_CANDIDATE;
+    if (view.role == RAFT_LEADER)
+        role = SIM_STATE_LEADER;
+    else if (view.role == RAFT_FOLLOWER)
+        role = SIM_STATE_FOLLOWER;
     return paused | bit_if(role, true) | bit_if(SIM_STATE_NON_VOTER, !view.am_voter) |
            bit_if(SIM_STATE_SYNCING, view.durable_index < view.last_index) |
            bit_if(SIM_STATE_APPLYING, view.applied_index < view.commit_index) |

@@ -120,16 +120,22 @@ static void stream_request_add(struct round *r, int i, struct sim_text *out)
 {
     const char *type = ONE_OF(r, "execute", "execute", "execute", "batch", "sequence", "describe");
     const bool is_batch = strcmp(type, "batch") == 0, is_execute = strcmp(type, "execute") == 0;
-    const char *pattern = i == 0 ? ONE_OF(r, "{statement}", "{pragma}", "BEGIN", "BEGIN IMMEDIATE")
-                          : i == STATEMENTS_PER_ROUND - 1 ? ONE_OF(r, "{statement}", "COMMIT")
-                          : is_batch || is_execute        ? "{statement}"
-                                                          : "{script}";
+    const char *pattern = "{script}";
+    if (i == 0)
+        pattern = ONE_OF(r, "{statement}", "{pragma}", "BEGIN", "BEGIN IMMEDIATE");
+    else if (i == STATEMENTS_PER_ROUND - 1)
+        pattern = ONE_OF(r, "{statement}", "COMMIT");
+    else if (is_batch || is_execute)
+        pattern = "{statement}";
 
     sim_text_add(out, "\"type\":\"%s\",%s%s\"sql\":", type,
                  is_batch ? "\"batch\":{\"steps\":[{" : "",
                  is_batch || is_execute ? "\"stmt\":{" : "");
     sim_text_add_json(out, sql_draw(r, pattern));
-    sim_text_add(out, "%s", is_batch ? "}}]}" : is_execute ? "}" : "");
+    if (is_batch)
+        sim_text_add(out, "}}]}");
+    else if (is_execute)
+        sim_text_add(out, "}");
 }
 
 static void by_pipeline(struct round *r)
