@@ -227,7 +227,10 @@ static inline struct database *database_next(const struct database *d)
 static inline uint64_t node_saved_index(const struct node *n)
 {
     const uint64_t first = atomic_load(&n->first_database_index), saved = n->route.saved_index;
-    return first == 0 ? UINT64_MAX : saved >= first ? saved : first - 1;
+
+    if (first == 0) /* no such database was ever created */
+        return UINT64_MAX;
+    return saved >= first ? saved : first - 1;
 }
 
 static inline uint64_t node_now_ms(const struct node *n)

@@ -269,7 +269,9 @@ static uint64_t share_bytes(const struct node *n)
     const uint64_t bytes =
         n->config.db.memory_bytes / MEMORY_SHARE / n->config.limits.open_databases;
 
-    return n->databases.count <= UNLIMITED_DATABASES ? 0 : bytes < MIN_BYTES ? MIN_BYTES : bytes;
+    if (n->databases.count <= UNLIMITED_DATABASES)
+        return 0; /* no limit */
+    return bytes < MIN_BYTES ? MIN_BYTES : bytes;
 }
 
 static void wanted_open(struct node *n)

@@ -176,10 +176,14 @@ static uint64_t setting(const struct node_upload *u, enum wire_database_setting 
 
 uint64_t node_upload_statement_ns(const struct node_upload *u)
 {
-    const uint64_t ns = u->node->config.write_timeout_ns;
-    const uint64_t max_ms = setting(u, WIRE_DATABASE_STATEMENT_MS);
+    const uint64_t node_ns = u->node->config.write_timeout_ns;
+    const uint64_t database_ms = setting(u, WIRE_DATABASE_STATEMENT_MS);
+    const uint64_t longest_ns = node_ns ? node_ns : INT64_MAX;
 
-    return max_ms && max_ms <= (ns ? ns : INT64_MAX) / ENV_MS_NS ? max_ms * ENV_MS_NS : ns;
+    /* A database can only shorten the limit of the node. For both, 0 means no limit. */
+    if (database_ms == 0 || database_ms > longest_ns / ENV_MS_NS)
+        return node_ns;
+    return database_ms * ENV_MS_NS;
 }
 
 /* Only the leader enforces the exact size limit. A dump can be much larger than its database. */

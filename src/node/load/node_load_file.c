@@ -194,7 +194,12 @@ static void file_read(struct node_upload *u, uint64_t offset, size_t len)
 
     buf_reset(&u->bytes, len);
     uint8_t *to = buf_reserve(&u->bytes, len);
-    u->rc = len == 0 ? 0 : to ? env_file_read(u->file, to, len, offset, &got) : ERR_NOMEM;
+    if (len == 0)
+        u->rc = 0;
+    else if (!to)
+        u->rc = ERR_NOMEM;
+    else
+        u->rc = env_file_read(u->file, to, len, offset, &got);
     if (u->rc == 0 && got != len)
         u->rc = ERR_IO;
     if (u->rc)

@@ -79,14 +79,16 @@ static void leader_lost(struct node_upload *u)
     uint64_t now_ns = env_now_ns(n->env);
     bool slow = (l->slow_ns && now_ns - l->slow_ns < RECENT_S * ENV_S_NS) ||
                 (l->busy && now_ns - l->started_ns > n->config.heartbeat_timeout_ms * ENV_MS_NS);
+    const char *cause = "the logs of the nodes have the cause. Repeat the load";
     struct err_text why;
 
+    if (l->full)
+        cause = "the disk of this node is full";
+    else if (slow)
+        cause = "the disk of this node has needed longer than -raft-heartbeat-timeout for one sync";
     (void)err_set(
         &why, ERR_NOT_READY,
-        "store not ready: the leader was lost during the load, and nothing was loaded; %s",
-        l->full ? "the disk of this node is full"
-        : slow ? "the disk of this node has needed longer than -raft-heartbeat-timeout for one sync"
-               : "the logs of the nodes have the cause. Repeat the load");
+        "store not ready: the leader was lost during the load, and nothing was loaded; %s", cause);
     node_upload_fail(u, ERR_NOT_READY, why.text);
 }
 

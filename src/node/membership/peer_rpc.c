@@ -28,7 +28,9 @@ static void rpc_end(struct peer_rpc *rpc, int rc, const struct wire_meta *meta, 
     char text[WIRE_TEXT_MAX + 1];
 
     ASSERT((rpc->kind == RPC_META) == (meta_done != NULL));
-    (void)snprintf(text, sizeof(text), "%s", why ? why : rc ? err_text_of(rc) : "");
+    if (!why)
+        why = rc ? err_text_of(rc) : "";
+    (void)snprintf(text, sizeof(text), "%s", why);
     rpc_free(rpc);
     if (meta_done)
         meta_done(ctx, rc, rc == 0 ? meta : NULL, text);

@@ -128,7 +128,10 @@ static void conf_complete(const struct peers_recovery *r, struct wire_conf *conf
     for (uint32_t i = 0; i < conf->count; i++) {
         struct wire_member *m = &conf->members[i];
         const struct wire_member *before = conf_member_by_id(former, m->id);
-        m->store_id = m->id == r->self ? r->store_id : before ? before->store_id : 0;
+        if (m->id == r->self)
+            m->store_id = r->store_id;
+        else
+            m->store_id = before ? before->store_id : 0;
     }
     conf->cluster_id = next_cluster(r->cluster_id, conf);
 }

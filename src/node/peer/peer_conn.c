@@ -238,7 +238,9 @@ static int frame_take(struct peer_conn_state *conn, const struct wire_frame *f)
         if (!conn->set->config.secrets)
             return handshake_deny(conn);
         int rc = peer_secret_challenge_take(conn, f->body);
-        return rc ? rc : conn->dialled ? peer_handshake_put(conn) : peer_secret_challenge(conn);
+        if (rc)
+            return rc;
+        return conn->dialled ? peer_handshake_put(conn) : peer_secret_challenge(conn);
     }
     if (conn->state == PEER_HANDSHAKE && f->kind == WIRE_REFUSED)
         return handshake_rejected(conn, f->body);

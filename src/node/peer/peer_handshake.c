@@ -151,13 +151,20 @@ int peer_handshake_refuse(struct peer_conn_state *conn, int rc, const struct wir
     return failed ? failed : peer_output_flush(conn);
 }
 
+static const char *denial_text(const struct peer_conn_state *conn)
+{
+    if (!conn->set->config.secrets)
+        return "only the connecting node has -node-secret-file";
+    if (conn->challenged)
+        return "the nodes have different secrets in -node-secret-file";
+    return "the connecting node lacks -node-secret-file";
+}
+
 /* The reply has no proof and no facts about the cluster: anyone can cause it. */
 int peer_handshake_deny(struct peer_conn_state *conn)
 {
     struct peer_set *s = conn->set;
-    const char *text = !s->config.secrets ? "only the connecting node has -node-secret-file"
-                       : conn->challenged ? "the nodes have different secrets in -node-secret-file"
-                                          : "the connecting node lacks -node-secret-file";
+    const char *text = denial_text(conn);
     const struct wire_answer a = {.rc = ERR_DENIED, .text = slice_str(text)};
 
     ASSERT(conn->state == PEER_HANDSHAKE);

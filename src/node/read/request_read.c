@@ -75,6 +75,17 @@ static bool has_own_settings(const struct request_pending *req)
     return req->args.f.session.own && req->args.f.step == WIRE_STEP_NONE;
 }
 
+/* Returns the error for a query that reaches its deadline; NULL: the client has set db_timeout, and
+ * gets the usual text. */
+static const char *timeout_text(const struct request_pending *req)
+{
+    if (req->quota.limits_time)
+        return "query " QUOTA_TIMEOUT_TEXT;
+    if (req->args.f.db_timeout_ns)
+        return NULL;
+    return req->node->read.timeout_text.text;
+}
+
 static void read_query(struct request_pending *req)
 {
     const struct node_codec *codec = req->node->config.codec;
@@ -100,9 +111,7 @@ static void read_query(struct request_pending *req)
         .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
         .seen = req->args.f.step ? &req->args.seen : NULL,
         .deadline_ns = req->read.deadline_ns,
-        .timeout_text = req->quota.limits_time      ? "query " QUOTA_TIMEOUT_TEXT
-                        : req->args.f.db_timeout_ns ? NULL
-                                                    : req->node->read.timeout_text.text,
+        .timeout_text = timeout_text(req),
         .sink = req->sink,
         .pause = req->args.f.in_parts ? part_full : NULL,
         .pause_ctx = req,

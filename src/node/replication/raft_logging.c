@@ -20,11 +20,19 @@ void raft_logging_line(const struct node *n, enum node_raft_log level, const cha
     va_start(args, fmt);
     (void)vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
-    env_log_at(n->env,
-               level == NODE_RAFT_LOG_ERROR  ? ENV_LOG_ERROR
-               : level == NODE_RAFT_LOG_WARN ? ENV_LOG_WARN
-                                             : ENV_LOG_INFO, /* -raft-log-level has selected it */
-               "raft", "%s %s", names[level], text);
+    enum env_log_level severity = ENV_LOG_INFO; /* -raft-log-level has already selected the line */
+    if (level == NODE_RAFT_LOG_ERROR)
+        severity = ENV_LOG_ERROR;
+    else if (level == NODE_RAFT_LOG_WARN)
+        severity = ENV_LOG_WARN;
+    env_log_at(n->env, severity, "raft", "%s %s", names[level], text);
+}
+
+static const char *vote_name(const struct node *n)
+{
+    if (n->view.hard.vote == 0)
+        return "";
+    return n->view.hard.vote == n->id ? "own" : "other";
 }
 
 static void log_follower(const struct node *n, const struct raft_driver_previous *was)
@@ -80,10 +88,7 @@ void raft_logging_step(const struct node *n, const struct raft_driver_previous *
                           (unsigned long long)n->view.conf_index, (unsigned)n->view.conf->count);
     if (n->view.hard.term != was->term)
         raft_logging_line(n, NODE_RAFT_LOG_DEBUG, "new term: term=%llu vote=%s",
-                          (unsigned long long)n->view.hard.term,
-                          n->view.hard.vote == 0       ? ""
-                          : n->view.hard.vote == n->id ? "own"
-                                                       : "other");
+                          (unsigned long long)n->view.hard.term, vote_name(n));
 }
 
 void raft_logging_peer(const struct node *n, const struct peer_conns_entry *c, bool lost)

@@ -432,18 +432,26 @@ static void reply_call(struct request_pending *req, const struct node_answer *a)
     req->reply(req->ctx, a);
 }
 
-/* The other outcomes add nothing, because clients of rqlite compare those texts. */
+/* Returns the end of an error text, which tells the client the outcome. */
+static const char *consequence_text(const struct request_pending *req, const struct node_answer *a)
+{
+    /* Only the lookup of the database has failed. Without the addition, a client would take these
+ * errors for an unknown outcome of its write. */
+    if (req->args.finds && a->rc != ERR_NO_DATABASE && a->rc != ERR_NO_LEADER &&
+        a->rc != ERR_NOT_READY)
+        return "; the request was not executed";
+    if (a->outcome == WIRE_OUTCOME_COMMITTED)
+        return "; the write is committed";
+    if (a->outcome != WIRE_OUTCOME_ROLLED_BACK)
+        return ""; /* clients of rqlite compare these texts */
+    if (a->rc == ERR_ABORTED)
+        return "; nothing was changed: repeat the transaction";
+    return "; nothing was changed";
+}
+
 NOINLINE static void error_reply(struct request_pending *req, struct node_answer a)
 {
-    /* The same reasons mean an unknown outcome when a write has them. */
-    const bool was_before = req->args.finds && a.rc != ERR_NO_DATABASE && a.rc != ERR_NO_LEADER &&
-                            a.rc != ERR_NOT_READY;
-    const char *consequence = was_before ? "; the request was not executed"
-                              : a.outcome == WIRE_OUTCOME_COMMITTED   ? "; the write is committed"
-                              : a.outcome != WIRE_OUTCOME_ROLLED_BACK ? ""
-                              : a.rc == ERR_ABORTED
-                                  ? "; nothing was changed: repeat the transaction"
-                                  : "; nothing was changed";
+    const char *consequence = consequence_text(req, &a);
     struct err_text text;
 
     if (req->database && database_slot_is_dropped(req->database->slot)) {

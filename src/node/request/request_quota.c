@@ -66,7 +66,10 @@ bool request_quota_admit(struct request_pending *req)
     const uint32_t count = !is_exempt(req);
     const struct catalog_record *record = catalog_find(&n->catalog, req->args.f.database);
     const uint64_t max = record ? record->database.settings[WIRE_DATABASE_REQUESTS] : 0;
-    req->quota.id = record ? record->database.id : req->args.f.database.len > 0 ? UNKNOWN_NAME : 0;
+    if (record)
+        req->quota.id = record->database.id;
+    else
+        req->quota.id = req->args.f.database.len > 0 ? UNKNOWN_NAME : 0;
     struct catalog_pending *own = pending_of(n, req->quota.id);
     ASSERT(own);
     if (count && max && own->count >= max) {

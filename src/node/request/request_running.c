@@ -23,16 +23,22 @@ static bool is_stopping(const struct request_pending *req)
            (req->client == CLIENT_GONE || req->cancel_rc);
 }
 
+static uint64_t database_id_of(const struct request_pending *req)
+{
+    if (req->database)
+        return req->database->id;
+    if (req->args.f.database_id)
+        return req->args.f.database_id;
+    return req->quota.id;
+}
+
 /* The name in a request may belong to another database by now. */
 static bool is_for(const struct request_pending *req, struct slice name)
 {
     if (name.len == 0 || req->args.f.database.len == 0)
         return name.len == req->args.f.database.len;
     const struct catalog_record *record = catalog_find(&req->node->catalog, name);
-    const uint64_t id = req->database             ? req->database->id
-                        : req->args.f.database_id ? req->args.f.database_id
-                                                  : req->quota.id;
-    return record && record->database.id == id;
+    return record && record->database.id == database_id_of(req);
 }
 
 /* Finds the first statement that a client has sent with this request, and their number. Returns

@@ -68,14 +68,33 @@ static const struct raft_peer_view *learner_find(const struct node *n)
     return NULL;
 }
 
-/* Aims at a log that grows at a quarter to a half of the speed at which the learner gets it. */
+/* A trial begins when the pause has reached its maximum, and again every GIVE_UP_MS. The leader gives
+ * up if the learner's lag, in entries, has not become smaller during a trial. */
+static void trial_update(struct catch_up_learner *l, uint32_t pause_ms, uint64_t lag,
+                         uint64_t now_ms)
+{
+    const bool in_trial = l->trial_ms != 0;
+
+    if (!in_trial && pause_ms != PAUSE_MAX_MS)
+        return;
+    if (in_trial && now_ms - l->trial_ms < GIVE_UP_MS)
+        return;
+    l->given_up = in_trial && lag >= l->trial_lag;
+    l->trial_ms = now_ms;
+    l->trial_lag = lag;
+}
+
+/* Returns the new pause between batches. It aims at a log that grows at a quarter to a half of the
+ * speed at which the learner p receives it. p is NULL if no learner replies. */
 static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint32_t pause_ms)
 {
     struct catch_up_learner *l = &n->snapshot.catch_up.learner;
     uint64_t now_ms = node_now_ms(n);
 
-    if (!p) { /* after a silence it must not get a new attempt */
-        l->id = n->view.role == RAFT_LEADER && joins(n, l->id) ? l->id : 0;
+    if (!p) {
+        /* A learner that is only silent stays recorded, so that it gets no new attempt. */
+        if (n->view.role != RAFT_LEADER || !joins(n, l->id))
+            l->id = 0;
         return 0;
     }
     if (p->id != l->id) {
@@ -85,23 +104,23 @@ static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint3
     }
     if (p->match <= l->match && !l->outrun)
         return now_ms - l->progress_ms < SILENT_MS ? pause_ms : 0;
-    uint64_t gained = l->outrun ? 0 : p->match - l->match,
-             added = n->view.commit_index - l->commit_index;
-    uint64_t lag = n->view.last_index - p->match;
-    if (l->trial_ms ? now_ms - l->trial_ms >= GIVE_UP_MS : pause_ms == PAUSE_MAX_MS) {
-        l->given_up = l->trial_ms && lag >= l->trial_lag;
-        l->trial_ms = now_ms;
-        l->trial_lag = lag;
-    }
+    const uint64_t gained = l->outrun ? 0 : p->match - l->match;
+    const uint64_t added = n->view.commit_index - l->commit_index;
+    const uint64_t lag = n->view.last_index - p->match;
+    trial_update(l, pause_ms, lag, now_ms);
     l->match = p->match;
     l->commit_index = n->view.commit_index;
     l->progress_ms = now_ms;
     l->outrun = false;
     if (l->given_up || lag <= MEMBER_CATCH_UP_SLACK / 2)
         return 0;
+    if (added < gained / 4)
+        return pause_ms / 2;
     if (added <= gained / 2)
-        return added < gained / 4 ? pause_ms / 2 : pause_ms;
-    return pause_ms == 0 ? PAUSE_MIN_MS : pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : PAUSE_MAX_MS;
+        return pause_ms;
+    if (pause_ms == 0)
+        return PAUSE_MIN_MS;
+    return pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : PAUSE_MAX_MS;
 }
 
 void catch_up_tick(struct node *n)

@@ -26,7 +26,11 @@ void io_throttle_measured(struct io_throttle *throttle, uint64_t took_ns)
         bytes /= 2;
     else if (took_ns < CHUNK_TARGET_NS / 2 || took_ns < sync_ns + sync_ns / 2)
         bytes *= 2;
-    throttle->chunk_bytes = bytes < least ? least : bytes > most ? most : bytes;
+    if (bytes < least)
+        bytes = least;
+    else if (bytes > most)
+        bytes = most;
+    throttle->chunk_bytes = bytes;
     throttle->pause_ns =
         took_ns < PAUSE_MAX_NS / PAUSE_FACTOR ? took_ns * PAUSE_FACTOR : PAUSE_MAX_NS;
 }

@@ -90,10 +90,12 @@ static int write_journal(struct snapshot_take *take)
         if (rc && rc != ERR_IO && rc != DB_MORE)
             snapshot_update_drop(store);
     }
-    take->journal = rc == 0 ? JOURNAL_SEALED : rc == DB_MORE ? JOURNAL_OPEN : JOURNAL_NONE;
-    if (take->journal == JOURNAL_NONE)
+    if (rc != 0 && rc != DB_MORE) {
+        take->journal = JOURNAL_NONE;
         return err_set(&take->task.why, rc, "a snapshot at index %llu failed: %s",
                        (unsigned long long)m->index, err_text_of(rc));
+    }
+    take->journal = rc == DB_MORE ? JOURNAL_OPEN : JOURNAL_SEALED;
     return rc;
 }
 

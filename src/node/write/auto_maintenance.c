@@ -113,13 +113,17 @@ static void space_known(struct env_job *job)
 
 /* ---- checks ---------------------------------------------------------------------------------- */
 
+/* Returns the shorter of the two intervals, within limits. An interval of 0 is switched off. */
 static uint64_t check_every_ms(const struct database *d)
 {
-    uint64_t a = d->node->config.maintenance.vacuum_interval_ms,
-             b = d->node->config.maintenance.optimize_interval_ms;
-    uint64_t least = a && (b == 0 || a < b) ? a : b;
+    const uint64_t vacuum_ms = d->node->config.maintenance.vacuum_interval_ms;
+    uint64_t ms = d->node->config.maintenance.optimize_interval_ms;
 
-    return least < CHECK_MIN_MS ? CHECK_MIN_MS : least > CHECK_MAX_MS ? CHECK_MAX_MS : least;
+    if (ms == 0 || (vacuum_ms != 0 && vacuum_ms < ms))
+        ms = vacuum_ms;
+    if (ms < CHECK_MIN_MS)
+        return CHECK_MIN_MS;
+    return ms < CHECK_MAX_MS ? ms : CHECK_MAX_MS;
 }
 
 static void check(struct database *d)

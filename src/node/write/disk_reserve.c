@@ -324,16 +324,29 @@ static bool is_allowed(const struct log_entry *e)
     return true;
 }
 
-/* A loaded file replaces the database. Log entries and chunks need memory beside it. */
+/* Returns the size of the largest file that can replace a database in memory. Log entries and chunks
+ * need memory beside it: OVERHEAD_BYTES, but between one and three quarters of the total. */
+static uint64_t load_bytes_max(uint64_t memory_bytes)
+{
+    enum { OVERHEAD_BYTES = 192 * 1024 * 1024 };
+    const uint64_t quarter = memory_bytes / 4;
+
+    if (OVERHEAD_BYTES <= quarter)
+        return 3 * quarter;
+    if (OVERHEAD_BYTES > 3 * quarter)
+        return quarter;
+    return memory_bytes - OVERHEAD_BYTES;
+}
+
 static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
 {
-    const uint64_t others = 192 * 1024 * 1024, all = n->config.db.memory_bytes;
-    uint64_t max = all >= 4 * others ? all / 4 * 3 : all >= others / 3 * 4 ? all - others : all / 4;
     struct wire_cmd c;
 
-    return !n->config.db.on_disk && all &&
-           wire_cmd_open(slice_of(e->payload, e->len), false, &c) == 0 && wire_cmd_loads(&c) &&
-           c.load.at + wire_load_chunk_bytes(&c.load) > max;
+    if (n->config.db.on_disk || n->config.db.memory_bytes == 0)
+        return false;
+    if (wire_cmd_open(slice_of(e->payload, e->len), false, &c) != 0 || !wire_cmd_loads(&c))
+        return false;
+    return c.load.at + wire_load_chunk_bytes(&c.load) > load_bytes_max(n->config.db.memory_bytes);
 }
 
 /* With several databases, free pages count only for the one that has them. */

@@ -100,7 +100,12 @@ void writer_on_appended(struct database *d)
         req->args.f.session = writer->writes[i].session_after;
         bool key_lost =
             req->args.f.repeated && writer->writes[i].keys_lost_index > req->args.f.begin_index;
-        req->rc = key_lost ? ERR_NOT_FOUND : writer->writes[i].aborted ? ERR_ABORTED : 0;
+        if (key_lost)
+            req->rc = ERR_NOT_FOUND;
+        else if (writer->writes[i].aborted)
+            req->rc = ERR_ABORTED;
+        else
+            req->rc = 0;
         if (writer->writes[i].of_program)
             request_pages_result(req, &writer->writes[i], writer->proposed_index, writer->sum);
         if (req->client == CLIENT_GONE)
@@ -220,7 +225,8 @@ static void repeats_set(struct database *d, bool repeats)
     d->write.writer.repeats = repeats;
 }
 
-/* Nothing was changed. The first request has the blame, or all that were executed. */
+/* The job has changed nothing. Refuses the requests that have caused the failure, and queues the
+ * others again. After a lack of space, a plain write gets one more attempt. */
 static void job_failed(struct database *d)
 {
     struct writer *writer = &d->write.writer;
@@ -240,9 +246,12 @@ static void job_failed(struct database *d)
                        writer->writes[0].step == WIRE_STEP_NONE);
     if (writer->rc == ERR_NOSPC)
         space->reclaim = RECLAIM_RUNNING;
-    give_back(writer, interrupted || writer->repeats ? 0
-                      : writer->batch.has_entry      ? writer->batch.done
-                                                     : 1);
+    uint32_t refused_count = 1;
+    if (interrupted || writer->repeats)
+        refused_count = 0;
+    else if (writer->batch.has_entry) /* the writes were executed, but their common entry failed */
+        refused_count = writer->batch.done;
+    give_back(writer, refused_count);
     while (writer->count > 0)
         request_refuse(d, writer->requests[--writer->count]);
 }

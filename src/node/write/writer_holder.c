@@ -268,9 +268,12 @@ void writer_holder_check(struct database *d)
              "rolling back a transaction after %llu ms: %s while other writes waited",
              (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
              idle_ns < long_ns ? "it was idle" : "it stayed open");
-    limit_exceeded(d, idle_ns < long_ns                    ? idle_text
-                      : long_ns == holder->upload_until_ns ? upload_text
-                                                           : long_text);
+    if (idle_ns < long_ns)
+        limit_exceeded(d, idle_text);
+    else if (long_ns == holder->upload_until_ns)
+        limit_exceeded(d, upload_text);
+    else
+        limit_exceeded(d, long_text);
     unreachable_waiters_fail(d);
 }
 
