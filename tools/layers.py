@@ -43,7 +43,7 @@ NODE_STATE = {
     "apply": "apply route capture read replication request space write",
     "dispatch": "dispatch apply read request route",
     "snapshot": "snapshot apply capture databases opening read replication route space write",
-    "load": "uploads apply replication space",
+    "load": "loads apply replication space",
     "database": "databases capture opening apply cpu read replication request route snapshot space start write",
 }
 

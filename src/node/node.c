@@ -190,7 +190,7 @@ int node_create(struct env *e, const struct node_config *config,
 void node_destroy(struct node *n)
 {
     ASSERT(n->phase == NODE_STOPPED);
-    ASSERT(n->uploads.count == 0);
+    ASSERT(n->loads.count == 0);
     ASSERT(n->membership.rpc_count == 0);
     ASSERT(n->membership.address_check_count == 0);
     ASSERT(!env_timer_armed(&n->replication.tick));

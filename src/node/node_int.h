@@ -211,7 +211,7 @@ struct node {
     struct env_lock *lock; /* of the data directory */
     struct node_start start;
     struct node_stop stop;
-    struct node_uploads uploads;
+    struct node_loads loads;
     node_applied_fn *on_applied;
     void *on_applied_ctx;
 };

@@ -251,7 +251,7 @@ static int open_log(struct node *n)
         return err_set(&n->start.why, rc, "%s is in use by another process", n->dir);
     if (rc)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
-    node_upload_remove_leftovers(n);
+    node_load_remove_leftovers(n);
     rc = open_snapshot(n);
     rc = rc ? rc : open_catalog(n);
     if (rc)

@@ -10,8 +10,8 @@ enum { STOP_SNAPSHOT_MS = 20 * 1000 };
 static bool lanes_idle(const struct node *n)
 {
     if (n->start.busy || n->replication.log.busy || n->route.reader.busy ||
-        n->snapshot.catalog.busy || n->membership.adopt_id || n->space.in_lane ||
-        n->uploads.count || n->membership.address_check_count)
+        n->snapshot.catalog.busy || n->membership.adopt_id || n->space.in_lane || n->loads.count ||
+        n->membership.address_check_count)
         return false;
     if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
         return false;
@@ -99,7 +99,7 @@ static void stop_now(struct node *n)
     env_timer_disarm(&n->membership.change_timer);
     leader_transfer_cancel(n);
     n->stop.saving = false;
-    node_upload_stop(n);
+    node_load_stop(n);
     database_pool_stop(n);
     cluster_conflict_stop(n);
     forwarded_request_cancel_all(n);

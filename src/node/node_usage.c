@@ -48,7 +48,7 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
     const uint32_t of_node =
         n->read.backups[WIRE_BACKUP_FOR_LOAD] + n->read.backups[WIRE_BACKUP_FOR_STORE];
     visit(ctx, "backups", backups - of_node, c->limits.backups);
-    visit(ctx, "backups of the node", of_node, NODE_UPLOADS + 1);
+    visit(ctx, "backups of the node", of_node, NODE_LOADS + 1);
     visit(ctx, "counted backups", n->read.backups[WIRE_BACKUP_FOR_CLIENT] + of_node, backups);
     /* Each belongs to a pending request, or sends the rest of its result. */
     uint64_t running = 0;

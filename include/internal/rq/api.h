@@ -71,8 +71,7 @@ struct api_past {      /* borrowed for the call */
     struct slice at;   /* the moment, as the client wrote it */
     /* As wire_catalog_change.given. A created database gets the other limits of that moment. */
     uint8_t given_limits;
-    struct node_upload_config
-        load; /* receives that content; of its functions, only done() is used */
+    struct node_load_args load; /* receives that content; of its functions, only done() is used */
 };
 struct api_history {
     /* Returns 0: done() is called once, in a later turn and before api_destroy. Or an error with

@@ -396,9 +396,9 @@ void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_str
  *   begin ─► taken ─► give ─► taken ─► give … ─► give(last) ─► done
  *
  * done() is called exactly once, at any time, unless canceled. From then on u must not be used. */
-struct node_upload;
-enum { NODE_UPLOAD_SHA256_BYTES = 32 };
-struct node_upload_config {
+struct node_load;
+enum { NODE_LOAD_SHA256_BYTES = 32 };
+struct node_load_args {
     struct slice database; /* as in struct wire_forward; copied */
     uint64_t database_id;  /* the same; 0: the one that has the name at the beginning */
     /* The database is created first, with these settings (or ERR_EXISTS). It is incomplete until the
@@ -424,7 +424,7 @@ struct node_upload_config {
     struct slice user, password; /* as in struct wire_forward; copied */
     bool empty;                  /* no bytes will be passed */
     bool resumable; /* the complete file must have this digest, which also identifies the load */
-    uint8_t sha256[NODE_UPLOAD_SHA256_BYTES];
+    uint8_t sha256[NODE_LOAD_SHA256_BYTES];
     /* Not 0: continues a suspended load, and `bytes` is the rest. Of its config only ctx changes. */
     uint64_t offset;
     void (*taken)(void *ctx); /* the next chunk can be passed */
@@ -442,16 +442,16 @@ struct node_upload_config {
 };
 /* Returns 0: taken() or done() follows. ERR_BUSY: another load is running (a suspended one is dropped instead); ERR_FULL: too many of other databases are; ERR_NOT_FOUND: no suspended load has this user, digest, offset and size; ERR_TOO_BIG,
  * ERR_NOT_READY, ERR_NOMEM. ask: copied. */
-int node_upload_begin(struct node *n, const struct node_upload_config *ask,
-                      struct node_upload **out) MUST_USE;
+int node_load_begin(struct node *n, const struct node_load_args *ask,
+                    struct node_load **out) MUST_USE;
 /* Pass the next chunk after taken(). bytes: copied; may be empty. last: the file is complete. */
-void node_upload_give(struct node_upload *u, struct slice bytes, bool last);
+void node_load_give(struct node_load *u, struct slice bytes, bool last);
 /* The client has disconnected: stop as far as possible; done() is not called. A resumable load is
  * only suspended, for a limited time (http-api.md §13.3). */
-void node_upload_cancel(struct node_upload *u);
+void node_load_cancel(struct node_load *u);
 /* Returns the offset at which the load with ask's user and digest can be continued; 0: it cannot.
  * If it still has a client, it is suspended, and done() is called at once with ERR_BUSY. */
-uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *ask);
+uint64_t node_load_suspend(struct node *n, const struct node_load_args *ask);
 
 /* Clears node_config.awaits_restore. */
 void node_restored(struct node *n);

@@ -13,7 +13,7 @@ static const char too_many_text[] = "too many loads are in progress, try again";
 
 struct load_op {
     struct api_op op; /* must be the first field */
-    struct node_upload *upload;
+    struct node_load *upload;
     const struct api_history *past; /* not NULL: it runs the load */
     bool boot;
     bool text;                     /* the body is SQL text that is not compressed */
@@ -28,7 +28,7 @@ static void load_disconnected(struct api_op *o)
     struct load_op *op = LIST_ENTRY(o, struct load_op, op);
     api_turn_cancel(&op->turn);
     if (op->upload)
-        node_upload_cancel(op->upload);
+        node_load_cancel(op->upload);
     if (op->past)
         op->past->restore_cancel(op->past->ctx);
     mem_free(op);
@@ -46,7 +46,7 @@ static void load_body(struct api_request *r, struct slice bytes, bool last)
     /* Otherwise a load that its client has given up would replace later writes. */
     if (last)
         api_conn_cancelable(r->conn);
-    node_upload_give(op->upload, bytes, last);
+    node_load_give(op->upload, bytes, last);
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -186,7 +186,7 @@ static bool is_dump(struct slice start)
 }
 
 /* Reads Repr-Digest (RFC 9530 §3) and Upload-Offset. Returns false if they are invalid. */
-static bool resumption_read(const struct api_request *r, struct node_upload_config *ask)
+static bool resumption_read(const struct api_request *r, struct node_load_args *ask)
 {
     const struct http_header *offset = http_header_find(r->message, "Upload-Offset");
     size_t len;
@@ -204,18 +204,18 @@ static bool resumption_read(const struct api_request *r, struct node_upload_conf
     return !offset || (ask->resumable && text_number(offset->value, UINT64_MAX, &ask->offset));
 }
 
-static void offset_reply(struct api_request *r, const struct node_upload_config *ask)
+static void offset_reply(struct api_request *r, const struct node_load_args *ask)
 {
     char line[48];
 
     (void)snprintf(line, sizeof(line), "Upload-Offset: %llu\r\n",
-                   (unsigned long long)node_upload_suspend(r->conn->api->node, ask));
+                   (unsigned long long)node_load_suspend(r->conn->api->node, ask));
     api_reply(r, &(struct api_reply){.status = 200, .headers = slice_str(line)});
 }
 
-static struct node_upload_config config_of(const struct api_request *r, bool boot)
+static struct node_load_args config_of(const struct api_request *r, bool boot)
 {
-    return (struct node_upload_config){
+    return (struct node_load_args){
         .database = r->database,
         .boot = boot,
         .checks = api_params_has(&r->params, API_FLAG_NO_INTEGRITY_CHECK) ? DB_IMPORT_SCHEMA
@@ -233,7 +233,7 @@ static struct node_upload_config config_of(const struct api_request *r, bool boo
     };
 }
 
-static void upload_begin(struct api_request *r, struct node_upload_config ask)
+static void upload_begin(struct api_request *r, struct node_load_args ask)
 {
     struct load_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
@@ -241,7 +241,7 @@ static void upload_begin(struct api_request *r, struct node_upload_config ask)
     ask.ctx = op;
     op->boot = ask.boot;
     op->text = ask.offset == 0 && is_text(r->message->body);
-    int rc = node_upload_begin(r->conn->api->node, &ask, &op->upload);
+    int rc = node_load_begin(r->conn->api->node, &ask, &op->upload);
     if (rc == ERR_NOT_FOUND) {
         api_reply_text(api_op_end(&op->op), 409,
                        "this node has no interrupted load with this user, digest, offset and size");
@@ -264,7 +264,7 @@ static void upload_begin(struct api_request *r, struct node_upload_config ask)
 void api_load(struct api_request *r)
 {
     struct node_status status;
-    struct node_upload_config ask = config_of(r, false);
+    struct node_load_args ask = config_of(r, false);
     const bool open = api_node_status(r->conn->api, &status), valid = resumption_read(r, &ask);
     const bool begins = ask.offset == 0;
     const char *form = begins ? api_form_not_database(r->message) : NULL;
@@ -352,8 +352,8 @@ static bool content_begin(struct api_turn *t, bool may_wait)
 {
     struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
     struct api_conn *c = op->op.conn;
-    const int rc = c->api->node ? node_upload_begin(c->api->node, &op->wanted.load, &op->upload)
-                                : ERR_NOT_READY;
+    const int rc =
+        c->api->node ? node_load_begin(c->api->node, &op->wanted.load, &op->upload) : ERR_NOT_READY;
 
     if (rc == ERR_FULL && may_wait)
         return false;
@@ -416,7 +416,7 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     r->database = op->database;
     if (!creation_is_allowed(op, answer))
         return;
-    struct node_upload_config ask = config_of(r, false);
+    struct node_load_args ask = config_of(r, false);
     ask.creates = true;
     memcpy(ask.settings, op->plan.change.settings, sizeof(ask.settings));
     ask.from = op->plan.from;

@@ -437,7 +437,7 @@ static void progress(struct env_timer *timer)
     if (catalog_fetch_progress(n))
         snapshot_receive_complete(n->default_db);
     catalog_save_progress(n);
-    node_upload_check_catalog(n);
+    node_load_check_catalog(n);
     idle_close(n);
     idle_close_for_memory(n);
     database_memory_reclaim(n, close_begin);

@@ -58,7 +58,7 @@ static bool may_end(const struct database *d)
 
     return d->id != 0 && d->phase == NODE_OPEN && database_admits_requests(d) &&
            !d->write.maintenance.busy && !s->receiver.active && s->sender_count == 0 &&
-           !node_export_uses(d) && !node_upload_needs_place(d);
+           !node_export_uses(d) && !node_load_needs_place(d);
 }
 
 static bool has_lasted(const struct database *d)
@@ -116,7 +116,7 @@ static bool clients_end(struct database *d)
     if (had_local)
         d->reclaimed_ns = env_now_ns(d->env);
     if (d->turn.state == TURN_OVER)
-        node_upload_end_turn(d);
+        node_load_end_turn(d);
     return writer_holder_expire(d) || had_requests || had_snapshots || had_local;
 }
 

@@ -23,12 +23,12 @@ enum { LONG_JOBS = 2, TURN_MS = 1000 };
 
 /* ---- end of a load --------------------------------------------------------------------------- */
 
-static void upload_free(struct node_upload *u)
+static void load_free(struct node_load *u)
 {
     struct node *n = u->node;
     struct database *d = u->database ? u->database : n->default_db;
 
-    ASSERT(n->uploads.at[u->place] == u);
+    ASSERT(n->loads.at[u->place] == u);
     ASSERT(!u->file);
     ASSERT(!u->job_out);
     ASSERT(u->in_flight == 0);
@@ -38,13 +38,13 @@ static void upload_free(struct node_upload *u)
     env_timer_disarm(&u->client.timer);
     if (u->proposed && u->result.rc && wire_changed_nothing(u->result.outcome) &&
         n->phase == NODE_OPEN && !u->config.creates)
-        node_upload_drop_chunks(u);
+        node_load_drop_chunks(u);
     d->users -= d->id != 0;
-    n->uploads.at[u->place] = NULL;
-    n->uploads.count--;
+    n->loads.at[u->place] = NULL;
+    n->loads.count--;
     if (u->next)
-        node_upload_start(u->next);
-    node_upload_notify(u);
+        node_load_start(u->next);
+    node_load_notify(u);
     buf_fini(&u->bytes);
     gunzip_free(u->gunzip);
     mem_wipe(u->client.credentials, sizeof(u->client.credentials));
@@ -54,11 +54,10 @@ static void upload_free(struct node_upload *u)
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-static bool has_long_job(const struct node_upload *u)
+static bool has_long_job(const struct node_load *u)
 {
     return u && u->place > 0 && u->job_out &&
-           (u->state == UPLOAD_CHECKING || u->state == UPLOAD_REWRITING ||
-            u->state == UPLOAD_EXECUTING);
+           (u->state == LOAD_CHECKING || u->state == LOAD_REWRITING || u->state == LOAD_EXECUTING);
 }
 
 /* Begins after the place `last`, so that every load gets its turn. */
@@ -66,11 +65,10 @@ static void long_jobs_start(struct node *n, uint32_t last)
 {
     uint32_t running = 0;
 
-    for (uint32_t i = 0; i < NODE_UPLOADS; i++)
-        running +=
-            has_long_job(n->uploads.at[i]) && env_timer_armed(&n->uploads.at[i]->long_job.turn);
-    for (uint32_t i = 1; i <= NODE_UPLOADS && running < LONG_JOBS; i++) {
-        struct node_upload *u = n->uploads.at[(last + i) % NODE_UPLOADS];
+    for (uint32_t i = 0; i < NODE_LOADS; i++)
+        running += has_long_job(n->loads.at[i]) && env_timer_armed(&n->loads.at[i]->long_job.turn);
+    for (uint32_t i = 1; i <= NODE_LOADS && running < LONG_JOBS; i++) {
+        struct node_load *u = n->loads.at[(last + i) % NODE_LOADS];
         if (!u || !u->long_job.waits)
             continue;
         u->long_job.waits = false;
@@ -82,7 +80,7 @@ static void long_jobs_start(struct node *n, uint32_t last)
 
 static void job_turn_ended(struct env_timer *t)
 {
-    struct node_upload *u = t->ctx;
+    struct node_load *u = t->ctx;
 
     ASSERT(has_long_job(u));
     env_job_confine(&u->job);
@@ -91,28 +89,28 @@ static void job_turn_ended(struct env_timer *t)
 
 static void job_done(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
 
     ASSERT(u->job_out);
     u->job_out = false;
     env_timer_disarm(&u->long_job.turn);
     long_jobs_start(u->node, u->place);
-    if (u->state == UPLOAD_CLOSING) {
-        upload_free(u);
+    if (u->state == LOAD_CLOSING) {
+        load_free(u);
         return;
     }
     if (u->rc)
-        node_upload_fail(u, u->rc, u->why.text);
-    node_upload_progress(u);
+        node_load_fail(u, u->rc, u->why.text);
+    node_load_progress(u);
 }
 
-void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *job))
+void node_load_job_submit(struct node_load *u, void (*run)(struct env_job *job))
 {
-    u->long_job.statement_ns = node_upload_statement_ns(u);
+    u->long_job.statement_ns = node_load_statement_ns(u);
     u->target.memory = node_memory_account(u->node, node_database_id(u->node, u->config.database),
                                            NODE_MEMORY_EXECUTION);
     ASSERT(!u->job_out);
-    ASSERT(u->state != UPLOAD_WAITING); /* the client may then append to `bytes` */
+    ASSERT(u->state != LOAD_WAITING); /* the client may then append to `bytes` */
     u->job_out = true;
     u->rc = 0;
     u->why.text[0] = '\0';
@@ -130,14 +128,14 @@ void node_upload_job_submit(struct node_upload *u, void (*run)(struct env_job *j
 
 static void member_answered(struct member_survey *s)
 {
-    struct node_upload *u = LIST_ENTRY(s, struct node_upload, members);
+    struct node_load *u = LIST_ENTRY(s, struct node_load, members);
 
     u->in_flight--;
     env_timer_arm_at(&u->timer, s->again_ns);
 }
 
 /* Returns false while they are asked, or if the load has failed. A small file fits into the reserve. */
-static bool members_have_space(struct node_upload *u, uint64_t bytes)
+static bool members_have_space(struct node_load *u, uint64_t bytes)
 {
     struct member_survey *s = &u->members;
 
@@ -155,7 +153,7 @@ static bool members_have_space(struct node_upload *u, uint64_t bytes)
             "loading needs %llu MB of free disk space beyond the reserve, node %s has %llu",
             (unsigned long long)(bytes >> 20), s->fullest,
             (unsigned long long)(s->spare_bytes >> 20));
-        node_upload_fail(u, ERR_NOSPC, u->why.text);
+        node_load_fail(u, ERR_NOSPC, u->why.text);
         return false;
     }
     *s = (struct member_survey){0};
@@ -165,13 +163,13 @@ static bool members_have_space(struct node_upload *u, uint64_t bytes)
 
 /* ---- SQL text -------------------------------------------------------------------------------- */
 
-static void execute_start(struct node_upload *u)
+static void execute_start(struct node_load *u)
 {
     const struct node *n = u->node;
 
     ASSERT(u->is_text);
     ASSERT(u->copy.ticket == 0);
-    u->state = UPLOAD_EXECUTING;
+    u->state = LOAD_EXECUTING;
     struct wire_settings settings = u->database->apply.state.settings;
     if (!u->config.text)
         settings.foreign_keys = WIRE_SWITCH_OFF;
@@ -182,30 +180,30 @@ static void execute_start(struct node_upload *u)
                                       .space = &u->database->space,
                                       .settings = settings,
                                       .memory_bytes = n->config.db.memory_bytes / 2,
-                                      .timeout_ns = node_upload_statement_ns(u),
+                                      .timeout_ns = node_load_statement_ns(u),
                                       .canceled = &u->canceled};
-    node_upload_job_submit(u, node_upload_execute_run);
+    node_load_job_submit(u, node_load_execute_run);
 }
 
 static void copy_received(void *ctx, const struct node_answer *a)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
 
-    ASSERT(u->state == UPLOAD_COPYING);
+    ASSERT(u->state == LOAD_COPYING);
     if (!a->more)
         u->copy.ticket = 0;
     if (a->rc == 0 && !u->over) {
         buf_truncate(&u->bytes, 0);
         if (buf_append_slice(&u->bytes, a->body) == 0) {
-            node_upload_job_submit(u, node_upload_copy_run);
+            node_load_job_submit(u, node_load_copy_run);
             return;
         }
     }
-    node_upload_fail(u, a->rc ? a->rc : ERR_NOMEM, a->text);
+    node_load_fail(u, a->rc ? a->rc : ERR_NOMEM, a->text);
     env_turn_schedule(&u->turn);
 }
 
-static void backup_request(struct node_upload *u, struct node_request r, node_reply_fn *received)
+static void backup_request(struct node_load *u, struct node_request r, node_reply_fn *received)
 {
     const struct wire_backup backup = {.format = WIRE_BACKUP_DELETE,
                                        .reader = WIRE_BACKUP_FOR_LOAD};
@@ -219,16 +217,16 @@ static void backup_request(struct node_upload *u, struct node_request r, node_re
         rc = node_submit(u->node, &r, received, u, &u->copy.ticket);
     buf_truncate(&u->bytes, 0);
     if (rc)
-        node_upload_fail(u, rc, NULL);
+        node_load_fail(u, rc, NULL);
 }
 
 /* The state of this node may be old. Then the installation is refused, like after other writes. */
-static void copy_start(struct node_upload *u)
+static void copy_start(struct node_load *u)
 {
-    struct node_request r = node_upload_request(u, WIRE_BACKUP);
+    struct node_request r = node_load_request(u, WIRE_BACKUP);
 
-    ASSERT(u->state == UPLOAD_CHECKING);
-    u->state = UPLOAD_COPYING;
+    ASSERT(u->state == LOAD_CHECKING);
+    u->state = LOAD_COPYING;
     u->copy.index = u->database->applied_index ? u->database->applied_index : 1;
     r.f.level = WIRE_LEVEL_NONE;
     backup_request(u, r, copy_received);
@@ -238,21 +236,21 @@ static void copy_start(struct node_upload *u)
 
 static void source_received(void *ctx, const struct node_answer *a)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
 
     if (!a->more)
         u->copy.ticket = 0;
     if (a->rc == 0) {
-        node_upload_give(u, a->body, !a->more);
+        node_load_give(u, a->body, !a->more);
         return;
     }
-    node_upload_fail(u, a->rc, a->text);
+    node_load_fail(u, a->rc, a->text);
     env_turn_schedule(&u->turn);
 }
 
-static void source_request(struct node_upload *u)
+static void source_request(struct node_load *u)
 {
-    struct node_request r = node_upload_request(u, WIRE_BACKUP);
+    struct node_request r = node_load_request(u, WIRE_BACKUP);
     const struct catalog_record *source = catalog_find(&u->node->catalog, u->config.from);
 
     if (source)
@@ -269,9 +267,9 @@ static void source_request(struct node_upload *u)
 
 static void snapshot_done(void *ctx, int rc, const char *why)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
 
-    ASSERT(u->state == UPLOAD_SNAPSHOT);
+    ASSERT(u->state == LOAD_SNAPSHOT);
     ASSERT(u->in_flight == 1);
     u->in_flight--;
     if (rc != 0 && rc != ERR_EXISTS)
@@ -280,25 +278,25 @@ static void snapshot_done(void *ctx, int rc, const char *why)
     env_turn_schedule(&u->turn);
 }
 
-const char *node_upload_label(const struct node_upload *u)
+const char *node_load_label(const struct node_load *u)
 {
     return u->database ? u->database->label : "";
 }
 
 /* The file is installed. After a boot a snapshot follows, so that the log can be compacted. */
-static void upload_installed(struct node_upload *u)
+static void load_installed(struct node_load *u)
 {
     ASSERT(u->in_flight == 0);
     ASSERT(u->sent == u->total);
-    if (u->state == UPLOAD_INSTALLING && u->file_facts.wal)
+    if (u->state == LOAD_INSTALLING && u->file_facts.wal)
         env_log(
             u->node->env, "load",
             "%sthe loaded file was in WAL mode. If it had a -wal file, the rows in that file are "
             "missing; "
             "use VACUUM INTO to copy a database that is open",
-            node_upload_label(u));
-    if (u->state == UPLOAD_INSTALLING && u->config.boot) {
-        u->state = UPLOAD_SNAPSHOT;
+            node_load_label(u));
+    if (u->state == LOAD_INSTALLING && u->config.boot) {
+        u->state = LOAD_SNAPSHOT;
         u->in_flight++;
         int rc = node_snapshot(u->node, 1, snapshot_done, u);
         if (rc)
@@ -306,37 +304,37 @@ static void upload_installed(struct node_upload *u)
         return;
     }
     if (u->target.incomplete) {
-        u->state = UPLOAD_COMPLETING;
-        node_upload_complete(u);
+        u->state = LOAD_COMPLETING;
+        node_load_complete(u);
         return;
     }
-    node_upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
-    node_upload_progress(u);
+    node_load_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
+    node_load_progress(u);
 }
 
 /* Waits for running jobs and pending proposals before the files are closed. */
-static void upload_end(struct node_upload *u)
+static void load_end(struct node_load *u)
 {
     ASSERT(u->over);
-    ASSERT(u->state != UPLOAD_CLOSING);
+    ASSERT(u->state != LOAD_CLOSING);
     if (u->copy.ticket)
         node_abandon(u->node, u->copy.ticket);
     u->copy.ticket = 0;
     if (u->long_job.waits)
         u->job_out = u->long_job.waits = false;
     if (u->target.incomplete && u->config.creates)
-        node_upload_drop_incomplete(u);
+        node_load_drop_incomplete(u);
     if (u->job_out || u->in_flight > 0)
         return;
-    u->state = UPLOAD_CLOSING;
-    node_upload_job_submit(u, node_upload_close_run);
+    u->state = LOAD_CLOSING;
+    node_load_job_submit(u, node_load_close_run);
 }
 
-static void upload_opened(struct node_upload *u)
+static void load_opened(struct node_load *u)
 {
     ASSERT(!u->last);
     ASSERT(buf_len(&u->bytes) == 0);
-    u->state = UPLOAD_WAITING;
+    u->state = LOAD_WAITING;
     if (u->config.from.len > 0)
         source_request(u);
     else if (!u->notified)
@@ -353,13 +351,13 @@ static bool may_have_data(const struct database *d)
            !database_access_allows(d, USE_WRITER);
 }
 
-static void upload_checked(struct node_upload *u)
+static void load_checked(struct node_load *u)
 {
     ASSERT(!u->file);
     ASSERT(!u->proposed); /* the file is checked before any of it enters the log */
-    if (u->state == UPLOAD_CHECKING && u->is_text) {
+    if (u->state == LOAD_CHECKING && u->is_text) {
         if (u->pass_text) {
-            node_upload_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
+            node_load_over(u, 0, WIRE_OUTCOME_COMMITTED, NULL);
             return;
         }
         u->written = u->space.checked = 0;
@@ -373,148 +371,147 @@ static void upload_checked(struct node_upload *u)
     if (u->file_facts.wal && u->file_facts.unused && !u->config.creates &&
         may_have_data(u->database)) {
         (void)err_set(&u->why, ERR_INVALID, "the database has no tables");
-        node_upload_fail(u, db_import_explain_wal(&u->why), u->why.text);
+        node_load_fail(u, db_import_explain_wal(&u->why), u->why.text);
         return;
     }
-    if (u->state == UPLOAD_CHECKING && u->file_facts.rewrite) {
-        u->state = UPLOAD_REWRITING;
-        node_upload_job_submit(u, node_upload_rewrite_run);
+    if (u->state == LOAD_CHECKING && u->file_facts.rewrite) {
+        u->state = LOAD_REWRITING;
+        node_load_job_submit(u, node_load_rewrite_run);
         return;
     }
-    u->state = UPLOAD_OFFERING;
-    node_upload_job_submit(u, node_upload_offer_run);
+    u->state = LOAD_OFFERING;
+    node_load_job_submit(u, node_load_offer_run);
 }
 
-static void upload_offered(struct node_upload *u)
+static void load_offered(struct node_load *u)
 {
     if (!members_have_space(u,
                             u->total - (u->is_text || u->file_facts.rewrite ? 0 : u->hole_bytes)))
         return;
-    u->state = UPLOAD_SENDING;
+    u->state = LOAD_SENDING;
     u->confirmed.ns = env_now_ns(u->node->env);
     buf_reset(&u->bytes, ENV_BULK_BYTES);
-    if (node_upload_send(u))
-        node_upload_job_submit(u, node_upload_read_run);
+    if (node_load_send(u))
+        node_load_job_submit(u, node_load_read_run);
 }
 
-static void progress_log(struct node_upload *u)
+static void progress_log(struct node_load *u)
 {
     struct env *e = u->node->env;
 
     if (env_now_ns(e) - u->logged_ns < PROGRESS_S * ENV_S_NS)
         return;
     u->logged_ns = env_now_ns(e);
-    if (u->state == UPLOAD_WRITING)
-        env_log(e, "load", "%sreceived %llu MB", node_upload_label(u),
+    if (u->state == LOAD_WRITING)
+        env_log(e, "load", "%sreceived %llu MB", node_load_label(u),
                 (unsigned long long)(u->written >> 20));
-    else if (u->state == UPLOAD_SENDING)
-        env_log(e, "load", "%sreplicated %llu of %llu MB", node_upload_label(u),
+    else if (u->state == LOAD_SENDING)
+        env_log(e, "load", "%sreplicated %llu of %llu MB", node_load_label(u),
                 (unsigned long long)(u->sent >> 20), (unsigned long long)(u->total >> 20));
 }
 
 /* Continues after an event that the current state waited for. */
-static void upload_step(struct node_upload *u)
+static void load_step(struct node_load *u)
 {
     /* The backup for a copy would time out. */
-    u->client.step_due = u->client.suspended && u->last && u->state != UPLOAD_COPYING;
+    u->client.step_due = u->client.suspended && u->last && u->state != LOAD_COPYING;
     if (u->client.step_due)
         return;
     progress_log(u);
     switch (u->state) {
-    case UPLOAD_FINDING:
+    case LOAD_FINDING:
         if (u->in_flight > 0)
             return;
-        u->state = UPLOAD_OPENING;
-        node_upload_job_submit(u, node_upload_open_run);
+        u->state = LOAD_OPENING;
+        node_load_job_submit(u, node_load_open_run);
         return;
-    case UPLOAD_OPENING:
+    case LOAD_OPENING:
         if (members_have_space(u, u->config.bytes))
-            upload_opened(u);
+            load_opened(u);
         return;
-    case UPLOAD_WRITING:
+    case LOAD_WRITING:
         buf_reset(&u->bytes, ENV_BULK_BYTES);
         if (!u->last) {
-            upload_opened(u);
+            load_opened(u);
             return;
         }
-        if (node_upload_fork_is_too_large(u)) {
-            node_upload_fail(u, ERR_TOO_BIG,
-                             "the file is larger than the size limit of the database");
+        if (node_load_fork_is_too_large(u)) {
+            node_load_fail(u, ERR_TOO_BIG,
+                           "the file is larger than the size limit of the database");
             return;
         }
-        u->state = UPLOAD_CHECKING;
-        node_upload_job_submit(u, node_upload_check_run);
+        u->state = LOAD_CHECKING;
+        node_load_job_submit(u, node_load_check_run);
         return;
-    case UPLOAD_CHECKING:
-    case UPLOAD_REWRITING:
-    case UPLOAD_EXECUTING:
-        if (node_upload_hold(u))
-            upload_checked(u);
+    case LOAD_CHECKING:
+    case LOAD_REWRITING:
+    case LOAD_EXECUTING:
+        if (node_load_hold(u))
+            load_checked(u);
         return;
-    case UPLOAD_COPYING: /* a part was stored */
+    case LOAD_COPYING: /* a part was stored */
         if (u->copy.ticket)
             node_request_next_part(u->node, u->copy.ticket);
         else
             execute_start(u);
         return;
-    case UPLOAD_OFFERING:
-        upload_offered(u);
+    case LOAD_OFFERING:
+        load_offered(u);
         return;
-    case UPLOAD_SENDING:
-        if (node_upload_send(u))
-            node_upload_job_submit(u, node_upload_read_run);
+    case LOAD_SENDING:
+        if (node_load_send(u))
+            node_load_job_submit(u, node_load_read_run);
         return;
-    case UPLOAD_INSTALLING:
-    case UPLOAD_SNAPSHOT:
-    case UPLOAD_COMPLETING:
+    case LOAD_INSTALLING:
+    case LOAD_SNAPSHOT:
+    case LOAD_COMPLETING:
         if (u->in_flight == 0)
-            upload_installed(u);
+            load_installed(u);
         return;
-    case UPLOAD_WAITING:
-    case UPLOAD_CLOSING:
+    case LOAD_WAITING:
+    case LOAD_CLOSING:
         return;
     }
     UNREACHABLE();
 }
 
-void node_upload_progress(struct node_upload *u)
+void node_load_progress(struct node_load *u)
 {
-    const struct node_upload *first = u->node->uploads.at[u->place];
+    const struct node_load *first = u->node->loads.at[u->place];
 
     ASSERT(first == u || first->next == u);
-    if (u->state == UPLOAD_CLOSING || first != u)
+    if (u->state == LOAD_CLOSING || first != u)
         return;
     /* Otherwise done() of the job calls this function. */
     if (!u->over && !u->job_out)
-        upload_step(u);
-    if (u->over && u->state != UPLOAD_CLOSING)
-        upload_end(u);
+        load_step(u);
+    if (u->over && u->state != LOAD_CLOSING)
+        load_end(u);
 }
 
-void node_upload_start(struct node_upload *u)
+void node_load_start(struct node_load *u)
 {
-    ASSERT(!u->node->uploads.at[u->place]);
-    u->node->uploads.at[u->place] = u;
-    u->node->uploads.count++;
+    ASSERT(!u->node->loads.at[u->place]);
+    u->node->loads.at[u->place] = u;
+    u->node->loads.count++;
     if (u->node->phase != NODE_OPEN)
-        node_upload_fail(u, ERR_CANCELED, "the node is stopping");
+        node_load_fail(u, ERR_CANCELED, "the node is stopping");
     if (node_awaits_restore(u->node) && u->config.origin == 0)
-        node_upload_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
+        node_load_fail(u, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
     if (u->place > 0 && !u->over && u->config.origin == 0) /* a restore has the id */
-        node_upload_find(u);
-    node_upload_progress(u);
+        node_load_find(u);
+    node_load_progress(u);
 }
 
-void node_upload_stop(struct node *n)
+void node_load_stop(struct node *n)
 {
-    for (uint32_t i = 0; i < NODE_UPLOADS; i++) {
-        struct node_upload *u = n->uploads.at[i];
-        if (!u || u->state == UPLOAD_CLOSING)
+    for (uint32_t i = 0; i < NODE_LOADS; i++) {
+        struct node_load *u = n->loads.at[i];
+        if (!u || u->state == LOAD_CLOSING)
             continue;
-        const bool decides = u->state == UPLOAD_INSTALLING || u->state == UPLOAD_COMPLETING;
-        node_upload_over(u, ERR_CANCELED,
-                         decides ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
-                         "the node is stopping");
-        upload_end(u);
+        const bool decides = u->state == LOAD_INSTALLING || u->state == LOAD_COMPLETING;
+        node_load_over(u, ERR_CANCELED, decides ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+                       "the node is stopping");
+        load_end(u);
     }
 }

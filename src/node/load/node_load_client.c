@@ -6,33 +6,33 @@
 
 /* ---- suspended loads ------------------------------------------------------------------------- */
 
-static void upload_drop(struct node_upload *u)
+static void load_drop(struct node_load *u)
 {
     ASSERT(u->notified);
-    node_upload_fail(u, ERR_CANCELED, NULL);
+    node_load_fail(u, ERR_CANCELED, NULL);
     env_turn_schedule(&u->turn);
 }
 
 static void client_timer_fired(struct env_timer *t)
 {
-    struct node_upload *u = t->ctx;
+    struct node_load *u = t->ctx;
 
     ASSERT(u->client.suspended);
     if (u->notified)
-        upload_drop(u);
+        load_drop(u);
     else if (!u->over)
         u->config.taken(u->config.ctx);
 }
 
-static bool is_resumable_by(const struct node_upload *u, const struct node_upload_config *ask)
+static bool is_resumable_by(const struct node_load *u, const struct node_load_args *ask)
 {
     return u && u->config.resumable && ask->resumable && u->client.received > 0 && !u->over &&
-           u->state < UPLOAD_INSTALLING && slice_equal(u->config.user, ask->user) &&
+           u->state < LOAD_INSTALLING && slice_equal(u->config.user, ask->user) &&
            memcmp(u->config.sha256, ask->sha256, sizeof(ask->sha256)) == 0;
 }
 
-static int upload_resume(struct node_upload *u, const struct node_upload_config *ask,
-                         struct node_upload **out)
+static int load_resume(struct node_load *u, const struct node_load_args *ask,
+                       struct node_load **out)
 {
     if (!is_resumable_by(u, ask) || !u->notified || ask->offset != u->client.received)
         return ERR_NOT_FOUND;
@@ -40,45 +40,45 @@ static int upload_resume(struct node_upload *u, const struct node_upload_config 
         ask->bytes != u->config.bytes - u->client.received)
         return ERR_NOT_FOUND;
     ASSERT(u->client.suspended);
-    env_log(u->node->env, "load", "%scontinued at byte %llu", node_upload_label(u),
+    env_log(u->node->env, "load", "%scontinued at byte %llu", node_load_label(u),
             (unsigned long long)u->client.received);
     u->notified = false;
     u->config.ctx = ask->ctx;
     u->confirmed.ns = env_now_ns(u->node->env);
     env_timer_disarm(&u->client.timer);
-    if (u->state == UPLOAD_WAITING || u->last) /* otherwise taken() follows the running job */
+    if (u->state == LOAD_WAITING || u->last) /* otherwise taken() follows the running job */
         env_timer_arm(&u->client.timer, 0);
     *out = u;
     return 0;
 }
 
-/* Returns the place of the load of that database, or else a free one; NODE_UPLOADS: there is none. */
-static uint32_t place_find(const struct node *n, const struct node_upload_config *ask)
+/* Returns the place of the load of that database, or else a free one; NODE_LOADS: there is none. */
+static uint32_t place_find(const struct node *n, const struct node_load_args *ask)
 {
-    uint32_t place = NODE_UPLOADS;
+    uint32_t place = NODE_LOADS;
 
     if (ask->database.len == 0 || slice_equal_str(ask->database, WIRE_DEFAULT_DATABASE))
         return 0;
-    for (uint32_t i = NODE_UPLOADS - 1; i > 0; i--) {
-        const struct node_upload *u = n->uploads.at[i];
+    for (uint32_t i = NODE_LOADS - 1; i > 0; i--) {
+        const struct node_load *u = n->loads.at[i];
         if (!u)
             place = i;
-        else if (!ask->creates && !u->config.creates && !node_upload_lost_database(u) &&
+        else if (!ask->creates && !u->config.creates && !node_load_lost_database(u) &&
                  slice_equal(u->config.database, ask->database))
             return i;
     }
     return place;
 }
 
-uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *ask)
+uint64_t node_load_suspend(struct node *n, const struct node_load_args *ask)
 {
     const uint32_t place = place_find(n, ask);
-    struct node_upload *u = place < NODE_UPLOADS ? n->uploads.at[place] : NULL;
+    struct node_load *u = place < NODE_LOADS ? n->loads.at[place] : NULL;
 
     if (!is_resumable_by(u, ask))
         return 0;
     if (!u->notified) { /* this node has not noticed that the connection is broken */
-        node_upload_cancel(u);
+        node_load_cancel(u);
         u->config.done(u->config.ctx, ERR_BUSY, WIRE_OUTCOME_NOT_EXECUTED,
                        "another request has taken over this load", NULL);
     }
@@ -87,14 +87,14 @@ uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *as
 
 /* ---- functions for the client's request ------------------------------------------------------ */
 
-static void upload_turn(struct env_turn *t)
+static void load_turn(struct env_turn *t)
 {
-    node_upload_progress(t->ctx);
+    node_load_progress(t->ctx);
 }
 
-static void upload_poll(struct env_timer *t)
+static void load_poll(struct env_timer *t)
 {
-    node_upload_progress(t->ctx);
+    node_load_progress(t->ctx);
 }
 
 static void text_keep(struct slice *text, void *copy, size_t cap)
@@ -105,11 +105,10 @@ static void text_keep(struct slice *text, void *copy, size_t cap)
     text->data = copy;
 }
 
-int node_upload_begin(struct node *n, const struct node_upload_config *config,
-                      struct node_upload **out)
+int node_load_begin(struct node *n, const struct node_load_args *config, struct node_load **out)
 {
     const uint32_t place = place_find(n, config);
-    struct node_upload *former = place < NODE_UPLOADS ? n->uploads.at[place] : NULL;
+    struct node_load *former = place < NODE_LOADS ? n->loads.at[place] : NULL;
 
     ASSERT(!config->creates || (!config->resumable && !config->text));
     if (n->phase != NODE_OPEN)
@@ -117,14 +116,14 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
     if (config->creates && place == 0)
         return ERR_EXISTS;
     if (config->offset)
-        return upload_resume(former, config, out);
+        return load_resume(former, config, out);
     if (former && (!former->client.suspended || !former->notified || former->next))
         return ERR_BUSY;
-    if (place == NODE_UPLOADS)
+    if (place == NODE_LOADS)
         return ERR_FULL;
     if (config->bytes > LIMIT_LOAD_BYTES)
         return ERR_TOO_BIG;
-    struct node_upload *u = mem_zalloc(sizeof(*u));
+    struct node_load *u = mem_zalloc(sizeof(*u));
     if (!u)
         return ERR_NOMEM;
     u->node = n;
@@ -138,21 +137,21 @@ int node_upload_begin(struct node *n, const struct node_upload_config *config,
         env_random_u64(n->env) | UINT64_C(1) << 63 | 1; /* no generation, and no id of a VACUUM */
     u->logged_ns = env_now_ns(n->env);
     buf_init(&u->bytes, LIMIT_HTTP_BODY_BYTES);
-    env_turn_init(&u->turn, n->env, upload_turn, u);
-    env_timer_init(&u->timer, n->env, upload_poll, u);
-    node_upload_paths(n, place, u->body_path, u->pages_path, sizeof(u->body_path));
+    env_turn_init(&u->turn, n->env, load_turn, u);
+    env_timer_init(&u->timer, n->env, load_poll, u);
+    node_load_paths(n, place, u->body_path, u->pages_path, sizeof(u->body_path));
     env_timer_init(&u->client.timer, n->env, client_timer_fired, u);
     *out = u;
     if (former) {
         former->next = u;
-        upload_drop(former);
+        load_drop(former);
     } else {
-        node_upload_start(u);
+        node_load_start(u);
     }
     return 0;
 }
 
-void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
+void node_load_give(struct node_load *u, struct slice bytes, bool last)
 {
     if (u->over)
         return; /* done() will be called */
@@ -161,33 +160,33 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
     u->client.suspended = false;
     if (u->last) { /* it was suspended with the complete file */
         if (bytes.len > 0 || !last)
-            node_upload_fail(u, ERR_INVALID, "the body continues after the end of the file");
+            node_load_fail(u, ERR_INVALID, "the body continues after the end of the file");
         if (u->over || u->client.step_due)
             env_turn_schedule(&u->turn);
         return;
     }
-    ASSERT(u->state == UPLOAD_WAITING);
+    ASSERT(u->state == LOAD_WAITING);
     u->client.received += bytes.len;
     u->last = last;
     if (buf_append_slice(&u->bytes, bytes)) {
-        node_upload_fail(u, u->bytes.failed, NULL);
+        node_load_fail(u, u->bytes.failed, NULL);
         env_turn_schedule(&u->turn);
         return;
     }
-    u->state = UPLOAD_WRITING;
-    u->space.bytes_max = node_upload_bytes_max(u);
-    node_upload_job_submit(u, node_upload_write_run);
+    u->state = LOAD_WRITING;
+    u->space.bytes_max = node_load_bytes_max(u);
+    node_load_job_submit(u, node_load_write_run);
 }
 
-void node_upload_cancel(struct node_upload *u)
+void node_load_cancel(struct node_load *u)
 {
     u->notified = true;
-    if (u->state >= UPLOAD_INSTALLING)
+    if (u->state >= LOAD_INSTALLING)
         return;
     if (is_resumable_by(u, &u->config)) {
         u->client.suspended = true;
-        env_timer_arm(&u->client.timer, node_upload_interruption_ns(u));
+        env_timer_arm(&u->client.timer, node_load_interruption_ns(u));
     } else {
-        upload_drop(u);
+        load_drop(u);
     }
 }

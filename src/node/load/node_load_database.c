@@ -8,7 +8,7 @@
 
 enum { RENEW_HEARTBEATS = 10, ABANDONED_HEARTBEATS = 60, DROPS_MAX = 64 };
 
-struct node_request node_upload_request(const struct node_upload *u, enum wire_request_kind kind)
+struct node_request node_load_request(const struct node_load *u, enum wire_request_kind kind)
 {
     return (struct node_request){.f = {.kind = kind,
                                        .database = u->config.database,
@@ -22,17 +22,17 @@ struct node_request node_upload_request(const struct node_upload *u, enum wire_r
                                  .waits_while_connected = u->config.waits_while_connected};
 }
 
-static void fail(struct node_upload *u, int rc, const char *why)
+static void fail(struct node_load *u, int rc, const char *why)
 {
-    node_upload_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
+    node_load_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
     env_turn_schedule(&u->turn);
 }
 
-static void submitted(struct node_upload *u, int rc)
+static void submitted(struct node_load *u, int rc)
 {
     if (rc)
-        node_upload_over(
-            u, rc, u->state == UPLOAD_COMPLETING ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+        node_load_over(
+            u, rc, u->state == LOAD_COMPLETING ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
             NULL);
     else
         u->in_flight++;
@@ -40,7 +40,7 @@ static void submitted(struct node_upload *u, int rc)
 
 static void answered(void *ctx, const struct node_answer *a)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
 
     (void)a;
     if (!u)
@@ -65,8 +65,7 @@ static int change_submit(struct node *n, struct node_request r, const struct wir
     return rc;
 }
 
-static void change(struct node_upload *u, enum wire_catalog_operation operation,
-                   node_reply_fn *reply)
+static void change(struct node_load *u, enum wire_catalog_operation operation, node_reply_fn *reply)
 {
     struct wire_catalog_change c = {.operation = operation,
                                     .name = u->config.database,
@@ -78,12 +77,12 @@ static void change(struct node_upload *u, enum wire_catalog_operation operation,
         c.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
     }
     c.settings[WIRE_DATABASE_INCOMPLETE] = operation == WIRE_CATALOG_ALTER ? 0 : WIRE_BEING_CREATED;
-    submitted(u, change_submit(u->node, node_upload_request(u, WIRE_EXECUTE), &c, reply, u));
+    submitted(u, change_submit(u->node, node_load_request(u, WIRE_EXECUTE), &c, reply, u));
 }
 
 static void created(void *ctx, const struct node_answer *a)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
 
     answered(u, a);
     if (a->rc) {
@@ -97,18 +96,18 @@ static void created(void *ctx, const struct node_answer *a)
 
 static void completed(void *ctx, const struct node_answer *a)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
 
     answered(u, a);
     if (a->rc == 0)
         u->target.incomplete = false;
-    else if (node_upload_repeats(u, a))
-        u->again_ns = env_now_ns(u->node->env) + UPLOAD_AGAIN_MS * ENV_MS_NS;
+    else if (node_load_repeats(u, a))
+        u->again_ns = env_now_ns(u->node->env) + LOAD_AGAIN_MS * ENV_MS_NS;
     else /* an earlier attempt may have succeeded */
-        node_upload_over(u, a->rc, WIRE_OUTCOME_UNKNOWN, a->text);
+        node_load_over(u, a->rc, WIRE_OUTCOME_UNKNOWN, a->text);
 }
 
-void node_upload_complete(struct node_upload *u)
+void node_load_complete(struct node_load *u)
 {
     ASSERT(u->target.incomplete && u->in_flight == 0);
     if (env_now_ns(u->node->env) < u->again_ns)
@@ -117,7 +116,7 @@ void node_upload_complete(struct node_upload *u)
         change(u, WIRE_CATALOG_ALTER, completed);
 }
 
-void node_upload_drop_incomplete(struct node_upload *u)
+void node_load_drop_incomplete(struct node_load *u)
 {
     ASSERT(u->over && u->config.database_id != 0);
     u->target.incomplete = false;
@@ -128,7 +127,7 @@ void node_upload_drop_incomplete(struct node_upload *u)
 
 static void found(void *ctx, const struct node_answer *a)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
     const struct catalog_record *record = catalog_find_id(&u->node->catalog, a->database_id);
 
     answered(u, a);
@@ -144,9 +143,9 @@ static void found(void *ctx, const struct node_answer *a)
         u->config.database_id = a->database_id;
 }
 
-void node_upload_find(struct node_upload *u)
+void node_load_find(struct node_load *u)
 {
-    struct node_request r = node_upload_request(u, WIRE_QUERY);
+    struct node_request r = node_load_request(u, WIRE_QUERY);
 
     r.finds = true;
     r.f.level = WIRE_LEVEL_LINEARIZABLE;
@@ -157,24 +156,24 @@ void node_upload_find(struct node_upload *u)
         submitted(u, node_submit(u->node, &r, found, u, NULL));
 }
 
-bool node_upload_lost_database(const struct node_upload *u)
+bool node_load_lost_database(const struct node_load *u)
 {
     const struct catalog *c = &u->node->catalog;
     const struct catalog_record *record = catalog_find(c, u->config.database);
     const uint64_t id = u->config.database_id;
 
-    return u->state != UPLOAD_FINDING && id != 0 && id <= c->index &&
+    return u->state != LOAD_FINDING && id != 0 && id <= c->index &&
            (!record || record->database.id != id);
 }
 
-static uint64_t setting(const struct node_upload *u, enum wire_database_setting which)
+static uint64_t setting(const struct node_load *u, enum wire_database_setting which)
 {
     const struct catalog_record *record = catalog_find_id(&u->node->catalog, u->config.database_id);
 
     return (record ? record->database.settings : u->config.settings)[which];
 }
 
-uint64_t node_upload_statement_ns(const struct node_upload *u)
+uint64_t node_load_statement_ns(const struct node_load *u)
 {
     const uint64_t node_ns = u->node->config.write_timeout_ns;
     const uint64_t database_ms = setting(u, WIRE_DATABASE_STATEMENT_MS);
@@ -187,7 +186,7 @@ uint64_t node_upload_statement_ns(const struct node_upload *u)
 }
 
 /* Only the leader enforces the exact size limit. A dump can be much larger than its database. */
-uint64_t node_upload_bytes_max(const struct node_upload *u)
+uint64_t node_load_bytes_max(const struct node_load *u)
 {
     enum { FACTOR = 16 };
     const uint64_t limit = setting(u, WIRE_DATABASE_MAX_BYTES);
@@ -199,7 +198,7 @@ uint64_t node_upload_bytes_max(const struct node_upload *u)
                                                           : LIMIT_LOAD_BYTES;
 }
 
-bool node_upload_fork_is_too_large(const struct node_upload *u)
+bool node_load_fork_is_too_large(const struct node_load *u)
 {
     const uint64_t limit = setting(u, WIRE_DATABASE_MAX_BYTES);
 
@@ -207,7 +206,7 @@ bool node_upload_fork_is_too_large(const struct node_upload *u)
            u->written >= limit + WIRE_PAGE_BYTES;
 }
 
-bool node_upload_hold(struct node_upload *u)
+bool node_load_hold(struct node_load *u)
 {
     struct node *n = u->node;
     struct catalog_record *record = catalog_find_id(&n->catalog, u->config.database_id);
@@ -232,28 +231,28 @@ bool node_upload_hold(struct node_upload *u)
     return false;
 }
 
-static struct node_upload *upload_of(const struct database *d)
+static struct node_load *load_of(const struct database *d)
 {
-    const struct node_uploads *all = &d->node->uploads;
+    const struct node_loads *all = &d->node->loads;
 
-    for (uint32_t i = 0; all->count > 0 && i < NODE_UPLOADS; i++)
+    for (uint32_t i = 0; all->count > 0 && i < NODE_LOADS; i++)
         if (all->at[i] && all->at[i]->database == d)
             return all->at[i];
     return NULL;
 }
 
-bool node_upload_needs_place(const struct database *d)
+bool node_load_needs_place(const struct database *d)
 {
-    const struct node_upload *u = upload_of(d);
+    const struct node_load *u = load_of(d);
 
-    return u && !u->over && u->state != UPLOAD_EXECUTING;
+    return u && !u->over && u->state != LOAD_EXECUTING;
 }
 
-void node_upload_end_turn(const struct database *d)
+void node_load_end_turn(const struct database *d)
 {
-    struct node_upload *u = upload_of(d);
+    struct node_load *u = load_of(d);
 
-    if (u && !u->over && u->state == UPLOAD_EXECUTING)
+    if (u && !u->over && u->state == LOAD_EXECUTING)
         fail(u, ERR_FULL,
              "the load has kept its database open for too long while other databases waited "
              "(-db-max-open), try again");
@@ -267,13 +266,13 @@ static bool has_passed(const struct node *n, uint64_t since_ns, uint64_t heartbe
            heartbeats * n->config.heartbeat_timeout_ms;
 }
 
-static void renew(struct node_upload *u)
+static void renew(struct node_load *u)
 {
     const struct wire_catalog_change c = {
         .operation = WIRE_CATALOG_ALTER, .name = u->config.database, .id = u->config.database_id};
 
     u->target.renewed_ns = env_now_ns(u->node->env);
-    (void)change_submit(u->node, node_upload_request(u, WIRE_EXECUTE), &c, answered, NULL);
+    (void)change_submit(u->node, node_load_request(u, WIRE_EXECUTE), &c, answered, NULL);
 }
 
 /* The next search repeats a drop that fails. */
@@ -301,17 +300,17 @@ static void abandoned_drop(struct node *n, uint64_t index)
     }
 }
 
-void node_upload_check_catalog(struct node *n)
+void node_load_check_catalog(struct node *n)
 {
-    struct node_uploads *all = &n->uploads;
+    struct node_loads *all = &n->loads;
     const bool same_term = all->searched.term == n->view.hard.term;
 
-    for (uint32_t i = 1; all->count > 0 && i < NODE_UPLOADS; i++) {
-        struct node_upload *u = all->at[i];
+    for (uint32_t i = 1; all->count > 0 && i < NODE_LOADS; i++) {
+        struct node_load *u = all->at[i];
         if (!u || u->over)
             continue;
         /* Only its reply tells the outcome of an installation. */
-        if (u->state < UPLOAD_INSTALLING && node_upload_lost_database(u))
+        if (u->state < LOAD_INSTALLING && node_load_lost_database(u))
             fail(u, ERR_NO_DATABASE, "the database was dropped or renamed during the load");
         else if (u->target.incomplete && u->config.creates &&
                  has_passed(n, u->target.renewed_ns, RENEW_HEARTBEATS))

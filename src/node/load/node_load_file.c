@@ -10,7 +10,7 @@ enum { SPACE_CHECK_BYTES = 16 * 1024 * 1024, GUNZIP_BYTES = 256 * 1024 };
 
 #define FILE_PREFIX "rqlite-load-"
 
-void node_upload_paths(const struct node *n, uint32_t place, char *body, char *pages, size_t cap)
+void node_load_paths(const struct node *n, uint32_t place, char *body, char *pages, size_t cap)
 {
     /* "%.0u" prints nothing for 0. */
     (void)snprintf(body, cap, "%s/" FILE_PREFIX "body%.0u", n->dir, place);
@@ -21,7 +21,7 @@ static void files_remove(const struct node *n, uint32_t place)
 {
     char body[DB_PATH_MAX + 32], pages[DB_PATH_MAX + 32];
 
-    node_upload_paths(n, place, body, pages, sizeof(body));
+    node_load_paths(n, place, body, pages, sizeof(body));
     /* If this fails, the file is removed before the next load. */
     (void)!env_file_remove(n->env, body);
     (void)!env_file_remove(n->env, pages);
@@ -32,12 +32,12 @@ static void leftover_note(void *found, const char *name)
     *(bool *)found |= slice_begins_with(slice_str(name), FILE_PREFIX);
 }
 
-void node_upload_remove_leftovers(struct node *n)
+void node_load_remove_leftovers(struct node *n)
 {
     bool found = false;
 
     if (env_dir_list(n->env, n->dir, leftover_note, &found) || found)
-        for (uint32_t place = 0; place < NODE_UPLOADS; place++)
+        for (uint32_t place = 0; place < NODE_LOADS; place++)
             files_remove(n, place);
 }
 
@@ -45,15 +45,15 @@ struct offer_paths {
     char dir[DB_PATH_MAX + 32], file[DB_PATH_MAX + 96];
 };
 
-static void offer_paths_get(const struct node_upload *u, struct offer_paths *out)
+static void offer_paths_get(const struct node_load *u, struct offer_paths *out)
 {
     (void)snprintf(out->dir, sizeof(out->dir), "%s/snapshot", u->database->dir);
     snapshot_load_offer_path(out->dir, u->id, out->file, sizeof(out->file));
 }
 
-void node_upload_close_run(struct env_job *job)
+void node_load_close_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
     struct offer_paths offer;
 
     env_file_close(u->file);
@@ -66,7 +66,7 @@ void node_upload_close_run(struct env_job *job)
 }
 
 /* Checks if the disk has space for so many bytes more. */
-static int space_check(struct node_upload *u, uint64_t bytes)
+static int space_check(struct node_load *u, uint64_t bytes)
 {
     /* A load leaves a third of what it has taken to the other databases (catalog_share_allows). */
     const bool shares = atomic_load(&u->node->first_database_index) != 0;
@@ -85,9 +85,9 @@ static int space_check(struct node_upload *u, uint64_t bytes)
                    (unsigned long long)(need >> 20), (unsigned long long)(free_bytes >> 20));
 }
 
-void node_upload_open_run(struct env_job *job)
+void node_load_open_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
 
     ASSERT(!u->file);
     (void)SHA256_Init(&u->client.sha256);
@@ -101,7 +101,7 @@ void node_upload_open_run(struct env_job *job)
 }
 
 /* Writes at the end of u->file. Zeros up to the end of a page, or of the bytes, become a hole. */
-static int sparse_write(struct node_upload *u, struct slice bytes)
+static int sparse_write(struct node_load *u, struct slice bytes)
 {
     size_t from = 0;
     int rc = 0;
@@ -124,7 +124,7 @@ static int sparse_write(struct node_upload *u, struct slice bytes)
 }
 
 /* Appends bytes to u->file. They no longer count as free space. */
-static void file_append(struct node_upload *u, struct slice bytes)
+static void file_append(struct node_load *u, struct slice bytes)
 {
     ASSERT(u->written <= LIMIT_LOAD_BYTES);
     ASSERT(u->space.checked <= u->written);
@@ -143,7 +143,7 @@ static void file_append(struct node_upload *u, struct slice bytes)
                       err_text_of(u->rc));
 }
 
-static void decompress(struct node_upload *u, struct slice bytes)
+static void decompress(struct node_load *u, struct slice bytes)
 {
     struct buf plain;
 
@@ -162,18 +162,18 @@ static void decompress(struct node_upload *u, struct slice bytes)
 }
 
 /* Returns false if these are the last bytes, and the file is not the announced one. */
-static bool digest_add(struct node_upload *u, struct slice bytes)
+static bool digest_add(struct node_load *u, struct slice bytes)
 {
-    uint8_t digest[NODE_UPLOAD_SHA256_BYTES];
+    uint8_t digest[NODE_LOAD_SHA256_BYTES];
 
     (void)SHA256_Update(&u->client.sha256, bytes.data, bytes.len);
     return !u->last || (SHA256_Final(digest, &u->client.sha256) == 1 &&
                         memcmp(digest, u->config.sha256, sizeof(digest)) == 0);
 }
 
-void node_upload_write_run(struct env_job *job)
+void node_load_write_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
     struct slice bytes = buf_slice(&u->bytes);
 
     ASSERT(u->file);
@@ -188,7 +188,7 @@ void node_upload_write_run(struct env_job *job)
 }
 
 /* Reads len bytes of u->file into u->bytes. */
-static void file_read(struct node_upload *u, uint64_t offset, size_t len)
+static void file_read(struct node_load *u, uint64_t offset, size_t len)
 {
     size_t got = 0;
 
@@ -209,7 +209,7 @@ static void file_read(struct node_upload *u, uint64_t offset, size_t len)
         buf_commit(&u->bytes, len);
 }
 
-static struct db_import_limits limits_of(const struct node_upload *u)
+static struct db_import_limits limits_of(const struct node_load *u)
 {
     const uint64_t room = u->total + u->space.spare_bytes;
 
@@ -220,16 +220,16 @@ static struct db_import_limits limits_of(const struct node_upload *u)
                                      .canceled = &u->canceled};
 }
 
-static int deleted_erase(struct node_upload *u)
+static int deleted_erase(struct node_load *u)
 {
     const struct db_erase erase = {.path = u->body_path, .limits = limits_of(u)};
 
     return db_erase_deleted(u->node->env, &erase, &u->file_facts.bytes, &u->why);
 }
 
-void node_upload_check_run(struct env_job *job)
+void node_load_check_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
     const struct slice magic = slice_str("SQLite format");
 
     ASSERT(u->last);
@@ -250,9 +250,9 @@ void node_upload_check_run(struct env_job *job)
     u->total = u->file_facts.bytes;
 }
 
-void node_upload_copy_run(struct env_job *job)
+void node_load_copy_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
 
     ASSERT(u->copy.index > 0);
     if (!u->file)
@@ -262,9 +262,9 @@ void node_upload_copy_run(struct env_job *job)
         file_append(u, buf_slice(&u->bytes));
 }
 
-void node_upload_execute_run(struct env_job *job)
+void node_load_execute_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
 
     ASSERT(!u->pass_text);
     env_file_close(u->file);
@@ -281,9 +281,9 @@ void node_upload_execute_run(struct env_job *job)
     (void)!env_file_remove(u->node->env, u->body_path);
 }
 
-void node_upload_rewrite_run(struct env_job *job)
+void node_load_rewrite_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
 
     ASSERT(!u->is_text);
     u->rc = space_check(u, u->total);
@@ -298,7 +298,7 @@ void node_upload_rewrite_run(struct env_job *job)
 }
 
 /* Gives the file the exact bytes that the stored snapshot expects, durably. */
-static int file_prepare(struct node_upload *u, const char *path)
+static int file_prepare(struct node_load *u, const char *path)
 {
     enum { LOCK_PAGE_AT = 0x40000000 }; /* https://sqlite.org/fileformat2.html §1.4 */
     static const uint8_t zeros[WIRE_PAGE_BYTES];
@@ -317,9 +317,9 @@ static int file_prepare(struct node_upload *u, const char *path)
     return rc;
 }
 
-void node_upload_offer_run(struct env_job *job)
+void node_load_offer_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
     struct env *e = u->node->env;
     const char *path = u->is_text || u->file_facts.rewrite ? u->pages_path : u->body_path;
     struct offer_paths offer;
@@ -338,9 +338,9 @@ void node_upload_offer_run(struct env_job *job)
     u->rc = rc ? err_set(&u->why, rc, "%.400s: %s", path, err_text_of(rc)) : 0;
 }
 
-void node_upload_read_run(struct env_job *job)
+void node_load_read_run(struct env_job *job)
 {
-    struct node_upload *u = LIST_ENTRY(job, struct node_upload, job);
+    struct node_load *u = LIST_ENTRY(job, struct node_load, job);
     uint64_t left = u->total - u->sent;
     size_t max = (size_t)LIMIT_LOAD_WINDOW * u->node->config.load.chunk_bytes,
            len = left < max ? (size_t)left : max;

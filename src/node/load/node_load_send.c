@@ -11,7 +11,7 @@ enum { INSTALL_BYTES_PER_MS = 10 * 1024, INTERRUPTION_MS = 15 * 60 * 1000 };
 
 /* ---- the outcome ----------------------------------------------------------------------------- */
 
-void node_upload_notify(struct node_upload *u)
+void node_load_notify(struct node_load *u)
 {
     ASSERT(u->over);
     if (u->notified)
@@ -26,7 +26,7 @@ void node_upload_notify(struct node_upload *u)
 
 /* done() is called when the next load may start, or at once if it would otherwise wait for other
  * nodes. A failed creation first frees its name. */
-void node_upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, const char *why)
+void node_load_over(struct node_load *u, int rc, enum wire_outcome outcome, const char *why)
 {
     if (u->over)
         return;
@@ -37,12 +37,12 @@ void node_upload_over(struct node_upload *u, int rc, enum wire_outcome outcome, 
     (void)snprintf(u->result.message, sizeof(u->result.message), "%s",
                    why && why[0] != '\0' ? why : err_text_of(rc));
     if (u->in_flight > 0 && !u->config.creates)
-        node_upload_notify(u);
+        node_load_notify(u);
 }
 
-void node_upload_fail(struct node_upload *u, int rc, const char *why)
+void node_load_fail(struct node_load *u, int rc, const char *why)
 {
-    node_upload_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
+    node_load_over(u, rc, WIRE_OUTCOME_NOT_EXECUTED, why);
 }
 
 static void dropped(void *ctx, const struct node_answer *a)
@@ -52,10 +52,10 @@ static void dropped(void *ctx, const struct node_answer *a)
 }
 
 /* Drops the chunks of a failed load, so that they do not stay until they expire. */
-void node_upload_drop_chunks(const struct node_upload *u)
+void node_load_drop_chunks(const struct node_load *u)
 {
     const struct wire_load load = {.id = u->id};
-    struct node_request r = node_upload_request(u, WIRE_LOAD);
+    struct node_request r = node_load_request(u, WIRE_LOAD);
     struct buf payload;
 
     r.f.further = true;
@@ -71,7 +71,7 @@ void node_upload_drop_chunks(const struct node_upload *u)
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
-static void leader_lost(struct node_upload *u)
+static void leader_lost(struct node_load *u)
 {
     enum { RECENT_S = 30 };
     const struct node *n = u->node;
@@ -89,10 +89,10 @@ static void leader_lost(struct node_upload *u)
     (void)err_set(
         &why, ERR_NOT_READY,
         "store not ready: the leader was lost during the load, and nothing was loaded; %s", cause);
-    node_upload_fail(u, ERR_NOT_READY, why.text);
+    node_load_fail(u, ERR_NOT_READY, why.text);
 }
 
-uint64_t node_upload_interruption_ns(const struct node_upload *u)
+uint64_t node_load_interruption_ns(const struct node_load *u)
 {
     const bool shorter = !u->config.waits_while_connected && u->config.timeout_ms < INTERRUPTION_MS;
 
@@ -101,7 +101,7 @@ uint64_t node_upload_interruption_ns(const struct node_upload *u)
 
 /* A fork and a restore get exactly the settings of their source. Any other file only brings those
  * that were decided for it, so that a backup of `default` does not switch foreign keys off. */
-static struct wire_settings settings_of(const struct node_upload *u)
+static struct wire_settings settings_of(const struct node_load *u)
 {
     const bool is_copy = u->config.checks == DB_IMPORT_HEADER;
     struct wire_settings s = u->file_facts.settings;
@@ -113,16 +113,16 @@ static struct wire_settings settings_of(const struct node_upload *u)
     return s;
 }
 
-bool node_upload_repeats(const struct node_upload *u, const struct node_answer *a)
+bool node_load_repeats(const struct node_load *u, const struct node_answer *a)
 {
     /* The next leader begins its own automatic restore. */
     if ((u->notified && !u->client.suspended) || u->config.origin ||
-        env_now_ns(u->node->env) - u->confirmed.ns >= node_upload_interruption_ns(u))
+        env_now_ns(u->node->env) - u->confirmed.ns >= node_load_interruption_ns(u))
         return false;
     if (a->rc == 0)
-        return u->flow != UPLOAD_ALONE;
+        return u->flow != LOAD_ALONE;
     /* A second first chunk could revive a load after another one has overwritten its file. */
-    if ((u->confirmed.bytes == 0 || u->state == UPLOAD_INSTALLING) &&
+    if ((u->confirmed.bytes == 0 || u->state == LOAD_INSTALLING) &&
         !wire_changed_nothing(a->outcome))
         return false;
     return a->rc == ERR_NO_LEADER || a->rc == ERR_NOT_LEADER || a->rc == ERR_LEADERSHIP_LOST ||
@@ -131,25 +131,25 @@ bool node_upload_repeats(const struct node_upload *u, const struct node_answer *
 }
 
 /* Chunks are accepted without gaps, so it does not matter which of the pending ones this was. */
-static void proposal_confirmed(struct node_upload *u)
+static void proposal_confirmed(struct node_load *u)
 {
     const uint64_t next = u->confirmed.bytes + u->node->config.load.chunk_bytes;
 
     u->confirmed.bytes = next < u->total ? next : u->total;
     u->confirmed.ns = env_now_ns(u->node->env);
     ASSERT(u->confirmed.bytes <= u->sent);
-    if (u->flow == UPLOAD_ALONE)
-        u->flow = UPLOAD_PIPELINED;
+    if (u->flow == LOAD_ALONE)
+        u->flow = LOAD_PIPELINED;
 }
 
 static void proposal_answered(void *ctx, const struct node_answer *a)
 {
-    struct node_upload *u = ctx;
+    struct node_load *u = ctx;
     char message[WIRE_TEXT_MAX + 1] = "";
     struct slice error = a->rc ? slice_of(NULL, 0) : u->node->config.codec->error_of(a->body);
 
     ASSERT(u->in_flight > 0);
-    ASSERT(u->state == UPLOAD_SENDING || u->state == UPLOAD_INSTALLING);
+    ASSERT(u->state == LOAD_SENDING || u->state == LOAD_INSTALLING);
     u->in_flight--;
     if (a->served_by) {
         (void)snprintf(u->result.served_text, sizeof(u->result.served_text), "%s", a->served_by);
@@ -159,28 +159,28 @@ static void proposal_answered(void *ctx, const struct node_answer *a)
         (void)snprintf(message, sizeof(message), "%.*s", (int)error.len, (const char *)error.data);
     if (a->rc == 0 && error.len == 0) {
         proposal_confirmed(u);
-    } else if (node_upload_repeats(u, a)) {
-        u->state = UPLOAD_SENDING;
-        u->flow = UPLOAD_REWINDING;
-        u->again_ns = env_now_ns(u->node->env) + UPLOAD_AGAIN_MS * ENV_MS_NS;
-    } else if (a->rc && u->state == UPLOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
-        node_upload_over(u, a->rc, a->outcome, a->text);
+    } else if (node_load_repeats(u, a)) {
+        u->state = LOAD_SENDING;
+        u->flow = LOAD_REWINDING;
+        u->again_ns = env_now_ns(u->node->env) + LOAD_AGAIN_MS * ENV_MS_NS;
+    } else if (a->rc && u->state == LOAD_INSTALLING && !wire_changed_nothing(a->outcome)) {
+        node_load_over(u, a->rc, a->outcome, a->text);
     } else if (a->rc == ERR_NO_LEADER || a->rc == ERR_LEADERSHIP_LOST) {
         leader_lost(u);
     } else if (a->rc) {
-        node_upload_fail(u, a->rc, a->text);
+        node_load_fail(u, a->rc, a->text);
     } else {
-        node_upload_fail(u, ERR_INVALID, message);
+        node_load_fail(u, ERR_INVALID, message);
     }
     /* In a later turn: this function can run while other requests are being failed. */
     env_turn_schedule(&u->turn);
 }
 
-static void propose(struct node_upload *u, enum wire_cmd_kind kind, struct wire_load load)
+static void propose(struct node_load *u, enum wire_cmd_kind kind, struct wire_load load)
 {
     bool first = kind == WIRE_CMD_LOAD_CHUNK && load.at == 0;
     struct buf payload;
-    struct node_request r = node_upload_request(u, WIRE_LOAD);
+    struct node_request r = node_load_request(u, WIRE_LOAD);
 
     ASSERT(!u->over);
     ASSERT(u->in_flight < LIMIT_LOAD_WINDOW);
@@ -199,17 +199,17 @@ static void propose(struct node_upload *u, enum wire_cmd_kind kind, struct wire_
     if (rc == 0)
         return;
     u->in_flight--;
-    node_upload_fail(u, rc, NULL);
+    node_load_fail(u, rc, NULL);
 }
 
-static void chunk_send(struct node_upload *u)
+static void chunk_send(struct node_load *u)
 {
     const struct slice rest = buf_slice(&u->bytes);
     const size_t max = u->node->config.load.chunk_bytes;
     const struct wire_load load = {
         .id = u->id, .at = u->sent, .bytes = slice_of(rest.data, rest.len < max ? rest.len : max)};
 
-    ASSERT(u->state == UPLOAD_SENDING);
+    ASSERT(u->state == LOAD_SENDING);
     ASSERT(load.bytes.len <= u->total - u->sent);
     u->sent += load.bytes.len;
     propose(u, WIRE_CMD_LOAD_CHUNK, load);
@@ -217,17 +217,17 @@ static void chunk_send(struct node_upload *u)
     buf_consume(&u->bytes, load.bytes.len);
 }
 
-static bool is_ahead(struct node_upload *u)
+static bool is_ahead(struct node_load *u)
 {
     bool ahead = load_pace_awaits_snapshot(u->database);
 
     if (ahead && !env_timer_armed(&u->timer))
-        env_timer_arm(&u->timer, UPLOAD_POLL_MS * ENV_MS_NS);
+        env_timer_arm(&u->timer, LOAD_POLL_MS * ENV_MS_NS);
     return ahead;
 }
 
 /* Returns false while it is too early. */
-static bool upload_rewind(struct node_upload *u)
+static bool load_rewind(struct node_load *u)
 {
     if (u->in_flight > 0)
         return false;
@@ -235,19 +235,19 @@ static bool upload_rewind(struct node_upload *u)
         env_timer_arm_at(&u->timer, u->again_ns);
         return false;
     }
-    u->flow = UPLOAD_ALONE;
+    u->flow = LOAD_ALONE;
     u->sent = u->confirmed.bytes;
     buf_truncate(&u->bytes, 0);
     return true;
 }
 
-bool node_upload_send(struct node_upload *u)
+bool node_load_send(struct node_load *u)
 {
-    const uint32_t window = u->flow == UPLOAD_PIPELINED ? LIMIT_LOAD_WINDOW : 1;
+    const uint32_t window = u->flow == LOAD_PIPELINED ? LIMIT_LOAD_WINDOW : 1;
 
     ASSERT(!u->job_out);
     ASSERT(u->sent <= u->total);
-    if (u->flow == UPLOAD_REWINDING && !upload_rewind(u))
+    if (u->flow == LOAD_REWINDING && !load_rewind(u))
         return false;
     /* Chunks that are proposed together share their messages, syncs and jobs. */
     if (buf_len(&u->bytes) > 0 && u->in_flight == 0 && !is_ahead(u))
@@ -259,7 +259,7 @@ bool node_upload_send(struct node_upload *u)
         return true;
     if (u->sent == u->total && u->in_flight == 0) {
         ASSERT(u->confirmed.bytes == u->total);
-        u->flow = UPLOAD_ALONE;
+        u->flow = LOAD_ALONE;
         const struct wire_load load = {.id = u->id,
                                        .origin = u->config.origin,
                                        .at = u->total,
@@ -269,7 +269,7 @@ bool node_upload_send(struct node_upload *u)
                                        .settings = settings_of(u),
                                        .index_build = u->file_facts.index_build,
                                        .if_index = u->copy.index};
-        u->state = UPLOAD_INSTALLING;
+        u->state = LOAD_INSTALLING;
         propose(u, WIRE_CMD_LOAD_INSTALL, load);
     }
     return false;

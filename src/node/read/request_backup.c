@@ -310,7 +310,7 @@ static bool has_share(const struct database *d, const struct wire_backup *want)
                                        n->config.limits.backups) &&
                (want->format != WIRE_BACKUP_VACUUM || d->read.client_backups.vacuumed == 0);
     case WIRE_BACKUP_FOR_LOAD:
-        return running < NODE_UPLOADS;
+        return running < NODE_LOADS;
     case WIRE_BACKUP_FOR_STORE:
         return running == 0;
     }

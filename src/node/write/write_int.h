@@ -134,7 +134,7 @@ struct writer_holder {
     uint64_t transaction;       /* the one that holds the writer; 0: none */
     uint64_t began_ns, idle_ns; /* its first job; the end of its last one */
     uint64_t alive_ns;          /* the last HOLD of its program */
-    uint64_t upload_until_ns;   /* not 0: its program has begun to send the pages */
+    uint64_t sending_until_ns;  /* not 0: its program has begun to send the pages */
     bool of_program;
     /* Not 0: after this transaction, the next one of its group gets the writer first. It is the
      * transaction before the holder if that has got the writer in this way. */

@@ -17,8 +17,8 @@ static const char idle_text[] =
     "the transaction was rolled back: it was idle while other writes waited (-tx-lock-idle)";
 static const char long_text[] = "the transaction was rolled back: other writes waited too long for "
                                 "it (-tx-lock-timeout)";
-static const char upload_text[] = "the transaction was rolled back: sending its pages took longer "
-                                  "than a write may (-db-write-timeout)";
+static const char sending_text[] = "the transaction was rolled back: sending its pages took longer "
+                                   "than a write may (-db-write-timeout)";
 static const char abandoned_text[] =
     "the transaction was rolled back: it was idle for too long (-tx-timeout of the leader)";
 static const char renamed_text[] = "the transaction was rolled back: its database was renamed";
@@ -116,9 +116,9 @@ void writer_holder_dispatch(struct request_pending *req)
     } else if (step == WIRE_STEP_BEGIN) {
         request_write_queue(req, &holder->waiting);
     } else if (holds && !holder->ending) {
-        if (of_program && holder->upload_until_ns == 0) {
+        if (of_program && holder->sending_until_ns == 0) {
             const uint64_t ns = request_quota_deadline(req, d->node->config.write_timeout_ns);
-            holder->upload_until_ns = ns ? ns : UINT64_MAX;
+            holder->sending_until_ns = ns ? ns : UINT64_MAX;
         }
         request_write_queue(req, &holder->steps);
     } else if (step == WIRE_STEP_COMMIT && (of_program || wire_cmd_must_log(req->args.f.payload))) {
@@ -140,7 +140,7 @@ void writer_holder_begin(struct database *d, const struct db_write *first)
     ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
     holder->transaction = first->transaction;
     holder->of_program = first->of_program;
-    holder->upload_until_ns = 0;
+    holder->sending_until_ns = 0;
     holder->began_ns = holder->idle_ns = env_now_ns(d->env);
 }
 
@@ -204,13 +204,13 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
     const struct writer_holder *holder = &d->write.holder;
     const struct writer *writer = &d->write.writer;
     const uint64_t hold_ns = d->node->config.transaction.hold_ms * ENV_MS_NS;
-    uint64_t upload_ns = holder->upload_until_ns;
+    uint64_t sending_ns = holder->sending_until_ns;
 
-    if (upload_ns && writer->state == WRITER_RUNNING && writer->writes[0].step == WIRE_STEP_COMMIT)
+    if (sending_ns && writer->state == WRITER_RUNNING && writer->writes[0].step == WIRE_STEP_COMMIT)
         return UINT64_MAX; /* the job has its own limit */
-    if (idle && holder->idle_ns + hold_ns < upload_ns)
-        upload_ns = holder->idle_ns + hold_ns;
-    return upload_ns > holder->began_ns + hold_ns ? upload_ns : holder->began_ns + hold_ns;
+    if (idle && holder->idle_ns + hold_ns < sending_ns)
+        sending_ns = holder->idle_ns + hold_ns;
+    return sending_ns > holder->began_ns + hold_ns ? sending_ns : holder->began_ns + hold_ns;
 }
 
 /* Ends the transaction, and keeps the reason for its next request. */
@@ -270,8 +270,8 @@ void writer_holder_check(struct database *d)
              idle_ns < long_ns ? "it was idle" : "it stayed open");
     if (idle_ns < long_ns)
         limit_exceeded(d, idle_text);
-    else if (long_ns == holder->upload_until_ns)
-        limit_exceeded(d, upload_text);
+    else if (long_ns == holder->sending_until_ns)
+        limit_exceeded(d, sending_text);
     else
         limit_exceeded(d, long_text);
     unreachable_waiters_fail(d);

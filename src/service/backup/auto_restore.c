@@ -77,7 +77,7 @@ struct auto_restore {
     bool has_checksum;      /* the backup was compressed or encrypted */
     uint64_t origin;        /* see struct wire_load */
 
-    struct node_upload *upload;
+    struct node_load *upload;
     uint64_t began_ns, progress_ns;
     uint64_t term;           /* of the last attempt to load or to transfer leadership */
     uint32_t failures;       /* of loads in that term */
@@ -275,7 +275,7 @@ static int file_check(struct auto_restore *r, struct err_text *why)
 }
 
 /* Validates a database file before a cluster is created for it. Any other content is left to
- * node_upload, which loads it as SQL text. */
+ * node_load, which loads it as SQL text. */
 static int examine(struct auto_restore *r, struct err_text *why)
 {
     struct env_file_facts file = {.size = 0};
@@ -545,7 +545,7 @@ static void load(struct auto_restore *r, const struct node_status *status)
 {
     const struct others *o = &r->others;
     const struct wire_database *d = other_loading(r);
-    const struct node_upload_config ask = {
+    const struct node_load_args ask = {
         .database = slice_str(d ? d->name : ""),
         .database_id = d ? o->id : 0,
         .boot = !d && status->member_count == 1,
@@ -563,7 +563,7 @@ static void load(struct auto_restore *r, const struct node_status *status)
     memcpy(r->load_path, r->path, sizeof(r->path));
     if (d)
         archive_restore_path(r->config.dir, d->id, r->load_path, sizeof(r->load_path));
-    int rc = node_upload_begin(r->node, &ask, &r->upload);
+    int rc = node_load_begin(r->node, &ask, &r->upload);
     if (rc == 0) {
         if (!d)
             env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
@@ -579,11 +579,11 @@ static void part_read(void *ctx)
     struct auto_restore *r = ctx;
     if (r->upload && r->task.rc == 0) {
         objstore_progress(r->env, &r->progress_ns, "passed to the node", r->given, r->load_bytes);
-        node_upload_give(r->upload, buf_slice(&r->part), r->given >= r->load_bytes);
+        node_load_give(r->upload, buf_slice(&r->part), r->given >= r->load_bytes);
         return;
     }
     if (r->upload) { /* else the load has failed during the read */
-        node_upload_cancel(r->upload);
+        node_load_cancel(r->upload);
         r->upload = NULL;
         load_failed(r, err_text_of(r->task.rc));
     }
@@ -825,7 +825,7 @@ int auto_restore_start(struct env *e, const struct auto_restore_config *config,
 void auto_restore_node(struct auto_restore *r, struct node *n)
 {
     if (!n && r->upload) {
-        node_upload_cancel(r->upload);
+        node_load_cancel(r->upload);
         r->upload = NULL;
     }
     if (!n && r->others.ticket) {

@@ -1,6 +1,6 @@
 /* past_restore.c — restores one database of a running cluster:
  *
- *   rebuild it as a file ─► read a part ⇄ pass it to node_upload ─► remove the file ─► reply */
+ *   rebuild it as a file ─► read a part ⇄ pass it to node_load ─► remove the file ─► reply */
 #include <rq/backup/past_restore.h>
 
 #include <rq/archive.h>
@@ -35,7 +35,7 @@ struct past_restore {
     atomic_bool over;     /* the result is final, and nothing more begins */
     struct api_past past; /* load.done NULL: nobody waits */
     struct buf texts;     /* of `past` */
-    struct node_upload *upload;
+    struct node_load *upload;
     int rc;
     enum wire_outcome outcome;
     struct err_text why;
@@ -99,7 +99,7 @@ static int clean_run(void *ctx)
 static void reply(void *ctx)
 {
     struct past_restore *p = ctx;
-    const struct node_upload_config load = p->past.load;
+    const struct node_load_args load = p->past.load;
 
     p->busy = false;
     p->past.load.done = NULL;
@@ -116,7 +116,7 @@ static void end(struct past_restore *p, int rc, enum wire_outcome outcome, const
         p->outcome = outcome;
     }
     if (p->upload)
-        node_upload_cancel(p->upload);
+        node_load_cancel(p->upload);
     p->upload = NULL;
     env_timer_disarm(&p->task.timer);
     if (!env_task_is_running(&p->task))
@@ -128,7 +128,7 @@ static void part_read(void *ctx)
     struct past_restore *p = ctx;
 
     if (p->upload && p->task.rc == 0)
-        node_upload_give(p->upload, buf_slice(&p->part), p->given >= p->bytes);
+        node_load_give(p->upload, buf_slice(&p->part), p->given >= p->bytes);
     else
         end(p, p->task.rc, WIRE_OUTCOME_NOT_EXECUTED, NULL);
 }
@@ -153,7 +153,7 @@ static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *
 static void rebuilt(void *ctx)
 {
     struct past_restore *p = ctx;
-    struct node_upload_config ask = p->past.load;
+    struct node_load_args ask = p->past.load;
     int rc = p->task.rc == ERR_NOT_FOUND ? ERR_INVALID : p->task.rc;
 
     if (rc != 0 || atomic_load(&p->over)) {
@@ -172,7 +172,7 @@ static void rebuilt(void *ctx)
     ask.done = load_done;
     ask.text = NULL;
     ask.ctx = p;
-    rc = node_upload_begin(p->node, &ask, &p->upload);
+    rc = node_load_begin(p->node, &ask, &p->upload);
     if (rc == ERR_FULL && ++p->waits < ask.timeout_ms / WAIT_MS)
         env_task_after(&p->task, WAIT_MS * ENV_MS_NS, rebuilt);
     else if (rc != 0)
@@ -271,7 +271,7 @@ struct past_restore *past_restore_create(struct env *e, struct node *n, const ch
 
 void past_restore_stop(struct past_restore *p, void (*stopped)(void *ctx), void *ctx)
 {
-    const struct node_upload_config load = p->past.load;
+    const struct node_load_args load = p->past.load;
 
     if (p->busy)
         end(p, ERR_NOT_READY, p->upload ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,

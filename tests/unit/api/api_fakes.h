@@ -47,9 +47,9 @@ struct fake {
     uint32_t metas;                /* metadata requests */
     struct api_queue_config queue; /* of the next fake_api */
     /* a database file */
-    int upload_rc; /* of node_upload_begin */
+    int upload_rc; /* of node_load_begin */
     bool uploading, upload_last, upload_canceled;
-    struct node_upload_config upload;
+    struct node_load_args upload;
     struct buf uploaded; /* the uploaded bytes; a test that reads them calls buf_init */
     uint32_t upload_gives;
     int order_rc; /* of node_remove and node_stepdown */

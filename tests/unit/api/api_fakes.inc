@@ -324,8 +324,8 @@ int node_remove(struct node *n, const struct node_member_request *o,
     done(ctx, fake.order_rc, "");
     return 0;
 }
-int node_upload_begin(struct node *n, const struct node_upload_config *ask,
-                      struct node_upload **out)
+int node_load_begin(struct node *n, const struct node_load_args *ask,
+                      struct node_load **out)
 {
     (void)n;
     if (fake.upload_rc != 0)
@@ -333,10 +333,10 @@ int node_upload_begin(struct node *n, const struct node_upload_config *ask,
     assert_false(fake.uploading);
     fake.uploading = true;
     fake.upload = *ask;
-    *out = (struct node_upload *)(void *)&fake;
+    *out = (struct node_load *)(void *)&fake;
     return 0;
 }
-void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
+void node_load_give(struct node_load *u, struct slice bytes, bool last)
 {
     (void)u;
     assert_true(fake.uploading && !fake.upload_last);
@@ -344,13 +344,13 @@ void node_upload_give(struct node_upload *u, struct slice bytes, bool last)
     fake.upload_gives++;
     fake.upload_last = last;
 }
-uint64_t node_upload_suspend(struct node *n, const struct node_upload_config *ask)
+uint64_t node_load_suspend(struct node *n, const struct node_load_args *ask)
 {
     (void)n;
     (void)ask;
     return 0;
 }
-void node_upload_cancel(struct node_upload *u)
+void node_load_cancel(struct node_load *u)
 {
     (void)u;
     assert_true(fake.uploading);

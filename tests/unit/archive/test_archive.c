@@ -275,8 +275,8 @@ static void write_one(struct member *m)
 
 static void load_taken(void *ctx)
 {
-    node_upload_give(((struct node *)ctx)->uploads.at[0], slice_of(load_bytes, (size_t)load_size),
-                     true);
+    node_load_give(((struct node *)ctx)->loads.at[0], slice_of(load_bytes, (size_t)load_size),
+                   true);
 }
 
 static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *why,
@@ -293,13 +293,13 @@ static void joined(void *ctx, int rc, const char *why)
 static void load_begin(struct env *e, void *ctx)
 {
     struct member *m = ctx;
-    const struct node_upload_config load = {.bytes = (uint64_t)load_size,
-                                            .timeout_ms = 1000,
-                                            .taken = load_taken,
-                                            .done = load_done,
-                                            .ctx = m->node};
-    struct node_upload *upload;
-    (void)!node_upload_begin(m->node, &load, &upload);
+    const struct node_load_args load = {.bytes = (uint64_t)load_size,
+                                        .timeout_ms = 1000,
+                                        .taken = load_taken,
+                                        .done = load_done,
+                                        .ctx = m->node};
+    struct node_load *upload;
+    (void)!node_load_begin(m->node, &load, &upload);
 }
 
 static void tick(struct env_timer *timer)

@@ -6,8 +6,8 @@ enum { SEEDS = 12, ROWS = 30, CALLS = 500 };
 
 static struct server *const servers[] = {&t.a, &t.b, &t.c};
 static struct {
-    struct node_upload_config config;
-    struct node_upload *upload;
+    struct node_load_args config;
+    struct node_load *upload;
     bool done;
     int rc;
     enum wire_outcome outcome;
@@ -58,28 +58,28 @@ static void text(void *ctx, struct slice sql)
 static void upload_begin(struct env *e, void *server)
 {
     (void)e;
-    assert_int_equal(node_upload_begin(((struct server *)server)->node, &k.config, &k.upload), 0);
+    assert_int_equal(node_load_begin(((struct server *)server)->node, &k.config, &k.upload), 0);
 }
 
 static void upload_give(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    node_upload_give(k.upload,
-                     slice_str("CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(1);"), true);
+    node_load_give(k.upload, slice_str("CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(1);"),
+                   true);
 }
 
 /* from NULL: it loads into an existing database. */
 static void start(struct server *at, const char *name, const char *from)
 {
     k.done = false;
-    k.config = (struct node_upload_config){.database = slice_str(name),
-                                           .creates = from != NULL,
-                                           .from = slice_str(from ? from : ""),
-                                           .timeout_ms = 20000,
-                                           .taken = taken,
-                                           .done = done,
-                                           .text = from ? NULL : text};
+    k.config = (struct node_load_args){.database = slice_str(name),
+                                       .creates = from != NULL,
+                                       .from = slice_str(from ? from : ""),
+                                       .timeout_ms = 20000,
+                                       .taken = taken,
+                                       .done = done,
+                                       .text = from ? NULL : text};
     (void)host_call(at->host, upload_begin, at);
 }
 

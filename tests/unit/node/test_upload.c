@@ -13,7 +13,7 @@ enum {
 static struct {
     struct slice file;
     size_t given;
-    struct node_upload *upload;
+    struct node_load *upload;
     uint64_t announced; /* bytes; 0: not */
     uint32_t taken, done;
     int rc;
@@ -51,7 +51,7 @@ static void give_next(void)
     struct slice bytes = slice_of(up.file.data + up.given, part);
 
     up.given += part;
-    node_upload_give(up.upload, bytes, up.given == up.file.len);
+    node_load_give(up.upload, bytes, up.given == up.file.len);
 }
 
 static void upload_taken(void *ctx)
@@ -81,17 +81,17 @@ static void upload_text(void *ctx, struct slice sql)
 
 static void begin_now(struct env *e, void *ctx)
 {
-    const struct node_upload_config ask = {.bytes = up.announced,
-                                           .timeout_ms = 30000,
-                                           .taken = upload_taken,
-                                           .done = upload_done,
-                                           .text = up.adds ? upload_text : NULL};
-    struct node_upload *second;
+    const struct node_load_args ask = {.bytes = up.announced,
+                                       .timeout_ms = 30000,
+                                       .taken = upload_taken,
+                                       .done = upload_done,
+                                       .text = up.adds ? upload_text : NULL};
+    struct node_load *second;
 
     (void)e;
     (void)ctx;
-    assert_int_equal(node_upload_begin(t.a.node, &ask, &up.upload), 0);
-    assert_int_equal(node_upload_begin(t.a.node, &ask, &second), ERR_BUSY);
+    assert_int_equal(node_load_begin(t.a.node, &ask, &up.upload), 0);
+    assert_int_equal(node_load_begin(t.a.node, &ask, &second), ERR_BUSY);
 }
 
 static void cancel_now(struct env *e, void *ctx)
@@ -99,7 +99,7 @@ static void cancel_now(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     if (up.done == 0)
-        node_upload_cancel(up.upload);
+        node_load_cancel(up.upload);
 }
 
 static void file_seen(void *ctx, const char *path, uint64_t size)
@@ -127,13 +127,13 @@ static void upload_start(struct slice file, bool announced)
 
 static void upload_wait(void)
 {
-    for (int i = 0; i < 100000 && (up.done == 0 || t.a.node->uploads.at[0]); i++) {
+    for (int i = 0; i < 100000 && (up.done == 0 || t.a.node->loads.at[0]); i++) {
         (void)world_run_for(t.world, ENV_MS_NS / 2);
         uint64_t now = disk_bytes();
         up.disk_most = now > up.disk_most ? now : up.disk_most;
     }
     assert_int_equal(up.done, 1);
-    assert_null(t.a.node->uploads.at[0]);
+    assert_null(t.a.node->loads.at[0]);
 }
 
 static void upload_file(struct slice file, bool announced)
@@ -625,9 +625,9 @@ static void test_canceled_at_any_time_it_leaves_nothing(void **state)
         else
             installed++;
         assert_true(host_call(t.a.host, cancel_now, NULL));
-        for (int i = 0; i < 20000 && t.a.node->uploads.at[0]; i++)
+        for (int i = 0; i < 20000 && t.a.node->loads.at[0]; i++)
             run_ms(1);
-        assert_null(t.a.node->uploads.at[0]);
+        assert_null(t.a.node->loads.at[0]);
         assert_in_range(up.done, 0, 1);
         run_ms(50);
         expect_nothing_left();
@@ -732,7 +732,7 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
         (void)world_run_for(t.world, ns);
         assert_true(host_call(t.a.host, cancel_now, NULL));
         run_ms(1000);
-        assert_null(t.a.node->uploads.at[0]);
+        assert_null(t.a.node->loads.at[0]);
         assert_int_equal(t.a.node->default_db->read.backup_count, 0);
         expect_nothing_left();
     }
@@ -742,7 +742,7 @@ static void test_a_text_canceled_at_any_time_leaves_nothing(void **state)
 
 /* ---- suspended loads ------------------------------------------------------------------------- */
 
-static struct node_upload_config resumable;
+static struct node_load_args resumable;
 
 static void resumable_now(struct env *e, void *ctx)
 {
@@ -751,38 +751,38 @@ static void resumable_now(struct env *e, void *ctx)
     up.done = 0;
     up.given = resumable.offset;
     resumable.bytes = up.file.len - up.given;
-    assert_int_equal(node_upload_begin(t.a.node, &resumable, &up.upload), 0);
+    assert_int_equal(node_load_begin(t.a.node, &resumable, &up.upload), 0);
 }
 
 static void suspend_now(struct env *e, void *ctx)
 {
     (void)e;
     (void)ctx;
-    resumable.offset = node_upload_suspend(t.a.node, &resumable);
+    resumable.offset = node_load_suspend(t.a.node, &resumable);
     resumable.bytes = 0;
     if (resumable.offset == 0)
         return;
     assert_int_equal(resumable.offset, up.given);
     assert_int_equal(up.rc, ERR_BUSY);
-    struct node_upload_config wrong[] = {resumable, resumable, resumable, resumable};
+    struct node_load_args wrong[] = {resumable, resumable, resumable, resumable};
     wrong[0].user = slice_str("other");
     wrong[1].sha256[31] ^= 1;
     wrong[2].offset--;
     wrong[3].bytes = up.file.len;
     for (int i = 0; i < 4; i++)
-        assert_int_equal(node_upload_begin(t.a.node, &wrong[i], &up.upload), ERR_NOT_FOUND);
-    assert_int_equal(node_upload_suspend(t.a.node, &wrong[0]), 0);
+        assert_int_equal(node_load_begin(t.a.node, &wrong[i], &up.upload), ERR_NOT_FOUND);
+    assert_int_equal(node_load_suspend(t.a.node, &wrong[0]), 0);
 }
 
 /* Returns false if that was too early or too late; the load has then ended. */
 static bool suspend_after(struct slice file, uint64_t ns)
 {
     up.file = file;
-    resumable = (struct node_upload_config){.resumable = true,
-                                            .timeout_ms = 3000,
-                                            .taken = upload_taken,
-                                            .done = upload_done,
-                                            .text = upload_text};
+    resumable = (struct node_load_args){.resumable = true,
+                                        .timeout_ms = 3000,
+                                        .taken = upload_taken,
+                                        .done = upload_done,
+                                        .text = upload_text};
     (void)SHA256(file.data, file.len, resumable.sha256);
     assert_true(host_call(t.a.host, resumable_now, NULL));
     (void)world_run_for(t.world, ns);
@@ -807,7 +807,7 @@ static void test_a_suspended_load_continues_or_is_replaced_or_expires(void **sta
             run_ms(turn % 4 ? 2000 : 4000);
         assert_int_equal(loads(), before);
         if (turn % 4 == 0) {
-            assert_null(t.a.node->uploads.at[0]);
+            assert_null(t.a.node->loads.at[0]);
         } else {
             resumable.offset = turn % 4 == 3 ? 0 : resumable.offset;
             assert_true(host_call(t.a.host, resumable_now, NULL));
