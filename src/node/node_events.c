@@ -24,6 +24,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     bool was_leader = was->role == RAFT_LEADER;
 
     if (was_leader && n->view.role != RAFT_LEADER) {
+        n->write.pause_ms = 0;
         EACH_DATABASE (n, d) {
             writer_on_step_down(d);
             request_write_on_step_down(n, &d->write.proposed);

@@ -198,7 +198,8 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->repair.since_ns = r->since_ns;
     out->database_access = database_access_name(n->default_db);
     out->snapshot_step = snapshot_take_step_name(n->default_db);
-    out->transfers.write_pause_ms = n->default_db->write.writer.pause_ms;
+    out->transfers.write_pause_ms = n->write.pause_ms;
+    out->write_delay = write_admission_status(n);
     out->transfers.receiving = n->default_db->snapshot.receiver.active;
     out->transfers.sending = n->default_db->snapshot.sender_count;
 

@@ -594,6 +594,7 @@ struct node_status {
     } repair;
     /* Static texts (docs/internals/storage.md, "States"); NULL until the node is open. */
     const char *database_access, *snapshot_step;
+    const char *write_delay; /* why writes wait, or "none"; static; NULL until the node is open */
     struct {
         bool receiving;
         uint32_t sending;

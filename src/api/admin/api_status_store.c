@@ -334,6 +334,8 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     api_json_tree_u64(store, "trailing_logs", node_snapshot_trailing(f->snapshot_threshold));
     struct node_counters c;
     node_counters_get(a->node, &c);
+    if (s->write_delay)
+        api_json_tree_text(store, "write_delay", s->write_delay);
     api_json_tree_u64(store, "writers_waiting", c.writers.waiting);
 }
 

@@ -56,7 +56,7 @@ const char *request_pending_leader_text(const struct node *n, const char *before
     return t->text;
 }
 
-/* See load_pace_awaits_member. */
+/* See load_pace_chunk_delay. */
 static bool chunks_are_delayed(const struct database *d)
 {
     const uint64_t since_ns = d->write.pace.member_ns;
@@ -90,9 +90,8 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
     bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
                  d->applied_index < writer->barrier_index ||
-                 d->applied_index < d->node->view.term_start_index ||
-                 d->node->default_db->write.writer.pause_ms > 0 || chunks_are_delayed(d) ||
-                 d->write.wal_is_full;
+                 d->applied_index < d->node->view.term_start_index || d->node->write.pause_ms > 0 ||
+                 chunks_are_delayed(d) || d->write.wal_is_full;
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     bool locked = req->args.f.step
                       ? transactions

@@ -126,7 +126,6 @@ static uint32_t pause_next(struct node *n, const struct raft_peer_view *p, uint3
 void catch_up_tick(struct node *n)
 {
     struct catch_up *c = &n->snapshot.catch_up;
-    struct writer *writer = &n->default_db->write.writer;
 
     if (n->phase != NODE_OPEN || node_now_ms(n) - c->checked_ms < CHECK_MS)
         return;
@@ -135,9 +134,9 @@ void catch_up_tick(struct node *n)
         n->default_db->snapshot.install.step == INSTALL_IDLE)
         catch_up_compact(n, c->compact_index);
     raft_view_get(n->replication.raft, &n->view);
-    uint32_t pause_ms = pause_next(n, learner_find(n), writer->pause_ms);
-    if (pause_ms && !writer->pause_ms)
+    uint32_t pause_ms = pause_next(n, learner_find(n), n->write.pause_ms);
+    if (pause_ms && !n->write.pause_ms)
         env_warn(n->env, "store", "writes are slowed down so that node %s can catch up",
                  node_member(n, c->learner.id)->name);
-    writer->pause_ms = pause_ms;
+    n->write.pause_ms = pause_ms;
 }

@@ -15,13 +15,19 @@ static void poll_arm(struct database *d)
         env_timer_arm(&d->write.pace.timer, POLL_MS * ENV_MS_NS);
 }
 
+/* Returns true while the chunks are `ahead`, but for at most limit_ms. *since_ns keeps the start of
+ * the wait between the calls. */
 static bool waits(struct database *d, bool ahead, uint64_t *since_ns, uint64_t limit_ms)
 {
-    uint64_t now_ns = env_now_ns(d->env);
+    const uint64_t now_ns = env_now_ns(d->env);
 
-    if (!ahead || *since_ns == 0)
-        *since_ns = ahead ? now_ns : 0;
-    if (!ahead || now_ns - *since_ns >= limit_ms * ENV_MS_NS)
+    if (!ahead) {
+        *since_ns = 0;
+        return false;
+    }
+    if (*since_ns == 0)
+        *since_ns = now_ns;
+    if (now_ns - *since_ns >= limit_ms * ENV_MS_NS)
         return false;
     poll_arm(d);
     return true;
@@ -63,15 +69,18 @@ static uint64_t archive_wait_ms(struct database *d)
     const struct archive_pace *pace = &d->node->space.archive;
     const uint64_t kept = pace->keep_bytes / STEPS;
     const uint64_t most = d->node->config.limits.load_bytes_since_snapshot;
-    const uint64_t step =
-        (pace->proposed_bytes - pace->archived_bytes) / (1 + (kept < most ? kept : most));
+    const uint64_t step_bytes = 1 + (kept < most ? kept : most);
+    const uint64_t step = (pace->proposed_bytes - pace->archived_bytes) / step_bytes;
 
-    if (!pace->hurry || step < HURRY_STEP || !pace->hurry(pace->hurry_ctx) || step < WAIT_STEP)
+    if (!pace->hurry || step < HURRY_STEP)
+        return 0;
+    const bool waiting_helps = pace->hurry(pace->hurry_ctx); /* starts an upload */
+    if (!waiting_helps || step < WAIT_STEP)
         return 0;
     return (uint64_t)FIRST_MS << ((step < LAST_STEP ? step : LAST_STEP) - WAIT_STEP);
 }
 
-bool load_pace_awaits_member(struct database *d)
+enum write_delay load_pace_chunk_delay(struct database *d)
 {
     struct load_pace *pace = &d->write.pace;
     /* A read replica on a slow link must not prolong a VACUUM. */
@@ -87,12 +96,13 @@ bool load_pace_awaits_member(struct database *d)
     const uint64_t limit_ms =
         pace->archive_ms + (ahead ? d->node->config.heartbeat_timeout_ms / 10 : 0);
     if (waits(d, limit_ms > 0, &pace->member_ns, limit_ms))
-        return true;
+        return pace->archive_ms > 0 ? DELAY_ARCHIVE : DELAY_FOLLOWER;
     pace->member_ns = 0; /* the next chunk waits again */
-    return false;
+    return DELAY_NONE;
 }
 
-/* A small amount fits into the reserve. */
+/* Refuses the VACUUM if it needs more `bytes` than node `name` has `spare` (0: unknown). A small
+ * amount fits into the reserve. reading: it needs so much because a reader is open. */
 static void vacuum_space_check(struct database *d, const char *name, uint64_t spare, uint64_t bytes,
                                bool reading)
 {
@@ -139,18 +149,19 @@ static bool vacuum_choose(struct database *d)
     return true;
 }
 
-bool load_pace_vacuum_waits(struct database *d)
+enum write_delay load_pace_vacuum_delay(struct database *d)
 {
     struct writer_vacuum *v = &d->write.writer.vacuum;
 
     ASSERT(d->write.writer.state == WRITER_SERIES && d->write.writer.batch.as_file);
     v->choice = VACUUM_FILE;
-    if (v->left_bytes > 0 && v->left_bytes < v->bytes)
-        return load_pace_awaits_snapshot(d) || load_pace_awaits_member(d);
+    const bool between_chunks = v->left_bytes > 0 && v->left_bytes < v->bytes;
+    if (between_chunks)
+        return load_pace_awaits_snapshot(d) ? DELAY_SNAPSHOT : load_pace_chunk_delay(d);
     if (vacuum_choose(d))
-        return false;
+        return DELAY_NONE;
     poll_arm(d);
-    return true;
+    return DELAY_SURVEY;
 }
 
 static void timer_fired(struct env_timer *t)

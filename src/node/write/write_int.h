@@ -5,6 +5,42 @@
 
 #include "request_int.h"
 
+/* ---- write_admission.c ----------------------------------------------------------------------- */
+
+enum write_work {
+    WORK_BATCH,    /* execute queued writes, or begin a transaction */
+    WORK_STEP,     /* continue the transaction that holds the writer */
+    WORK_SERIES,   /* make the next entry of writes that need several */
+    WORK_PROPOSAL, /* propose the entry that the writer has made */
+    WORK_LOAD,     /* propose the queued entries of a load */
+};
+
+/* Why writes wait, from the most ordinary reason to the most serious. */
+enum write_delay {
+    DELAY_NONE,        /* no write waits */
+    DELAY_WRITER,      /* the writer of the database is busy with earlier writes */
+    DELAY_TRANSACTION, /* an open transaction holds the writer */
+    DELAY_REPLICATION, /* too many entries of the database are not yet committed and applied */
+    DELAY_LOG_SHARE,   /* large entries leave room for the entries of other databases */
+    DELAY_APPLY,       /* entries of an earlier leader, a load or a VACUUM must be applied first */
+    DELAY_SURVEY,      /* a VACUUM asks the members for their disk space and their readers */
+    DELAY_SNAPSHOT,    /* a snapshot restarts the WAL, or must store the chunks of a VACUUM */
+    DELAY_TRANSFER,    /* leadership is being transferred */
+    DELAY_FOLLOWER,    /* a load or a VACUUM waits for a slow member */
+    DELAY_ARCHIVE,     /* a load waits for the upload of the log archive */
+    DELAY_LEARNER,     /* writes are slowed down so that a joining voter can catch up */
+    DELAY_MEMORY,      /* large entries of other databases occupy the memory */
+    DELAY_WAL,         /* the WAL is too large, because writes are faster than snapshots */
+    DELAY_DISK,        /* little disk space is free, so the log and the WAL must shrink first */
+    DELAY_UNAVAILABLE, /* the database is being replaced, repaired or stopped */
+};
+
+/* Returns DELAY_NONE if the work may be done now. Otherwise request_write_resume is called when it is
+ * worth asking again. Writes that are refused never get here (request_write_queue). */
+enum write_delay write_admission(struct database *d, enum write_work work);
+/* Returns the name of the most serious reason for which writes of any database wait; a static text. */
+const char *write_admission_status(const struct node *n);
+
 /* ---- request_write.c ------------------------------------------------------------------------- */
 
 /* Queues a request for the log: in `queue`, or with NULL in the one for its kind. It fails if the
@@ -76,7 +112,7 @@ struct writer_vacuum {
     struct member_survey survey;
 };
 
-enum { WRITER_BATCH_MAX = 256 };
+enum { WRITER_BATCH_MAX = 256, WRITER_LARGE_ENTRY_BYTES = 1024 * 1024 };
 enum writer_state {
     WRITER_IDLE,
     WRITER_RUNNING,
@@ -97,8 +133,7 @@ struct writer {
         uint64_t bytes, ns; /* of its entries so far; of the proposal of the last one */
         bool continues;     /* in a further entry */
     } last_batch;           /* that has made an entry */
-    uint32_t pause_ms;      /* least time between the starts of two batches (catch_up.c) */
-    struct env_timer pause;
+    struct env_timer pause; /* ends a timed delay of write_admission */
     struct request_pending *requests[WRITER_BATCH_MAX]; /* unless IDLE */
     uint32_t count;
     bool lost;                  /* RUNNING: leadership was lost */
@@ -263,12 +298,13 @@ struct load_pace {
     uint64_t archive_ms;             /* how long the present chunks wait for the archive */
 };
 
-/* Returns true if the next job of a VACUUM must wait; a timer then resumes the writer. Otherwise it
- * has set the choice, and writer.why for a refusal. */
-bool load_pace_vacuum_waits(struct database *d);
-/* Both return true if the next chunk must wait; a timer then resumes the writer. */
+/* If one of these three reports a wait, a timer resumes the writer. */
+/* For the next job of a VACUUM. With DELAY_NONE it has set the choice, and writer.why for a refusal. */
+enum write_delay load_pace_vacuum_delay(struct database *d);
+/* On the leader: whether the next chunk waits for a member or for the log archive. */
+enum write_delay load_pace_chunk_delay(struct database *d);
+/* On the node that makes the chunks: returns true if too many of them are not in a snapshot yet. */
 bool load_pace_awaits_snapshot(struct database *d);
-bool load_pace_awaits_member(struct database *d); /* on the leader */
 void load_pace_init(struct database *d);
 
 /* ---- state of the module --------------------------------------------------------------------- */
@@ -283,6 +319,8 @@ struct database_writes {
     struct writer_holder holder;
     struct auto_maintenance maintenance;
     struct load_pace pace;
+    /* The last results of write_admission: for WORK_LOAD, and for any other work. */
+    enum write_delay load_delay, writer_delay;
     struct disk_use counted; /* its part of space.others */
 
     /* Set by snapshot/. */
@@ -297,6 +335,7 @@ struct write_module {
     struct database *proposer;
     struct request_pending *change;
     struct ended_holders ended_holders;
+    uint32_t pause_ms;         /* least time between the starts of two batches; set by catch_up.c */
     uint64_t strong_read_term; /* of the last strong read */
 };
 

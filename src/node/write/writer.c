@@ -15,7 +15,6 @@
 #include <rq/db/space.h>
 
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
-enum { SMALL_BYTES = 64 * 1024, RECENT_MS = 5000 }; /* for the share of the log */
 
 /* Queues the requests from number `first` on again. The last one is first, so they keep their
  * order. */
@@ -28,7 +27,7 @@ static void give_back(struct writer *writer, uint32_t first)
 
 /* ---- in the APPLY lane ----------------------------------------------------------------------- */
 
-/* Returns false if the job makes no entry. The first one waits for load_pace_vacuum_waits. */
+/* Returns false if the job makes no entry. The first one waits for load_pace_vacuum_delay. */
 static bool vacuum_continues(struct writer *writer)
 {
     struct writer_vacuum *v = &writer->vacuum;
@@ -128,30 +127,10 @@ static bool many_wait(const struct writer_holder *holder)
     return l != &holder->waiting;
 }
 
-enum { LARGE_BYTES = 1024 * 1024 }; /* of an entry */
-
-/* Captured rows can make an entry of many megabytes, and each node needs several copies of it that the
- * memory budget cannot refuse. So few such entries are replicated at a time. */
-static bool entry_awaits_memory(struct database *d)
-{
-    enum { RETRY_MS = 10 };
-    const struct mem_budget *budget = d->node->config.db.budget;
-    uint64_t total = 0;
-
-    if (!budget || buf_len(&d->write.writer.entry) < LARGE_BYTES)
-        return false;
-    EACH_DATABASE (d->node, other)
-        total += other == d ? 0 : other->write.writer.unpublished_bytes;
-    if (total < d->node->config.unpublished_bytes + budget->limit / 64)
-        return false;
-    env_timer_arm(&d->write.writer.pause, RETRY_MS * ENV_MS_NS);
-    return true;
-}
-
 /* The reserve of the memory budget covers only ordinary entries. */
 static struct log_entry *proposal_new(const struct node *n, size_t len)
 {
-    if (len < LARGE_BYTES)
+    if (len < WRITER_LARGE_ENTRY_BYTES)
         return entry_cache_new_entry(len);
     const struct mem_scope outer = request_memory_enter_node(n);
     struct log_entry *e = entry_cache_new_entry(len);
@@ -159,15 +138,16 @@ static struct log_entry *proposal_new(const struct node *n, size_t len)
     return e;
 }
 
-/* Raft refuses a proposal during a leadership transfer. If that fails, the entry is still valid. */
+/* If the entry cannot be proposed now, the state stays MADE, and a later turn tries again. */
 static void entry_propose(struct database *d)
 {
     struct writer *writer = &d->write.writer;
-    const bool waits = d->node->view.transferring || entry_awaits_memory(d);
-    struct log_entry *e = waits ? NULL : proposal_new(d->node, buf_len(&writer->entry));
 
     ASSERT(writer->state == WRITER_MADE && !writer->proposal);
     ASSERT(d->node->view.role == RAFT_LEADER);
+    if (write_admission(d, WORK_PROPOSAL) != DELAY_NONE)
+        return;
+    struct log_entry *e = proposal_new(d->node, buf_len(&writer->entry));
     if (!e)
         return;
     ASSERT(writer->batch.term == d->node->view.hard.term);
@@ -446,75 +426,12 @@ static void holder_continue(struct database *d)
         batch_submit(d, 1);
 }
 
-/* Returns the size of the last batch of d in the log; 0: d has not written recently. */
-static uint64_t recent_bytes(const struct database *d, uint64_t now_ns)
-{
-    const struct writer *writer = &d->write.writer;
-
-    return now_ns - writer->last_batch.ns < RECENT_MS * ENV_MS_NS ? writer->last_batch.bytes : 0;
-}
-
-/* An entry is committed after all earlier ones, of any database. So beside small writes, and beyond the
- * total, a database proposes one large entry at a time. It waits only for its own entries. */
-static bool has_log_share(const struct database *d)
-{
-    uint64_t total = 0;
-
-    if (d->write.writer.unpublished_bytes < SMALL_BYTES)
-        return true;
-    const uint64_t now_ns = env_now_ns(d->env);
-    EACH_DATABASE (d->node, other) {
-        const uint64_t bytes = recent_bytes(other, now_ns);
-        if (other != d && bytes > 0 && bytes < SMALL_BYTES)
-            return false;
-        total += other->write.writer.unpublished_bytes;
-    }
-    return total < d->node->config.unpublished_bytes;
-}
-
-static bool may_make_entry(const struct database *d)
-{
-    const struct writer *writer = &d->write.writer;
-
-    return !d->node->view.transferring && writer->unpublished_count < DB_UNPUBLISHED_MAX &&
-           writer->unpublished_bytes < d->node->config.unpublished_bytes && has_log_share(d);
-}
-
-/* The tip must contain all entries of earlier terms. While a snapshot pauses their publication, new
- * writes would keep it from restarting the WAL. */
-static bool may_execute(const struct database *d)
-{
-    return may_make_entry(d) && !d->write.writer.stopping && !d->apply.paused &&
-           !d->write.wal_is_full && d->node->space.reclaim == RECLAIM_IDLE &&
-           d->applied_index >= d->node->view.term_start_index &&
-           d->applied_index >= d->write.writer.barrier_index;
-}
-
 static void pause_ended(struct env_timer *timer)
 {
     request_write_resume(timer->ctx);
 }
 
-/* The database with the largest batches gets the whole pause, and the others a proportional part. */
-static bool pauses(struct database *d)
-{
-    struct writer *writer = &d->write.writer;
-
-    const uint32_t pause_ms = d->node->default_db->write.writer.pause_ms;
-    if (pause_ms == 0)
-        return false;
-    const uint64_t now_ns = env_now_ns(d->env);
-    uint64_t largest = 1;
-    EACH_DATABASE (d->node, other)
-        if (recent_bytes(other, now_ns) > largest)
-            largest = recent_bytes(other, now_ns);
-    const uint64_t due_ns =
-        writer->started_ns + pause_ms * recent_bytes(d, now_ns) / largest * ENV_MS_NS;
-    if (now_ns < due_ns)
-        env_timer_arm(&writer->pause, due_ns - now_ns);
-    return now_ns < due_ns;
-}
-
+/* Plain writes and transactions take turns, unless a program has reserved the writer. */
 static void waiting_start(struct database *d)
 {
     bool arrived;
@@ -534,51 +451,42 @@ static void start_next(struct database *d)
 
     ASSERT(writer->state != WRITER_IDLE || writer->count == 0);
     ASSERT(writer->unpublished_count > 0 || writer->unpublished_bytes == 0);
-    if (writer->state == WRITER_SERIES && may_make_entry(d) &&
-        !(writer->batch.as_file && load_pace_vacuum_waits(d)))
-        job_submit(d, false);
-    else if (writer->state == WRITER_IDLE && d->write.holder.transaction)
-        holder_continue(d);
-    else if (writer->state != WRITER_IDLE || !may_execute(d) ||
-             disk_reserve_awaits_member(d->node) || pauses(d))
+    if (writer->state == WRITER_RUNNING || writer->state == WRITER_MADE)
         return;
-    else if (request_write_is_due(d))
-        batch_submit(d, 0);
-    else
-        waiting_start(d);
+    if (writer->state == WRITER_SERIES) {
+        if (write_admission(d, WORK_SERIES) == DELAY_NONE)
+            job_submit(d, false);
+    } else if (d->write.holder.transaction) {
+        if (write_admission(d, WORK_STEP) == DELAY_NONE)
+            holder_continue(d);
+    } else if (write_admission(d, WORK_BATCH) == DELAY_NONE) {
+        if (request_write_is_due(d))
+            batch_submit(d, 0);
+        else
+            waiting_start(d);
+    }
 }
 
-/* Chunks are at the end of their queue. */
-static bool chunks_wait(struct database *d)
-{
-    const struct list *queue = &d->write.entry_queue;
-
-    return queue->prev != queue &&
-           request_command(LIST_ENTRY(queue->prev, struct request_pending, link)) ==
-               WIRE_CMD_LOAD_CHUNK &&
-           load_pace_awaits_member(d);
-}
-
+/* Each proposal is a Raft step, which may end the leadership. */
 void writer_end_of_turn(struct database *d)
 {
     struct writer *writer = &d->write.writer;
 
     if (d->phase != NODE_OPEN)
         return;
-    if (d->node->view.role != RAFT_LEADER || d->node->replication.log.full)
-        request_write_refuse_all(d, d->node->view.role != RAFT_LEADER ? ERR_NOT_LEADER : ERR_NOSPC,
-                                 NULL);
+    if (d->node->view.role != RAFT_LEADER)
+        request_write_refuse_all(d, ERR_NOT_LEADER, NULL);
+    else if (d->node->replication.log.full)
+        request_write_refuse_all(d, ERR_NOSPC, NULL);
     if (d->node->view.role != RAFT_LEADER || node_former_is_pending(d->node))
         return;
     if (writer->state == WRITER_MADE)
         entry_propose(d);
-    /* A chunk of a load is applied by a job, which would wait for that of the writer, and delay
-     * all later entries. It would also end a series. */
-    if (!d->node->view.transferring)
-        request_write_propose(d, writer->state == WRITER_IDLE && !writer->needs_entry &&
-                                     d->node->space.reclaim == RECLAIM_IDLE && !chunks_wait(d));
+    const enum write_delay load_delay = write_admission(d, WORK_LOAD);
+    if (load_delay != DELAY_TRANSFER) /* nothing else delays strong reads */
+        request_write_propose(d, load_delay == DELAY_NONE);
     writer_holder_check(d);
-    if (d->node->view.role == RAFT_LEADER && database_access_allows(d, USE_WRITER))
+    if (d->node->view.role == RAFT_LEADER)
         start_next(d);
 }
 
@@ -600,7 +508,7 @@ void writer_on_step_down(struct database *d)
            !database_access_allows(d, USE_PROPOSE));
     job_interrupt(writer);
     env_timer_disarm(&writer->pause);
-    writer->pause_ms = 0;
+    d->write.writer_delay = d->write.load_delay = DELAY_NONE;
     writer->lost = true;
     repeats_set(d, false);
     writer->needs_entry = writer->last_batch.continues = false;

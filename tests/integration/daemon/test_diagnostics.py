@@ -139,6 +139,7 @@ STATUS = [
     ("store.apply_timeout", "10s"), ("store.heartbeat_timeout", "1s"), ("store.election_timeout", "1s"),
     ("store.commit_timeout", "50ms"), ("store.snapshot_interval", "10s"), ("store.reap_timeout", "0s"),
     ("store.reap_read_only_timeout", "0s"), ("store.snapshot_threshold", 8192), ("store.trailing_logs", 10240),
+    ("store.write_delay", "none"),
     ("store.snapshot_cas.owner", None), ("store.snapshot_store.snapshots", []),
     ("store.observer.observed", INT), ("store.observer.dropped", INT),
     ("store.cdc", {"enabled": False, "registered": False}), ("store.db_conf.fk_constraints", False),

@@ -307,7 +307,7 @@ static void test_writes_are_not_slowed_down_forever(void **state)
 
     (void)state;
     join_over_a_slow_link();
-    const struct writer *writer = &t.a.node->default_db->write.writer;
+    const struct write_module *writer = &t.a.node->write;
     for (int i = 0; i < 3000 && !t.a.node->snapshot.catch_up.learner.given_up; i++) {
         execute_at(&t.a, "REPLACE INTO t VALUES(1, randomblob(12000))");
         run_ms(50);

@@ -120,6 +120,37 @@ static void test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log(vo
     end();
 }
 
+static const char *write_delay(void)
+{
+    return write_admission_status(t.a.node);
+}
+
+static void test_the_status_says_why_a_write_waits(void **state)
+{
+    struct call holder = {.step = WIRE_STEP_BEGIN, .transaction = 1}, waiter = {0};
+    bool waited_for_wal = false;
+
+    (void)state;
+    begin();
+    submit(&holder, &t.a, "UPDATE u SET n = n + 1");
+    assert_int_equal(await(&holder), 0);
+    assert_string_equal(write_delay(), "none");
+    submit(&waiter, &t.a, "UPDATE u SET n = n + 1");
+    run_ms(5);
+    assert_string_equal(write_delay(), "transaction");
+    assert_int_equal(await(&waiter), 0);
+
+    sim_disk_config(host_disk(t.a.host))->sync_ns = 20 * ENV_MS_NS;
+    for (int i = 0; i < WRITES && !waited_for_wal; i++) {
+        submit(&waiter, &t.a, "UPDATE u SET n = n + 1");
+        while (!answered(&waiter) && world_step(t.world))
+            waited_for_wal |= strcmp(write_delay(), "wal") == 0;
+    }
+    assert_true(waited_for_wal);
+    assert_string_equal(write_delay(), "none");
+    world_destroy(t.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -127,6 +158,7 @@ int main(void)
         cmocka_unit_test(test_a_follower_catches_up_with_series),
         cmocka_unit_test(test_a_follower_catches_up_with_small_entries_of_many_pages),
         cmocka_unit_test(test_a_new_leader_applies_its_backlog),
+        cmocka_unit_test(test_the_status_says_why_a_write_waits),
         cmocka_unit_test(test_a_follower_that_applies_slowly_bounds_its_memory_and_its_log),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
