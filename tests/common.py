@@ -158,6 +158,18 @@ def failure_text(node, path, body):
     return None
 
 
+def executed_despite_election(node, sql):
+    """One attempt of a write that is safe to repeat. Returns False for status 503 and for the errors of a change of leader
+    (http-api.md §11.6). Any other error fails the test."""
+    leader_errors = ("not leader", "store not open", "leadership lost", "dial tcp", "read tcp", "timed out enqueuing", "outcome unknown: ")
+    response = node.request("POST", "/db/execute", [sql], 30)
+    if response.status == 503 or any(text in response.text for text in leader_errors):
+        print(f"repeating {sql}: {response}")
+        return False
+    response.result()
+    return True
+
+
 def output_of(*command, **options):
     """Returns the output of a command that must succeed."""
     assert shutil.which(command[0]), f"{command[0]} is not installed: run `tools/prepare tests`"

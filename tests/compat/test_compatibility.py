@@ -3,14 +3,13 @@
 Most facts are exchanges (exchanges/*.txt, format: exchange.py). Each runs on every stage (stages.py) that it names.
 deviations.txt lists facts that do not hold, as "number reason" or "number@stage reason". A test fails if any other fact fails, or
 if a listed one holds. The facts that need a kill or restart are "C…" for clusters, and "D…" for daemon.md."""
-import contextlib
 import os
-import time
 
 import pytest
 
 import exchange
 import stages
+from common import executed_despite_election
 from harness import NETWORK_ERRORS, until, wait_leader
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -76,12 +75,7 @@ def test_failover(cluster):
 
     # C6
     leader.kill()
-    end = time.monotonic() + FAILOVER_LIMIT_S
-    while time.monotonic() < end:
-        with contextlib.suppress(*NETWORK_ERRORS, AssertionError):
-            one.execute("INSERT OR IGNORE INTO foo VALUES(7)")
-            break
-        time.sleep(0.05)
+    until(lambda: executed_despite_election(one, "INSERT OR IGNORE INTO foo VALUES(7)"), "a write with the next leader", FAILOVER_LIMIT_S)
     assert other.rows("SELECT id FROM foo", "strong") == [[7]], "the write is not seen through the other follower"
     listed = one.request("GET", "/nodes?timeout=2s").json()
     assert not listed[leader.name]["reachable"], f"the dead node is called reachable: {listed}"

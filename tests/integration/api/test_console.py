@@ -155,8 +155,10 @@ def test_sql(stage):
     page.click("=Run")
     page.wait_text(".results", "Ken Thompson")
     stage.sql("CREATE TABLE made (n INTEGER); INSERT INTO made VALUES(1),(2); SELECT sum(n) FROM made; DROP TABLE made")
-    assert page.text(".tabs").count("\n") >= 0, "four results"
-    assert len(page.run("return [...document.querySelectorAll('.tabs button')].map((e) => e.innerText)")) == 4, "four results"
+    labels = page.run("return [...document.querySelectorAll('.tabs button')].map((e) => e.textContent)")
+    assert [label.split()[:2] for label in labels] == [["1", "CREATE"], ["2", "INSERT"], ["3", "SELECT"], ["4", "DROP"]]
+    page.click(".tabs button:nth-child(3)")
+    assert stage.cells() == [["3"]]
     stage.sql("SELECT nowhere", ".results .error")
     assert "no such column: nowhere" in page.text(".results"), page.text(".results")
     page.type(".editor textarea", "SELECT * FROM orders o JOIN customers c ON c.id = o.customer_id WHERE o.total > 100")

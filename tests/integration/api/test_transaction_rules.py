@@ -57,10 +57,11 @@ def start_again(node):
     path = begin(node, mode="read")
 
     def relays(at):
-        try:
-            return succeed(at, path, ["SELECT 1"]) or True
-        except AssertionError:
+        response = at.request("POST", path, ["SELECT 1"], 30, headers={"Authorization": f"Bearer {ANN}"})
+        if response.status in (502, 503):  # its connection to the node is not established yet
             return False
+        assert response.rows() == [[1]]
+        return True
 
     until(lambda: all(relays(at) for at in others(node)), lambda: "the other nodes pass requests to the node")
     succeed(node, path + "/rollback")

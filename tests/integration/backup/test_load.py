@@ -95,16 +95,13 @@ class Readers(threading.Thread):
         clients = [n.client(30) for n in self.nodes]
         while not self.ended and not self.nodes[0].abandoned:
             turn += 1
-            try:
-                answer = clients[turn % len(clients)].request(
-                    "POST", "/db/query?level=none",
-                    ["SELECT marker, count(*) FROM t WHERE marker IS NOT NULL GROUP BY marker"]).json()
-                assert "error" not in answer
-                values = answer["results"][0].get("values")
-            except Exception:
+            answer = clients[turn % len(clients)].request(
+                "POST", "/db/query?level=none", ["SELECT marker, count(*) FROM t WHERE marker IS NOT NULL GROUP BY marker"])
+            if answer.status == 503 or "the database was replaced during the query" in answer.text:
                 time.sleep(0.01)
                 continue
-            if values is None or len(values) != 1 or self.counts.get(values[0][0]) != values[0][1]:
+            values = answer.rows()  # pytest reports an exception of this thread
+            if len(values) != 1 or self.counts.get(values[0][0]) != values[0][1]:
                 self.wrong = answer
                 return
             self.seen[values[0][0]] = self.seen.get(values[0][0], 0) + 1

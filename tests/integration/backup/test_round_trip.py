@@ -193,7 +193,9 @@ def check_backups(routes, source, choices):
 
 
 def check_dumps(routes, path, choices):
-    """A dump of the sqlite3 program gives the same database here as in that program. It has no rowids, and cuts text at a NUL."""
+    """A dump of the sqlite3 program gives the same database here as in that program. It has no rowids, and cuts text at a NUL.
+    Returns the number of dumps that could be compared."""
+    compared = 0
     for sqlite in routes.programs:
         dump = subprocess.run([sqlite, "-readonly", path, ".dump"], capture_output=True, check=True).stdout
         dump = re.sub(rb"(?<=\d)e([-+])3(\d\d)\b", rb"e\g<1>2\g<2>", dump)  # old versions misread reals at the ends of the range
@@ -210,6 +212,8 @@ def check_dumps(routes, path, choices):
             raise AssertionError(f"dump of {sqlite} by {route}: {failure}") from None
         found = rounded(file_content(routes.output))
         check_equal(found, expected, f"dump of {sqlite} by {route}")
+        compared += 1
+    return compared
 
 
 def rounded(found):
@@ -221,6 +225,7 @@ def rounded(found):
 
 
 def check_database(routes, seed, path):
+    """Returns the number of dumps of the sqlite3 program that could be compared."""
     choices, store = random.Random(seed), os.path.join(routes.cluster.root, "store")
     shutil.rmtree(store, ignore_errors=True)
     vacuum = choices.random() < 0.5
@@ -248,7 +253,7 @@ def check_database(routes, seed, path):
     for what, flags in (("automatic", []), ("archive", ["-restore-index", str(index)])):
         routes.auto_restore(config, *flags)
         check_equal(file_content(routes.output), vacuumed(expected) if vacuum and not flags else expected, what)
-    check_dumps(routes, path or original, choices)
+    return check_dumps(routes, path or original, choices)
 
 
 def uploaded(source):
@@ -258,9 +263,13 @@ def uploaded(source):
 
 def test_random_databases(cluster, options):
     routes = Routes(cluster, options.sqlite3 or ["sqlite3"])
+    compared_dumps = 0
     for seed in range(options.seed, options.seed + (options.rounds or 8)):
         print(f"--seed={seed}", flush=True)
-        check_database(routes, seed, None)
+        compared_dumps += check_database(routes, seed, None)
+    print(f"{compared_dumps} dumps of sqlite3 were compared")
+    if not options.rounds:  # a single round may have none
+        assert compared_dumps > 0, "sqlite3 restored none of its own dumps"
 
 
 @pytest.mark.slow

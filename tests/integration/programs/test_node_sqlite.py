@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+from common import executed_despite_election
 from harness import ROOT, Client, eventually, free_ports, program, sanitized, until, wait_leader, wait_members
 
 EXAMPLES = os.path.join(ROOT, "docs/use/examples/library")
@@ -93,7 +94,7 @@ def test_each_acknowledged_increment_counts_once(cluster, options, kills):
     for sql in ("CREATE TABLE IF NOT EXISTS attempts(key, n)",
                 "CREATE TRIGGER IF NOT EXISTS raise_it AFTER INSERT ON attempts BEGIN UPDATE counter SET n = n + 1; END",
                 "CREATE TABLE IF NOT EXISTS counter AS SELECT 0 AS n"):
-        until(lambda: [wait_leader(nodes, 60).execute(sql)], sql, 90, [AssertionError])
+        until(lambda: executed_despite_election(wait_leader(nodes, 60), sql), sql, 90)
     for kill in range(options.rounds or kills):
         progress(nodes)
         victim = choice(nodes) if kill % 2 else wait_leader(nodes, 60)
