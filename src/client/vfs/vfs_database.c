@@ -29,6 +29,7 @@ static struct vfs_database *database_of(sqlite3_file *file)
     return ((struct database_file *)file)->database;
 }
 
+/* Logs the text, or the last error of the source if text is NULL. Returns code. */
 static int fail(struct vfs_database *d, int code, const char *text)
 {
     d->source->report(d, code, text ? text : d->source->error(d));
@@ -121,16 +122,22 @@ static int snapshot_take(struct vfs_database *d, bool for_writing)
     return rc;
 }
 
+/* Reports why the source has refused a snapshot or the writer, and returns the code for SQLite. */
 static int lock_error(struct vfs_database *d, int rc, bool writes)
 {
-    if (rc == ERR_BUSY)
+    switch (rc) {
+    case ERR_BUSY:
         return fail(d, SQLITE_BUSY, "other transactions have had the writer for too long");
-    return fail(d,
-                rc == ERR_ABORTED || rc == ERR_STALE ? SQLITE_BUSY_SNAPSHOT
-                : rc == ERR_DENIED                   ? (writes ? SQLITE_READONLY : SQLITE_AUTH)
-                : rc == ERR_NOSPC                    ? SQLITE_FULL
-                                                     : SQLITE_IOERR_LOCK,
-                NULL);
+    case ERR_ABORTED:
+    case ERR_STALE:
+        return fail(d, SQLITE_BUSY_SNAPSHOT, NULL);
+    case ERR_DENIED:
+        return fail(d, writes ? SQLITE_READONLY : SQLITE_AUTH, NULL);
+    case ERR_NOSPC:
+        return fail(d, SQLITE_FULL, NULL);
+    default:
+        return fail(d, SQLITE_IOERR_LOCK, NULL);
+    }
 }
 
 /* The program must compute the same keys of indexes as the nodes. */
@@ -256,6 +263,29 @@ static int unchanged_commit(struct vfs_database *d)
     return d->state == VFS_FAILED ? fail(d, SQLITE_IOERR_WRITE, NULL) : SQLITE_OK;
 }
 
+/* Reports why a commit has failed, and returns the code for SQLite. */
+static int commit_error(struct vfs_database *d, int rc)
+{
+    struct err_text why;
+
+    switch (rc) {
+    case ERR_INVALID:
+        (void)err_set(&why, rc, "%s (this program has SQLite %s)", d->source->error(d),
+                      sqlite3_libversion());
+        return fail(d, SQLITE_IOERR_WRITE, why.text);
+    case ERR_ABORTED:
+        /* Programs rely on an open transaction after "database is locked". SQLite keeps it open
+         * only after SQLITE_BUSY itself. */
+        return fail(d, SQLITE_BUSY, NULL);
+    case ERR_TIMEOUT: /* the outcome is unknown */
+        return fail(d, SQLITE_IOERR_FSYNC, NULL);
+    case ERR_NOSPC:
+        return fail(d, SQLITE_FULL, NULL);
+    default:
+        return fail(d, SQLITE_IOERR_WRITE, NULL);
+    }
+}
+
 /* SQLite also syncs after a rollback, which has restored the counter. A file shrinks only after the
  * sync, so its size is taken from the header. */
 static int commit(struct vfs_database *d)
@@ -269,22 +299,7 @@ static int commit(struct vfs_database *d)
     int rc = d->source->page(d, 1, &first);
     rc = rc ? rc : d->source->commit(d, get_be32(first + FILE_PAGE_COUNT_AT));
     d->state = rc ? VFS_FAILED : VFS_COMMITTED;
-    if (rc == 0)
-        return SQLITE_OK;
-    if (rc == ERR_INVALID) {
-        struct err_text why;
-        (void)err_set(&why, rc, "%s (this program has SQLite %s)", d->source->error(d),
-                      sqlite3_libversion());
-        return fail(d, SQLITE_IOERR_WRITE, why.text);
-    }
-    /* Programs rely on an open transaction after "database is locked". SQLite keeps it open only
-     * after SQLITE_BUSY itself. */
-    return fail(d,
-                rc == ERR_ABORTED   ? SQLITE_BUSY
-                : rc == ERR_TIMEOUT ? SQLITE_IOERR_FSYNC
-                : rc == ERR_NOSPC   ? SQLITE_FULL
-                                    : SQLITE_IOERR_WRITE,
-                NULL);
+    return rc ? commit_error(d, rc) : SQLITE_OK;
 }
 
 /* ---- pages ----------------------------------------------------------------------------------- */

@@ -5,7 +5,9 @@
 /* Returns how many bytes of the range are before `end`. */
 static int bytes_before(sqlite3_int64 end, int len, sqlite3_int64 offset)
 {
-    return offset >= end ? 0 : end - offset < len ? (int)(end - offset) : len;
+    if (offset >= end)
+        return 0;
+    return end - offset < len ? (int)(end - offset) : len;
 }
 
 static int journal_close(sqlite3_file *file)

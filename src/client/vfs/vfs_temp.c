@@ -25,15 +25,21 @@ static int create(struct vfs_temp *t)
 
 int vfs_temp_write(struct vfs_temp *t, const void *src, int len, sqlite3_int64 offset)
 {
-    int rc = !t->file ? create(t) : t->process == getpid() ? SQLITE_OK : SQLITE_IOERR_WRITE;
-
-    return rc ? rc : t->file->pMethods->xWrite(t->file, src, len, offset);
+    if (!t->file) {
+        const int rc = create(t);
+        if (rc)
+            return rc;
+    }
+    if (t->process != getpid())
+        return SQLITE_IOERR_WRITE;
+    return t->file->pMethods->xWrite(t->file, src, len, offset);
 }
 
 int vfs_temp_read(struct vfs_temp *t, void *dst, int len, sqlite3_int64 offset)
 {
-    return t->file && t->process == getpid() ? t->file->pMethods->xRead(t->file, dst, len, offset)
-                                             : SQLITE_IOERR_READ;
+    if (!t->file || t->process != getpid())
+        return SQLITE_IOERR_READ;
+    return t->file->pMethods->xRead(t->file, dst, len, offset);
 }
 
 void vfs_temp_close(struct vfs_temp *t)
@@ -55,7 +61,9 @@ static int page_write(void *ctx, uint32_t number, const uint8_t *page)
 {
     int rc = vfs_temp_write(ctx, page, WIRE_PAGE_BYTES, (sqlite3_int64)number * WIRE_PAGE_BYTES);
 
-    return rc == SQLITE_OK ? 0 : rc == SQLITE_FULL ? ERR_NOSPC : ERR_IO;
+    if (rc == SQLITE_OK)
+        return 0;
+    return rc == SQLITE_FULL ? ERR_NOSPC : ERR_IO;
 }
 
 struct remote_spill vfs_temp_spill(struct vfs_temp *t)

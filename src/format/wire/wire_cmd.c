@@ -276,9 +276,9 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     ASSERT(l->id != 0);
     ASSERT((l->origin == 0 && l->if_index == 0 && !l->has_settings) ||
            kind == WIRE_CMD_LOAD_INSTALL);
-    const uint64_t zero_pages = kind != WIRE_CMD_LOAD_CHUNK ? 0
-                                : l->zero_pages             ? l->zero_pages
-                                                            : zero_pages_find(l->bytes);
+    uint64_t zero_pages = 0;
+    if (kind == WIRE_CMD_LOAD_CHUNK)
+        zero_pages = l->zero_pages ? l->zero_pages : zero_pages_find(l->bytes);
     wire_cmd_head(b, kind,
                   (zero_pages ? WIRE_CMD_SPARSE : 0) | (l->origin ? WIRE_CMD_RESTORE : 0) |
                       (l->if_index ? WIRE_CMD_IF_INDEX : 0) |

@@ -99,6 +99,19 @@ static void failure_set(struct embed_node *n, int code, const char *text)
         n->failure_code = err_set(&n->failure, code, "%s", text);
 }
 
+/* Returns the code of rqlite_node.h for daemon_parts.failure_rc. */
+static int daemon_failure_code(int rc)
+{
+    switch (rc) {
+    case ERR_BUSY:
+        return RQLITE_NODE_LOCKED;
+    case ERR_INVALID:
+        return RQLITE_NODE_OPTION;
+    default:
+        return RQLITE_NODE_FAILED;
+    }
+}
+
 static void parts_changed(void *ctx, const struct daemon_parts *parts)
 {
     struct embed_node *n = ctx;
@@ -108,11 +121,7 @@ static void parts_changed(void *ctx, const struct daemon_parts *parts)
     local_node_set(n->local, n->parts.node);
     leader_changed(n);
     if (parts->failure[0] != '\0')
-        failure_set(n,
-                    parts->failure_rc == ERR_BUSY      ? RQLITE_NODE_LOCKED
-                    : parts->failure_rc == ERR_INVALID ? RQLITE_NODE_OPTION
-                                                       : RQLITE_NODE_FAILED,
-                    parts->failure);
+        failure_set(n, daemon_failure_code(parts->failure_rc), parts->failure);
     atomic_store(&n->has_news, true);
     wake_loop(n);
 }
@@ -166,12 +175,18 @@ static int start(struct embed_node *n, const struct daemon_observer *observer, s
     handles_unlock();
     env_timer_init(&n->leader_timer, n->runner.env, leader_check, n);
     n->local = local_create(n->runner.env, &host);
-    rc = n->local ? runner_start(&n->runner, &descriptors, observer, why)
-                  : err_set(why, ERR_NOMEM, "out of memory");
-    return rc == 0             ? RQLITE_NODE_OK
-           : rc == ERR_NOMEM   ? RQLITE_NODE_NOMEM
-           : rc == ERR_ADDRESS ? RQLITE_NODE_FAILED
-                               : RQLITE_NODE_OPTION;
+    if (!n->local)
+        return err_set(why, RQLITE_NODE_NOMEM, "out of memory");
+    switch (runner_start(&n->runner, &descriptors, observer, why)) {
+    case 0:
+        return RQLITE_NODE_OK;
+    case ERR_NOMEM:
+        return RQLITE_NODE_NOMEM;
+    case ERR_ADDRESS:
+        return RQLITE_NODE_FAILED;
+    default:
+        return RQLITE_NODE_OPTION;
+    }
 }
 
 static void stop_report(struct embed_node *n)

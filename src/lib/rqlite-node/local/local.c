@@ -81,7 +81,9 @@ static void finish(struct local_conn *c, int rc, enum wire_outcome outcome, cons
     struct local_call *call = &c->call;
     const enum wire_pages_operation operation = call->pages.operation;
 
-    call->rc = rc ? err_set(&call->why, rc, "%s", text ? text : err_text_of(rc)) : 0;
+    call->rc = rc;
+    if (rc)
+        (void)err_set(&call->why, rc, "%s", text ? text : err_text_of(rc));
     call->outcome = outcome;
     call->epoch = atomic_load(&l->epoch);
     local_mutex_lock(l);

@@ -51,10 +51,11 @@ static void source_report(struct vfs_database *d, int code, const char *text)
 
 static const char *source_error(struct vfs_database *d)
 {
-    return is_inherited(d) ? "the child of fork() cannot use a connection of its parent"
-           : embed_in_callback()
-               ? "a callback cannot use a connection: pass the work to another thread"
-               : local_error(conn_of(d));
+    if (is_inherited(d))
+        return "the child of fork() cannot use a connection of its parent";
+    if (embed_in_callback())
+        return "a callback cannot use a connection: pass the work to another thread";
+    return local_error(conn_of(d));
 }
 
 static bool busy(void *ctx)
