@@ -537,7 +537,7 @@ void api_leader_not_found(struct api_request *r, int status);
 /* Respond if rc means: there is no leader; another node is leader and the client requested a
  * redirect; or another node denied access. Otherwise returns false and sends nothing. */
 bool api_leader_refused(struct api_request *r, int rc);
-/* Respond with 503 and the text if rc is ERR_NOT_READY and the text has a reason. Otherwise returns
+/* Respond with 503 and the text for ERR_NOT_RESTORED, or ERR_NOT_READY with a reason. Otherwise returns
  * false and sends nothing. text: borrowed, or NULL. */
 bool api_not_ready_explained(struct api_request *r, int rc, const char *text);
 /* Bind an operation to the request. size >= sizeof(struct api_op). If out of memory, sends the

@@ -8,7 +8,8 @@
  * A function that returns REMOTE_PENDING has begun an operation. Send remote_request, and pass the
  * result to remote_replied, until that returns something else: the result of the operation. Each
  * operation may fail with ERR_NOMEM; ERR_DENIED; ERR_PROTOCOL: the server is no rqlited of this
- * version; ERR_UNREACHABLE: no node has answered in time. remote_error has the text. */
+ * version; ERR_UNREACHABLE: no node has answered in time; ERR_NO_DATABASE; ERR_NOT_RESTORED.
+ * remote_error has the text. */
 #ifndef RQ_CLIENT_PAGES_H
 #define RQ_CLIENT_PAGES_H
 
@@ -37,7 +38,7 @@ const char *remote_error(const struct remote *r);
 
 /* Takes a new snapshot, which has all writes that were acknowledged before, or before the allowed
  * staleness. for_writing: first waits for the writer, and is never stale. After an error call
- * remote_end. now_ns: of a monotonic clock. Also fails with ERR_NO_DATABASE. */
+ * remote_end. now_ns: of a monotonic clock. */
 int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing) MUST_USE;
 /* Returns the size of the snapshot; 0 before the first one. */
 uint32_t remote_page_count(const struct remote *r);
@@ -62,7 +63,7 @@ int remote_fetch_ahead(struct remote *r, uint64_t now_ns, uint32_t number) MUST_
 /* Waits for the writer, unless the transaction has it. Also fails with ERR_ABORTED: the snapshot is
  * outdated. It can still be read. */
 int remote_lock(struct remote *r, uint64_t now_ns) MUST_USE;
-/* The same after a commit, in the group of its transaction, for which the writer may be reserved. */
+/* The same after a commit, with the hold id of that commit, for which the writer may be reserved. */
 int remote_lock_again(struct remote *r, uint64_t now_ns) MUST_USE;
 /* A temporary file for the changed pages of a large transaction. read and write return 0 or an error,
  * and use WIRE_PAGE_BYTES. */
@@ -110,7 +111,7 @@ const struct wire_version *remote_version(const struct remote *r); /* of the sna
 /* Replaces the snapshot and drops the cache, so that remote_begin asks for the changes since v. */
 void remote_version_set(struct remote *r, const struct wire_version *v);
 /* Sends a SYNC, WAIT, READ or COMPARE; q is copied. It leaves cache, snapshot and writer as they
- * are. A READ also succeeds if pages are omitted. Also fails with ERR_NO_DATABASE. */
+ * are. A READ also succeeds if pages are omitted. */
 int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_request *q) MUST_USE;
 /* Returns true if the pending operation has failed at each node. Until then, remote_call continues
  * beyond its timeout. */
@@ -149,5 +150,11 @@ const struct remote_request *remote_hold_request(const struct remote *r);
 enum { REMOTE_NOT_SENT = 0, REMOTE_NO_RESPONSE = 1 };
 /* status: of HTTP, or one of the two above with the reason in body. body: borrowed for the call. */
 int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice body) MUST_USE;
+/* A transport without HTTP calls one of these two in place of remote_replied. reply: valid for the
+ * request. The arguments are borrowed for the call. */
+int remote_attempt_succeeded(struct remote *r, uint64_t now_ns,
+                             const struct wire_pages_reply *reply) MUST_USE;
+int remote_attempt_failed(struct remote *r, uint64_t now_ns, enum wire_pages_result result,
+                          const char *text) MUST_USE;
 
 #endif

@@ -267,6 +267,10 @@ bool api_leader_refused(struct api_request *r, int rc)
 
 bool api_not_ready_explained(struct api_request *r, int rc, const char *text)
 {
+    if (rc == ERR_NOT_RESTORED) {
+        api_reply_text(r, 503, text ? text : err_text_of(rc));
+        return true;
+    }
     if (rc != ERR_NOT_READY || !text || text[0] == '\0' || strcmp(text, err_text_of(rc)) == 0)
         return false;
     api_reply_text(r, 503, text);

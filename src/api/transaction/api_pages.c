@@ -14,7 +14,6 @@
 #include "api_transaction.h"
 
 #include <rq/node/identity.h>
-#include <rq/util/endian.h>
 #include <rq/wire/pages.h>
 
 struct pages {
@@ -53,6 +52,18 @@ static void disconnected(struct api_op *op)
     mem_free(p);
 }
 
+static void failure_respond(struct api_request *r, enum wire_pages_result result, const char *text)
+{
+    uint8_t head[WIRE_PAGES_FAILURE_HEAD_BYTES];
+
+    wire_pages_failure_head(head, result);
+    api_reply(r, &(struct api_reply){.status = wire_pages_status(result),
+                                     .content_type = "application/octet-stream",
+                                     .no_sniff = true,
+                                     .retry_after = result == WIRE_PAGES_UNAVAILABLE,
+                                     .parts = {slice_of(head, sizeof(head)), slice_str(text)}});
+}
+
 static void respond(struct api_request *r, struct pages *p, const struct node_answer *a)
 {
     const enum wire_pages_operation operation = p->request.operation;
@@ -63,7 +74,7 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
     (void)api_op_end(&p->op);
     mem_free(p);
     if (a->rc) {
-        api_reply_text(r, wire_pages_status(a->rc), a->text ? a->text : err_text_of(a->rc));
+        failure_respond(r, wire_pages_result_of(a->rc), a->text ? a->text : err_text_of(a->rc));
     } else if (operation != WIRE_PAGES_UNLOCK) {
         api_reply(r, &(struct api_reply){.status = 200,
                                          .content_type = "application/octet-stream",
@@ -126,11 +137,12 @@ static bool watch_begin(struct pages *p, const struct node_answer *a)
 
     if (!p->watch.changed)
         p->until_ns =
-            now_ns + ENV_MS_NS * (q->page_count < WIRE_PAGES_WAIT_MS_MAX ? q->page_count
-                                                                         : WIRE_PAGES_WAIT_MS_MAX);
+            now_ns +
+            ENV_MS_NS * (q->wait_ms < WIRE_PAGES_WAIT_MS_MAX ? q->wait_ms : WIRE_PAGES_WAIT_MS_MAX);
     if (api->stopping || !api->node || now_ns >= p->until_ns ||
         wire_pages_reply_get(a->body, q->operation, &reply) ||
-        reply.version.cluster != q->version.cluster || !wire_pages_unchanged(&q->version, &reply))
+        !wire_version_same_database(&reply.version, &q->version) ||
+        !wire_pages_unchanged(&q->version, &reply))
         return false;
     p->op.stopping = watch_shorten;
     p->watch = (struct node_watch){
@@ -172,7 +184,9 @@ static void handle(struct api_request *r, bool writes)
 {
     struct wire_pages_request q;
 
-    if (wire_pages_request_get(r->message->body, &q) || wire_pages_writes(q.operation) != writes) {
+    if (wire_pages_request_get(r->message->body, &q) || wire_pages_writes(q.operation) != writes ||
+        q.operation == WIRE_PAGES_RESERVE) {
+        /* Plain text, which a client of any version can show. */
         api_reply_text(r, 400, "this is no request of librqlite, or one of another version");
         return;
     }
@@ -180,8 +194,8 @@ static void handle(struct api_request *r, bool writes)
         api_pages_hold(r, q.transaction);
         return;
     }
-    if (q.operation == WIRE_PAGES_LOCK && q.list.len > 0) /* an earlier attempt */
-        api_writer_release(r, get_u64(q.list.data));
+    if (q.earlier_transaction)
+        api_writer_release(r, q.earlier_transaction);
     struct pages *p = api_op_begin(r, sizeof(*p));
     if (!p)
         return;

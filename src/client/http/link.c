@@ -19,8 +19,15 @@ enum {
     HOLD_AGAIN_MS = 250,
     INPUT_BYTES = 128 * 1024,
     JOINED_BYTES = 16 * 1024, /* a shorter body is sent together with the head */
-    GIVEN_UP = -1,            /* by the busy handler */
-    OUT_OF_PATIENCE = -2,
+};
+
+enum attempt { /* how far one request has got */
+               ATTEMPT_NOT_SENT,
+               ATTEMPT_SENT, /* the response is still to be received */
+               ATTEMPT_ANSWERED,
+               ATTEMPT_NO_RESPONSE, /* the connection has failed, or the response must not be used */
+               ATTEMPT_WAITED_LONG, /* for the writer; the next node is tried */
+               ATTEMPT_GIVEN_UP,    /* the busy handler has ended the wait for the writer */
 };
 
 struct connection {
@@ -44,6 +51,7 @@ struct remote_link {
     uint8_t input[INPUT_BYTES];
 };
 
+/* While a busy handler runs: the socket on which the response will arrive. */
 static _Thread_local const struct link_socket *awaited;
 
 static uint64_t seed_draw(void)
@@ -279,46 +287,54 @@ bool remote_link_sleep(int milliseconds)
 }
 
 /* A node that has stopped looks like a busy writer, so the request goes to the next node after some
- * time. That time doubles, because the request loses its place in the queue. Returns 200 if input
- * has arrived, OUT_OF_PATIENCE or GIVEN_UP. */
-static int writer_await(struct remote_link *l, const struct remote_busy_handler *busy)
+ * time. That time doubles, because the request loses its place in the queue. Returns ATTEMPT_SENT if
+ * input has arrived, ATTEMPT_WAITED_LONG or ATTEMPT_GIVEN_UP. */
+static enum attempt writer_await(struct remote_link *l, const struct remote_busy_handler *busy)
 {
+    struct link_socket *socket = &l->main.socket;
     const uint64_t end_ns = remote_link_now_ns() + l->patience_ns;
-    int status = 200;
+    const int grace_ms = GRACE_MS + (int)(4 * l->round_trip_ns / MS_NS);
 
-    awaited = &l->main.socket;
-    for (int ms = GRACE_MS + (int)(4 * l->round_trip_ns / MS_NS);
-         status == 200 && !link_socket_is_readable(&l->main.socket, ms); ms = 0) {
-        if (!busy || !busy->wait(busy->ctx))
-            status = GIVEN_UP;
-        else if (remote_link_now_ns() >= end_ns && !link_socket_is_readable(&l->main.socket, 0))
-            status = err_set(&l->main.socket.why, OUT_OF_PATIENCE, "no response");
-    }
-    awaited = NULL;
-    l->patience_ns *= status == OUT_OF_PATIENCE ? 2 : 1;
-    return status;
+    if (link_socket_is_readable(socket, grace_ms))
+        return ATTEMPT_SENT;
+    do {
+        awaited = socket;
+        const bool continues = busy && busy->wait(busy->ctx);
+        awaited = NULL;
+        if (!continues)
+            return ATTEMPT_GIVEN_UP;
+        if (link_socket_is_readable(socket, 0))
+            return ATTEMPT_SENT;
+    } while (remote_link_now_ns() < end_ns);
+    l->patience_ns *= 2;
+    (void)err_set(&socket->why, 0, "no response");
+    return ATTEMPT_WAITED_LONG;
 }
 
-/* Returns the status and *response; or REMOTE_NO_RESPONSE, OUT_OF_PATIENCE or GIVEN_UP. */
-static int response_receive(struct remote_link *l, bool waits,
-                            const struct remote_busy_handler *busy,
-                            const struct http_message **response)
+/* Waits for the response to a request that was sent. Sets *response for ATTEMPT_ANSWERED. */
+static enum attempt response_receive(struct remote_link *l, bool waits_for_writer,
+                                     const struct remote_busy_handler *busy,
+                                     const struct http_message **response)
 {
     enum http_progress progress = HTTP_NEED_MORE;
 
     while (progress == HTTP_NEED_MORE) {
-        const int status = waits && http_parser_idle(l->main.parser) ? writer_await(l, busy) : 200;
-        if (status != 200)
-            return status;
+        if (waits_for_writer && http_parser_idle(l->main.parser)) {
+            const enum attempt attempt = writer_await(l, busy);
+            if (attempt != ATTEMPT_SENT)
+                return attempt;
+        }
         progress = input_receive(l, &l->main, response);
     }
     if (progress != HTTP_MESSAGE)
-        return REMOTE_NO_RESPONSE;
+        return ATTEMPT_NO_RESPONSE;
+    const struct slice cluster = http_header_value(*response, REMOTE_CLUSTER_HEADER);
     if ((*response)->status / 100 == 2 &&
-        !remote_link_cluster_confirm(l, l->main.cluster,
-                                     http_header_value(*response, REMOTE_CLUSTER_HEADER)))
-        return err_set(&l->main.socket.why, REMOTE_NO_RESPONSE, "the node is of another cluster");
-    return (*response)->status;
+        !remote_link_cluster_confirm(l, l->main.cluster, cluster)) {
+        (void)err_set(&l->main.socket.why, 0, "the node is of another cluster");
+        return ATTEMPT_NO_RESPONSE;
+    }
+    return ATTEMPT_ANSWERED;
 }
 
 static void node_leave(struct remote_link *l)
@@ -327,58 +343,92 @@ static void node_leave(struct remote_link *l)
     l->node = (l->node + 1) % l->options.config.node_count;
 }
 
-/* Returns 200 if the request was sent, REMOTE_NOT_SENT or REMOTE_NO_RESPONSE. */
-static int attempt_begin(struct remote_link *l)
+/* Sleeps, unless the condition of remote_link_run_while ends the wait earlier. */
+static void delay_await(const struct remote_link *l, uint64_t ns)
+{
+    const struct link_socket never_readable = {.fd = -1, .condition = l->main.socket.condition};
+
+    (void)link_socket_is_readable(&never_readable, (int)(ns / MS_NS));
+}
+
+/* Sends the pending request. Returns ATTEMPT_SENT, ATTEMPT_NOT_SENT or ATTEMPT_NO_RESPONSE. */
+static enum attempt attempt_begin(struct remote_link *l)
 {
     const struct remote_request *q = remote_request(l->remote);
 
     if (q->other_node)
         node_leave(l);
     if (q->delay_ns)
-        (void)link_socket_is_readable(
-            &(struct link_socket){.fd = -1, .condition = l->main.socket.condition},
-            (int)(q->delay_ns / MS_NS));
+        delay_await(l, q->delay_ns);
     if (is_canceled(l))
-        return REMOTE_NOT_SENT;
+        return ATTEMPT_NOT_SENT;
     l->sent_ns = remote_link_now_ns();
-    if (l->main.parser && l->sent_ns - l->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS &&
-        link_socket_is_readable(&l->main.socket, 0))
-        disconnect(l);
-    return !l->main.parser && !connect_now(l, &l->main) ? REMOTE_NOT_SENT
-           : request_send(l, &l->main, q)               ? 200
-                                                        : REMOTE_NO_RESPONSE;
+    const bool was_idle = l->sent_ns - l->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS;
+    if (l->main.parser && was_idle && link_socket_is_readable(&l->main.socket, 0))
+        disconnect(l); /* the server has closed the connection */
+    if (!l->main.parser && !connect_now(l, &l->main))
+        return ATTEMPT_NOT_SENT;
+    return request_send(l, &l->main, q) ? ATTEMPT_SENT : ATTEMPT_NO_RESPONSE;
 }
 
-/* status: of attempt_begin. Returns as remote_link_run, or REMOTE_PENDING. */
-static int attempt_end(struct remote_link *l, int status, const struct remote_busy_handler *busy)
+/* Updates the average after a successful request, unless more than the network has delayed it. */
+static void round_trip_note(struct remote_link *l, const struct remote_request *q)
+{
+    const bool is_small = q->body.len < JOINED_BYTES && q->work_ns < (uint64_t)GRACE_MS * MS_NS;
+
+    if (is_small && !q->waits && !l->ahead)
+        l->round_trip_ns = (3 * l->round_trip_ns + l->used_ns - l->sent_ns) / 4;
+}
+
+/* Passes an attempt without a response to the struct remote. Returns as attempt_end. */
+static int attempt_unanswered(struct remote_link *l, enum attempt attempt)
+{
+    const char *why = l->main.socket.why.text;
+
+    if (attempt == ATTEMPT_GIVEN_UP || is_canceled(l))
+        return ERR_BUSY;
+    if (attempt == ATTEMPT_WAITED_LONG)
+        return remote_attempt_failed(l->remote, l->used_ns, WIRE_PAGES_WRITER_BUSY, why);
+    if (!l->ahead && l->used_ns - l->sent_ns >= (uint64_t)SILENT_MS * MS_NS)
+        link_silent_note(&l->options.nodes[l->node], true);
+    const int status = attempt == ATTEMPT_NOT_SENT ? REMOTE_NOT_SENT : REMOTE_NO_RESPONSE;
+    return remote_replied(l->remote, l->used_ns, status, slice_str(why));
+}
+
+/* Receives the response, and passes it to the struct remote. attempt: the result of attempt_begin.
+ * Returns as remote_link_run, or REMOTE_PENDING. */
+static int attempt_end(struct remote_link *l, enum attempt attempt,
+                       const struct remote_busy_handler *busy)
 {
     const struct remote_request *q = remote_request(l->remote);
     const struct http_message *response = NULL;
+    int rc;
 
-    l->main.socket.extra_ms = (int)(q->work_ns / MS_NS);
-    status = status == 200 ? response_receive(l, q->waits, busy, &response) : status;
-    l->main.socket.extra_ms = 0;
-    const bool answered = status > REMOTE_NO_RESPONSE;
+    if (attempt == ATTEMPT_SENT) {
+        l->main.socket.extra_ms = (int)(q->work_ns / MS_NS);
+        attempt = response_receive(l, q->waits, busy, &response);
+        l->main.socket.extra_ms = 0;
+    }
     l->used_ns = remote_link_now_ns();
-    if (status == 200 && !q->waits && !l->ahead && q->body.len < JOINED_BYTES &&
-        q->work_ns < (uint64_t)GRACE_MS * MS_NS)
-        l->round_trip_ns = (3 * l->round_trip_ns + l->used_ns - l->sent_ns) / 4;
-    if (answered || (status >= REMOTE_NOT_SENT && !is_canceled(l) && !l->ahead &&
-                     l->used_ns - l->sent_ns >= (uint64_t)SILENT_MS * MS_NS))
-        link_silent_note(&l->options.nodes[l->node], !answered);
-    status = status == OUT_OF_PATIENCE ? 423 : status; /* the busy handler limits this wait */
-    int rc = status == GIVEN_UP || (!answered && is_canceled(l))
-                 ? ERR_BUSY
-                 : remote_replied(l->remote, l->used_ns, status,
-                                  answered ? response->body : slice_str(l->main.socket.why.text));
+    const bool answered = attempt == ATTEMPT_ANSWERED;
+    const bool succeeded = answered && response->status == 200;
+    if (succeeded)
+        round_trip_note(l, q);
+    if (answered) {
+        link_silent_note(&l->options.nodes[l->node], false);
+        rc = remote_replied(l->remote, l->used_ns, response->status, response->body);
+    } else {
+        rc = attempt_unanswered(l, attempt);
+    }
+
     if (answered && response->keep_alive)
         http_parser_next(l->main.parser);
     else
         disconnect(l);
     l->ahead = false;
-    if (status == 200)
+    if (succeeded)
         hold_renew(l);
-    else if (!remote_hold_request(l->remote)) /* an UNLOCK may be lost */
+    else if (!remote_hold_request(l->remote)) /* this frees the writer if an UNLOCK was lost */
         connection_close(&l->hold);
     return rc;
 }
@@ -387,16 +437,16 @@ void remote_link_send_ahead(struct remote_link *l, int rc)
 {
     if (rc != REMOTE_PENDING)
         return;
-    const int status = attempt_begin(l);
+    const enum attempt attempt = attempt_begin(l);
     l->ahead = true;
-    if (status != 200)
-        (void)attempt_end(l, status, NULL);
+    if (attempt != ATTEMPT_SENT)
+        (void)attempt_end(l, attempt, NULL);
 }
 
 void remote_link_settle(struct remote_link *l)
 {
     if (l->ahead)
-        (void)attempt_end(l, 200, NULL);
+        (void)attempt_end(l, ATTEMPT_SENT, NULL);
 }
 
 bool remote_link_is_ahead(const struct remote_link *l)

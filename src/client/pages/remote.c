@@ -8,17 +8,16 @@
  * again with a new one:
  *
  *   ┌─► LOCK ─► PART ─► … ─► COMMIT
- *   └────────────┴── 409 ──────┘ */
-#include <rq/client_pages/changed.h>
+ *   └────────────┴─ conflict ──┘ */
+#include "remote_http.h"
 
-#include <rq/client_pages.h>
+#include <rq/client_pages/changed.h>
 #include <rq/limits.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
-#include <rq/util/text.h>
 #include <rq/wire/sqlite_file.h>
 
 enum {
@@ -31,14 +30,14 @@ enum {
     PART_PAGES = 2048,
     PAGE_WORK_NS = MS_NS / 2, /* allowed for the replication of a page */
     COMMIT_LOCKS_MAX = 5,
-    GROUP_MS = 10 * 1000, /* limits the use of a HOLD whose node has stopped unnoticed */
+    HOLD_ID_MS = 10 * 1000, /* limits the use of a HOLD whose node has stopped unnoticed */
 };
 
 struct remote {
     struct remote_config config;
     struct prng random;
     struct wire_version version;
-    uint32_t reader; /* a node keeps the last snapshot for this number */
+    uint32_t lease_id; /* a node keeps the last snapshot for this number */
     uint32_t generation, replacements;
     bool short_digits;
     uint64_t fresh_until_ns;
@@ -49,7 +48,7 @@ struct remote {
 
     struct {
         uint64_t last;     /* the last number of a transaction */
-        uint64_t until_ns; /* the next one begins a new group from then on */
+        uint64_t until_ns; /* from then on, a transaction gets a new hold id */
         struct buf body;
         struct remote_request request;
     } hold;
@@ -73,10 +72,11 @@ struct remote {
     struct buf body;
     uint64_t began_ns;
     uint32_t failures, omissions;
-    uint32_t number;     /* READ: the page that is needed, or 0 */
-    bool keeps_snapshot; /* LOCK */
-    bool in_doubt;       /* an attempt may have reached a node */
-    int result;          /* UNLOCK: of the operation that it ends */
+    uint32_t number;              /* READ: the page that is needed, or 0 */
+    uint64_t earlier_transaction; /* LOCK: the number of its last attempt; 0: none */
+    bool keeps_snapshot;          /* LOCK: it fails if the snapshot is outdated */
+    bool in_doubt;                /* an attempt may have reached a node */
+    int result;                   /* UNLOCK: of the operation that it ends */
     struct err_text error;
 
     bool is_call;         /* the operation is that of remote_call */
@@ -96,7 +96,7 @@ struct remote *remote_create(const struct remote_config *config, uint64_t seed)
     r->config = *config;
     r->config.part_bytes = config->part_bytes ? config->part_bytes : PART_BYTES;
     prng_init(&r->random, seed);
-    r->reader = (uint32_t)prng_mix(seed, 1) | 1;
+    r->lease_id = (uint32_t)prng_mix(seed, 1) | 1;
     buf_init(&r->hold.body, BODY_KEEP_BYTES);
     buf_init(&r->body, LIMIT_ENTRY_BYTES);
     buf_init(&r->reply_list, LIMIT_ENTRY_BYTES);
@@ -122,7 +122,7 @@ void remote_destroy(struct remote *r)
 void remote_forked(struct remote *r, uint64_t seed)
 {
     prng_init(&r->random, seed);
-    r->reader = (uint32_t)prng_mix(seed, 1) | 1;
+    r->lease_id = (uint32_t)prng_mix(seed, 1) | 1;
     r->transaction = r->hold.until_ns = 0;
     r->locked = false;
 }
@@ -164,13 +164,20 @@ const struct remote_request *remote_request(const struct remote *r)
     return &r->request;
 }
 
-/* No other client changes the snapshot of a transaction that has the writer. One that asks for it
- * after reading may be refused, and then reads on. */
-static uint32_t page_count_of(const struct remote *r)
+static bool is_committing(const struct remote *r)
 {
-    if (r->operation > WIRE_PAGES_LOCK)
-        return r->commit.page_count;
-    return r->locked || (r->operation == WIRE_PAGES_LOCK && r->keeps_snapshot) ? 0 : r->reader;
+    return r->commit.changes.get != NULL;
+}
+
+/* Returns the lease that the pending request names; 0: none. */
+static uint32_t request_lease_id(const struct remote *r)
+{
+    if (r->locked) /* no other client can change the snapshot */
+        return 0;
+    /* A LOCK would release the lease, but this transaction reads on if its LOCK is refused. */
+    if (r->operation == WIRE_PAGES_LOCK && r->keeps_snapshot)
+        return 0;
+    return r->lease_id;
 }
 
 /* The caller appends the list. */
@@ -179,11 +186,14 @@ static void body_begin(struct remote *r, enum wire_pages_operation operation)
     r->operation = operation;
     r->is_call = false;
     buf_reset(&r->body, BODY_KEEP_BYTES);
-    wire_pages_request_put(&r->body, &(struct wire_pages_request){.operation = operation,
-                                                                  .version = r->version,
-                                                                  .transaction = r->transaction,
-                                                                  .page_count = page_count_of(r),
-                                                                  .part = r->commit.part});
+    const struct wire_pages_request q = {.operation = operation,
+                                         .version = r->version,
+                                         .transaction = r->transaction,
+                                         .earlier_transaction = r->earlier_transaction,
+                                         .lease_id = request_lease_id(r),
+                                         .new_page_count = r->commit.page_count,
+                                         .part = r->commit.part};
+    wire_pages_request_put(&r->body, &q);
 }
 
 static int body_send(struct remote *r)
@@ -195,7 +205,7 @@ static int body_send(struct remote *r)
         .work_ns = r->operation == WIRE_PAGES_COMMIT
                        ? (uint64_t)r->commit.changes.count * PAGE_WORK_NS
                        : 0,
-        .waits = r->operation == WIRE_PAGES_LOCK && !r->commit.changes.get};
+        .waits = r->operation == WIRE_PAGES_LOCK && !is_committing(r)};
     r->node_has_failed = false;
     r->request.any_node = !r->locked && !r->request.other_node &&
                           (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT ||
@@ -219,7 +229,8 @@ const struct remote_request *remote_hold_request(const struct remote *r)
 static void hold_prepare(struct remote *r)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
-                                         .version.cluster = r->version.cluster,
+                                         .version.cluster_id = r->version.cluster_id,
+                                         .version.database_id = r->version.database_id,
                                          .transaction = r->transaction | UINT32_MAX};
 
     buf_reset(&r->hold.body, BODY_KEEP_BYTES);
@@ -228,27 +239,19 @@ static void hold_prepare(struct remote *r)
         (struct remote_request){.path = r->request.path, .body = buf_slice(&r->hold.body)};
 }
 
-static void lock_body(struct remote *r, uint64_t now_ns)
+/* Prepares a LOCK with a new, odd number of a transaction. A repeated LOCK also needs a new number,
+ * and unlocks the earlier one: a proxy may keep a request whose client has disconnected, and that
+ * request must not get the writer. */
+static void lock_body(struct remote *r, uint64_t now_ns, uint64_t earlier_transaction)
 {
     if (now_ns >= r->hold.until_ns) {
         r->hold.last = prng_u64(&r->random) | 1;
-        r->hold.until_ns = now_ns + (uint64_t)GROUP_MS * MS_NS;
+        r->hold.until_ns = now_ns + (uint64_t)HOLD_ID_MS * MS_NS;
     }
     r->hold.last += 2;
     r->transaction = r->hold.last;
+    r->earlier_transaction = earlier_transaction;
     body_begin(r, WIRE_PAGES_LOCK);
-}
-
-/* Each attempt has a new number, because the leader may still have the last one: a proxy may keep a
- * request whose client has disconnected. That request must not get the writer. */
-static void lock_repeat(struct remote *r, uint64_t now_ns)
-{
-    uint8_t earlier[8];
-
-    put_u64(earlier, r->transaction);
-    lock_body(r, now_ns);
-    if (get_u64(earlier) != 0)
-        (void)buf_append(&r->body, earlier, sizeof(earlier));
 }
 
 /* Frees the writer, and then ends the operation with this result. */
@@ -297,6 +300,7 @@ static int reply_add(struct remote *r, const struct wire_pages_reply *reply)
 {
     r->reply.flags |= reply->flags;
     r->reply.version = reply->version;
+    r->reply.next_page = reply->next_page;
     if (r->reply.flags & WIRE_PAGES_ALL_CHANGED)
         buf_reset(&r->reply_list, BODY_KEEP_BYTES);
     else if (buf_append_slice(&r->reply_list, reply->list))
@@ -348,7 +352,7 @@ int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
     reply_reset(r);
     r->commit = (struct remote_commit){.part = 0};
     if (for_writing)
-        lock_body(r, now_ns);
+        lock_body(r, now_ns, 0);
     else if (now_ns < r->fresh_until_ns)
         return 0;
     else
@@ -361,7 +365,7 @@ int remote_lock(struct remote *r, uint64_t now_ns)
     if (r->locked)
         return 0;
     r->keeps_snapshot = true;
-    lock_body(r, now_ns);
+    lock_body(r, now_ns, 0);
     return operation_begin(r, now_ns);
 }
 
@@ -391,10 +395,10 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
 {
     const bool unchanged = wire_pages_unchanged(&r->version, reply);
     /* The version of the reply replaces the base of a pending commit. */
-    const bool base_differs = r->commit.changes.get && reply->version.sum != r->version.sum;
+    const bool base_differs = is_committing(r) && reply->version.sum != r->version.sum;
 
     if (r->keeps_snapshot &&
-        (!unchanged || base_differs || reply->version.cluster != r->version.cluster)) {
+        (!unchanged || base_differs || !wire_version_same_database(&reply->version, &r->version))) {
         r->fresh_until_ns = 0;
         return unlock(r, now_ns,
                       err_set(&r->error, ERR_ABORTED,
@@ -539,7 +543,7 @@ static int commit_lock(struct remote *r, uint64_t now_ns)
     r->commit.part = r->commit.next = 0;
     r->keeps_snapshot = true;
     r->locked = false;
-    lock_repeat(r, now_ns);
+    lock_body(r, now_ns, r->transaction);
     return operation_begin(r, now_ns);
 }
 
@@ -643,10 +647,9 @@ static int commit_replied(struct remote *r, const struct wire_pages_reply *reply
             (void)remote_pages_remove(&r->cache, r->changed.numbers[i]);
     }
     changes_forget(r);
-    r->version = (struct wire_version){.cluster = r->version.cluster,
-                                       .index = reply->version.index,
-                                       .sum = reply->version.sum,
-                                       .page_count = page_count};
+    r->version.index = reply->version.index;
+    r->version.sum = reply->version.sum;
+    r->version.page_count = page_count;
     r->generation++;
     r->transaction = 0;
     r->locked = false;
@@ -693,103 +696,136 @@ static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
         return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
                                                                 : ERR_UNREACHABLE;
     if (r->operation == WIRE_PAGES_LOCK && was_sent)
-        lock_repeat(r, now_ns);
+        lock_body(r, now_ns, r->transaction);
     int rc = body_send(r);
     if (r->failures % r->config.node_count == 0)
         r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS << (rounds < 5 ? rounds - 1 : 4);
     return rc;
 }
 
-/* Returns the error with which a node has refused this attempt; 0: another attempt may succeed. */
-static int refusal_of(int status)
+/* Returns the error of the operation if this result is a refusal; 0: another attempt may succeed. */
+static int refusal_of(enum wire_pages_result result)
 {
-    switch (status) {
-    case 400:
+    switch (result) {
+    case WIRE_PAGES_INVALID:
         return ERR_INVALID;
-    case 401:
-    case 403:
+    case WIRE_PAGES_DENIED:
         return ERR_DENIED;
-    case 409:
-    case 410:
-        return ERR_ABORTED;
-    case 413:
-    case 507:
+    case WIRE_PAGES_NO_SPACE:
         return ERR_NOSPC;
-    default:
-        return status >= 200 && status < 500 && status != 408 && status != 423 && status != 429
-                   ? ERR_PROTOCOL
-                   : 0;
-    }
-}
-
-/* A proxy, or another kind of server, can respond with the same status. */
-static bool lacks_database(int status, struct slice text)
-{
-    return (status == 404 || status == 410) && text_contains(text, "the database");
-}
-
-static void error_note(struct remote *r, int status, struct slice text)
-{
-    const int len = (int)slice_trim(slice_of(text.data, text.len < 300 ? text.len : 300)).len;
-
-    if (refusal_of(status) == ERR_DENIED)
-        (void)err_set(&r->error, 0,
-                      "wrong user or password, or a missing permission: reads need `pages` and "
-                      "`query`, writes also `execute`");
-    else if (status == 413)
-        (void)err_set(
-            &r->error, 0,
-            "the commit is too large: raise the limit for request bodies in the proxy or the node");
-    else if (status / 100 == 3)
-        (void)err_set(&r->error, 0,
-                      "the server redirects (status %d): check the URL and its scheme", status);
-    else if (refusal_of(status) == ERR_PROTOCOL && !lacks_database(status, text))
-        (void)err_set(&r->error, 0, "the server is no rqlited that supports librqlite (status %d)",
-                      status);
-    else
-        (void)err_set(&r->error, 0, "%.*s", len - (len > 0 && text.data[len - 1] == '\n'),
-                      len > 0 ? (const char *)text.data : "");
-}
-
-/* Only a conflict shows that no earlier attempt of a COMMIT has succeeded, or ever will. */
-static int attempt_failed(struct remote *r, uint64_t now_ns, int status, struct slice body)
-{
-    const bool commits = r->operation == WIRE_PAGES_COMMIT;
-    const bool begins =
-        !r->keeps_snapshot && (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_LOCK);
-    const int refusal = refusal_of(status);
-
-    error_note(r, status, body);
-    r->node_has_failed = refusal == ERR_PROTOCOL; /* such as a proxy without its node */
-    r->fresh_until_ns = 0;
-    if (lacks_database(status, body) && (r->is_call || (begins && status == 404)))
+    case WIRE_PAGES_NO_DATABASE:
         return ERR_NO_DATABASE;
-    if (refusal == ERR_PROTOCOL && must_try_next(r))
-        return attempt_repeat(r, now_ns, true);
-    if (commits && r->in_doubt && status == 410)
+    case WIRE_PAGES_NOT_RESTORED:
+        return ERR_NOT_RESTORED;
+    case WIRE_PAGES_CONFLICT:
+    case WIRE_PAGES_KEY_LOST:
+        return ERR_ABORTED;
+    case WIRE_PAGES_WRONG_SERVER:
+        return ERR_PROTOCOL;
+    case WIRE_PAGES_UNAVAILABLE:
+    case WIRE_PAGES_WRITER_BUSY:
+    case WIRE_PAGES_NOT_SENT:
+    case WIRE_PAGES_NO_RESPONSE:
+        return 0;
+    case WIRE_PAGES_OK:
+        break;
+    }
+    UNREACHABLE();
+}
+
+/* Ends the operation, or prepares its next attempt. Only a conflict shows that no earlier attempt of a
+ * COMMIT has succeeded, so a COMMIT that is in doubt is repeated even after other refusals. */
+static int failure_handle(struct remote *r, uint64_t now_ns, enum wire_pages_result result,
+                          const char *text)
+{
+    const bool may_have_committed = r->operation == WIRE_PAGES_COMMIT && r->in_doubt;
+    const bool was_sent = result != WIRE_PAGES_NOT_SENT;
+    const int refusal = refusal_of(result);
+
+    (void)err_set(&r->error, 0, "%s", text);
+    r->node_has_failed = result == WIRE_PAGES_WRONG_SERVER; /* such as a proxy without its node */
+    r->fresh_until_ns = 0;
+    if (result == WIRE_PAGES_WRONG_SERVER && must_try_next(r))
+        return attempt_repeat(r, now_ns, was_sent);
+    if (result == WIRE_PAGES_KEY_LOST && may_have_committed)
         return outcome_unknown(r);
     if (refusal == ERR_ABORTED && wire_pages_has_changes(r->operation))
         return commit_lock(r, now_ns);
-    if (refusal && (!commits || !r->in_doubt))
+    if (refusal && !may_have_committed)
         return refusal;
-    r->in_doubt |= status != REMOTE_NOT_SENT;
-    if (status == 423 && !r->commit.changes.get) /* the caller limits the wait for the writer */
-        r->began_ns = now_ns;
-    return attempt_repeat(r, now_ns, status != REMOTE_NOT_SENT);
+    r->in_doubt |= was_sent;
+    if (result == WIRE_PAGES_WRITER_BUSY && !is_committing(r))
+        r->began_ns = now_ns; /* the caller limits the wait for the writer */
+    return attempt_repeat(r, now_ns, was_sent);
 }
 
+/* An UNLOCK without a response gets one more attempt. After that, a timeout frees the writer. */
+static int unlock_failed(struct remote *r, enum wire_pages_result result)
+{
+    const bool has_response = result != WIRE_PAGES_NOT_SENT && result != WIRE_PAGES_NO_RESPONSE;
+
+    if (has_response || ++r->failures > 1)
+        return r->result;
+    r->request.other_node = true;
+    return REMOTE_PENDING;
+}
+
+int remote_attempt_failed(struct remote *r, uint64_t now_ns, enum wire_pages_result result,
+                          const char *text)
+{
+    const bool reads_ahead = r->operation == WIRE_PAGES_READ && r->number == 0 && !r->is_call;
+
+    ASSERT(result != WIRE_PAGES_OK);
+    ASSERT(!r->request.method);
+    /* The HOLD may be at the failed node, which must not free the writer of a later transaction. */
+    r->hold.until_ns = 0;
+    if (r->operation == WIRE_PAGES_UNLOCK)
+        return unlock_failed(r, result);
+    if (reads_ahead)
+        return 0;
+    return failure_handle(r, now_ns, result, text);
+}
+
+int remote_attempt_succeeded(struct remote *r, uint64_t now_ns,
+                             const struct wire_pages_reply *reply)
+{
+    ASSERT(!r->request.method);
+    if (r->operation == WIRE_PAGES_UNLOCK)
+        return r->result;
+    r->has_replied = true;
+    if (r->is_call)
+        return reply_add(r, reply);
+    if (r->operation == WIRE_PAGES_READ)
+        return pages_replied(r, reply);
+    if (r->operation == WIRE_PAGES_COMMIT)
+        return commit_replied(r, reply);
+    if (r->operation == WIRE_PAGES_PART) {
+        r->commit.part++;
+        return part_send(r, now_ns);
+    }
+    const int rc = snapshot_replied(r, now_ns, reply);
+    if (rc == 0 && is_committing(r)) /* the commit has got the writer, and sends its first part */
+        return part_send(r, now_ns);
+    return rc;
+}
+
+/* Handles the response to remote_database_create or remote_get. */
 static int plain_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
 {
     const struct remote_request sent = r->request;
-    const bool creates = sent.path[0] == '\0';
+    const bool creates = strcmp(sent.method, "PUT") == 0;
+    const bool exists_already = creates && status == 409;
+    struct err_text why;
 
-    if (status / 100 == 2 || (creates && status == 409))
+    if (status / 100 == 2 || exists_already)
         return reply_add(r, &(struct wire_pages_reply){.list = body});
-    if (creates && refusal_of(status) == ERR_DENIED)
+    const enum wire_pages_result result = remote_http_failure(status, body, &why);
+    if (creates && result == WIRE_PAGES_DENIED)
         return err_set(
             &r->error, ERR_DENIED,
             "the database does not exist, and creating it needs the permission `databases`");
-    int rc = attempt_failed(r, now_ns, status, body);
+    const int rc = failure_handle(r, now_ns, result, why.text);
+    /* A further attempt was prepared as a SYNC; only its delay and its choice of a node apply. */
     r->request.method = sent.method;
     r->request.path = sent.path;
     r->request.body = sent.body;
@@ -799,35 +835,15 @@ static int plain_replied(struct remote *r, uint64_t now_ns, int status, struct s
 int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
 {
     struct wire_pages_reply reply;
+    struct err_text why;
 
-    if (status == 421) /* a node of another cluster has executed nothing */
-        status = REMOTE_NOT_SENT;
     if (r->request.method)
         return plain_replied(r, now_ns, status, body);
-    /* The HOLD may be at the failed node, which must not free the writer of a later transaction. */
-    if (status != 200)
-        r->hold.until_ns = 0;
-    if (r->operation == WIRE_PAGES_UNLOCK) { /* otherwise the leader frees the writer later */
-        r->request.other_node = true;
-        return status > REMOTE_NO_RESPONSE || r->failures++ > 0 ? r->result : REMOTE_PENDING;
+    if (status == 200) {
+        if (wire_pages_reply_get(body, r->operation, &reply) == 0)
+            return remote_attempt_succeeded(r, now_ns, &reply);
+        r->in_doubt = true; /* a node may have executed the request */
     }
-    if (status != 200 || wire_pages_reply_get(body, r->operation, &reply)) {
-        if (r->operation == WIRE_PAGES_READ && r->number == 0 && !r->is_call)
-            return 0;
-        r->in_doubt |= status == 200;
-        return attempt_failed(r, now_ns, status, body);
-    }
-    r->has_replied = true;
-    if (r->is_call)
-        return reply_add(r, &reply);
-    if (r->operation == WIRE_PAGES_READ)
-        return pages_replied(r, &reply);
-    if (r->operation == WIRE_PAGES_COMMIT)
-        return commit_replied(r, &reply);
-    if (r->operation == WIRE_PAGES_PART) {
-        r->commit.part++;
-        return part_send(r, now_ns);
-    }
-    int rc = snapshot_replied(r, now_ns, &reply);
-    return rc == 0 && r->commit.changes.get ? part_send(r, now_ns) : rc;
+    const enum wire_pages_result result = remote_http_failure(status, body, &why);
+    return remote_attempt_failed(r, now_ns, result, why.text);
 }

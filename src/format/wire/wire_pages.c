@@ -2,15 +2,17 @@
  * format. */
 #include "wire_int.h"
 
+#include <rq/util/assert.h>
 #include <rq/util/prng.h>
 #include <rq/wire/pages.h>
 #include <rq/wire/sqlite_file.h>
 
-enum { FORMAT = 2 };
+enum { FORMAT = 3 };
 
 static void version_give(struct buf *out, const struct wire_version *v)
 {
-    wire_give_u64(out, v->cluster);
+    wire_give_u64(out, v->cluster_id);
+    wire_give_u64(out, v->database_id);
     wire_give_u64(out, v->index);
     wire_give_u64(out, v->sum);
     wire_give_u32(out, v->page_count);
@@ -18,7 +20,8 @@ static void version_give(struct buf *out, const struct wire_version *v)
 
 static void version_take(struct wire_reader *r, struct wire_version *v)
 {
-    v->cluster = wire_take_u64(r);
+    v->cluster_id = wire_take_u64(r);
+    v->database_id = wire_take_u64(r);
     v->index = wire_take_u64(r);
     v->sum = wire_take_u64(r);
     v->page_count = wire_take_u32(r);
@@ -42,10 +45,10 @@ static bool commit_is_valid(const struct wire_pages_request *q)
     uint32_t last = 0, count = 0;
 
     for (struct wire_page p; wire_delta_next_page(&rest, &p); last = p.number)
-        if (p.number <= last || p.number > q->page_count || p.file > WIRE_PAGE_FROM_ZEROS ||
+        if (p.number <= last || p.number > q->new_page_count || p.file > WIRE_PAGE_FROM_ZEROS ||
             p.neighbor_count > 0 || ++count > WIRE_PAGES_COMMIT_MAX)
             return false;
-    return rest.len == 0 && q->page_count > 0 && q->page_count <= WIRE_PAGES_COUNT_MAX;
+    return rest.len == 0 && q->new_page_count > 0 && q->new_page_count <= WIRE_PAGES_COUNT_MAX;
 }
 
 void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q)
@@ -53,10 +56,81 @@ void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q)
     wire_give_u8(out, FORMAT);
     wire_give_u8(out, (uint8_t)q->operation);
     version_give(out, &q->version);
-    wire_give_u64(out, q->transaction);
-    wire_give_u32(out, q->page_count);
-    if (wire_pages_has_changes(q->operation))
+    switch (q->operation) {
+    case WIRE_PAGES_SYNC:
+    case WIRE_PAGES_READ:
+        wire_give_u32(out, q->lease_id);
+        break;
+    case WIRE_PAGES_WAIT:
+        wire_give_u32(out, q->wait_ms);
+        break;
+    case WIRE_PAGES_COMPARE:
+        wire_give_u64(out, q->since_index);
+        wire_give_u32(out, q->first_page);
+        break;
+    case WIRE_PAGES_LOCK:
+        wire_give_u64(out, q->transaction);
+        wire_give_u32(out, q->lease_id);
+        wire_give_u64(out, q->earlier_transaction);
+        break;
+    case WIRE_PAGES_COMMIT:
+    case WIRE_PAGES_PART:
+        wire_give_u64(out, q->transaction);
+        wire_give_u32(out, q->new_page_count);
         wire_give_u32(out, q->part);
+        break;
+    case WIRE_PAGES_UNLOCK:
+    case WIRE_PAGES_HOLD:
+    case WIRE_PAGES_RESERVE:
+        wire_give_u64(out, q->transaction);
+        break;
+    }
+}
+
+/* Reads the fields of q->operation. Returns false if there is no such operation. */
+static bool request_fields_take(struct wire_reader *r, struct wire_pages_request *q)
+{
+    switch (q->operation) {
+    case WIRE_PAGES_SYNC:
+    case WIRE_PAGES_READ:
+        q->lease_id = wire_take_u32(r);
+        return true;
+    case WIRE_PAGES_WAIT:
+        q->wait_ms = wire_take_u32(r);
+        return true;
+    case WIRE_PAGES_COMPARE:
+        q->since_index = wire_take_u64(r);
+        q->first_page = wire_take_u32(r);
+        return true;
+    case WIRE_PAGES_LOCK:
+        q->transaction = wire_take_u64(r);
+        q->lease_id = wire_take_u32(r);
+        q->earlier_transaction = wire_take_u64(r);
+        return true;
+    case WIRE_PAGES_COMMIT:
+    case WIRE_PAGES_PART:
+        q->transaction = wire_take_u64(r);
+        q->new_page_count = wire_take_u32(r);
+        q->part = wire_take_u32(r);
+        return true;
+    case WIRE_PAGES_UNLOCK:
+    case WIRE_PAGES_HOLD:
+    case WIRE_PAGES_RESERVE:
+        q->transaction = wire_take_u64(r);
+        return true;
+    }
+    return false;
+}
+
+static bool request_is_valid(const struct wire_pages_request *q)
+{
+    if (wire_pages_writes(q->operation) && q->transaction == 0)
+        return false;
+    if (wire_pages_has_changes(q->operation))
+        return commit_is_valid(q);
+    if (q->operation == WIRE_PAGES_READ)
+        return list_is_valid(q->list, 4, WIRE_PAGES_READ_MAX);
+    return q->list.len == 0;
 }
 
 NOINLINE int wire_pages_request_get(struct slice bytes, struct wire_pages_request *q)
@@ -65,32 +139,21 @@ NOINLINE int wire_pages_request_get(struct slice bytes, struct wire_pages_reques
 
     if (wire_take_u8(&r) != FORMAT)
         return ERR_VERSION;
-    const uint8_t operation = wire_take_u8(&r);
+    *q = (struct wire_pages_request){.operation = (enum wire_pages_operation)wire_take_u8(&r)};
     version_take(&r, &q->version);
-    q->transaction = wire_take_u64(&r);
-    q->page_count = wire_take_u32(&r);
-    q->part = wire_pages_has_changes(operation) ? wire_take_u32(&r) : 0;
-    q->list = wire_take_slice(&r, r.left);
-    q->operation = (enum wire_pages_operation)operation;
-    if (operation == WIRE_PAGES_WAIT || operation == WIRE_PAGES_COMPARE)
-        return r.bad || q->list.len > 0 ? ERR_PROTOCOL : 0;
-    if (r.bad || operation < WIRE_PAGES_SYNC || operation > WIRE_PAGES_HOLD ||
-        (operation >= WIRE_PAGES_LOCK && q->transaction == 0))
+    if (!request_fields_take(&r, q))
         return ERR_PROTOCOL;
-    if (operation == WIRE_PAGES_LOCK && q->list.len == 8)
-        return get_u64(q->list.data) != 0 ? 0 : ERR_PROTOCOL;
-    const bool valid =
-        wire_pages_has_changes(q->operation)
-            ? commit_is_valid(q)
-            : list_is_valid(q->list, 4, operation == WIRE_PAGES_READ ? WIRE_PAGES_READ_MAX : 0);
-    return valid ? 0 : ERR_PROTOCOL;
+    q->list = wire_take_slice(&r, r.left);
+    return !r.bad && request_is_valid(q) ? 0 : ERR_PROTOCOL;
 }
 
 void wire_pages_reply_put(struct buf *out, const struct wire_pages_reply *r)
 {
     wire_give_u8(out, FORMAT);
+    wire_give_u8(out, WIRE_PAGES_OK);
     wire_give_u8(out, r->flags);
     version_give(out, &r->version);
+    wire_give_u32(out, r->next_page);
 }
 
 static bool digests_are_valid(const struct wire_pages_reply *r)
@@ -106,30 +169,36 @@ static bool digests_are_valid(const struct wire_pages_reply *r)
             return false;
         last = number;
     }
-    return r->version.page_count == 0 || r->version.page_count > last;
+    return r->next_page == 0 || r->next_page > last;
+}
+
+static bool reply_is_valid(const struct wire_pages_reply *r, enum wire_pages_operation operation)
+{
+    if (operation == WIRE_PAGES_COMPARE)
+        return digests_are_valid(r);
+    if (operation == WIRE_PAGES_READ)
+        return list_is_valid(r->list, 4 + WIRE_PAGE_BYTES, WIRE_PAGES_READ_MAX);
+    if (operation == WIRE_PAGES_SYNC || operation == WIRE_PAGES_WAIT ||
+        operation == WIRE_PAGES_LOCK)
+        return r->version.page_count > 0 && list_is_valid(r->list, 4, WIRE_PAGES_CHANGED_MAX);
+    return r->list.len == 0;
 }
 
 int wire_pages_reply_get(struct slice bytes, enum wire_pages_operation operation,
                          struct wire_pages_reply *reply)
 {
     struct wire_reader r = wire_reader_of(bytes);
-    const bool syncs = operation == WIRE_PAGES_SYNC || operation == WIRE_PAGES_LOCK ||
-                       operation == WIRE_PAGES_WAIT;
 
     if (wire_take_u8(&r) != FORMAT)
         return ERR_VERSION;
+    if (wire_take_u8(&r) != WIRE_PAGES_OK)
+        return ERR_PROTOCOL;
     reply->flags = wire_take_flags(&r, WIRE_PAGES_ALL_CHANGED | WIRE_PAGES_VERSIONS_BEGUN |
                                            WIRE_PAGES_SHORT_DIGITS);
     version_take(&r, &reply->version);
+    reply->next_page = wire_take_u32(&r);
     reply->list = wire_take_slice(&r, r.left);
-    if (r.bad || (syncs && reply->version.page_count == 0))
-        return ERR_PROTOCOL;
-    if (operation == WIRE_PAGES_COMPARE)
-        return digests_are_valid(reply) ? 0 : ERR_PROTOCOL;
-    const bool valid = operation == WIRE_PAGES_READ
-                           ? list_is_valid(reply->list, 4 + WIRE_PAGE_BYTES, WIRE_PAGES_READ_MAX)
-                           : list_is_valid(reply->list, 4, syncs ? WIRE_PAGES_CHANGED_MAX : 0);
-    return valid ? 0 : ERR_PROTOCOL;
+    return !r.bad && reply_is_valid(reply, operation) ? 0 : ERR_PROTOCOL;
 }
 
 /* A node that has restarted does not know the changes, but the checksum shows if there are none. */
@@ -147,35 +216,80 @@ uint64_t wire_page_share(uint32_t number, uint32_t crc)
 
 enum wire_step wire_pages_step(enum wire_pages_operation operation)
 {
-    static const enum wire_step steps[] = {[WIRE_PAGES_LOCK] = WIRE_STEP_BEGIN,
-                                           [WIRE_PAGES_UNLOCK] = WIRE_STEP_ROLLBACK,
-                                           [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT,
-                                           [WIRE_PAGES_PART] = WIRE_STEP_CONTINUE};
+    static const enum wire_step steps[] = {
+        [WIRE_PAGES_LOCK] = WIRE_STEP_BEGIN,    [WIRE_PAGES_UNLOCK] = WIRE_STEP_ROLLBACK,
+        [WIRE_PAGES_COMMIT] = WIRE_STEP_COMMIT, [WIRE_PAGES_PART] = WIRE_STEP_CONTINUE,
+        [WIRE_PAGES_HOLD] = WIRE_STEP_CONTINUE, [WIRE_PAGES_RESERVE] = WIRE_STEP_CONTINUE};
 
-    return operation <= WIRE_PAGES_PART ? steps[operation] : WIRE_STEP_NONE;
+    return operation <= WIRE_PAGES_RESERVE ? steps[operation] : WIRE_STEP_NONE;
 }
 
-int wire_pages_status(int rc)
+/* ---- failures -------------------------------------------------------------------------------- */
+
+enum wire_pages_result wire_pages_result_of(int rc)
 {
+    ASSERT(rc != 0);
     switch (rc) {
     case ERR_SQL:
     case ERR_PROTOCOL:
     case ERR_VERSION:
-        return 400;
+        return WIRE_PAGES_INVALID;
     case ERR_DENIED:
-        return 401;
+        return WIRE_PAGES_DENIED;
     case ERR_NO_DATABASE:
-        return 404;
+        return WIRE_PAGES_NO_DATABASE;
+    case ERR_NOT_RESTORED:
+        return WIRE_PAGES_NOT_RESTORED;
     case ERR_ABORTED:
-        return 409;
+        return WIRE_PAGES_CONFLICT;
     case ERR_NOT_FOUND:
-        return 410;
+        return WIRE_PAGES_KEY_LOST;
     case ERR_BUSY:
-        return 423;
+        return WIRE_PAGES_WRITER_BUSY;
     case ERR_NOSPC:
     case ERR_TOO_BIG:
-        return 507;
+        return WIRE_PAGES_NO_SPACE;
     default:
-        return 503;
+        return WIRE_PAGES_UNAVAILABLE;
     }
+}
+
+static bool is_failure_of_node(unsigned result)
+{
+    return result > WIRE_PAGES_OK && result < WIRE_PAGES_NOT_SENT;
+}
+
+int wire_pages_status(enum wire_pages_result result)
+{
+    static const int statuses[WIRE_PAGES_NOT_SENT] = {
+        [WIRE_PAGES_INVALID] = 400,      [WIRE_PAGES_DENIED] = 401,
+        [WIRE_PAGES_NO_DATABASE] = 404,  [WIRE_PAGES_CONFLICT] = 409,
+        [WIRE_PAGES_KEY_LOST] = 410,     [WIRE_PAGES_WRITER_BUSY] = 423,
+        [WIRE_PAGES_UNAVAILABLE] = 503,  [WIRE_PAGES_NO_SPACE] = 507,
+        [WIRE_PAGES_NOT_RESTORED] = 503,
+    };
+
+    ASSERT(is_failure_of_node(result));
+    return statuses[result];
+}
+
+void wire_pages_failure_head(uint8_t head[WIRE_PAGES_FAILURE_HEAD_BYTES],
+                             enum wire_pages_result result)
+{
+    ASSERT(is_failure_of_node(result));
+    head[0] = FORMAT;
+    head[1] = (uint8_t)result;
+}
+
+bool wire_pages_failure_get(struct slice bytes, enum wire_pages_result *result, struct slice *text)
+{
+    struct wire_reader r = wire_reader_of(bytes);
+    const uint8_t format = wire_take_u8(&r);
+    const uint8_t number = wire_take_u8(&r);
+
+    if (r.bad || format != FORMAT || !is_failure_of_node(number))
+        return false;
+    *result = (enum wire_pages_result)number;
+    *text = wire_take_slice(&r, r.left);
+    return true;
 }

@@ -44,6 +44,7 @@ static const int rc_of_number[] = {
     [35] = ERR_OPEN_FILES,
     [36] = ERR_ABORTED,
     [37] = ERR_NO_DATABASE,
+    [38] = ERR_NOT_RESTORED,
 };
 
 enum { RC_COUNT = sizeof(rc_of_number) / sizeof(rc_of_number[0]) };

@@ -14,7 +14,7 @@ enum {
 
 static bool is_refusal(int rc)
 {
-    return rc == ERR_DENIED || rc == ERR_NO_DATABASE;
+    return rc == ERR_DENIED || rc == ERR_NO_DATABASE || rc == ERR_NOT_RESTORED;
 }
 
 static int replica_open(struct replica *r, struct replica_link *link)

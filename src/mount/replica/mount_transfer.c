@@ -173,22 +173,23 @@ static void progress_log(struct transfer *t, uint32_t number)
 
 static int pages_compare(struct transfer *t, struct buf *wanted)
 {
-    const bool follows = t->from.cluster == t->to.cluster && t->from.index <= t->to.index;
+    const bool follows =
+        wire_version_same_database(&t->from, &t->to) && t->from.index <= t->to.index;
     struct wire_pages_request q = {.operation = WIRE_PAGES_COMPARE,
                                    .version = t->to,
-                                   .transaction = follows ? t->from.index : 0,
-                                   .page_count = 1};
+                                   .since_index = follows ? t->from.index : 0,
+                                   .first_page = 1};
     int rc = 0;
 
     t->has_compared = true;
-    while (rc == 0 && q.page_count > 0) {
-        progress_log(t, q.page_count);
+    while (rc == 0 && q.first_page > 0) {
+        progress_log(t, q.first_page);
         if ((rc = call(t, &q)))
             return rc;
         const struct wire_pages_reply *reply = remote_reply(t->link->remote);
-        if (reply->version.page_count > 0 && reply->version.page_count <= q.page_count)
+        if (reply->next_page > 0 && reply->next_page <= q.first_page)
             return ERR_PROTOCOL;
-        q.page_count = reply->version.page_count;
+        q.first_page = reply->next_page;
         buf_truncate(wanted, 0);
         for (size_t at = 0; rc == 0 && at < reply->list.len; at += 4 + WIRE_PAGE_DIGEST_BYTES)
             rc = page_compare(t, get_u32(reply->list.data + at), reply->list.data + at + 4, wanted);
@@ -263,7 +264,7 @@ static int transfer_run(struct transfer *t)
 
 static bool version_equal(const struct wire_version *a, const struct wire_version *b)
 {
-    return a->cluster == b->cluster && a->index == b->index && a->sum == b->sum &&
+    return wire_version_same_database(a, b) && a->index == b->index && a->sum == b->sum &&
            a->page_count == b->page_count;
 }
 
@@ -272,7 +273,7 @@ static bool replica_has(const struct replica *r, const struct wire_version *befo
                         const struct wire_version *v)
 {
     return version_equal(&r->version, v) ||
-           (!version_equal(&r->version, before) && r->version.cluster == v->cluster &&
+           (!version_equal(&r->version, before) && wire_version_same_database(&r->version, v) &&
             r->version.index > v->index);
 }
 
@@ -306,7 +307,7 @@ int replica_update(struct replica *r, const struct replica_link *l,
     const uint64_t sent_ns = mount_time(r->mount, 0);
     const uint32_t wait_ms = operation == WIRE_PAGES_WAIT ? wait_limit_ms(r->mount) : 0;
     int rc = call(&t, &(struct wire_pages_request){
-                          .operation = operation, .version = t.from, .page_count = wait_ms});
+                          .operation = operation, .version = t.from, .wait_ms = wait_ms});
 
     if (rc)
         return rc;
@@ -315,7 +316,8 @@ int replica_update(struct replica *r, const struct replica_link *l,
     while ((repairs || !replica_has(r, &before, &v)) && !may_stage(r, repairs))
         if (!mount_wait(r->mount, r, limit_ns))
             return ERR_BUSY;
-    if (r->version.cluster != before.cluster || (repairs && !version_equal(&r->version, &before)))
+    if (!wire_version_same_database(&r->version, &before) ||
+        (repairs && !version_equal(&r->version, &before)))
         return ERR_BUSY; /* the other thread may have a later reply */
     if (repairs || !replica_has(r, &before, &v)) {
         r->busy = true;

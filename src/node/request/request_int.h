@@ -276,7 +276,7 @@ void request_pages_read(struct request_pending *req);
 /* Sets the result of a step. index: of its entry, or of the last one if it has none. */
 void request_pages_result(struct request_pending *req, const struct db_write *done, uint64_t index,
                           uint64_t sum);
-bool request_pages_is_hold(const struct request_pending *req);
+enum wire_pages_operation request_pages_operation(const struct request_pending *req);
 bool request_pages_grow(const struct request_pending *req); /* the database would become larger */
 /* Returns the id of the database in which its transaction began; 0: it begins one. */
 uint64_t request_pages_database_id(const struct request_pending *req);

@@ -16,8 +16,11 @@ static struct wire_version version_of(const struct database *d)
 {
     const struct db_state *s = &d->apply.state;
 
-    return (struct wire_version){d->node->cluster_id ^ d->id, s->transaction_index, s->main_sum,
-                                 (uint32_t)s->page_count};
+    return (struct wire_version){.cluster_id = d->node->cluster_id,
+                                 .database_id = d->id,
+                                 .index = s->transaction_index,
+                                 .sum = s->main_sum,
+                                 .page_count = (uint32_t)s->page_count};
 }
 
 static bool is_readable(const struct database *d)
@@ -34,7 +37,7 @@ bool request_pages_start(struct request_pending *req)
     ASSERT(req->args.f.step == WIRE_STEP_NONE);
     req->read.version = version_of(d);
     req->read.run_started_ns = env_now_ns(d->env);
-    if (q.operation <= WIRE_PAGES_READ && q.page_count != 0) /* its job may start late */
+    if (q.lease_id != 0 && q.operation != WIRE_PAGES_LOCK) /* its job may start late */
         d->leased_until_ns = req->read.run_started_ns +
                              (LIMIT_TRANSACTION_MS + (uint64_t)LEASE_CHECK_MS) * ENV_MS_NS;
     return req->args.attaches ||
@@ -63,7 +66,7 @@ uint64_t request_pages_database_id(const struct request_pending *req)
     const bool continues = wire_pages_reads_version(q.operation) ||
                            wire_pages_has_changes(q.operation) || q.operation == WIRE_PAGES_HOLD;
 
-    return continues && q.version.cluster ? q.version.cluster ^ req->node->cluster_id : 0;
+    return continues ? q.version.database_id : 0;
 }
 
 void request_pages_read(struct request_pending *req)
@@ -88,14 +91,14 @@ void request_pages_result(struct request_pending *req, const struct db_write *do
     wire_pages_reply_put(&req->out, &reply);
 }
 
-bool request_pages_is_hold(const struct request_pending *req)
+enum wire_pages_operation request_pages_operation(const struct request_pending *req)
 {
-    return decode(req).operation == WIRE_PAGES_HOLD;
+    return decode(req).operation;
 }
 
 bool request_pages_grow(const struct request_pending *req)
 {
     const struct wire_pages_request q = decode(req);
 
-    return wire_pages_has_changes(q.operation) && q.page_count > q.version.page_count;
+    return wire_pages_has_changes(q.operation) && q.new_page_count > q.version.page_count;
 }

@@ -51,7 +51,7 @@ static void unknown_name(struct request_pending *req, bool is_local)
 static int not_restored(const char *name, struct err_text *why)
 {
     return err_set(
-        why, ERR_NOT_READY,
+        why, ERR_NOT_RESTORED,
         "the database \"%s\" could not be restored from its backup: load a SQLite file into it",
         name);
 }

@@ -74,20 +74,28 @@ static void roll_back(struct request_pending *req)
     request_pending_reply(req, &a);
 }
 
-/* The program is still connected; or, with the step ROLLBACK, it has disconnected. The step BEGIN
- * reserves the writer. */
+static bool is_program_report(const struct request_pending *req)
+{
+    if (req->args.f.kind != WIRE_PAGES)
+        return false;
+    const enum wire_pages_operation operation = request_pages_operation(req);
+    return operation == WIRE_PAGES_HOLD || operation == WIRE_PAGES_RESERVE;
+}
+
+/* Handles a RESERVE or a HOLD. Both show that the program is still connected, except for a HOLD that is
+ * rolled back because the program has disconnected. */
 static void program_report(struct request_pending *req)
 {
     struct database *d = req->database;
     struct writer_holder *holder = &d->write.holder;
 
     if (!holder->transaction || !holder->of_program || holder->ending ||
-        wire_pages_group(holder->transaction) != wire_pages_group(req->args.f.transaction)) {
+        wire_pages_hold_id(holder->transaction) != wire_pages_hold_id(req->args.f.transaction)) {
         request_pending_abort(req, ERR_ABORTED, unknown_text);
         return;
     }
     holder->alive_ns = env_now_ns(d->env);
-    if (req->args.f.step == WIRE_STEP_BEGIN && holder->reserved_by == 0)
+    if (request_pages_operation(req) == WIRE_PAGES_RESERVE && holder->reserved_by == 0)
         holder->reserved_by = holder->transaction;
     if (req->args.f.step == WIRE_STEP_ROLLBACK && d->write.writer.state == WRITER_IDLE)
         ending_set(d, unknown_text);
@@ -105,7 +113,7 @@ void writer_holder_dispatch(struct request_pending *req)
     bool holds = holder->transaction == req->args.f.transaction;
 
     ASSERT(d->node->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
-    if (of_program && request_pages_is_hold(req)) {
+    if (is_program_report(req)) {
         program_report(req);
     } else if ((!of_program && request_command(req) != WIRE_CMD_REQUEST) ||
                (holds && step == WIRE_STEP_BEGIN) ||
@@ -173,7 +181,7 @@ bool writer_holder_is_reserved(struct database *d, bool *arrived)
     for (struct list *l = holder->waiting.next; !*arrived && l != &holder->waiting; l = l->next) {
         const struct wire_forward *f = &LIST_ENTRY(l, struct request_pending, link)->args.f;
         *arrived = f->step == WIRE_STEP_BEGIN &&
-                   wire_pages_group(f->transaction) == wire_pages_group(holder->reserved_by);
+                   wire_pages_hold_id(f->transaction) == wire_pages_hold_id(holder->reserved_by);
         if (*arrived) {
             list_remove(l);
             list_push_front(&holder->waiting, l);

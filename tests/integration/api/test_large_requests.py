@@ -13,6 +13,7 @@ import threading
 
 import pytest
 
+from harness import pages as page_protocol
 from harness import wait_leader
 from harness.websocket import WebSocket
 
@@ -50,7 +51,7 @@ def page_commit(size, edit_bytes):
     edits = b"".join(struct.pack("<HH", at, edit_bytes) + bytes(edit_bytes) for at in range(0, 4096, edit_bytes))
     count = size // len(edits)
     pages = b"".join(struct.pack("<BIIH", 1, n + 1, 0, len(edits)) + edits for n in range(count))
-    return "/db/pages/write", struct.pack("<BB28xQI4x", 2, 5, random.getrandbits(60) | 1, count) + pages
+    return "/db/pages/write", page_protocol.request(page_protocol.COMMIT, rest=pages, transaction=random.getrandbits(60) | 1, new_page_count=count)
 
 
 # Each returns a route, and a body of about n bytes or with that effect.

@@ -1,6 +1,7 @@
 """What a cluster has stored is restored as it was, and one bad database does not take the others with it
 (docs/decisions/0065)."""
 import contextlib
+import errno
 import gzip
 import os
 import pathlib
@@ -10,6 +11,8 @@ import subprocess
 import pytest
 
 from harness import eventually, librqlite
+from harness import pages as page_protocol
+from harness.mount import Mount
 from harness.node import program
 from integration.databases.test_databases_backup import (
     ARCHIVE,
@@ -144,6 +147,7 @@ def test_a_database_without_an_intact_image_stays_unavailable(cluster, suffix, f
     assert "the database a is not restored" in new.log()
     assert "could not be restored" in call(new, "POST", "/a/db/execute", ["CREATE TABLE u(v)"], 503).text
     call(new, "POST", "/a/db/execute?queue", ["CREATE TABLE u(v)"], 503)
+    assert page_protocol.result(page_protocol.send(new, page_protocol.SYNC, database="a")) == page_protocol.NOT_RESTORED
     call(new, "POST", "/a/db/load", content[:5000], 500)
     call(new, "POST", "/b/db/load", content)
     assert state(new) == {**expected, "a": NOT_RESTORED}
@@ -258,3 +262,22 @@ def test_a_stored_schema_that_sqlite_cannot_read_is_restored(cluster):
     assert rows(new, "a", "SELECT v FROM t") == [["of a"]]
     call(new, "PUT", "/fork", {"from": "default"}, 201)
     assert b"CREATE CHAIR" in call(new, "GET", "/fork/db/backup").body
+
+
+@pytest.mark.fuse
+def test_a_mount_does_not_wait_for_a_database_that_is_not_restored(cluster):
+    node, path = with_images(cluster)
+    content = call(node, "GET", "/a/db/backup").body
+    image = image_of(cluster, node, "a", "backup-image")
+    node.kill()
+    os.remove(image)
+    new = cluster.start("new", flags=["-auto-restore", path])
+    mount = Mount(cluster, [new], flags=["--timeout", "10m"]).start()
+
+    def read():
+        return subprocess.run(["head", "-c", "6", mount.path / "a.db"], capture_output=True, text=True, timeout=30, check=False)
+
+    assert os.strerror(errno.EIO) in read().stderr
+    assert "could not be restored" in mount.log()
+    call(new, "POST", "/a/db/load", content)
+    assert read().stdout == "SQLite"

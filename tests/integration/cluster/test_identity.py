@@ -12,6 +12,7 @@ import threading
 import pytest
 
 from harness import eventually, free_ports, librqlite, until, wait_members
+from harness import pages as page_protocol
 from harness.librqlite import urls
 from harness.mount import Mount, SqlError
 from integration.databases.test_databases_backup import backed_up, call, configure, state, write
@@ -70,7 +71,7 @@ def test_a_second_cluster_serves_no_data(cluster):
         **dict.fromkeys(["/db/backup", "/db/backup?noleader", "/dump", "/db/history", "/db/changes?nofollow", "/databases", "/databases/app"]),
         "/db/request": ["SELECT 1"],
         "/db/transaction?mode=read": ["SELECT 1"],
-        "/databases/app/db/pages/read": bytes([2, 1]) + bytes(40),
+        "/databases/app/db/pages/read": page_protocol.request(page_protocol.SYNC),
         "/v1/execute": statement,
         "/v2/pipeline": {"requests": [{"type": "execute", **statement}]},
         "/databases/app/v2/pipeline": {"requests": [{"type": "execute", **statement}]},

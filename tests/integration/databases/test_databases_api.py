@@ -5,6 +5,7 @@ import struct
 
 import pytest
 
+from harness import pages as page_protocol
 from harness import until, wait_leader
 from harness.websocket import WebSocket
 
@@ -263,16 +264,14 @@ def test_a_queue_delays_no_other_and_follows_its_database(nodes, how):
 
 @pytest.mark.parametrize("how", ["drop", "rename"])
 def test_pages_do_not_reach_a_new_database_with_the_same_name(nodes, how):
-    """The messages are those of rq/wire/pages.h."""
-    def pages(endpoint, operation, version, rest=b""):
-        return nodes[1].request("POST", f"{path}/db/pages/{endpoint}", bytes([2, operation]) + version + struct.pack("<QI", endpoint == "write", 0) + rest)
+    name, first = f"pages-{how}", struct.pack("<I", 1)
 
-    path = f"/databases/pages-{how}"
-    nodes[0].request("PUT", path)
-    locked = pages("write", 3, bytes(28))
-    assert locked.status == 200
-    version, first = locked.body[2:30], struct.pack("<I", 1)
-    assert pages("read", 2, version, first).status == 200
-    replace(nodes[0], f"pages-{how}", how)
-    assert pages("read", 1, version).status == 200
-    refused(pages("read", 2, version, first), 404, "dropped or renamed")
+    def send(*arguments, **fields):
+        return page_protocol.send(nodes[1], *arguments, database=name, **fields)
+
+    nodes[0].request("PUT", f"/databases/{name}")
+    version = page_protocol.reply(send(page_protocol.LOCK, transaction=1)).version
+    assert send(page_protocol.READ, version, first).status == 200
+    replace(nodes[0], name, how)
+    assert send(page_protocol.SYNC, version).status == 200
+    refused(send(page_protocol.READ, version, first), 404, "dropped or renamed")

@@ -15,6 +15,7 @@ import time
 import pytest
 
 from harness import ROOT, eventually, librqlite, program, proxy, stores, wait_equal_bytes, wait_leader
+from harness import pages as page_protocol
 from harness.certificates import Certificates
 from harness.checksum import crc32c
 from harness.librqlite import run_command, urls
@@ -209,13 +210,13 @@ def test_a_snapshot_that_begins_after_a_strong_read_survives_a_write(cluster):
 def test_a_snapshot_and_a_cache_survive_large_changes(cluster, flags):
     node = cluster.start(flags=flags)
     node.execute(f"CREATE TABLE t(n, b); INSERT INTO t {ROWS.format(1000, 3000)}; CREATE TABLE u(n)")
-    reader, version = connect(cluster, [node]), pages_send(node, 1, count=7).body[2:30]
+    reader, version = connect(cluster, [node]), page_protocol.reply(page_protocol.send(node, page_protocol.SYNC, lease_id=7)).version
     reader.executescript("BEGIN; SELECT * FROM u")
     for _ in range(10):
         node.execute("UPDATE t SET n = -abs(n) - 1 WHERE rowid > 1")
-    reply = pages_send(node, 1, version, count=7).body
-    assert reply[1] == 0, "it names the changed pages"
-    assert len(reply) == 30 + 4 * 999, "it names the changed pages"
+    reply = page_protocol.reply(page_protocol.send(node, page_protocol.SYNC, version, lease_id=7))
+    assert reply.flags == 0, "it names the changed pages"
+    assert len(reply.list) == 4 * 999, "it names the changed pages"
     node.execute("DROP TABLE t")
     node.request("POST", "/snapshot")
     assert value(reader, "SELECT sum(n) FROM t") == 500500
@@ -312,7 +313,7 @@ def test_limits(cluster):
     reader.executescript("CREATE TEMP TABLE copy(n); BEGIN; SELECT count(*) FROM (SELECT n FROM t LIMIT 5)")
     node.execute("UPDATE t SET n = -n")
     for number in range(1, 257):  # these readers take all leases
-        pages_send(node, 1, count=number)
+        page_protocol.send(node, page_protocol.SYNC, lease_id=number)
     assert error(reader, "SELECT sum(n) FROM t") == "SQLITE_BUSY_SNAPSHOT"
     assert error(reader, "INSERT INTO copy SELECT n FROM t") == "SQLITE_IOERR_READ"
     assert value(reader, "SELECT count(*) FROM copy") == 0
@@ -500,17 +501,12 @@ def test_no_client_creates_a_schema_that_the_program_cannot_read(cluster):
 
 # ---- pages of a faulty client ----
 
-def pages_send(node, operation, version=bytes(28), transaction=0, count=0, rest=b""):
-    body = bytes([2, operation]) + version + struct.pack("<QI", transaction, count) + rest
-    return node.send("POST", f"/db/pages/{'read' if operation < 3 else 'write'}", body, "application/octet-stream")
-
-
 def commit(node, pages, grows=0, damage=0, offset=0):
     transaction = random.getrandbits(60) | 1
-    version = pages_send(node, 3, transaction=transaction).body[2:30]
+    version = page_protocol.reply(page_protocol.send(node, page_protocol.LOCK, transaction=transaction)).version
     rest = b"".join(struct.pack("<BIIHHH", 1, n, crc32c(page) ^ damage, 4100, offset, 4096) + page for n, page in sorted(pages.items()))
-    response = pages_send(node, 5, version, transaction, struct.unpack("<I", version[24:])[0] + grows, bytes(4) + rest)
-    pages_send(node, 4, transaction=transaction)
+    response = page_protocol.send(node, page_protocol.COMMIT, version, rest, transaction=transaction, new_page_count=version.page_count + grows)
+    page_protocol.send(node, page_protocol.UNLOCK, transaction=transaction)
     return response
 
 
@@ -536,14 +532,15 @@ def test_parts_take_effect_only_with_their_commit(cluster):
     node.execute("CREATE TABLE t AS SELECT 'old'")
     page = node.request("GET", "/db/backup").body[4096:8192].replace(b"old", b"new")
     edit = struct.pack("<BIIHHH", 1, 2, crc32c(page), 4100, 0, 4096) + page
-    lock, unlock, end, part = 3, 4, 5, 6
+    lock, unlock, end, part = page_protocol.LOCK, page_protocol.UNLOCK, page_protocol.COMMIT, page_protocol.PART
     for number, (steps, expected) in enumerate([
             ([(unlock, None, b"", 200), (end, 1, b"", 409)], "old"), ([(end, 0, b"", 409)], "old"), ([(end, 2, b"", 409)], "old"),
             ([(part, 2, b"", 409), (end, 1, b"", 409)], "old"), ([(end, 1, edit, 400)], "old"),
             ([(part, 0, edit, 200), (end, 1, b"", 200), (end, 1, b"", 200), (part, 0, edit, 409)], "new")], 1):
-        version = pages_send(node, lock, transaction=number).body[2:30]
+        version = page_protocol.reply(page_protocol.send(node, lock, transaction=number)).version
         for operation, position, rest, status in [(part, 0, edit, 200), *steps]:
-            assert pages_send(node, operation, version, number, 2, b"" if position is None else struct.pack("<I", position) + rest).status == status, number
+            fields = {} if operation == unlock else {"new_page_count": 2, "part": position}
+            assert page_protocol.send(node, operation, version, rest, transaction=number, **fields).status == status, number
         node.execute(f"PRAGMA user_version={number}")
         assert node.rows("SELECT * FROM t") == [[expected]], number
 

@@ -5,45 +5,52 @@ import struct
 import pytest
 
 from harness.checksum import crc32c
+from harness.pages import COMMIT, HOLD, LOCK, PART, READ, RESERVE, reply, request, send
 
-FORMAT = 2
-READ, LOCK, COMMIT, PART, HOLD = 2, 3, 5, 6, 7
 CRC_OF_ZEROS = 0x98F94189
+TRANSACTION = 7 << 32
 
 
 class Transaction:
     def __init__(self, node, database="default"):
-        self.node, self.path, self.version, self.parts = node, f"/databases/{database}/db/pages/write", bytes(28), 0
-        self.version = node.request("POST", self.path, self.body(LOCK)).body[2:30]
+        self.node, self.database, self.parts = node, database, 0
+        self.version = reply(send(node, LOCK, database=database, transaction=TRANSACTION)).version
 
-    def body(self, operation, page_count=0):
-        return bytes([FORMAT, operation]) + self.version + struct.pack("<QI", 7 << 32, page_count)
+    def first_page(self):
+        return reply(send(self.node, READ, self.version, struct.pack("<I", 1), self.database)).list[4:]
+
+    def send_edits(self, operation, page_count, edits):
+        response = send(self.node, operation, self.version, edits, self.database, transaction=TRANSACTION, new_page_count=page_count, part=self.parts)
+        self.parts += 1
+        return response
 
     def send(self, operation, page=0):
         """Sends that page as zeros, or none."""
-        body = self.body(operation, max(page, *struct.unpack_from("<I", self.version, 24))) + struct.pack("<I", self.parts)
-        self.parts += 1
-        return self.node.request("POST", self.path, body + (struct.pack("<BIIH", 1, page, CRC_OF_ZEROS, 0) if page else b""))
+        edits = struct.pack("<BIIH", 1, page, CRC_OF_ZEROS, 0) if page else b""
+        return self.send_edits(operation, max(page, self.version.page_count), edits)
 
 
 def forge_free_pages(node, database, count):
     """Commits a header with that number of free pages."""
     t = Transaction(node, database)
-    read = bytes([FORMAT, READ]) + t.version + struct.pack("<QII", 0, 0, 1)
-    page = bytearray(node.request("POST", f"/databases/{database}/db/pages/read", read).body[-4096:])
+    page = bytearray(t.first_page())
     page[36:40] = struct.pack(">I", count)
-    edit = struct.pack("<IBIIHHH", 0, 0, 1, crc32c(page), 8, 36, 4) + page[36:40]
-    return node.request("POST", t.path, t.body(COMMIT, *struct.unpack_from("<I", t.version, 24)) + edit)
+    edit = struct.pack("<BIIHHH", 0, 1, crc32c(page), 8, 36, 4) + page[36:40]
+    return t.send_edits(COMMIT, t.version.page_count, edit)
 
 
 def commit_file(node, data):
     """Commits all pages of a database file, except the start of its header."""
     t = Transaction(node)
-    read = bytes([FORMAT, READ]) + t.version + struct.pack("<QII", 0, 0, 1)
-    data = node.request("POST", "/db/pages/read", read).body[-4096:][:24] + data[24:]
+    data = t.first_page()[:24] + data[24:]
     pages = [data[at:at + 4096] for at in range(0, len(data), 4096)]
     edits = b"".join(struct.pack("<BIIHHH", 1, i + 1, crc32c(page), 4100, 0, 4096) + page for i, page in enumerate(pages))
-    return node.request("POST", t.path, t.body(COMMIT, len(pages)) + bytes(4) + edits)
+    return t.send_edits(COMMIT, len(pages), edits)
+
+
+def test_only_an_embedded_node_can_reserve_the_writer(cluster):
+    node = cluster.start()
+    assert send(node, RESERVE, Transaction(node).version, transaction=TRANSACTION).status == 400
 
 
 def test_a_forged_number_of_free_pages_stops_no_other_database(cluster):
@@ -67,8 +74,9 @@ def test_a_hold_cannot_name_another_database(cluster):
     for name in "own", "other":
         assert node.request("PUT", f"/databases/{name}").status == 201
     victim = Transaction(node, "other")
+    hold = request(HOLD, victim.version, transaction=TRANSACTION)
     with socket.create_connection(("127.0.0.1", node.http), 30) as s:
-        s.sendall(b"POST /databases/own/db/pages/write HTTP/1.1\r\nHost: n\r\nContent-Length: 42\r\n\r\n" + victim.body(HOLD))
+        s.sendall(b"POST /databases/own/db/pages/write HTTP/1.1\r\nHost: n\r\nContent-Length: %d\r\n\r\n" % len(hold) + hold)
         s.shutdown(socket.SHUT_WR)
         s.recv(1)
     assert victim.send(PART).status == 200

@@ -21,7 +21,7 @@ static int reply(struct remote *r, uint8_t flags, uint64_t index, struct slice l
 
     buf_init(&body, 1024);
     wire_pages_reply_put(
-        &body, &(struct wire_pages_reply){.flags = flags, .version = {1, index, index, 5}});
+        &body, &(struct wire_pages_reply){.flags = flags, .version = {1, 0, index, index, 5}});
     assert_int_equal(buf_append_slice(&body, list), 0);
     int rc = remote_replied(r, 0, 200, buf_slice(&body));
     buf_fini(&body);
@@ -31,7 +31,7 @@ static int reply(struct remote *r, uint8_t flags, uint64_t index, struct slice l
 static void test_a_call_leaves_snapshot_and_writer(void **state)
 {
     struct remote *r = remote_create(&config, 1);
-    struct wire_pages_request q = {.operation = WIRE_PAGES_READ, .version = {1, 3, 3, 5}}, sent;
+    struct wire_pages_request q = {.operation = WIRE_PAGES_READ, .version = {1, 0, 3, 3, 5}}, sent;
 
     (void)state;
     remote_version_set(r, &q.version);
@@ -83,20 +83,40 @@ static void test_the_next_operation_leaves_a_node_that_has_failed(void **state)
     remote_destroy(r);
 }
 
+static int refuse(struct remote *r, enum wire_pages_result result)
+{
+    uint8_t body[] = "..reason";
+
+    wire_pages_failure_head(body, result);
+    return remote_replied(r, 0, wire_pages_status(result), slice_of(body, sizeof(body) - 1));
+}
+
+static void test_the_result_decides_about_a_repetition(void **state)
+{
+    struct remote *r = remote_create(&config, 1);
+
+    (void)state;
+    assert_int_equal(remote_begin(r, 0, false), REMOTE_PENDING);
+    assert_int_equal(refuse(r, WIRE_PAGES_UNAVAILABLE), REMOTE_PENDING);
+    assert_int_equal(refuse(r, WIRE_PAGES_NOT_RESTORED), ERR_NOT_RESTORED); /* the same status */
+    assert_string_equal(remote_error(r), "reason");
+    remote_destroy(r);
+}
+
 static void test_only_a_node_can_deny_that_a_database_exists(void **state)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_WAIT};
-    const struct slice dropped = slice_str("the database was dropped");
+    const struct slice of_proxy = slice_str("the database was dropped");
     struct remote *r = remote_create(&config, 1);
 
     (void)state;
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), ERR_PROTOCOL);
+    assert_int_equal(remote_replied(r, 0, 404, of_proxy), REMOTE_PENDING);
+    assert_int_equal(remote_replied(r, 0, 404, of_proxy), ERR_PROTOCOL);
     assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 404, dropped), ERR_NO_DATABASE);
+    assert_int_equal(refuse(r, WIRE_PAGES_NO_DATABASE), ERR_NO_DATABASE);
     assert_int_equal(remote_begin(r, 0, true), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 404, dropped), ERR_NO_DATABASE);
+    assert_int_equal(refuse(r, WIRE_PAGES_NO_DATABASE), ERR_NO_DATABASE);
     remote_destroy(r);
 }
 
@@ -140,6 +160,7 @@ int main(void)
         cmocka_unit_test(test_a_call_leaves_snapshot_and_writer),
         cmocka_unit_test(test_the_changes_of_a_repeated_sync_add_up),
         cmocka_unit_test(test_the_next_operation_leaves_a_node_that_has_failed),
+        cmocka_unit_test(test_the_result_decides_about_a_repetition),
         cmocka_unit_test(test_only_a_node_can_deny_that_a_database_exists),
         cmocka_unit_test(test_each_wait_ends_when_the_caller_gives_up),
     };

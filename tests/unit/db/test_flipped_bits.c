@@ -268,7 +268,7 @@ static struct wire_version version_of(struct node_db *n)
 {
     const struct db_state s = state_of(n);
 
-    return (struct wire_version){1, s.applied_index, s.main_sum, (uint32_t)s.page_count};
+    return (struct wire_version){1, 0, s.applied_index, s.main_sum, (uint32_t)s.page_count};
 }
 
 /* Returns a hash of the list in the reply: of changed pages if `number` is 0, else of that page.

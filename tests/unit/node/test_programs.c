@@ -72,7 +72,7 @@ static int ask(enum wire_pages_operation operation)
 
 static void snapshot_lease(void)
 {
-    request = (struct wire_pages_request){.transaction = request.transaction + 1, .page_count = 77};
+    request = (struct wire_pages_request){.transaction = request.transaction + 1, .lease_id = 77};
     assert_int_equal(ask(WIRE_PAGES_SYNC), 0);
 }
 
@@ -80,7 +80,7 @@ static void writer_lock(void)
 {
     snapshot_lease();
     assert_int_equal(ask(WIRE_PAGES_LOCK), 0);
-    request.page_count = request.version.page_count;
+    request.new_page_count = request.version.page_count;
 }
 
 /* Repeats the operation for at most so long, and returns for how long it has succeeded. */
@@ -153,7 +153,7 @@ static void test_a_lease_does_not_keep_a_place_that_is_needed(void **state)
     assert_int_equal(await(&holder), 0);
 }
 
-/* A program must be able to delete rows. The page_count of its LOCK is no size. */
+/* A program must be able to delete rows. */
 static void test_a_nearly_full_disk_refuses_only_growth(void **state)
 {
     (void)state;
@@ -170,9 +170,9 @@ static void test_a_nearly_full_disk_refuses_only_growth(void **state)
         run_ms(1100);
     }
     writer_lock();
-    request.page_count++;
+    request.new_page_count++;
     assert_int_equal(ask(WIRE_PAGES_PART), ERR_NOSPC);
-    request.page_count--;
+    request.new_page_count--;
     assert_int_equal(ask(WIRE_PAGES_PART), 0);
     assert_int_equal(ask(WIRE_PAGES_COMMIT), 0);
 }

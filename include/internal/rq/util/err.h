@@ -55,7 +55,8 @@
     X(ERR_LINK_LOOP, 500, "too many levels of symbolic links")                                     \
     X(ERR_OPEN_FILES, 503, "too many open files")                                                  \
     X(ERR_ABORTED, 409, "the transaction was rolled back")                                         \
-    X(ERR_NO_DATABASE, 404, "the database does not exist")
+    X(ERR_NO_DATABASE, 404, "the database does not exist")                                         \
+    X(ERR_NOT_RESTORED, 503, "the database could not be restored")
 
 enum err {
     ERR_OK = 0,

@@ -2,7 +2,6 @@
 #include "local_int.h"
 
 #include <rq/node/identity.h>
-#include <rq/util/endian.h>
 #include <rq/util/text.h>
 
 enum { REPORTS_PER_IDLE_TIME = 4 };
@@ -31,14 +30,13 @@ static void reported(void *ctx, const struct node_answer *a)
     (void)ctx, (void)a;
 }
 
-/* Frees, keeps or reserves the writer (writer_holder.c). If this is lost, a timeout frees it. */
-static void report(struct local *l, const struct local_database *d, enum wire_step step,
-                   uint64_t transaction)
+/* Sends an UNLOCK, HOLD or RESERVE, and ignores the reply. If the request is lost, a timeout frees the
+ * writer (writer_holder.c). */
+static void report(struct local *l, const struct local_database *d,
+                   enum wire_pages_operation operation, uint64_t transaction)
 {
-    const struct wire_pages_request q = {.operation = step == WIRE_STEP_ROLLBACK ? WIRE_PAGES_UNLOCK
-                                                                                 : WIRE_PAGES_HOLD,
-                                         .transaction = transaction};
-    struct node_request r = request_of(l->node, d, step, transaction);
+    const struct wire_pages_request q = {.operation = operation, .transaction = transaction};
+    struct node_request r = request_of(l->node, d, wire_pages_step(operation), transaction);
     struct buf payload;
 
     buf_init(&payload, 256);
@@ -66,7 +64,7 @@ static void hold_timer_fired(struct env_timer *t)
     for (struct list *at = l->databases.next; at != &l->databases; at = at->next) {
         const struct local_database *d = LIST_ENTRY(at, struct local_database, link);
         if (d->held) {
-            report(l, d, WIRE_STEP_CONTINUE, d->held);
+            report(l, d, WIRE_PAGES_HOLD, d->held);
             hold_timer_arm(l);
         }
     }
@@ -171,13 +169,13 @@ static void call_start(struct local_conn *c)
     if (!l->node) {
         finish(c, ERR_NOT_READY, WIRE_OUTCOME_NOT_EXECUTED, "the node is starting or stopping");
     } else if (q->operation == WIRE_PAGES_UNLOCK) {
-        report(l, c->database, WIRE_STEP_ROLLBACK, q->transaction);
+        report(l, c->database, WIRE_PAGES_UNLOCK, q->transaction);
         finish(c, 0, WIRE_OUTCOME_ROLLED_BACK, NULL);
     } else {
-        if (q->operation == WIRE_PAGES_LOCK && q->list.len > 0) /* an earlier attempt */
-            report(l, c->database, WIRE_STEP_ROLLBACK, get_u64(q->list.data));
+        if (q->earlier_transaction)
+            report(l, c->database, WIRE_PAGES_UNLOCK, q->earlier_transaction);
         if (q->operation == WIRE_PAGES_COMMIT && c->call.reserves)
-            report(l, c->database, WIRE_STEP_BEGIN, q->transaction);
+            report(l, c->database, WIRE_PAGES_RESERVE, q->transaction);
         c->call.term = node_term(l->node);
         submit(c, wire_pages_step(q->operation));
     }

@@ -176,7 +176,8 @@ static int call_repeat(struct local_conn *c, enum wire_pages_operation operation
         c->error = call->why;
         if (call->rc == ERR_DENIED)
             return denied(c);
-        if (call->rc == ERR_NO_DATABASE || call->rc == ERR_NOSPC || call->rc == ERR_INVALID)
+        if (call->rc == ERR_NO_DATABASE || call->rc == ERR_NOT_RESTORED || call->rc == ERR_NOSPC ||
+            call->rc == ERR_INVALID)
             return call->rc;
         const bool stopped = local_call_pause(c);
         const uint64_t now_ns = local_now_ns(c);
@@ -230,36 +231,33 @@ int local_call_create(struct local_conn *c)
 
 /* ---- the operations of struct remote --------------------------------------------------------- */
 
-/* It caches no pages here, so one page number stands for all changes. */
+/* Passes the successful call to the struct remote. That caches no pages here, and only needs to know
+ * whether a LOCK has found any change. So page 1 stands for all changed pages. */
 static int success_pass(struct local_conn *c)
 {
+    static const uint8_t page_one[4] = {1};
     const struct wire_version *known = &c->call.pages.version;
     const struct node_attachment *at = &c->call.at;
-    struct buf body;
+    const bool has_changed = at->version.index != known->index &&
+                             (at->changed_index > known->index || at->version.sum != known->sum);
+    struct wire_pages_reply reply = {.version = at->version, .list = slice_str("")};
 
-    buf_init(&body, 256);
-    wire_pages_reply_put(&body, &(struct wire_pages_reply){.version = at->version});
-    if (c->call.locked && at->version.index != known->index &&
-        (at->changed_index > known->index || at->version.sum != known->sum))
-        (void)buf_append(&body, (const uint8_t[4]){1}, 4);
-    int rc =
-        remote_replied(c->database->remote, local_now_ns(c), body.failed ? REMOTE_NO_RESPONSE : 200,
-                       body.failed ? slice_str("out of memory") : buf_slice(&body));
-    buf_fini(&body);
-    return rc;
+    if (c->call.locked && has_changed)
+        reply.list = slice_of(page_one, sizeof(page_one));
+    return remote_attempt_succeeded(c->database->remote, local_now_ns(c), &reply);
 }
 
 static int failure_pass(struct local_conn *c, bool asks_busy)
 {
     const struct local_call *call = &c->call;
-    int status = wire_pages_status(call->rc);
+    enum wire_pages_result result = wire_pages_result_of(call->rc);
 
     if (asks_busy && call->canceled && !call->locked) /* the busy handler limits this wait */
-        status = wire_pages_status(ERR_BUSY);
-    else if (status == 503 && call->pages.operation == WIRE_PAGES_COMMIT &&
+        result = WIRE_PAGES_WRITER_BUSY;
+    else if (result == WIRE_PAGES_UNAVAILABLE && call->pages.operation == WIRE_PAGES_COMMIT &&
              call->outcome == WIRE_OUTCOME_NOT_EXECUTED)
-        status = REMOTE_NOT_SENT;
-    return remote_replied(c->database->remote, local_now_ns(c), status, slice_str(call->why.text));
+        result = WIRE_PAGES_NOT_SENT;
+    return remote_attempt_failed(c->database->remote, local_now_ns(c), result, call->why.text);
 }
 
 static int operation_run(struct local_conn *c, int rc, enum local_run how)
@@ -287,11 +285,9 @@ static int operation_run(struct local_conn *c, int rc, enum local_run how)
         remote_timeout_set(r, c->call.done && how != LOCAL_RUN_RESERVED ? timeout_ns : 0);
         rc = c->call.rc ? failure_pass(c, asks_busy) : success_pass(c);
     }
-    if (rc == ERR_PROTOCOL && c->call.rc == ERR_NO_DATABASE)
-        rc = ERR_NO_DATABASE;
-    return rc == 0            ? 0
-           : rc == ERR_DENIED ? denied(c)
-                              : err_set(&c->error, rc, "%s", remote_error(r));
+    if (rc == ERR_DENIED)
+        return denied(c);
+    return rc ? err_set(&c->error, rc, "%s", remote_error(r)) : 0;
 }
 
 void local_call_unlock(struct local_conn *c)

@@ -335,7 +335,8 @@ static int leader_lock(struct local_conn *c, bool keeps_snapshot)
             return rc;
         c->writer_term = c->call.term;
         const enum db_local_state state = local_pages_pin(c, keeps_snapshot);
-        c->version.cluster = remote_version(r)->cluster;
+        c->version.cluster_id = remote_version(r)->cluster_id;
+        c->version.database_id = remote_version(r)->database_id;
         if (state == DB_LOCAL_UNCHANGED || (state == DB_LOCAL_CHANGED && !keeps_snapshot))
             return 0;
         local_call_unlock(c);

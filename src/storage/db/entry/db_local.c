@@ -141,7 +141,8 @@ static enum db_local_state pin_locked(struct db_local *r, struct wire_version *v
         if (r->pin.files)
             list_remove(&r->pin.link);
         db_pin_begin_at(&r->pin, f, now->at);
-        *v = (struct wire_version){v->cluster, now->index, now->sum, now->at.page_count};
+        *v = (struct wire_version){v->cluster_id, v->database_id, now->index, now->sum,
+                                   now->at.page_count};
     }
     sqlite3_mutex_leave(f->mutex);
     r->short_digits = db_settings_published(f).real_digits == FILE_DIGITS_SHORT;

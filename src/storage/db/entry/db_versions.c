@@ -200,7 +200,7 @@ static enum match version_match(struct db_versions *v, const struct wire_version
     const bool current = known->index >= atomic_load(&v->published);
 
     ring_verify(v, known->index);
-    if (known->cluster != now->cluster || known->index > now->index ||
+    if (!wire_version_same_database(known, now) || known->index > now->index ||
         (!current && known->index < v->from))
         return MATCH_NO;
     if (known->sum == 0 || (!current && known->index < v->floor))
@@ -269,9 +269,9 @@ int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct
         return ERR_BUSY;
     }
     if (q->operation == WIRE_PAGES_SYNC)
-        db_lease_take(&d->files, q->page_count, &reply.version);
+        db_lease_take(&d->files, q->lease_id, &reply.version);
     else if (q->operation == WIRE_PAGES_LOCK)
-        db_lease_release(&d->files, q->page_count);
+        db_lease_release(&d->files, q->lease_id);
     const bool follows = version_match(v, known, &reply.version) == MATCH_VERIFIED;
     buf_init(&list, 4 * WIRE_PAGES_CHANGED_MAX);
     if (follows)
@@ -371,18 +371,18 @@ static int digests_put(const struct version_read *r, struct buf *out)
 {
     enum { ELEMENT_BYTES = 4 + WIRE_PAGE_DIGEST_BYTES, HEAD_BYTES = 64, RANGE_PAGES = 1 << 22 };
     const struct wire_pages_request *q = r->request;
-    const uint64_t after = r->known && q->transaction <= q->version.index ? q->transaction : 0;
+    const uint64_t after = r->known && q->since_index <= q->version.index ? q->since_index : 0;
     const size_t room = (out->max_bytes - HEAD_BYTES) / ELEMENT_BYTES;
     struct wire_pages_reply reply = {.version = q->version};
     uint32_t numbers[WIRE_PAGES_COMPARE_MAX], count = 0;
-    uint32_t next = q->page_count ? q->page_count : 1, end = q->version.page_count + 1;
+    uint32_t next = q->first_page ? q->first_page : 1, end = q->version.page_count + 1;
 
     ASSERT(out->max_bytes >= HEAD_BYTES + ELEMENT_BYTES);
     end = next < end && end - next > RANGE_PAGES ? next + RANGE_PAGES : end;
     while ((next = changed_next(r->versions, after, next, end)) < end &&
            count < WIRE_PAGES_COMPARE_MAX && count < room)
         numbers[count++] = next++;
-    reply.version.page_count = next <= q->version.page_count ? next : 0;
+    reply.next_page = next <= q->version.page_count ? next : 0;
     wire_pages_reply_put(out, &reply);
     for (uint32_t i = 0; i < count; i++) {
         uint8_t page[DB_PAGE_BYTES], element[ELEMENT_BYTES] = {0};
@@ -408,8 +408,7 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
     read.known = version_match(v, &q->version, now) != MATCH_NO;
     v->keeps_pages = true;
     sqlite3_mutex_leave(v->mutex);
-    const uint32_t reader = q->operation == WIRE_PAGES_READ ? q->page_count : 0;
-    if (!read.known || !db_lease_pin(&read.pin, &r->db->files, reader, &q->version))
+    if (!read.known || !db_lease_pin(&read.pin, &r->db->files, q->lease_id, &q->version))
         db_pin_begin(&read.pin, &r->db->files);
     int rc = q->operation == WIRE_PAGES_COMPARE ? digests_put(&read, out) : pages_put(&read, out);
     db_pin_end(&read.pin);

@@ -91,7 +91,8 @@ void db_lease_take(struct db_files *f, uint32_t reader, struct wire_version *now
 
     sqlite3_mutex_enter(f->mutex);
     if (reader != 0 && all->index >= now->index) {
-        *now = (struct wire_version){now->cluster, all->index, all->sum, all->at.page_count};
+        *now = (struct wire_version){now->cluster_id, now->database_id, all->index, all->sum,
+                                     all->at.page_count};
         move_to_published(f, reader);
     }
     sqlite3_mutex_leave(f->mutex);

@@ -136,13 +136,13 @@ static int part_append(struct db *d, const struct wire_pages_request *q, struct 
     ASSERT(q->part == c->count);
     ASSERT(c->count > 0 || db_wal_tip(&d->files).frames == base.frames);
     int rc = c->count++ == 0 ? checks_renew(d, c) : 0;
-    if (q->part > 0 && q->page_count != c->page_count)
+    if (q->part > 0 && q->new_page_count != c->page_count)
         return refuse(why, "the parts have different sizes of the database");
-    c->page_count = q->page_count;
+    c->page_count = q->new_page_count;
     for (struct wire_page p; rc == 0 && wire_delta_next_page(&rest, &p); c->last_page = p.number) {
         c->has_header |= p.number == 1;
         c->new_pages += p.number > base.page_count;
-        rc = p.number > c->last_page ? page_append(d, base, &p, q->page_count, c, why)
+        rc = p.number > c->last_page ? page_append(d, base, &p, q->new_page_count, c, why)
                                      : refuse(why, "the pages are not in ascending order");
     }
     return rc;
