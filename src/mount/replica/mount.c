@@ -31,7 +31,7 @@ void mount_destroy(struct mount *m)
     mount_enter(m);
     m->stopping = m->ending = true;
     while (!list_empty(&m->replicas))
-        (void)mount_wait(m, m, mount_time(m, POLL_MS));
+        (void)mount_wait(m, m, mount_deadline_ns(m, POLL_MS));
     mount_leave(m);
     while (!list_empty(&m->files))
         mount_close(LIST_ENTRY(m->files.next, struct mount_file, link));
@@ -125,7 +125,8 @@ static void file_free(struct mount_file *f)
     if (r) {
         if (r->transaction.file_of[f->kind] == f) {
             r->transaction.file_of[f->kind] = NULL;
-            r->transaction.journal_is_closed |= f->kind == MOUNT_JOURNAL;
+            if (f->kind == MOUNT_JOURNAL)
+                r->transaction.journal_is_closed = true;
         }
         for (struct list *l = r->owners.next; l != &r->owners && f->locker; l = l->next) {
             struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
@@ -135,7 +136,7 @@ static void file_free(struct mount_file *f)
         if (!f->for_cache) {
             ASSERT(r->users > 0);
             r->users--;
-            r->used_ns = mount_time(r->mount, 0);
+            r->used_ns = mount_now_ns(r->mount);
         }
         if (f->kind == MOUNT_JOURNAL) {
             ASSERT(r->journal_users > 0);
@@ -187,7 +188,7 @@ int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsi
     *f = (struct mount_file){.kind = kind, .for_cache = flags & MOUNT_OPEN_CACHE};
     mount_enter(m);
     while ((rc = open_attempt(m, database, f)) == ERR_BUSY && (!continues || continues(argument)))
-        (void)mount_wait(m, m, mount_time(m, POLL_MS));
+        (void)mount_wait(m, m, mount_deadline_ns(m, POLL_MS));
     if (rc == 0) {
         f->keeps_cache = kind == MOUNT_SHM || (kind == MOUNT_MAIN && f->replica->cache.is_known);
         if (kind == MOUNT_WAL)

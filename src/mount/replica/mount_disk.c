@@ -35,7 +35,8 @@ uint64_t replica_stored_bytes(struct mount *m, const char *name)
     return rc ? 0 : facts.size;
 }
 
-/* Without the mutex. Moves the content of NAME.version to `out`. */
+/* Opens the files, with an empty WAL and journal. It reads NAME.version into `out`, and removes
+ * that file durably before any page can change. Called without the mutex. */
 static int files_open(struct replica *r, struct buf *out)
 {
     const struct mount *m = r->mount;
@@ -54,6 +55,8 @@ static int files_open(struct replica *r, struct buf *out)
     return rc ? rc : env_dir_sync(m->config.env, m->config.directory);
 }
 
+/* Computes the checksum of each stored page. If together they are the version v, the replica is
+ * complete. Damage is no error, because the next update repairs it. */
 static int pages_verify(struct replica *r, const struct wire_version *v)
 {
     uint8_t *pages = mem_alloc(VERIFY_PAGES * PAGE);
@@ -63,19 +66,32 @@ static int pages_verify(struct replica *r, const struct wire_version *v)
     for (uint32_t i = 0; rc == 0 && i < v->page_count; i++) {
         if (i % VERIFY_PAGES == 0)
             rc = replica_read(r, MOUNT_MAIN, pages, VERIFY_PAGES * PAGE, (uint64_t)i * PAGE);
-        r->pages[i + 1].crc = rc ? 0 : crc32c(0, pages + i % VERIFY_PAGES * PAGE, PAGE);
+        if (rc)
+            break;
+        r->pages[i + 1].crc = crc32c(0, pages + i % VERIFY_PAGES * PAGE, PAGE);
         sum += wire_page_share(i + 1, r->pages[i + 1].crc);
     }
     if (rc == 0 && sum == v->sum) {
         r->is_complete = true;
         r->version = *v;
-        header_for_programs(r, memcpy(pages, r->first, PAGE), v->page_count);
+        memcpy(pages, r->first, PAGE);
+        header_for_programs(r, pages, v->page_count);
         rc = page_write(r, 1, pages);
     } else if (rc == 0) {
         (void)replica_fail(r, 0, "the replica is damaged, and will be compared with the cluster");
     }
     mem_free(pages);
     return rc;
+}
+
+/* Returns false if the content of NAME.version is missing or damaged. */
+static bool version_parse(struct slice s, struct wire_pages_reply *out)
+{
+    if (s.len <= TRAILER_BYTES)
+        return false;
+    if (crc32c(0, s.data, s.len - 4) != get_u32(s.data + s.len - 4))
+        return false;
+    return wire_pages_reply_get(slice_of(s.data, s.len - TRAILER_BYTES), WIRE_PAGES_SYNC, out) == 0;
 }
 
 int replica_load(struct replica *r)
@@ -90,11 +106,7 @@ int replica_load(struct replica *r)
     r->cache.page_count = (uint32_t)(replica_stored_bytes(r->mount, r->name) / PAGE);
     rc = rc ? rc : pages_reserve(r, r->cache.page_count);
     const struct slice s = buf_slice(&file);
-    if (rc == 0 && s.len > TRAILER_BYTES &&
-        crc32c(0, s.data, s.len - 4) == get_u32(s.data + s.len - 4) &&
-        wire_pages_reply_get(slice_of(s.data, s.len - TRAILER_BYTES), WIRE_PAGES_SYNC, &stored) ==
-            0 &&
-        stored.version.page_count == r->cache.page_count) {
+    if (rc == 0 && version_parse(s, &stored) && stored.version.page_count == r->cache.page_count) {
         r->uses_journal = s.data[s.len - TRAILER_BYTES];
         rc = pages_verify(r, &stored.version);
     }
@@ -102,7 +114,7 @@ int replica_load(struct replica *r)
     return rc ? replica_fail(r, rc, "the replica cannot be opened: %s", err_text_of(rc)) : 0;
 }
 
-/* Without the mutex. */
+/* Syncs the pages, and then writes NAME.version. Called without the mutex. */
 static int version_write(const struct replica *r)
 {
     const struct mount *m = r->mount;
@@ -116,9 +128,8 @@ static int version_write(const struct replica *r)
     put_u32(crc, rc ? 0 : crc32c(0, file.data, buf_len(&file)));
     rc = buf_append(&file, crc, sizeof(crc));
     rc = rc ? rc : env_file_sync(r->files[MOUNT_MAIN]);
-    rc =
-        rc ? rc
-           : env_file_open(m->config.env, path_of(m, r->name, "version").text, ENV_FILE_CREATE, &f);
+    if (rc == 0)
+        rc = env_file_open(m->config.env, path_of(m, r->name, "version").text, ENV_FILE_CREATE, &f);
     rc = rc ? rc : env_file_write(f, file.data, buf_len(&file), 0);
     rc = rc ? rc : env_file_sync(f);
     env_file_close(f);
@@ -130,9 +141,12 @@ void replica_save(struct replica *r)
 {
     const struct mount *m = r->mount;
     const bool is_dropped = r->refusal == ERR_NO_DATABASE;
-    const bool is_whole = r->is_complete && !r->is_suspect && !is_dropped &&
-                          wal_copy(r, r->wal.committed) == 0 && page_write(r, 1, r->first) == 0;
+    bool is_whole = r->is_complete && !r->is_suspect && !is_dropped;
 
+    ASSERT(r->busy);
+    ASSERT(r->phase == REPLICA_CLOSING);
+    if (is_whole) /* the file gets all commits, and the first page as the cluster has it */
+        is_whole = wal_copy(r, r->wal.committed) == 0 && page_write(r, 1, r->first) == 0;
     mount_leave(m);
     int rc = is_whole ? version_write(r) : 0;
     if (is_dropped)

@@ -34,14 +34,19 @@ void *replica_array_grow(void *array, uint32_t *cap, size_t element_bytes, uint3
     return grown;
 }
 
-/* SQLite may still correct the checksums of frames after their commit. If that fails, a program with
- * exclusive locking continues on the former state. */
+/* Logs an error of the disk, records its consequences, and returns rc. */
 static int disk_result(struct replica *r, int rc)
 {
-    r->lacks_space |= rc == ERR_NOSPC;
-    r->transaction.may_lack_commit |=
-        rc && r->exclusive & LOCK_FILE && !r->uses_journal && r->wal.published < r->wal.committed;
-    return rc ? replica_fail(r, rc, "the disk of the replica has failed: %s", err_text_of(rc)) : 0;
+    if (rc == 0)
+        return 0;
+    if (rc == ERR_NOSPC)
+        r->lacks_space = true;
+    /* SQLite may still correct the checksums of frames after their commit. If that fails, a program
+ * with exclusive locking continues on the former state. */
+    const bool has_committed = r->wal.published < r->wal.committed;
+    if (has_committed && !r->uses_journal && r->exclusive & LOCK_FILE)
+        r->transaction.may_lack_commit = true;
+    return replica_fail(r, rc, "the disk of the replica has failed: %s", err_text_of(rc));
 }
 
 static int disk_read(struct replica *r, enum mount_kind kind, uint8_t *dst, size_t len,
@@ -95,7 +100,8 @@ void blocks_forget(struct replica *r, enum mount_kind kind, uint64_t offset)
         b->at[block].len = 0;
 }
 
-/* The first page differs from that of the cluster, and has always been written. */
+/* The first page is skipped. It differs from that of the cluster, and got its checksum when the
+ * mount wrote it. */
 int blocks_assume_version(struct replica *r)
 {
     struct replica_blocks *b = &r->blocks[MOUNT_MAIN];
@@ -127,13 +133,15 @@ static int block_predict(struct replica *r, enum mount_kind kind, uint64_t offse
 {
     const uint32_t block = block_at(kind, offset);
     const struct replica_block old = r->blocks[kind].at[block];
-    const uint32_t at = (uint32_t)(offset - block_offset(kind, block)),
-                   end = at + (uint32_t)bytes.len;
+    const uint32_t at = (uint32_t)(offset - block_offset(kind, block));
+    const uint32_t end = at + (uint32_t)bytes.len;
     uint8_t whole[PAGE];
 
     ASSERT(end <= PAGE);
     out->len = end > old.len ? end : old.len;
-    if (bytes.len == out->len || at == old.len) {
+    const bool replaces_all = bytes.len == out->len;
+    const bool appends = at == old.len;
+    if (replaces_all || appends) {
         out->crc = crc32c(at ? old.crc : 0, bytes.data, bytes.len);
         return 0;
     }
@@ -147,6 +155,7 @@ static int block_predict(struct replica *r, enum mount_kind kind, uint64_t offse
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
+/* A block that the range covers only in part is read again as a whole, to verify it. */
 static int verified_read(struct replica *r, enum mount_kind kind, uint8_t *dst, size_t len,
                          uint64_t offset)
 {
@@ -173,11 +182,13 @@ int replica_read(struct replica *r, enum mount_kind kind, void *dst, size_t len,
     uint32_t writes;
     int rc;
 
+    ASSERT(kind != MOUNT_SHM);
     do {
         writes = r->blocks[kind].writes;
         rc = verified_read(r, kind, dst, len, offset);
     } while (rc == ERR_CORRUPT && writes != r->blocks[kind].writes);
-    r->is_suspect |= rc == ERR_CORRUPT && kind != MOUNT_JOURNAL;
+    if (rc == ERR_CORRUPT && kind != MOUNT_JOURNAL)
+        r->is_suspect = true;
     return disk_result(r, rc);
 }
 
@@ -202,9 +213,11 @@ static int block_write(struct replica *r, enum mount_kind kind, struct slice byt
         return disk_write(r, kind, bytes, offset);
     const struct slice content = slice_of(bytes.data + header_len, bytes.len - header_len);
     int rc = blocks_reserve(b, block);
-    if (rc || (rc = block_predict(r, kind, offset + header_len, content, &next)))
+    if (rc == 0)
+        rc = block_predict(r, kind, offset + header_len, content, &next);
+    if (rc)
         return rc;
-    b->at[block].len = 0;
+    b->at[block].len = 0; /* the content is unknown during the write, and after its failure */
     rc = disk_write(r, kind, bytes, offset);
     if (rc == 0)
         b->at[block] = next;
@@ -216,6 +229,7 @@ int replica_write(struct replica *r, enum mount_kind kind, struct slice bytes, u
 {
     int rc = 0;
 
+    ASSERT(kind != MOUNT_SHM);
     for (size_t done = 0, len; rc == 0 && done < bytes.len; done += len) {
         const uint64_t at = offset + done;
         const size_t room = (size_t)(block_offset(kind, block_at(kind, at)) + PAGE - at);

@@ -17,6 +17,8 @@ static bool is_refusal(int rc)
     return rc == ERR_DENIED || rc == ERR_NO_DATABASE || rc == ERR_NOT_RESTORED;
 }
 
+/* Loads the stored replica, updates it, and moves all pages to the main file. If the stored replica
+ * is complete, this also succeeds without the cluster. */
 static int replica_open(struct replica *r, struct replica_link *link)
 {
     int rc = replica_load(r);
@@ -25,12 +27,13 @@ static int replica_open(struct replica *r, struct replica_link *link)
     rc = rc ? rc : link_open(r, &r->writer.link);
     if (rc)
         return rc;
-    const uint64_t end_ns = mount_time(r->mount, FIRST_CONTACT_MS);
+    const uint64_t end_ns = mount_deadline_ns(r->mount, FIRST_CONTACT_MS);
     rc = replica_update(r, link, WIRE_PAGES_SYNC, r->is_complete ? &end_ns : NULL);
     if (!r->is_complete || is_refusal(rc))
         return rc == ERR_BUSY ? ERR_CANCELED : rc;
     if (rc)
         (void)replica_fail(r, rc, "programs read the stored replica until the cluster answers");
+    ASSERT(!r->busy);
     r->busy = true;
     rc = wal_copy(r, r->wal.committed);
     rc = rc ? rc : blocks_assume_version(r);
@@ -39,7 +42,7 @@ static int replica_open(struct replica *r, struct replica_link *link)
     r->cache.first = r->cache.last = 0; /* the first open(2) drops the cache */
     r->wal.index_is_old = true;
     replica_mark_published(r);
-    replica_give(r);
+    replica_busy_end(r);
     return rc;
 }
 
@@ -47,7 +50,7 @@ static int replica_open(struct replica *r, struct replica_link *link)
  * a pause in the updates. Returns true if the next frame can be the first one. */
 static bool readers_await(struct replica *r)
 {
-    const uint64_t end_ns = mount_time(r->mount, READERS_MS);
+    const uint64_t end_ns = mount_deadline_ns(r->mount, READERS_MS);
 
     do {
         replica_checkpoint(r);
@@ -58,29 +61,50 @@ static bool readers_await(struct replica *r)
     return false;
 }
 
+/* Waits while programs of this mount commit in quick succession; see WRITING_MS. */
+static void local_commits_await(const struct replica *r, const struct replica_link *link)
+{
+    const uint64_t end_ns = mount_deadline_ns(r->mount, WRITING_MAX_MS);
+
+    while (mount_now_ns(r->mount) < end_ns &&
+           mount_wait(r->mount, link, r->writer.committed_ns + WRITING_MS * ENV_MS_NS))
+        continue;
+}
+
+/* Checkpoints a WAL that has reached its limit. From twice the limit, it also pauses for readers.
+ * *pause_at: after a pause without success, the number of frames at which to pause again. */
+static void wal_limit(struct replica *r, uint32_t *pause_at)
+{
+    const uint32_t limit = r->mount->config.checkpoint_frames;
+
+    if (r->wal.committed < limit || r->uses_journal) {
+        *pause_at = 0;
+        return;
+    }
+    if (r->wal.committed < 2 * limit || r->wal.committed < *pause_at)
+        replica_checkpoint(r);
+    else if (readers_await(r))
+        *pause_at = 0;
+    else
+        *pause_at = r->wal.committed + limit;
+}
+
+/* Applies the commits of other clients for as long as the replica is needed. */
 static void changes_follow(struct replica *r, const struct replica_link *link)
 {
     const struct mount *m = r->mount;
-    const uint32_t frames = m->config.checkpoint_frames;
     uint32_t pause_at = 0;
     int rc = 0;
 
+    ASSERT(r->is_complete);
     while (replica_is_needed(r)) {
-        const uint64_t end_ns = mount_time(m, WRITING_MAX_MS);
-        while (mount_time(m, 0) < end_ns &&
-               mount_wait(m, link, r->writer.committed_ns + WRITING_MS * ENV_MS_NS))
-            continue;
+        local_commits_await(r, link);
         rc = replica_update(r, link, rc ? WIRE_PAGES_SYNC : WIRE_PAGES_WAIT, NULL);
         if (rc == 0 || is_refusal(rc))
             r->refusal = rc;
         if (rc && rc != ERR_BUSY && replica_is_needed(r))
-            (void)mount_wait(m, link, mount_time(m, RETRY_MS));
-        if (r->wal.committed < frames || r->uses_journal)
-            pause_at = 0;
-        else if (r->wal.committed < 2 * frames || r->wal.committed < pause_at)
-            replica_checkpoint(r);
-        else
-            pause_at = readers_await(r) ? 0 : r->wal.committed + frames;
+            (void)mount_wait(m, link, mount_deadline_ns(m, RETRY_MS));
+        wal_limit(r, &pause_at);
     }
 }
 
@@ -91,7 +115,8 @@ void replica_follow(void *replica)
     struct replica_link link = {0};
 
     mount_enter(m);
-    r->refusal = r->refusal ? r->refusal : replica_open(r, &link);
+    if (r->refusal == 0) /* otherwise mount_forget has started the thread, to remove the files */
+        r->refusal = replica_open(r, &link);
     mount_wake(m, m);
     if (r->refusal == 0) {
         r->phase = REPLICA_OPEN;
@@ -99,8 +124,8 @@ void replica_follow(void *replica)
     }
     r->phase = REPLICA_CLOSING;
     mount_wake(m, &r->writer);
-    while (r->writer.has_thread || r->cache.has_thread || !replica_take(r, 0))
-        (void)mount_wait(m, r, mount_time(m, RETRY_MS));
+    while (r->writer.has_thread || r->cache.has_thread || !replica_busy_try(r))
+        (void)mount_wait(m, r, mount_deadline_ns(m, RETRY_MS));
     link_close(r, &link);
     link_close(r, &r->writer.link);
     mount_leave(m);

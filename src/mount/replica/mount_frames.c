@@ -8,26 +8,37 @@ void mount_frames_rewind(struct mount_frames *p, uint32_t committed)
     *p = (struct mount_frames){.order = p->order, .committed = committed, .tail = committed};
 }
 
+/* The header or the page of the frame f has been written completely. */
 static enum mount_frames_result part_written(struct mount_frames *p, bool is_header,
                                              const struct mount_frame *f)
 {
-    if (f->frame <= p->committed)
-        return is_header && p->order && !p->begun ? FRAMES_HEADER_AGAIN : FRAMES_REFUSED;
+    if (f->frame <= p->committed) {
+        const bool has_written_frames = p->order != FRAMES_ORDER_UNKNOWN;
+        if (is_header && has_written_frames && !p->begun)
+            return FRAMES_HEADER_AGAIN;
+        return FRAMES_REFUSED;
+    }
     if (p->order == FRAMES_ORDER_UNKNOWN)
         p->order = is_header ? FRAMES_HEADER_FIRST : FRAMES_PAGE_FIRST;
-    const bool is_first = is_header == (p->order == FRAMES_HEADER_FIRST);
+    const bool is_first_part = is_header == (p->order == FRAMES_HEADER_FIRST);
 
-    if (!is_first && p->begun == f->frame) {
+    if (!is_first_part && p->begun == f->frame) {
         p->begun = 0;
         p->tail = f->frame;
-        p->committed = f->page_count ? f->frame : p->committed;
+        if (f->page_count)
+            p->committed = f->frame;
         return f->page ? FRAMES_COMPLETE : FRAMES_REFUSED;
     }
     /* Only the page of an existing frame may stay without its other part. */
     if (p->begun > p->tail || (p->begun && p->order == FRAMES_HEADER_FIRST))
         return FRAMES_REFUSED;
-    p->begun = is_first ? f->frame : 0;
-    return is_first || (!is_header && f->frame <= p->tail) ? FRAMES_NOTHING : FRAMES_REFUSED;
+    if (is_first_part) {
+        p->begun = f->frame;
+        return FRAMES_NOTHING;
+    }
+    p->begun = 0;
+    const bool overwrites_page = !is_header && f->frame <= p->tail;
+    return overwrites_page ? FRAMES_NOTHING : FRAMES_REFUSED;
 }
 
 enum mount_frames_result mount_frames_write(struct mount_frames *p, struct slice bytes,
@@ -39,11 +50,16 @@ enum mount_frames_result mount_frames_write(struct mount_frames *p, struct slice
     const size_t at = (size_t)(offset - wal_frame_offset(frame));
     const bool is_header = at < WAL_FRAME_HEADER_BYTES;
     const size_t left = (is_header ? WAL_FRAME_HEADER_BYTES : WAL_FRAME_BYTES) - at;
+    const bool begins_part = at == 0 || at == WAL_FRAME_HEADER_BYTES;
 
-    /* SQLite divides a part only in the frames that fill a sector after a commit. */
-    if (bytes.len > left ||
-        (bytes.len < left && (frame <= p->tail || (p->begun && p->begun != frame))) ||
-        p->continues_at != (at == 0 || at == WAL_FRAME_HEADER_BYTES ? 0 : offset))
+    if (bytes.len > left)
+        return FRAMES_REFUSED;
+    /* SQLite divides a part only in the new frames that fill a sector after a commit. */
+    const bool may_divide = frame > p->tail && (p->begun == 0 || p->begun == frame);
+    if (bytes.len < left && !may_divide)
+        return FRAMES_REFUSED;
+    /* The pieces of a divided part must follow each other directly. */
+    if (p->continues_at != (begins_part ? 0 : offset))
         return FRAMES_REFUSED;
     if (is_header)
         memcpy(p->header + at, bytes.data, bytes.len);

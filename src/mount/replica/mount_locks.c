@@ -7,23 +7,35 @@
 #include "mount_int.h"
 
 enum { SHM_LOCKS_AT = 120, SHM_LOCKS = 9, MAIN_LOCKS_AT = 0x40000000, MAIN_LOCK_BYTES = 512 };
-enum { OWNERS_MAX = 4096, READERS_MS = 100 };
+enum { OWNERS_MAX = 4096, READERS_MS = 100, LONE_ATTEMPTS_MAX = 2 };
 enum { TURN_AFTER_MS = 500, TURN_MS = 150 }; /* SQLite's busy handler sleeps for at most 100 ms */
 
+/* Returns the LOCK_* bits that the bytes first to last of this file overlap. */
 static unsigned locks_of(enum mount_kind kind, uint64_t first, uint64_t last)
 {
+    static const struct {
+        unsigned lock;
+        uint64_t first, last;
+    } main_locks[] = {
+        {LOCK_PENDING, MAIN_LOCKS_AT, MAIN_LOCKS_AT},
+        {LOCK_RESERVED, MAIN_LOCKS_AT + 1, MAIN_LOCKS_AT + 1},
+        {LOCK_FILE, MAIN_LOCKS_AT + 2, MAIN_LOCKS_AT + MAIN_LOCK_BYTES - 1},
+    };
     unsigned locks = 0;
 
-    for (uint64_t i = 0; kind == MOUNT_SHM && i < SHM_LOCKS; i++)
-        if (first <= SHM_LOCKS_AT + i && last >= SHM_LOCKS_AT + i)
-            locks |= 1U << i;
-    for (uint64_t i = 0; kind == MOUNT_MAIN && i < 3; i++)
-        if (first <= MAIN_LOCKS_AT + (i == 2 ? MAIN_LOCK_BYTES - 1 : i) &&
-            last >= MAIN_LOCKS_AT + i)
-            locks |= (unsigned)LOCK_PENDING << i;
+    if (kind == MOUNT_SHM) {
+        for (uint64_t i = 0; i < SHM_LOCKS; i++)
+            if (first <= SHM_LOCKS_AT + i && last >= SHM_LOCKS_AT + i)
+                locks |= 1U << i;
+    } else if (kind == MOUNT_MAIN) {
+        for (size_t i = 0; i < sizeof(main_locks) / sizeof(main_locks[0]); i++)
+            if (first <= main_locks[i].last && last >= main_locks[i].first)
+                locks |= main_locks[i].lock;
+    }
     return locks;
 }
 
+/* Returns the kind of another owner's lock that conflicts with this request, or ENV_UNLOCKED. */
 static enum env_file_lock conflict_of(const struct replica *r, uint64_t id, enum env_file_lock lock,
                                       unsigned locks)
 {
@@ -31,9 +43,11 @@ static enum env_file_lock conflict_of(const struct replica *r, uint64_t id, enum
 
     for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
         const struct lock_owner *o = LIST_ENTRY(l, struct lock_owner, link);
-        if (o->id != id && o->exclusive & locks)
+        if (o->id == id)
+            continue;
+        if (o->exclusive & locks)
             return ENV_LOCKED_EXCLUSIVE;
-        held |= o->id != id ? o->held : 0;
+        held |= o->held;
     }
     return lock == ENV_LOCKED_EXCLUSIVE && held & locks ? ENV_LOCKED_SHARED : ENV_UNLOCKED;
 }
@@ -42,7 +56,7 @@ static enum env_file_lock conflict_of(const struct replica *r, uint64_t id, enum
 
 static bool idle_await(struct replica *r)
 {
-    const uint64_t end_ns = mount_time(r->mount, LOCK_PATIENCE_MS);
+    const uint64_t end_ns = mount_deadline_ns(r->mount, LOCK_PATIENCE_MS);
 
     while (r->busy && mount_wait(r->mount, r, end_ns))
         continue;
@@ -55,20 +69,24 @@ static int freshness_check(struct replica *r)
 
     if (r->refusal)
         return replica_fail(r, ERR_BUSY, "reads are refused: %s", err_text_of(r->refusal));
-    if (limit_ns && (r->fresh_ns == 0 || mount_time(r->mount, 0) - r->fresh_ns > limit_ns))
+    if (limit_ns && (r->fresh_ns == 0 || mount_now_ns(r->mount) - r->fresh_ns > limit_ns))
         return replica_fail(r, ERR_BUSY,
                             "reads are refused: the replica may be older than --max-staleness");
     return 0;
 }
 
-/* With a journal, new readers wait for a moment so that a commit can be published. */
+/* Decides about SQLite's SHARED lock of the main file. With a journal, new readers wait for a
+ * moment so that a commit can be published. */
 static int shared_admit(struct replica *r)
 {
-    const uint64_t end_ns = mount_time(r->mount, LOCK_PATIENCE_MS);
+    const uint64_t end_ns = mount_deadline_ns(r->mount, LOCK_PATIENCE_MS);
 
     while (r->cache.is_torn || (r->uses_journal && r->wal.committed > 0)) {
         const uint64_t readers_ns = r->wal.committed_ns + READERS_MS * ENV_MS_NS;
-        if (!mount_wait(r->mount, r, r->cache.is_torn || end_ns < readers_ns ? end_ns : readers_ns))
+        uint64_t until_ns = end_ns;
+        if (!r->cache.is_torn && readers_ns < end_ns) /* the former version can still be read */
+            until_ns = readers_ns;
+        if (!mount_wait(r->mount, r, until_ns))
             break;
     }
     if (r->cache.is_torn)
@@ -78,9 +96,10 @@ static int shared_admit(struct replica *r)
     return 0; /* in WAL mode a transaction begins later, with its read lock */
 }
 
-/* A connection that leaves WAL mode keeps its cached pages if the change counter is the same, but a
- * commit in WAL mode does not change that. Its next write would undo the commits that it has not
- * seen. Within a transaction the counter cannot change, so that one must have seen all. */
+/* Gives the main file a new change counter. A connection that leaves WAL mode keeps its cached
+ * pages if the counter is the same, but commits in WAL mode do not change the counter. So its next
+ * write would undo the commits that it has not seen. The counter cannot change during a
+ * transaction; then this returns ERR_BUSY unless the transaction has seen all commits. */
 static int program_cache_outdate(struct replica *r)
 {
     uint8_t first[PAGE];
@@ -92,14 +111,16 @@ static int program_cache_outdate(struct replica *r)
     }
     if (r->counted_generation == r->wal.generation)
         return 0;
-    if (program_may_write(r) || !replica_take(r, 0))
+    if (!replica_busy_try_between_writes(r))
         return ERR_BUSY;
-    header_for_programs(r, memcpy(first, r->first, PAGE), r->version.page_count);
+    memcpy(first, r->first, PAGE);
+    header_for_programs(r, first, r->version.page_count);
     int rc = page_write(r, 1, first);
     page_cache_outdate(r, 1);
     rc = rc ? rc : cache_refresh(r);
-    r->counted_generation = rc ? r->counted_generation : r->wal.generation;
-    replica_give(r);
+    if (rc == 0)
+        r->counted_generation = r->wal.generation;
+    replica_busy_end(r);
     return rc ? ERR_BUSY : 0;
 }
 
@@ -122,18 +143,19 @@ static bool has_lost_shared(unsigned held, unsigned locks)
            (locks == LOCK_RESERVED || (locks == LOCK_FILE && held & LOCK_PENDING));
 }
 
-/* In WAL mode, the last connection closes, or changes its journal mode or its locking mode. It would
- * copy or recover the frames, so it gets an empty WAL, unless it is in a transaction. */
+/* Decides about SQLite's EXCLUSIVE lock of the main file. In WAL mode it means that the last
+ * connection closes, or changes its journal mode or its locking mode. That connection would copy or
+ * recover the frames, so it gets an empty WAL, unless it is in a transaction. */
 static int exclusive_admit(struct replica *r)
 {
     if (!idle_await(r))
         return ERR_BUSY;
     if (!r->uses_journal && !(r->held & LOCK_READ) && r->wal.committed > 0) {
         replica_checkpoint(r);
-        if (program_may_write(r) || !replica_take(r, 0))
+        if (!replica_busy_try_between_writes(r))
             return ERR_BUSY;
         int rc = wal_restart(r);
-        replica_give(r);
+        replica_busy_end(r);
         if (rc || r->wal.committed > 0)
             return ERR_BUSY;
     }
@@ -145,14 +167,17 @@ static int exclusive_admit(struct replica *r)
     return r->uses_journal ? 0 : program_cache_outdate(r);
 }
 
-/* A reader asks for the write lock if the header of the index is changing or damaged; after a refusal
- * it reads the header again. With SQLITE_ENABLE_SETLK_TIMEOUT, a write transaction begins in the same
- * way. Only that keeps asking although the header is intact, and it needs the cluster's writer. */
+/* Decides about the write lock for an owner without a read lock. A reader asks for it if the header
+ * of the index is changing or damaged, and reads the header again after a refusal. With
+ * SQLITE_ENABLE_SETLK_TIMEOUT, a write transaction begins in the same way. Only the write
+ * transaction keeps asking when the header is intact, and then it gets the cluster's writer. */
 static int lone_write_admit(struct replica *r, struct lock_owner *o)
 {
-    if (o->locks_write_first || o->lone_attempts == 2)
+    if (o->locks_write_first || o->lone_attempts == LONE_ATTEMPTS_MAX)
         return writer_request(r);
-    r->wal.index_is_old |= ++o->lone_attempts == 2;
+    o->lone_attempts++;
+    if (o->lone_attempts == LONE_ATTEMPTS_MAX) /* repair the index, in case it is a reader */
+        r->wal.index_is_old = true;
     return ERR_BUSY;
 }
 
@@ -175,8 +200,19 @@ static int checkpoint_write_admit(struct replica *r)
     return all_frames_copy(r) && replica_is_published(r) && r->writer.held ? 0 : ERR_BUSY;
 }
 
-static int write_admit(struct replica *r, unsigned held, unsigned locks)
+/* Decides about any exclusive lock (F_WRLCK) that has no conflict. */
+static int write_admit(struct replica *r, uint64_t id, unsigned locks)
 {
+    struct lock_owner *o = owner_find(r, id);
+    const unsigned held = o ? o->held : 0;
+
+    if (has_lost_shared(held, locks))
+        return replica_fail(r, ERR_PERMISSION,
+                            "a write was refused: its transaction has lost its locks");
+    if (locks == LOCK_FILE && has_unlocked_connection(r, id))
+        return ERR_BUSY;
+    if (locks == LOCK_WRITE && o && !(held & (LOCK_READ | LOCK_CHECKPOINT)))
+        return lone_write_admit(r, o);
     if (locks & LOCK_RECOVER) { /* the program has found the index damaged */
         r->wal.index_is_old = true;
         return ERR_BUSY;
@@ -189,45 +225,55 @@ static int write_admit(struct replica *r, unsigned held, unsigned locks)
         return exclusive_admit(r);
     if (locks == LOCK_CHECKPOINT)
         return all_frames_copy(r) ? 0 : ERR_BUSY;
-    if (locks == LOCK_READ_WAL) /* to restart the WAL */
-        return held & LOCK_WRITE && !r->busy && r->wal.copied == r->wal.committed ? 0 : ERR_BUSY;
-    return locks & ~(unsigned)(LOCK_READ_WAL | LOCK_PENDING) ? ERR_BUSY : 0;
+    if (locks == LOCK_READ_WAL) { /* all read locks at once: the program wants to restart the WAL */
+        const bool all_are_copied = !r->busy && r->wal.copied == r->wal.committed;
+        return held & LOCK_WRITE && all_are_copied ? 0 : ERR_BUSY;
+    }
+    /* A program may set a read mark, or announce EXCLUSIVE. With the remaining locks it would copy
+ * frames or reset the index, which only the mount does. */
+    const unsigned harmless = LOCK_READ_WAL | LOCK_PENDING;
+    return locks & ~harmless ? ERR_BUSY : 0;
 }
 
 /* A program can enter WAL mode and open the index without releasing its exclusive lock. */
 static int index_admit(struct replica *r)
 {
-    if (!r->uses_journal && replica_take(r, 0)) {
+    if (!r->uses_journal && replica_busy_try(r)) {
         replica_publish(r);
-        replica_give(r);
+        replica_busy_end(r);
     }
     return frames_are_published(r) ? 0 : ERR_BUSY;
 }
 
+/* Returns true if the owner has all these locks, at least as strongly as it requests them. */
+static bool owner_has(const struct lock_owner *o, enum env_file_lock lock, unsigned locks)
+{
+    const unsigned sufficient = lock == ENV_LOCKED_SHARED ? o->held : o->exclusive;
+
+    return (locks & sufficient) == locks;
+}
+
+/* Prepares the replica for a lock, and returns 0 if the owner `id` may take it. It may release the
+ * mutex, so the caller checks for conflicts again. */
 static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, unsigned locks)
 {
+    ASSERT(lock != ENV_UNLOCKED);
+    ASSERT(locks != 0);
     r->cache.is_known = true;
     cache_drop_await(r);
     replica_settle(r);
-    struct lock_owner *o = owner_find(r, id);
-    const unsigned held = o ? o->held : 0, exclusive = o ? o->exclusive : 0;
+    const struct lock_owner *o = owner_find(r, id);
 
-    if (exclusive & LOCK_FILE && lock == ENV_LOCKED_SHARED && locks == LOCK_INDEX_IN_USE)
-        return index_admit(r);
-    if (exclusive & LOCK_FILE || (locks & ~(lock == ENV_LOCKED_SHARED ? held : exclusive)) == 0)
+    if (o && o->exclusive & LOCK_FILE) { /* the owner has the database to itself */
+        const bool opens_index = lock == ENV_LOCKED_SHARED && locks == LOCK_INDEX_IN_USE;
+        return opens_index ? index_admit(r) : 0;
+    }
+    if (o && owner_has(o, lock, locks))
         return 0;
     if (r->mount->stopping || !cache_is_trusted(r) || conflict_of(r, id, lock, locks))
         return ERR_BUSY;
-    if (lock == ENV_LOCKED_EXCLUSIVE && has_lost_shared(held, locks))
-        return replica_fail(r, ERR_PERMISSION,
-                            "a write was refused: its transaction has lost its locks");
-    if (lock == ENV_LOCKED_EXCLUSIVE && locks == LOCK_FILE && has_unlocked_connection(r, id))
-        return ERR_BUSY;
-    if (lock == ENV_LOCKED_EXCLUSIVE && locks == LOCK_WRITE && o &&
-        !(held & (LOCK_READ | LOCK_CHECKPOINT)))
-        return lone_write_admit(r, o);
     if (lock == ENV_LOCKED_EXCLUSIVE)
-        return write_admit(r, held, locks);
+        return write_admit(r, id, locks);
     if (locks & LOCK_FILE)
         return shared_admit(r);
     if (!(locks & LOCK_READ))
@@ -239,57 +285,87 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
 
 /* ---- changing a lock ------------------------------------------------------------------------- */
 
-/* A program that was killed may not have entered its commit into the index. One whose snapshot was
- * outdated will try again, so the writer is kept for it. */
+/* The owner has released its last write lock. closes: it has closed the index too, so it may have
+ * been killed before it entered its commit there. A program whose snapshot was outdated will try
+ * again, so the writer and the turn are kept for it. */
 static void write_end(struct replica *r, struct lock_owner *o, bool closes)
 {
-    const bool tries_again = !r->uses_journal && !(o->held & LOCK_CHECKPOINT) &&
-                             (o->generation != r->wal.generation || !(o->held & LOCK_READ));
+    const bool has_current_snapshot = o->held & LOCK_READ && o->generation == r->wal.generation;
+    const bool is_checkpoint = o->held & LOCK_CHECKPOINT;
+    const bool tries_again = !closes && !r->uses_journal && !is_checkpoint && !has_current_snapshot;
 
+    ASSERT(!program_may_write(r));
     transaction_discard(r);
     r->transaction = (struct replica_transaction){0};
-    r->wal.index_is_old |= closes;
+    if (closes)
+        r->wal.index_is_old = true;
     o->has_written = r->wal.published < r->wal.committed;
     if (o->has_written && !r->wal.index_is_old && !r->uses_journal)
         replica_mark_published(r);
-    if (closes || !tries_again)
+    if (!tries_again)
         r->writer.kept_until_ns = 0;
-    if (r->turn.owner == o->id && (closes || !tries_again || o->has_written))
+    if (r->turn.owner == o->id && (!tries_again || o->has_written))
         r->turn.until_ns = 0;
     if (r->writer.held)
         mount_wake(r->mount, &r->writer);
 }
 
+/* Records which frames an owner sees with the read locks among these new shared locks. */
+static void snapshot_note(const struct replica *r, struct lock_owner *o, unsigned locks)
+{
+    const unsigned already_shared = o->held & ~o->exclusive;
+
+    for (unsigned i = 0; i < WAL_READ_MARKS; i++) {
+        const unsigned read_lock = (unsigned)LOCK_READ_MAIN << i;
+        if (!(locks & read_lock) || already_shared & read_lock)
+            continue;
+        o->frames[i] = r->wal.published;
+        o->generation = r->wal.generation;
+        if (o->lone_attempts > 0 && o->exclusive & LOCK_WRITE)
+            o->locks_write_first = true;
+        o->lone_attempts = 0;
+    }
+}
+
+/* Sets these locks of the owner to the state `lock`. The caller has checked for conflicts. */
 static void owner_change(struct replica *r, struct lock_owner *o, enum env_file_lock lock,
                          unsigned locks)
 {
-    for (unsigned i = 0; lock == ENV_LOCKED_SHARED && i < WAL_READ_MARKS; i++) {
-        if (locks & (~o->held | o->exclusive) & (unsigned)LOCK_READ_MAIN << i) {
-            o->frames[i] = r->wal.published;
-            o->generation = r->wal.generation;
-            o->locks_write_first |= o->lone_attempts > 0 && o->exclusive & LOCK_WRITE;
-            o->lone_attempts = 0;
-        }
+    switch (lock) {
+    case ENV_UNLOCKED:
+        o->held &= ~locks;
+        o->exclusive &= ~locks;
+        break;
+    case ENV_LOCKED_SHARED:
+        snapshot_note(r, o, locks);
+        o->held |= locks;
+        o->exclusive &= ~locks;
+        break;
+    case ENV_LOCKED_EXCLUSIVE:
+        o->held |= locks;
+        o->exclusive |= locks;
+        break;
     }
-    o->held = lock == ENV_UNLOCKED ? o->held & ~locks : o->held | locks;
-    o->exclusive = lock == ENV_LOCKED_EXCLUSIVE ? o->exclusive | locks : o->exclusive & ~locks;
     r->held = r->exclusive = 0;
     for (struct list *l = r->owners.next; l != &r->owners; l = l->next) {
-        r->held |= LIST_ENTRY(l, struct lock_owner, link)->held;
-        r->exclusive |= LIST_ENTRY(l, struct lock_owner, link)->exclusive;
+        const struct lock_owner *each = LIST_ENTRY(l, struct lock_owner, link);
+        ASSERT((r->exclusive & each->exclusive) == 0); /* an exclusive lock has one owner */
+        r->held |= each->held;
+        r->exclusive |= each->exclusive;
     }
     mount_wake(r->mount, r);
 }
 
-/* Also takes a shared lock. It waits for a write of another thread of the owner, which has a
+/* Sets locks to shared or unlocked, and then does the work that they have delayed. Before it gives
+ * up a write lock, it waits for a running write of another thread of the owner; that write has a
  * timeout. */
 static void lock_lower(struct replica *r, uint64_t id, enum env_file_lock lock, unsigned locks)
 {
     struct lock_owner *o;
 
-    while ((o = owner_find(r, id)) && r->busy &&
-           o->exclusive & locks & (LOCK_WRITE | LOCK_RESERVED | LOCK_FILE))
-        (void)mount_wait(r->mount, r, mount_time(r->mount, LOCK_PATIENCE_MS));
+    ASSERT(lock != ENV_LOCKED_EXCLUSIVE);
+    while ((o = owner_find(r, id)) && r->busy && o->exclusive & locks & LOCKS_OF_WRITERS)
+        (void)mount_wait(r->mount, r, mount_deadline_ns(r->mount, LOCK_PATIENCE_MS));
     if (!o)
         return;
     const bool could_write = program_may_write(r);
@@ -301,7 +377,8 @@ static void lock_lower(struct replica *r, uint64_t id, enum env_file_lock lock, 
     if (could_write && !program_may_write(r))
         write_end(r, o, locks & LOCK_INDEX_IN_USE);
     const bool checkpoints = o->has_written && !(o->held & LOCK_READ);
-    o->has_written &= !checkpoints;
+    if (checkpoints)
+        o->has_written = false;
     if (o->held == 0) {
         list_remove(&o->link);
         mem_free(o);
@@ -321,24 +398,27 @@ static bool begins_write(const struct replica *r, uint64_t id, unsigned locks)
            (locks == LOCK_WRITE && (o->held & LOCK_READ || o->locks_write_first));
 }
 
-/* After a commit of another host, a program gets the write lock, finds its snapshot outdated, and
- * sleeps in its busy handler. The longer it has waited, the longer it sleeps, so a newer process would
- * always overtake it. A turn therefore lasts for two grants. */
+/* Like lock_admit for the start of a write, but a process that has kept asking for TURN_AFTER_MS
+ * goes first. After a commit of another host, a program gets the write lock, finds its snapshot
+ * outdated, and sleeps in its busy handler. The longer it has waited, the longer it sleeps, so a
+ * newer process would always overtake it. A turn therefore lasts for two grants. */
 static int turn_admit(struct replica *r, uint64_t id, unsigned locks)
 {
     struct replica_turn *t = &r->turn;
-    const uint64_t now_ns = mount_time(r->mount, 0);
+    const uint64_t now_ns = mount_now_ns(r->mount);
 
     if (now_ns >= t->until_ns || t->grants >= 2)
-        *t = (struct replica_turn){.owner = id, .from_ns = mount_time(r->mount, TURN_AFTER_MS)};
+        *t = (struct replica_turn){.owner = id,
+                                   .from_ns = mount_deadline_ns(r->mount, TURN_AFTER_MS)};
     if (t->owner == id)
-        t->until_ns = UINT64_MAX;
+        t->until_ns = UINT64_MAX; /* the turn does not expire during this call */
     else if (now_ns >= t->from_ns)
         return ERR_BUSY;
     int rc = lock_admit(r, id, ENV_LOCKED_EXCLUSIVE, locks);
     if (t->owner == id) {
-        t->until_ns = mount_time(r->mount, TURN_MS);
-        t->grants += rc == 0 && now_ns >= t->from_ns;
+        t->until_ns = mount_deadline_ns(r->mount, TURN_MS);
+        if (rc == 0 && now_ns >= t->from_ns)
+            t->grants++;
     }
     return rc;
 }
@@ -346,12 +426,16 @@ static int turn_admit(struct replica *r, uint64_t id, unsigned locks)
 static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock, unsigned locks)
 {
     struct replica *r = f->replica;
-    int rc = lock == ENV_LOCKED_EXCLUSIVE && begins_write(r, id, locks)
-                 ? turn_admit(r, id, locks)
-                 : lock_admit(r, id, lock, locks);
+    int rc;
 
-    if (rc || conflict_of(r, id, lock, locks))
-        return rc ? rc : ERR_BUSY;
+    if (lock == ENV_LOCKED_EXCLUSIVE && begins_write(r, id, locks))
+        rc = turn_admit(r, id, locks);
+    else
+        rc = lock_admit(r, id, lock, locks);
+    if (rc)
+        return rc;
+    if (conflict_of(r, id, lock, locks))
+        return ERR_BUSY;
     struct lock_owner *o = owner_find(r, id);
     if (!o) {
         if (list_length(&r->owners) >= OWNERS_MAX || !(o = mem_zalloc(sizeof(*o))))
@@ -366,21 +450,26 @@ static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock,
     if (lock == ENV_LOCKED_SHARED) {
         /* To leave WAL mode, SQLite removes the WAL, lowers its lock, and then changes the header.
          * It would not see frames that are published in between, so its lock stays exclusive. */
-        if (!(locks == LOCK_FILE && r->transaction.wal_is_removed && !r->uses_journal))
+        const bool leaves_wal_mode =
+            locks == LOCK_FILE && r->transaction.wal_is_removed && !r->uses_journal;
+        if (!leaves_wal_mode)
             lock_lower(r, id, lock, locks);
         return 0;
     }
     if (!program_may_write(r))
         mount_frames_rewind(&r->transaction.frames, r->wal.committed);
     owner_change(r, o, lock, locks);
-    r->transaction.may_have_misread |= r->cache.needs_header && program_may_write(r);
-    r->transaction.may_restart |= locks == LOCK_READ_WAL && o->exclusive & LOCK_WRITE;
+    if (r->cache.needs_header && program_may_write(r))
+        r->transaction.may_have_misread = true;
+    if (locks == LOCK_READ_WAL && o->exclusive & LOCK_WRITE)
+        r->transaction.may_restart = true;
     if (locks == LOCK_FILE)
         r->transaction.file_of[MOUNT_MAIN] = f;
     return 0;
 }
 
-/* A writer that has lost its lock has still removed entries from the WAL index, to roll back. */
+/* An owner that releases a write lock which it does not hold has lost that lock earlier. Its
+ * rollback has still removed entries from the index, so the index and the cache are distrusted. */
 static void lock_release(struct replica *r, uint64_t id, unsigned locks)
 {
     const struct lock_owner *o = owner_find(r, id);
@@ -437,9 +526,11 @@ enum env_file_lock mount_lock_test(struct mount_file *f, uint64_t owner, enum en
 
     mount_enter(r->mount);
     const struct lock_owner *o = owner_find(r, owner);
-    enum env_file_lock held = conflict_of(r, owner, lock, locks);
-    if (!held && lock == ENV_LOCKED_EXCLUSIVE && locks & ~(o ? o->held : 0) & LOCK_INDEX_IN_USE)
-        held = ENV_LOCKED_SHARED;
+    const bool uses_index = o && o->held & LOCK_INDEX_IN_USE;
+    const bool asks_for_index_users = lock == ENV_LOCKED_EXCLUSIVE && locks & LOCK_INDEX_IN_USE;
+    enum env_file_lock conflict = conflict_of(r, owner, lock, locks);
+    if (conflict == ENV_UNLOCKED && asks_for_index_users && !uses_index)
+        conflict = ENV_LOCKED_SHARED; /* the mount itself is such a user */
     mount_leave(r->mount);
-    return held;
+    return conflict;
 }

@@ -6,8 +6,11 @@
 
 void replica_release(struct replica *r)
 {
+    ASSERT(r->references > 0);
     if (--r->references > 0)
         return;
+    ASSERT(r->users == 0);
+    ASSERT(r->journal_users == 0);
     for (struct list *l; (l = list_pop_front(&r->owners));)
         mem_free(LIST_ENTRY(l, struct lock_owner, link));
     for (size_t i = 0; i < SHM_REGIONS; i++)
@@ -20,18 +23,40 @@ void replica_release(struct replica *r)
     mem_free(r);
 }
 
-bool replica_take(struct replica *r, uint64_t end_ns)
+/* These invariants hold before and after each change. */
+static void replica_check(const struct replica *r)
 {
-    while (r->busy)
-        if (!mount_wait(r->mount, r, end_ns))
-            return false;
+    const struct replica_wal *w = &r->wal;
+
+    ASSERT(w->copied <= w->published);
+    ASSERT(w->published <= w->committed);
+    ASSERT(w->committed <= w->tail);
+    if (w->tail > 0)
+        ASSERT(w->tail < w->cap);
+    ASSERT(r->cache.first <= r->cache.last);
+    ASSERT(r->fresh_ns <= r->confirmed_ns);
+    ASSERT((r->exclusive & ~r->held) == 0);
+    ASSERT(r->users <= r->references);
+}
+
+bool replica_busy_try(struct replica *r)
+{
+    if (r->busy)
+        return false;
+    replica_check(r);
     r->busy = true;
     return true;
 }
 
-void replica_give(struct replica *r)
+bool replica_busy_try_between_writes(struct replica *r)
+{
+    return !program_may_write(r) && replica_busy_try(r);
+}
+
+void replica_busy_end(struct replica *r)
 {
     ASSERT(r->busy);
+    replica_check(r);
     r->busy = false;
     mount_wake(r->mount, r);
 }
@@ -59,14 +84,15 @@ int pages_reserve(struct replica *r, uint32_t page_count)
 
 int page_read(struct replica *r, uint32_t number, bool staged, uint8_t *page)
 {
-    ASSERT(number > 0 && number < r->page_cap);
+    ASSERT(number > 0);
+    ASSERT(number < r->page_cap);
     const struct replica_page *p = &r->pages[number];
-    const uint32_t frame = staged && p->staged ? p->staged : p->frame;
+    const uint32_t frame = staged && p->staged_frame ? p->staged_frame : p->frame;
 
-    return frame > r->wal.copied
-               ? replica_read(r, MOUNT_WAL, page, PAGE,
-                              wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES)
-               : replica_read(r, MOUNT_MAIN, page, PAGE, (uint64_t)(number - 1) * PAGE);
+    if (frame > r->wal.copied)
+        return replica_read(r, MOUNT_WAL, page, PAGE,
+                            wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES);
+    return replica_read(r, MOUNT_MAIN, page, PAGE, (uint64_t)(number - 1) * PAGE);
 }
 
 int page_write(struct replica *r, uint32_t number, const uint8_t *page)
@@ -82,9 +108,13 @@ void page_cache_outdate(struct replica *r, uint32_t number)
 {
     struct replica_cache *c = &r->cache;
 
+    ASSERT(number > 0);
+    ASSERT(number < r->page_cap);
     r->pages[number].cache_is_old = true;
-    c->first = c->first && c->first < number ? c->first : number;
-    c->last = c->last > number ? c->last : number;
+    if (c->first == 0 || number < c->first)
+        c->first = number;
+    if (number > c->last)
+        c->last = number;
 }
 
 /* With a journal, SQLite drops its cache if the change counter differs, which the cluster does not
@@ -117,8 +147,10 @@ int numbers_complete(struct buf *list, uint32_t from, uint32_t page_count)
 
     for (uint32_t number = from + 1; number <= page_count && !list->failed; number++)
         (void)buf_append(list, &number, sizeof(number));
-    if (list->failed || buf_len(list) == 0)
-        return list->failed ? ERR_NOMEM : 0;
+    if (list->failed)
+        return ERR_NOMEM;
+    if (buf_len(list) == 0)
+        return 0;
     uint32_t *numbers = (uint32_t *)(void *)list->data;
     qsort(numbers, buf_len(list) / 4, 4, number_compare);
     for (size_t i = 0; i < buf_len(list) / 4 && numbers[i] <= page_count; i++)
@@ -134,7 +166,9 @@ int frame_note(struct replica *r, uint32_t frame, uint32_t number)
 {
     struct replica_wal *w = &r->wal;
 
-    ASSERT(r->busy && frame > w->committed && frame <= w->tail + 1);
+    ASSERT(r->busy);
+    ASSERT(frame > w->committed);
+    ASSERT(frame <= w->tail + 1);
     if (wal_region_of(frame) >= SHM_REGIONS)
         return replica_fail(r, ERR_NOSPC, "the WAL is full: end the oldest read transaction");
     uint32_t *page_of = replica_array_grow(w->page_of, &w->cap, sizeof(*page_of), frame);
@@ -165,6 +199,7 @@ uint64_t staged_sum(const struct replica *r, const struct buf *numbers, uint32_t
 
 void staged_accept(struct replica *r, const struct buf *numbers, const struct wire_version *v)
 {
+    ASSERT(r->busy);
     for (size_t i = 0; i < buf_len(numbers) / 4; i++) {
         struct replica_page *p = &r->pages[numbers_at(numbers, i)];
         p->crc = p->staged_crc;
@@ -172,9 +207,9 @@ void staged_accept(struct replica *r, const struct buf *numbers, const struct wi
     while (r->wal.committed < r->wal.tail) {
         struct replica_page *p = &r->pages[r->wal.page_of[++r->wal.committed]];
         p->frame = r->wal.committed;
-        p->staged = 0;
+        p->staged_frame = 0;
     }
-    r->wal.committed_ns = mount_time(r->mount, 0);
+    r->wal.committed_ns = mount_now_ns(r->mount);
     r->version = *v;
 }
 
@@ -183,6 +218,7 @@ void staged_discard(struct replica *r)
     const uint64_t end = wal_frame_offset(r->wal.committed + 1);
 
     for (; r->wal.tail > r->wal.committed; r->wal.tail--)
-        r->pages[r->wal.page_of[r->wal.tail]].staged = 0;
-    r->wal.bytes = r->wal.bytes < end ? r->wal.bytes : end;
+        r->pages[r->wal.page_of[r->wal.tail]].staged_frame = 0;
+    if (r->wal.bytes > end)
+        r->wal.bytes = end;
 }

@@ -19,11 +19,12 @@ struct transfer {
     const struct replica_link *link;
     const uint64_t *end_ns;       /* NULL: no limit */
     struct wire_version from, to; /* of this round */
-    struct buf staged;            /* numbers */
-    uint64_t progress_ns;
-    uint32_t received;
-    bool has_compared, lacks_pages;
-    uint8_t first[PAGE]; /* it is written last, as the commit frame */
+    struct buf staged;            /* numbers of the pages that have a staged_crc */
+    uint64_t progress_ns;         /* time of the next log line */
+    uint32_t received;            /* pages */
+    bool has_compared;            /* a round has compared digests */
+    bool lacks_pages;             /* the node has omitted pages in this round */
+    uint8_t first[PAGE];          /* it is written last, as the commit frame */
 };
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -50,8 +51,11 @@ bool replica_is_needed(const struct replica *r)
 {
     const struct mount *m = r->mount;
 
-    return r->phase != REPLICA_CLOSING && !m->ending &&
-           (r->users > 0 || (!r->refusal && mount_time(m, 0) - r->used_ns < m->config.idle_ns));
+    if (r->phase == REPLICA_CLOSING || m->ending)
+        return false;
+    if (r->users > 0)
+        return true;
+    return !r->refusal && mount_now_ns(m) - r->used_ns < m->config.idle_ns;
 }
 
 static bool continues(void *argument)
@@ -63,8 +67,8 @@ static bool continues(void *argument)
     /* A stored replica can be very old, so it is used only if no node answers. */
     const bool tries_more =
         t->replica->phase == REPLICA_OPENING && !remote_has_tried_all(t->link->remote);
-    const bool result = replica_is_needed(t->replica) &&
-                        (tries_more || !t->end_ns || mount_time(m, 0) < *t->end_ns);
+    const bool result =
+        replica_is_needed(t->replica) && (tries_more || !t->end_ns || mount_now_ns(m) < *t->end_ns);
     mount_leave(m);
     return result;
 }
@@ -73,7 +77,7 @@ static int call(struct transfer *t, const struct wire_pages_request *q)
 {
     struct replica *r = t->replica;
     struct remote *remote = t->link->remote;
-    const uint64_t now_ns = mount_time(r->mount, 0);
+    const uint64_t now_ns = mount_now_ns(r->mount);
     const bool locks = q->operation == WIRE_PAGES_LOCK;
 
     if (!replica_is_needed(r))
@@ -104,9 +108,11 @@ static int page_receive(struct transfer *t, uint32_t number, const uint8_t *page
     if (number > t->to.page_count)
         return ERR_PROTOCOL;
     t->received++;
+    int rc = 0;
     if (number == 1)
         memcpy(t->first, page, PAGE);
-    int rc = number == 1 ? 0 : page_stage(t->replica, number, page, 0);
+    else
+        rc = page_stage(t->replica, number, page, 0);
     return rc ? rc : page_note(t, number, page);
 }
 
@@ -125,11 +131,13 @@ static int pages_fetch(struct transfer *t, const struct buf *numbers)
         const struct slice got = rc ? slice_str("") : remote_reply(t->link->remote)->list;
         for (size_t i = 0; rc == 0 && i < got.len; i += 4 + PAGE)
             rc = page_receive(t, get_u32(got.data + i), got.data + i + 4);
-        /* A reply also ends at the node's limit for responses. */
+        /* A reply also ends at the node's limit for responses. The pages after its last one
+ * are requested again. */
         while (got.len > 0 && count > 1 &&
                numbers_at(numbers, at + count - 1) > get_u32(got.data + got.len - 4 - PAGE))
             count--;
-        t->lacks_pages |= got.len < count * (4 + PAGE);
+        if (got.len < count * (4 + PAGE))
+            t->lacks_pages = true;
         at += count;
     }
     return rc;
@@ -144,13 +152,13 @@ static int page_compare(struct transfer *t, uint32_t number, const uint8_t *dige
 
     if (number > t->to.page_count)
         return ERR_PROTOCOL;
-    if (number > (r->is_complete ? r->version.page_count : r->cache.page_count) &&
-        !r->pages[number].staged)
+    const uint32_t stored_count = r->is_complete ? r->version.page_count : r->cache.page_count;
+    if (number > stored_count && !r->pages[number].staged_frame)
         return buf_append(wanted, &number, sizeof(number));
     int rc = page_read(r, number, true, page);
     if (rc)
         return rc == ERR_CORRUPT ? buf_append(wanted, &number, sizeof(number)) : rc;
-    if (number == 1)
+    if (number == 1) /* the stored header is the one for programs */
         memcpy(page, t->first, FILE_HEADER_BYTES);
     mount_leave(r->mount);
     wire_page_digest(page, own);
@@ -164,9 +172,9 @@ static void progress_log(struct transfer *t, uint32_t number)
 {
     const struct mount *m = t->replica->mount;
 
-    if (mount_time(m, 0) < t->progress_ns)
+    if (mount_now_ns(m) < t->progress_ns)
         return;
-    t->progress_ns = mount_time(m, PROGRESS_MS);
+    t->progress_ns = mount_deadline_ns(m, PROGRESS_MS);
     env_log(m->config.env, "mount", "%s: updating the replica: %u of %u MB", t->replica->name,
             number / 256, t->to.page_count / 256);
 }
@@ -198,7 +206,8 @@ static int pages_compare(struct transfer *t, struct buf *wanted)
     return rc;
 }
 
-/* The link has the reply to a request with the version t->from. */
+/* Stages the pages that differ between t->from and the cluster's version. The link must have the
+ * reply to a request with the version t->from. */
 static int round_run(struct transfer *t)
 {
     const struct wire_pages_reply *reply = remote_reply(t->link->remote);
@@ -247,13 +256,14 @@ static int transfer_run(struct transfer *t)
     struct replica *r = t->replica;
 
     memcpy(t->first, r->first, PAGE);
-    t->progress_ns = mount_time(r->mount, PROGRESS_MS);
+    t->progress_ns = mount_deadline_ns(r->mount, PROGRESS_MS);
     for (int round = 0; round < ROUNDS_MAX; round++) {
         int rc = round_run(t);
         if (rc)
             return rc;
         if (!t->lacks_pages && staged_sum(r, &t->staged, t->to.page_count) == t->to.sum)
             return transfer_commit(t);
+        /* After a wrong checksum, the empty version makes the next round compare all pages. */
         t->from = t->lacks_pages ? t->to : (struct wire_version){0};
         if ((rc = call(t, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC,
                                                        .version = t->from})))
@@ -272,18 +282,23 @@ static bool version_equal(const struct wire_version *a, const struct wire_versio
 static bool replica_has(const struct replica *r, const struct wire_version *before,
                         const struct wire_version *v)
 {
-    return version_equal(&r->version, v) ||
-           (!version_equal(&r->version, before) && wire_version_same_database(&r->version, v) &&
-            r->version.index > v->index);
+    if (version_equal(&r->version, v))
+        return true;
+    const bool has_changed = !version_equal(&r->version, before);
+    return has_changed && wire_version_same_database(&r->version, v) && r->version.index > v->index;
 }
 
-/* A damaged frame cannot be published until it is replaced. */
+/* Publishes what it can, and returns true if a transfer may append frames now. */
 static bool may_stage(struct replica *r, bool repairs)
 {
     replica_settle(r);
-    return !r->busy && !program_may_write(r) &&
-           (r->phase == REPLICA_OPENING || replica_is_published(r) ||
-            (repairs && !(r->cache.has_frames && r->held & LOCK_FILE)));
+    if (r->busy || program_may_write(r))
+        return false;
+    if (r->phase == REPLICA_OPENING || replica_is_published(r))
+        return true;
+    /* A damaged frame cannot be published until it is replaced, so a repair does not wait. */
+    const bool programs_read_frames = r->cache.has_frames && r->held & LOCK_FILE;
+    return repairs && !programs_read_frames;
 }
 
 /* Returns for how long a node may delay its reply to a WAIT. Each reply confirms that the replica is
@@ -304,7 +319,7 @@ int replica_update(struct replica *r, const struct replica_link *l,
     const bool repairs = r->is_suspect;
     struct transfer t = {
         .replica = r, .link = l, .end_ns = end_ns, .from = repairs ? none : before};
-    const uint64_t sent_ns = mount_time(r->mount, 0);
+    const uint64_t sent_ns = mount_now_ns(r->mount);
     const uint32_t wait_ms = operation == WIRE_PAGES_WAIT ? wait_limit_ms(r->mount) : 0;
     int rc = call(&t, &(struct wire_pages_request){
                           .operation = operation, .version = t.from, .wait_ms = wait_ms});
@@ -312,7 +327,7 @@ int replica_update(struct replica *r, const struct replica_link *l,
     if (rc)
         return rc;
     const struct wire_version v = remote_reply(l->remote)->version;
-    const uint64_t limit_ns = mount_time(r->mount, WAIT_MS);
+    const uint64_t limit_ns = mount_deadline_ns(r->mount, WAIT_MS);
     while ((repairs || !replica_has(r, &before, &v)) && !may_stage(r, repairs))
         if (!mount_wait(r->mount, r, limit_ns))
             return ERR_BUSY;
@@ -320,14 +335,17 @@ int replica_update(struct replica *r, const struct replica_link *l,
         (repairs && !version_equal(&r->version, &before)))
         return ERR_BUSY; /* the other thread may have a later reply */
     if (repairs || !replica_has(r, &before, &v)) {
+        ASSERT(!r->busy);
+        ASSERT(!program_may_write(r));
         r->busy = true;
         t.end_ns = NULL;
         buf_init(&t.staged, UINT32_MAX);
         rc = transfer_run(&t);
-        r->is_suspect &= rc || !repairs;
+        if (repairs && rc == 0)
+            r->is_suspect = false;
         buf_fini(&t.staged);
         staged_discard(r);
-        replica_give(r);
+        replica_busy_end(r);
     }
     if (repairs && rc == 0) /* it replaces damaged pages of the main file */
         replica_checkpoint(r);

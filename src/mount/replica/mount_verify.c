@@ -19,13 +19,16 @@ enum { FIRST_TRUNK_AT = 32, LEAF_COUNT_AT = 4, LEAVES_AT = 8, LEAVES_MAX = (PAGE
 
 void index_distrust(struct replica *r)
 {
-    r->wal.index_is_old |= !r->uses_journal;
-    r->wal.index_writes++;
+    if (!r->uses_journal)
+        r->wal.index_is_old = true;
+    r->wal.index_distrusts++;
     /* With exclusive locking there is no write lock, and the index is not stored again. */
-    r->transaction.may_have_misread |= program_may_write(r) && !r->uses_journal;
+    if (program_may_write(r) && !r->uses_journal)
+        r->transaction.may_have_misread = true;
 }
 
-/* It has its own thread, because the kernel may wait for the reply to the refused write. */
+/* Drops the cache until it is trusted again. This needs its own thread, because the kernel may
+ * first wait for the reply to the refused write. */
 static void cache_drop_run(void *replica)
 {
     struct replica *r = replica;
@@ -43,6 +46,7 @@ static void cache_drop_run(void *replica)
         else
             r->cache.drops = distrusts;
     }
+    ASSERT(r->cache.has_thread);
     r->cache.has_thread = false;
     mount_wake(m, r);
     mount_leave(m);
@@ -60,7 +64,7 @@ void cache_drop_await(struct replica *r)
 {
     if (cache_is_trusted(r))
         return;
-    const uint64_t end_ns = mount_time(r->mount, LOCK_PATIENCE_MS);
+    const uint64_t end_ns = mount_deadline_ns(r->mount, LOCK_PATIENCE_MS);
     cache_drop_start(r);
     while (r->cache.has_thread && mount_wait(r->mount, r, end_ns))
         continue;
@@ -70,11 +74,12 @@ void cache_distrust(struct replica *r)
 {
     r->cache.distrusts++;
     r->cache.needs_header = true;
-    r->transaction.may_have_misread |= program_may_write(r);
+    if (program_may_write(r))
+        r->transaction.may_have_misread = true;
     cache_drop_start(r);
 }
 
-static int misread(struct replica *r, const char *evidence)
+static int misread_refuse(struct replica *r, const char *evidence)
 {
     index_distrust(r);
     cache_distrust(r);
@@ -103,7 +108,8 @@ int journal_image_verify(struct replica *r, uint32_t number, const uint8_t *imag
             return rc;
         equals = memcmp(image, first, PAGE) == 0;
     } else { /* the program leaves WAL mode */
-        header_for_cluster(r, memcpy(first, image, PAGE));
+        memcpy(first, image, PAGE);
+        header_for_cluster(r, first);
         memcpy(first + FILE_PAGE_COUNT_AT, r->first + FILE_PAGE_COUNT_AT, 4);
         equals = memcmp(first, r->first, PAGE) == 0;
     }
@@ -113,11 +119,12 @@ int journal_image_verify(struct replica *r, uint32_t number, const uint8_t *imag
 
 static bool lacks_image(const struct replica *r, uint32_t number)
 {
-    return number <= r->version.page_count && r->pages[number].staged &&
+    return number <= r->version.page_count && r->pages[number].staged_frame &&
            r->pages[number].journal_number != r->journal_number;
 }
 
-/* The content of a free leaf page has no meaning, and SQLite does not preserve it. */
+/* Checks that the journal has the committed content of each changed page. Only leaves of the list
+ * of free pages may be missing: their content has no meaning, and SQLite does not preserve it. */
 static int journal_verify(struct replica *r)
 {
     uint32_t lacking = 0, trunk = get_be32(r->first + FIRST_TRUNK_AT);
@@ -127,7 +134,7 @@ static int journal_verify(struct replica *r)
         lacking += lacks_image(r, r->wal.page_of[frame]);
     for (uint32_t steps = 0; lacking > 0; steps++) {
         if (trunk == 0 || trunk > r->version.page_count || steps == r->version.page_count)
-            return misread(r, "its journal lacks the current content of a changed page");
+            return misread_refuse(r, "its journal lacks the current content of a changed page");
         int rc = page_read(r, trunk, false, page);
         if (rc)
             return rc;
@@ -141,7 +148,7 @@ static int journal_verify(struct replica *r)
 
 /* ---- the kernel's cache ---------------------------------------------------------------------- */
 
-struct loads {
+struct loads { /* the parts of the cache that the next call of cache_load reads */
     struct mount_load parts[MOUNT_LOADS_MAX];
     size_t count, bytes;
     bool has_region[SHM_REGIONS];
@@ -161,6 +168,7 @@ static uint32_t segment_find(const struct replica *r, struct wal_segment s, uint
     return found;
 }
 
+/* Returns true if this region of the index leads SQLite to the frames that are not copied yet. */
 static bool region_is_right(const struct replica *r, uint32_t region, uint8_t *bytes)
 {
     const struct replica_wal *w = &r->wal;
@@ -183,13 +191,14 @@ static int part_verify(struct replica *r, const struct mount_load *part, uint8_t
 {
     const uint32_t at = (uint32_t)(part->offset / part->len);
 
-    if (part->kind == MOUNT_SHM)
-        return region_is_right(r, at, bytes) ? 0 : misread(r, "the WAL index is wrong");
-    return block_verify(&r->blocks[MOUNT_MAIN], at, bytes)
-               ? misread(r, "the kernel has a wrong page")
-               : 0;
+    if (part->kind == MOUNT_SHM && !region_is_right(r, at, bytes))
+        return misread_refuse(r, "the WAL index is wrong");
+    if (part->kind == MOUNT_MAIN && block_verify(&r->blocks[MOUNT_MAIN], at, bytes))
+        return misread_refuse(r, "the kernel has a wrong page");
+    return 0;
 }
 
+/* Reads the collected parts from the cache, compares them with the replica, and empties l. */
 static int loads_verify(struct replica *r, struct loads *l)
 {
     const struct mount_host *host = &r->mount->config.host;
@@ -216,7 +225,8 @@ static void load_add(struct loads *l, enum mount_kind kind, uint32_t at, size_t 
     l->bytes += len;
 }
 
-/* With exclusive locking, the program may have a private index. */
+/* Adds a region of the index once; but not with exclusive locking, where the program may have a
+ * private index. */
 static void region_add(const struct replica *r, struct loads *l, uint32_t region)
 {
     if (!l->has_region[region] && !(r->exclusive & LOCK_FILE))
@@ -234,7 +244,8 @@ static void page_add(const struct replica *r, struct loads *l, uint32_t number)
         load_add(l, MOUNT_MAIN, number - 1, PAGE);
 }
 
-/* Leaves the last parts in l. */
+/* Verifies what the cache has for the first page and the changed pages. The last parts stay in l,
+ * and the caller verifies them. */
 static int wal_verify(struct replica *r, struct loads *l, const struct buf *numbers)
 {
     int rc = 0;
@@ -243,7 +254,7 @@ static int wal_verify(struct replica *r, struct loads *l, const struct buf *numb
         region_add(r, l, 0);
         region_add(r, l, wal_region_of(r->wal.committed));
     }
-    if (!r->pages[1].staged)
+    if (!r->pages[1].staged_frame)
         page_add(r, l, 1);
     for (size_t i = 0; rc == 0 && i < buf_len(numbers) / 4; i++) {
         page_add(r, l, numbers_at(numbers, i));
@@ -265,5 +276,7 @@ int transaction_verify(struct replica *r, const struct buf *numbers)
     int rc = t->last_page ? journal_verify(r) : wal_verify(r, &l, numbers);
     /* Even without parts, this reveals a store to a mapping of any page. */
     rc = rc ? rc : loads_verify(r, &l);
-    return rc == 0 && t->may_have_misread ? misread(r, "a program has written to the file") : rc;
+    if (rc == 0 && t->may_have_misread)
+        return misread_refuse(r, "a program has written to the file");
+    return rc;
 }

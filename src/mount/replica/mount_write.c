@@ -32,7 +32,7 @@ static int refuse_after_error(struct replica *r)
                         "the database again");
 }
 
-static bool is_plausible(const struct replica *r, uint64_t number)
+static bool page_number_is_plausible(const struct replica *r, uint64_t number)
 {
     return number <= (uint64_t)r->version.page_count + r->wal.tail + GROWTH_MAX;
 }
@@ -41,9 +41,11 @@ void transaction_discard(struct replica *r)
 {
     struct replica_transaction *t = &r->transaction;
 
-    for (uint32_t frame = r->wal.tail; t->last_page && frame > r->wal.committed; frame--) {
-        page_cache_outdate(r, r->wal.page_of[frame]);
-        r->cache.is_torn = true;
+    if (t->last_page) { /* with a journal, the program has also written its pages to the cache */
+        for (uint32_t frame = r->wal.tail; frame > r->wal.committed; frame--) {
+            page_cache_outdate(r, r->wal.page_of[frame]);
+            r->cache.is_torn = true;
+        }
     }
     staged_discard(r);
     mount_frames_rewind(&t->frames, r->wal.committed);
@@ -54,6 +56,8 @@ void transaction_discard(struct replica *r)
 
 /* ---- WAL mode -------------------------------------------------------------------------------- */
 
+/* A program restarts or truncates the WAL. The committed frames are first copied to the main
+ * file. */
 static int wal_empty(struct replica *r)
 {
     if (r->wal.committed > 0 && !r->transaction.may_restart && !(r->exclusive & LOCK_FILE))
@@ -76,15 +80,30 @@ static bool has_current_salt(const struct replica *r)
     return get_u64(salt) == 0 || memcmp(salt, r->wal.salt, sizeof(r->wal.salt)) == 0;
 }
 
+static bool frame_is_valid(const struct replica *r, enum mount_frames_result result,
+                           const struct mount_frame *f)
+{
+    switch (result) {
+    case FRAMES_REFUSED:
+        return false;
+    case FRAMES_NOTHING:
+        return true;
+    case FRAMES_HEADER_AGAIN:
+        return r->wal.page_of[f->frame] == f->page;
+    case FRAMES_COMPLETE:
+        return page_number_is_plausible(r, f->page) && page_number_is_plausible(r, f->page_count);
+    }
+    UNREACHABLE();
+}
+
+/* Stores a part of a frame. The write that completes a commit frame commits in the cluster. */
 static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
 {
     struct mount_frame f = {0};
     const enum mount_frames_result result =
         mount_frames_write(&r->transaction.frames, bytes, offset, &f);
 
-    if (result == FRAMES_REFUSED ||
-        (result == FRAMES_HEADER_AGAIN && r->wal.page_of[f.frame] != f.page) ||
-        (result == FRAMES_COMPLETE && !(is_plausible(r, f.page) && is_plausible(r, f.page_count))))
+    if (!frame_is_valid(r, result, &f))
         return refuse(r, "the WAL was written in an order that no known version of SQLite uses");
     if (result != FRAMES_NOTHING && !has_current_salt(r))
         return refuse(r, "its transaction has read an earlier version");
@@ -93,7 +112,8 @@ static int frame_write(struct replica *r, struct slice bytes, uint64_t offset)
         rc = frame_note(r, f.frame, f.page);
     if (rc || result != FRAMES_COMPLETE || f.page_count == 0)
         return rc;
-    r->wal.index_is_old |= (r->exclusive & LOCK_FILE) != 0; /* the program may have a private one */
+    if (r->exclusive & LOCK_FILE) /* the program may update only a private index */
+        r->wal.index_is_old = true;
     return writer_commit(r, f.page_count);
 }
 
@@ -113,27 +133,34 @@ static int wal_write(struct replica *r, struct slice bytes, uint64_t offset)
         rc = replica_write(r, MOUNT_WAL, bytes, 0);
     }
     if (rc == 0) {
-        r->wal.bytes = offset + bytes.len > r->wal.bytes ? offset + bytes.len : r->wal.bytes;
+        if (offset + bytes.len > r->wal.bytes)
+            r->wal.bytes = offset + bytes.len;
         return 0;
     }
     /* SQLite may have been completing a transaction that has committed. */
     const bool has_committed = r->wal.published < r->wal.committed;
     transaction_discard(r);
-    r->wal.index_is_old |= has_committed || is_header || rc == ERR_PERMISSION;
+    if (has_committed || is_header || rc == ERR_PERMISSION)
+        r->wal.index_is_old = true;
     return has_committed ? ERR_TIMEOUT : rc;
 }
 
-/* With exclusive locking, SQLite checkpoints without further locks. A change to journal_mode MEMORY
- * or OFF is accepted but not kept, so the next transaction returns to WAL mode. */
+/* A write to the main file without a journal, which must not change the database. There are two
+ * valid cases. With exclusive locking, SQLite checkpoints without further locks, and so writes
+ * committed pages. And a change to journal_mode MEMORY or OFF rewrites the header; that is accepted
+ * but not kept, so the next transaction returns to WAL mode. */
 static int unchanged_page_write(struct replica *r, uint32_t number, const uint8_t *page)
 {
     uint8_t own[PAGE];
 
     if (!r->uses_journal && number <= r->version.page_count) {
         int rc = page_read(r, number, false, own);
-        if (rc || memcmp(own, page, PAGE) == 0)
-            return rc ? rc : page_write(r, number, page);
-        header_for_cluster(r, memcpy(own, page, PAGE));
+        if (rc)
+            return rc;
+        if (memcmp(own, page, PAGE) == 0)
+            return page_write(r, number, page);
+        memcpy(own, page, PAGE);
+        header_for_cluster(r, own);
         if (number == 1 && memcmp(own, r->first, PAGE) == 0) {
             page_cache_outdate(r, 1);
             r->cache.is_torn = true;
@@ -146,42 +173,51 @@ static int unchanged_page_write(struct replica *r, uint32_t number, const uint8_
 
 /* ---- rollback journal ------------------------------------------------------------------------ */
 
+/* Stages a page of a transaction with a journal in the WAL, which programs do not see in that
+ * mode. */
 static int main_write(struct replica *r, struct slice bytes, uint64_t offset)
 {
     struct replica_transaction *t = &r->transaction;
     const uint32_t number = (uint32_t)(offset / PAGE) + 1;
 
-    if (bytes.len != PAGE || offset % PAGE != 0 || !is_plausible(r, offset / PAGE))
+    if (bytes.len != PAGE || offset % PAGE != 0 || !page_number_is_plausible(r, offset / PAGE))
         return refuse(r, "the page size must be 4096");
     if (t->journal_bytes == 0)
         return unchanged_page_write(r, number, bytes.data);
     if (t->last_page == 0)
         staged_discard(r); /* frames of a transaction in WAL mode that was rolled back */
-    const bool is_new = number >= r->page_cap || !r->pages[number].staged;
-    const uint32_t frame = is_new ? r->wal.tail + 1 : r->pages[number].staged;
+    const bool is_new = number >= r->page_cap || !r->pages[number].staged_frame;
+    const uint32_t frame = is_new ? r->wal.tail + 1 : r->pages[number].staged_frame;
     int rc = replica_write(r, MOUNT_WAL, bytes, wal_frame_offset(frame) + WAL_FRAME_HEADER_BYTES);
-    if (rc || (is_new && (rc = frame_note(r, frame, number))))
+    if (rc == 0 && is_new)
+        rc = frame_note(r, frame, number);
+    if (rc)
         return rc;
-    r->pages[number].staged = frame;
-    t->last_page = number > t->last_page ? number : t->last_page;
+    r->pages[number].staged_frame = frame;
+    if (number > t->last_page)
+        t->last_page = number;
     return 0;
 }
 
-/* A ROLLBACK has written the former pages back. SQLite shortens the file only after the commit, so
- * its size is taken from the header. */
+/* Commits the staged pages, and copies them to the main file. A ROLLBACK gets here too, after it
+ * has written the former pages back. SQLite shortens the file only after the commit, so the size is
+ * taken from the header. */
 static int journal_commit(struct replica *r)
 {
     uint8_t first[PAGE];
     int rc = page_read(r, 1, true, first);
-    const uint32_t page_count = rc ? 0 : get_be32(first + FILE_PAGE_COUNT_AT);
 
-    if (rc == 0 && (page_count == 0 || !is_plausible(r, page_count)))
-        rc = refuse(r, "the header has no valid size");
-    if (rc || (rc = writer_commit(r, page_count)))
+    if (rc)
+        return rc;
+    const uint32_t page_count = get_be32(first + FILE_PAGE_COUNT_AT);
+    if (page_count == 0 || !page_number_is_plausible(r, page_count))
+        return refuse(r, "the header has no valid size");
+    rc = writer_commit(r, page_count);
+    if (rc)
         return rc;
     r->uses_journal = first[FILE_WRITE_VERSION_AT] == 1;
     r->wal.index_is_old = !r->uses_journal;
-    if (wal_copy(r, r->wal.committed)) {
+    if (wal_copy(r, r->wal.committed)) { /* the cluster has the commit, so it must not fail */
         r->cache.is_torn = r->cache.has_frames = true;
         r->cache.page_count = page_count;
         return 0;
@@ -191,7 +227,9 @@ static int journal_commit(struct replica *r)
     return 0;
 }
 
-/* With exclusive locking, the program reads on without a new lock. A journal is not removed then. */
+/* The program finalizes its journal, which commits. removes: by unlink(2). Otherwise the program
+ * may use exclusive locking, and read on without a new lock; so after a failure the cache is
+ * repaired at once. */
 static int journal_end(struct replica *r, bool removes)
 {
     int rc = r->transaction.last_page ? journal_commit(r) : 0;
@@ -208,9 +246,11 @@ static int journal_record_note(struct replica *r, struct slice bytes, uint64_t o
 {
     struct replica_transaction *t = &r->transaction;
     const uint32_t number = t->journal_page;
+    const bool is_page_number = bytes.len == 4 && offset % 8 == 0;
+    const bool is_page = bytes.len == PAGE && offset % 8 == 4;
 
-    t->journal_page = bytes.len == 4 && offset % 8 == 0 ? get_be32(bytes.data) : 0;
-    return bytes.len == PAGE && offset % 8 == 4 ? journal_image_verify(r, number, bytes.data) : 0;
+    t->journal_page = is_page_number ? get_be32(bytes.data) : 0;
+    return is_page ? journal_image_verify(r, number, bytes.data) : 0;
 }
 
 static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
@@ -221,7 +261,8 @@ static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
 
     if (offset == 0 && slice_equal(bytes, slice_of(zeros, sizeof(zeros))))
         return journal_end(r, false);
-    /* It ends the name of a super-journal. SQLite would then ignore an error of the commit. */
+    /* The magic number alone follows the name of a super-journal. With a super-journal, SQLite
+ * would ignore an error of the commit. */
     if (slice_equal(bytes, slice_of(magic, sizeof(magic))))
         return refuse(r, "a transaction cannot be atomic over several files");
     if (t->journal_bytes == 0 && (offset > 0 || bytes.len < JOURNAL_HEADER_BYTES))
@@ -229,7 +270,7 @@ static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
     if (offset > t->journal_bytes + JOURNAL_GAP_MAX)
         return refuse_other_program(r);
     if (t->journal_bytes == 0) {
-        r->journal_number = r->journal_number % UINT32_MAX + 1;
+        r->journal_number = r->journal_number % UINT32_MAX + 1; /* never 0 */
         blocks_forget(r, MOUNT_JOURNAL, 0);
     }
     int rc = replica_write(r, MOUNT_JOURNAL, bytes, offset);
@@ -240,6 +281,8 @@ static int journal_write(struct replica *r, struct slice bytes, uint64_t offset)
 
 /* ---- the calls ------------------------------------------------------------------------------- */
 
+/* Records which process writes to f, and whether it is or was a lock owner. Only then can
+ * has_write_lock check the locks of that process. */
 static void writer_note(struct mount_file *f, uint64_t process)
 {
     const struct list *files = &f->replica->mount->files;
@@ -276,9 +319,10 @@ static bool write_begin(struct mount_file *f)
 {
     const struct mount_file *used = f->replica->transaction.file_of[f->kind];
 
-    return has_write_lock(f) && (!used || used == f) && replica_take(f->replica, 0);
+    return has_write_lock(f) && (!used || used == f) && replica_busy_try(f->replica);
 }
 
+/* Keeps the bytes that the kernel writes back, so that it can read them again. */
 static int shm_write(struct replica *r, struct slice bytes, uint64_t offset)
 {
     if (offset / WAL_REGION_BYTES >= SHM_REGIONS ||
@@ -313,11 +357,12 @@ static int file_write(struct mount_file *f, struct slice bytes, uint64_t offset)
         rc = main_write(r, bytes, offset);
     else
         rc = journal_write(r, bytes, offset);
-    replica_give(r);
+    replica_busy_end(r);
     return rc;
 }
 
-/* The kernel has put the bytes into its cache before the write, and may keep them. */
+/* Repairs the cache after a write has failed with rc. The kernel has put the bytes into its cache
+ * before the write, and may keep them. */
 static void main_write_undo(struct replica *r, int rc, uint64_t offset, size_t len)
 {
     if (rc == ERR_PERMISSION) {
@@ -381,7 +426,7 @@ static int file_truncate(struct mount_file *f, uint64_t bytes)
         rc = wal_empty(r);
     else if (f->kind == MOUNT_JOURNAL && bytes == 0)
         rc = journal_end(r, false);
-    replica_give(r);
+    replica_busy_end(r);
     return rc;
 }
 
@@ -404,9 +449,9 @@ int replica_remove(struct replica *r, enum mount_kind kind)
     }
     if (kind == MOUNT_JOURNAL && r->transaction.journal_bytes == 0)
         return ERR_NOT_FOUND; /* it must not look like a commit */
-    if (kind != MOUNT_JOURNAL || !r->transaction.journal_is_closed || !replica_take(r, 0))
+    if (kind != MOUNT_JOURNAL || !r->transaction.journal_is_closed || !replica_busy_try(r))
         return refuse_other_program(r);
     int rc = journal_end(r, true);
-    replica_give(r);
+    replica_busy_end(r);
     return rc;
 }

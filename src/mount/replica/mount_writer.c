@@ -15,19 +15,20 @@ enum {
 
 /* ---- the thread ------------------------------------------------------------------------------ */
 
-static void writer_free(struct replica *r)
+static void writer_release(struct replica *r)
 {
     const struct replica_link *l = &r->writer.link;
 
     r->writer.held = false;
     mount_leave(r->mount);
-    (void)r->mount->config.host.link_run(l->link, remote_end(l->remote, mount_time(r->mount, 0)),
+    (void)r->mount->config.host.link_run(l->link, remote_end(l->remote, mount_now_ns(r->mount)),
                                          NULL, NULL);
     mount_enter(r->mount);
 }
 
-/* The writer may have been lost since it was obtained. So a later transaction needs a SYNC, in case
- * it changes nothing. */
+/* Gets the writer, and brings the replica up to date. If the writer is held already, it may have
+ * been lost since, which a transaction that changes nothing would never notice. So a SYNC confirms
+ * the version then. */
 static void writer_obtain(struct replica *r)
 {
     struct replica_writer *w = &r->writer;
@@ -36,16 +37,18 @@ static void writer_obtain(struct replica *r)
                             &w->wanted_until_ns);
 
     if (!w->held || generation != r->wal.generation)
-        w->kept_until_ns = mount_time(r->mount, KEPT_MS);
+        w->kept_until_ns = mount_deadline_ns(r->mount, KEPT_MS);
+    ASSERT(w->link_in_use);
     w->wanted = false;
     w->held = rc == 0;
     if (rc) {
         w->failures++;
         mount_wake(r->mount, r);
-        writer_free(r);
+        writer_release(r);
     }
 }
 
+/* The thread that obtains the writer when a program wants it, and releases it when none uses it. */
 static void writer_run(void *replica)
 {
     struct replica *r = replica;
@@ -55,31 +58,32 @@ static void writer_run(void *replica)
     mount_enter(m);
     while (r->phase == REPLICA_OPEN) {
         const bool is_unused = w->held && !program_may_write(r) && w->waiters == 0;
-        const bool frees = is_unused && mount_time(m, 0) >= w->kept_until_ns;
+        const bool releases = is_unused && mount_now_ns(m) >= w->kept_until_ns;
         const bool obtains =
             w->held ? w->confirm_ns > r->confirmed_ns && !program_may_write(r) : w->wanted;
-        if (w->link_in_use || !(frees || obtains)) {
-            if (is_unused && !frees)
+        if (w->link_in_use || !(releases || obtains)) {
+            if (is_unused && !releases)
                 (void)mount_wait(m, w, w->kept_until_ns);
             else
-                (void)mount_wait(m, w, mount_time(m, w->held ? KEPT_MS : LINK_MS));
+                (void)mount_wait(m, w, mount_deadline_ns(m, w->held ? KEPT_MS : LINK_MS));
             continue;
         }
         w->link_in_use = true;
-        if (frees)
-            writer_free(r);
+        if (releases)
+            writer_release(r);
         else
             writer_obtain(r);
         w->link_in_use = false;
         mount_wake(m, r);
     }
-    writer_free(r);
+    writer_release(r);
     w->has_thread = false;
     mount_wake(m, r);
     mount_leave(m);
 }
 
-/* Returns until when a program waits within its lock. */
+/* Makes the thread obtain the writer, or confirm the version, for a request of a lock that began at
+ * began_ns. Returns until when that request may wait. */
 static uint64_t writer_ask(struct replica *r, uint64_t began_ns)
 {
     struct replica_writer *w = &r->writer;
@@ -92,21 +96,23 @@ static uint64_t writer_ask(struct replica *r, uint64_t began_ns)
         w->wanted_ns = began_ns;
         mount_wake(r->mount, w);
     }
-    return w->held ? began_ns + WANTED_MS * ENV_MS_NS : w->wanted_ns + LOCK_PATIENCE_MS * ENV_MS_NS;
+    if (w->held)
+        return began_ns + WANTED_MS * ENV_MS_NS;
+    return w->wanted_ns + LOCK_PATIENCE_MS * ENV_MS_NS;
 }
 
 int writer_request(struct replica *r)
 {
     struct replica_writer *w = &r->writer;
     const struct mount *m = r->mount;
-    const uint64_t began_ns = mount_time(m, 0);
+    const uint64_t began_ns = mount_now_ns(m);
     const uint32_t failures = w->failures;
     int rc = ERR_BUSY;
 
     if (!w->has_thread && m->config.host.spawn(m->config.host.ctx, writer_run, r))
         return replica_fail(r, ERR_NOMEM, "a thread could not be started");
     w->has_thread = true;
-    w->wanted_until_ns = mount_time(m, WANTED_MS);
+    w->wanted_until_ns = mount_deadline_ns(m, WANTED_MS);
     w->waiters++;
     while (rc && w->failures == failures && !program_may_write(r) && !m->stopping) {
         const uint64_t end_ns = writer_ask(r, began_ns);
@@ -117,6 +123,7 @@ int writer_request(struct replica *r)
         else if (!mount_wait(m, r, end_ns))
             break;
     }
+    ASSERT(w->waiters > 0);
     w->waiters--;
     return rc;
 }
@@ -125,9 +132,10 @@ int writer_request(struct replica *r)
 
 struct commit {
     struct replica *replica;
-    struct buf numbers;
-    uint32_t change_counter;
-    uint8_t first[PAGE], old[PAGE], now[PAGE];
+    struct buf numbers;           /* of the changed pages, sorted */
+    uint32_t change_counter;      /* as the program has written it */
+    uint8_t first[PAGE];          /* the new first page, translated for the cluster */
+    uint8_t old[PAGE], now[PAGE]; /* both versions of the page that change_get returned last */
 };
 
 static int first_page_get(struct commit *c, struct remote_change *out)
@@ -150,14 +158,19 @@ static int page_get(struct commit *c, uint32_t number, struct remote_change *out
     int rc = page_read(r, number, true, c->now);
 
     *out = (struct remote_change){number, number <= r->version.page_count ? c->old : NULL, c->now};
-    if (rc || !out->old || (rc = page_read(r, number, false, c->old)) ||
-        crc32c(0, c->old, PAGE) == r->pages[number].crc)
+    if (rc || !out->old)
         return rc;
+    rc = page_read(r, number, false, c->old);
+    if (rc)
+        return rc;
+    if (crc32c(0, c->old, PAGE) == r->pages[number].crc)
+        return 0;
     r->is_suspect = true;
     return replica_fail(r, ERR_IO, "page %u of the replica is damaged, and will be repaired",
                         number);
 }
 
+/* Supplies one changed page to the request, and records its checksum. Called without the mutex. */
 static int change_get(void *ctx, uint32_t at, struct remote_change *out)
 {
     struct commit *c = ctx;
@@ -177,20 +190,21 @@ static int commit_send(struct commit *c, uint32_t page_count)
     const struct remote_changes changes = {(uint32_t)(buf_len(&c->numbers) / 4), change_get, c};
 
     mount_leave(r->mount);
-    int rc = remote_commit_changes(l->remote, mount_time(r->mount, 0), &r->version, page_count,
-                                   &changes);
+    int rc =
+        remote_commit_changes(l->remote, mount_now_ns(r->mount), &r->version, page_count, &changes);
     rc = r->mount->config.host.link_run(l->link, rc, NULL, NULL);
     mount_enter(r->mount);
+    if (rc == ERR_TIMEOUT)
+        return replica_fail(r, ERR_TIMEOUT, "COMMIT has no result: %s", remote_error(l->remote));
     if (rc)
-        return replica_fail(r, rc == ERR_TIMEOUT || rc == ERR_NOSPC ? rc : ERR_IO, "%s: %s",
-                            rc == ERR_TIMEOUT ? "COMMIT has no result"
-                                              : "COMMIT has failed, and changed nothing",
-                            remote_error(l->remote));
+        return replica_fail(r, rc == ERR_NOSPC ? ERR_NOSPC : ERR_IO,
+                            "COMMIT has failed, and changed nothing: %s", remote_error(l->remote));
     struct wire_version v = *remote_version(l->remote);
     const uint64_t sum = staged_sum(r, &c->numbers, page_count);
-    r->is_suspect |= v.sum != 0 && v.sum != sum;
+    if (v.sum != 0 && v.sum != sum)
+        r->is_suspect = true;
     v.sum = sum;
-    if (r->pages[1].staged) {
+    if (r->pages[1].staged_frame) {
         memcpy(r->first, c->first, PAGE);
         r->change_counter = c->change_counter;
     }
@@ -202,16 +216,18 @@ static int commit_send(struct commit *c, uint32_t page_count)
 int writer_commit(struct replica *r, uint32_t page_count)
 {
     struct replica_writer *w = &r->writer;
-    const uint64_t end_ns = mount_time(r->mount, LINK_MS);
+    const uint64_t end_ns = mount_deadline_ns(r->mount, LINK_MS);
     struct commit c = {.replica = r};
 
+    ASSERT(r->busy);
+    ASSERT(page_count > 0);
     while (w->link_in_use)
         if (!mount_wait(r->mount, r, end_ns))
             return replica_fail(r, ERR_IO, "COMMIT has failed: the cluster does not answer");
     w->link_in_use = true;
     buf_init(&c.numbers, UINT32_MAX);
     for (uint32_t frame = r->wal.committed + 1; frame <= r->wal.tail; frame++) {
-        r->pages[r->wal.page_of[frame]].staged = frame;
+        r->pages[r->wal.page_of[frame]].staged_frame = frame;
         (void)buf_append(&c.numbers, &r->wal.page_of[frame], 4);
     }
     int rc = pages_reserve(r, page_count);
@@ -220,8 +236,8 @@ int writer_commit(struct replica *r, uint32_t page_count)
     rc = rc ? rc : commit_send(&c, page_count);
     buf_fini(&c.numbers);
     if (rc)
-        writer_free(r);
+        writer_release(r);
     w->held = w->wanted = w->link_in_use = false;
-    w->committed_ns = mount_time(r->mount, 0);
+    w->committed_ns = mount_now_ns(r->mount);
     return rc;
 }
