@@ -70,13 +70,17 @@ static bool result_add(const struct run *run, const struct sender *s, bool good)
     const struct run_config *c = run->config;
     struct run_result *r = run->result;
     uint64_t now = env_now_ns(run->env);
+    const bool is_warm_up = s->planned_ns < run->counted_ns;
 
-    if (!good && (!c->keep_going || s->planned_ns >= run->counted_ns))
-        failure_count(r, s->reason.text);
-    if (s->planned_ns >= run->counted_ns)
+    if (!is_warm_up)
         r->elapsed_ns = run->elapsed_before_ns + now - run->counted_ns;
-    if (!good || s->planned_ns < run->counted_ns)
-        return good || c->keep_going;
+    if (!good) {
+        if (!is_warm_up || !c->keep_going) /* a failure that ends the run is always reported */
+            failure_count(r, s->reason.text);
+        return c->keep_going;
+    }
+    if (is_warm_up)
+        return true;
     latency_add(&r->latency, now - s->planned_ns);
     r->statements += s->statements;
     uint64_t before = r->latency.count - 1;
@@ -120,10 +124,15 @@ static void request_send(struct sender *s, enum step step, struct slice path, st
 static void entry_send(struct sender *s)
 {
     const struct run_config *c = s->run->config;
-    const uint64_t own = (uint64_t)(s - s->run->senders) + s->turns++ * c->connections;
+    /* The databases are used in rotation. With a fixed number of requests, the rotation follows the
+ * count of the whole run, so that no database is left out. */
+    uint64_t position = (uint64_t)(s - s->run->senders) + s->turns * c->connections;
+
+    s->turns++;
+    if (c->requests && s->run->sent)
+        position = s->run->sent - 1;
     if (c->databases)
-        s->database =
-            (uint32_t)((c->requests && s->run->sent ? s->run->sent - 1 : own) % c->databases);
+        s->database = (uint32_t)(position % c->databases);
     buf_reset(&s->body, SIZE_MAX);
     const struct workload_entry *e = workload_next(s->run->config->workload, &s->body);
     ASSERT(!s->body.failed);

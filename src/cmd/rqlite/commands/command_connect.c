@@ -134,7 +134,7 @@ static void database_choose(struct session *s, const char *name, bool or_node)
                       name, name, name);
     } else if (exists) {
         client_set_database(s->client, name);
-        s->keys = true;
+        s->supports_keys = true;
     } else if (node) {
         node_choose(s, name);
     } else if (reply->status == 404) {

@@ -116,7 +116,7 @@ void command_dump(struct session *s, const struct statement_words *w)
     buf_fini(&path);
 }
 
-/* ---- upload ---------------------------------------------------------------------------------- */
+/* ---- load ------------------------------------------------------------------------------------ */
 
 enum source { SOURCE_TEXT, SOURCE_SQLITE, SOURCE_GZIP };
 
@@ -196,7 +196,7 @@ static void say_restored(struct session *s, const struct json_value *root, enum 
 enum { DIGEST_TEXT_MAX = 64 };
 
 /* Writes the value of Repr-Digest. Returns false for a small file, and after an error or Ctrl-C,
- * which the upload then reports. */
+ * which the request then reports. */
 static bool digest_make(FILE *f, enum source kind, char out[DIGEST_TEXT_MAX])
 {
     enum { SMALL_BYTES = 1 << 20 };
@@ -238,9 +238,9 @@ static bool file_load(struct session *s, const char *file, const char *path)
     const struct client_request r = {
         .method = "POST",
         .path = path,
-        .upload = f,
+        .file = f,
         /* A server without idempotency keys is rqlite, which cannot continue a load. */
-        .digest = s->keys && digest_make(f, kind, digest) ? digest : NULL,
+        .digest = s->supports_keys && digest_make(f, kind, digest) ? digest : NULL,
         .body = slice_str(kind == SOURCE_TEXT ? s->load_tail : ""),
         .content_type = kind == SOURCE_TEXT ? "text/plain" : "application/octet-stream",
         .once = true,
@@ -278,7 +278,7 @@ void command_boot(struct session *s, const struct statement_words *w)
         return;
     const struct client_request r = {.method = "POST",
                                      .path = "boot",
-                                     .upload = f,
+                                     .file = f,
                                      .chunked = true,
                                      .once = true,
                                      .label = w->all};

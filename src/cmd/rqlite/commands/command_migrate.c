@@ -100,8 +100,11 @@ static uint64_t snapshot_index(const char *dir)
     DIR *list = opendir(path);
     for (const struct dirent *e; list && (e = readdir(list));) {
         const char *dash = strchr(e->d_name, '-');
-        uint64_t index = dash && !strchr(e->d_name, '.') ? strtoull(dash + 1, &end, 10) : 0;
-        newest = index > newest && *end == '-' ? index : newest;
+        if (!dash || strchr(e->d_name, '.'))
+            continue;
+        const uint64_t index = strtoull(dash + 1, &end, 10);
+        if (*end == '-' && index > newest)
+            newest = index;
     }
     if (list)
         (void)closedir(list);
@@ -234,9 +237,11 @@ static void source_copy(struct session *s, struct client *source, const char *fi
     client_select(s, source, source_needs);
     bool ok = p.write[0] != '\0' && command_file_save(s, file);
     client_select(s, target, target_needs);
-    if (ok && is_unchanged(s, source, &p, "so nothing was loaded: stop its clients first") &&
-        target_is_empty(s) && command_file_load(s, file) &&
-        is_unchanged(
+    if (!ok || !is_unchanged(s, source, &p, "so nothing was loaded: stop its clients first"))
+        return;
+    if (!target_is_empty(s) || !command_file_load(s, file))
+        return;
+    if (is_unchanged(
             s, source, &p,
             "so this cluster may lack writes: stop its clients, and migrate into a new cluster"))
         (void)printf("It has all writes of rqlite, up to index %llu.\n",
@@ -268,10 +273,14 @@ void command_migrate(struct session *s, const struct statement_words *w)
 {
     s->needs = target_needs;
     /* The text is not repeated: it may be an address with a password. */
-    if (w->count == 0 || (!strstr(w->all, "://") && access(w->all, F_OK) != 0 && errno == ENOENT))
+    if (w->count == 0 || (!strstr(w->all, "://") && access(w->all, F_OK) != 0 && errno == ENOENT)) {
         session_error(s, "please specify the URL of a running rqlite (http://…), or the existing "
                          "data directory of a stopped one");
-    else if (target_is_empty(s))
-        (strstr(w->all, "://") ? from_cluster : from_directory)(s, w->all);
+    } else if (target_is_empty(s)) {
+        if (strstr(w->all, "://"))
+            from_cluster(s, w->all);
+        else
+            from_directory(s, w->all);
+    }
     s->needs = NULL;
 }

@@ -219,9 +219,9 @@ size_t complete_word(struct complete *c, struct slice text, struct buf *out)
 {
     size_t begin = text.len;
     bool command = text.len > 0 && text.data[0] == '.';
+    const struct slice separators = slice_str(command ? " " : " \t\n(),;=<>+-*/|&'\"");
 
-    while (begin > 0 && (command ? text.data[begin - 1] != ' '
-                                 : !memchr(" \t\n(),;=<>+-*/|&'\"", text.data[begin - 1], 18)))
+    while (begin > 0 && !memchr(separators.data, text.data[begin - 1], separators.len))
         begin--;
     const struct slice word = slice_of(text.data + begin, text.len - begin);
     if (command) {

@@ -28,7 +28,7 @@ struct client {
     struct slice prefix; /* without the database, and without slashes at its ends */
     char database[WIRE_DATABASE_MAX + 1];
     struct client_reply reply;
-    bool upload_ended;        /* the node may have the last byte of the current upload */
+    bool file_was_sent;       /* the node may have the last byte of the current file */
     struct arena json;        /* of the reply */
     struct buf url, location; /* of the current request; the header Location of its response */
 };
@@ -202,9 +202,9 @@ struct exchange {
     const struct client_request *request;
     struct env_fetch fetch;
     struct progress progress;
-    uint64_t upload_bytes;
+    uint64_t file_bytes;
     unsigned versions; /* X-Rqlite-Version headers */
-    int io_error;      /* errno of the upload or the download */
+    int io_error;      /* errno of the file or the download */
 };
 
 /* Supplies the body of a request: first the bytes of its file, and then those of request->body. */
@@ -212,20 +212,20 @@ static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
 {
     struct exchange *x = ctx;
 
-    if (at >= x->upload_bytes) {
+    if (at >= x->file_bytes) {
         const struct slice body = x->request->body;
-        at -= x->upload_bytes;
+        at -= x->file_bytes;
         *got = cap < body.len - at ? cap : (size_t)(body.len - at);
         if (*got > 0)
             memcpy(dst, body.data + at, *got);
         return 0;
     }
-    const size_t wanted = cap < x->upload_bytes - at ? cap : (size_t)(x->upload_bytes - at);
+    const size_t wanted = cap < x->file_bytes - at ? cap : (size_t)(x->file_bytes - at);
     const ssize_t len =
-        pread(fileno(x->request->upload), dst, wanted, (off_t)(x->request->upload_offset + at));
+        pread(fileno(x->request->file), dst, wanted, (off_t)(x->request->file_offset + at));
     x->io_error = len < 0 ? errno : EIO; /* or the file has become shorter */
     *got = len > 0 ? (size_t)len : 0;
-    x->client->upload_ended |= at + *got == x->upload_bytes;
+    x->client->file_was_sent |= at + *got == x->file_bytes;
     return len > 0 ? 0 : ERR_IO;
 }
 
@@ -263,8 +263,8 @@ static void on_header(void *ctx, struct slice name, struct slice value)
             c->reply.version[0] = '\0'; /* the version is ambiguous */
     }
     if (slice_equal_str(name, "upload-offset") &&
-        !text_number(value, INT64_MAX, &c->reply.upload_offset))
-        c->reply.upload_offset = 0;
+        !text_number(value, INT64_MAX, &c->reply.resume_offset))
+        c->reply.resume_offset = 0;
     if (slice_equal_str(name, "location") && buf_len(&c->location) == 0)
         (void)buf_append_slice(&c->location, value);
 }
@@ -275,7 +275,7 @@ static void on_progress(void *ctx, uint64_t sent, uint64_t received, uint64_t ex
 
     if (x->request->download)
         x->progress.total = expected;
-    progress_at(&x->progress, x->request->upload ? sent : received);
+    progress_at(&x->progress, x->request->file ? sent : received);
 }
 
 /* Converts an error of fetch_http, with its text in *why, to one of client_send. */
@@ -306,27 +306,27 @@ static int exchange(struct client *c, const struct client_request *r, struct err
 {
     const struct client_settings *s = &c->settings;
     const bool has_certificate = s->client_cert[0] && s->client_key[0];
-    struct stat upload = {.st_size = 0};
+    struct stat file = {.st_size = 0};
 
-    if (r->upload && fstat(fileno(r->upload), &upload) != 0)
+    if (r->file && fstat(fileno(r->file), &file) != 0)
         return err_set(why, ERR_IO, "read: %s", reason_of(errno));
-    if (r->upload_offset > (uint64_t)upload.st_size)
+    if (r->file_offset > (uint64_t)file.st_size)
         return err_set(why, ERR_IO, "read: the file has become shorter");
-    upload.st_size -= (off_t)r->upload_offset;
-    c->upload_ended |= r->upload && upload.st_size == 0;
+    file.st_size -= (off_t)r->file_offset;
+    c->file_was_sent |= r->file && file.st_size == 0;
     char offset[24] = "";
-    if (r->upload_offset)
-        (void)snprintf(offset, sizeof(offset), "%llu", (unsigned long long)r->upload_offset);
+    if (r->file_offset)
+        (void)snprintf(offset, sizeof(offset), "%llu", (unsigned long long)r->file_offset);
     /* For a body of length 0, libcurl would omit the last chunk, and the node would wait for it. */
-    const char *encoding = r->chunked && upload.st_size > 0 ? "chunked" : "";
+    const char *encoding = r->chunked && file.st_size > 0 ? "chunked" : "";
     const struct env_fetch_header headers[] = {{"Content-Type", text_or(r->content_type, "")},
                                                {"Idempotency-Key", text_or(r->key, "")},
                                                {"Repr-Digest", text_or(r->digest, "")},
                                                {"Upload-Offset", offset},
                                                {"Transfer-Encoding", encoding}};
-    struct exchange x = {.client = c, .request = r, .upload_bytes = (uint64_t)upload.st_size};
-    struct fetch_stream stream = {.read = r->upload ? body_read : NULL,
-                                  .body_bytes = r->upload ? x.upload_bytes + r->body.len : 0,
+    struct exchange x = {.client = c, .request = r, .file_bytes = (uint64_t)file.st_size};
+    struct fetch_stream stream = {.read = r->file ? body_read : NULL,
+                                  .body_bytes = r->file ? x.file_bytes + r->body.len : 0,
                                   .write = body_write,
                                   .progress = on_progress};
     x.fetch = (struct env_fetch){
@@ -342,7 +342,7 @@ static int exchange(struct client *c, const struct client_request *r, struct err
                 .key_file = has_certificate ? s->client_key : NULL,
                 .no_verify = s->insecure},
         /* Transfers of files have no time limit, but a download must make progress. */
-        .timeout_ms = r->upload || r->download ? 0 : (uint64_t)s->timeout_ms,
+        .timeout_ms = r->file || r->download ? 0 : (uint64_t)s->timeout_ms,
         .stall_ms = r->download ? (uint64_t)s->timeout_ms : 0,
         .connect_ms = (uint64_t)s->timeout_ms,
         .http1 = true,
@@ -439,8 +439,9 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
     return err_set(why, ERR_UNREACHABLE, "no host available to perform the request");
 }
 
-/* Returns how much of the upload the current node has; 0 if it does not tell within wait_ms. */
-static uint64_t upload_offset(struct client *c, const struct client_request *r, int64_t wait_ms)
+/* Returns how much of the file the current node has; 0 if it does not tell within wait_ms. */
+static uint64_t resume_offset_fetch(struct client *c, const struct client_request *r,
+                                    int64_t wait_ms)
 {
     const struct client_request ask = {.method = r->method, .path = r->path, .digest = r->digest};
     const int64_t until_ms = progress_clock_ms() + wait_ms;
@@ -455,7 +456,7 @@ static uint64_t upload_offset(struct client *c, const struct client_request *r, 
             break;
         (void)poll(NULL, 0, AGAIN_MS);
     }
-    return rc ? 0 : c->reply.upload_offset;
+    return rc ? 0 : c->reply.resume_offset;
 }
 
 int client_send(struct client *c, const struct client_request *r, struct err_text *why)
@@ -465,26 +466,26 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
 
     if (!r->digest)
         return ask_nodes(c, r, why);
-    rest.upload_offset = upload_offset(c, r, 0);
-    c->upload_ended = false;
+    rest.file_offset = resume_offset_fetch(c, r, 0);
+    c->file_was_sent = false;
     for (int idle = 0, restarts = 0;;) {
-        const uint64_t before = rest.upload_offset;
+        const uint64_t before = rest.file_offset;
         if (before)
             log_line("continuing the interrupted upload to '", client_host(c), "'");
         int rc = before ? ask_node(c, &rest, client_address(c), why) : ask_nodes(c, &rest, why);
         const bool was_interrupted = rc == ERR_RESET || (rc == ERR_UNREACHABLE && before > 0);
         if (!was_interrupted)
             return rc;
-        rest.upload_offset = upload_offset(c, r, RECONNECT_MS);
-        idle = rest.upload_offset > before ? 0 : idle + 1;
+        rest.file_offset = resume_offset_fetch(c, r, RECONNECT_MS);
+        idle = rest.file_offset > before ? 0 : idle + 1;
         if (interrupt_pending())
             return err_set(why, ERR_CANCELED, "interrupted");
         if (idle == WITHOUT_PROGRESS_MAX)
             return rc;
-        if (rest.upload_offset > 0)
+        if (rest.file_offset > 0)
             continue;
         /* A complete file that the node no longer has may be installed. */
-        if (c->upload_ended)
+        if (c->file_was_sent)
             return rc;
         if (c->reply.status != 200 || restarts++ == RESTARTS_MAX)
             return err_set(why, ERR_UNREACHABLE,

@@ -55,11 +55,11 @@ struct client_request {
     const char *content_type; /* NULL: no such header */
     const char *key;          /* Idempotency-Key; NULL: none */
     bool once;                /* without a key: never repeated after a part of it was sent */
-    FILE *upload;             /* sent before body, from upload_offset; NULL: none */
-    uint64_t upload_offset;
-    const char *digest; /* Repr-Digest: an interrupted upload is continued; NULL: none */
+    FILE *file;               /* sent before body, from file_offset; NULL: none */
+    uint64_t file_offset;
+    const char *digest; /* Repr-Digest: an interrupted transfer is continued; NULL: none */
     bool accepts_204;   /* as a success, for session_fetch */
-    bool chunked;       /* send the upload without a Content-Length */
+    bool chunked;       /* send the file without a Content-Length */
     FILE *download;    /* receives the body of a response with status 200; NULL: reply->body does */
     const char *label; /* of a progress line; NULL: none */
 };
@@ -73,7 +73,7 @@ struct client_reply {
     int status;             /* 200, … */
     char status_text[80];   /* "200 OK" */
     char version[80];       /* X-Rqlite-Version; "" if the header is absent or given twice */
-    uint64_t upload_offset; /* Upload-Offset; 0 if the header is absent */
+    uint64_t resume_offset; /* Upload-Offset; 0 if the header is absent */
     struct buf body;
     const struct json_value *json;   /* of the body; NULL: it is not JSON */
     struct client_download download; /* only for a request with `download` */
@@ -84,7 +84,7 @@ struct client_reply {
  *             ERR_RESET        sent, but without a response, also after an allowed repetition
  *                              (with a key, or not `once`): it may have been applied
  *             ERR_CANCELED     Ctrl-C, see interrupt.h; it may have been applied
- *             ERR_TOO_BIG, ERR_IO (upload or download), ERR_PERMISSION (a certificate file)
+ *             ERR_TOO_BIG, ERR_IO (file or download), ERR_PERMISSION (a certificate file)
  *             why contains a text that can be printed after "ERR! " */
 int client_send(struct client *c, const struct client_request *r, struct err_text *why) MUST_USE;
 /* The response to the last request. Its content is valid until the next request. */

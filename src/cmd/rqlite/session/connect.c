@@ -90,10 +90,10 @@ static void learn(struct session *s, const struct client *c)
         slice_equal_str(json_member_text(json_member(store, "sqlite3"), "fk_constraints"),
                         "enabled");
     /* Every server with named databases has keys. */
-    s->keys =
+    s->supports_keys =
         client_database(c)[0] || json_member_is_true(json_member(root, "http"), "idempotency_keys");
     /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. */
-    if (s->keys || !store)
+    if (s->supports_keys || !store)
         s->load_tail = "";
     else if (foreign_keys)
         s->load_tail = "\nPRAGMA foreign_keys=ON;";

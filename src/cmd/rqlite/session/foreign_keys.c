@@ -40,7 +40,7 @@ void foreign_keys_check(struct session *s, struct slice sql)
         k->state = SESSION_FOREIGN_KEYS_UNKNOWN;
     /* A script with its own settings has decided about them. A server without idempotency keys is
      * rqlite, which lacks the PRAGMA that the warning recommends. */
-    if (k->state != SESSION_FOREIGN_KEYS_UNKNOWN || s->settings.given || !s->keys ||
+    if (k->state != SESSION_FOREIGN_KEYS_UNKNOWN || s->settings.given || !s->supports_keys ||
         !(statement_changes_rows(sql) || sql_begins_with(sql, "DROP")))
         return;
     (void)text_copy(k->database, sizeof(k->database), slice_str(database));

@@ -189,7 +189,7 @@ bool query_send(struct session *s, const char *path, struct slice body)
     const struct client_request r = {.method = "POST",
                                      .path = path,
                                      .body = body,
-                                     .key = s->keys && session_key_make(key) ? key : NULL,
+                                     .key = s->supports_keys && session_key_make(key) ? key : NULL,
                                      .once = true};
     return session_fetch(s, &r) != NULL;
 }
@@ -209,7 +209,7 @@ static void send_statements(struct session *s, struct slice body, bool writes,
     } else {
         (void)buf_printf(&path, "db/%s?level=%s",
                          s->forcewrites && !s->exporting ? "execute" : "request", s->level);
-        r.key = s->keys && writes && session_key_make(key) ? key : NULL;
+        r.key = s->supports_keys && writes && session_key_make(key) ? key : NULL;
         r.once = writes || s->forcewrites;
     }
     put_flags(s, &path);
@@ -230,7 +230,7 @@ static void send_text(struct session *s, enum request_kind kind)
         return;
     const struct client_request r = {.method = "POST",
                                      .path = "db/load?timings=",
-                                     .upload = b->spool,
+                                     .file = b->spool,
                                      .body = buf_slice(&b->text),
                                      .content_type = "text/plain",
                                      .once = true};

@@ -106,7 +106,7 @@ struct session {
     struct sqlite3 *parser;          /* see statement_is_open */
     const char *version;             /* of the shell; constant */
 
-    bool keys; /* the server supports idempotency keys */
+    bool supports_keys; /* the server supports idempotency keys */
     /* SQL to append to a text for /db/load, if the server does not restore its settings itself. */
     const char *load_tail;
     /* During a command with two clusters: what a user needs at that of `client`. Otherwise NULL. */
