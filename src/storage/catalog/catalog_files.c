@@ -7,8 +7,11 @@
  *            u32      u32      u64      u64           u64
  *
  * With 'RQC2', the index and the term of the origin (u64 each) follow the length.
- * The checksum covers what follows it. A copy is overwritten only while the other one is durable.
- * The number of a version is even if catalog.a got it first. */
+ * The checksum covers what follows it. 
+ *
+ * The copies follow rq/util/two_copies.h. A load writes nothing, and a store can be repeated after a
+ * failure. So either copy can be the one that is not durable, and a store begins with that one. The
+ * number of a version records it: the number is even if catalog.a got the version first. */
 #include <rq/catalog.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
@@ -16,6 +19,7 @@
 #include <rq/util/hex.h>
 #include <rq/util/mem.h>
 #include <rq/util/search.h>
+#include <rq/util/two_copies.h>
 #include <stdio.h>
 
 enum {
@@ -61,7 +65,7 @@ struct copy {
 static int copy_open(const struct catalog_files *f, unsigned copy, unsigned flags,
                      struct env_file **out)
 {
-    const struct path path = path_of(f, copy ? "/catalog.b" : "/catalog.a");
+    const struct path path = path_of(f, copy == COPY_A ? "/catalog.a" : "/catalog.b");
 
     return env_file_open(f->env, path.text, flags, out);
 }
@@ -77,29 +81,69 @@ static uint32_t copy_crc(const uint8_t *head, struct slice encoded)
                   encoded.len);
 }
 
-/* A copy that cannot be read counts as damaged. */
+/* Leaves c->number 0 if the copy is damaged or cannot be read. The caller frees c->bytes. */
+static void content_read(struct env_file *file, struct copy *c)
+{
+    size_t got = 0;
+
+    if (env_file_read(file, c->head, HEAD_BYTES, 0, &got) != 0 || got != HEAD_BYTES)
+        return;
+    if (get_u32(c->head) != MAGIC && get_u32(c->head) != MAGIC_ORIGIN)
+        return;
+    if (get_u64(c->head + AT_LENGTH) > CATALOG_BYTES_MAX)
+        return;
+    c->len = (size_t)get_u64(c->head + AT_LENGTH);
+    c->bytes = mem_must_alloc(c->len);
+    if (env_file_read(file, c->bytes, c->len, head_bytes(c->head), &got) != 0 || got != c->len)
+        return;
+    if (copy_crc(c->head, slice_of(c->bytes, c->len)) == get_u32(c->head + AT_CRC))
+        c->number = get_u64(c->head + AT_NUMBER);
+}
+
+/* Also syncs the copy, because the process that wrote it may have crashed before its sync. */
 static int copy_read(const struct catalog_files *f, unsigned copy, struct copy *c)
 {
     struct env_file *file;
-    size_t got = 0;
     int rc = copy_open(f, copy, 0, &file);
 
     if (rc)
         return rc == ERR_NOT_FOUND ? 0 : rc;
     c->exists = true;
-    if (env_file_read(file, c->head, HEAD_BYTES, 0, &got) == 0 && got == HEAD_BYTES &&
-        (get_u32(c->head) == MAGIC || get_u32(c->head) == MAGIC_ORIGIN) &&
-        get_u64(c->head + AT_LENGTH) <= CATALOG_BYTES_MAX) {
-        c->len = (size_t)get_u64(c->head + AT_LENGTH);
-        c->bytes = mem_must_alloc(c->len);
-        if (env_file_read(file, c->bytes, c->len, head_bytes(c->head), &got) == 0 &&
-            got == c->len &&
-            copy_crc(c->head, slice_of(c->bytes, c->len)) == get_u32(c->head + AT_CRC))
-            c->number = get_u64(c->head + AT_NUMBER);
-    }
+    content_read(file, c);
     rc = env_file_sync(file);
     env_file_close(file);
     return rc;
+}
+
+/* Returns the copy that gets the version with this number first. */
+static unsigned first_copy_of(uint64_t number)
+{
+    return number % 2 == 0 ? COPY_A : COPY_B;
+}
+
+/* Decodes the durable copy into c, and decides with which copy the next store begins. */
+static int copies_decode(struct catalog_files *f, const struct copy copies[2], struct catalog *c,
+                         uint64_t *saved_index)
+{
+    const uint64_t a = copies[COPY_A].number, b = copies[COPY_B].number;
+    const struct two_copies found = {.valid = {a != 0, b != 0}, .number = {a, b}};
+    /* Without B, the very first store has not finished, and even its sync of A may have failed. */
+    const bool has_b = copies[COPY_B].exists;
+
+    f->weak_copy = COPY_A;
+    if (!found.valid[COPY_A] && !found.valid[COPY_B])
+        return has_b ? ERR_CORRUPT : 0;
+    const unsigned durable = two_copies_durable(found, first_copy_of(a));
+    if (has_b)
+        f->weak_copy = two_copies_other(durable);
+
+    const struct copy *copy = &copies[durable];
+    f->number = copy->number;
+    *saved_index = get_u64(copy->head + AT_SAVED);
+    if (get_u32(copy->head) == MAGIC_ORIGIN)
+        f->origin = (struct catalog_origin){.index = get_u64(copy->head + AT_ORIGIN),
+                                            .term = get_u64(copy->head + AT_ORIGIN + 8)};
+    return catalog_merge(c, slice_of(copy->bytes, copy->len), true) == 0 ? 0 : ERR_CORRUPT;
 }
 
 int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *saved_index,
@@ -107,28 +151,19 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *sav
 {
     const struct path dir = path_of(f, "");
     struct copy copies[2] = {{0}};
-    int rc = copy_read(f, 0, &copies[0]);
 
     ASSERT(c->index == 0);
-    rc = rc ? rc : copy_read(f, 1, &copies[1]);
-    /* Of two valid copies the one that was written earlier is used, because the sync of the other may
-     * have failed. Nothing depends on a version before both copies have it. */
-    const uint64_t a = copies[0].number, b = copies[1].number;
-    const unsigned chosen = a == b ? a % 2 != 0 : b && (a == 0 || b < a);
-    const struct copy *copy = &copies[chosen];
-    f->number = copy->number;
-    f->weak_copy = copies[1].exists ? !chosen : 0; /* the first sync of a may have failed */
-    *saved_index = copy->number ? get_u64(copy->head + AT_SAVED) : 0;
-    if (copy->number && get_u32(copy->head) == MAGIC_ORIGIN)
-        f->origin = (struct catalog_origin){get_u64(copy->head + AT_ORIGIN),
-                                            get_u64(copy->head + AT_ORIGIN + 8)};
-    if (rc == 0 && (copy->number ? catalog_merge(c, slice_of(copy->bytes, copy->len), true) != 0
-                                 : copies[1].exists))
-        rc = ERR_CORRUPT;
-    if (rc == 0 && copy->number)
+    f->number = 0;
+    *saved_index = 0;
+    int rc = copy_read(f, COPY_A, &copies[COPY_A]);
+    if (rc == 0)
+        rc = copy_read(f, COPY_B, &copies[COPY_B]);
+    if (rc == 0)
+        rc = copies_decode(f, copies, c, saved_index);
+    if (rc == 0 && f->number != 0)
         rc = env_dir_sync(f->env, dir.text);
-    mem_free(copies[0].bytes);
-    mem_free(copies[1].bytes);
+    mem_free(copies[COPY_A].bytes);
+    mem_free(copies[COPY_B].bytes);
     return rc ? err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir.text, err_text_of(rc)) : 0;
 }
 
@@ -138,9 +173,12 @@ int catalog_files_store(struct catalog_files *f, struct slice encoded, uint64_t 
     uint8_t head[HEAD_BYTES];
     int rc = env_dir_create(f->env, dir.text);
 
-    ASSERT(saved_index > 0 && encoded.len <= CATALOG_BYTES_MAX);
+    ASSERT(saved_index > 0);
+    ASSERT(encoded.len <= CATALOG_BYTES_MAX);
     put_u32(head, f->origin.index ? MAGIC_ORIGIN : MAGIC);
-    f->number += f->number % 2 == f->weak_copy ? 2 : 1;
+    f->number++;
+    if (first_copy_of(f->number) != f->weak_copy)
+        f->number++;
     put_u64(head + AT_NUMBER, f->number);
     put_u64(head + AT_SAVED, saved_index);
     put_u64(head + AT_LENGTH, encoded.len);
@@ -155,7 +193,8 @@ int catalog_files_store(struct catalog_files *f, struct slice encoded, uint64_t 
         rc = rc ? rc : env_file_sync(file);
         env_file_close(file);
         rc = rc ? rc : env_dir_sync(f->env, dir.text);
-        f->weak_copy ^= rc == 0;
+        if (rc == 0)
+            f->weak_copy = two_copies_other(f->weak_copy);
     }
     return rc;
 }
@@ -187,6 +226,8 @@ static bool is_dropped(const struct pruning *p, const char *name)
     return at == p->count || p->ids[at] != id;
 }
 
+/* Removes one name in p->dir, with all that it contains; at the top only that of a dropped database.
+ * An error is stored in p->rc, and the scan continues. */
 static bool name_prune(void *ctx, const char *name, const struct env_file_facts *facts)
 {
     struct pruning *p = ctx;

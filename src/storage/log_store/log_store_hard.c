@@ -1,8 +1,7 @@
 /* log_store_hard.c — stores term, vote and ids in two copies, and the commit hint.
  *
- * A save writes A, syncs, writes B, syncs. So at least one copy on disk is always valid, and a copy
- * is only overwritten while the other one is durable. Writing in place costs a third of an atomic
- * replacement by rename.
+ * A save writes A, syncs, writes B, syncs. rq/util/two_copies.h has the rule for that. Writing in
+ * place costs a third of an atomic replacement by rename.
  *
  * The hint is written without a sync, alternately to A and B, so that one copy survives a torn
  * write of the other. It contains only what was already true when it was written, so an old hint is
@@ -63,6 +62,12 @@ int log_store_hard_inspect(struct log_store *l, struct log_store_hard_found *fou
             return rc;
     }
     return 0;
+}
+
+struct two_copies log_store_hard_copies(const struct log_store_hard_found *found)
+{
+    return (struct two_copies){.valid = {found->good[COPY_A], found->good[COPY_B]},
+                               .number = {found->rec[COPY_A].number, found->rec[COPY_B].number}};
 }
 
 void log_store_hard_close(struct log_store *l)
@@ -154,13 +159,11 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
             rc = copy_create(l, i);
     if (rc == 0 && (!found->there[0] || !found->there[1]))
         rc = log_store_dir_sync(l);
-    /* Equal numbers: the write of B began after the sync of A, so A is durable and B possibly not.
-     * If A is the only valid copy, it is synced but not written: a power failure can destroy a sector
-     * even while it gets the same bytes again. Otherwise write A first, as in a save: B stays
-     * unchanged until A is durable. */
-    if (rc == 0 && !found->good[1])
-        rc = log_store_file_sync(l, l->hard_file[0]);
-    else if (rc == 0 && !equal)
-        rc = copy_write(l, 0);
-    return rc ? rc : copy_write(l, 1);
+    if (rc)
+        return rc;
+    if (two_copies_must_write_a(log_store_hard_copies(found)))
+        rc = copy_write(l, COPY_A);
+    else if (!found->good[COPY_B]) /* only an equal B shows that A was synced */
+        rc = log_store_file_sync(l, l->hard_file[COPY_A]);
+    return rc ? rc : copy_write(l, COPY_B);
 }

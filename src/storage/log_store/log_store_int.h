@@ -13,6 +13,7 @@
 #include "log_store_format.h"
 #include <rq/log_store.h>
 #include <rq/util/probe.h>
+#include <rq/util/two_copies.h>
 
 enum {
     LOG_STORE_SPARES_MAX = 8,
@@ -156,6 +157,7 @@ int log_store_hard_finalize(struct log_store *l, const struct log_store_hard_fou
 /* Write l->hard with the next record number to both copies. */
 int log_store_hard_put(struct log_store *l) MUST_USE;
 int log_store_hint_put(struct log_store *l) MUST_USE;
+struct two_copies log_store_hard_copies(const struct log_store_hard_found *found);
 void log_store_hard_close(struct log_store *l);
 
 /* ---- log_store_recover.c

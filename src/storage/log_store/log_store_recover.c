@@ -148,8 +148,7 @@ static int hard_choose(struct recovery *r)
         return err_set(r->why, ERR_CORRUPT,
                        "%s/hard.a, hard.b: offset 16: two good copies contradict each other",
                        l->dir);
-    bool b = h->good[1] && (!h->good[0] || h->rec[1].number > h->rec[0].number);
-    l->hard = h->rec[b];
+    l->hard = h->rec[two_copies_newest(log_store_hard_copies(h))];
     if (h->hint.store_id == l->hard.store_id)
         l->hint = h->hint;
     l->hint.store_id = l->hard.store_id;

@@ -285,6 +285,13 @@ int snapshot_record_write(struct snapshot_store *store, unsigned copy)
     return rc ? rc : env_file_sync(store->record[copy]);
 }
 
+int snapshot_records_save(struct snapshot_store *store)
+{
+    const int rc = snapshot_record_write(store, COPY_A);
+
+    return rc ? rc : snapshot_record_write(store, COPY_B);
+}
+
 int snapshot_record_clear(struct snapshot_store *store, unsigned copy)
 {
     static const uint8_t zeros[SNAPSHOT_SECTOR];
@@ -370,9 +377,9 @@ int snapshot_files_acquire(struct snapshot_store *store)
         rc = directories_sync(store);
     for (unsigned i = 0; rc == 0 && store->now.number && i < SNAPSHOT_SET_COUNT; i++)
         rc = set_acquire(store, (enum snapshot_set)i);
-    if (rc == 0 && store->lazy.unsettled) { /* what the open has left out */
-        rc = env_file_sync(store->record[0]);
-        rc = rc ? rc : snapshot_record_write(store, 1);
+    if (rc == 0 && store->lazy.unsettled) { /* the open found equal records, and wrote nothing */
+        rc = env_file_sync(store->record[COPY_A]);
+        rc = rc ? rc : snapshot_record_write(store, COPY_B);
     }
     if (rc)
         snapshot_files_release(store);

@@ -358,9 +358,7 @@ int snapshot_records_switch(struct snapshot_store *store, uint64_t old_generatio
     ASSERT(!store->damaged);
     if (snapshot_main_inspect(store, true))
         store->now.main = (struct env_file_facts){.size = 0}; /* it is missing */
-    int rc = snapshot_record_write(store, 0);
-    if (rc == 0)
-        rc = snapshot_record_write(store, 1);
+    const int rc = snapshot_records_save(store);
     if (rc == 0)
         snapshot_generation_remove(store, old_generation);
     return rc;
@@ -421,11 +419,10 @@ int snapshot_place_finalize(struct snapshot_store *store, struct err_text *why)
     rc = rc ? rc : snapshot_place_move(store, store->now.generation);
     if (rc == ERR_NOSPC)
         return err_set(why, rc, "%s: %s", store->main_path, err_text_of(rc));
-    for (unsigned i = 0; rc == 0 && i < 2; i++) {
-        rc = i ? 0 : snapshot_main_inspect(store, true);
-        if (rc == 0)
-            rc = snapshot_record_write(store, i);
-    }
+    if (rc == 0)
+        rc = snapshot_main_inspect(store, true);
+    if (rc == 0)
+        rc = snapshot_records_save(store);
     return rc ? err_set(why, ERR_IO, "%s: the received database cannot replace it: %s",
                         store->main_path, err_text_of(rc))
               : 0;

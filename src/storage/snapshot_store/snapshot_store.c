@@ -81,6 +81,12 @@ static bool has_generation(struct snapshot_store *store)
     return env_dir_list(store->env, store->dir, leftover_seen, &all) != 0 || all.count > 0;
 }
 
+static struct two_copies copies_of(const struct snapshot_records *found)
+{
+    return (struct two_copies){.valid = {found->good[COPY_A], found->good[COPY_B]},
+                               .number = {found->head[COPY_A].number, found->head[COPY_B].number}};
+}
+
 /* Select the newer valid copy. If none is valid and b was never written, the first record was
  * incomplete, and nothing depends on it: its update is applied again from the journal. Without any
  * file that a record could describe, a power failure has left garbage in the new record files. */
@@ -103,14 +109,13 @@ static int record_choose(struct snapshot_store *store, struct snapshot_records *
         return err_set(why, ERR_CORRUPT,
                        "%s/record.a, record.b: offset 16: two good copies contradict each other",
                        store->dir);
-    unsigned newer = found->good[1] && (!found->good[0] || b->number > a->number);
+    const unsigned newer = two_copies_newest(copies_of(found));
     snapshot_store_now_set(store, &found->head[newer], found->state[newer]);
     found->state[newer] = NULL;
     return snapshot_update_find(store);
 }
 
-/* Makes both records equal and durable. A power failure can destroy a sector even while it gets the
- * same bytes again, so a copy is written only while the other one is durable. */
+/* Makes both records equal and durable. */
 static int records_finalize(struct snapshot_store *store, const struct snapshot_records *found)
 {
     int rc = 0;
@@ -122,15 +127,15 @@ static int records_finalize(struct snapshot_store *store, const struct snapshot_
                 rc = snapshot_record_clear(store, i);
         return rc;
     }
-    /* Until b has the same number, the sync of a may have failed, so a is written again. Nothing
-     * depends on the first record before b has it. */
-    const bool b_is_new = found->empty[1] && store->now.number == 1;
-    const bool b_differs = found->good[1] && found->head[0].number != found->head[1].number;
-    if (!found->good[0] || b_differs || b_is_new)
-        rc = snapshot_record_write(store, 0);
+    /* The very first save has no durable copy to protect, and its sync of A may have failed. With no
+     * valid copy at all, the version comes from the journal. */
+    const bool is_first_save = found->empty[COPY_B] && store->now.number == 1;
+    const bool has_copy = found->good[COPY_A] || found->good[COPY_B];
+    if (is_first_save || !has_copy || two_copies_must_write_a(copies_of(found)))
+        rc = snapshot_record_write(store, COPY_A);
     else
-        rc = env_file_sync(store->record[0]);
-    return rc ? rc : snapshot_record_write(store, 1);
+        rc = env_file_sync(store->record[COPY_A]);
+    return rc ? rc : snapshot_record_write(store, COPY_B);
 }
 
 /* Data of a crashed process may only be in the page cache, and a power failure would destroy it. So it
@@ -179,9 +184,7 @@ static int main_trust(struct snapshot_store *store, bool verified, struct err_te
     if (rc)
         return rc;
     rc = snapshot_main_inspect(store, true);
-    for (unsigned i = 0; rc == 0 && i < 2; i++)
-        rc = snapshot_record_write(store, i);
-    return rc;
+    return rc ? rc : snapshot_records_save(store);
 }
 
 /* The same check after an interrupted update was applied again, but before its record is written:

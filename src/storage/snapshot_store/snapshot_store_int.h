@@ -20,6 +20,7 @@
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
 #include <rq/util/probe.h>
+#include <rq/util/two_copies.h>
 #include <string.h>
 
 enum {
@@ -166,8 +167,8 @@ struct snapshot_records { /* the two copies on disk */
     struct snapshot_head head[2];
     uint8_t *state[2]; /* of valid copies; free with mem_free */
 };
-int snapshot_records_open(
-    struct snapshot_store *store) MUST_USE; /* and the journal; creates them */
+/* Opens or creates both records and the journal. */
+int snapshot_records_open(struct snapshot_store *store) MUST_USE;
 /* A lazy store that is idle closes its records, journal and tables, and an empty file of a load. Each
  * change begins with snapshot_files_acquire, which returns 0 or an error of the file system. */
 void snapshot_files_release(struct snapshot_store *store);
@@ -175,6 +176,8 @@ int snapshot_files_acquire(struct snapshot_store *store) MUST_USE;
 char *snapshot_parent_of(const char *path); /* the caller frees it with mem_free */
 int snapshot_records_inspect(struct snapshot_store *store, struct snapshot_records *found,
                              struct err_text *why) MUST_USE;
+/* Write store->now to both copies, each with its sync: first A, then B. */
+int snapshot_records_save(struct snapshot_store *store) MUST_USE;
 /* Write store->now to one copy and sync it. */
 int snapshot_record_write(struct snapshot_store *store, unsigned copy) MUST_USE;
 int snapshot_record_clear(struct snapshot_store *store, unsigned copy) MUST_USE; /* zeros, synced */

@@ -435,9 +435,7 @@ static int update_finish(struct snapshot_store *store)
     /* During recovery the file is not trusted yet. */
     rc = snapshot_main_inspect(store, store->database.read != NULL);
     if (rc == 0)
-        rc = snapshot_record_write(store, 0);
-    if (rc == 0)
-        rc = snapshot_record_write(store, 1);
+        rc = snapshot_records_save(store);
     /* Release the journal's disk space, except for the size that the next one probably needs: a
      * growing file makes the file system slow, and all syncs wait. The number in a valid record
      * shows that the journal was applied. */
