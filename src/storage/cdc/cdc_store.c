@@ -290,8 +290,8 @@ int cdc_store_read(struct cdc_store *s, uint64_t after, struct buf *text, struct
         next--;
     if (after < s->written && next > 0)
         rc = segment_read(s, &s->segments[next - 1], after, text, &out->through);
-    if (rc == 0 &&
-        (after >= s->written || (out->through == s->written && buf_len(text) < CDC_CHUNK_BYTES))) {
+    const bool has_room_at_end = out->through == s->written && buf_len(text) < CDC_CHUNK_BYTES;
+    if (rc == 0 && (after >= s->written || has_room_at_end)) { /* adds the lines in memory */
         out->through = s->last;
         rc = buf_len(&s->pending) ? buf_append_slice(text, buf_slice(&s->pending)) : 0;
     }
@@ -484,8 +484,8 @@ static int tail_recover(struct cdc_store *s)
     int rc = env_file_open(s->env, path.text, ENV_FILE_CREATE, &s->file);
     while (rc == 0) {
         rc = record_read(s, s->file, &p, &s->pending);
-        s->last_group = buf_len(&s->pending) ? last_group_of(s, buf_slice(&s->pending), p.through)
-                                             : s->last_group;
+        if (buf_len(&s->pending) > 0)
+            s->last_group = last_group_of(s, buf_slice(&s->pending), p.through);
         buf_reset(&s->pending, cdc_keep_bytes(s));
     }
     g->bytes = p.offset;

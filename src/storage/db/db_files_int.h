@@ -186,8 +186,8 @@ struct db_frame_write { /* a write of SQLite that may be the first half of a new
 };
 struct db_wal {
     uint8_t *tip; /* the writer's first region of the WAL index; NULL: not replicated */
-    uint8_t
-        *readers; /* the WAL index of this process's readers: only its start, as it has no frames */
+    /* The WAL index of this process's readers. It has no frames, so only its start exists. */
+    uint8_t *readers;
     /* The WAL index repeats the next four values for SQLite. This module does not rely on it. */
     uint32_t tip_frames, tip_page_count;
     _Atomic uint64_t published; /* of the published view: frames << 32 | page count */
@@ -209,8 +209,8 @@ struct db_wal {
         const char *dir;        /* of the log and the snapshot; "": no limit */
         const struct db_temp *temp;            /* has the working space; NULL: no limit */
         uint64_t pending_bytes, reserve_bytes; /* see struct db_batch */
-        uint64_t
-            copied_max; /* of their bytes, the log and the journal hold at most so many; 0: all */
+        /* The log and the journal each hold at most so many bytes of these writes; 0: all. */
+        uint64_t copied_max;
         uint32_t page_count, last_page; /* of the file before them; the highest since */
         uint32_t pages_max;             /* the file must not grow beyond; 0: no limit */
         bool exceeded; /* a write has failed because of that, or of the working space */
@@ -265,7 +265,8 @@ struct db_files {
     uint64_t bytes_max; /* of a copy: a write of SQLite beyond it gets ERR_TOO_BIG; 0: no limit */
     bool of_self_test;  /* a wrong page shows an unknown SQLite, and is not logged as damage */
     bool shows_path;    /* to SQLite, and so in PRAGMA database_list */
-    /* Each is held while the size or the content of its file changes. Readers do not use them. NULL: the file is not replicated. */
+    /* Each is held while the size or the content of its file changes. Readers do not use them.
+     * NULL: the file is not replicated. */
     sqlite3_mutex *writing[DB_SLOT_COUNT];
     /* Protects all fields below. It is never held while the disk is read or written. */
     sqlite3_mutex *mutex;
@@ -313,7 +314,8 @@ enum { DB_SLOT_PATH_BYTES = DB_PATH_MAX + 8 };
 /* s: the main file or the WAL of f. Returns out. */
 const char *db_backing_path(const struct db_files *f, const struct db_backing *s,
                             char out[DB_SLOT_PATH_BYTES]);
-/* The same for DB_SLOT_MAIN or DB_SLOT_WAL of a replicated file, which is about to get this size. */
+/* Creates DB_SLOT_MAIN or DB_SLOT_WAL of a replicated file, which is about to get this size. A small
+ * file of a lazy database stays in memory (db_sparse.c). Returns 0 or ERR_*. */
 int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size);
 void db_files_remove(struct db_files *f, enum db_slot slot); /* also drops it */
 /* Like db_backing_read. The caller holds the mutex of the files, which this function releases. With
@@ -333,6 +335,7 @@ int db_files_wal_shorten(struct db_files *f, uint64_t size);
 
 /* db_sparse.c. With so many chunks, db_files_change moves the content to a file before it grows. */
 enum { DB_SPARSE_CHUNKS = 64 };
+/* out: from the file to `bytes`; otherwise the other way. */
 void db_sparse_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t offset, bool out);
 void db_sparse_truncate(struct db_backing *s, uint64_t size);
 /* Frees the frames that no view contains. APPLY, with db.view; the writer has no transaction. */

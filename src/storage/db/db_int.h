@@ -117,8 +117,8 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
 void db_load_staging_drop(struct db *d);                /* drops all chunks, if there are any */
 void db_load_staging_age(struct db *d, uint64_t index); /* drops an inactive load */
 uint32_t db_load_staging_pages(const struct db *d);     /* of all chunks */
-uint64_t
-db_load_staging_since_snapshot(const struct db *d); /* bytes not in the stored snapshot yet */
+/* Returns how many bytes of the load are not in the stored snapshot yet. */
+uint64_t db_load_staging_since_snapshot(const struct db *d);
 int db_load_staging_snapshot_begin(struct db *d);
 /* *given: number of pages already passed to page() for this snapshot; initially 0. */
 int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
@@ -172,11 +172,12 @@ struct db_versions {
     sqlite3_mutex *mutex;       /* protects all other fields, except `published` */
     _Atomic uint64_t published; /* last published entry that may have changed a page */
     struct env *env;
-    uint64_t from, floor;
-    uint64_t noted; /* the commit number of the last noted change */
-    uint64_t *changed_at;
-    uint32_t page_cap;
-    bool keeps_pages; /* a client has asked for pages */
+    uint64_t from;        /* changed_at has all changes after this version */
+    uint64_t floor;       /* the ring has all pages that were replaced after this version */
+    uint64_t noted;       /* the commit number of the last noted change */
+    uint64_t *changed_at; /* by page: the commit number of its last change, and a parity bit */
+    uint32_t page_cap;    /* elements of changed_at */
+    bool keeps_pages;     /* a client has asked for pages */
     struct db_former_page {
         uint8_t *bytes;
         uint64_t index; /* commit number of the transaction that replaced this content */

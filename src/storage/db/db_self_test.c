@@ -31,13 +31,13 @@ static const struct step {
      "SELECT sum(n) = 260 FROM t"},
 };
 
-struct replica {
+struct test_node {
     struct db *db;
     sqlite3 *reader; /* stays open, so that it has to notice each commit */
 };
 
 struct self_test {
-    struct replica leader, follower;
+    struct test_node leader, follower;
     uint64_t index; /* of the last entry */
 };
 
@@ -76,7 +76,7 @@ static const struct db_sink_ops sink_ops = {.reset = reset_ignore,
 
 /* ---- the steps ------------------------------------------------------------------------------- */
 
-static int replica_open(struct replica *r, struct env *e)
+static int test_node_open(struct test_node *r, struct env *e)
 {
     /* The identity of the build is not known before the extensions are loaded. */
     const struct db_config config = {
@@ -92,14 +92,14 @@ static int replica_open(struct replica *r, struct env *e)
     return rc;
 }
 
-static void replica_close(struct replica *r)
+static void test_node_close(struct test_node *r)
 {
     db_conn_close(r->reader);
     if (r->db)
         db_close(r->db);
 }
 
-static int replica_check(struct replica *r, const char *query)
+static int test_node_check(struct test_node *r, const char *query)
 {
     struct db_authorizer reader = {.conn = r->reader};
     int result = 0;
@@ -139,9 +139,9 @@ static int step_run(struct self_test *t, const struct step *step, struct err_tex
     if (rc == 0)
         rc = entry_commit(t, RAFT_ENTRY_NORMAL, buf_slice(&entry), why);
     if (rc == 0)
-        rc = replica_check(&t->leader, step->check);
+        rc = test_node_check(&t->leader, step->check);
     if (rc == 0)
-        rc = replica_check(&t->follower, step->check);
+        rc = test_node_check(&t->follower, step->check);
     buf_fini(&entry);
     buf_fini(&request);
     return rc;
@@ -152,17 +152,17 @@ int db_self_test(struct env *e, struct err_text *why)
     struct self_test t = {.index = 0};
     const char *step_name = "opening a database";
 
-    int rc = replica_open(&t.leader, e);
+    int rc = test_node_open(&t.leader, e);
     if (rc == 0)
-        rc = replica_open(&t.follower, e);
+        rc = test_node_open(&t.follower, e);
     if (rc == 0)
         rc = entry_commit(&t, RAFT_ENTRY_NOOP, slice_of(NULL, 0), why);
     for (size_t i = 0; rc == 0 && i < sizeof(steps) / sizeof(steps[0]); i++) {
         step_name = steps[i].name;
         rc = step_run(&t, &steps[i], why);
     }
-    replica_close(&t.follower);
-    replica_close(&t.leader);
+    test_node_close(&t.follower);
+    test_node_close(&t.leader);
     if (rc == 0)
         return 0;
     if (rc == ERR_NOMEM)

@@ -36,7 +36,8 @@ static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng 
         return byte_of(&numbers[word % NUMBERS], sizeof(*numbers), r);
     uint16_t *slots = (void *)(numbers + NUMBERS);
     size_t slot = 0;
-    while (slot < SLOTS && slots[slot] != word % NUMBERS + 1 - (word < NUMBERS ? START_WORDS : 0))
+    const uint32_t frame_in_region = word % NUMBERS + 1 - (word < NUMBERS ? START_WORDS : 0);
+    while (slot < SLOTS && slots[slot] != frame_in_region)
         slot++;
     /* A search also reads the next slot, which may be free. */
     return byte_of(&slots[(slot + prng_below(r, 2)) % SLOTS], sizeof(*slots), r);

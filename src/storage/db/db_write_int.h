@@ -268,10 +268,10 @@ int db_reindex(struct db *d, struct err_text *why);
 
 enum db_place {
     DB_ALONE,    /* in autocommit mode */
-    DB_IN_GROUP, /* in a transaction with other writes, with the results of autocommit mode */
+    DB_TOGETHER, /* in a transaction with other writes, with the results of autocommit mode */
     DB_IN_HELD,  /* in the transaction of its client */
 };
-/* Execute a write. *stopped: it has ended the enclosing transaction, or in a group it may have
+/* Execute a write. *stopped: it has ended the enclosing transaction, or with DB_TOGETHER may have
  * other results than alone. Returns 0, or an error of db_write; then the caller takes its changes
  * back. */
 int db_request_run(struct db *d, struct db_write *req, const struct wire_cmd *cmd,

@@ -428,11 +428,16 @@ int snapshot_journal_sync(struct snapshot_store *store)
     if (rc == 0)
         return 0;
     snapshot_window_begin(store, 0);
-    for (size_t got = 0;; w->offset += got)
-        if (env_file_read(store->journal, window_data(store), SNAPSHOT_BUF_BYTES, w->offset,
-                          &got) ||
-            got == 0 || env_file_write(store->journal, w->data, got, w->offset))
-            return rc;
+    for (;;) { /* writes each byte again, so that the sync of the next start covers it */
+        uint8_t *bytes = window_data(store);
+        size_t got = 0;
+        if (env_file_read(store->journal, bytes, SNAPSHOT_BUF_BYTES, w->offset, &got) != 0)
+            break;
+        if (got == 0 || env_file_write(store->journal, bytes, got, w->offset) != 0)
+            break;
+        w->offset += got;
+    }
+    return rc;
 }
 
 int snapshot_window_put(struct snapshot_store *store, const void *src, size_t len)

@@ -32,6 +32,8 @@ void snapshot_update_load(struct snapshot_store *store, uint64_t load_id, bool i
     store->update.load.is_vacuum = is_vacuum;
 }
 
+/* Returns true if the complete file of the load is in the directory. A low id does not count, because
+ * its name could be that of a real generation. */
 static bool is_offered(const struct snapshot_store *store)
 {
     char path[PATH_BYTES];
@@ -51,6 +53,7 @@ static int size_set(struct snapshot_store *store, const struct snapshot_metadata
                                  m->set[SNAPSHOT_LOAD].page_bytes);
 }
 
+/* Returns the first address in l->run that is aligned for a direct write. */
 static uint8_t *run_of(const struct snapshot_load *l)
 {
     return l->run + -(uintptr_t)l->run % ENV_DIRECT_ALIGN;
@@ -69,8 +72,10 @@ static int run_write(struct snapshot_store *store)
     l->run_bytes = 0;
     if (len == 0)
         return 0;
-    return (direct ? env_file_write_direct : env_file_write)(store->set[SNAPSHOT_LOAD].pages,
-                                                             run_of(l), len, l->run_at);
+    struct env_file *file = store->set[SNAPSHOT_LOAD].pages;
+    if (direct)
+        return env_file_write_direct(file, run_of(l), len, l->run_at);
+    return env_file_write(file, run_of(l), len, l->run_at);
 }
 
 static int run_add(struct snapshot_store *store, uint64_t at, struct slice page)

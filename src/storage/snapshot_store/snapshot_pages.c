@@ -12,6 +12,7 @@
 
 enum { KEPT_PATH_MAX = 4096 + 32 };
 
+/* Returns true if only the database may open the file of this set (store->database). */
 static bool is_borrowed(const struct snapshot_store *store, enum snapshot_set set)
 {
     return set == SNAPSHOT_MAIN && store->live && !store->set[SNAPSHOT_MAIN].pages;
@@ -103,10 +104,12 @@ bool snapshot_page_salvage(struct snapshot_store *store, enum snapshot_set set, 
     size_t got = 0;
 
     ASSERT(number >= 1);
-    if (number > store->now.metadata.set[set].page_count ||
-        (open ? pages_read : closed_read)(store, set, dst, bytes, (uint64_t)(number - 1) * bytes,
-                                          &got) ||
-        got != bytes)
+    if (number > store->now.metadata.set[set].page_count)
+        return false;
+    const uint64_t offset = (uint64_t)(number - 1) * bytes;
+    const int rc = open ? pages_read(store, set, dst, bytes, offset, &got)
+                        : closed_read(store, set, dst, bytes, offset, &got);
+    if (rc || got != bytes)
         return false;
     return (store->damaged && !store->tables_valid) ||
            crc32c(0, dst, bytes) == store->set[set].sums[number - 1];
@@ -139,9 +142,13 @@ int snapshot_pages_sync(struct snapshot_store *store, enum snapshot_set set)
 static bool is_untouched(const struct snapshot_store *store, const struct snapshot_metadata *m,
                          unsigned i)
 {
-    return i != SNAPSHOT_MAIN && !store->update.set[i].changed &&
-           m->set[i].page_count == store->now.metadata.set[i].page_count &&
-           (i == SNAPSHOT_KEYS ? store->now.number != 0 : m->set[i].page_count == 0);
+    if (i == SNAPSHOT_MAIN || store->update.set[i].changed)
+        return false;
+    if (m->set[i].page_count != store->now.metadata.set[i].page_count)
+        return false;
+    if (i == SNAPSHOT_KEYS)
+        return store->now.number != 0; /* the first update has created the files */
+    return m->set[i].page_count == 0;
 }
 
 int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_metadata *m)
@@ -238,8 +245,9 @@ int snapshot_place_move(struct snapshot_store *store, uint64_t generation)
     char *own = snapshot_path_of(store, name);
     bool has_own = env_file_stat(store->env, own, &own_facts) == 0;
     bool has_placed = env_file_stat(store->env, store->main_path, &placed) == 0;
-    bool moves =
-        store->live ? has_own : has_placed && (!has_own || own_facts.inode == placed.inode);
+    /* If both names exist and the files differ, the file at main_path is not the snapshot's. */
+    bool placed_is_own = has_placed && (!has_own || own_facts.inode == placed.inode);
+    bool moves = store->live ? has_own : placed_is_own;
     int rc = moves ? place_change(store, own) : 0;
     mem_free(own);
     return rc;

@@ -169,7 +169,8 @@ static int got_grow(struct snapshot_sink *sink, unsigned i, uint32_t number)
     return 0;
 }
 
-/* Finds the page after got[i].high. Zeros in the incoming file count as a hole. */
+/* Notes where this node has the page after got[i].high, and stores its hash; 0: the page is missing.
+ * Zeros in the incoming file count as a hole. */
 static int page_describe(struct snapshot_sink *sink, unsigned i, uint8_t hash[SNAPSHOT_HASH_BYTES])
 {
     uint32_t number = sink->got[i].high + 1, bytes = sink->got[i].page_bytes;
@@ -180,7 +181,7 @@ static int page_describe(struct snapshot_sink *sink, unsigned i, uint8_t hash[SN
     if (rc)
         return rc;
     if (number <= sink->got[i].inherited && snapshot_incoming_read(sink, i, number) &&
-        (page[0] != 0 || memcmp(page, page + 1, bytes - 1) != 0)) {
+        !slice_is_zeros(slice_of(page, bytes))) {
         /* After a failed sync it may only be in the page cache, and later syncs would skip it. */
         rc = snapshot_incoming_write(sink, i, number, page);
     } else if (bytes == sink->store->now.metadata.set[i].page_bytes &&
@@ -257,6 +258,8 @@ bool snapshot_sink_is_patch(const struct snapshot_sink *sink)
     return patches(sink, sink->incoming_bytes, snapshot_total_bytes(&sink->head.metadata));
 }
 
+/* The sender has announced added_bytes of pages, for a snapshot of total_bytes. Returns ERR_NOSPC if
+ * the disk has no room to receive and install them. */
 static int plan_take(const struct snapshot_sink *sink, uint64_t added_bytes, uint64_t total_bytes,
                      struct err_text *why)
 {
@@ -404,6 +407,8 @@ int snapshot_sink_chunk(struct snapshot_sink *sink, struct slice chunk, bool *co
     return 0;
 }
 
+/* Makes the sink describe set i of the stored snapshot, with received pages where they have the stored
+ * checksum. Returns false if a page is intact in neither place. */
 static bool set_revert(struct snapshot_sink *sink, unsigned i)
 {
     struct snapshot_store *store = sink->store;

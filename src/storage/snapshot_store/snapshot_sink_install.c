@@ -12,11 +12,12 @@ enum { LOCKS_AT = 0x40000000, LOCK_BYTES = 512 };
 static int page_get(struct snapshot_sink *sink, unsigned i, uint32_t number)
 {
     uint8_t have = sink->got[i].have[number - 1];
-    bool read =
-        have == SNAPSHOT_INCOMING
-            ? snapshot_incoming_read(sink, i, number)
-            : have == SNAPSHOT_IN_STORE &&
-                  snapshot_page_salvage(sink->store, (enum snapshot_set)i, number, sink->page);
+    bool read = false;
+
+    if (have == SNAPSHOT_INCOMING)
+        read = snapshot_incoming_read(sink, i, number);
+    else if (have == SNAPSHOT_IN_STORE)
+        read = snapshot_page_salvage(sink->store, (enum snapshot_set)i, number, sink->page);
 
     return read && crc32c(0, sink->page, sink->got[i].page_bytes) == sink->set[i].sums[number - 1]
                ? 0

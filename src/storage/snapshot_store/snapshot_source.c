@@ -25,10 +25,10 @@ enum { OMITTED_MAX = 1024 };
 
 struct snapshot_source {
     struct list link;
-    struct snapshot_store *store; /* NULL: the stored snapshot was replaced */
-    uint8_t *wanted[SNAPSHOT_SET_COUNT];
-    uint32_t count[SNAPSHOT_SET_COUNT];
-    uint64_t left, total;
+    struct snapshot_store *store;        /* NULL: the stored snapshot was replaced */
+    uint8_t *wanted[SNAPSHOT_SET_COUNT]; /* by page, from 0; 1: it still has to be sent */
+    uint32_t count[SNAPSHOT_SET_COUNT];  /* pages of each set */
+    uint64_t left, total;                /* wanted pages; all pages */
     uint64_t overwritten_bytes; /* of wanted pages for which the receiver has allocated space */
     uint32_t may_omit;          /* further damaged pages */
     uint64_t sent;              /* pages sent, including repeated ones */
@@ -217,14 +217,16 @@ static int page_put(struct snapshot_source *s, struct buf *out, uint32_t *chain,
         return out->failed;
     s->wanted[s->set][s->number] = 0;
     s->left--;
-    if (s->may_omit && !snapshot_page_salvage(s->store, (enum snapshot_set)s->set, s->number + 1,
-                                              at + SNAPSHOT_FRAME_HEAD))
-        return --s->may_omit ? 0 : err_set(why, ERR_CORRUPT, "too many pages are damaged");
-    int rc = s->may_omit ? 0
-                         : snapshot_page_read(s->store, (enum snapshot_set)s->set, s->number + 1,
-                                              at + SNAPSHOT_FRAME_HEAD, why);
-    if (rc)
-        return rc;
+    const enum snapshot_set set = (enum snapshot_set)s->set;
+    uint8_t *page = at + SNAPSHOT_FRAME_HEAD;
+    if (s->may_omit == 0) {
+        const int rc = snapshot_page_read(s->store, set, s->number + 1, page, why);
+        if (rc)
+            return rc;
+    } else if (!snapshot_page_salvage(s->store, set, s->number + 1, page)) {
+        s->may_omit--;
+        return s->may_omit > 0 ? 0 : err_set(why, ERR_CORRUPT, "too many pages are damaged");
+    }
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_PAGE,
                                .set = (enum snapshot_set)s->set,
                                .length = bytes,

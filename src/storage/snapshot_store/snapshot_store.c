@@ -176,6 +176,8 @@ static int main_verify(struct snapshot_store *store, struct err_text *why)
                              page.text);
 }
 
+/* If the attributes of the live file differ from the record, verifies its pages and records the new
+ * attributes. verified: the caller has already verified the pages. */
 static int main_trust(struct snapshot_store *store, bool verified, struct err_text *why)
 {
     if (!store->live || store->now.number == 0 || snapshot_main_is_known(store))
@@ -233,14 +235,17 @@ static int place_check(struct snapshot_store *store, struct err_text *why)
 
     if (!store->keeps || env_file_stat(store->env, store->main_path, &placed) != 0)
         return 0;
-    if (snapshot_own_is_there(store, store->now.number ? store->now.generation : 1, &own))
-        return store->live && own.inode != placed.inode && !snapshot_main_is_known(store)
-                   ? snapshot_file_keep(store->env, store->main_path, why)
-                   : 0;
+    const uint64_t generation = store->now.number ? store->now.generation : 1;
+    if (snapshot_own_is_there(store, generation, &own)) {
+        const bool will_be_replaced = store->live && own.inode != placed.inode;
+        if (will_be_replaced && !snapshot_main_is_known(store))
+            return snapshot_file_keep(store->env, store->main_path, why);
+        return 0;
+    }
     if (store->live || store->now.number == 0 || store->update.phase == SNAPSHOT_SEALED ||
         snapshot_main_is_known(store))
         return 0;
-    store->live = true;
+    store->live = true; /* only for the verification, which then reads the file at main_path */
     int rc = snapshot_present_open(store, store->now.generation, false);
     if (rc)
         rc = err_set(why, rc == ERR_NOT_FOUND ? ERR_CORRUPT : rc, "%s: cannot be recovered: %s",
@@ -393,5 +398,3 @@ const struct snapshot_metadata *snapshot_store_now(const struct snapshot_store *
 {
     return &store->now.metadata;
 }
-
-/* ---- pages ----------------------------------------------------------------------------------- */

@@ -74,8 +74,10 @@ static int wal_restart(struct db *d, struct db_files *f, int wait_ms)
 
     ASSERT(!d->series.on);
     db_sparse_free_frames(f);
-    int rc =
-        f->live || f->wal.in_snapshot || bytes < d->config.wal_limit_bytes ? 0 : frames_copy(d, f);
+    const bool may_copy = !f->live && !f->wal.in_snapshot;
+    int rc = 0;
+    if (may_copy && bytes >= d->config.wal_limit_bytes)
+        rc = frames_copy(d, f);
     for (int waited = 0; rc == 0 && !done && waited <= wait_ms; waited++) {
         if (waited > 0)
             (void)env_job_sleep(d->env, ENV_MS_NS, NULL);

@@ -85,7 +85,8 @@ static int file_check(struct db *d, unsigned set, const struct db_replicated *st
     uint64_t lost;
 
     ASSERT(s->added <= s->last);
-    added -= base.page_count < DB_LOCK_PAGE && count >= DB_LOCK_PAGE;
+    if (base.page_count < DB_LOCK_PAGE && count >= DB_LOCK_PAGE)
+        added--; /* no entry contains the lock page */
     int rc = db_wal_share_after(f, base, d->view.state.files[set].sum, count, &lost);
     if (rc)
         return rc;

@@ -176,9 +176,12 @@ static int header_follow(struct walk *w)
 
     w->usable = DB_PAGE_BYTES - (size_t)w->page[RESERVED_BYTES_AT];
     first_bytes_note(w, 1, FILE_HEADER_BYTES);
-    for (uint64_t map = 2; get_be32(w->page + FILE_AUTO_VACUUM_AT) && map < w->page_count;
-         map += w->usable / 5 + 1)
-        first_bytes_note(w, (uint32_t)map + (map == DB_LOCK_PAGE), w->usable);
+    const bool has_pointer_maps = get_be32(w->page + FILE_AUTO_VACUUM_AT) != 0;
+    const size_t pages_per_map = w->usable / 5;
+    for (uint64_t map = 2; has_pointer_maps && map < w->page_count; map += pages_per_map + 1) {
+        const uint64_t number = map == DB_LOCK_PAGE ? map + 1 : map;
+        first_bytes_note(w, (uint32_t)number, w->usable);
+    }
     uint32_t trunk = get_be32(w->page + FREELIST_AT);
     for (uint32_t count = 0; rc == 0 && exists(w, trunk) && count < w->page_count; count++) {
         rc = page_read(w, trunk, w->page, 8);

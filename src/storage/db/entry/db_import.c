@@ -116,8 +116,10 @@ void db_import_close(struct db_import_file *i)
 /* Returns the ERR_* of a failure of files or memory. Every other error is a fault of the file. */
 static int import_result(int rc)
 {
-    if (rc == 0 || db_exec_context()->machine_rc)
-        return rc == 0 ? 0 : db_exec_context()->machine_rc;
+    if (rc == 0)
+        return 0;
+    if (db_exec_context()->machine_rc)
+        return db_exec_context()->machine_rc;
     return rc == ERR_NOMEM ? rc : ERR_INVALID;
 }
 
@@ -139,7 +141,8 @@ static void compute_nothing(sqlite3_context *c, int argc, sqlite3_value **argv)
     sqlite3_result_int(c, 0);
 }
 
-/* Returns false unless the error is about a missing collation or function. */
+/* Defines a collation or function without effect in place of the one that the error names. Returns false
+ * for any other error. SQLite reports a missing function, and its name, only in this text. */
 static bool substitute_add(sqlite3 *conn, const char *error)
 {
     static const char start[] = "unknown function: ";

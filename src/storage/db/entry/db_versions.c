@@ -232,7 +232,8 @@ static uint32_t changed_next(struct db_versions *v, uint64_t after, uint32_t num
         const bool all = after == 0 || after < v->from;
         for (uint32_t i = 0; !found && number < end && i < STEP_PAGES; i++) {
             found = number != DB_LOCK_PAGE && (all || may_have_changed(v, number, after));
-            number += !found;
+            if (!found)
+                number++;
         }
         sqlite3_mutex_leave(v->mutex);
     }
@@ -243,10 +244,14 @@ static uint32_t changed_next(struct db_versions *v, uint64_t after, uint32_t num
 static void changes_search(struct db_versions *v, uint64_t after, uint32_t page_count,
                            struct buf *out)
 {
-    for (uint32_t number = 1;
-         !out->failed && (number = changed_next(v, after, number, page_count + 1)) <= page_count;
-         number++)
+    const uint32_t end = page_count + 1;
+
+    for (uint32_t number = 1; !out->failed; number++) {
+        number = changed_next(v, after, number, end);
+        if (number == end)
+            return;
         db_append_u32(out, number);
+    }
 }
 
 int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct wire_version *now,
@@ -296,6 +301,26 @@ int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct
 
 enum source { SOURCE_FILE, SOURCE_RING, SOURCE_NONE };
 
+/* The first change of the page after that version has kept its content in the ring. Without such a
+ * change, the file still has that content. The caller holds the mutex. */
+static enum source ring_find(struct db_versions *v, uint64_t index, uint32_t number, uint8_t *page)
+{
+    ring_verify(v, index);
+    if (index < v->floor || index < v->from)
+        return SOURCE_NONE;
+    for (uint32_t i = ring_after(v, index); i < v->count; i++) {
+        const struct db_former_page *former = ring_at(v, i);
+        if (former->number != number)
+            continue;
+        memcpy(page, former->bytes, DB_PAGE_BYTES);
+        if (crc32c(0, page, DB_PAGE_BYTES) == former->crc)
+            return SOURCE_RING;
+        ring_drop_damaged(v);
+        return SOURCE_NONE;
+    }
+    return SOURCE_FILE;
+}
+
 /* Returns where the page of that version is. RING: it was copied to `page`. */
 static enum source page_find(struct db_versions *v, uint64_t index, uint32_t number, uint8_t *page)
 {
@@ -304,19 +329,8 @@ static enum source page_find(struct db_versions *v, uint64_t index, uint32_t num
     if (index >= atomic_load(&v->published))
         return source;
     sqlite3_mutex_enter(v->mutex);
-    if (index < v->from || may_have_changed(v, number, index)) {
-        ring_verify(v, index);
-        source = index < v->floor || index < v->from ? SOURCE_NONE : SOURCE_FILE;
-        for (uint32_t i = ring_after(v, index); source == SOURCE_FILE && i < v->count; i++) {
-            if (ring_at(v, i)->number == number) {
-                memcpy(page, ring_at(v, i)->bytes, DB_PAGE_BYTES);
-                source = crc32c(0, page, DB_PAGE_BYTES) == ring_at(v, i)->crc ? SOURCE_RING
-                                                                              : SOURCE_NONE;
-                if (source == SOURCE_NONE)
-                    ring_drop_damaged(v);
-            }
-        }
-    }
+    if (index < v->from || may_have_changed(v, number, index))
+        source = ring_find(v, index, number, page);
     sqlite3_mutex_leave(v->mutex);
     return source;
 }

@@ -184,8 +184,10 @@ void db_load_staging_age(struct db *d, uint64_t index)
 {
     const struct db_load_staging_state *s = &d->stage.now;
 
-    if (db_load_is_vacuum(s) ? db_load_staging_is_abandoned(d)
-                             : s->id && index - s->touched > LIMIT_LOAD_IDLE_ENTRIES)
+    const bool is_clients_load = s->id != 0 && !db_load_is_vacuum(s);
+    const bool is_idle = index - s->touched > LIMIT_LOAD_IDLE_ENTRIES;
+
+    if ((is_clients_load && is_idle) || db_load_staging_is_abandoned(d))
         db_load_staging_drop(d);
 }
 
@@ -211,9 +213,13 @@ static int chunk_write(struct db *d, const struct wire_load *chunk)
     struct slice rest = chunk->bytes;
     uint32_t digest = s->now.digest;
 
+    /* Each bit stands for a page; 1: it consists of zeros, and chunk->bytes omits it. */
     for (uint64_t zero = chunk->zero_pages; zero || rest.len > 0; zero >>= 1) {
-        const struct slice next =
-            slice_of(zero & 1 ? zeros : rest.data, zero ? DB_PAGE_BYTES : rest.len);
+        struct slice next = rest; /* after the last omitted page, all at once */
+        if (zero & 1)
+            next = slice_of(zeros, DB_PAGE_BYTES);
+        else if (zero != 0)
+            next = slice_of(rest.data, DB_PAGE_BYTES);
         int rc = part_write(d, &s->newest, next.data, next.len);
         if (rc) {
             s->newest.to = s->now.bytes;
@@ -233,7 +239,8 @@ int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t in
 {
     struct db_load_staging_state *s = &d->stage.now;
 
-    /* Its sender did not learn the outcome. The digest of the file covers the stored bytes. */
+    /* A sender that did not learn the outcome repeats its chunk. The bytes need no comparison,
+     * because the digest of the file covers the stored ones. */
     *refused = NULL;
     if (s->id == chunk->id && chunk->at > 0 && chunk->at < s->bytes)
         return 0;

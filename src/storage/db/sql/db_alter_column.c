@@ -54,9 +54,10 @@ static char *create_make(struct db_steps *s, struct slice definition)
     if (old &&
         db_steps_run(s, "SELECT 1 FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE"))
         create = create_edit(s, old, definition);
-    if (!create)
-        db_steps_refuse(s,
-                        old ? "no such column: " : "no such table: ", old ? s->column : s->table);
+    if (!old)
+        db_steps_refuse(s, "no such table: ", s->table);
+    else if (!create)
+        db_steps_refuse(s, "no such column: ", s->column);
     sqlite3_free(old);
     return create;
 }

@@ -24,7 +24,8 @@ struct check {
     struct object *pending; /* their references were not followed yet */
 };
 
-/* name: transferred; may be NULL. */
+/* Marks the objects with this name as reached, and queues the views among them for search().
+ * name: transferred; may be NULL. */
 static void reach(struct check *c, char *name)
 {
     size_t at = 0;
@@ -73,11 +74,17 @@ static void view_follow(struct check *c, const char *sql)
         const bool follows_schema = was_table && sql_token_is(t, ".");
         if (is_table)
             reach(c, db_name_of(t));
-        depth += opens;
-        depth -= depth > 0 && sql_token_is(t, ")");
+        if (opens)
+            depth++;
+        else if (depth > 0 && sql_token_is(t, ")"))
+            depth--;
         bool *from = &in_from[depth < DEPTH_MAX ? depth : DEPTH_MAX];
-        *from = depth >= DEPTH_MAX || sql_token_is(t, "FROM") ||
-                (opens ? is_table : *from && !ends_from_clause(t));
+        if (depth >= DEPTH_MAX || sql_token_is(t, "FROM"))
+            *from = true;
+        else if (opens) /* parentheses in the place of a table can contain a list of tables */
+            *from = is_table;
+        else if (ends_from_clause(t))
+            *from = false;
         was_table = is_table;
         is_table = sql_token_is(t, "FROM") || sql_token_is(t, "JOIN") || follows_schema ||
                    (*from && (opens || sql_token_is(t, ",")));

@@ -58,11 +58,12 @@ static struct slice term_take(sqlite3_stmt *index, struct sql_tokens *t)
 
 static void key_put(sqlite3_str *out, sqlite3_stmt *column, struct slice term, const char *rowid)
 {
+    enum { CID_EXPRESSION = -2, CID_ROWID = -1 }; /* of PRAGMA index_xinfo */
     const int cid = sqlite3_column_int(column, 0);
 
-    if (cid == -2)
+    if (cid == CID_EXPRESSION)
         sqlite3_str_appendf(out, "(%.*s)", (int)term.len, (const char *)term.data);
-    else if (cid == -1)
+    else if (cid == CID_ROWID)
         sqlite3_str_appendall(out, rowid);
     else
         sqlite3_str_appendf(out, "\"%w\"", text_of(column, 1));
@@ -70,7 +71,9 @@ static void key_put(sqlite3_str *out, sqlite3_stmt *column, struct slice term, c
 
 static void field_put(struct buf *out, const char *text)
 {
-    (void)buf_append(out, text ? text : "", (text ? strlen(text) : 0) + 1);
+    if (!text)
+        text = "";
+    (void)buf_append(out, text, strlen(text) + 1);
 }
 
 static void index_put(sqlite3_stmt *index, sqlite3_stmt *columns, struct buf *out)
@@ -155,7 +158,9 @@ static enum verdict rows_compare(sqlite3_stmt *keys, sqlite3_stmt *lookup, int s
     while (verdict == AGREES && sqlite3_step(keys) == SQLITE_ROW) {
         for (int i = 1; i < sqlite3_column_count(keys); i++)
             (void)sqlite3_bind_value(lookup, i, sqlite3_column_value(keys, i));
-        if (sqlite3_step(lookup) == (sqlite3_column_int(keys, 0) ? SQLITE_DONE : SQLITE_ROW))
+        const bool needs_entry = sqlite3_column_int(keys, 0) != 0;
+        const int step = sqlite3_step(lookup);
+        if ((needs_entry && step == SQLITE_DONE) || (!needs_entry && step == SQLITE_ROW))
             verdict = DIFFERS;
         else if (steps_max && sqlite3_stmt_status(lookup, SQLITE_STMTSTATUS_VM_STEP, 1) > steps_max)
             verdict = INTERRUPTED;

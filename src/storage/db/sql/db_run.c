@@ -527,7 +527,37 @@ static bool alter_column(const struct db_run *r, struct slice *rest, struct db_s
     if (rc)
         return fail(r, false, rc, rc == SQLITE_INTERRUPT ? r->timeout_text : why.text);
     rc = prepare_substitute(r, out);
-    return rc == SQLITE_OK || db_context_failed(db_machine_code(rc)) == 0;
+    if (rc != SQLITE_OK)
+        (void)db_context_failed(db_machine_code(rc));
+    return rc == SQLITE_OK;
+}
+
+/* For a change that is only described: prepares another change, because all have the same description.
+ * SQLite would execute a PRAGMA while it prepares it, and a read connection would refuse it. */
+static bool any_change_prepare(const struct db_run *r, struct db_stmt **out)
+{
+    struct slice ignored;
+
+    if (prepare_plain(r, slice_str("DROP TRIGGER IF EXISTS \"\""), out, &ignored) == SQLITE_OK)
+        return true;
+    return fail(r, true, SQLITE_ERROR, sqlite3_errmsg(r->conn));
+}
+
+/* Returns false if the VACUUM is refused, which the sink is told, or if the machine has failed. */
+static bool vacuum_check(const struct db_run *r, struct slice sql)
+{
+    struct err_text why;
+
+    /* SQLite calls the authorizer only after it has computed the file name, which can be a query
+     * that never ends. */
+    if (has_into(sql))
+        return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
+    /* VACUUM copies the keys of an index, but sorts them again unless their order is binary. */
+    if (db_index_guard(r->conn, DB_COLLATED_INDEXES_SQL, NULL, "VACUUM", &why) == 0)
+        return true;
+    if (db_exec_context()->machine_rc)
+        return false;
+    return fail(r, false, SQLITE_ERROR, why.text);
 }
 
 /* Prepares the first statement of *rest, or takes it from the cache, and moves *rest after it.
@@ -541,9 +571,8 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
     db_exec_context()->running.sql = *rest;
     r->authorizer->vacuum = false;
     /* A lookup reads all of *rest, so it must not be repeated for each statement of a script. */
-    *out = r->dump || (r->at.ran && rest->len > DB_SHORT_TEXT_BYTES)
-               ? NULL
-               : db_stmts_find(r->stmts, *rest);
+    const bool is_script = r->dump || (r->at.ran && rest->len > DB_SHORT_TEXT_BYTES);
+    *out = is_script ? NULL : db_stmts_find(r->stmts, *rest);
     if (*out) {
         db_stmts_used(r->stmts, *out);
         *rest = tail;
@@ -553,26 +582,16 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         return fail(r, r->mode == DB_RUN_QUERY, SQLITE_INTERRUPT, r->timeout_text);
     /* Only a client that writes may reach the code that translates libSQL's statements. */
     const bool alters = db_alter_column_is(*rest), translated = alters || db_vector_index_is(*rest);
-    /* They have the description of any other change. SQLite would execute a PRAGMA while it
-     * prepares it, and a read connection would refuse it. */
     if (!executes && (translated || sql_begins_with(*rest, "VACUUM") || is_changing_pragma(*rest)))
-        return prepare_plain(r, slice_str("DROP TRIGGER IF EXISTS \"\""), out, &tail) ==
-                   SQLITE_OK ||
-               fail(r, true, SQLITE_ERROR, sqlite3_errmsg(r->conn));
+        return any_change_prepare(r, out);
     r->authorizer->vacuum = sql_begins_with(*rest, "VACUUM");
     if ((translated || r->authorizer->vacuum) && r->mode == DB_RUN_QUERY)
         return fail(r, true, SQLITE_READONLY, query_changes_text);
     if (alters)
         return alter_column(r, rest, out);
-    /* SQLite calls the authorizer only after it has computed the file name, which can be a query
-     * that never ends. */
-    if (r->authorizer->vacuum && has_into(*rest))
-        return fail(r, false, SQLITE_AUTH, "VACUUM INTO is not supported: use /db/backup?vacuum");
+    if (r->authorizer->vacuum && !vacuum_check(r, *rest))
+        return false;
     struct err_text why;
-    /* VACUUM copies the keys of an index, but sorts them again unless their order is binary. */
-    if (r->authorizer->vacuum &&
-        db_index_guard(r->conn, DB_COLLATED_INDEXES_SQL, NULL, "VACUUM", &why))
-        return !db_exec_context()->machine_rc && fail(r, false, SQLITE_ERROR, why.text);
     why.text[0] = '\0';
     const bool drops =
         r->rebuild_prefix && executes && r->mode != DB_RUN_QUERY && sql_begins_with(*rest, "DROP");
@@ -583,8 +602,10 @@ static bool take_statement(const struct db_run *r, struct slice *rest, struct db
         tail = *rest;
         (void)sql_split_next(&tail, &(struct slice){0});
         rc = prepare_substitute(r, out);
+    } else if (rc == SQLITE_OK && r->dump) {
+        rc = prepare_of_dump(r, *rest, out, &tail, &why);
     } else if (rc == SQLITE_OK) {
-        rc = (r->dump ? prepare_of_dump : prepare)(r, *rest, out, &tail, &why);
+        rc = prepare(r, *rest, out, &tail, &why);
     }
     if (db_exec_context()->machine_rc == 0 && rc == SQLITE_OK) {
         *rest = tail;
@@ -658,8 +679,10 @@ static bool run_on(struct db_run *r)
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
     int refused = ok && r->at.stmt->defines ? schemas_check(r) : 0;
-    if (refused) /* the whole write is taken back */
-        ok = db_context_failed(refused) == 0;
+    if (refused) { /* the whole write is taken back */
+        (void)db_context_failed(refused);
+        ok = false;
+    }
     return statement_over(r, ok);
 }
 

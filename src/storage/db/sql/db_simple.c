@@ -24,7 +24,7 @@ static struct slice text_of(sqlite3_stmt *s, int column)
     return slice_str(text_or((const char *)sqlite3_column_text(s, column), ""));
 }
 
-/* Views and generated columns both have the word AS. */
+/* A definition with the word AS counts as too large: it is a view, or has a generated column. */
 bool db_simple_read_schema(struct db_simple *out, sqlite3 *conn)
 {
     sqlite3_stmt *s = NULL;

@@ -126,8 +126,10 @@ bool db_fragment_is_complete(struct slice fragment)
 
 struct sql_token db_main_name_take(struct sql_tokens *t)
 {
-    (void)(sql_tokens_take(t, "main.") || sql_tokens_take(t, "\"main\".") ||
-           sql_tokens_take(t, "`main`.") || sql_tokens_take(t, "[main].") ||
-           sql_tokens_take(t, "'main'."));
+    static const char *const prefixes[] = {"main.", "\"main\".", "`main`.", "[main].", "'main'."};
+
+    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++)
+        if (sql_tokens_take(t, prefixes[i]))
+            break;
     return sql_tokens_next(t);
 }

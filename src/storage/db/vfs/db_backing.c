@@ -1,5 +1,6 @@
 /* db_backing.c — reads and writes the bytes of one SQLite file. The file is in memory (chunks that
- * are never moved), or an env file. The functions db_files_* share a file between threads: they use the disk without the mutex, through a copy of the struct.
+ * are never moved), or an env file. The functions db_files_* share a file between threads: they use
+ * the disk without the mutex, through a copy of the struct.
  *
  * db_config.tag is stored in reserved bytes of the header, which SQLite ignores. Only other
  * processes see it: reads return the bytes that were written. */
@@ -87,8 +88,13 @@ static int store_reserve(struct db_backing *s, uint64_t size)
     return 0;
 }
 
+/* Copies between `bytes` and a file in memory. out: from the file to `bytes`. */
 static void store_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t offset, bool out)
 {
+    if (s->sparse) {
+        db_sparse_copy(s, bytes, len, offset, out);
+        return;
+    }
     ASSERT(offset + len <= (uint64_t)s->chunk_count * STORE_CHUNK_BYTES);
     while (len) {
         size_t at = (size_t)(offset % STORE_CHUNK_BYTES);
@@ -104,6 +110,8 @@ static void store_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_
     }
 }
 
+/* Reads as the context of the thread demands. With cached_only, a read that needs the disk fails. With
+ * disk_waits, that counter is odd while such a read waits. */
 static int file_read(struct env_file *file, void *dst, size_t len, uint64_t offset, size_t *got)
 {
     struct db_exec_context *c = db_exec_context();
@@ -143,7 +151,7 @@ int db_backing_read(struct db_backing *s, void *dst, size_t len, uint64_t offset
     if (offset >= s->size)
         return 0;
     *got = s->size - offset < len ? (size_t)(s->size - offset) : len;
-    (s->sparse ? db_sparse_copy : store_copy)(s, dst, *got, offset, true);
+    store_copy(s, dst, *got, offset, true);
     return 0;
 }
 
@@ -161,7 +169,7 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
     if (rc)
         return rc;
     if (!s->file)
-        (s->sparse ? db_sparse_copy : store_copy)(s, (uint8_t *)(uintptr_t)src, len, offset, false);
+        store_copy(s, (uint8_t *)(uintptr_t)src, len, offset, false);
     if (offset + len > s->size)
         s->size = offset + len;
     return 0;
@@ -255,7 +263,8 @@ void db_files_remove(struct db_files *f, enum db_slot slot)
         (void)!env_file_remove(f->env, db_backing_path(f, &f->stores[slot], path));
 }
 
-/* Only a write at the end does it: one within the WAL belongs to a restart or a repair. */
+/* Returns true if sparse content must move to disk before a write that ends at this offset. A WAL moves
+ * only when it grows: a write within it belongs to a restart or a repair. */
 static bool needs_file(const struct db_files *f, enum db_slot slot, uint64_t end)
 {
     const struct db_backing *s = &f->stores[slot];
@@ -280,7 +289,8 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
         sqlite3_mutex_enter(f->mutex);
         rc = db_backing_read(s, bytes, STORE_CHUNK_BYTES, size, &got);
         sqlite3_mutex_leave(f->mutex);
-        rc = rc || got == 0 ? rc : env_file_write(file, bytes, got, size);
+        if (rc == 0 && got > 0)
+            rc = env_file_write(file, bytes, got, size);
     }
     mem_free(bytes);
     if (rc) {

@@ -12,6 +12,14 @@ enum {
     EXCESS_STEPS = 32, /* after each such part of the limit, the node can free memory again */
 };
 
+/* How many sixteenths of the node's limit the pages of all databases may fill. */
+enum {
+    FILL_WITHOUT_WAITING = 12, /* beyond that, committed data waits for room */
+    FILL_BY_GROWTH = 13,       /* for a write that extends the database */
+    FILL_BY_LARGE_WRITE = 16,  /* for one that does not */
+};
+
+/* Returns the larger of two sizes, rounded up to whole chunks. */
 static uint64_t whole_chunks(uint64_t a, uint64_t b)
 {
     return ((a > b ? a : b) + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES * STORE_CHUNK_BYTES;
@@ -28,7 +36,8 @@ static uint64_t bytes_with(struct db_files *f, uint32_t page_count, uint64_t wal
     return bytes;
 }
 
-/* max: for the pages of all databases. */
+/* Raises the counted size of this database to `bytes`. Returns false, and changes nothing, if the pages
+ * of all databases would then exceed max. A small database may use the whole budget. */
 static bool grow(struct db_memory *m, uint64_t bytes, uint64_t max)
 {
     ASSERT(bytes > m->bytes);
@@ -63,10 +72,10 @@ int db_memory_for_write(struct db_files *f, uint64_t wal_end)
         return 0;
     if (r->last_page > r->page_count) {
         const uint64_t for_others = m->has_share ? bytes / 3 : 0;
-        max = mem_budget_pages_max(m->budget, 13);
+        max = mem_budget_pages_max(m->budget, FILL_BY_GROWTH);
         max -= for_others < max ? for_others : max;
     } else if (wal_end > r->from + SMALL_WRITE_BYTES) {
-        max = mem_budget_pages_max(m->budget, 16);
+        max = mem_budget_pages_max(m->budget, FILL_BY_LARGE_WRITE);
     }
     if (grow(m, bytes, max))
         return 0;
@@ -93,7 +102,8 @@ void db_memory_await(struct db_files *f, uint32_t page_count, uint64_t wal_end)
 
     if (bytes <= m->bytes)
         return;
-    for (unsigned ms = 0; !grow(m, bytes, mem_budget_pages_max(m->budget, 12)); ms += POLL_MS) {
+    for (unsigned ms = 0; !grow(m, bytes, mem_budget_pages_max(m->budget, FILL_WITHOUT_WAITING));
+         ms += POLL_MS) {
         m->budget->wants_pages = true;
         if (bytes > m->excess_until && wait_ends(f, ms))
             m->excess_until = bytes + m->budget->limit / EXCESS_STEPS;

@@ -148,10 +148,12 @@ bool db_page_find(struct db *d, struct db_page_id page, void *dst)
     if (page.number == 0 || !f->stores[DB_SLOT_WAL].exists) /* closed by a load that failed */
         return false;
     sqlite3_mutex_enter(f->mutex);
-    for (uint32_t last = f->wal.sums.frame_count;
-         db_page_sums_find(&f->wal.sums, last, page.number, &frame, &crc) && frame &&
-         crc != page.crc;)
+    uint32_t last = f->wal.sums.frame_count; /* the search goes from newer to older versions */
+    while (db_page_sums_find(&f->wal.sums, last, page.number, &frame, &crc)) {
+        if (frame == 0 || crc == page.crc)
+            break;
         last = frame - 1;
+    }
     const struct db_page_place place = {frame ? DB_SLOT_WAL : DB_SLOT_MAIN,
                                         db_page_offset(page.number, frame), page.crc};
     return place_read_and_unlock(f, &place, dst) == 0;

@@ -89,7 +89,10 @@ bool db_work_must_stop(void)
         w->rc = ERR_CANCELED;
     else if (w->limit.deadline_ns && env_now_ns(w->env) >= w->limit.deadline_ns)
         w->rc = ERR_TIMEOUT;
-    return w->rc && db_context_failed(ERR_CANCELED);
+    if (w->rc == 0)
+        return false;
+    (void)db_context_failed(ERR_CANCELED);
+    return true;
 }
 
 int db_work_on_progress(void *unused)

@@ -187,14 +187,17 @@ static uint32_t sweep(struct db_files *f)
     uint32_t kept = 0;
 
     sqlite3_mutex_enter(f->mutex);
-    r->count = oldest_pin(f) ? r->count : 0;
+    if (!oldest_pin(f))
+        r->count = 0;
     for (uint32_t i = r->count; i-- > 0;) {
         const struct db_retained_page *p = &r->pages[i];
         if (p->number && p->check == check_of(p) && !pin_of(f, p))
             bucket_remove(r, i);
-        kept += p->number != 0;
-        r->count -= p->number == 0 && i + 1 == r->count;
-        if (i % SWEEP_STEP == SWEEP_STEP - 1) {
+        if (p->number != 0)
+            kept++;
+        else if (i + 1 == r->count)
+            r->count--;
+        if (i % SWEEP_STEP == SWEEP_STEP - 1) { /* lets waiting readers continue */
             sqlite3_mutex_leave(f->mutex);
             sqlite3_mutex_enter(f->mutex);
         }
@@ -243,7 +246,9 @@ static int version_store(struct db_files *f, struct db_retained_page version, co
     sqlite3_mutex_enter(f->mutex);
     const struct db_pin *oldest = oldest_pin(f);
     const bool at_limit = i >= r->pages_max || i >= db_temp_working_bytes(r->temp) / DB_PAGE_BYTES;
-    int rc = at_limit && (!oldest || i >= oldest->at.page_count) ? ERR_FULL : 0;
+    /* Despite the limit, there is room for one copy of each page of the oldest reader. */
+    const bool within_one_copy = oldest && i < oldest->at.page_count;
+    int rc = at_limit && !within_one_copy ? ERR_FULL : 0;
     if (rc == 0 && i == r->cap)
         rc = table_grow(r);
     sqlite3_mutex_leave(f->mutex);
@@ -258,7 +263,8 @@ static int version_store(struct db_files *f, struct db_retained_page version, co
     version.bucket = r->pages[i].bucket;
     version.check = check_of(&version);
     r->pages[i] = version;
-    r->count += i == r->count;
+    if (i == r->count)
+        r->count++;
     r->added++;
     bucket_add(r, i);
     sqlite3_mutex_leave(f->mutex);
@@ -286,6 +292,28 @@ static bool oldest_expire(struct db_files *f, const struct db_retained_page *ver
     return needed;
 }
 
+/* Stores a version. If there is no room, first frees the versions that no pin sees, and then expires
+ * pins until the version fits or is not needed any more. Returns the result of the last attempt. */
+static int version_store_making_room(struct db_files *f, const struct db_retained_page *version,
+                                     const uint8_t *page)
+{
+    for (bool has_swept = false;; has_swept = true) {
+        const int rc = version_store(f, *version, page);
+        if (rc == 0)
+            return 0;
+        bool needed = true;
+        if (has_swept)
+            needed = oldest_expire(f, version, true, rc);
+        const uint32_t slots = f->wal.retained.count;
+        const uint32_t freed = slots - sweep(f);
+        /* With so little room, nearly each further page would need a sweep of its own. */
+        if (needed && freed > 0 && freed < slots / SWEEP_STEP)
+            needed = oldest_expire(f, version, true, rc);
+        if (!needed)
+            return rc;
+    }
+}
+
 /* Keeps the version that the page has as of frame `last`, for the pins before state `until`. */
 static int version_retain(struct db_files *f, uint32_t number, uint32_t last, uint64_t until)
 {
@@ -304,14 +332,10 @@ static int version_retain(struct db_files *f, uint32_t number, uint32_t last, ui
     bool needed = number != DB_LOCK_PAGE && pin_of(f, &version);
     sqlite3_mutex_leave(f->mutex);
     int rc = needed ? db_pin_read(&before, number, page, &version.crc) : 0;
-    while (needed && rc)
+    while (needed && rc) /* the version is unreadable, so all pins that see it expire */
         needed = oldest_expire(f, &version, false, rc);
-    for (bool swept = false; needed && (rc = version_store(f, version, page)) != 0; swept = true) {
-        needed = !swept || oldest_expire(f, &version, true, rc);
-        const uint32_t full = r->count, freed = full - sweep(f);
-        if (needed && freed > 0 && freed < full / SWEEP_STEP) /* or each page would need a sweep */
-            needed = oldest_expire(f, &version, true, rc);
-    }
+    if (needed)
+        rc = version_store_making_room(f, &version, page);
     return rc == ERR_IO ? rc : 0;
 }
 

@@ -65,7 +65,8 @@ void db_sparse_truncate(struct db_backing *s, uint64_t size)
     s->size = size;
 }
 
-/* A snapshot may be copying a frame for a pin that has just ended (db_retained.c). */
+/* Frees nothing during a snapshot, which may be copying a frame for a pin that has just ended
+ * (db_retained.c). */
 void db_sparse_free_frames(struct db_files *f)
 {
     struct db_backing *s = &f->stores[DB_SLOT_WAL];
@@ -79,9 +80,12 @@ void db_sparse_free_frames(struct db_files *f)
         const uint64_t frames = LIST_ENTRY(l, struct db_pin, link)->at.frames;
         oldest = frames < oldest ? frames : oldest;
     }
-    for (w->freed = w->freed > w->dropped ? w->freed : w->dropped;
-         s->sparse && w->freed < oldest;) {
-        const uint32_t previous = db_link_get(w->sums.frames[++w->freed - w->dropped].previous);
+    if (w->freed < w->dropped)
+        w->freed = w->dropped;
+    /* Once every view contains a frame, no view needs the previous frame of the same page. */
+    while (s->sparse && w->freed < oldest) {
+        w->freed++;
+        const uint32_t previous = db_link_get(w->sums.frames[w->freed - w->dropped].previous);
         if (previous != 0)
             chunk_free(s, previous);
     }

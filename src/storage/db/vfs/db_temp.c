@@ -114,18 +114,19 @@ static int bytes_take(struct db_temp_file *f, uint64_t size)
         return 0;
     const uint64_t more = size - f->counted_bytes;
     const uint64_t own = atomic_fetch_add(&t->space->temp_bytes, more) + more;
+    const bool check_is_due = own % SHARE_CHECK_BYTES < more; /* it has passed a multiple of that */
     f->counted_bytes = size;
     if (own > db_temp_working_bytes(t))
         rc = db_temp_working_exceeded(t, "sorts and temporary tables", "use smaller or fewer ones");
-    else if (own % SHARE_CHECK_BYTES < more && atomic_load(&t->space->has_neighbors) &&
-             !disk_share_allows(t, own))
+    else if (check_is_due && atomic_load(&t->space->has_neighbors) && !disk_share_allows(t, own))
         rc = share_exceeded(t, "the free disk space");
     if (rc)
         bytes_release(f, size - more);
     return rc;
 }
 
-/* The file is counted also after an error. */
+/* Counts one more open file, also if it returns an error. Files beyond OWN_FILES come from a pool of the
+ * node; beside other databases, one database gets three quarters of what the others have left. */
 static int descriptor_take(struct db_temp *t)
 {
     const int count = (int)atomic_fetch_add(&t->file_count, 1) + 1;

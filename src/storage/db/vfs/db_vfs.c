@@ -70,9 +70,9 @@ static bool is_replicated(const struct db_file *f, enum db_slot slot)
     return f->files && f->files->wal.tip && f->store == &f->files->stores[slot];
 }
 
-/* SQLite also reads headers alone, which cannot be verified. Those of frames have checksums that
- * nothing uses. That of the main file is read again with the first page, but in the page size that
- * it states. So it gets only the right size. */
+/* Whole pages of a replicated file are verified. SQLite also reads parts, which cannot be. From a frame
+ * it only computes a checksum that nothing uses. From the header of the main file it only takes the
+ * page size, and then reads the whole first page; so it gets a header with nothing but that size. */
 static int bytes_read(struct db_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
 {
     if (!f->files)
@@ -113,9 +113,18 @@ static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offse
     return SQLITE_IOERR_SHORT_READ; /* not an error: SQLite reads past the end */
 }
 
-/* Changed pages are stored again in the log and in the journal of a snapshot, new ones also in its
- * page file. A write that extends the file must leave more, so that an equal write fits once rows
- * were deleted. */
+/* Returns the free disk space that the current writes need if their frames have wal_bytes. Changed
+ * pages are stored again in the log and in the journal of a snapshot, new ones also in its page file.
+ * A write that extends the file must leave more, so that an equal write fits once rows were deleted. */
+static uint64_t disk_bytes_needed(const struct db_wal_room *r, uint64_t wal_bytes)
+{
+    const uint64_t growth = (uint64_t)(r->last_page - r->page_count) * DB_PAGE_BYTES;
+    const uint64_t copied = r->copied_max && r->copied_max < wal_bytes ? r->copied_max : wal_bytes;
+    const uint64_t growth_reserve = 2 * growth < r->reserve_bytes ? 2 * growth : r->reserve_bytes;
+
+    return r->pending_bytes + 2 * copied + growth + r->reserve_bytes / 4 + growth_reserve;
+}
+
 int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
 {
     enum { CHECK_BYTES = 256 * 1024 };
@@ -143,11 +152,9 @@ int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page)
     if (end < r->checked + CHECK_BYTES || r->dir[0] == '\0')
         return 0;
     r->checked = end;
-    uint64_t growth = (uint64_t)(r->last_page - r->page_count) * DB_PAGE_BYTES;
-    uint64_t copied = r->copied_max && r->copied_max < bytes ? r->copied_max : bytes;
-    uint64_t needed = r->pending_bytes + 2 * copied + growth + r->reserve_bytes / 4 +
-                      (2 * growth < r->reserve_bytes ? 2 * growth : r->reserve_bytes);
-    return env_disk_free(s->env, r->dir, &free_bytes) == 0 && free_bytes < needed ? ERR_NOSPC : 0;
+    if (env_disk_free(s->env, r->dir, &free_bytes) != 0)
+        return 0; /* the write itself reports a full disk */
+    return free_bytes < disk_bytes_needed(r, bytes) ? ERR_NOSPC : 0;
 }
 
 static int bytes_write(struct db_file *f, const void *src, size_t len, uint64_t offset)

@@ -122,9 +122,10 @@ static int readers_check(const struct db_files *f)
     const bool valid = headers_are_valid(f->wal.readers);
 
     db_memory_barrier();
-    return valid || writes % 2 || writes != atomic_load(&f->wal.header_writes)
-               ? ERR_BUSY
-               : index_damaged(f, "the header");
+    const bool was_being_written = writes % 2 != 0 || writes != atomic_load(&f->wal.header_writes);
+    if (valid || was_being_written)
+        return ERR_BUSY;
+    return index_damaged(f, "the header");
 }
 
 static void read_marks_reset(struct wal_index_start *s)
@@ -248,27 +249,49 @@ int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struc
     return rc;
 }
 
-/* The result enters the log, so the checksums in the tables are verified: against their pages if
- * these are few, and otherwise all together against the checksum of the file. */
+/* Adds the shares of the pages after page_count to *share. Reading a page verifies its checksum. */
+static int share_from_pages(struct db_files *f, struct db_position at, uint32_t page_count,
+                            uint64_t *share)
+{
+    uint8_t page[DB_PAGE_BYTES];
+    int rc = 0;
+
+    for (uint32_t number = at.page_count; rc == 0 && number > page_count; number--) {
+        uint32_t crc = 0;
+        if (number != DB_LOCK_PAGE)
+            rc = db_wal_read(f, at, number, page, &crc);
+        *share += wire_page_share(number, crc);
+    }
+    return rc;
+}
+
+/* The same without reading: the shares of all pages must add up to file_sum. */
+static int share_from_tables(struct db_files *f, struct db_position at, uint64_t file_sum,
+                             uint32_t page_count, uint64_t *share)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t number = at.page_count; number > 0; number--) {
+        uint32_t frame, crc = 0;
+        (void)db_page_sums_find(&f->wal.sums, frame_of(f, at), number, &frame, &crc);
+        sum += wire_page_share(number, crc);
+        if (number > page_count)
+            *share += wire_page_share(number, crc);
+    }
+    return sum == file_sum ? 0 : db_page_sums_damaged(f);
+}
+
+/* The result enters the log, so the checksums in the tables are verified, in the cheaper way. */
 int db_wal_share_after(struct db_files *f, struct db_position at, uint64_t sum, uint32_t page_count,
                        uint64_t *share)
 {
     enum { LOOKUPS_PER_READ = 256 };
-    const bool reads = at.page_count <= (uint64_t)page_count + page_count / LOOKUPS_PER_READ;
-    uint8_t page[DB_PAGE_BYTES];
-    int rc = 0;
+    const bool removes_few = at.page_count <= (uint64_t)page_count + page_count / LOOKUPS_PER_READ;
 
     *share = 0;
-    for (uint32_t number = at.page_count; rc == 0 && number > (reads ? page_count : 0); number--) {
-        uint32_t frame, crc = 0;
-        if (!reads)
-            (void)db_page_sums_find(&f->wal.sums, frame_of(f, at), number, &frame, &crc);
-        else if (number != DB_LOCK_PAGE)
-            rc = db_wal_read(f, at, number, page, &crc);
-        sum -= wire_page_share(number, crc);
-        *share += number > page_count ? wire_page_share(number, crc) : 0;
-    }
-    return reads || sum == 0 ? rc : db_page_sums_damaged(f);
+    if (removes_few)
+        return share_from_pages(f, at, page_count, share);
+    return share_from_tables(f, at, sum, page_count, share);
 }
 
 static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint8_t *bytes)
@@ -317,6 +340,8 @@ static bool is_rolled_back(const struct db_files *f, uint32_t frame, uint32_t nu
                                          : frame_find(f, frame, number) == frame;
 }
 
+/* Reads a page for the writer from the frame that SQLite has chosen, or from the main file if frame is
+ * 0. The page must have the checksum of its newest version that was not rolled back. */
 static int writer_read(struct db_files *f, uint32_t number, uint32_t frame, uint8_t *page)
 {
     uint32_t last = f->wal.sums.frame_count, version = last, crc;
@@ -465,18 +490,20 @@ static void writer_transaction_ended(struct db_files *f)
  * lose frames, and only damage makes the writer try them. */
 int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags)
 {
-    if ((flags & SQLITE_SHM_LOCK) && offset == DB_SHM_LOCK_CHECKPOINT && n == 1)
-        return ERR_BUSY;
-    /* Before the first frame of the WAL, SQLite changes its read lock until the header matches. */
-    if ((flags & SQLITE_SHM_LOCK) && offset > DB_SHM_LOCK_READ &&
-        !header_is_valid(start_of(f->wal.tip)->header))
+    if (!(flags & SQLITE_SHM_LOCK)) {
+        if (offset == DB_SHM_LOCK_WRITE)
+            writer_transaction_ended(f);
+        return 0;
+    }
+    if (n > 1)
         return index_damaged(f, "the writer's header");
-    if (flags & SQLITE_SHM_LOCK)
-        return n > 1 || (offset == DB_SHM_LOCK_WRITE && !headers_are_valid(f->wal.tip))
-                   ? index_damaged(f, "the writer's header")
-                   : 0;
-    if (offset == DB_SHM_LOCK_WRITE)
-        writer_transaction_ended(f);
+    if (offset == DB_SHM_LOCK_CHECKPOINT)
+        return ERR_BUSY;
+    if (offset == DB_SHM_LOCK_WRITE && !headers_are_valid(f->wal.tip))
+        return index_damaged(f, "the writer's header");
+    /* Before the first frame of the WAL, SQLite changes its read lock until the header matches. */
+    if (offset > DB_SHM_LOCK_READ && !header_is_valid(start_of(f->wal.tip)->header))
+        return index_damaged(f, "the writer's header");
     return 0;
 }
 
@@ -593,8 +620,9 @@ int db_wal_checkpoint_begin(struct db_files *f, struct db_position to)
 
     if (frame == 0)
         return 0;
-    return !f->shared.on || other_readers_are_after(f, frame) ? db_retained_advance(f, to)
-                                                              : ERR_BUSY;
+    if (f->shared.on && !other_readers_are_after(f, frame))
+        return ERR_BUSY;
+    return db_retained_advance(f, to);
 }
 
 int db_wal_checkpoint_end(struct db_files *f, struct db_position to)

@@ -72,16 +72,29 @@ static bool has_deferred_keys(struct db *d, const struct db_write *req)
     return writer->deferred_keys != DB_DEFERRED_NONE;
 }
 
-static bool may_join(struct db *d, const struct db_write *req, const struct wire_cmd *cmd,
-                     bool together)
+/* Returns true if the idempotency keys or the captured rows of the entry have reached their limit. */
+static bool extras_are_full(struct db *d)
 {
     bool failed = false;
 
-    return d->writer.conn && req->payload.len <= JOIN_BYTES_MAX &&
-           !(cmd->flags & WIRE_CMD_IF_INDEX) && buf_len(&d->writer.keys) < EXTRAS_BYTES_MAX &&
-           (!d->capture || db_capture_events(d->capture, &failed).len < EXTRAS_BYTES_MAX) &&
-           (cmd->idempotency_key.len == 0 || !db_idempotency_is_pending(d, cmd->idempotency_key)) &&
-           effect_of(d, cmd) == EFFECT_ROWS && !(together && has_deferred_keys(d, req));
+    if (buf_len(&d->writer.keys) >= EXTRAS_BYTES_MAX)
+        return true;
+    return d->capture && db_capture_events(d->capture, &failed).len >= EXTRAS_BYTES_MAX;
+}
+
+/* Returns true if a write may share the entry of those that the batch has already executed. */
+static bool may_join(struct db *d, const struct db_write *req, const struct wire_cmd *cmd,
+                     bool together)
+{
+    if (!d->writer.conn || req->payload.len > JOIN_BYTES_MAX || extras_are_full(d))
+        return false;
+    if (cmd->flags & WIRE_CMD_IF_INDEX) /* the earlier writes have no index yet */
+        return false;
+    if (cmd->idempotency_key.len > 0 && db_idempotency_is_pending(d, cmd->idempotency_key))
+        return false;
+    if (effect_of(d, cmd) != EFFECT_ROWS)
+        return false;
+    return !together || !has_deferred_keys(d, req);
 }
 
 /* ---- the commands of the entry --------------------------------------------------------------- */
@@ -208,7 +221,7 @@ static bool schema_must_be_freed(const struct db *d)
 
 /* ---- waiting requests ------------------------------------------------------------------------ */
 
-struct group {
+struct attempt { /* to execute the writes of a batch */
     struct db_batch *batch;
     uint32_t count; /* that may be tried */
     bool together;
@@ -222,20 +235,20 @@ static void cmd_open(const struct db_write *req, struct wire_cmd *cmd)
 
 /* Executes writes until one does not join, fails (the result) or is stopped. b->done is their
  * number without that one. */
-static int writes_run(struct db *d, const struct group *g, bool *stopped)
+static int writes_run(struct db *d, const struct attempt *a, bool *stopped)
 {
-    struct db_batch *b = g->batch;
+    struct db_batch *b = a->batch;
     uint64_t until_ns = env_now_ns(d->env) + JOIN_NS;
     struct wire_cmd cmd;
     int rc = 0;
 
-    ASSERT(g->together == db_writer_in_transaction(&d->writer));
+    ASSERT(a->together == db_writer_in_transaction(&d->writer));
     *stopped = false;
-    for (b->done = 0; b->done < g->count; b->done++) {
+    for (b->done = 0; b->done < a->count; b->done++) {
         struct db_write *req = &b->writes[b->done];
         struct db_limit limit = req->limit;
         cmd_open(req, &cmd);
-        if (b->done > 0 && (env_now_ns(d->env) >= until_ns || !may_join(d, req, &cmd, g->together)))
+        if (b->done > 0 && (env_now_ns(d->env) >= until_ns || !may_join(d, req, &cmd, a->together)))
             break;
         if (b->done > 0 && (limit.deadline_ns == 0 || limit.deadline_ns > until_ns + JOIN_NS))
             limit.deadline_ns = until_ns + JOIN_NS;
@@ -244,7 +257,7 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
         if (db_limit_reached(d))
             rc = d->writer.limit_rc;
         else
-            rc = db_request_run(d, req, &cmd, g->together ? DB_IN_GROUP : DB_ALONE, stopped);
+            rc = db_request_run(d, req, &cmd, a->together ? DB_TOGETHER : DB_ALONE, stopped);
         db_limit_set(d, NULL);
         if (rc || *stopped)
             break;
@@ -253,20 +266,22 @@ static int writes_run(struct db *d, const struct group *g, bool *stopped)
     return rc;
 }
 
-static int group_try(struct db *d, const struct group *g, bool *stopped)
+/* Like writes_run, but also begins and commits their transaction. A COMMIT that fails counts as a
+ * failure of the last write. */
+static int attempt_run(struct db *d, const struct attempt *a, bool *stopped)
 {
     int refused = SQLITE_OK;
 
-    ASSERT(g->count >= 1 && g->count <= g->batch->count);
-    int rc = g->together ? db_control(d, DB_BEGIN, NULL) : 0;
+    ASSERT(a->count >= 1 && a->count <= a->batch->count);
+    int rc = a->together ? db_control(d, DB_BEGIN, NULL) : 0;
     if (rc == 0)
-        rc = writes_run(d, g, stopped);
-    if (rc || *stopped || !g->together)
+        rc = writes_run(d, a, stopped);
+    if (rc || *stopped || !a->together)
         return rc;
     rc = db_control(d, DB_COMMIT, &refused);
     *stopped = refused != SQLITE_OK;
     if (rc || *stopped)
-        g->batch->done--;
+        a->batch->done--;
     return rc;
 }
 
@@ -304,6 +319,28 @@ static bool file_is_large_and_new(const struct db *d)
            tip.frames - d->writer.base.at[DB_SET_MAIN].frames > tip.page_count / 2;
 }
 
+/* Returns true if `count` writes should first be tried in one transaction. first, effect: of the first
+ * one. That also saves commits for a single write that may have several statements. */
+static bool begins_together(struct db *d, const struct db_batch *b, uint32_t count,
+                            const struct wire_cmd *first, enum effect effect)
+{
+    const bool is_transaction =
+        (first->flags & WIRE_CMD_TRANSACTION) && !(first->flags & WIRE_CMD_LOAD_TEXT);
+    const bool is_short_change_of_rows = effect == EFFECT_ROWS && first->statement_count <= 1 &&
+                                         first->body.len <= DB_SHORT_TEXT_BYTES;
+
+    if (effect == EFFECT_CONNECTION)
+        return false;
+    /* It would become a savepoint, and a COMMIT after its rollback can change the file's header. */
+    if (count == 1 && is_transaction)
+        return false;
+    if (count == 1 && is_short_change_of_rows)
+        return false;
+    return !has_deferred_keys(d, b->writes);
+}
+
+/* Executes the first b->done writes of the batch. If a later one fails or is stopped, all are taken
+ * back, and the next attempt has fewer writes or runs them singly. */
 static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
 {
     struct db_undo before;
@@ -315,29 +352,23 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     int refused = effect == EFFECT_ROWS ? 0 : schema_change_begin(d, first, why);
     if (refused)
         return refused;
-    struct group g = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};
+    struct attempt a = {.batch = b, .count = effect == EFFECT_ROWS ? b->count : 1};
     if (d->files.wal.room.pages_max > b->pages_max)
-        g.count = 1; /* no other write gets the extra pages of a deletion */
-    /* The COMMIT after a rollback to a savepoint can change the header of the file. */
-    bool own_transaction =
-        g.count == 1 && (first.flags & WIRE_CMD_TRANSACTION) && !(first.flags & WIRE_CMD_LOAD_TEXT);
-    g.together = effect != EFFECT_CONNECTION && !own_transaction &&
-                 (g.count > 1 || effect == EFFECT_SCHEMA || first.statement_count > 1 ||
-                  first.body.len > DB_SHORT_TEXT_BYTES) &&
-                 !has_deferred_keys(d, b->writes);
+        a.count = 1; /* no other write gets the extra pages of a deletion */
+    a.together = begins_together(d, b, a.count, &first, effect);
     d->writer.maintenance = (first.flags & WIRE_CMD_MAINTENANCE) != 0;
     d->writer.file.on = effect == EFFECT_CONNECTION && file_prepare(d, first);
     db_undo_save(d, &before);
     for (;;) {
         bool stopped = false;
-        int rc = group_try(d, &g, &stopped);
-        if (rc == 0 && !stopped && effect != EFFECT_ROWS) {
-            rc = schema_growth_check(d, first, why);
-            b->done -= rc != 0;
-        }
-        if (rc == 0 && !stopped && d->capture) {
-            rc = db_capture_room_check(d, db_limit_wal_end(d));
-            b->done -= rc != 0;
+        int rc = attempt_run(d, &a, &stopped);
+        if (rc == 0 && !stopped) {
+            if (effect != EFFECT_ROWS)
+                rc = schema_growth_check(d, first, why);
+            if (rc == 0 && d->capture)
+                rc = db_capture_room_check(d, db_limit_wal_end(d));
+            if (rc)
+                b->done--; /* it counts as a failure of the last write */
         }
         d->batches++;
         d->writer.shared = b->done > 1;
@@ -351,9 +382,9 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
         d->batches_redone++;
         for (uint32_t i = 0; i <= b->done; i++)
             b->writes[i].sink->ops->reset(b->writes[i].sink);
-        g.count = rc ? b->done : b->done + 1;
-        /* The size limit fails the COMMIT, which does not tell the write that has the blame. */
-        g.together = g.together && rc != 0 && !d->files.wal.room.exceeded;
+        a.count = rc ? b->done : b->done + 1;
+        /* The size limit fails the COMMIT, which does not show which write has exceeded it. */
+        a.together = a.together && rc != 0 && !d->files.wal.room.exceeded;
         b->done = 0;
         rc = db_writer_open(d, why);
         if (rc)

@@ -60,7 +60,11 @@ static void last_integer_add(const uint8_t *page, size_t at, size_t end, struct 
     if (type == 0 || type == TYPE_REAL || type > TYPE_ONE || at + sizes[type] > end)
         return;
     at = end - sizes[type];
-    uint64_t value = at < end && page[at] >= 0x80 ? UINT64_MAX : type == TYPE_ONE;
+    uint64_t value = 0;
+    if (type == TYPE_ONE) /* the constant 1, which has no bytes */
+        value = 1;
+    else if (at < end && page[at] >= 0x80) /* negative: extends the sign */
+        value = UINT64_MAX;
     for (; at < end; at++)
         value = value << 8 | page[at];
     put_u64(rowid, value);
@@ -140,9 +144,16 @@ int db_btree_schema_pages(struct db *d, struct slice roots, struct buf *out)
     buf_init(&overflows, LIMIT_ENTRY_BYTES);
     number_add(out, 1);
     (void)buf_append_slice(out, roots);
-    for (; next < buf_len(out) && (rc = listed_read(d, out, next, page)) == 0; next += 4) {
-        const size_t head = next == 0 ? FILE_HEADER_BYTES : 0;
-        usable -= next == 0 ? page[RESERVED_BYTES_AT] : 0;
+    /* `out` is also the queue of the pages to visit: first those of the b-trees, then overflow pages. */
+    for (; next < buf_len(out); next += 4) {
+        rc = listed_read(d, out, next, page);
+        if (rc)
+            break;
+        size_t head = 0;
+        if (next == 0) { /* page 1 begins with the header of the file */
+            head = FILE_HEADER_BYTES;
+            usable -= page[RESERVED_BYTES_AT];
+        }
         if (page[head] == INTERIOR)
             number_add(out, get_be32(page + head + RIGHT_CHILD_AT));
         for (size_t i = 0, at; (at = cell_at(page, head, i)) != 0; i++) {
@@ -154,8 +165,11 @@ int db_btree_schema_pages(struct db *d, struct slice roots, struct buf *out)
     }
     if (rc == 0)
         rc = overflows.failed ? overflows.failed : buf_append_slice(out, buf_slice(&overflows));
-    for (; rc == 0 && next < buf_len(out) && (rc = listed_read(d, out, next, page)) == 0; next += 4)
-        number_add(out, get_be32(page));
+    for (; rc == 0 && next < buf_len(out); next += 4) {
+        rc = listed_read(d, out, next, page);
+        if (rc == 0)
+            number_add(out, get_be32(page)); /* the next page of the chain */
+    }
     buf_fini(&overflows);
     return rc ? rc : out->failed;
 }

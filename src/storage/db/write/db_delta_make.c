@@ -31,6 +31,7 @@ static int compare(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+/* Fills c with the pages of the tip that were written after `base`, each with its last frame. */
 static int frames_list(struct db_files *f, struct db_position base, struct db_changed *c)
 {
     const struct db_position tip = db_wal_tip(f);
@@ -182,7 +183,8 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
     } else if (d->capture) {
         delta.flags |= WIRE_DELTA_CAPTURED;
         delta.events = db_capture_events(d->capture, &failed);
-        delta.events.len -= delta.events.len > 0; /* the last comma */
+        if (delta.events.len > 0)
+            delta.events.len--; /* the last comma */
     }
     db_replicated_put(&writer->state, state);
     if (rc == 0 && (failed || writer->commands.failed))
@@ -265,8 +267,10 @@ static int file_put(struct db *d, struct buf *out)
 
     int rc = writer->next_entry == DB_ENTRY_FIRST ? file_begin(d, DB_SET_MAIN) : 0;
     db_changed_reset(&writer->changed);
-    if (rc || writer->file.pages < db_wal_tip(&d->files).page_count)
-        return rc ? rc : chunk_put(d, out);
+    if (rc)
+        return rc;
+    if (writer->file.pages < db_wal_tip(&d->files).page_count)
+        return chunk_put(d, out);
     buf_truncate(&writer->keys, 0); /* see file_prepare in db_batch.c */
     /* The lookup of the first key creates the schema of its file, but this entry has no pages. */
     db_idempotency_keys_close(&d->keys);

@@ -18,7 +18,8 @@ int db_index_check_prepare(struct db *d)
     return rc;
 }
 
-static bool has_page(const struct db *d, const char *digits)
+/* Returns true if the program's transaction has written a page. digits: its number, in decimal. */
+static bool has_written_page(const struct db *d, const char *digits)
 {
     const struct db_files *f = &d->files;
     uint32_t number = 0;
@@ -68,20 +69,20 @@ int db_index_check(struct db *d, struct err_text *why)
     const struct slice rowids = buf_slice(&parts->rowids);
     db_context_statement();
     while (agrees && !d->writer.limit_rc && db_index_next(&list, &index)) {
-        /* The index may be new, or its changed rows are not known. */
-        const bool all = parts->rowids.failed ||
-                         ((parts->changes_schema || parts->lacks_rowids || !index.rowid[0]) &&
-                          has_page(d, index.root_page));
-        if (all || (index.rowid[0] && rowids.len > 0))
+        /* All rows are checked if the index may be new, or if its changed rows are not known. */
+        const bool has_rowid = index.rowid[0] != '\0';
+        const bool rowids_suffice = has_rowid && !parts->changes_schema && !parts->lacks_rowids;
+        const bool all =
+            parts->rowids.failed || (!rowids_suffice && has_written_page(d, index.root_page));
+        if (all || (has_rowid && rowids.len > 0))
             agrees = db_index_agrees(d->writer.conn, &index, all ? NULL : &rowids);
     }
     int rc = db_exec_context()->machine_rc ? db_exec_context()->machine_rc : d->writer.limit_rc;
-    return rc || agrees
-               ? rc
-               : err_set(why, ERR_SQL,
-                         "SQLite %s of the leader computes other entries for the index %.100s; "
-                         "change its expression, or use the same functions and real_digits (the "
-                         "database has %d; SQLite has 17 since 3.52, else 15)",
-                         sqlite3_libversion(), index.name,
-                         d->writer.authorizer.database.real_digits);
+    if (rc || agrees)
+        return rc;
+    return err_set(why, ERR_SQL,
+                   "SQLite %s of the leader computes other entries for the index %.100s; "
+                   "change its expression, or use the same functions and real_digits (the "
+                   "database has %d; SQLite has 17 since 3.52, else 15)",
+                   sqlite3_libversion(), index.name, d->writer.authorizer.database.real_digits);
 }

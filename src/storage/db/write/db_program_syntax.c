@@ -99,7 +99,8 @@ static struct syntax newer_syntax(struct slice statement, uint32_t version)
             found = newer_clause(&clauses, k, t);
         if (version < found.since || k.kind == SQL_TOKEN_END)
             return found;
-        depth -= depth > 0 && sql_token_is(k, ")");
+        if (depth > 0 && sql_token_is(k, ")"))
+            depth--;
         before = k;
     }
 }

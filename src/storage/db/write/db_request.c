@@ -38,6 +38,8 @@ static int session_enter(struct db *d, struct db_write *req, uint16_t flags)
     return db_session_enter(&d->writer.session, &s);
 }
 
+/* Keeps the PRAGMA foreign_keys of a client without a session for all such clients. It changes the
+ * setting of the database; but if that is AUTO, it only overrides the flag -fk. */
 static void shared_settings_store(struct db *d, uint32_t settings)
 {
     struct db_replicated *shared = &d->writer.state;
@@ -132,7 +134,7 @@ static bool has_savepoints(struct slice sql)
 /* Returns NULL, or the reason why the text is not executed. */
 static const char *text_refusal(const struct request *exec, struct slice sql)
 {
-    if (exec->place == DB_IN_GROUP)
+    if (exec->place == DB_TOGETHER)
         return NULL; /* it contains no transaction control */
     if (names_reserved_savepoint(sql))
         return "savepoint names with rq_entry are reserved";
@@ -317,7 +319,9 @@ static int alone_run(struct request *exec)
     int rc =
         transaction && !exec->run.dump ? transaction_run(exec) : statements_run(exec, transaction);
 
-    if (rc == 0 && exec->uncommitted && (exec->run.dump ? !exec->failed : !transaction))
+    /* A dump that has failed already has its error, and transaction_run sends its own COMMIT. */
+    const bool needs_commit = exec->run.dump ? !exec->failed : !transaction;
+    if (rc == 0 && exec->uncommitted && needs_commit)
         report_unended(exec, exec->run.dump ? DB_DUMP_UNENDED_TEXT : DB_UNENDED_TEXT);
     /* SQLite keeps PRAGMA defer_foreign_keys until the next transaction ends. */
     if (rc == 0 && exec->run.authorizer->settings && sqlite3_get_autocommit(exec->run.conn))
@@ -334,7 +338,7 @@ static int body_run(struct request *exec)
     int rc = maintenance ? db_maintenance_begin(exec->d) : 0;
 
     counts_of(exec->d, &exec->cmd)->transactions += transaction;
-    exec->run.as_autocommit = exec->place == DB_IN_GROUP && !transaction;
+    exec->run.as_autocommit = exec->place == DB_TOGETHER && !transaction;
     /* Only a dump may write the tables in which virtual tables store their data. */
     if (exec->run.dump)
         (void)sqlite3_db_config(exec->run.conn, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
@@ -411,7 +415,7 @@ static int execute(struct request *exec, struct db_sink *sink)
 int db_request_run(struct db *d, struct db_write *req, const struct wire_cmd *cmd,
                    enum db_place place, bool *stopped)
 {
-    struct request exec; /* its error text is not cleared */
+    struct request exec; /* for speed, only the first byte of its large error text is cleared */
     struct db_sink *sink = req->sink;
     struct db_key found = {.known = false};
     bool keyed = cmd->idempotency_key.len > 0 && place != DB_IN_HELD;
