@@ -5,7 +5,9 @@
  * registered once per process and have no state of a database. For a main file, the database is
  * passed in a thread-local variable around sqlite3_open_v2; for its WAL and journal it comes from
  * the handle of the main file. Errors are recorded with db_context_failed, so that a failure of the
- * machine is not reported as a failure of the statement. */
+ * machine is not reported as a failure of the statement.
+ *
+ * docs/internals/sqlite-assumptions.md lists the behaviour of SQLite that this file relies on. */
 #include "db_int.h"
 #include <rq/util/endian.h>
 

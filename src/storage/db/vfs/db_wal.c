@@ -1,5 +1,6 @@
 /* db_wal.c — the two views of a replicated file, and access to its WAL without SQLite
  * (docs/decisions/0026). The format is that of https://sqlite.org/walformat.html §2.3.
+ * docs/internals/sqlite-assumptions.md lists the behaviour of SQLite that this file relies on.
  *
  *   WAL   | frames of applied entries | frames that Raft has not committed |
  *                                     ▲ published                          ▲ tip
