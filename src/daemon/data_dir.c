@@ -87,9 +87,7 @@ static int refuse_older(const struct claim *c)
 {
     return err_set(c->why, ERR_VERSION,
                    "failed to open store: %.150s was written by an earlier rqlited; nothing was "
-                   "changed. To migrate, rename its folder image to snapshot, then snapshot/cut to "
-                   "snapshot/journal. Before version 1.0.0, save GET /db/backup with the earlier "
-                   "program instead, and send it to POST /db/load of a new cluster",
+                   "changed. This program cannot read that format: use an empty directory",
                    c->dir);
 }
 

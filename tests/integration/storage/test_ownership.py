@@ -684,5 +684,5 @@ def test_directory_of_an_older_format_is_refused_untouched(cluster):
         node = cluster.node("1", flags=flags)
         node.folder = os.path.join(cluster.root, name)
         before = tree(node.folder)
-        assert contains(outcome(node), "status 1", "/db/backup"), name
+        assert contains(outcome(node), "status 1", "was written by an earlier rqlited"), name
         assert tree(node.folder) == before, f"files of {name}"

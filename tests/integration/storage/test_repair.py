@@ -187,7 +187,7 @@ def test_former_names_of_the_snapshot_are_refused_until_renamed(cluster):
     for old, new in steps:
         before = files()
         assert node.start().process.wait(20) == 1
-        assert f"{old} to {new}" in node.log_since_start()
+        assert "was written by an earlier rqlited" in node.log_since_start()
         assert files() == before
         (folder / old).rename(folder / new)
     node.start().wait_ready()

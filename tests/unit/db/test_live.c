@@ -632,9 +632,26 @@ static void test_a_file_that_is_too_short_is_refused(void **state)
     assert_null(node.db);
 }
 
+static void test_a_state_of_an_earlier_format_is_no_damage(void **state)
+{
+    (void)state;
+    struct db_source source = {.page = kept_page, .main_sums = kept.sums};
+
+    apply(&node, 'e', "CREATE TABLE t(x)");
+    snapshot_whole();
+    db_close(node.db);
+    node.db = NULL;
+    source.metadata = kept.metadata;
+    source.metadata.state.len -= 5 * sizeof(uint64_t); /* without commit numbers and settings */
+    assert_int_equal(db_open(node.env, &node.config, &source, &node.db, &why), ERR_VERSION);
+    assert_non_null(strstr(why.text, "was written by an earlier rqlited"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_a_state_of_an_earlier_format_is_no_damage, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(test_the_main_file_has_the_state_of_the_snapshot, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(test_a_page_changed_after_the_snapshot_is_copied, setup,

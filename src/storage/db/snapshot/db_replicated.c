@@ -37,15 +37,23 @@ uint64_t db_commit_number(const struct db_replicated *before)
     return before->last_index + 1;
 }
 
-/* The state of a build without commit numbers ends before last_index, and that of a build
- * without settings before those. */
+/* The oldest format that is still read. Its missing fields are zeros. */
+enum { BYTES_WITHOUT_SETTINGS = offsetof(struct db_replicated, settings) };
+
+int db_replicated_format_check(struct slice bytes, struct err_text *why)
+{
+    if (bytes.len >= BYTES_WITHOUT_SETTINGS)
+        return 0;
+    return err_set(why, ERR_VERSION,
+                   "the database was written by an earlier rqlited, whose format this program "
+                   "cannot read");
+}
+
 bool db_replicated_get(struct slice bytes, uint64_t index, struct db_replicated *r)
 {
-    if (bytes.len != DB_REPLICATED_BYTES &&
-        bytes.len != offsetof(struct db_replicated, last_index) &&
-        bytes.len != offsetof(struct db_replicated, settings))
+    if (bytes.len != DB_REPLICATED_BYTES && bytes.len != BYTES_WITHOUT_SETTINGS)
         return false;
-    *r = (struct db_replicated){.last_index = DB_THIS_ENTRY};
+    *r = (struct db_replicated){0};
     for (size_t at = 0; at < bytes.len; at += sizeof(uint64_t)) {
         uint64_t field = get_u64(bytes.data + at);
         memcpy((uint8_t *)r + at, &field, sizeof(field));

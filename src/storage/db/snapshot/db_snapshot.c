@@ -67,10 +67,16 @@ static void tail_get(struct db *d, const uint8_t *tail)
     };
 }
 
-static int replicated_of(const struct db_snapshot_metadata *m, struct db_replicated *r)
+/* Returns 0; ERR_CORRUPT; ERR_VERSION with why, which may be NULL. */
+static int replicated_of(const struct db_snapshot_metadata *m, struct db_replicated *r,
+                         struct err_text *why)
 {
-    if (m->state.len < 4 + TAIL_BYTES || get_u32(m->state.data) != STATE_MAGIC ||
-        !db_replicated_get(slice_of(m->state.data + 4, m->state.len - 4 - TAIL_BYTES), m->index, r))
+    if (m->state.len < 4 + TAIL_BYTES || get_u32(m->state.data) != STATE_MAGIC)
+        return ERR_CORRUPT;
+    const struct slice bytes = slice_of(m->state.data + 4, m->state.len - 4 - TAIL_BYTES);
+    if (db_replicated_format_check(bytes, why))
+        return ERR_VERSION;
+    if (!db_replicated_get(bytes, m->index, r))
         return ERR_CORRUPT;
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         if (m->page_bytes[i] != DB_PAGE_BYTES || m->page_count[i] != r->files[i].page_count)
@@ -81,7 +87,7 @@ static int replicated_of(const struct db_snapshot_metadata *m, struct db_replica
 int db_snapshot_check(const struct db_snapshot_metadata *m, const uint32_t *const sums[DB_SET_LOAD])
 {
     struct db_replicated r;
-    int rc = replicated_of(m, &r);
+    int rc = replicated_of(m, &r, NULL);
 
     for (unsigned i = 0; rc == 0 && i < DB_SET_LOAD; i++) {
         uint64_t sum = 0;
@@ -337,8 +343,10 @@ int db_source_fill(struct db *d, const struct db_source *source, struct err_text
     static const struct db_source empty = {.metadata.page_count = {1, 1}, .page = empty_page};
     const struct db_snapshot_metadata *m = source ? &source->metadata : &empty.metadata;
     struct db_view *v = &d->view;
-    int rc = source ? replicated_of(m, &v->state) : 0;
+    int rc = source ? replicated_of(m, &v->state, why) : 0;
 
+    if (rc == ERR_VERSION)
+        return rc;
     if (rc)
         return err_set(why, rc, "the state of the snapshot cannot be read: %s", err_text_of(rc));
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
