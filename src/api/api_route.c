@@ -132,6 +132,11 @@ static const struct api_route database_route = {
 static const struct api_route namespace_route = {
     "/v1/namespaces/NAME", CLUSTER, true, true, ANY, AUTH_DATABASES, API_COUNT_NONE, api_namespace};
 
+static bool route_is_of_database(const struct api_route *route)
+{
+    return route->scope != CLUSTER && route->scope != NEUTRAL;
+}
+
 static bool route_is_of_libsql(const struct api_request *r)
 {
     return r->route->perms == PERMS_OF_LIBSQL || r->route->handle == api_hrana_dump ||
@@ -147,7 +152,9 @@ static bool prefix_take(struct api_request *r, struct slice rest)
 
     if (!api_choose_name(r, name))
         return false;
-    len += name.len + slice_begins_with(rest, "/"); /* a client has added a second slash */
+    len += name.len;
+    if (slice_begins_with(rest, "/")) /* a client has added a second slash */
+        len++;
     r->path = slice_of(r->path.data + len, r->path.len - len);
     r->has_prefix = true;
     return true;
@@ -191,9 +198,12 @@ static bool route_choose(struct api_request *r)
         api_reply_empty(r, 404);
         return false;
     }
-    if (r->route->scope >= DATABASE)
+    if (route_is_of_database(r->route))
         return api_choose_by_headers(r) && api_choose_by_host(r, route_is_of_libsql(r));
-    return !r->has_prefix || r->route->scope == NEUTRAL || api_choose_by_headers(r);
+    /* The routes that manage a database refuse a header that names another one. */
+    if (r->has_prefix && r->route->scope == CLUSTER)
+        return api_choose_by_headers(r);
+    return true;
 }
 
 /* Responds and returns true if the request asks for something that its endpoint would ignore. */
@@ -232,7 +242,8 @@ static bool route_lacks_data(struct api_request *r)
 
     if (!refusal || route->perms == PERMS_OF_LIBSQL || route->handle == root_handle)
         return false;
-    if (route->scope < DATABASE && route->perms != AUTH_LIST && route->perms != AUTH_DATABASES)
+    const bool uses_catalog = route->perms == AUTH_LIST || route->perms == AUTH_DATABASES;
+    if (!route_is_of_database(route) && !uses_catalog)
         return false;
     api_reply_text(r, 503, refusal);
     return true;
@@ -256,8 +267,10 @@ static void route_handle(struct api_request *r)
 static void route_authorized(struct api_request *r, enum auth_queue_result answer)
 {
     /* /db/running must be able to end the statement behind which all connections wait. */
-    const bool counts = r->route->scope >= DATABASE && !(r->route->perms & AUTH_RUNNING);
-    const char *refusal = answer == AUTH_QUEUE_YES && counts ? api_conn_admit(r->conn) : NULL;
+    const bool needs_admission =
+        route_is_of_database(r->route) && !(r->route->perms & AUTH_RUNNING);
+    const char *refusal =
+        answer == AUTH_QUEUE_YES && needs_admission ? api_conn_admit(r->conn) : NULL;
 
     if (refusal)
         api_reply_text(r, 503, refusal);
@@ -286,6 +299,14 @@ static void route_authorize(struct api_request *r)
         api_auth_check(r, perms & ~(uint32_t)OR_READ_ONLY, perms & OR_READ_ONLY, route_authorized);
 }
 
+static void parse_failed(struct api_request *r, int rc, const char *why_invalid)
+{
+    if (rc == ERR_INVALID)
+        api_reply_text(r, 400, why_invalid);
+    else
+        api_reply_text(r, 503, err_text_of(rc));
+}
+
 /* Returns 0, or an error after sending the response. */
 static int route_parse(struct api_request *r)
 {
@@ -295,14 +316,12 @@ static int route_parse(struct api_request *r)
     http_target_split(r->message->target, &r->path_raw, &r->query_raw);
     int rc = api_params_parse(r->query_raw, arena, &r->params, &why);
     if (rc != 0) {
-        api_reply_text(r, rc == ERR_INVALID ? 400 : 503,
-                       rc == ERR_INVALID ? why.text : err_text_of(rc));
+        parse_failed(r, rc, why.text);
         return rc;
     }
     rc = http_percent_decode(r->path_raw, false, arena, &r->path, &bad);
     if (rc != 0) {
-        api_reply_text(r, rc == ERR_INVALID ? 400 : 503,
-                       rc == ERR_INVALID ? "invalid URL escape" : err_text_of(rc));
+        parse_failed(r, rc, "invalid URL escape");
         return rc;
     }
     rc = api_auth_read(r);

@@ -182,12 +182,16 @@ static int listing_parse(struct api_request *r, struct listing *l, struct err_te
     if (http_query_parse(r->query_raw, &r->conn->arena, params, PARAMS_MAX, &count, why))
         return err_set(why, ERR_NOMEM, "out of memory"); /* the router has checked the syntax */
     for (const struct http_param *p = params; p < params + count; p++) {
-        if (slice_equal_str(p->key, "limit") &&
-            (!text_number(p->value, LISTED_MAX, &l->limit) || l->limit == 0))
-            return err_set(why, ERR_INVALID, "limit must be a number from 1 to %d", LISTED_MAX);
-        if ((slice_equal_str(p->key, "match") &&
-             !text_copy(l->match, sizeof(l->match), p->value)) ||
-            (slice_equal_str(p->key, "after") && !text_copy(l->after, sizeof(l->after), p->value)))
+        bool fits = true;
+        if (slice_equal_str(p->key, "limit")) {
+            if (!text_number(p->value, LISTED_MAX, &l->limit) || l->limit == 0)
+                return err_set(why, ERR_INVALID, "limit must be a number from 1 to %d", LISTED_MAX);
+        } else if (slice_equal_str(p->key, "match")) {
+            fits = text_copy(l->match, sizeof(l->match), p->value);
+        } else if (slice_equal_str(p->key, "after")) {
+            fits = text_copy(l->after, sizeof(l->after), p->value);
+        }
+        if (!fits)
             return err_set(why, ERR_INVALID, "a parameter is too long");
     }
     return 0;
@@ -235,9 +239,13 @@ static void list(struct api_request *r, const struct node_answer *found)
     struct err_text why;
     struct buf text;
 
-    const int rc = found->rc ? found->rc : listing_parse(r, &l, &why);
+    if (found->rc) {
+        api_database_failed(r, found->rc, found->text);
+        return;
+    }
+    const int rc = listing_parse(r, &l, &why);
     if (rc) {
-        api_database_failed(r, rc, found->rc ? found->text : why.text);
+        api_database_failed(r, rc, why.text);
         return;
     }
     document_begin(r, &w, &text);
@@ -260,10 +268,10 @@ int api_database_body(struct api_request *r, const struct json_value **first, st
 {
     const struct slice body = r->message->body;
     struct json_value *root = NULL;
-    const int rc = body.len && body.len <= BODY_BYTES_MAX
-                       ? json_value_read(body, JSON_VALUE_WHOLE, &r->conn->arena, &root)
-                       : 0;
+    int rc = 0;
 
+    if (body.len > 0 && body.len <= BODY_BYTES_MAX)
+        rc = json_value_read(body, JSON_VALUE_WHOLE, &r->conn->arena, &root);
     *first = json_first(root);
     if (rc == ERR_NOMEM)
         return err_set(why, rc, "%s", err_text_of(rc));
@@ -372,7 +380,7 @@ static int plan_parse(struct api_request *r, struct api_database_plan *plan, str
         return err_set(why, ERR_INVALID, "the body must have \"name\", \"limits\" or \"settings\"");
     for (; v && rc == 0; v = v->next)
         rc = field_parse(v, plan, why);
-    /* They would be two entries, of which only one might take effect. */
+    /* Settings and the catalog would need two log entries, of which only one might take effect. */
     if (rc == 0 && operation == WIRE_CATALOG_ALTER && wire_settings_pack(plan->settings) &&
         (plan->change.given || plan->change.new_name.len > 0))
         return err_set(why, ERR_INVALID,
@@ -404,9 +412,9 @@ void api_database_changed(struct api_request *r, const struct node_answer *a)
 /* The router has checked only the permission `databases` for the present name. */
 static bool change_is_permitted(struct api_request *r, const struct wire_catalog_change *c)
 {
-    return (!wire_catalog_alters_limits(c) ||
-            api_auth_also(r, AUTH_LIMITS, c->name, api_database)) &&
-           (c->new_name.len == 0 || api_auth_also(r, AUTH_DATABASES, c->new_name, api_database));
+    if (wire_catalog_alters_limits(c) && !api_auth_also(r, AUTH_LIMITS, c->name, api_database))
+        return false;
+    return c->new_name.len == 0 || api_auth_also(r, AUTH_DATABASES, c->new_name, api_database);
 }
 
 /* Each step of a request reads the plan from its body again. Returns false after a response. */
@@ -434,7 +442,9 @@ static void settings_changed(struct api_request *r, const struct node_answer *a)
     struct slice error = json_member_text(result, "error");
     struct err_text why;
 
-    if ((result && error.len == 0) || (a->rc && !created)) {
+    /* After a PUT, each failure must say that the database exists nevertheless. */
+    const bool succeeded = result && error.len == 0;
+    if (succeeded || (a->rc && !created)) {
         api_database_changed(r, a);
         return;
     }

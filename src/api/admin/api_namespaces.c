@@ -66,24 +66,28 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
 {
     const bool drops = plan->change.operation == WIRE_CATALOG_DROP, forks = plan->from.len > 0;
 
-    if (drops && slice_equal_str(v->key, "keep_backup"))
-        return v->kind == JSON_VALUE_TRUE
-                   ? 0
-                   : api_database_bad_field(v, "must be true: a drop deletes no backup", why);
+    if (drops && slice_equal_str(v->key, "keep_backup")) {
+        if (v->kind != JSON_VALUE_TRUE)
+            return api_database_bad_field(v, "must be true: a drop deletes no backup", why);
+        return 0;
+    }
     if (v->kind == JSON_VALUE_NULL || v->kind == JSON_VALUE_FALSE)
         return 0; /* it asks for nothing */
     if (forks && slice_equal_str(v->key, "timestamp") && v->kind == JSON_VALUE_STRING &&
         v->text.len > 0) {
         plan->at = v->text;
-    } else if (!drops && !forks && slice_equal_str(v->key, "max_db_size")) {
+        return 0;
+    }
+    if (!drops && !forks && slice_equal_str(v->key, "max_db_size")) {
         if (!size_parse(v->text, &plan->change.settings[WIRE_DATABASE_MAX_BYTES]))
             return api_database_bad_field(v, "must be a size like \"100MB\"", why);
         plan->change.given = 1U << WIRE_DATABASE_MAX_BYTES;
-    } else if (!slice_equal_str(v->key, "durability_mode") ||
-               !text_is_one_of(v->text, "off relaxed strong extra")) { /* each write is synced */
-        return api_database_bad_field(v, "is not supported", why);
+        return 0;
     }
-    return 0;
+    if (slice_equal_str(v->key, "durability_mode") &&
+        text_is_one_of(v->text, "off relaxed strong extra"))
+        return 0; /* each write is synced, which satisfies all modes */
+    return api_database_bad_field(v, "is not supported", why);
 }
 
 /* Returns false after sending the response. */
@@ -107,9 +111,12 @@ static void change(struct api_request *r, enum wire_catalog_operation operation)
 {
     struct api_database_plan plan = {.change.operation = operation};
 
-    if (plan_parse(r, &plan) && (!wire_catalog_alters_limits(&plan.change) ||
-                                 api_auth_also(r, AUTH_LIMITS, plan.change.name, api_namespace)))
-        api_database_change(r, &plan.change, changed);
+    if (!plan_parse(r, &plan))
+        return;
+    if (wire_catalog_alters_limits(&plan.change) &&
+        !api_auth_also(r, AUTH_LIMITS, plan.change.name, api_namespace))
+        return;
+    api_database_change(r, &plan.change, changed);
 }
 
 static void show(struct api_request *r, const struct node_answer *found)
@@ -152,7 +159,8 @@ static void fork_source_found(struct api_request *r, const struct node_answer *f
         return;
     for (unsigned i = WIRE_DATABASE_MAX_BYTES; i < WIRE_DATABASE_SETTINGS; i++) {
         plan.change.settings[i] = source.settings[i];
-        plan.change.given |= (uint8_t)(source.settings[i] ? 1U << i : 0);
+        if (source.settings[i] != 0)
+            plan.change.given |= (uint8_t)(1U << i);
     }
     if (plan.at.len > 0 && plan.at.data[plan.at.len - 1] != 'Z') {
         char *at = arena_dup(&r->conn->arena, plan.at.data, plan.at.len);

@@ -204,6 +204,7 @@ static bool resumption_read(const struct api_request *r, struct node_load_args *
     return !offset || (ask->resumable && text_number(offset->value, UINT64_MAX, &ask->offset));
 }
 
+/* A request with a digest and no body asks where an interrupted load can continue. */
 static void offset_reply(struct api_request *r, const struct node_load_args *ask)
 {
     char line[48];
@@ -395,17 +396,20 @@ void api_load_past(struct api_request *r, struct slice at, const struct node_ans
     turn_take(op, &r->conn->api->databases.restores, past_begin);
 }
 
+/* If not, it sends the response and frees op. */
 static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answer)
 {
-    if (answer != AUTH_QUEUE_YES) {
-        const bool full = answer == AUTH_QUEUE_FULL;
-        api_reply_text(api_op_end(&op->op), full ? 503 : 401,
-                       full ? "too many passwords are being checked, try again"
-                            : "this needs the permission load for the new database, and a fork "
-                              "also backup for its source; from a past moment, databases too");
-        mem_free(op);
-    }
-    return answer == AUTH_QUEUE_YES;
+    if (answer == AUTH_QUEUE_YES)
+        return true;
+    struct api_request *r = api_op_end(&op->op);
+    if (answer == AUTH_QUEUE_FULL)
+        api_reply_text(r, 503, "too many passwords are being checked, try again");
+    else
+        api_reply_text(r, 401,
+                       "this needs the permission load for the new database, and a fork "
+                       "also backup for its source; from a past moment, databases too");
+    mem_free(op);
+    return false;
 }
 
 static void creation_begin(struct api_request *r, enum auth_queue_result answer)
@@ -421,8 +425,10 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     memcpy(ask.settings, op->plan.change.settings, sizeof(ask.settings));
     ask.from = op->plan.from;
     ask.fork.on = !op->plan.file;
-    ask.checks = ask.fork.on ? DB_IMPORT_HEADER : ask.checks;
-    ask.bytes = op->plan.file ? ask.bytes : 0;
+    if (ask.fork.on) {
+        ask.checks = DB_IMPORT_HEADER;
+        ask.bytes = 0;
+    }
     ask.done = creation_done;
     ask.text = NULL;
     ask.ctx = op;

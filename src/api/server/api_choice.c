@@ -46,11 +46,12 @@ bool api_choose_by_headers(struct api_request *r)
     const struct http_message *m = r->message;
 
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
-        if (h->name.len == 0 || (h->name.data[0] | 0x20) != 'x')
-            continue;
-        if ((slice_equal_str_nocase(h->name, "x-namespace") && !api_choose_name(r, h->value)) ||
-            (slice_equal_str_nocase(h->name, "x-namespace-bin") &&
-             !choose_converted(r, h->value, true)))
+        if (h->name.len == 0 || slice_byte_lower(h->name.data[0]) != 'x')
+            continue; /* spares most headers the comparisons */
+        if (slice_equal_str_nocase(h->name, "x-namespace") && !api_choose_name(r, h->value))
+            return false;
+        if (slice_equal_str_nocase(h->name, "x-namespace-bin") &&
+            !choose_converted(r, h->value, true))
             return false;
         if (slice_equal_str_nocase(h->name, "x-turso-encryption-key") && h->value.len > 0) {
             api_reply_libsql_error(
@@ -126,10 +127,14 @@ void api_database_find_at(struct api_request *r, enum wire_level level, api_cata
     submit(r, rc, &request, done);
 }
 
+static enum wire_level lookup_level(const struct api_request *r)
+{
+    return r->params.level == WIRE_LEVEL_NONE ? WIRE_LEVEL_NONE : WIRE_LEVEL_LINEARIZABLE;
+}
+
 void api_database_find(struct api_request *r, api_catalog_fn *done)
 {
-    api_database_find_at(
-        r, r->params.level == WIRE_LEVEL_NONE ? WIRE_LEVEL_NONE : WIRE_LEVEL_LINEARIZABLE, done);
+    api_database_find_at(r, lookup_level(r), done);
 }
 
 void api_database_change(struct api_request *r, const struct wire_catalog_change *change,
@@ -165,8 +170,7 @@ void api_database_settings(struct api_request *r, const struct wire_settings *ch
         api_node_request(r, change ? WIRE_EXECUTE : WIRE_QUERY, buf_slice(payload));
     request.f.encode_options = 0;
     if (!change) {
-        request.f.level =
-            r->params.level == WIRE_LEVEL_NONE ? WIRE_LEVEL_NONE : WIRE_LEVEL_LINEARIZABLE;
+        request.f.level = lookup_level(r);
         request.f.timeout_ms = READ_MS;
         request.waits_while_connected = false;
     }

@@ -97,7 +97,8 @@ bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, 
     j->then = then;
     memcpy(j->state, state, state_bytes);
     c->job = j;
-    j->queue = &c->api->jobs[input_bytes / LARGEST_FACTOR > c->api->limits.loop_decode_bytes];
+    const bool is_largest = input_bytes / LARGEST_FACTOR > c->api->limits.loop_decode_bytes;
+    j->queue = &c->api->jobs[is_largest ? 1 : 0];
     list_push_back(&j->queue->waiting, &j->link);
     submit_next(c->api, j->queue);
     return true;
@@ -105,7 +106,8 @@ bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, 
 
 void api_job_work_now(struct api_request *r, size_t input_bytes, api_job_fn *work, void *state)
 {
-    /* The limit of connections bounds these, and a COMMIT must pass the writes that wait for it. */
+    /* Small requests are not charged to the memory budget: a COMMIT must not be refused because of
+ * the writes that wait for it. The limit of connections bounds their memory. */
     enum { UNCOUNTED_BYTES = 512 };
 
     if (input_bytes <= UNCOUNTED_BYTES) {
@@ -121,9 +123,11 @@ void api_job_drop(struct api_conn *c)
 {
     struct api_job *j = c->job;
 
-    if (j && list_empty(&j->link)) {
+    if (!j)
+        return;
+    if (list_empty(&j->link)) { /* it runs, and job_done frees it */
         j->then = NULL;
-    } else if (j) {
+    } else {
         list_remove(&j->link);
         mem_free(j);
         c->job = NULL;

@@ -32,6 +32,8 @@ static void move_to_end(struct api_turns *q, struct slice database)
         list_push_back(&q->waiting, l);
 }
 
+/* Tries to begin the first waiting request. If it begins, the other requests of its database move to
+ * the end of the queue. Its name is copied, because begin() may free the request. */
 static bool first_begin(struct api_turns *q)
 {
     struct api_turn *t = LIST_ENTRY(q->waiting.next, struct api_turn, link);

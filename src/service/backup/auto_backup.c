@@ -44,11 +44,10 @@ enum {
     INTERVAL_MIN_MS = 10,
     COPY_ATTEMPTS = 10,
     COPY_PAUSE_MS = 500,
-    REST_MAX_MS = 200,
+    PAUSE_MAX_MS = 200,
     SPACE_CHECK_BYTES = 16 * 1024 * 1024,
     STEP_BYTES = 1024 * 1024,
-    SLICE_BYTES =
-        8 * 1024, /* of a step: compressed without an offer of the core to other threads */
+    SLICE_BYTES = 8 * 1024, /* are compressed before other threads may get the processor */
     SYNC_BYTES = 2 * 1024 * 1024,
     PART_BYTES_MAX = 4 * STEP_BYTES,
 };
@@ -166,8 +165,13 @@ static int refuse(struct auto_backup *b, const char *reason)
 static bool is_newer(struct auto_backup *b, uint64_t index)
 {
     const struct backup_source *s = &b->source;
-    bool conflict = index > s->index ? index < s->term_start_index || s->alone
-                                     : index >= s->term_start_index && b->accepted_term != s->term;
+    const bool precedes_term = index < s->term_start_index;
+    bool conflict;
+
+    if (index > s->index) /* only a later leader can have written it */
+        conflict = precedes_term || s->alone;
+    else /* an earlier leader has written it, or this one */
+        conflict = !precedes_term && b->accepted_term != s->term;
     if (conflict && index != s->index) /* else a later leader may have written it for other keys */
         objstore_conflict_record(b->env, b->config.dir, b->stored.fingerprint);
     return conflict || index > s->index ||
@@ -218,6 +222,7 @@ static bool others_are_stored(const struct auto_backup *b)
     return b->others.stored_index >= b->others.wanted_index;
 }
 
+/* Reads the state of the stored backup. Returns 0 if it is current or may be replaced. */
 static int compare_run(void *ctx)
 {
     struct auto_backup *b = ctx;
@@ -226,13 +231,15 @@ static int compare_run(void *ctx)
     if (rc != 0 || is_stored(b))
         return rc;
     rc = replacement_check(b);
-    if (rc == 0)
-        b->accepted_term = b->source.term;
-    if (rc == 0 && !others_are_stored(b) && b->stored.exists &&
-        strcmp(b->stored.mark.cluster, b->source.mark.cluster) != 0)
-        rc = err_set(&b->task.why, ERR_EXISTS,
-                     "the backup of the former cluster stays until all databases are uploaded");
-    return rc;
+    if (rc != 0)
+        return rc;
+    b->accepted_term = b->source.term;
+    const bool is_of_former_cluster =
+        b->stored.exists && strcmp(b->stored.mark.cluster, b->source.mark.cluster) != 0;
+    if (is_of_former_cluster && !others_are_stored(b))
+        return err_set(&b->task.why, ERR_EXISTS,
+                       "the backup of the former cluster stays until all databases are uploaded");
+    return 0;
 }
 
 /* Checks that the copy does not use the node's reserve of disk space. */
@@ -260,7 +267,9 @@ static int append(struct auto_backup *b, struct env_file *f, struct slice part, 
         rc = env_file_write(f, part.data, part.len, offset);
     *size += part.len;
     b->written += part.len;
-    return rc == 0 && offset / SYNC_BYTES != *size / SYNC_BYTES ? env_file_sync(f) : rc;
+    if (rc == 0 && offset / SYNC_BYTES != *size / SYNC_BYTES)
+        rc = env_file_sync(f);
+    return rc;
 }
 
 /* Appends to the file that will be uploaded. */
@@ -284,10 +293,10 @@ static int write_run(void *ctx)
     int rc = 0;
     if (!b->file)
         rc = env_file_open(b->env, b->copy_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->file);
-    if (rc == 0)
-        rc = b->settings.no_compress
-                 ? object_append(b, b->file, buf_slice(&b->part), b->last_part, &b->copied)
-                 : append(b, b->file, buf_slice(&b->part), &b->copied);
+    if (rc == 0 && b->settings.no_compress)
+        rc = object_append(b, b->file, buf_slice(&b->part), b->last_part, &b->copied);
+    else if (rc == 0)
+        rc = append(b, b->file, buf_slice(&b->part), &b->copied);
     if (rc != 0 && b->task.why.text[0] == '\0')
         (void)err_set(&b->task.why, rc, "%s: %s", b->copy_path, err_text_of(rc));
     return rc;
@@ -365,7 +374,7 @@ static int upload_run(void *ctx)
 
 /* ---- the copy -------------------------------------------------------------------------------- */
 
-static void rest(void *ctx)
+static void interval_wait(void *ctx)
 {
     struct auto_backup *b = ctx;
     uint64_t least_ns = INTERVAL_MIN_MS * ENV_MS_NS;
@@ -373,12 +382,12 @@ static void rest(void *ctx)
     env_task_after(&b->task, ns > least_ns ? ns : least_ns, check);
 }
 
-/* The copy was dropped. */
-static void closed(void *ctx)
+/* A copy that has failed is repeated before the next interval. */
+static void copy_dropped(void *ctx)
 {
     struct auto_backup *b = ctx;
     if (b->attempt == 0)
-        rest(b);
+        interval_wait(b);
     else
         env_task_after(&b->task, COPY_PAUSE_MS * ENV_MS_NS, check);
 }
@@ -427,7 +436,7 @@ static void copy_failed(struct auto_backup *b, int rc, const char *why)
         b->attempt = 0;
         upload_failed(b);
     }
-    submit(b, drop_run, closed);
+    submit(b, drop_run, copy_dropped);
 }
 
 static void copy_replied(void *ctx, const struct node_answer *a)
@@ -467,6 +476,9 @@ static void copy_begin(void *ctx)
         .reader = WIRE_BACKUP_FOR_STORE,
     };
     struct buf payload;
+    ASSERT(b->ticket == 0);
+    ASSERT(b->file == NULL);
+    ASSERT(b->age == NULL); /* each copy is encrypted with a new key */
     b->copied = b->compressed = b->packed_bytes = b->written = b->checked = 0;
     b->step_began_ns = env_now_ns(b->env);
     b->copy_rc = 0;
@@ -527,7 +539,7 @@ static void default_check(struct auto_backup *b, bool leader)
     if (!leader || others_are_stored(b))
         b->health.age_from_ns = b->health.check_ns;
     b->attempt = 0;
-    rest(b);
+    interval_wait(b);
 }
 
 /* A failure does not keep `default` from its backup. */
@@ -535,8 +547,10 @@ static void others_done(void *ctx, int rc, const char *why)
 {
     struct auto_backup *b = ctx;
 
+    /* If the previous round stored an incomplete manifest for this index, the time in the name of the
+ * last backup selects that manifest. Resetting last_term causes an upload with a later time. */
     if (rc == 0 && b->settings.timestamp && b->others.listed_index == b->others.wanted_index)
-        b->last_term = 0; /* the time of the last object selects an incomplete manifest */
+        b->last_term = 0;
     if (rc == 0 || rc == ERR_NOT_READY)
         b->others.listed_index = b->others.wanted_index;
     if (rc == 0) {
@@ -594,7 +608,7 @@ static void opened(void *ctx)
     interval[http_duration_text(b->settings.interval_ns, interval)] = '\0';
     env_log(b->env, "uploader", "starting upload to %s every %s%s", objstore_destination(b->store),
             interval, b->settings.recipients.count > 0 ? ", encrypted" : "");
-    submit(b, conditions_run, rest);
+    submit(b, conditions_run, interval_wait);
 }
 
 static void compared(void *ctx)
@@ -612,14 +626,14 @@ static void compared(void *ctx)
         upload_failed(b);
     }
     b->attempt = 0;
-    rest(b);
+    interval_wait(b);
 }
 
 /* Starts the next step of the copy after a pause. */
 static void step_later(struct auto_backup *b, env_task_step_fn *step)
 {
     uint64_t took_ns = env_now_ns(b->env) - b->step_began_ns;
-    uint64_t most_ns = REST_MAX_MS * ENV_MS_NS;
+    uint64_t most_ns = PAUSE_MAX_MS * ENV_MS_NS;
     env_task_after(&b->task, took_ns < most_ns ? took_ns : most_ns, step);
 }
 
@@ -657,11 +671,14 @@ static void uploaded(void *ctx)
         env_log(b->env, "uploader", "completed auto upload of %llu bytes to %s in %s",
                 (unsigned long long)b->upload_bytes, objstore_destination(b->store), took);
     }
-    rest(b);
+    interval_wait(b);
 }
 
 static void upload(struct auto_backup *b)
 {
+    ASSERT(b->last_part);
+    ASSERT(b->ticket == 0);
+    ASSERT(b->accepted_term == b->source.term); /* the stored backup may be replaced */
     b->began_ns = env_now_ns(b->env);
     submit(b, upload_run, uploaded);
 }
@@ -670,7 +687,7 @@ static void compressed(void *ctx)
 {
     struct auto_backup *b = ctx;
     if (b->task.rc != 0)
-        copy_failed(b, b->task.rc, b->task.why.text[0] != '\0' ? b->task.why.text : NULL);
+        copy_failed(b, b->task.rc, text_or(b->task.why.text, NULL));
     else if (b->compressed < b->copied)
         step_later(b, compress_step);
     else
@@ -688,7 +705,7 @@ static void written(void *ctx)
         step_later(b, part_request);
     } else if (!is_leader(b)) {
         env_log(b->env, "uploader", "backup dropped: the new leader uploads the next one");
-        submit(b, drop_run, closed);
+        submit(b, drop_run, copy_dropped);
     } else if (b->settings.no_compress) {
         upload(b);
     } else {

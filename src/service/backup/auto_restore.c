@@ -73,7 +73,7 @@ struct auto_restore {
     struct objstore_mark mark; /* of the stored backup */
     uint64_t downloaded;
     struct err_text damage; /* why `default` cannot be restored; "": it can */
-    bool has_lost_mark;     /* but a cluster has written it */
+    bool has_lost_mark;     /* a cluster has written the backup, but its mark is gone */
     bool has_checksum;      /* the backup was compressed or encrypted */
     uint64_t origin;        /* see struct wire_load */
 
@@ -95,13 +95,14 @@ static bool uses_archive(const struct auto_restore *r)
     return r->config.target.kind != ARCHIVE_TARGET_NONE;
 }
 
-/* The database that becomes `default`; empty: it was that before. */
+/* Returns the database of the backup that -restore-database makes `default`; empty: its `default`. */
 static struct slice chosen_name(const struct auto_restore *r)
 {
     return slice_equal_str(r->config.database, WIRE_DEFAULT_DATABASE) ? slice_str("")
                                                                       : r->config.database;
 }
 
+/* Returns true if archive_restore() creates the file of `default`, false if it is downloaded. */
 static bool is_rebuilt(const struct auto_restore *r)
 {
     return uses_archive(r) || chosen_name(r).len > 0;
@@ -152,9 +153,10 @@ static int download_open(struct auto_restore *r, struct download *d)
         return rc;
     if (text_take(&first, AGE_MAGIC))
         return err_set(d->why, ERR_DENIED, "it is encrypted: set age_identity_file");
-    if (text_take(&first, "\x1f\x8b\x08") && !(d->gunzip = gunzip_new()))
-        return ERR_NOMEM;
-    return 0;
+    if (!text_take(&first, "\x1f\x8b\x08")) /* the start of gzip (RFC 1952 §2.3) */
+        return 0;
+    d->gunzip = gunzip_new();
+    return d->gunzip ? 0 : ERR_NOMEM;
 }
 
 /* Moves bytes from *rest to the empty buffer out. */
@@ -289,8 +291,8 @@ static int examine(struct auto_restore *r, struct err_text *why)
     return has_sqlite_header(r) || r->others.catalog.count > 0 ? file_check(r, why) : 0;
 }
 
-/* A load must end the restore. Its origin hides the empty database from clients, and does not let
- * this cluster replace the stored backup. */
+/* Replaces a damaged `default` by an empty database, because only a load ends the restore. With the
+ * origin DB_ORIGIN_DAMAGED, it refuses requests, and this cluster keeps the stored backup. */
 static int default_omit(struct auto_restore *r)
 {
     const struct slice empty = slice_str("CREATE TABLE t(a); DROP TABLE t;");
@@ -315,12 +317,13 @@ static int origin_read(struct auto_restore *r, struct objstore *store, struct er
     int rc = objstore_stat(store, 0, r->settings.timeout_ns, &found, &r->task.cancel, why);
     if (rc != 0)
         return rc;
-    uint64_t stored = strtoull(found.mark.cluster, NULL, 16);
-    bool is_origin = !uses_archive(r) || (stored != 0 && (cluster == 0 || cluster == stored));
+    const uint64_t stored = strtoull(found.mark.cluster, NULL, 16);
+    const bool is_of_target_cluster = stored != 0 && (cluster == 0 || cluster == stored);
+    const bool is_origin = found.exists && (!uses_archive(r) || is_of_target_cluster);
+    /* A cluster that restores only one of the databases must not replace the backup of all. */
+    const bool restores_all = r->config.database.len == 0;
     r->mark = found.mark;
-    /* A cluster with one of the databases is no successor. */
-    r->origin = found.exists && is_origin && r->config.database.len == 0 ? found.fingerprint
-                                                                         : DB_ORIGIN_UNKNOWN;
+    r->origin = is_origin && restores_all ? found.fingerprint : DB_ORIGIN_UNKNOWN;
     why->text[0] = '\0';
     return 0;
 }
@@ -350,13 +353,14 @@ static int replay(struct auto_restore *r, struct objstore *store, struct err_tex
     return archive_restore(r->env, &config, why);
 }
 
-/* Only an object with a mark can tell that there are none. */
+/* Rebuilds the other databases of a periodic backup, unless its mark says that it has none. */
 static int others_fetch(struct auto_restore *r, struct objstore *store)
 {
     struct err_text reason = {""};
 
-    if (uses_archive(r) || r->config.database.len > 0 ||
-        (r->mark.id[0] != '\0' && !strstr(r->mark.id, OBJSTORE_MARK_DATABASES)))
+    if (uses_archive(r) || r->config.database.len > 0)
+        return 0;
+    if (r->mark.id[0] != '\0' && !strstr(r->mark.id, OBJSTORE_MARK_DATABASES))
         return 0;
     const int rc = replay(r, store, &reason);
     return rc ? err_set(&r->task.why, rc, "failed to restore the other databases: %.400s",
@@ -370,6 +374,8 @@ static bool is_damage(int rc)
     return rc == ERR_INVALID || rc == ERR_CORRUPT || rc == ERR_DENIED;
 }
 
+/* Prepares the files of all databases after the download. Damage of `default` fails the restore only
+ * if there are no other databases to restore. */
 static int files_prepare(struct auto_restore *r, struct objstore *store)
 {
     struct err_text reason = {""};
@@ -476,7 +482,11 @@ static void check_after(struct auto_restore *r, uint64_t ms)
 static struct wire_database *other_loading(const struct auto_restore *r)
 {
     const struct others *o = &r->others;
-    return o->step == OTHERS_LOAD ? &o->catalog.by_id[o->at]->database : NULL;
+
+    if (o->step != OTHERS_LOAD)
+        return NULL;
+    ASSERT(o->at < o->catalog.count);
+    return &o->catalog.by_id[o->at]->database;
 }
 
 /* The next attempt reads the file again. */
@@ -503,7 +513,7 @@ static void load_taken(void *ctx)
     env_task_run(&r->task, ENV_LANE_READ, read_run, part_read);
 }
 
-/* Also those that the cluster of the backup had not restored either. */
+/* Logs the databases that are not restored, including those that were unavailable in the backup. */
 static void unavailable_log(const struct auto_restore *r)
 {
     for (uint32_t i = 0; i < r->others.catalog.count; i++) {
@@ -558,6 +568,9 @@ static void load(struct auto_restore *r, const struct node_status *status)
         .done = load_over,
         .ctx = r,
     };
+    ASSERT(r->others.ticket == 0);
+    if (!d)
+        ASSERT(o->at == o->catalog.count); /* `default` is loaded last */
     r->given = r->progress_ns = 0;
     r->load_bytes = ask.bytes;
     memcpy(r->load_path, r->path, sizeof(r->path));
@@ -603,8 +616,8 @@ static void catalog_changed(void *ctx, const struct node_answer *a)
     } else if (o->step == OTHERS_CREATE) {
         const struct wire_database *d = &o->catalog.by_id[o->at]->database;
         o->id = a->raft_index;
-        o->step =
-            d->last_index && !d->settings[WIRE_DATABASE_INCOMPLETE] ? OTHERS_LOAD : OTHERS_LIMIT;
+        const bool has_file = d->last_index != 0 && !d->settings[WIRE_DATABASE_INCOMPLETE];
+        o->step = has_file ? OTHERS_LOAD : OTHERS_LIMIT;
     } else if (o->step == OTHERS_LIMIT) {
         if (++o->at % PROGRESS_DATABASES == 0)
             env_log(r->env, "rqlited", "-auto-restore: %u of %u databases are restored", o->at,
@@ -619,6 +632,7 @@ static void catalog_change(struct auto_restore *r, enum wire_catalog_operation o
 {
     struct wire_catalog_change change = {.operation = operation, .name = slice_str(d->name)};
 
+    ASSERT(r->others.ticket == 0);
     if (operation == WIRE_CATALOG_ALTER) {
         change.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
         memcpy(change.settings, d->settings, sizeof(change.settings));
@@ -633,6 +647,8 @@ static void catalog_change(struct auto_restore *r, enum wire_catalog_operation o
         catalog_changed(r, &(struct node_answer){.rc = rc});
 }
 
+/* Starts the next step: drop the databases of an earlier attempt; create, load and limit each
+ * database of the backup; load `default`. */
 static void step_next(struct auto_restore *r, const struct node_status *status)
 {
     struct others *o = &r->others;
@@ -694,8 +710,11 @@ static void lead(struct auto_restore *r, const struct node_status *status)
 {
     bool first = r->term != status->term;
     r->term = status->term;
-    r->failures = first ? 0 : r->failures;
-    r->others.step = first ? OTHERS_DROP : r->others.step;
+    ASSERT(status->role == RAFT_LEADER);
+    if (first) {
+        r->failures = 0;
+        r->others.step = OTHERS_DROP;
+    }
     if (r->config.path[0] == '\0')
         hand_over(r, status, first);
     else if (r->failures >= LOAD_ATTEMPTS)
@@ -758,7 +777,8 @@ static void prepared(void *ctx)
     r->config.prepared(r->config.ctx);
 }
 
-/* This node does not restore, unless the log says that a restore is pending. */
+/* Lets the node serve clients. From now on, it restores only if the log says that a restore is
+ * pending. */
 static void release(void *ctx)
 {
     struct auto_restore *r = ctx;

@@ -7,6 +7,7 @@
 #include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/node/export.h>
+#include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
 
@@ -33,7 +34,7 @@ struct past_restore {
     bool busy;
     uint64_t waits;       /* for a place among the loads of the node */
     atomic_bool over;     /* the result is final, and nothing more begins */
-    struct api_past past; /* load.done NULL: nobody waits */
+    struct api_past past; /* load.done NULL: the request was canceled or answered */
     struct buf texts;     /* of `past` */
     struct node_load *upload;
     int rc;
@@ -75,8 +76,10 @@ static int read_run(void *ctx)
     buf_reset(&p->part, STEP_BYTES);
     uint8_t *to = buf_reserve(&p->part, STEP_BYTES);
     const int rc = to ? env_file_read(p->file, to, STEP_BYTES, p->given, &got) : ERR_NOMEM;
-    if (rc != 0 || got == 0)
-        return rc ? rc : ERR_IO;
+    if (rc != 0)
+        return rc;
+    if (got == 0)
+        return ERR_IO;
     buf_commit(&p->part, got);
     p->given += got;
     return 0;
@@ -101,6 +104,8 @@ static void reply(void *ctx)
     struct past_restore *p = ctx;
     const struct node_load_args load = p->past.load;
 
+    ASSERT(atomic_load(&p->over));
+    ASSERT(p->file == NULL);
     p->busy = false;
     p->past.load.done = NULL;
     buf_reset(&p->texts, 0);
@@ -180,6 +185,7 @@ static void rebuilt(void *ctx)
             rc == ERR_BUSY ? "another load is in progress" : NULL);
 }
 
+/* Copies the request to p->past, and the texts that it borrows to p->texts. */
 static int request_copy(struct past_restore *p, const struct api_past *past)
 {
     struct api_past copy = *past;
@@ -200,14 +206,24 @@ static int request_copy(struct past_restore *p, const struct api_past *past)
     return 0;
 }
 
+/* Returns true if the text is a time or an index. */
+static bool target_parse(struct slice text, struct archive_target *target)
+{
+    char at[ARCHIVE_TIME_MAX];
+    struct err_text unused;
+
+    if (text.len == 0 || !text_copy(at, sizeof(at), text) || strlen(at) != text.len)
+        return false;
+    if (archive_target_parse(at, "", "", target, &unused) == 0)
+        return true;
+    return archive_target_parse("", at, "", target, &unused) == 0;
+}
+
 int past_restore_begin(struct past_restore *p, const struct api_past *past, struct err_text *why)
 {
     struct archive_target target = {.kind = ARCHIVE_TARGET_NONE};
-    char at[ARCHIVE_TIME_MAX];
 
-    if (past->at.len == 0 || !text_copy(at, sizeof(at), past->at) || strlen(at) != past->at.len ||
-        (archive_target_parse(at, "", "", &target, why) &&
-         archive_target_parse("", at, "", &target, why)))
+    if (!target_parse(past->at, &target))
         return err_set(why, ERR_INVALID,
                        "\"at\" must be an index of the log, or a time with its zone such as "
                        "2026-12-19T10:15:00Z");
@@ -234,6 +250,7 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
                                                  .first_index = catalog->first_index,
                                                  .is_online = true};
     memset(p->settings, 0, sizeof(p->settings)); /* `default` has none */
+    ASSERT(p->past.load.done != NULL);
     p->busy = true;
     p->waits = 0;
     atomic_store(&p->over, false);

@@ -399,14 +399,14 @@ static void begin(uint64_t seed, int64_t retention_s, uint64_t trailing)
 /* Ends writes and faults. Returns the last range, which must end with the last committed entry. */
 static struct archive_range settle(unsigned range_count)
 {
-    struct archive_catalog c = {.count = 0};
+    struct archive_listing c = {.count = 0};
     struct archive_range g = {.last = 0};
     t.writes = false;
     t.failure_percent = 0;
     run_ms(5000);
-    assert_int_equal(archive_catalog_list(&c, NULL, NULL, &t.why), 0);
+    assert_int_equal(archive_listing_read(&c, NULL, NULL, &t.why), 0);
     assert_int_equal(archive_counters(leader()->archive).gaps, range_count - 1);
-    for (size_t at = 0; archive_catalog_range(&c, &at, &g);)
+    for (size_t at = 0; archive_listing_range(&c, &at, &g);)
         range_count--;
     mem_free(c.at);
     assert_int_equal(range_count, 0);
@@ -598,7 +598,7 @@ static void test_followers_keep_entries_while_the_store_fails(void **state)
 
 static void test_a_round_ends_with_its_term(void **state)
 {
-    struct archive_catalog c = {.count = 0};
+    struct archive_listing c = {.count = 0};
     listings_wait = true;
     begin(5, 3600, ENTRIES_MAX);
     const struct member *first = leader();
@@ -609,7 +609,7 @@ static void test_a_round_ends_with_its_term(void **state)
     const uint64_t term = first->node->view.hard.term;
     listings_wait = false;
     (void)settle(1);
-    assert_int_equal(archive_catalog_list(&c, NULL, NULL, &t.why), 0);
+    assert_int_equal(archive_listing_read(&c, NULL, NULL, &t.why), 0);
     for (size_t i = 0; i < c.count; i++)
         assert_int_equal(c.at[i].term, term);
     mem_free(c.at);

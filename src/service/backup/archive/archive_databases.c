@@ -27,13 +27,14 @@ struct archive_databases {
     struct objstore_config settings;
     struct node_export_position position;
     uint64_t checked_term, wanted_index, retained_index, oldest_index;
-    struct archive_catalog objects;
+    struct archive_listing objects;
     struct buf encoded;
     struct catalog catalog;         /* at the start of the round */
     struct archive_object manifest; /* last: UINT64_MAX until all images are stored */
     bool is_current;                /* the store has a sufficient manifest */
-    bool has_partial;               /* or an ARCHIVE_PARTIAL, so another one is of no use */
-    size_t at;                      /* the next record of the catalog, then the next object */
+    bool has_partial;               /* it has a recent ARCHIVE_PARTIAL, so another is of no use */
+    size_t records_done;            /* of the catalog, by image_next */
+    size_t objects_done;            /* by marker_next */
     struct wire_database *record;   /* of the current image */
     /* Rounds begin with the database that has failed. Otherwise each attempt would add images of
      * those before it, which nothing removes. */
@@ -58,19 +59,21 @@ static bool is_own(const struct archive_databases *d, const struct archive_objec
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
+/* Lists the store, and finds out if this round has to upload a manifest. */
 static int list_run(void *ctx)
 {
     struct archive_databases *d = ctx;
     const struct archive_databases_config *c = &d->config;
     struct err_text *why = &d->task.why;
 
-    int rc = d->encoded.failed ? d->encoded.failed
-                               : catalog_merge(&d->catalog, buf_slice(&d->encoded), false);
+    int rc = d->encoded.failed;
+    if (rc == 0)
+        rc = catalog_merge(&d->catalog, buf_slice(&d->encoded), false);
     if (rc == 0 && !d->store)
         rc = objstore_open(c->env, c->path, OBJSTORE_BACKUP, &d->settings, &d->store, why);
-    rc = rc ? rc : archive_catalog_list(&d->objects, d->store, &d->task.cancel, why);
+    rc = rc ? rc : archive_listing_read(&d->objects, d->store, &d->task.cancel, why);
     if (rc == 0 && d->checked_term != d->position.term)
-        rc = archive_catalog_check_history(&d->objects, c->env, c->dir, &d->position, why);
+        rc = archive_listing_check_history(&d->objects, c->env, c->dir, &d->position, why);
     if (rc != 0)
         return rc;
     d->checked_term = d->position.term;
@@ -84,11 +87,11 @@ static int list_run(void *ctx)
     d->is_current = d->has_partial = false;
     for (size_t i = 0; i < d->objects.count; i++) {
         const struct archive_object *o = &d->objects.at[i];
+        const bool is_recent = o->base >= d->wanted_index && o->keys == d->manifest.keys;
         if (is_own(d, o, ARCHIVE_MANIFEST))
-            d->is_current =
-                !d->is_partial && o->base >= d->wanted_index && o->keys == d->manifest.keys;
+            d->is_current = is_recent && !d->is_partial;
         if (is_own(d, o, ARCHIVE_PARTIAL))
-            d->has_partial = o->base >= d->wanted_index && o->keys == d->manifest.keys;
+            d->has_partial = is_recent;
     }
     return 0;
 }
@@ -104,15 +107,17 @@ static int encode_run(void *ctx)
 /* Returns the index at which the database of the object i is known to be dropped; else UINT64_MAX. */
 static uint64_t dropped_index(const struct archive_databases *d, size_t i)
 {
-    const struct archive_catalog *c = &d->objects;
+    const struct archive_listing *c = &d->objects;
+    const uint64_t id = c->at[i].database_id;
 
-    for (const uint64_t id = c->at[i].base; i < c->count && c->at[i].base == id; i++)
+    ASSERT(id != 0);
+    for (; i < c->count && archive_object_number(&c->at[i]) == id; i++)
         if (is_own(d, &c->at[i], ARCHIVE_DROPPED))
             return c->at[i].last;
     return UINT64_MAX;
 }
 
-/* Returns true if neither this manifest nor a later one needs the object i. */
+/* Returns true if neither the manifest `oldest` nor a later one needs the object i. */
 static bool is_expired(const struct archive_databases *d, const struct archive_object *oldest,
                        size_t i)
 {
@@ -121,15 +126,16 @@ static bool is_expired(const struct archive_databases *d, const struct archive_o
     if (o->cluster_id != oldest->cluster_id)
         return false;
     if (o->kind == ARCHIVE_MANIFEST || o->kind == ARCHIVE_PARTIAL)
-        return o < oldest;
+        return o < oldest; /* both are in the sorted list */
     if (dropped_index(d, i) <= oldest->base)
         return true;
-    const struct archive_object *used = archive_catalog_image(&d->objects, oldest, o->base);
+    const struct archive_object *used = archive_listing_image(&d->objects, oldest, o->database_id);
     if (!used || o->last > used->last)
         return false;
-    /* Keys change only with the leader. */
-    return o->keys == used->keys ? o->last < used->last
-                                 : o->term < oldest->term && oldest->keys == d->manifest.keys;
+    if (o->keys == used->keys)
+        return o->last < used->last;
+    /* Keys change only with the leader, so other keys in an earlier term are former keys. */
+    return o->term < oldest->term && oldest->keys == d->manifest.keys;
 }
 
 /* Returns the earliest time that a restore can ask for; 0: unknown. Backups with a time in their name
@@ -138,8 +144,9 @@ static uint64_t oldest_target_ms(struct archive_databases *d)
 {
     if (!d->config.for_backup)
         return archive_ms(env_wall_ns(d->config.env) - d->settings.archive_retention_ns);
-    return d->settings.timestamp ? (uint64_t)objstore_oldest_stamp(d->store, &d->task.cancel) * 1000
-                                 : UINT64_MAX;
+    if (!d->settings.timestamp)
+        return UINT64_MAX; /* only the newest backup exists */
+    return (uint64_t)objstore_oldest_stamp(d->store, &d->task.cancel) * 1000;
 }
 
 static int prune_run(void *ctx)
@@ -151,7 +158,7 @@ static int prune_run(void *ctx)
 
     if (since_ms == 0)
         return 0;
-    int rc = archive_catalog_list(&d->objects, d->store, &d->task.cancel, &d->task.why);
+    int rc = archive_listing_read(&d->objects, d->store, &d->task.cancel, &d->task.why);
     for (size_t i = 0; i < d->objects.count; i++)
         if (is_own(d, &d->objects.at[i], ARCHIVE_MANIFEST) && d->objects.at[i].ms <= since_ms &&
             d->objects.at[i].last < d->retained_index)
@@ -173,7 +180,7 @@ static void round_free(struct archive_databases *d)
     catalog_fini(&d->catalog);
     d->catalog = (struct catalog){.count = 0};
     mem_free(d->objects.at);
-    d->objects = (struct archive_catalog){.set = d->objects.set};
+    d->objects = (struct archive_listing){.set = d->objects.set};
     buf_reset(&d->encoded, 0);
 }
 
@@ -184,8 +191,10 @@ static void round_end(void *ctx)
 
     if (rc == 0 && d->unread.text[0])
         rc = err_set(&d->task.why, ERR_NOT_READY, "%s", d->unread.text);
-    d->is_partial &= rc != 0;
-    d->failed_id = rc ? d->failed_id : 0;
+    if (rc == 0) {
+        d->is_partial = false;
+        d->failed_id = 0;
+    }
     round_free(d);
     d->config.done(d->config.ctx, rc, text_or(d->task.why.text, err_text_of(rc)));
 }
@@ -196,27 +205,42 @@ static void object_upload(struct archive_databases *d, enum archive_kind kind, u
     struct archive_object o = d->manifest;
 
     o.kind = (uint8_t)kind;
-    o.base = id;
+    o.base = 0;
+    o.database_id = id;
     o.last = index;
     archive_upload_object(&d->upload, d->store, &o, slice_str(""));
 }
 
+/* Returns true if the object i is an image of a dropped database that has no ARCHIVE_DROPPED yet. */
+static bool needs_drop_marker(const struct archive_databases *d, size_t i)
+{
+    const struct archive_object *o = &d->objects.at[i];
+    const struct archive_object *uploaded = &d->upload.object; /* the list lacks it */
+
+    if (!is_own(d, o, ARCHIVE_IMAGE))
+        return false;
+    if (o->last >= d->catalog.index || record_of(&d->catalog, o->database_id))
+        return false;
+    if (uploaded->kind == ARCHIVE_DROPPED && uploaded->database_id == o->database_id)
+        return false;
+    return dropped_index(d, i) == UINT64_MAX;
+}
+
+/* Uploads the next marker of a drop. After the last one, it removes the expired objects. */
 static void marker_next(void *ctx)
 {
     struct archive_databases *d = ctx;
-    const struct archive_object *marked = &d->upload.object;
 
-    for (size_t count = 0; d->at < d->objects.count && count < STEP_RECORDS; d->at++, count++) {
-        const struct archive_object *o = &d->objects.at[d->at];
-        if (is_own(d, o, ARCHIVE_IMAGE) && o->last < d->catalog.index &&
-            !record_of(&d->catalog, o->base) &&
-            !(marked->kind == ARCHIVE_DROPPED && marked->base == o->base) &&
-            dropped_index(d, d->at) == UINT64_MAX) {
-            object_upload(d, ARCHIVE_DROPPED, o->base, d->catalog.index);
+    ASSERT(d->objects_done <= d->objects.count);
+    for (size_t count = 0; d->objects_done < d->objects.count && count < STEP_RECORDS; count++) {
+        if (needs_drop_marker(d, d->objects_done)) {
+            object_upload(d, ARCHIVE_DROPPED, d->objects.at[d->objects_done].database_id,
+                          d->catalog.index);
             return;
         }
+        d->objects_done++;
     }
-    if (d->at < d->objects.count)
+    if (d->objects_done < d->objects.count)
         env_task_after(&d->task, 0, marker_next);
     else
         env_task_run(&d->task, ENV_LANE_READ, prune_run, round_end);
@@ -230,29 +254,40 @@ static void manifest_upload(void *ctx)
         round_end(d);
         return;
     }
-    d->at = 0;
+    ASSERT(d->records_done == d->catalog.count); /* a manifest follows all its images */
+    ASSERT(d->manifest.last == UINT64_MAX);
     d->manifest.last = node_catalog(d->config.node)->index;
     d->manifest.ms = archive_ms(env_wall_ns(d->config.env));
     archive_upload_object(&d->upload, d->store, &d->manifest, buf_slice(&d->encoded));
 }
 
+static bool needs_image(const struct archive_databases *d, const struct wire_database *r)
+{
+    const struct archive_object *image = archive_listing_image(&d->objects, &d->manifest, r->id);
+    const uint64_t stored_index = image ? image->last : 0;
+
+    if (d->config.for_backup && r->settings[WIRE_DATABASE_INCOMPLETE])
+        return false;
+    return r->last_index > stored_index;
+}
+
+/* Uploads the image of the next changed database. After the last one, it uploads the manifest. */
 static void image_next(void *ctx)
 {
     struct archive_databases *d = ctx;
     const size_t first = catalog_seek_id(&d->catalog, d->failed_id);
 
-    for (size_t count = 0; d->at < d->catalog.count && count < STEP_RECORDS; count++) {
-        struct wire_database *r = &d->catalog.by_id[(first + d->at++) % d->catalog.count]->database;
-        const struct archive_object *image =
-            archive_catalog_image(&d->objects, &d->manifest, r->id);
-        if (r->last_index > (image ? image->last : 0) &&
-            !(d->config.for_backup && r->settings[WIRE_DATABASE_INCOMPLETE])) {
+    for (size_t count = 0; d->records_done < d->catalog.count && count < STEP_RECORDS; count++) {
+        const size_t position = (first + d->records_done) % d->catalog.count;
+        struct wire_database *r = &d->catalog.by_id[position]->database;
+        d->records_done++;
+        if (needs_image(d, r)) {
             d->record = r;
             object_upload(d, ARCHIVE_IMAGE, r->id, r->last_index);
             return;
         }
     }
-    if (d->at < d->catalog.count)
+    if (d->records_done < d->catalog.count)
         env_task_after(&d->task, 0, image_next);
     else
         env_task_run(&d->task, ENV_LANE_READ, encode_run, manifest_upload);
@@ -270,10 +305,10 @@ static bool may_skip(const struct archive_databases *d)
 /* Images for former keys do not expire until there is one for the present keys. */
 static void record_skip(struct archive_databases *d, struct wire_database *r)
 {
-    const struct archive_object *image = archive_catalog_image(&d->objects, &d->manifest, r->id);
+    const struct archive_object *image = archive_listing_image(&d->objects, &d->manifest, r->id);
 
     if (!image)
-        image = archive_catalog_former_image(&d->objects, &d->manifest, r->id);
+        image = archive_listing_former_image(&d->objects, &d->manifest, r->id);
     r->local.stored_index = image ? image->last : ARCHIVE_NO_IMAGE;
     if (d->config.for_backup)
         d->is_partial = true;
@@ -283,43 +318,71 @@ static void record_skip(struct archive_databases *d, struct wire_database *r)
         (void)err_set(&d->unread, 0, "the database %s: %.400s", r->name, d->upload.why.text);
 }
 
-static void uploaded(void *ctx)
+static void image_failed(struct archive_databases *d)
 {
-    struct archive_databases *d = ctx;
-    const struct archive_upload *u = &d->upload;
-    struct wire_database *r = u->object.kind == ARCHIVE_IMAGE ? d->record : NULL;
+    struct wire_database *r = d->record;
 
-    d->failures_in_row = u->outcome == ARCHIVE_STORED ? 0 : d->failures_in_row + !u->is_unreadable;
-    if (u->outcome == ARCHIVE_STORED) {
-        d->images += r != NULL;
-        d->bytes += u->bytes;
-        if (d->config.for_backup && u->object.kind == ARCHIVE_MANIFEST)
-            env_log(d->config.env, "uploader",
-                    "completed auto upload of other databases: %" PRIu64 " of %u copied, %" PRIu64
-                    " bytes",
-                    d->images, d->catalog.count, d->bytes);
-        (r ? image_next : marker_next)(d);
-    } else if (r && !record_of(node_catalog(d->config.node), r->id)) {
+    ASSERT(r->id == d->upload.object.database_id);
+    if (!record_of(node_catalog(d->config.node), r->id)) {
         /* It was dropped during the round. A replay of the catalog still needs its record. */
         r->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_BEING_CREATED;
         image_next(d);
-    } else if (r && may_skip(d)) {
+    } else if (may_skip(d)) {
         record_skip(d, r);
         image_next(d);
     } else {
-        d->failed_id = r ? r->id : 0;
+        d->failed_id = r->id;
         d->task.rc =
-            err_set(&d->task.why, ERR_IO, "%s%s: %.400s",
-                    r ? "the database " : "the list of databases", r ? r->name : "", u->why.text);
+            err_set(&d->task.why, ERR_IO, "the database %s: %.400s", r->name, d->upload.why.text);
         round_end(d);
     }
+}
+
+static void object_stored(struct archive_databases *d)
+{
+    const struct archive_upload *u = &d->upload;
+
+    d->failures_in_row = 0;
+    d->bytes += u->bytes;
+    if (u->object.kind == ARCHIVE_IMAGE) {
+        d->images++;
+        image_next(d);
+        return;
+    }
+    if (d->config.for_backup && u->object.kind == ARCHIVE_MANIFEST)
+        env_log(d->config.env, "uploader",
+                "completed auto upload of other databases: %" PRIu64 " of %u copied, %" PRIu64
+                " bytes",
+                d->images, d->catalog.count, d->bytes);
+    marker_next(d);
+}
+
+static void upload_done(void *ctx)
+{
+    struct archive_databases *d = ctx;
+    const struct archive_upload *u = &d->upload;
+
+    if (u->outcome == ARCHIVE_STORED) {
+        object_stored(d);
+        return;
+    }
+    if (!u->is_unreadable)
+        d->failures_in_row++;
+    if (u->object.kind == ARCHIVE_IMAGE) {
+        image_failed(d);
+        return;
+    }
+    d->failed_id = 0;
+    d->task.rc = err_set(&d->task.why, ERR_IO, "the list of databases: %.400s", u->why.text);
+    round_end(d);
 }
 
 static void listed(void *ctx)
 {
     struct archive_databases *d = ctx;
 
-    d->at = 0;
+    d->records_done = 0;
+    d->objects_done = 0;
     if (d->task.rc != 0)
         round_end(d);
     else if (d->is_current)
@@ -330,6 +393,9 @@ static void listed(void *ctx)
 
 void archive_databases_begin(struct archive_databases *d, uint64_t index, uint64_t retained_index)
 {
+    /* The previous round has ended. */
+    ASSERT(d->upload.step == ARCHIVE_UPLOAD_IDLE);
+    ASSERT(d->catalog.count == 0);
     d->retained_index = retained_index;
     d->position = node_export_position(d->config.node);
     d->wanted_index = index;
@@ -361,7 +427,7 @@ struct archive_databases *archive_databases_create(const struct archive_database
                                                  .recipients = &d->settings.recipients,
                                                  .set = d->objects.set,
                                                  .of_snapshots = true,
-                                                 .done = uploaded,
+                                                 .done = upload_done,
                                                  .ctx = d};
     archive_upload_init(&d->upload, &upload);
     buf_init(&d->encoded, CATALOG_BYTES_MAX);

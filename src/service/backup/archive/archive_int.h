@@ -5,7 +5,7 @@
  *   archive_databases.c                                  copies of the databases other than `default`
  *   archive_upload.c                                     one object, from the node to the store
  *   archive_reader.c                                     single segments, for the history
- *   archive_catalog.c  archive_file.c  archive_db.c      names; content; the replayed database
+ *   archive_listing.c  archive_file.c  archive_db.c      names; content; the replayed database
  *   archive_target.c                                     times and flags as text */
 #ifndef RQ_ARCHIVE_INT_H
 #define RQ_ARCHIVE_INT_H
@@ -29,7 +29,7 @@ enum { ARCHIVE_NAME_MAX = 160 };
 
 uint64_t archive_ms(int64_t wall_ns); /* rounded up */
 
-/* ---- archive_catalog.c ----------------------------------------------------------------------- */
+/* ---- archive_listing.c ----------------------------------------------------------------------- */
 
 /* The folder has three independent sets of objects. */
 enum archive_set {
@@ -42,18 +42,20 @@ enum archive_set {
 enum archive_kind {
     ARCHIVE_MANIFEST, /* the catalog of databases at base; their images have indexes up to last */
     ARCHIVE_PARTIAL,  /* a manifest of the log archive that marks databases as unread */
-    ARCHIVE_IMAGE,    /* a snapshot at last of the database with the id base */
-    ARCHIVE_DROPPED,  /* that database does not exist at last */
+    ARCHIVE_IMAGE,    /* a snapshot of the database database_id at the index last */
+    ARCHIVE_DROPPED,  /* the database database_id does not exist at the index last */
     ARCHIVE_KINDS,
 };
 
 /* The fields of an object's name. A segment has the entries base + 1 .. last. A snapshot has
  * base == last. So has an idle marker, which states that no later entry has a time up to ms. */
 struct archive_object {
-    uint64_t cluster_id, base, last;
-    uint64_t ms;   /* upper bound of the times of its entries; 0: they have none */
-    uint64_t term; /* of the leader that wrote it, so that two nodes never write one name */
-    uint32_t keys; /* age_keys_tag of that leader */
+    uint64_t cluster_id;
+    uint64_t base, last;  /* log indexes; base is 0 if there is a database_id */
+    uint64_t database_id; /* of ARCHIVE_IMAGE and ARCHIVE_DROPPED; else 0 */
+    uint64_t ms;          /* upper bound of the times of its entries; 0: they have none */
+    uint64_t term;        /* of the leader that wrote it, so that two nodes never write one name */
+    uint32_t keys;        /* age_keys_tag of that leader */
     bool idle, encrypted;
     uint8_t set, kind; /* enum archive_set, enum archive_kind */
 };
@@ -61,46 +63,50 @@ static inline bool archive_is_snapshot(const struct archive_object *o)
 {
     return o->base == o->last && !o->idle;
 }
+/* Returns the number that follows the cluster in the name of an object. */
+static inline uint64_t archive_object_number(const struct archive_object *o)
+{
+    return o->database_id != 0 ? o->database_id : o->base;
+}
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
 /* The name in its last record. It has no keys and no ".age", so that the program age can convert
  * objects. */
 const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
 
-/* The objects of one set, sorted by cluster, base and last. Zeroed at first. */
-struct archive_catalog {
+/* The objects of one set, sorted by cluster, archive_object_number() and last. Zeroed at first. */
+struct archive_listing {
     enum archive_set set;
-    uint64_t keep_index;       /* archive_catalog_prune keeps a snapshot up to it; 0: any */
+    uint64_t keep_index;       /* archive_listing_prune keeps a snapshot up to it; 0: any */
     struct archive_object *at; /* mem_free frees it */
     size_t count, cap;
     int failed; /* during a listing */
 };
 /* Replace the content by the list of the store. After an error it is empty. run() */
-int archive_catalog_list(struct archive_catalog *c, struct objstore *s, const atomic_bool *cancel,
+int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
                          struct err_text *why) MUST_USE;
 /* Does nothing if a listing has found the object already. */
-int archive_catalog_add(struct archive_catalog *c, const struct archive_object *o) MUST_USE;
+int archive_listing_add(struct archive_listing *c, const struct archive_object *o) MUST_USE;
 /* Remove some objects of a cluster that no restore to since_ms or later needs, and all its idle
  * markers but the last. run() */
-int archive_catalog_prune(struct archive_catalog *c, struct objstore *s, uint64_t cluster_id,
+int archive_listing_prune(struct archive_listing *c, struct objstore *s, uint64_t cluster_id,
                           uint64_t since_ms, const atomic_bool *cancel,
                           struct err_text *why) MUST_USE;
 
 /* Returns the newest image of a database that belongs to the manifest; NULL: none. */
-const struct archive_object *archive_catalog_image(const struct archive_catalog *c,
+const struct archive_object *archive_listing_image(const struct archive_listing *c,
                                                    const struct archive_object *manifest,
                                                    uint64_t id);
 /* The same with any keys, for a database that could not be copied since the keys have changed. */
-const struct archive_object *archive_catalog_former_image(const struct archive_catalog *c,
+const struct archive_object *archive_listing_former_image(const struct archive_listing *c,
                                                           const struct archive_object *manifest,
                                                           uint64_t id);
 /* Before the first upload of a term: ERR_STALE if an object is not of this leader's history. run() */
-int archive_catalog_check_history(const struct archive_catalog *c, struct env *e, const char *dir,
+int archive_listing_check_history(const struct archive_listing *c, struct env *e, const char *dir,
                                   const struct node_export_position *at,
                                   struct err_text *why) MUST_USE;
 #define ARCHIVE_AHEAD_TEXT                                                                         \
     "it has entries that this leader does not have; if the cluster was started from a copy of "    \
-    "its "                                                                                         \
-    "directories, configure another path"
+    "its directories, configure another path"
 
 /* A snapshot and the entries that follow it without a gap. */
 struct archive_range {
@@ -108,7 +114,7 @@ struct archive_range {
     uint64_t first_ms, last_ms; /* last_ms < first_ms: it covers no time */
 };
 /* Find the next range. *position: 0 at first. Returns false after the last one. */
-bool archive_catalog_range(const struct archive_catalog *c, size_t *position,
+bool archive_listing_range(const struct archive_listing *c, size_t *position,
                            struct archive_range *out);
 
 /* ---- archive_entry.c ------------------------------------------------------------------------- */
@@ -183,8 +189,10 @@ struct archive_upload {
     bool complete;
 };
 void archive_upload_init(struct archive_upload *u, const struct archive_upload_config *config);
-/* Upload a snapshot that includes at->index, the entries after base up to it, or with idle_ms an
- * idle marker for base. Nothing else may use the store until done(). */
+/* Begin an upload in ARCHIVE_SET_LOG. Nothing else may use the store until done(). The object is
+ *   with config.of_snapshots  a snapshot that includes at->index; base and idle_ms are 0
+ *   with idle_ms > 0          an idle marker for the index base
+ *   otherwise                 a segment with the entries base + 1 .. at->index */
 void archive_upload_begin(struct archive_upload *u, struct objstore *store,
                           const struct node_export_position *at, uint64_t base, uint64_t idle_ms);
 /* Likewise for the other sets. An image includes o->last. content: borrowed until done(). */
@@ -198,11 +206,16 @@ uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
 /* ---- archive_databases.c: LOOP --------------------------------------------------------------- */
 
-/* In a record of a manifest, a local.stored_index other than 0 says that the database could not be
- * read. It is the index of an older image, or: */
+/* If the leader could not read a database, its record in the manifest has a local.stored_index: the
+ * index of the older image that the store has, or ARCHIVE_NO_IMAGE. */
 enum { ARCHIVE_NO_IMAGE = 1 };
+static inline bool archive_was_unreadable(const struct wire_database *record)
+{
+    return record->local.stored_index != 0;
+}
 
-/* After a successful round: restores need the entries after this index; 0: all of these databases. */
+/* After a successful round: restores need the entries after this index. 0: they need all entries
+ * since the first of these databases was created. */
 uint64_t archive_databases_oldest(const struct archive_databases *d);
 
 /* ---- archive_db.c: run() of APPLY ------------------------------------------------------------ */

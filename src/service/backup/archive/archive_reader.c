@@ -12,7 +12,7 @@ struct archive_reader {
     char path[DB_PATH_MAX];
     struct objstore *store;
     struct objstore_config settings;
-    struct archive_catalog catalog;
+    struct archive_listing listing;
     uint64_t listed_until_ns;
 };
 
@@ -34,13 +34,13 @@ void archive_reader_destroy(struct archive_reader *r)
     if (!r)
         return;
     objstore_free(r->store);
-    mem_free(r->catalog.at);
+    mem_free(r->listing.at);
     mem_free(r);
 }
 
 /* Returns the newest segment with an entry before the index, but none after the first one that
  * reaches beyond the time. */
-static const struct archive_object *segment_find(const struct archive_catalog *c,
+static const struct archive_object *segment_find(const struct archive_listing *c,
                                                  const struct archive_search *s)
 {
     const struct archive_object *found = NULL;
@@ -54,20 +54,21 @@ static const struct archive_object *segment_find(const struct archive_catalog *c
     return found;
 }
 
-static int catalog_refresh(struct archive_reader *r, const struct archive_search *s,
+static int listing_refresh(struct archive_reader *r, const struct archive_search *s,
                            const atomic_bool *cancel, struct err_text *why)
 {
-    const struct archive_object *o = segment_find(&r->catalog, s);
+    const struct archive_object *o = segment_find(&r->listing, s);
     bool covers = o && (o->last + 1 >= s->before || o->ms > s->until_ms);
 
     if (covers && env_now_ns(r->env) < r->listed_until_ns)
         return 0;
-    int rc = archive_catalog_list(&r->catalog, r->store, cancel, why);
+    int rc = archive_listing_read(&r->listing, r->store, cancel, why);
     r->listed_until_ns = env_now_ns(r->env) + LIST_KEEP_S * ENV_S_NS;
     return rc;
 }
 
-/* It is no error, so that the caller can use the entries that it has already found. */
+/* Reports a segment that the keys cannot decrypt. Returns 0, so that the caller can use the entries
+ * that it has already found. */
 static int unreadable(const struct archive_search *s, const struct archive_object *o,
                       const char *reason)
 {
@@ -113,8 +114,8 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
     s->unreadable->text[0] = '\0';
     if (rc != 0 || !r->settings.archive)
         return rc;
-    rc = catalog_refresh(r, s, cancel, why);
-    const struct archive_object *o = segment_find(&r->catalog, s);
+    rc = listing_refresh(r, s, cancel, why);
+    const struct archive_object *o = segment_find(&r->listing, s);
     if (rc != 0 || !o)
         return rc;
     if (archive_file_check(o, &r->settings.identities, r->settings.archive_allow_plaintext, why) !=

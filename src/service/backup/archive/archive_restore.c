@@ -17,7 +17,7 @@ static void ranges_log(const struct restore *r)
 {
     char from[ARCHIVE_TIME_MAX], to[ARCHIVE_TIME_MAX];
     struct archive_range g;
-    for (size_t at = 0; archive_catalog_range(&r->catalog, &at, &g);) {
+    for (size_t at = 0; archive_listing_range(&r->listing, &at, &g);) {
         char times[3 * ARCHIVE_TIME_MAX] = "";
         if (g.first_ms <= g.last_ms)
             (void)snprintf(times, sizeof(times), ", time %s to %s",
@@ -30,7 +30,7 @@ static void ranges_log(const struct restore *r)
 /* Completes the target. *newest: last archived index of its cluster. */
 static int target_resolve(struct restore *r, uint64_t *newest)
 {
-    const struct archive_catalog *c = &r->catalog;
+    const struct archive_listing *c = &r->listing;
     struct archive_target *t = &r->target;
     if (t->cluster_id == 0 && c->count > 0) {
         t->cluster_id = c->at[0].cluster_id;
@@ -48,6 +48,7 @@ static int target_resolve(struct restore *r, uint64_t *newest)
     return 0;
 }
 
+/* Sets r->range to the range that contains the target, or explains why there is none. */
 static int range_find(struct restore *r)
 {
     struct archive_range *g = &r->range;
@@ -56,7 +57,7 @@ static int range_find(struct restore *r)
     if (rc != 0)
         return rc;
     bool by_time = r->target.kind == ARCHIVE_TARGET_TIME;
-    for (size_t at = 0; archive_catalog_range(&r->catalog, &at, g);) {
+    for (size_t at = 0; archive_listing_range(&r->listing, &at, g);) {
         if (g->cluster_id != r->target.cluster_id ||
             r->target.value < (by_time ? g->first_ms : g->first))
             continue;
@@ -84,14 +85,15 @@ static int range_find(struct restore *r)
 static const struct archive_object *snapshot_find(const struct restore *r)
 {
     const struct archive_object *found = NULL;
-    for (size_t i = 0; i < r->catalog.count; i++) {
-        const struct archive_object *o = &r->catalog.at[i];
+    for (size_t i = 0; i < r->listing.count; i++) {
+        const struct archive_object *o = &r->listing.at[i];
+        const uint64_t position = r->target.kind == ARCHIVE_TARGET_TIME ? o->ms : o->last;
         if (o->cluster_id == r->range.cluster_id && archive_is_snapshot(o) &&
-            o->last <= r->range.last &&
-            (r->target.kind == ARCHIVE_TARGET_TIME ? o->ms : o->last) <= r->target.value)
+            o->last <= r->range.last && position <= r->target.value)
             found = o;
     }
-    ASSERT(found && found->last >= r->range.first);
+    ASSERT(found != NULL); /* a range begins with a snapshot */
+    ASSERT(found->last >= r->range.first);
     return found;
 }
 
@@ -101,7 +103,7 @@ static const struct archive_object *snapshot_find(const struct restore *r)
 static int key_missing(struct restore *r, const struct archive_object *o)
 {
     const struct err_text reason = *r->why;
-    for (const struct archive_object *s = o; s < r->catalog.at + r->catalog.count; s++)
+    for (const struct archive_object *s = o; s < r->listing.at + r->listing.count; s++)
         if (s->cluster_id == o->cluster_id && archive_is_snapshot(s) && s->keys != o->keys)
             return err_set(r->why, ERR_DENIED,
                            "%s; the next snapshot with other keys is at index %" PRIu64,
@@ -240,6 +242,7 @@ static int save(struct restore *r)
     if (db_state_is_not_restored(&state))
         return err_set(r->why, ERR_CORRUPT,
                        "the database default was not restored in that cluster");
+    ASSERT(r->saved_index == 0);
     r->saved_index = r->index;
     return archive_db_save(&r->db, r->env, r->config->path, r->config->cancel, r->why);
 }
@@ -295,8 +298,8 @@ static int segment_apply(struct restore *r, const struct archive_object *o)
 static int replay(struct restore *r)
 {
     int rc = archive_restore_open_default(r);
-    for (size_t i = 0; rc == 0 && i < r->catalog.count; i++) {
-        const struct archive_object *o = &r->catalog.at[i];
+    for (size_t i = 0; rc == 0 && i < r->listing.count; i++) {
+        const struct archive_object *o = &r->listing.at[i];
         if (r->saved_index != 0 || archive_restore_is_after_target(r, r->index + 1, 0))
             break;
         if (o->cluster_id == r->range.cluster_id && o->base <= r->index && o->last > r->index)
@@ -323,6 +326,7 @@ void archive_restore_remove_leftovers(struct env *e, const char *dir)
         (void)!env_dir_remove(e, r.dir);
 }
 
+/* `default` is damaged, with the reason in r->why. Succeeds if other databases can be restored. */
 static int without_default(struct restore *r)
 {
     const struct archive_restore_config *c = r->config;
@@ -343,7 +347,7 @@ static int without_default(struct restore *r)
 static int from_archive(struct restore *r)
 {
     const struct archive_restore_config *c = r->config;
-    int rc = archive_catalog_list(&r->catalog, c->store, c->cancel, r->why);
+    int rc = archive_listing_read(&r->listing, c->store, c->cancel, r->why);
     ranges_log(r);
     rc = rc ? rc : range_find(r);
     if (rc != 0)
@@ -377,7 +381,7 @@ int archive_restore(struct env *e, const struct archive_restore_config *config,
     if (r.downloaded)
         (void)!env_file_remove(e, config->download_path);
     buf_fini(&r.record);
-    mem_free(r.catalog.at);
+    mem_free(r.listing.at);
     if (rc == 0 && config->others)
         (void)!env_dir_list(e, r.dir, file_remove, &r);
     else

@@ -15,7 +15,7 @@ struct restore {
     struct archive_target target; /* INDEX or TIME, with the cluster */
     struct err_text *why;
     char dir[DB_PATH_MAX];
-    struct archive_catalog catalog;
+    struct archive_listing listing;
     struct archive_range range;
 
     char name[ARCHIVE_NAME_MAX]; /* of the current object */

@@ -15,8 +15,8 @@
 enum { ATTEMPTS = 4 }; /* to read an object that a running cluster replaces */
 
 struct restore_others {
-    struct archive_catalog objects;
-    struct archive_catalog later;          /* listed after an image was missing */
+    struct archive_listing objects;
+    struct archive_listing later;          /* listed after an image was missing */
     const struct archive_object *manifest; /* NULL: the replay begins with an empty catalog */
     uint64_t complete_index; /* base of the newest usable manifest that is not partial; 0: none */
     uint64_t start_index;    /* the segments are read after it */
@@ -25,7 +25,9 @@ struct restore_others {
     struct catalog before;   /* of the manifest */
     struct catalog *catalog; /* at the target */
     uint64_t only_id;        /* 0: all are wanted */
-    bool sorts;              /* the second pass through the segments */
+    /* The segments are read twice: to replay the changes of the catalog, and then to write the
+ * entries of each wanted database to its own file. */
+    enum { PASS_CATALOG, PASS_ENTRIES } pass;
 
     struct env_file *file; /* with the entries of file_id */
     uint64_t file_id, file_bytes;
@@ -43,6 +45,7 @@ static bool is_wanted(const struct restore_others *s, uint64_t id)
            (s->only_id == 0 || s->only_id == id);
 }
 
+/* Makes the file with the entries of this database the current one, and creates it if necessary. */
 static int entries_open(struct restore *r, uint64_t id)
 {
     struct restore_others *s = r->others;
@@ -60,16 +63,22 @@ static int entries_open(struct restore *r, uint64_t id)
 
 /* ---- the manifest ---------------------------------------------------------------------------- */
 
+/* Returns true if o is a manifest that suits the target, and replaces the one that was found so
+ * far. The caller passes the objects of each cluster in the order of their indexes. */
 static bool manifest_is_better(const struct restore *r, const struct archive_object *o)
 {
     const struct archive_object *found = r->others->manifest;
 
-    if ((o->kind != ARCHIVE_MANIFEST && o->kind != ARCHIVE_PARTIAL) ||
-        (r->target.cluster_id && o->cluster_id != r->target.cluster_id))
+    if (o->kind != ARCHIVE_MANIFEST && o->kind != ARCHIVE_PARTIAL)
         return false;
-    if (o->set == ARCHIVE_SET_BACKUP)
-        return (r->config->backup_ms == 0 || o->ms <= r->config->backup_ms) &&
-               (!found || found->cluster_id == o->cluster_id || found->ms < o->ms);
+    if (r->target.cluster_id != 0 && o->cluster_id != r->target.cluster_id)
+        return false;
+    if (o->set == ARCHIVE_SET_BACKUP) {
+        if (r->config->backup_ms != 0 && o->ms > r->config->backup_ms)
+            return false;
+        /* Between two clusters, only the time can decide. */
+        return !found || found->cluster_id == o->cluster_id || found->ms < o->ms;
+    }
     return o->base >= r->range.first && o->last <= r->range.last &&
            !archive_restore_is_after_target(r, o->last, o->ms);
 }
@@ -84,7 +93,7 @@ static int manifest_read(struct restore *r)
     struct restore_others *s = r->others;
     uint64_t unused;
 
-    int rc = archive_catalog_list(&s->objects, r->config->store, r->config->cancel, r->why);
+    int rc = archive_listing_read(&s->objects, r->config->store, r->config->cancel, r->why);
     s->manifest = NULL;
     for (size_t i = 0; i < s->objects.count; i++) {
         if (!manifest_is_better(r, &s->objects.at[i]))
@@ -105,19 +114,26 @@ static int manifest_read(struct restore *r)
 
 /* ---- segments -------------------------------------------------------------------------------- */
 
-static int entry_take(struct restore *r, const struct db_entry *e)
+static void catalog_entry_apply(struct catalog *catalog, const struct db_entry *e)
 {
-    struct restore_others *s = r->others;
     struct err_text refusal; /* the original cluster has refused the change too */
     struct wire_cmd cmd;
 
+    if (e->kind != RAFT_ENTRY_NORMAL || wire_cmd_kind_of(e->payload) != WIRE_CMD_CATALOG)
+        return;
+    if (wire_cmd_open(e->payload, true, &cmd) == 0)
+        (void)catalog_apply(catalog, &cmd, e->index, &refusal);
+}
+
+/* Appends an entry to the file of its database. In a segment, its head precedes e->payload. */
+static int entry_append(struct restore *r, const struct db_entry *e)
+{
+    struct restore_others *s = r->others;
+
     if (e->kind != RAFT_ENTRY_NORMAL || wire_cmd_kind_of(e->payload) == WIRE_CMD_QUERY)
         return 0;
-    if (!s->sorts && wire_cmd_kind_of(e->payload) == WIRE_CMD_CATALOG &&
-        wire_cmd_open(e->payload, true, &cmd) == 0)
-        (void)catalog_apply(s->catalog, &cmd, e->index, &refusal);
     const uint64_t id = wire_cmd_database(e->payload);
-    if (!s->sorts || !is_wanted(s, id))
+    if (!is_wanted(s, id))
         return 0;
     catalog_find_id(s->catalog, id)->database.last_index = e->index;
     const size_t len = NODE_EXPORT_ENTRY_HEAD + e->payload.len;
@@ -140,13 +156,16 @@ static int segment_part(struct restore *r, struct slice rest)
         if (e.index <= r->index)
             continue;
         /* Whatever the clocks say, the images may have all entries up to the end of the manifest. */
-        if (archive_restore_is_after_target(r, e.index, ms) &&
-            !(r->others->manifest && e.index <= r->others->manifest->last)) {
+        const bool may_be_in_image = r->others->manifest && e.index <= r->others->manifest->last;
+        if (!may_be_in_image && archive_restore_is_after_target(r, e.index, ms)) {
             r->saved_index = r->index;
-        } else {
-            r->index = e.index;
-            rc = entry_take(r, &e);
+            break;
         }
+        r->index = e.index;
+        if (r->others->pass == PASS_CATALOG)
+            catalog_entry_apply(r->others->catalog, &e);
+        else
+            rc = entry_append(r, &e);
     }
     return rc;
 }
@@ -157,8 +176,8 @@ static int segments_read(struct restore *r)
     int rc = 0;
 
     r->index = r->others->start_index;
-    for (size_t i = 0; rc == 0 && i < r->catalog.count && r->index < r->saved_index; i++) {
-        const struct archive_object *o = &r->catalog.at[i];
+    for (size_t i = 0; rc == 0 && i < r->listing.count && r->index < r->saved_index; i++) {
+        const struct archive_object *o = &r->listing.at[i];
         if (o->cluster_id == r->range.cluster_id && o->base <= r->index && o->last > r->index)
             rc = archive_restore_read(r, o, segment_part, &unused);
     }
@@ -173,33 +192,49 @@ static int segments_read(struct restore *r)
 
 /* ---- one database ---------------------------------------------------------------------------- */
 
+/* Appends len bytes of the file of entries to r->record, and advances *offset. */
 static int bytes_read(struct restore *r, size_t len, uint64_t *offset)
 {
     uint8_t *to = buf_reserve(&r->record, len);
     size_t got = 0;
     const int rc = to ? env_file_read(r->others->file, to, len, *offset, &got) : r->record.failed;
 
-    if (rc != 0 || got < len)
-        return rc ? rc : ERR_CORRUPT;
+    if (rc != 0)
+        return rc;
+    if (got < len)
+        return ERR_CORRUPT;
     buf_commit(&r->record, len);
     *offset += len;
     return 0;
 }
 
+/* Reads the entry at *offset of the file of entries. Its payload is in r->record. */
+static int entry_read(struct restore *r, uint64_t *offset, struct db_entry *e)
+{
+    enum { PAYLOAD_LEN_OFFSET = NODE_EXPORT_ENTRY_HEAD - 4 };
+    uint64_t ms;
+
+    buf_truncate(&r->record, 0);
+    int rc = bytes_read(r, NODE_EXPORT_ENTRY_HEAD, offset);
+    if (rc == 0)
+        rc = bytes_read(r, get_u32(buf_slice(&r->record).data + PAYLOAD_LEN_OFFSET), offset);
+    if (rc != 0)
+        return rc;
+    struct slice bytes = buf_slice(&r->record);
+    return archive_entry_take(&bytes, e, &ms);
+}
+
+/* Applies the entries that the open image lacks, then frees the disk space of their file. */
 static int entries_apply(struct restore *r, uint64_t id)
 {
     int rc = entries_open(r, id);
 
-    for (uint64_t offset = 0, ms; rc == 0 && offset < r->others->file_bytes;) {
-        struct db_entry e;
-        buf_truncate(&r->record, 0);
-        rc = atomic_load(r->config->cancel) ? ERR_CANCELED
-                                            : bytes_read(r, NODE_EXPORT_ENTRY_HEAD, &offset);
-        rc = rc ? rc
-                : bytes_read(r, get_u32(buf_slice(&r->record).data + NODE_EXPORT_ENTRY_HEAD - 4),
-                             &offset);
-        struct slice bytes = buf_slice(&r->record);
-        rc = rc ? rc : archive_entry_take(&bytes, &e, &ms);
+    ASSERT(r->db.id == id);
+    for (uint64_t offset = 0; rc == 0 && offset < r->others->file_bytes;) {
+        struct db_entry e = {0};
+        if (atomic_load(r->config->cancel))
+            return ERR_CANCELED;
+        rc = entry_read(r, &offset, &e);
         if (rc != 0 || e.index <= r->index)
             continue;
         r->index = e.index;
@@ -227,8 +262,8 @@ static bool was_dropped(struct restore *r, uint64_t id)
     return s->newest.index > s->before.index && !catalog_find_id(&s->newest, id);
 }
 
-/* A cluster that still runs removes an image of its backup when it has stored a newer one, or has
- * dropped the database: ERR_NO_DATABASE. */
+/* Opens a newer image instead of a missing one: a cluster that still runs removes an image of its
+ * backup when it has stored a newer one. Returns ERR_NO_DATABASE if it has dropped the database. */
 static int successor_open(struct restore *r, uint64_t id, uint64_t least_index)
 {
     struct restore_others *s = r->others;
@@ -239,9 +274,9 @@ static int successor_open(struct restore *r, uint64_t id, uint64_t least_index)
     newest.last = UINT64_MAX;
     s->later.set = ARCHIVE_SET_BACKUP;
     for (int i = 0; rc == ERR_NOT_FOUND && i < ATTEMPTS; i++) {
-        if (i > 0 && archive_catalog_list(&s->later, r->config->store, r->config->cancel, &unused))
+        if (i > 0 && archive_listing_read(&s->later, r->config->store, r->config->cancel, &unused))
             break;
-        const struct archive_object *image = archive_catalog_image(&s->later, &newest, id);
+        const struct archive_object *image = archive_listing_image(&s->later, &newest, id);
         if (image && image->last >= least_index)
             rc = archive_restore_open(r, id, image);
         else if (was_dropped(r, id))
@@ -260,30 +295,43 @@ static uint64_t image_index(const struct wire_database *d)
     return older != 0 ? older : d->last_index;
 }
 
+/* Opens the image for a record of the manifest as r->db. */
+static int image_open(struct restore *r, const struct wire_database *d)
+{
+    const struct restore_others *s = r->others;
+    int rc;
+
+    ASSERT(s->manifest != NULL);
+    const struct archive_object *image = archive_listing_image(&s->objects, s->manifest, d->id);
+    if (!image && archive_was_unreadable(d))
+        image = archive_listing_former_image(&s->objects, s->manifest, d->id);
+    const uint64_t found_index = image ? image->last : 0;
+    if (found_index < image_index(d))
+        rc = err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store");
+    else
+        rc = archive_restore_open(r, d->id, image);
+
+    const bool wants_newest_backup =
+        s->objects.set == ARCHIVE_SET_BACKUP && r->config->backup_ms == 0;
+    if (rc == ERR_NOT_FOUND && wants_newest_backup)
+        rc = successor_open(r, d->id, image_index(d));
+    return rc;
+}
+
+/* Creates the file of a database. One that was created after the manifest begins empty. */
 static int database_rebuild(struct restore *r, const struct wire_database *d)
 {
     const struct restore_others *s = r->others;
     const struct archive_restore_config *c = r->config;
     const struct catalog_record *before = catalog_find_id(&s->before, d->id);
-    const struct archive_object *image =
-        before ? archive_catalog_image(&s->objects, s->manifest, d->id) : NULL;
     char path[DB_PATH_MAX];
 
-    if (!image && before && before->database.local.stored_index != 0)
-        image = archive_catalog_former_image(&s->objects, s->manifest, d->id);
+    ASSERT(s->pass == PASS_ENTRIES);
     r->download_failed = false;
     if (c->settings)
         memcpy(c->settings, d->settings, sizeof(d->settings));
     archive_restore_path(c->dir, d->id, path, sizeof(path));
-    const uint64_t needed_index = before ? image_index(&before->database) : 0;
-    const uint64_t found_index = image ? image->last : 0;
-    int rc;
-    if (found_index < needed_index)
-        rc = err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store");
-    else
-        rc = archive_restore_open(r, d->id, image);
-    if (rc == ERR_NOT_FOUND && before && s->objects.set == ARCHIVE_SET_BACKUP && c->backup_ms == 0)
-        rc = successor_open(r, d->id, needed_index);
+    int rc = before ? image_open(r, &before->database) : archive_restore_open(r, d->id, NULL);
     rc = rc ? rc : entries_apply(r, d->id);
     if (rc == 0 && before && r->index < before->database.last_index)
         rc = err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store");
@@ -295,14 +343,15 @@ static int database_rebuild(struct restore *r, const struct wire_database *d)
 
 /* ---- all of them ----------------------------------------------------------------------------- */
 
-/* The leader could not read these databases, and has reported that in each interval. */
-static void outdated_report(struct restore *r)
+/* Logs the databases that the leader could not read for this backup. Each is restored from an older
+ * image, or else marked as not restored. */
+static void unreadable_accept(struct restore *r)
 {
     struct restore_others *s = r->others;
 
     for (uint32_t i = 0; i < s->before.count; i++) {
         struct wire_database *d = &s->before.by_id[i]->database;
-        if (d->local.stored_index == 0)
+        if (!archive_was_unreadable(d))
             continue;
         const bool is_absent = d->local.stored_index == ARCHIVE_NO_IMAGE;
         env_error(r->env, "archive", "the database %s is %s: it could not be read for this backup",
@@ -327,7 +376,7 @@ static int catalog_of_backup(struct restore *r)
         env_log(r->env, "archive", "the other databases are those of cluster %016" PRIx64 " at %s",
                 m->cluster_id, archive_time_text(m->ms, time));
         if (rc == 0)
-            outdated_report(r);
+            unreadable_accept(r);
     } else if (r->config->may_be_absent && !was_listed) {
         if (rc != 0)
             env_warn(r->env, "archive",
@@ -378,7 +427,8 @@ static int database_choose(struct restore *r)
                    (int)c->database.len, (const char *)c->database.data);
 }
 
-/* r->why has the reason. Returns rc if the database is the only one that is wanted. */
+/* Logs the failure rc, with the reason in r->why, and lets the restore continue without this
+ * database. Returns 0, or rc if the database is the only one that is wanted. */
 static int database_omit(struct restore *r, uint64_t id, int rc)
 {
     struct wire_database *d = &catalog_find_id(r->others->catalog, id)->database;
@@ -405,10 +455,13 @@ static int unread_plan(struct restore *r)
 
     for (uint32_t i = 0; rc == 0 && i < s->before.count; i++) {
         const struct wire_database *d = &s->before.by_id[i]->database;
-        if (d->local.stored_index == 0 || !is_wanted(s, d->id))
+        if (!archive_was_unreadable(d) || !is_wanted(s, d->id))
             continue;
-        uint64_t index = image_index(d) ? image_index(d) : d->id;
-        index = s->complete_index > index ? s->complete_index : index;
+        uint64_t index = image_index(d);
+        if (index == 0)
+            index = d->id; /* the index of its creation */
+        if (index < s->complete_index)
+            index = s->complete_index;
         if (index < r->range.first)
             rc = database_omit(r, d->id,
                                err_set(r->why, ERR_NOT_FOUND,
@@ -420,7 +473,8 @@ static int unread_plan(struct restore *r)
     return rc;
 }
 
-/* After a failure of this machine or of the store, another start can restore everything. */
+/* Returns false for a failure of this machine or of the store. No database is omitted for it,
+ * because another start can restore them all. */
 static bool concerns_one_database(const struct restore *r, int rc)
 {
     if (r->download_failed)
@@ -439,7 +493,7 @@ static int all_rebuild(struct restore *r)
     rc = rc ? rc : env_dir_create(r->env, dir);
     if (rc == 0 && s->manifest && s->manifest->kind == ARCHIVE_PARTIAL)
         rc = unread_plan(r);
-    s->sorts = true;
+    s->pass = PASS_ENTRIES;
     rc = rc ? rc : segments_read(r);
     for (uint32_t i = 0; rc == 0 && i < s->catalog->count; i++) {
         const struct wire_database *d = &s->catalog->by_id[i]->database;
@@ -459,6 +513,7 @@ int archive_restore_others(struct restore *r)
                                    of_backup ? ARCHIVE_SET_BACKUP : ARCHIVE_SET_DATABASES,
                                .catalog = r->config->others ? r->config->others : &own};
 
+    ASSERT(r->others == NULL);
     r->others = &s;
     r->name[0] = '\0';
     buf_init(&s.encoded, CATALOG_BYTES_MAX);

@@ -9,10 +9,8 @@
 #include <rq/util/text.h>
 
 enum { BUSY_MS = 20, PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024 };
-enum {
-    IMAGE_BUSY_MS = 2,
-    IMAGE_WAIT_S = 300
-}; /* most images wait only for their database to open */
+/* Most images wait only for their database to open. */
+enum { IMAGE_BUSY_MS = 2, IMAGE_WAIT_S = 300 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
@@ -44,26 +42,37 @@ static int record_put(struct archive_upload *u, enum archive_record kind, struct
 static int append_run(void *ctx)
 {
     struct archive_upload *u = ctx;
-    int rc = archive_spare_bytes(u->config.env, u->config.dir) < 2 * buf_len(&u->part)
-                 ? ERR_NOSPC
-                 : record_put(u, ARCHIVE_RECORD_PART, buf_slice(&u->part));
+    int rc = ERR_NOSPC;
+
+    if (archive_spare_bytes(u->config.env, u->config.dir) >= 2 * buf_len(&u->part))
+        rc = record_put(u, ARCHIVE_RECORD_PART, buf_slice(&u->part));
     buf_reset(&u->part, 0);
     return rc ? err_set(&u->task.why, rc, "%s: %s", u->path, err_text_of(rc)) : 0;
+}
+
+/* The last record has the checksum of the database after a segment, and the name of the object. */
+static int end_record_put(struct archive_upload *u)
+{
+    enum { CHECKSUM_BYTES = 8 };
+    uint8_t record[CHECKSUM_BYTES + ARCHIVE_NAME_MAX];
+    const bool is_segment = u->object.set == ARCHIVE_SET_LOG && u->object.base != u->object.last;
+    const char *name = archive_object_plain_name(u->object, (char *)record + CHECKSUM_BYTES);
+
+    put_u64(record, is_segment ? u->checksum : 0);
+    return record_put(u, ARCHIVE_RECORD_END, slice_of(record, CHECKSUM_BYTES + strlen(name)));
 }
 
 static int send_run(void *ctx)
 {
     struct archive_upload *u = ctx;
-    uint8_t end[8 + ARCHIVE_NAME_MAX];
     char name[ARCHIVE_NAME_MAX];
-    const size_t name_len = strlen(archive_object_plain_name(u->object, (char *)end + 8));
-    put_u64(end, u->object.base == u->object.last ? 0 : u->checksum);
     int rc = 0;
+
     for (size_t at = 0, len; rc == 0 && at < u->content.len; at += len) {
         len = u->content.len - at < CONTENT_PART_BYTES ? u->content.len - at : CONTENT_PART_BYTES;
         rc = record_put(u, ARCHIVE_RECORD_PART, slice_of(u->content.data + at, len));
     }
-    rc = rc ? rc : record_put(u, ARCHIVE_RECORD_END, slice_of(end, 8 + name_len));
+    rc = rc ? rc : end_record_put(u);
     u->bytes = u->file.offset;
     return rc ? rc
               : objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
@@ -77,12 +86,16 @@ static void part_request(void *ctx);
 static void dropped(void *ctx)
 {
     struct archive_upload *u = ctx;
+    ASSERT(u->file.file == NULL);
     u->step = ARCHIVE_UPLOAD_IDLE;
     u->config.done(u->config.ctx);
 }
 
 static void end(struct archive_upload *u, enum archive_outcome outcome)
 {
+    ASSERT(u->step != ARCHIVE_UPLOAD_IDLE);
+    if (outcome == ARCHIVE_STORED)
+        ASSERT(u->step == ARCHIVE_UPLOAD_SENDING);
     u->outcome = outcome;
     u->is_unreadable = false;
     env_task_run(&u->task, ENV_LANE_READ, drop_run, dropped);
@@ -99,11 +112,13 @@ static void end_after_job(void *ctx)
 
 static void send_begin(struct archive_upload *u)
 {
+    ASSERT(u->step == ARCHIVE_UPLOAD_READING);
     u->step = ARCHIVE_UPLOAD_SENDING;
     env_task_run(&u->task, ENV_LANE_READ, send_run, end_after_job);
 }
 
-/* A snapshot takes at most half of the time. Entries must be read as fast as they are written. */
+/* After a part of a snapshot, the upload pauses for as long as the part took, to leave time for
+ * clients. Entries get no pause: they must be read as fast as they are written. */
 static void appended(void *ctx)
 {
     struct archive_upload *u = ctx;
@@ -118,7 +133,7 @@ static void appended(void *ctx)
 }
 
 /* A round ends with its term. A snapshot that it uploaded later could have entries of the next
- * leader, whose history_check would take them for those of another history. */
+ * leader, which would take them for those of another history. */
 bool archive_still_leads(const struct node *n, uint64_t term)
 {
     const struct node_export_position now = node_export_position(n);
@@ -160,12 +175,13 @@ static void part_request(void *ctx)
 {
     struct archive_upload *u = ctx;
     struct node *n = u->config.node;
-    const struct node_export_source image = {.reader = u->config.set == ARCHIVE_SET_BACKUP
-                                                           ? NODE_EXPORT_FOR_BACKUP
-                                                           : NODE_EXPORT_FOR_ARCHIVE,
-                                             .database_id = u->object.base,
+    const bool for_backup = u->config.set == ARCHIVE_SET_BACKUP;
+    const struct node_export_source image = {.reader = for_backup ? NODE_EXPORT_FOR_BACKUP
+                                                                  : NODE_EXPORT_FOR_ARCHIVE,
+                                             .database_id = u->object.database_id,
                                              .index = u->index,
                                              .restart = !u->file.file};
+    ASSERT(u->step == ARCHIVE_UPLOAD_READING);
     u->part_ns = env_now_ns(u->config.env);
     if (!archive_still_leads(n, u->object.term))
         end(u, ARCHIVE_TERM_OVER);
@@ -203,6 +219,9 @@ void archive_upload_begin(struct archive_upload *u, struct objstore *store,
                           const struct node_export_position *at, uint64_t base, uint64_t idle_ms)
 {
     ASSERT(u->step == ARCHIVE_UPLOAD_IDLE);
+    ASSERT(u->config.set == ARCHIVE_SET_LOG);
+    if (!u->config.of_snapshots && idle_ms == 0)
+        ASSERT(base < at->index); /* a segment is never empty */
     u->step = ARCHIVE_UPLOAD_READING;
     u->store = store;
     u->index = at->index;
@@ -224,7 +243,8 @@ void archive_upload_begin(struct archive_upload *u, struct objstore *store,
 void archive_upload_object(struct archive_upload *u, struct objstore *store,
                            const struct archive_object *o, struct slice content)
 {
-    ASSERT(u->step == ARCHIVE_UPLOAD_IDLE && o->set == u->config.set);
+    ASSERT(u->step == ARCHIVE_UPLOAD_IDLE);
+    ASSERT(o->set == u->config.set);
     u->step = ARCHIVE_UPLOAD_READING;
     u->store = store;
     u->index = o->last;

@@ -1,7 +1,7 @@
 /* archive_writer.c — uploads the log and snapshots while this node is leader
  * (docs/spec/operations.md §12.1). One round per interval:
  *
- *   refresh the catalog ─► segment, if entries are new ─► begin a snapshot, if one is due
+ *   refresh the listing ─► segment, if entries are new ─► begin a snapshot, if one is due
  *                       ─► idle marker, if nothing was written lately ─► prune
  *
  * A snapshot can take hours, so it is uploaded beside the following rounds. A load starts rounds
@@ -14,6 +14,7 @@
 
 #include <rq/json/fields.h>
 #include <rq/node.h>
+#include <rq/util/clamp.h>
 #include <rq/util/text.h>
 
 enum {
@@ -25,7 +26,7 @@ enum {
     KEEP_BYTES_MAX = 512 * 1024 * 1024,
 };
 
-/* What the catalog contains. */
+/* What the store contains. */
 struct summary {
     uint64_t index; /* the next segment continues after it; 0: there is no object */
     uint64_t restorable, restorable_ms; /* end of the last range */
@@ -58,18 +59,18 @@ struct archive {
     struct env_task task; /* its job owns the fields from here to `added` while it runs */
     struct objstore *store, *snapshot_store; /* the job only opens the second one */
     struct objstore_config settings;
-    struct archive_catalog catalog;
+    struct archive_listing listing;
     struct summary found;
     struct node_export_position position; /* at the start of the round */
     uint32_t rounds_to_list;
     uint64_t checked_term;       /* in which the history was checked */
     uint64_t resume_index;       /* a snapshot after entries that the log no longer has */
     uint64_t spare_bytes;        /* of the disk, above the reserve of the node */
-    struct archive_object added; /* stored, but not yet in the catalog; last 0: none */
+    struct archive_object added; /* stored, but not yet in the listing; last 0: none */
 
     void (*then)(struct archive *a); /* follows the job if it succeeds */
     struct summary summary;          /* copy of `found` for the LOOP thread */
-    bool resting;                    /* between two rounds */
+    bool between_rounds;             /* and hurry() has not shortened the pause */
     uint64_t archived_bytes;         /* see node_export_pace */
     uint64_t failures, failures_in_row, success_ms;
     struct err_text error; /* of the last round */
@@ -83,6 +84,7 @@ struct archive {
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
+/* Inserts a range in the order of time. If there are too many, the oldest is left out. */
 static void range_keep(struct summary *s, const struct archive_range *g)
 {
     if (s->range_count == RANGES_MAX) {
@@ -103,24 +105,26 @@ static void summarize(struct archive *a)
     const uint32_t keys = age_keys_tag(&a->settings.recipients);
     const uint64_t retention_ms = (uint64_t)a->settings.archive_retention_ns / ENV_MS_NS;
     *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env)), .retained_index = UINT64_MAX};
-    for (size_t i = 0; i < a->catalog.count; i++) {
-        const struct archive_object *o = &a->catalog.at[i];
+    for (size_t i = 0; i < a->listing.count; i++) {
+        const struct archive_object *o = &a->listing.at[i];
         if (o->cluster_id != a->position.cluster_id || o->idle)
             continue;
         /* A time far in the future must not keep the archive for ever. */
-        if (o->ms + retention_ms > s->ms && o->ms < s->ms + retention_ms &&
-            o->last < s->retained_index)
+        const bool is_retained = o->ms + retention_ms > s->ms && o->ms < s->ms + retention_ms;
+        if (is_retained && o->last < s->retained_index)
             s->retained_index = o->last;
-        /* Only the first snapshot makes the entries before it unnecessary. */
-        if (o->last > s->index &&
-            (!archive_is_snapshot(o) || s->snapshot.last == 0 || o->last == a->resume_index))
+        /* Segments continue after a snapshot only if it is the first one, or follows a gap. */
+        const bool is_continued =
+            !archive_is_snapshot(o) || s->snapshot.last == 0 || o->last == a->resume_index;
+        if (is_continued && o->last > s->index)
             s->index = o->last;
         if (archive_is_snapshot(o))
             s->snapshot = *o;
-        if ((o->keys != keys || o->encrypted != (keys != 0)) && o->last > s->mismatched)
+        const bool has_other_keys = o->keys != keys || o->encrypted != (keys != 0);
+        if (has_other_keys && o->last > s->mismatched)
             s->mismatched = o->last;
     }
-    for (size_t at = 0; archive_catalog_range(&a->catalog, &at, &g);) {
+    for (size_t at = 0; archive_listing_range(&a->listing, &at, &g);) {
         range_keep(s, &g);
         if (g.cluster_id != a->position.cluster_id)
             continue;
@@ -138,14 +142,14 @@ static void recovery_check(struct archive *a)
     uint64_t last = 0;
     bool written = false; /* entries of elections and of changes of members have no time */
 
-    for (size_t at = 0; archive_catalog_range(&a->catalog, &at, &g);) {
+    for (size_t at = 0; archive_listing_range(&a->listing, &at, &g);) {
         if (g.cluster_id != former->cluster_id)
             continue;
         last = g.last;
         written = g.first > former->last_index;
     }
-    for (size_t i = 0; i < a->catalog.count; i++) {
-        const struct archive_object *o = &a->catalog.at[i];
+    for (size_t i = 0; i < a->listing.count; i++) {
+        const struct archive_object *o = &a->listing.at[i];
         written |= o->cluster_id == former->cluster_id && o->base < o->last && o->ms != 0 &&
                    o->last > former->last_index;
     }
@@ -161,7 +165,7 @@ static void recovery_check(struct archive *a)
 static int add_run(void *ctx)
 {
     struct archive *a = ctx;
-    int rc = archive_catalog_add(&a->catalog, &a->added);
+    int rc = archive_listing_add(&a->listing, &a->added);
     a->added.last = 0;
     summarize(a);
     return rc;
@@ -184,24 +188,29 @@ static int refresh_run(void *ctx)
     struct archive *a = ctx;
     a->spare_bytes = archive_spare_bytes(a->env, a->dir);
     int rc = stores_open(a);
-    /* After a failed listing the catalog is empty, and must not be summarized. */
+    /* After a failure the listing is empty, and must not be summarized. */
     if (rc == 0 && a->added.last != 0 && a->rounds_to_list > 0)
         rc = add_run(a);
     a->added.last = 0;
     if (rc == 0 && !a->settings.archive)
         rc = err_set(&a->task.why, ERR_INVALID, "%s has changed: restart the node", a->config_path);
-    bool elected = a->position.leads && a->position.term != a->checked_term;
-    if (rc != 0 || (!elected && a->rounds_to_list-- > 0))
+    if (rc != 0)
         return rc;
+    const bool elected = a->position.leads && a->position.term != a->checked_term;
+    if (!elected && a->rounds_to_list > 0) {
+        a->rounds_to_list--;
+        return 0;
+    }
     a->rounds_to_list = LIST_ROUNDS;
-    rc = archive_catalog_list(&a->catalog, a->store, &a->task.cancel, &a->task.why);
-    if (rc == 0 && elected)
-        recovery_check(a);
+    rc = archive_listing_read(&a->listing, a->store, &a->task.cancel, &a->task.why);
+    if (rc != 0)
+        return rc;
+    summarize(a);
+    if (!elected)
+        return 0;
+    recovery_check(a);
+    rc = archive_listing_check_history(&a->listing, a->env, a->dir, &a->position, &a->task.why);
     if (rc == 0)
-        summarize(a);
-    if (rc == 0 && elected &&
-        (rc = archive_catalog_check_history(&a->catalog, a->env, a->dir, &a->position,
-                                            &a->task.why)) == 0)
         a->checked_term = a->position.term;
     return rc;
 }
@@ -211,9 +220,9 @@ static int prune_run(void *ctx)
     struct archive *a = ctx;
     uint64_t since_ms = archive_ms(env_wall_ns(a->env) - a->settings.archive_retention_ns);
     summarize(a);
-    if (a->catalog.keep_index == 0 || a->catalog.keep_index >= a->found.retained_index)
-        a->catalog.keep_index = a->found.retained_index > 1 ? a->found.retained_index - 1 : 1;
-    int rc = archive_catalog_prune(&a->catalog, a->store, a->position.cluster_id, since_ms,
+    if (a->listing.keep_index == 0 || a->listing.keep_index >= a->found.retained_index)
+        a->listing.keep_index = a->found.retained_index > 1 ? a->found.retained_index - 1 : 1;
+    int rc = archive_listing_prune(&a->listing, a->store, a->position.cluster_id, since_ms,
                                    &a->task.cancel, &a->task.why);
     summarize(a);
     return rc;
@@ -246,16 +255,17 @@ static void round_prepare(void *ctx)
 
 static uint64_t pause_ns(const struct archive *a, uint64_t failures_in_row)
 {
-    uint64_t factor = failures_in_row < BACKOFF_MAX ? failures_in_row : BACKOFF_MAX;
-    return interval_ns(a) * (factor ? factor : 1) - interval_ns(a) / 10;
+    return interval_ns(a) * clamp_u64(failures_in_row, 1, BACKOFF_MAX) - interval_ns(a) / 10;
 }
 
-/* A new snapshot enters the catalog and the reports at once. */
+/* A new snapshot enters the listing and the reports at once. */
 static bool round_is_urgent(const struct archive *a)
 {
     return a->snapshot_ended && a->snapshot.outcome == ARCHIVE_STORED;
 }
 
+/* The node calls this while a load waits for the archive. Starts the next round early, and returns
+ * false if the load should not wait, because the archive makes no progress. */
 static bool hurry(void *ctx)
 {
     struct archive *a = ctx;
@@ -263,15 +273,15 @@ static bool hurry(void *ctx)
     if (!node_export_position(a->node).leads || a->failures_in_row >= HURRY_FAILURES ||
         (needs_snapshot && a->snapshot_failures_in_row > 0))
         return false;
-    if (a->resting)
+    if (a->between_rounds)
         env_task_after(&a->task, HURRY_MS * ENV_MS_NS, round_begin);
-    a->resting = false;
+    a->between_rounds = false;
     return true;
 }
 
-static void rest(struct archive *a)
+static void round_schedule(struct archive *a)
 {
-    a->resting = true;
+    a->between_rounds = true;
     if (round_is_urgent(a))
         env_task_after(&a->task, 0, round_begin);
     else
@@ -290,7 +300,7 @@ static void fail(struct archive *a, const char *why)
     failure_report(a, why);
     a->failures_in_row++;
     a->rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
-    rest(a);
+    round_schedule(a);
 }
 
 /* The error of a snapshot stays until one has succeeded, or none is needed. */
@@ -305,7 +315,7 @@ static void succeed(struct archive *a)
         a->others.error.text[0] = '\0';
     if (a->position.leads && archive_error(a)[0] == '\0')
         a->success_ms = archive_ms(env_wall_ns(a->env));
-    rest(a);
+    round_schedule(a);
 }
 
 static void snapshot_begin(struct archive *a)
@@ -319,6 +329,8 @@ static void snapshot_done(void *ctx)
 {
     struct archive *a = ctx;
     const struct archive_upload *u = &a->snapshot;
+    ASSERT(!a->snapshot_ended);
+    ASSERT(u->outcome != ARCHIVE_COMPACTED);
     a->snapshot_ended = true;
     a->snapshot_failures_in_row =
         u->outcome == ARCHIVE_FAILED ? a->snapshot_failures_in_row + 1 : 0;
@@ -327,16 +339,21 @@ static void snapshot_done(void *ctx)
         failure_report(a, u->why.text);
     if (u->outcome == ARCHIVE_STORED)
         env_log(a->env, "archive", "archived a snapshot at index %" PRIu64, u->object.last);
-    if (a->resting && round_is_urgent(a))
-        rest(a);
+    if (a->between_rounds && round_is_urgent(a))
+        round_schedule(a);
 }
 
 static bool snapshot_is_due(const struct archive *a)
 {
     const struct summary *s = &a->summary;
-    return a->position.index > s->snapshot.last &&
-           (s->restorable < s->index || s->mismatched >= s->snapshot.last ||
-            s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns));
+
+    if (a->position.index <= s->snapshot.last)
+        return false;
+    const bool ends_in_gap = s->restorable < s->index;
+    const bool needs_former_keys = s->mismatched >= s->snapshot.last;
+    if (ends_in_gap || needs_former_keys)
+        return true;
+    return s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns);
 }
 
 static void others_done(void *ctx, int rc, const char *why)
@@ -344,6 +361,7 @@ static void others_done(void *ctx, int rc, const char *why)
     struct archive *a = ctx;
     struct others *o = &a->others;
 
+    ASSERT(o->running);
     o->running = false;
     o->after_ns = env_now_ns(a->env) +
                   (rc ? pause_ns(a, BACKOFF_MAX) : (uint64_t)a->settings.archive_snapshot_ns);
@@ -357,7 +375,8 @@ static void others_done(void *ctx, int rc, const char *why)
     }
 }
 
-/* Otherwise the segments after the newest snapshot have all their entries. */
+/* Databases that were created after the newest snapshot need no copies, because the segments after
+ * it have all their entries. */
 static bool others_need_copies(const struct archive *a)
 {
     const uint64_t first = node_catalog(a->node)->first_index;
@@ -390,7 +409,8 @@ static void prune(struct archive *a)
 {
     const uint64_t first = node_catalog(a->node)->first_index;
 
-    a->catalog.keep_index = first > a->others.oldest_index ? first - 1 : a->others.oldest_index;
+    /* Without an old enough manifest, the other databases need all entries since their creation. */
+    a->listing.keep_index = first > a->others.oldest_index ? first - 1 : a->others.oldest_index;
     submit(a, prune_run, succeed);
 }
 
@@ -426,12 +446,13 @@ static void snapshot_await(struct archive *a, uint64_t index)
         archive_upload_begin(&a->segment, a->store, &a->position, base, 0);
     } else {
         snapshot_begin(a);
-        rest(a);
+        round_schedule(a);
     }
 }
 
 static void next_object(struct archive *a)
 {
+    ASSERT(a->position.leads);
     if (a->summary.index == 0) {
         snapshot_await(a, 0);
     } else if (a->summary.index < a->position.index) {
@@ -473,7 +494,7 @@ static void segment_done(void *ctx)
         skip_gap(a, u->object.base);
         break;
     case ARCHIVE_TERM_OVER:
-        rest(a);
+        round_schedule(a);
         break;
     }
 }
@@ -497,13 +518,14 @@ static void round_begin(void *ctx)
 {
     struct archive *a = ctx;
     const struct node_export_position now = node_export_position(a->node);
+    ASSERT(a->segment.step == ARCHIVE_UPLOAD_IDLE); /* it uses the same store as the job */
     if (now.cluster_id != a->position.cluster_id)
         a->rounds_to_list = 0;
     if (a->snapshot_ended && a->snapshot.outcome == ARCHIVE_STORED)
         a->added = a->snapshot.object;
     else if (a->snapshot_ended)
         a->rounds_to_list = 0;
-    a->snapshot_ended = a->resting = false;
+    a->snapshot_ended = a->between_rounds = false;
     a->position = now;
     submit(a, refresh_run, refreshed);
 }
@@ -572,7 +594,7 @@ void archive_destroy(struct archive *a)
     archive_databases_destroy(a->others.copier);
     objstore_free(a->store);
     objstore_free(a->snapshot_store);
-    mem_free(a->catalog.at);
+    mem_free(a->listing.at);
     mem_free(a);
 }
 
@@ -587,8 +609,8 @@ struct archive_counters archive_counters(const struct archive *a)
     if (a->node) {
         const struct node_export_position now = node_export_position(a->node);
         c.lag = now.leads && now.index > c.index ? now.index - c.index : 0;
-        c.lag +=
-            now.leads && others_need_copies(a) && a->others.stored_index < a->summary.snapshot.last;
+        if (now.leads && others_need_copies(a) && a->others.stored_index < a->summary.snapshot.last)
+            c.lag++;
     }
     return c;
 }
