@@ -48,7 +48,7 @@ void env_uv_wake(struct env *e);
 /* Call after env_uv_run has returned. NULL: env_uv_stop has ended it. Else the reason of env_halt,
  * borrowed until env_uv_destroy; then no object that uses e may be called any more, not even to destroy
  * it. All sockets are closed. Jobs may still run, so the memory of jobs and timers must stay valid until
- * env_uv_destroy, which also releases files, locks and the blocks of util/mem_group.h. */
+ * env_uv_destroy, which also releases files, locks and the blocks of util/mem_region.h. */
 const char *env_uv_halt_reason(struct env *e);
 /* Call fn on the LOOP for each signal signum such as SIGTERM. SIGPIPE and SIGXFSZ never have
  * an effect. Not for a guest. */

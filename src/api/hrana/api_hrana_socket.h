@@ -45,7 +45,7 @@ struct api_socket {
     uint32_t checks;      /* times that the timer has fired */
 };
 
-/* ---- api_hrana_lane.c ------------------------------------------------------------------------ */
+/* ---- api_hrana_channel.c ------------------------------------------------------------------------ */
 
 void api_socket_message_free(struct api_socket *s, struct api_socket_message *m);
 /* Removes m from the socket, but keeps its memory for a job until api_socket_message_destroy. */

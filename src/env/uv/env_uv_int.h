@@ -22,7 +22,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/buf.h>
 #include <rq/util/list.h>
-#include <rq/util/mem_group.h>
+#include <rq/util/mem_region.h>
 #include <stdatomic.h>
 #include <sys/socket.h>
 #include <uv.h>

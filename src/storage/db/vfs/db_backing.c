@@ -7,7 +7,7 @@
 #include "db_int.h"
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
-#include <rq/util/mem_group.h>
+#include <rq/util/mem_region.h>
 
 /* Offsets in the header, https://sqlite.org/fileformat2.html §1.3. */
 enum { WRITE_VERSION_AT = 18, TAG_AT = 72, TAG_END = 80, LIBRARY_AT = 96, HEADER_END = 100 };

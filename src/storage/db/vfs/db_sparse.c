@@ -4,7 +4,7 @@
  * frames that nobody reads any more can be freed, and a database whose writes change the same few pages
  * needs no file operation between its snapshots. */
 #include "db_int.h"
-#include <rq/util/mem_group.h>
+#include <rq/util/mem_region.h>
 
 enum { SHIFT = WAL_FRAME_BYTES - WAL_HEADER_BYTES }; /* chunk 0 ends with the header */
 

@@ -1,4 +1,4 @@
-/* api_hrana_lane.c — the streams and cursors of a WebSocket. A cursor executes its whole batch when
+/* api_hrana_channel.c — the streams and cursors of a WebSocket. A cursor executes its whole batch when
  * it is opened, and keeps the entries, one on each line. */
 #include "api_hrana_socket.h"
 

@@ -1,6 +1,6 @@
-/* mem_group.c — a header before each block links it to its group. A block without a group needs no
+/* mem_region.c — a header before each block links it to its group. A block without a group needs no
  * lock. */
-#include <rq/util/mem_group.h>
+#include <rq/util/mem_region.h>
 
 #include <pthread.h>
 #include <rq/util/assert.h>

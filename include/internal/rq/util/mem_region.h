@@ -1,4 +1,4 @@
-/* mem_group.h — blocks that can also be freed all at once, when the code that owns them will never
+/* mem_region.h — blocks that can also be freed all at once, when the code that owns them will never
  * run again: the pages of a halted node (docs/decisions/0061). Thread: any. */
 #ifndef RQ_UTIL_MEM_GROUP_H
 #define RQ_UTIL_MEM_GROUP_H
