@@ -192,7 +192,8 @@ static uint32_t scopes_perms(struct verdict *v, const cJSON *scopes)
         for (const cJSON *list = scope->child; list; list = list->next) {
             v->unsupported |= !cJSON_IsNull(list) && !(is_named(list, "ns") && cJSON_IsArray(list));
             for (const cJSON *name = list->child; name; name = name->next)
-                perms |= is_database(name, v->database) ? granted : 0;
+                if (is_database(name, v->database))
+                    perms |= granted;
         }
     }
     return perms;
@@ -242,9 +243,12 @@ static void claim_apply(struct verdict *v, const cJSON *claim, int64_t now_s)
     if (is_named(claim, "exp")) {
         v->expired |= !((double)now_s < cJSON_GetNumberValue(claim));
     } else if (is_named(claim, "nbf")) {
-        v->perms = (double)(now_s + CLOCK_SKEW_S) >= cJSON_GetNumberValue(claim) ? v->perms : 0;
+        const bool has_begun = (double)(now_s + CLOCK_SKEW_S) >= cJSON_GetNumberValue(claim);
+        if (!has_begun)
+            v->perms = 0;
     } else if (is_named(claim, "id")) {
-        v->perms = is_database(claim, v->database) ? v->perms : 0;
+        if (!is_database(claim, v->database))
+            v->perms = 0;
     } else if (is_named(claim, "a")) {
         v->states_access = true;
         v->perms &= access_perms(v, cJSON_GetStringValue(claim));
@@ -273,6 +277,7 @@ static struct verdict verdict_for(const cJSON *claims, struct slice database, in
     return v;
 }
 
+/* Returns true, and appends the name with its NUL, if the token is valid for the database `value`. */
 static bool name_append(const cJSON *claims, const cJSON *value, int64_t now_s, struct buf *out)
 {
     const char *name = cJSON_GetStringValue(value);

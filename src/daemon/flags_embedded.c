@@ -60,9 +60,11 @@ static int flag_adapt(const struct flags_embedded *e, const struct cli_flag *row
         return err_set(why, ERR_INVALID, "-%s is only for rqlited, not for the library", row->name);
     if (text_is_one_of(name, of_http) && !flags_has_http(f))
         return err_set(why, ERR_INVALID, "-%s requires -http-addr", row->name);
-    /* -cdc-config is read only once, before rqlite_node_open returns. */
-    if (text_is_one_of(name, with_path) ||
-        (value == &f->disco_config && !strchr("{[$ \t\r\n", f->disco_config[0])))
+    /* -disco-config is a path unless it begins like JSON or a variable. -cdc-config may stay relative:
+ * it is read only once, before rqlite_node_open returns. */
+    const bool is_disco_path =
+        value == &f->disco_config && !strchr("{[$ \t\r\n", f->disco_config[0]);
+    if (text_is_one_of(name, with_path) || is_disco_path)
         return make_absolute(e, value, value == &f->extensions_path ? ',' : '\0', why);
     return 0;
 }

@@ -25,8 +25,10 @@ static void check(struct env_timer *t)
     node_status_get(w->node, &s);
     if (s.has_leader && s.conflict != NODE_CONFLICT_CLUSTER)
         w->led_ns = now_ns;
-    if ((s.ready && w->term && node_has_caught_up(&s, w->term, w->commit_index)) ||
-        now_ns - w->led_ns >= ALONE_MS * ENV_MS_NS) {
+    const bool has_caught_up =
+        s.ready && w->term && node_has_caught_up(&s, w->term, w->commit_index);
+    const bool lacks_leader = now_ns - w->led_ns >= ALONE_MS * ENV_MS_NS;
+    if (has_caught_up || lacks_leader) {
         w->started(w->ctx);
         return;
     }

@@ -190,9 +190,11 @@ static void peer_replicate_probe(struct raft *r, struct peer *p)
 
 static bool window_is_open(const struct raft *r, const struct peer *p)
 {
-    return p->flight_count == 0 ||
-           (p->flight_count < r->config.window_msgs &&
-            p->flight_bytes < (p->voter ? r->config.window_bytes : p->window_bytes));
+    const uint64_t bytes_max = p->voter ? r->config.window_bytes : p->window_bytes;
+
+    if (p->flight_count == 0)
+        return true;
+    return p->flight_count < r->config.window_msgs && p->flight_bytes < bytes_max;
 }
 
 static void window_push(struct raft *r, struct peer *p, uint64_t last_index, uint32_t bytes)
@@ -432,9 +434,11 @@ static bool retry_is_due(const struct raft *r, const struct peer *p)
     uint64_t wait_ms = RETRY_HEARTBEATS * r->config.heartbeat_ms;
     uint64_t bytes = p->state == PEER_PROBE ? p->probe_bytes : p->flight_bytes;
 
-    return r->now_ms - p->moved_ms >= wait_ms &&
-           (p->state == PEER_SNAPSHOT || bytes < RETRY_CHEAP_BYTES ||
-            p->reply_ms >= p->moved_ms + wait_ms - r->config.heartbeat_ms);
+    if (r->now_ms - p->moved_ms < wait_ms)
+        return false;
+    if (p->state == PEER_SNAPSHOT || bytes < RETRY_CHEAP_BYTES)
+        return true;
+    return p->reply_ms >= p->moved_ms + wait_ms - r->config.heartbeat_ms;
 }
 
 void leader_connected(struct raft *r, raft_id id)
@@ -655,7 +659,7 @@ static void commit_work(struct raft *r)
     if (changes_conf)
         r->commit_streak = 0;
     else if (before >= r->term_start_index && r->commit_index - before >= COMMIT_STREAK)
-        r->commit_streak = 2 * COMMIT_STREAK; /* large groups can be a delay apart */
+        r->commit_streak = 2 * COMMIT_STREAK; /* large commits can be a delay apart */
     else if (r->now_ms - r->commit_ms >= r->config.commit_delay_ms)
         r->commit_streak /= 2;
     else if (r->commit_streak < 2 * COMMIT_STREAK)

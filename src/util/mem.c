@@ -84,7 +84,9 @@ static inline void *block_new(size_t len, unsigned flags)
 
     if (allocator) {
         void *p = allocator->alloc(len);
-        return p && (flags & ZEROED) ? memset(p, 0, len) : p;
+        if (p && (flags & ZEROED))
+            memset(p, 0, len);
+        return p;
     }
     if (len > BLOCK_BYTES_MAX || !mem_scope_add(bytes + MALLOC_BYTES, !(flags & MUST)))
         return NULL;
@@ -96,7 +98,9 @@ static inline void *block_new(size_t len, unsigned flags)
     *h = (struct header){mem_scope_account(), bytes + MALLOC_BYTES};
     if (flags == 0)
         huge_pages_advise(h, bytes);
-    return (flags & ZEROED) && !untouched ? memset(h + 1, 0, len) : h + 1;
+    if ((flags & ZEROED) && !untouched)
+        memset(h + 1, 0, len);
+    return h + 1;
 }
 
 /* The block moves to the account of this thread, if it has entered one. */

@@ -30,6 +30,7 @@ struct mem_budget *mem_budget_create(uint64_t limit)
     return b;
 }
 
+/* Frees the budget when its owner has released it, and its last block is freed. */
 static void held_add(struct mem_budget *b, int64_t bytes)
 {
     if (atomic_fetch_add(&b->held, bytes) + bytes == 0)
@@ -74,7 +75,8 @@ uint64_t mem_budget_work(const struct mem_budget *b)
     return at_least_zero(b->held - owner_bytes);
 }
 
-/* A node whose pages fill the budget must still read and delete. */
+/* Returns the bytes that all accounts together may use. That is at least an eighth of the limit,
+ * because a node whose pages fill the budget must still read and delete. */
 static uint64_t work_max(const struct mem_budget *b)
 {
     const uint64_t pages = b->pages, least = b->limit / 8;
@@ -87,6 +89,7 @@ bool mem_budget_is_short(const struct mem_budget *b)
     return b && mem_budget_work(b) > work_max(b) / 3;
 }
 
+/* One account gets at most a half; the rest of the 9/16 is a margin. */
 static bool work_exceeds_one_share(const struct mem_budget *b)
 {
     return mem_budget_work(b) > work_max(b) / 16 * 9;
@@ -109,14 +112,19 @@ bool mem_budget_frees_schema(const struct mem_budget *b, uint64_t schema_bytes)
            (schema_bytes > ALWAYS_KEPT_BYTES && work_exceeds_one_share(b));
 }
 
-/* malloc keeps freed memory for the thread that has used it, so it is not free for the others. It
- * also keeps memory that was never counted, so this begins well below the total. */
+/* Returns freed memory to the system. malloc keeps it for the thread that has used it, so it is not
+ * free for the others. It also keeps memory that was never counted, so this begins well below the
+ * total. */
 static void freed_return(struct mem_budget *b)
 {
     const uint64_t freed = b->freed;
 
-    if (freed > b->limit / 32 && b->pages + mem_budget_work(b) + freed > b->limit / 8 * 5 &&
-        atomic_exchange(&b->freed, 0) >= freed)
+    if (freed <= b->limit / 32)
+        return;
+    const uint64_t resident = b->pages + mem_budget_work(b) + freed;
+    if (resident <= b->limit / 8 * 5)
+        return;
+    if (atomic_exchange(&b->freed, 0) >= freed) /* else another thread has just done it */
         mem_trim();
 }
 
@@ -190,8 +198,10 @@ bool mem_leave(struct mem_scope outer)
 void mem_mode_set(enum mem_mode mode)
 {
     current.scope.mode = mode;
-    current.scope.refused &= mode != MEM_LIMITED;
-    current.scope.too_large &= mode != MEM_LIMITED;
+    if (mode == MEM_LIMITED) {
+        current.scope.refused = false;
+        current.scope.too_large = false;
+    }
 }
 
 bool mem_was_refused(void)
@@ -220,15 +230,20 @@ void mem_refusal_note(void)
     refusal_count(a);
 }
 
-/* Work that is only counted can fill the budget. Small accounts then use a part of the reserve. */
+/* Returns true if the account may grow by `more` bytes. held: the value of mem_budget.held. */
 static bool share_allows(const struct mem_account *a, int64_t held, int64_t more)
 {
     const struct mem_budget *b = a->budget;
-    const uint64_t own = at_least_zero(a->bytes + more),
-                   all = at_least_zero(held - owner_bytes + more);
+    const uint64_t own = at_least_zero(a->bytes + more);
+    const uint64_t all = at_least_zero(held - owner_bytes + more);
     const uint64_t max = work_max(b), small = b->limit / 32;
 
-    return all + own <= max || (own <= small && all <= max + small) || own < MEM_STEP_BYTES;
+    if (all + own <= max) /* it leaves as much free as it has */
+        return true;
+    /* Work that is only counted can fill the budget. Small accounts then use a part of the reserve. */
+    if (own <= small && all <= max + small)
+        return true;
+    return own < MEM_STEP_BYTES;
 }
 
 bool mem_account_admits(struct mem_account *a, size_t len)
@@ -239,6 +254,7 @@ bool mem_account_admits(struct mem_account *a, size_t len)
     return false;
 }
 
+/* Charges an allocation to the account of this thread. Returns false if it is refused. */
 NOINLINE static bool step_take(int64_t bytes, bool may_fail)
 {
     struct mem_account *a = current.scope.account;
@@ -247,8 +263,9 @@ NOINLINE static bool step_take(int64_t bytes, bool may_fail)
     int64_t held = a->budget->held;
     do {
         if (may_fail && current.scope.mode != MEM_COUNTED && !share_allows(a, held, bytes)) {
-            current.scope.too_large |=
-                at_least_zero(current.scope.bytes + bytes) > a->budget->total / 16 * 7;
+            /* With nearly half of the budget, the same work would also fail on an idle node. */
+            if (at_least_zero(current.scope.bytes + bytes) > a->budget->total / 16 * 7)
+                current.scope.too_large = true;
             mem_refusal_note();
             return false;
         }

@@ -2,15 +2,8 @@
  * rows are, possibly on another node. api_hrana.c writes the response from the records, because a
  * batch can consist of several writes and reads.
  *
- *   'H', then records: u8 kind, u32 length (little-endian), bytes
- *   'C' columns as JSON    'R' row as JSON
- *   'D' i64 changed rows, i64 last insert rowid: the statement succeeded
- *   'X' u16 SQLite's result code, u16 position of the error from 1 (0: none), text: the statement
- *       failed
- *   'Q' the same for the whole request
- *   'P' description as JSON
- *
  * Part of the codec (api_encode.c). Any lane. */
+#include "api_hrana_record.h"
 #include "api_int.h"
 
 #include <math.h>
@@ -139,7 +132,7 @@ static void typed_done(struct typed *t)
 {
     uint8_t counts[16];
 
-    record_begin(t, 'D');
+    record_begin(t, API_RECORD_DONE);
     put_u64(counts, (uint64_t)t->outcome.changes);
     put_u64(counts + 8, (uint64_t)t->outcome.last_insert_rowid);
     buf_append(t->out, counts, sizeof(counts));
@@ -166,7 +159,7 @@ static void typed_columns(struct db_sink *s, const struct db_columns *c)
 {
     struct typed *t = typed_of(s);
 
-    record_begin(t, 'C');
+    record_begin(t, API_RECORD_COLUMNS);
     columns_write(&t->writer, c);
     record_end(t);
 }
@@ -175,7 +168,7 @@ static int typed_row(struct db_sink *s, const struct db_value *values, uint32_t 
 {
     struct typed *t = typed_of(s);
 
-    record_begin(t, 'R');
+    record_begin(t, API_RECORD_ROW);
     json_array_begin(&t->writer);
     for (uint32_t i = 0; i < count; i++)
         value_write(&t->writer, &values[i]);
@@ -207,19 +200,19 @@ static void failure(struct typed *t, uint8_t kind, struct slice text)
 static void typed_error(struct db_sink *s, bool as_query, struct slice text)
 {
     (void)as_query;
-    failure(typed_of(s), 'X', text);
+    failure(typed_of(s), API_RECORD_STATEMENT_ERROR, text);
 }
 
 static void typed_request_error(struct db_sink *s, struct slice text)
 {
-    failure(typed_of(s), 'Q', text);
+    failure(typed_of(s), API_RECORD_REQUEST_ERROR, text);
 }
 
 static void typed_describe(struct db_sink *s, const struct db_description *d)
 {
     struct typed *t = typed_of(s);
 
-    record_begin(t, 'P');
+    record_begin(t, API_RECORD_DESCRIPTION);
     struct json_writer *w = &t->writer;
     json_object_begin(w);
     json_key_str(w, "params");
@@ -280,7 +273,7 @@ bool api_hrana_sink_failed(struct db_sink *s)
         return false;
     typed_reset(s);
     t->outcome.sqlite_rc = API_HRANA_NOT_ENCODED;
-    failure(t, 'Q',
+    failure(t, API_RECORD_REQUEST_ERROR,
             slice_str(failed == ERR_TOO_BIG
                           ? "the result is larger than the limit; the statements were executed"
                           : "out of memory for the result; the statements were executed"));

@@ -55,15 +55,19 @@ static struct stream *stream_of(struct list *conn_link)
     return op && op->disconnected == stream_free ? (struct stream *)op : NULL;
 }
 
-/* database_id 0: of all databases. */
+/* Returns the number of streams of a database; id 0: of all. Adds the pending output of all streams
+ * to *unsent. */
 static uint32_t streams_count(struct api *a, uint64_t database_id, size_t *unsent)
 {
     uint32_t count = 0;
 
     for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
         const struct stream *s = stream_of(l);
-        count += s && (database_id == 0 || s->reader.database_id == database_id);
-        *unsent += s ? env_stream_pending(s->op.conn->stream) : 0;
+        if (!s)
+            continue;
+        if (database_id == 0 || s->reader.database_id == database_id)
+            count++;
+        *unsent += env_stream_pending(s->op.conn->stream);
     }
     return count;
 }
@@ -89,6 +93,7 @@ static bool is_selected(void *ctx, struct slice op, struct slice table)
     return table.len == 0 || buf_len(&s->tables) == 0;
 }
 
+/* Ends the JSON object at the end of `out`, after inserting the name of its database. */
 static void line_end(const struct stream *s, struct buf *out)
 {
     const struct slice name = s->op.conn->request.database;
@@ -274,8 +279,9 @@ static void tables_parse(struct slice list, struct buf *out)
     }
 }
 
-/* Returns NULL, or the text for a 400, or err_text_of(ERR_NOMEM). */
-static const char *request_parse(struct api_request *r, struct stream *s, uint64_t applied)
+/* Returns 0, ERR_INVALID or ERR_NOMEM. */
+static int request_parse(struct api_request *r, struct stream *s, uint64_t applied,
+                         struct err_text *why)
 {
     const struct http_header *accept = http_header_find(r->message, "Accept");
     const struct http_header *last = http_header_find(r->message, "Last-Event-ID");
@@ -285,13 +291,15 @@ static const char *request_parse(struct api_request *r, struct stream *s, uint64
     tables_parse(r->params.tables, &s->tables);
     int rc = http_query_parse(r->query_raw, &r->conn->arena, list, PARAMS_MAX, &count, NULL);
     rc = rc ? rc : s->tables.failed;
+    if (rc == ERR_NOMEM)
+        return err_set(why, rc, "%s", err_text_of(rc));
     if (rc)
-        return rc == ERR_NOMEM ? err_text_of(rc) : "the query is too long";
+        return err_set(why, ERR_INVALID, "the query is too long");
     s->reader.after = applied;
     s->end = UINT64_MAX;
     for (const struct http_param *p = list; p < list + count; p++) {
         if (slice_equal_str(p->key, "after") && !index_parse(p->value, &s->reader.after))
-            return "after is not a valid index";
+            return err_set(why, ERR_INVALID, "after is not a valid index");
         if (slice_equal_str(p->key, "cluster"))
             s->other_cluster = !slice_equal_str_nocase(p->value, s->cluster);
         if (slice_equal_str(p->key, "nofollow"))
@@ -299,12 +307,12 @@ static const char *request_parse(struct api_request *r, struct stream *s, uint64
     }
     /* A browser that connects again sends the same URL and this header. */
     if (last && !index_parse(last->value, &s->reader.after))
-        return "Last-Event-ID is not a valid index";
+        return err_set(why, ERR_INVALID, "Last-Event-ID is not a valid index");
     if (r->params.fmt.len > 0 && !slice_equal_str_nocase(r->params.fmt, "sse"))
-        return "fmt is not valid: use sse, or omit it";
+        return err_set(why, ERR_INVALID, "fmt is not valid: use sse, or omit it");
     s->events = r->params.fmt.len > 0 ||
                 (accept && slice_equal_str_nocase(accept->value, "text/event-stream"));
-    return NULL;
+    return 0;
 }
 
 /* record: NULL for `default`. */
@@ -337,15 +345,16 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
                    (unsigned long long)status.cluster_id);
     /* The leader may not have stored the rows of its last entries yet. */
     applied = record ? node_capture_position(a->node, record) : status.db.applied_index;
-    const char *refusal = request_parse(r, s, applied);
+    struct err_text why;
+    const int rc = request_parse(r, s, applied, &why);
     if (record && record->database.last_index < applied) { /* the later entries are of others */
         applied = record->database.last_index;
         s->end = s->end == UINT64_MAX ? s->end : applied;
     }
     if (record) /* it may have to wait for a place among the open databases */
         env_timer_arm(&s->timer, POSITION_MS * ENV_MS_NS);
-    if (refusal)
-        api_reply_text(stream_end(s), refusal == err_text_of(ERR_NOMEM) ? 503 : 400, refusal);
+    if (rc != 0)
+        api_reply_text(stream_end(s), err_http_status(rc), why.text);
     else if (s->other_cluster)
         api_reply_text(stream_end(s), 409,
                        "the index is of another cluster, for example from before a restore: copy "

@@ -44,7 +44,8 @@ static void phases_write(struct json_writer *w, const struct node_answer *a, uin
     json_object_end(w);
 }
 
-/* Only where pyrqlite and rqlite-js send statements. */
+/* Returns true if `results` is written by api_error_results_put: for a failure with status 200, at
+ * the endpoints to which pyrqlite and rqlite-js send statements. */
 static bool has_error_results(const struct api_request *r, const struct envelope *v)
 {
     return v->error.len > 0 && v->status == 200 &&

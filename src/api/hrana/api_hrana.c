@@ -8,6 +8,7 @@
  * The steps of a batch from BEGIN to COMMIT (a span) are one request. Other transactions use
  * api_transaction.c. LOOP thread; the steps of a large body are planned in jobs. */
 #include "api_hrana.h"
+#include "api_hrana_record.h"
 
 #include <rq/util/endian.h>
 
@@ -151,7 +152,7 @@ static void step_skipped(struct hrana *h)
     outcome_set(h, HRANA_SKIPPED);
 }
 
-static const struct hrana_statement *statement_at_hand(const struct hrana *h)
+static const struct hrana_statement *current_statement(const struct hrana *h)
 {
     const struct hrana_request *q = &h->body.requests[h->at];
 
@@ -188,7 +189,7 @@ static void record_done(struct hrana *h, struct slice counts)
     const int64_t rowid = (int64_t)get_u64(counts.data + 8);
 
     api_hrana_done(&h->answer, (int64_t)get_u64(counts.data),
-                   statement_at_hand(h)->inserts ? &rowid : NULL);
+                   current_statement(h)->inserts ? &rowid : NULL);
     outcome_set(h, HRANA_OK);
 }
 
@@ -211,17 +212,17 @@ static void record_take(struct hrana *h, uint8_t kind, struct slice record)
         return;
     span_begin(h);
     switch (kind) {
-    case 'C':
-        h->answer.want_rows = statement_at_hand(h)->want_rows;
+    case API_RECORD_COLUMNS:
+        h->answer.want_rows = current_statement(h)->want_rows;
         api_hrana_columns(&h->answer, record);
         return;
-    case 'R':
+    case API_RECORD_ROW:
         api_hrana_row(&h->answer, record);
         return;
-    case 'D':
+    case API_RECORD_DONE:
         record_done(h, record);
         return;
-    case 'P':
+    case API_RECORD_DESCRIPTION:
         api_hrana_description(&h->answer, record);
         return;
     default:
@@ -235,13 +236,14 @@ static void record_take(struct hrana *h, uint8_t kind, struct slice record)
 static size_t record_bytes_min(uint8_t kind)
 {
     switch (kind) {
-    case 'D':
+    case API_RECORD_DONE:
         return 2 * sizeof(uint64_t);
-    case 'X':
-    case 'Q':
-        return sizeof(uint32_t);
-    default:
+    case API_RECORD_COLUMNS:
+    case API_RECORD_ROW:
+    case API_RECORD_DESCRIPTION:
         return 0;
+    default: /* record_take reads every other kind as an error */
+        return sizeof(uint32_t);
     }
 }
 
@@ -252,16 +254,17 @@ static bool records_take(struct hrana *h, struct slice body)
     if (body.len == 0 || body.data[0] != API_BODY_HRANA)
         return false;
     for (size_t at = 1; at < body.len;) {
-        if (body.len - at < 5)
+        if (body.len - at < API_RECORD_HEAD_BYTES)
             return false;
         uint32_t len = get_u32(body.data + at + 1);
         uint8_t kind = body.data[at];
-        if (len > body.len - at - 5 || len < record_bytes_min(kind))
+        at += API_RECORD_HEAD_BYTES;
+        if (len > body.len - at || len < record_bytes_min(kind))
             return false;
         if (!h->over && is_batch(h) && h->plan.step == h->plan.request->step_count)
             return false; /* more results than steps */
-        record_take(h, kind, slice_of(body.data + at + 5, len));
-        at += 5 + len;
+        record_take(h, kind, slice_of(body.data + at, len));
+        at += len;
     }
     return true;
 }
@@ -321,9 +324,11 @@ static void canceled(struct hrana *h, const struct node_answer *a)
     struct err_text text;
 
     if (h->executed) {
-        (void)err_set(&text, 0, "a statement was canceled; those before it were executed%s%.*s",
-                      unchanged ? "" : ": ", unchanged ? 0 : (int)e.text.len,
-                      (const char *)e.text.data);
+        static const char partly[] = "a statement was canceled; those before it were executed";
+        if (unchanged)
+            (void)err_set(&text, 0, "%s", partly);
+        else
+            (void)err_set(&text, 0, "%s: %.*s", partly, (int)e.text.len, (const char *)e.text.data);
         e.text = slice_str(text.text);
     }
     give_up(h, unchanged && !h->executed ? 503 : 500, &e);
@@ -557,9 +562,13 @@ static bool has_step(const struct hrana *h)
 {
     const struct api_hrana_plan *p = &h->plan;
 
-    return !h->failed && !h->answer.out.failed &&
-           (p->first || (is_batch(h) && p->step < p->request->step_count) ||
-            (p->request->kind == HRANA_SEQUENCE && p->action != API_HRANA_END));
+    if (h->failed || h->answer.out.failed)
+        return false;
+    if (p->first)
+        return true;
+    if (is_batch(h))
+        return p->step < p->request->step_count;
+    return p->request->kind == HRANA_SEQUENCE && p->action != API_HRANA_END;
 }
 
 static void plan_make(struct api_request *r, void *state)
@@ -589,7 +598,7 @@ static size_t step_bytes(const struct hrana *h)
     }
     if (p->first && (p->request->kind != HRANA_EXECUTE || p->request->statement.text.has_id))
         return h->input_bytes;
-    return statement_at_hand(h)->text.sql.len;
+    return current_statement(h)->text.sql.len;
 }
 
 static void step_begin(struct hrana *h)
@@ -685,6 +694,7 @@ static void request_begin(struct hrana *h)
     h->failed = true;
 }
 
+/* Executes requests until one has to wait. After the last one, it responds and frees h. */
 static void run(struct hrana *h)
 {
     for (uint32_t count = 0; h->at < h->body.count && (h->waits || !h->answer.out.failed);

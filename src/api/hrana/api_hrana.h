@@ -3,7 +3,7 @@
  *
  *   api_hrana_http.c     the endpoints of HTTP
  *   api_hrana_socket.c   a WebSocket: its handshake, messages and limits
- *   api_hrana_channel.c     one stream of a WebSocket
+ *   api_hrana_channel.c  one stream of a WebSocket
  *   api_hrana.c          executes requests on a stream, one after the other
  *   api_hrana_plan.c     reads their SQL, and decides how each step is executed
  *   api_hrana_answer.c   writes the body of the response

@@ -4,7 +4,7 @@
 
 enum { TURN_BYTES = 256 * 1024 }; /* of the messages that start in one turn; of one fetch */
 
-struct lane {
+struct channel {
     /* The place of its request, payload and arena. It has no transport, and is in no list. */
     struct api_conn conn;
     struct list link;
@@ -13,14 +13,14 @@ struct lane {
     bool has_cursor; /* as of the last message that was added */
     bool closing;    /* CLOSE_STREAM was added */
     bool broken;     /* an error has closed its stream */
-    /* Between requests it is kept only for a transaction, so idle lanes take no stream from other
+    /* Between requests it is kept only for a transaction, so idle channels take no stream from other
      * clients. */
     struct api_stream *stream;
     struct wire_session session;        /* of its last stream; not `own`: there was none */
     struct list queue;                  /* while conn.busy, its first message runs */
     struct hrana_request request;       /* of the message that runs */
     struct buf entries;                 /* of its cursor, not fetched yet */
-    struct api_socket_message *dropped; /* it ran when the lane was closed; NULL: none */
+    struct api_socket_message *dropped; /* it ran when the channel was closed; NULL: none */
     uint64_t idle_ns;
 };
 
@@ -44,9 +44,9 @@ void api_socket_message_free(struct api_socket *s, struct api_socket_message *m)
     api_socket_message_destroy(m);
 }
 
-static struct api_socket_message *first_message(const struct lane *l)
+static struct api_socket_message *first_message(const struct channel *c)
 {
-    return LIST_ENTRY(l->queue.next, struct api_socket_message, link);
+    return LIST_ENTRY(c->queue.next, struct api_socket_message, link);
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -114,171 +114,170 @@ static void respond(struct api_socket *s, struct api_socket_message *m, struct a
 
 /* ---- cursors --------------------------------------------------------------------------------- */
 
-static void entries_free(struct lane *l)
+static void entries_free(struct channel *c)
 {
-    l->socket->cursor_bytes -= l->entries.cap;
-    buf_fini(&l->entries);
-    buf_init(&l->entries, 0);
+    c->socket->cursor_bytes -= c->entries.cap;
+    buf_fini(&c->entries);
+    buf_init(&c->entries, 0);
 }
 
 /* Copies the entries. Returns false if the memory budget has no room for them. */
-static bool entries_keep(struct lane *l, struct slice entries)
+static bool entries_keep(struct channel *c, struct slice entries)
 {
-    entries_free(l);
-    buf_init(&l->entries, entries.len);
+    entries_free(c);
+    buf_init(&c->entries, entries.len);
     const struct mem_scope outer =
-        mem_enter(api_conn_account(&l->conn, NODE_MEMORY_EXECUTION), MEM_STRICT);
-    const int rc = buf_append_slice(&l->entries, entries);
+        mem_enter(api_conn_account(&c->conn, NODE_MEMORY_EXECUTION), MEM_STRICT);
+    const int rc = buf_append_slice(&c->entries, entries);
     (void)mem_leave(outer);
-    l->socket->cursor_bytes += l->entries.cap;
+    c->socket->cursor_bytes += c->entries.cap;
     return rc == 0;
 }
 
-static void cursor_fetch(struct lane *l, struct api_socket_message *m)
+static void cursor_fetch(struct channel *c, struct api_socket_message *m)
 {
     struct api_hrana_answer a;
 
     answer_begin(&a, m);
     buf_append_str(&a.out, ",\"entries\":[");
     for (uint32_t i = 0;
-         i < m->parsed.max_count && buf_len(&l->entries) > 0 && buf_len(&a.out) < TURN_BYTES; i++) {
-        const struct slice rest = buf_slice(&l->entries);
+         i < m->parsed.max_count && buf_len(&c->entries) > 0 && buf_len(&a.out) < TURN_BYTES; i++) {
+        const struct slice rest = buf_slice(&c->entries);
         const size_t len = (size_t)((const uint8_t *)memchr(rest.data, '\n', rest.len) - rest.data);
         buf_append_str(&a.out, i > 0 ? "," : "");
         buf_append(&a.out, rest.data, len);
-        buf_consume(&l->entries, len + 1);
+        buf_consume(&c->entries, len + 1);
     }
-    buf_append_str(&a.out, buf_len(&l->entries) > 0 ? "],\"done\":false" : "],\"done\":true");
-    answer_send(l->socket, m, &a, no_error);
+    buf_append_str(&a.out, buf_len(&c->entries) > 0 ? "],\"done\":false" : "],\"done\":true");
+    answer_send(c->socket, m, &a, no_error);
 }
 
 /* ---- execution ------------------------------------------------------------------------------- */
 
-static void lane_destroy(void *ctx)
+static void channel_destroy(void *ctx)
 {
-    struct lane *l = ctx;
+    struct channel *c = ctx;
 
-    if (l->dropped)
-        api_socket_message_destroy(l->dropped);
-    buf_fini(&l->conn.payload);
-    arena_fini(&l->conn.arena);
-    mem_free(l);
+    if (c->dropped)
+        api_socket_message_destroy(c->dropped);
+    buf_fini(&c->conn.payload);
+    arena_fini(&c->conn.arena);
+    mem_free(c);
 }
 
-static void lane_free(struct lane *l)
+static void channel_free(struct channel *c)
 {
-    l->dropped = l->conn.busy ? first_message(l) : NULL;
-    if (l->dropped)
-        api_socket_message_detach(l->socket, l->dropped);
-    api_conn_request_drop(&l->conn);
-    if (l->stream)
-        api_stream_close(l->stream);
-    while (!list_empty(&l->queue))
-        api_socket_message_free(l->socket, first_message(l));
-    entries_free(l);
-    list_remove(&l->link);
-    l->socket->lane_count--;
-    api_job_release(&l->conn, lane_destroy, l);
+    c->dropped = c->conn.busy ? first_message(c) : NULL;
+    if (c->dropped)
+        api_socket_message_detach(c->socket, c->dropped);
+    api_conn_request_drop(&c->conn);
+    if (c->stream)
+        api_stream_close(c->stream);
+    while (!list_empty(&c->queue))
+        api_socket_message_free(c->socket, first_message(c));
+    entries_free(c);
+    list_remove(&c->link);
+    c->socket->channel_count--;
+    api_job_release(&c->conn, channel_destroy, c);
 }
 
-static void stream_keep(struct lane *l, struct api_stream *stream)
+static void stream_keep(struct channel *c, struct api_stream *stream)
 {
-    l->broken = !stream;
-    l->stream = stream && stream->transaction ? stream : NULL;
-    if (stream && !l->stream) {
-        l->session = stream->session;
+    c->broken = !stream;
+    c->stream = stream && stream->transaction ? stream : NULL;
+    if (stream && !c->stream) {
+        c->session = stream->session;
         api_stream_close(stream);
     }
 }
 
 /* Returns false if the node has no free stream. */
-static bool stream_open(struct lane *l)
+static bool stream_open(struct channel *c)
 {
-    l->stream = api_stream_open(&l->socket->op.conn->request, false);
-    l->broken = !l->stream;
-    if (l->stream && l->session.own)
-        l->stream->session = l->session;
-    return !l->broken;
+    c->stream = api_stream_open(&c->socket->op.conn->request, false);
+    c->broken = !c->stream;
+    if (c->stream && c->session.own)
+        c->stream->session = c->session;
+    return !c->broken;
 }
 
 static void executed(struct api_request *r, const struct api_hrana_result *result)
 {
-    struct lane *l = LIST_ENTRY(r, struct lane, conn.request);
-    struct api_socket *s = l->socket;
-    struct api_socket_message *m = first_message(l);
+    struct channel *c = LIST_ENTRY(r, struct channel, conn.request);
+    struct api_socket *s = c->socket;
+    struct api_socket_message *m = first_message(c);
 
     if (r->ticket != 0)
         node_abandon(s->api->node, r->ticket);
-    l->conn.busy = false;
-    stream_keep(l, result->stream);
+    c->conn.busy = false;
+    stream_keep(c, result->stream);
     if (buf_len(&s->out) + env_stream_pending(s->op.conn->stream) + s->cursor_bytes >
         LIMIT_HRANA_LARGE_ANSWERS * s->api->limits.hrana_answer_bytes)
         websocket_close(s->websocket, WEBSOCKET_TRY_AGAIN, "too many responses are unread");
-    l->idle_ns = env_now_ns(s->api->env);
+    c->idle_ns = env_now_ns(s->api->env);
     if (result->error) {
         respond(s, m, *result->error);
     } else if (result->answer->form == HRANA_FORM_CURSOR) {
-        respond(s, m,
-                entries_keep(l, buf_slice(&result->answer->out)) ? no_error
-                                                                 : no_room_for_response());
+        const bool kept = entries_keep(c, buf_slice(&result->answer->out));
+        respond(s, m, kept ? no_error : no_room_for_response());
     } else if (!frame_reserve(s, buf_len(&result->answer->out))) {
         respond(s, m, no_room_for_response());
     } else {
         websocket_send(s->websocket, buf_slice(&result->answer->out));
         api_socket_message_free(s, m);
     }
-    buf_reset(&l->conn.payload, 0); /* there can be a million idle lanes */
-    arena_fini(&l->conn.arena);
+    buf_reset(&c->conn.payload, 0); /* there can be a million idle channels */
+    arena_fini(&c->conn.arena);
     env_turn_schedule(&s->turn);
 }
 
-static void execute(struct lane *l, struct api_socket_message *m)
+static void execute(struct channel *c, struct api_socket_message *m)
 {
-    const struct api_request *handshake = &l->socket->op.conn->request;
+    const struct api_request *handshake = &c->socket->op.conn->request;
     const bool cursor = m->parsed.request.kind == HRANA_OPEN_CURSOR;
 
-    l->conn.request = (struct api_request){.conn = &l->conn,
+    c->conn.request = (struct api_request){.conn = &c->conn,
                                            .database = handshake->database,
                                            .database_id = handshake->database_id,
                                            .params = handshake->params,
                                            .basic = handshake->basic,
                                            .read_only = m->read_only};
-    l->conn.busy = true;
-    l->request = m->parsed.request;
+    c->conn.busy = true;
+    c->request = m->parsed.request;
     if (cursor)
-        l->request.kind = HRANA_BATCH;
-    const struct api_hrana_task task = {.stream = l->stream,
-                                        .body = {.requests = &l->request, .count = 1},
+        c->request.kind = HRANA_BATCH;
+    const struct api_hrana_task task = {.stream = c->stream,
+                                        .body = {.requests = &c->request, .count = 1},
                                         .body_bytes = m->text.len + m->copied_bytes,
                                         .form = cursor ? HRANA_FORM_CURSOR : HRANA_FORM_SOCKET,
                                         .request_id = m->parsed.request_id,
                                         .done = executed};
-    l->stream = NULL;
-    l->conn.api->counters[API_COUNT_REQUESTS]++;
-    api_hrana_start(&l->conn.request, &task);
+    c->stream = NULL;
+    c->conn.api->counters[API_COUNT_REQUESTS]++;
+    api_hrana_start(&c->conn.request, &task);
 }
 
-/* Starts the first message. Returns false if the lane was freed. */
-static bool lane_step(struct lane *l)
+/* Starts the first message. Returns false if the channel was freed. */
+static bool channel_step(struct channel *c)
 {
-    struct api_socket_message *m = first_message(l);
+    struct api_socket_message *m = first_message(c);
     const enum hrana_kind kind = m->parsed.request.kind;
 
     if (kind == HRANA_CLOSE_STREAM) {
-        respond(l->socket, m, no_error);
-        lane_free(l);
+        respond(c->socket, m, no_error);
+        channel_free(c);
     } else if (kind == HRANA_CLOSE_CURSOR) {
-        entries_free(l);
-        respond(l->socket, m, no_error);
-    } else if (l->broken) {
-        respond(l->socket, m,
+        entries_free(c);
+        respond(c->socket, m, no_error);
+    } else if (c->broken) {
+        respond(c->socket, m,
                 api_hrana_error_of("STREAM_NOT_OPEN", "an earlier error has closed the stream"));
     } else if (kind == HRANA_FETCH_CURSOR) {
-        cursor_fetch(l, m);
-    } else if (!l->stream && !stream_open(l)) {
-        respond(l->socket, m, too_many_streams());
+        cursor_fetch(c, m);
+    } else if (!c->stream && !stream_open(c)) {
+        respond(c->socket, m, too_many_streams());
     } else {
-        execute(l, m);
+        execute(c, m);
     }
     return kind != HRANA_CLOSE_STREAM;
 }
@@ -290,75 +289,79 @@ static bool may_start(const struct api_socket *s)
            !websocket_is_closed(s->websocket);
 }
 
-bool api_socket_lanes_run(struct api_socket *s)
+bool api_socket_channels_run(struct api_socket *s)
 {
     bool unfinished = false;
     size_t bytes = 0;
 
-    for (struct list *at = s->lanes.next, *next; at != &s->lanes; at = next) {
-        struct lane *l = LIST_ENTRY(at, struct lane, link);
+    for (struct list *at = s->channels.next, *next; at != &s->channels; at = next) {
+        struct channel *c = LIST_ENTRY(at, struct channel, link);
         bool exists = true;
         next = at->next;
-        while (exists && !l->conn.busy && !list_empty(&l->queue) && may_start(s) &&
+        while (exists && !c->conn.busy && !list_empty(&c->queue) && may_start(s) &&
                bytes < TURN_BYTES) {
-            bytes += first_message(l)->text.len + first_message(l)->copied_bytes;
-            exists = lane_step(l);
+            bytes += first_message(c)->text.len + first_message(c)->copied_bytes;
+            exists = channel_step(c);
         }
-        unfinished |= exists && !list_empty(&l->queue);
+        unfinished |= exists && !list_empty(&c->queue);
     }
     if (bytes >= TURN_BYTES)
         env_turn_schedule(&s->turn);
     return unfinished;
 }
 
-void api_socket_lanes_expire(struct api_socket *s)
+void api_socket_channels_expire(struct api_socket *s)
 {
     const struct api_transaction_config *limits = &s->api->transactions;
     const uint64_t now = env_now_ns(s->api->env);
 
-    for (struct list *at = s->lanes.next; at != &s->lanes; at = at->next) {
-        const struct lane *l = LIST_ENTRY(at, struct lane, link);
-        if (l->stream && l->stream->transaction && now - l->idle_ns > limits->idle_ms * ENV_MS_NS)
-            (void)api_transaction_abort(l->stream->transaction,
+    for (struct list *at = s->channels.next; at != &s->channels; at = at->next) {
+        const struct channel *c = LIST_ENTRY(at, struct channel, link);
+        if (c->stream && c->stream->transaction && now - c->idle_ns > limits->idle_ms * ENV_MS_NS)
+            (void)api_transaction_abort(c->stream->transaction,
                                         "it was idle for too long (-tx-idle-timeout)");
     }
 }
 
-void api_socket_lanes_close(struct api_socket *s)
+void api_socket_channels_close(struct api_socket *s)
 {
-    while (!list_empty(&s->lanes))
-        lane_free(LIST_ENTRY(s->lanes.next, struct lane, link));
+    while (!list_empty(&s->channels))
+        channel_free(LIST_ENTRY(s->channels.next, struct channel, link));
 }
 
 /* ---- new messages ---------------------------------------------------------------------------- */
 
-static struct lane *lane_find(struct api_socket *s, const struct hrana_message *m, bool by_cursor)
+static struct channel *channel_find(struct api_socket *s, const struct hrana_message *m,
+                                    bool by_cursor)
 {
-    for (struct list *at = s->lanes.next; at != &s->lanes; at = at->next) {
-        struct lane *l = LIST_ENTRY(at, struct lane, link);
-        if (!l->closing && (by_cursor ? l->has_cursor && l->cursor_id == m->cursor_id
-                                      : l->stream_id == m->stream_id))
-            return l;
+    for (struct list *at = s->channels.next; at != &s->channels; at = at->next) {
+        struct channel *c = LIST_ENTRY(at, struct channel, link);
+        if (c->closing)
+            continue;
+        if (by_cursor && c->has_cursor && c->cursor_id == m->cursor_id)
+            return c;
+        if (!by_cursor && c->stream_id == m->stream_id)
+            return c;
     }
     return NULL;
 }
 
-static struct api_hrana_error lane_open(struct api_socket *s, int32_t stream_id)
+static struct api_hrana_error channel_open(struct api_socket *s, int32_t stream_id)
 {
     const struct mem_scope outer = api_conn_input_enter(s->conn);
-    struct lane *l = s->lane_count < LIMIT_SOCKET_STREAMS ? mem_zalloc(sizeof(*l)) : NULL;
+    struct channel *c = s->channel_count < LIMIT_SOCKET_STREAMS ? mem_zalloc(sizeof(*c)) : NULL;
 
     (void)mem_leave(outer);
-    if (!l)
+    if (!c)
         return too_many_streams();
-    l->socket = s;
-    l->stream_id = stream_id;
-    l->conn.api = s->api;
-    buf_init(&l->conn.payload, LIMIT_ENTRY_BYTES);
-    arena_init(&l->conn.arena, LIMIT_HTTP_BODY_BYTES);
-    list_init(&l->queue);
-    list_push_back(&s->lanes, &l->link);
-    s->lane_count++;
+    c->socket = s;
+    c->stream_id = stream_id;
+    c->conn.api = s->api;
+    buf_init(&c->conn.payload, LIMIT_ENTRY_BYTES);
+    arena_init(&c->conn.arena, LIMIT_HTTP_BODY_BYTES);
+    list_init(&c->queue);
+    list_push_back(&s->channels, &c->link);
+    s->channel_count++;
     return no_error;
 }
 
@@ -389,29 +392,38 @@ static bool texts_copy(struct api_socket *s, struct api_socket_message *m)
     return ok;
 }
 
-static void lane_add(struct lane *l, struct api_socket_message *m)
+static void channel_add(struct channel *c, struct api_socket_message *m)
 {
     const enum hrana_kind kind = m->parsed.request.kind;
 
-    list_push_back(&l->queue, &m->link);
-    const struct mem_scope outer = api_conn_input_enter(l->socket->conn);
-    const bool copied = texts_copy(l->socket, m);
+    list_push_back(&c->queue, &m->link);
+    const struct mem_scope outer = api_conn_input_enter(c->socket->conn);
+    const bool copied = texts_copy(c->socket, m);
     /* An error for this request alone could let the later ones run outside of their transaction. */
     if (mem_leave(outer))
-        websocket_close(l->socket->websocket, WEBSOCKET_TRY_AGAIN, err_text_of(ERR_NOMEM));
+        websocket_close(c->socket->websocket, WEBSOCKET_TRY_AGAIN, err_text_of(ERR_NOMEM));
     else if (!copied)
-        websocket_close(l->socket->websocket, WEBSOCKET_TOO_BIG, "a request needs too much memory");
+        websocket_close(c->socket->websocket, WEBSOCKET_TOO_BIG, "a request needs too much memory");
     if (kind == HRANA_OPEN_CURSOR || kind == HRANA_CLOSE_CURSOR) {
-        l->has_cursor = kind == HRANA_OPEN_CURSOR;
-        l->cursor_id = m->parsed.cursor_id;
+        c->has_cursor = kind == HRANA_OPEN_CURSOR;
+        c->cursor_id = m->parsed.cursor_id;
     }
-    l->closing = kind == HRANA_CLOSE_STREAM;
+    c->closing = kind == HRANA_CLOSE_STREAM;
 }
 
-void api_socket_lanes_add(struct api_socket *s, struct api_socket_message *m)
+/* Returns true if a message for this channel opens a stream or a cursor that is open already. */
+static bool opens_twice(const struct channel *c, const struct hrana_message *m)
+{
+    if (m->request.kind == HRANA_OPEN_CURSOR)
+        return c->has_cursor || channel_find(c->socket, m, true) != NULL;
+    return m->request.kind == HRANA_OPEN_STREAM;
+}
+
+void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m)
 {
     const struct hrana_request *q = &m->parsed.request;
-    struct lane *l = lane_find(s, &m->parsed, q->kind >= HRANA_FETCH_CURSOR);
+    const bool by_cursor = q->kind == HRANA_FETCH_CURSOR || q->kind == HRANA_CLOSE_CURSOR;
+    struct channel *c = channel_find(s, &m->parsed, by_cursor);
 
     if (q->kind == HRANA_STORE_SQL) {
         s->texts = s->texts ? s->texts : api_stream_open(&s->op.conn->request, false);
@@ -420,16 +432,14 @@ void api_socket_lanes_add(struct api_socket *s, struct api_socket_message *m)
         if (s->texts)
             api_stream_remove_text(s->texts, q->text.id);
         respond(s, m, no_error);
-    } else if (l && (q->kind == HRANA_OPEN_STREAM ||
-                     (q->kind == HRANA_OPEN_CURSOR &&
-                      (l->has_cursor || lane_find(s, &m->parsed, true))))) {
+    } else if (c && opens_twice(c, &m->parsed)) {
         websocket_close(s->websocket, WEBSOCKET_POLICY_VIOLATION,
                         "this stream or cursor is already open");
         api_socket_message_free(s, m);
     } else if (q->kind == HRANA_OPEN_STREAM) {
-        respond(s, m, lane_open(s, m->parsed.stream_id));
-    } else if (l) {
-        lane_add(l, m);
+        respond(s, m, channel_open(s, m->parsed.stream_id));
+    } else if (c) {
+        channel_add(c, m);
     } else if (q->kind == HRANA_CLOSE_STREAM || q->kind == HRANA_CLOSE_CURSOR) {
         respond(s, m, no_error); /* a client also closes what has failed to open */
     } else {

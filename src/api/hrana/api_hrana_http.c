@@ -48,7 +48,8 @@ static uint64_t name_hash(struct slice name)
     return name.len > 0 ? prng_hash(0, name.data, name.len) : 0;
 }
 
-/* Also sets r->database_id. *elsewhere: it has another database than r. */
+/* Returns false if the baton contains no session. Otherwise it also sets r->database_id, and
+ * *elsewhere tells if the baton is of another database than the request. */
 static bool session_parse(struct api_request *r, struct slice baton, struct wire_session *out,
                           bool *elsewhere)
 {
@@ -197,15 +198,17 @@ static bool id_is_doubtful(struct api_request *r, struct slice baton)
     return !record || record->database.id != r->database_id;
 }
 
-/* A follower must ask the leader for it, which a stream with only one statement can omit. */
+/* A new stream is bound to the id of its database, for which a follower must ask the leader. A stream
+ * that executes one statement and closes is spared that, if this node knows the name. */
 static bool needs_database_id(const struct api_request *r, const struct api_hrana_task *task)
 {
     const struct hrana_body *b = &task->body;
 
     if (r->database.len == 0 || b->baton.len > 0)
         return false;
-    return b->count != 2 || b->requests[0].kind != HRANA_EXECUTE ||
-           b->requests[1].kind != HRANA_CLOSE || !api_choice_is_known(r);
+    const bool is_one_statement =
+        b->count == 2 && b->requests[0].kind == HRANA_EXECUTE && b->requests[1].kind == HRANA_CLOSE;
+    return !is_one_statement || !api_choice_is_known(r);
 }
 
 struct binding {
@@ -238,8 +241,10 @@ static void id_compare(struct api_request *r, const struct node_answer *a)
     const struct node_answer gone = {.rc = ERR_NO_DATABASE,
                                      .text = "the database of this stream was dropped or renamed"};
 
-    bound(r,
-          a->rc == ERR_NO_DATABASE || (a->rc == 0 && a->database_id != b->claimed_id) ? &gone : a);
+    if (a->rc == ERR_NO_DATABASE || (a->rc == 0 && a->database_id != b->claimed_id))
+        bound(r, &gone);
+    else
+        bound(r, a);
 }
 
 struct parsing {

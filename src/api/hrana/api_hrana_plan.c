@@ -58,13 +58,14 @@ static bool statement_find(struct api_hrana_plan *p, struct hrana_statement *s,
 static void batch_begin(struct api_hrana_plan *p, struct hrana_request *q,
                         struct api_hrana_error *e)
 {
-    bool found = true;
-
     p->outcomes = arena_alloc(&p->conn->arena, (q->step_count + 1) * sizeof(*p->outcomes));
-    if (!p->outcomes)
+    if (!p->outcomes) {
         *e = api_hrana_error_of("NOMEM", err_text_of(ERR_NOMEM));
-    for (uint32_t i = 0; !e->code && found && i < q->step_count; i++)
-        found = statement_find(p, &q->steps[i].statement, e);
+        return;
+    }
+    for (uint32_t i = 0; i < q->step_count; i++)
+        if (!statement_find(p, &q->steps[i].statement, e))
+            return;
 }
 
 /* ---- payloads -------------------------------------------------------------------------------- */
@@ -166,7 +167,10 @@ static void span_plan(struct api_hrana_plan *p, const struct hrana_step *steps)
 
     for (uint32_t i = t->begin + 1; i < t->commit; i++) {
         enum wire_request_kind k = kind_of(p, steps[i].statement.text.sql);
-        kind = kind == 0 || kind == k ? k : WIRE_REQUEST;
+        if (kind == 0)
+            kind = k;
+        else if (kind != k)
+            kind = WIRE_REQUEST; /* it allows both reads and writes */
     }
     if (t->mode == SQL_TRANSACTION_READ)
         kind = WIRE_QUERY;
@@ -195,18 +199,27 @@ static void describe_plan(struct api_hrana_plan *p, struct slice sql)
     payload_finish(p, API_HRANA_DESCRIBE);
 }
 
+/* Finds all texts and arguments of the request, or sets p->error. */
+static void request_prepare(struct api_hrana_plan *p)
+{
+    struct hrana_request *q = p->request;
+
+    if (q->kind == HRANA_EXECUTE)
+        (void)statement_find(p, &q->statement, &p->error);
+    else if (q->kind == HRANA_BATCH)
+        batch_begin(p, q, &p->error);
+    else if (text_find(p, &q->text, q->kind == HRANA_DESCRIBE, &p->error))
+        p->rest = q->text.sql;
+}
+
 void api_hrana_plan_next(struct api_hrana_plan *p)
 {
     struct hrana_request *q = p->request;
     struct hrana_statement next = {0};
 
     p->error.code = NULL;
-    if (p->first && q->kind == HRANA_EXECUTE)
-        (void)statement_find(p, &q->statement, &p->error);
-    else if (p->first && q->kind == HRANA_BATCH)
-        batch_begin(p, q, &p->error);
-    else if (p->first && text_find(p, &q->text, q->kind == HRANA_DESCRIBE, &p->error))
-        p->rest = q->text.sql;
+    if (p->first)
+        request_prepare(p);
     p->first = false;
     if (p->error.code)
         p->action = API_HRANA_FAIL;

@@ -25,7 +25,7 @@ static void socket_free(struct api_op *op)
 {
     struct api_socket *s = socket_of(op);
 
-    api_socket_lanes_close(s);
+    api_socket_channels_close(s);
     if (s->checking) {
         struct api_socket_message *m = inbox_first(s);
         api_socket_message_detach(s, m);
@@ -122,7 +122,7 @@ static void credentials_checked(struct api_request *r, enum auth_queue_result an
     } else {
         m->read_only = r->read_only;
         list_remove(&m->link);
-        api_socket_lanes_add(s, m);
+        api_socket_channels_add(s, m);
     }
 }
 
@@ -221,7 +221,7 @@ static void turn_run(struct env_turn *t)
 
     input_take(s);
     const size_t pending_before = s->pending_bytes;
-    if (!api_socket_lanes_run(s) && s->api->stopping)
+    if (!api_socket_channels_run(s) && s->api->stopping)
         websocket_close(s->websocket, WEBSOCKET_GOING_AWAY, "the node is stopping");
     if (!api_conn_buffers_count(c,
                                 s->pending_bytes + s->cursor_bytes + websocket_held(s->websocket)))
@@ -260,7 +260,7 @@ static void timer_fired(struct env_timer *t)
         api_conn_close(c);
         return;
     }
-    api_socket_lanes_expire(s);
+    api_socket_channels_expire(s);
     if (++s->checks % CHECKS_PER_PING == 0)
         websocket_ping(s->websocket);
     env_turn_schedule(&s->turn);
@@ -346,7 +346,7 @@ bool api_hrana_socket(struct api_request *r)
     s->api = r->conn->api;
     s->conn = r->conn;
     list_init(&s->inbox);
-    list_init(&s->lanes);
+    list_init(&s->channels);
     buf_init(&s->out, OUT_MAX);
     env_turn_init(&s->turn, s->api->env, turn_run, s);
     env_timer_init(&s->timer, s->api->env, timer_fired, s);

@@ -1,8 +1,8 @@
 /* api_hrana_socket.h — libSQL's protocol over a WebSocket (docs/decisions/0034). LOOP.
  *
- *   conn->in ─► websocket ─► inbox ─► parser ─► credentials ─► a lane ─► api_hrana.c ─► out
+ *   conn->in ─► websocket ─► inbox ─► parser ─► credentials ─► a channel ─► api_hrana.c ─► out
  *
- * A *lane* is one stream of the socket with its pending messages. Lanes work concurrently, and each
+ * A *channel* is one stream of the socket with its pending messages. Channels work concurrently, and each
  * executes its messages in order. Messages move and output is sent only in the socket's turn, so a
  * callback never finds its socket freed. */
 #ifndef RQ_API_HRANA_SOCKET_H
@@ -29,12 +29,12 @@ struct api_socket {
     struct websocket *websocket;
     struct env_turn turn;
     struct buf out;
-    struct list inbox, lanes;
-    uint32_t lane_count;
+    struct list inbox, channels;
+    uint32_t channel_count;
     size_t pending_bytes;     /* of all messages */
     size_t copied_bytes;      /* of all messages */
     size_t cursor_bytes;      /* of the entries of all cursors */
-    struct api_stream *texts; /* only stores the SQL texts, which all lanes share; may be NULL */
+    struct api_stream *texts; /* only stores the SQL texts, which all channels share; may be NULL */
     struct auth_basic credentials;
     bool greeted;  /* hello has arrived */
     bool bound;    /* the request of conn has its final database and database_id */
@@ -45,19 +45,19 @@ struct api_socket {
     uint32_t checks;      /* times that the timer has fired */
 };
 
-/* ---- api_hrana_channel.c ------------------------------------------------------------------------ */
+/* ---- api_hrana_channel.c --------------------------------------------------------------------- */
 
 void api_socket_message_free(struct api_socket *s, struct api_socket_message *m);
 /* Removes m from the socket, but keeps its memory for a job until api_socket_message_destroy. */
 void api_socket_message_detach(struct api_socket *s, struct api_socket_message *m);
 void api_socket_message_destroy(void *message);
 /* Takes a request, which is not in a list. m: transferred. */
-void api_socket_lanes_add(struct api_socket *s, struct api_socket_message *m);
-/* Starts the next messages of all lanes. Returns true if a lane has unfinished messages. */
-bool api_socket_lanes_run(struct api_socket *s);
+void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m);
+/* Starts the next messages of all channels. Returns true if a channel has unfinished messages. */
+bool api_socket_channels_run(struct api_socket *s);
 /* Rolls back the transactions that were idle or open for too long. */
-void api_socket_lanes_expire(struct api_socket *s);
+void api_socket_channels_expire(struct api_socket *s);
 /* Cancels all requests, and rolls all transactions back. */
-void api_socket_lanes_close(struct api_socket *s);
+void api_socket_channels_close(struct api_socket *s);
 
 #endif

@@ -156,18 +156,27 @@ static void request_add(struct api_queued *d, struct api_request *r, struct queu
 static void request_enter(struct api_queued *d, struct api_request *r,
                           const struct api_queue_entry *entry)
 {
-    struct queue_wait *w = NULL;
-    if (list_empty(&d->blocked) && api_queue_has_room(&d->queue, buf_len(&r->conn->payload))) {
-        if (!api_params_has(&r->params, API_FLAG_WAIT) || (w = wait_begin(d, r, entry)))
-            request_add(d, r, w, entry);
-    } else if (d->blocked_count >= d->api->limits.queue_blocked_count) {
-        api_reply_text(r, 503, queue_full);
-        /* The payload stays in the buffer of the connection. */
-    } else if ((w = wait_begin(d, r, entry))) {
-        w->blocked = true;
-        d->blocked_count++;
-        list_push_back(&d->blocked, &w->link);
+    const bool has_room =
+        list_empty(&d->blocked) && api_queue_has_room(&d->queue, buf_len(&r->conn->payload));
+
+    if (has_room && !api_params_has(&r->params, API_FLAG_WAIT)) {
+        request_add(d, r, NULL, entry);
+        return;
     }
+    if (!has_room && d->blocked_count >= d->api->limits.queue_blocked_count) {
+        api_reply_text(r, 503, queue_full);
+        return;
+    }
+    struct queue_wait *w = wait_begin(d, r, entry);
+    if (!w)
+        return;
+    if (has_room) {
+        request_add(d, r, w, entry);
+        return;
+    }
+    w->blocked = true; /* the payload stays in the buffer of the connection */
+    d->blocked_count++;
+    list_push_back(&d->blocked, &w->link);
 }
 
 /* Called by api_queue_flush.c: adds blocked requests in the order of their arrival. */

@@ -52,8 +52,8 @@ static enum auth_queue_result ask(struct api_request *r, uint32_t perms)
     return auth_queue_ask(r->conn->api->auth_queue, &access, &r->auth_queue_request);
 }
 
-/* Only once: a WebSocket keeps its database when the token or the file changes. Returns false if
- * memory is short. */
+/* Gives a request that names no database the default_database of its user. That happens only once: a
+ * WebSocket keeps its database when the token or the file changes. Returns false without memory. */
 static bool default_database_choose(struct api_request *r, uint32_t perms)
 {
     const bool chosen = r->auth.has_database || r->names_database;

@@ -41,7 +41,7 @@ enum {
     LAST_REQUEST_MS = 100, /* when the server stops: limit for a request that may be on its way */
     /* Time in which a response is still sent to a client that has sent FIN. */
     HALF_CLOSED_MS = 250,
-    /* One response can have LIMIT_RESULT_BYTES; more output is never pending (see choked). */
+    /* One response can have LIMIT_RESULT_BYTES; more output is never pending (output_blocked). */
     CONN_PENDING_MAX = 1 << 30,
 };
 
@@ -184,13 +184,15 @@ static bool conn_may_be_disconnected(const struct api_conn *c)
     return c->saw_eof && c->busy && c->request.cancelable && !c->api->stopping;
 }
 
-/* For some time nothing was sent that could show if the client is still connected. */
-static void conn_removed(struct api_conn *c)
+/* The client has sent FIN at least HALF_CLOSED_MS ago. Cancels its request, unless parts of the
+ * response are being sent, which shows whether the client is still connected. */
+static void conn_half_closed_check(struct api_conn *c)
 {
     struct api_request *r = &c->request;
 
-    /* Without a ticket the request is in a job, and only closing cancels it. */
-    if (r->in_parts ? !r->part_due && r->parts_given == r->parts_seen : r->ticket == 0) {
+    const bool parts_have_stopped = r->in_parts && !r->part_due && r->parts_given == r->parts_seen;
+    const bool is_in_job = !r->in_parts && r->ticket == 0; /* only closing cancels that */
+    if (parts_have_stopped || is_in_job) {
         api_conn_close(c);
         return;
     }
@@ -211,7 +213,7 @@ static void conn_timer_fire(struct env_timer *t)
     if (now < c->deadline_ns)
         env_timer_arm(&c->timer, c->deadline_ns - now);
     else if (conn_may_be_disconnected(c))
-        conn_removed(c);
+        conn_half_closed_check(c);
     else if (env_stream_pending(c->stream) < c->unsent_then && !c->api->stopping)
         /* The client reads slowly. A stop waits only once, because the buffer of the kernel may
          * have accepted the bytes. */
@@ -430,7 +432,9 @@ static bool conn_wants_input(const struct api_conn *c)
 {
     if (c->output_blocked || c->state != API_CONN_OPEN)
         return false;
-    return c->busy ? c->request.body_open && c->request.body_wanted : !c->close_after;
+    if (c->busy)
+        return c->request.body_open && c->request.body_wanted;
+    return !c->close_after;
 }
 
 /* Parses bytes until a request is complete or its body has enough. Returns the number of parsed
@@ -764,7 +768,7 @@ static bool conn_reserve_leave(struct api_conn *c)
 }
 
 /* Closes a connection of the reserve: one that has its response, or else the oldest of the largest
- * group. A group has one client address, and is being served or not. So a flood of any kind displaces
+ * class. Those of a class have one client address, and are all being served or all not. So a flood of any kind displaces
  * its own connections first. */
 static void reserve_room_make(struct api *a)
 {

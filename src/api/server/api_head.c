@@ -13,10 +13,12 @@ struct slice api_head_host_label(const struct api *a, const struct http_message 
     struct slice host = text_cut(&value, ':');
     const size_t len = strlen(domain);
 
-    host.len -= host.len > 0 && host.data[host.len - 1] == '.';
-    if (host.len <= len || host.data[host.len - len - 1] != '.' ||
-        !slice_equal_str_nocase(slice_of(host.data + host.len - len, len), domain) ||
-        slice_equal(host, text_cut(&own, ':')))
+    if (host.len > 0 && host.data[host.len - 1] == '.')
+        host.len--;
+    const bool is_in_domain =
+        host.len > len && host.data[host.len - len - 1] == '.' &&
+        slice_equal_str_nocase(slice_of(host.data + host.len - len, len), domain);
+    if (!is_in_domain || slice_equal(host, text_cut(&own, ':')))
         return slice_of(NULL, 0);
     return slice_of(host.data, host.len - len - 1);
 }
@@ -26,9 +28,13 @@ struct slice api_head_name_convert(struct slice text, bool is_base64,
 {
     size_t len = text.len;
 
-    if (is_base64 ? !base64_decode(text, name, WIRE_DATABASE_MAX, &len) : len > WIRE_DATABASE_MAX)
-        len = 0;
-    for (size_t i = 0; !is_base64 && i < len; i++)
+    if (is_base64) {
+        const bool valid = base64_decode(text, name, WIRE_DATABASE_MAX, &len);
+        return slice_of(name, valid ? len : 0);
+    }
+    if (len > WIRE_DATABASE_MAX)
+        return slice_of(name, 0);
+    for (size_t i = 0; i < len; i++)
         name[i] = slice_byte_lower(text.data[i]);
     return slice_of(name, len);
 }

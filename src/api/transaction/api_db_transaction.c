@@ -126,8 +126,12 @@ static void step_run(struct api_request *r, const struct api_transaction_stateme
     struct node_answer now;
 
     api_conn_cancelable(r->conn);
-    if (!(statements ? api_transaction_execute(t, &ask, statements, &now)
-                     : api_transaction_commit(t, &ask, s->key, &now)))
+    bool is_pending;
+    if (statements)
+        is_pending = api_transaction_execute(t, &ask, statements, &now);
+    else
+        is_pending = api_transaction_commit(t, &ask, s->key, &now);
+    if (!is_pending)
         step_replied(r->conn, &now);
 }
 

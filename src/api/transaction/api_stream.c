@@ -166,7 +166,8 @@ static uint32_t database_digits(uint64_t id)
     return id ? (uint32_t)(id % 0xffffff) + 1 : 0;
 }
 
-/* A lower index is also correct. */
+/* Writes the log index and the database into the baton of a fixed stream. The index is only a lower
+ * bound for that of its COMMIT, so it may be limited to its digits. */
 static void baton_index_set(struct api_stream *s)
 {
     const uint64_t max = (UINT64_C(1) << 4 * (AT_DATABASE - AT_INDEX)) - 1;
@@ -222,9 +223,11 @@ bool api_stream_may_begin(const struct api_stream *s)
     const uint64_t max = record ? record->database.settings[WIRE_DATABASE_TRANSACTIONS] : 0;
     if ((max == 0 || open < max) && catalog_share_allows(open, open, 1, a->transactions.open_max))
         return true; /* even if all were its own */
-    for (uint32_t i = 0; i < all->cap; i++)
-        own += all->slots[i] && all->slots[i]->transaction &&
-               all->slots[i]->database_id == s->database_id;
+    for (uint32_t i = 0; i < all->cap; i++) {
+        const struct api_stream *other = all->slots[i];
+        if (other && other->transaction && other->database_id == s->database_id)
+            own++;
+    }
     return (max == 0 || own < max) && catalog_share_allows(own, open, 1, a->transactions.open_max);
 }
 
@@ -349,9 +352,11 @@ uint64_t api_baton_begin_index(struct slice baton)
 
 bool api_baton_has_database(struct slice baton, uint64_t database_id)
 {
-    return baton_valid(baton) &&
-           (baton.len > AT_DATABASE ? baton_field(baton, AT_DATABASE, baton.len) : 0) ==
-               database_digits(database_id);
+    if (!baton_valid(baton))
+        return false;
+    const uint64_t digits =
+        baton.len > AT_DATABASE ? baton_field(baton, AT_DATABASE, baton.len) : 0;
+    return digits == database_digits(database_id);
 }
 
 static struct api_stream *stream_of_baton(struct api *a, struct slice baton)
@@ -485,11 +490,13 @@ bool api_stream_savepoint_push(struct api_stream *s, uint64_t name)
 void api_stream_savepoints_follow(struct api_stream *s, const struct sql_control *c, bool succeeded)
 {
     size_t depth = c->kind >= SQL_CONTROL_SAVEPOINT ? api_stream_savepoint_depth(s, c->name) : 0;
+    /* A savepoint is pushed before its statement runs, so a failure must remove it again. */
     bool removes = c->kind == SQL_CONTROL_SAVEPOINT ? !succeeded : succeeded;
 
     if (depth == 0 || !removes)
         return;
-    depth -= c->kind != SQL_CONTROL_ROLLBACK_TO;
+    if (c->kind != SQL_CONTROL_ROLLBACK_TO) /* which keeps the savepoint that it names */
+        depth--;
     if (depth == 0)
         api_stream_transaction_end(s);
     else

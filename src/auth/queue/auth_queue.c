@@ -265,10 +265,11 @@ static struct auth_queue_check *check_pick(const struct auth_queue *queue, bool 
             continue;
         uint32_t rank = check_rank(queue, c);
         bool better = lowest ? rank < best_rank : rank > best_rank;
-        if (best && !better && (rank != best_rank || oldest))
-            continue;
-        best = c;
-        best_rank = rank;
+        bool wins_tie = rank == best_rank && !oldest; /* the list begins with the oldest */
+        if (!best || better || wins_tie) {
+            best = c;
+            best_rank = rank;
+        }
     }
     return best;
 }
@@ -346,10 +347,16 @@ uint32_t auth_queue_source(const char *peer)
 {
     const char *end = strrchr(peer, ':'); /* start of the port */
     bool is_ipv6 = peer[0] == '[';
-    uint32_t groups = 0;
-    for (const char *at = peer; is_ipv6 && at < end; at++)
-        if (*at == ':' && (++groups == 4 || at[1] == ':'))
+    uint32_t colons = 0;
+
+    /* Of an IPv6 address, only the first 64 bits count, or what precedes "::". */
+    for (const char *at = peer; is_ipv6 && at < end; at++) {
+        if (*at != ':')
+            continue;
+        colons++;
+        if (colons == 4 || at[1] == ':')
             end = at;
+    }
     return crc32c(0, peer, end ? (size_t)(end - peer) : strlen(peer));
 }
 

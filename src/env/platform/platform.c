@@ -331,7 +331,7 @@ static uint64_t number_in(const char *path)
 
 /* Returns the lowest limit of a control group and its parents. path: relative to root; the function
  * changes it. */
-static uint64_t group_limit(const char *root, char *path, const char *file)
+static uint64_t cgroup_limit(const char *root, char *path, const char *file)
 {
     uint64_t lowest = UINT64_MAX;
     for (;;) {
@@ -360,9 +360,9 @@ uint64_t platform_memory_limit(void)
         *path++ = '\0';
         uint64_t v = UINT64_MAX;
         if (controllers[1] == '\0')
-            v = group_limit("/sys/fs/cgroup", path, "memory.max");
+            v = cgroup_limit("/sys/fs/cgroup", path, "memory.max");
         else if (strstr(controllers + 1, "memory"))
-            v = group_limit("/sys/fs/cgroup/memory", path, "memory.limit_in_bytes");
+            v = cgroup_limit("/sys/fs/cgroup/memory", path, "memory.limit_in_bytes");
         lowest = v < lowest ? v : lowest;
     }
     if (f)

@@ -185,7 +185,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     }
     rc = uv_mutex_init(&u->halt.mutex);
     ASSERT(rc == 0);
-    u->memory = u->guest ? mem_group_create() : NULL;
+    u->memory = u->guest ? mem_region_create() : NULL;
     u->fetch = fetch_create();
     uv_env_turn_init(u);
     uv_env_round_init(u);
@@ -311,7 +311,7 @@ void env_uv_destroy(struct env *e)
     uv_env_batches_fini(u);
     fetch_destroy(u->fetch);
     uv_env_files_close(u);
-    mem_group_destroy(u->memory);
+    mem_region_destroy(u->memory);
     if (u->guest) /* malloc would keep the memory in the arenas of the ended threads */
         mem_trim();
     uv_mutex_destroy(&u->halt.mutex);

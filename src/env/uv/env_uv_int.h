@@ -145,7 +145,7 @@ struct uv_env {
 
     /* halt.c; only of a guest */
     struct uv_halt halt;
-    struct mem_group *memory; /* of its threads; constant */
+    struct mem_region *memory; /* of its threads; constant */
 
     /* worker.c */
     struct uv_workers workers;

@@ -75,7 +75,8 @@ struct uv_held *uv_env_held_find(const struct uv_env *u, enum uv_held_kind kind)
     lock();
     for (struct list *l = all.next; l != &all && !found; l = l->next) {
         struct uv_held *h = LIST_ENTRY(l, struct uv_held, link);
-        found = h->env == u && h->kind == kind ? h : NULL;
+        if (h->env == u && h->kind == kind)
+            found = h;
     }
     unlock();
     return found;

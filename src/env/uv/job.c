@@ -174,8 +174,10 @@ static int lane_thread_start(struct uv_env *u)
 {
     int rc = uv_env_thread_start(u, &u->reads.threads[u->reads.thread_count], lane_main, u);
 
-    u->reads.thread_count += rc == 0;
-    return rc ? ERR_NOMEM : 0;
+    if (rc != 0)
+        return ERR_NOMEM;
+    u->reads.thread_count++;
+    return 0;
 }
 
 /* If a further thread cannot be started, the job waits for one of the others. */
@@ -194,10 +196,12 @@ void uv_env_read_job_submit(struct uv_env *u, struct env_job *j)
 static void finish(struct uv_env *u, struct env_job *j)
 {
     ASSERT(j->submitted);
-    u->serial_jobs -= j->lane < ENV_LANE_READ;
+    if (j->lane < ENV_LANE_READ)
+        u->serial_jobs--;
     if (j->lane == ENV_LANE_DATABASES)
         uv_env_pool_on_done(u);
-    u->reads.job_count -= j->lane == ENV_LANE_READ;
+    if (j->lane == ENV_LANE_READ)
+        u->reads.job_count--;
     j->submitted = false;
     j->next = NULL;
     UV_ENV_CALL(u, j, .job = j->done);

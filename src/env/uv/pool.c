@@ -39,12 +39,15 @@ static struct env_job *job_take(struct uv_pool_thread *t)
 
     uv_mutex_lock(&p->mutex);
     const bool was_woken = list_empty(&t->link);
-    p->waking -= was_woken;
+    if (was_woken)
+        p->waking--;
     list_remove(&t->link);
     t->started_ns = uv_hrtime();
-    struct env_job *j =
-        was_woken || has_room(p, t->started_ns) ? uv_job_queue_pop(&p->queue) : NULL;
-    p->queued -= j != NULL;
+    struct env_job *j = NULL;
+    if (was_woken || has_room(p, t->started_ns))
+        j = uv_job_queue_pop(&p->queue);
+    if (j)
+        p->queued--;
     list_push_back(j ? &p->running : &p->idle, &t->link);
     uv_mutex_unlock(&p->mutex);
     return j;
@@ -83,7 +86,7 @@ static bool thread_start(struct uv_env *u)
     return false;
 }
 
-/* If no thread can be started, the timer tries again. */
+/* Queues the submitted jobs, and wakes or starts threads for them. If no thread can be started, the timer tries again. */
 static void dispatch(struct uv_env *u)
 {
     struct uv_pool *p = &u->pool;
@@ -156,9 +159,11 @@ void uv_env_pool_stop(struct uv_env *u)
         uv_sem_post(&t->wake);
         (void)uv_thread_join(&t->thread);
     }
-    for (struct uv_pool_thread *t; (t = p->threads); mem_free(t)) {
+    while (p->threads) {
+        struct uv_pool_thread *t = p->threads;
         p->threads = t->next;
         uv_sem_destroy(&t->wake);
+        mem_free(t);
     }
     uv_mutex_destroy(&p->mutex);
 }

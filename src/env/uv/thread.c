@@ -49,7 +49,7 @@ static void thread_main(void *ctx)
     (void)sigaltstack(&own, &before);
     if (t->env->guest)
         uv_env_thread_isolate();
-    mem_group_join(t->env->memory);
+    mem_region_join(t->env->memory);
     t->run(t->arg);
     (void)sigaltstack(&before, NULL);
     mem_free(t);

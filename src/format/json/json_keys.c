@@ -20,9 +20,12 @@ static bool is_known(const char *known, const char *path, char then, bool any_ca
 
     for (const char *at = known; *at != '\0'; at += strspn(at, " ")) {
         size_t word = strcspn(at, " ");
-        if (len <= word && (any_case ? strncasecmp(at, path, len) : strncmp(at, path, len)) == 0 &&
-            (len == word ? '\0' : at[len]) == then)
-            return true;
+        if (len <= word) {
+            const int order = any_case ? strncasecmp(at, path, len) : strncmp(at, path, len);
+            const bool is_followed = len == word ? then == '\0' : then == at[len];
+            if (order == 0 && is_followed)
+                return true;
+        }
         at += word;
     }
     return false;

@@ -288,7 +288,7 @@ static void long_run(struct env_job *j)
     struct env_file *f;
 
     (void)j;
-    ASSERT(mem_group_zalloc(1000) != NULL); /* for the leak check */
+    ASSERT(mem_region_zalloc(1000) != NULL); /* for the leak check */
     uv_sem_post(&t.signal);
     ASSERT(!env_job_sleep(t.env, UINT64_MAX, NULL));
     ASSERT(env_halted(t.env));

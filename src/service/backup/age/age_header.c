@@ -88,7 +88,9 @@ int age_header_put(struct age_random random, const struct age_keys *recipients, 
     (void)buf_append(out, nonce, sizeof(nonce));
     OPENSSL_cleanse(file_key, sizeof(file_key));
     OPENSSL_cleanse(secret, sizeof(secret));
-    return ok || out->failed ? out->failed : ERR_INVALID;
+    if (out->failed)
+        return out->failed;
+    return ok ? 0 : ERR_INVALID;
 }
 
 /* ---- parsing --------------------------------------------------------------------------------- */
@@ -141,11 +143,14 @@ static int stanzas_take(struct slice *rest, const struct age_keys *identities,
         struct slice arguments = text_cut(rest, '\n');
         if (!are_arguments(arguments))
             return ERR_CORRUPT;
-        const bool known = slice_equal_str(text_cut(&arguments, ' '), "X25519");
-        if (known ? !value_decode(arguments, s.share) || !value_decode(text_cut(rest, '\n'), s.body)
-                  : !body_skip(rest))
+        if (!slice_equal_str(text_cut(&arguments, ' '), "X25519")) {
+            if (!body_skip(rest))
+                return ERR_CORRUPT;
+            continue;
+        }
+        if (!value_decode(arguments, s.share) || !value_decode(text_cut(rest, '\n'), s.body))
             return ERR_CORRUPT;
-        for (size_t i = 0; known && !found && i < identities->count; i++) {
+        for (size_t i = 0; !found && i < identities->count; i++) {
             *opened = s;
             found = stanza_cipher(opened, identities->at[i], NULL);
         }

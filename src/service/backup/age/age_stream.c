@@ -3,6 +3,7 @@
  * unnoticed. Only an empty payload has an empty chunk. */
 #include "age_int.h"
 
+#include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
 enum { CHUNK_BYTES = 64 * 1024, STORED_BYTES = CHUNK_BYTES + AGE_TAG_BYTES };
@@ -63,6 +64,7 @@ int age_write(struct age_writer *w, struct slice bytes, bool last, struct buf *f
         int rc = c->len == CHUNK_BYTES ? chunk_put(c, false, file) : 0;
         if (rc != 0)
             return rc;
+        ASSERT(c->len < CHUNK_BYTES);
         len = smaller(bytes.len - at, CHUNK_BYTES - c->len);
         memcpy(c->bytes + c->len, bytes.data + at, len);
         c->len += len;
@@ -119,7 +121,7 @@ static int chunk_load(struct age_reader *r, uint64_t number, struct err_text *wh
                    last ? "truncated or damaged" : "damaged", (unsigned long long)offset);
 }
 
-/* The header may be as long as a chunk, which is enough for 600 recipients. */
+/* Verifies the header and the last chunk, which gives the size of the plaintext. The header may be as long as a chunk, which is enough for 600 recipients. */
 static int ends_verify(struct age_reader *r, const struct age_keys *identities,
                        struct err_text *why)
 {
@@ -159,7 +161,9 @@ int age_read(struct age_reader *r, void *dst, size_t len, uint64_t offset, size_
         int rc = chunk_load(r, offset / CHUNK_BYTES, why);
         if (rc != 0)
             return rc;
-        const size_t at = offset % CHUNK_BYTES, count = smaller(len - *got, r->chunk.len - at);
+        ASSERT(r->verified); /* no byte is returned before its tag is checked */
+        const size_t at = offset % CHUNK_BYTES;
+        const size_t count = smaller(len - *got, r->chunk.len - at);
         memcpy((uint8_t *)dst + *got, r->chunk.bytes + at, count);
         *got += count;
         offset += count;

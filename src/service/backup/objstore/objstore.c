@@ -322,8 +322,10 @@ static int put_expected(struct objstore *s, const struct objstore_put *p,
 {
     struct objstore_found now;
     int rc = stat_named(s, p->name, &now, l, why);
-    if (rc != 0 || !objstore_is_unchanged(&now, p->expected))
-        return rc ? rc : changed(why);
+    if (rc != 0)
+        return rc;
+    if (!objstore_is_unchanged(&now, p->expected))
+        return changed(why);
     int refusal = s->kind->put(s, p, l, why);
     if (refusal != ERR_STALE && refusal != ERR_NOT_SUPPORTED)
         return refusal;
@@ -336,6 +338,7 @@ static int put_expected(struct objstore *s, const struct objstore_put *p,
                        "not replaced; allow reading, or set \"timestamp\": true");
     if (!objstore_is_unchanged(&now, p->expected) || s->kind != &objstore_s3 || s->unconditional)
         return changed(why);
+    /* The condition was true and the server has refused it, so it is left out from now on. */
     conditions_warn(s, "does not support");
     s->unconditional = s->conditions_tested = true;
     return s->kind->put(s, p, l, why);

@@ -23,8 +23,9 @@ enum { STEP_BYTES = 1024 * 1024, SAVE_BYTES = 16 * STEP_BYTES };
 
 static bool can_continue(const struct objstore_download *d)
 {
-    return d->etag[0] != '\0' && strncmp(d->etag, "W/", 2) != 0 && d->bytes > 0 &&
-           d->bytes < d->total;
+    const bool has_strong_etag = d->etag[0] != '\0' && strncmp(d->etag, "W/", 2) != 0;
+
+    return has_strong_etag && d->bytes > 0 && d->bytes < d->total;
 }
 
 static uint32_t trailer_check(const struct objstore_download *d, const uint8_t *trailer)
@@ -135,7 +136,8 @@ int objstore_download_write(struct objstore_download *d, struct slice bytes)
         objstore_limits_renew(&d->limits);
     }
     objstore_progress(d->limits.env, &d->progress_ns, "downloaded", d->bytes, d->total);
-    return d->bytes % SAVE_BYTES < bytes.len ? objstore_download_save(d) : 0;
+    const bool passed_multiple = d->bytes % SAVE_BYTES < bytes.len;
+    return passed_multiple ? objstore_download_save(d) : 0;
 }
 
 const char *objstore_download_range(struct objstore_download *d)

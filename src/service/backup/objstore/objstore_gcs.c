@@ -296,7 +296,8 @@ static int part_once(void *ctx)
     return objstore_http(&c->x, c->l, c->why);
 }
 
-/* The header Range is missing until the server has a byte. */
+/* Reads from the header Range how many bytes the server has; it is missing until there is one.
+ * Returns false if that is more than was sent, or less than the server has confirmed before. */
 static bool stored_update(struct session *u, struct slice range)
 {
     uint64_t last = 0;
@@ -317,9 +318,10 @@ static int parts_send(struct session *u)
     for (uint64_t fruitless = 0; fruitless < objstore_attempts(&c->x);) {
         const uint64_t before = u->stored;
         int rc = objstore_http_repeat(part_once, u, &c->x, c->l);
-        if (rc != 0 ||
-            (u->sent == u->p->bytes && (c->x.status == STATUS_OK || c->x.status == STATUS_CREATED)))
+        if (rc != 0)
             return rc;
+        if (u->sent == u->p->bytes && (c->x.status == STATUS_OK || c->x.status == STATUS_CREATED))
+            return 0;
         if (c->x.status != STATUS_RESUME_INCOMPLETE)
             return refused(&c->x, c->why);
         if (!stored_update(u, slice_str(c->x.range)))
@@ -508,7 +510,12 @@ static int gcs_open(struct objstore *s, const struct json_value *sub, enum objst
 }
 
 const struct objstore_kind objstore_gcs = {
-    "gcs",      "sub.bucket sub.name sub.endpoint sub.credentials_path sub.part_size",
-    gcs_open,   gcs_put,
-    gcs_stat,   gcs_get,
-    gcs_remove, gcs_list};
+    .type = "gcs",
+    .keys = "sub.bucket sub.name sub.endpoint sub.credentials_path sub.part_size",
+    .open = gcs_open,
+    .put = gcs_put,
+    .stat = gcs_stat,
+    .get = gcs_get,
+    .remove = gcs_remove,
+    .list = gcs_list,
+};

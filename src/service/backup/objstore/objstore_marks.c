@@ -54,10 +54,12 @@ static void listed_name(struct listed *m)
 static uint64_t number_take(char **at, int base)
 {
     uint64_t number = strtoull(*at, at, base);
-    *at += **at != '\0';
+    if (**at != '\0')
+        (*at)++; /* the separator */
     return number;
 }
 
+/* Appends a struct listed to the buffer `marks`, if the key is the name of a mark. */
 static void listed_add(void *marks, struct slice key)
 {
     char text[OBJSTORE_MARKS_NAME_MAX];
@@ -69,7 +71,9 @@ static void listed_add(void *marks, struct slice key)
     m.sum = number_take(&at, 16);
     m.cluster = number_take(&at, 16);
     m.id = number_take(&at, 10);
-    m.mark = objstore_mark_of(m.cluster, m.id, at[-1] == '-' ? (uint32_t)number_take(&at, 16) : 0);
+    const bool has_keys = at[-1] == '-';
+    const uint32_t keys = has_keys ? (uint32_t)number_take(&at, 16) : 0;
+    m.mark = objstore_mark_of(m.cluster, m.id, keys);
     if (strstr(name, OBJSTORE_MARK_DATABASES))
         objstore_mark_add_databases(&m.mark);
     listed_name(&m);
@@ -160,7 +164,8 @@ static int sum_update(struct objstore *s, const struct objstore_found *backup,
     return rc;
 }
 
-/* Several marks of one content are all true. The highest id keeps former leaders away. */
+/* If several marks name this content, the highest id is used, so that no former leader replaces the
+ * backup. */
 int objstore_marks_find(struct objstore *s, struct objstore_found *backup,
                         const struct objstore_limits *l, struct err_text *why)
 {

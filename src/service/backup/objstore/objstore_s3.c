@@ -49,7 +49,7 @@ static int address_of(const struct objstore *s, const char *key, struct address 
     size_t host_len = strcspn(host, "/");
     bool tls = strncmp(s->s3.endpoint, "https", 5) == 0;
     bool in_path = s->s3.path_style || is_number_address(host) ||
-                   (tls && strchr(s->s3.bucket, '.')); /* no certificate is for two levels */
+                   (tls && strchr(s->s3.bucket, '.')); /* a wildcard covers only one label */
     buf_init(&a->url, URL_MAX);
     buf_init(&a->host, URL_MAX);
     if (!in_path)
@@ -459,18 +459,37 @@ static int s3_remove(struct objstore *s, const char *name, const struct objstore
     return call_end(&c, call_run(&c));
 }
 
+static void is_no_such_key(void *found, struct slice code)
+{
+    *(bool *)found = slice_equal_str(code, "NoSuchKey");
+}
+
+/* Writes an empty object if it has an ETag that no object has. ERR_STALE: the server checks that. */
+static int put_with_false_condition(struct objstore *s, const char *name,
+                                    const struct objstore_limits *l, struct err_text *why)
+{
+    static const struct objstore_found other = {.exists = true,
+                                                .version = "\"00000000000000000000000000000000\""};
+    struct call c = call_of(s, "PUT", name, l, why);
+    bool key_is_missing = false; /* 404 is also the status for a missing bucket */
+
+    c.expected = s->unconditional ? NULL : &other;
+    int rc = put_range(&c, NULL, 0, 0);
+    if (rc == ERR_NOT_FOUND)
+        (void)objstore_xml_each(buf_slice(&c.x.answer), "Code", is_no_such_key, &key_is_missing);
+    return call_end(&c, key_is_missing ? ERR_STALE : rc);
+}
+
 /* Some servers check If-Match only if the object exists, so a write that succeeds is repeated. */
 int objstore_s3_put_falsely(struct objstore *s, const char *name, const struct objstore_limits *l,
                             struct err_text *why)
 {
-    static const struct objstore_found other = {.exists = true,
-                                                .version = "\"00000000000000000000000000000000\""};
-    const struct objstore_put p = {.name = name, .expected = &other};
     struct err_text ignored;
-    int rc = put_whole(s, &p, l, why);
-    if (rc != 0) /* 404 is also the status for a missing bucket */
-        return rc == ERR_NOT_FOUND && strstr(why->text, "NoSuchKey") ? ERR_STALE : rc;
-    rc = put_whole(s, &p, l, why);
+    int rc = put_with_false_condition(s, name, l, why);
+
+    if (rc != 0)
+        return rc;
+    rc = put_with_false_condition(s, name, l, why);
     (void)!s3_remove(s, name, l, &ignored);
     return rc;
 }
@@ -556,12 +575,13 @@ static int s3_open(struct objstore *s, const struct json_value *sub, enum objsto
 }
 
 const struct objstore_kind objstore_s3 = {
-    "s3",
-    "sub.bucket sub.path sub.endpoint sub.region sub.access_key_id "
-    "sub.secret_access_key sub.force_path_style sub.part_size",
-    s3_open,
-    s3_put,
-    s3_stat,
-    s3_get,
-    s3_remove,
-    s3_list};
+    .type = "s3",
+    .keys = "sub.bucket sub.path sub.endpoint sub.region sub.access_key_id "
+            "sub.secret_access_key sub.force_path_style sub.part_size",
+    .open = s3_open,
+    .put = s3_put,
+    .stat = s3_stat,
+    .get = s3_get,
+    .remove = s3_remove,
+    .list = s3_list,
+};

@@ -171,8 +171,9 @@ static int read_etcd(struct json_fields *f, const struct json_value *root, struc
     }
     if (!root)
         endpoint_add(f, s, "http", slice_str("localhost:2379"));
-    return f->rc || s->endpoint_count ? f->rc
-                                      : err_set(f->why, ERR_INVALID, "no available endpoints");
+    if (f->rc == 0 && s->endpoint_count == 0)
+        return err_set(f->why, ERR_INVALID, "no available endpoints");
+    return f->rc;
 }
 
 /* ---- all modes ------------------------------------------------------------------------------- */

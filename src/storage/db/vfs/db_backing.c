@@ -59,9 +59,9 @@ enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t tag
 static uint8_t *chunk_new(const struct db_backing *s)
 {
     if (!s->of_pages)
-        return mem_group_zalloc(STORE_CHUNK_BYTES);
+        return mem_region_zalloc(STORE_CHUNK_BYTES);
     const struct mem_scope outer = mem_enter(NULL, MEM_COUNTED);
-    uint8_t *chunk = mem_group_zalloc(STORE_CHUNK_BYTES);
+    uint8_t *chunk = mem_region_zalloc(STORE_CHUNK_BYTES);
     (void)mem_leave(outer);
     return chunk;
 }
@@ -198,7 +198,7 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
     size_t keep = (size_t)((size + STORE_CHUNK_BYTES - 1) / STORE_CHUNK_BYTES);
     ASSERT(keep <= s->chunk_count);
     while (s->chunk_count > keep)
-        mem_group_free(s->chunks[--s->chunk_count]);
+        mem_region_free(s->chunks[--s->chunk_count]);
     /* Bytes after the end must be zeros when the file grows again. */
     if (keep && size % STORE_CHUNK_BYTES)
         memset(s->chunks[keep - 1] + size % STORE_CHUNK_BYTES, 0,
@@ -228,7 +228,7 @@ void db_backing_drop(struct db_backing *s)
     if (s->file)
         env_file_close(s->file);
     for (size_t i = 0; i < s->chunk_count; i++)
-        mem_group_free(s->chunks[i]);
+        mem_region_free(s->chunks[i]);
     mem_free(s->chunks);
     memset(s, 0, sizeof(*s));
 }
@@ -300,7 +300,7 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
     }
     sqlite3_mutex_enter(f->mutex);
     while (s->chunk_count > 0)
-        mem_group_free(s->chunks[--s->chunk_count]);
+        mem_region_free(s->chunks[--s->chunk_count]);
     s->file = file;
     s->sparse = false;
     sqlite3_mutex_leave(f->mutex);

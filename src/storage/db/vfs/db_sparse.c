@@ -26,14 +26,14 @@ static uint8_t *chunk_create(struct db_backing *s, size_t i)
         s->chunk_count = s->chunk_cap = count;
     }
     s->sparse_count++;
-    return s->chunks[i] = mem_group_must_zalloc(WAL_FRAME_BYTES);
+    return s->chunks[i] = mem_region_must_zalloc(WAL_FRAME_BYTES);
 }
 
 static void chunk_free(struct db_backing *s, size_t i)
 {
     if (i >= s->chunk_count || !s->chunks[i])
         return;
-    mem_group_free(s->chunks[i]);
+    mem_region_free(s->chunks[i]);
     s->chunks[i] = NULL;
     s->sparse_count--;
 }
