@@ -146,11 +146,12 @@ enum { /* encode_options: sent with a forwarded request */
 enum {
     API_BODY_RESULTS = 'R',    /* the JSON array of results, indented as a member of the envelope */
     API_BODY_ERROR = 'E',      /* the text of the envelope's "error" */
+    API_BODY_EXPIRED = 'T',    /* like ERROR, with empty results */
     API_BODY_UNMET = 'U',      /* like ERROR, with status 412 */
     API_BODY_KEY_REUSED = 'K', /* like ERROR, with status 422 */
     API_BODY_REPLAYED = 'P',   /* u64 index, little-endian, then one of the others */
     API_BODY_FAIL = 'F',       /* the text of a 500: the results cannot be encoded */
-    API_BODY_HRANA = 'H',      /* records: api_hrana_encode.c */
+    API_BODY_HRANA = 'H',      /* see api_hrana_record.h */
 };
 /* In a record, instead of a result code of SQLite: the results could not be encoded. */
 enum { API_HRANA_NOT_ENCODED = 0xFFFF };
@@ -516,7 +517,7 @@ void api_reply_empty(struct api_request *r, int status);
 void api_reply_empty_json(struct api_request *r, int status); /* empty, with type JSON (§1.4) */
 void api_reply_json(struct api_request *r, struct slice body);
 void api_reply_location(struct api_request *r, int status, struct slice location);
-/* Writes the value of "results" for a request that failed as a whole; `[]` if error is empty.
+/* Writes the value of "results" for a request that failed as a whole.
  * unknown: it may have been applied. */
 void api_error_results_put(struct json_writer *w, struct slice error, bool unknown);
 /* Begins the head of a response, and counts it. */
@@ -746,6 +747,9 @@ void api_db_reply_nothing(struct api_request *r, const char *served_by);
 /* Respond with the results or the error. Not for responses in parts. */
 void api_db_reply(struct api_request *r, const struct node_answer *answer);
 void api_db_reply_error(struct api_request *r, int status, const char *text);
+/* The same with status 200 and "results":[], as in rqlite. For the three refusals that the request
+ * itself causes: a disallowed pragma, a stale read, and a db_timeout before the first statement. */
+void api_db_reply_own_fault(struct api_request *r, const char *text);
 uint32_t api_db_encode_options(const struct api_request *r); /* of a REQUEST */
 uint16_t api_db_cmd_flags(const struct api_request *r);
 void api_db_transaction(struct api_request *r); /* api_db_transaction.c */

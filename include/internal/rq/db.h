@@ -174,6 +174,7 @@ enum db_note {
     DB_NOTE_REPLAYED = 1,
     DB_NOTE_KEY_REUSED, /* the request error that follows: another request has the same key */
     DB_NOTE_UNMET,      /* the request error that follows: the condition was not met */
+    DB_NOTE_EXPIRED,    /* the request error that follows: the deadline passed before the start */
 };
 /* Result of a statement, in SQLite's terms. */
 struct db_outcome {

@@ -297,6 +297,9 @@ static void sink_note(struct db_sink *s, enum db_note note, uint64_t index)
         e->begun_at = buf_len(e->out);
         encode_begin(e);
         return;
+    case DB_NOTE_EXPIRED:
+        e->error_kind = API_BODY_EXPIRED;
+        return;
     case DB_NOTE_UNMET:
         e->error_kind = API_BODY_UNMET;
         return;

@@ -20,6 +20,7 @@ struct envelope {
     int status;                       /* 0: 200 */
     bool replayed;                    /* outcome of an earlier request with the same key */
     bool unknown;                     /* despite the error, the request may have been applied */
+    bool own_fault;                   /* see api_db_reply_own_fault */
     bool more;                        /* the results are not complete */
     const struct node_answer *phases; /* NULL: not known */
 };
@@ -48,7 +49,7 @@ static void phases_write(struct json_writer *w, const struct node_answer *a, uin
  * the endpoints to which pyrqlite and rqlite-js send statements. */
 static bool has_error_results(const struct api_request *r, const struct envelope *v)
 {
-    return v->error.len > 0 && v->status == 200 &&
+    return v->error.len > 0 && v->status == 200 && !v->own_fault &&
            (slice_begins_with(r->path, "/db/execute") || slice_begins_with(r->path, "/db/query") ||
             slice_begins_with(r->path, "/db/request"));
 }
@@ -171,6 +172,10 @@ static void results_reply(struct api_request *r, const struct node_answer *answe
         v.status = 200;
         v.error = rest;
         break;
+    case API_BODY_EXPIRED:
+        v.own_fault = true;
+        v.error = rest;
+        break;
     case API_BODY_UNMET:
         v.status = 412;
         v.error = rest;
@@ -204,7 +209,7 @@ static void refusal_reply(struct api_request *r, int rc, const char *text, bool 
         api_db_reply_error(r, 200, "store not open");
         return;
     case ERR_STALE:
-        api_db_reply_error(r, 200, "stale read");
+        api_db_reply_own_fault(r, "stale read");
         return;
     case ERR_NO_DATABASE:
         api_reply_text(r, 404, error_text);
@@ -260,6 +265,12 @@ void api_db_reply(struct api_request *r, const struct node_answer *answer)
 void api_db_reply_error(struct api_request *r, int status, const char *text)
 {
     const struct envelope v = {.error = slice_str(text), .status = status};
+    envelope_reply(r, &v);
+}
+
+void api_db_reply_own_fault(struct api_request *r, const char *text)
+{
+    const struct envelope v = {.error = slice_str(text), .own_fault = true};
     envelope_reply(r, &v);
 }
 
@@ -341,7 +352,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
     bool logged = ask->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
     if (logged && request.f.db_timeout_ns > 0 &&
         env_now_ns(c->api->env) - r->started_ns >= request.f.db_timeout_ns) {
-        api_db_reply_error(r, 200, "context deadline exceeded");
+        api_db_reply_own_fault(r, "context deadline exceeded");
         return;
     }
     api_conn_cancelable(c);
@@ -364,6 +375,7 @@ struct decoding {
     const char *(*load_refused)(struct slice sql);
     int rc;           /* ERR_INVALID: status 400. ERR_SQL: the error of the envelope. */
     const char *text; /* of the error; static or in the arena. NULL: that of rc. */
+    bool has_disallowed_pragma;
     uint32_t count;
 };
 
@@ -414,8 +426,7 @@ static void decode(struct api_request *r, void *state)
             d->rc = d->text ? ERR_INVALID : ERR_NOMEM;
         }
     } else if (db_disallowed_pragma(buf_slice(&c->payload))) {
-        d->text = "disallowed pragma";
-        d->rc = ERR_SQL;
+        d->has_disallowed_pragma = true;
     } else {
         d->text = db_condition_refused(buf_slice(&c->payload));
         d->rc = d->text ? ERR_INVALID : 0;
@@ -429,6 +440,8 @@ static void decoded(struct api_request *r, void *state)
     r->conn->api->counters[d->ask->statements] += d->count;
     if (d->rc != 0)
         refusal_reply(r, d->rc, d->text, false);
+    else if (d->has_disallowed_pragma)
+        api_db_reply_own_fault(r, "disallowed pragma");
     else
         db_submit(r, d->ask);
 }

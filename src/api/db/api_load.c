@@ -13,7 +13,7 @@ static const char too_many_text[] = "too many loads are in progress, try again";
 
 struct load_op {
     struct api_op op; /* must be the first field */
-    struct node_load *upload;
+    struct node_load *load;
     const struct api_history *past; /* not NULL: it runs the load */
     bool boot;
     bool text;                     /* the body is SQL text that is not compressed */
@@ -27,8 +27,8 @@ static void load_disconnected(struct api_op *o)
 {
     struct load_op *op = LIST_ENTRY(o, struct load_op, op);
     api_turn_cancel(&op->turn);
-    if (op->upload)
-        node_load_cancel(op->upload);
+    if (op->load)
+        node_load_cancel(op->load);
     if (op->past)
         op->past->restore_cancel(op->past->ctx);
     mem_free(op);
@@ -46,7 +46,7 @@ static void load_body(struct api_request *r, struct slice bytes, bool last)
     /* Otherwise a load that its client has given up would replace later writes. */
     if (last)
         api_conn_cancelable(r->conn);
-    node_load_give(op->upload, bytes, last);
+    node_load_give(op->load, bytes, last);
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -234,7 +234,7 @@ static struct node_load_args config_of(const struct api_request *r, bool boot)
     };
 }
 
-static void upload_begin(struct api_request *r, struct node_load_args ask)
+static void load_begin(struct api_request *r, struct node_load_args ask)
 {
     struct load_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
@@ -242,7 +242,7 @@ static void upload_begin(struct api_request *r, struct node_load_args ask)
     ask.ctx = op;
     op->boot = ask.boot;
     op->text = ask.offset == 0 && is_text(r->message->body);
-    int rc = node_load_begin(r->conn->api->node, &ask, &op->upload);
+    int rc = node_load_begin(r->conn->api->node, &ask, &op->load);
     if (rc == ERR_NOT_FOUND) {
         api_reply_text(api_op_end(&op->op), 409,
                        "this node has no interrupted load with this user, digest, offset and size");
@@ -283,7 +283,7 @@ void api_load(struct api_request *r)
     else if (begins && status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
         api_redirect_leader(r);
     else
-        upload_begin(r, ask);
+        load_begin(r, ask);
 }
 
 void api_boot(struct api_request *r)
@@ -305,7 +305,7 @@ void api_boot(struct api_request *r)
     else if (status.member_count != 1)
         api_reply_text(r, 503, "not single-node");
     else
-        upload_begin(r, config_of(r, true));
+        load_begin(r, config_of(r, true));
 }
 
 /* ---- a new database from a file, or from another one ----------------------------------------- */
@@ -354,7 +354,7 @@ static bool content_begin(struct api_turn *t, bool may_wait)
     struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
     struct api_conn *c = op->op.conn;
     const int rc =
-        c->api->node ? node_load_begin(c->api->node, &op->wanted.load, &op->upload) : ERR_NOT_READY;
+        c->api->node ? node_load_begin(c->api->node, &op->wanted.load, &op->load) : ERR_NOT_READY;
 
     if (rc == ERR_FULL && may_wait)
         return false;

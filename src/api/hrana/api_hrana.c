@@ -195,10 +195,12 @@ static void record_done(struct hrana *h, struct slice counts)
 
 static void record_error(struct hrana *h, struct slice record)
 {
+    enum { PRIMARY_MASK = 0xFF, CODE_READONLY = 8 }; /* sqlite.org/rescode.html */
+    const uint32_t code = get_u32(record.data);
     struct api_hrana_error e =
-        api_hrana_error_of_sqlite(get_u32(record.data), slice_of(record.data + 4, record.len - 4));
+        api_hrana_error_of_sqlite(code, slice_of(record.data + 4, record.len - 4));
 
-    if (is_read_only(h) && strcmp(e.code, "SQLITE_READONLY") == 0)
+    if (is_read_only(h) && (code & PRIMARY_MASK) == CODE_READONLY)
         e = blocked();
     step_failed(h, &e);
     if (h->in_span)

@@ -33,12 +33,14 @@ static const char *constraint_name(uint32_t sqlite_rc)
         [10] = "SQLITE_CONSTRAINT_ROWID",  [12] = "SQLITE_CONSTRAINT_DATATYPE",
     };
 
-    return (sqlite_rc & 0xFF) == CODE_CONSTRAINT &&
-                   sqlite_rc >> 8 < sizeof(names) / sizeof(names[0])
-               ? names[sqlite_rc >> 8]
-               : NULL;
+    const uint32_t primary = sqlite_rc & 0xFF, detail = sqlite_rc >> 8;
+
+    if (primary != CODE_CONSTRAINT || detail >= sizeof(names) / sizeof(names[0]))
+        return NULL;
+    return names[detail];
 }
 
+/* libSQL has a code for syntax errors. SQLite has none, so only its text can tell. */
 static bool is_syntax_error(struct slice text)
 {
     static const char start[] = "unrecognized token", end[] = ": syntax error";

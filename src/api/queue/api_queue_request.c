@@ -32,9 +32,12 @@ static void envelope_reply(struct api_request *r, const char *error, uint64_t se
     json_writer_init(&w, text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
     json_object_begin(&w);
     json_key_str(&w, "results");
-    api_error_results_put(&w, slice_str(error ? error : ""), false);
-    if (error)
+    if (error) {
+        api_error_results_put(&w, slice_str(error), false);
         json_put_text(&w, "error", error);
+    } else {
+        json_raw(&w, slice_str("[]"));
+    }
     if (api_params_has(&r->params, API_FLAG_TIMINGS))
         json_put_seconds(&w, "time", env_now_ns(r->conn->api->env) - r->started_ns);
     if (!error)
@@ -261,7 +264,7 @@ static bool leader_known(const struct api *a)
 struct decoding {
     struct api_queue_entry entry;
     int rc;
-    const char *refusal; /* rc is 0: the error of the envelope; NULL: none */
+    bool has_disallowed_pragma, has_unended_transaction; /* if rc is 0 */
     struct err_text why;
 };
 
@@ -278,10 +281,8 @@ static void decode(struct api_request *r, void *state)
     d->entry.payload = buf_slice(&c->payload);
     const enum api_queue_transaction use = api_queue_transaction_of(d->entry.payload);
     d->entry.alone = use != API_QUEUE_TRANSACTION_UNUSED;
-    if (db_disallowed_pragma(d->entry.payload))
-        d->refusal = "disallowed pragma";
-    else if (use == API_QUEUE_TRANSACTION_UNENDED)
-        d->refusal = DB_UNENDED_TEXT;
+    d->has_disallowed_pragma = db_disallowed_pragma(d->entry.payload);
+    d->has_unended_transaction = use == API_QUEUE_TRANSACTION_UNENDED;
 }
 
 static void decoded(struct api_request *r, void *state)
@@ -293,8 +294,10 @@ static void decoded(struct api_request *r, void *state)
         api_reply_text(r, 400, form ? form : d->why.text);
     else if (d->rc != 0)
         refusal_reply(r, d->rc);
-    else if (d->refusal)
-        envelope_reply(r, d->refusal, 0);
+    else if (d->has_disallowed_pragma)
+        api_db_reply_own_fault(r, "disallowed pragma");
+    else if (d->has_unended_transaction)
+        envelope_reply(r, DB_UNENDED_TEXT, 0);
     else if (!queued)
         refusal_reply(r, ERR_FULL);
     else

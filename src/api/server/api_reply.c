@@ -302,18 +302,11 @@ struct api_request *api_op_end(struct api_op *op)
 }
 
 /* pyrqlite and rqlite-js look for errors only in the results, and another status than 200 would make
- * gorqlite and rqlite-js repeat the write. Three refusals, which the request itself causes, stay as
- * in rqlite. */
+ * gorqlite and rqlite-js repeat the write. */
 void api_error_results_put(struct json_writer *w, struct slice error, bool unknown)
 {
     struct err_text marked;
 
-    if (error.len == 0 || slice_equal_str(error, "disallowed pragma") ||
-        slice_equal_str(error, "stale read") ||
-        slice_equal_str(error, "context deadline exceeded")) {
-        json_raw(w, slice_str("[]"));
-        return;
-    }
     if (unknown) { /* the error of a statement would mean that it was rolled back */
         (void)err_set(&marked, 0, "outcome unknown: %.*s", (int)error.len,
                       (const char *)error.data);

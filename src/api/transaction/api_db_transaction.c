@@ -168,7 +168,7 @@ static void decoded(struct api_request *r, void *state)
     api_stream_keep(s->stream);
     mem_free(s);
     if (d->rc == ERR_SQL)
-        api_db_reply_error(r, 200, "disallowed pragma");
+        api_db_reply_own_fault(r, "disallowed pragma");
     else
         api_reply_text(r, err_http_status(d->rc),
                        d->rc == ERR_INVALID ? d->why.text : err_text_of(d->rc));

@@ -77,7 +77,7 @@ struct auto_restore {
     bool has_checksum;      /* the backup was compressed or encrypted */
     uint64_t origin;        /* see struct wire_load */
 
-    struct node_load *upload;
+    struct node_load *load;
     uint64_t began_ns, progress_ns;
     uint64_t term;           /* of the last attempt to load or to transfer leadership */
     uint32_t failures;       /* of loads in that term */
@@ -532,7 +532,7 @@ static void load_over(void *ctx, int rc, enum wire_outcome outcome, const char *
     struct auto_restore *r = ctx;
     (void)outcome;
     (void)served_by;
-    r->upload = NULL;
+    r->load = NULL;
     if (rc == 0 && r->others.step == OTHERS_LOAD) {
         r->others.step = OTHERS_LIMIT;
     } else if (rc == 0) {
@@ -576,7 +576,7 @@ static void load(struct auto_restore *r, const struct node_status *status)
     memcpy(r->load_path, r->path, sizeof(r->path));
     if (d)
         archive_restore_path(r->config.dir, d->id, r->load_path, sizeof(r->load_path));
-    int rc = node_load_begin(r->node, &ask, &r->upload);
+    int rc = node_load_begin(r->node, &ask, &r->load);
     if (rc == 0) {
         if (!d)
             env_log(r->env, "store", "this node is now leader, auto-restoring from %s", r->path);
@@ -590,14 +590,14 @@ static void load(struct auto_restore *r, const struct node_status *status)
 static void part_read(void *ctx)
 {
     struct auto_restore *r = ctx;
-    if (r->upload && r->task.rc == 0) {
+    if (r->load && r->task.rc == 0) {
         objstore_progress(r->env, &r->progress_ns, "passed to the node", r->given, r->load_bytes);
-        node_load_give(r->upload, buf_slice(&r->part), r->given >= r->load_bytes);
+        node_load_give(r->load, buf_slice(&r->part), r->given >= r->load_bytes);
         return;
     }
-    if (r->upload) { /* else the load has failed during the read */
-        node_load_cancel(r->upload);
-        r->upload = NULL;
+    if (r->load) { /* else the load has failed during the read */
+        node_load_cancel(r->load);
+        r->load = NULL;
         load_failed(r, err_text_of(r->task.rc));
     }
     check_after(r, RETRY_MS);
@@ -844,9 +844,9 @@ int auto_restore_start(struct env *e, const struct auto_restore_config *config,
 
 void auto_restore_node(struct auto_restore *r, struct node *n)
 {
-    if (!n && r->upload) {
-        node_load_cancel(r->upload);
-        r->upload = NULL;
+    if (!n && r->load) {
+        node_load_cancel(r->load);
+        r->load = NULL;
     }
     if (!n && r->others.ticket) {
         node_abandon(r->node, r->others.ticket);
@@ -862,7 +862,7 @@ bool auto_restore_is_finished(const struct auto_restore *r)
 
 void auto_restore_stop(struct auto_restore *r, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!r->upload);
+    ASSERT(!r->load);
     env_task_stop(&r->task, clean_run, stopped, ctx);
 }
 

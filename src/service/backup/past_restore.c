@@ -36,7 +36,7 @@ struct past_restore {
     atomic_bool over;     /* the result is final, and nothing more begins */
     struct api_past past; /* load.done NULL: the request was canceled or answered */
     struct buf texts;     /* of `past` */
-    struct node_load *upload;
+    struct node_load *load;
     int rc;
     enum wire_outcome outcome;
     struct err_text why;
@@ -120,9 +120,9 @@ static void end(struct past_restore *p, int rc, enum wire_outcome outcome, const
         p->rc = err_set(&p->why, rc, "%s", text_or(why, err_text_of(rc)));
         p->outcome = outcome;
     }
-    if (p->upload)
-        node_load_cancel(p->upload);
-    p->upload = NULL;
+    if (p->load)
+        node_load_cancel(p->load);
+    p->load = NULL;
     env_timer_disarm(&p->task.timer);
     if (!env_task_is_running(&p->task))
         env_task_run(&p->task, ENV_LANE_READ, clean_run, reply);
@@ -132,8 +132,8 @@ static void part_read(void *ctx)
 {
     struct past_restore *p = ctx;
 
-    if (p->upload && p->task.rc == 0)
-        node_load_give(p->upload, buf_slice(&p->part), p->given >= p->bytes);
+    if (p->load && p->task.rc == 0)
+        node_load_give(p->load, buf_slice(&p->part), p->given >= p->bytes);
     else
         end(p, p->task.rc, WIRE_OUTCOME_NOT_EXECUTED, NULL);
 }
@@ -151,7 +151,7 @@ static void load_done(void *ctx, int rc, enum wire_outcome outcome, const char *
     struct past_restore *p = ctx;
 
     (void)served_by;
-    p->upload = NULL;
+    p->load = NULL;
     end(p, rc, outcome, why);
 }
 
@@ -177,7 +177,7 @@ static void rebuilt(void *ctx)
     ask.done = load_done;
     ask.text = NULL;
     ask.ctx = p;
-    rc = node_load_begin(p->node, &ask, &p->upload);
+    rc = node_load_begin(p->node, &ask, &p->load);
     if (rc == ERR_FULL && ++p->waits < ask.timeout_ms / WAIT_MS)
         env_task_after(&p->task, WAIT_MS * ENV_MS_NS, rebuilt);
     else if (rc != 0)
@@ -291,7 +291,7 @@ void past_restore_stop(struct past_restore *p, void (*stopped)(void *ctx), void 
     const struct node_load_args load = p->past.load;
 
     if (p->busy)
-        end(p, ERR_NOT_READY, p->upload ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+        end(p, ERR_NOT_READY, p->load ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
             "the node is stopping");
     env_task_stop(&p->task, clean_run, stopped, ctx);
     if (load.done) /* not reply(): a job may still use the texts */

@@ -314,6 +314,8 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     if (rc)
         return err_set(why, rc, "the request is malformed");
     if (q->deadline_ns && !q->seen && env_now_ns(e) >= q->deadline_ns) {
+        if (q->sink->ops->note)
+            q->sink->ops->note(q->sink, DB_NOTE_EXPIRED, 0);
         q->sink->ops->request_error(q->sink, slice_str("context deadline exceeded"));
         return 0;
     }
