@@ -95,7 +95,8 @@ static void api_free(struct api *a)
 static void api_stopped_run(struct env_turn *t)
 {
     struct api *a = t->ctx;
-    ASSERT(a->conn_count == 0 && a->stopped_reported);
+    ASSERT(a->conn_count == 0);
+    ASSERT(a->stopped_reported);
     a->stopped(a->stopped_ctx);
 }
 
@@ -126,7 +127,9 @@ static void api_grace_over(struct env_timer *t)
 int api_create(struct env *e, const struct api_config *config, struct api **out,
                struct err_text *why)
 {
-    ASSERT(e != NULL && config != NULL && out != NULL);
+    ASSERT(e != NULL);
+    ASSERT(config != NULL);
+    ASSERT(out != NULL);
     struct api *a = mem_zalloc(sizeof(*a));
     if (!a)
         return err_set(why, ERR_NOMEM, "out of memory");
@@ -190,7 +193,8 @@ void api_node_set(struct api *a, struct node *n)
 
 void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!a->stopping && stopped != NULL);
+    ASSERT(!a->stopping);
+    ASSERT(stopped != NULL);
     a->stopping = true;
     a->stopped = stopped;
     a->stopped_ctx = ctx;

@@ -13,7 +13,8 @@ int auth_create(struct slice json, const uint8_t key[AUTH_KEY_BYTES], struct aut
         return err_set(why, ERR_NOMEM, "out of memory");
     memcpy(a->key, key, sizeof(a->key));
     int rc = auth_digest_start(why);
-    rc = rc ? rc : auth_load(a, json, why);
+    if (rc == 0)
+        rc = auth_load(a, json, why);
     if (rc != 0) {
         auth_destroy(a);
         return rc;
@@ -55,8 +56,9 @@ static const struct auth_user *token_find(const struct auth *a, struct slice tok
 
 static const struct auth_user *client_find(const struct auth *a, const struct auth_request *q)
 {
-    return slice_equal_str(q->user, AUTH_TOKEN_USER) ? token_find(a, q->password)
-                                                     : user_find(a, q->user);
+    if (slice_equal_str(q->user, AUTH_TOKEN_USER))
+        return token_find(a, q->password);
+    return user_find(a, q->user);
 }
 
 static uint32_t perms_for(const struct auth *a, const struct auth_rights *r, struct slice database)

@@ -622,8 +622,9 @@ static int past_requested(void *ctx, const struct api_past *past, struct err_tex
         return err_set(why, ERR_NOT_READY, "store not open");
     if (!d->past)
         d->past = past_restore_create(d->env, d->node, d->dir, d->flags->auto_backup);
-    return d->past ? past_restore_begin(d->past, past, why)
-                   : err_set(why, ERR_NOMEM, "out of memory");
+    if (d->past)
+        return past_restore_begin(d->past, past, why);
+    return err_set(why, ERR_NOMEM, "out of memory");
 }
 
 static void past_canceled(void *ctx)
@@ -640,8 +641,9 @@ static int history_requested(void *ctx, const struct api_history_query *q,
         return err_set(why, ERR_NOT_READY, "store not open");
     if (!d->history)
         d->history = history_create(d->env, d->node, d->dir, d->flags->auto_backup);
-    return d->history ? history_find(d->history, q, done, done_ctx, why)
-                      : err_set(why, ERR_NOMEM, "out of memory");
+    if (d->history)
+        return history_find(d->history, q, done, done_ctx, why);
+    return err_set(why, ERR_NOMEM, "out of memory");
 }
 
 static int daemon_open_api(struct daemon *d, struct err_text *why)
@@ -695,7 +697,8 @@ int daemon_start(struct env *e, const struct daemon_config *config,
                  void (*finished)(void *ctx, int status), void *ctx, struct daemon **out,
                  struct err_text *why)
 {
-    ASSERT(config->flags != NULL && finished != NULL);
+    ASSERT(config->flags != NULL);
+    ASSERT(finished != NULL);
     struct daemon *d = mem_zalloc(sizeof(*d));
     if (!d)
         return err_set(why, ERR_NOMEM, "out of memory");
@@ -740,7 +743,8 @@ int daemon_start(struct env *e, const struct daemon_config *config,
 
 void daemon_destroy(struct daemon *d)
 {
-    ASSERT(d->node == NULL && d->api == NULL);
+    ASSERT(d->node == NULL);
+    ASSERT(d->api == NULL);
     monitor_destroy(d->monitor);
     extensions_close(d->extensions);
     cluster_destroy(d->cluster);

@@ -231,10 +231,10 @@ static int database_clear(const struct claim *c)
     (void)snprintf(wal, sizeof(wal), "%s-wal", c->database);
     (void)!env_file_remove(c->env, wal); /* it may be missing */
     rc = env_file_remove(c->env, c->database);
-    return rc && rc != ERR_NOT_FOUND
-               ? err_set(c->why, rc, "failed to open store: cannot remove %.200s: %s", c->database,
-                         err_text_of(rc))
-               : 0;
+    if (rc && rc != ERR_NOT_FOUND)
+        return err_set(c->why, rc, "failed to open store: cannot remove %.200s: %s", c->database,
+                       err_text_of(rc));
+    return 0;
 }
 
 static int owned_write(const struct claim *c)
@@ -243,12 +243,15 @@ static int owned_write(const struct claim *c)
     struct env_file *f = NULL;
 
     int rc = env_file_open(c->env, path_of(c, "owned.new", part), ENV_FILE_CREATE, &f);
-    rc = rc ? rc : env_file_truncate(f, 0);
+    if (rc == 0)
+        rc = env_file_truncate(f, 0);
     if (rc == 0 && buf_len(&c->owned) > 0)
         rc = env_file_write(f, buf_slice(&c->owned).data, buf_len(&c->owned), 0);
-    rc = rc ? rc : env_file_sync(f);
+    if (rc == 0)
+        rc = env_file_sync(f);
     env_file_close(f);
-    rc = rc ? rc : env_file_rename(c->env, part, path_of(c, "owned", path));
+    if (rc == 0)
+        rc = env_file_rename(c->env, part, path_of(c, "owned", path));
     return rc ? rc : env_dir_sync(c->env, c->dir);
 }
 
@@ -260,7 +263,8 @@ static int record(struct claim *c, bool changed)
     struct env_lock *lock = NULL;
 
     int rc = env_dir_create(c->env, c->dir);
-    rc = rc ? rc : env_lock_take(c->env, path_of(c, "lock", path), &lock);
+    if (rc == 0)
+        rc = env_lock_take(c->env, path_of(c, "lock", path), &lock);
     if (rc == ERR_BUSY)
         return err_set(c->why, rc, "failed to open store: %s is in use by another process", c->dir);
     if (rc != 0)

@@ -71,7 +71,8 @@ enum flags_outcome flags_parse(int argc, const char *const *argv,
                                bool (*path_exists)(const char *path), struct flags *out,
                                struct err_text *why)
 {
-    ASSERT(out != NULL && why != NULL);
+    ASSERT(out != NULL);
+    ASSERT(why != NULL);
     int at = 0;
     *out = flag_defaults;
     if (argc == 0) {

@@ -45,8 +45,11 @@ static int credentials_use(struct secrets *s, struct slice json, struct err_text
         "username password token databases default_database perms" AUTH_PERM_TABLE(PERM_PATH_);
 #undef PERM_PATH_
     struct err_text unused;
-    int rc = s->auth_queue ? auth_queue_replace(s->auth_queue, json, why)
-                           : auth_queue_create(s->env, json, &s->auth_queue, why);
+    int rc;
+    if (s->auth_queue)
+        rc = auth_queue_replace(s->auth_queue, json, why);
+    else
+        rc = auth_queue_create(s->env, json, &s->auth_queue, why);
     if (rc == 0 && json_keys_unused(json, known, true, &unused))
         env_warn(s->env, "rqlited", "-auth: %s", unused.text);
     if (rc == 0 && given(s->flags->join_as))
@@ -70,8 +73,9 @@ static int jwt_keys_use(struct secrets *s, struct slice text, struct err_text *w
 {
     static const char everyone[] =
         "[{\"username\":\"*\",\"perms\":[\"ready\",\"status\",\"join\",\"join-read-only\"]}]";
-    int rc =
-        s->auth_queue ? 0 : auth_queue_create(s->env, slice_str(everyone), &s->auth_queue, why);
+    int rc = 0;
+    if (!s->auth_queue)
+        rc = auth_queue_create(s->env, slice_str(everyone), &s->auth_queue, why);
 
     return rc ? rc : auth_queue_jwt_keys_set(s->auth_queue, text, why);
 }

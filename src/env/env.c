@@ -133,7 +133,8 @@ bool env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
 
 int env_file_open(struct env *e, const char *path, unsigned flags, struct env_file **out)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     ASSERT(flags < 2 * ENV_FILE_SHARED);
     ASSERT(!(flags & ENV_FILE_SHARED) || (flags & ENV_FILE_READONLY));
     ASSERT(!(flags & (ENV_FILE_EXCLUSIVE | ENV_FILE_PUBLIC)) || (flags & ENV_FILE_CREATE));
@@ -180,9 +181,9 @@ int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t off
 int env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
     check_range(len, offset);
-    return ops_of(f->env)->file_write_direct
-               ? ops_of(f->env)->file_write_direct(f, src, len, offset)
-               : env_file_write(f, src, len, offset);
+    if (ops_of(f->env)->file_write_direct)
+        return ops_of(f->env)->file_write_direct(f, src, len, offset);
+    return env_file_write(f, src, len, offset);
 }
 
 int env_file_sync(struct env_file *f)
@@ -203,19 +204,22 @@ int env_file_size(struct env_file *f, uint64_t *out)
 
 int env_file_rename(struct env *e, const char *from, const char *to)
 {
-    ASSERT(from != NULL && to != NULL);
+    ASSERT(from != NULL);
+    ASSERT(to != NULL);
     return ops_of(e)->file_rename(e, from, to);
 }
 
 int env_file_link(struct env *e, const char *from, const char *to)
 {
-    ASSERT(from != NULL && to != NULL);
+    ASSERT(from != NULL);
+    ASSERT(to != NULL);
     return ops_of(e)->file_link(e, from, to);
 }
 
 int env_file_stat(struct env *e, const char *path, struct env_file_facts *out)
 {
-    ASSERT(path != NULL && out != NULL);
+    ASSERT(path != NULL);
+    ASSERT(out != NULL);
     return ops_of(e)->file_stat(e, path, out);
 }
 
@@ -233,14 +237,16 @@ int env_file_copy_mode(struct env_file *f, struct env_file *model)
 
 int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len)
 {
-    ASSERT(lock <= ENV_LOCKED_EXCLUSIVE && len >= 1);
+    ASSERT(lock <= ENV_LOCKED_EXCLUSIVE);
+    ASSERT(len >= 1);
     check_range(len, offset);
     return ops_of(f->env)->sharing.lock(f, lock, offset, len);
 }
 
 int env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
 {
-    ASSERT(offset % 8 == 0 && len >= 1);
+    ASSERT(offset % 8 == 0);
+    ASSERT(len >= 1);
     check_range(len, offset);
     return ops_of(f->env)->sharing.map(f, offset, len, out);
 }
@@ -253,7 +259,8 @@ int env_file_remove(struct env *e, const char *path)
 
 int env_dir_create(struct env *e, const char *path)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     return ops_of(e)->dir_create(e, path);
 }
 
@@ -269,28 +276,32 @@ int env_dir_remove(struct env *e, const char *path)
 
 int env_dir_sync(struct env *e, const char *path)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     return ops_of(e)->dir_sync(e, path);
 }
 
 int env_dir_list(struct env *e, const char *path, void (*entry)(void *ctx, const char *name),
                  void *ctx)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     ASSERT(entry != NULL);
     return ops_of(e)->dir_list(e, path, entry, ctx);
 }
 
 int env_dir_scan(struct env *e, const char *path, env_dir_scan_fn *entry, void *ctx)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     ASSERT(entry != NULL);
     return ops_of(e)->dir_scan(e, path, entry, ctx);
 }
 
 int env_lock_take(struct env *e, const char *path, struct env_lock **out)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     return ops_of(e)->lock_take(e, path, out);
 }
 
@@ -302,13 +313,15 @@ void env_lock_release(struct env_lock *l)
 
 int env_disk_free(struct env *e, const char *path, uint64_t *out)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     return ops_of(e)->disk_free(e, path, out);
 }
 
 int env_disk_size(struct env *e, const char *path, uint64_t *out)
 {
-    ASSERT(path != NULL && path[0] != '\0');
+    ASSERT(path != NULL);
+    ASSERT(path[0] != '\0');
     return ops_of(e)->disk_size(e, path, out);
 }
 

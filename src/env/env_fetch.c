@@ -5,7 +5,9 @@
 
 int env_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel, struct err_text *why)
 {
-    ASSERT(f->method != NULL && f->url != NULL && cancel != NULL);
+    ASSERT(f->method != NULL);
+    ASSERT(f->url != NULL);
+    ASSERT(cancel != NULL);
     ASSERT(f->timeout_ms > 0 || f->stall_ms > 0);
     ASSERT(f->body.file != NULL || f->body.len == 0);
     f->status = 0;
@@ -15,7 +17,10 @@ int env_fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel, str
 int env_resolve(struct env *e, const struct env_resolve *r, const atomic_bool *cancel,
                 struct err_text *why)
 {
-    ASSERT(r->name != NULL && r->servers != NULL && r->found != NULL && cancel != NULL);
+    ASSERT(r->name != NULL);
+    ASSERT(r->servers != NULL);
+    ASSERT(r->found != NULL);
+    ASSERT(cancel != NULL);
     return e->ops->resolve(e, r, cancel, why);
 }
 

@@ -65,7 +65,8 @@ void env_task_init(struct env_task *t, struct env *e, void *ctx)
 void env_task_run(struct env_task *t, enum env_lane lane, env_task_work_fn *work,
                   env_task_step_fn *then)
 {
-    ASSERT(work != NULL && then != NULL);
+    ASSERT(work != NULL);
+    ASSERT(then != NULL);
     ASSERT(!env_task_is_stopping(t));
     job_submit(t, lane, work);
     t->then = then;

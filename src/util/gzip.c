@@ -105,7 +105,9 @@ void gunzip_free(struct gunzip *g)
 
 int gunzip_step(struct gunzip *g, struct slice *bytes, size_t max, struct buf *out)
 {
-    ASSERT(bytes->len <= UINT32_MAX && max > 0 && max <= UINT32_MAX);
+    ASSERT(bytes->len <= UINT32_MAX);
+    ASSERT(max > 0);
+    ASSERT(max <= UINT32_MAX);
     if (g->ended && bytes->len == 0)
         return 0;
     uint8_t *to = buf_reserve(out, max);

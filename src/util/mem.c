@@ -78,7 +78,8 @@ enum { ZEROED = 1, MUST = 2 };
  * it is slower: glibc before 2.41 does not use the cache of the thread. */
 static inline void *block_new(size_t len, unsigned flags)
 {
-    len = len ? len : 1;
+    if (!len)
+        len = 1;
     const size_t bytes = len + sizeof(struct header);
     const bool untouched = (flags & ZEROED) && bytes > THREAD_CACHE_BYTES;
 
@@ -137,7 +138,8 @@ void *mem_zalloc(size_t len)
 
 void *mem_realloc(void *p, size_t len)
 {
-    len = len ? len : 1;
+    if (!len)
+        len = 1;
     if (fault_now() || len > BLOCK_BYTES_MAX)
         return NULL;
     if (allocator)

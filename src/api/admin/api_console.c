@@ -32,7 +32,8 @@ static void file_reply(struct api_request *r, const struct console_file *file, i
         snprintf(headers, sizeof(headers), HEADERS_OF_ALL "ETag: %s\r\nCache-Control: %s\r\n%s",
                  file->etag, file->name[0] != '\0' ? "max-age=31536000, immutable" : "no-cache",
                  gzip ? "Content-Encoding: gzip\r\n" : "");
-    ASSERT(len > 0 && (size_t)len < sizeof(headers));
+    ASSERT(len > 0);
+    ASSERT((size_t)len < sizeof(headers));
     const struct api_reply reply = {.status = known ? 304 : status,
                                     .content_type = file->type,
                                     .no_sniff = true,

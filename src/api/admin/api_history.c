@@ -68,8 +68,9 @@ static bool search_begin(struct api_turn *t, bool may_wait)
     struct search_op *op = LIST_ENTRY(t, struct search_op, turn);
     const struct api_history *history = &op->op.conn->api->history;
     struct err_text why = {"store not open"};
-    const int rc =
-        history->find ? history->find(history->ctx, &op->query, found, op, &why) : ERR_NOT_READY;
+    int rc = ERR_NOT_READY;
+    if (history->find)
+        rc = history->find(history->ctx, &op->query, found, op, &why);
 
     if (rc == ERR_BUSY && may_wait)
         return false;

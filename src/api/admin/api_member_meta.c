@@ -51,7 +51,8 @@ static void meta_again(struct env_timer *t)
 void api_member_meta_ask(struct api_meta *m, struct api *a, const char *name,
                          const struct api_params *p)
 {
-    ASSERT(m->done != NULL && strlen(name) < sizeof(m->name));
+    ASSERT(m->done != NULL);
+    ASSERT(strlen(name) < sizeof(m->name));
     m->api = a;
     memcpy(m->name, name, strlen(name) + 1);
     m->retries = api_params_retries(p);

@@ -112,8 +112,11 @@ void api_remove(struct api_request *r)
     /* No node has an empty name or one that is too long. Removing it succeeds, like removing any
      * unknown node (§14.5). */
     const struct node_member_request order = member_order(r, id);
-    int rc =
-        id.len == 0 || id.len > WIRE_NAME_MAX ? 0 : node_remove(a->node, &order, member_done, op);
+    int rc;
+    if (id.len == 0 || id.len > WIRE_NAME_MAX)
+        rc = 0;
+    else
+        rc = node_remove(a->node, &order, member_done, op);
     if (rc != 0 || id.len == 0 || id.len > WIRE_NAME_MAX)
         member_done(op, rc, rc ? NULL : "nothing was removed: no node has such an ID");
 }

@@ -159,7 +159,8 @@ static void entry_done(void *ctx, int rc, const struct wire_meta *meta, const ch
         text_copy(e->api_url, sizeof(e->api_url), meta->api_url);
         text_copy(e->version, sizeof(e->version), meta->version);
     } else {
-        why = rc == ERR_TIMEOUT ? "timeout waiting for node to respond" : why;
+        if (rc == ERR_TIMEOUT)
+            why = "timeout waiting for node to respond";
         text_copy(e->error, sizeof(e->error), slice_str(text_or(why, err_text_of(rc))));
     }
     nodes_answered(e->op);

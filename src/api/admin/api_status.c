@@ -42,7 +42,8 @@ static void status_extensions(cJSON *root, const struct api *a, const struct nod
         if (!s->members[i].extensions_differ)
             continue;
         const char *plus = strchr(s->members[i].sqlite, '+');
-        others = others ? others : api_json_tree_object(extensions, "other_digests");
+        if (!others)
+            others = api_json_tree_object(extensions, "other_digests");
         api_json_tree_text(others, s->members[i].name, plus ? plus + 1 : "none");
     }
 }

@@ -212,7 +212,8 @@ static void status_behind(cJSON *store, const struct node_status *s)
     for (uint32_t i = 0; i < s->member_count; i++) {
         if (!s->members[i].behind_why)
             continue;
-        behind = behind ? behind : cJSON_AddArrayToObject(store, "behind");
+        if (!behind)
+            behind = cJSON_AddArrayToObject(store, "behind");
         cJSON *node = cJSON_CreateObject(); /* fixed order of keys */
         api_json_tree_text(node, "id", s->members[i].name);
         api_json_tree_u64(node, "entries", s->members[i].behind);

@@ -98,8 +98,9 @@ static int type_refuse(struct decode *d, enum json_event event)
         [JSON_OBJECT_BEGIN] = "map[string]interface {}",
     };
 
-    return types[event] ? err_set(d->why, ERR_INVALID, "unsupported type %s", types[event])
-                        : body_not_json(d);
+    if (types[event])
+        return err_set(d->why, ERR_INVALID, "unsupported type %s", types[event]);
+    return body_not_json(d);
 }
 
 /* Reads integers 0..255 up to "]". The "[" was read. */
@@ -305,7 +306,9 @@ static int statements_read(struct decode *d, uint32_t *count)
 int api_body_append(struct slice body, struct arena *scratch, struct buf *payload, uint32_t *count,
                     struct err_text *why)
 {
-    ASSERT(scratch != NULL && payload != NULL && count != NULL);
+    ASSERT(scratch != NULL);
+    ASSERT(payload != NULL);
+    ASSERT(count != NULL);
     struct decode d = {.arena = scratch, .payload = payload, .why = why};
     json_reader_init(&d.reader, body, LIMIT_JSON_DEPTH, scratch);
     *count = 0;

@@ -33,7 +33,8 @@ static uint32_t slot_of(struct search *s, struct slice variable)
 {
     if (variable.data[0] == '?' && variable.len > 1) {
         uint32_t slot = sql_variable_number(variable);
-        s->slots = slot > s->slots ? slot : s->slots;
+        if (slot > s->slots)
+            s->slots = slot;
         return slot;
     }
     if (variable.data[0] == '?')

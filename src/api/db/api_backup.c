@@ -87,7 +87,8 @@ static void backup_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_conn *c = ctx;
     struct api_request *r = &c->request;
-    ASSERT(c->busy && r->ticket != 0);
+    ASSERT(c->busy);
+    ASSERT(r->ticket != 0);
     if (!answer->more)
         r->ticket = 0;
     if (answer->rc != 0 && r->in_parts) {

@@ -290,7 +290,8 @@ static int request_parse(struct api_request *r, struct stream *s, uint64_t appli
 
     tables_parse(r->params.tables, &s->tables);
     int rc = http_query_parse(r->query_raw, &r->conn->arena, list, PARAMS_MAX, &count, NULL);
-    rc = rc ? rc : s->tables.failed;
+    if (rc == 0)
+        rc = s->tables.failed;
     if (rc == ERR_NOMEM)
         return err_set(why, rc, "%s", err_text_of(rc));
     if (rc)
@@ -349,7 +350,8 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
     const int rc = request_parse(r, s, applied, &why);
     if (record && record->database.last_index < applied) { /* the later entries are of others */
         applied = record->database.last_index;
-        s->end = s->end == UINT64_MAX ? s->end : applied;
+        if (s->end != UINT64_MAX)
+            s->end = applied;
     }
     if (record) /* it may have to wait for a place among the open databases */
         env_timer_arm(&s->timer, POSITION_MS * ENV_MS_NS);

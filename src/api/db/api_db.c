@@ -278,7 +278,8 @@ static void db_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_conn *c = ctx;
     struct api_request *r = &c->request;
-    ASSERT(c->busy && r->ticket != 0);
+    ASSERT(c->busy);
+    ASSERT(r->ticket != 0);
     if (!answer->more) {
         r->ticket = 0;
         if (answer->rc == 0)
@@ -321,8 +322,9 @@ static uint64_t linearizable_ms(const struct api_params *p, const struct ask *as
         return ask->linearizable_ms;
     if (p->linearizable_timeout_ns == 0)
         return 1000;
-    return p->linearizable_timeout_ns < 1000000 ? 1
-                                                : (uint64_t)(p->linearizable_timeout_ns / 1000000);
+    if (p->linearizable_timeout_ns < 1000000)
+        return 1;
+    return (uint64_t)(p->linearizable_timeout_ns / 1000000);
 }
 
 uint32_t api_db_encode_options(const struct api_request *r)
@@ -387,9 +389,10 @@ static int payload_build(struct api_request *r, struct decoding *d, struct err_t
     if (d->load_refused) {
         const size_t skipped = sql_dump_preamble_bytes(d->sql);
         d->text = d->load_refused(d->sql);
-        return d->text ? ERR_INVALID
-                       : api_body_plain(slice_of(d->sql.data + skipped, d->sql.len - skipped),
-                                        WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, &c->payload);
+        if (d->text)
+            return ERR_INVALID;
+        return api_body_plain(slice_of(d->sql.data + skipped, d->sql.len - skipped),
+                              WIRE_CMD_EXECUTE, WIRE_CMD_LOAD_TEXT, &c->payload);
     }
     if (!d->json && !utf8_valid(d->sql)) {
         d->text = "string field contains invalid UTF-8";

@@ -337,8 +337,9 @@ static bool past_begin(struct api_turn *t, bool may_wait)
     struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
     const struct api_history *history = &op->op.conn->api->history;
     struct err_text why = {"store not open"};
-    const int rc =
-        history->restore ? history->restore(history->ctx, &op->wanted, &why) : ERR_NOT_READY;
+    int rc = ERR_NOT_READY;
+    if (history->restore)
+        rc = history->restore(history->ctx, &op->wanted, &why);
 
     if (rc == ERR_BUSY && may_wait)
         return false;
@@ -353,8 +354,9 @@ static bool content_begin(struct api_turn *t, bool may_wait)
 {
     struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
     struct api_conn *c = op->op.conn;
-    const int rc =
-        c->api->node ? node_load_begin(c->api->node, &op->wanted.load, &op->load) : ERR_NOT_READY;
+    int rc = ERR_NOT_READY;
+    if (c->api->node)
+        rc = node_load_begin(c->api->node, &op->wanted.load, &op->load);
 
     if (rc == ERR_FULL && may_wait)
         return false;
@@ -450,8 +452,10 @@ static void source_authorize(struct api_request *r, enum auth_queue_result answe
 
     if (!creation_is_allowed(op, answer))
         return;
-    r->database =
-        slice_equal_str(op->plan.from, WIRE_DEFAULT_DATABASE) ? slice_of(NULL, 0) : op->plan.from;
+    if (slice_equal_str(op->plan.from, WIRE_DEFAULT_DATABASE))
+        r->database = slice_of(NULL, 0);
+    else
+        r->database = op->plan.from;
     /* In the past, the name may have been that of another tenant. */
     api_auth_check(r, AUTH_BACKUP | AUTH_DELETED_DATA | (op->plan.at.len > 0 ? AUTH_DATABASES : 0),
                    false, creation_begin);

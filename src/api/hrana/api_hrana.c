@@ -355,7 +355,8 @@ static void replied(void *ctx, const struct node_answer *a)
     struct hrana *h = hrana_of(r->op);
     struct api_hrana_error e = {0};
 
-    ASSERT(c->busy && h->waits);
+    ASSERT(c->busy);
+    ASSERT(h->waits);
     const struct mem_scope outer =
         mem_enter(api_conn_account(c, NODE_MEMORY_EXECUTION), MEM_LIMITED);
     if (a->rc)
@@ -442,8 +443,10 @@ static void transaction_step(struct hrana *h, bool commits, uint32_t options)
     if (!commits && !payload_check(h))
         return;
     h->commits = commits;
-    h->waits = commits ? api_transaction_commit(t, &ask, slice_of(NULL, 0), &now)
-                       : api_transaction_execute(t, &ask, &h->plan.statements, &now);
+    if (commits)
+        h->waits = api_transaction_commit(t, &ask, slice_of(NULL, 0), &now);
+    else
+        h->waits = api_transaction_execute(t, &ask, &h->plan.statements, &now);
     if (!h->waits)
         answered_now(h, &now);
 }

@@ -20,8 +20,9 @@ static const char *code_name(uint32_t sqlite_rc)
     };
     uint32_t primary = sqlite_rc & 0xFF;
 
-    return primary > 0 && primary < sizeof(names) / sizeof(names[0]) ? names[primary]
-                                                                     : "SQLITE_UNKNOWN";
+    if (primary > 0 && primary < sizeof(names) / sizeof(names[0]))
+        return names[primary];
+    return "SQLITE_UNKNOWN";
 }
 
 static const char *constraint_name(uint32_t sqlite_rc)

@@ -426,7 +426,8 @@ void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m)
     struct channel *c = channel_find(s, &m->parsed, by_cursor);
 
     if (q->kind == HRANA_STORE_SQL) {
-        s->texts = s->texts ? s->texts : api_stream_open(&s->op.conn->request, false);
+        if (!s->texts)
+            s->texts = api_stream_open(&s->op.conn->request, false);
         respond(s, m, s->texts ? api_hrana_text_store(s->texts, &q->text) : too_many_streams());
     } else if (q->kind == HRANA_CLOSE_SQL) {
         if (s->texts)

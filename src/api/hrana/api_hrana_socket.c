@@ -207,7 +207,8 @@ static void input_take(struct api_socket *s)
             buf_consume(in, len);
             if (!s->greeted && websocket_held(s->websocket) > LIMIT_SOCKET_HELLO_BYTES)
                 websocket_close(s->websocket, WEBSOCKET_TOO_BIG, "the first message must be hello");
-            s->progress_ns = s->greeted ? env_now_ns(s->api->env) : s->progress_ns;
+            if (s->greeted)
+                s->progress_ns = env_now_ns(s->api->env);
         } else {
             return;
         }

@@ -289,7 +289,8 @@ static void batch_take(struct api_queue *q, uint32_t count)
 
 int api_queue_batch_begin(struct api_queue *q, uint64_t store_id)
 {
-    ASSERT(!q->batch.under_way && q->count + q->single_count > 0);
+    ASSERT(!q->batch.under_way);
+    ASSERT(q->count + q->single_count > 0);
     uint32_t count = batch_measure(q);
     ASSERT(count > 0);
     int rc = batch_write(q, store_id);
@@ -309,7 +310,9 @@ int api_queue_batch_begin(struct api_queue *q, uint64_t store_id)
 
 void api_queue_batch_split(struct api_queue *q)
 {
-    ASSERT(q->batch.under_way && q->batch.request_count > 1 && q->single_count == 0);
+    ASSERT(q->batch.under_way);
+    ASSERT(q->batch.request_count > 1);
+    ASSERT(q->single_count == 0);
     for (struct list *l; (l = list_pop_front(&q->batch.items));)
         list_push_back(&q->singles, l);
     q->single_count = q->batch.request_count;
@@ -320,7 +323,8 @@ void api_queue_batch_split(struct api_queue *q)
 
 void api_queue_batch_end(struct api_queue *q)
 {
-    ASSERT(q->batch.under_way && q->batch.sequence > q->finished);
+    ASSERT(q->batch.under_way);
+    ASSERT(q->batch.sequence > q->finished);
     q->finished = q->batch.sequence;
     for (struct list *l = q->batch.items.next; l != &q->batch.items; l = l->next)
         q->taken_bytes -= item_bytes(item_of(l)->len);
@@ -342,7 +346,8 @@ void api_queue_check(const struct api_queue *q)
     size_t bytes = 0;
     for (const struct list *l = q->singles.next; l != &q->singles; l = l->next) {
         const struct queue_item *item = LIST_ENTRY(l, const struct queue_item, link);
-        ASSERT(item->sequence > before && item->sequence <= q->sequence);
+        ASSERT(item->sequence > before);
+        ASSERT(item->sequence <= q->sequence);
         before = item->sequence;
         count++;
     }
@@ -350,7 +355,8 @@ void api_queue_check(const struct api_queue *q)
     count = 0;
     for (struct list *l = q->items.next; l != &q->items; l = l->next) {
         const struct queue_item *item = item_of(l);
-        ASSERT(item->sequence > before && item->sequence <= q->sequence);
+        ASSERT(item->sequence > before);
+        ASSERT(item->sequence <= q->sequence);
         before = item->sequence;
         bytes += item_bytes(item->len);
         count++;

@@ -135,9 +135,11 @@ static void request_add(struct api_queued *d, struct api_request *r, struct queu
     uint64_t sequence = 0;
     const struct mem_scope outer =
         mem_enter(node_memory_account(a->node, d->database_id, NODE_MEMORY_INPUT), MEM_STRICT);
-    int rc = exceeds_share(d, entry->payload.len)
-                 ? ERR_FULL
-                 : api_queue_add(&d->queue, entry, env_now_ns(a->env), &sequence);
+    int rc;
+    if (exceeds_share(d, entry->payload.len))
+        rc = ERR_FULL;
+    else
+        rc = api_queue_add(&d->queue, entry, env_now_ns(a->env), &sequence);
     (void)mem_leave(outer);
     if (rc == 0) {
         a->counters[API_COUNT_QUEUED_STMTS_RX] += entry->statement_count;
@@ -233,9 +235,9 @@ static struct api_queued *queue_of(const struct api_request *r)
     for (struct list *l = a->databases.queues.next; l != &a->databases.queues; l = l->next, count++)
         if (api_queued_of(l)->database_id == r->database_id)
             return api_queued_of(l);
-    return count <= API_QUEUES_MAX
-               ? queue_new(a, &a->queued->queue.config, r->database, r->database_id)
-               : NULL;
+    if (count <= API_QUEUES_MAX)
+        return queue_new(a, &a->queued->queue.config, r->database, r->database_id);
+    return NULL;
 }
 
 /* ---- the endpoint ---------------------------------------------------------------------------- */
@@ -362,7 +364,8 @@ void api_queue_abandon(struct api *a)
 {
     for (struct list *l = a->databases.queues.next; l != &a->databases.queues; l = l->next) {
         struct api_queued *d = api_queued_of(l);
-        ASSERT(list_empty(&d->blocked) && list_empty(&d->waiting));
+        ASSERT(list_empty(&d->blocked));
+        ASSERT(list_empty(&d->waiting));
         api_queue_flush_abandon(d);
     }
 }

@@ -105,7 +105,8 @@ static void submit(struct api_request *r, int rc, const struct node_request *req
                    api_catalog_fn *done)
 {
     r->catalog_done = done;
-    rc = rc ? rc : api_submit(r->conn->api, request, answered, r, &r->ticket);
+    if (rc == 0)
+        rc = api_submit(r->conn->api, request, answered, r, &r->ticket);
     buf_reset(&r->conn->payload, 0);
     if (rc)
         done(r, &(struct node_answer){.rc = rc,

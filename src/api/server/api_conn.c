@@ -328,7 +328,8 @@ static void conn_write(struct api_conn *c, const struct slice *parts, uint32_t c
 /* Requests the next part: the last one was sent completely. */
 static void conn_part_pull(struct api_conn *c)
 {
-    ASSERT(c->busy && c->request.in_parts);
+    ASSERT(c->busy);
+    ASSERT(c->request.in_parts);
     c->request.part_due = false;
     if (c->request.op && c->request.op->part_sent) {
         c->request.op->part_sent(c->request.op);
@@ -340,7 +341,8 @@ static void conn_part_pull(struct api_conn *c)
 
 void api_conn_part(struct api_conn *c, const struct slice *parts, uint32_t count)
 {
-    ASSERT(c->busy && c->state == API_CONN_OPEN);
+    ASSERT(c->busy);
+    ASSERT(c->state == API_CONN_OPEN);
     ASSERT(!c->request.part_due);
     conn_write(c, parts, count);
     if (c->state != API_CONN_OPEN)
@@ -355,7 +357,8 @@ void api_conn_part(struct api_conn *c, const struct slice *parts, uint32_t count
 
 void api_conn_send(struct api_conn *c, struct slice bytes, bool last)
 {
-    ASSERT(conn_is_upgraded(c) && !c->pumping);
+    ASSERT(conn_is_upgraded(c));
+    ASSERT(!c->pumping);
     conn_write(c, &bytes, 1);
     if (last) {
         api_conn_request_drop(c);
@@ -540,7 +543,9 @@ static void conn_pump(struct api_conn *c, struct slice fresh)
 
 void api_conn_body_want(struct api_conn *c)
 {
-    ASSERT(c->busy && c->request.body && !c->request.body_wanted);
+    ASSERT(c->busy);
+    ASSERT(c->request.body);
+    ASSERT(!c->request.body_wanted);
     c->request.body_wanted = true;
     if (!c->pumping && c->state == API_CONN_OPEN)
         conn_pump(c, slice_of(NULL, 0));
@@ -548,7 +553,8 @@ void api_conn_body_want(struct api_conn *c)
 
 void api_conn_answer(struct api_conn *c, const struct slice *parts, uint32_t count, bool keep)
 {
-    ASSERT(c->busy && c->state == API_CONN_OPEN);
+    ASSERT(c->busy);
+    ASSERT(c->state == API_CONN_OPEN);
     size_t len = 0;
     for (uint32_t i = 0; i < count; i++)
         len += parts[i].len;
@@ -747,7 +753,8 @@ static struct api_conn *conn_without_owner(struct api *a)
             continue;
         if (!conn_is_served(c))
             return c;
-        served = served ? served : c;
+        if (!served)
+            served = c;
     }
     return served;
 }

@@ -75,7 +75,7 @@ uint64_t api_head_body_owner(const struct api *a, const struct http_message *m)
         return NODE_UNKNOWN_DATABASE;
     else if (slice_equal_str(client.database, WIRE_DEFAULT_DATABASE))
         client.database.len = 0;
-    return auth_queue_allows_now(a->auth_queue, &client)
-               ? node_database_id(a->node, client.database)
-               : NODE_UNKNOWN_DATABASE;
+    if (auth_queue_allows_now(a->auth_queue, &client))
+        return node_database_id(a->node, client.database);
+    return NODE_UNKNOWN_DATABASE;
 }

@@ -86,7 +86,9 @@ bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, 
     struct api_conn *c = r->conn;
     struct api_job *j = mem_zalloc(sizeof(*j) + state_bytes);
 
-    ASSERT(c->busy && !c->job && !r->body_open);
+    ASSERT(c->busy);
+    ASSERT(!c->job);
+    ASSERT(!r->body_open);
     if (!j)
         return false;
     j->job = (struct env_job){.run = job_run, .done = job_done};
@@ -142,7 +144,8 @@ void api_job_release(struct api_conn *c, void (*release)(void *ctx), void *ctx)
         release(ctx);
         return;
     }
-    ASSERT(!j->then && j->release_count < RELEASES_MAX);
+    ASSERT(!j->then);
+    ASSERT(j->release_count < RELEASES_MAX);
     j->releases[j->release_count].run = release;
     j->releases[j->release_count++].ctx = ctx;
 }

@@ -123,7 +123,8 @@ static void condition_take(const struct param_list *list, struct api_params *out
 FLATTEN int api_params_parse(struct slice query, struct arena *a, struct api_params *out,
                              struct err_text *why)
 {
-    ASSERT(a != NULL && out != NULL);
+    ASSERT(a != NULL);
+    ASSERT(out != NULL);
     struct param_list parsed, *list = &parsed;
     memset(out, 0, sizeof(*out));
     out->level = WIRE_LEVEL_WEAK;

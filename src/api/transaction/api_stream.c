@@ -39,7 +39,8 @@ void api_stream_close(struct api_stream *s)
 {
     struct api_streams *all = s->all;
 
-    ASSERT(all->slots[s->slot] == s && all->count > 0);
+    ASSERT(all->slots[s->slot] == s);
+    ASSERT(all->count > 0);
     all->slots[s->slot] = NULL;
     all->count--;
     list_remove(&s->link);
@@ -336,8 +337,9 @@ enum api_baton_origin api_baton_origin(const struct api *a, struct slice baton, 
     *address = (uint32_t)baton_field(baton, 0, AT_START);
     if (a->node && *address != node_http_address(a->node))
         return API_BATON_OTHER_NODE;
-    return baton_field(baton, AT_START, AT_SLOT) == a->streams->start ? API_BATON_THIS_START
-                                                                      : API_BATON_EARLIER_START;
+    if (baton_field(baton, AT_START, AT_SLOT) == a->streams->start)
+        return API_BATON_THIS_START;
+    return API_BATON_EARLIER_START;
 }
 
 uint64_t api_baton_transaction(const struct api_request *r, struct slice baton)

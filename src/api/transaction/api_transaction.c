@@ -9,9 +9,12 @@ static const struct slice no_key = {NULL, 0};
 
 void api_transaction_defaults(struct api_transaction_config *c)
 {
-    c->idle_ms = c->idle_ms ? c->idle_ms : LIMIT_TRANSACTION_IDLE_MS;
-    c->age_ms = c->age_ms ? c->age_ms : LIMIT_TRANSACTION_MS;
-    c->open_max = c->open_max ? c->open_max : LIMIT_TRANSACTIONS;
+    if (!c->idle_ms)
+        c->idle_ms = LIMIT_TRANSACTION_IDLE_MS;
+    if (!c->age_ms)
+        c->age_ms = LIMIT_TRANSACTION_MS;
+    if (!c->open_max)
+        c->open_max = LIMIT_TRANSACTIONS;
 }
 
 /* ---- requests to src/node -------------------------------------------------------------------- */
@@ -182,7 +185,8 @@ static void move(struct api_transaction *t, enum api_transaction_state next)
 {
     if (next == t->state)
         return;
-    ASSERT(api_transaction_is_open(t) && (states[t->state].next & 1U << next));
+    ASSERT(api_transaction_is_open(t));
+    ASSERT((states[t->state].next & 1U << next));
     if (t->state == API_TRANSACTION_READING) {
         if (t->api->node)
             node_snapshot_release(t->api->node, t->number);
@@ -215,7 +219,8 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
     struct api *a = r->conn->api;
     const struct slice user = api_auth_user(r), password = api_auth_password(r);
 
-    ASSERT(number != 0 && session->own);
+    ASSERT(number != 0);
+    ASSERT(session->own);
     if (a->transaction_count >= a->transactions.open_max)
         return NULL;
     struct api_transaction *t = mem_zalloc(sizeof(*t) + user.len + password.len);
@@ -243,7 +248,8 @@ void api_transaction_end(struct api_transaction *t)
     if (api_transaction_is_open(t))
         move(t, t->state == API_TRANSACTION_COMMITTING ? API_TRANSACTION_UNKNOWN
                                                        : API_TRANSACTION_ABORTED);
-    ASSERT(buf_len(&t->reads) == 0 && t->api->transaction_count > 0);
+    ASSERT(buf_len(&t->reads) == 0);
+    ASSERT(t->api->transaction_count > 0);
     t->api->transaction_count--;
     mem_wipe(t->credentials, t->user.len + t->password.len);
     mem_free(t);
@@ -278,7 +284,8 @@ bool api_transaction_abort(struct api_transaction *t, const char *reason)
 /* Returns true, and fills *now, if t accepts neither statements nor a COMMIT. */
 static bool refuses(struct api_transaction *t, struct node_answer *now)
 {
-    ASSERT(!t->pending.request && t->state != API_TRANSACTION_COMMITTED);
+    ASSERT(!t->pending.request);
+    ASSERT(t->state != API_TRANSACTION_COMMITTED);
     if (env_now_ns(t->api->env) - t->began_ns >= t->api->transactions.age_ms * ENV_MS_NS)
         (void)api_transaction_abort(t, "it was open for too long (-tx-timeout)");
     if (api_transaction_is_open(t))

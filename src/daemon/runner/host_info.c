@@ -120,9 +120,9 @@ uint64_t host_info_memory_max(void)
     uint64_t group = platform_memory_limit();
     uint64_t lowest = group < machine ? group : machine;
     struct rlimit data;
-    return getrlimit(RLIMIT_DATA, &data) == 0 && (uint64_t)data.rlim_cur < lowest
-               ? (uint64_t)data.rlim_cur
-               : lowest;
+    if (getrlimit(RLIMIT_DATA, &data) == 0 && (uint64_t)data.rlim_cur < lowest)
+        return (uint64_t)data.rlim_cur;
+    return lowest;
 }
 
 static uint64_t ns_of(struct timeval t)

@@ -35,8 +35,10 @@ static size_t body_send(char *to, size_t size, size_t count, void *ctx)
     struct transfer *t = ctx;
     size_t got = 0;
 
-    t->callback_rc = t->stream ? t->stream->read(t->f->ctx, t->sent, to, size * count, &got)
-                               : env_fetch_body_read(&t->f->body, t->sent, to, size * count, &got);
+    if (t->stream)
+        t->callback_rc = t->stream->read(t->f->ctx, t->sent, to, size * count, &got);
+    else
+        t->callback_rc = env_fetch_body_read(&t->f->body, t->sent, to, size * count, &got);
     t->sent += got;
     return t->callback_rc ? CURL_READFUNC_ABORT : got;
 }
@@ -65,8 +67,10 @@ static size_t body_receive(char *bytes, size_t size, size_t count, void *ctx)
     struct transfer *t = ctx;
 
     status_update(t);
-    t->callback_rc = t->stream ? t->stream->write(t->f->ctx, slice_of(bytes, size * count))
-                               : env_fetch_deliver(t->f, slice_of(bytes, size * count));
+    if (t->stream)
+        t->callback_rc = t->stream->write(t->f->ctx, slice_of(bytes, size * count));
+    else
+        t->callback_rc = env_fetch_deliver(t->f, slice_of(bytes, size * count));
     return t->callback_rc ? 0 : size * count;
 }
 
@@ -171,7 +175,8 @@ static int header_add(struct transfer *t, const char *name, const char *value)
     struct curl_slist *longer =
         line.failed ? NULL : curl_slist_append(t->headers, (const char *)buf_slice(&line).data);
     buf_fini(&line);
-    t->headers = longer ? longer : t->headers;
+    if (longer)
+        t->headers = longer;
     return longer ? 0 : ERR_NOMEM;
 }
 
@@ -182,7 +187,8 @@ static int headers_set(struct transfer *t)
 
     for (size_t i = 0; rc == 0 && i < t->f->header_count; i++)
         rc = header_add(t, t->f->headers[i].name, t->f->headers[i].value);
-    rc = rc ? rc : header_add(t, "Content-Type", "");
+    if (rc == 0)
+        rc = header_add(t, "Content-Type", "");
     rc = rc ? rc : header_add(t, "Expect", ""); /* the body is sent without waiting */
     (void)curl_easy_setopt(t->curl, CURLOPT_HTTPHEADER, t->headers);
     return rc;
@@ -361,7 +367,8 @@ int fetch_http(struct fetch *client, struct env_fetch *f, struct fetch_stream *s
     CURLcode result = CURLE_OK;
 
     rc = h.curl && h.multi ? options_set(&t) : ERR_NOMEM;
-    rc = rc ? rc : perform(&t, h.multi, cancel, &result);
+    if (rc == 0)
+        rc = perform(&t, h.multi, cancel, &result);
     if (rc)
         (void)err_set(why, rc, "%s", err_text_of(rc));
     else if (result != CURLE_OK)

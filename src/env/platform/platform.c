@@ -338,7 +338,8 @@ static uint64_t cgroup_limit(const char *root, char *path, const char *file)
         char name[4096 + 128];
         (void)snprintf(name, sizeof(name), "%s%s/%s", root, path, file);
         uint64_t v = number_in(name);
-        lowest = v < lowest ? v : lowest;
+        if (v < lowest)
+            lowest = v;
         char *slash = strrchr(path, '/');
         if (!slash)
             return lowest;
@@ -363,7 +364,8 @@ uint64_t platform_memory_limit(void)
             v = cgroup_limit("/sys/fs/cgroup", path, "memory.max");
         else if (strstr(controllers + 1, "memory"))
             v = cgroup_limit("/sys/fs/cgroup/memory", path, "memory.limit_in_bytes");
-        lowest = v < lowest ? v : lowest;
+        if (v < lowest)
+            lowest = v;
     }
     if (f)
         fclose(f);

@@ -148,7 +148,8 @@ int tls_load(struct env *e, struct tls_config config, struct tls **out, struct e
     config.cert = buf_slice(&f.cert);
     config.key = buf_slice(&f.key);
     config.ca = buf_slice(&f.ca);
-    rc = rc ? rc : tls_create(e, &config, out, why);
+    if (rc == 0)
+        rc = tls_create(e, &config, out, why);
     tls_files_fini(&f);
     return rc;
 }
@@ -160,7 +161,8 @@ struct env *tls_net(struct tls *t)
 
 void tls_stop(struct tls *t, void (*stopped)(void *ctx), void *ctx)
 {
-    ASSERT(!t->stopped && t->listener_count == 0);
+    ASSERT(!t->stopped);
+    ASSERT(t->listener_count == 0);
     t->stopped = stopped;
     t->stopped_ctx = ctx;
     stop_check(t);
@@ -170,7 +172,9 @@ void tls_destroy(struct tls *t)
 {
     if (!t)
         return;
-    ASSERT(t->stream_count == 0 && t->listener_count == 0 && !t->reload.busy);
+    ASSERT(t->stream_count == 0);
+    ASSERT(t->listener_count == 0);
+    ASSERT(!t->reload.busy);
     env_turn_cancel(&t->stop_turn);
     tls_contexts_free(&t->contexts);
     arena_fini(&t->arena);

@@ -47,7 +47,8 @@ static bool room_below(const struct tls_stream *s)
 
 static void send_last_bytes(struct tls_stream *s)
 {
-    ASSERT(s->finishing && !s->under_finishing);
+    ASSERT(s->finishing);
+    ASSERT(!s->under_finishing);
     if (SSL_shutdown(s->ssl) < 0)
         (void)tls_reason();
     (void)tls_output_flush(s);

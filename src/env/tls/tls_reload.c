@@ -44,7 +44,8 @@ int tls_files_read(struct env *e, const struct tls_config *paths, struct tls_fil
     buf_init(&out->key, LIMIT_PEM_BYTES);
     buf_init(&out->ca, LIMIT_PEM_BYTES);
     int rc = file_get(e, paths->cert_path, &out->cert, why);
-    rc = rc ? rc : file_get(e, paths->key_path, &out->key, why);
+    if (rc == 0)
+        rc = file_get(e, paths->key_path, &out->key, why);
     return rc ? rc : file_get(e, paths->ca_path, &out->ca, why);
 }
 
@@ -75,9 +76,11 @@ static void look_run(struct env_job *job)
         digest_of(buf_slice(&f.cert), buf_slice(&f.key), rules.ca, r->found);
         bool known = memcmp(r->found, r->loaded, sizeof(r->found)) == 0 ||
                      memcmp(r->found, r->refused, sizeof(r->found)) == 0;
-        r->rc = known ? ERR_EXISTS
-                      : tls_contexts_make(&rules, buf_slice(&f.cert), buf_slice(&f.key),
-                                          &r->contexts, &r->why);
+        if (known)
+            r->rc = ERR_EXISTS;
+        else
+            r->rc = tls_contexts_make(&rules, buf_slice(&f.cert), buf_slice(&f.key), &r->contexts,
+                                      &r->why);
     }
     tls_files_fini(&f);
 }

@@ -276,7 +276,8 @@ static void stream_release(struct tls_stream *s)
 {
     const struct env_stream_events *events = s->base.events;
     void *owner = s->base.ctx;
-    ASSERT(!s->under && (s->closing || s->finishing));
+    ASSERT(!s->under);
+    ASSERT((s->closing || s->finishing));
     stream_free(s);
     events->closed(owner);
 }
@@ -300,9 +301,9 @@ static int client_names(struct tls_stream *s)
     if (X509_VERIFY_PARAM_set1_ip_asc(param, name) == 1)
         return 0;
     ERR_clear_error();
-    return SSL_set_tlsext_host_name(s->ssl, name) == 1 && SSL_set1_host(s->ssl, name) == 1
-               ? 0
-               : ERR_NOMEM;
+    if (SSL_set_tlsext_host_name(s->ssl, name) == 1 && SSL_set1_host(s->ssl, name) == 1)
+        return 0;
+    return ERR_NOMEM;
 }
 
 static int ssl_make(struct tls_stream *s)
@@ -509,7 +510,8 @@ void tls_stream_finish(struct env_stream *base)
 {
     struct tls_stream *s = stream_of(base);
     bool early = s->state == TLS_WAITING || s->state == TLS_HANDSHAKE;
-    ASSERT(!s->finishing && !s->closing);
+    ASSERT(!s->finishing);
+    ASSERT(!s->closing);
     s->finishing = true;
     if (early && buf_len(&s->plain) > 0)
         return; /* written data is sent after the handshake, within its timeout */

@@ -37,7 +37,8 @@ bool uv_env_batches_wanted(struct uv_env *u)
 
 uint8_t *uv_env_batch_add(struct uv_batch *b, struct uv_stream *s, size_t len)
 {
-    ASSERT(b->count < UV_BATCH_MAX && len <= UV_BATCH_TRANSFER_BYTES);
+    ASSERT(b->count < UV_BATCH_MAX);
+    ASSERT(len <= UV_BATCH_TRANSFER_BYTES);
     struct uv_transfer *t = &b->transfers[b->count];
     uint8_t *bytes = b->count > 0 ? t[-1].bytes + t[-1].len : b->bytes;
 

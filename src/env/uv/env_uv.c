@@ -192,7 +192,8 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     uv_env_timers_init(u);
     rc = uv_env_jobs_start(u, config->read_threads);
     int workers_rc = uv_env_workers_start(u);
-    rc = rc ? rc : workers_rc;
+    if (rc == 0)
+        rc = workers_rc;
     if (rc != 0) {
         env_uv_destroy(&u->base);
         return err_set(why, rc, "cannot start threads");

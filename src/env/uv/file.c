@@ -155,8 +155,11 @@ int uv_env_file_open(struct env *e, const char *path, unsigned flags, struct env
     f->fd = open_again(path, how, flags & ENV_FILE_PUBLIC ? 0644 : 0600);
     if (f->fd < 0) {
         /* Certificates are read every second; their reader logs an error once. */
-        int rc =
-            flags & ENV_FILE_READONLY ? uv_env_file_error(errno) : path_failed(e, "open", path);
+        int rc;
+        if (flags & ENV_FILE_READONLY)
+            rc = uv_env_file_error(errno);
+        else
+            rc = path_failed(e, "open", path);
         mem_free(f);
         return rc;
     }
@@ -274,8 +277,9 @@ int uv_env_file_link(struct env *e, const char *from, const char *to)
         return ERR_IO;
     if (PLATFORM_RETRY(link(from, to)) == 0)
         return 0;
-    return errno == EPERM || errno == EOPNOTSUPP || errno == EMLINK ? ERR_NOT_SUPPORTED
-                                                                    : path_failed(e, "link to", to);
+    if (errno == EPERM || errno == EOPNOTSUPP || errno == EMLINK)
+        return ERR_NOT_SUPPORTED;
+    return path_failed(e, "link to", to);
 }
 
 static struct env_file_facts facts_of(const struct stat *st)

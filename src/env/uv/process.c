@@ -81,7 +81,8 @@ bool uv_env_job_sleep(struct env *e, uint64_t ns, const atomic_bool *cancel)
         if (slept_ns >= ns)
             return true;
         uint64_t step_ns = FETCH_CANCEL_CHECK_MS * ENV_MS_NS;
-        step_ns = ns - slept_ns < step_ns ? ns - slept_ns : step_ns;
+        if (ns - slept_ns < step_ns)
+            step_ns = ns - slept_ns;
         /* Not uv_sleep: SQLite waits for microseconds. */
         (void)nanosleep(&(struct timespec){.tv_nsec = (long)step_ns}, NULL);
     }

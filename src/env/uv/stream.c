@@ -656,7 +656,8 @@ void uv_env_lookups_discard(struct uv_env *u)
     for (struct list *l = u->streams.next, *next; l != &u->streams; l = next) {
         struct uv_stream *s = LIST_ENTRY(l, struct uv_stream, link);
         next = l->next;
-        ASSERT(s->closing && s->lookup_job);
+        ASSERT(s->closing);
+        ASSERT(s->lookup_job);
         lookup_done(&s->lookup_job->job);
     }
 }

@@ -60,9 +60,9 @@ static size_t stack_bytes(void)
 {
     struct rlimit data;
 
-    return getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur != RLIM_INFINITY
-               ? 2 * LIMIT_SQL_STACK_BYTES
-               : LIMIT_THREAD_STACK_BYTES;
+    if (getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur != RLIM_INFINITY)
+        return 2 * LIMIT_SQL_STACK_BYTES;
+    return LIMIT_THREAD_STACK_BYTES;
 }
 
 int uv_env_thread_start(struct uv_env *u, uv_thread_t *thread, void (*run)(void *arg), void *arg)

@@ -57,7 +57,8 @@ void uv_env_timer_disarm(struct env_timer *t)
     size_t at = t->heap_at;
 
     uv_env_check_loop(u);
-    ASSERT(at >= 1 && at <= u->heap_count);
+    ASSERT(at >= 1);
+    ASSERT(at <= u->heap_count);
     ASSERT(u->heap[at] == t);
     if (at <= u->heap_ordered) {
         size_t last = u->heap_ordered--;

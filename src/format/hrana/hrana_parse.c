@@ -37,8 +37,9 @@ static int one_text_read(const struct parse *p, const struct json_value *n, stru
 {
     int rc = text_read(p, n, out);
 
-    return rc == 0 && out->has_sql == out->has_id ? refuse(p, "one of sql and sql_id is required")
-                                                  : rc;
+    if (rc == 0 && out->has_sql == out->has_id)
+        return refuse(p, "one of sql and sql_id is required");
+    return rc;
 }
 
 static int value_read(const struct parse *p, const struct json_value *n, struct wire_param *out)
@@ -299,9 +300,9 @@ static int root_read(const struct parse *p, struct slice text, struct json_value
 {
     int rc = json_value_read(text, JSON_VALUE_FINITE | JSON_VALUE_WHOLE, p->arena, root);
 
-    return rc == ERR_INVALID || (rc == 0 && (*root)->kind != JSON_VALUE_OBJECT)
-               ? refuse(p, "the body is not a JSON object")
-               : rc;
+    if (rc == ERR_INVALID || (rc == 0 && (*root)->kind != JSON_VALUE_OBJECT))
+        return refuse(p, "the body is not a JSON object");
+    return rc;
 }
 
 int hrana_parse(struct slice body, enum hrana_form form, struct arena *arena,

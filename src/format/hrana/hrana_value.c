@@ -50,9 +50,9 @@ int hrana_value_read(const struct json_value *n, struct arena *arena, struct wir
     if (slice_equal_str(type->text, "blob")) {
         const struct json_value *base64 = hrana_member(n, "base64");
         out->type = WIRE_BLOB;
-        return base64 && base64->kind == JSON_VALUE_STRING
-                   ? base64_read(base64->text, arena, &out->bytes)
-                   : ERR_INVALID;
+        if (base64 && base64->kind == JSON_VALUE_STRING)
+            return base64_read(base64->text, arena, &out->bytes);
+        return ERR_INVALID;
     }
     if (!value)
         return ERR_INVALID;

@@ -34,8 +34,9 @@ static bool put(struct buf *out, struct slice bytes, struct http_refusal *refusa
 {
     if (bytes.len == 0 || buf_append_slice(out, bytes) == 0)
         return true;
-    return out->failed == ERR_TOO_BIG ? http_refuse(refusal, 413, "body larger than the limit")
-                                      : http_refuse(refusal, 503, "out of memory");
+    if (out->failed == ERR_TOO_BIG)
+        return http_refuse(refusal, 413, "body larger than the limit");
+    return http_refuse(refusal, 503, "out of memory");
 }
 
 /* Append the available bytes that belong to the body or chunk. */

@@ -291,8 +291,10 @@ FLATTEN bool http_head_parse(enum http_side side, struct slice head, struct http
         return false;
     if (side == HTTP_SERVER && !host_check(m, refusal))
         return false;
-    m->keep_alive = m->minor == 0 ? connection_has(m, "keep-alive") && !connection_has(m, "close")
-                                  : !connection_has(m, "close");
+    if (m->minor == 0)
+        m->keep_alive = connection_has(m, "keep-alive") && !connection_has(m, "close");
+    else
+        m->keep_alive = !connection_has(m, "close");
     if (side == HTTP_CLIENT) {
         response_framing(m, framing, framing->kind != HTTP_BODY_NONE);
         m->keep_alive = m->keep_alive && framing->kind != HTTP_BODY_UNTIL_EOF;

@@ -244,7 +244,8 @@ static enum http_progress body_feed(struct http_conn_parser *p, struct slice byt
 
 void http_parser_take(struct http_conn_parser *p, size_t len)
 {
-    ASSERT(len <= p->message.body.len && len <= buf_len(&p->content));
+    ASSERT(len <= p->message.body.len);
+    ASSERT(len <= buf_len(&p->content));
     buf_consume(&p->content, len);
     body_show(p);
 }

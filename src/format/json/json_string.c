@@ -120,7 +120,8 @@ static bool measure(struct slice s, size_t *inner_len, size_t *decoded_len, bool
             len = utf8_len(s.data + i, s.len - i);
             decoded += len ? len : 3;
             *verbatim = *verbatim && len != 0;
-            len = len ? len : 1;
+            if (!len)
+                len = 1;
         }
         i += len;
     }

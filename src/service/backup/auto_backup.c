@@ -279,12 +279,15 @@ static int object_append(struct auto_backup *b, struct env_file *f, struct slice
     if (b->settings.recipients.count == 0)
         return append(b, f, part, size);
     buf_truncate(&b->encrypted_part, 0);
-    int rc = b->age ? 0
-                    : age_writer_open(age_random_of(b->env), &b->settings.recipients,
-                                      &b->encrypted_part, &b->age);
-    rc = rc ? rc : age_write(b->age, part, last, &b->encrypted_part);
-    return rc ? err_set(&b->task.why, rc, "cannot encrypt: %s", err_text_of(rc))
-              : append(b, f, buf_slice(&b->encrypted_part), size);
+    int rc = 0;
+    if (!b->age)
+        rc = age_writer_open(age_random_of(b->env), &b->settings.recipients, &b->encrypted_part,
+                             &b->age);
+    if (rc == 0)
+        rc = age_write(b->age, part, last, &b->encrypted_part);
+    if (rc != 0)
+        return err_set(&b->task.why, rc, "cannot encrypt: %s", err_text_of(rc));
+    return append(b, f, buf_slice(&b->encrypted_part), size);
 }
 
 static int write_run(void *ctx)
@@ -518,7 +521,8 @@ static void source_note(struct auto_backup *b)
         s->index = status.db.settings_index;
     /* With times in the names, a restore finds each state of the others by an object of its own. */
     const uint64_t others = b->settings.timestamp ? b->others.listed_index : b->others.first_index;
-    s->index = others > s->index ? others : s->index;
+    if (others > s->index)
+        s->index = others;
     s->mark = objstore_mark_of(status.cluster_id, s->index, age_keys_tag(&b->settings.recipients));
     if (b->others.first_index != 0)
         objstore_mark_add_databases(&s->mark);
@@ -585,7 +589,8 @@ static void check(void *ctx)
         default_check(b, now.leads);
         return;
     }
-    o->copier = o->copier ? o->copier : archive_databases_create(&config);
+    if (!o->copier)
+        o->copier = archive_databases_create(&config);
     if (o->copier)
         archive_databases_begin(o->copier, o->wanted_index, UINT64_MAX);
     else

@@ -98,8 +98,9 @@ static bool uses_archive(const struct auto_restore *r)
 /* Returns the database of the backup that -restore-database makes `default`; empty: its `default`. */
 static struct slice chosen_name(const struct auto_restore *r)
 {
-    return slice_equal_str(r->config.database, WIRE_DEFAULT_DATABASE) ? slice_str("")
-                                                                      : r->config.database;
+    if (slice_equal_str(r->config.database, WIRE_DEFAULT_DATABASE))
+        return slice_str("");
+    return r->config.database;
 }
 
 /* Returns true if archive_restore() creates the file of `default`, false if it is downloaded. */
@@ -135,8 +136,9 @@ struct download {
 
 static int download_read(struct download *d, void *dst, size_t len, uint64_t offset, size_t *got)
 {
-    return d->age ? age_read(d->age, dst, len, offset, got, d->why)
-                  : env_file_read(d->file, dst, len, offset, got);
+    if (d->age)
+        return age_read(d->age, dst, len, offset, got, d->why);
+    return env_file_read(d->file, dst, len, offset, got);
 }
 
 /* The configuration decides about decryption, so plaintext in its place is an error. */
@@ -148,7 +150,8 @@ static int download_open(struct auto_restore *r, struct download *d)
     if (rc == 0 && r->settings.identities.count > 0)
         rc = age_reader_open((struct age_source){.file = d->file}, &r->settings.identities, &d->age,
                              d->why);
-    rc = rc ? rc : download_read(d, bytes, sizeof(bytes), 0, &first.len);
+    if (rc == 0)
+        rc = download_read(d, bytes, sizeof(bytes), 0, &first.len);
     if (rc != 0)
         return rc;
     if (text_take(&first, AGE_MAGIC))
@@ -207,7 +210,8 @@ static int unpack(struct auto_restore *r, struct err_text *why)
     r->has_checksum = packed;
     if (rc == 0 && packed) {
         rc = env_file_open(r->env, r->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-        rc = rc ? rc : unpack_all(r, &d, to);
+        if (rc == 0)
+            rc = unpack_all(r, &d, to);
     }
     gunzip_free(d.gunzip);
     age_reader_close(d.age);
@@ -302,8 +306,10 @@ static int default_omit(struct auto_restore *r)
     r->origin = DB_ORIGIN_DAMAGED;
     r->bytes = empty.len;
     int rc = env_file_open(r->env, r->path, ENV_FILE_CREATE, &f);
-    rc = rc ? rc : env_file_truncate(f, 0);
-    rc = rc ? rc : env_file_write(f, empty.data, empty.len, 0);
+    if (rc == 0)
+        rc = env_file_truncate(f, 0);
+    if (rc == 0)
+        rc = env_file_write(f, empty.data, empty.len, 0);
     env_file_close(f);
     return rc;
 }
@@ -363,9 +369,10 @@ static int others_fetch(struct auto_restore *r, struct objstore *store)
     if (r->mark.id[0] != '\0' && !strstr(r->mark.id, OBJSTORE_MARK_DATABASES))
         return 0;
     const int rc = replay(r, store, &reason);
-    return rc ? err_set(&r->task.why, rc, "failed to restore the other databases: %.400s",
-                        reason.text)
-              : 0;
+    if (rc != 0)
+        return err_set(&r->task.why, rc, "failed to restore the other databases: %.400s",
+                       reason.text);
+    return 0;
 }
 
 /* A damaged header of age looks like one for another key. A wrong key also fails the manifest. */
@@ -642,7 +649,8 @@ static void catalog_change(struct auto_restore *r, enum wire_catalog_operation o
     const struct node_request request = {
         .f = {.kind = WIRE_EXECUTE, .timeout_ms = LOAD_TIMEOUT_MS, .payload = buf_slice(&r->part)},
         .restore_term = r->term};
-    rc = rc ? rc : node_submit(r->node, &request, catalog_changed, r, &r->others.ticket);
+    if (rc == 0)
+        rc = node_submit(r->node, &request, catalog_changed, r, &r->others.ticket);
     if (rc != 0)
         catalog_changed(r, &(struct node_answer){.rc = rc});
 }

@@ -56,16 +56,21 @@ static int rebuild_run(void *ctx)
     if (rc == 0) {
         c.identities = settings.identities;
         c.allow_plaintext = settings.archive_allow_plaintext;
-        rc = settings.archive ? archive_restore(p->env, &c, &reason)
-                              : err_set(&reason, ERR_INVALID, "%s", no_archive_text);
+        if (settings.archive)
+            rc = archive_restore(p->env, &c, &reason);
+        else
+            rc = err_set(&reason, ERR_INVALID, "%s", no_archive_text);
     }
     objstore_free(c.store);
-    rc = rc ? rc : env_file_open(p->env, p->path, ENV_FILE_READONLY, &p->file);
-    rc = rc ? rc : env_file_size(p->file, &p->bytes);
+    if (rc == 0)
+        rc = env_file_open(p->env, p->path, ENV_FILE_READONLY, &p->file);
+    if (rc == 0)
+        rc = env_file_size(p->file, &p->bytes);
     p->given = 0;
-    return rc ? err_set(&p->task.why, rc, "cannot restore from the archive: %.400s",
-                        text_or(reason.text, err_text_of(rc)))
-              : 0;
+    if (rc != 0)
+        return err_set(&p->task.why, rc, "cannot restore from the archive: %.400s",
+                       text_or(reason.text, err_text_of(rc)));
+    return 0;
 }
 
 static int read_run(void *ctx)

@@ -89,9 +89,9 @@ static const char *const kind_names[] = {"a string",   "true or false",         
 
 static bool is_policy(const cJSON *v, int number, const char *name, const char *long_name)
 {
-    return cJSON_IsString(v)
-               ? strcasecmp(v->valuestring, name) == 0 || strcasecmp(v->valuestring, long_name) == 0
-               : cJSON_IsNumber(v) && v->valuedouble == number;
+    if (cJSON_IsString(v))
+        return strcasecmp(v->valuestring, name) == 0 || strcasecmp(v->valuestring, long_name) == 0;
+    return cJSON_IsNumber(v) && v->valuedouble == number;
 }
 
 /* An empty string and a number <= 0 leave the default. Returns false if the type is wrong. */
@@ -193,7 +193,8 @@ static int file_read(struct capture *c, const char *path, struct err_text *why)
         c->json = json_tree_parse(buf_slice(&text));
     if (rc == 0 && !cJSON_IsObject(c->json))
         rc = err_set(why, ERR_INVALID, "%s is not a JSON object", path);
-    rc = rc ? rc : keys_read(c, buf_slice(&text), why);
+    if (rc == 0)
+        rc = keys_read(c, buf_slice(&text), why);
     buf_fini(&text);
     return rc;
 }

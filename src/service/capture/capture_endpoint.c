@@ -41,9 +41,9 @@ static int http_post(void *ctx, struct slice body, const atomic_bool *cancel, st
 
     if (env_fetch(c->env, &f, cancel, why) != 0)
         return ERR_UNREACHABLE;
-    return f.status == 200 || f.status == 202
-               ? 0
-               : err_set(why, ERR_REFUSED, "status %d; only 200 and 202 are a success", f.status);
+    if (f.status == 200 || f.status == 202)
+        return 0;
+    return err_set(why, ERR_REFUSED, "status %d; only 200 and 202 are a success", f.status);
 }
 
 /* ---- checks at the start --------------------------------------------------------------------- */

@@ -149,7 +149,8 @@ static void boot_joined(void *ctx, int rc, const char *addr)
 void bootstrap_loop_targets(struct bootstrap_loop *b, int rc, const char *const *addrs,
                             uint32_t count)
 {
-    ASSERT(b->step == BOOT_LOOKUP && !b->canceled);
+    ASSERT(b->step == BOOT_LOOKUP);
+    ASSERT(!b->canceled);
     b->addrs = addrs;
     b->count = count;
     b->step = BOOT_JOINING;

@@ -35,8 +35,11 @@ static int config_open(struct env *e, const struct cluster_options *o, struct di
         .json = buf_slice(&json),
         .raft_port = (uint16_t)number,
     };
-    int rc = json.failed ? err_set(why, json.failed, "%s", err_text_of(json.failed))
-                         : disco_create(e, &config, out, why);
+    int rc;
+    if (json.failed)
+        rc = err_set(why, json.failed, "%s", err_text_of(json.failed));
+    else
+        rc = disco_create(e, &config, out, why);
     buf_fini(&json);
     return rc;
 }

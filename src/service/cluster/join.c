@@ -112,7 +112,8 @@ static void join_failed(struct join *j, int rc, const char *why)
                                                          : "");
     else
         env_warn(j->env, "cluster-bootstrap", "failed to notify all targets: %s: %s", addr, why);
-    j->first_rc = j->first_rc ? j->first_rc : rc;
+    if (!j->first_rc)
+        j->first_rc = rc;
     join_next(j, addr);
 }
 
@@ -157,10 +158,12 @@ static void join_ask(struct join *j, const char *raft_addr)
         return;
     }
     j->asking = true;
-    int rc = j->config.purpose == JOIN_NOTIFY
-                 ? node_notify(j->node, raft_addr, NOTIFY_MS, join_joined, j)
-                 : node_join(j->node, raft_addr, j->config.connect_timeout_ms + ANSWER_MS,
-                             join_joined, j);
+    int rc;
+    if (j->config.purpose == JOIN_NOTIFY)
+        rc = node_notify(j->node, raft_addr, NOTIFY_MS, join_joined, j);
+    else
+        rc =
+            node_join(j->node, raft_addr, j->config.connect_timeout_ms + ANSWER_MS, join_joined, j);
     if (rc != 0) {
         j->asking = false;
         join_failed(j, rc, NULL);
@@ -243,7 +246,8 @@ static void join_try(struct env_timer *t)
 int join_start(struct env *e, struct node *n, const struct join_config *config,
                void (*done)(void *ctx, int rc, const char *addr), void *ctx, struct join **out)
 {
-    ASSERT(config->count > 0 && done != NULL);
+    ASSERT(config->count > 0);
+    ASSERT(done != NULL);
     struct join *j = mem_zalloc(sizeof(*j));
     if (!j)
         return ERR_NOMEM;

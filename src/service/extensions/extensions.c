@@ -125,8 +125,11 @@ static int source_add(struct extensions *x, const char *path, struct err_text *w
     struct buf content;
 
     buf_init(&content, BYTES_MAX);
-    int rc = directory ? directory_add(x, path, &content, &reason)
-                       : env_file_load(x->env, path, &content, &reason);
+    int rc;
+    if (directory)
+        rc = directory_add(x, path, &content, &reason);
+    else
+        rc = env_file_load(x->env, path, &content, &reason);
     const struct slice bytes = buf_slice(&content);
     if (directory) {
         what = "extensions from directory";

@@ -139,7 +139,8 @@ static void query_end(struct history *h, int rc, const char *why)
         json_put_text(&h->writer, "unreadable", h->unreadable.text);
     json_object_end(&h->writer);
     h->done = NULL;
-    rc = rc ? rc : h->result.failed;
+    if (rc == 0)
+        rc = h->result.failed;
     done(h->ctx, rc, rc ? slice_str(text_or(why, err_text_of(rc))) : buf_slice(&h->result));
 }
 
@@ -239,7 +240,8 @@ int history_find(struct history *h, const struct api_history_query *q, api_histo
 {
     const struct node_export_position position = node_export_position(h->node);
 
-    ASSERT(q->limit > 0 && q->limit <= API_HISTORY_ROWS_MAX);
+    ASSERT(q->limit > 0);
+    ASSERT(q->limit <= API_HISTORY_ROWS_MAX);
     if (h->done)
         return err_set(why, ERR_BUSY,
                        "this node is searching its history for another request: try again");

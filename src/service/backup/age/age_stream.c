@@ -49,8 +49,9 @@ int age_writer_open(struct age_random random, const struct age_keys *recipients,
 
 static int chunk_put(struct chunk *c, bool last, struct buf *file)
 {
-    int rc = chunk_cipher(c, AGE_ENCRYPT, last) ? buf_append(file, c->bytes, c->len + AGE_TAG_BYTES)
-                                                : ERR_INVALID;
+    int rc = ERR_INVALID;
+    if (chunk_cipher(c, AGE_ENCRYPT, last))
+        rc = buf_append(file, c->bytes, c->len + AGE_TAG_BYTES);
     c->number++;
     c->len = 0;
     return rc;
@@ -129,9 +130,11 @@ static int ends_verify(struct age_reader *r, const struct age_keys *identities,
 
     r->end = r->source.bytes.len;
     int rc = r->source.file ? env_file_size(r->source.file, &r->end) : 0;
-    rc = rc ? rc : source_read(r, 0, &got);
+    if (rc == 0)
+        rc = source_read(r, 0, &got);
     struct slice rest = slice_of(r->chunk.bytes, got);
-    rc = rc ? rc : age_header_take(&rest, identities, r->chunk.key, why);
+    if (rc == 0)
+        rc = age_header_take(&rest, identities, r->chunk.key, why);
     if (rc != 0)
         return rc;
     r->start = got - rest.len;

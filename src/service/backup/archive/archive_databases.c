@@ -71,7 +71,8 @@ static int list_run(void *ctx)
         rc = catalog_merge(&d->catalog, buf_slice(&d->encoded), false);
     if (rc == 0 && !d->store)
         rc = objstore_open(c->env, c->path, OBJSTORE_BACKUP, &d->settings, &d->store, why);
-    rc = rc ? rc : archive_listing_read(&d->objects, d->store, &d->task.cancel, why);
+    if (rc == 0)
+        rc = archive_listing_read(&d->objects, d->store, &d->task.cancel, why);
     if (rc == 0 && d->checked_term != d->position.term)
         rc = archive_listing_check_history(&d->objects, c->env, c->dir, &d->position, why);
     if (rc != 0)

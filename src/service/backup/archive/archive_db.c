@@ -83,8 +83,10 @@ static int snapshot_take(struct archive_db *d, struct err_text *why)
     rc = snapshot_update_begin(d->stored, &next);
     if (rc == 0)
         snapshot_update_load(d->stored, m->load_id, m->load_is_vacuum);
-    rc = rc ? rc : db_snapshot_pages(s, known, update_page, d->stored);
-    rc = rc ? rc : snapshot_update_seal(d->stored);
+    if (rc == 0)
+        rc = db_snapshot_pages(s, known, update_page, d->stored);
+    if (rc == 0)
+        rc = snapshot_update_seal(d->stored);
     db_snapshot_end(s, rc == 0);
     return rc ? rc : snapshot_update_apply(d->stored, UINT64_MAX, &done);
 }
@@ -102,7 +104,8 @@ int archive_db_apply(struct archive_db *d, struct db_entry *entries, uint32_t co
         ASSERT(done < count);
         entries[done].prepared = true;
         rc = snapshot_take(d, why);
-        rc = rc ? rc : db_apply(d->db, entries + done, count - done, why);
+        if (rc == 0)
+            rc = db_apply(d->db, entries + done, count - done, why);
     }
     return rc;
 }

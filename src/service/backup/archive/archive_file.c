@@ -27,11 +27,13 @@ int archive_file_create(struct archive_file *f, struct env *e, const char *path,
 {
     struct buf header;
     buf_init(&header, NODE_EXPORT_PART_MAX);
-    int rc = recipients->count > 0
-                 ? age_writer_open(age_random_of(e), recipients, &header, &f->writer)
-                 : 0;
-    rc = rc ? rc : env_file_open(e, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &f->file);
-    rc = rc ? rc : append(f, buf_slice(&header));
+    int rc = 0;
+    if (recipients->count > 0)
+        rc = age_writer_open(age_random_of(e), recipients, &header, &f->writer);
+    if (rc == 0)
+        rc = env_file_open(e, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &f->file);
+    if (rc == 0)
+        rc = append(f, buf_slice(&header));
     buf_fini(&header);
     return rc;
 }
@@ -43,7 +45,8 @@ static int write_all(struct archive_file *f, struct slice bytes, bool last)
         return append(f, bytes);
     buf_init(&encrypted, 2 * (size_t)NODE_EXPORT_PART_MAX);
     int rc = age_write(f->writer, bytes, last, &encrypted);
-    rc = rc ? rc : append(f, buf_slice(&encrypted));
+    if (rc == 0)
+        rc = append(f, buf_slice(&encrypted));
     buf_fini(&encrypted);
     return rc;
 }
@@ -61,7 +64,8 @@ int archive_file_put(struct archive_file *f, enum archive_record kind, struct sl
     advance(f, head, bytes);
     put_u32(head, f->crc);
     int rc = write_all(f, slice_of(head, sizeof(head)), false);
-    rc = rc ? rc : write_all(f, bytes, kind == ARCHIVE_RECORD_END);
+    if (rc == 0)
+        rc = write_all(f, bytes, kind == ARCHIVE_RECORD_END);
     buf_fini(&packed);
     return rc;
 }
@@ -91,8 +95,11 @@ int archive_file_rewind(struct archive_file *f, const struct archive_object *o,
 static int read_all(struct archive_file *f, void *dst, size_t len, struct err_text *why)
 {
     size_t got = 0;
-    int rc = f->reader ? age_read(f->reader, dst, len, f->offset, &got, why)
-                       : env_file_read(f->file, dst, len, f->offset, &got);
+    int rc;
+    if (f->reader)
+        rc = age_read(f->reader, dst, len, f->offset, &got, why);
+    else
+        rc = env_file_read(f->file, dst, len, f->offset, &got);
     f->offset += got;
     return rc == 0 && got < len ? ERR_CORRUPT : rc;
 }
@@ -120,7 +127,8 @@ int archive_file_get(struct archive_file *f, enum archive_record *kind, struct b
         return ERR_CORRUPT;
     uint8_t *bytes = mem_alloc(len);
     rc = bytes ? read_all(f, bytes, len, why) : ERR_NOMEM;
-    rc = rc ? rc : decode(f, head, slice_of(bytes, len), out);
+    if (rc == 0)
+        rc = decode(f, head, slice_of(bytes, len), out);
     *kind = (enum archive_record)head[9];
     mem_free(bytes);
     return rc;

@@ -96,9 +96,10 @@ static int records_visit(struct archive_reader *r, const struct archive_object *
             rc = archive_entries_visit(buf_slice(&record), s->visit, s->ctx);
     }
     buf_fini(&record);
-    return rc ? err_set(why, rc, "%s: %s", archive_object_name(o, name),
-                        text_or(reason.text, err_text_of(rc)))
-              : 0;
+    if (rc != 0)
+        return err_set(why, rc, "%s: %s", archive_object_name(o, name),
+                       text_or(reason.text, err_text_of(rc)));
+    return 0;
 }
 
 int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
@@ -106,9 +107,10 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
 {
     char name[ARCHIVE_NAME_MAX];
     struct archive_file file = {.file = NULL};
-    int rc = r->store ? 0
-                      : objstore_open(r->env, r->config_path, OBJSTORE_READ_BACKUP, &r->settings,
-                                      &r->store, why);
+    int rc = 0;
+    if (!r->store)
+        rc = objstore_open(r->env, r->config_path, OBJSTORE_READ_BACKUP, &r->settings, &r->store,
+                           why);
 
     *first = 0;
     s->unreadable->text[0] = '\0';
@@ -122,10 +124,11 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
         0)
         return unreadable(s, o, why->text);
     rc = env_file_open(r->env, r->path, ENV_FILE_CREATE, &file.file);
-    rc = rc ? rc
-            : objstore_archive_get(r->store, archive_object_name(o, name), file.file,
-                                   DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS, cancel, why);
-    rc = rc ? rc : records_visit(r, o, &file, s, why);
+    if (rc == 0)
+        rc = objstore_archive_get(r->store, archive_object_name(o, name), file.file,
+                                  DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS, cancel, why);
+    if (rc == 0)
+        rc = records_visit(r, o, &file, s, why);
     archive_file_close(&file);
     (void)!env_file_remove(r->env, r->path);
     if (rc != 0) /* the leader may have pruned the segment */

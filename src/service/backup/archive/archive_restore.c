@@ -121,8 +121,8 @@ static int object_download(struct restore *r, const struct archive_object *o)
         return rc;
     if (!r->file.file)
         rc = env_file_open(r->env, c->download_path, ENV_FILE_CREATE, &r->file.file);
-    rc = rc ? rc
-            : objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
+    if (rc == 0)
+        rc = objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
     r->downloaded |= rc == 0;
     r->download_failed = rc != 0;
     if (rc != 0)
@@ -146,8 +146,10 @@ int archive_restore_read(struct restore *r, const struct archive_object *o,
     const uint64_t before = r->replayed_bytes;
     int rc = object_download(r, o);
     while (rc == 0 && kind != ARCHIVE_RECORD_END) {
-        rc = atomic_load(c->cancel) ? ERR_CANCELED
-                                    : archive_file_get(&r->file, &kind, &r->record, r->why);
+        if (atomic_load(c->cancel))
+            rc = ERR_CANCELED;
+        else
+            rc = archive_file_get(&r->file, &kind, &r->record, r->why);
         const struct slice b = buf_slice(&r->record);
         if (rc == 0 && kind == ARCHIVE_RECORD_PART)
             rc = part(r, b);
@@ -177,11 +179,14 @@ static int snapshot_open(struct restore *r, const struct archive_object *o)
 {
     uint64_t unused;
     int rc = snapshot_sink_begin(r->db.stored, &r->receive);
-    rc = rc ? rc : archive_restore_read(r, o, snapshot_part, &unused);
+    if (rc == 0)
+        rc = archive_restore_read(r, o, snapshot_part, &unused);
     if (rc == 0 && (!r->received || snapshot_sink_metadata(r->receive)->index != o->last))
         rc = ERR_CORRUPT;
-    rc = rc ? rc : env_file_truncate(r->file.file, 0);
-    rc = rc ? rc : snapshot_sink_finalize(r->receive);
+    if (rc == 0)
+        rc = env_file_truncate(r->file.file, 0);
+    if (rc == 0)
+        rc = snapshot_sink_finalize(r->receive);
     if (rc != 0) {
         snapshot_sink_end(r->receive);
         return rc;
@@ -210,7 +215,8 @@ int archive_restore_open(struct restore *r, uint64_t id, const struct archive_ob
     r->receive = NULL;
     r->index = r->term = 0;
     int rc = was_open ? env_dir_list(r->env, r->dir, file_remove, r) : 0;
-    rc = rc ? rc : snapshot_store_open(r->env, r->dir, &r->db.stored, r->why);
+    if (rc == 0)
+        rc = snapshot_store_open(r->env, r->dir, &r->db.stored, r->why);
     if (rc != 0)
         return rc;
     return o ? snapshot_open(r, o) : archive_db_open(&r->db, r->env, r->dir, r->why);
@@ -349,7 +355,8 @@ static int from_archive(struct restore *r)
     const struct archive_restore_config *c = r->config;
     int rc = archive_listing_read(&r->listing, c->store, c->cancel, r->why);
     ranges_log(r);
-    rc = rc ? rc : range_find(r);
+    if (rc == 0)
+        rc = range_find(r);
     if (rc != 0)
         return rc;
     if (c->database.len > 0)

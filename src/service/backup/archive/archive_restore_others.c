@@ -138,8 +138,8 @@ static int entry_append(struct restore *r, const struct db_entry *e)
     catalog_find_id(s->catalog, id)->database.last_index = e->index;
     const size_t len = NODE_EXPORT_ENTRY_HEAD + e->payload.len;
     int rc = entries_open(r, id);
-    rc = rc ? rc
-            : env_file_write(s->file, e->payload.data - NODE_EXPORT_ENTRY_HEAD, len, s->file_bytes);
+    if (rc == 0)
+        rc = env_file_write(s->file, e->payload.data - NODE_EXPORT_ENTRY_HEAD, len, s->file_bytes);
     s->file_bytes += len;
     return rc;
 }
@@ -332,7 +332,8 @@ static int database_rebuild(struct restore *r, const struct wire_database *d)
         memcpy(c->settings, d->settings, sizeof(d->settings));
     archive_restore_path(c->dir, d->id, path, sizeof(path));
     int rc = before ? image_open(r, &before->database) : archive_restore_open(r, d->id, NULL);
-    rc = rc ? rc : entries_apply(r, d->id);
+    if (rc == 0)
+        rc = entries_apply(r, d->id);
     if (rc == 0 && before && r->index < before->database.last_index)
         rc = err_set(r->why, ERR_NOT_FOUND, "its image is missing in the store");
     if (rc == 0)
@@ -490,11 +491,13 @@ static int all_rebuild(struct restore *r)
 
     (void)snprintf(dir, sizeof(dir), ARCHIVE_OTHERS_DIR, r->config->dir);
     int rc = env_dir_create(r->env, r->dir);
-    rc = rc ? rc : env_dir_create(r->env, dir);
+    if (rc == 0)
+        rc = env_dir_create(r->env, dir);
     if (rc == 0 && s->manifest && s->manifest->kind == ARCHIVE_PARTIAL)
         rc = unread_plan(r);
     s->pass = PASS_ENTRIES;
-    rc = rc ? rc : segments_read(r);
+    if (rc == 0)
+        rc = segments_read(r);
     for (uint32_t i = 0; rc == 0 && i < s->catalog->count; i++) {
         const struct wire_database *d = &s->catalog->by_id[i]->database;
         if (is_wanted(s, d->id) && (d->last_index != 0 || s->only_id != 0))

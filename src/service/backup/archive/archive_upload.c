@@ -33,9 +33,9 @@ static int drop_run(void *ctx)
 
 static int record_put(struct archive_upload *u, enum archive_record kind, struct slice bytes)
 {
-    int rc = u->file.file
-                 ? 0
-                 : archive_file_create(&u->file, u->config.env, u->path, u->config.recipients);
+    int rc = 0;
+    if (!u->file.file)
+        rc = archive_file_create(&u->file, u->config.env, u->path, u->config.recipients);
     return rc ? rc : archive_file_put(&u->file, kind, bytes);
 }
 
@@ -72,11 +72,13 @@ static int send_run(void *ctx)
         len = u->content.len - at < CONTENT_PART_BYTES ? u->content.len - at : CONTENT_PART_BYTES;
         rc = record_put(u, ARCHIVE_RECORD_PART, slice_of(u->content.data + at, len));
     }
-    rc = rc ? rc : end_record_put(u);
+    if (rc == 0)
+        rc = end_record_put(u);
     u->bytes = u->file.offset;
-    return rc ? rc
-              : objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
-                                     u->file.offset, &u->task.cancel, &u->task.why);
+    if (rc != 0)
+        return rc;
+    return objstore_archive_put(u->store, archive_object_name(&u->object, name), u->file.file,
+                                u->file.offset, &u->task.cancel, &u->task.why);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */

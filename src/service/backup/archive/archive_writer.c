@@ -174,9 +174,10 @@ static int add_run(void *ctx)
 static int stores_open(struct archive *a)
 {
     struct objstore_config unused;
-    int rc = a->store ? 0
-                      : objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &a->settings,
-                                      &a->store, &a->task.why);
+    int rc = 0;
+    if (!a->store)
+        rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &a->settings, &a->store,
+                           &a->task.why);
     if (rc == 0 && !a->snapshot_store)
         rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &unused, &a->snapshot_store,
                            &a->task.why);
@@ -241,8 +242,9 @@ static void submit(struct archive *a, env_task_work_fn *work, void (*then)(struc
 
 static uint64_t interval_ns(const struct archive *a)
 {
-    return a->settings.archive_interval_ns > 0 ? (uint64_t)a->settings.archive_interval_ns
-                                               : ENV_S_NS;
+    if (a->settings.archive_interval_ns > 0)
+        return (uint64_t)a->settings.archive_interval_ns;
+    return ENV_S_NS;
 }
 
 /* The other members have the last tenth of the pause to confirm that the cluster is idle. */
@@ -398,7 +400,8 @@ static void others_begin(struct archive *a)
         return;
     o->running = true;
     o->wanted_index = a->summary.snapshot.last;
-    o->copier = o->copier ? o->copier : archive_databases_create(&config);
+    if (!o->copier)
+        o->copier = archive_databases_create(&config);
     if (o->copier)
         archive_databases_begin(o->copier, o->wanted_index, a->summary.retained_index);
     else

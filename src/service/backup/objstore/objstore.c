@@ -76,7 +76,8 @@ static int config_read(struct json_fields *f, const struct json_value *root, enu
     c->archive_allow_plaintext = json_field_bool(f, root, "archive_allow_plaintext");
     c->continue_on_failure = json_field_bool(f, root, "continue_on_failure");
     int rc = f->rc ? f->rc : duration_get(root, "interval", &c->interval_ns, f->why);
-    rc = rc ? rc : duration_get(root, "timeout", &c->timeout_ns, f->why);
+    if (rc == 0)
+        rc = duration_get(root, "timeout", &c->timeout_ns, f->why);
     if (rc != 0)
         return rc;
     if (use == OBJSTORE_RESTORE)
@@ -105,7 +106,8 @@ static int keys_read(struct env *e, struct json_fields *f, const struct json_val
         return err_set(f->why, ERR_INVALID, "%s must be a path, not a key", key);
     buf_init(&text, OBJSTORE_CONFIG_MAX);
     int rc = env_file_load(e, path, &text, &reason);
-    rc = rc ? rc : age_keys_parse(buf_slice(&text), kind, out, &reason);
+    if (rc == 0)
+        rc = age_keys_parse(buf_slice(&text), kind, out, &reason);
     buf_wipe(&text);
     return rc ? err_set(f->why, rc, "%s: %.300s", key, reason.text) : 0;
 }
@@ -153,7 +155,8 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     if (!s->kind)
         return f.rc ? f.rc : err_set(why, ERR_INVALID, "unsupported storage type");
     int rc = config_read(&f, root, use, config);
-    rc = rc ? rc : encryption_read(s->env, &f, root, use, config);
+    if (rc == 0)
+        rc = encryption_read(s->env, &f, root, use, config);
     if (rc != 0)
         return rc;
     if (!sub || sub->kind != JSON_VALUE_OBJECT)
@@ -350,7 +353,8 @@ static int put_marked(struct objstore *s, const struct objstore_put *p,
     struct buf old;
     buf_init(&old, OBJSTORE_MARKS_BYTES_MAX);
     int rc = has_marks(s, p->name) ? objstore_marks_add(s, p, &old, l, why) : 0;
-    rc = rc ? rc : put_expected(s, p, l, why);
+    if (rc == 0)
+        rc = put_expected(s, p, l, why);
     if (rc == 0)
         objstore_marks_remove(s, buf_slice(&old), l);
     buf_fini(&old);

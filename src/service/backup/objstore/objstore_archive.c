@@ -78,7 +78,8 @@ int objstore_archive_remove(struct objstore *s, const char *name, const atomic_b
     const struct objstore_limits l = {.env = s->env, .cancel = cancel};
     char full[NAME_BYTES];
     int rc = name_make(s, name, full, why);
-    rc = rc ? rc : s->kind->remove(s, full, &l, why);
+    if (rc == 0)
+        rc = s->kind->remove(s, full, &l, why);
     return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 

@@ -19,7 +19,8 @@ void objstore_conflict_record(struct env *e, const char *dir, uint64_t fingerpri
     conflict_path(dir, fingerprint, path);
     int rc = env_file_open(e, path, ENV_FILE_CREATE, &f);
     env_file_close(f);
-    rc = rc ? rc : env_dir_sync(e, dir);
+    if (rc == 0)
+        rc = env_dir_sync(e, dir);
     if (rc != 0)
         env_error(e, "uploader", "cannot create %s: %s", path, err_text_of(rc));
 }

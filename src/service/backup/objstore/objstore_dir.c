@@ -117,8 +117,9 @@ static int part_create(struct objstore *s, char path[PATH_BYTES], struct env_fil
 {
     int len = snprintf(path, PATH_BYTES, "%s/.%s..part-%016llx", s->dir.dir, s->dir.name,
                        (unsigned long long)env_random_u64(s->env));
-    return len < PATH_BYTES ? env_file_open(s->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, out)
-                            : ERR_TOO_BIG;
+    if (len < PATH_BYTES)
+        return env_file_open(s->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, out);
+    return ERR_TOO_BIG;
 }
 
 static int mark_create(struct objstore *s, const char *version, const struct objstore_mark *mark,
@@ -165,7 +166,8 @@ static void metadata_read(struct objstore *s, struct metadata *out)
     buf_init(&json, 2 * OBJSTORE_ANSWER_MAX);
     memset(out, 0, sizeof(*out));
     int rc = path_make(path, s->dir.dir, metadata_name, "");
-    rc = rc ? rc : env_file_load(s->env, path, &json, NULL);
+    if (rc == 0)
+        rc = env_file_load(s->env, path, &json, NULL);
     struct json_fields f = {.arena = &a, .rc = rc};
     const struct json_value *root = json_fields_parse(&f, buf_slice(&json));
     const char *name = json_field_text(&f, root, "name");
@@ -197,11 +199,15 @@ static int metadata_write(struct objstore *s, const char *backup_path, const cha
     json_put_text(&w, "version", version);
     json_object_end(&w);
     int rc = text.failed ? text.failed : path_make(path, s->dir.dir, metadata_name, "");
-    rc = rc ? rc : part_create(s, part, &f);
-    rc = rc ? rc : env_file_write(f, buf_slice(&text).data, buf_len(&text), 0);
-    rc = rc ? rc : env_file_sync(f);
+    if (rc == 0)
+        rc = part_create(s, part, &f);
+    if (rc == 0)
+        rc = env_file_write(f, buf_slice(&text).data, buf_len(&text), 0);
+    if (rc == 0)
+        rc = env_file_sync(f);
     env_file_close(f);
-    rc = rc ? rc : settle(s->env, s->dir.dir, part, path);
+    if (rc == 0)
+        rc = settle(s->env, s->dir.dir, part, path);
     buf_fini(&text);
     return rc;
 }
@@ -224,16 +230,20 @@ static int version_read(struct objstore *s, const char *name, struct objstore_fo
     uint64_t bytes = 0;
     uint32_t sum = 0;
     int rc = path_make(path, s->dir.dir, name, "");
-    rc = rc ? rc : env_file_stat(s->env, path, &facts);
+    if (rc == 0)
+        rc = env_file_stat(s->env, path, &facts);
     if (rc != 0)
         return rc == ERR_NOT_FOUND ? 0 : rc;
     if (facts.size != s->dir.summed.size || facts.inode != s->dir.summed.inode ||
         facts.changed_ns != s->dir.summed.changed_ns) {
         rc = env_file_open(s->env, path, ENV_FILE_READONLY, &f);
-        rc = rc ? rc : env_file_size(f, &bytes);
-        rc = rc ? rc : objstore_file_copy(f, bytes, NULL, &sum, l);
+        if (rc == 0)
+            rc = env_file_size(f, &bytes);
+        if (rc == 0)
+            rc = objstore_file_copy(f, bytes, NULL, &sum, l);
         env_file_close(f);
-        rc = rc ? rc : names_sync(s, s->dir.dir);
+        if (rc == 0)
+            rc = names_sync(s, s->dir.dir);
         if (rc != 0)
             return rc;
         s->dir.summed = facts;
@@ -281,10 +291,13 @@ static int part_write(struct objstore *s, const struct objstore_put *p, char par
     if (rc != 0)
         return rc;
     rc = listing_make(s, "part", "", &others);
-    rc = rc ? rc : listing_remove(s, &others, part);
+    if (rc == 0)
+        rc = listing_remove(s, &others, part);
     buf_fini(&others.names);
-    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, &sum, l);
-    rc = rc ? rc : env_file_sync(to);
+    if (rc == 0)
+        rc = objstore_file_copy(p->file, p->bytes, to, &sum, l);
+    if (rc == 0)
+        rc = env_file_sync(to);
     env_file_close(to);
     version_make(p->bytes, sum, version);
     return rc;
@@ -307,13 +320,16 @@ static int backup_put(struct objstore *s, const struct objstore_put *p,
     struct listing old_marks;
     int rc = listing_make(s, "mark", "", &old_marks);
     bool keeps_name = strcmp(p->name, s->dir.name) == 0;
-    rc = rc ? rc : path_make(path, s->dir.dir, p->name, "");
+    if (rc == 0)
+        rc = path_make(path, s->dir.dir, p->name, "");
     if (rc == 0 && !s->dir.was_created) {
         rc = env_dir_create(s->env, s->dir.dir);
         s->dir.was_created = rc == 0;
     }
-    rc = rc ? rc : part_write(s, p, part, version, l);
-    rc = rc ? rc : version_read(s, p->name, &now, l);
+    if (rc == 0)
+        rc = part_write(s, p, part, version, l);
+    if (rc == 0)
+        rc = version_read(s, p->name, &now, l);
     if (rc == 0 && !objstore_is_unchanged(&now, p->expected))
         rc = ERR_STALE;
     if (rc == 0 && keeps_name)
@@ -335,7 +351,8 @@ static int backup_put(struct objstore *s, const struct objstore_put *p,
 static int archive_create(struct objstore *s, const char *folder)
 {
     int rc = s->dir.was_created ? names_sync(s, s->dir.dir) : 0;
-    rc = rc ? rc : env_dir_create(s->env, folder);
+    if (rc == 0)
+        rc = env_dir_create(s->env, folder);
     s->dir.was_created |= rc == 0;
     return rc;
 }
@@ -347,8 +364,10 @@ static int archive_put(struct objstore *s, const struct objstore_put *p,
     char folder[PATH_BYTES], path[PATH_BYTES], part[PATH_BYTES];
     struct env_file *to = NULL;
     int rc = path_make(folder, s->dir.dir, s->name, OBJSTORE_ARCHIVE_FOLDER);
-    rc = rc ? rc : path_make(path, s->dir.dir, p->name, "");
-    rc = rc ? rc : path_make(part, s->dir.dir, p->name, ".part");
+    if (rc == 0)
+        rc = path_make(path, s->dir.dir, p->name, "");
+    if (rc == 0)
+        rc = path_make(part, s->dir.dir, p->name, ".part");
     if (rc == 0 && !s->dir.has_archive)
         rc = archive_create(s, folder);
     if (rc != 0)
@@ -358,10 +377,13 @@ static int archive_put(struct objstore *s, const struct objstore_put *p,
     rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
     if (rc == ERR_NOT_FOUND && archive_create(s, folder) == 0)
         rc = env_file_open(s->env, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, to, NULL, l);
-    rc = rc ? rc : env_file_sync(to);
+    if (rc == 0)
+        rc = objstore_file_copy(p->file, p->bytes, to, NULL, l);
+    if (rc == 0)
+        rc = env_file_sync(to);
     env_file_close(to);
-    rc = rc ? rc : settle(s->env, folder, part, path);
+    if (rc == 0)
+        rc = settle(s->env, folder, part, path);
     if (rc != 0)
         (void)!env_file_remove(s->env, part);
     return rc;
@@ -381,12 +403,16 @@ static int dir_get(struct objstore *s, const char *name, struct objstore_downloa
     struct env_file *from = NULL;
     uint8_t *step = mem_alloc(STEP_BYTES);
     int rc = step ? path_make(path, s->dir.dir, name, "") : ERR_NOMEM;
-    rc = rc ? rc : env_file_open(s->env, path, ENV_FILE_READONLY, &from);
-    rc = rc ? rc : env_file_size(from, &d->total);
+    if (rc == 0)
+        rc = env_file_open(s->env, path, ENV_FILE_READONLY, &from);
+    if (rc == 0)
+        rc = env_file_size(from, &d->total);
     while (rc == 0 && d->bytes < d->total) {
         size_t got = 0;
-        rc = atomic_load(d->limits.cancel) ? ERR_CANCELED
-                                           : env_file_read(from, step, STEP_BYTES, d->bytes, &got);
+        if (atomic_load(d->limits.cancel))
+            rc = ERR_CANCELED;
+        else
+            rc = env_file_read(from, step, STEP_BYTES, d->bytes, &got);
         if (rc == 0)
             rc = got > 0 ? objstore_download_write(d, slice_of(step, got)) : ERR_IO;
     }
@@ -400,7 +426,8 @@ static int dir_remove(struct objstore *s, const char *name, const struct objstor
 {
     char path[PATH_BYTES];
     int rc = path_make(path, s->dir.dir, name, "");
-    rc = rc ? rc : env_file_remove(l->env, path);
+    if (rc == 0)
+        rc = env_file_remove(l->env, path);
     return rc ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }
 
@@ -417,8 +444,10 @@ static int dir_list(struct objstore *s, const char *folder, struct buf *token,
     char path[PATH_BYTES];
     (void)token;
     int rc = path_make(path, s->dir.dir, folder, "");
-    rc = rc ? rc : names_sync(s, path);
-    rc = rc ? rc : env_dir_list(l->env, path, name_listed, &v);
+    if (rc == 0)
+        rc = names_sync(s, path);
+    if (rc == 0)
+        rc = env_dir_list(l->env, path, name_listed, &v);
     return rc && rc != ERR_NOT_FOUND ? err_set(why, rc, "%s: %s", path, err_text_of(rc)) : 0;
 }
 
@@ -432,15 +461,17 @@ static int try_writing(struct objstore *s, struct err_text *why)
     s->dir.was_created = rc == 0;
     if (rc != 0 && rc != ERR_NOSPC)
         return err_set(why, rc, "failed to create directory %s: %s", s->dir.dir, err_text_of(rc));
-    rc = rc ? rc : part_create(s, path, &f);
+    if (rc == 0)
+        rc = part_create(s, path, &f);
     if (rc == 0)
         rc = env_file_write(f, "", 1, 0);
     env_file_close(f);
     if (path[0] != '\0')
         (void)!env_file_remove(s->env, path); /* an upload of another node may have removed it */
-    return rc && rc != ERR_NOSPC ? err_set(why, rc, "failed to test writing to directory %s: %s",
-                                           s->dir.dir, err_text_of(rc))
-                                 : 0;
+    if (rc && rc != ERR_NOSPC)
+        return err_set(why, rc, "failed to test writing to directory %s: %s", s->dir.dir,
+                       err_text_of(rc));
+    return 0;
 }
 
 static int dir_open(struct objstore *s, const struct json_value *sub, enum objstore_use use,

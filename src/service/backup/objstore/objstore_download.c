@@ -91,7 +91,8 @@ static int resume(const struct objstore *s, const char *name, struct objstore_do
     uint64_t size = 0;
     d->name_sum = crc32c(crc32c(0, s->destination, strlen(s->destination)), name, strlen(name));
     int rc = env_file_size(d->file, &size);
-    rc = rc ? rc : saved_read(d, size);
+    if (rc == 0)
+        rc = saved_read(d, size);
     if (rc == 0)
         env_log(s->env, "restore", "an earlier download has left %" PRIu64 " of %" PRIu64 " bytes",
                 d->bytes, d->total);

@@ -350,10 +350,12 @@ static int put_parts(struct call *c, const struct objstore_put *p, struct buf *h
     c->x.location = NULL;
     c->x.method = "PUT";
     c->x.url = text_terminate(&url);
-    rc = rc ? rc : url.failed;
+    if (rc == 0)
+        rc = url.failed;
     if (rc == 0 && c->x.url[0] == '\0')
         rc = err_set(c->why, ERR_PROTOCOL, "the server began an upload without a Location");
-    rc = rc ? rc : parts_send(&u);
+    if (rc == 0)
+        rc = parts_send(&u);
     buf_fini(&url);
     return rc;
 }

@@ -84,19 +84,23 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
     x->content_range[0] = x->range[0] = x->etag[0] = x->length[0] = '\0';
     memset(&x->mark, 0, sizeof(x->mark));
     buf_reset(&x->answer, OBJSTORE_ANSWER_MAX);
-    int rc = l->deadline_ns != 0 && now_ns >= l->deadline_ns
-                 ? err_set(&reason, ERR_TIMEOUT, "%s", err_text_of(ERR_TIMEOUT))
-                 : env_fetch(l->env, &f, l->cancel, &reason);
+    int rc;
+    if (l->deadline_ns != 0 && now_ns >= l->deadline_ns)
+        rc = err_set(&reason, ERR_TIMEOUT, "%s", err_text_of(ERR_TIMEOUT));
+    else
+        rc = env_fetch(l->env, &f, l->cancel, &reason);
     if (rc == 0 && x->download)
         rc = objstore_download_end(x, &f.status, &reason);
     if (x->download && (rc == ERR_CANCELED || objstore_http_is_passing(rc, 0))) {
         const int failed = objstore_download_save(x->download);
-        rc = failed ? err_set(&reason, failed, "%s", err_text_of(failed)) : rc;
+        if (failed)
+            rc = err_set(&reason, failed, "%s", err_text_of(failed));
     }
     x->status = rc ? 0 : f.status;
-    return rc ? err_set(why, rc, "%s %.*s: %s", x->method, (int)strcspn(x->url, "?"), x->url,
-                        reason.text)
-              : 0;
+    if (rc != 0)
+        return err_set(why, rc, "%s %.*s: %s", x->method, (int)strcspn(x->url, "?"), x->url,
+                       reason.text);
+    return 0;
 }
 
 /* ---- repeated requests ----------------------------------------------------------------------- */
@@ -142,6 +146,7 @@ int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exch
         if ((attempt >= objstore_attempts(x) && received == 0) ||
             !objstore_pause(pause_ms + env_random_u64(l->env) % pause_ms, l))
             return rc;
-        pause_ms = pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : pause_ms;
+        if (pause_ms < PAUSE_MAX_MS)
+            pause_ms = 2 * pause_ms;
     }
 }

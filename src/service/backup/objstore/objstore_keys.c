@@ -305,7 +305,7 @@ int objstore_keys_find(struct objstore_key_cache *c, const char *region,
     if (rc == 0 && (c->keys.id[0] == '\0' || c->keys.secret[0] == '\0'))
         rc = err_set(&reason, ERR_NOT_FOUND, "the response contains no keys");
     c->known = rc == 0;
-    return rc == 0 || rc == ERR_CANCELED
-               ? rc
-               : err_set(why, rc, "no credentials for S3 were found: %.400s", reason.text);
+    if (rc == 0 || rc == ERR_CANCELED)
+        return rc;
+    return err_set(why, rc, "no credentials for S3 were found: %.400s", reason.text);
 }

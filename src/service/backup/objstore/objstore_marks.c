@@ -119,7 +119,8 @@ int objstore_marks_add(struct objstore *s, const struct objstore_put *p, struct 
     struct buf marks;
     uint32_t sum = 0;
     int rc = marks_list(s, &marks, l, why);
-    rc = rc ? rc : objstore_file_copy(p->file, p->bytes, NULL, &sum, l);
+    if (rc == 0)
+        rc = objstore_file_copy(p->file, p->bytes, NULL, &sum, l);
     struct listed m, own = {.bytes = p->bytes,
                             .sum = sum,
                             .cluster = strtoull(p->mark->cluster, NULL, 16),
@@ -131,7 +132,8 @@ int objstore_marks_add(struct objstore *s, const struct objstore_put *p, struct 
             (void)buf_append(old, &m, sizeof(m));
     buf_fini(&marks);
     const struct objstore_put empty = {.name = objstore_marks_name(s, own.name, name)};
-    rc = rc ? rc : s->kind->put(s, &empty, l, why);
+    if (rc == 0)
+        rc = s->kind->put(s, &empty, l, why);
     if (!is_refusal(rc))
         return rc;
     if (!s->s3.marks_warned)
@@ -172,7 +174,8 @@ int objstore_marks_find(struct objstore *s, struct objstore_found *backup,
     struct buf marks;
     struct listed m;
     int rc = marks_list(s, &marks, l, why);
-    rc = is_refusal(rc) ? 0 : rc;
+    if (is_refusal(rc))
+        rc = 0;
     for (struct slice rest = buf_slice(&marks); rc == 0 && listed_take(&rest, &m);) {
         if (m.bytes != backup->bytes || m.id < strtoull(backup->mark.id, NULL, 10))
             continue;

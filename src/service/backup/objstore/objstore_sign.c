@@ -31,7 +31,8 @@ void objstore_hash(struct slice bytes, char hex[OBJSTORE_HASH_HEX])
     unsigned len = 0;
     int ok = EVP_Digest(bytes.len ? (const void *)bytes.data : "", bytes.len, hash, &len,
                         EVP_sha256(), NULL);
-    ASSERT(ok == 1 && len == HASH_BYTES);
+    ASSERT(ok == 1);
+    ASSERT(len == HASH_BYTES);
     hex_of(hash, hex);
 }
 
@@ -63,7 +64,8 @@ static void mac(uint8_t key[HASH_BYTES], struct slice text)
     unsigned len = 0;
     const uint8_t *done =
         HMAC(EVP_sha256(), key, HASH_BYTES, text.len ? text.data : key, text.len, result, &len);
-    ASSERT(done && len == HASH_BYTES);
+    ASSERT(done);
+    ASSERT(len == HASH_BYTES);
     memcpy(key, result, HASH_BYTES);
 }
 
@@ -118,8 +120,10 @@ int objstore_sign(const struct objstore_signed *r, const struct objstore_keys *k
     int rc = text.failed;
     buf_reset(&text, SIGN_MAX);
     (void)buf_printf(&text, "AWS4-HMAC-SHA256\n%s\n%s\n%s", r->time, scope, hash);
-    rc = rc ? rc : text.failed;
-    rc = rc ? rc : first_key(keys->secret, day, key);
+    if (rc == 0)
+        rc = text.failed;
+    if (rc == 0)
+        rc = first_key(keys->secret, day, key);
     if (rc == 0) {
         mac(key, slice_str(r->region));
         mac(key, slice_str(r->service));

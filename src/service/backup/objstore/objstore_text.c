@@ -40,9 +40,9 @@ void objstore_time_text(int64_t wall_ns, char out[OBJSTORE_TIME_MAX])
 int64_t objstore_time_parse(struct slice text)
 {
     struct date d;
-    return text.len >= DATE_TEXT_MAX - 1 && date_parse((const char *)text.data, &d)
-               ? date_seconds(&d)
-               : 0;
+    if (text.len >= DATE_TEXT_MAX - 1 && date_parse((const char *)text.data, &d))
+        return date_seconds(&d);
+    return 0;
 }
 
 void objstore_stamp(struct buf *out, const char *name, int64_t wall_ns)

@@ -134,9 +134,10 @@ static int lookup_run(void *ctx)
 {
     struct disco *d = ctx;
     const char *list = d->kind == DISCO_DNS ? env_variable(d->env, "RQLITE_DISCO_DNS_HOSTS") : NULL;
-    return list ? hosts_given(list, &d->found, &d->task.why)
-                : disco_resolve(&d->settings, d->kind == DISCO_DNS_SRV, &d->task.cancel, &d->found,
-                                &d->task.why);
+    if (list)
+        return hosts_given(list, &d->found, &d->task.why);
+    return disco_resolve(&d->settings, d->kind == DISCO_DNS_SRV, &d->task.cancel, &d->found,
+                         &d->task.why);
 }
 
 int disco_lookup(struct disco *d, disco_addrs_fn *done, void *ctx)
@@ -163,12 +164,15 @@ static int kv_ask(struct disco *d, enum disco_operation operation, long *status)
     buf_init(&x.answer, DISCO_BODY_MAX);
     if (operation == DISCO_READ || operation == DISCO_LOGIN)
         buf_truncate(result, 0);
-    int rc = d->kind == DISCO_CONSUL
-                 ? disco_consul_ask(s, d->key, operation, buf_slice(&d->value), &x)
-                 : disco_etcd_ask(s, s->endpoints[d->endpoint], text_terminate(&d->token), d->key,
-                                  operation, buf_slice(&d->value), &x);
+    int rc;
+    if (d->kind == DISCO_CONSUL)
+        rc = disco_consul_ask(s, d->key, operation, buf_slice(&d->value), &x);
+    else
+        rc = disco_etcd_ask(s, s->endpoints[d->endpoint], text_terminate(&d->token), d->key,
+                            operation, buf_slice(&d->value), &x);
     d->task.why.text[0] = '\0';
-    rc = rc ? rc : disco_fetch(s, &d->task.cancel, &x, &d->task.why);
+    if (rc == 0)
+        rc = disco_fetch(s, &d->task.cancel, &x, &d->task.why);
     if (rc == 0)
         rc = d->kind == DISCO_CONSUL ? disco_consul_answer(operation, &x, result, &d->task.why)
                                      : disco_etcd_answer(operation, &x, result, &d->task.why);
@@ -190,7 +194,8 @@ static int kv_run(void *ctx)
         if (d->kind == DISCO_ETCD && d->settings.user[0] != '\0' &&
             (status == 400 || status == 401)) {
             rc = kv_ask(d, DISCO_LOGIN, &status);
-            rc = rc ? rc : kv_ask(d, d->operation, &status);
+            if (rc == 0)
+                rc = kv_ask(d, d->operation, &status);
         }
         const bool reached = rc == 0 || rc == ERR_NOT_FOUND || rc == ERR_EXISTS || rc == ERR_DENIED;
         if (reached || rc == ERR_CANCELED || tried == d->settings.endpoint_count)
@@ -246,8 +251,9 @@ int disco_create(struct env *e, const struct disco_config *config, struct disco 
     buf_init(&d->token, DISCO_BODY_MAX);
     while (d->kind < DISCO_ETCD && strcmp(modes[d->kind], config->mode) != 0)
         d->kind++;
-    int rc =
-        strcmp(modes[d->kind], config->mode) == 0 ? 0 : err_set(why, ERR_INVALID, "unknown mode");
+    int rc = 0;
+    if (strcmp(modes[d->kind], config->mode) != 0)
+        rc = err_set(why, ERR_INVALID, "unknown mode");
     if (rc == 0 && !text_copy(d->key, sizeof(d->key), slice_str(config->key)))
         rc = err_set(why, ERR_TOO_BIG, "-disco-key is too long");
     if (rc == 0)

@@ -100,8 +100,9 @@ static int token_from_file(const char *path, struct disco_settings *s, struct er
     (void)text_copy(s->token, sizeof(s->token), buf_slice(&text));
     s->token[strcspn(s->token, " \t\r\n")] = '\0';
     buf_fini(&text);
-    return rc ? err_set(why, ERR_NOT_FOUND, "token file %s cannot be read: %s", path, reason.text)
-              : 0;
+    if (rc != 0)
+        return err_set(why, ERR_NOT_FOUND, "token file %s cannot be read: %s", path, reason.text);
+    return 0;
 }
 
 /* scheme: applies unless the address has its own. */
@@ -110,8 +111,10 @@ static void endpoint_add(struct json_fields *f, struct disco_settings *s, const 
 {
     char *dst = s->endpoints[s->endpoint_count++];
 
-    scheme = text_take(&address, "http://") ? "http" : scheme;
-    scheme = text_take(&address, "https://") ? "https" : scheme;
+    if (text_take(&address, "http://"))
+        scheme = "http";
+    if (text_take(&address, "https://"))
+        scheme = "https";
     while (address.len > 0 && address.data[address.len - 1] == '/')
         address.len--;
     if (snprintf(dst, DISCO_TEXT_MAX, "%s://%.*s", scheme, (int)address.len,

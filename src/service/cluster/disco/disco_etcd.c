@@ -105,9 +105,11 @@ int disco_etcd_answer(enum disco_operation operation, const struct disco_exchang
     struct arena a;
     arena_init(&a, DISCO_BODY_MAX);
     const struct json_value *root = json_value_parse(body, &a);
-    int rc = root && root->kind == JSON_VALUE_OBJECT
-                 ? answer_read(operation, root, value, why)
-                 : err_set(why, ERR_PROTOCOL, "etcd's response is invalid");
+    int rc;
+    if (root && root->kind == JSON_VALUE_OBJECT)
+        rc = answer_read(operation, root, value, why);
+    else
+        rc = err_set(why, ERR_PROTOCOL, "etcd's response is invalid");
     arena_fini(&a);
     return rc;
 }

@@ -25,8 +25,11 @@ struct otlp {
 static int message_send(struct otlp *o, const struct buf *message, const atomic_bool *cancel)
 {
     struct err_text *why = &o->task.why;
-    int rc = message->failed ? err_set(why, message->failed, "%s", err_text_of(message->failed))
-                             : otlp_send(o->env, &o->config, buf_slice(message), cancel, why);
+    int rc;
+    if (message->failed)
+        rc = err_set(why, message->failed, "%s", err_text_of(message->failed));
+    else
+        rc = otlp_send(o->env, &o->config, buf_slice(message), cancel, why);
 
     if (rc != 0 && !atomic_load(cancel))
         env_warn(o->env, "otlp-metrics", "error exporting metrics: %s", why->text);
