@@ -377,7 +377,7 @@ static void test_failures_of_the_whole_request(void **state)
                "refused\"}],\"error\":\"dial tcp a:1: connect: connection refused\"}");
     one_answer("/db/execute", ERR_FULL, NULL, "Retry-After: 1\r\n",
                "too many requests in progress, try again\n");
-    one_answer("/db/execute", 0, "Econtext deadline exceeded", "200",
+    one_answer("/db/execute", 0, "Tcontext deadline exceeded", "200",
                "{\"results\":[],\"error\":\"context deadline exceeded\"}");
     (void)post("/db/execute", "[\"X\"]");
     fake_reply(0, "Fjson: unsupported");

@@ -74,7 +74,7 @@ static void on_reset(struct db_sink *s)
 
 static void on_note(struct db_sink *s, enum db_note note, uint64_t index)
 {
-    static const char *const message[] = {"", "replayed", "key reused", "unmet"};
+    static const char *const message[] = {"", "replayed", "key reused", "unmet", "expired"};
     struct record *r = (struct record *)s;
 
     assert_int_equal(r->len, r->notes); /* before all else */

@@ -242,7 +242,7 @@ static void test_queries_stop_at_their_deadline(void **state)
 
     (void)state;
     query_late(&out, 'q', true);
-    assert_string_equal(out.text, "request error context deadline exceeded\n");
+    assert_string_equal(out.text, "note expired 0\nrequest error context deadline exceeded\n");
     record_fini(&out);
     query_late(&out, 'q', false);
     assert_memory_equal(out.text, "columns i:\nrow 1\nrow 2\nrow 3\n", 29);
