@@ -273,7 +273,7 @@ void node_check(const struct node *n)
     ASSERT(n->membership.joining == (n->cluster_id == 0));
     ASSERT(list_empty(&n->membership.rpcs) == (n->membership.rpc_count == 0));
     ASSERT(n->replication.cache.first + n->replication.cache.count == n->view.last_index + 1);
-    ASSERT(n->default_db->applied_index <= n->route.target);
+    ASSERT(node_raft_applied_index(n) <= n->route.target);
     ASSERT(n->routed_index <= n->route.target && n->routed_index <= n->catalog.index);
     ASSERT(n->route.target <= n->view.commit_index);
     ASSERT(n->replication.log.seq_stored <= n->replication.log.seq_pending);

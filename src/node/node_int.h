@@ -134,7 +134,7 @@ struct database {
     struct database_slot *slot;
     uint64_t id; /* 0: `default` */
     enum node_phase phase;
-    uint32_t users; /* requests and others that keep it open; not counted for `default` */
+    uint32_t users; /* loads, and requests that name it; they keep it open */
     bool is_extra;  /* it was opened beyond the limit, and no place has become free since */
     uint64_t used_ns;
     struct database_turn turn;
@@ -223,7 +223,39 @@ static inline struct database *database_next(const struct database *d)
                : LIST_ENTRY(d->link.next, struct database, link);
 }
 
-/* Returns the index up to which the databases other than `default` do not need the log. */
+/* Returns true if the database has a record in the catalog, and database_pool.c opens and closes it.
+ * Thousands can be open, so they share threads and memory. `default` is open as long as the node. */
+static inline bool database_is_pooled(const struct database *d)
+{
+    return d->id != 0;
+}
+
+/* Returns true if the stored snapshot of the database is also Raft's (docs/decisions/0072). That
+ * database advances over every entry of the log, and the node cannot serve or lead without it. */
+static inline bool database_has_raft_snapshot(const struct database *d)
+{
+    return d->id == 0;
+}
+
+/* Returns the index of Raft's snapshot on disk; 0: there is none. The log can begin before it. */
+static inline uint64_t node_raft_snapshot_index(const struct node *n)
+{
+    return n->default_db->snapshot.stored.index;
+}
+
+/* Returns true while a received snapshot replaces Raft's. That may delete the log. */
+static inline bool node_installs_raft_snapshot(const struct node *n)
+{
+    return n->default_db->snapshot.install.step != INSTALL_IDLE;
+}
+
+/* Returns the index that is reported to Raft as applied. Pooled databases can be behind it. */
+static inline uint64_t node_raft_applied_index(const struct node *n)
+{
+    return n->default_db->applied_index;
+}
+
+/* Returns the index up to which the pooled databases do not need the log. */
 static inline uint64_t node_saved_index(const struct node *n)
 {
     const uint64_t first = atomic_load(&n->first_database_index), saved = n->route.saved_index;
@@ -264,7 +296,7 @@ enum { NODE_AWAIT_INDEX = 2 };
 static inline bool node_awaits_restore(const struct node *n)
 {
     return n->config.awaits_restore || db_state_awaits_restore(&n->default_db->apply.state) ||
-           (n->start.restore_logged && n->default_db->applied_index < NODE_AWAIT_INDEX);
+           (n->start.restore_logged && node_raft_applied_index(n) < NODE_AWAIT_INDEX);
 }
 
 /* Members are dialled repeatedly, so a slow attempt is replaced by a new one. */

@@ -20,8 +20,8 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
-    if (index <= n->default_db->snapshot.stored.index) { /* the snapshot contains it */
-        if (index == n->default_db->snapshot.stored.index)
+    if (index <= node_raft_snapshot_index(n)) { /* the snapshot contains it */
+        if (index == node_raft_snapshot_index(n))
             n->start.stored_term = e->term;
         return 0;
     }
@@ -146,8 +146,7 @@ static int open_catalog(struct node *n)
 static int fit_log(struct node *n)
 {
     struct log_store_recovered *recovered = &n->start.recovered;
-    uint64_t index = n->default_db->snapshot.stored.index,
-             term = n->default_db->snapshot.stored.term;
+    uint64_t index = node_raft_snapshot_index(n), term = n->default_db->snapshot.stored.term;
 
     if (recovered->compacted_index > index)
         return err_set(&n->start.why, ERR_CORRUPT,
@@ -195,7 +194,7 @@ static int recover(struct node *n, const char *log_dir)
                                .last_index = n->start.recovered.last_index,
                                .hard = n->start.recovered.hard};
 
-    ASSERT(n->start.recovered.compacted_index == n->default_db->snapshot.stored.index);
+    ASSERT(n->start.recovered.compacted_index == node_raft_snapshot_index(n));
     int rc = database_recovery_check(n, &r);
     rc = rc ? rc : peers_recovery_run(&r, n->replication.log_store, &n->start.why);
     if (rc)
@@ -205,7 +204,7 @@ static int recover(struct node *n, const char *log_dir)
     n->start.peers_recovered = r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
     former_cluster_note(n, r.cluster_id);
-    if (peers_recovery_confs(&r, &n->replication.confs, n->default_db->snapshot.stored.index,
+    if (peers_recovery_confs(&r, &n->replication.confs, node_raft_snapshot_index(n),
                              &n->default_db->snapshot.policy.wanted))
         return err_set(&n->start.why, ERR_CORRUPT,
                        "%s/forced: missing: the stored snapshot is of a former cluster", log_dir);
@@ -284,16 +283,18 @@ static int open_log(struct node *n)
  * not match the snapshot. In both cases it may be a file of the user. */
 static int main_file_keep(struct node *n)
 {
+    const struct database *d = n->default_db;
+    const bool is_damaged = d->opening.damage.text[0] != '\0';
+    const bool holds_snapshot = d->live && d->snapshot.stored.index > 0;
+    const bool is_replaced = is_damaged ? repair_possible(n) : !holds_snapshot;
     char path[DB_PATH_MAX + 32];
-    bool damaged = n->default_db->opening.damage.text[0] != '\0';
 
+    if (!is_replaced || !n->config.db.on_disk || !n->config.db.shared)
+        return 0;
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", n->dir);
-    bool replaced = damaged ? repair_possible(n)
-                            : !n->default_db->live || n->default_db->snapshot.stored.index == 0;
-    return replaced && n->config.db.on_disk && n->config.db.shared &&
-                   strcmp(path, n->default_db->db_path) == 0
-               ? snapshot_file_keep(n->env, path, &n->start.why)
-               : 0;
+    if (strcmp(path, d->db_path) != 0)
+        return 0;
+    return snapshot_file_keep(n->env, path, &n->start.why);
 }
 
 static void open_log_run(struct env_job *job)
@@ -354,14 +355,14 @@ static int create_raft(struct node *n)
         .runs = n->start.runs,
         .run_count = n->start.run_count,
         .confs = confs,
-        .applied_index = n->default_db->snapshot.stored.index,
+        .applied_index = node_raft_snapshot_index(n),
     };
 
     for (uint32_t i = 0; i < n->replication.confs.count; i++) {
         struct raft_conf_at *at = &confs[restore.conf_count];
         at->index = n->replication.confs.at[i].index;
         wire_conf_to_raft(&n->replication.confs.at[i].conf, n->id, n->store_id, &at->conf);
-        if (at->index <= n->default_db->snapshot.stored.index)
+        if (at->index <= node_raft_snapshot_index(n))
             restore.snapshot_conf = at->conf;
         else
             restore.conf_count++;
@@ -429,7 +430,7 @@ static void open_log_done(struct env_job *job)
     }
     ASSERT(n->phase == NODE_OPENING);
     env_log(n->env, "store", "%d preexisting snapshots present",
-            n->default_db->snapshot.stored.index ? 1 : 0);
+            node_raft_snapshot_index(n) ? 1 : 0);
     if (n->start.recovered.torn_tail_removed)
         env_warn(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)

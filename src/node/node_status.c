@@ -45,6 +45,19 @@ static void status_behind(const struct node *n, struct node_status *out)
     }
 }
 
+/* Returns 0 if the database is intact and can apply entries. */
+static int database_obstacle(const struct database *d, struct err_text *why)
+{
+    if (d->snapshot.repair.exclusive)
+        return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
+                       d->snapshot.repair.text.text);
+    if (d->applied_index < d->apply.former_index)
+        return err_set(why, ERR_NOT_READY, "the database is being repaired from the log");
+    if (d->apply.obstacle.text[0])
+        return err_set(why, ERR_NOT_READY, "%s", d->apply.obstacle.text);
+    return 0;
+}
+
 /* Returns 0 if the node is ready, apart from a pending restore. */
 static int obstacle_of(const struct node *n, struct err_text *why)
 {
@@ -54,17 +67,12 @@ static int obstacle_of(const struct node *n, struct err_text *why)
         return err_set(why, ERR_NOT_READY, "the log and the database are not open");
     if (n->membership.conflict.kind != NODE_CONFLICT_NONE)
         return err_set(why, ERR_NOT_READY, "%s", n->membership.conflict.text.text);
-    if (n->default_db->snapshot.repair.exclusive)
-        return err_set(why, ERR_NOT_READY, "the database is being repaired: %.400s",
-                       n->default_db->snapshot.repair.text.text);
-    if (n->default_db->applied_index < n->default_db->apply.former_index)
-        return err_set(why, ERR_NOT_READY, "the database is being repaired from the log");
-    if (n->default_db->apply.obstacle.text[0])
-        return err_set(why, ERR_NOT_READY, "%s", n->default_db->apply.obstacle.text);
+    const int rc = database_obstacle(n->default_db, why);
+    if (rc)
+        return rc;
     if (n->view.leader == 0)
         return err_set(why, ERR_NO_LEADER, "no leader is known");
-    if (n->default_db->snapshot.receiver.active ||
-        n->default_db->snapshot.install.step != INSTALL_IDLE)
+    if (n->default_db->snapshot.receiver.active || node_installs_raft_snapshot(n))
         return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
     const uint64_t applied = database_applied_index(n);
     if (applied < n->start.recovered.last_index &&
@@ -73,7 +81,7 @@ static int obstacle_of(const struct node *n, struct err_text *why)
                        "entries of the log from before the start are being applied: %llu of %llu",
                        (unsigned long long)applied,
                        (unsigned long long)n->start.recovered.last_index);
-    if (n->default_db->applied_index < NODE_AWAIT_INDEX)
+    if (node_raft_applied_index(n) < NODE_AWAIT_INDEX)
         return err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
     if (!self || !(self->voter || self->replica))
         return err_set(why, ERR_NOT_READY, "this node is joining or leaving, and does not vote");
@@ -139,6 +147,27 @@ const struct node_times *node_times_get(const struct node *n)
     return &n->replication.latency.times;
 }
 
+/* The fields of /status that describe one database. As in rqlite, they are those of `default`. */
+static void status_database(const struct database *d, struct node_status *out)
+{
+    out->snapshot_index = d->snapshot.stored.index;
+    out->snapshot_term = d->snapshot.stored.term;
+    out->db = d->apply.state;
+    out->db_settings = d->db_settings;
+    out->applied_wall_ns = d->apply.wall_ns;
+    out->writer_busy =
+        d->apply.busy || d->write.writer.state != WRITER_IDLE || d->write.holder.transaction != 0;
+    out->database_access = database_access_name(d);
+    out->snapshot_step = snapshot_take_step_name(d);
+    out->transfers.receiving = d->snapshot.receiver.active;
+    out->transfers.sending = d->snapshot.sender_count;
+    out->readers.max = d->node->config.reader_count;
+    for (uint32_t i = 0; i < d->node->config.reader_count; i++) {
+        out->readers.open += d->read.readers[i].open;
+        out->readers.busy += d->read.readers[i].busy;
+    }
+}
+
 void node_status_get(const struct node *n, struct node_status *out)
 {
     memset(out, 0, sizeof(*out));
@@ -156,8 +185,6 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->voter = v->am_voter;
     out->log.recovered = n->membership.conflict.recovered;
     out->term = v->hard.term;
-    out->snapshot_index = n->default_db->snapshot.stored.index;
-    out->snapshot_term = n->default_db->snapshot.stored.term;
     out->commit_index = v->commit_index;
     out->applied_index = database_applied_index(n);
     out->last_log_index = v->last_index;
@@ -172,8 +199,6 @@ void node_status_get(const struct node *n, struct node_status *out)
         if (out->awaits_restore)
             (void)err_set(&out->not_ready, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
     }
-    out->db = n->default_db->apply.state;
-    out->db_settings = n->default_db->db_settings;
     out->log.first_index = n->replication.log.stat.first_index;
     out->log.oldest_segment_entries = n->replication.log.stat.oldest_segment_entries;
     out->log.last_index = n->replication.log.stat.last_index;
@@ -182,10 +207,6 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->log.sync_count = n->replication.log.stat.sync_count;
     out->pending_writes = n->request.table.live_count;
     out->pending_bytes = n->request.table.live_bytes;
-    out->applied_wall_ns = n->default_db->apply.wall_ns;
-    out->writer_busy = n->default_db->apply.busy ||
-                       n->default_db->write.writer.state != WRITER_IDLE ||
-                       n->default_db->write.holder.transaction != 0;
     out->cache_bytes = n->replication.cache.bytes;
     out->disk.free_bytes = n->space.free_bytes;
     out->disk.reserve_bytes = n->space.reserve_bytes;
@@ -196,24 +217,16 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->repair.held = r->exclusive;
     out->repair.text = r->text.text[0] ? r->text.text : n->databases.watch.trouble.text;
     out->repair.since_ns = r->since_ns;
-    out->database_access = database_access_name(n->default_db);
-    out->snapshot_step = snapshot_take_step_name(n->default_db);
     out->transfers.write_pause_ms = n->write.pause_ms;
     out->write_delay = write_admission_status(n);
-    out->transfers.receiving = n->default_db->snapshot.receiver.active;
-    out->transfers.sending = n->default_db->snapshot.sender_count;
 
-    out->readers.max = n->config.reader_count;
-    for (uint32_t i = 0; i < n->config.reader_count; i++) {
-        out->readers.open += n->default_db->read.readers[i].open;
-        out->readers.busy += n->default_db->read.readers[i].busy;
-    }
     out->pending_reads = list_length(&n->default_db->read.blocked) +
 
                          list_length(&n->read.places.waiting);
     EACH_DATABASE (n, d)
         out->pending_reads += list_length(&d->cpu.read_queue);
 
+    status_database(n->default_db, out);
     status_leader(n, out);
     status_members(n, out);
     status_behind(n, out);

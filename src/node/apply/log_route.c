@@ -125,7 +125,6 @@ static struct log_entry *entry_next(struct node *n)
 {
     struct log_route *r = &n->route;
     const uint64_t index = n->routed_index + 1;
-    const enum database_access access = n->default_db->access;
 
     if (index > r->target || r->reader.busy)
         return NULL;
@@ -137,8 +136,7 @@ static struct log_entry *entry_next(struct node *n)
         return NULL;
     }
     e = e ? e : log_reader_get(&r->reader, index);
-    if (e || access == ACCESS_INSTALLING ||
-        access == ACCESS_REPAIR_INSTALLING) /* the log may be deleted */
+    if (e || node_installs_raft_snapshot(n)) /* the log may be deleted */
         return e;
     log_reader_start_evicted(&r->reader, n, index, r->target);
     return NULL;

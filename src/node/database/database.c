@@ -109,7 +109,7 @@ int database_open_snapshot(struct database *d, struct err_text *why)
                                          .keeps = d->id == 0 && d->node->config.db.shared,
                                          .fetch = page_fetch,
                                          .fetch_ctx = d,
-                                         .lazy = d->id != 0,
+                                         .lazy = database_is_pooled(d),
                                          .durable_index = d->opening.least_index,
                                          .clean = d->clean};
 
@@ -151,7 +151,7 @@ int database_open_files(struct database *d, struct err_text *why)
     if (o->damage.text[0]) {
         *why = o->damage;
         d->apply.run_state = (struct db_state){.applied_index = index, .complete_index = index};
-        return o->may_repair || d->id != 0 ? 0 : ERR_CORRUPT;
+        return o->may_repair || !database_has_raft_snapshot(d) ? 0 : ERR_CORRUPT;
     }
     if (rc == 0 && d->id == 0) /* for /status */
         db_settings(d->db, &d->db_settings);
@@ -194,7 +194,7 @@ void database_stop(struct database *d)
     if (d->phase > NODE_OPEN)
         return;
     d->phase = NODE_STOPPING;
-    d->node->databases.closing += d->id != 0;
+    d->node->databases.closing += database_is_pooled(d);
     list_remove(&d->idle_link);
     access_state_update(d);
     snapshot_policy_stop(d);
@@ -204,7 +204,7 @@ void database_stop(struct database *d)
     snapshot_receive_stop(d);
     if (d->capture.cdc)
         cdc_stop(d->capture.cdc);
-    if (d->capture.cdc && d->id != 0)
+    if (d->capture.cdc && database_is_pooled(d))
         cdc_readers_take(d->capture.cdc, &d->node->databases.capture.readers);
     snapshot_send_stop(d);
     node_export_stop(d);

@@ -26,7 +26,7 @@ static uint64_t pages_of(const struct database *d)
 
 bool database_memory_is_large(const struct database *d)
 {
-    return d->id != 0 && !mem_budget_is_small(d->node->config.db.budget, pages_of(d));
+    return database_is_pooled(d) && !mem_budget_is_small(d->node->config.db.budget, pages_of(d));
 }
 
 bool node_memory_is_used_only_by(const struct node *n, uint64_t database_id)

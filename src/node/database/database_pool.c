@@ -56,7 +56,7 @@ static void close_done(struct env_job *job)
 
 void database_pool_close_if_stopped(struct database *d)
 {
-    if (d->id == 0 || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
+    if (!database_is_pooled(d) || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
         return;
     struct database_pool *p = &d->node->databases;
     d->opening.trims = p->count + TRIM_DATABASES <= p->peak && p->count <= p->peak / 2;
@@ -479,7 +479,7 @@ static void check(struct env_timer *timer)
         database_pool_close_if_stopped(d);
         if (d->phase == NODE_OPEN)
             request_quota_space_update(d);
-        if (d->id == 0 || d->phase != NODE_OPEN)
+        if (!database_is_pooled(d) || d->phase != NODE_OPEN)
             continue;
         page_repair_check(d);
         lease_expiry_check(d);

@@ -175,7 +175,7 @@ void node_capture_pool_check(struct node *n)
     if (!n->default_db->capture.cdc)
         return;
     EACH_DATABASE (n, d) {
-        if (d->id == 0 || d->phase != NODE_OPEN)
+        if (!database_is_pooled(d) || d->phase != NODE_OPEN)
             continue;
         if (delivers_for_leader(d))
             database_touch(d);

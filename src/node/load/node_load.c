@@ -39,7 +39,8 @@ static void load_free(struct node_load *u)
     if (u->proposed && u->result.rc && wire_changed_nothing(u->result.outcome) &&
         n->phase == NODE_OPEN && !u->config.creates)
         node_load_drop_chunks(u);
-    d->users -= d->id != 0;
+    if (u->database)
+        d->users--;
     n->loads.at[u->place] = NULL;
     n->loads.count--;
     if (u->next)

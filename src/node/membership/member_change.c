@@ -298,7 +298,7 @@ bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_ind
     const struct raft_peer_view *p = peer_of(n, id);
 
     return n->view.role == RAFT_LEADER && member_has_recent_contact(n, id) &&
-           (p->match <= stored_index || p->next <= n->default_db->applied_index);
+           (p->match <= stored_index || p->next <= node_raft_applied_index(n));
 }
 
 static void joined(struct node *n, struct member_change *c)

@@ -17,8 +17,7 @@ void change_watch_init(struct node *n)
 
 bool node_watch_begin(struct node *n, struct node_watch *w)
 {
-    const struct database *d =
-        w->database_id ? database_find_open(n, w->database_id) : n->default_db;
+    const struct database *d = database_find_open(n, w->database_id);
 
     ASSERT(w->changed && list_empty(&w->link));
     if (n->phase != NODE_OPEN || !d || d->apply.state.transaction_index > w->index)

@@ -48,7 +48,7 @@ bool request_pages_start(struct request_pending *req)
 bool node_attach(struct node *n, uint64_t database_id, struct db_local *r,
                  struct node_attachment *out)
 {
-    const struct database *d = database_id ? database_find_open(n, database_id) : n->default_db;
+    const struct database *d = database_find_open(n, database_id);
 
     if (!d || !is_readable(d))
         return false;

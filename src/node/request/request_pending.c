@@ -368,7 +368,7 @@ struct request_pending *request_pending_find(struct node *n, uint64_t ticket)
 
 void request_pending_unbind(struct request_pending *req)
 {
-    if (!req->database || req->database->id == 0)
+    if (!req->database || !database_is_pooled(req->database))
         return;
     ASSERT(req->database->users > 0 && !req->reader && !req->backup);
     req->database->users--;

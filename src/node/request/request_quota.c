@@ -22,8 +22,10 @@ bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, u
 /* Returns NULL if the database was dropped. */
 static struct catalog_pending *pending_of(struct node *n, uint64_t id)
 {
-    if (id == 0 || id == UNKNOWN_NAME)
-        return id == 0 ? &n->request.table.of_default : &n->request.table.of_unknown;
+    if (id == 0)
+        return &n->request.table.of_default;
+    if (id == UNKNOWN_NAME)
+        return &n->request.table.of_unknown;
     struct catalog_record *record = catalog_find_id(&n->catalog, id);
     return record ? &record->pending : NULL;
 }

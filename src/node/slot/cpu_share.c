@@ -51,7 +51,7 @@ static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
     if (!is_costly(d, now_ns) || now_ns >= d->node->cpu.light_until_ns ||
         !cpu_share_is_contended(d))
         return;
-    if (c != &d->cpu.writer || d->id == 0)
+    if (c != &d->cpu.writer || !database_is_pooled(d))
         env_job_confine(c->job);
     else if (lane->running == c->job)
         env_job_confine(&lane->job);

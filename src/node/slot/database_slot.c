@@ -147,20 +147,29 @@ bool database_admits_requests(const struct database *d)
     return d->phase == NODE_OPEN && !(d->is_extra && d->node->view.role == RAFT_LEADER);
 }
 
+/* Returns NULL if the database is unknown, or closed and not wanted. */
+static const struct database_slot *slot_find(const struct node *n, uint64_t id)
+{
+    if (id == 0)
+        return n->default_db->slot;
+    const struct catalog_record *record = catalog_find_id(&n->catalog, id);
+    return record ? record->ctx : NULL;
+}
+
 struct database *database_find_open(const struct node *n, uint64_t id)
 {
-    const struct catalog_record *record = id ? catalog_find_id(&n->catalog, id) : NULL;
-    const struct database_slot *s = record ? record->ctx : NULL;
-    struct database *d = id == 0 ? n->default_db : s ? s->database : NULL;
+    const struct database_slot *s = slot_find(n, id);
 
-    return d && d->phase == NODE_OPEN ? d : NULL;
+    if (!s || !s->database || s->database->phase != NODE_OPEN)
+        return NULL;
+    return s->database;
 }
 
 uint64_t database_current_index(const struct database *d)
 {
     const struct database_slot *s = d->slot;
 
-    if (d->id == 0) /* it advances over every entry */
+    if (database_has_raft_snapshot(d)) /* it advances over every entry */
         return d->applied_index;
     /* An entry that skips can have the routed index, and the result must not decrease. */
     const struct queued_entry *next = database_slot_is_empty(s) ? NULL : &s->entries[s->first];
@@ -196,14 +205,14 @@ uint64_t database_applied_index(const struct node *n)
 
 const char *database_name(const struct database *d)
 {
-    return d->id == 0        ? WIRE_DEFAULT_DATABASE
-           : d->slot->record ? d->slot->record->database.name
-                             : "(dropped)";
+    if (d->id == 0)
+        return WIRE_DEFAULT_DATABASE;
+    return d->slot->record ? d->slot->record->database.name : "(dropped)";
 }
 
 void database_touch(struct database *d)
 {
-    if (d->id == 0 || d->phase != NODE_OPEN)
+    if (!database_is_pooled(d) || d->phase != NODE_OPEN)
         return;
     d->used_ns = env_now_ns(d->env);
     cpu_share_on_use(d, d->used_ns);
@@ -215,7 +224,7 @@ void database_schedule(struct database *d)
 {
     if (d->node->phase != NODE_OPEN)
         return;
-    if (d->id != 0 && list_empty(&d->due_link)) /* `default` is visited in every turn */
+    if (database_is_pooled(d) && list_empty(&d->due_link)) /* `default` is visited in every turn */
         list_push_back(&d->node->request.due, &d->due_link);
     env_turn_schedule(&d->node->request.turn);
 }
@@ -253,7 +262,7 @@ void database_job_submit(struct database *d, enum env_lane lane, struct env_job 
 {
     struct database_lane *own = &d->lane;
 
-    if (lane != ENV_LANE_APPLY || d->id == 0) {
+    if (lane != ENV_LANE_APPLY || !database_is_pooled(d)) {
         env_job_submit(d->env, lane, job);
         return;
     }

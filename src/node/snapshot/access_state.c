@@ -7,7 +7,7 @@ enum database_access access_state(const struct database *d)
     bool installing = d->snapshot.install.step != INSTALL_IDLE;
 
     ASSERT(!d->snapshot.repair.exclusive || d->snapshot.repair.active);
-    if (d->id != 0 && d->phase > NODE_OPEN)
+    if (database_is_pooled(d) && d->phase > NODE_OPEN)
         return ACCESS_CLOSED;
     if (d->snapshot.repair.exclusive)
         return installing ? ACCESS_REPAIR_INSTALLING : ACCESS_REPAIRING;
@@ -23,7 +23,10 @@ enum database_access access_state(const struct database *d)
 void access_state_update(struct database *d)
 {
     d->access = access_state(d);
-    d->write_refusal = d->access == ACCESS_STALLED ? d->snapshot.replace.stall.text
-                       : d->id != 0                ? DATABASE_DAMAGED_TEXT
-                                                   : "the leader's database is being repaired";
+    if (d->access == ACCESS_STALLED)
+        d->write_refusal = d->snapshot.replace.stall.text;
+    else if (database_is_pooled(d))
+        d->write_refusal = DATABASE_DAMAGED_TEXT;
+    else
+        d->write_refusal = "the leader's database is being repaired";
 }

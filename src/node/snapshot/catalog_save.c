@@ -107,9 +107,10 @@ int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *c
     struct catalog_save *s = &n->snapshot.catalog;
 
     if (n->phase != NODE_OPEN || n->catalog.first_index == 0)
-        return snapshot_take_manual(n, trailing, done, ctx);
-    const int rc =
-        s->manual.done ? ERR_BUSY : snapshot_take_manual(n, trailing, manual_continue, n);
+        return snapshot_take_manual(n->default_db, trailing, done, ctx);
+    const int rc = s->manual.done
+                       ? ERR_BUSY
+                       : snapshot_take_manual(n->default_db, trailing, manual_continue, n);
     if (rc && (rc != ERR_EXISTS || s->durable_index >= n->routed_index))
         return rc;
     s->manual = (struct catalog_manual){.done = done, .ctx = ctx};
@@ -136,11 +137,11 @@ bool catalog_save_reclaim(struct node *n)
     if (s->reclaim_index == 0) {
         s->reclaim_index = database_applied_index(n);
         s->reclaim_ns = now_ns + RECLAIM_WAIT_MS * ENV_MS_NS;
-        s->default_index = s->reclaim_index;
+        s->raft_index = s->reclaim_index;
         catalog_save_demand(n);
     }
-    const bool is_done = s->durable_index >= s->reclaim_index &&
-                         n->default_db->snapshot.stored.index >= s->reclaim_index;
+    const bool is_done =
+        s->durable_index >= s->reclaim_index && node_raft_snapshot_index(n) >= s->reclaim_index;
     s->reclaim_ns = is_done ? 0 : s->reclaim_ns;
     if (is_done || (!s->is_blocked && now_ns < s->reclaim_ns))
         return !is_done;
@@ -184,7 +185,7 @@ static void store_done(struct env_job *job)
     buf_fini(&s->encoded);
     mem_free(s->ids);
     s->ids = NULL;
-    if (n->phase == NODE_OPEN && n->default_db->snapshot.install.step == INSTALL_IDLE)
+    if (n->phase == NODE_OPEN && !node_installs_raft_snapshot(n))
         log_compact(n, s->compact_index);
     n->events->databases_changed(n);
     n->events->job_ended(n);
@@ -304,14 +305,13 @@ void catalog_save_progress(struct node *n)
         return;
     if (s->reclaim_index == 0 && log_is_long(n)) {
         catalog_save_demand(n);
-        s->default_index = n->routed_index;
+        s->raft_index = n->routed_index;
         if (disk_reserve_is_near(n) && n->space.reclaim == RECLAIM_IDLE)
             n->space.reclaim = RECLAIM_RUNNING;
     }
-    if (n->default_db->snapshot.stored.index < s->default_index &&
-        n->default_db->applied_index >= s->default_index)
+    if (node_raft_snapshot_index(n) < s->raft_index && node_raft_applied_index(n) >= s->raft_index)
         (void)catalog_save_snapshot(n->default_db);
-    if (n->default_db->snapshot.install.step == INSTALL_IDLE)
+    if (!node_installs_raft_snapshot(n))
         log_compact(n, s->compact_index);
     const uint64_t index = snapshots_start(n);
     if (s->busy || index == 0) /* a new member can have the catalog before any entry */

@@ -44,7 +44,7 @@ void catch_up_compact(struct node *n, uint64_t index)
 {
     struct catch_up *c = &n->snapshot.catch_up;
 
-    ASSERT(index <= n->default_db->snapshot.stored.index);
+    ASSERT(index <= node_raft_snapshot_index(n));
     c->compact_index = index;
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; log_may_grow(n) && i < n->view.peer_count; i++) {
@@ -130,8 +130,7 @@ void catch_up_tick(struct node *n)
     if (n->phase != NODE_OPEN || node_now_ms(n) - c->checked_ms < CHECK_MS)
         return;
     c->checked_ms = node_now_ms(n);
-    if (c->compact_index > n->view.snapshot_index &&
-        n->default_db->snapshot.install.step == INSTALL_IDLE)
+    if (c->compact_index > n->view.snapshot_index && !node_installs_raft_snapshot(n))
         catch_up_compact(n, c->compact_index);
     raft_view_get(n->replication.raft, &n->view);
     uint32_t pause_ms = pause_next(n, learner_find(n), n->write.pause_ms);

@@ -72,7 +72,7 @@ void log_compact_for_space(struct node *n)
     bool blocked = n->replication.log.full || n->space.others.obstacles ||
                    n->default_db->apply.obstacle.text[0];
     uint64_t keep_bytes = blocked ? 0 : n->space.reserve_bytes / 2;
-    uint64_t index = trailing_start(n, n->default_db->snapshot.stored.index, keep_bytes);
+    uint64_t index = trailing_start(n, node_raft_snapshot_index(n), keep_bytes);
     uint64_t now_ns = env_now_ns(n->env);
     raft_view_get(n->replication.raft, &n->view);
     uint64_t replicated = n->view.role == RAFT_LEADER ? log_writer_replicated_index(n) : index;

@@ -171,7 +171,7 @@ static void stalled_retry(struct database *d)
     snapshot_take_request(d);
     if (r->lacks_space && !r->task.queued)
         snapshot_tasks_submit(d, &r->task, ENV_LANE_READ, space_probe, space_probed);
-    if (d->id != 0) {
+    if (!database_has_raft_snapshot(d)) {
         repair_yield_leadership(d);
     } else if (d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
                (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {

@@ -113,7 +113,7 @@ static void entries_get(struct node *n, struct node_export *x, uint64_t first, u
 
     ASSERT(first <= last);
     /* Until its reset, the log may have entries that a received snapshot has replaced. */
-    if (n->default_db->snapshot.install.step != INSTALL_IDLE) {
+    if (node_installs_raft_snapshot(n)) {
         part_end(x, ERR_NOT_FOUND);
         return;
     }

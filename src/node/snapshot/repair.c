@@ -83,7 +83,7 @@ void repair_yield_leadership(struct database *d)
     struct node *n = d->node;
     const uint64_t now_ns = env_now_ns(d->env);
 
-    ASSERT(d->id != 0);
+    ASSERT(!database_has_raft_snapshot(d));
     if (n->view.role != RAFT_LEADER || n->view.transferring ||
         now_ns < r->yield_ns + r->yield_pause_ms * ENV_MS_NS ||
         (n->snapshot.yield_ns && now_ns < n->snapshot.yield_ns + YIELD_PAUSE_MS * ENV_MS_NS))
@@ -158,13 +158,14 @@ static void tried(struct env_timer *timer)
     ASSERT(d->snapshot.repair.active);
     ASSERT(d->phase == NODE_OPEN);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
-    if (d->id != 0 && d->snapshot.repair.exclusive) /* these requests have no timeout */
+    /* Committed writes have no timeout, and this leader does not step down to end them. */
+    if (!database_has_raft_snapshot(d) && d->snapshot.repair.exclusive)
         request_write_fail_through(d, d->node->route.target, ERR_LEADERSHIP_LOST,
                                    "the database of this node is damaged");
     if (!d->snapshot.repair.exclusive) {
         d->snapshot.repair.tries++;
         snapshot_take_rewrite_all(d);
-    } else if (d->node->view.role == RAFT_LEADER && d->id != 0) {
+    } else if (d->node->view.role == RAFT_LEADER && !database_has_raft_snapshot(d)) {
         leader_try(d);
     } else if (d->node->view.role == RAFT_LEADER) {
         env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
@@ -191,7 +192,7 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
 
     ASSERT(d->phase == NODE_OPEN);
     ASSERT(exclusive || !d->node->config.db.on_disk);
-    ASSERT(!exclusive || d->id != 0 || repair_possible(d->node));
+    ASSERT(!exclusive || !database_has_raft_snapshot(d) || repair_possible(d->node));
     if (r->active && (r->exclusive || !exclusive))
         return;
     r->active = true;
@@ -202,7 +203,7 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
     r->sender_damaged = false;
     r->since_ns = env_wall_ns(d->env);
     (void)err_set(&r->text, ERR_CORRUPT, "%s", text);
-    if (d->id != 0)
+    if (database_is_pooled(d))
         env_error(d->env, "repair", "the database %s is damaged", database_name(d));
     env_error(d->env, "repair", "%s", text);
     env_error(d->env, "repair", "%s",
@@ -240,11 +241,13 @@ void repair_on_damage(struct database *d, const char *text)
 
 bool repair_on_damaged_database(struct database *d, const char *text)
 {
-    /* Only `default` stops the node. Any other refuses its requests, also if nobody can repair it. */
-    if (d->phase != NODE_OPEN || (d->id == 0 && !repair_possible(d->node)))
-        return d->id != 0;
-    repair_begin(d, true, text[0] ? text : "the database is damaged");
-    return d->snapshot.repair.exclusive;
+    /* The node cannot continue without Raft's snapshot. Any other database only refuses its
+     * requests, even if no member can repair it. */
+    if (database_has_raft_snapshot(d) && (d->phase != NODE_OPEN || !repair_possible(d->node)))
+        return false;
+    if (d->phase == NODE_OPEN)
+        repair_begin(d, true, text[0] ? text : "the database is damaged");
+    return true;
 }
 
 void repair_finish(struct database *d)

@@ -60,9 +60,9 @@ static void notify_raft(struct database *d)
     d->snapshot.policy.wanted &= install->index == 0;
     d->node->counters.installs++;
     d->node->counters.snapshot_receive.in_place += install->in_place;
-    if (d->id == 0)
+    if (database_has_raft_snapshot(d))
         log_route_on_installed(d->node, install->index, install->term);
-    if (d->id == 0 && install->index && raft_driver_step(d->node, &in))
+    if (database_has_raft_snapshot(d) && install->index && raft_driver_step(d->node, &in))
         env_halt(d->env, "the snapshot that was received contradicts the log");
     if (d->node->on_applied && install->index > before && install->index > d->apply.former_index)
         d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, NULL, 0,
@@ -76,7 +76,8 @@ static void notify_raft(struct database *d)
     env_log(d->env, "snapshot", "%sinstalled the snapshot of index %llu", d->label,
             (unsigned long long)install->index);
     d->events->repaired(d);
-    if (d->id == 0) /* after a repair, Raft keeps the entries before the snapshot */
+    /* After a repair, Raft keeps the entries before the snapshot. */
+    if (database_has_raft_snapshot(d))
         catch_up_compact(d->node, log_compact_default_index(d->node, install->index));
     install_over(d);
 }
@@ -142,7 +143,7 @@ static void switched(struct snapshot_task *t)
     }
     if (d->phase != NODE_OPEN)
         return;
-    if (d->id != 0 || log_agrees(d)) {
+    if (!database_has_raft_snapshot(d) || log_agrees(d)) {
         notify_raft(d);
         return;
     }
@@ -309,8 +310,8 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
     install->term = m->term;
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */
     if (snapshot_tasks_decode_state(m->state, &install->conf_index, &install->conf, &db_state) ||
-        (d->id == 0 ? install->conf.cluster_id != d->node->cluster_id
-                    : install->conf_index != d->id)) {
+        (database_has_raft_snapshot(d) ? install->conf.cluster_id != d->node->cluster_id
+                                       : install->conf_index != d->id)) {
         env_warn(d->env, "snapshot", "%sthe state beside a received snapshot is malformed",
                  d->label);
         install->index = 0;
@@ -332,7 +333,7 @@ void snapshot_install_empty(struct database *d)
 
     ASSERT(d->snapshot.repair.exclusive); /* so the reads are canceled */
     ASSERT(!install->receive);
-    ASSERT(d->id != 0 || d->node->view.snapshot_index == 0);
+    ASSERT(!database_has_raft_snapshot(d) || d->node->view.snapshot_index == 0);
     step_set(d, INSTALL_WAIT);
     install->in_place = false;
     install->index = install->term = 0;

@@ -157,8 +157,8 @@ void snapshot_take_begin(struct database *d);
 void snapshot_take_resume(struct database *d);
 void snapshot_take_request(struct database *d);
 void snapshot_take_rewrite_all(struct database *d);
-/* Like node_snapshot, but only for `default`. */
-int snapshot_take_manual(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx);
+/* Like node_snapshot, but for one database. */
+int snapshot_take_manual(struct database *d, uint64_t trailing, node_done_fn *done, void *ctx);
 void snapshot_take_cancel(struct database *d);
 /* Returns true if the snapshot in progress waits for something that this node does not control:
  * disk space, or the end of a read in another process. `obstacle` then names it. */
@@ -521,7 +521,7 @@ struct catalog_save {
 
     uint64_t durable_index;  /* the saved index that this process has stored; 0: none yet */
     uint64_t demanded_index; /* it must reach this soon */
-    uint64_t default_index;  /* the same for the snapshot of `default` */
+    uint64_t raft_index;     /* the same for Raft's snapshot */
     uint64_t compact_index;  /* the log is compacted up to here once it may be */
     uint64_t stored_ns;      /* end of the last job */
     bool has_dropped;        /* there may be files to remove */

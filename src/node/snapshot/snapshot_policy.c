@@ -21,7 +21,7 @@ static bool due_by_entries(const struct database *d)
                                                                        : d->snapshot.stored.index;
 
     /* Most of these entries belong to others; catalog_save.c limits the log for them. */
-    return d->id == 0 && d->apply.state.complete_index > since &&
+    return database_has_raft_snapshot(d) && d->apply.state.complete_index > since &&
            d->apply.state.complete_index - since >= d->node->config.snapshot.entries;
 }
 
@@ -121,50 +121,50 @@ void snapshot_policy_check(struct database *d)
         env_timer_arm(timer, (interval_ms + env_random_u64(d->env) % interval_ms) * ENV_MS_NS);
 }
 
-static bool due_by_space(const struct node *n)
+static bool due_by_space(const struct database *d)
 {
-    const struct disk_reserve *s = &n->space;
-    const struct db_state *db = &n->default_db->apply.state;
+    const struct disk_reserve *s = &d->node->space;
+    const struct db_state *db = &d->apply.state;
 
-    return db->complete_index > n->default_db->snapshot.stored.index &&
-           (n->replication.log.full || n->default_db->apply.obstacle.text[0] ||
+    return db->complete_index > d->snapshot.stored.index &&
+           (d->node->replication.log.full || d->apply.obstacle.text[0] ||
             db->bytes_since_snapshot >
                 (s->low || s->reclaim == RECLAIM_RUNNING ? 0 : s->reserve_bytes / 4));
 }
 
 /* Returns true if writes would wait too long for a snapshot, or in vain. */
-static bool is_hindered(const struct node *n, uint64_t now_ns)
+static bool is_hindered(const struct database *d, uint64_t now_ns)
 {
-    const struct snapshot_take *take = &n->default_db->snapshot.take;
+    const struct snapshot_take *take = &d->snapshot.take;
 
-    if (has_just_failed(n->default_db)) /* the next attempt may be running already */
+    if (has_just_failed(d)) /* the next attempt may be running already */
         return true;
     if (take->step == SNAPSHOT_IDLE)
-        return take->result == SNAPSHOT_FAILED && n->default_db->snapshot.policy.running_ns &&
-               now_ns - n->default_db->snapshot.policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
-    return snapshot_take_stalled(n->default_db) ||
-           (take->step == SNAPSHOT_WAIT_READERS && take->blocked_ns &&
-            now_ns - take->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
+        return take->result == SNAPSHOT_FAILED && d->snapshot.policy.running_ns &&
+               now_ns - d->snapshot.policy.running_ns < RECLAIM_RETRY_MS * ENV_MS_NS;
+    return snapshot_take_stalled(d) || (take->step == SNAPSHOT_WAIT_READERS && take->blocked_ns &&
+                                        now_ns - take->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
 }
 
 void snapshot_policy_reclaim(struct node *n)
 {
+    struct database *d = n->default_db; /* catalog_save_reclaim saves the pooled databases */
     struct disk_reserve *s = &n->space;
     const struct log_writer *log = &n->replication.log;
-    bool running = n->default_db->snapshot.take.step != SNAPSHOT_IDLE;
+    bool running = d->snapshot.take.step != SNAPSHOT_IDLE;
 
     if (s->reclaim != RECLAIM_RUNNING && (s->reclaim != RECLAIM_IDLE || !disk_reserve_is_near(n)))
         return;
     uint64_t now_ns = env_now_ns(n->env);
-    bool hindered = is_hindered(n, now_ns);
-    bool shortens = n->default_db->snapshot.wal_truncate.active ||
-                    (log->compact_pending && !log->full) || (log->busy && log->run_compact);
+    bool hindered = is_hindered(d, now_ns);
+    bool shortens = d->snapshot.wal_truncate.active || (log->compact_pending && !log->full) ||
+                    (log->busy && log->run_compact);
     if (running)
-        n->default_db->snapshot.policy.running_ns = now_ns;
-    if (!hindered && due_by_space(n) && (running || may_begin(n->default_db))) {
+        d->snapshot.policy.running_ns = now_ns;
+    if (!hindered && due_by_space(d) && (running || may_begin(d))) {
         s->reclaim = RECLAIM_RUNNING;
-        n->default_db->snapshot.policy.running_ns = now_ns;
-        snapshot_take_request(n->default_db);
+        d->snapshot.policy.running_ns = now_ns;
+        snapshot_take_request(d);
     } else if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) &&
                (hindered || !(running || shortens))) {
         s->reclaim = RECLAIM_ENDED;
@@ -178,7 +178,7 @@ bool snapshot_policy_final(struct database *d, void (*done)(void *ctx, int rc, c
     ASSERT(!d->snapshot.take.final);
     d->snapshot.take.final = true;
     return d->apply.state.bytes_since_snapshot > 0 && d->snapshot.replace.step == REPLACE_IDLE &&
-           snapshot_take_manual(d->node, d->node->config.snapshot.trailing, done, ctx) == 0;
+           snapshot_take_manual(d, d->node->config.snapshot.trailing, done, ctx) == 0;
 }
 
 void snapshot_policy_stop(struct database *d)

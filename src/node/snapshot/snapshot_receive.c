@@ -301,8 +301,9 @@ static void fill_done(struct snapshot_task *t)
         io_throttle_submit(&receiver->throttle, is_urgent(t->database), fill_run, fill_done);
         return;
     }
-    if (t->database->id != 0 || !catalog_fetch_begin(t->database->node, receiver->from,
-                                                     snapshot_sink_metadata(receiver->receive)))
+    if (!database_has_raft_snapshot(t->database) ||
+        !catalog_fetch_begin(t->database->node, receiver->from,
+                             snapshot_sink_metadata(receiver->receive)))
         snapshot_receive_complete(t->database);
 }
 

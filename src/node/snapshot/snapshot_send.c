@@ -190,7 +190,7 @@ static void made(struct snapshot_task *t)
         sender->has_paused = true;
         env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
-        if (d->id == 0)
+        if (database_has_raft_snapshot(d))
             d->node->snapshot.catch_up.sent_index = d->snapshot.stored.index;
         d->node->snapshot.catch_up.learner.outrun |=
             sender->repeats && sender->to == d->node->snapshot.catch_up.learner.id;

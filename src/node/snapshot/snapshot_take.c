@@ -110,7 +110,7 @@ static void step_start_throttled(struct snapshot_take *take, enum snapshot_step 
 /* The WALs of many databases must not fill what is left of the disk. */
 static bool wal_is_long(const struct database *d)
 {
-    const bool is_short_of_space = d->id != 0 && disk_reserve_is_near(d->node);
+    const bool is_short_of_space = database_is_pooled(d) && disk_reserve_is_near(d->node);
 
     return d->live && d->apply.state.wal_used_bytes >
                           (is_short_of_space ? 0 : d->node->config.db.wal_limit_bytes);
@@ -409,7 +409,7 @@ static void finished(struct snapshot_take *take)
     d->snapshot.policy.wanted = false;
     d->node->counters.snapshots++;
     d->node->counters.snapshots_asked += take->manual.started;
-    if (d->id == 0)
+    if (database_has_raft_snapshot(d))
         compact(take);
     d->events->databases_changed(d->node);
     if (take->rewrite_all)
@@ -455,19 +455,18 @@ static void step_done(struct snapshot_task *t)
 
 /* ---- requests for a snapshot ----------------------------------------------------------------- */
 
-int snapshot_take_manual(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
+int snapshot_take_manual(struct database *d, uint64_t trailing, node_done_fn *done, void *ctx)
 {
-    struct snapshot_take *take = &n->default_db->snapshot.take;
+    struct snapshot_take *take = &d->snapshot.take;
 
-    if (n->phase != NODE_OPEN || !database_access_allows(n->default_db, USE_SNAPSHOT_QUEUE))
+    if (d->node->phase != NODE_OPEN || !database_access_allows(d, USE_SNAPSHOT_QUEUE))
         return ERR_NOT_READY;
     if (take->manual.done)
         return ERR_BUSY;
-    if (n->default_db->apply.state.complete_index == n->default_db->snapshot.stored.index &&
-        snapshot_take_possible(n->default_db))
+    if (d->apply.state.complete_index == d->snapshot.stored.index && snapshot_take_possible(d))
         return ERR_EXISTS;
     take->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
-    snapshot_take_resume(n->default_db);
+    snapshot_take_resume(d);
     return 0;
 }
 

@@ -365,8 +365,8 @@ static int open_from(struct database *d, struct err_text *why)
     config.live = d->live;
     config.label = d->label;
     config.id = d->id;
-    config.stops_waiting = d->id != 0 ? &d->snapshot.stored.stopping : NULL;
-    config.lazy = d->id != 0;
+    config.stops_waiting = database_is_pooled(d) ? &d->snapshot.stored.stopping : NULL;
+    config.lazy = database_is_pooled(d);
     config.clean = d->clean;
     config.share_bytes = d->share_bytes;
     config.capture = d->capture.cdc ? &d->capture.sink : NULL;

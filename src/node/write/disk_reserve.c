@@ -94,7 +94,7 @@ void disk_reserve_count(struct database *d)
 {
     struct disk_use *sum = &d->node->space.others, *counted = &d->write.counted;
     const struct disk_use now =
-        d->id != 0 && d->phase == NODE_OPEN ? use_of(d) : (struct disk_use){0};
+        database_is_pooled(d) && d->phase == NODE_OPEN ? use_of(d) : (struct disk_use){0};
 
     sum->changed += now.changed - counted->changed;
     sum->pending += now.pending - counted->pending;
@@ -127,7 +127,7 @@ static bool memory_is_low(const struct database *d)
     const struct db_config *c = &d->node->config.db;
     const uint64_t own = d->apply.state.page_count * WIRE_PAGE_BYTES;
     const uint64_t unused = d->apply.state.freelist_count * WIRE_PAGE_BYTES;
-    const uint64_t for_others = d->id != 0 ? (own - unused) / 3 : 0;
+    const uint64_t for_others = database_is_pooled(d) ? (own - unused) / 3 : 0;
 
     ASSERT(unused <= own);
     if (c->on_disk || c->memory_bytes == 0 || (c->budget && mem_budget_is_small(c->budget, own)))
@@ -366,7 +366,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (is_old(n, s->write_ns)) {
         s->write_ns = env_now_ns(n->env);
         s->for_write = !has_own_room(n, req);
-        if (memory_is_low(req->database) && req->database->id != 0) /* see check_done */
+        if (memory_is_low(req->database) && database_is_pooled(req->database)) /* see check_done */
             req->database->write.writer.needs_entry = true;
         if (!s->in_lane)
             check_start(n);
