@@ -48,7 +48,6 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         peer_rpc_on_conf_committed(n);
     member_reap_check_own_removal(n);
     cluster_conflict_stepped(n);
-    node_capture_update(n->default_db);
     if (was_leader != (n->view.role == RAFT_LEADER))
         EACH_DATABASE (n, d)
             node_capture_update(d);

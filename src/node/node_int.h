@@ -207,6 +207,7 @@ struct node {
     struct log_route route;
     struct dispatch_module dispatch;
     struct snapshot_module snapshot;
+    struct cdc_common capture;
 
     struct env_lock *lock; /* of the data directory */
     struct node_start start;

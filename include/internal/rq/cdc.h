@@ -52,13 +52,35 @@ struct cdc_message {
     enum cdc_message_kind kind;
     uint64_t watermark, until;
 };
+
+struct cdc_counters {
+    uint64_t sent, failed; /* groups */
+    uint64_t sent_bytes, retries;
+    uint64_t dropped; /* envelopes that reached attempts_max */
+    uint64_t gaps;    /* ranges of entries whose groups no voter had */
+    uint64_t file_bytes;
+};
+
+/* What all databases of a node share. Together they post one envelope at a time. The node owns it,
+ * and reads only `config`. */
+struct cdc_common {
+    const struct cdc_config *config; /* NULL: changes are not captured */
+    bool posting;                    /* a database is posting an envelope */
+    struct list queued;              /* the senders that wait for the end of that */
+    size_t held_bytes;               /* of lines that wait for their delivery */
+    _Atomic uint64_t appended_bytes; /* see cdc_space_take_appended; jobs add to it */
+    struct cdc_counters counters;    /* without file_bytes */
+};
+/* config: borrowed until the last cdc_destroy. */
+void cdc_common_init(struct cdc_common *common, const struct cdc_config *config);
+
 struct cdc_owner {
     const char *dir, *name; /* of the database, and of the node; borrowed until cdc_destroy */
-    /* The object of `default`, which outlives this one and counts for it; NULL: this is that one.
-     * Together they post one envelope at a time. */
-    struct cdc *first;
-    /* Only with `first`. The owner then stores the watermark, and passes it here. */
-    uint64_t database_id, watermark;
+    uint64_t database_id;   /* 0: envelopes name no database, like those of rqlite */
+    /* It is one of many databases that are opened and closed. It then keeps little memory, and the
+     * owner stores its watermark, and passes it here. */
+    bool is_pooled;
+    uint64_t watermark;
     const char *(*database_name)(void *ctx);
     void (*submit)(void *ctx, struct env_job *job); /* to the lane APPLY of the database */
     /* Fills the ids of the other voters and returns their number. */
@@ -69,9 +91,8 @@ struct cdc_owner {
     void *ctx;
 };
 
-/* config: borrowed until cdc_destroy. owner: copied. */
-struct cdc *cdc_create(struct env *e, const struct cdc_config *config,
-                       const struct cdc_owner *owner);
+/* common: borrowed until cdc_destroy. owner: copied. */
+struct cdc *cdc_create(struct env *e, struct cdc_common *common, const struct cdc_owner *owner);
 /* Opens the files, and removes those of another store id. APPLY. Returns 0, or ERR_* and why. */
 int cdc_open(struct cdc *c, uint64_t store_id, struct err_text *why) MUST_USE;
 /* APPLY. As `append` and `sync` of struct db_capture_sink. */
@@ -121,13 +142,7 @@ bool cdc_line_filter(struct slice line,
 
 /* ---- diagnostics ----------------------------------------------------------------------------- */
 
-struct cdc_counters {
-    uint64_t sent, failed; /* groups */
-    uint64_t sent_bytes, retries;
-    uint64_t dropped; /* envelopes that reached attempts_max */
-    uint64_t gaps;    /* ranges of entries whose groups no voter had */
-    uint64_t file_bytes;
-};
+/* The deliveries of all databases, and the file_bytes of this one. */
 void cdc_counters_get(const struct cdc *c, struct cdc_counters *out);
 void cdc_status(const struct cdc *c, struct buf *out); /* appends the object `cdc` of /status */
 

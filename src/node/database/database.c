@@ -202,10 +202,10 @@ void database_stop(struct database *d)
     wal_truncate_stop(d);
     snapshot_take_cancel(d);
     snapshot_receive_stop(d);
-    if (d->capture.cdc)
+    if (d->capture.cdc) {
         cdc_stop(d->capture.cdc);
-    if (d->capture.cdc && database_is_pooled(d))
         cdc_readers_take(d->capture.cdc, &d->node->databases.capture.readers);
+    }
     snapshot_send_stop(d);
     node_export_stop(d);
     repair_stop(d);

@@ -10,7 +10,6 @@
 /* node_capture.c */
 struct node_capture {
     struct cdc *cdc; /* NULL: changes are not captured */
-    const struct cdc_config *config;
     struct db_capture_sink sink;
 };
 
@@ -129,7 +128,7 @@ int database_recovery_check(struct node *n, struct peers_recovery *r);
 void node_counters_add(const struct database *d, struct node_counters *out);
 void node_capture_update(struct database *d);
 void node_capture_on_message(struct node *n, raft_id from, struct slice body);
-/* Steps of database.c, for a database other than `default`. */
+/* Steps of database.c. They do nothing unless the node captures changes. */
 void node_capture_create(struct database *d);
 void node_capture_start(struct database *d);
 void node_capture_note(struct database *d);   /* copies its progress to the catalog */

@@ -8,20 +8,22 @@ _Static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
 
 static bool sink_wanted(void *ctx, const char *table)
 {
-    const struct node_capture *c = ctx;
-    return !c->config->wanted || c->config->wanted(c->config->ctx, table);
+    const struct database *d = ctx;
+    const struct cdc_config *config = d->node->capture.config;
+
+    return !config->wanted || config->wanted(config->ctx, table);
 }
 
 static void sink_append(void *ctx, uint64_t after, uint64_t through, struct slice lines)
 {
-    const struct node_capture *c = ctx;
-    cdc_append(c->cdc, after, through, lines);
+    const struct database *d = ctx;
+    cdc_append(d->capture.cdc, after, through, lines);
 }
 
 static int sink_sync(void *ctx, uint64_t through)
 {
-    const struct node_capture *c = ctx;
-    return cdc_sync(c->cdc, through);
+    const struct database *d = ctx;
+    return cdc_sync(d->capture.cdc, through);
 }
 
 static uint32_t voters(void *ctx, uint64_t ids[CDC_VOTERS_MAX])
@@ -87,7 +89,7 @@ static void record_on_message(struct node *n, struct catalog_record *record, raf
 
 void node_capture_on_message(struct node *n, raft_id from, struct slice body)
 {
-    const struct node_capture *first = &n->default_db->capture;
+    const struct cdc_config *config = n->capture.config;
 
     if (body.len < AT_DATABASE || body.data[0] < CDC_MESSAGE_WATERMARK ||
         body.data[0] > CDC_MESSAGE_MISSING)
@@ -97,9 +99,9 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
     struct cdc_message m = {.kind = (enum cdc_message_kind)body.data[0],
                             .watermark = get_u64(body.data + AT_WATERMARK),
                             .until = get_u64(body.data + AT_UNTIL)};
-    if (first->cdc && first->config->post) {
+    if (config && config->post) {
         if (id == 0)
-            cdc_receive(first->cdc, from, &m);
+            cdc_receive(n->default_db->capture.cdc, from, &m);
         else if (record)
             record_on_message(n, record, from, &m);
     } else if (m.kind == CDC_MESSAGE_DELIVER) {
@@ -110,7 +112,7 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
 
 void node_capture_update(struct database *d)
 {
-    if (d->capture.cdc && (d->id == 0 || d->phase == NODE_OPEN))
+    if (d->capture.cdc && d->phase == NODE_OPEN)
         cdc_update(d->capture.cdc, d->apply.captured_index, d->node->view.role == RAFT_LEADER);
 }
 
@@ -142,50 +144,47 @@ static const char *name_get(void *database)
     return database_name(database);
 }
 
-static void capture_create(struct database *d, const struct cdc_config *config)
+void node_capture_create(struct database *d)
 {
-    struct node_capture *c = &d->capture;
+    struct cdc_common *common = &d->node->capture;
+    const struct catalog_record *record = d->slot->record;
+
+    ASSERT(!d->capture.cdc);
+    if (!common->config)
+        return;
     const struct cdc_owner owner = {.dir = d->dir,
                                     .name = d->node->name,
-                                    .first = d->node->default_db->capture.cdc,
                                     .database_id = d->id,
+                                    .is_pooled = database_is_pooled(d),
                                     .watermark =
-                                        d->id ? d->slot->record->database.local.delivered_index : 0,
+                                        record ? record->database.local.delivered_index : 0,
                                     .database_name = name_get,
                                     .submit = job_submit,
                                     .voters = voters,
                                     .send = owner_send,
                                     .job_ended = job_ended,
                                     .ctx = d};
-
-    ASSERT(!c->cdc);
-    c->cdc = cdc_create(d->env, config, &owner);
-    c->config = config;
-    c->sink = (struct db_capture_sink){.row_ids_only = config->row_ids_only,
-                                       .wanted = sink_wanted,
-                                       .append = sink_append,
-                                       .sync = sink_sync,
-                                       .ctx = c};
+    d->capture.cdc = cdc_create(d->env, common, &owner);
+    d->capture.sink = (struct db_capture_sink){.row_ids_only = common->config->row_ids_only,
+                                               .wanted = sink_wanted,
+                                               .append = sink_append,
+                                               .sync = sink_sync,
+                                               .ctx = d};
 }
 
 struct cdc *node_capture_enable(struct node *n, const struct cdc_config *config)
 {
     ASSERT(n->phase == NODE_OPENING);
-    capture_create(n->default_db, config);
+    cdc_common_init(&n->capture, config);
+    node_capture_create(n->default_db);
     return n->default_db->capture.cdc;
-}
-
-void node_capture_create(struct database *d)
-{
-    if (d->id != 0 && d->node->default_db->capture.cdc)
-        capture_create(d, d->node->default_db->capture.config);
 }
 
 void node_capture_start(struct database *d)
 {
     struct list *readers = &d->node->databases.capture.readers;
 
-    if (d->id == 0 || !d->capture.cdc)
+    if (!d->capture.cdc)
         return;
     node_capture_update(d);
     if (d->slot->delivery.from && d->slot->record)

@@ -26,7 +26,7 @@ void node_capture_read(struct node *n, struct cdc_reader *r)
 
     if (record && n->phase == NODE_OPEN && r->after < record->database.last_index)
         (void)database_slot_want(n, record);
-    struct database *d = r->database_id ? database_find_open(n, r->database_id) : n->default_db;
+    struct database *d = database_find_open(n, r->database_id);
     if (d)
         cdc_read(d->capture.cdc, r);
     else
@@ -63,7 +63,7 @@ static uint64_t lowered(uint64_t bytes, uint64_t total, uint32_t count)
  * queue_bytes, and also the others above all of it. */
 static void share_update(struct node *n)
 {
-    const struct cdc_config *config = n->default_db->capture.config;
+    const struct cdc_config *config = n->capture.config;
     const struct disk_reserve *space = &n->space;
     struct capture_pool *p = &n->databases.capture;
     const struct capture_sum *sum = &p->sum;
@@ -108,8 +108,7 @@ static void sum_continue(struct node *n)
 static bool needs_visit(const struct node *n, const struct wire_database *d)
 {
     const struct cdc_share *share = &n->databases.capture.share;
-    const bool undelivered =
-        n->default_db->capture.config->post && d->local.delivered_index < d->last_index;
+    const bool undelivered = n->capture.config->post && d->local.delivered_index < d->last_index;
     const uint64_t bytes_max = undelivered ? share->queue_bytes : share->retention_bytes;
 
     /* Above queue_bytes, deleting must not wait for an endpoint that fails. */
@@ -155,8 +154,8 @@ static bool delivers_for_leader(const struct database *d)
 {
     const struct delivery_request *r = &d->slot->delivery;
 
-    return r->from &&
-           (env_now_ns(d->env) - r->received_ns) / 2 < d->capture.config->watermark_interval_ns;
+    return r->from && (env_now_ns(d->env) - r->received_ns) / 2 <
+                          d->node->capture.config->watermark_interval_ns;
 }
 
 /* A size limit deletes no undelivered changes: a failure of the endpoint is not caused by the tenant. */
@@ -172,7 +171,7 @@ static struct cdc_share share_of(const struct database *d)
 
 void node_capture_pool_check(struct node *n)
 {
-    if (!n->default_db->capture.cdc)
+    if (!n->capture.config)
         return;
     EACH_DATABASE (n, d) {
         if (!database_is_pooled(d) || d->phase != NODE_OPEN)

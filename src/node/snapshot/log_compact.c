@@ -63,7 +63,7 @@ void log_compact(struct node *n, uint64_t index)
 void log_compact_for_space(struct node *n)
 {
     enum { PROGRESS_MS = 10000 };
-    struct snapshot_policy *p = &n->default_db->snapshot.policy;
+    struct catch_up *c = &n->snapshot.catch_up;
 
     if (n->phase != NODE_OPEN || !disk_reserve_is_near(n) ||
         !database_access_allows(n->default_db, USE_SNAPSHOT))
@@ -76,9 +76,9 @@ void log_compact_for_space(struct node *n)
     uint64_t now_ns = env_now_ns(n->env);
     raft_view_get(n->replication.raft, &n->view);
     uint64_t replicated = n->view.role == RAFT_LEADER ? log_writer_replicated_index(n) : index;
-    if (replicated != p->replicated_index || replicated >= index)
-        p->replicated_ns = now_ns;
-    p->replicated_index = replicated;
-    bool keeps = replicated < index && now_ns - p->replicated_ns < PROGRESS_MS * ENV_MS_NS;
+    if (replicated != c->replicated_index || replicated >= index)
+        c->replicated_ns = now_ns;
+    c->replicated_index = replicated;
+    bool keeps = replicated < index && now_ns - c->replicated_ns < PROGRESS_MS * ENV_MS_NS;
     log_compact(n, keeps ? replicated : index);
 }

@@ -188,7 +188,6 @@ struct snapshot_policy {
     uint64_t log_bytes_max; /* ends the postponement; 0: no snapshot is postponed */
     uint64_t demand_ns;     /* see catalog_save_snapshot */
     uint64_t running_ns;    /* a snapshot was last seen running near the disk's reserve */
-    uint64_t replicated_index, replicated_ns; /* what all members have, and since when */
 };
 
 void snapshot_policy_init(struct database *d);
@@ -206,6 +205,8 @@ struct catch_up {
     uint64_t compact_index; /* the log is compacted up to here when no member needs it */
     uint64_t sent_index;    /* of the stored snapshot when the last chunk of a transfer was made */
     uint64_t checked_ms;
+    /* Near the disk's reserve: the last entry that all members have, and since when. */
+    uint64_t replicated_index, replicated_ns;
     struct catch_up_learner {
         raft_id id;                                /* 0: none */
         uint64_t match, commit_index, progress_ms; /* at its last progress */

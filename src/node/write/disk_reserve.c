@@ -258,9 +258,9 @@ static bool captured_rows_count(struct node *n)
 {
     struct disk_reserve *s = &n->space;
 
-    if (!n->default_db->capture.cdc)
+    if (!n->capture.config)
         return false;
-    uint64_t bytes = 2 * cdc_space_take_appended(n->default_db->capture.cdc);
+    uint64_t bytes = 2 * cdc_space_take_appended(&n->capture);
     s->free_bytes -= bytes < s->free_bytes ? bytes : s->free_bytes;
     bool near = disk_reserve_is_near(n);
     cdc_space_set_reserve(n->default_db->capture.cdc, near ? s->reserve_bytes : 0);
@@ -384,7 +384,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (!tenants_are_refused(n))
         s->transfer_due_ns = 0;
     s->refused_ns = env_now_ns(n->env);
-    if (!memory && n->default_db->capture.cdc && n->default_db->capture.config->post)
+    if (!memory && n->capture.config && n->capture.config->post)
         return "no space left for writes: the free disk space of the leader is below the reserve; "
                "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "
                "cdc/ up to max_queue_bytes";

@@ -9,10 +9,9 @@ static void tick_fired(struct env_timer *t)
 
     ASSERT(c->phase == CDC_RUNNING);
     ASSERT(c->applied >= c->tick_applied);
-    c->feed.prune_due |=
-        c->applied != c->tick_applied || c->watermark != c->tick_watermark ||
-        atomic_load(&c->store.reserve_bytes) > 0 ||
-        (c->share.retention_bytes && c->counters.file_bytes > c->share.retention_bytes);
+    c->feed.prune_due |= c->applied != c->tick_applied || c->watermark != c->tick_watermark ||
+                         atomic_load(&c->store.reserve_bytes) > 0 ||
+                         (c->share.retention_bytes && c->file_bytes > c->share.retention_bytes);
     c->tick_applied = c->applied;
     c->tick_watermark = c->watermark;
     cdc_feed_schedule(c);
@@ -20,18 +19,24 @@ static void tick_fired(struct env_timer *t)
     env_timer_arm(t, c->config->watermark_interval_ns);
 }
 
-struct cdc *cdc_create(struct env *e, const struct cdc_config *config,
-                       const struct cdc_owner *owner)
+void cdc_common_init(struct cdc_common *common, const struct cdc_config *config)
+{
+    ASSERT(config->batch_size > 0);
+    ASSERT(config->watermark_interval_ns > 0);
+    *common = (struct cdc_common){.config = config};
+    list_init(&common->queued);
+}
+
+struct cdc *cdc_create(struct env *e, struct cdc_common *common, const struct cdc_owner *owner)
 {
     struct cdc *c = mem_must_zalloc(sizeof(*c));
 
-    ASSERT(config->batch_size > 0);
-    ASSERT(config->watermark_interval_ns > 0);
+    ASSERT(common->config);
     c->env = c->store.env = e;
-    c->config = c->store.config = config;
+    c->config = c->store.config = common->config;
+    c->common = common;
     c->owner = *owner;
-    c->first = owner->first ? owner->first : c;
-    c->store.further = owner->first != NULL;
+    c->store.is_pooled = owner->is_pooled;
     (void)snprintf(c->store.dir, sizeof(c->store.dir), "%s/cdc", owner->dir);
     env_timer_init(&c->tick, e, tick_fired, c);
     cdc_feed_init(c);
@@ -52,7 +57,7 @@ void cdc_append(struct cdc *c, uint64_t after, uint64_t through, struct slice li
     if (lines.len > 0 && atomic_load(&c->store.reserve_bytes) > 0)
         cdc_store_prune(&c->store, c->store.watermark);
     (void)cdc_store_append(&c->store, after, through, lines);
-    atomic_fetch_add(&c->first->store.appended_bytes, lines.len);
+    atomic_fetch_add(&c->common->appended_bytes, lines.len);
 }
 
 int cdc_sync(struct cdc *c, uint64_t through)
@@ -73,7 +78,7 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
         c->has_run = true;
         if (c->watermark < c->owner.watermark)
             c->watermark = c->owner.watermark;
-        c->counters.file_bytes = c->feed.run_bytes;
+        c->file_bytes = c->feed.run_bytes;
         env_timer_arm(&c->tick, c->config->watermark_interval_ns);
     }
     if (applied_index > c->applied) {
@@ -85,7 +90,7 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
     c->leader = leader;
     if (!c->config->post)
         return;
-    if (c == c->first)
+    if (!c->owner.is_pooled) /* one line for the node */
         env_log(c->env, CDC_LOG, "leadership changed, this node (ID:%s) %s CDC transmission",
                 c->owner.name, leader ? "now leader, starting" : "no longer leader, pausing");
     cdc_sender_restart(c);
@@ -95,7 +100,7 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
 bool cdc_progress(const struct cdc *c, uint64_t *watermark, uint64_t *file_bytes)
 {
     *watermark = c->watermark;
-    *file_bytes = c->counters.file_bytes;
+    *file_bytes = c->file_bytes;
     return c->has_run;
 }
 
@@ -131,8 +136,8 @@ void cdc_close(struct cdc *c)
     ASSERT(cdc_idle(c));
     if (c->store.file)
         cdc_store_prune(&c->store, c->watermark);
-    if (c != c->first)
-        c->counters.file_bytes = cdc_store_bytes(&c->store);
+    if (c->owner.is_pooled) /* for cdc_progress */
+        c->file_bytes = cdc_store_bytes(&c->store);
     cdc_store_close(&c->store);
 }
 
@@ -153,9 +158,9 @@ void cdc_space_set_reserve(struct cdc *c, uint64_t reserve_bytes)
     atomic_store(&c->store.reserve_bytes, reserve_bytes);
 }
 
-uint64_t cdc_space_take_appended(struct cdc *c)
+uint64_t cdc_space_take_appended(struct cdc_common *common)
 {
-    return atomic_exchange(&c->store.appended_bytes, 0);
+    return atomic_exchange(&common->appended_bytes, 0);
 }
 
 uint64_t cdc_applied_index(const struct cdc *c)
@@ -165,7 +170,8 @@ uint64_t cdc_applied_index(const struct cdc *c)
 
 void cdc_counters_get(const struct cdc *c, struct cdc_counters *out)
 {
-    *out = c->counters;
+    *out = c->common->counters;
+    out->file_bytes = c->file_bytes;
 }
 
 void cdc_status(const struct cdc *c, struct buf *out)

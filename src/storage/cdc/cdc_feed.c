@@ -82,7 +82,7 @@ static void job_done(struct env_job *job)
     struct cdc_feed *f = &c->feed;
 
     ASSERT(f->busy);
-    c->counters.file_bytes = f->run_bytes;
+    c->file_bytes = f->run_bytes;
     f->last_group = f->run_last_group;
     if (c->phase == CDC_RUNNING && f->reads && f->rc == 0)
         distribute(f);

@@ -40,18 +40,18 @@ struct cdc_store {
     uint64_t last, written, synced; /* indexes */
     uint64_t last_group;            /* no group has a higher index */
     uint64_t watermark;             /* in its file */
-    bool further;                   /* of a database other than `default` */
+    bool is_pooled;                 /* see struct cdc_owner */
     struct cdc_share share;
     bool failing;         /* a failed write was logged */
     struct cdc_position { /* where recent reads ended */
         uint64_t segment, through, offset;
     } positions[CDC_POSITIONS];
     uint32_t position_next;
-    _Atomic uint64_t reserve_bytes, appended_bytes; /* shared with the LOOP: rq/cdc/space.h */
+    _Atomic uint64_t reserve_bytes; /* shared with the LOOP: rq/cdc/space.h */
 };
 static inline size_t cdc_keep_bytes(const struct cdc_store *s)
 {
-    return s->further ? 0 : CDC_KEEP_BYTES; /* a thousand databases may be open */
+    return s->is_pooled ? 0 : CDC_KEEP_BYTES; /* a thousand databases may be open */
 }
 int cdc_store_open(struct cdc_store *s, uint64_t id);
 void cdc_store_close(struct cdc_store *s);
@@ -96,8 +96,8 @@ enum cdc_sender_state {
 struct cdc_sender {
     enum cdc_sender_state state;
     struct cdc_reader reader;
-    struct list link;  /* QUEUED: in all.queued */
-    size_t held_bytes; /* its part of all.held_bytes */
+    struct list link;  /* QUEUED: in cdc_common.queued */
+    size_t held_bytes; /* its part of cdc_common.held_bytes */
     struct env_timer timer;
     struct buf lines;               /* all groups after the watermark … */
     uint64_t through;               /* … up to this index */
@@ -128,17 +128,12 @@ struct cdc {
     struct cdc_owner owner;
     enum { CDC_OPENING, CDC_RUNNING, CDC_STOPPED } phase;
     bool leader, has_run;
-    struct cdc *first; /* that of `default`; may be this one */
-    struct {
-        bool posting;
-        struct list queued;
-        size_t held_bytes; /* of lines that wait for their delivery */
-    } all;                 /* only in `first`: the senders of all databases */
+    struct cdc_common *common;
     struct cdc_share share;
     uint64_t applied, watermark;
     uint64_t tick_applied, tick_watermark; /* at the last tick */
     struct env_timer tick;
-    struct cdc_counters counters;
+    uint64_t file_bytes; /* of the store, after the last job */
     struct cdc_store store;
     struct cdc_feed feed;
     struct cdc_sender sender;

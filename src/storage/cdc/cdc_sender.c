@@ -12,7 +12,7 @@
 #include <rq/json/fields.h>
 #include <rq/util/text.h>
 
-/* Beyond this sum, a database other than `default` reads a large chunk again later. */
+/* Beyond this sum, a pooled database reads a large chunk again later. */
 enum { HELD_BYTES = 16 * 1024 * 1024, SMALL_BYTES = 16 * 1024 };
 
 static void send_to(struct cdc *c, uint64_t to, enum cdc_message_kind kind, uint64_t until)
@@ -56,7 +56,7 @@ static void envelope_build(struct cdc *c)
     if (c->config->service_id)
         json_put_text(&w, "service_id", c->config->service_id);
     json_put_text(&w, "node_id", c->owner.name);
-    if (c != c->first) {
+    if (c->owner.database_id != 0) {
         json_put_text(&w, "database", c->owner.database_name(c->owner.ctx));
         json_put_u64(&w, "database_id", c->owner.database_id);
     }
@@ -85,12 +85,12 @@ static void post_start(struct cdc *c)
 {
     ASSERT(c->sender.body_groups > 0);
     ASSERT(!c->sender.body.failed);
-    if (c->first->all.posting) {
+    if (c->common->posting) {
         c->sender.state = CDC_SENDER_QUEUED;
-        list_push_back(&c->first->all.queued, &c->sender.link);
+        list_push_back(&c->common->queued, &c->sender.link);
         return;
     }
-    c->first->all.posting = true;
+    c->common->posting = true;
     c->sender.state = CDC_SENDER_POSTING;
     env_job_submit(c->env, ENV_LANE_READ, &c->sender.job);
 }
@@ -100,7 +100,7 @@ static void read_start(struct cdc *c)
     struct cdc_sender *s = &c->sender;
 
     ASSERT(!env_timer_armed(&s->timer));
-    c->first->all.held_bytes -= s->held_bytes;
+    c->common->held_bytes -= s->held_bytes;
     s->held_bytes = 0;
     buf_reset(&s->lines, cdc_keep_bytes(&c->store));
     buf_reset(&s->body, cdc_keep_bytes(&c->store));
@@ -145,8 +145,8 @@ static void post_done(struct env_job *job)
     bool failed = s->rc != 0 && may_send(c); /* otherwise the next leader repeats it */
 
     ASSERT(s->state == CDC_SENDER_POSTING);
-    c->first->all.posting = false;
-    struct list *next = list_pop_front(&c->first->all.queued);
+    c->common->posting = false;
+    struct list *next = list_pop_front(&c->common->queued);
     if (next)
         post_start(LIST_ENTRY(next, struct cdc, sender.link));
     if (failed && ++s->attempts != c->config->attempts_max) {
@@ -157,7 +157,7 @@ static void post_done(struct env_job *job)
                 (unsigned long long)s->attempts, (unsigned long long)c->watermark, s->why.text);
         if (c->config->exponential)
             s->backoff_ns = s->backoff_ns > max_ns / 2 ? max_ns : 2 * s->backoff_ns;
-        c->first->counters.retries++;
+        c->common->counters.retries++;
         s->state = CDC_SENDER_BACKOFF;
         env_timer_arm(&s->timer, s->backoff_ns);
         return;
@@ -166,11 +166,11 @@ static void post_done(struct env_job *job)
         env_warn(c->env, CDC_LOG,
                  "failed to send request to endpoint after %llu retries, last error: %s",
                  (unsigned long long)s->attempts, s->why.text);
-        c->first->counters.dropped++;
-        c->first->counters.failed += s->body_groups;
+        c->common->counters.dropped++;
+        c->common->counters.failed += s->body_groups;
     } else if (s->rc == 0) {
-        c->first->counters.sent += s->body_groups;
-        c->first->counters.sent_bytes += buf_len(&s->body);
+        c->common->counters.sent += s->body_groups;
+        c->common->counters.sent_bytes += buf_len(&s->body);
     }
     if ((failed || s->rc == 0) && s->body_through > c->watermark)
         c->watermark = s->body_through;
@@ -237,7 +237,7 @@ static void missing_ask(struct cdc *c)
     }
     env_warn(c->env, CDC_LOG,
              "no voter has the changes of entries %llu to %llu: sending a GAP event", first, last);
-    c->first->counters.gaps++;
+    c->common->counters.gaps++;
     (void)buf_printf(&s->lines,
                      "{\"index\":%llu,\"events\":[{\"op\":\"GAP\",\"error\":\"the changes of "
                      "entries %llu to %llu are missing\"}]}\n",
@@ -256,12 +256,13 @@ static void read_done(struct cdc_reader *r, const struct cdc_chunk *chunk)
     ASSERT(r->after == c->watermark);
     ASSERT(buf_len(&s->lines) == 0);
     ASSERT(chunk->through > r->after);
-    if (c != c->first && chunk->lines.len > SMALL_BYTES && c->first->all.held_bytes > HELD_BYTES) {
+    if (c->owner.is_pooled && chunk->lines.len > SMALL_BYTES &&
+        c->common->held_bytes > HELD_BYTES) {
         s->state = CDC_SENDER_DELAYING;
         env_timer_arm(&s->timer, c->config->watermark_interval_ns);
     } else if (!chunk->missing) {
         s->held_bytes = chunk->lines.len;
-        c->first->all.held_bytes += s->held_bytes;
+        c->common->held_bytes += s->held_bytes;
         (void)buf_append_slice(&s->lines, chunk->lines);
         s->through = chunk->through;
         proceed(c);
@@ -331,7 +332,6 @@ void cdc_sender_init(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;
 
-    list_init(&c->all.queued);
     list_init(&s->link);
     list_init(&s->reader.link);
     s->reader.done = read_done;

@@ -218,7 +218,7 @@ static uint64_t last_group_of(const struct cdc_store *s, struct slice lines, uin
 {
     size_t at = lines.len - 1;
 
-    if (!s->further)
+    if (!s->is_pooled)
         return through;
     while (at > 0 && lines.data[at - 1] != '\n')
         at--;
@@ -397,7 +397,7 @@ void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
     ASSERT(s->count > 0);
     /* After a recovery of the cluster from this node, higher indexes belong to other entries. */
     watermark = watermark < s->last ? watermark : s->last;
-    if (!s->further) /* the owner stores those of all others with one sync */
+    if (!s->is_pooled) /* the owner stores those of all others with one sync */
         watermark_store(s, watermark);
     segment_end_for_space(s, watermark);
     while (s->count > 1) {
@@ -405,7 +405,7 @@ void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
         bool delivered = !s->config->post || s->segments[1].after <= watermark;
         if (cdc_store_bytes(s) <= bytes_max(s, delivered) && !(delivered && lacks_space(s)))
             break;
-        if (s->further) /* with an older watermark, these groups would count as lost */
+        if (s->is_pooled) /* with an older watermark, these groups would count as lost */
             watermark_store(s, watermark);
         int rc = env_file_remove(s->env, path.text);
         if (rc && rc != ERR_NOT_FOUND)
@@ -413,8 +413,8 @@ void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
         if (!delivered)
             env_warn(s->env, CDC_LOG,
                      "max_queue_bytes is reached: deleted undelivered changes up to index %llu%s%s",
-                     (unsigned long long)s->segments[1].after, s->further ? " in " : "",
-                     s->further ? s->dir : "");
+                     (unsigned long long)s->segments[1].after, s->is_pooled ? " in " : "",
+                     s->is_pooled ? s->dir : "");
         memmove(s->segments, s->segments + 1, --s->count * sizeof(*s->segments));
     }
     segment_end_for_share(s); /* its readers have time until the next call */
