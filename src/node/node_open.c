@@ -111,21 +111,21 @@ static int bootstrap(struct node *n)
 static int open_snapshot(struct node *n)
 {
     struct database *d = n->default_db;
-    struct wire_conf conf;
-    struct slice db_state;
-    uint64_t conf_index;
+    struct snapshot_state state;
 
     ASSERT(n->lock);
     ASSERT(n->replication.confs.count == 0);
     int rc = database_open_snapshot(d, &n->start.why);
     if (rc || d->snapshot.stored.index == 0)
         return rc;
-    const struct slice state = snapshot_store_now(d->snapshot.stored.store)->state;
-    if (snapshot_tasks_decode_state(state, &conf_index, &conf, &db_state))
+    if (snapshot_state_decode(snapshot_store_now(d->snapshot.stored.store)->state, &state))
         return err_set(&n->start.why, ERR_CORRUPT,
                        "%s/snapshot: the state beside the pages is malformed", n->dir);
-    atomic_store(&n->first_database_index, snapshot_tasks_first_database(state));
-    conf_list_push(&n->replication.confs, conf_index, &conf);
+    if (state.database_id != d->id)
+        return err_set(&n->start.why, ERR_CORRUPT, "%.400s has the files of another database",
+                       n->dir);
+    atomic_store(&n->first_database_index, state.first_database_index);
+    conf_list_push(&n->replication.confs, state.conf_index, &state.conf);
     return 0;
 }
 

@@ -22,7 +22,7 @@ enum { WIRE_VERSION = 1, WIRE_FRAME_HEADER = 16 };
 /* Versions of the kinds and bodies below that this program supports. Two nodes use the highest
  * version that both support. They negotiate it with WIRE_HELLO, which never changes, except for new
  * fields at its end. WIRE_VERSION is the version of the frame. */
-enum { WIRE_PROTOCOL_MIN = 9, WIRE_PROTOCOL_MAX = 9 };
+enum { WIRE_PROTOCOL_MIN = 10, WIRE_PROTOCOL_MAX = 10 };
 
 enum wire_kind {
     WIRE_HELLO = 1, /* first frame in both directions */
@@ -54,11 +54,11 @@ enum wire_kind {
     /* Struct wire_answer with the reason. Instead of WIRE_HELLO: the connection is refused. Later:
        the sender ignores the Raft messages of the receiver. */
     WIRE_REFUSED = 25, /* the same in all versions */
-    /* Delivery of changes (rq/cdc.h): u8 kind, u64 watermark, u64 until. */
+    /* Delivery of changes (rq/cdc.h): u8 kind, u64 watermark, u64 until, u64 database. */
     WIRE_CDC,
     /* Before WIRE_HELLO, if the nodes have a secret (src/node/peer/peer_secret.c). */
     WIRE_CHALLENGE = 28, /* the same in all versions */
-    WIRE_PAGE_REQ, /* a damaged page: u32 number << 1 | page set, u32 its crc32c; u64 database, unless 0 */
+    WIRE_PAGE_REQ,    /* a damaged page: u32 number << 1 | page set, u32 its crc32c, u64 database */
     WIRE_PAGE_RES,    /* that page; empty: the member does not have it */
     WIRE_CATALOG_REQ, /* u64 index of the requester's catalog */
     WIRE_CATALOG_RES, /* the result of catalog_encode (rq/catalog.h) */

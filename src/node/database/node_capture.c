@@ -2,7 +2,7 @@
 #include "node_int.h"
 #include <rq/util/endian.h>
 
-/* The body of WIRE_CDC. That for `default` ends before the id. */
+/* The body of WIRE_CDC. */
 enum { AT_WATERMARK = 1, AT_UNTIL = 9, AT_DATABASE = 17, MESSAGE_BYTES = 25 };
 _Static_assert((int)RAFT_NODES_MAX <= (int)CDC_VOTERS_MAX, "all voters fit");
 
@@ -46,8 +46,7 @@ static int frame_send(struct node *n, uint64_t id, raft_id to, const struct cdc_
     put_u64(body + AT_WATERMARK, m->watermark);
     put_u64(body + AT_UNTIL, m->until);
     put_u64(body + AT_DATABASE, id);
-    return peer_send(n->peers, peer_conns_to(n, to), WIRE_CDC, 0,
-                     slice_of(body, id ? MESSAGE_BYTES : AT_DATABASE));
+    return peer_send(n->peers, peer_conns_to(n, to), WIRE_CDC, 0, slice_of(body, sizeof(body)));
 }
 
 static int owner_send(void *ctx, uint64_t to, const struct cdc_message *m)
@@ -91,10 +90,10 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
 {
     const struct cdc_config *config = n->capture.config;
 
-    if (body.len < AT_DATABASE || body.data[0] < CDC_MESSAGE_WATERMARK ||
+    if (body.len < MESSAGE_BYTES || body.data[0] < CDC_MESSAGE_WATERMARK ||
         body.data[0] > CDC_MESSAGE_MISSING)
         return;
-    const uint64_t id = body.len >= MESSAGE_BYTES ? get_u64(body.data + AT_DATABASE) : 0;
+    const uint64_t id = get_u64(body.data + AT_DATABASE);
     struct catalog_record *record = n->phase == NODE_OPEN ? catalog_find_id(&n->catalog, id) : NULL;
     struct cdc_message m = {.kind = (enum cdc_message_kind)body.data[0],
                             .watermark = get_u64(body.data + AT_WATERMARK),

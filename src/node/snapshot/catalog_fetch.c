@@ -26,7 +26,7 @@ static bool is_covered(const struct node *n, uint64_t index, uint64_t term)
 bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_metadata *m)
 {
     struct catalog_fetch *f = &n->snapshot.fetch;
-    const uint64_t first_index = snapshot_tasks_first_database(m->state);
+    const uint64_t first_index = snapshot_state_first_database(m->state);
 
     ASSERT(f->index == 0);
     if (first_index == 0 || first_index > m->index)

@@ -270,15 +270,16 @@ void node_export_database(struct node *n, const struct node_export_source *sourc
 
 uint64_t node_export_first_database(struct slice state)
 {
-    return snapshot_tasks_first_database(state);
+    return snapshot_state_first_database(state);
 }
 
 int node_export_db_state(struct slice state, struct slice *db_state)
 {
-    struct wire_conf conf;
-    uint64_t conf_index;
+    struct snapshot_state decoded;
+    const int rc = snapshot_state_decode(state, &decoded);
 
-    return snapshot_tasks_decode_state(state, &conf_index, &conf, db_state);
+    *db_state = decoded.db_state;
+    return rc;
 }
 
 void node_export_cancel(struct node *n)

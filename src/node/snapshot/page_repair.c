@@ -15,6 +15,7 @@
 
 enum { FREE, CLAIMED, WANTED, ASKED, FILLING, FOUND, MISSING };
 enum { ID_BYTES = 8, POLL_MS = 2, POLL_FOR_MS = 100, BUDGET_PERIOD_S = 60 };
+enum { REQUEST_BYTES = 2 * ID_BYTES }; /* the id of the page, then that of its database */
 
 static bool move(struct page_repair *r, int from, int to)
 {
@@ -89,7 +90,7 @@ static bool budget_take(struct database *d)
 void page_repair_check(struct database *d)
 {
     struct page_repair *r = &d->snapshot.pages;
-    uint8_t body[2 * ID_BYTES];
+    uint8_t body[REQUEST_BYTES];
 
     atomic_store_explicit(&r->possible,
                           d->node->replication.conn_count > 0 && !d->snapshot.repair.exclusive,
@@ -106,7 +107,7 @@ void page_repair_check(struct database *d)
         const peer_conn c =
             conf->members[i].id != d->node->id ? peer_conns_to(d->node, conf->members[i].id) : 0;
         r->unanswered += c && peer_send(d->node->peers, c, WIRE_PAGE_REQ, r->stream,
-                                        slice_of(body, d->id ? sizeof(body) : ID_BYTES)) == 0;
+                                        slice_of(body, sizeof(body))) == 0;
     }
     if (r->unanswered == 0)
         (void)move(r, ASKED, MISSING);
@@ -198,7 +199,7 @@ static bool has_pages(const struct database *d)
 
 uint64_t page_repair_database(const struct wire_frame *request)
 {
-    return request->body.len == (size_t)2 * ID_BYTES ? get_u64(request->body.data + ID_BYTES) : 0;
+    return request->body.len == REQUEST_BYTES ? get_u64(request->body.data + ID_BYTES) : 0;
 }
 
 void page_repair_on_request(struct node *n, struct database *d, const struct peer_conns_entry *from,
@@ -208,7 +209,7 @@ void page_repair_on_request(struct node *n, struct database *d, const struct pee
 
     if (!is_member(n, from))
         return;
-    const bool possible = d && (d->id != 0 || f->body.len == ID_BYTES) &&
+    const bool possible = d && f->body.len == REQUEST_BYTES &&
                           d->snapshot.pages.lookups < RAFT_NODES_MAX && has_pages(d);
     struct lookup *l = possible ? mem_alloc(sizeof(*l)) : NULL;
     if (d)

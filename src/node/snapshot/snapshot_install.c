@@ -293,11 +293,19 @@ static bool has_checksums_of_log(const struct snapshot_sink *receive, struct sli
     return db_snapshot_check(&pages, sums) == 0;
 }
 
+/* A database that has not changed since a recovery still has the id of the former cluster. */
+static bool state_belongs_to(const struct database *d, const struct snapshot_state *state)
+{
+    if (database_has_raft_snapshot(d) && state->conf.cluster_id != d->node->cluster_id)
+        return false;
+    return state->database_id == d->id;
+}
+
 void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
 {
     struct snapshot_install *install = &d->snapshot.install;
     const struct snapshot_metadata *m = snapshot_sink_metadata(receive);
-    struct slice db_state;
+    struct snapshot_state state;
 
     ASSERT(install->step == INSTALL_IDLE);
     ASSERT(!install->task.queued);
@@ -309,19 +317,19 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
     install->index = m->index;
     install->term = m->term;
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */
-    if (snapshot_tasks_decode_state(m->state, &install->conf_index, &install->conf, &db_state) ||
-        (database_has_raft_snapshot(d) ? install->conf.cluster_id != d->node->cluster_id
-                                       : install->conf_index != d->id)) {
+    if (snapshot_state_decode(m->state, &state) || !state_belongs_to(d, &state)) {
         env_warn(d->env, "snapshot", "%sthe state beside a received snapshot is malformed",
                  d->label);
         install->index = 0;
-    } else if (!has_checksums_of_log(receive, db_state)) {
+    } else if (!has_checksums_of_log(receive, state.db_state)) {
         env_error(
             d->env, "snapshot",
             "%srefusing the snapshot of index %llu: its pages do not have the checksums of the log",
             d->label, (unsigned long long)install->index);
         install->index = 0;
     }
+    install->conf_index = state.conf_index;
+    install->conf = state.conf;
     request_read_cancel_all(d, false);
     env_timer_arm(&install->timeout, READS_TIMEOUT_MS * ENV_MS_NS);
     snapshot_install_progress(d);

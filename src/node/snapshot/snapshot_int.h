@@ -21,6 +21,25 @@
 #include <rq/node/export.h>
 #include <rq/snapshot_store.h>
 
+/* ---- snapshot_state.c ------------------------------------------------------------------------ */
+
+/* What a stored snapshot has beside its pages. */
+struct snapshot_state {
+    uint64_t database_id;
+    struct slice db_state; /* opaque; borrowed */
+    /* Only Raft's snapshot has the rest. In the others it is zero, except for conf.cluster_id. */
+    uint64_t first_database_index; /* see struct node */
+    uint64_t conf_index;           /* of the log entry with conf */
+    struct wire_conf conf;
+};
+
+/* Replaces the content of out. Returns 0, or the error of the buffer. */
+int snapshot_state_encode(const struct snapshot_state *state, struct buf *out);
+/* out->db_state points into bytes. Returns 0 or ERR_CORRUPT. */
+int snapshot_state_decode(struct slice bytes, struct snapshot_state *out);
+/* Returns first_database_index; 0 if the bytes are malformed. */
+uint64_t snapshot_state_first_database(struct slice bytes);
+
 /* ---- snapshot_tasks.c ---------------------------------------------------------------------------
  */
 
@@ -61,14 +80,9 @@ void snapshot_tasks_start_next(struct database *d);
 void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env_lane lane,
                            void (*run)(struct snapshot_task *t),
                            void (*done)(struct snapshot_task *t));
-/* Sets snapshot_tasks.state. Only `default` stores the configuration; the others have their id in
- * place of its index. */
+/* Sets snapshot_tasks.state. The members of conf are stored only in Raft's snapshot. */
 int snapshot_tasks_encode_state(struct database *d, uint64_t conf_index,
                                 const struct wire_conf *conf, struct slice db_state);
-uint64_t snapshot_tasks_first_database(struct slice state); /* node.first_database_index */
-/* Returns 0 or ERR_CORRUPT. */
-int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct wire_conf *conf,
-                                struct slice *db_state);
 int snapshot_tasks_open_database(struct database *d, struct err_text *why); /* APPLY */
 void snapshot_tasks_close_database(struct database *d); /* APPLY; it may be closed */
 

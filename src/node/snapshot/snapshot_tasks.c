@@ -1,18 +1,8 @@
 /* snapshot_tasks.c — executes the tasks that use the stored snapshot, one at a time, each in its
- * lane. Also encodes the state that is stored with the pages: the configuration, then the state of
- * db.
- *
- *   | 'RQS1' | conf index | conf bytes | conf … | db state … |
- *     u32      u64          u32
- *
- * Once the cluster has had other databases, that of `default` begins with 'RQS2', and ends with
- * node.first_database_index as u64. */
+ * lane. Also opens the database from that snapshot. */
 #include "node_int.h"
 #include <rq/db/pause.h>
 #include <rq/db/space.h>
-#include <rq/util/endian.h>
-
-enum { STATE_MAGIC = 0x31535152, STATE_MAGIC_DATABASES = 0x32535152, STATE_HEAD = 16 };
 
 enum { LONG_WRITE_MS = 500, PAUSE_POLL_MS = 5 };
 
@@ -166,45 +156,15 @@ void snapshot_tasks_fini(struct database *d)
 int snapshot_tasks_encode_state(struct database *d, uint64_t conf_index,
                                 const struct wire_conf *conf, struct slice db_state)
 {
-    const struct wire_conf none = {.cluster_id = conf->cluster_id};
-    const uint64_t first = d->id == 0 ? atomic_load(&d->node->first_database_index) : 0;
-    struct buf *out = &d->snapshot.stored.state;
-    uint8_t head[STATE_HEAD] = {0}, tail[sizeof(first)];
+    struct snapshot_state state = {
+        .database_id = d->id, .db_state = db_state, .conf.cluster_id = conf->cluster_id};
 
-    buf_reset(out, SNAPSHOT_STATE_MAX);
-    (void)buf_append(out, head, sizeof(head));
-    (void)wire_conf_put(out, d->id == 0 ? conf : &none);
-    if (out->failed)
-        return out->failed;
-    put_u32(out->data + out->start, first ? STATE_MAGIC_DATABASES : STATE_MAGIC);
-    put_u64(out->data + out->start + 4, d->id == 0 ? conf_index : d->id);
-    put_u32(out->data + out->start + 12, (uint32_t)(buf_len(out) - sizeof(head)));
-    put_u64(tail, first);
-    (void)buf_append_slice(out, db_state);
-    return buf_append(out, tail, first ? sizeof(tail) : 0);
-}
-
-uint64_t snapshot_tasks_first_database(struct slice state)
-{
-    return state.len >= STATE_HEAD + sizeof(uint64_t) &&
-                   get_u32(state.data) == STATE_MAGIC_DATABASES
-               ? get_u64(state.data + state.len - sizeof(uint64_t))
-               : 0;
-}
-
-int snapshot_tasks_decode_state(struct slice state, uint64_t *conf_index, struct wire_conf *conf,
-                                struct slice *db_state)
-{
-    if (snapshot_tasks_first_database(state))
-        state.len -= sizeof(uint64_t);
-    else if (state.len < STATE_HEAD || get_u32(state.data) != STATE_MAGIC)
-        return ERR_CORRUPT;
-    size_t len = get_u32(state.data + 12);
-    if (len > state.len - STATE_HEAD)
-        return ERR_CORRUPT;
-    *conf_index = get_u64(state.data + 4);
-    *db_state = slice_of(state.data + STATE_HEAD + len, state.len - STATE_HEAD - len);
-    return wire_conf_get(slice_of(state.data + STATE_HEAD, len), conf) ? ERR_CORRUPT : 0;
+    if (database_has_raft_snapshot(d)) {
+        state.first_database_index = atomic_load(&d->node->first_database_index);
+        state.conf_index = conf_index;
+        state.conf = *conf;
+    }
+    return snapshot_state_encode(&state, &d->snapshot.stored.state);
 }
 
 /* ---- opening the database from the stored snapshot
@@ -265,8 +225,7 @@ void snapshot_tasks_close_database(struct database *d)
 static int source_fill(struct database *d, struct db_source *source, struct err_text *why)
 {
     const struct snapshot_metadata *m = snapshot_store_now(d->snapshot.stored.store);
-    struct wire_conf conf;
-    uint64_t conf_index;
+    struct snapshot_state state;
 
     ASSERT(m->index > 0);
     *source = (struct db_source){.page = source_page, .ctx = d};
@@ -278,11 +237,13 @@ static int source_fill(struct database *d, struct db_source *source, struct err_
     }
     if (d->live)
         source->main_sums = snapshot_sums(d->snapshot.stored.store, SNAPSHOT_MAIN);
-    int rc = snapshot_tasks_decode_state(m->state, &conf_index, &conf, &source->metadata.state);
-    if (rc == 0 && d->id != 0 && conf_index != d->id)
+    if (snapshot_state_decode(m->state, &state))
+        return err_set(why, ERR_CORRUPT, "%s/snapshot: the state beside the pages is malformed",
+                       d->dir);
+    if (state.database_id != d->id)
         return err_set(why, ERR_CORRUPT, "%.400s has the files of another database", d->dir);
-    return rc ? err_set(why, rc, "%s/snapshot: the state beside the pages is malformed", d->dir)
-              : 0;
+    source->metadata.state = state.db_state;
+    return 0;
 }
 
 /* ---- replacing the main file: called by db, within a task (main_file_replace.c) -------------- */
@@ -302,13 +263,10 @@ static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why
  * the main file. */
 static int state_make(struct database *d, struct slice db_state)
 {
-    struct wire_conf conf;
-    struct slice old_state;
-    uint64_t conf_index;
+    struct snapshot_state old;
 
-    int rc = snapshot_tasks_decode_state(snapshot_store_now(d->snapshot.stored.store)->state,
-                                         &conf_index, &conf, &old_state);
-    return rc ? rc : snapshot_tasks_encode_state(d, conf_index, &conf, db_state);
+    const int rc = snapshot_state_decode(snapshot_store_now(d->snapshot.stored.store)->state, &old);
+    return rc ? rc : snapshot_tasks_encode_state(d, old.conf_index, &old.conf, db_state);
 }
 
 /* Chunks that were damaged in memory must not replace an intact database. */
