@@ -188,8 +188,7 @@ static void log_reset(struct node *n)
 static void space_checked(struct node *n)
 {
     log_compact_for_space(n);
-    log_apply_start_next(n->default_db);
-    for (struct database *d = n->default_db; (d = database_next(d));) {
+    EACH_DATABASE (n, d) {
         log_apply_start_next(d);
         request_write_resume(d);
     }

@@ -17,8 +17,7 @@ void log_route_skip(struct database *d)
     if (d->phase != NODE_OPEN || n->route.term == 0 || n->routed_index <= d->applied_index)
         return;
     database_slot_push(d->slot, n->routed_index, n->route.term, NULL);
-    if (d->id != 0)
-        database_schedule(d);
+    database_schedule(d);
 }
 
 static void advance(struct node *n, uint64_t index, uint64_t term)

@@ -466,7 +466,7 @@ void database_pool_wake(struct node *n)
         env_timer_arm(&p->check, n->config.heartbeat_timeout_ms * ENV_MS_NS / 10);
 }
 
-/* `default` gets these calls after each step of Raft. */
+/* This timer runs only if there are pooled databases, so node_events.c also checks `default`. */
 static void check(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
@@ -477,10 +477,9 @@ static void check(struct env_timer *timer)
     node_capture_pool_check(n);
     EACH_DATABASE (n, d) {
         database_pool_close_if_stopped(d);
-        if (d->phase == NODE_OPEN)
-            request_quota_space_update(d);
-        if (!database_is_pooled(d) || d->phase != NODE_OPEN)
+        if (d->phase != NODE_OPEN)
             continue;
+        request_quota_space_update(d);
         page_repair_check(d);
         lease_expiry_check(d);
         if (database_access_allows(d, USE_READ_START) && db_local_any_has_read(d->db))

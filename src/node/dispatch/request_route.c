@@ -291,34 +291,55 @@ void request_route_dispatch(struct request_pending *req)
         request_forward(req);
 }
 
-void request_route_end_of_turn(struct env_turn *t)
+/* The databases stay due, because applied entries may let their writers continue. */
+static void due_entries_apply(struct node *n)
 {
-    struct node *n = t->ctx;
+    for (struct list *l = n->request.due.next; l != &n->request.due; l = l->next)
+        log_apply_end_of_turn(LIST_ENTRY(l, struct database, due_link));
+}
+
+/* Requests that are submitted meanwhile wait for the next turn. */
+static void submitted_dispatch(struct node *n)
+{
     struct list arrived;
 
-    log_route_end_of_turn(n);
-    log_apply_end_of_turn(n->default_db);
-    request_retry_end_of_turn(n);
     list_init(&arrived);
     for (struct list *l; (l = list_pop_front(&n->request.submitted));)
         list_push_back(&arrived, l);
     for (struct list *l; (l = list_pop_front(&arrived));) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (n->catalog.count > 0 && req->database == n->default_db && !req->args.health)
-            cpu_share_on_use(n->default_db, req->submitted_ns); /* others: database_touch */
+            cpu_share_on_use(req->database, req->submitted_ns); /* others: database_touch */
         if (n->catalog.count == 0 || request_quota_admit(req))
             request_route_dispatch(req);
     }
-    read_index_end_of_turn(n);
-    writer_end_of_turn(n->default_db);
-    n->read.short_reads.turn_ns = 0;
-    read_short_end_of_turn(n->default_db);
+}
+
+/* A database that becomes due again meanwhile waits for the next turn. */
+static void due_databases_run(struct node *n)
+{
+    struct list due;
+
+    list_init(&due);
     for (struct list *l; (l = list_pop_front(&n->request.due));)
-        list_push_back(&arrived, l);
-    for (struct list *l; (l = list_pop_front(&arrived));) {
+        list_push_back(&due, l);
+    n->read.short_reads.turn_ns = 0;
+    for (struct list *l; (l = list_pop_front(&due));) {
         struct database *d = LIST_ENTRY(l, struct database, due_link);
         log_apply_end_of_turn(d);
         writer_end_of_turn(d);
         read_short_end_of_turn(d);
     }
+}
+
+void request_route_end_of_turn(struct env_turn *t)
+{
+    struct node *n = t->ctx;
+
+    log_route_end_of_turn(n);
+    due_entries_apply(n); /* first, so that new reads need not wait for these entries */
+    request_retry_end_of_turn(n);
+    submitted_dispatch(n);
+    read_index_end_of_turn(n);
+    due_databases_run(n);
 }

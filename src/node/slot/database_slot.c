@@ -224,7 +224,7 @@ void database_schedule(struct database *d)
 {
     if (d->node->phase != NODE_OPEN)
         return;
-    if (database_is_pooled(d) && list_empty(&d->due_link)) /* `default` is visited in every turn */
+    if (list_empty(&d->due_link))
         list_push_back(&d->node->request.due, &d->due_link);
     env_turn_schedule(&d->node->request.turn);
 }
