@@ -157,8 +157,9 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
     int rc = snapshot_files_acquire(store);
     if (rc)
         return rc == ERR_NOSPC ? rc : snapshot_store_poison(store, ERR_IO);
-    /* The next number belongs to the running receive. */
-    r.generation = store->now.generation + 1 + (store->sink != NULL);
+    r.generation = store->now.generation + 1;
+    if (store->sink) /* the snapshot that is being received will use that generation */
+        r.generation++;
     r.head.number++;
     r.head.generation = r.generation;
     r.head.metadata.index = m->index;

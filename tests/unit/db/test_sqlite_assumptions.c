@@ -405,6 +405,12 @@ static void test_the_texts_for_unknown_names(void **state)
     expect_error("PRAGMA integrity_check", "no such collation sequence");
 }
 
+static void test_the_text_of_a_syntax_error(void **state)
+{
+    (void)state;
+    expect_error("SELECT FROM t", ": syntax error");
+}
+
 static void test_the_texts_of_integrity_check(void **state)
 {
     (void)state;
@@ -445,6 +451,7 @@ int main(void)
         WITH_DATABASE(test_the_write_lock_is_released_after_the_header_is_written),
         WITH_DATABASE(test_a_restart_and_a_recovery_ask_for_several_locks),
         WITH_DATABASE(test_the_texts_for_unknown_names),
+        WITH_DATABASE(test_the_text_of_a_syntax_error),
         WITH_DATABASE(test_the_texts_of_integrity_check),
         WITH_DATABASE(test_the_texts_for_virtual_tables),
     };

@@ -5,6 +5,7 @@
  *   ring               former content, oldest first; complete for transactions after `floor`
  *
  * The ring serves the snapshots that have no lease on this node (db_lease.c).
+ * docs/decisions/0074 explains why both exist.
  *
  * Both contain commit numbers, because the leader notes a change before its entry has an index. A
  * version is the index of a transaction, so it contains a change if it is not below that number.
@@ -266,6 +267,8 @@ int db_pages_sync(struct db *d, const struct wire_pages_request *q, const struct
         sqlite3_mutex_enter(v->mutex);
     else if (sqlite3_mutex_try(v->mutex) != SQLITE_OK)
         return ERR_BUSY;
+    /* The list of changed pages usually comes from the ring. For an older version that a lease has
+     * verified, a slow search of changed_at finds them. Otherwise all pages count as changed. */
     const bool searches = known->index < v->floor && known->sum != now->sum &&
                           version_match(v, known, now) == MATCH_POSSIBLE &&
                           db_lease_verifies(&d->files, known);
@@ -381,6 +384,8 @@ static int pages_put(const struct version_read *r, struct buf *out)
     return 0;
 }
 
+/* Appends the reply to a COMPARE: number and digest of each page that may have changed since
+ * since_index, as many as fit. A page that is no longer kept gets a digest of zeros. */
 static int digests_put(const struct version_read *r, struct buf *out)
 {
     enum { ELEMENT_BYTES = 4 + WIRE_PAGE_DIGEST_BYTES, HEAD_BYTES = 64, RANGE_PAGES = 1 << 22 };
@@ -392,7 +397,8 @@ static int digests_put(const struct version_read *r, struct buf *out)
     uint32_t next = q->first_page ? q->first_page : 1, end = q->version.page_count + 1;
 
     ASSERT(out->max_bytes >= HEAD_BYTES + ELEMENT_BYTES);
-    end = next < end && end - next > RANGE_PAGES ? next + RANGE_PAGES : end;
+    if (next < end && end - next > RANGE_PAGES)
+        end = next + RANGE_PAGES;
     while ((next = changed_next(r->versions, after, next, end)) < end &&
            count < WIRE_PAGES_COMPARE_MAX && count < room)
         numbers[count++] = next++;

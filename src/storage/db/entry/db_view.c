@@ -116,7 +116,8 @@ void db_view_publish(struct db *d, const struct db_entry *e, const struct db_pos
     db_view_advance(d, e, true);
 }
 
-static bool own_publish(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd)
+/* Applies an entry of this node's writer, whose pages are already in the WAL. */
+static void own_publish(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd)
 {
     struct db_view *v = &d->view;
     const struct db_mark *mark = &v->marks[v->mark_first];
@@ -127,7 +128,7 @@ static bool own_publish(struct db *d, const struct db_entry *e, const struct wir
     wire_delta_open(cmd, &delta);
     if (!(delta.flags & WIRE_DELTA_LAST)) {
         db_view_advance(d, e, false);
-        return true;
+        return;
     }
     ASSERT(v->mark_count > 0 && mark->commit_number == db_commit_number(&v->state));
     if (!db_replicated_get(delta.state, e->index, &state))
@@ -135,7 +136,6 @@ static bool own_publish(struct db *d, const struct db_entry *e, const struct wir
     db_view_publish(d, e, mark->at, &state, &delta);
     v->mark_first = (v->mark_first + 1) % DB_UNPUBLISHED_MAX;
     v->mark_count--;
-    return true;
 }
 
 bool db_entry_main_sum(const struct db_entry *e, uint64_t *out)
@@ -158,12 +158,18 @@ bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd
 {
     struct db_view *v = &d->view;
 
-    if (e->kind == RAFT_ENTRY_NORMAL && cmd->kind != WIRE_CMD_QUERY)
-        return cmd->kind == WIRE_CMD_DELTA && e->term == v->own_term && v->own_count > 0 &&
-               own_publish(d, e, cmd);
+    if (e->kind == RAFT_ENTRY_NORMAL && cmd->kind != WIRE_CMD_QUERY) {
+        const bool is_own =
+            cmd->kind == WIRE_CMD_DELTA && e->term == v->own_term && v->own_count > 0;
+        if (is_own)
+            own_publish(d, e, cmd);
+        return is_own;
+    }
     if (e->kind == RAFT_ENTRY_NORMAL)
         v->wall_ns = cmd->wall_ns;
-    db_view_advance(d, e, v->complete_index == v->index || e->term > v->term);
+    /* An entry without pages can lie between those of a series. A new term ends the series. */
+    const bool within_series = v->complete_index != v->index && e->term <= v->term;
+    db_view_advance(d, e, !within_series);
     return true;
 }
 

@@ -130,7 +130,7 @@ static bool wants_pause(const struct db_reader *r)
     return r->query.pause && r->query.pause(r->query.pause_ctx);
 }
 
-/* Ends the current text, unless it is paused. */
+/* Counts the current text for the statistics, unless it has only paused. */
 static void count_text(struct db_reader *r, int rc, bool ok)
 {
     r->counts.statements += rc != DB_MORE;
@@ -264,6 +264,8 @@ static bool schema_must_be_freed(const struct db_reader *r)
     return mem_budget_frees_schema(a->budget, bytes);
 }
 
+/* Call it when the query stops running in this thread, with the result of run_on. Saves a paused query
+ * (DB_MORE), and ends any other. Returns the result for the caller, and sets why. */
 static int query_left(struct db_reader *r, int rc, struct err_text *why)
 {
     ASSERT(r->under_way);
@@ -281,8 +283,8 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
     const char *reason = rc ? db_context_error_text(rc) : NULL;
     const bool expired = rc == ERR_ABORTED && db_exec_context()->machine_rc == rc;
     /* Many connections can wait for the disk or hold a transaction at once, and each has a cache. */
-    if (r->conn && ((r->query.disk_waits && atomic_load(r->query.disk_waits) > 0) ||
-                    (r->holds && cache_is_large(r))))
+    const bool has_waited = r->query.disk_waits && atomic_load(r->query.disk_waits) > 0;
+    if (r->conn && (has_waited || (r->holds && cache_is_large(r))))
         (void)sqlite3_db_release_memory(r->conn);
     r->holds = r->holds && rc == 0;
     query_over(r);
@@ -423,9 +425,9 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
     s = db_stmts_find(&r->stmts, sql);
     if (!s && db_work_must_stop())
         return false;
-    if (!s &&
-        db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) !=
-            SQLITE_OK) /* other errors depend on the schema, which may be newer on the leader */
+    /* A syntax error counts as a read, which this node can report. Other errors depend on the schema,
+     * which may be newer on the leader. SQLite has the same code for both. */
+    if (!s && db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) != SQLITE_OK)
         return db_text_contains(slice_str(sqlite3_errmsg(r->conn)), ": syntax error");
     if (!s)
         return true; /* blank */

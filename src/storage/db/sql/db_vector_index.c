@@ -127,8 +127,9 @@ static bool arguments_parse(struct sql_tokens *t, struct definition *d, struct e
     d->condition = sql_tokens_take(t, "WHERE") ? sql_tokens_until(t, NULL) : slice_str("1");
     if (!db_fragment_is_complete(d->condition))
         return err_set(why, 0, "vector index: syntax error in the WHERE clause");
-    return (closed && sql_tokens_first(t).kind == SQL_TOKEN_END) ||
-           err_set(why, 0,
+    if (closed && sql_tokens_first(t).kind == SQL_TOKEN_END)
+        return true;
+    return err_set(why, 0,
                    "vector index: must contain exactly one column wrapped into the "
                    "libsql_vector_idx function");
 }
@@ -221,7 +222,9 @@ static bool stored_parse(sqlite3 *conn, const char *sql, struct db_vector_index 
                             d.column.text.data, key, (int)d.table.text.len, d.table.text.data,
                             (int)condition.len, condition.data)};
     sqlite3_free(key);
-    return out->query || err_set(why, 0, "out of memory");
+    if (!out->query)
+        (void)err_set(why, 0, "out of memory");
+    return out->query != NULL;
 }
 
 bool db_vector_index_find(sqlite3 *conn, const char *name, struct db_vector_index *out,
