@@ -44,9 +44,11 @@ struct remote_link {
     struct connection main, hold;
     struct buf held; /* the body of the open request on `hold`; empty: none */
     uint32_t hold_node;
-    uint64_t hold_again_ns; /* `hold` does not connect again for the same body before */
-    bool ahead;             /* remote_link_settle has a response to receive */
-    uint64_t sent_ns, used_ns, round_trip_ns, patience_ns;
+    uint64_t hold_again_ns;    /* `hold` does not connect again for the same body before */
+    bool ahead;                /* remote_link_settle has a response to receive */
+    uint64_t sent_ns, used_ns; /* when the last attempt began, and when it ended */
+    uint64_t round_trip_ns;    /* a moving average */
+    uint64_t patience_ns;      /* how long one node is given to grant the writer */
     struct buf head;
     uint8_t input[INPUT_BYTES];
 };
@@ -182,8 +184,9 @@ static bool connect_now(struct remote_link *l, struct connection *c)
     if (!link_socket_connect(&c->socket, node) ||
         (node->tls && !link_tls_connect(&c->socket, node->host, l->options.ca_cert)))
         return false;
-    return http_parser_create(HTTP_CLIENT, &limits, &c->parser) == 0 ||
-           err_set(&c->socket.why, false, "out of memory");
+    if (http_parser_create(HTTP_CLIENT, &limits, &c->parser))
+        return err_set(&c->socket.why, false, "out of memory");
+    return true;
 }
 
 static bool bytes_send(struct connection *c, struct slice bytes)
@@ -254,7 +257,8 @@ static void hold_poll(struct remote_link *l)
     }
 }
 
-/* The node has just responded. After a failure here, the transaction only may lose the writer. */
+/* Makes sure that a HOLD is open, if the transaction has the writer. The node has just responded. A
+ * failure is ignored: at worst, the transaction loses the writer. */
 static void hold_renew(struct remote_link *l)
 {
     const struct remote_request *q = remote_hold_request(l->remote);
@@ -262,8 +266,9 @@ static void hold_renew(struct remote_link *l)
     if (!q)
         return;
     hold_poll(l);
-    if (slice_equal(q->body, buf_slice(&l->held)) &&
-        (l->hold.parser || (l->hold_node == l->node && l->used_ns < l->hold_again_ns)))
+    const bool is_open = l->hold.parser != NULL;
+    const bool was_just_tried = l->hold_node == l->node && l->used_ns < l->hold_again_ns;
+    if (slice_equal(q->body, buf_slice(&l->held)) && (is_open || was_just_tried))
         return;
     if (buf_len(&l->held) > 0 || l->hold_node != l->node)
         connection_close(&l->hold);
@@ -457,9 +462,11 @@ bool remote_link_is_ahead(const struct remote_link *l)
 int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_handler *busy)
 {
     l->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
-    if (rc == REMOTE_PENDING && remote_request(l->remote)->any_node)
-        for (const uint32_t node = link_silent_skip(&l->options, l->node); l->node != node;)
+    if (rc == REMOTE_PENDING && remote_request(l->remote)->any_node) {
+        const uint32_t responsive = link_silent_skip(&l->options, l->node);
+        while (l->node != responsive)
             node_leave(l);
+    }
     while (rc == REMOTE_PENDING) {
         rc = attempt_end(l, attempt_begin(l), busy);
         if (rc == REMOTE_PENDING && !link_condition_holds(l->main.socket.condition))

@@ -16,8 +16,8 @@ static struct record {
     _Atomic uint64_t cluster; /* 0: not known yet */
 } records[LINK_CLUSTERS_MAX];
 
-/* It depends neither on the order of the nodes nor on the database. The start of the path counts,
- * because a proxy may choose a cluster by it. */
+/* Returns a hash of the list of nodes, never 0. It depends neither on the order of the nodes nor on the
+ * database. The start of the path counts, because a proxy may choose a cluster by it. */
 static uint64_t key_of(const struct link_options *o)
 {
     uint64_t key = prng_mix(o->cluster, 1);
@@ -29,6 +29,7 @@ static uint64_t key_of(const struct link_options *o)
     return key | 1;
 }
 
+/* Returns the cluster that a parent process has exported for this key, or else `otherwise`. */
 static uint64_t inherited_or(uint64_t key, uint64_t otherwise)
 {
     for (struct slice rest = slice_str(text_or(remote_link_variable(variable), ""));

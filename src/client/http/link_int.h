@@ -1,4 +1,4 @@
-/* link_int.h — private declarations of the module remote_link. */
+/* link_int.h — private declarations of the module client_http. */
 #ifndef RQ_LINK_INT_H
 #define RQ_LINK_INT_H
 

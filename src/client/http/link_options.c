@@ -42,7 +42,8 @@ static const char *option(const char *given, const char *variable, const char *o
     return value && value[0] ? value : otherwise;
 }
 
-static bool text_copy(char *dst, size_t cap, struct slice text)
+/* Returns false if the text is too long, or has a space or a control character. */
+static bool url_part_copy(char *dst, size_t cap, struct slice text)
 {
     for (size_t i = 0; i < text.len; i++)
         if (text.data[i] <= ' ' || i + 1 == cap)
@@ -88,23 +89,27 @@ static int node_parse(struct slice url, struct link_options *out, struct err_tex
     n->tls = strncmp(text, "https://", 8) == 0;
     if (!n->tls && strncmp(text, "http://", 7) != 0)
         return err_set(why, ERR_INVALID, "each URL must begin with http:// or https://");
-    const char *start = text + 7 + n->tls, *path = start + strcspn(start, "/,"), *at = path;
+    const char *start = text + strlen(n->tls ? "https://" : "http://");
+    const char *path = start + strcspn(start, "/,");
+    const char *at = path; /* moves back to the host, which follows the last @ */
     while (at > start && at[-1] != '@')
         at--;
     const struct slice authority = slice_of(at, (size_t)(path - at));
-    if (http_host_port_split(authority, &host, &port)) {
+    if (http_host_port_split(authority, &host, &port)) { /* there is no port */
         const bool bracketed = authority.len > 2 && *at == '[';
         host = slice_of(at + bracketed, authority.len - 2 * (size_t)bracketed);
         port = slice_str(n->tls ? "443" : "80");
     }
-    end -= end > path && end[-1] == '/';
-    if (host.len == 0 || !text_copy(n->authority, sizeof(n->authority), authority) ||
-        !text_copy(n->host, sizeof(n->host), host) || !text_copy(n->port, sizeof(n->port), port) ||
-        n->port[strspn(n->port, "0123456789")] ||
-        !text_copy(n->prefix, sizeof(n->prefix), slice_of(path, (size_t)(end - path))) ||
+    if (end > path && end[-1] == '/')
+        end--;
+    if (host.len == 0 || !url_part_copy(n->authority, sizeof(n->authority), authority) ||
+        !url_part_copy(n->host, sizeof(n->host), host) ||
+        !url_part_copy(n->port, sizeof(n->port), port) || n->port[strspn(n->port, "0123456789")] ||
+        !url_part_copy(n->prefix, sizeof(n->prefix), slice_of(path, (size_t)(end - path))) ||
         strpbrk(n->prefix, "?#@"))
         return err_set(why, ERR_INVALID, "a URL must have the form http://HOST:PORT");
-    (void)snprintf(n->url, sizeof(n->url), "%.*s%.*s", 7 + n->tls, text, (int)(end - at), at);
+    (void)snprintf(n->url, sizeof(n->url), "%.*s%.*s", (int)(start - text), text, (int)(end - at),
+                   at);
     return at > start ? url_credentials_set(out, slice_of(start, (size_t)(at - 1 - start)), why)
                       : 0;
 }
@@ -115,6 +120,33 @@ static const char *database_of(const struct link_node *n)
     const char *part = strstr(n->prefix, "/databases/");
 
     return part ? part : "";
+}
+
+/* urls: with commas between them. */
+static int nodes_parse(const char *urls, struct link_options *out, struct err_text *why)
+{
+    for (const char *url = urls; url;) {
+        if (out->config.node_count == LINK_NODES_MAX)
+            return err_set(why, ERR_INVALID, "at most %d URLs are possible", LINK_NODES_MAX);
+        const size_t len = strcspn(url, ",");
+        const int rc = node_parse(slice_of(url, len), out, why);
+        if (rc)
+            return rc;
+        url = url[len] == ',' ? url + len + 1 : NULL;
+    }
+    /* A failover must not continue in another database. */
+    for (uint32_t i = 1; i < out->config.node_count; i++)
+        if (strcmp(database_of(&out->nodes[i]), database_of(&out->nodes[0])) != 0)
+            return err_set(why, ERR_INVALID, "all URLs must end with the same /databases/NAME");
+    return 0;
+}
+
+static bool any_node_has_tls(const struct link_options *o)
+{
+    for (uint32_t i = 0; i < o->config.node_count; i++)
+        if (o->nodes[i].tls)
+            return true;
+    return false;
 }
 
 static int duration_parse(const char *name, const char *text, uint64_t *out, struct err_text *why)
@@ -155,19 +187,9 @@ int link_options_parse(const struct remote_options *o, struct link_options *out,
                             &out->config.timeout_ns, why);
     if (rc == 0 && user)
         rc = credentials_set(out, slice_str(user), why);
-    for (const char *url = o->url; rc == 0 && url;
-         url = strchr(url, ',') ? strchr(url, ',') + 1 : NULL)
-        rc = out->config.node_count < LINK_NODES_MAX
-                 ? node_parse(slice_of(url, strcspn(url, ",")), out, why)
-                 : err_set(why, ERR_INVALID, "at most %d URLs are possible", LINK_NODES_MAX);
-    bool tls = false;
-    for (uint32_t i = 0; i < out->config.node_count; i++) {
-        tls |= out->nodes[i].tls;
-        /* Otherwise a failover would continue in another database. */
-        if (rc == 0 && strcmp(database_of(&out->nodes[i]), database_of(out->nodes)) != 0)
-            rc = err_set(why, ERR_INVALID, "all URLs must end with the same /databases/NAME");
-    }
-    if (rc == 0 && o->ca_cert && o->ca_cert[0] && !tls)
+    if (rc == 0)
+        rc = nodes_parse(o->url, out, why);
+    if (rc == 0 && o->ca_cert && o->ca_cert[0] && !any_node_has_tls(out))
         return err_set(why, ERR_INVALID, "a certificate authority needs a URL with https://");
     return rc;
 }

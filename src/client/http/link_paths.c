@@ -39,14 +39,15 @@ void remote_path_reserve(const char *path)
     (void)close(fd);
 }
 
-/* Returns false if they are too long. */
+/* Appends /databases/NAME to each URL of `nodes`. Returns false if the result is empty or too long. */
 static bool urls_format(struct slice nodes, struct slice name, char urls[REMOTE_URLS_BYTES])
 {
     size_t len = 0;
 
     while (nodes.len > 0 && len < REMOTE_URLS_BYTES) {
         struct slice url = text_cut(&nodes, ',');
-        url.len -= url.len > 0 && url.data[url.len - 1] == '/';
+        if (url.len > 0 && url.data[url.len - 1] == '/')
+            url.len--;
         len += (size_t)snprintf(urls + len, REMOTE_URLS_BYTES - len, "%s%.*s/databases/%.*s",
                                 len ? "," : "", (int)url.len, (const char *)url.data, (int)name.len,
                                 (const char *)name.data);
@@ -58,7 +59,8 @@ static bool urls_format(struct slice nodes, struct slice name, char urls[REMOTE_
 static enum remote_path rule_apply(struct slice rule, const char *path, const char *below,
                                    char urls[REMOTE_URLS_BYTES])
 {
-    const struct slice suffix = text_cut(&rule, '\t'), nodes = text_cut(&rule, '\t');
+    const struct slice suffix = text_cut(&rule, '\t');
+    const struct slice nodes = text_cut(&rule, '\t');
     const struct slice name = slice_of(below, strcspn(below, "."));
     char glob[PATH_MAX];
 
@@ -68,10 +70,9 @@ static enum remote_path rule_apply(struct slice rule, const char *path, const ch
         if (fnmatch(glob, glob[0] == '/' ? path : below, 0) == 0)
             return REMOTE_PATH_LOCAL;
     }
-    return wire_database_name_is_valid(name) && slice_equal_str(suffix, below + name.len) &&
-                   urls_format(nodes, name, urls)
-               ? REMOTE_PATH_IN_DIRECTORY
-               : REMOTE_PATH_REFUSED;
+    if (!wire_database_name_is_valid(name) || !slice_equal_str(suffix, below + name.len))
+        return REMOTE_PATH_REFUSED;
+    return urls_format(nodes, name, urls) ? REMOTE_PATH_IN_DIRECTORY : REMOTE_PATH_REFUSED;
 }
 
 enum remote_path remote_path_find(const char *files, const char *directories, const char *path,

@@ -30,9 +30,12 @@ void link_silent_note(const struct link_node *node, bool silent)
 uint32_t link_silent_skip(const struct link_options *o, uint32_t first)
 {
     for (uint32_t i = 0; i < o->config.node_count; i++) {
-        const uint32_t node = (first + i) % o->config.node_count, key = key_of(&o->nodes[node]);
+        const uint32_t node = (first + i) % o->config.node_count;
+        const uint32_t key = key_of(&o->nodes[node]);
         const uint64_t record = records[key % SLOTS];
-        if (record >> 32 != key || (uint32_t)record <= remote_link_now_ns() / S_NS)
+        const uint32_t until_s = (uint32_t)record;
+        const bool is_silent = record >> 32 == key && remote_link_now_ns() / S_NS < until_s;
+        if (!is_silent)
             return node;
     }
     return first;

@@ -32,6 +32,14 @@ bool link_condition_holds(struct link_condition *c)
     return !c->ended;
 }
 
+/* Returns true unless the condition has ended. The condition is evaluated only if that is due. */
+static bool wait_continues(struct link_condition *c, uint64_t now_ns)
+{
+    if (!c)
+        return true;
+    return now_ns < c->due_ns ? !c->ended : link_condition_holds(c);
+}
+
 /* Returns false with ETIMEDOUT or ECANCELED. A negative fd only sleeps. */
 static bool wait_for(const struct link_socket *s, short events, int milliseconds)
 {
@@ -42,7 +50,7 @@ static bool wait_for(const struct link_socket *s, short events, int milliseconds
 
     if (c && c->due_ns == 0)
         c->due_ns = now_ns + (uint64_t)CONDITION_MS * MS_NS;
-    while (!c || (now_ns < c->due_ns ? !c->ended : link_condition_holds(c))) {
+    while (wait_continues(c, now_ns)) {
         const uint64_t until_ns = c && c->due_ns < end_ns ? c->due_ns : end_ns;
         const int rc =
             poll(&p, 1, now_ns < until_ns ? (int)((until_ns - now_ns + MS_NS - 1) / MS_NS) : 0);
@@ -138,12 +146,13 @@ bool link_socket_send(struct link_socket *s, struct slice bytes)
 
 long link_socket_receive(struct link_socket *s, void *dst, size_t cap)
 {
-    ssize_t got = -1;
-
-    while (wait_for(s, POLLIN, SILENCE_MS + s->extra_ms) && (got = recv(s->fd, dst, cap, 0)) < 0 &&
-           (errno == EINTR || errno == EAGAIN))
-        continue;
-    if (got < 0)
-        (void)failed(s, errno);
-    return got;
+    while (wait_for(s, POLLIN, SILENCE_MS + s->extra_ms)) {
+        const ssize_t got = recv(s->fd, dst, cap, 0);
+        if (got >= 0)
+            return got;
+        if (errno != EINTR && errno != EAGAIN)
+            break;
+    }
+    (void)failed(s, errno);
+    return -1;
 }

@@ -22,7 +22,8 @@
 
 enum {
     MS_NS = 1000 * 1000,
-    PAUSE_MS = 20, /* after all nodes have failed; it doubles up to 16 times that */
+    PAUSE_MS = 20, /* after all nodes have failed; it doubles with each such round */
+    PAUSE_DOUBLINGS_MAX = 4,
     WANTED_MAX = 32,
     READ_ATTEMPTS_MIN = 4, /* one address may be a load balancer */
     BODY_KEEP_BYTES = 64 * 1024,
@@ -56,8 +57,9 @@ struct remote {
     struct remote_commit {
         struct remote_changes changes; /* zeros: no commit is pending */
         uint32_t page_count;
-        uint32_t part, next; /* of the request; the position in `changes` after it */
-        uint32_t locks;
+        uint32_t part;  /* how many parts the leader has accepted */
+        uint32_t next;  /* the position in `changes` at which the next part begins */
+        uint32_t locks; /* how often this commit has asked for the writer */
     } commit;
 
     /* Read-ahead. */
@@ -71,12 +73,14 @@ struct remote {
     struct remote_request request;
     struct buf body;
     uint64_t began_ns;
-    uint32_t failures, omissions;
-    uint32_t number;              /* READ: the page that is needed, or 0 */
+    uint32_t failures;            /* attempts that have failed */
+    uint32_t omissions;           /* READ: replies without the needed page */
+    bool has_synced_again;        /* SYNC: after WIRE_PAGES_VERSIONS_BEGUN */
+    uint32_t needed_page;         /* READ; 0: it only reads ahead */
     uint64_t earlier_transaction; /* LOCK: the number of its last attempt; 0: none */
     bool keeps_snapshot;          /* LOCK: it fails if the snapshot is outdated */
     bool in_doubt;                /* an attempt may have reached a node */
-    int result;                   /* UNLOCK: of the operation that it ends */
+    int unlock_result;            /* UNLOCK: the result of the operation that it ends */
     struct err_text error;
 
     bool is_call;         /* the operation is that of remote_call */
@@ -90,7 +94,8 @@ struct remote *remote_create(const struct remote_config *config, uint64_t seed)
 {
     struct remote *r = mem_zalloc(sizeof(*r));
 
-    ASSERT(config->node_count > 0 && config->cache_pages >= REMOTE_CACHE_PAGES_MIN);
+    ASSERT(config->node_count > 0);
+    ASSERT(config->cache_pages >= REMOTE_CACHE_PAGES_MIN);
     if (!r)
         return NULL;
     r->config = *config;
@@ -196,20 +201,28 @@ static void body_begin(struct remote *r, enum wire_pages_operation operation)
     wire_pages_request_put(&r->body, &q);
 }
 
-static int body_send(struct remote *r)
+/* Returns true if the pending request needs nothing that the last node keeps for this client. */
+static bool takes_new_snapshot(const struct remote *r)
+{
+    if (r->locked)
+        return false;
+    if (r->operation == WIRE_PAGES_LOCK)
+        return !r->keeps_snapshot;
+    return r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT;
+}
+
+/* Makes r->body the request that the caller sends next. Returns REMOTE_PENDING or ERR_NOMEM. */
+static int attempt_prepare(struct remote *r)
 {
     r->request = (struct remote_request){
         .path = wire_pages_writes(r->operation) ? "/db/pages/write" : "/db/pages/read",
         .body = buf_slice(&r->body),
         .other_node = r->node_has_failed,
-        .work_ns = r->operation == WIRE_PAGES_COMMIT
-                       ? (uint64_t)r->commit.changes.count * PAGE_WORK_NS
-                       : 0,
+        .any_node = !r->node_has_failed && takes_new_snapshot(r),
         .waits = r->operation == WIRE_PAGES_LOCK && !is_committing(r)};
+    if (r->operation == WIRE_PAGES_COMMIT)
+        r->request.work_ns = (uint64_t)r->commit.changes.count * PAGE_WORK_NS;
     r->node_has_failed = false;
-    r->request.any_node = !r->locked && !r->request.other_node &&
-                          (r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT ||
-                           (r->operation == WIRE_PAGES_LOCK && !r->keeps_snapshot));
     return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : REMOTE_PENDING;
 }
 
@@ -217,8 +230,9 @@ static int operation_begin(struct remote *r, uint64_t now_ns)
 {
     r->began_ns = now_ns;
     r->failures = r->omissions = 0;
+    r->has_synced_again = false;
     r->in_doubt = false;
-    return body_send(r);
+    return attempt_prepare(r);
 }
 
 const struct remote_request *remote_hold_request(const struct remote *r)
@@ -226,6 +240,7 @@ const struct remote_request *remote_hold_request(const struct remote *r)
     return r->locked && !r->hold.body.failed ? &r->hold.request : NULL;
 }
 
+/* The body is the same for all transactions with one hold id, so an open HOLD is not sent again. */
 static void hold_prepare(struct remote *r)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
@@ -264,7 +279,7 @@ static int unlock(struct remote *r, uint64_t now_ns, int result)
         r->hold.until_ns = 0;
     r->transaction = 0;
     r->locked = false;
-    r->result = result;
+    r->unlock_result = result;
     return operation_begin(r, now_ns) == REMOTE_PENDING ? REMOTE_PENDING : result;
 }
 
@@ -323,7 +338,7 @@ int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_reque
 
 /* ---- databases ------------------------------------------------------------------------------- */
 
-/* It is repeated like a SYNC. */
+/* Begins an HTTP request outside the page protocol. It is repeated by the rules for a SYNC. */
 static int plain_begin(struct remote *r, uint64_t now_ns, const char *method, const char *path)
 {
     int rc = remote_call(r, now_ns, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
@@ -347,7 +362,8 @@ int remote_get(struct remote *r, uint64_t now_ns, const char *path)
 
 int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
 {
-    ASSERT(r->changed.memory.count == 0 && r->transaction == 0);
+    ASSERT(r->changed.memory.count == 0);
+    ASSERT(r->transaction == 0);
     r->keeps_snapshot = r->scans = false;
     reply_reset(r);
     r->commit = (struct remote_commit){.part = 0};
@@ -371,10 +387,11 @@ int remote_lock(struct remote *r, uint64_t now_ns)
 
 int remote_lock_again(struct remote *r, uint64_t now_ns)
 {
-    r->hold.until_ns = now_ns + 1;
+    r->hold.until_ns = now_ns + 1; /* so lock_body keeps the hold id */
     return remote_lock(r, now_ns);
 }
 
+/* Removes the changed pages from the cache, and notes some of them for the next READ. */
 static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
 {
     r->generation++;
@@ -391,6 +408,7 @@ static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
     }
 }
 
+/* Handles the reply to a SYNC or LOCK: its version becomes the snapshot. */
 static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire_pages_reply *reply)
 {
     const bool unchanged = wire_pages_unchanged(&r->version, reply);
@@ -412,12 +430,16 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
     r->version = reply->version;
     r->fresh_until_ns = r->config.staleness_ns ? r->began_ns + r->config.staleness_ns : 0;
     r->locked = r->operation == WIRE_PAGES_LOCK;
-    if (r->locked)
+    if (r->locked) {
         hold_prepare(r);
-    if (r->locked || !(reply->flags & WIRE_PAGES_VERSIONS_BEGUN) || r->omissions++ > 0)
         return 0;
+    }
+    if (!(reply->flags & WIRE_PAGES_VERSIONS_BEGUN) || r->has_synced_again)
+        return 0;
+    /* The node may lack former pages of this version, but it keeps those of a slightly later one. */
+    r->has_synced_again = true;
     body_begin(r, WIRE_PAGES_SYNC);
-    int rc = body_send(r);
+    int rc = attempt_prepare(r);
     r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS;
     return rc;
 }
@@ -438,7 +460,8 @@ const uint8_t *remote_page(struct remote *r, uint32_t number)
     return p ? p->bytes : NULL;
 }
 
-static void number_put(struct remote *r, uint32_t number)
+/* Adds a page to the list of a READ, unless the page is cached or beyond the snapshot. */
+static void read_list_add(struct remote *r, uint32_t number)
 {
     uint8_t bytes[4];
 
@@ -472,21 +495,28 @@ static uint32_t range_next(struct remote *r, uint32_t number)
 
 int remote_fetch(struct remote *r, uint64_t now_ns, uint32_t number)
 {
-    const uint32_t first = range_next(r, number), length = first ? r->run_length : 1;
+    const uint32_t first = range_next(r, number);
+    uint32_t count = 1;
 
     if (remote_changed_has(&r->changed, number))
         return err_set(&r->error, ERR_IO, "cannot read the temporary file of the transaction");
-    ASSERT(number >= 1 && number <= r->version.page_count);
-    r->number = number;
-    r->scans = first ? length == range_max(r) : r->scans;
+    ASSERT(number >= 1);
+    ASSERT(number <= r->version.page_count);
+    r->needed_page = number;
     body_begin(r, WIRE_PAGES_READ);
-    number_put(r, number);
-    for (uint32_t i = first; first && i < r->run_end; i++)
-        if (i != number)
-            number_put(r, i);
-    for (uint32_t count = length; r->wanted_count > 0 && count < range_max(r); count++)
-        if (r->wanted[--r->wanted_count] != number)
-            number_put(r, r->wanted[r->wanted_count]);
+    read_list_add(r, number);
+    if (first != 0) {
+        count = r->run_length;
+        r->scans = count == range_max(r);
+        for (uint32_t i = first; i < r->run_end; i++)
+            if (i != number)
+                read_list_add(r, i);
+    }
+    for (; r->wanted_count > 0 && count < range_max(r); count++) {
+        const uint32_t wanted = r->wanted[--r->wanted_count];
+        if (wanted != number)
+            read_list_add(r, wanted);
+    }
     return operation_begin(r, now_ns);
 }
 
@@ -494,13 +524,14 @@ int remote_fetch_ahead(struct remote *r, uint64_t now_ns, uint32_t number)
 {
     if (!r->scans || r->run_end > r->version.page_count || r->run_end - number > r->run_length)
         return 0;
-    r->number = 0;
+    r->needed_page = 0;
     body_begin(r, WIRE_PAGES_READ);
     for (uint32_t i = 0; i < r->run_length; i++)
-        number_put(r, r->run_end++);
+        read_list_add(r, r->run_end++);
     return operation_begin(r, now_ns) == REMOTE_PENDING ? REMOTE_PENDING : 0;
 }
 
+/* Caches the pages of a READ. If the needed page is missing, the next node is asked. */
 static int pages_replied(struct remote *r, const struct wire_pages_reply *reply)
 {
     for (size_t at = 0; at < reply->list.len; at += 4 + WIRE_PAGE_BYTES) {
@@ -509,7 +540,7 @@ static int pages_replied(struct remote *r, const struct wire_pages_reply *reply)
             !remote_pages_put(&r->cache, number, reply->list.data + at + 4))
             return err_set(&r->error, ERR_NOMEM, "out of memory");
     }
-    if (r->number == 0 || remote_pages_find(&r->cache, r->number))
+    if (r->needed_page == 0 || remote_pages_find(&r->cache, r->needed_page))
         return 0;
     if (++r->omissions < r->config.node_count || r->omissions < READ_ATTEMPTS_MIN) {
         r->request.other_node = true;
@@ -536,8 +567,10 @@ int remote_page_write(struct remote *r, uint32_t number, const uint8_t *bytes)
     return remote_changed_put(&r->changed, number, bytes, &r->error);
 }
 
+/* Asks for the writer, after which the commit starts with its first part. */
 static int commit_lock(struct remote *r, uint64_t now_ns)
 {
+    ASSERT(is_committing(r));
     if (++r->commit.locks > COMMIT_LOCKS_MAX)
         return ERR_ABORTED;
     r->commit.part = r->commit.next = 0;
@@ -566,21 +599,27 @@ static int part_fill(struct remote *r, uint32_t *count)
     return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : 0;
 }
 
+/* Sends the next pages as a PART, or as the COMMIT if they are the last ones. */
 static int part_send(struct remote *r, uint64_t now_ns)
 {
     const struct remote_commit *c = &r->commit;
     uint32_t count = 0;
 
+    ASSERT(is_committing(r));
+    ASSERT(c->next <= c->changes.count);
     body_begin(r, WIRE_PAGES_COMMIT);
     int rc = part_fill(r, &count);
     if (rc)
         return rc;
-    if (count == 0 && c->part == 0 && c->page_count == r->version.page_count) {
+    const bool changes_nothing =
+        count == 0 && c->part == 0 && c->page_count == r->version.page_count;
+    if (changes_nothing) {
         r->generation++;
         return remote_end(r, now_ns);
     }
     if (!r->locked)
         return commit_lock(r, now_ns);
+    ASSERT(r->transaction != 0);
     if (c->next < c->changes.count) {
         r->operation = WIRE_PAGES_PART;
         r->body.data[WIRE_PAGES_OPERATION_AT] = WIRE_PAGES_PART;
@@ -677,29 +716,37 @@ bool remote_has_tried_all(const struct remote *r)
     return r->failures >= r->config.node_count;
 }
 
-/* After a failed call, a mount uses what it has stored. One node must not cause that. */
+/* Returns true if a remote_call has not tried each node yet. After a failed call a mount uses its
+ * stored pages, and the failure of a single node must not cause that. */
 static bool must_try_next(const struct remote *r)
 {
     return r->is_call && r->failures + 1 < r->config.node_count;
 }
 
-/* The first contact is not repeated if no node can be reached. */
+/* Prepares an attempt at the next node, or ends the operation if its time is over. */
 static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
 {
     const bool is_late =
         !must_try_next(r) && now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns;
-    const uint32_t rounds = ++r->failures / r->config.node_count;
 
+    r->failures++;
     r->node_has_failed = true;
-    if (r->config.timeout_ns == 0 || is_late ||
-        (r->version.page_count == 0 && !r->has_replied && !r->in_doubt && rounds > 0))
-        return r->operation == WIRE_PAGES_COMMIT && r->in_doubt ? outcome_unknown(r)
-                                                                : ERR_UNREACHABLE;
+    /* If no node was ever reached, the URLs are probably wrong, and one round is enough. */
+    const bool never_reached = r->version.page_count == 0 && !r->has_replied && !r->in_doubt;
+    if (r->config.timeout_ns == 0 || is_late || (never_reached && remote_has_tried_all(r))) {
+        if (r->operation == WIRE_PAGES_COMMIT && r->in_doubt)
+            return outcome_unknown(r);
+        return ERR_UNREACHABLE;
+    }
     if (r->operation == WIRE_PAGES_LOCK && was_sent)
         lock_body(r, now_ns, r->transaction);
-    int rc = body_send(r);
-    if (r->failures % r->config.node_count == 0)
-        r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS << (rounds < 5 ? rounds - 1 : 4);
+    const int rc = attempt_prepare(r);
+    if (r->failures % r->config.node_count == 0) {
+        uint32_t doublings = r->failures / r->config.node_count - 1;
+        if (doublings > PAUSE_DOUBLINGS_MAX)
+            doublings = PAUSE_DOUBLINGS_MAX;
+        r->request.delay_ns = ((uint64_t)PAUSE_MS * MS_NS) << doublings;
+    }
     return rc;
 }
 
@@ -765,7 +812,7 @@ static int unlock_failed(struct remote *r, enum wire_pages_result result)
     const bool has_response = result != WIRE_PAGES_NOT_SENT && result != WIRE_PAGES_NO_RESPONSE;
 
     if (has_response || ++r->failures > 1)
-        return r->result;
+        return r->unlock_result;
     r->request.other_node = true;
     return REMOTE_PENDING;
 }
@@ -773,7 +820,7 @@ static int unlock_failed(struct remote *r, enum wire_pages_result result)
 int remote_attempt_failed(struct remote *r, uint64_t now_ns, enum wire_pages_result result,
                           const char *text)
 {
-    const bool reads_ahead = r->operation == WIRE_PAGES_READ && r->number == 0 && !r->is_call;
+    const bool reads_ahead = r->operation == WIRE_PAGES_READ && r->needed_page == 0 && !r->is_call;
 
     ASSERT(result != WIRE_PAGES_OK);
     ASSERT(!r->request.method);
@@ -791,7 +838,7 @@ int remote_attempt_succeeded(struct remote *r, uint64_t now_ns,
 {
     ASSERT(!r->request.method);
     if (r->operation == WIRE_PAGES_UNLOCK)
-        return r->result;
+        return r->unlock_result;
     r->has_replied = true;
     if (r->is_call)
         return reply_add(r, reply);

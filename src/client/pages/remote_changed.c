@@ -1,6 +1,7 @@
 /* remote_changed.c — keeps each changed page either in memory or in the temporary file. */
 #include <rq/client_pages/changed.h>
 
+#include <rq/util/assert.h>
 #include <rq/util/mem.h>
 #include <stdlib.h>
 
@@ -32,12 +33,15 @@ static bool is_spilled(const struct remote_changed *c, size_t number)
     return number / 8 < buf_len(&c->spilled) && (c->spilled.data[number / 8] >> number % 8 & 1);
 }
 
+/* Moves the least recently used page, other than page 1, from memory to the file. */
 static int oldest_spill(struct remote_changed *c)
 {
+    ASSERT(c->memory.count >= 2);
     const struct remote_page *p = LIST_ENTRY(c->memory.by_use.next, struct remote_page, link);
 
     if (p->number == 1)
         p = LIST_ENTRY(p->link.next, struct remote_page, link);
+    ASSERT(!is_spilled(c, p->number));
     while (buf_len(&c->spilled) <= p->number / 8)
         if (buf_append_byte(&c->spilled, 0))
             return ERR_NOMEM;
@@ -59,7 +63,9 @@ static int put(struct remote_changed *c, uint32_t number, const uint8_t *bytes)
         return c->spill.write(c->spill.ctx, number, bytes);
     if (c->memory.count == max && !remote_pages_find(&c->memory, number))
         rc = c->spill.write ? oldest_spill(c) : ERR_TOO_BIG;
-    return rc || remote_pages_put(&c->memory, number, bytes) ? rc : ERR_NOMEM;
+    if (rc)
+        return rc;
+    return remote_pages_put(&c->memory, number, bytes) ? 0 : ERR_NOMEM;
 }
 
 int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t *bytes,
@@ -67,11 +73,12 @@ int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t 
 {
     int rc = put(c, number, bytes);
 
-    return rc ? err_set(why, rc,
-                        "cannot keep the changed pages in memory or in a temporary file "
-                        "(SQLITE_TMPDIR): %s",
-                        err_text_of(rc))
-              : 0;
+    if (rc == 0)
+        return 0;
+    return err_set(why, rc,
+                   "cannot keep the changed pages in memory or in a temporary file "
+                   "(SQLITE_TMPDIR): %s",
+                   err_text_of(rc));
 }
 
 bool remote_changed_has(const struct remote_changed *c, uint32_t number)
@@ -83,7 +90,9 @@ const uint8_t *remote_changed_get(struct remote_changed *c, uint32_t number)
 {
     if (is_spilled(c, number))
         return c->spill.read(c->spill.ctx, number, c->page) ? NULL : c->page;
-    return remote_pages_find(&c->memory, number)->bytes;
+    const struct remote_page *p = remote_pages_find(&c->memory, number);
+    ASSERT(p);
+    return p->bytes;
 }
 
 static int compare(const void *a, const void *b)

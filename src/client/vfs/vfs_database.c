@@ -11,6 +11,8 @@
  * maintain. So it reads the snapshot's generation there, and the original bytes are sent back. */
 #include "vfs_file_int.h"
 
+#include <rq/util/assert.h>
+
 enum {
     PAGE = WIRE_PAGE_BYTES,
     DB_NAME_VERSION = 3039000, /* the first SQLite with sqlite3_db_name */
@@ -48,6 +50,18 @@ static uint32_t cookie_shift(struct vfs_database *d)
 }
 
 /* ---- transactions ---------------------------------------------------------------------------- */
+
+/* Returns true if a snapshot with the writer can contain commits that may still fail. */
+static bool may_see_pending_commits(const struct vfs_database *d)
+{
+    return d->source->confirm != NULL;
+}
+
+/* Returns true from the lock RESERVED until SQLite lowers its lock. */
+static bool in_write_transaction(const struct vfs_database *d)
+{
+    return d->state == VFS_WRITING || d->state == VFS_FAILED || d->state == VFS_COMMITTED;
+}
 
 /* Returns as source->unlock. */
 static int writer_free(struct vfs_database *d, bool confirms)
@@ -97,7 +111,9 @@ static bool has_several_databases(const struct vfs_database *d)
         if (!path || !path[0] || sqlite3_db_readonly(*d->db, schema))
             continue;
         const sqlite3_file *file = sqlite3_database_file_object(sqlite3_filename_journal(path));
-        count += d->source->confirm || (file->pMethods && file->pMethods->xLock == database_lock);
+        const bool is_replicated = file->pMethods && file->pMethods->xLock == database_lock;
+        if (is_replicated || may_see_pending_commits(d))
+            count++;
     }
     return count > 1;
 }
@@ -113,6 +129,7 @@ static bool needs_writer_first(const struct vfs_database *d)
 /* Returns as source->begin. */
 static int snapshot_take(struct vfs_database *d, bool for_writing)
 {
+    ASSERT(!in_write_transaction(d));
     const int rc = d->source->begin(d, for_writing);
 
     d->page_count = d->source->snapshot(d).page_count;
@@ -165,6 +182,7 @@ static int read_begin(struct vfs_database *d, bool for_writing)
 
 static int write_begin(struct vfs_database *d)
 {
+    ASSERT(d->state == VFS_READING);
     int rc = d->source->lock(d);
 
     d->was_outdated = rc == ERR_ABORTED;
@@ -193,7 +211,8 @@ static bool commits_without_attached(const struct vfs_database *d)
  * call until the others have committed, and then SQLite may ignore its error. */
 static int exclusive_begin(struct vfs_database *d)
 {
-    if (!d->source->confirm || d->writer.has_changed || d->writer.is_confirmed ||
+    ASSERT(d->state == VFS_WRITING);
+    if (!may_see_pending_commits(d) || d->writer.has_changed || d->writer.is_confirmed ||
         commits_without_attached(d))
         return SQLITE_OK;
     d->writer.is_confirmed = d->source->confirm(d) == 0;
@@ -212,7 +231,7 @@ static int database_lock(sqlite3_file *file, int level)
     struct vfs_database *d = database_of(file);
 
     if (level == SQLITE_LOCK_SHARED)
-        return d->state <= VFS_READING ? read_begin(d, needs_writer_first(d)) : SQLITE_OK;
+        return in_write_transaction(d) ? SQLITE_OK : read_begin(d, needs_writer_first(d));
     if (d->state == VFS_FAILED) /* SQLite has kept RESERVED after a failed BEGIN EXCLUSIVE */
         return fail(d, SQLITE_IOERR_LOCK, "the snapshot was not confirmed: close all cursors");
     if (level == SQLITE_LOCK_EXCLUSIVE && d->state == VFS_WRITING)
@@ -225,14 +244,15 @@ static int database_unlock(sqlite3_file *file, int level)
     struct vfs_database *d = database_of(file);
     int rc = SQLITE_OK;
 
-    if (d->state >= VFS_WRITING)
+    if (in_write_transaction(d))
         vfs_writers_remove(d);
     if (level == SQLITE_LOCK_NONE)
         d->source->end(d);
-    else if (d->state >= VFS_WRITING && writer_free(d, false) && d->state != VFS_COMMITTED)
+    else if (in_write_transaction(d) && writer_free(d, false) && d->state != VFS_COMMITTED)
         rc = fail(d, SQLITE_IOERR_UNLOCK, NULL); /* open cursors must not use that snapshot */
     /* Without a journal, SQLite's cache may still have the discarded changes. */
-    d->cache_drops += d->state == VFS_FAILED || d->drops_cache ? 2 : 0;
+    if (d->state == VFS_FAILED || d->drops_cache)
+        d->cache_drops += 2; /* SQLite itself may have added 1 to the counter in its cache */
     d->drops_cache = false;
     d->state = level == SQLITE_LOCK_NONE || d->state == VFS_IDLE ? VFS_IDLE : VFS_READING;
     return rc;
@@ -242,8 +262,8 @@ static int database_unlock(sqlite3_file *file, int level)
  * BEGIN IMMEDIATE locks all. After an I/O error, SQLite rolls back the whole transaction. */
 int vfs_database_journal_open(sqlite3_vfs *base, const char *journal, sqlite3_file *file)
 {
-    struct vfs_database *d = vfs_writers_find(journal),
-                        *other = d ? vfs_writers_other_changed(d) : NULL;
+    struct vfs_database *d = vfs_writers_find(journal);
+    struct vfs_database *other = d ? vfs_writers_other_changed(d) : NULL;
 
     if (other)
         return fail(other, SQLITE_IOERR_WRITE,
@@ -257,7 +277,7 @@ int vfs_database_journal_open(sqlite3_vfs *base, const char *journal, sqlite3_fi
 /* Ends a transaction that has nothing to commit. After SQLITE_BUSY, a second COMMIT would succeed. */
 static int unchanged_commit(struct vfs_database *d)
 {
-    if (d->state != VFS_WRITING || !d->source->confirm || d->writer.is_confirmed)
+    if (d->state != VFS_WRITING || !may_see_pending_commits(d) || d->writer.is_confirmed)
         return SQLITE_OK;
     d->state = writer_free(d, true) ? VFS_FAILED : VFS_COMMITTED;
     return d->state == VFS_FAILED ? fail(d, SQLITE_IOERR_WRITE, NULL) : SQLITE_OK;
@@ -304,6 +324,7 @@ static int commit(struct vfs_database *d)
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
+/* Turns the cluster's header into the one that SQLite sees: that of a file with a rollback journal. */
 static void header_translate(struct vfs_database *d, uint8_t *header)
 {
     const bool written = d->state == VFS_WRITING && d->written_counter != change_counter(d);
@@ -332,9 +353,12 @@ static int database_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 o
         return SQLITE_OK;
     }
     int rc = d->state == VFS_IDLE ? read_begin(d, false) : SQLITE_OK;
-    if (rc || at + (size_t)len > PAGE)
-        return rc ? rc : fail(d, SQLITE_IOERR_READ, "the page size must be 4096");
-    /* Its statement writes another file. */
+    if (rc)
+        return rc;
+    if (at + (size_t)len > PAGE)
+        return fail(d, SQLITE_IOERR_READ, "the page size must be 4096");
+    /* A statement that writes this file takes RESERVED before it reads beyond page 1. So this statement
+     * writes another file, and does not need the writer. */
     if (d->expects_write && offset >= PAGE && writer_free(d, true))
         return fail(d, SQLITE_IOERR_READ, NULL);
     if (d->state != VFS_READING || offset + len > FILE_HEADER_BYTES)
@@ -471,7 +495,7 @@ static int database_sync(sqlite3_file *file, int flags)
 
 static int database_is_reserved(sqlite3_file *file, int *reserved)
 {
-    *reserved = database_of(file)->state >= VFS_WRITING;
+    *reserved = in_write_transaction(database_of(file));
     return SQLITE_OK;
 }
 

@@ -22,12 +22,13 @@ static int journal_close(sqlite3_file *file)
 static int journal_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offset)
 {
     struct vfs_journal *j = (struct vfs_journal *)file;
-    const int got = bytes_before(j->size, len, offset),
-              head = bytes_before(VFS_MEMORY_BYTES, got, offset);
+    const int got = bytes_before(j->size, len, offset);
+    const int in_memory = bytes_before(VFS_MEMORY_BYTES, got, offset);
 
-    if (head > 0)
-        memcpy(dst, j->start.data + offset, (size_t)head);
-    if (got > head && vfs_temp_read(&j->rest, (uint8_t *)dst + head, got - head, offset + head))
+    if (in_memory > 0)
+        memcpy(dst, j->start.data + offset, (size_t)in_memory);
+    if (got > in_memory &&
+        vfs_temp_read(&j->rest, (uint8_t *)dst + in_memory, got - in_memory, offset + in_memory))
         return SQLITE_IOERR_READ;
     memset((uint8_t *)dst + got, 0, (size_t)(len - got));
     return got == len ? SQLITE_OK : SQLITE_IOERR_SHORT_READ;
@@ -37,8 +38,8 @@ static int journal_write(sqlite3_file *file, const void *src, int len, sqlite3_i
 {
     struct vfs_journal *j = (struct vfs_journal *)file;
     struct buf *b = &j->start;
-    const int head = bytes_before(VFS_MEMORY_BYTES, len, offset);
-    const size_t end = head < len ? VFS_MEMORY_BYTES : (size_t)(offset + len);
+    const int in_memory = bytes_before(VFS_MEMORY_BYTES, len, offset);
+    const size_t end = in_memory < len ? VFS_MEMORY_BYTES : (size_t)(offset + len);
 
     if (end > buf_len(b)) {
         uint8_t *added = buf_reserve(b, end - buf_len(b));
@@ -47,11 +48,11 @@ static int journal_write(sqlite3_file *file, const void *src, int len, sqlite3_i
         memset(added, 0, end - buf_len(b));
         buf_commit(b, end - buf_len(b));
     }
-    if (head > 0)
-        memcpy(b->data + offset, src, (size_t)head);
-    int rc = head < len
-                 ? vfs_temp_write(&j->rest, (const uint8_t *)src + head, len - head, offset + head)
-                 : SQLITE_OK;
+    if (in_memory > 0)
+        memcpy(b->data + offset, src, (size_t)in_memory);
+    int rc = in_memory < len ? vfs_temp_write(&j->rest, (const uint8_t *)src + in_memory,
+                                              len - in_memory, offset + in_memory)
+                             : SQLITE_OK;
     if (rc == SQLITE_OK && offset + len > j->size)
         j->size = offset + len;
     return rc;

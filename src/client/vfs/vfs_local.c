@@ -14,6 +14,7 @@ struct undecided { /* smaller than a file of SQLite's own VFS */
     int (*refuse)(const char *name);
 };
 
+/* When SQLite names the connection, an attached database becomes a file of SQLite's own VFS. */
 static int undecided_control(sqlite3_file *file, int operation, void *argument)
 {
     const struct undecided u = *(struct undecided *)file;

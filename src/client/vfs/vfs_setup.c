@@ -3,6 +3,8 @@
 
 #include <pthread.h>
 
+enum { OLDEST_SQLITE = 3031000 };
+
 const sqlite3_api_routines *sqlite3_api;
 
 int vfs_setup(const sqlite3_api_routines *api, int (*create)(sqlite3_vfs *base),
@@ -13,7 +15,7 @@ int vfs_setup(const sqlite3_api_routines *api, int (*create)(sqlite3_vfs *base),
     if (!api) /* SQLITE_OMIT_LOAD_EXTENSION */
         return SQLITE_MISUSE;
     (void)pthread_mutex_lock(&mutex);
-    if (!sqlite3_api && api->libversion_number() >= 3031000 && api->vfs_find(NULL)) {
+    if (!sqlite3_api && api->libversion_number() >= OLDEST_SQLITE && api->vfs_find(NULL)) {
         sqlite3_api = api;
         if (create(api->vfs_find(NULL)))
             sqlite3_api = NULL;

@@ -49,7 +49,8 @@ struct vfs_database *vfs_writers_find(const char *journal)
     lock();
     for (struct list *l = writers.next; l != &writers && !found; l = l->next) {
         struct vfs_database *d = LIST_ENTRY(l, struct vfs_database, writer.link);
-        found = d->journal == journal ? d : NULL;
+        if (d->journal == journal)
+            found = d;
     }
     unlock();
     return found;

@@ -2,7 +2,7 @@
  *
  *   change:    u8 operation, text name, u64 id, text new name, settings
  *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
- *              index, last index, stored index, bytes, written
+ *              index, last index, stored index, bytes, written, delivered index, bytes of changes
  *   settings:  u8 with one bit for each setting that follows as u64 */
 #include "wire_int.h"
 #include <rq/wire/catalog.h>

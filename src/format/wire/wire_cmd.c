@@ -30,7 +30,7 @@ enum { /* offsets in the head */
        AT_COUNT = 24,
        AT_KEY_LEN = 28,
        AT_BUILD = 30,
-       /* During construction, the second field of zeros contains the offset of the last statement's
+       /* During construction, the field of the database contains the offset of the last statement's
         * parameter count … */
        AT_OPEN_COUNT = AT_DATABASE,
        /* … and the wall clock field the offset of the condition's count. */
@@ -236,6 +236,7 @@ int wire_cmd_finish(struct buf *b)
 
 _Static_assert(LIMIT_LOAD_CHUNK_BYTES <= 64 * WIRE_PAGE_BYTES, "wire_load.zero_pages");
 
+/* Returns a bit for each page of the chunk that has only zeros, from the lowest bit on. */
 static uint64_t zero_pages_find(struct slice chunk)
 {
     uint64_t pages = 0;
@@ -248,6 +249,7 @@ static uint64_t zero_pages_find(struct slice chunk)
     return pages;
 }
 
+/* Appends the bits of zero_pages, if any is set, and the other pages of the chunk. */
 static void chunk_give(struct buf *b, const struct wire_load *chunk, uint64_t zero_pages)
 {
     if (zero_pages)
@@ -261,6 +263,19 @@ static void chunk_give(struct buf *b, const struct wire_load *chunk, uint64_t ze
             (void)buf_append(b, chunk->bytes.data + at, WIRE_PAGE_BYTES);
 }
 
+static bool chunk_is_valid(const struct wire_load *chunk)
+{
+    const size_t len = wire_load_chunk_bytes(chunk);
+
+    if (len == 0 || len > LIMIT_LOAD_CHUNK_BYTES)
+        return false;
+    if (chunk->zero_pages == 0)
+        return true;
+    const size_t last_page = len / WIRE_PAGE_BYTES - 1;
+    const bool has_bit_after_last_page = (chunk->zero_pages >> last_page) > 1;
+    return len % WIRE_PAGE_BYTES == 0 && !has_bit_after_last_page;
+}
+
 size_t wire_load_chunk_bytes(const struct wire_load *chunk)
 {
     size_t len = chunk->bytes.len;
@@ -268,6 +283,23 @@ size_t wire_load_chunk_bytes(const struct wire_load *chunk)
     for (uint64_t pages = chunk->zero_pages; pages; pages &= pages - 1)
         len += WIRE_PAGE_BYTES;
     return len;
+}
+
+static uint16_t load_flags(const struct wire_load *l, uint64_t zero_pages)
+{
+    uint16_t flags = 0;
+
+    if (zero_pages)
+        flags |= WIRE_CMD_SPARSE;
+    if (l->origin)
+        flags |= WIRE_CMD_RESTORE;
+    if (l->if_index)
+        flags |= WIRE_CMD_IF_INDEX;
+    if (l->was_stored)
+        flags |= WIRE_CMD_STORED;
+    if (l->has_settings)
+        flags |= WIRE_CMD_SETTINGS;
+    return flags;
 }
 
 int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load *l)
@@ -279,12 +311,7 @@ int wire_cmd_load(struct buf *b, enum wire_cmd_kind kind, const struct wire_load
     uint64_t zero_pages = 0;
     if (kind == WIRE_CMD_LOAD_CHUNK)
         zero_pages = l->zero_pages ? l->zero_pages : zero_pages_find(l->bytes);
-    wire_cmd_head(b, kind,
-                  (zero_pages ? WIRE_CMD_SPARSE : 0) | (l->origin ? WIRE_CMD_RESTORE : 0) |
-                      (l->if_index ? WIRE_CMD_IF_INDEX : 0) |
-                      (l->was_stored ? WIRE_CMD_STORED : 0) |
-                      (l->has_settings ? WIRE_CMD_SETTINGS : 0),
-                  0);
+    wire_cmd_head(b, kind, load_flags(l, zero_pages), 0);
     wire_give_u64(b, l->id);
     if (l->origin)
         wire_give_u64(b, l->origin);
@@ -499,10 +526,7 @@ static int load_open(struct wire_cmd *c)
         if ((c->flags & WIRE_CMD_SPARSE) && (l->zero_pages = wire_take_u64(&r)) == 0)
             r.bad = true;
         l->bytes = wire_take_slice(&r, r.left);
-        const size_t len = wire_load_chunk_bytes(l);
-        if (len == 0 || len > LIMIT_LOAD_CHUNK_BYTES ||
-            (l->zero_pages &&
-             (len % WIRE_PAGE_BYTES != 0 || l->zero_pages >> (len / WIRE_PAGE_BYTES - 1) > 1)))
+        if (!chunk_is_valid(l))
             r.bad = true;
     }
     if (l->id == 0 || l->at > LIMIT_LOAD_BYTES)

@@ -46,9 +46,8 @@ enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
 enum { FLAG_ZSTD = 1, FLAG_LAST_RESORT = 2 };
 enum { FLAG_PACKED = 1 };
-enum {
-    FLAG_DATABASE = 128
-}; /* the message ends with the name or the id of one other than `default` */
+/* The message ends with the name or the id of a database other than `default`. */
+enum { FLAG_DATABASE = 128 };
 
 /* u32 length and bytes. More bytes than a frame can contain are refused immediately. */
 static void give_bytes(struct buf *out, struct slice s)

@@ -15,7 +15,8 @@ static sqlite3_vfs *base; /* the default before this one was registered */
 static char *databases;   /* RQLITE_DATABASES at that time; NULL: none */
 static char *directories; /* the same for RQLITE_DIRECTORIES */
 
-/* An attached database inherits the VFS without naming it, and is a local file. */
+/* Finds out where a database is, and sets its options; o->url may point to `urls`. An attached database
+ * inherits the VFS without naming it, and is a local file. */
 static enum remote_path kind_of(const char *name, char urls[REMOTE_URLS_BYTES],
                                 struct remote_options *o)
 {
@@ -28,12 +29,16 @@ static enum remote_path kind_of(const char *name, char urls[REMOTE_URLS_BYTES],
                                  .staleness = sqlite3_uri_parameter(name, "staleness"),
                                  .timeout = sqlite3_uri_parameter(name, "timeout"),
                                  .cluster = sqlite3_uri_parameter(name, "cluster")};
-    const enum remote_path kind =
-        o->url ? REMOTE_PATH_FILE : remote_path_find(databases, directories, name, urls);
-    if (kind == REMOTE_PATH_LOCAL)
-        return named && strcmp(named, vfs.zName) == 0 ? REMOTE_PATH_FILE : kind;
-    o->url = o->url ? o->url : urls;
-    return kind;
+    if (o->url)
+        return REMOTE_PATH_FILE;
+    const enum remote_path kind = remote_path_find(databases, directories, name, urls);
+    if (kind != REMOTE_PATH_LOCAL) {
+        o->url = urls;
+        return kind;
+    }
+    if (named && strcmp(named, vfs.zName) == 0)
+        return REMOTE_PATH_FILE; /* opening it reports the missing URL */
+    return REMOTE_PATH_LOCAL;
 }
 
 static int database_open(sqlite3_file *file, const char *name, enum remote_path kind,
@@ -90,7 +95,8 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
         return SQLITE_CANTOPEN;
     const bool database = name && (flags & SQLITE_OPEN_MAIN_DB);
     const enum remote_path kind = database ? kind_of(name, urls, &options) : REMOTE_PATH_LOCAL;
-    if (!journal && kind == REMOTE_PATH_LOCAL && !(database && self == &vfs))
+    const bool may_have_lost_url = database && self == &vfs; /* see vfs_local_open */
+    if (!journal && kind == REMOTE_PATH_LOCAL && !may_have_lost_url)
         return base->xOpen(base, name, file, flags, out_flags);
     if (out_flags)
         *out_flags = flags;
@@ -133,7 +139,8 @@ static int vfs_full_pathname(sqlite3_vfs *self, const char *name, int size, char
     *slash = '/';
     if (!exists)
         return rc;
-    const size_t len = real[1] ? strlen(real) : 0, rest = strlen(slash) + 1;
+    const size_t len = strcmp(real, "/") == 0 ? 0 : strlen(real);
+    const size_t rest = strlen(slash) + 1;
     if (len + rest > (size_t)size)
         return SQLITE_CANTOPEN;
     memmove(out + len, slash, rest);

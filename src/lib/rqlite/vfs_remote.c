@@ -10,9 +10,10 @@ struct source {
     struct vfs_link link;
     struct remote *remote;
     struct vfs_temp changed;
-    bool creates; /* a missing database; until the first snapshot, which a kept link defers */
+    bool creates; /* a missing database is created; only until the first snapshot */
 };
 
+/* At its first use after fork(), the child also leaves connection and transaction to the parent. */
 static struct source *source_of(struct vfs_database *d)
 {
     struct source *s = (struct source *)d;
@@ -75,9 +76,11 @@ static int source_page(struct vfs_database *d, uint32_t number, const uint8_t **
         remote_link_settle(s->link.link);
         *page = remote_page(s->remote, number);
     }
-    int rc = *page ? 0 : run(s, remote_fetch(s->remote, settled_now(s), number));
-
-    *page = *page || rc ? *page : remote_page(s->remote, number);
+    if (*page)
+        return 0;
+    const int rc = run(s, remote_fetch(s->remote, settled_now(s), number));
+    if (rc == 0)
+        *page = remote_page(s->remote, number);
     return rc;
 }
 
@@ -105,6 +108,7 @@ static int source_unlock(struct vfs_database *d, bool confirms)
     return 0;
 }
 
+/* Takes a snapshot and reads its first page. If that is already too old, it takes another snapshot. */
 static int source_begin(struct vfs_database *d, bool for_writing)
 {
     struct source *s = source_of(d);
@@ -118,11 +122,14 @@ static int source_begin(struct vfs_database *d, bool for_writing)
             source_end(d);
         if (rc == ERR_NO_DATABASE && s->creates) {
             rc = run(s, remote_database_create(s->remote, settled_now(s)));
-            s->creates = rc != 0;
-            rc = rc ? rc : ERR_STALE;
+            if (rc)
+                return rc;
+            s->creates = false;
+            rc = ERR_STALE; /* the next attempt takes a snapshot of the new database */
         }
     }
-    s->creates &= rc != 0;
+    if (rc == 0)
+        s->creates = false;
     return rc;
 }
 

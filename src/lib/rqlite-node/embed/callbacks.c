@@ -26,11 +26,17 @@ enum event_kind {
 };
 enum { FIXED_EVENTS = EVENT_LINE };
 
+struct event_values {
+    bool is_this_node; /* EVENT_LEADER */
+    int level;         /* EVENT_LINE, EVENT_LINES_DROPPED */
+    uint64_t index;    /* EVENT_CHANGED */
+};
+
 struct event {
     struct list link, bucket_link;
     enum event_kind kind;
-    uint64_t number;
-    char *text;
+    struct event_values values;
+    char *text; /* the id of the leader, a reason, a line, or the name of a database */
 };
 
 struct callbacks {
@@ -80,18 +86,18 @@ static void call(const struct rqlite_node_callbacks *of, const struct event *e)
 {
     switch (e->kind) {
     case EVENT_LEADER:
-        of->leader(of->context, e->text, (int)e->number);
+        of->leader(of->context, e->text, e->values.is_this_node);
         break;
     case EVENT_STOPPED:
         of->stopped(of->context, e->text);
         break;
     case EVENT_LINES_DROPPED:
     case EVENT_LINE:
-        of->log(of->context, (int)e->number, e->text);
+        of->log(of->context, e->values.level, e->text);
         break;
     case EVENT_ANY_CHANGED:
     case EVENT_CHANGED:
-        of->changed(of->context, e->text, e->number);
+        of->changed(of->context, e->text, e->values.index);
         break;
     }
 }
@@ -107,8 +113,10 @@ static void deliver(struct callbacks *c, struct event *e)
         text = c->fixed_texts[e->kind];
         copy.text = text.text;
     } else if (e->kind == EVENT_LINE) {
+        ASSERT(c->line_count > 0);
         c->line_count--;
     } else {
+        ASSERT(c->database_count > 0);
         c->database_count--;
         list_remove(&e->bucket_link);
     }
@@ -182,28 +190,29 @@ void callbacks_destroy(struct callbacks *c)
 
 /* ---- the queue ------------------------------------------------------------------------------- */
 
-static void fixed_queue(struct callbacks *c, enum event_kind kind, const char *text,
-                        uint64_t number)
+static void fixed_event_enqueue(struct callbacks *c, enum event_kind kind, const char *text,
+                                struct event_values values)
 {
     struct event *e = &c->fixed[kind];
 
+    ASSERT((int)kind < FIXED_EVENTS);
     e->kind = kind;
-    e->number = number;
+    e->values = values;
     (void)text_copy(c->fixed_texts[kind].text, ERR_TEXT_MAX, slice_str(text));
     if (list_empty(&e->link))
         list_push_back(&c->queue, &e->link);
 }
 
 /* Returns NULL if memory is short. */
-static struct event *new_queue(struct callbacks *c, enum event_kind kind, const char *text,
-                               uint64_t number)
+static struct event *new_event_enqueue(struct callbacks *c, enum event_kind kind, const char *text,
+                                       struct event_values values)
 {
     const size_t size = strlen(text) + 1;
     struct event *e = mem_alloc(sizeof(*e) + size);
 
     if (!e)
         return NULL;
-    *e = (struct event){.kind = kind, .number = number, .text = memcpy(e + 1, text, size)};
+    *e = (struct event){.kind = kind, .values = values, .text = memcpy(e + 1, text, size)};
     list_push_back(&c->queue, &e->link);
     return e;
 }
@@ -215,11 +224,13 @@ void callbacks_log(void *callbacks, enum env_log_level level, const char *line)
     if (!c || !c->of.log)
         return;
     pthread_mutex_lock(&c->mutex);
-    if (c->line_count < LINES_MAX && new_queue(c, EVENT_LINE, line, level)) {
+    if (c->line_count < LINES_MAX &&
+        new_event_enqueue(c, EVENT_LINE, line, (struct event_values){.level = (int)level})) {
         c->line_count++;
     } else {
         c->lines_dropped++;
-        fixed_queue(c, EVENT_LINES_DROPPED, "", RQLITE_NODE_LOG_WARN);
+        fixed_event_enqueue(c, EVENT_LINES_DROPPED, "",
+                            (struct event_values){.level = RQLITE_NODE_LOG_WARN});
     }
     unlock_and_signal(c);
 }
@@ -229,7 +240,7 @@ void callbacks_leader(struct callbacks *c, const char *id, bool is_this_node)
     if (!c || !c->of.leader)
         return;
     pthread_mutex_lock(&c->mutex);
-    fixed_queue(c, EVENT_LEADER, id, is_this_node);
+    fixed_event_enqueue(c, EVENT_LEADER, id, (struct event_values){.is_this_node = is_this_node});
     unlock_and_signal(c);
 }
 
@@ -238,16 +249,16 @@ void callbacks_stopped(struct callbacks *c, const char *reason)
     if (!c || !c->of.stopped)
         return;
     pthread_mutex_lock(&c->mutex);
-    fixed_queue(c, EVENT_STOPPED, reason, 0);
+    fixed_event_enqueue(c, EVENT_STOPPED, reason, (struct event_values){0});
     unlock_and_signal(c);
 }
 
-bool callbacks_has_changed(const struct callbacks *c)
+bool callbacks_want_changes(const struct callbacks *c)
 {
     return c && c->of.changed;
 }
 
-static void change_queue(struct callbacks *c, const char *database, uint64_t index)
+static void change_enqueue(struct callbacks *c, const char *database, uint64_t index)
 {
     struct list *bucket = &c->buckets[crc32c(0, database, strlen(database)) % BUCKETS];
     struct event *e;
@@ -255,24 +266,26 @@ static void change_queue(struct callbacks *c, const char *database, uint64_t ind
     for (struct list *l = bucket->next; l != bucket; l = l->next) {
         e = LIST_ENTRY(l, struct event, bucket_link);
         if (strcmp(e->text, database) == 0) {
-            e->number = index;
+            e->values.index = index;
             return;
         }
     }
-    e = c->database_count <= LIMIT_DATABASES ? new_queue(c, EVENT_CHANGED, database, index) : NULL;
+    e = NULL;
+    if (c->database_count <= LIMIT_DATABASES)
+        e = new_event_enqueue(c, EVENT_CHANGED, database, (struct event_values){.index = index});
     if (e) {
         c->database_count++;
         list_push_back(bucket, &e->bucket_link);
     } else {
-        fixed_queue(c, EVENT_ANY_CHANGED, "", 0);
+        fixed_event_enqueue(c, EVENT_ANY_CHANGED, "", (struct event_values){0});
     }
 }
 
 void callbacks_changed(struct callbacks *c, const char *database, uint64_t index)
 {
-    if (!callbacks_has_changed(c))
+    if (!callbacks_want_changes(c))
         return;
     pthread_mutex_lock(&c->mutex);
-    change_queue(c, database, index);
+    change_enqueue(c, database, index);
     unlock_and_signal(c);
 }

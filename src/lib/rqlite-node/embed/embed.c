@@ -137,7 +137,7 @@ static void node_free(struct embed_node *n)
     mem_free(n);
 }
 
-/* No further call can begin. */
+/* Stops the node, and waits for its calls and its thread. No further call can begin. */
 static void owner_end(struct embed_node *n)
 {
     handles_lock();

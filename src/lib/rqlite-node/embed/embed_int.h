@@ -129,7 +129,7 @@ void callbacks_destroy(struct callbacks *c); /* delivers what is queued */
 void callbacks_mute_all(void);               /* no further one begins in this process */
 void callbacks_log(void *callbacks, enum env_log_level level, const char *line);
 void callbacks_leader(struct callbacks *c, const char *id, bool is_this_node);
-bool callbacks_has_changed(const struct callbacks *c);
+bool callbacks_want_changes(const struct callbacks *c);
 void callbacks_changed(struct callbacks *c, const char *database, uint64_t index);
 void callbacks_stopped(struct callbacks *c, const char *reason);
 

@@ -103,8 +103,8 @@ int handles_add(struct embed_node *n)
     handles_lock();
     if (exiting) {
         code = handles_error(RQLITE_NODE_FAILED, "the process is exiting");
-    } else if (!list_empty(
-                   &inherited)) { /* their threads may have held mutexes of SQLite or OpenSSL */
+    } else if (!list_empty(&inherited)) {
+        /* The threads of those nodes may have held mutexes of SQLite or OpenSSL. */
         code = handles_error(
             RQLITE_NODE_MISUSE,
             "this process was forked while a node was open: fork first, or call exec");
@@ -133,15 +133,16 @@ static unsigned search(struct list *all, rqlite_node handle, struct embed_node *
 
 int handles_find(rqlite_node handle, struct embed_node **out)
 {
-    if (embed_in_callback())
+    if (embed_in_callback()) {
         (void)refuse_callback();
-    else if (handle != 0 && search(&nodes, handle, out) > 0)
+        return RQLITE_NODE_MISUSE;
+    }
+    if (handle != 0 && search(&nodes, handle, out) > 0)
         return RQLITE_NODE_OK;
-    else
-        (void)handles_error(RQLITE_NODE_MISUSE, "node %llu %s", (unsigned long long)handle,
-                            search(&inherited, handle, out) > 0
-                                ? "belongs to the process from which this one was forked"
-                                : "is not open");
+    const char *reason = "is not open";
+    if (search(&inherited, handle, out) > 0)
+        reason = "belongs to the process from which this one was forked";
+    (void)handles_error(RQLITE_NODE_MISUSE, "node %llu %s", (unsigned long long)handle, reason);
     return RQLITE_NODE_MISUSE;
 }
 
@@ -176,7 +177,8 @@ void handles_call_end(struct embed_node *n)
 
 /* ---- for the VFS ----------------------------------------------------------------------------- */
 
-static int connection_count(uint64_t *handle, struct local **out, struct err_text *why)
+/* embed_connection_begin under the mutex. A handle of 0 stands for the only open node. */
+static int connection_add(uint64_t *handle, struct local **out, struct err_text *why)
 {
     struct embed_node *n = NULL;
 
@@ -197,7 +199,7 @@ static int connection_count(uint64_t *handle, struct local **out, struct err_tex
 int embed_connection_begin(uint64_t *handle, struct local **out, struct err_text *why)
 {
     handles_lock();
-    const int rc = connection_count(handle, out, why);
+    const int rc = connection_add(handle, out, why);
     handles_unlock();
     return rc;
 }

@@ -33,7 +33,7 @@ static int again(struct operation *o, const char *reason)
 
 static int attempts_run(struct operation *o, int (*attempt)(struct operation *))
 {
-    for (uint64_t pause_ms = 1;; pause_ms += pause_ms < PAUSE_MAX_MS) {
+    for (uint64_t pause_ms = 1;;) {
         int code = ask(o, REQUEST_STATUS);
         code = code ? code : attempt(o);
         if (code != AGAIN)
@@ -41,6 +41,8 @@ static int attempts_run(struct operation *o, int (*attempt)(struct operation *))
         if (uv_hrtime() >= o->until_ns)
             return handles_error(RQLITE_NODE_TIMEOUT, "timed out: %s", o->request.why.text);
         uv_sleep((unsigned)pause_ms);
+        if (pause_ms < PAUSE_MAX_MS)
+            pause_ms++;
     }
 }
 
@@ -73,12 +75,16 @@ static int ready_attempt(struct operation *o)
         return again(o, "the node has not created or joined a cluster yet");
     if (!r->status.ready)
         return again(o, r->status.not_ready.text);
-    const int code = r->leader_term == 0 ? ask(o, REQUEST_COMMIT_INDEX) : RQLITE_NODE_OK;
-    if (code != RQLITE_NODE_OK || r->rc != 0)
-        return code ? code : AGAIN;
-    return node_has_caught_up(&r->status, r->leader_term, r->leader_commit_index)
-               ? RQLITE_NODE_OK
-               : again(o, "the node is behind the leader");
+    if (r->leader_term == 0) { /* the first answer of a leader stays the target */
+        const int code = ask(o, REQUEST_COMMIT_INDEX);
+        if (code != RQLITE_NODE_OK)
+            return code;
+    }
+    if (r->rc != 0)
+        return AGAIN;
+    if (!node_has_caught_up(&r->status, r->leader_term, r->leader_commit_index))
+        return again(o, "the node is behind the leader");
+    return RQLITE_NODE_OK;
 }
 
 int rqlite_node_wait_ready(rqlite_node node, int timeout_ms)
@@ -157,11 +163,13 @@ static int transfer_attempt(struct operation *o)
         return again(o, "no leader is known");
     if (o->first_leader[0] == '\0')
         memcpy(o->first_leader, leader, sizeof(o->first_leader));
-    if (to[0] != '\0' ? strcmp(leader, to) == 0 : strcmp(leader, o->first_leader) != 0)
+    const bool has_target = to[0] != '\0';
+    if (has_target && strcmp(leader, to) == 0)
         return RQLITE_NODE_OK;
-    const int code =
-        leader_ask(o, REQUEST_TRANSFER,
-                   to[0] != '\0' ? "that member is not a voter" : "there is no other voter");
+    if (!has_target && strcmp(leader, o->first_leader) != 0)
+        return RQLITE_NODE_OK;
+    const int code = leader_ask(
+        o, REQUEST_TRANSFER, has_target ? "that member is not a voter" : "there is no other voter");
     return code ? code : again(o, "the new leader is not known yet");
 }
 
@@ -202,12 +210,16 @@ static int remove_attempt(struct operation *o)
         return RQLITE_NODE_OK;
     o->was_member |= has_member(s, r->member);
     const int code = leader_ask(o, REQUEST_REMOVE, "the last voter cannot be removed");
-    if (leaves && code == RQLITE_NODE_OK)
+    if (code != RQLITE_NODE_OK)
+        return code;
+    if (leaves) {
         atomic_store(&o->node->has_left, true);
-    /* With a text, the leader did not know the member; an earlier attempt may have removed it. */
-    return code == RQLITE_NODE_OK && r->why.text[0] != '\0' && !leaves && !o->was_member
-               ? refuse_unknown(r)
-               : code;
+        return RQLITE_NODE_OK;
+    }
+    /* node_remove succeeds with a note if the leader did not know the member. That is no error if an
+     * earlier attempt may have removed the member. */
+    const bool was_unknown = r->why.text[0] != '\0';
+    return was_unknown && !o->was_member ? refuse_unknown(r) : RQLITE_NODE_OK;
 }
 
 int rqlite_node_remove(rqlite_node node, const char *id, int timeout_ms)

@@ -131,6 +131,7 @@ static void woken(void *ctx)
     struct embed_node *n = ctx;
 
     local_poll(n->local);
+    /* Each call of a connection wakes the LOOP, so the cheaper load comes first. */
     if (!atomic_load(&n->has_news) || !atomic_exchange(&n->has_news, false))
         return;
     handles_lock();
@@ -161,7 +162,7 @@ static int start(struct embed_node *n, const struct daemon_observer *observer, s
         .signal = condition_signal,
         .wake_loop = wake_loop,
         .leader_changed = leader_changed,
-        .database_changed = callbacks_has_changed(n->callbacks) ? database_changed : NULL,
+        .database_changed = callbacks_want_changes(n->callbacks) ? database_changed : NULL,
         .ctx = n,
     };
     struct descriptors descriptors;
@@ -194,6 +195,8 @@ static void stop_report(struct embed_node *n)
     if (n->local)
         local_stop(n->local, n->failure.text);
     handles_lock();
+    ASSERT(n->phase < EMBED_STOPPED);
+    ASSERT(n->failure_code != RQLITE_NODE_OK);
     const bool by_itself = n->has_opened && !n->stop_wanted;
     n->phase = EMBED_STOPPED;
     n->can_wake = false;

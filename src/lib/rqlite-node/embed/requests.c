@@ -117,6 +117,7 @@ void requests_start(struct embed_node *n)
     /* Later ones wait for the next turn, so that threads that poll cannot occupy the LOOP. */
     for (unsigned left = list_length(&n->queued); left > 0 && !list_empty(&n->queued); left--) {
         struct pending *p = LIST_ENTRY(list_pop_front(&n->queued), struct pending, link);
+        ASSERT(p->state == QUEUED);
         p->state = STARTED;
         list_push_back(&n->started, &p->link);
         handles_unlock();

@@ -63,8 +63,8 @@ static void hold_timer_fired(struct env_timer *t)
     local_mutex_lock(l);
     for (struct list *at = l->databases.next; at != &l->databases; at = at->next) {
         const struct local_database *d = LIST_ENTRY(at, struct local_database, link);
-        if (d->held) {
-            report(l, d, WIRE_PAGES_HOLD, d->held);
+        if (d->held_transaction) {
+            report(l, d, WIRE_PAGES_HOLD, d->held_transaction);
             hold_timer_arm(l);
         }
     }
@@ -73,6 +73,7 @@ static void hold_timer_fired(struct env_timer *t)
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
+/* Stores the result of the call, and wakes the thread of its connection. text: may be NULL. */
 static void finish(struct local_conn *c, int rc, enum wire_outcome outcome, const char *text)
 {
     struct local *l = c->local;
@@ -86,7 +87,7 @@ static void finish(struct local_conn *c, int rc, enum wire_outcome outcome, cons
     call->epoch = atomic_load(&l->epoch);
     local_mutex_lock(l);
     if (operation == WIRE_PAGES_UNLOCK || (operation == WIRE_PAGES_COMMIT && rc == 0))
-        c->database->held = 0;
+        c->database->held_transaction = 0;
     list_remove(&call->link);
     call->done = true;
     local_signal(c);
@@ -95,6 +96,7 @@ static void finish(struct local_conn *c, int rc, enum wire_outcome outcome, cons
 
 static void replied(void *ctx, const struct node_answer *a);
 
+/* Returns true if the call's present request ends by attaching the reader to the node's database. */
 static bool attaches(const struct local_call *call)
 {
     return call->pages.operation == WIRE_PAGES_SYNC || call->locked;
@@ -105,7 +107,7 @@ static void submit(struct local_conn *c, enum wire_step step)
     struct local_call *call = &c->call;
     struct node_request r = request_of(call->node, c->database, step, call->pages.transaction);
 
-    if (call->pages.operation == 0) {
+    if (call->creates_database) {
         r.f.kind = WIRE_EXECUTE;
         r.f.database.len = 0;
     } else if (step == WIRE_STEP_NONE) {
@@ -123,12 +125,15 @@ static void submit(struct local_conn *c, enum wire_step step)
         finish(c, rc, WIRE_OUTCOME_NOT_EXECUTED, NULL);
 }
 
-/* The snapshot must have all that the writer has done before. */
+/* Continues a LOCK with a read that waits for last_index, because the snapshot must have all that the
+ * writer has done before. */
 static void lock_granted(struct local_conn *c, uint64_t last_index)
 {
     local_mutex_lock(c->local);
+    ASSERT(c->call.pages.operation == WIRE_PAGES_LOCK);
+    ASSERT(!c->call.locked);
     c->call.locked = true;
-    c->database->held = c->call.pages.transaction;
+    c->database->held_transaction = c->call.pages.transaction;
     local_mutex_unlock(c->local);
     hold_timer_arm(c->local);
     c->call.wait_index = last_index > c->call.wait_index ? last_index : c->call.wait_index;

@@ -5,11 +5,11 @@
 #include <rq/util/endian.h>
 
 enum {
-    GRACE_MS =
-        250, /* before the busy handler is asked: a commit takes time, unlike that of a file */
-    ATTEMPT_MS =
-        3000, /* the leader may have stopped unnoticed; it doubles with each such attempt */
-    VALID_MS = 1000,
+    /* The wait before the busy handler is asked: a commit takes time, unlike that of a file. */
+    GRACE_MS = 250,
+    /* Limits one attempt, because the leader may have stopped unnoticed. Each timeout doubles it. */
+    ATTEMPT_MS = 3000,
+    VALID_MS = 1000, /* for so long after a reply, a connection may read without asking the node */
     PAUSE_MS = 10,
 };
 
@@ -58,9 +58,9 @@ int local_wait_busy(struct local_conn *c, bool (*awaited)(const struct local_con
     c->awaited = NULL;
     if (awaited(c))
         return 0;
-    return continues ? ERR_TIMEOUT
-                     : err_set(&c->error, ERR_BUSY,
-                               "other transactions have had the writer for too long");
+    if (continues)
+        return ERR_TIMEOUT;
+    return err_set(&c->error, ERR_BUSY, "other transactions have had the writer for too long");
 }
 
 static bool has_stopped(const struct local_conn *c)
@@ -88,6 +88,7 @@ static void call_prepare(struct local_conn *c, struct slice payload, enum wire_l
     list_init(&c->call.link);
 }
 
+/* Queues the call for the LOOP, which starts or cancels it. Under the mutex, which it releases briefly. */
 static void call_post(struct local_conn *c)
 {
     struct local *l = c->local;
@@ -123,8 +124,11 @@ static int call_attempt(struct local_conn *c, uint64_t limit_ns, bool asks_busy)
 
     local_mutex_lock(c->local);
     call_post(c);
-    int rc = asks_busy ? local_wait_busy(c, has_writer, began_ns + limit_ns) : 0;
-    limit_ns = asks_busy ? c->catch_up_ns : limit_ns;
+    int rc = 0;
+    if (asks_busy) {
+        rc = local_wait_busy(c, has_writer, began_ns + limit_ns);
+        limit_ns = c->catch_up_ns; /* for the rest of the LOCK */
+    }
     if (rc == 0 && !local_wait(c, has_ended, local_now_ns(c) + limit_ns))
         rc = ERR_TIMEOUT;
     if (rc) {
@@ -133,6 +137,7 @@ static int call_attempt(struct local_conn *c, uint64_t limit_ns, bool asks_busy)
         (void)local_wait(c, has_ended, LOCAL_NEVER);
     }
     if (!call->done) {
+        ASSERT(has_stopped(c));
         list_remove(&call->link);
         call->rc = ERR_CANCELED;
         call->why = c->local->stop_reason;
@@ -159,7 +164,9 @@ static int denied(struct local_conn *c)
 
 /* ---- requests without the writer ------------------------------------------------------------- */
 
-static int call_repeat(struct local_conn *c, enum wire_pages_operation operation,
+/* Repeats a call until it succeeds, is refused, or times out. q: the request in the payload; NULL if the
+ * payload creates the database. */
+static int call_repeat(struct local_conn *c, const struct wire_pages_request *q,
                        const struct buf *payload, enum wire_level level)
 {
     const uint64_t until_ns = local_now_ns(c) + c->options.timeout_ns;
@@ -169,7 +176,10 @@ static int call_repeat(struct local_conn *c, enum wire_pages_operation operation
         return err_set(&c->error, ERR_NOMEM, "out of memory");
     for (uint64_t left_ns = c->options.timeout_ns;;) {
         call_prepare(c, buf_slice(payload), level);
-        c->call.pages.operation = operation;
+        if (q)
+            c->call.pages.operation = q->operation;
+        else
+            c->call.creates_database = true;
         (void)call_attempt(c, left_ns, false);
         if (call->rc == 0 || call->rc == ERR_EXISTS)
             return 0;
@@ -195,7 +205,7 @@ static int pages_call(struct local_conn *c, const struct wire_pages_request *q,
     buf_init(&payload, 256);
     wire_pages_request_put(&payload, q);
     (void)buf_append_slice(&payload, q->list);
-    int rc = call_repeat(c, q->operation, &payload, level);
+    int rc = call_repeat(c, q, &payload, level);
     buf_fini(&payload);
     return rc;
 }
@@ -224,7 +234,7 @@ int local_call_create(struct local_conn *c)
     buf_init(&payload, 1024);
     int rc = wire_cmd_catalog(&payload, &change);
     ASSERT(rc == payload.failed);
-    rc = call_repeat(c, 0, &payload, WIRE_LEVEL_LINEARIZABLE);
+    rc = call_repeat(c, NULL, &payload, WIRE_LEVEL_LINEARIZABLE);
     buf_fini(&payload);
     return rc;
 }
@@ -260,6 +270,7 @@ static int failure_pass(struct local_conn *c, bool asks_busy)
     return remote_attempt_failed(c->database->remote, local_now_ns(c), result, call->why.text);
 }
 
+/* Like local_call_run, but it does not free the writer after an error. */
 static int operation_run(struct local_conn *c, int rc, enum local_run how)
 {
     struct remote *r = c->database->remote;
@@ -281,8 +292,11 @@ static int operation_run(struct local_conn *c, int rc, enum local_run how)
             return rc;
         if (asks_busy && c->call.locked && c->call.rc)
             return err_set(&c->error, ERR_NOT_READY, "%s", c->call.why.text);
-        limit_ns *= rc == ERR_TIMEOUT ? 2 : 1;
-        remote_timeout_set(r, c->call.done && how != LOCAL_RUN_RESERVED ? timeout_ns : 0);
+        if (rc == ERR_TIMEOUT)
+            limit_ns *= 2;
+        const bool node_has_stopped = !c->call.done;
+        const bool may_repeat = !node_has_stopped && how != LOCAL_RUN_RESERVED;
+        remote_timeout_set(r, may_repeat ? timeout_ns : 0);
         rc = c->call.rc ? failure_pass(c, asks_busy) : success_pass(c);
     }
     if (rc == ERR_DENIED)

@@ -16,6 +16,8 @@ static int level_await(struct local_conn *c)
                                                                    : WIRE_LEVEL_LINEARIZABLE);
 }
 
+/* Takes a snapshot. The node is not asked if its last reply is still valid, and the published pages
+ * contain the last commit of this process. */
 static int read_begin(struct local_conn *c)
 {
     const uint64_t own_index = atomic_load(&c->database->committed_index);
@@ -149,6 +151,8 @@ void local_close(struct local_conn *c)
     db_local_detach(c->reader); /* while local_stop would still wait for that */
     local_mutex_lock(c->local);
     list_remove(&c->link);
+    ASSERT(d->conn_count > 0);
+    ASSERT(d->owner != c);
     const bool unused = --d->conn_count == 0;
     if (unused)
         list_remove(&d->link);

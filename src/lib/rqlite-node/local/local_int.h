@@ -72,12 +72,13 @@ struct local_database { /* exists while it has connections; under the mutex */
     uint64_t groups_from_ns; /* until then, each transaction is committed alone */
     bool lags; /* for the owner: this node must catch up before it asks for the writer */
     struct remote *remote;
-    uint64_t held; /* the transaction that has the leader's writer; 0: none */
+    uint64_t held_transaction; /* the one that has the leader's writer; 0: none */
 };
 
 struct local_call { /* belongs to the LOOP until it is done */
     struct list link;
-    struct wire_pages_request pages; /* operation 0: a change of the catalog */
+    bool creates_database; /* the payload is a change of the catalog, and `pages` is all zero */
+    struct wire_pages_request pages;
     struct slice payload;
     enum wire_level level; /* of a SYNC, also of the one that ends a LOCK */
     uint64_t wait_index;
@@ -119,8 +120,8 @@ struct local_conn {
     struct local_group *group; /* may be NULL */
     uint32_t group_count;      /* so many of its pages */
     struct remote_changed changed;
-    struct wire_version
-        version; /* without pending changes; LOCAL_NO_INDEX: no entry has this state */
+    /* Without pending changes. The index is LOCAL_NO_INDEX if no entry has this state. */
+    struct wire_version version;
     uint32_t generation, replacements;
     bool has_snapshot, writes;
     bool has_first; /* SQLite reads the first page in every transaction */

@@ -33,14 +33,17 @@ void local_pages_drop(struct local_conn *c)
     if (!g)
         return;
     local_mutex_lock(c->local);
+    ASSERT(g->references > 0);
     const bool unused = --g->references == 0;
     local_mutex_unlock(c->local);
     c->group = NULL;
     c->group_count = 0;
-    for (uint32_t i = 0; unused && i < g->count; i++)
+    if (!unused)
+        return;
+    ASSERT(g->done);
+    for (uint32_t i = 0; i < g->count; i++)
         mem_free(g->pages[i]);
-    if (unused)
-        mem_free(g);
+    mem_free(g);
 }
 
 enum db_local_state local_pages_pin(struct local_conn *c, bool if_unchanged)
@@ -51,9 +54,12 @@ enum db_local_state local_pages_pin(struct local_conn *c, bool if_unchanged)
     if (state == DB_LOCAL_DETACHED || (changed && if_unchanged))
         return state;
     local_pages_drop(c);
-    c->generation += changed;
-    c->replacements += changed && c->reattached;
-    c->has_first &= !changed && c->pinned.index == c->version.index;
+    if (changed)
+        c->generation++;
+    if (changed && c->reattached)
+        c->replacements++;
+    if (changed || c->pinned.index != c->version.index)
+        c->has_first = false;
     c->pinned = c->version;
     c->reattached = false;
     c->has_snapshot = true;
@@ -66,14 +72,22 @@ int local_pages_get(struct local_conn *c, uint32_t group_count, uint32_t number,
     uint8_t *bytes = number == 1 ? c->first : c->page;
 
     for (uint32_t i = group_count; i-- > 0;) {
-        *page = c->group->pages[i]->bytes;
-        if (c->group->numbers[i] == number)
+        if (c->group->numbers[i] == number) {
+            *page = c->group->pages[i]->bytes;
             return 0;
+        }
     }
-    int rc = number == 1 && c->has_first ? 0 : db_local_read(c->reader, number, bytes);
-    c->has_first |= number == 1 && rc == 0;
-    *page = rc ? zeros : bytes;
-    return rc == ERR_EOF ? 0 : rc;
+    *page = bytes;
+    if (number == 1 && c->has_first)
+        return 0;
+    const int rc = db_local_read(c->reader, number, bytes);
+    if (rc) {
+        *page = zeros;
+        return rc == ERR_EOF ? 0 : rc;
+    }
+    if (number == 1)
+        c->has_first = true;
+    return 0;
 }
 
 /* The node repairs a page that it cannot read, or stops. A database that it has closed or repaired may
@@ -103,9 +117,9 @@ int local_page(struct local_conn *c, uint32_t number, const uint8_t **page)
         return err_set(&c->error, ERR_STALE, "the snapshot has changes that were not committed");
     if (remote_changed_has(&c->changed, number)) {
         *page = remote_changed_get(&c->changed, number);
-        return *page ? 0
-                     : err_set(&c->error, ERR_IO,
-                               "cannot read the temporary file of the transaction");
+        if (*page)
+            return 0;
+        return err_set(&c->error, ERR_IO, "cannot read the temporary file of the transaction");
     }
     *page = zeros;
     int rc = number <= c->version.page_count ? local_pages_get(c, c->group_count, number, page) : 0;

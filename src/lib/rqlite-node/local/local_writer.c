@@ -22,9 +22,10 @@ struct changes {
     const uint32_t *numbers; /* ascending */
     uint32_t count;
     bool of_group; /* otherwise those of the connection */
-    bool differs;
+    bool differs;  /* one of the pages so far differs from its old content */
 };
 
+/* Implements remote_changes.get. */
 static int change_get(void *ctx, uint32_t at, struct remote_change *out)
 {
     struct changes *all = ctx;
@@ -33,8 +34,11 @@ static int change_get(void *ctx, uint32_t at, struct remote_change *out)
     const uint32_t page_count = (all->of_group ? c->pinned : c->version).page_count;
 
     *out = (struct remote_change){.number = number};
-    if (all->of_group ? local_pages_get(c, c->group->count, number, &out->now) != 0
-                      : !(out->now = remote_changed_get(&c->changed, number)))
+    if (!all->of_group)
+        out->now = remote_changed_get(&c->changed, number);
+    else if (local_pages_get(c, c->group->count, number, &out->now))
+        out->now = NULL;
+    if (!out->now)
         return ERR_IO;
     if (number > page_count ||
         local_pages_get(c, all->of_group ? 0 : c->group_count, number, &out->old))
@@ -68,10 +72,10 @@ static int changes_send(struct changes *all, struct wire_version *version, uint3
     return 0;
 }
 
-static int group_commit(struct local_conn *c, struct wire_version *version, bool reserves)
+/* Sets `numbers` to those of the group's pages, ascending and each once. Returns their count. */
+static uint32_t group_numbers_sort(const struct local_group *g, uint32_t numbers[LOCAL_GROUP_PAGES])
 {
-    const struct local_group *g = c->group;
-    uint32_t numbers[LOCAL_GROUP_PAGES], count = 0;
+    uint32_t count = 0;
 
     for (uint32_t i = 0; i < g->count; i++) {
         uint32_t at = count;
@@ -82,6 +86,15 @@ static int group_commit(struct local_conn *c, struct wire_version *version, bool
         memmove(numbers + at + 1, numbers + at, (count++ - at) * sizeof(*numbers));
         numbers[at] = g->numbers[i];
     }
+    return count;
+}
+
+static int group_commit(struct local_conn *c, struct wire_version *version, bool reserves)
+{
+    const struct local_group *g = c->group;
+    uint32_t numbers[LOCAL_GROUP_PAGES];
+    const uint32_t count = group_numbers_sort(g, numbers);
+
     return changes_send(&(struct changes){c, numbers, count, .of_group = true}, version,
                         g->page_count, reserves ? LOCAL_RUN_RESERVES : LOCAL_RUN_PLAIN);
 }
@@ -105,6 +118,7 @@ static bool is_due(const struct local_conn *c)
     return c->group->closed;
 }
 
+/* Lets no further transaction join, and wakes the first member, which sends the group. */
 static void group_close(struct local_group *g)
 {
     if (!g->closed)
@@ -112,6 +126,7 @@ static void group_close(struct local_group *g)
     g->closed = true;
 }
 
+/* Makes the next waiting connection the owner. The group is closed unless that one can join it. */
 static void owner_pass(struct local_database *d)
 {
     struct list *next = list_pop_front(&d->waiting);
@@ -124,12 +139,15 @@ static void owner_pass(struct local_database *d)
         group_close(d->group);
 }
 
-/* The leader does not say which transaction it has refused. So all are repeated, each alone. */
+/* Gives the result to all members. The leader does not say which transaction it has refused, so after
+ * a refusal all get a conflict, and their repetitions are committed alone. */
 static void group_finish(struct local_conn *c, int rc)
 {
     struct local_group *g = c->group;
     const bool repeats = g->commit_count > 1 && (rc == ERR_INVALID || rc == ERR_NOSPC);
 
+    ASSERT(g->closed);
+    ASSERT(!g->done);
     if (repeats)
         c->database->groups_from_ns = local_now_ns(c) + ALONE_MS * ENV_MS_NS;
     g->rc = repeats ? ERR_ABORTED : rc;
@@ -139,6 +157,8 @@ static void group_finish(struct local_conn *c, int rc)
         local_signal(LIST_ENTRY(l, struct local_conn, queue_link));
 }
 
+/* Commits the group, without the mutex while it waits. If the owner has begun a transaction on the
+ * group's pages, it then gets the leader's writer back for the owner. */
 static void group_send(struct local_conn *c)
 {
     struct local_database *d = c->database;
@@ -147,7 +167,8 @@ static void group_send(struct local_conn *c)
     const bool reserves = d->joined;
     const uint64_t own_timeout_ns = c->options.timeout_ns;
 
-    ASSERT(d->group == g && !d->sending);
+    ASSERT(d->group == g);
+    ASSERT(!d->sending);
     d->group = NULL;
     d->sending = g->closed = true;
     c->options.timeout_ns = g->timeout_ns;
@@ -173,9 +194,12 @@ static int group_result(struct local_conn *c, uint32_t count)
 {
     const struct local_group *g = c->group;
 
+    ASSERT(g->done);
+    ASSERT(count <= g->count);
     if (g->rc) {
         c->error = g->why;
-        c->has_snapshot &= c->group_count == 0;
+        if (c->group_count > 0) /* the snapshot has pages that were not committed */
+            c->has_snapshot = false;
     } else if (count == g->count) {
         c->version = g->committed;
     } else {
@@ -184,8 +208,8 @@ static int group_result(struct local_conn *c, uint32_t count)
     return g->rc;
 }
 
-/* The owner's transaction has ended. No other one joins in the second half of the group's time, so
- * that the last one usually ends in time. */
+/* The owner's transaction has ended. Makes the owner a member of its group, passes the ownership on, and
+ * returns the result of the group. */
 static int group_await(struct local_conn *c)
 {
     const struct local_host *host = &c->local->host;
@@ -194,11 +218,16 @@ static int group_await(struct local_conn *c)
     const bool is_first = list_empty(&g->members);
     const uint32_t count = g->count;
 
+    ASSERT(d->owner == c);
+    ASSERT(d->group == g);
     list_push_back(&g->members, &c->queue_link);
     if (c->options.timeout_ns > g->timeout_ns)
         g->timeout_ns = c->options.timeout_ns;
-    g->closed |= list_empty(&d->waiting) || count > host->group_pages / 4 * 3 ||
-                 local_now_ns(c) - g->began_ns >= host->group_ns / 2;
+    const bool is_nearly_full = count > host->group_pages / 4 * 3;
+    /* No transaction joins in the second half of the time, so that the last one usually ends in time. */
+    if (list_empty(&d->waiting) || is_nearly_full ||
+        local_now_ns(c) - g->began_ns >= host->group_ns / 2)
+        g->closed = true;
     owner_pass(d);
     (void)local_wait(c, is_due, is_first ? g->began_ns + host->group_ns : LOCAL_NEVER);
     if (d->group == g)
@@ -217,8 +246,10 @@ static bool group_add(struct local_conn *c, uint32_t page_count)
     if (g != d->group || c->group_count + count > c->local->host.group_pages)
         return false;
     if (!g) {
-        if (list_empty(&d->waiting) || local_now_ns(c) < d->groups_from_ns ||
-            !(g = mem_zalloc(sizeof(*g))))
+        if (list_empty(&d->waiting) || local_now_ns(c) < d->groups_from_ns)
+            return false;
+        g = mem_zalloc(sizeof(*g));
+        if (!g)
             return false;
         g->references = 1;
         g->began_ns = local_now_ns(c);
@@ -226,6 +257,7 @@ static bool group_add(struct local_conn *c, uint32_t page_count)
         list_init(&g->members);
         c->group = d->group = g;
     }
+    ASSERT(g->count + count <= LOCAL_GROUP_PAGES);
     for (uint32_t i = 0; i < count; i++) {
         g->numbers[g->count] = c->changed.numbers[i];
         g->pages[g->count++] = remote_pages_take(&c->changed.memory, c->changed.numbers[i]);
@@ -279,7 +311,8 @@ static bool group_join(struct local_conn *c)
     return true;
 }
 
-/* A node that is always slow will need about as long again when it has the writer. */
+/* Waits until this node has all commits, and raises catch_up_ns to fit: a node that is always slow will
+ * need about as long again when it has the writer. */
 static int catch_up(struct local_conn *c)
 {
     const uint64_t began_ns = local_now_ns(c), max_ns = 4 * ENV_S_NS;
@@ -325,6 +358,7 @@ static int lock_when_caught_up(struct local_conn *c)
     return err_set(&c->error, rc, "this node has not caught up with the leader: %s", reason.text);
 }
 
+/* Gets the leader's writer and a current snapshot. keeps_snapshot: fails if the snapshot would change. */
 static int leader_lock(struct local_conn *c, bool keeps_snapshot)
 {
     struct remote *r = c->database->remote;
@@ -346,6 +380,7 @@ static int leader_lock(struct local_conn *c, bool keeps_snapshot)
     return err_set(&c->error, ERR_BUSY, "the database is being replaced");
 }
 
+/* Ends the ownership of the connection, or its wait for the ownership. */
 static void owner_end(struct local_conn *c)
 {
     local_mutex_lock(c->local);
@@ -361,6 +396,8 @@ int local_writer_take(struct local_conn *c, bool keeps_snapshot)
     int rc;
 
     local_mutex_lock(c->local);
+    ASSERT(!c->writes);
+    ASSERT(d->owner != c);
     if (d->owner)
         list_push_back(&d->waiting, &c->queue_link);
     else
@@ -372,7 +409,8 @@ int local_writer_take(struct local_conn *c, bool keeps_snapshot)
     } while (rc == 0 && d->group && !group_join(c));
     const bool needs_lock = rc == 0 && !d->joined;
     local_mutex_unlock(c->local);
-    rc = needs_lock ? leader_lock(c, keeps_snapshot) : rc;
+    if (needs_lock)
+        rc = leader_lock(c, keeps_snapshot);
     if (rc)
         owner_end(c);
     c->writes = rc == 0;
@@ -401,13 +439,16 @@ static int snapshot_confirm(struct local_conn *c)
 
 int local_confirm(struct local_conn *c)
 {
-    ASSERT(c->writes && c->changed.memory.count == 0);
+    ASSERT(c->writes);
+    ASSERT(c->changed.memory.count == 0);
     local_mutex_lock(c->local);
     const int rc = group_leave(c);
     local_mutex_unlock(c->local);
     return rc ? rc : snapshot_confirm(c);
 }
 
+/* Ends a write transaction without a commit. Returns ERR_ABORTED if its group has failed, or if its
+ * snapshot was to be confirmed and is not. */
 static int writer_free(struct local_conn *c, bool confirms)
 {
     if (!c->writes)
@@ -419,7 +460,8 @@ static int writer_free(struct local_conn *c, bool confirms)
     int rc = shares ? group_await(c) : group_leave(c);
     local_mutex_unlock(c->local);
     if (!shares) {
-        rc = rc == 0 && confirms ? snapshot_confirm(c) : rc;
+        if (rc == 0 && confirms)
+            rc = snapshot_confirm(c);
         local_call_unlock(c);
         owner_end(c);
     }
@@ -428,8 +470,10 @@ static int writer_free(struct local_conn *c, bool confirms)
 
 int local_unlock(struct local_conn *c)
 {
-    /* A quorum has then confirmed the leader for the commit of the group, or for the LOCK. */
-    return writer_free(c, !c->group && c->options.level != LOCAL_LEVEL_LINEARIZABLE);
+    /* A quorum confirms the leader for the commit of a group, and for a linearizable LOCK. */
+    const bool is_confirmed = c->group || c->options.level == LOCAL_LEVEL_LINEARIZABLE;
+
+    return writer_free(c, !is_confirmed);
 }
 
 void local_rollback(struct local_conn *c)
@@ -437,17 +481,20 @@ void local_rollback(struct local_conn *c)
     (void)writer_free(c, false);
 }
 
-/* The leader may refuse a schema, and SQLite would keep one that it has read from a failed group. */
+/* Returns true if the transaction may be part of a group. One that changes the schema may not: the
+ * leader may refuse the schema, and SQLite would keep a schema that it has read from a failed group. */
 static bool may_share(struct local_conn *c, uint32_t page_count)
 {
     const uint8_t *old;
 
     if (c->changed.spilled_count > 0 || page_count < c->version.page_count)
         return false;
-    return !remote_changed_has(&c->changed, 1) ||
-           (local_pages_get(c, c->group_count, 1, &old) == 0 &&
-            get_be32(old + FILE_SCHEMA_COOKIE_AT) ==
-                get_be32(remote_changed_get(&c->changed, 1) + FILE_SCHEMA_COOKIE_AT));
+    if (!remote_changed_has(&c->changed, 1))
+        return true;
+    if (local_pages_get(c, c->group_count, 1, &old))
+        return false;
+    const uint8_t *now = remote_changed_get(&c->changed, 1);
+    return get_be32(old + FILE_SCHEMA_COOKIE_AT) == get_be32(now + FILE_SCHEMA_COOKIE_AT);
 }
 
 static int pages_commit(struct local_conn *c, uint32_t page_count)
@@ -482,6 +529,7 @@ int local_commit(struct local_conn *c, uint32_t page_count)
         return err_set(&c->error, ERR_NOMEM, "out of memory");
     }
     int rc = c->changed.count > 0 ? pages_commit(c, page_count) : local_unlock(c);
-    c->generation += rc == 0;
+    if (rc == 0)
+        c->generation++;
     return rc;
 }

@@ -32,11 +32,13 @@ static const char *parameter(const char *name, const char *key, const char *othe
 static int uri_parse(const char *name, struct node_vfs_uri *uri, struct err_text *why)
 {
     static const char *const known[] = {"node", "level", "timeout", "vfs", "mode", "cache", NULL};
-    const char *node = parameter(name, "node", NULL), *level = parameter(name, "level", "weak"),
-               *timeout = parameter(name, "timeout", NULL);
+    const char *node = parameter(name, "node", NULL);
+    const char *level = parameter(name, "level", "weak");
+    const char *timeout = parameter(name, "timeout", NULL);
     int64_t timeout_ns = 0;
 
     *uri = (struct node_vfs_uri){.name = name, .database = name};
+    /* The name of the database follows rqlite-node/HANDLE/LEVEL/. */
     for (int i = 0; i < 3 && strchr(uri->database, '/'); i++)
         uri->database = strchr(uri->database, '/') + 1;
     if (node && strlen(node) <= HANDLE_DIGITS_MAX && !node[strspn(node, "0123456789")])
@@ -86,10 +88,11 @@ static int super_write(sqlite3_file *file, const void *journal, int len, sqlite3
     if (is_own(journal))
         return SQLITE_OK;
     const int rc = base->xAccess(base, journal, SQLITE_ACCESS_EXISTS, &exists);
-    return rc || !exists ? rc
-                         : node_vfs_report(0, SQLITE_IOERR_WRITE, journal,
-                                           "this transaction has locked several databases: set "
-                                           "journal_mode=WAL for the attached file");
+    if (rc || !exists)
+        return rc;
+    return node_vfs_report(0, SQLITE_IOERR_WRITE, journal,
+                           "this transaction has locked several databases: set "
+                           "journal_mode=WAL for the attached file");
 }
 
 static int super_close(sqlite3_file *file)
@@ -118,8 +121,9 @@ static int vfs_full_name(sqlite3_vfs *self, const char *name, int size, char *ou
     const char *node = parameter(name, "node", ""), *level = parameter(name, "level", "");
 
     (void)self;
-    if (!*node && !*level && !*parameter(name, "timeout", "") &&
-        strcmp(parameter(name, "vfs", ""), vfs.zName) != 0)
+    const bool has_own_parameter = node[0] || level[0] || parameter(name, "timeout", "")[0];
+    const bool names_this_vfs = strcmp(parameter(name, "vfs", ""), vfs.zName) == 0;
+    if (!has_own_parameter && !names_this_vfs)
         return base->xFullPathname(base, name, size, out);
     (void)sqlite3_snprintf(size, out, PREFIX "%s/%s/%s", node, level, name);
     return SQLITE_OK;

@@ -123,8 +123,8 @@ static int source_unlock(struct vfs_database *d, bool confirms)
     if (confirms)
         return local_unlock(conn_of(d));
     local_rollback(conn_of(d));
-    return local_page(conn_of(d), 1,
-                      &first); /* fails if pending commits in the snapshot have failed */
+    /* This read fails if pending commits in the snapshot have failed. */
+    return local_page(conn_of(d), 1, &first);
 }
 
 static void source_end(struct vfs_database *d)
