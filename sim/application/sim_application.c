@@ -118,8 +118,8 @@ static void start(struct env *e, void *ctx)
     a->host.part_bytes = (uint32_t)PICK(&a->rng, 0, 0, 300, 2000);
     if (a->host.part_bytes == 0 && a->sim->plan.limits.pending_bytes)
         a->host.part_bytes = 2000; /* a whole commit may exceed that limit */
-    a->host.group_pages = (uint32_t)PICK(&a->rng, 0, 0, 4, 10);
-    a->host.group_ns = PICK(&a->rng, 0, 1, 20) * ENV_MS_NS;
+    a->host.bundle_pages = (uint32_t)PICK(&a->rng, 0, 0, 4, 10);
+    a->host.bundle_ns = PICK(&a->rng, 0, 1, 20) * ENV_MS_NS;
     do /* an allocation may fail once */
         a->local = local_create(e, &a->host);
     while (!a->local);

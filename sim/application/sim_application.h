@@ -30,7 +30,7 @@ struct sim_thread {
     struct sim_page_copy copy;
     struct sim_text rows; /* what it has read of a database other than `default` */
     bool in_commit;
-    bool was_overtaken; /* its group has ended during its pause */
+    bool was_overtaken; /* its bundle has ended during its pause */
     uint32_t busy_left;
     bool led;                                        /* its node, at the start */
     int64_t counter, counter_of_all, counter_of_app; /* it has read; was shown at the start */

@@ -11,7 +11,7 @@ static void pause_up_to(struct sim_thread *t, uint64_t ns)
     sim_mutex_wait(NULL, t->app, prng_range(&t->app->rng, 1, ns));
 }
 
-/* All threads begin at about the same times, so that few transactions are enough for groups. */
+/* All threads begin at about the same times, so that few transactions are enough for bundles. */
 static void round_await(struct sim_thread *t)
 {
     const uint64_t round_ns = ROUND_MS * ENV_MS_NS;
@@ -138,7 +138,7 @@ static bool other_commits(const struct sim_thread *t)
     return false;
 }
 
-/* A group exists for milliseconds, so random faults would rarely meet one. */
+/* A bundle exists for milliseconds, so random faults would rarely meet one. */
 static void holder_pause(struct sim_thread *t)
 {
     struct sim *s = t->app->sim;

@@ -40,9 +40,9 @@ struct local_host {
     void *ctx;
 
     /* For the simulator; 0: the default. */
-    uint32_t part_bytes;  /* as in struct remote_config */
-    uint32_t group_pages; /* changed pages of transactions that share an entry */
-    uint64_t group_ns;    /* a commit waits for so long for later transactions */
+    uint32_t part_bytes;   /* as in struct remote_config */
+    uint32_t bundle_pages; /* changed pages of transactions that share an entry */
+    uint64_t bundle_ns;    /* a commit waits for so long for later transactions */
 };
 /* host: copied. Only local_destroy works without e. Returns NULL if memory is short. LOOP. */
 struct local *local_create(struct env *e, const struct local_host *host);

@@ -70,7 +70,7 @@ static void local_start(struct env *e, void *ctx)
 {
     const struct local_host host = {nothing,          nothing,        condition_create,
                                     condition_ignore, condition_wait, condition_ignore,
-                                    wake_loop,        .ctx = e,       .group_ns = 50 * ENV_MS_NS};
+                                    wake_loop,        .ctx = e,       .bundle_ns = 50 * ENV_MS_NS};
 
     home = ctx;
     local = local_create(e, &host);
@@ -223,7 +223,7 @@ static void test_a_slow_transaction_delays_no_commit_and_keeps_the_writer(void *
     assert_int_equal(number(&t.a, "PRAGMA user_version"), 2);
 }
 
-static void test_a_refused_group_is_repeated_singly(void **state)
+static void test_a_refused_bundle_is_repeated_singly(void **state)
 {
     static struct thread idle = {.start_ms =
                                      60000}; /* the last connection would forget the refusal */
@@ -372,7 +372,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         T(test_waiting_transactions_share_an_entry),
         T(test_a_slow_transaction_delays_no_commit_and_keeps_the_writer),
-        T(test_a_refused_group_is_repeated_singly),
+        T(test_a_refused_bundle_is_repeated_singly),
         T(test_reading_a_failed_commit_is_no_success),
         cmocka_unit_test(test_no_change_at_an_isolated_leader_is_no_success),
         T(test_giving_up_leaves_the_writer_free),

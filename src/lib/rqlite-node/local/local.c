@@ -232,13 +232,13 @@ struct local *local_create(struct env *e, const struct local_host *host)
 {
     struct local *l = mem_zalloc(sizeof(*l));
 
-    ASSERT(host->group_pages <= LOCAL_GROUP_PAGES);
+    ASSERT(host->bundle_pages <= LOCAL_BUNDLE_PAGES);
     if (!l)
         return NULL;
     l->env = e;
     l->host = *host;
-    l->host.group_pages = host->group_pages ? host->group_pages : LOCAL_GROUP_PAGES;
-    l->host.group_ns = host->group_ns ? host->group_ns : 4 * ENV_MS_NS;
+    l->host.bundle_pages = host->bundle_pages ? host->bundle_pages : LOCAL_BUNDLE_PAGES;
+    l->host.bundle_ns = host->bundle_ns ? host->bundle_ns : 4 * ENV_MS_NS;
     l->observer = (struct node_observer){leader_changed, epoch_advance, database_changed, l};
     env_timer_init(&l->hold_timer, e, hold_timer_fired, l);
     list_init(&l->databases);

@@ -16,7 +16,7 @@
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
 
-enum { LOCAL_GROUP_PAGES = 256 };
+enum { LOCAL_BUNDLE_PAGES = 256 };
 #define LOCAL_NEVER UINT64_MAX
 #define LOCAL_NO_INDEX UINT64_MAX
 
@@ -41,7 +41,7 @@ struct local {
 
 /* Consecutive transactions that are committed as one. Its pages never change, so a connection reads
  * those that it knows without the mutex. */
-struct local_group {
+struct local_bundle {
     uint32_t references;
     struct list members; /* the connections that wait for it */
     uint64_t began_ns;
@@ -49,8 +49,8 @@ struct local_group {
     bool closed;         /* no further transaction joins, so a member sends it */
     struct wire_version base;
     uint32_t commit_count, page_count, count;
-    uint32_t numbers[LOCAL_GROUP_PAGES]; /* the last of equal ones is valid */
-    struct remote_page *pages[LOCAL_GROUP_PAGES];
+    uint32_t numbers[LOCAL_BUNDLE_PAGES]; /* the last of equal ones is valid */
+    struct remote_page *pages[LOCAL_BUNDLE_PAGES];
 
     bool done; /* the next three are set */
     int rc;
@@ -64,12 +64,12 @@ struct local_database { /* exists while it has connections; under the mutex */
     uint32_t conn_count;
     _Atomic uint64_t committed_index; /* a snapshot must contain this entry */
 
-    struct local_conn *owner;  /* the one connection that may write; NULL: none */
-    struct list waiting;       /* to become that, in order of arrival */
-    struct local_group *group; /* not sent yet; NULL: none */
-    bool joined;               /* the owner's snapshot contains it */
-    bool sending;            /* a member of the last group uses `remote`; otherwise the owner may */
-    uint64_t groups_from_ns; /* until then, each transaction is committed alone */
+    struct local_conn *owner;    /* the one connection that may write; NULL: none */
+    struct list waiting;         /* to become that, in order of arrival */
+    struct local_bundle *bundle; /* not sent yet; NULL: none */
+    bool joined;                 /* the owner's snapshot contains it */
+    bool sending; /* a member of the last bundle uses `remote`; otherwise the owner may */
+    uint64_t bundles_from_ns; /* until then, each transaction is committed alone */
     bool lags; /* for the owner: this node must catch up before it asks for the writer */
     struct remote *remote;
     uint64_t held_transaction; /* the one that has the leader's writer; 0: none */
@@ -113,12 +113,12 @@ struct local_conn {
     uint64_t valid_until_ns;
     uint64_t applied_index; /* the node has applied the database at least up to here */
 
-    /* Its pages: `changed`, else those of the group, else those of the reader. */
+    /* Its pages: `changed`, else those of the bundle, else those of the reader. */
     struct db_local *reader;
     bool reattached; /* since the last snapshot */
     struct wire_version pinned;
-    struct local_group *group; /* may be NULL */
-    uint32_t group_count;      /* so many of its pages */
+    struct local_bundle *bundle; /* may be NULL */
+    uint32_t bundle_count;       /* so many of its pages */
     struct remote_changed changed;
     /* Without pending changes. The index is LOCAL_NO_INDEX if no entry has this state. */
     struct wire_version version;
@@ -178,10 +178,10 @@ bool local_call_pause(struct local_conn *c);
 
 /* Makes the published pages the snapshot. Arguments and result are those of db_local_pin. */
 enum db_local_state local_pages_pin(struct local_conn *c, bool if_unchanged);
-void local_pages_drop(struct local_conn *c); /* its own pages, and those of its group */
-/* Gets a page from the first group_count of the group, or else from the reader. Returns as
+void local_pages_drop(struct local_conn *c); /* its own pages, and those of its bundle */
+/* Gets a page from the first bundle_count of the bundle, or else from the reader. Returns as
  * db_local_read, but zeros in place of ERR_EOF. */
-int local_pages_get(struct local_conn *c, uint32_t group_count, uint32_t number,
+int local_pages_get(struct local_conn *c, uint32_t bundle_count, uint32_t number,
                     const uint8_t **page) MUST_USE;
 
 /* ---- local_writer.c -------------------------------------------------------------------------- */

@@ -26,7 +26,7 @@ bool local_short_digits(const struct local_conn *c)
 
 void local_pages_drop(struct local_conn *c)
 {
-    struct local_group *g = c->group;
+    struct local_bundle *g = c->bundle;
 
     if (c->changed.memory.count > 0)
         remote_changed_reset(&c->changed);
@@ -36,8 +36,8 @@ void local_pages_drop(struct local_conn *c)
     ASSERT(g->references > 0);
     const bool unused = --g->references == 0;
     local_mutex_unlock(c->local);
-    c->group = NULL;
-    c->group_count = 0;
+    c->bundle = NULL;
+    c->bundle_count = 0;
     if (!unused)
         return;
     ASSERT(g->done);
@@ -66,14 +66,14 @@ enum db_local_state local_pages_pin(struct local_conn *c, bool if_unchanged)
     return state;
 }
 
-int local_pages_get(struct local_conn *c, uint32_t group_count, uint32_t number,
+int local_pages_get(struct local_conn *c, uint32_t bundle_count, uint32_t number,
                     const uint8_t **page)
 {
     uint8_t *bytes = number == 1 ? c->first : c->page;
 
-    for (uint32_t i = group_count; i-- > 0;) {
-        if (c->group->numbers[i] == number) {
-            *page = c->group->pages[i]->bytes;
+    for (uint32_t i = bundle_count; i-- > 0;) {
+        if (c->bundle->numbers[i] == number) {
+            *page = c->bundle->pages[i]->bytes;
             return 0;
         }
     }
@@ -122,7 +122,8 @@ int local_page(struct local_conn *c, uint32_t number, const uint8_t **page)
         return err_set(&c->error, ERR_IO, "cannot read the temporary file of the transaction");
     }
     *page = zeros;
-    int rc = number <= c->version.page_count ? local_pages_get(c, c->group_count, number, page) : 0;
+    int rc =
+        number <= c->version.page_count ? local_pages_get(c, c->bundle_count, number, page) : 0;
     return rc ? page_recover(c, rc, number, page) : 0;
 }
 

@@ -2,9 +2,9 @@
  * (docs/decisions/0059).
  *
  *   wait to be the owner ─┬─► LOCK ─────────┬─► write ─┬─► COMMIT alone
- *                         └─► join a group ─┘          └─► add to the group, pass on, wait for it
+ *                         └─► join a bundle ─┘          └─► add to the bundle, pass on, wait for it
  *
- * A member sends the group when no connection waits, when it is full, or after host.group_ns. If the
+ * A member sends the bundle when no connection waits, when it is full, or after host.bundle_ns. If the
  * owner still writes then, the member gets the leader's writer back for it.
  *
  * The leader accepts a commit only if its base is current. So a lost writer causes a conflict, never a
@@ -21,8 +21,8 @@ struct changes {
     struct local_conn *conn;
     const uint32_t *numbers; /* ascending */
     uint32_t count;
-    bool of_group; /* otherwise those of the connection */
-    bool differs;  /* one of the pages so far differs from its old content */
+    bool of_bundle; /* otherwise those of the connection */
+    bool differs;   /* one of the pages so far differs from its old content */
 };
 
 /* Implements remote_changes.get. */
@@ -31,17 +31,17 @@ static int change_get(void *ctx, uint32_t at, struct remote_change *out)
     struct changes *all = ctx;
     struct local_conn *c = all->conn;
     const uint32_t number = all->numbers[at];
-    const uint32_t page_count = (all->of_group ? c->pinned : c->version).page_count;
+    const uint32_t page_count = (all->of_bundle ? c->pinned : c->version).page_count;
 
     *out = (struct remote_change){.number = number};
-    if (!all->of_group)
+    if (!all->of_bundle)
         out->now = remote_changed_get(&c->changed, number);
-    else if (local_pages_get(c, c->group->count, number, &out->now))
+    else if (local_pages_get(c, c->bundle->count, number, &out->now))
         out->now = NULL;
     if (!out->now)
         return ERR_IO;
     if (number > page_count ||
-        local_pages_get(c, all->of_group ? 0 : c->group_count, number, &out->old))
+        local_pages_get(c, all->of_bundle ? 0 : c->bundle_count, number, &out->old))
         out->old = NULL;
     /* A commit without a difference would not be sent, and nothing would show that its base is
      * current. */
@@ -72,8 +72,9 @@ static int changes_send(struct changes *all, struct wire_version *version, uint3
     return 0;
 }
 
-/* Sets `numbers` to those of the group's pages, ascending and each once. Returns their count. */
-static uint32_t group_numbers_sort(const struct local_group *g, uint32_t numbers[LOCAL_GROUP_PAGES])
+/* Sets `numbers` to those of the bundle's pages, ascending and each once. Returns their count. */
+static uint32_t bundle_numbers_sort(const struct local_bundle *g,
+                                    uint32_t numbers[LOCAL_BUNDLE_PAGES])
 {
     uint32_t count = 0;
 
@@ -89,44 +90,44 @@ static uint32_t group_numbers_sort(const struct local_group *g, uint32_t numbers
     return count;
 }
 
-static int group_commit(struct local_conn *c, struct wire_version *version, bool reserves)
+static int bundle_commit(struct local_conn *c, struct wire_version *version, bool reserves)
 {
-    const struct local_group *g = c->group;
-    uint32_t numbers[LOCAL_GROUP_PAGES];
-    const uint32_t count = group_numbers_sort(g, numbers);
+    const struct local_bundle *g = c->bundle;
+    uint32_t numbers[LOCAL_BUNDLE_PAGES];
+    const uint32_t count = bundle_numbers_sort(g, numbers);
 
-    return changes_send(&(struct changes){c, numbers, count, .of_group = true}, version,
+    return changes_send(&(struct changes){c, numbers, count, .of_bundle = true}, version,
                         g->page_count, reserves ? LOCAL_RUN_RESERVES : LOCAL_RUN_PLAIN);
 }
 
-/* ---- owner and group; under the mutex -------------------------------------------------------- */
+/* ---- owner and bundle; under the mutex -------------------------------------------------------- */
 
 static bool may_write(const struct local_conn *c)
 {
     const struct local_database *d = c->database;
 
-    return d->owner == c && !d->sending && !(d->group && d->group->closed);
+    return d->owner == c && !d->sending && !(d->bundle && d->bundle->closed);
 }
 
 static bool is_done(const struct local_conn *c)
 {
-    return c->group->done;
+    return c->bundle->done;
 }
 
 static bool is_due(const struct local_conn *c)
 {
-    return c->group->closed;
+    return c->bundle->closed;
 }
 
-/* Lets no further transaction join, and wakes the first member, which sends the group. */
-static void group_close(struct local_group *g)
+/* Lets no further transaction join, and wakes the first member, which sends the bundle. */
+static void bundle_close(struct local_bundle *g)
 {
     if (!g->closed)
         local_signal(LIST_ENTRY(g->members.next, struct local_conn, queue_link));
     g->closed = true;
 }
 
-/* Makes the next waiting connection the owner. The group is closed unless that one can join it. */
+/* Makes the next waiting connection the owner. The bundle is closed unless that one can join it. */
 static void owner_pass(struct local_database *d)
 {
     struct list *next = list_pop_front(&d->waiting);
@@ -135,21 +136,21 @@ static void owner_pass(struct local_database *d)
     d->owner = next ? LIST_ENTRY(next, struct local_conn, queue_link) : NULL;
     if (d->owner && may_write(d->owner))
         local_signal(d->owner);
-    else if (d->group)
-        group_close(d->group);
+    else if (d->bundle)
+        bundle_close(d->bundle);
 }
 
 /* Gives the result to all members. The leader does not say which transaction it has refused, so after
  * a refusal all get a conflict, and their repetitions are committed alone. */
-static void group_finish(struct local_conn *c, int rc)
+static void bundle_finish(struct local_conn *c, int rc)
 {
-    struct local_group *g = c->group;
+    struct local_bundle *g = c->bundle;
     const bool repeats = g->commit_count > 1 && (rc == ERR_INVALID || rc == ERR_NOSPC);
 
     ASSERT(g->closed);
     ASSERT(!g->done);
     if (repeats)
-        c->database->groups_from_ns = local_now_ns(c) + ALONE_MS * ENV_MS_NS;
+        c->database->bundles_from_ns = local_now_ns(c) + ALONE_MS * ENV_MS_NS;
     g->rc = repeats ? ERR_ABORTED : rc;
     g->why = c->error;
     g->done = true;
@@ -157,26 +158,26 @@ static void group_finish(struct local_conn *c, int rc)
         local_signal(LIST_ENTRY(l, struct local_conn, queue_link));
 }
 
-/* Commits the group, without the mutex while it waits. If the owner has begun a transaction on the
- * group's pages, it then gets the leader's writer back for the owner. */
-static void group_send(struct local_conn *c)
+/* Commits the bundle, without the mutex while it waits. If the owner has begun a transaction on the
+ * bundle's pages, it then gets the leader's writer back for the owner. */
+static void bundle_send(struct local_conn *c)
 {
     struct local_database *d = c->database;
-    struct local_group *g = c->group;
+    struct local_bundle *g = c->bundle;
     struct wire_version version = g->base;
     const bool reserves = d->joined;
     const uint64_t own_timeout_ns = c->options.timeout_ns;
 
-    ASSERT(d->group == g);
+    ASSERT(d->bundle == g);
     ASSERT(!d->sending);
-    d->group = NULL;
+    d->bundle = NULL;
     d->sending = g->closed = true;
     c->options.timeout_ns = g->timeout_ns;
     local_mutex_unlock(c->local);
-    int rc = group_commit(c, &version, reserves);
+    int rc = bundle_commit(c, &version, reserves);
     local_mutex_lock(c->local);
     g->committed = version;
-    group_finish(c, rc);
+    bundle_finish(c, rc);
     if (rc == 0 && reserves) {
         local_mutex_unlock(c->local);
         rc = local_call_run(c, remote_lock_again(d->remote, local_now_ns(c)), LOCAL_RUN_RESERVED);
@@ -189,16 +190,16 @@ static void group_send(struct local_conn *c)
         local_signal(d->owner);
 }
 
-/* Returns the result of the group, which is done. count: the pages of it that c sees. */
-static int group_result(struct local_conn *c, uint32_t count)
+/* Returns the result of the bundle, which is done. count: the pages of it that c sees. */
+static int bundle_result(struct local_conn *c, uint32_t count)
 {
-    const struct local_group *g = c->group;
+    const struct local_bundle *g = c->bundle;
 
     ASSERT(g->done);
     ASSERT(count <= g->count);
     if (g->rc) {
         c->error = g->why;
-        if (c->group_count > 0) /* the snapshot has pages that were not committed */
+        if (c->bundle_count > 0) /* the snapshot has pages that were not committed */
             c->has_snapshot = false;
     } else if (count == g->count) {
         c->version = g->committed;
@@ -208,45 +209,45 @@ static int group_result(struct local_conn *c, uint32_t count)
     return g->rc;
 }
 
-/* The owner's transaction has ended. Makes the owner a member of its group, passes the ownership on, and
- * returns the result of the group. */
-static int group_await(struct local_conn *c)
+/* The owner's transaction has ended. Makes the owner a member of its bundle, passes the ownership on, and
+ * returns the result of the bundle. */
+static int bundle_await(struct local_conn *c)
 {
     const struct local_host *host = &c->local->host;
     struct local_database *d = c->database;
-    struct local_group *g = c->group;
+    struct local_bundle *g = c->bundle;
     const bool is_first = list_empty(&g->members);
     const uint32_t count = g->count;
 
     ASSERT(d->owner == c);
-    ASSERT(d->group == g);
+    ASSERT(d->bundle == g);
     list_push_back(&g->members, &c->queue_link);
     if (c->options.timeout_ns > g->timeout_ns)
         g->timeout_ns = c->options.timeout_ns;
-    const bool is_nearly_full = count > host->group_pages / 4 * 3;
+    const bool is_nearly_full = count > host->bundle_pages / 4 * 3;
     /* No transaction joins in the second half of the time, so that the last one usually ends in time. */
     if (list_empty(&d->waiting) || is_nearly_full ||
-        local_now_ns(c) - g->began_ns >= host->group_ns / 2)
+        local_now_ns(c) - g->began_ns >= host->bundle_ns / 2)
         g->closed = true;
     owner_pass(d);
-    (void)local_wait(c, is_due, is_first ? g->began_ns + host->group_ns : LOCAL_NEVER);
-    if (d->group == g)
-        group_send(c);
+    (void)local_wait(c, is_due, is_first ? g->began_ns + host->bundle_ns : LOCAL_NEVER);
+    if (d->bundle == g)
+        bundle_send(c);
     (void)local_wait(c, is_done, LOCAL_NEVER);
-    return group_result(c, count);
+    return bundle_result(c, count);
 }
 
-/* Adds the owner's pages to its group, or to a new one. Returns false if it must commit alone. */
-static bool group_add(struct local_conn *c, uint32_t page_count)
+/* Adds the owner's pages to its bundle, or to a new one. Returns false if it must commit alone. */
+static bool bundle_add(struct local_conn *c, uint32_t page_count)
 {
     struct local_database *d = c->database;
-    struct local_group *g = c->group;
+    struct local_bundle *g = c->bundle;
     const uint32_t count = c->changed.count;
 
-    if (g != d->group || c->group_count + count > c->local->host.group_pages)
+    if (g != d->bundle || c->bundle_count + count > c->local->host.bundle_pages)
         return false;
     if (!g) {
-        if (list_empty(&d->waiting) || local_now_ns(c) < d->groups_from_ns)
+        if (list_empty(&d->waiting) || local_now_ns(c) < d->bundles_from_ns)
             return false;
         g = mem_zalloc(sizeof(*g));
         if (!g)
@@ -255,9 +256,9 @@ static bool group_add(struct local_conn *c, uint32_t page_count)
         g->began_ns = local_now_ns(c);
         g->base = c->version;
         list_init(&g->members);
-        c->group = d->group = g;
+        c->bundle = d->bundle = g;
     }
-    ASSERT(g->count + count <= LOCAL_GROUP_PAGES);
+    ASSERT(g->count + count <= LOCAL_BUNDLE_PAGES);
     for (uint32_t i = 0; i < count; i++) {
         g->numbers[g->count] = c->changed.numbers[i];
         g->pages[g->count++] = remote_pages_take(&c->changed.memory, c->changed.numbers[i]);
@@ -267,14 +268,14 @@ static bool group_add(struct local_conn *c, uint32_t page_count)
     return true;
 }
 
-/* Lets the group of the owner commit without it. Returns 0 or ERR_ABORTED. */
-static int group_leave(struct local_conn *c)
+/* Lets the bundle of the owner commit without it. Returns 0 or ERR_ABORTED. */
+static int bundle_leave(struct local_conn *c)
 {
-    if (!c->group)
+    if (!c->bundle)
         return 0;
-    group_close(c->group);
+    bundle_close(c->bundle);
     (void)local_wait(c, may_write, LOCAL_NEVER);
-    return group_result(c, c->group_count) ? ERR_ABORTED : 0;
+    return bundle_result(c, c->bundle_count) ? ERR_ABORTED : 0;
 }
 
 /* ---- taking the writer ----------------------------------------------------------------------- */
@@ -285,24 +286,24 @@ static int outdated(struct local_conn *c)
                    "another client has written since this transaction began");
 }
 
-/* Makes the pending group the snapshot. Returns false if it is sent instead. Under the mutex. */
-static bool group_join(struct local_conn *c)
+/* Makes the pending bundle the snapshot. Returns false if it is sent instead. Under the mutex. */
+static bool bundle_join(struct local_conn *c)
 {
     struct local_database *d = c->database;
-    struct wire_version base = d->group->base;
+    struct wire_version base = d->bundle->base;
 
     local_mutex_unlock(c->local);
     const bool pinned = db_local_pin(c->reader, &base, true) == DB_LOCAL_UNCHANGED;
     local_mutex_lock(c->local);
-    struct local_group *g = d->group; /* only the owner creates one */
+    struct local_bundle *g = d->bundle; /* only the owner creates one */
     if (g && !pinned)
-        group_close(g);
+        bundle_close(g);
     if (!g || g->closed)
         return false;
     g->references++;
     d->joined = c->has_snapshot = true;
-    c->group = g;
-    c->group_count = g->count;
+    c->bundle = g;
+    c->bundle_count = g->count;
     c->pinned = base;
     c->version = (struct wire_version){.index = LOCAL_NO_INDEX, .page_count = g->page_count};
     c->generation++;
@@ -404,9 +405,9 @@ int local_writer_take(struct local_conn *c, bool keeps_snapshot)
         d->owner = c;
     do {
         rc = local_wait_busy(c, may_write, LOCAL_NEVER);
-        if (rc == 0 && d->group && keeps_snapshot)
+        if (rc == 0 && d->bundle && keeps_snapshot)
             rc = outdated(c);
-    } while (rc == 0 && d->group && !group_join(c));
+    } while (rc == 0 && d->bundle && !bundle_join(c));
     const bool needs_lock = rc == 0 && !d->joined;
     local_mutex_unlock(c->local);
     if (needs_lock)
@@ -432,7 +433,7 @@ static int snapshot_confirm(struct local_conn *c)
 {
     if (local_call_sync(c, WIRE_LEVEL_LINEARIZABLE))
         return ERR_ABORTED;
-    if (!c->group && c->call.term != c->writer_term)
+    if (!c->bundle && c->call.term != c->writer_term)
         return err_set(&c->error, ERR_ABORTED, "the leader has changed");
     return local_pages_pin(c, true) == DB_LOCAL_UNCHANGED ? 0 : outdated(c);
 }
@@ -442,12 +443,12 @@ int local_confirm(struct local_conn *c)
     ASSERT(c->writes);
     ASSERT(c->changed.memory.count == 0);
     local_mutex_lock(c->local);
-    const int rc = group_leave(c);
+    const int rc = bundle_leave(c);
     local_mutex_unlock(c->local);
     return rc ? rc : snapshot_confirm(c);
 }
 
-/* Ends a write transaction without a commit. Returns ERR_ABORTED if its group has failed, or if its
+/* Ends a write transaction without a commit. Returns ERR_ABORTED if its bundle has failed, or if its
  * snapshot was to be confirmed and is not. */
 static int writer_free(struct local_conn *c, bool confirms)
 {
@@ -456,8 +457,8 @@ static int writer_free(struct local_conn *c, bool confirms)
     c->writes = false;
     remote_changed_reset(&c->changed);
     local_mutex_lock(c->local);
-    const bool shares = c->database->group != NULL;
-    int rc = shares ? group_await(c) : group_leave(c);
+    const bool shares = c->database->bundle != NULL;
+    int rc = shares ? bundle_await(c) : bundle_leave(c);
     local_mutex_unlock(c->local);
     if (!shares) {
         if (rc == 0 && confirms)
@@ -470,8 +471,8 @@ static int writer_free(struct local_conn *c, bool confirms)
 
 int local_unlock(struct local_conn *c)
 {
-    /* A quorum confirms the leader for the commit of a group, and for a linearizable LOCK. */
-    const bool is_confirmed = c->group || c->options.level == LOCAL_LEVEL_LINEARIZABLE;
+    /* A quorum confirms the leader for the commit of a bundle, and for a linearizable LOCK. */
+    const bool is_confirmed = c->bundle || c->options.level == LOCAL_LEVEL_LINEARIZABLE;
 
     return writer_free(c, !is_confirmed);
 }
@@ -481,8 +482,8 @@ void local_rollback(struct local_conn *c)
     (void)writer_free(c, false);
 }
 
-/* Returns true if the transaction may be part of a group. One that changes the schema may not: the
- * leader may refuse the schema, and SQLite would keep a schema that it has read from a failed group. */
+/* Returns true if the transaction may be part of a bundle. One that changes the schema may not: the
+ * leader may refuse the schema, and SQLite would keep a schema that it has read from a failed bundle. */
 static bool may_share(struct local_conn *c, uint32_t page_count)
 {
     const uint8_t *old;
@@ -491,7 +492,7 @@ static bool may_share(struct local_conn *c, uint32_t page_count)
         return false;
     if (!remote_changed_has(&c->changed, 1))
         return true;
-    if (local_pages_get(c, c->group_count, 1, &old))
+    if (local_pages_get(c, c->bundle_count, 1, &old))
         return false;
     const uint8_t *now = remote_changed_get(&c->changed, 1);
     return get_be32(old + FILE_SCHEMA_COOKIE_AT) == get_be32(now + FILE_SCHEMA_COOKIE_AT);
@@ -503,9 +504,9 @@ static int pages_commit(struct local_conn *c, uint32_t page_count)
 
     c->writes = false;
     local_mutex_lock(c->local);
-    shares = shares && group_add(c, page_count);
-    const uint32_t group_count = shares ? c->group->count : c->group_count;
-    int rc = shares ? group_await(c) : group_leave(c);
+    shares = shares && bundle_add(c, page_count);
+    const uint32_t bundle_count = shares ? c->bundle->count : c->bundle_count;
+    int rc = shares ? bundle_await(c) : bundle_leave(c);
     local_mutex_unlock(c->local);
     if (!shares) {
         struct changes own = {.conn = c, .numbers = c->changed.numbers, .count = c->changed.count};
@@ -516,7 +517,7 @@ static int pages_commit(struct local_conn *c, uint32_t page_count)
         remote_changed_reset(&c->changed);
         return rc;
     }
-    c->group_count = group_count;
+    c->bundle_count = bundle_count;
     c->version.page_count = page_count;
     return 0;
 }
