@@ -196,7 +196,8 @@ static int recover(struct node *n, const char *log_dir)
 
     ASSERT(n->start.recovered.compacted_index == node_raft_snapshot_index(n));
     int rc = database_recovery_check(n, &r);
-    rc = rc ? rc : peers_recovery_run(&r, n->replication.log_store, &n->start.why);
+    if (rc == 0)
+        rc = peers_recovery_run(&r, n->replication.log_store, &n->start.why);
     if (rc)
         return rc;
     n->start.recovered.identity.cluster_id = r.cluster_id;
@@ -252,7 +253,8 @@ static int open_log(struct node *n)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_load_remove_leftovers(n);
     rc = open_snapshot(n);
-    rc = rc ? rc : open_catalog(n);
+    if (rc == 0)
+        rc = open_catalog(n);
     if (rc)
         return rc;
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);

@@ -138,9 +138,9 @@ void log_apply_finished(struct database *d)
 
     while (done < a->count && a->entries[done].index <= applied)
         done++;
-    const bool is_short = (a->rc == ERR_NOMEM || a->rc == ERR_NOSPC) &&
-                          applied >= d->applied_index && done < a->count &&
-                          !a->entries[done].prepared;
+    const bool lacks_room = (a->rc == ERR_NOMEM || a->rc == ERR_NOSPC) &&
+                            applied >= d->applied_index && done < a->count &&
+                            !a->entries[done].prepared;
     a->busy = true; /* not set if the caller has used log_apply_run */
     if ((database_slot_is_dropped(d->slot) && a->rc != ERR_IO) ||
         (a->rc == ERR_CORRUPT && d->events->damaged(d, a->why.text))) {
@@ -149,7 +149,7 @@ void log_apply_finished(struct database *d)
         d->events->database_job_ended(d);
         return;
     }
-    if (a->rc && a->rc != DB_PREPARE && !is_short) {
+    if (a->rc && a->rc != DB_PREPARE && !lacks_room) {
         env_error(d->env, "store", "apply failed: %s", a->why.text);
         env_halt(d->env, "an entry could not be applied because the machine failed");
     }
@@ -157,7 +157,7 @@ void log_apply_finished(struct database *d)
     ASSERT(applied >= d->applied_index && (done == a->count) == (a->rc == 0));
     if (done > 0)
         batch_applied(d, done);
-    if (is_short)
+    if (lacks_room)
         obstacle_met(d);
     else
         a->obstacle.text[0] = '\0';
@@ -200,10 +200,12 @@ static void apply_done(struct env_job *job)
 /* Returns the entry from the queue, the cache or the last disk read, with a new reference; or NULL. */
 static struct log_entry *entry_find(struct database *d, const struct queued_entry *q)
 {
-    struct log_entry *e =
-        q->entry ? q->entry : entry_cache_get(&d->node->replication.cache, q->index);
+    struct log_entry *e = q->entry;
 
-    e = e ? e : log_reader_get(&d->apply.load, q->index);
+    if (!e)
+        e = entry_cache_get(&d->node->replication.cache, q->index);
+    if (!e)
+        e = log_reader_get(&d->apply.load, q->index);
     return e ? entry_cache_ref(e) : NULL;
 }
 
@@ -273,17 +275,22 @@ static bool is_paused(const struct database *d)
                                env_now_ns(d->env) - writer->started_ns < LONG_WRITE_MS * ENV_MS_NS);
 }
 
+/* Returns true if entries wait until a snapshot has shortened the WAL. */
+static bool awaits_snapshot(const struct database *d)
+{
+    if (d->apply.state.complete_index != d->applied_index)
+        return false; /* within a series, the WAL could not restart */
+    if (d->node->view.role != RAFT_LEADER)
+        return d->write.wal_is_full || d->node->space.reclaim != RECLAIM_IDLE;
+    /* The entries of a leader's own term are already in its WAL. */
+    return d->write.wal_is_full && database_current_index(d) + 1 < d->node->view.term_start_index;
+}
+
 static bool may_start(const struct database *d)
 {
     const struct log_apply *a = &d->apply;
-    /* The entries of a leader's own term are already in its WAL. */
-    const bool awaits_snapshot =
-        d->node->view.role == RAFT_LEADER
-            ? d->write.wal_is_full && database_current_index(d) + 1 < d->node->view.term_start_index
-            : d->write.wal_is_full || d->node->space.reclaim != RECLAIM_IDLE;
 
-    /* Within a series, the WAL could not restart. */
-    if (awaits_snapshot && a->state.complete_index == d->applied_index)
+    if (awaits_snapshot(d))
         return false;
     return d->phase == NODE_OPEN && !database_slot_is_empty(d->slot) && !a->busy && !a->load.busy &&
            a->count == 0 && !is_paused(d) && !env_timer_armed(&a->retry) &&

@@ -92,7 +92,8 @@ static void named_push(struct node *n, uint64_t id, uint64_t index, struct log_e
     struct database_slot *s = database_slot_want(n, record);
     database_slot_push(s, index, e->term, e);
     s->routed_index = index;
-    s->unsaved_index = s->unsaved_index ? s->unsaved_index : index;
+    if (s->unsaved_index == 0)
+        s->unsaved_index = index;
     if (d)
         database_schedule(s->database);
 }
@@ -131,10 +132,12 @@ static struct log_entry *entry_next(struct node *n)
     /* Beyond the limit, many databases would each read the log again. */
     if (r->held_bytes > n->config.entry_cache_bytes && !list_empty(&r->slots) &&
         !(e && e->of_writer)) {
-        r->paused_ns = r->paused_ns ? r->paused_ns : env_now_ns(n->env);
+        if (r->paused_ns == 0)
+            r->paused_ns = env_now_ns(n->env);
         return NULL;
     }
-    e = e ? e : log_reader_get(&r->reader, index);
+    if (!e)
+        e = log_reader_get(&r->reader, index);
     if (e || node_installs_raft_snapshot(n)) /* the log may be deleted */
         return e;
     log_reader_start_evicted(&r->reader, n, index, r->target);
@@ -207,7 +210,8 @@ void log_route_on_installed(struct node *n, uint64_t index, uint64_t term)
 {
     struct log_route *r = &n->route;
 
-    r->target = r->target > index ? r->target : index;
+    if (r->target < index)
+        r->target = index;
     if (index <= n->routed_index || index > node_saved_index(n))
         return;
     advance(n, index, term);

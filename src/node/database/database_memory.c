@@ -10,12 +10,19 @@ enum {
     IDLE_MS = 2000, /* then a database is closed for the memory of its connections */
 };
 
+/* Levels for the pages of all databases, in sixteenths of the budget. */
+enum {
+    LEVEL_OPEN = 10,  /* up to here, a database is opened at once */
+    LEVEL_FULL = 12,  /* up to here, it is opened if no other one can be closed */
+    LEVEL_SMALL = 13, /* up to here, a small database is opened at once */
+};
+
 static bool is_older(const struct node *n, uint64_t ns, uint64_t ms)
 {
     return env_now_ns(n->env) - ns >= ms * ENV_MS_NS;
 }
 
-static uint64_t pages_of(const struct database *d)
+static uint64_t page_bytes_of(const struct database *d)
 {
     const struct db_state *s = &d->apply.state;
 
@@ -26,7 +33,8 @@ static uint64_t pages_of(const struct database *d)
 
 bool database_memory_is_large(const struct database *d)
 {
-    return database_is_pooled(d) && !mem_budget_is_small(d->node->config.db.budget, pages_of(d));
+    return database_is_pooled(d) &&
+           !mem_budget_is_small(d->node->config.db.budget, page_bytes_of(d));
 }
 
 bool node_memory_is_used_only_by(const struct node *n, uint64_t database_id)
@@ -38,7 +46,7 @@ bool node_memory_is_used_only_by(const struct node *n, uint64_t database_id)
     EACH_DATABASE (n, d) {
         if (d->id != database_id || d->phase != NODE_OPEN)
             continue;
-        const int64_t pages = n->config.db.on_disk ? 0 : (int64_t)pages_of(d);
+        const int64_t pages = n->config.db.on_disk ? 0 : (int64_t)page_bytes_of(d);
         const int64_t own =
             pages + d->memory->bytes + node_memory_account(n, d->id, NODE_MEMORY_INPUT)->bytes;
         return (int64_t)(b->pages + mem_budget_work(b)) - own < (int64_t)(b->limit / 16);
@@ -51,10 +59,10 @@ bool database_memory_is_exceeded(const struct node *n)
     const struct mem_budget *b = n->config.db.budget;
 
     return env_now_ns(n->env) < n->databases.memory.exceeded_until_ns &&
-           b->pages > mem_budget_pages_max(b, 12);
+           b->pages > mem_budget_pages_max(b, LEVEL_FULL);
 }
 
-/* Not if opening it again would load far more than closing it frees. */
+/* A database stays open if opening it again would load far more than closing it frees. */
 bool database_memory_wants_closed(const struct database *d)
 {
     const struct db_config *c = &d->node->config.db;
@@ -69,7 +77,7 @@ bool database_memory_wants_closed(const struct database *d)
         return false;
     const int64_t bytes = d->memory->bytes;
     return bytes > (int64_t)(c->budget->limit / 1024) &&
-           (c->on_disk || pages_of(d) / 4 < (uint64_t)bytes);
+           (c->on_disk || page_bytes_of(d) / 4 < (uint64_t)bytes);
 }
 
 bool database_memory_admits(struct node *n, const struct database_slot *s, bool first)
@@ -82,25 +90,27 @@ bool database_memory_admits(struct node *n, const struct database_slot *s, bool 
     if (!b || n->config.db.on_disk)
         return true;
     uint64_t all = b->pages + bytes;
-    if (mem_budget_is_small(b, bytes) && all <= b->limit / 16 * 13)
+    if (mem_budget_is_small(b, bytes) && all <= b->limit / 16 * LEVEL_SMALL)
         return true;
     EACH_DATABASE (n, d) {
-        all += d->phase == NODE_OPENING ? pages_of(d) : 0;
+        all += d->phase == NODE_OPENING ? page_bytes_of(d) : 0;
         alone &= !database_memory_is_large(d);
     }
-    if (first && all <= mem_budget_pages_max(b, 10))
+    if (first && all <= mem_budget_pages_max(b, LEVEL_OPEN))
         return true;
     b->wants_pages = true;
     if (m->wanted_ns < m->freeing_ns + STALLED_MS * ENV_MS_NS || n->databases.opening > 0)
         return false;
-    /* Entries and transfers cannot be refused; db_open waits for them. Without the last condition, a
-     * database that is too large for the budget could never be made smaller. */
-    const bool admits =
-        !database_slot_is_empty(s) || s->for_transfer ||
-        (first && (all <= mem_budget_pages_max(b, 12) || (alone && all <= b->limit)));
-    if (!admits)
-        m->lacks_until_ns = env_now_ns(n->env) + EXCEED_MS * ENV_MS_NS;
-    return admits;
+    /* Entries and transfers cannot be refused; db_open waits for their memory. */
+    if (!database_slot_is_empty(s) || s->for_transfer)
+        return true;
+    if (first && all <= mem_budget_pages_max(b, LEVEL_FULL))
+        return true;
+    /* The only large database may take the whole budget, or it could never be made smaller. */
+    if (first && alone && all <= b->limit)
+        return true;
+    m->lacks_until_ns = env_now_ns(n->env) + EXCEED_MS * ENV_MS_NS;
+    return false;
 }
 
 /* On a slow disk, the snapshot before a close takes much longer than EXCEED_MS. */
@@ -130,12 +140,13 @@ void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *
     }
     m->wanted_ns = now_ns;
     EACH_DATABASE (n, d)
-        freed += d->phase > NODE_OPEN && database_memory_is_large(d) ? pages_of(d) : 0;
+        if (d->phase > NODE_OPEN && database_memory_is_large(d)) /* it is being closed */
+            freed += page_bytes_of(d);
     for (struct list *l = by_use->next, *next; l != by_use && freed < b->limit / 8; l = next) {
         struct database *d = LIST_ENTRY(l, struct database, idle_link);
         next = l->next;
         if (database_memory_is_large(d) && (try_close(d) || only_awaits_snapshot(d)))
-            freed += pages_of(d);
+            freed += page_bytes_of(d);
     }
     if (freed > 0) {
         n->databases.freed_ns = m->freeing_ns = now_ns;
@@ -149,7 +160,7 @@ void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *
             (unsigned long long)b->total >> 20);
         m->freeing_ns = now_ns;
         b->may_exceed = true;
-        if (b->pages > mem_budget_pages_max(b, 12))
+        if (b->pages > mem_budget_pages_max(b, LEVEL_FULL))
             m->exceeded_until_ns = now_ns + 2 * EXCEED_MS * ENV_MS_NS;
     }
 }

@@ -54,14 +54,23 @@ static void close_done(struct env_job *job)
     n->events->job_ended(n);
 }
 
+/* Returns true if the next close should return free memory to the system. */
+static bool trim_is_due(struct node *n)
+{
+    struct database_pool *p = &n->databases;
+
+    if (p->count + TRIM_DATABASES <= p->peak && p->count <= p->peak / 2) {
+        p->peak = p->count;
+        return true;
+    }
+    return (n->counters.databases.closed + p->closing) % TRIM_CLOSES == 0;
+}
+
 void database_pool_close_if_stopped(struct database *d)
 {
     if (!database_is_pooled(d) || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
         return;
-    struct database_pool *p = &d->node->databases;
-    d->opening.trims = p->count + TRIM_DATABASES <= p->peak && p->count <= p->peak / 2;
-    p->peak = d->opening.trims ? p->count : p->peak;
-    d->opening.trims |= (d->node->counters.databases.closed + p->closing) % TRIM_CLOSES == 0;
+    d->opening.trims = trim_is_due(d->node);
     d->phase = NODE_STOPPED;
     d->opening.job.run = close_run;
     d->opening.job.done = close_done;
@@ -88,7 +97,8 @@ static bool is_in_use(const struct database *d)
            s->repair.active || s->receiver.active || s->sender_count > 0 || node_export_uses(d);
 }
 
-/* Returns true if its place will be free soon. */
+/* Closes d unless it is in use, or starts the snapshot that must come first. Returns true if its place
+ * will be free soon. */
 static bool close_begin(struct database *d)
 {
     ASSERT(d->phase == NODE_OPEN);
@@ -101,6 +111,7 @@ static bool close_begin(struct database *d)
     return true;
 }
 
+/* Programs that use librqlite can read without making requests, so is_in_use does not see them. */
 static bool has_programs(const struct database *d)
 {
     return d->leased_until_ns ||
@@ -108,6 +119,7 @@ static bool has_programs(const struct database *d)
             db_local_any_attached(d->db));
 }
 
+/* Closes the databases that were idle for long, and further ones while others wait for a place. */
 static void idle_close(struct node *n)
 {
     struct database_pool *p = &n->databases;
@@ -214,9 +226,13 @@ static void open_run(struct env_job *job)
     struct database_opening *o = &d->opening;
 
     o->rc = database_open_snapshot(d, &o->why);
-    if (o->rc == ERR_CORRUPT && o->may_repair && (o->rc = records_discard(d)) == 0)
-        o->rc = database_open_snapshot(d, &o->why);
-    o->rc = o->rc ? o->rc : database_open_files(d, &o->why);
+    if (o->rc == ERR_CORRUPT && o->may_repair) {
+        o->rc = records_discard(d);
+        if (o->rc == 0)
+            o->rc = database_open_snapshot(d, &o->why);
+    }
+    if (o->rc == 0)
+        o->rc = database_open_files(d, &o->why);
 }
 
 /* The clients are not told any path. */
@@ -274,6 +290,29 @@ static uint64_t share_bytes(const struct node *n)
     return bytes < MIN_BYTES ? MIN_BYTES : bytes;
 }
 
+/* Gives d a place, and opens its files in a job. */
+static void open_start(struct database *d)
+{
+    struct node *n = d->node;
+    struct database_pool *p = &n->databases;
+    const struct database_slot *s = d->slot;
+
+    d->is_extra = p->count >= n->config.limits.open_databases;
+    p->extra += d->is_extra;
+    p->count++;
+    p->opening++;
+    if (p->peak < p->count)
+        p->peak = p->count;
+    d->clean = s->record->clean;
+    d->share_bytes = share_bytes(n);
+    d->opening.least_index = s->record->database.local.stored_index;
+    d->opening.may_repair = repair_possible(n);
+    d->opening.job.run = open_run;
+    d->opening.job.done = open_done;
+    database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
+}
+
+/* Opens wanted databases, oldest first, as far as there are places and memory. */
 static void wanted_open(struct node *n)
 {
     struct database_pool *p = &n->databases;
@@ -302,18 +341,7 @@ static void wanted_open(struct node *n)
         if (!d)
             continue;
         list_remove(l);
-        d->is_extra = p->count >= places;
-        p->extra += d->is_extra;
-        p->count++;
-        p->opening++;
-        p->peak = p->peak > p->count ? p->peak : p->count;
-        d->clean = s->record->clean;
-        d->share_bytes = share_bytes(n);
-        d->opening.least_index = s->record->database.local.stored_index;
-        d->opening.may_repair = repair_possible(n);
-        d->opening.job.run = open_run;
-        d->opening.job.done = open_done;
-        database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
+        open_start(d);
     }
 }
 
@@ -327,12 +355,13 @@ static void extra_admit(struct node *n)
     EACH_DATABASE (n, d) {
         if (!d->is_extra || d->phase != NODE_OPEN)
             continue;
-        d->is_extra = p->count - p->extra >= n->config.limits.open_databases;
-        p->extra -= !d->is_extra;
-        if (!d->is_extra)
+        if (p->count - p->extra < n->config.limits.open_databases) {
+            d->is_extra = false;
+            p->extra--;
             database_turns_begin(d);
-        else if (database_admits_requests(d) && d->turn.state == TURN_RUNNING)
+        } else if (database_admits_requests(d) && d->turn.state == TURN_RUNNING) {
             database_slot_dispatch(d->slot);
+        }
     }
 }
 
@@ -359,8 +388,11 @@ static bool is_series_stalled(const struct database *d, const struct waiting_fra
 static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may_wait)
 {
     const struct peer_conns_entry *from = peer_conns_find(n, w->conn);
-    struct catalog_record *record = from ? catalog_find_id(&n->catalog, w->id) : NULL;
+    struct catalog_record *record = catalog_find_id(&n->catalog, w->id);
     struct database *d = database_find_open(n, w->id);
+
+    if (!from)
+        return true; /* the member has disconnected */
 
     if (record)
         database_slot_want(n, record)->for_transfer = true;
@@ -372,14 +404,14 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
             (void)catalog_save_snapshot(d);
         return false;
     }
-    if (from && w->frame.kind == WIRE_PAGE_REQ)
+    if (w->frame.kind == WIRE_PAGE_REQ)
         page_repair_on_request(n, d, from, &w->frame);
-    else if (from && d && is_series_stalled(d, w))
+    else if (d && is_series_stalled(d, w))
         snapshot_send_refuse(n, w->conn, w->frame.stream, ERR_ABORTED,
                              "the sender has a large write that is committed only in part");
-    else if (from && d)
+    else if (d)
         snapshot_send_on_request(d, w->conn, &w->frame);
-    else if (from)
+    else
         snapshot_send_refuse(n, w->conn, w->frame.stream, ERR_NO_DATABASE,
                              "the sender cannot open that database");
     return true;

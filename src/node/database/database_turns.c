@@ -21,11 +21,14 @@ struct waiters {
 
 static void waiter_add(struct waiters *w, const struct database_slot *s)
 {
-    w->count += w->count < NODE_PARALLEL_DATABASES;
-    w->since_ns = s->wanted_ns < w->since_ns ? s->wanted_ns : w->since_ns;
+    if (w->count < NODE_PARALLEL_DATABASES)
+        w->count++;
+    if (s->wanted_ns < w->since_ns)
+        w->since_ns = s->wanted_ns;
 }
 
-/* A transfer keeps a database in its extra place, so it is not among the wanted ones. */
+/* Counts the databases that wait for a regular place: the wanted ones, and those with waiting clients
+ * that a transfer keeps open in an extra place. */
 static struct waiters waiters_find(struct node *n)
 {
     const struct list *wanted = &n->route.wanted;
@@ -83,7 +86,7 @@ void database_turns_begin(struct database *d)
             state_set(other, TURN_RUNNING);
 }
 
-/* Returns false if no turn has lasted long enough. */
+/* Begins to end the longest turn. Returns false if no turn has lasted long enough. */
 static bool longest_end(struct node *n, bool only_large)
 {
     struct database *longest = NULL;
@@ -120,7 +123,8 @@ static bool clients_end(struct database *d)
     return writer_holder_expire(d) || had_requests || had_snapshots || had_local;
 }
 
-/* Begins with the database that was idle longest. Returns true if a place will be free soon. */
+/* Ends the clients of one database whose turn is ENDING, beginning with the database that was idle
+ * longest. Returns true if a place will be free soon. */
 static bool place_reclaim(struct node *n, struct waiters w, uint64_t idle_ns)
 {
     struct database_pool *p = &n->databases;
@@ -197,8 +201,8 @@ void database_turns_progress(struct node *n, bool frees)
     if (now_ns - p->turned_ns >= TURN_MS * ENV_MS_NS)
         for (uint32_t i = 0; i < w.count && longest_end(n, !lacks_place); i++)
             p->turned_ns = now_ns;
-    if (((frees || !lacks_place) && !lacks_memory) ||
-        (now_ns - p->freed_ns >= idle_ns && place_reclaim(n, w, idle_ns)))
+    const bool is_stuck = lacks_memory || (lacks_place && !frees);
+    if (!is_stuck || (now_ns - p->freed_ns >= idle_ns && place_reclaim(n, w, idle_ns)))
         p->freed_ns = now_ns;
     const bool exceeds_memory = database_memory_is_exceeded(n);
     if (exceeds_memory)

@@ -5,6 +5,7 @@
 
 enum { IDS_MAX = 8, ID_BYTES = 24, LOG_MS = 60 * 1000 };
 
+/* Reports that the database of s keeps the log from being compacted. */
 static void holder_report(struct node *n, const struct database_slot *s)
 {
     struct database_watch *w = &n->databases.watch;
@@ -43,8 +44,11 @@ void database_watch_check(struct node *n)
         if (!s->record)
             continue;
         w->refuses_entries |= d && wal_pace_refuses_entries(d);
-        if (d && d->snapshot.repair.text.text[0] && w->damaged++ < IDS_MAX)
-            (void)snprintf(ids + strlen(ids), ID_BYTES, " %llu", (unsigned long long)s->id);
+        if (d && d->snapshot.repair.text.text[0]) {
+            if (w->damaged < IDS_MAX)
+                (void)snprintf(ids + strlen(ids), ID_BYTES, " %llu", (unsigned long long)s->id);
+            w->damaged++;
+        }
         if (s->unsaved_index && catalog_save_obstacle(s) &&
             (!holder || s->unsaved_index < holder->unsaved_index))
             holder = s;

@@ -95,7 +95,8 @@ static void sum_continue(struct node *n)
         const uint64_t bytes = n->catalog.by_id[sum->next++]->database.local.changes_bytes;
         sum->bytes += bytes;
         sum->count += bytes > 0;
-        sum->largest = bytes > sum->largest ? bytes : sum->largest;
+        if (bytes > sum->largest)
+            sum->largest = bytes;
     }
     if (sum->next < n->catalog.count)
         return;

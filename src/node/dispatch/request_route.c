@@ -198,18 +198,28 @@ static bool needs_log(const struct request_pending *req)
            (request_command(req) && wire_cmd_must_log(req->args.f.payload));
 }
 
+static bool is_routed_as_write(const struct request_pending *req)
+{
+    if (req->args.f.step != WIRE_STEP_NONE)
+        return req->args.f.step < WIRE_STEP_SNAPSHOT;
+    return req->args.f.kind != WIRE_BACKUP && needs_log(req);
+}
+
+static bool follower_may_read(const struct request_pending *req)
+{
+    if (req->args.f.kind == WIRE_BACKUP)
+        return req->args.f.level == WIRE_LEVEL_NONE;
+    return req->args.f.step != WIRE_STEP_NONE || answered_here(req, false);
+}
+
 /* Returns true if the request has its open database. A node does not open one for a request that it
  * forwards. */
 static bool dispatch_named(struct request_pending *req, bool leader)
 {
-    const struct wire_forward *f = &req->args.f;
-    const bool writes =
-        f->step ? f->step < WIRE_STEP_SNAPSHOT : f->kind != WIRE_BACKUP && needs_log(req);
-    const bool reads_here = f->kind == WIRE_BACKUP ? f->level == WIRE_LEVEL_NONE
-                                                   : f->step || answered_here(req, leader);
+    const bool writes = is_routed_as_write(req);
 
     request_pending_unbind(req);
-    if (leader || (!writes && reads_here))
+    if (leader || (!writes && follower_may_read(req)))
         return request_database_bind(req, writes);
     request_forward(req);
     return false;
@@ -241,7 +251,10 @@ void request_route_dispatch(struct request_pending *req)
         return;
     }
     if (req->args.f.kind == WIRE_HTTP) {
-        (req->args.forwarded ? forwarded_http_start : request_forward_http)(req);
+        if (req->args.forwarded)
+            forwarded_http_start(req);
+        else
+            request_forward_http(req);
         return;
     }
     if (req->args.restore_term) {
@@ -254,7 +267,10 @@ void request_route_dispatch(struct request_pending *req)
         return;
     }
     if (request_command(req) == WIRE_CMD_CATALOG) {
-        (leader ? request_database_change : request_forward)(req);
+        if (leader)
+            request_database_change(req);
+        else
+            request_forward(req);
         return;
     }
     if (needs_lost_default(req)) {

@@ -135,7 +135,7 @@ static void member_answered(struct member_survey *s)
     env_timer_arm_at(&u->timer, s->again_ns);
 }
 
-/* Returns false while they are asked, or if the load has failed. A small file fits into the reserve. */
+/* Returns false while the members are asked, or if the load has failed. A small file fits into the reserve. */
 static bool members_have_space(struct node_load *u, uint64_t bytes)
 {
     struct member_survey *s = &u->members;
@@ -331,7 +331,8 @@ static void load_end(struct node_load *u)
     node_load_job_submit(u, node_load_close_run);
 }
 
-static void load_opened(struct node_load *u)
+/* Asks the client, or the source of a fork, for the next bytes. */
+static void bytes_request(struct node_load *u)
 {
     ASSERT(!u->last);
     ASSERT(buf_len(&u->bytes) == 0);
@@ -386,8 +387,11 @@ static void load_checked(struct node_load *u)
 
 static void load_offered(struct node_load *u)
 {
-    if (!members_have_space(u,
-                            u->total - (u->is_text || u->file_facts.rewrite ? 0 : u->hole_bytes)))
+    /* Pages of zeros need no space, but they were counted only in the received file. */
+    const bool was_converted = u->is_text || u->file_facts.rewrite;
+    const uint64_t bytes = was_converted ? u->total : u->total - u->hole_bytes;
+
+    if (!members_have_space(u, bytes))
         return;
     u->state = LOAD_SENDING;
     u->confirmed.ns = env_now_ns(u->node->env);
@@ -414,7 +418,8 @@ static void progress_log(struct node_load *u)
 /* Continues after an event that the current state waited for. */
 static void load_step(struct node_load *u)
 {
-    /* The backup for a copy would time out. */
+    /* A suspended load with a complete file waits for its next client. COPYING continues, because its
+ * backup would time out. */
     u->client.step_due = u->client.suspended && u->last && u->state != LOAD_COPYING;
     if (u->client.step_due)
         return;
@@ -428,12 +433,12 @@ static void load_step(struct node_load *u)
         return;
     case LOAD_OPENING:
         if (members_have_space(u, u->config.bytes))
-            load_opened(u);
+            bytes_request(u);
         return;
     case LOAD_WRITING:
         buf_reset(&u->bytes, ENV_BULK_BYTES);
         if (!u->last) {
-            load_opened(u);
+            bytes_request(u);
             return;
         }
         if (node_load_fork_is_too_large(u)) {

@@ -28,6 +28,7 @@ static void fail(struct node_load *u, int rc, const char *why)
     env_turn_schedule(&u->turn);
 }
 
+/* Counts a request as pending, or ends the load if node_submit has returned the error rc. */
 static void submitted(struct node_load *u, int rc)
 {
     if (rc)
@@ -60,7 +61,8 @@ static int change_submit(struct node *n, struct node_request r, const struct wir
     buf_init(&payload, 1024);
     int rc = wire_cmd_catalog(&payload, c);
     r.f.payload = buf_slice(&payload);
-    rc = rc ? rc : node_submit(n, &r, reply, ctx, NULL);
+    if (rc == 0)
+        rc = node_submit(n, &r, reply, ctx, NULL);
     buf_fini(&payload);
     return rc;
 }
@@ -170,7 +172,7 @@ static uint64_t setting(const struct node_load *u, enum wire_database_setting wh
 {
     const struct catalog_record *record = catalog_find_id(&u->node->catalog, u->config.database_id);
 
-    return (record ? record->database.settings : u->config.settings)[which];
+    return record ? record->database.settings[which] : u->config.settings[which];
 }
 
 uint64_t node_load_statement_ns(const struct node_load *u)
@@ -194,8 +196,9 @@ uint64_t node_load_bytes_max(const struct node_load *u)
     if (u->config.checks == DB_IMPORT_HEADER &&
         (!u->config.fork.on || limit == u->config.fork.source_limit))
         return LIMIT_LOAD_BYTES;
-    return limit && limit < LIMIT_LOAD_BYTES / FACTOR / 2 ? FACTOR * limit + LIMIT_LOAD_TEXT_BYTES
-                                                          : LIMIT_LOAD_BYTES;
+    if (limit == 0 || limit >= LIMIT_LOAD_BYTES / FACTOR / 2)
+        return LIMIT_LOAD_BYTES;
+    return FACTOR * limit + LIMIT_LOAD_TEXT_BYTES;
 }
 
 bool node_load_fork_is_too_large(const struct node_load *u)
@@ -223,7 +226,8 @@ bool node_load_hold(struct node_load *u)
     }
     if (record) /* a follower may not have its creation yet */
         database_slot_want(n, record)->for_load = true;
-    u->target.wanted_ns = u->target.wanted_ns ? u->target.wanted_ns : now_ns;
+    if (u->target.wanted_ns == 0)
+        u->target.wanted_ns = now_ns;
     if ((now_ns - u->target.wanted_ns) / ENV_MS_NS >= u->config.timeout_ms)
         fail(u, ERR_TIMEOUT, "timed out waiting for the database to be opened");
     else
@@ -275,7 +279,8 @@ static void renew(struct node_load *u)
     (void)change_submit(u->node, node_load_request(u, WIRE_EXECUTE), &c, answered, NULL);
 }
 
-/* The next search repeats a drop that fails. */
+/* Drops the databases that are being created and have not changed after this index. The next search
+ * repeats a drop that fails. */
 static void abandoned_drop(struct node *n, uint64_t index)
 {
     const struct node_request r = {.f = {.kind = WIRE_EXECUTE,

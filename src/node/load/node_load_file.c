@@ -108,7 +108,8 @@ static int sparse_write(struct node_load *u, struct slice bytes)
 
     for (size_t at = 0, len; rc == 0 && at < bytes.len; at += len) {
         len = WIRE_PAGE_BYTES - (size_t)((u->written + at) % WIRE_PAGE_BYTES);
-        len = len < bytes.len - at ? len : bytes.len - at;
+        if (len > bytes.len - at)
+            len = bytes.len - at;
         if (!slice_is_zeros(slice_of(bytes.data + at, len)))
             continue;
         if (from < at)
@@ -118,9 +119,9 @@ static int sparse_write(struct node_load *u, struct slice bytes)
     }
     if (rc)
         return rc;
-    return from < bytes.len
-               ? env_file_write(u->file, bytes.data + from, bytes.len - from, u->written + from)
-               : env_file_truncate(u->file, u->written + bytes.len);
+    if (from == bytes.len) /* the file ends with a hole */
+        return env_file_truncate(u->file, u->written + bytes.len);
+    return env_file_write(u->file, bytes.data + from, bytes.len - from, u->written + from);
 }
 
 /* Appends bytes to u->file. They no longer count as free space. */
@@ -177,11 +178,18 @@ void node_load_write_run(struct env_job *job)
     struct slice bytes = buf_slice(&u->bytes);
 
     ASSERT(u->file);
-    if (u->config.resumable && !digest_add(u, bytes))
+    if (u->config.resumable && !digest_add(u, bytes)) {
         u->rc = err_set(&u->why, ERR_INVALID, "the received file does not match its Repr-Digest");
-    else if (u->written == 0 && !u->gunzip && gzip_is_start(bytes) && !(u->gunzip = gunzip_new()))
-        u->rc = ERR_NOMEM;
-    else if (u->gunzip)
+        return;
+    }
+    if (u->written == 0 && !u->gunzip && gzip_is_start(bytes)) {
+        u->gunzip = gunzip_new();
+        if (!u->gunzip) {
+            u->rc = ERR_NOMEM;
+            return;
+        }
+    }
+    if (u->gunzip)
         decompress(u, bytes);
     else
         file_append(u, bytes);
@@ -307,12 +315,15 @@ static int file_prepare(struct node_load *u, const char *path)
     size_t got = 0;
 
     int rc = env_file_open(u->node->env, path, 0, &f);
-    rc = rc ? rc : env_file_read(f, first, sizeof(first), 0, &got);
+    if (rc == 0)
+        rc = env_file_read(f, first, sizeof(first), 0, &got);
     db_import_prepare(first, sizeof(first));
-    rc = rc ? rc : env_file_write(f, first, got, 0);
+    if (rc == 0)
+        rc = env_file_write(f, first, got, 0);
     if (rc == 0 && u->total > LOCK_PAGE_AT)
         rc = env_file_write(f, zeros, sizeof(zeros), LOCK_PAGE_AT);
-    rc = rc ? rc : env_file_sync(f);
+    if (rc == 0)
+        rc = env_file_sync(f);
     env_file_close(f);
     return rc;
 }
@@ -332,9 +343,11 @@ void node_load_offer_run(struct env_job *job)
         env_file_rename(e, path, offer.file) == 0) {
         path = offer.file;
         rc = env_dir_sync(e, u->node->dir);
-        rc = rc ? rc : env_dir_sync(e, offer.dir);
+        if (rc == 0)
+            rc = env_dir_sync(e, offer.dir);
     }
-    rc = rc ? rc : env_file_open(e, path, ENV_FILE_READONLY | ENV_FILE_SHARED, &u->file);
+    if (rc == 0)
+        rc = env_file_open(e, path, ENV_FILE_READONLY | ENV_FILE_SHARED, &u->file);
     u->rc = rc ? err_set(&u->why, rc, "%.400s: %s", path, err_text_of(rc)) : 0;
 }
 

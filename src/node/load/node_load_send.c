@@ -119,7 +119,7 @@ bool node_load_repeats(const struct node_load *u, const struct node_answer *a)
     if ((u->notified && !u->client.suspended) || u->config.origin ||
         env_now_ns(u->node->env) - u->confirmed.ns >= node_load_interruption_ns(u))
         return false;
-    if (a->rc == 0)
+    if (a->rc == 0) /* the chunk was refused, perhaps only because an earlier one is missing */
         return u->flow != LOAD_ALONE;
     /* A second first chunk could revive a load after another one has overwritten its file. */
     if ((u->confirmed.bytes == 0 || u->state == LOAD_INSTALLING) &&
@@ -226,7 +226,7 @@ static bool is_ahead(struct node_load *u)
     return ahead;
 }
 
-/* Returns false while it is too early. */
+/* Goes back to the first unconfirmed chunk. Returns false while it is too early for that. */
 static bool load_rewind(struct node_load *u)
 {
     if (u->in_flight > 0)

@@ -52,11 +52,13 @@ static bool has_place(const struct request_pending *req)
 {
     const struct node *n = req->node;
     const uint32_t own = req->database->read.long_count;
-    const uint32_t borrowed = is_bound(req) || own == 0 ? n->config.reader_jobs - 1 : 0;
-    const uint32_t first = own == 0 && n->catalog.count > 0 ? LIMIT_FIRST_READS / 4 : 0;
+    uint32_t max = n->config.reader_long_jobs;
 
-    return request_quota_has_share(n, own, n->read.places.long_count,
-                                   n->config.reader_long_jobs + borrowed + first);
+    if (is_bound(req) || own == 0) /* it may borrow the places for short reads, except the last */
+        max += n->config.reader_jobs - 1;
+    if (own == 0 && n->catalog.count > 0)
+        max += LIMIT_FIRST_READS / 4;
+    return request_quota_has_share(n, own, n->read.places.long_count, max);
 }
 
 static struct database *database_of_turn(struct list *link)
@@ -86,6 +88,7 @@ static bool is_crowded(const struct node *n)
     return n->read.reads_running + n->read.places.long_count > places(n);
 }
 
+/* A short read has used up its time. The table at the top of this file has the outcomes. */
 static void too_long(struct request_pending *req)
 {
     struct node *n = req->node;
@@ -169,6 +172,7 @@ static uint32_t disk_places_max(const struct node *n)
     return n->config.db.on_disk ? further_places(n, LIMIT_READS_AT_DISK) : 0;
 }
 
+/* Returns how many short reads wait for the disk now; their disk_waits is odd. */
 static uint32_t disk_places(const struct node *n)
 {
     const struct list *running = &n->read.places.running;
@@ -313,19 +317,19 @@ void read_long_job_ended(struct request_pending *req)
 {
     struct node *n = req->node;
 
-    ASSERT(req->read.place == PLACE_LONG ? n->read.places.long_count > 0
-                                         : n->read.reads_running > 0);
     if (is_crowded(n) && atomic_load(&req->read.disk_waits) > 0)
         n->read.places.crowded_ns = env_now_ns(n->env);
     list_remove(&req->link);
-    req->database->cpu.reads_running -= req->read.place != PLACE_LONG;
-    req->database->read.long_count -= req->read.place == PLACE_LONG;
-    if (req->read.place == PLACE_LONG)
+    if (req->read.place == PLACE_LONG) {
+        ASSERT(n->read.places.long_count > 0);
         n->read.places.long_count--;
-    else
-        n->read.reads_running--;
-    if (req->read.place == PLACE_LONG)
+        req->database->read.long_count--;
         req->read.place = PLACE_SHORT;
+    } else {
+        ASSERT(n->read.reads_running > 0);
+        n->read.reads_running--;
+        req->database->cpu.reads_running--;
+    }
 }
 
 bool read_long_yielded(struct request_pending *req)

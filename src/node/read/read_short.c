@@ -33,7 +33,8 @@ static bool output_is_large(void *ctx)
     return len >= LIMIT_SHORT_RESULT_BYTES || len >= req->node->config.part_bytes;
 }
 
-/* LOOP or READ. Returns the time of its end. */
+/* LOOP or READ. read.short_statements stays 0 unless the query completes; without conn it is not
+ * tried. Returns the time at which the attempt has ended. */
 static uint64_t try_query(struct request_pending *req, struct db_short *conn, bool on_loop,
                           uint64_t now_ns)
 {
@@ -62,6 +63,7 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, bo
     return now_ns + req->read.run_ns;
 }
 
+/* After try_query: replies, waits for a page, or passes the read to request_read.c. */
 static void tried(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -112,7 +114,7 @@ static bool job_take(struct database *d)
     return false;
 }
 
-/* Those that get no job wait again, in the same order. */
+/* Wakes all databases that wait for a job. Those that get none wait again, in the same order. */
 static void job_give_back(struct node *n)
 {
     struct read_short_totals *all = &n->read.short_reads;

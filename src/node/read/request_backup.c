@@ -128,10 +128,11 @@ static int compress(struct request_pending *req, size_t bytes)
     while (rc == DB_MORE && buf_len(&req->out) < bytes) {
         buf_reset(&b->raw, 2 * RAW_BYTES);
         rc = db_backup_step(b->db, &b->raw, RAW_BYTES, &req->why);
-        int failed = rc == 0 || rc == DB_MORE
-                         ? gzip_add(b->gzip, buf_slice(&b->raw), rc == 0, &req->out)
-                         : rc;
-        rc = failed ? failed : rc;
+        if (rc != 0 && rc != DB_MORE)
+            return rc;
+        const int gzip_rc = gzip_add(b->gzip, buf_slice(&b->raw), rc == 0, &req->out);
+        if (gzip_rc)
+            return gzip_rc;
     }
     return rc;
 }
@@ -201,9 +202,9 @@ static const char *cancel_reason(const struct database *d)
 {
     if (d->phase != NODE_OPEN)
         return "the node is stopping";
-    return !database_access_allows(d, USE_BACKUP)
-               ? "the database was replaced while a backup was made"
-               : NULL;
+    if (!database_access_allows(d, USE_BACKUP))
+        return "the database was replaced while a backup was made";
+    return NULL;
 }
 
 static void over(struct request_pending *req)

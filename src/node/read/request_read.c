@@ -43,8 +43,10 @@ static void reader_give_back(struct request_pending *req)
     req->reader = NULL;
     req->release = NULL;
     d->read.readers_busy--;
-    d->read.parts_count -= req->read.keeps_connection;
-    d->node->read.parts_count -= req->read.keeps_connection;
+    if (req->read.keeps_connection) {
+        d->read.parts_count--;
+        d->node->read.parts_count--;
+    }
     req->read.keeps_connection = false;
 }
 
@@ -313,8 +315,10 @@ static bool read_keep(struct request_pending *req)
                              req->args.f.step ? "too many transactions are reading, try again"
                                               : "too many large results are being read, try again");
     } else {
-        d->read.parts_count += !req->read.keeps_connection;
-        d->node->read.parts_count += !req->read.keeps_connection;
+        if (!req->read.keeps_connection) {
+            d->read.parts_count++;
+            d->node->read.parts_count++;
+        }
         req->read.keeps_connection = true;
         req->state = REQUEST_PAUSED;
         list_push_back(&d->node->read.paused, &req->link);
@@ -335,6 +339,7 @@ static struct slice next_piece(const struct request_pending *req)
     return piece;
 }
 
+/* Removes the piece that was sent. The rest must again begin with the byte for its kind. */
 static void piece_remove(struct buf *out, size_t len)
 {
     if (len == buf_len(out)) {
@@ -401,8 +406,8 @@ static void read_done(struct env_job *job)
     if (req->read.awaits_overrun && req->client == CLIENT_WAITING)
         request_pending_clear_timeout(req);
     req->read.awaits_overrun = false;
-    bool broken = req->rc == ERR_CORRUPT && d->events->damaged(d, req->why.text);
-    if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !broken))
+    bool will_be_repaired = req->rc == ERR_CORRUPT && d->events->damaged(d, req->why.text);
+    if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !will_be_repaired))
         env_halt(d->env, "the database cannot be read: the machine failed");
     if (read_long_yielded(req))
         read_again(req);
@@ -447,9 +452,10 @@ static void overrun_timeout_set(struct request_pending *req)
 
 void request_read_start_next(struct node *n)
 {
-    for (struct request_pending *req; n->phase == NODE_OPEN &&
-
-                                      (req = read_long_start_next(n)) != NULL;) {
+    while (n->phase == NODE_OPEN) {
+        struct request_pending *req = read_long_start_next(n);
+        if (!req)
+            return;
         bool begins = req->parts_end_ns == 0;
         if (!database_access_allows(req->database, USE_READ_START)) {
             list_push_back(&req->database->read.blocked, &req->link);
@@ -480,7 +486,6 @@ void request_read_start_next(struct node *n)
 
 void request_read_resume(struct database *d)
 {
-
     for (struct list *l; (l = list_pop_front(&d->read.blocked));) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (req->read.place == PLACE_LONG)

@@ -39,7 +39,8 @@ static void log_run(struct env_job *job)
     if (l->rc == ERR_NOSPC && l->run_compact && !l->run_reset && l->run_first > 2) {
         uint64_t index =
             l->run_compact_index < l->run_first - 2 ? l->run_compact_index : l->run_first - 2;
-        l->rc = log_store_compact(n->replication.log_store, index, 0) ? ERR_IO : l->rc;
+        if (log_store_compact(n->replication.log_store, index, 0))
+            l->rc = ERR_IO;
     }
     log_store_stat(n->replication.log_store, &l->run_stat);
     l->run_ns = env_now_ns(n->env) - began_ns;

@@ -65,7 +65,8 @@ static bool chunks_are_delayed(const struct database *d)
     return since_ns && env_now_ns(d->env) - since_ns < limit_ms * ENV_MS_NS;
 }
 
-/* The timer also fires for -tx-busy-timeout, which must not shorten other waits. */
+/* While the writer makes no progress, a write waits for the apply timeout. Returns 0 if that has not
+ * passed yet: the timer also fires for -tx-busy-timeout. */
 static int idle_writer_wait(struct request_pending *req, struct err_text *t)
 {
     uint64_t at_ns = req->submitted_ns + req->node->config.apply_timeout_ms * ENV_MS_NS;

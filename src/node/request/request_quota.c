@@ -79,10 +79,11 @@ bool request_quota_admit(struct request_pending *req)
                              "the database has reached its limit of pending requests, try again");
         return false;
     }
-    if ((count &&
-         !catalog_share_allows(own->count, t->counted.count, 1, n->config.limits.pending_count)) ||
-        !catalog_share_allows(own->bytes, t->counted.bytes, bytes,
-                              n->config.limits.pending_bytes)) {
+    const bool count_fits = count == 0 || catalog_share_allows(own->count, t->counted.count, 1,
+                                                               n->config.limits.pending_count);
+    const bool bytes_fit =
+        catalog_share_allows(own->bytes, t->counted.bytes, bytes, n->config.limits.pending_bytes);
+    if (!count_fits || !bytes_fit) {
         request_pending_fail(req, ERR_FULL, NULL);
         return false;
     }
@@ -140,7 +141,9 @@ uint64_t request_quota_timeout_ns(struct request_pending *req, uint64_t default_
     const uint64_t max_ms = statement_ms_max(req);
     uint64_t ns = req->args.f.db_timeout_ns ? req->args.f.db_timeout_ns : default_ns;
 
-    req->quota.limits_time = max_ms && max_ms <= (ns ? ns : INT64_MAX) / ENV_MS_NS;
+    /* The database can only shorten the timeout. For both, 0 means no limit. */
+    const uint64_t longest_ns = ns ? ns : INT64_MAX;
+    req->quota.limits_time = max_ms != 0 && max_ms <= longest_ns / ENV_MS_NS;
     return req->quota.limits_time ? max_ms * ENV_MS_NS : ns;
 }
 

@@ -57,6 +57,7 @@ static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
         env_job_confine(&lane->job);
 }
 
+/* Adds twice the sampled time, so busy_until_ns outruns the clock above half a thread. */
 static void charge(struct database_cpu *cpu, uint64_t now_ns)
 {
     if (cpu->busy_until_ns < now_ns)

@@ -190,7 +190,8 @@ uint64_t database_applied_index(const struct node *n)
     const struct list *slots = &n->route.slots;
     uint64_t index = n->default_db->applied_index;
 
-    index = n->routed_index < index ? n->routed_index : index;
+    if (n->routed_index < index)
+        index = n->routed_index;
     for (const struct list *l = slots->next; l != slots; l = l->next) {
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
         const struct queued_entry *q = database_slot_oldest(s);

@@ -183,7 +183,8 @@ static bool databases_fetch(struct node *n)
         const uint64_t index =
             r->database.last_index < f->index ? r->database.last_index : f->index;
         if (r->database.id > f->index || r->database.local.stored_index >= index) {
-            f->next_id = lacking == 0 ? r->database.id + 1 : f->next_id;
+            if (lacking == 0)
+                f->next_id = r->database.id + 1;
             continue;
         }
         struct database_slot *s = database_slot_want(n, r);

@@ -142,9 +142,13 @@ bool catalog_save_reclaim(struct node *n)
     }
     const bool is_done =
         s->durable_index >= s->reclaim_index && node_raft_snapshot_index(n) >= s->reclaim_index;
-    s->reclaim_ns = is_done ? 0 : s->reclaim_ns;
-    if (is_done || (!s->is_blocked && now_ns < s->reclaim_ns))
-        return !is_done;
+    if (is_done) {
+        s->reclaim_ns = 0;
+        return false;
+    }
+    if (!s->is_blocked && now_ns < s->reclaim_ns)
+        return true;
+    /* The attempt has failed. Writes continue, and do not wait again soon. */
     s->reclaim_index = 0;
     s->reclaim_ns = now_ns + RECLAIM_PAUSE_MS * ENV_MS_NS;
     return false;
@@ -158,9 +162,9 @@ static void store_run(struct env_job *job)
 
     PROBE(CATALOG_STORED, true);
     s->rc = catalog_files_store(&s->files, buf_slice(&s->encoded), s->run_saved_index);
-    s->prune_rc = s->rc == 0 && s->ids
-                      ? catalog_files_prune(&s->files, s->ids, s->id_count, s->run_index)
-                      : 0;
+    s->prune_rc = 0;
+    if (s->rc == 0 && s->ids)
+        s->prune_rc = catalog_files_prune(&s->files, s->ids, s->id_count, s->run_index);
 }
 
 static void store_done(struct env_job *job)
@@ -191,7 +195,8 @@ static void store_done(struct env_job *job)
     n->events->job_ended(n);
 }
 
-/* The files of a dropped database are in use until it is closed. */
+/* Lists the databases whose files the job must keep. The files of a dropped database are in use until
+ * it is closed, so run_index stays below its id. */
 static void ids_collect(struct node *n)
 {
     struct catalog_save *s = &n->snapshot.catalog;
@@ -259,7 +264,8 @@ static uint64_t snapshots_start(struct node *n)
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
         if (!s->record || s->unsaved_index == 0)
             continue;
-        index = s->unsaved_index <= index ? s->unsaved_index - 1 : index;
+        if (s->unsaved_index <= index)
+            index = s->unsaved_index - 1;
         if (s->database && s->unsaved_index <= n->snapshot.catalog.demanded_index &&
             running < NODE_PARALLEL_DATABASES)
             running += catalog_save_snapshot(s->database);

@@ -42,7 +42,8 @@ void log_compact(struct node *n, uint64_t index)
 {
     struct catalog_save *others = &n->snapshot.catalog;
 
-    others->compact_index = index > others->compact_index ? index : others->compact_index;
+    if (index > others->compact_index)
+        others->compact_index = index;
     if (atomic_load(&n->first_database_index) && index > others->durable_index)
         index = others->durable_index;
     /* Once Raft has stopped, it does not learn of an installed snapshot. */

@@ -30,10 +30,10 @@ static void scrub_run(struct snapshot_task *t)
 
     for (s->count = 0; t->rc == 0 && s->count < s->step_pages && s->at < all; s->count++, s->at++) {
         const bool in_main = s->at < main_pages;
-        ASSERT(m->set[in_main ? SNAPSHOT_MAIN : SNAPSHOT_KEYS].page_bytes == sizeof(page));
-        t->rc =
-            snapshot_page_read(store, in_main ? SNAPSHOT_MAIN : SNAPSHOT_KEYS,
-                               (uint32_t)(in_main ? s->at : s->at - main_pages) + 1, page, &t->why);
+        const enum snapshot_set set = in_main ? SNAPSHOT_MAIN : SNAPSHOT_KEYS;
+        const uint64_t at_in_set = in_main ? s->at : s->at - main_pages;
+        ASSERT(m->set[set].page_bytes == sizeof(page));
+        t->rc = snapshot_page_read(store, set, (uint32_t)at_in_set + 1, page, &t->why);
         if (t->rc == ERR_BUSY) /* a snapshot is being written */
             break;
     }
@@ -64,8 +64,8 @@ static void scrubbed(struct snapshot_task *t)
         s->is_partial = false;
     }
     s->step_pages = pause_ns < min_ns ? STEP_PAGES_MAX : STEP_PAGES;
-    pause_ns =
-        pause_ns > s->run_ns ? pause_ns : s->run_ns; /* others get the disk at least as long */
+    if (pause_ns < s->run_ns) /* others get the disk at least as long */
+        pause_ns = s->run_ns;
     env_timer_arm(&s->timer, pause_ns > min_ns ? pause_ns : min_ns);
 }
 
@@ -79,7 +79,8 @@ static void first_pass_begin(struct scrub *s, uint64_t interval_ms)
     ASSERT(s->at == 0);
     s->at = (uint64_t)((double)passed_ms / (double)interval_ms * (double)steps) * STEP_PAGES_MAX;
     s->is_partial = s->at > 0;
-    s->end_ns -= s->is_partial ? passed_ms * ENV_MS_NS : 0;
+    if (s->is_partial)
+        s->end_ns -= passed_ms * ENV_MS_NS;
 }
 
 static void scrub_due(struct env_timer *timer)
@@ -139,7 +140,8 @@ static void visit_begin(struct node *n)
     const uint64_t period_ns = (share_ms > VISIT_MIN_MS ? share_ms : VISIT_MIN_MS) * ENV_MS_NS;
     const uint64_t now_ns = env_now_ns(n->env);
 
-    r->began_ns = r->began_ns ? r->began_ns : now_ns;
+    if (r->began_ns == 0)
+        r->began_ns = now_ns;
     if (now_ns - r->began_ns < period_ns)
         return;
     const uint64_t at =
@@ -163,7 +165,8 @@ static void visit_read(struct database *d)
     const double share = bytes / (2 * (double)d->node->snapshot.catalog.total_bytes + bytes + 1);
 
     r->step = VISIT_READING;
-    r->used_ns = r->used_ns ? d->used_ns : 0;
+    if (r->used_ns)
+        r->used_ns = d->used_ns;
     if (s->passes > 0)
         return;
     s->end_ns = env_now_ns(d->env) +
@@ -193,6 +196,7 @@ void scrub_round_check(struct node *n)
         r->step = VISIT_NONE;
         if (d->used_ns != r->used_ns)
             return;
+        /* Only the visit has used the database. Counting it as long idle makes the pool close it. */
         d->used_ns -= lower(d->used_ns, n->config.limits.database_idle_ms * ENV_MS_NS);
         list_remove(&d->idle_link);
         list_push_front(&n->databases.by_use, &d->idle_link);

@@ -268,7 +268,9 @@ static void describe_done(struct snapshot_task *t)
 
     if (!job_succeeded(t))
         return;
-    receiver->described = buf_len(&receiver->summaries[receiver->summary_count++ % 2]) == 0;
+    /* An empty summary follows the last page. */
+    receiver->described = buf_len(&receiver->summaries[receiver->summary_count % 2]) == 0;
+    receiver->summary_count++;
     if (receiver->summary_count == 1 && receiver->connected)
         request_send(t->database);
     job_start_next(t->database);

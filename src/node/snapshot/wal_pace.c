@@ -92,5 +92,6 @@ bool wal_pace_refuses_entries(const struct database *d)
         d->node->view.role != RAFT_FOLLOWER || !database_access_allows(d, USE_WRITER) ||
         d->apply.obstacle.text[0])
         return false;
-    return waiting * (s->disk_bytes / (s->last_index - s->first_index + 2)) > node_limit(d->node);
+    const uint64_t average_bytes = s->disk_bytes / (s->last_index - s->first_index + 2);
+    return waiting * average_bytes > node_limit(d->node);
 }

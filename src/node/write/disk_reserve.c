@@ -174,9 +174,13 @@ bool disk_reserve_awaits_member(struct node *n)
     s->member_index = index;
     if (s->member_ns && now_ns - s->member_ns >= PROGRESS_MS * ENV_MS_NS)
         return false;
-    for (uint32_t size; index < n->view.last_index && bytes <= s->reserve_bytes / 8 &&
-                        entry_cache_size(&n->replication.cache, ++index, &size);)
+    while (index < n->view.last_index && bytes <= s->reserve_bytes / 8) {
+        uint32_t size;
+        index++;
+        if (!entry_cache_size(&n->replication.cache, index, &size))
+            break;
         bytes += size;
+    }
     s->awaits_member = bytes > s->reserve_bytes / 8;
     if (s->awaits_member && s->member_ns == 0)
         s->member_ns = now_ns;
@@ -189,10 +193,14 @@ static bool disk_is_low(const struct node *n, uint64_t free_pages)
 {
     const struct disk_reserve *s = &n->space;
     uint64_t unused = free_pages * WIRE_PAGE_BYTES;
-    uint64_t unused_max = s->reserve_bytes / 4 * 3;
+    const uint64_t unused_max = s->reserve_bytes / 4 * 3;
+    uint64_t needed = s->reserve_bytes + disk_reserve_pending(n);
 
-    return s->free_bytes + (unused < unused_max ? unused : unused_max) <
-           s->reserve_bytes + (s->low ? s->reserve_bytes / 8 : 0) + disk_reserve_pending(n);
+    if (unused > unused_max)
+        unused = unused_max;
+    if (s->low)
+        needed += s->reserve_bytes / 8;
+    return s->free_bytes + unused < needed;
 }
 
 static void check_done(struct env_job *job)
@@ -302,8 +310,8 @@ static bool adds_nothing(struct slice sql)
     return true;
 }
 
-/* Always allowed: reads that go through the log, loads, and the automatic VACUUM. They check the
- * disk space themselves. */
+/* Returns true if the command is accepted although space is low, because it adds no data. Loads and
+ * the automatic VACUUM are accepted too: they check the disk space themselves. */
 static bool is_allowed(const struct log_entry *e)
 {
     enum { SQL_BYTES_MAX = 1024 * 1024 }; /* it is read on the LOOP */
@@ -378,8 +386,11 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
     if (request_command(req) == WIRE_CMD_CATALOG)     /* it passes no writer */
         disk = s->low;
-    if (((!disk || has_own_room(n, req)) && !memory) ||
-        (req->args.f.kind == WIRE_PAGES ? !request_pages_grow(req) : is_allowed(e)))
+    const bool lacks_disk = disk && !has_own_room(n, req);
+    if (!lacks_disk && !memory)
+        return NULL;
+    const bool may_grow = req->args.f.kind == WIRE_PAGES ? request_pages_grow(req) : !is_allowed(e);
+    if (!may_grow)
         return NULL;
     if (!tenants_are_refused(n))
         s->transfer_due_ns = 0;
@@ -388,12 +399,11 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
         return "no space left for writes: the free disk space of the leader is below the reserve; "
                "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "
                "cdc/ up to max_queue_bytes";
-    return memory ? "no memory left for writes: the database has its full share of it; DELETE "
-                    "and DROP "
-                    "are accepted (up to 1 MB of SQL), and -on-disk needs less"
-                  : "no space left for writes: the free disk space of the leader is below the "
-                    "reserve; "
-                    "DELETE and DROP are accepted (up to 1 MB of SQL)";
+    if (memory)
+        return "no memory left for writes: the database has its full share of it; DELETE and DROP "
+               "are accepted (up to 1 MB of SQL), and -on-disk needs less";
+    return "no space left for writes: the free disk space of the leader is below the reserve; "
+           "DELETE and DROP are accepted (up to 1 MB of SQL)";
 }
 
 void disk_reserve_init(struct node *n)

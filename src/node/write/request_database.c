@@ -24,8 +24,8 @@ static bool catches_up(struct request_pending *req, bool is_local)
 
     if (req->read_index.index || (is_local && req->node->view.leader == 0))
         return false;
-    f->linearizable_timeout_ms =
-        f->linearizable_timeout_ms ? f->linearizable_timeout_ms : f->timeout_ms;
+    if (f->linearizable_timeout_ms == 0)
+        f->linearizable_timeout_ms = f->timeout_ms;
     read_index_request(req);
     return true;
 }
@@ -96,6 +96,7 @@ static bool turn_admits(const struct database *d, const struct request_pending *
     return f->step == WIRE_STEP_READ || (holder && (!writes || f->transaction == holder));
 }
 
+/* Returns false if the request must wait: until the database is open, or has applied more entries. */
 static bool record_bind(struct request_pending *req, struct catalog_record *record, bool writes)
 {
     struct database_slot *s = database_slot_want(req->node, record);
@@ -125,10 +126,13 @@ bool request_database_bind(struct request_pending *req, bool writes)
     struct node *n = req->node;
     const struct wire_forward *f = &req->args.f;
     const bool is_local = !writes && f->level == WIRE_LEVEL_NONE;
+    uint64_t index = req->read_index.index; /* the catalog must have all changes up to here */
+
+    if (!writes)
+        index = higher(index, f->wait_index);
     /* A new leader may not have routed a rename or a drop that was acknowledged. */
-    const uint64_t index =
-        higher(higher(req->read_index.index, writes ? 0 : f->wait_index),
-               n->view.role == RAFT_LEADER && !is_local ? n->view.term_start_index : 0);
+    if (n->view.role == RAFT_LEADER && !is_local)
+        index = higher(index, n->view.term_start_index);
 
     /* On a follower, the name may still be that of a database that was dropped. */
     const bool needs_index = req->args.finds || (n->view.role != RAFT_LEADER &&

@@ -1,7 +1,7 @@
 /* request_write.c — requests that go through the log, on the leader: their queues, their proposal,
  * and their replies.
  *
- *   write_queue ─► writer.c executes them, and makes an entry ─┐
+ *   write.queue ─► writer.c executes them, and makes an entry ─┐
  *   entry_queue: strong reads and chunks are entries as they are ┴─► proposed ─► applied: reply
  *     └─ not leader: forward                                         └─ leadership lost: unknown
  *
@@ -146,13 +146,17 @@ bool request_write_is_due(const struct database *d)
 
 void request_write_resume(struct database *d)
 {
-    bool has_work = first_of(&d->write.queue) || first_of(&d->write.holder.waiting) ||
-                    first_of(&d->write.holder.steps) || d->write.holder.ending ||
-                    (d->write.holder.transaction && !env_timer_armed(&d->write.holder.timer)) ||
-                    d->write.writer.state != WRITER_IDLE || request_write_is_due(d);
+    const struct database_writes *w = &d->write;
+    const bool has_requests =
+        first_of(&w->queue) || first_of(&w->holder.waiting) || first_of(&w->holder.steps);
+    const bool holder_needs_check =
+        w->holder.ending || (w->holder.transaction && !env_timer_armed(&w->holder.timer));
+    const bool writer_has_work = has_requests || holder_needs_check ||
+                                 w->writer.state != WRITER_IDLE || request_write_is_due(d);
 
-    if (d->phase == NODE_OPEN &&
-        (first_of(&d->write.entry_queue) || (has_work && d->write.writer.state != WRITER_RUNNING)))
+    if (d->phase != NODE_OPEN)
+        return;
+    if (first_of(&w->entry_queue) || (writer_has_work && w->writer.state != WRITER_RUNNING))
         database_schedule(d);
 }
 

@@ -27,7 +27,8 @@ static void give_back(struct writer *writer, uint32_t first)
 
 /* ---- in the APPLY lane ----------------------------------------------------------------------- */
 
-/* Returns false if the job makes no entry. The first one waits for load_pace_vacuum_delay. */
+/* For a VACUUM that is sent as a file. Returns true if this job makes an entry. The job that has
+ * executed the VACUUM makes none, because load_pace_vacuum_delay must first choose how to go on. */
 static bool vacuum_continues(struct writer *writer)
 {
     struct writer_vacuum *v = &writer->vacuum;
@@ -46,24 +47,32 @@ static bool vacuum_continues(struct writer *writer)
     return writer->rc == 0;
 }
 
+static int batch_execute(const struct database *d, struct writer *writer)
+{
+    const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
+    const int rc = db_write(writer->db, &writer->batch, &writer->why);
+
+    for (uint32_t i = 0; rc == 0 && i < writer->batch.done && i < writer->count; i++)
+        if (writer->writes[i].sink)
+            d->node->config.codec->sink_finish(writer->writes[i].sink);
+    const bool budget_refused = mem_leave(outer);
+    if (budget_refused && rc == ERR_NOMEM && writer->count > 0)
+        (void)node_memory_refusal(d->node, writer->requests[0]->args.f.database, &writer->why);
+    return rc;
+}
+
+/* Executes the batch, unless the job continues a series. Then makes the next entry, if there is one. */
 static void job_run(struct env_job *job)
 {
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
     const struct database *d = LIST_ENTRY(writer, struct database, write.writer);
-    struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
 
     ASSERT(writer->db);
-    writer->rc = writer->executes ? db_write(writer->db, &writer->batch, &writer->why) : 0;
-    for (uint32_t i = 0;
-         writer->executes && writer->rc == 0 && i < writer->batch.done && i < writer->count; i++)
-        if (writer->writes[i].sink)
-            writer->requests[i]->node->config.codec->sink_finish(writer->writes[i].sink);
-    if (mem_leave(outer) && writer->rc == ERR_NOMEM && writer->count > 0)
-        (void)node_memory_refusal(d->node, writer->requests[0]->args.f.database, &writer->why);
+    writer->rc = writer->executes ? batch_execute(d, writer) : 0;
     if (writer->rc != 0 || !writer->batch.has_entry ||
         (writer->batch.as_file && !vacuum_continues(writer)))
         return;
-    outer = request_memory_enter_node(d->node);
+    const struct mem_scope outer = request_memory_enter_node(d->node);
     writer->rc = db_write_entry(writer->db, &writer->entry, &writer->why);
     (void)mem_leave(outer);
     writer->sum = db_write_sum(writer->db);
@@ -112,7 +121,8 @@ void writer_on_appended(struct database *d)
         else
             request_write_proposed(req, writer->proposed_index, &d->write.proposed);
     }
-    writer->count = last ? 0 : writer->count;
+    if (last)
+        writer->count = 0;
     request_write_cache(d->node, writer->proposal);
 }
 
@@ -198,6 +208,7 @@ static void request_refuse(struct database *d, struct request_pending *req)
                               writer->why.text);
 }
 
+/* Also keeps the node's count of such writers. */
 static void repeats_set(struct database *d, bool repeats)
 {
     d->node->space.repeats -= d->write.writer.repeats;
@@ -263,8 +274,8 @@ static void job_done(struct env_job *job)
     struct writer *writer = LIST_ENTRY(job, struct writer, job);
     struct database *d = LIST_ENTRY(writer, struct database, write.writer);
     struct writer_holder *holder = &d->write.holder;
-    bool ok = writer->rc == 0 || writer->rc == DB_MORE,
-         made = ok && !writer->lost && writer->batch.has_entry;
+    const bool ok = writer->rc == 0 || writer->rc == DB_MORE;
+    const bool made = ok && !writer->lost && writer->batch.has_entry;
 
     ASSERT(writer->state == WRITER_RUNNING);
     cpu_share_job_ended(&d->cpu.writer);
@@ -280,7 +291,7 @@ static void job_done(struct env_job *job)
         give_back(writer, writer->lost ? 0 : writer->batch.done);
     if (holder->transaction && !writer->batch.in_transaction)
         writer_holder_end(d);
-    if (made && buf_len(&writer->entry) == 0)
+    if (made && buf_len(&writer->entry) == 0) /* the first job of a VACUUM */
         writer->state = WRITER_SERIES;
     else if (made)
         entry_propose(d);
@@ -303,7 +314,8 @@ static void job_submit(struct database *d, bool executes)
     writer->executes = executes;
     writer->lost = writer->vacuum.surveys = false;
     writer->db = d->db;
-    writer->started_ns = executes ? env_now_ns(d->env) : writer->started_ns;
+    if (executes)
+        writer->started_ns = env_now_ns(d->env);
     writer->state = WRITER_RUNNING;
     database_job_submit(d, ENV_LANE_APPLY, &writer->job);
     cpu_share_job_started(&d->cpu.writer, d, &writer->job);
@@ -337,8 +349,9 @@ static void take(struct database *d, struct list *queue)
     ASSERT(writer->count < WRITER_BATCH_MAX);
     const char *refusal = d->node->space.low ? disk_reserve_refusal(d->node, req) : NULL;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
-    req->sink =
-        refusal || of_program ? NULL : codec->sink_new(req->args.f.encode_options, &req->out);
+    req->sink = NULL;
+    if (!refusal && !of_program) /* the pages of a program have no SQL results */
+        req->sink = codec->sink_new(req->args.f.encode_options, &req->out);
     if (refusal || (!req->sink && !of_program)) {
         request_pending_fail(req, refusal ? ERR_NOSPC : ERR_NOMEM, refusal);
         database_schedule(d);
