@@ -85,15 +85,19 @@ void database_slot_push(struct database_slot *s, uint64_t index, uint64_t term, 
         ASSERT(!e);
         return;
     }
-    s->end -= last && last->skips && !e;
+    if (last && last->skips && !e) /* the new skip replaces the last one */
+        s->end--;
     room_make(s);
     /* The writer recognizes its own entries, and limits their size. */
     const bool holds =
         e && (e->of_writer || s->held_bytes <= s->node->config.entry_cache_bytes / HELD_SHARE);
-    s->entries[s->end++] =
-        (struct queued_entry){index, term, holds ? entry_cache_ref(e) : NULL, !e};
-    s->held_bytes += holds ? e->len : 0;
-    s->node->route.held_bytes += holds ? e->len : 0;
+    struct queued_entry *q = &s->entries[s->end++];
+    *q = (struct queued_entry){.index = index, .term = term, .skips = !e};
+    if (holds) {
+        q->entry = entry_cache_ref(e);
+        s->held_bytes += e->len;
+        s->node->route.held_bytes += e->len;
+    }
 }
 
 static void payload_release(struct database_slot *s, struct queued_entry *q)
@@ -171,9 +175,12 @@ uint64_t database_current_index(const struct database *d)
 
     if (database_has_raft_snapshot(d)) /* it advances over every entry */
         return d->applied_index;
-    /* An entry that skips can have the routed index, and the result must not decrease. */
-    const struct queued_entry *next = database_slot_is_empty(s) ? NULL : &s->entries[s->first];
-    const uint64_t index = next ? next->index - !next->skips : d->node->routed_index;
+    uint64_t index = d->node->routed_index;
+    if (!database_slot_is_empty(s)) {
+        /* An entry that skips can have the routed index, and the result must not decrease. */
+        const struct queued_entry *next = &s->entries[s->first];
+        index = next->skips ? next->index : next->index - 1;
+    }
     return index > d->applied_index ? index : d->applied_index;
 }
 
@@ -269,7 +276,10 @@ void database_job_submit(struct database *d, enum env_lane lane, struct env_job 
     }
     ASSERT(job != own->running);
     job->next = NULL;
-    *(own->head ? &own->tail->next : &own->head) = job;
+    if (own->head)
+        own->tail->next = job;
+    else
+        own->head = job;
     own->tail = job;
     if (own->running)
         return;

@@ -27,6 +27,8 @@ static void step_set(struct database *d, enum replace_step step)
     access_state_update(d);
 }
 
+/* Gives up the replacement if the database stops, is damaged, or gets a received snapshot. Returns true
+ * if it has done so; the requests of the entries then fail with `why`. */
 static bool given_back(struct database *d, const char *why)
 {
     struct main_file_replace *r = &d->snapshot.replace;
@@ -109,8 +111,8 @@ static void replace_run(struct snapshot_task *t)
     if (t->rc)
         return;
     d->apply.entries[0].prepared = true;
-    d->snapshot.replace.done =
-        false; /* snapshot_tasks.c sets it when the stored snapshot was replaced */
+    /* snapshot_tasks.c sets it when the stored snapshot was replaced. */
+    d->snapshot.replace.done = false;
     log_apply_run(d);
     (void)snapshot_tasks_remove_spare(d);
     if (d->snapshot.replace.done && d->apply.run_state.applied_index != 0)

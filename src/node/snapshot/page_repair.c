@@ -36,7 +36,8 @@ static struct db_page_id page_of(uint64_t id)
 
 /* ---- the damaged node ------------------------------------------------------------------------ */
 
-/* The time does not run out while the pages of other jobs arrive. */
+/* In a job: sleeps briefly. Returns false if the database stops, or after a heartbeat timeout in which
+ * no page has arrived for any job. */
 static bool waits_longer(struct database *d, uint64_t began_ns)
 {
     const uint64_t found_ns = atomic_load(&d->snapshot.pages.found_ns);
@@ -104,10 +105,12 @@ void page_repair_check(struct database *d)
     put_u64(body + ID_BYTES, d->id);
     put_u64(body, r->asked_id);
     for (uint32_t i = 0; conf && i < conf->count; i++) {
-        const peer_conn c =
-            conf->members[i].id != d->node->id ? peer_conns_to(d->node, conf->members[i].id) : 0;
-        r->unanswered += c && peer_send(d->node->peers, c, WIRE_PAGE_REQ, r->stream,
-                                        slice_of(body, sizeof(body))) == 0;
+        if (conf->members[i].id == d->node->id)
+            continue;
+        const peer_conn c = peer_conns_to(d->node, conf->members[i].id);
+        if (c && peer_send(d->node->peers, c, WIRE_PAGE_REQ, r->stream,
+                           slice_of(body, sizeof(body))) == 0)
+            r->unanswered++;
     }
     if (r->unanswered == 0)
         (void)move(r, ASKED, MISSING);

@@ -96,7 +96,8 @@ void repair_yield_leadership(struct database *d)
                  database_name(d));
 }
 
-/* Returns true if the writer has left a series unfinished. Only a new term can end it. */
+/* Stops the writer of a damaged database on the leader. Returns true if it has left a series
+ * unfinished, which only a new term can end. */
 static bool writer_silence(struct database *d)
 {
     struct repair *r = &d->snapshot.repair;
@@ -150,7 +151,8 @@ bool repair_may_pause(const struct database *d)
             repair_is_quiet_after(r, n->view.hard.term, n->routed_index));
 }
 
-static void tried(struct env_timer *timer)
+/* Starts the next attempt of the repair. The pause between two attempts doubles, up to a limit. */
+static void attempt_due(struct env_timer *timer)
 {
     struct database *d = timer->ctx;
     uint32_t slower = d->snapshot.repair.tries < 6 ? d->snapshot.repair.tries : 6;
@@ -193,7 +195,8 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
     ASSERT(d->phase == NODE_OPEN);
     ASSERT(exclusive || !d->node->config.db.on_disk);
     ASSERT(!exclusive || !database_has_raft_snapshot(d) || repair_possible(d->node));
-    if (r->active && (r->exclusive || !exclusive))
+    const bool becomes_exclusive = exclusive && !r->exclusive;
+    if (r->active && !becomes_exclusive)
         return;
     r->active = true;
     r->exclusive = exclusive;
@@ -269,7 +272,7 @@ void repair_finish(struct database *d)
 
 void repair_init(struct database *d)
 {
-    env_timer_init(&d->snapshot.repair.timer, d->env, tried, d);
+    env_timer_init(&d->snapshot.repair.timer, d->env, attempt_due, d);
     page_repair_init(d);
 }
 

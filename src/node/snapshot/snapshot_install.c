@@ -51,7 +51,10 @@ static void notify_raft(struct database *d)
     wire_conf_to_raft(&install->conf, d->node->id, d->node->store_id, &conf);
     in.u.snapshot.conf = &conf;
     d->applied_index = install->index;
-    (install->index < before ? database_slot_rewind : database_slot_trim)(d->slot, install->index);
+    if (install->index < before)
+        database_slot_rewind(d->slot, install->index);
+    else
+        database_slot_trim(d->slot, install->index);
     log_route_skip(d);
     d->apply.state = install->state;
     d->db_settings = install->settings;
@@ -162,10 +165,14 @@ static int patch_seal(struct database *d, struct err_text *why)
         return err_set(why, rc, "%s: %s", d->db_path,
                        rc == ERR_BUSY ? "it is open in another process" : err_text_of(rc));
     rc = snapshot_sink_seal(d->snapshot.install.receive, why);
-    return rc && d->db && db_main_exclude_others(d->db, false) ? ERR_IO : rc;
+    /* After a failure the old database stays in use, so other processes may open it again. */
+    if (rc && d->db && db_main_exclude_others(d->db, false) != 0)
+        return ERR_IO;
+    return rc;
 }
 
-/* The old database is closed, so a step can only be repeated. */
+/* The old database is closed, so a step that fails cannot be given up. If waiting may remove the cause
+ * of rc, this waits and returns true. */
 static bool repeats(struct database *d, int rc)
 {
     if (rc != ERR_BUSY)

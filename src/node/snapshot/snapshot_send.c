@@ -297,7 +297,8 @@ static struct snapshot_sender *sender_begin(struct database *d, const struct pee
     }
     if (q->last_resort && q->index == 0) /* an old snapshot may help, but a new one is sure to */
         snapshot_take_request(d);
-    if ((sender = sender_find(d, from->id, 0))) /* the receiver starts again */
+    sender = sender_find(d, from->id, 0);
+    if (sender) /* the receiver starts again */
         sender_end(sender);
     sender = sender_new(d, from->id);
     if (!sender) {

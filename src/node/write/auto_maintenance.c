@@ -6,7 +6,8 @@
  *   check (timer) ─► due? ─► VACUUM: enough disk space? (READ lane) ─► submit a write
  *
  * A VACUUM writes the whole database again: to a temporary file, the WAL, the log and, with the
- * next snapshot, to the journal of the stored snapshot. A large result becomes a new file instead, in the space of the temporary one, while the log stays short. */
+ * next snapshot, to the journal of the stored snapshot. A large result becomes a new file instead,
+ * in the space of the temporary one, while the log stays short. */
 #include "node_int.h"
 
 enum {
@@ -83,7 +84,8 @@ static void space_run(struct env_job *job)
         d->write.maintenance.free_bytes = UINT64_MAX;
 }
 
-/* The temporary file takes the size of the database, and so does a WAL on disk. So do log and journal, up to a limit. */
+/* Returns the disk space for a VACUUM. The temporary file and a WAL on disk each take the size of the
+ * database. The log and the journal each take that size too, but at most vacuum_file_bytes. */
 static uint64_t space_needed(const struct database *d)
 {
     uint64_t bytes = d->apply.state.page_count * WIRE_PAGE_BYTES;
