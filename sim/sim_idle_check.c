@@ -1,7 +1,7 @@
 /* sim_idle_check.c — checks the memory (N2) and the files (N3) of nodes without clients, at the end
  * of a run. */
 #include "env/sim_mem.h"
-#include "sim_int.h"
+#include "sim_tenant_model.h"
 #include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +15,9 @@ struct idle_check {
     uint32_t snapshots, segments; /* in the directory */
     bool log_excused;             /* it is longer than its bound, for a documented reason */
     bool awaits_expiry;           /* the only excess is transactions that hold a writer */
+    bool
+        has_stale_database; /* it is open without a transaction, or its files remain after a drop */
+    uint32_t open_databases; /* without `default` */
     enum sim_oracle oracle;
     struct err_text excess; /* "": none */
 };
@@ -55,6 +58,7 @@ static bool path_of_default(struct idle_check *c, const char *path, char *out, s
     const uint64_t id = strtoull(path + strlen("data/databases/"), &rest, 16);
     const struct catalog_record *record = catalog_find_id(node_catalog(c->server->node), id);
     idle_require(c, SIM_L7, path, !record, 0);
+    c->has_stale_database |= !record;
     (void)snprintf(out, cap, "data%s", rest);
     return record && !record->clean && host_incarnation(c->server->host) > 1;
 }
@@ -69,6 +73,8 @@ static void databases_check(struct idle_check *c)
     if (all->first_index)
         sim_evaluated(c->server->sim, SIM_L7);
     idle_require(c, SIM_L7, "open databases", open, c->counters.writers.held);
+    c->has_stale_database |= open > c->counters.writers.held;
+    c->open_databases = open;
 }
 
 /* The chunks of an interrupted load stay until further entries or another load follow. */
@@ -103,7 +109,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
     for (size_t i = 0; i < sizeof(permanent) / sizeof(permanent[0]); i++)
         known = known || fnmatch(permanent[i], plain, 0) == 0;
     /* With garbage in its header, or after damage, a file is no longer recognized as the node's. */
-    if (c->server->sim->plan.disk.profile == SIM_DISK_WEIRD || c->server->corrupted)
+    if (c->server->sim->plan.disk.profile == SIM_DISK_WEIRD || sim_may_have_damage(c->server))
         known = known || fnmatch("data/db.sqlite.kept-*", plain, 0) == 0;
     idle_require(c, SIM_N3, path, !known, 0);
     c->segments += fnmatch("data/raft/*.seg", path, 0) == 0;
@@ -158,14 +164,66 @@ static void idle_inspect(struct env *e, void *ctx)
         idle_require(c, SIM_L7, "transactions that hold a writer", c->counters.writers.held, 0);
 }
 
-/* Abandoned transactions and results expire (LIMIT_PARTS_STALL_MS), and a snapshot may be due. The last
- * snapshot of a program is leased for longer. A transaction holds the writer as long if no one waits for
- * the writer and its rollback is lost, which overload or a rename can cause. */
+static bool has_renamed_database_open(const struct sim_server *v)
+{
+    const struct sim_tenant_model *m = v->sim->tenants;
+    const struct catalog *all = node_catalog(v->node);
+
+    for (uint32_t i = 0; i < all->count; i++) {
+        const struct sim_name *name = sim_name_find(v->sim, all->by_id[i]->database.name);
+        if (!name || !all->by_id[i]->ctx)
+            continue;
+        for (const struct sim_database *d = m->databases; d < m->databases + m->count; d++)
+            if (d->was_renamed && sim_name_may_be_of(name, d))
+                return true;
+    }
+    return false;
+}
+
+static bool had_fault(const struct sim *s)
+{
+    for (int f = 0; f < SIM_FAMILY_COUNT; f++)
+        if (sim_was_injected(s, (enum sim_family)f))
+            return true;
+    for (int f = 0; f < WORLD_FAULT_COUNT; f++)
+        if (f != WORLD_FAULT_SWITCH && world_fault_count(s->world, (enum world_fault)f) > 0)
+            return true;
+    return false;
+}
+
+/* A node sends a ROLLBACK once. A fault, a full queue or a rename can keep it from the leader. */
+static bool rollback_may_be_lost(const struct sim_server *leader)
+{
+    const struct sim *s = leader->sim;
+    const struct limits *limits = &s->plan.limits;
+
+    if (had_fault(s))
+        return true;
+    if (limits->pending_count || limits->pending_bytes || limits->peer_output_bytes)
+        return true;
+    return has_renamed_database_open(leader);
+}
+
+/* Returns true if a transaction that has yet to expire explains the excess. The program of
+ * sim_page_client.c stops in the middle of one, but it uses only `default`. */
+static bool expiry_is_awaited(struct sim *s, const struct idle_check *c)
+{
+    if (c->has_stale_database)
+        return false;
+    if (sim_skipped(s, SIM_SKIP_LEASE, s->page_client && c->open_databases == 0))
+        return true;
+    const bool may_be_only_holders = c->awaits_expiry || s->page_client;
+    return sim_skipped(s, SIM_SKIP_ROLLBACK,
+                       may_be_only_holders && rollback_may_be_lost(c->server));
+}
+
+/* Within WAIT_S, abandoned streams and results expire (LIMIT_PARTS_STALL_MS), and a snapshot that is
+ * due is taken. */
 void sim_bounds_check_idle(struct sim *s)
 {
     enum { WAIT_S = 90, LONG_WAIT_S = WAIT_S + LIMIT_TRANSACTION_MS / 1000 };
     const uint64_t began_ns = world_now_ns(s->world);
-    unsigned wait_s = s->page_client ? LONG_WAIT_S : WAIT_S;
+    unsigned wait_s = WAIT_S;
 
     for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated;) {
         struct idle_check c = {.server = &s->servers[i]};
@@ -177,7 +235,7 @@ void sim_bounds_check_idle(struct sim *s)
             i++;
         else if (world_now_ns(s->world) - began_ns < wait_s * ENV_S_NS)
             (void)sim_go(s, 130 * ENV_MS_NS, NULL);
-        else if (sim_skipped(s, SIM_SKIP_ROLLBACK, wait_s == WAIT_S && c.awaits_expiry))
+        else if (wait_s == WAIT_S && expiry_is_awaited(s, &c))
             wait_s = LONG_WAIT_S;
         else
             sim_violate(s, c.oracle, "%s, %u s after the last request: %s", c.server->name, wait_s,

@@ -10,13 +10,15 @@
 #include <rq/node/export.h>
 #include <rq/util/date.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { REFUSE_S = 5, CATCH_UP_S = 150, RESTORE_S = 60, RESTORE_ENTRY_MS = 50, RESTORE_MAX_S = 600 };
-enum { REMOVED_S = 60 }; /* the part of CATCH_UP_S after lost_voters_remove */
+enum { REMOVED_S = 60 }; /* in this last part of CATCH_UP_S, lost voters may be removed */
 
 /* ---- L6 -------------------------------------------------------------------------------------- */
 
 static const char endpoint_name[] = "the endpoint of the changes";
+static const char tenant_endpoint_name[] = "the endpoint of a tenant";
 
 /* Returns true if the periodic backup has the other databases as of this index. */
 static bool backup_has_tenants(const struct sim_server *leader, uint64_t index)
@@ -48,6 +50,26 @@ static bool reports_complete_round(struct sim_server *leader, uint64_t index)
     return is_complete;
 }
 
+/* Returns the leader's record of a database of which the endpoint lacks rows; NULL: none. */
+static const struct wire_database *undelivered_tenant(struct sim *s)
+{
+    const struct sim_server *leader = sim_leader(s);
+
+    if (!s->tenants || !leader || !s->plan.captures ||
+        s->plan.services.sink == SIM_SINK_STREAM_ONLY)
+        return NULL;
+    for (uint32_t i = 0; i < s->tenants->count; i++) {
+        const struct sim_database *d = &s->tenants->databases[i];
+        if (!d->name || d->name->changes % 2 != 0)
+            continue;
+        const struct catalog_record *r =
+            catalog_find(node_catalog(leader->node), slice_str(d->name->text));
+        if (r && !sim_changes_has_tenant(s, d, r->database.id))
+            return &r->database;
+    }
+    return NULL;
+}
+
 /* Returns the service that lacks the last row of the ledger, or the index; NULL: none. */
 static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
 {
@@ -58,9 +80,11 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     struct sim_range r;
 
     if (has_event && x->sink != SIM_SINK_STREAM_ONLY &&
-        !sim_changes_has(&s->changes->delivered, row))
+        !sim_changes_has(s, &s->changes->delivered, row))
         return endpoint_name;
-    if (has_event && s->change_client && !sim_changes_has(&s->changes->streamed, row))
+    if (undelivered_tenant(s))
+        return tenant_endpoint_name;
+    if (has_event && s->change_client && !sim_changes_has(s, &s->changes->streamed, row))
         return "the change stream";
     if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->timestamp &&
         (x->refuses_conditions ? !store->has_backup : store->last_row != row))
@@ -77,13 +101,52 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     return sim_store_is_remote(x) && x->archive && archived < index ? "the archive" : NULL;
 }
 
-/* Delivery waits for a voter that alone may have some changes, until the operator removes it
- * (docs/use/changes.md). */
-static void lost_voters_remove(struct sim *s)
+/* Writes a request for the changes that the leader must deliver next. Returns false if its watermark
+ * is not known. tenant NULL: of `default`. */
+static bool next_changes_target(struct sim_server *leader, const struct wire_database *tenant,
+                                char *out, size_t cap)
 {
-    char body[64];
-    int status;
+    int status = 0;
 
+    if (tenant) {
+        (void)snprintf(out, cap, "/databases/%s/db/changes?nofollow&after=%" PRIu64, tenant->name,
+                       tenant->local.delivered_index);
+        return true;
+    }
+    char *text = sim_single_request(leader->sim, leader, "GET", "/status?key=cdc.highwater_mark",
+                                    "", 5 * ENV_S_NS, &status);
+    const bool is_known = text && status == 200;
+    if (is_known)
+        (void)snprintf(out, cap, "/db/changes?nofollow&after=%llu", strtoull(text, NULL, 10));
+    free(text);
+    return is_known;
+}
+
+static bool running_voters_lack(struct sim *s, const char *target)
+{
+    bool all_lack = true;
+
+    for (struct sim_server *v = s->servers; all_lack && v < s->servers + s->plan.node_count; v++) {
+        int status = 0;
+        if (v->stays_down || v->plan->replica)
+            continue;
+        char *text = sim_single_request(s, v, "GET", target, "", 5 * ENV_S_NS, &status);
+        all_lack = text && strstr(text, "\"available_after\"");
+        free(text);
+    }
+    return all_lack;
+}
+
+/* Delivery waits for a voter that alone may have some changes, until the operator removes it
+ * (docs/use/changes.md). It must not wait if a running voter has them. Returns true after a removal. */
+static bool lost_voters_remove(struct sim *s, const struct wire_database *tenant)
+{
+    char target[256], body[64];
+    int status = 0;
+
+    if (!sim_leader(s) || !next_changes_target(sim_leader(s), tenant, target, sizeof(target)) ||
+        !running_voters_lack(s, target))
+        return false;
     for (uint32_t i = 0; i < s->plan.node_count && sim_leader(s); i++) {
         if (!s->servers[i].stays_down || s->servers[i].plan->replica)
             continue;
@@ -91,19 +154,24 @@ static void lost_voters_remove(struct sim *s)
         free(
             sim_single_request(s, sim_leader(s), "DELETE", "/remove", body, 5 * ENV_S_NS, &status));
     }
+    return sim_skipped(s, SIM_SKIP_LOST_VOTER, status == 200);
 }
 
 static void check_caught_up(struct sim *s, uint64_t row)
 {
     uint64_t index = 0;
     const char *behind;
+    bool has_removed = false;
 
     while (sim_raft_committed_ns(s, index + 1))
         index++;
     sim_evaluated(s, SIM_L6);
     for (int i = 0; (behind = service_behind(s, row, index)) && !s->result->violated; i++) {
-        if (i == CATCH_UP_S - REMOVED_S && behind == endpoint_name)
-            lost_voters_remove(s);
+        const bool may_remove = !has_removed && i >= CATCH_UP_S - REMOVED_S;
+        if (may_remove && behind == endpoint_name)
+            has_removed = lost_voters_remove(s, NULL);
+        else if (may_remove && behind == tenant_endpoint_name)
+            has_removed = lost_voters_remove(s, undelivered_tenant(s));
         if (i == CATCH_UP_S)
             sim_violate(s, SIM_L6,
                         "%s lacks row %" PRIu64 " or index %" PRIu64

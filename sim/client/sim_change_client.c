@@ -81,6 +81,11 @@ static void group_take(struct sim_change_client *c, const char *text)
 
 static void line_take(struct sim_change_client *c, const char *line)
 {
+    const bool lacks_memory = c->status == 503 && strstr(line, "not enough memory") &&
+                              sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
+
+    if (sim_skipped(c->sim, SIM_SKIP_ERROR_MEMORY, lacks_memory))
+        return;
     if (c->status == 0)
         c->status = (int)strtol(line + strlen("HTTP/1.1"), NULL, 10);
     else if (line[0] == '{' || strncmp(line, "data: {", 7) == 0)

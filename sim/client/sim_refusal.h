@@ -15,7 +15,7 @@ enum sim_promise {
 /* text: a body, or an error in it. */
 enum sim_promise sim_refusal_find(int status, const char *text);
 /* The same for a response that is known to be an error. One that the table does not have violates
- * C15, and so does one whose cause the seed cannot have. Never returns SIM_NO_REFUSAL. */
+ * C15, and so does one whose cause has not occurred. Never returns SIM_NO_REFUSAL. */
 enum sim_promise sim_refusal_check(struct sim *s, int status, const char *text);
 
 static inline enum sim_op_end sim_refusal_end(struct sim *s, int status, const char *text)

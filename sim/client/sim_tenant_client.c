@@ -87,6 +87,8 @@ static struct sim_database *database_add(struct sim_tenant_model *m, struct sim_
         source->busy = true;
         d->rows = d->rows_sent = source->rows;
         memcpy(d->marks, source->marks, source->rows);
+        for (uint32_t i = 0; i < source->rows; i++)
+            d->is_copied[i] = true;
     }
     return d;
 }
@@ -128,7 +130,9 @@ static void operation_begin(struct sim_tenant *t)
     t->in_doubt = false;
     d->busy |= op < READ;
     d->name->changes += op == RENAME || op == DROP;
-    d->rows_sent += op == LOAD ? LOADED_ROWS : 0;
+    d->was_renamed |= op == RENAME;
+    for (int i = 0; op == LOAD && i < LOADED_ROWS; i++)
+        d->is_copied[d->rows_sent++] = true;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */

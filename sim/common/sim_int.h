@@ -131,10 +131,16 @@ struct sim_server {
     raft_id old_id;                /* member id before the replacement; 0: none */
     const char *build;             /* reported as the build of its SQLite; NULL: the real one */
     bool rejoins;                  /* it starts with -join until it has joined */
-    bool stays_down;    /* damaged beyond its own repair: stays down, within the fault budget */
-    bool wiped;         /* its disk was replaced by an empty one; false again when it can vote */
-    bool damaged;       /* bits of its durable log were flipped: recovery may refuse to start */
-    bool has_postponed; /* a catch-up has left a database to a repair; implies `corrupted` */
+    bool stays_down; /* damaged beyond its own repair: stays down, within the fault budget */
+    bool wiped;      /* its disk was replaced by an empty one; false again when it can vote */
+    bool damaged;    /* bits of its durable log were flipped: recovery may refuse to start */
+    struct sim_repairs {
+        uint64_t
+            postponed;    /* databases that catch-ups have left to a repair, in all incarnations */
+        uint64_t pending; /* those of them whose repair has not ended */
+        /* The counters of the node at the last check. */
+        uint64_t seen_incarnation, seen_postponed, seen_begun, seen_ended;
+    } repairs;      /* oracle S5 */
     bool corrupted; /* the nemesis changed its stored snapshot or its pages: it may find damage */
     unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
     bool halt_expected;          /* its disk was made to fail: a halt is correct */
@@ -155,7 +161,8 @@ struct sim_server {
     struct api *api;
     struct daemon *daemon;
     bool open, clustered, stopping; /* as in struct daemon_parts */
-    uint64_t led_ns;                /* last time when it was leader, in any incarnation */
+    bool lacked_leader; /* at some time after the cluster had formed, in any incarnation */
+    uint64_t led_ns;    /* last time when it was leader, in any incarnation */
     uint64_t last_contact_ns, last_contact_ms; /* last contact with its leader: virtual time, and
                                                 * the value that raft reports */
 };
@@ -274,6 +281,21 @@ static inline bool sim_skipped(struct sim *s, enum sim_skip check, bool skips)
     return skips;
 }
 
+/* Causes that excuse an observation. Each asks what has happened so far, not what the plan allows. */
+static inline bool sim_was_injected(const struct sim *s, enum sim_family f)
+{
+    return s->result->families[f] > 0;
+}
+static inline bool sim_disk_was_full(const struct sim *s)
+{
+    return sim_was_injected(s, SIM_FAMILY_NOSPC) ||
+           (s->faults_over && s->plan.storage_case == SIM_STORAGE_CASE_FULL);
+}
+static inline bool sim_may_have_damage(const struct sim_server *v)
+{
+    return v->corrupted || v->repairs.postponed > 0;
+}
+
 /* sim_record.c */
 /* Appends a mark and returns it; NULL if the run has no record, or it is full. */
 struct sim_mark *sim_mark(struct sim *s, enum sim_mark_kind kind, uint32_t node, uint32_t what);
@@ -357,6 +379,10 @@ void sim_transaction_clients_destroy(struct sim *s);
 void sim_changes_create(struct sim *s);
 void sim_changes_destroy(struct sim *s);
 struct sim_epochs;
+struct sim_epoch_row;
+/* Notes the last row of the final ledger that consumers must receive as an event (L6). */
+void sim_changes_expect(struct sim *s, const struct sim_client_ops *ops,
+                        const struct sim_epoch_row *ledger, size_t rows);
 /* Check all delivered changes against the complete ledger, at the end of the run. */
 void sim_changes_check(struct sim *s, const struct sim_order *o, const struct sim_epochs *epochs);
 

@@ -14,6 +14,26 @@
     X(HALF_PARTITION, "half_partition", "L1: no leader, or no quorum without it")                  \
     X(WIPE, "wipe", "a fault waited until all logs had the term of the leader")                    \
     X(ROLLBACK, "rollback", "L7: a transaction whose rollback was lost had time to expire")        \
+    X(LEASE, "lease", "N2, N3, L7: the last transaction of a program had time to expire")          \
+    X(LOST_VOTER, "lost_voter", "L6: dead voters were removed; no other one had the changes")      \
+    X(POSTPONED, "postponed", "S5: a catch-up has left one database to a repair")                  \
+    X(VACUUM, "vacuum", "B1: a backup is a plain copy, after a fault made VACUUM fail")            \
+    X(GAP_PAGES, "gap_pages", "S8: a gap for a commit of pages")                                   \
+    X(GAP_DELETED, "gap_deleted", "S8: a gap in a stream, with a short history")                   \
+    X(GAP_MEMBER, "gap_member", "S8: a gap after voters were removed or replaced")                 \
+    X(GAP_DISK, "gap_disk", "S8: a gap after a disk was lost, damaged or full")                    \
+    X(GAP_MEMORY, "gap_memory", "S8: a gap after an allocation failed")                            \
+    X(GAP_SCRIPT, "gap_script", "S8: a gap in a scenario")                                         \
+    X(LATE_CREATE, "late_create", "S8: a late request may have created a database again")          \
+    X(ERROR_USUAL, "error_usual", "C15: an error that concurrent or slow requests can cause")      \
+    X(ERROR_LIMIT, "error_limit", "C15: an error of a limit that the seed has lowered")            \
+    X(ERROR_SETTING, "error_setting", "C15: an error of credentials or of a restore")              \
+    X(ERROR_LEADER, "error_leader", "C15: an error after a fault or a change of the leader")       \
+    X(ERROR_FAULT, "error_fault", "C15: an error of a node that stops, starts or repairs")         \
+    X(ERROR_SPACE, "error_space", "C15: an error after a disk was full")                           \
+    X(ERROR_MEMORY, "error_memory", "C15: an error after an allocation failed")                    \
+    X(ERROR_DAMAGE, "error_damage", "C15: an error after a database was damaged")                  \
+    X(ERROR_SCRIPT, "error_script", "C15: an error whose cause a scenario may have set up")        \
     X(LOG_LENGTH, "log_length", "N3: the archive, or a recent start, lets a node keep entries")
 enum sim_skip {
 #define SIM_SKIP_ENUM_(id, name, text) SIM_SKIP_##id,

@@ -97,7 +97,8 @@ static bool is_comparable(struct sim_server *v)
     const struct sim_other_reader *o = &v->other_reader;
     uint64_t wal_bytes = 0;
 
-    return !v->corrupted && !(v->halt_expected && v->sim->plan.family[SIM_FAMILY_SYNC_EIO]) &&
+    return !sim_may_have_damage(v) &&
+           !(v->halt_expected && v->sim->plan.family[SIM_FAMILY_SYNC_EIO]) &&
            sim_disk_inode(d, INDEX_PATH) == o->index_inode && sim_disk_mapped(d, INDEX_PATH, 0) &&
            sim_disk_cache_size(d, WAL_PATH, &wal_bytes) == 0 &&
            (wal_bytes > 0 || o->first_frame > o->last_frame);

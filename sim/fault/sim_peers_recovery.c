@@ -157,7 +157,8 @@ void sim_peers_recovery_play(struct sim *s)
 
     all_down(s);
     struct sim_server *first = most_advanced(s);
-    bool forced = first && !first->corrupted; /* alone it could not repair its database */
+    /* Alone, it could not repair its database. */
+    bool forced = first && !sim_may_have_damage(first);
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         chosen[i] = true;
     if (forced) {

@@ -411,7 +411,7 @@ static void storage_case_trickle(struct sim *s)
     node_counters_get(x->victim->node, &after);
     const uint64_t bytes =
         after.snapshot_receive.stored_bytes - before.snapshot_receive.stored_bytes;
-    if (!s->result->violated && comparable && !x->victim->corrupted &&
+    if (!s->result->violated && comparable && !sim_may_have_damage(x->victim) &&
         disturbances(x) == disturbed && bytes > bytes_max + unreadable_bytes(x) - unreadable)
         sim_violate(s, SIM_L3,
                     "%s received %llu bytes, but the pages that it lacked need only %llu",
@@ -523,7 +523,7 @@ static void others_must_write(struct sim *s, const struct sim_server *full)
 static bool any_corrupted(const struct sim *s)
 {
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (s->servers[i].corrupted)
+        if (sim_may_have_damage(&s->servers[i]))
             return true;
     return false;
 }
@@ -536,7 +536,8 @@ static void storage_case_full(struct sim *s)
     struct sim_server *v = sim_leader(s);
     bool refused = false, for_space;
 
-    if (v->corrupted || sim_server_io_errors(v) > v->io_errors_before || !sim_members_settled(s))
+    if (sim_may_have_damage(v) || sim_server_io_errors(v) > v->io_errors_before ||
+        !sim_members_settled(s))
         return;
     sim_disk_cancel_failures(host_disk(v->host)); /* they would stop the node */
     uint64_t room = s->plan.seed % 4 * SIM_PAGE_BYTES;

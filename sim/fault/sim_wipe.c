@@ -47,7 +47,8 @@ static bool allowed(struct sim *s)
     if (s->plan.voter_count < 3 || s->faults_over || sim_wipe_pending(s) || !sim_members_settled(s))
         return false;
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (s->servers[i].damaged || s->servers[i].corrupted || s->servers[i].stays_down)
+        if (s->servers[i].damaged || sim_may_have_damage(&s->servers[i]) ||
+            s->servers[i].stays_down)
             return false;
     return true;
 }

@@ -66,6 +66,7 @@ struct sim_client_op {
     int64_t value, expected; /* OK reads: the returned value */
     uint32_t read_key;       /* TRANSACTION: it has read `expected` there */
     bool forwarded;          /* another node has executed it */
+    bool as_pages;           /* a program has executed it, so no row changes are captured */
     bool swapped;            /* SWAP, CONDITION, UNCHANGED that are OK: it took effect */
     /* From the response; 0: not reported. */
     uint64_t position, raft_index, sequence;

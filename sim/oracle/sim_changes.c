@@ -1,5 +1,6 @@
 /* sim_changes.c — takes the groups of events that a consumer receives. */
 #include "sim_changes.h"
+#include <rq/util/assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -19,41 +20,75 @@ static bool text_is(const cJSON *object, const char *key, const char *expected)
     return text && strcmp(text, expected) == 0;
 }
 
-/* A voter stores the changes of an entry when it applies the entry. So some voter has them, unless
- * voters were removed, or their disks were lost, damaged or full, or the leader had no memory for
- * the events, or a program writes pages. */
-static bool gap_is_possible(const struct sim *s)
-{
-    static const enum sim_family causes[] = {
-        SIM_FAMILY_WIPE,      SIM_FAMILY_MEMBER, SIM_FAMILY_NOSPC, SIM_FAMILY_SYNC_EIO,
-        SIM_FAMILY_WRITE_EIO, SIM_FAMILY_ROT,    SIM_FAMILY_FLIP,  SIM_FAMILY_NO_MEMORY};
+/* ---- gaps ------------------------------------------------------------------------------------ */
 
-    for (size_t i = 0; i < sizeof(causes) / sizeof(causes[0]); i++)
-        if (s->plan.family[causes[i]])
+static bool disk_has_failed(const struct sim *s)
+{
+    static const enum sim_family faults[] = {SIM_FAMILY_WIPE,      SIM_FAMILY_SYNC_EIO,
+                                             SIM_FAMILY_WRITE_EIO, SIM_FAMILY_READ_EIO,
+                                             SIM_FAMILY_ROT,       SIM_FAMILY_FLIP};
+
+    for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
+        if (sim_was_injected(s, faults[i]))
             return true;
-    return s->page_client || s->plan.mount_count || s->plan.application_count || s->plan.scenario ||
-           s->plan.storage_case == SIM_STORAGE_CASE_FULL ||
-           s->plan.storage_case == SIM_STORAGE_CASE_FORCED;
+    return sim_disk_was_full(s);
+}
+
+/* A voter stores the changes of an entry when it applies the entry. So some voter has them, unless
+ * one of these causes has occurred. */
+static void loss_check(struct sim *s, const char *consumer, uint64_t index)
+{
+    const bool voters_may_have_left =
+        (s->disturbed && s->plan.family[SIM_FAMILY_MEMBER]) ||
+        (s->faults_over && s->plan.storage_case == SIM_STORAGE_CASE_FORCED);
+
+    if (sim_skipped(s, SIM_SKIP_GAP_DISK, disk_has_failed(s)) ||
+        sim_skipped(s, SIM_SKIP_GAP_MEMORY, sim_was_injected(s, SIM_FAMILY_NO_MEMORY)) ||
+        sim_skipped(s, SIM_SKIP_GAP_MEMBER, voters_may_have_left) ||
+        sim_skipped(s, SIM_SKIP_GAP_SCRIPT, s->plan.scenario != NULL))
+        return;
+    sim_violate(s, SIM_S8, "%s got a gap at index %llu, but no node has lost data", consumer,
+                (ULL)index);
 }
 
 void sim_changes_gap(struct sim *s, struct sim_consumer *c, uint64_t index, bool deleted)
 {
-    c->gap = true;
-    if (!deleted && !gap_is_possible(s))
-        sim_violate(s, SIM_S8, "%s got a gap at index %llu, but no node has lost data", c->name,
-                    (ULL)index);
+    c->gap = SIM_GAP_LOSS;
+    c->had_loss = true;
+    if (!sim_skipped(s, SIM_SKIP_GAP_DELETED, deleted))
+        loss_check(s, c->name, index);
 }
+
+/* The event only claims this. sim_changes_check.c verifies that programs wrote the missing rows. */
+static bool is_gap_of_pages(struct sim *s, const cJSON *event)
+{
+    const char *reason = cJSON_GetStringValue(cJSON_GetObjectItem(event, "error"));
+    const bool has_programs = s->page_client || s->plan.mount_count || s->plan.application_count;
+
+    return sim_skipped(s, SIM_SKIP_GAP_PAGES,
+                       has_programs && reason && strstr(reason, "a program has written pages"));
+}
+
+static void gap_take(struct sim *s, struct sim_consumer *c, const cJSON *event, uint64_t index)
+{
+    if (!is_gap_of_pages(s, event))
+        sim_changes_gap(s, c, index, c == &s->changes->streamed && s->plan.services.short_history);
+    else if (c->gap == SIM_GAP_NONE)
+        c->gap = SIM_GAP_PAGES;
+}
+
+/* ---- the ledger ------------------------------------------------------------------------------ */
 
 static void row_take(struct sim *s, struct sim_consumer *c, const cJSON *event, uint64_t index)
 {
     const cJSON *after = cJSON_GetObjectItem(event, "after");
     const struct change row = {
-        .row = number_of(event, "new_row_id"), .op = number_of(after, "op"), .after_gap = c->gap};
+        .row = number_of(event, "new_row_id"), .op = number_of(after, "op"), .gap = c->gap};
 
     if (c->count % 256 == 0)
         c->at = realloc(c->at, (c->count + 256) * sizeof(*c->at));
     c->at[c->count++] = row;
-    c->gap = false;
+    c->gap = SIM_GAP_NONE;
     sim_evaluated(s, SIM_S7);
     if (sim_raft_committed_ns(s, index) == 0)
         sim_violate(s, SIM_S7, "%s got row %llu before entry %llu was committed", c->name,
@@ -70,8 +105,7 @@ void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group)
     cJSON_ArrayForEach(event, cJSON_GetObjectItem(group, "events"))
     {
         if (text_is(event, "op", "GAP")) {
-            sim_changes_gap(s, c, index,
-                            c == &s->changes->streamed && s->plan.services.short_history);
+            gap_take(s, c, event, index);
         } else if (text_is(event, "table", "ledger")) {
             row_take(s, c, event, index);
         } else if (cJSON_GetObjectItem(event, "table") && !s->plan.services.all_tables) {
@@ -80,25 +114,115 @@ void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group)
     }
 }
 
-void sim_changes_take_of_tenant(struct sim *s, const cJSON *group)
-{
-    struct sim_consumer c = {.name = "the endpoint of a tenant"};
-    const uint64_t index = number_of(group, "index");
-
-    sim_evaluated(s, SIM_S7);
-    if (text_is(cJSON_GetArrayItem(cJSON_GetObjectItem(group, "events"), 0), "op", "GAP"))
-        sim_changes_gap(s, &c, index, false);
-    else if (sim_raft_committed_ns(s, index) == 0)
-        sim_violate(s, SIM_S7, "%s got entry %llu before it was committed", c.name, (ULL)index);
-}
-
-bool sim_changes_has(const struct sim_consumer *c, uint64_t row)
+static bool has_row(const struct sim_consumer *c, uint64_t row)
 {
     for (size_t i = c->count; i-- > 0;)
         if (c->at[i].row == row)
             return true;
-    return c->gap;
+    return false;
 }
+
+bool sim_changes_has(const struct sim *s, const struct sim_consumer *c, uint64_t last_row)
+{
+    const uint64_t sql_row = s->changes->last_sql_row;
+
+    if (c->gap == SIM_GAP_NONE)
+        return has_row(c, last_row);
+    return c->had_loss || sql_row == 0 || has_row(c, sql_row);
+}
+
+/* ---- the databases of tenants ---------------------------------------------------------------- */
+
+/* Adds the record if it is new. The pointer is valid until the next call. */
+static struct sim_tenant_changes *tenant_of(struct sim_changes *all, uint64_t id)
+{
+    for (size_t i = 0; i < all->tenant_count; i++)
+        if (all->tenants[i].id == id)
+            return &all->tenants[i];
+    struct sim_tenant_changes *grown =
+        realloc(all->tenants, (all->tenant_count + 1) * sizeof(*grown));
+    ASSERT(grown);
+    all->tenants = grown;
+    grown[all->tenant_count] = (struct sim_tenant_changes){.id = id};
+    return &grown[all->tenant_count++];
+}
+
+/* Returns true if no event is missing for the rows of d up to last_row. */
+static bool is_complete(const struct sim_tenant_changes *t, const struct sim_database *d,
+                        uint64_t last_row)
+{
+    if (t->has_gap)
+        return true;
+    for (uint64_t row = t->last_row + 1; row <= last_row; row++)
+        if (!d->is_copied[row - 1])
+            return false;
+    return true;
+}
+
+/* The model has no ids, so any database that had the name may explain the row. */
+static bool row_is_next(struct sim *s, const struct sim_tenant_changes *t,
+                        const struct sim_name *name, uint64_t row)
+{
+    const struct sim_tenant_model *m = s->tenants;
+
+    for (const struct sim_database *d = m->databases; d < m->databases + m->count; d++)
+        if (sim_name_may_be_of(name, d) && row <= d->rows_sent && is_complete(t, d, row - 1))
+            return true;
+    return sim_skipped(s, SIM_SKIP_LATE_CREATE, t->last_row == 0 && name->in_doubt && !name->taken);
+}
+
+static void tenant_row_take(struct sim *s, struct sim_tenant_changes *t,
+                            const struct sim_name *name, uint64_t row, uint64_t index)
+{
+    sim_evaluated(s, SIM_S8);
+    if (row == 0 || row > SIM_TENANT_ROWS_MAX) {
+        sim_violate(s, SIM_S8, "no tenant has written row %llu of %s", (ULL)row, name->text);
+        return;
+    }
+    if (t->indexes[row] && t->indexes[row] != index)
+        sim_violate(s, SIM_S8, "the endpoint got row %llu of %s from the entries %llu and %llu",
+                    (ULL)row, name->text, (ULL)t->indexes[row], (ULL)index);
+    t->indexes[row] = index;
+    if (row <= t->last_row)
+        return; /* an envelope may be repeated */
+    if (!row_is_next(s, t, name, row))
+        sim_violate(s, SIM_S8, "the endpoint got row %llu of %s after row %llu", (ULL)row,
+                    name->text, (ULL)t->last_row);
+    t->last_row = row;
+    t->has_gap = false;
+}
+
+void sim_changes_take_of_tenant(struct sim *s, const char *name, uint64_t id, const cJSON *group)
+{
+    static const char consumer[] = "the endpoint of a tenant";
+    const struct sim_name *in_model = sim_name_find(s, name);
+    struct sim_tenant_changes *t = tenant_of(s->changes, id);
+    const uint64_t index = number_of(group, "index");
+    const cJSON *event;
+
+    sim_evaluated(s, SIM_S7);
+    cJSON_ArrayForEach(event, cJSON_GetObjectItem(group, "events"))
+    {
+        if (text_is(event, "op", "GAP")) {
+            if (is_gap_of_pages(s, event))
+                continue; /* applications insert no rows here, so none may be missing */
+            t->has_gap = true;
+            loss_check(s, consumer, index);
+        } else if (sim_raft_committed_ns(s, index) == 0) {
+            sim_violate(s, SIM_S7, "%s got entry %llu before it was committed", consumer,
+                        (ULL)index);
+        } else if (in_model && text_is(event, "op", "INSERT")) {
+            tenant_row_take(s, t, in_model, number_of(event, "new_row_id"), index);
+        }
+    }
+}
+
+bool sim_changes_has_tenant(struct sim *s, const struct sim_database *d, uint64_t id)
+{
+    return is_complete(tenant_of(s->changes, id), d, d->rows);
+}
+
+/* ---- creation -------------------------------------------------------------------------------- */
 
 void sim_changes_create(struct sim *s)
 {
@@ -111,5 +235,6 @@ void sim_changes_destroy(struct sim *s)
 {
     free(s->changes->delivered.at);
     free(s->changes->streamed.at);
+    free(s->changes->tenants);
     free(s->changes);
 }

@@ -2,34 +2,56 @@
 #ifndef SIM_CHANGES_H
 #define SIM_CHANGES_H
 
-#include "sim_int.h"
+#include "sim_tenant_model.h"
 #include <rq/json/tree.h>
+
+/* What reported gaps excuse; a later value includes the earlier ones. */
+enum sim_gap {
+    SIM_GAP_NONE,
+    SIM_GAP_PAGES, /* the rows that programs have committed as pages */
+    SIM_GAP_LOSS,  /* any rows */
+};
 
 struct change {
     uint64_t row, op; /* op 0: not reported */
-    bool after_gap;   /* the first one after a gap that was reported */
+    enum sim_gap gap; /* reported since the previous change */
 };
 
 struct sim_consumer {
     const char *name;
     struct change *at; /* in the order of arrival */
     size_t count;
-    bool gap;     /* a gap was reported after the last change */
-    bool repeats; /* it may receive a change again */
+    enum sim_gap gap; /* reported after the last change */
+    bool had_loss;    /* any gap so far was SIM_GAP_LOSS */
+    bool repeats;     /* it may receive a change again */
+};
+
+/* What the endpoint has received of one database of the tenants. */
+struct sim_tenant_changes {
+    uint64_t id;
+    uint64_t last_row;
+    bool has_gap; /* a loss was reported after last_row */
+    uint64_t
+        indexes[SIM_TENANT_ROWS_MAX + 1]; /* by row: the entry of its INSERT; 0: not received */
 };
 
 struct sim_changes {
+    struct sim_tenant_changes *tenants;
+    size_t tenant_count;
+    uint64_t last_sql_row;         /* the last row of the final ledger that has an event; 0: none */
     struct sim_consumer delivered; /* by the leader, to the webhook or stdout */
     struct sim_consumer streamed;  /* read from /db/changes */
 };
 
 /* Record one group of events. They must be committed (S7). */
 void sim_changes_take(struct sim *s, struct sim_consumer *c, const cJSON *group);
-/* The endpoint got a group of another database: it must be committed, and no needless gap. */
-void sim_changes_take_of_tenant(struct sim *s, const cJSON *group);
+/* The endpoint got a group of the database with this name and id. Its rows must be the next ones. */
+void sim_changes_take_of_tenant(struct sim *s, const char *name, uint64_t id, const cJSON *group);
+/* True if the endpoint has received all acknowledged rows of d, or was told of their loss. */
+bool sim_changes_has_tenant(struct sim *s, const struct sim_database *d, uint64_t id);
 /* c was told that changes after this index are missing. deleted: nodes may delete old changes. */
 void sim_changes_gap(struct sim *s, struct sim_consumer *c, uint64_t index, bool deleted);
-/* True if c has received this row of the ledger, or was told of a gap after its last row. */
-bool sim_changes_has(const struct sim_consumer *c, uint64_t row);
+/* True if c has received the ledger up to its last row, or gaps that explain the missing end. */
+bool sim_changes_has(const struct sim *s, const struct sim_consumer *c, uint64_t last_row);
 
 #endif

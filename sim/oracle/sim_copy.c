@@ -42,17 +42,19 @@ static uint8_t *decompress(const uint8_t *bytes, size_t len, size_t *out)
     return NULL;
 }
 
-static bool has_version(const struct sim_copy *copy, const uint8_t *header)
+static bool has_version(struct sim *s, const struct sim_copy *copy, const uint8_t *header)
 {
     if (header[18] != header[19])
         return false;
-    return header[18] == copy->version || (copy->may_lack_vacuum && header[18] == 2);
+    return header[18] == copy->version ||
+           sim_skipped(s, SIM_SKIP_VACUUM, copy->may_lack_vacuum && header[18] == 2);
 }
 
 /* sqlite3_deserialize does not support the WAL format, so the copy gets format version 1. */
 static bool file_open(struct reading *v, sqlite3 *conn, const uint8_t *bytes, size_t len)
 {
-    if (len < 512 || memcmp(bytes, "SQLite format 3", 16) != 0 || !has_version(v->copy, bytes)) {
+    if (len < 512 || memcmp(bytes, "SQLite format 3", 16) != 0 ||
+        !has_version(v->sim, v->copy, bytes)) {
         violate(v, "not such a file", "wrong header");
         return false;
     }

@@ -519,23 +519,47 @@ static bool leader_was_corrupted(const struct sim *s, const struct sim_server *v
     raft_view_get(node_raft(v->node), &view);
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         if (wire_member_id(slice_str(s->servers[i].name)) == view.leader)
-            return s->servers[i].corrupted;
+            return sim_may_have_damage(&s->servers[i]);
     return false;
 }
 
-/* A repair from another node would hide a wrong page from all other oracles. */
+/* A repair from another node would hide a wrong page from all other oracles. Without damage, each
+ * database that a catch-up has postponed excuses one repair, which a restart may begin again. */
+static void check_repairs(struct sim *s, struct sim_server *v, const struct node_counters *now)
+{
+    struct sim_repairs *r = &v->repairs;
+
+    if (r->seen_incarnation != host_incarnation(v->host))
+        r->seen_postponed = r->seen_begun = r->seen_ended = 0;
+    const uint64_t postponed = now->databases.postponed - r->seen_postponed;
+    const uint64_t begun = now->repairs_begun - r->seen_begun;
+    const uint64_t ended = now->repairs - r->seen_ended;
+    r->seen_incarnation = host_incarnation(v->host);
+    r->seen_postponed = now->databases.postponed;
+    r->seen_begun = now->repairs_begun;
+    r->seen_ended = now->repairs;
+
+    sim_evaluated(s, SIM_S5);
+    if (postponed > 0 && (commits_have_stalled(s) || leader_was_corrupted(s, v))) {
+        s->result->skipped[SIM_SKIP_POSTPONED] += postponed;
+        r->postponed += postponed;
+        r->pending += postponed;
+    }
+    if (v->corrupted || v->damaged)
+        return;
+    if (now->repaired_pages > 0 || (begun > 0 && r->pending == 0) || ended > r->pending)
+        sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
+    else
+        r->pending -= ended;
+}
+
 static void check_counters(struct sim *s, struct sim_server *v)
 {
     struct node_counters counters;
 
     node_counters_get(v->node, &counters);
     sim_bounds_note_snapshots(v, &counters);
-    sim_evaluated(s, SIM_S5);
-    if (counters.databases.postponed && !v->has_postponed &&
-        (commits_have_stalled(s) || leader_was_corrupted(s, v)))
-        v->has_postponed = v->corrupted = true;
-    if ((counters.repairs_begun || counters.repaired_pages) && !v->corrupted && !v->damaged)
-        sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
+    check_repairs(s, v, &counters);
 }
 
 /* ---- M1 -------------------------------------------------------------------------------------- */
@@ -563,6 +587,8 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     m->calls = calls;
     m->leads_commit = false;
     raft_view_get(r, &view);
+    if (!s->forming && (view.leader == 0 || view.transferring))
+        v->lacked_leader = true;
     if (m->inspections % 8 == 0)
         sim_bounds_inspect(s, v);
     if (m->inspections++ % 64 == 0) {

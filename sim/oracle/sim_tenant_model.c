@@ -19,6 +19,14 @@ static int mark_take(struct slice *rest)
     return -1;
 }
 
+const struct sim_name *sim_name_find(const struct sim *s, const char *text)
+{
+    for (uint32_t i = 0; s->tenants && i < SIM_NAMES_MAX; i++)
+        if (strcmp(s->tenants->names[i].text, text) == 0)
+            return &s->tenants->names[i];
+    return NULL;
+}
+
 struct sim_visit sim_visit_begin(const struct sim_database *d)
 {
     return (struct sim_visit){
@@ -32,7 +40,7 @@ bool sim_visit_is_exact(const struct sim_visit *x)
 
 static bool may_reach(const struct sim_visit *x, const struct sim_database *d)
 {
-    return sim_visit_is_exact(x) ? d == x->database : (x->name->holders >> d->number & 1) != 0;
+    return sim_visit_is_exact(x) ? d == x->database : sim_name_may_be_of(x->name, d);
 }
 
 void sim_visit_check_marks(struct sim *s, const struct sim_visit *x, struct slice bytes)

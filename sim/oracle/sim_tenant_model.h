@@ -29,9 +29,11 @@ struct sim_database {
     struct sim_name *name;    /* NULL: it was dropped */
     uint32_t rows, rows_sent; /* acknowledged; the most that it can have */
     uint8_t marks[SIM_TENANT_ROWS_MAX];
-    uint64_t index; /* of the entry with its last row; 0: not known */
-    bool busy;      /* a tenant changes it */
-    bool frozen;    /* a load may arrive again, and would remove later rows */
+    bool is_copied[SIM_TENANT_ROWS_MAX]; /* the row came by a fork or a load, so it has no event */
+    bool was_renamed;                    /* or a request for that was sent */
+    uint64_t index;                      /* of the entry with its last row; 0: not known */
+    bool busy;                           /* a tenant changes it */
+    bool frozen;                         /* a load may arrive again, and would remove later rows */
 };
 
 struct sim_tenant_model {
@@ -48,6 +50,13 @@ struct sim_visit {
     uint32_t changes, rows;
     bool may_be_stale; /* by its read level */
 };
+
+/* Returns NULL if no tenant uses such a name. */
+const struct sim_name *sim_name_find(const struct sim *s, const char *text);
+static inline bool sim_name_may_be_of(const struct sim_name *n, const struct sim_database *d)
+{
+    return (n->holders >> d->number & 1) != 0;
+}
 
 struct sim_visit sim_visit_begin(const struct sim_database *d);
 /* Returns true if the request must have found exactly its database. */

@@ -12,12 +12,13 @@ static void envelope_take(struct sim *s, struct slice text)
         sim_violate(s, SIM_S8, "not an envelope: %.*s", (int)(text.len < 200 ? text.len : 200),
                     (const char *)text.data);
     const char *name = cJSON_GetStringValue(cJSON_GetObjectItem(envelope, "database"));
+    const cJSON *id = cJSON_GetObjectItem(envelope, "database_id");
     if (name)
         sim_tenants_check_envelope(s, name, text);
     cJSON_ArrayForEach(group, payload)
     {
         if (name)
-            sim_changes_take_of_tenant(s, group);
+            sim_changes_take_of_tenant(s, name, id ? (uint64_t)id->valuedouble : 0, group);
         else
             sim_changes_take(s, &s->changes->delivered, group);
     }

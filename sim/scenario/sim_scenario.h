@@ -34,6 +34,7 @@ extern const struct sim_scenario *const sim_scripts_of_state[];
 extern const struct sim_scenario *const sim_scripts_of_daemons[];
 extern const struct sim_scenario *const sim_scripts_of_transactions[];
 extern const struct sim_scenario *const sim_scripts_of_hostile_sql[];
+extern const struct sim_scenario *const sim_scripts_of_excuses[];
 extern const struct sim_scenario *const sim_scripts_of_api[];
 
 /* ---- sim_script_hostile.c, also for fuzz/fuzz_schema.c --------------------------------------- */
