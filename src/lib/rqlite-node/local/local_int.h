@@ -10,7 +10,7 @@
 #ifndef RQ_LOCAL_INT_H
 #define RQ_LOCAL_INT_H
 
-#include <rq/client_pages/changed.h>
+#include <rq/client_pages/changed_pages.h>
 #include <rq/local.h>
 #include <rq/node/local.h>
 #include <rq/util/assert.h>

@@ -1,5 +1,5 @@
-/* remote_changed.c — keeps each changed page either in memory or in the temporary file. */
-#include <rq/client_pages/changed.h>
+/* changed_pages.c — keeps each changed page either in memory or in the temporary file. */
+#include <rq/client_pages/changed_pages.h>
 
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>

@@ -1,4 +1,4 @@
-/* remote_http.h — interprets an HTTP response that is no reply of rq/wire/pages.h. Pure: any thread. */
+/* http_failure.h — interprets an HTTP response that is no reply of rq/wire/pages.h. Pure: any thread. */
 #ifndef RQ_REMOTE_HTTP_H
 #define RQ_REMOTE_HTTP_H
 

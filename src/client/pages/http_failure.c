@@ -1,6 +1,6 @@
-/* remote_http.c — a node states the result of a failed request in the body. Only a status is available
+/* http_failure.c — a node states the result of a failed request in the body. Only a status is available
  * if a proxy responds, or if the node's HTTP server refuses the request before its endpoint runs. */
-#include "remote_http.h"
+#include "http_failure.h"
 
 #include <rq/util/text.h>
 

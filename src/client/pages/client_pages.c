@@ -1,4 +1,4 @@
-/* remote.c — the operations of rq/client_pages.h. Each is one request of rq/wire/pages.h, which is
+/* client_pages.c — the operations of rq/client_pages.h. Each is one request of rq/wire/pages.h, which is
  * repeated at other nodes until it has a final response.
  *
  * The cache has pages of one version only. A new snapshot removes those that have changed.
@@ -9,9 +9,9 @@
  *
  *   ┌─► LOCK ─► PART ─► … ─► COMMIT
  *   └────────────┴─ conflict ──┘ */
-#include "remote_http.h"
+#include "http_failure.h"
 
-#include <rq/client_pages/changed.h>
+#include <rq/client_pages/changed_pages.h>
 #include <rq/limits.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>

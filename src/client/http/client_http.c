@@ -1,4 +1,4 @@
-/* link.c — sends one HTTP request after the other, and keeps the connection between them. A
+/* client_http.c — sends one HTTP request after the other, and keeps the connection between them. A
  * second connection has the request that keeps the writer. */
 #include "link_int.h"
 

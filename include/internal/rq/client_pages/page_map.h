@@ -1,4 +1,4 @@
-/* remote_pages.h — pages by their number, in the order of their last use. */
+/* page_map.h — pages by their number, in the order of their last use. */
 #ifndef RQ_REMOTE_PAGES_H
 #define RQ_REMOTE_PAGES_H
 

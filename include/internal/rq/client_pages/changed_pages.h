@@ -1,9 +1,9 @@
-/* remote_changed.h — the changed pages of a transaction. The most recent ones and page 1 are in memory.
+/* changed_pages.h — the changed pages of a transaction. The most recent ones and page 1 are in memory.
  * The others are in a temporary file, and need one bit each; during the commit, four bytes more. */
 #ifndef RQ_REMOTE_CHANGED_H
 #define RQ_REMOTE_CHANGED_H
 
-#include <rq/client_pages/pages.h>
+#include <rq/client_pages/page_map.h>
 
 #include <rq/client_pages.h>
 

@@ -1,5 +1,5 @@
-/* remote_pages.c — a hash table of pages with least-recently-used replacement. */
-#include <rq/client_pages/pages.h>
+/* page_map.c — a hash table of pages with least-recently-used replacement. */
+#include <rq/client_pages/page_map.h>
 
 #include <rq/util/mem.h>
 
