@@ -325,8 +325,8 @@ static bool connection_open(struct sim_thread *t, bool is_named)
     t->options.level = (enum local_level)prng_below(r, 3);
     t->options.timeout_ns = PICK(r, 5, 300, 1000, PATIENT_MS, PATIENT_MS) * ENV_MS_NS;
     if (sim_thread_chance(t, 50))
-        t->options.spill =
-            (struct remote_spill){(uint32_t)PICK(r, 2, 6), spill_read, spill_write, &t->spill};
+        t->options.spill = (struct client_pages_spill){(uint32_t)PICK(r, 2, 6), spill_read,
+                                                       spill_write, &t->spill};
     if (is_named)
         named_choose(t);
     return result_of(t, "open", local_open(t->app->local, &t->options, &t->conn, &why), why.text) ==

@@ -14,11 +14,11 @@ enum phase { PHASE_NONE, PHASE_READ, PHASE_LOCK, PHASE_COMMIT, PHASE_END };
 
 struct sim_page_client {
     struct sim_actor actor; /* must be the first field */
-    struct remote *remote;
+    struct client_pages *remote;
     enum phase phase; /* of the pending operation */
     struct sim_page_copy copy;
     uint32_t attempts, parts;
-    struct sim_http_client hold; /* for remote_hold_request */
+    struct sim_http_client hold; /* for client_pages_hold_request */
     struct sim_text hold_body, hold_request;
     struct env_timer hold_cut;
 };
@@ -47,30 +47,30 @@ static int commit_begin(struct sim_page_client *c)
 
     for (uint32_t n = 1; n <= count; n++)
         if (sim_page_copy_differs(&c->copy, n))
-            ASSERT(remote_page_write(c->remote, n, sim_file_page(&c->copy.after, n)) == 0);
+            ASSERT(client_pages_write(c->remote, n, sim_file_page(&c->copy.after, n)) == 0);
     c->phase = PHASE_COMMIT;
     c->attempts = c->parts = 0;
     sim_page_copy_commit(&c->copy);
-    return remote_commit(c->remote, now_of(c), count);
+    return client_pages_commit(c->remote, now_of(c), count);
 }
 
 static int pages_read(struct sim_page_client *c)
 {
-    for (uint32_t n = sim_file_page_count(&c->copy.before) + 1; n <= remote_page_count(c->remote);
+    for (uint32_t n = sim_file_page_count(&c->copy.before) + 1; n <= client_pages_count(c->remote);
          n++) {
-        const uint8_t *page = remote_page(c->remote, n);
+        const uint8_t *page = client_pages_read(c->remote, n);
         if (!page)
-            return remote_fetch(c->remote, now_of(c), n);
+            return client_pages_fetch(c->remote, now_of(c), n);
         sim_text_put(&c->copy.before, slice_of(page, PAGE));
     }
     sim_page_copy_run(&c->copy, &c->actor.rng);
     if (c->copy.op.kind == SIM_CLIENT_OP_TRANSACTION) {
         c->phase = PHASE_LOCK;
-        return remote_lock(c->remote, now_of(c));
+        return client_pages_lock(c->remote, now_of(c));
     }
     op_end(c, 0);
     c->phase = PHASE_END;
-    return remote_end(c->remote, now_of(c));
+    return client_pages_end(c->remote, now_of(c));
 }
 
 /* Continues after an operation with this result, until a request is pending or the phase is NONE.
@@ -79,9 +79,9 @@ static void advance(struct sim_page_client *c, int rc)
 {
     struct sim *s = c->actor.sim;
 
-    while (rc != REMOTE_PENDING && c->phase != PHASE_END) {
+    while (rc != CLIENT_PAGES_PENDING && c->phase != PHASE_END) {
         if (rc == ERR_INVALID || rc == ERR_PROTOCOL || rc == ERR_DENIED)
-            sim_violate(s, SIM_C8, "librqlite was refused: %s", remote_error(c->remote));
+            sim_violate(s, SIM_C8, "librqlite was refused: %s", client_pages_error(c->remote));
         sim_probe(s, SIM_PROBE_PAGES_TOO_OLD, rc == ERR_STALE);
         if (rc == 0 && c->phase != PHASE_COMMIT) {
             rc = c->phase == PHASE_READ ? pages_read(c) : commit_begin(c);
@@ -89,9 +89,9 @@ static void advance(struct sim_page_client *c, int rc)
         }
         op_end(c, rc);
         c->phase = PHASE_END;
-        rc = remote_end(c->remote, now_of(c));
+        rc = client_pages_end(c->remote, now_of(c));
     }
-    if (rc != REMOTE_PENDING)
+    if (rc != CLIENT_PAGES_PENDING)
         c->phase = PHASE_NONE;
 }
 
@@ -102,7 +102,8 @@ static void transaction_begin(struct sim_page_client *c)
     sim_text_truncate(&c->copy.before, 0);
     sim_page_copy_begin(&c->copy, &c->actor.rng, writes);
     c->phase = PHASE_READ;
-    advance(c, remote_begin(c->remote, now_of(c), sim_actor_chance(&c->actor, writes ? 70 : 10)));
+    advance(
+        c, client_pages_begin(c->remote, now_of(c), sim_actor_chance(&c->actor, writes ? 70 : 10)));
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -125,7 +126,7 @@ static void hold_cut(struct env_timer *t)
 /* Its connection breaks at any time, which frees the writer, also between two parts. */
 static void hold_renew(struct sim_page_client *c)
 {
-    const struct remote_request *q = remote_hold_request(c->remote);
+    const struct client_pages_request *q = client_pages_hold_request(c->remote);
     struct sim_actor *a = &c->actor;
     struct sim *s = a->sim;
 
@@ -145,19 +146,20 @@ static void hold_renew(struct sim_page_client *c)
 static uint64_t answered(struct sim_actor *a, const struct sim_answer *answer)
 {
     struct sim_page_client *c = (struct sim_page_client *)a;
-    int status = REMOTE_NOT_SENT;
+    int status = CLIENT_PAGES_NOT_SENT;
     if (answer)
         status = answer->status;
     else if (a->http.sent)
-        status = REMOTE_NO_RESPONSE;
+        status = CLIENT_PAGES_NO_RESPONSE;
 
-    advance(c, remote_replied(c->remote, now_of(c), status,
-                              answer ? slice_of(answer->body, answer->len) : slice_str("broken")));
+    advance(c, client_pages_replied(c->remote, now_of(c), status,
+                                    answer ? slice_of(answer->body, answer->len)
+                                           : slice_str("broken")));
     if (status == 200)
         hold_renew(c);
     if (c->phase == PHASE_NONE || sim_actor_chance(a, 3))
         return prng_range(&a->rng, 1, 4 * a->sim->plan.think_ns);
-    return remote_request(c->remote)->delay_ns;
+    return client_pages_request(c->remote)->delay_ns;
 }
 
 /* `after` serves as the temporary file. */
@@ -178,15 +180,16 @@ static void remote_start(struct sim_page_client *c)
 {
     static const uint32_t part_bytes[] = {0, 1, 200};
     struct env *e = c->actor.http.env;
-    const struct remote_config config = {
+    const struct client_pages_config config = {
         .part_bytes = part_bytes[prng_mix(c->actor.sim->plan.seed, 1) % 3],
         .node_count = c->actor.sim->plan.node_count,
-        .cache_pages = sim_actor_chance(&c->actor, 30) ? REMOTE_CACHE_PAGES_MIN : 1000,
+        .cache_pages = sim_actor_chance(&c->actor, 30) ? CLIENT_PAGES_CACHE_PAGES_MIN : 1000,
         .timeout_ns = (uint64_t)2 * TIMEOUT_MS * ENV_MS_NS};
 
-    c->remote = remote_create(&config, prng_u64(&c->actor.rng));
+    c->remote = client_pages_create(&config, prng_u64(&c->actor.rng));
     ASSERT(c->remote);
-    remote_spill_set(c->remote, &(struct remote_spill){3, spill_read, spill_write, &c->copy.after});
+    client_pages_spill_set(
+        c->remote, &(struct client_pages_spill){3, spill_read, spill_write, &c->copy.after});
     c->hold = (struct sim_http_client){
         .sim = c->actor.sim, .env = e, .answered = hold_answered, .broken = hold_broken};
     env_timer_init(&c->hold_cut, e, hold_cut, &c->hold);
@@ -200,7 +203,7 @@ static void next(struct sim_actor *a)
         remote_start(c);
     if (c->phase == PHASE_NONE)
         transaction_begin(c);
-    const struct remote_request *q = remote_request(c->remote);
+    const struct client_pages_request *q = client_pages_request(c->remote);
     const uint8_t operation = q->body.data[WIRE_PAGES_OPERATION_AT];
     const bool loses_response = operation == WIRE_PAGES_COMMIT
                                     ? c->attempts++ == 0 && sim_actor_chance(a, 25)

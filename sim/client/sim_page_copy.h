@@ -36,6 +36,6 @@ void sim_page_copy_begin(struct sim_page_copy *c, struct prng *r, bool writes);
 void sim_page_copy_run(struct sim_page_copy *c, struct prng *r);
 /* Records an unknown outcome, because the client may stop at any time. */
 void sim_page_copy_commit(struct sim_page_copy *c);
-void sim_page_copy_end(struct sim_page_copy *c, int rc); /* rc: as from remote_commit */
+void sim_page_copy_end(struct sim_page_copy *c, int rc); /* rc: as from client_pages_commit */
 
 #endif

@@ -12,7 +12,7 @@ enum { PAGE = WIRE_PAGE_BYTES };
 
 struct program {
     struct sim_player *player;
-    struct remote *remote;
+    struct client_pages *remote;
     struct sim_text file;         /* the pages that it has read last */
     const char *before_last_part; /* lines of an exchange, run once; NULL: none */
 };
@@ -27,8 +27,8 @@ static void finish(struct program *g, int rc, int expected, const char *what)
 {
     struct sim *s = g->player->sim;
 
-    while (rc == REMOTE_PENDING && !s->result->violated) {
-        const struct remote_request *q = remote_request(g->remote);
+    while (rc == CLIENT_PAGES_PENDING && !s->result->violated) {
+        const struct client_pages_request *q = client_pages_request(g->remote);
         int status = 0;
         (void)sim_go(s, q->delay_ns, NULL);
         if (g->before_last_part && q->body.data[WIRE_PAGES_OPERATION_AT] == WIRE_PAGES_COMMIT) {
@@ -37,14 +37,15 @@ static void finish(struct program *g, int rc, int expected, const char *what)
         }
         char *body = sim_single_request_bytes(s, sim_player_server(g->player, "self"), "POST",
                                               q->path, q->body, SIM_RESPONSE_LIMIT_NS, &status);
-        rc = remote_replied(g->remote, now(g), body ? status : REMOTE_NO_RESPONSE,
-                            body ? slice_of(body, sim_single_request_len(s)) : slice_str("broken"));
+        rc = client_pages_replied(g->remote, now(g), body ? status : CLIENT_PAGES_NO_RESPONSE,
+                                  body ? slice_of(body, sim_single_request_len(s))
+                                       : slice_str("broken"));
         free(body);
     }
     sim_evaluated(s, SIM_C18);
     if (rc != expected)
         sim_player_fail(g->player, what, err_text_of(expected),
-                        rc ? remote_error(g->remote) : "success");
+                        rc ? client_pages_error(g->remote) : "success");
 }
 
 static bool continues(const struct program *g)
@@ -57,8 +58,8 @@ static bool continues(const struct program *g)
 
 static void begin(struct program *g, bool for_writing)
 {
-    EXPECT(g, 0, remote_end(g->remote, now(g)));
-    EXPECT(g, 0, remote_begin(g->remote, now(g), for_writing));
+    EXPECT(g, 0, client_pages_end(g->remote, now(g)));
+    EXPECT(g, 0, client_pages_begin(g->remote, now(g), for_writing));
 }
 
 static void backup_keep(struct program *g)
@@ -72,12 +73,12 @@ static void pages_check(struct program *g)
     const struct sim_text *backup = sim_names_get(&g->player->names, slice_str("backup"));
 
     sim_text_truncate(&g->file, 0);
-    for (uint32_t i = 1; i <= remote_page_count(g->remote) && continues(g); i++) {
-        if (!remote_page(g->remote, i))
-            EXPECT(g, 0, remote_fetch(g->remote, now(g), i));
+    for (uint32_t i = 1; i <= client_pages_count(g->remote) && continues(g); i++) {
+        if (!client_pages_read(g->remote, i))
+            EXPECT(g, 0, client_pages_fetch(g->remote, now(g), i));
         if (continues(g))
-            sim_text_put(&g->file, slice_of(remote_page(g->remote, i), PAGE));
-        EXPECT(g, 0, remote_fetch_ahead(g->remote, now(g), i));
+            sim_text_put(&g->file, slice_of(client_pages_read(g->remote, i), PAGE));
+        EXPECT(g, 0, client_pages_fetch_ahead(g->remote, now(g), i));
     }
     if (continues(g) &&
         (g->file.len != backup->len ||
@@ -166,7 +167,7 @@ static uint32_t pages_change(struct program *g, const struct commit *c)
         file[c->header_at] = c->header_value;
     for (size_t at = 0; at < (size_t)len; at += PAGE)
         if (at >= g->file.len || memcmp(file + at, sim_text_str(&g->file) + at, PAGE) != 0)
-            EXPECT(g, 0, remote_page_write(g->remote, (uint32_t)(at / PAGE + 1), file + at));
+            EXPECT(g, 0, client_pages_write(g->remote, (uint32_t)(at / PAGE + 1), file + at));
     sqlite3_free(file);
     (void)sqlite3_close(conn);
     return (uint32_t)(len / PAGE);
@@ -181,7 +182,7 @@ static void commit_check(struct program *g, const struct commit *c)
     sim_player_run(g->player, "%s", c->meanwhile ? c->meanwhile : "");
     g->before_last_part = c->before_last_part;
     if (continues(g))
-        finish(g, remote_commit(g->remote, now(g), page_count), c->result, c->sql);
+        finish(g, client_pages_commit(g->remote, now(g), page_count), c->result, c->sql);
     sim_player_run(g->player, "%s", c->then ? c->then : "");
 }
 
@@ -197,12 +198,13 @@ static void late_commit_check(struct program *g)
     if (!continues(g))
         return;
     const uint32_t page_count = pages_change(g, &(struct commit){.sql = "PRAGMA user_version=7"});
-    ASSERT(remote_commit(g->remote, now(g), page_count) == REMOTE_PENDING);
-    sim_text_put(&late, remote_request(g->remote)->body);
+    ASSERT(client_pages_commit(g->remote, now(g), page_count) == CLIENT_PAGES_PENDING);
+    sim_text_put(&late, client_pages_request(g->remote)->body);
     sim_player_run(g->player, "wait 11s");
-    EXPECT(g, ERR_TIMEOUT, remote_replied(g->remote, now(g), REMOTE_NO_RESPONSE, slice_str("")));
+    EXPECT(g, ERR_TIMEOUT,
+           client_pages_replied(g->remote, now(g), CLIENT_PAGES_NO_RESPONSE, slice_str("")));
     begin(g, true);
-    EXPECT(g, 0, remote_end(g->remote, now(g)));
+    EXPECT(g, 0, client_pages_end(g->remote, now(g)));
     free(sim_single_request_bytes(g->player->sim, sim_player_server(g->player, "self"), "POST",
                                   "/db/pages/write", sim_text_slice(&late), SIM_RESPONSE_LIMIT_NS,
                                   &status));
@@ -225,7 +227,7 @@ static void hold_check(struct program *g)
         begin(g, true);
         if (!continues(g))
             return;
-        const struct remote_request *q = remote_hold_request(g->remote);
+        const struct client_pages_request *q = client_pages_hold_request(g->remote);
         sim_ask_long_bytes(s, sim_player_server(g->player, "self"), q->path, q->body);
         sim_player_run(g->player, "wait 5s");
         if (cases[i].disconnects)
@@ -252,7 +254,7 @@ static void snapshots_check(struct program *g)
     begin(g, false);
     sim_player_run(g->player, "%s\n%s", change, change);
     pages_check(g);
-    EXPECT(g, ERR_ABORTED, remote_lock(g->remote, now(g)));
+    EXPECT(g, ERR_ABORTED, client_pages_lock(g->remote, now(g)));
     /* A snapshot is used again only within the staleness. */
     sim_player_run(g->player, "wait 1.1s");
     backup_keep(g);
@@ -262,7 +264,7 @@ static void snapshots_check(struct program *g)
     pages_check(g);
     /* A rollback frees the writer at once, and no cached page survives a load. */
     begin(g, true);
-    EXPECT(g, 0, remote_end(g->remote, now(g)));
+    EXPECT(g, 0, client_pages_end(g->remote, now(g)));
     sim_player_run(g->player, "%s\nPOST /db/load | @blank\n{empty}\nwait 1.1s", change);
     backup_keep(g);
     begin(g, false);
@@ -282,7 +284,7 @@ static void lease_check(struct program *g)
         sim_player_run(g->player, "%s%s%s%ssettle\nPOST /snapshot\n200\nwait %s", change, change,
                        change, change, expires ? "315s" : "65s");
         if (expires)
-            EXPECT(g, ERR_STALE, remote_fetch(g->remote, now(g), 10));
+            EXPECT(g, ERR_STALE, client_pages_fetch(g->remote, now(g), 10));
         else
             pages_check(g);
     }
@@ -291,13 +293,13 @@ static void lease_check(struct program *g)
 
 void sim_program_model_run(struct sim_player *p)
 {
-    const struct remote_config config = {.node_count = p->sim->plan.node_count,
-                                         .cache_pages =
-                                             p->sim->plan.seed % 2 ? 1000 : REMOTE_CACHE_PAGES_MIN,
-                                         .staleness_ns = ENV_S_NS,
-                                         .timeout_ns = 10 * ENV_S_NS,
-                                         .part_bytes = p->sim->plan.seed % 3 != 0};
-    struct program g = {.player = p, .remote = remote_create(&config, prng_u64(&p->rng))};
+    const struct client_pages_config config = {
+        .node_count = p->sim->plan.node_count,
+        .cache_pages = p->sim->plan.seed % 2 ? 1000 : CLIENT_PAGES_CACHE_PAGES_MIN,
+        .staleness_ns = ENV_S_NS,
+        .timeout_ns = 10 * ENV_S_NS,
+        .part_bytes = p->sim->plan.seed % 3 != 0};
+    struct program g = {.player = p, .remote = client_pages_create(&config, prng_u64(&p->rng))};
 
     ASSERT(g.remote);
     sim_player_run(p, "{write CREATE TABLE first(a)}\n{done}\nGET /db/backup\n200\nkeep blank");
@@ -307,6 +309,6 @@ void sim_program_model_run(struct sim_player *p)
     hold_check(&g);
     snapshots_check(&g);
     lease_check(&g);
-    remote_destroy(g.remote);
+    client_pages_destroy(g.remote);
     sim_text_free(&g.file);
 }

@@ -8,11 +8,11 @@ enum { TIMEOUT_MS = 3000, CONTINUES_MS = 100, BYTES_MAX = 8 * 1024 * 1024, NO_ST
 
 struct mount_link {
     struct sim_mount *mount;
-    struct remote *remote;
-    struct sim_http_client http, hold; /* the second one is for remote_hold_request */
+    struct client_pages *remote;
+    struct sim_http_client http, hold; /* the second one is for client_pages_hold_request */
     uint32_t node;
     struct buf request, response, hold_request;
-    int status;                            /* as for remote_replied, or NO_STATUS */
+    int status;                            /* as for client_pages_replied, or NO_STATUS */
     void (*on_loop)(struct mount_link *l); /* NULL: it has run */
 };
 
@@ -35,7 +35,7 @@ static void on_answered(void *ctx, const struct sim_answer *a)
 
 static void on_broken(void *ctx, bool sent)
 {
-    result_set(ctx, sent ? REMOTE_NO_RESPONSE : REMOTE_NOT_SENT, slice_str("broken"));
+    result_set(ctx, sent ? CLIENT_PAGES_NO_RESPONSE : CLIENT_PAGES_NOT_SENT, slice_str("broken"));
 }
 
 static void on_hold_answered(void *ctx, const struct sim_answer *a)
@@ -52,7 +52,7 @@ static void on_hold_broken(void *ctx, bool sent)
 
 /* Does nothing if the same request is open. */
 static void post(struct mount_link *l, struct sim_http_client *http, struct buf *kept,
-                 const struct remote_request *q)
+                 const struct client_pages_request *q)
 {
     struct sim_mount *m = l->mount;
     struct sim_server *v = &m->sim->servers[l->node % m->sim->plan.node_count];
@@ -73,12 +73,12 @@ static void post(struct mount_link *l, struct sim_http_client *http, struct buf 
 static void request_send(struct mount_link *l)
 {
     l->status = NO_STATUS;
-    post(l, &l->http, &l->request, remote_request(l->remote));
+    post(l, &l->http, &l->request, client_pages_request(l->remote));
 }
 
 static void hold_send(struct mount_link *l)
 {
-    post(l, &l->hold, &l->hold_request, remote_hold_request(l->remote));
+    post(l, &l->hold, &l->hold_request, client_pages_hold_request(l->remote));
 }
 
 static void hold_end(struct mount_link *l)
@@ -114,7 +114,7 @@ static void loop_call(struct mount_link *l, void (*fn)(struct mount_link *l))
 /* Returns false if continues() has. */
 static bool attempt(struct mount_link *l, bool (*continues)(void *), void *argument)
 {
-    const struct remote_request *q = remote_request(l->remote);
+    const struct client_pages_request *q = client_pages_request(l->remote);
     struct sim_mount *m = l->mount;
     const bool commits = q->body.data[WIRE_PAGES_OPERATION_AT] == WIRE_PAGES_COMMIT;
     const bool loses_response =
@@ -139,28 +139,29 @@ static bool attempt(struct mount_link *l, bool (*continues)(void *), void *argum
 
 static int link_run(struct mount_link *l, int rc, bool (*continues)(void *), void *argument)
 {
-    for (bool first = true; rc == REMOTE_PENDING; first = false) {
+    for (bool first = true; rc == CLIENT_PAGES_PENDING; first = false) {
         if ((!first && continues && !continues(argument)) || !attempt(l, continues, argument))
             return ERR_BUSY;
-        rc = remote_replied(l->remote, env_now_ns(l->mount->config.env), l->status,
-                            buf_slice(&l->response));
-        if (remote_hold_request(l->remote))
+        rc = client_pages_replied(l->remote, env_now_ns(l->mount->config.env), l->status,
+                                  buf_slice(&l->response));
+        if (client_pages_hold_request(l->remote))
             loop_call(l, hold_send);
         else if (l->status != 200 && l->hold.due)
             loop_call(l, hold_end);
     }
     if (rc == ERR_INVALID || rc == ERR_PROTOCOL || rc == ERR_DENIED)
-        sim_violate(l->mount->sim, SIM_C8, "a mount was refused: %s", remote_error(l->remote));
+        sim_violate(l->mount->sim, SIM_C8, "a mount was refused: %s",
+                    client_pages_error(l->remote));
     return rc;
 }
 
-static struct mount_link *link_create(void *ctx, const char *database, struct remote **remote)
+static struct mount_link *link_create(void *ctx, const char *database, struct client_pages **remote)
 {
     struct sim_mount *m = ctx;
     struct mount_link *l = mem_must_zalloc(sizeof(*l));
-    struct remote_config config = {.node_count = m->sim->plan.node_count,
-                                   .cache_pages = REMOTE_CACHE_PAGES_MIN,
-                                   .timeout_ns = PICK(&m->rng, 1, 300, 6000) * ENV_MS_NS};
+    struct client_pages_config config = {.node_count = m->sim->plan.node_count,
+                                         .cache_pages = CLIENT_PAGES_CACHE_PAGES_MIN,
+                                         .timeout_ns = PICK(&m->rng, 1, 300, 6000) * ENV_MS_NS};
 
     (void)database;
     config.part_bytes = (uint32_t)PICK(&m->rng, 0, 0, 300, 2000);
@@ -173,7 +174,7 @@ static struct mount_link *link_create(void *ctx, const char *database, struct re
     buf_init(&l->hold_request, BYTES_MAX);
     buf_init(&l->request, BYTES_MAX);
     buf_init(&l->response, BYTES_MAX);
-    *remote = l->remote = remote_create(&config, prng_u64(&m->rng));
+    *remote = l->remote = client_pages_create(&config, prng_u64(&m->rng));
     ASSERT(l->remote);
     return l;
 }
@@ -183,7 +184,7 @@ static void link_destroy(struct mount_link *l)
     loop_call(l, disconnect);
     loop_call(l, hold_end);
     buf_fini(&l->hold_request);
-    remote_destroy(l->remote);
+    client_pages_destroy(l->remote);
     buf_fini(&l->request);
     buf_fini(&l->response);
     mem_free(l);

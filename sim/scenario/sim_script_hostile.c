@@ -230,43 +230,44 @@ static void by_file(struct round *r)
 }
 
 /* Sends the requests of an operation of librqlite, and returns its result. */
-static int operation_finish(struct round *r, struct remote *remote, int rc)
+static int operation_finish(struct round *r, struct client_pages *remote, int rc)
 {
-    while (rc == REMOTE_PENDING && !r->sim->result->violated) {
-        const struct remote_request *q = remote_request(remote);
+    while (rc == CLIENT_PAGES_PENDING && !r->sim->result->violated) {
+        const struct client_pages_request *q = client_pages_request(remote);
         (void)sim_go(r->sim, q->delay_ns, NULL);
         sim_text_put(&r->body, q->body);
         int status = ask(r, "POST", q->path);
-        rc =
-            remote_replied(remote, world_now_ns(r->sim->world), status, sim_text_slice(&r->answer));
+        rc = client_pages_replied(remote, world_now_ns(r->sim->world), status,
+                                  sim_text_slice(&r->answer));
     }
     return rc;
 }
 
 static void by_pages(struct round *r)
 {
-    static const struct remote_config config = {
-        .node_count = 1, .cache_pages = REMOTE_CACHE_PAGES_MIN, .timeout_ns = 10 * ENV_S_NS};
+    static const struct client_pages_config config = {
+        .node_count = 1, .cache_pages = CLIENT_PAGES_CACHE_PAGES_MIN, .timeout_ns = 10 * ENV_S_NS};
     struct world *world = r->sim->world;
 
     if (!program_run(r))
         return;
     struct sim_text before = r->answer, after = r->body;
-    struct remote *remote = remote_create(&config, world_now_ns(world));
+    struct client_pages *remote = client_pages_create(&config, world_now_ns(world));
     ASSERT(remote);
     r->answer = r->body = (struct sim_text){0};
     after.data[18] = after.data[19] = 2; /* the WAL format */
-    int rc = operation_finish(r, remote, remote_begin(remote, world_now_ns(world), true));
+    int rc = operation_finish(r, remote, client_pages_begin(remote, world_now_ns(world), true));
     for (size_t at = 0; rc == 0 && at < after.len; at += PAGE)
         if (at >= before.len || memcmp(before.data + at, after.data + at, PAGE) != 0)
-            rc = remote_page_write(remote, (uint32_t)(at / PAGE) + 1, (uint8_t *)after.data + at);
+            rc = client_pages_write(remote, (uint32_t)(at / PAGE) + 1, (uint8_t *)after.data + at);
     if (rc == 0)
         rc = operation_finish(
-            r, remote, remote_commit(remote, world_now_ns(world), (uint32_t)(after.len / PAGE)));
+            r, remote,
+            client_pages_commit(remote, world_now_ns(world), (uint32_t)(after.len / PAGE)));
     if (rc && rc != ERR_INVALID)
         sim_violate(r->sim, SIM_L1, "pages were neither committed nor refused: %s",
-                    remote_error(remote));
-    remote_destroy(remote);
+                    client_pages_error(remote));
+    client_pages_destroy(remote);
     sim_text_free(&before);
     sim_text_free(&after);
 }

@@ -1,10 +1,10 @@
-/* client_http.h — sends the requests of a struct remote to the nodes of a cluster, over one
+/* client_http.h — sends the requests of a struct client_pages to the nodes of a cluster, over one
  * blocking HTTP connection; a second one keeps the writer for as long as the process lives. It starts
  * no thread and causes no signal. One thread at a time.
  *
  * The VFS of librqlite and `rqlite run` call it. It connects when a request needs that, and
  * drops the connection after any failure, so a late response is never taken for that of another
- * request. The struct remote decides if a request is repeated, and if the next node is tried. */
+ * request. The struct client_pages decides if a request is repeated, and if the next node is tried. */
 #ifndef RQ_CLIENT_HTTP_H
 #define RQ_CLIENT_HTTP_H
 
@@ -12,89 +12,92 @@
 
 /* The options of docs/use/programs.md, as text. All are borrowed. For a NULL other than `url`, the
  * variable of the environment or the default applies. */
-struct remote_options {
+struct client_http_options {
     const char *url, *user, *ca_cert, *cache_mb, *staleness, *timeout, *cluster;
 };
 /* Copies the library's variables, because the program may clear its environment. Call it once, before
  * other threads exist. */
-void remote_link_variables_save(void);
-const char *remote_link_variable(const char *name); /* getenv, or else that copy; or NULL */
+void client_http_variables_save(void);
+const char *client_http_variable(const char *name); /* getenv, or else that copy; or NULL */
 
-struct remote_link;
+struct client_http;
 /* Checks the options; it does not connect. Returns 0 and *out; ERR_INVALID or ERR_NOMEM with why.
  */
-int remote_link_create(const struct remote_options *o, struct remote_link **out,
+int client_http_create(const struct client_http_options *o, struct client_http **out,
                        struct err_text *why) MUST_USE;
-void remote_link_destroy(struct remote_link *l); /* may be NULL */
+void client_http_destroy(struct client_http *l); /* may be NULL */
 /* Returns true if both have the same nodes, credentials and options. */
-bool remote_link_equal(const struct remote_link *a, const struct remote_link *b);
+bool client_http_equal(const struct client_http *a, const struct client_http *b);
 /* In the child after fork(): leaves connection and transaction to the parent. */
-void remote_link_forked(struct remote_link *l);
+void client_http_forked(struct client_http *l);
 /* The first part of that. It is also safe if another thread of the parent was using the link. */
-void remote_link_socket_close(struct remote_link *l);
-struct remote *remote_link_remote(struct remote_link *l); /* borrowed until remote_link_destroy */
+void client_http_socket_close(struct client_http *l);
+struct client_pages *
+client_http_pages(struct client_http *l); /* borrowed until client_http_destroy */
 /* Returns the position in `url` of the node that was used last, from 0. */
-uint32_t remote_link_node(const struct remote_link *l);
+uint32_t client_http_node(const struct client_http *l);
 /* Returns the URL of that node, without credentials; borrowed like that. */
-const char *remote_link_url(const struct remote_link *l);
+const char *client_http_url(const struct client_http *l);
 
-uint64_t remote_link_now_ns(void); /* for the functions of rq/client_pages.h; any thread */
+uint64_t client_http_now_ns(void); /* for the functions of rq/client_pages.h; any thread */
 
 /* Is called again and again while a request has waited for the writer for some time. It should
- * sleep with remote_link_sleep. Returns 0 to give up. */
-struct remote_busy_handler {
+ * sleep with client_http_sleep. Returns 0 to give up. */
+struct client_http_busy_handler {
     int (*wait)(void *ctx);
     void *ctx;
 };
 /* Completes an operation. rc: the result of its function. busy: NULL gives up at once. Returns the
- * result of the operation; or ERR_BUSY if the handler has given up: call remote_end then. */
-int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_handler *busy) MUST_USE;
+ * result of the operation; or ERR_BUSY if the handler has given up: call client_pages_end then. */
+int client_http_run(struct client_http *l, int rc,
+                    const struct client_http_busy_handler *busy) MUST_USE;
 /* The same, but it calls continues() before each repeated attempt, and at least every 250 ms of any
- * wait except that for DNS. After `false` it drops the request and returns ERR_BUSY; call remote_end
+ * wait except that for DNS. After `false` it drops the request and returns ERR_BUSY; call client_pages_end
  * if that was one for the writer. NULL always continues. */
-int remote_link_run_while(struct remote_link *l, int rc, bool (*continues)(void *argument),
+int client_http_run_while(struct client_http *l, int rc, bool (*continues)(void *argument),
                           void *argument) MUST_USE;
-/* Sends the request of remote_fetch_ahead, whose result is rc, and does not wait. */
-void remote_link_send_ahead(struct remote_link *l, int rc);
+/* Sends the request of client_pages_fetch_ahead, whose result is rc, and does not wait. */
+void client_http_send_ahead(struct client_http *l, int rc);
 /* Receives the response to that request, if there is one. Call it before the next operation. */
-void remote_link_settle(struct remote_link *l);
-bool remote_link_is_ahead(const struct remote_link *l);
+void client_http_settle(struct client_http *l);
+bool client_http_is_ahead(const struct client_http *l);
 /* Within a handler of this thread: sleeps until the response arrives, at most for so long, and
  * returns true. Otherwise returns false at once. */
-bool remote_link_sleep(int milliseconds);
+bool client_http_sleep(int milliseconds);
 
 /* ---- the cluster that the URLs stand for (docs/decisions/0064) ------------------------------- */
 
-#define REMOTE_CLUSTER_HEADER "X-Rqlite-Cluster"
+#define CLIENT_HTTP_CLUSTER_HEADER "X-Rqlite-Cluster"
 /* Returns the id of the cluster; 0: not known yet. All links of the process that have the same nodes
  * and the same option `cluster` share it. Any thread. */
-uint64_t remote_link_cluster(const struct remote_link *l);
+uint64_t client_http_cluster(const struct client_http *l);
 /* Call it for a successful response. sent: the id in its request; value: of its header, or empty.
  * Returns false if the response must not be used: another cluster has answered first. Any thread. */
-bool remote_link_cluster_confirm(struct remote_link *l, uint64_t sent, struct slice value);
+bool client_http_cluster_confirm(struct client_http *l, uint64_t sent, struct slice value);
 /* Passes the known clusters to child processes, in the environment. No other thread may exist.
  * Returns 0 or ERR_NOMEM. */
-int remote_link_clusters_export(void) MUST_USE;
+int client_http_clusters_export(void) MUST_USE;
 
 /* ---- the paths of `rqlite run`; any thread --------------------------------------------------- */
 
-enum { REMOTE_URLS_BYTES = 4096 };
-enum remote_path {
-    REMOTE_PATH_LOCAL,
-    REMOTE_PATH_FILE,         /* of --db */
-    REMOTE_PATH_IN_DIRECTORY, /* of --dir; its database may not exist yet */
-    REMOTE_PATH_REFUSED,      /* below such a directory, but neither a database nor --local */
+enum { CLIENT_PATH_URLS_BYTES = 4096 };
+enum client_path {
+    CLIENT_PATH_LOCAL,
+    CLIENT_PATH_FILE,         /* of --db */
+    CLIENT_PATH_IN_DIRECTORY, /* of --dir; its database may not exist yet */
+    CLIENT_PATH_REFUSED,      /* below such a directory, but neither a database nor --local */
 };
 /* Tells what an absolute path without links is, and sets urls for a database. files: lines of
  * PATH=URLS. directories: lines of PATH/, suffix, URLs and any globs, with tabs between them. Both may
  * be NULL. */
-enum remote_path remote_path_find(const char *files, const char *directories, const char *path,
-                                  char urls[REMOTE_URLS_BYTES]);
+enum client_path client_path_find(const char *files, const char *directories, const char *path,
+                                  char urls[CLIENT_PATH_URLS_BYTES]);
 /* The first line of a placeholder, by which `rqlite run` and `rqlite mount` recognize it. */
-#define REMOTE_PLACEHOLDER "This file is a placeholder. Its database is on a cluster of rqlited.\n"
-bool remote_path_has_data(const char *path); /* other content than a placeholder */
+#define CLIENT_PATH_PLACEHOLDER                                                                    \
+    "This file is a placeholder. Its database is on a cluster of rqlited.\n"
+bool client_path_has_data(const char *path); /* other content than a placeholder */
 /* Writes a placeholder, unless the file has content. It is no error if the file cannot be written: then
  * SQLite cannot write it either. */
-void remote_path_reserve(const char *path);
+void client_path_reserve(const char *path);
 
 #endif

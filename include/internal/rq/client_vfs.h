@@ -41,7 +41,7 @@ int vfs_temp_write(struct vfs_temp *t, const void *src, int len, sqlite3_int64 o
 int vfs_temp_read(struct vfs_temp *t, void *dst, int len, sqlite3_int64 offset);
 void vfs_temp_close(struct vfs_temp *t); /* it can be used again */
 /* Returns it as a file for changed pages. Each has the offset of its number, so it is sparse. */
-struct remote_spill vfs_temp_spill(struct vfs_temp *t);
+struct client_pages_spill vfs_temp_spill(struct vfs_temp *t);
 
 /* ---- databases ------------------------------------------------------------------------------- */
 

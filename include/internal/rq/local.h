@@ -40,7 +40,7 @@ struct local_host {
     void *ctx;
 
     /* For the simulator; 0: the default. */
-    uint32_t part_bytes;   /* as in struct remote_config */
+    uint32_t part_bytes;   /* as in struct client_pages_config */
     uint32_t bundle_pages; /* changed pages of transactions that share an entry */
     uint64_t bundle_ns;    /* a commit waits for so long for later transactions */
 };
@@ -70,8 +70,8 @@ struct local_options {
     const char *database; /* its name, such as "default"; copied */
     bool creates;         /* a missing database */
     enum local_level level;
-    uint64_t timeout_ns;       /* as in struct remote_config; 0: 30 s */
-    struct remote_spill spill; /* zeros: none */
+    uint64_t timeout_ns;             /* as in struct client_pages_config; 0: 30 s */
+    struct client_pages_spill spill; /* zeros: none */
     /* Is called repeatedly when a transaction has waited for the writer for some time. It should sleep
      * with local_sleep. Returns false to give up; NULL does that at once. */
     bool (*busy)(void *ctx);
@@ -103,9 +103,9 @@ int local_lock(struct local_conn *c) MUST_USE;
 /* Waits until the snapshot is committed, and a quorum has confirmed it as current. c has the writer,
  * keeps it, and has written no page yet. Returns 0; ERR_ABORTED: c must roll back. */
 int local_confirm(struct local_conn *c) MUST_USE;
-/* Like remote_page_write. c has the writer. */
+/* Like client_pages_write. c has the writer. */
 int local_page_write(struct local_conn *c, uint32_t number, const uint8_t *bytes) MUST_USE;
-/* Like remote_commit: only after ERR_TIMEOUT is the outcome unknown. It always frees the writer. The
+/* Like client_pages_commit: only after ERR_TIMEOUT is the outcome unknown. It always frees the writer. The
  * committed pages stay in the snapshot, so the temporary file is needed until local_end. */
 int local_commit(struct local_conn *c, uint32_t page_count) MUST_USE;
 /* Discards uncommitted pages, and frees the writer if c has it; the snapshot stays. It waits for the

@@ -14,7 +14,7 @@ enum mount_kind { MOUNT_MAIN, MOUNT_WAL, MOUNT_SHM, MOUNT_JOURNAL };
 
 /* ---- what a mount needs besides env ---------------------------------------------------------- */
 
-struct mount_link;   /* defined by the host: a struct remote and its connection */
+struct mount_link;   /* defined by the host: a struct client_pages and its connection */
 struct mount_store { /* offset and length are multiples of 4 */
     uint64_t offset;
     struct slice bytes;
@@ -40,10 +40,11 @@ struct mount_host {
 
     /* The other functions are called without the mutex. */
 
-    /* Does not connect. Its struct remote needs no cache. Returns NULL if memory is short. */
-    struct mount_link *(*link_create)(void *ctx, const char *database, struct remote **remote);
+    /* Does not connect. Its struct client_pages needs no cache. Returns NULL if memory is short. */
+    struct mount_link *(*link_create)(void *ctx, const char *database,
+                                      struct client_pages **remote);
     void (*link_destroy)(struct mount_link *link);
-    /* Completes an operation, like remote_link_run. It calls continues() before each repeated
+    /* Completes an operation, like client_http_run. It calls continues() before each repeated
      * attempt, and at least every 250 ms while it waits for a response; after `false` it drops the
      * request and returns ERR_BUSY. continues may be NULL. */
     int (*link_run)(struct mount_link *link, int rc, bool (*continues)(void *argument),

@@ -36,16 +36,16 @@ struct connection {
     uint64_t cluster;                /* in its last request */
 };
 
-struct remote_link {
+struct client_http {
     struct link_options options;
-    struct remote *remote;
+    struct client_pages *remote;
     _Atomic uint64_t *cluster; /* of link_cluster_find */
     uint32_t node;
     struct connection main, hold;
     struct buf held; /* the body of the open request on `hold`; empty: none */
     uint32_t hold_node;
     uint64_t hold_again_ns;    /* `hold` does not connect again for the same body before */
-    bool ahead;                /* remote_link_settle has a response to receive */
+    bool ahead;                /* client_http_settle has a response to receive */
     uint64_t sent_ns, used_ns; /* when the last attempt began, and when it ended */
     uint64_t round_trip_ns;    /* a moving average */
     uint64_t patience_ns;      /* how long one node is given to grant the writer */
@@ -65,7 +65,7 @@ static uint64_t seed_draw(void)
         (void)!read(fd, &seed, sizeof(seed));
         (void)close(fd);
     }
-    return prng_mix(seed, prng_mix(remote_link_now_ns(), (uint64_t)getpid()));
+    return prng_mix(seed, prng_mix(client_http_now_ns(), (uint64_t)getpid()));
 }
 
 static void connection_close(struct connection *c)
@@ -77,20 +77,20 @@ static void connection_close(struct connection *c)
     c->parser = NULL;
 }
 
-static void disconnect(struct remote_link *l)
+static void disconnect(struct client_http *l)
 {
     connection_close(&l->main);
     l->ahead = false;
 }
 
-int remote_link_create(const struct remote_options *o, struct remote_link **out,
+int client_http_create(const struct client_http_options *o, struct client_http **out,
                        struct err_text *why)
 {
-    struct remote_link *l = mem_alloc(sizeof(*l));
+    struct client_http *l = mem_alloc(sizeof(*l));
 
     if (!l)
         return err_set(why, ERR_NOMEM, "out of memory");
-    memset(l, 0, offsetof(struct remote_link, input));
+    memset(l, 0, offsetof(struct client_http, input));
     l->main.socket.fd = l->hold.socket.fd = -1;
     buf_init(&l->held, JOINED_BYTES);
     buf_init(&l->head, 2 * JOINED_BYTES);
@@ -98,68 +98,68 @@ int remote_link_create(const struct remote_options *o, struct remote_link **out,
     if (rc == 0 && !(l->cluster = link_cluster_find(&l->options)))
         rc = err_set(why, ERR_INVALID, "a process can use at most %d different lists of nodes",
                      LINK_CLUSTERS_MAX);
-    if (rc == 0 && !(l->remote = remote_create(&l->options.config, seed_draw())))
+    if (rc == 0 && !(l->remote = client_pages_create(&l->options.config, seed_draw())))
         rc = err_set(why, ERR_NOMEM, "out of memory");
     if (rc)
-        remote_link_destroy(l);
+        client_http_destroy(l);
     *out = rc ? NULL : l;
     return rc;
 }
 
-void remote_link_destroy(struct remote_link *l)
+void client_http_destroy(struct client_http *l)
 {
     if (!l)
         return;
     disconnect(l);
     connection_close(&l->hold);
     buf_fini(&l->held);
-    remote_destroy(l->remote);
+    client_pages_destroy(l->remote);
     buf_wipe(&l->head);
     mem_wipe(l->options.authorization, sizeof(l->options.authorization));
     mem_free(l);
 }
 
-bool remote_link_equal(const struct remote_link *a, const struct remote_link *b)
+bool client_http_equal(const struct client_http *a, const struct client_http *b)
 {
     return memcmp((const uint8_t *)&a->options, (const uint8_t *)&b->options, sizeof(a->options)) ==
            0;
 }
 
-void remote_link_forked(struct remote_link *l)
+void client_http_forked(struct client_http *l)
 {
     disconnect(l);
     connection_close(&l->hold);
-    remote_forked(l->remote, seed_draw());
+    client_pages_forked(l->remote, seed_draw());
 }
 
-void remote_link_socket_close(struct remote_link *l)
+void client_http_socket_close(struct client_http *l)
 {
     link_socket_close(&l->main.socket);
     link_socket_close(&l->hold.socket);
 }
 
-struct remote *remote_link_remote(struct remote_link *l)
+struct client_pages *client_http_pages(struct client_http *l)
 {
     return l->remote;
 }
 
-uint32_t remote_link_node(const struct remote_link *l)
+uint32_t client_http_node(const struct client_http *l)
 {
     return l->node;
 }
 
-const char *remote_link_url(const struct remote_link *l)
+const char *client_http_url(const struct client_http *l)
 {
     return l->options.nodes[l->node].url;
 }
 
-uint64_t remote_link_cluster(const struct remote_link *l)
+uint64_t client_http_cluster(const struct client_http *l)
 {
     return *l->cluster;
 }
 
 /* The id also changes after a recovery with peers.json. Nodes that were left out are then refused. */
-bool remote_link_cluster_confirm(struct remote_link *l, uint64_t sent, struct slice value)
+bool client_http_cluster_confirm(struct client_http *l, uint64_t sent, struct slice value)
 {
     uint64_t answered;
 
@@ -170,12 +170,12 @@ bool remote_link_cluster_confirm(struct remote_link *l, uint64_t sent, struct sl
 
 /* ---- one request ----------------------------------------------------------------------------- */
 
-static bool is_canceled(const struct remote_link *l)
+static bool is_canceled(const struct client_http *l)
 {
     return l->main.socket.condition && l->main.socket.condition->ended;
 }
 
-static bool connect_now(struct remote_link *l, struct connection *c)
+static bool connect_now(struct client_http *l, struct connection *c)
 {
     const struct link_node *node = &l->options.nodes[l->node];
     const struct http_parser_limits limits = {.header_bytes_max = 64 * 1024,
@@ -194,16 +194,16 @@ static bool bytes_send(struct connection *c, struct slice bytes)
     return c->socket.tls ? link_tls_send(&c->socket, bytes) : link_socket_send(&c->socket, bytes);
 }
 
-static bool request_send(struct remote_link *l, struct connection *c,
-                         const struct remote_request *q)
+static bool request_send(struct client_http *l, struct connection *c,
+                         const struct client_pages_request *q)
 {
     const struct link_node *node = &l->options.nodes[l->node];
     const bool joined = q->body.len <= JOINED_BYTES;
 
-    c->cluster = remote_link_cluster(l);
+    c->cluster = client_http_cluster(l);
     buf_reset(&l->head, 2 * JOINED_BYTES);
     (void)buf_printf(&l->head,
-                     "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s" REMOTE_CLUSTER_HEADER ": %llx\r\n"
+                     "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s" CLIENT_HTTP_CLUSTER_HEADER ": %llx\r\n"
                      "Content-Type: application/%s\r\nContent-Length: %zu\r\n\r\n",
                      q->method ? q->method : "POST", node->prefix, q->path, node->authority,
                      l->options.authorization, (unsigned long long)c->cluster,
@@ -214,7 +214,7 @@ static bool request_send(struct remote_link *l, struct connection *c,
 }
 
 /* Receives some input. Returns HTTP_NEED_MORE; HTTP_MESSAGE and *response; or HTTP_BAD. */
-static enum http_progress input_receive(struct remote_link *l, struct connection *c,
+static enum http_progress input_receive(struct client_http *l, struct connection *c,
                                         const struct http_message **response)
 {
     const long got = c->socket.tls ? link_tls_receive(&c->socket, l->input, INPUT_BYTES)
@@ -238,7 +238,7 @@ static enum http_progress input_receive(struct remote_link *l, struct connection
 /* ---- keeping the writer ---------------------------------------------------------------------- */
 
 /* Notices, without waiting, if the response or the connection has ended. */
-static void hold_poll(struct remote_link *l)
+static void hold_poll(struct client_http *l)
 {
     const struct http_message *response = NULL;
 
@@ -259,9 +259,9 @@ static void hold_poll(struct remote_link *l)
 
 /* Makes sure that a HOLD is open, if the transaction has the writer. The node has just responded. A
  * failure is ignored: at worst, the transaction loses the writer. */
-static void hold_renew(struct remote_link *l)
+static void hold_renew(struct client_http *l)
 {
-    const struct remote_request *q = remote_hold_request(l->remote);
+    const struct client_pages_request *q = client_pages_hold_request(l->remote);
 
     if (!q)
         return;
@@ -279,12 +279,12 @@ static void hold_renew(struct remote_link *l)
         link_socket_reset_on_close(&l->hold.socket);
     else
         connection_close(&l->hold);
-    l->hold_again_ns = remote_link_now_ns() + (uint64_t)HOLD_AGAIN_MS * MS_NS;
+    l->hold_again_ns = client_http_now_ns() + (uint64_t)HOLD_AGAIN_MS * MS_NS;
 }
 
 /* ---- attempts -------------------------------------------------------------------------------- */
 
-bool remote_link_sleep(int milliseconds)
+bool client_http_sleep(int milliseconds)
 {
     if (awaited)
         (void)link_socket_is_readable(awaited, milliseconds);
@@ -294,10 +294,10 @@ bool remote_link_sleep(int milliseconds)
 /* A node that has stopped looks like a busy writer, so the request goes to the next node after some
  * time. That time doubles, because the request loses its place in the queue. Returns ATTEMPT_SENT if
  * input has arrived, ATTEMPT_WAITED_LONG or ATTEMPT_GIVEN_UP. */
-static enum attempt writer_await(struct remote_link *l, const struct remote_busy_handler *busy)
+static enum attempt writer_await(struct client_http *l, const struct client_http_busy_handler *busy)
 {
     struct link_socket *socket = &l->main.socket;
-    const uint64_t end_ns = remote_link_now_ns() + l->patience_ns;
+    const uint64_t end_ns = client_http_now_ns() + l->patience_ns;
     const int grace_ms = GRACE_MS + (int)(4 * l->round_trip_ns / MS_NS);
 
     if (link_socket_is_readable(socket, grace_ms))
@@ -310,15 +310,15 @@ static enum attempt writer_await(struct remote_link *l, const struct remote_busy
             return ATTEMPT_GIVEN_UP;
         if (link_socket_is_readable(socket, 0))
             return ATTEMPT_SENT;
-    } while (remote_link_now_ns() < end_ns);
+    } while (client_http_now_ns() < end_ns);
     l->patience_ns *= 2;
     (void)err_set(&socket->why, 0, "no response");
     return ATTEMPT_WAITED_LONG;
 }
 
 /* Waits for the response to a request that was sent. Sets *response for ATTEMPT_ANSWERED. */
-static enum attempt response_receive(struct remote_link *l, bool waits_for_writer,
-                                     const struct remote_busy_handler *busy,
+static enum attempt response_receive(struct client_http *l, bool waits_for_writer,
+                                     const struct client_http_busy_handler *busy,
                                      const struct http_message **response)
 {
     enum http_progress progress = HTTP_NEED_MORE;
@@ -333,23 +333,23 @@ static enum attempt response_receive(struct remote_link *l, bool waits_for_write
     }
     if (progress != HTTP_MESSAGE)
         return ATTEMPT_NO_RESPONSE;
-    const struct slice cluster = http_header_value(*response, REMOTE_CLUSTER_HEADER);
+    const struct slice cluster = http_header_value(*response, CLIENT_HTTP_CLUSTER_HEADER);
     if ((*response)->status / 100 == 2 &&
-        !remote_link_cluster_confirm(l, l->main.cluster, cluster)) {
+        !client_http_cluster_confirm(l, l->main.cluster, cluster)) {
         (void)err_set(&l->main.socket.why, 0, "the node is of another cluster");
         return ATTEMPT_NO_RESPONSE;
     }
     return ATTEMPT_ANSWERED;
 }
 
-static void node_leave(struct remote_link *l)
+static void node_leave(struct client_http *l)
 {
     disconnect(l);
     l->node = (l->node + 1) % l->options.config.node_count;
 }
 
-/* Sleeps, unless the condition of remote_link_run_while ends the wait earlier. */
-static void delay_await(const struct remote_link *l, uint64_t ns)
+/* Sleeps, unless the condition of client_http_run_while ends the wait earlier. */
+static void delay_await(const struct client_http *l, uint64_t ns)
 {
     const struct link_socket never_readable = {.fd = -1, .condition = l->main.socket.condition};
 
@@ -357,9 +357,9 @@ static void delay_await(const struct remote_link *l, uint64_t ns)
 }
 
 /* Sends the pending request. Returns ATTEMPT_SENT, ATTEMPT_NOT_SENT or ATTEMPT_NO_RESPONSE. */
-static enum attempt attempt_begin(struct remote_link *l)
+static enum attempt attempt_begin(struct client_http *l)
 {
-    const struct remote_request *q = remote_request(l->remote);
+    const struct client_pages_request *q = client_pages_request(l->remote);
 
     if (q->other_node)
         node_leave(l);
@@ -367,7 +367,7 @@ static enum attempt attempt_begin(struct remote_link *l)
         delay_await(l, q->delay_ns);
     if (is_canceled(l))
         return ATTEMPT_NOT_SENT;
-    l->sent_ns = remote_link_now_ns();
+    l->sent_ns = client_http_now_ns();
     const bool was_idle = l->sent_ns - l->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS;
     if (l->main.parser && was_idle && link_socket_is_readable(&l->main.socket, 0))
         disconnect(l); /* the server has closed the connection */
@@ -377,7 +377,7 @@ static enum attempt attempt_begin(struct remote_link *l)
 }
 
 /* Updates the average after a successful request, unless more than the network has delayed it. */
-static void round_trip_note(struct remote_link *l, const struct remote_request *q)
+static void round_trip_note(struct client_http *l, const struct client_pages_request *q)
 {
     const bool is_small = q->body.len < JOINED_BYTES && q->work_ns < (uint64_t)GRACE_MS * MS_NS;
 
@@ -385,27 +385,28 @@ static void round_trip_note(struct remote_link *l, const struct remote_request *
         l->round_trip_ns = (3 * l->round_trip_ns + l->used_ns - l->sent_ns) / 4;
 }
 
-/* Passes an attempt without a response to the struct remote. Returns as attempt_end. */
-static int attempt_unanswered(struct remote_link *l, enum attempt attempt)
+/* Passes an attempt without a response to the struct client_pages. Returns as attempt_end. */
+static int attempt_unanswered(struct client_http *l, enum attempt attempt)
 {
     const char *why = l->main.socket.why.text;
 
     if (attempt == ATTEMPT_GIVEN_UP || is_canceled(l))
         return ERR_BUSY;
     if (attempt == ATTEMPT_WAITED_LONG)
-        return remote_attempt_failed(l->remote, l->used_ns, WIRE_PAGES_WRITER_BUSY, why);
+        return client_pages_attempt_failed(l->remote, l->used_ns, WIRE_PAGES_WRITER_BUSY, why);
     if (!l->ahead && l->used_ns - l->sent_ns >= (uint64_t)SILENT_MS * MS_NS)
         link_silent_note(&l->options.nodes[l->node], true);
-    const int status = attempt == ATTEMPT_NOT_SENT ? REMOTE_NOT_SENT : REMOTE_NO_RESPONSE;
-    return remote_replied(l->remote, l->used_ns, status, slice_str(why));
+    const int status =
+        attempt == ATTEMPT_NOT_SENT ? CLIENT_PAGES_NOT_SENT : CLIENT_PAGES_NO_RESPONSE;
+    return client_pages_replied(l->remote, l->used_ns, status, slice_str(why));
 }
 
-/* Receives the response, and passes it to the struct remote. attempt: the result of attempt_begin.
- * Returns as remote_link_run, or REMOTE_PENDING. */
-static int attempt_end(struct remote_link *l, enum attempt attempt,
-                       const struct remote_busy_handler *busy)
+/* Receives the response, and passes it to the struct client_pages. attempt: the result of attempt_begin.
+ * Returns as client_http_run, or CLIENT_PAGES_PENDING. */
+static int attempt_end(struct client_http *l, enum attempt attempt,
+                       const struct client_http_busy_handler *busy)
 {
-    const struct remote_request *q = remote_request(l->remote);
+    const struct client_pages_request *q = client_pages_request(l->remote);
     const struct http_message *response = NULL;
     int rc;
 
@@ -414,14 +415,14 @@ static int attempt_end(struct remote_link *l, enum attempt attempt,
         attempt = response_receive(l, q->waits, busy, &response);
         l->main.socket.extra_ms = 0;
     }
-    l->used_ns = remote_link_now_ns();
+    l->used_ns = client_http_now_ns();
     const bool answered = attempt == ATTEMPT_ANSWERED;
     const bool succeeded = answered && response->status == 200;
     if (succeeded)
         round_trip_note(l, q);
     if (answered) {
         link_silent_note(&l->options.nodes[l->node], false);
-        rc = remote_replied(l->remote, l->used_ns, response->status, response->body);
+        rc = client_pages_replied(l->remote, l->used_ns, response->status, response->body);
     } else {
         rc = attempt_unanswered(l, attempt);
     }
@@ -433,14 +434,15 @@ static int attempt_end(struct remote_link *l, enum attempt attempt,
     l->ahead = false;
     if (succeeded)
         hold_renew(l);
-    else if (!remote_hold_request(l->remote)) /* this frees the writer if an UNLOCK was lost */
+    else if (!client_pages_hold_request(
+                 l->remote)) /* this frees the writer if an UNLOCK was lost */
         connection_close(&l->hold);
     return rc;
 }
 
-void remote_link_send_ahead(struct remote_link *l, int rc)
+void client_http_send_ahead(struct client_http *l, int rc)
 {
-    if (rc != REMOTE_PENDING)
+    if (rc != CLIENT_PAGES_PENDING)
         return;
     const enum attempt attempt = attempt_begin(l);
     l->ahead = true;
@@ -448,28 +450,28 @@ void remote_link_send_ahead(struct remote_link *l, int rc)
         (void)attempt_end(l, attempt, NULL);
 }
 
-void remote_link_settle(struct remote_link *l)
+void client_http_settle(struct client_http *l)
 {
     if (l->ahead)
         (void)attempt_end(l, ATTEMPT_SENT, NULL);
 }
 
-bool remote_link_is_ahead(const struct remote_link *l)
+bool client_http_is_ahead(const struct client_http *l)
 {
     return l->ahead;
 }
 
-int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_handler *busy)
+int client_http_run(struct client_http *l, int rc, const struct client_http_busy_handler *busy)
 {
     l->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
-    if (rc == REMOTE_PENDING && remote_request(l->remote)->any_node) {
+    if (rc == CLIENT_PAGES_PENDING && client_pages_request(l->remote)->any_node) {
         const uint32_t responsive = link_silent_skip(&l->options, l->node);
         while (l->node != responsive)
             node_leave(l);
     }
-    while (rc == REMOTE_PENDING) {
+    while (rc == CLIENT_PAGES_PENDING) {
         rc = attempt_end(l, attempt_begin(l), busy);
-        if (rc == REMOTE_PENDING && !link_condition_holds(l->main.socket.condition))
+        if (rc == CLIENT_PAGES_PENDING && !link_condition_holds(l->main.socket.condition))
             rc = ERR_BUSY;
     }
     if (rc == ERR_BUSY) /* the node may have stopped */
@@ -479,17 +481,17 @@ int remote_link_run(struct remote_link *l, int rc, const struct remote_busy_hand
 
 static int wait_unless_canceled(void *ctx)
 {
-    (void)remote_link_sleep(GRACE_MS);
+    (void)client_http_sleep(GRACE_MS);
     return !is_canceled(ctx);
 }
 
-int remote_link_run_while(struct remote_link *l, int rc, bool (*continues)(void *argument),
+int client_http_run_while(struct client_http *l, int rc, bool (*continues)(void *argument),
                           void *argument)
 {
     struct link_condition condition = {.continues = continues, .argument = argument};
 
     l->main.socket.condition = continues ? &condition : NULL;
-    rc = remote_link_run(l, rc, &(struct remote_busy_handler){wait_unless_canceled, l});
+    rc = client_http_run(l, rc, &(struct client_http_busy_handler){wait_unless_canceled, l});
     l->main.socket.condition = NULL;
     return rc;
 }

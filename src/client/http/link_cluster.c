@@ -32,7 +32,7 @@ static uint64_t key_of(const struct link_options *o)
 /* Returns the cluster that a parent process has exported for this key, or else `otherwise`. */
 static uint64_t inherited_or(uint64_t key, uint64_t otherwise)
 {
-    for (struct slice rest = slice_str(text_or(remote_link_variable(variable), ""));
+    for (struct slice rest = slice_str(text_or(client_http_variable(variable), ""));
          rest.len > 0;) {
         struct slice pair = text_cut(&rest, ',');
         uint64_t listed, cluster;
@@ -56,7 +56,7 @@ _Atomic uint64_t *link_cluster_find(const struct link_options *o)
     return NULL;
 }
 
-int remote_link_clusters_export(void)
+int client_http_clusters_export(void)
 {
     struct buf text;
 

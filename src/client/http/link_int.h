@@ -15,13 +15,13 @@ struct link_node {
     char authority[LINK_TEXT_MAX], host[LINK_TEXT_MAX], port[8], prefix[LINK_TEXT_MAX];
 };
 struct link_options { /* unused bytes are zero */
-    struct remote_config config;
+    struct client_pages_config config;
     struct link_node nodes[LINK_NODES_MAX];
     char authorization[LINK_PATH_MAX + 128]; /* the header with its line end; "": none */
     char ca_cert[LINK_PATH_MAX];
     uint64_t cluster; /* 0: the one that answers first */
 };
-int link_options_parse(const struct remote_options *o, struct link_options *out,
+int link_options_parse(const struct client_http_options *o, struct link_options *out,
                        struct err_text *why) MUST_USE;
 
 /* ---- link_cluster.c; any thread -------------------------------------------------------------- */
@@ -38,7 +38,7 @@ uint32_t link_silent_skip(const struct link_options *o, uint32_t first);
 
 /* ---- link_socket.c, link_tls.c --------------------------------------------------------------- */
 
-struct link_condition { /* of remote_link_run_while */
+struct link_condition { /* of client_http_run_while */
     bool (*continues)(void *argument);
     void *argument;
     uint64_t due_ns; /* of the next call during a wait */

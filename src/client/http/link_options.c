@@ -17,7 +17,7 @@ static struct {
                  {.name = "RQLITE_KNOWN_CLUSTERS"}};
 
 /* Servers also overwrite the original strings, to change the title of their process. */
-void remote_link_variables_save(void)
+void client_http_variables_save(void)
 {
     for (size_t i = 0; i < sizeof(variables) / sizeof(variables[0]); i++) {
         const char *value = getenv(variables[i].name);
@@ -25,7 +25,7 @@ void remote_link_variables_save(void)
     }
 }
 
-const char *remote_link_variable(const char *name)
+const char *client_http_variable(const char *name)
 {
     const char *value = getenv(name);
 
@@ -37,7 +37,7 @@ const char *remote_link_variable(const char *name)
 
 static const char *option(const char *given, const char *variable, const char *otherwise)
 {
-    const char *value = given ? given : remote_link_variable(variable);
+    const char *value = given ? given : client_http_variable(variable);
 
     return value && value[0] ? value : otherwise;
 }
@@ -159,7 +159,7 @@ static int duration_parse(const char *name, const char *text, uint64_t *out, str
     return 0;
 }
 
-int link_options_parse(const struct remote_options *o, struct link_options *out,
+int link_options_parse(const struct client_http_options *o, struct link_options *out,
                        struct err_text *why)
 {
     const char *user = option(o->user, "RQLITE_USER", NULL);

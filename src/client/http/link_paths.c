@@ -11,11 +11,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static const char placeholder[] = REMOTE_PLACEHOLDER
+static const char placeholder[] = CLIENT_PATH_PLACEHOLDER
     "Start the program with `rqlite run`. If it has its own copy of SQLite, it must load the\n"
     "extension librqlite and open file:NAME?vfs=rqlite&url=... instead.\n";
 
-bool remote_path_has_data(const char *path)
+bool client_path_has_data(const char *path)
 {
     char start[24];
     const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
@@ -26,7 +26,7 @@ bool remote_path_has_data(const char *path)
     return got > 0 && memcmp(start, placeholder, (size_t)got) != 0;
 }
 
-void remote_path_reserve(const char *path)
+void client_path_reserve(const char *path)
 {
     struct stat s;
 
@@ -40,24 +40,24 @@ void remote_path_reserve(const char *path)
 }
 
 /* Appends /databases/NAME to each URL of `nodes`. Returns false if the result is empty or too long. */
-static bool urls_format(struct slice nodes, struct slice name, char urls[REMOTE_URLS_BYTES])
+static bool urls_format(struct slice nodes, struct slice name, char urls[CLIENT_PATH_URLS_BYTES])
 {
     size_t len = 0;
 
-    while (nodes.len > 0 && len < REMOTE_URLS_BYTES) {
+    while (nodes.len > 0 && len < CLIENT_PATH_URLS_BYTES) {
         struct slice url = text_cut(&nodes, ',');
         if (url.len > 0 && url.data[url.len - 1] == '/')
             url.len--;
-        len += (size_t)snprintf(urls + len, REMOTE_URLS_BYTES - len, "%s%.*s/databases/%.*s",
+        len += (size_t)snprintf(urls + len, CLIENT_PATH_URLS_BYTES - len, "%s%.*s/databases/%.*s",
                                 len ? "," : "", (int)url.len, (const char *)url.data, (int)name.len,
                                 (const char *)name.data);
     }
-    return len > 0 && len < REMOTE_URLS_BYTES;
+    return len > 0 && len < CLIENT_PATH_URLS_BYTES;
 }
 
 /* rule: the line of the directory, from its suffix on. below: the rest of the path after it. */
-static enum remote_path rule_apply(struct slice rule, const char *path, const char *below,
-                                   char urls[REMOTE_URLS_BYTES])
+static enum client_path rule_apply(struct slice rule, const char *path, const char *below,
+                                   char urls[CLIENT_PATH_URLS_BYTES])
 {
     const struct slice suffix = text_cut(&rule, '\t');
     const struct slice nodes = text_cut(&rule, '\t');
@@ -68,15 +68,15 @@ static enum remote_path rule_apply(struct slice rule, const char *path, const ch
         const struct slice text = text_cut(&rule, '\t');
         (void)snprintf(glob, sizeof(glob), "%.*s", (int)text.len, (const char *)text.data);
         if (fnmatch(glob, glob[0] == '/' ? path : below, 0) == 0)
-            return REMOTE_PATH_LOCAL;
+            return CLIENT_PATH_LOCAL;
     }
     if (!wire_database_name_is_valid(name) || !slice_equal_str(suffix, below + name.len))
-        return REMOTE_PATH_REFUSED;
-    return urls_format(nodes, name, urls) ? REMOTE_PATH_IN_DIRECTORY : REMOTE_PATH_REFUSED;
+        return CLIENT_PATH_REFUSED;
+    return urls_format(nodes, name, urls) ? CLIENT_PATH_IN_DIRECTORY : CLIENT_PATH_REFUSED;
 }
 
-enum remote_path remote_path_find(const char *files, const char *directories, const char *path,
-                                  char urls[REMOTE_URLS_BYTES])
+enum client_path client_path_find(const char *files, const char *directories, const char *path,
+                                  char urls[CLIENT_PATH_URLS_BYTES])
 {
     struct slice rule = {0};
     size_t longest = 0;
@@ -84,8 +84,9 @@ enum remote_path remote_path_find(const char *files, const char *directories, co
     for (struct slice rest = slice_str(files ? files : ""); rest.len > 0;) {
         struct slice line = text_cut(&rest, '\n');
         if (text_take(&line, path) && text_take(&line, "=") && slice_begins_with(line, "http")) {
-            (void)snprintf(urls, REMOTE_URLS_BYTES, "%.*s", (int)line.len, (const char *)line.data);
-            return REMOTE_PATH_FILE;
+            (void)snprintf(urls, CLIENT_PATH_URLS_BYTES, "%.*s", (int)line.len,
+                           (const char *)line.data);
+            return CLIENT_PATH_FILE;
         }
     }
     for (struct slice rest = slice_str(directories ? directories : ""); rest.len > 0;) {
@@ -97,5 +98,5 @@ enum remote_path remote_path_find(const char *files, const char *directories, co
             rule = line;
         }
     }
-    return longest > 0 ? rule_apply(rule, path, path + longest, urls) : REMOTE_PATH_LOCAL;
+    return longest > 0 ? rule_apply(rule, path, path + longest, urls) : CLIENT_PATH_LOCAL;
 }

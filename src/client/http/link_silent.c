@@ -22,7 +22,7 @@ void link_silent_note(const struct link_node *node, bool silent)
     const uint32_t key = key_of(node);
 
     if (silent)
-        records[key % SLOTS] = (uint64_t)key << 32 | (remote_link_now_ns() / S_NS + AVOID_S);
+        records[key % SLOTS] = (uint64_t)key << 32 | (client_http_now_ns() / S_NS + AVOID_S);
     else if (records[key % SLOTS] >> 32 == key)
         records[key % SLOTS] = 0;
 }
@@ -34,7 +34,7 @@ uint32_t link_silent_skip(const struct link_options *o, uint32_t first)
         const uint32_t key = key_of(&o->nodes[node]);
         const uint64_t record = records[key % SLOTS];
         const uint32_t until_s = (uint32_t)record;
-        const bool is_silent = record >> 32 == key && remote_link_now_ns() / S_NS < until_s;
+        const bool is_silent = record >> 32 == key && client_http_now_ns() / S_NS < until_s;
         if (!is_silent)
             return node;
     }

@@ -15,7 +15,7 @@
 enum { CONNECT_MS = 2000, SILENCE_MS = 5000, MS_NS = 1000 * 1000 };
 enum { CONDITION_MS = 250 }; /* a mount wakes up this often for each open database */
 
-uint64_t remote_link_now_ns(void)
+uint64_t client_http_now_ns(void)
 {
     struct timespec t;
 
@@ -28,7 +28,7 @@ bool link_condition_holds(struct link_condition *c)
     if (!c)
         return true;
     c->ended = c->ended || !c->continues(c->argument);
-    c->due_ns = remote_link_now_ns() + (uint64_t)CONDITION_MS * MS_NS;
+    c->due_ns = client_http_now_ns() + (uint64_t)CONDITION_MS * MS_NS;
     return !c->ended;
 }
 
@@ -45,7 +45,7 @@ static bool wait_for(const struct link_socket *s, short events, int milliseconds
 {
     struct link_condition *c = s->condition;
     struct pollfd p = {.fd = s->fd, .events = events};
-    uint64_t now_ns = remote_link_now_ns();
+    uint64_t now_ns = client_http_now_ns();
     const uint64_t end_ns = now_ns + (uint64_t)milliseconds * MS_NS;
 
     if (c && c->due_ns == 0)
@@ -58,7 +58,7 @@ static bool wait_for(const struct link_socket *s, short events, int milliseconds
             return rc > 0;
         if (rc == 0 && until_ns == end_ns)
             break;
-        now_ns = remote_link_now_ns();
+        now_ns = client_http_now_ns();
     }
     errno = c && c->ended ? ECANCELED : ETIMEDOUT;
     return false;

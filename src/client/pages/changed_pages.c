@@ -5,42 +5,42 @@
 #include <rq/util/mem.h>
 #include <stdlib.h>
 
-bool remote_changed_init(struct remote_changed *c)
+bool changed_pages_init(struct changed_pages *c)
 {
     memset(c, 0, sizeof(*c));
     buf_init(&c->spilled, UINT32_MAX / 8 + 1);
-    return remote_pages_init(&c->memory, WIRE_PAGES_COMMIT_MAX);
+    return page_map_init(&c->memory, WIRE_PAGES_COMMIT_MAX);
 }
 
-void remote_changed_reset(struct remote_changed *c)
+void changed_pages_reset(struct changed_pages *c)
 {
-    remote_pages_truncate(&c->memory, 0);
+    page_map_truncate(&c->memory, 0);
     buf_reset(&c->spilled, 0);
     mem_free(c->numbers);
     c->numbers = NULL;
     c->spilled_count = c->count = 0;
 }
 
-void remote_changed_fini(struct remote_changed *c)
+void changed_pages_fini(struct changed_pages *c)
 {
-    remote_pages_fini(&c->memory);
+    page_map_fini(&c->memory);
     buf_fini(&c->spilled);
     mem_free(c->numbers);
 }
 
-static bool is_spilled(const struct remote_changed *c, size_t number)
+static bool is_spilled(const struct changed_pages *c, size_t number)
 {
     return number / 8 < buf_len(&c->spilled) && (c->spilled.data[number / 8] >> number % 8 & 1);
 }
 
 /* Moves the least recently used page, other than page 1, from memory to the file. */
-static int oldest_spill(struct remote_changed *c)
+static int oldest_spill(struct changed_pages *c)
 {
     ASSERT(c->memory.count >= 2);
-    const struct remote_page *p = LIST_ENTRY(c->memory.by_use.next, struct remote_page, link);
+    const struct page_map_entry *p = LIST_ENTRY(c->memory.by_use.next, struct page_map_entry, link);
 
     if (p->number == 1)
-        p = LIST_ENTRY(p->link.next, struct remote_page, link);
+        p = LIST_ENTRY(p->link.next, struct page_map_entry, link);
     ASSERT(!is_spilled(c, p->number));
     while (buf_len(&c->spilled) <= p->number / 8)
         if (buf_append_byte(&c->spilled, 0))
@@ -50,26 +50,26 @@ static int oldest_spill(struct remote_changed *c)
         return rc;
     c->spilled.data[p->number / 8] |= (uint8_t)(1U << p->number % 8);
     c->spilled_count++;
-    (void)remote_pages_remove(&c->memory, p->number);
+    (void)page_map_remove(&c->memory, p->number);
     return 0;
 }
 
-static int put(struct remote_changed *c, uint32_t number, const uint8_t *bytes)
+static int put(struct changed_pages *c, uint32_t number, const uint8_t *bytes)
 {
     const uint32_t max = c->spill.write ? c->spill.memory_pages : c->memory.max;
     int rc = 0;
 
     if (is_spilled(c, number))
         return c->spill.write(c->spill.ctx, number, bytes);
-    if (c->memory.count == max && !remote_pages_find(&c->memory, number))
+    if (c->memory.count == max && !page_map_find(&c->memory, number))
         rc = c->spill.write ? oldest_spill(c) : ERR_TOO_BIG;
     if (rc)
         return rc;
-    return remote_pages_put(&c->memory, number, bytes) ? 0 : ERR_NOMEM;
+    return page_map_put(&c->memory, number, bytes) ? 0 : ERR_NOMEM;
 }
 
-int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t *bytes,
-                       struct err_text *why)
+int changed_pages_put(struct changed_pages *c, uint32_t number, const uint8_t *bytes,
+                      struct err_text *why)
 {
     int rc = put(c, number, bytes);
 
@@ -81,16 +81,16 @@ int remote_changed_put(struct remote_changed *c, uint32_t number, const uint8_t 
                    err_text_of(rc));
 }
 
-bool remote_changed_has(const struct remote_changed *c, uint32_t number)
+bool changed_pages_has(const struct changed_pages *c, uint32_t number)
 {
-    return remote_pages_find(&c->memory, number) || is_spilled(c, number);
+    return page_map_find(&c->memory, number) || is_spilled(c, number);
 }
 
-const uint8_t *remote_changed_get(struct remote_changed *c, uint32_t number)
+const uint8_t *changed_pages_get(struct changed_pages *c, uint32_t number)
 {
     if (is_spilled(c, number))
         return c->spill.read(c->spill.ctx, number, c->page) ? NULL : c->page;
-    const struct remote_page *p = remote_pages_find(&c->memory, number);
+    const struct page_map_entry *p = page_map_find(&c->memory, number);
     ASSERT(p);
     return p->bytes;
 }
@@ -102,9 +102,9 @@ static int compare(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-bool remote_changed_list(struct remote_changed *c, uint32_t page_count)
+bool changed_pages_list(struct changed_pages *c, uint32_t page_count)
 {
-    remote_pages_truncate(&c->memory, page_count);
+    page_map_truncate(&c->memory, page_count);
     mem_free(c->numbers);
     c->count = 0;
     c->numbers = mem_alloc(((size_t)c->memory.count + c->spilled_count) * sizeof(*c->numbers));
@@ -114,7 +114,7 @@ bool remote_changed_list(struct remote_changed *c, uint32_t page_count)
         if (is_spilled(c, number))
             c->numbers[c->count++] = (uint32_t)number;
     for (struct list *l = c->memory.by_use.next; l != &c->memory.by_use; l = l->next)
-        c->numbers[c->count++] = LIST_ENTRY(l, struct remote_page, link)->number;
+        c->numbers[c->count++] = LIST_ENTRY(l, struct page_map_entry, link)->number;
     qsort(c->numbers, c->count, sizeof(*c->numbers), compare);
     return true;
 }

@@ -34,16 +34,16 @@ enum {
     HOLD_ID_MS = 10 * 1000, /* limits the use of a HOLD whose node has stopped unnoticed */
 };
 
-struct remote {
-    struct remote_config config;
+struct client_pages {
+    struct client_pages_config config;
     struct prng random;
     struct wire_version version;
     uint32_t lease_id; /* a node keeps the last snapshot for this number */
     uint32_t generation, replacements;
     bool short_digits;
     uint64_t fresh_until_ns;
-    struct remote_pages cache;
-    struct remote_changed changed;
+    struct page_map cache;
+    struct changed_pages changed;
     uint64_t transaction; /* not 0: it has the writer, or may get it */
     bool locked;          /* … it has got it, with this version */
 
@@ -51,11 +51,11 @@ struct remote {
         uint64_t last;     /* the last number of a transaction */
         uint64_t until_ns; /* from then on, a transaction gets a new hold id */
         struct buf body;
-        struct remote_request request;
+        struct client_pages_request request;
     } hold;
 
-    struct remote_commit {
-        struct remote_changes changes; /* zeros: no commit is pending */
+    struct client_pages_commit {
+        struct client_pages_changes changes; /* zeros: no commit is pending */
         uint32_t page_count;
         uint32_t part;  /* how many parts the leader has accepted */
         uint32_t next;  /* the position in `changes` at which the next part begins */
@@ -70,7 +70,7 @@ struct remote {
 
     /* The pending operation. */
     enum wire_pages_operation operation;
-    struct remote_request request;
+    struct client_pages_request request;
     struct buf body;
     uint64_t began_ns;
     uint32_t failures;            /* attempts that have failed */
@@ -83,19 +83,19 @@ struct remote {
     int unlock_result;            /* UNLOCK: the result of the operation that it ends */
     struct err_text error;
 
-    bool is_call;         /* the operation is that of remote_call */
+    bool is_call;         /* the operation is that of client_pages_call */
     bool has_replied;     /* any node, to any request */
     bool node_has_failed; /* in the last attempt, which may have been that of another operation */
     struct wire_pages_reply reply;
     struct buf reply_list;
 };
 
-struct remote *remote_create(const struct remote_config *config, uint64_t seed)
+struct client_pages *client_pages_create(const struct client_pages_config *config, uint64_t seed)
 {
-    struct remote *r = mem_zalloc(sizeof(*r));
+    struct client_pages *r = mem_zalloc(sizeof(*r));
 
     ASSERT(config->node_count > 0);
-    ASSERT(config->cache_pages >= REMOTE_CACHE_PAGES_MIN);
+    ASSERT(config->cache_pages >= CLIENT_PAGES_CACHE_PAGES_MIN);
     if (!r)
         return NULL;
     r->config = *config;
@@ -105,26 +105,26 @@ struct remote *remote_create(const struct remote_config *config, uint64_t seed)
     buf_init(&r->hold.body, BODY_KEEP_BYTES);
     buf_init(&r->body, LIMIT_ENTRY_BYTES);
     buf_init(&r->reply_list, LIMIT_ENTRY_BYTES);
-    const bool has_cache = remote_pages_init(&r->cache, config->cache_pages);
-    if (remote_changed_init(&r->changed) && has_cache)
+    const bool has_cache = page_map_init(&r->cache, config->cache_pages);
+    if (changed_pages_init(&r->changed) && has_cache)
         return r;
-    remote_destroy(r);
+    client_pages_destroy(r);
     return NULL;
 }
 
-void remote_destroy(struct remote *r)
+void client_pages_destroy(struct client_pages *r)
 {
     if (!r)
         return;
-    remote_pages_fini(&r->cache);
-    remote_changed_fini(&r->changed);
+    page_map_fini(&r->cache);
+    changed_pages_fini(&r->changed);
     buf_fini(&r->hold.body);
     buf_fini(&r->body);
     buf_fini(&r->reply_list);
     mem_free(r);
 }
 
-void remote_forked(struct remote *r, uint64_t seed)
+void client_pages_forked(struct client_pages *r, uint64_t seed)
 {
     prng_init(&r->random, seed);
     r->lease_id = (uint32_t)prng_mix(seed, 1) | 1;
@@ -132,50 +132,50 @@ void remote_forked(struct remote *r, uint64_t seed)
     r->locked = false;
 }
 
-void remote_timeout_set(struct remote *r, uint64_t timeout_ns)
+void client_pages_timeout_set(struct client_pages *r, uint64_t timeout_ns)
 {
     r->config.timeout_ns = timeout_ns;
 }
 
-const char *remote_error(const struct remote *r)
+const char *client_pages_error(const struct client_pages *r)
 {
     return r->error.text;
 }
 
-uint32_t remote_page_count(const struct remote *r)
+uint32_t client_pages_count(const struct client_pages *r)
 {
     return r->version.page_count;
 }
 
-uint32_t remote_generation(const struct remote *r)
+uint32_t client_pages_generation(const struct client_pages *r)
 {
     return r->generation;
 }
 
-uint32_t remote_replacements(const struct remote *r)
+uint32_t client_pages_replacements(const struct client_pages *r)
 {
     return r->replacements;
 }
 
-bool remote_short_digits(const struct remote *r)
+bool client_pages_short_digits(const struct client_pages *r)
 {
     return r->short_digits;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-const struct remote_request *remote_request(const struct remote *r)
+const struct client_pages_request *client_pages_request(const struct client_pages *r)
 {
     return &r->request;
 }
 
-static bool is_committing(const struct remote *r)
+static bool is_committing(const struct client_pages *r)
 {
     return r->commit.changes.get != NULL;
 }
 
 /* Returns the lease that the pending request names; 0: none. */
-static uint32_t request_lease_id(const struct remote *r)
+static uint32_t request_lease_id(const struct client_pages *r)
 {
     if (r->locked) /* no other client can change the snapshot */
         return 0;
@@ -186,7 +186,7 @@ static uint32_t request_lease_id(const struct remote *r)
 }
 
 /* The caller appends the list. */
-static void body_begin(struct remote *r, enum wire_pages_operation operation)
+static void body_begin(struct client_pages *r, enum wire_pages_operation operation)
 {
     r->operation = operation;
     r->is_call = false;
@@ -202,7 +202,7 @@ static void body_begin(struct remote *r, enum wire_pages_operation operation)
 }
 
 /* Returns true if the pending request needs nothing that the last node keeps for this client. */
-static bool takes_new_snapshot(const struct remote *r)
+static bool takes_new_snapshot(const struct client_pages *r)
 {
     if (r->locked)
         return false;
@@ -211,10 +211,10 @@ static bool takes_new_snapshot(const struct remote *r)
     return r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT;
 }
 
-/* Makes r->body the request that the caller sends next. Returns REMOTE_PENDING or ERR_NOMEM. */
-static int attempt_prepare(struct remote *r)
+/* Makes r->body the request that the caller sends next. Returns CLIENT_PAGES_PENDING or ERR_NOMEM. */
+static int attempt_prepare(struct client_pages *r)
 {
-    r->request = (struct remote_request){
+    r->request = (struct client_pages_request){
         .path = wire_pages_writes(r->operation) ? "/db/pages/write" : "/db/pages/read",
         .body = buf_slice(&r->body),
         .other_node = r->node_has_failed,
@@ -223,10 +223,10 @@ static int attempt_prepare(struct remote *r)
     if (r->operation == WIRE_PAGES_COMMIT)
         r->request.work_ns = (uint64_t)r->commit.changes.count * PAGE_WORK_NS;
     r->node_has_failed = false;
-    return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : REMOTE_PENDING;
+    return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : CLIENT_PAGES_PENDING;
 }
 
-static int operation_begin(struct remote *r, uint64_t now_ns)
+static int operation_begin(struct client_pages *r, uint64_t now_ns)
 {
     r->began_ns = now_ns;
     r->failures = r->omissions = 0;
@@ -235,13 +235,13 @@ static int operation_begin(struct remote *r, uint64_t now_ns)
     return attempt_prepare(r);
 }
 
-const struct remote_request *remote_hold_request(const struct remote *r)
+const struct client_pages_request *client_pages_hold_request(const struct client_pages *r)
 {
     return r->locked && !r->hold.body.failed ? &r->hold.request : NULL;
 }
 
 /* The body is the same for all transactions with one hold id, so an open HOLD is not sent again. */
-static void hold_prepare(struct remote *r)
+static void hold_prepare(struct client_pages *r)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
                                          .version.cluster_id = r->version.cluster_id,
@@ -251,13 +251,13 @@ static void hold_prepare(struct remote *r)
     buf_reset(&r->hold.body, BODY_KEEP_BYTES);
     wire_pages_request_put(&r->hold.body, &q);
     r->hold.request =
-        (struct remote_request){.path = r->request.path, .body = buf_slice(&r->hold.body)};
+        (struct client_pages_request){.path = r->request.path, .body = buf_slice(&r->hold.body)};
 }
 
 /* Prepares a LOCK with a new, odd number of a transaction. A repeated LOCK also needs a new number,
  * and unlocks the earlier one: a proxy may keep a request whose client has disconnected, and that
  * request must not get the writer. */
-static void lock_body(struct remote *r, uint64_t now_ns, uint64_t earlier_transaction)
+static void lock_body(struct client_pages *r, uint64_t now_ns, uint64_t earlier_transaction)
 {
     if (now_ns >= r->hold.until_ns) {
         r->hold.last = prng_u64(&r->random) | 1;
@@ -270,7 +270,7 @@ static void lock_body(struct remote *r, uint64_t now_ns, uint64_t earlier_transa
 }
 
 /* Frees the writer, and then ends the operation with this result. */
-static int unlock(struct remote *r, uint64_t now_ns, int result)
+static int unlock(struct client_pages *r, uint64_t now_ns, int result)
 {
     if (r->transaction == 0)
         return result;
@@ -280,38 +280,38 @@ static int unlock(struct remote *r, uint64_t now_ns, int result)
     r->transaction = 0;
     r->locked = false;
     r->unlock_result = result;
-    return operation_begin(r, now_ns) == REMOTE_PENDING ? REMOTE_PENDING : result;
+    return operation_begin(r, now_ns) == CLIENT_PAGES_PENDING ? CLIENT_PAGES_PENDING : result;
 }
 
 /* ---- for a client that stores the pages itself ----------------------------------------------- */
 
-const struct wire_version *remote_version(const struct remote *r)
+const struct wire_version *client_pages_version(const struct client_pages *r)
 {
     return &r->version;
 }
 
-void remote_version_set(struct remote *r, const struct wire_version *v)
+void client_pages_version_set(struct client_pages *r, const struct wire_version *v)
 {
-    remote_pages_truncate(&r->cache, 0);
+    page_map_truncate(&r->cache, 0);
     r->version = *v;
     r->generation++;
     r->wanted_count = 0;
     r->fresh_until_ns = 0;
 }
 
-const struct wire_pages_reply *remote_reply(const struct remote *r)
+const struct wire_pages_reply *client_pages_reply(const struct client_pages *r)
 {
     return &r->reply;
 }
 
-static void reply_reset(struct remote *r)
+static void reply_reset(struct client_pages *r)
 {
     buf_reset(&r->reply_list, BODY_KEEP_BYTES);
     r->reply = (struct wire_pages_reply){.version = r->version};
 }
 
-/* remote_begin can need two requests, whose changes add up. */
-static int reply_add(struct remote *r, const struct wire_pages_reply *reply)
+/* client_pages_begin can need two requests, whose changes add up. */
+static int reply_add(struct client_pages *r, const struct wire_pages_reply *reply)
 {
     r->reply.flags |= reply->flags;
     r->reply.version = reply->version;
@@ -324,7 +324,7 @@ static int reply_add(struct remote *r, const struct wire_pages_reply *reply)
     return 0;
 }
 
-int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_request *q)
+int client_pages_call(struct client_pages *r, uint64_t now_ns, const struct wire_pages_request *q)
 {
     ASSERT(!wire_pages_writes(q->operation));
     r->operation = q->operation;
@@ -339,34 +339,36 @@ int remote_call(struct remote *r, uint64_t now_ns, const struct wire_pages_reque
 /* ---- databases ------------------------------------------------------------------------------- */
 
 /* Begins an HTTP request outside the page protocol. It is repeated by the rules for a SYNC. */
-static int plain_begin(struct remote *r, uint64_t now_ns, const char *method, const char *path)
+static int plain_begin(struct client_pages *r, uint64_t now_ns, const char *method,
+                       const char *path)
 {
-    int rc = remote_call(r, now_ns, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
+    int rc =
+        client_pages_call(r, now_ns, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
 
-    r->request = (struct remote_request){
+    r->request = (struct client_pages_request){
         .method = method, .path = path, .body = slice_str(""), .any_node = true};
     return rc;
 }
 
-int remote_database_create(struct remote *r, uint64_t now_ns)
+int client_pages_database_create(struct client_pages *r, uint64_t now_ns)
 {
     return plain_begin(r, now_ns, "PUT", "");
 }
 
-int remote_get(struct remote *r, uint64_t now_ns, const char *path)
+int client_pages_http_get(struct client_pages *r, uint64_t now_ns, const char *path)
 {
     return plain_begin(r, now_ns, "GET", path);
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
-int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
+int client_pages_begin(struct client_pages *r, uint64_t now_ns, bool for_writing)
 {
     ASSERT(r->changed.memory.count == 0);
     ASSERT(r->transaction == 0);
     r->keeps_snapshot = r->scans = false;
     reply_reset(r);
-    r->commit = (struct remote_commit){.part = 0};
+    r->commit = (struct client_pages_commit){.part = 0};
     if (for_writing)
         lock_body(r, now_ns, 0);
     else if (now_ns < r->fresh_until_ns)
@@ -376,7 +378,7 @@ int remote_begin(struct remote *r, uint64_t now_ns, bool for_writing)
     return operation_begin(r, now_ns);
 }
 
-int remote_lock(struct remote *r, uint64_t now_ns)
+int client_pages_lock(struct client_pages *r, uint64_t now_ns)
 {
     if (r->locked)
         return 0;
@@ -385,31 +387,32 @@ int remote_lock(struct remote *r, uint64_t now_ns)
     return operation_begin(r, now_ns);
 }
 
-int remote_lock_again(struct remote *r, uint64_t now_ns)
+int client_pages_lock_again(struct client_pages *r, uint64_t now_ns)
 {
     r->hold.until_ns = now_ns + 1; /* so lock_body keeps the hold id */
-    return remote_lock(r, now_ns);
+    return client_pages_lock(r, now_ns);
 }
 
 /* Removes the changed pages from the cache, and notes some of them for the next READ. */
-static void cache_update(struct remote *r, const struct wire_pages_reply *reply)
+static void cache_update(struct client_pages *r, const struct wire_pages_reply *reply)
 {
     r->generation++;
     r->replacements += (reply->flags & WIRE_PAGES_ALL_CHANGED) != 0;
     r->wanted_count = 0;
     if (reply->flags & WIRE_PAGES_ALL_CHANGED)
-        remote_pages_truncate(&r->cache, 0);
+        page_map_truncate(&r->cache, 0);
     else if (reply->version.page_count < r->version.page_count)
-        remote_pages_truncate(&r->cache, reply->version.page_count);
+        page_map_truncate(&r->cache, reply->version.page_count);
     for (size_t at = 0; at < reply->list.len; at += 4) {
         const uint32_t number = get_u32(reply->list.data + at);
-        if (remote_pages_remove(&r->cache, number) && r->wanted_count < WANTED_MAX)
+        if (page_map_remove(&r->cache, number) && r->wanted_count < WANTED_MAX)
             r->wanted[r->wanted_count++] = number;
     }
 }
 
 /* Handles the reply to a SYNC or LOCK: its version becomes the snapshot. */
-static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire_pages_reply *reply)
+static int snapshot_replied(struct client_pages *r, uint64_t now_ns,
+                            const struct wire_pages_reply *reply)
 {
     const bool unchanged = wire_pages_unchanged(&r->version, reply);
     /* The version of the reply replaces the base of a pending commit. */
@@ -446,31 +449,31 @@ static int snapshot_replied(struct remote *r, uint64_t now_ns, const struct wire
 
 /* ---- pages ----------------------------------------------------------------------------------- */
 
-const uint8_t *remote_page(struct remote *r, uint32_t number)
+const uint8_t *client_pages_read(struct client_pages *r, uint32_t number)
 {
     static const uint8_t zeros[WIRE_PAGE_BYTES];
 
-    if (remote_changed_has(&r->changed, number))
-        return remote_changed_get(&r->changed, number);
+    if (changed_pages_has(&r->changed, number))
+        return changed_pages_get(&r->changed, number);
     if (number > r->version.page_count || number == FILE_LOCK_PAGE)
         return zeros;
-    struct remote_page *p = remote_pages_find(&r->cache, number);
+    struct page_map_entry *p = page_map_find(&r->cache, number);
     if (p)
-        remote_pages_touch(&r->cache, p);
+        page_map_touch(&r->cache, p);
     return p ? p->bytes : NULL;
 }
 
 /* Adds a page to the list of a READ, unless the page is cached or beyond the snapshot. */
-static void read_list_add(struct remote *r, uint32_t number)
+static void read_list_add(struct client_pages *r, uint32_t number)
 {
     uint8_t bytes[4];
 
     put_u32(bytes, number);
-    if (number <= r->version.page_count && !remote_pages_find(&r->cache, number))
+    if (number <= r->version.page_count && !page_map_find(&r->cache, number))
         (void)buf_append(&r->body, bytes, sizeof(bytes));
 }
 
-static uint32_t range_max(const struct remote *r)
+static uint32_t range_max(const struct client_pages *r)
 {
     return r->cache.max / 4 < WIRE_PAGES_READ_MAX ? r->cache.max / 4 : WIRE_PAGES_READ_MAX;
 }
@@ -478,7 +481,7 @@ static uint32_t range_max(const struct remote *r)
 /* Returns the first page of the range to read; it ends before run_end. 0: there is no scan. The
  * range doubles while a scan continues after the last one. A single page elsewhere, such as an
  * inner page of the b-tree, does not end the scan. */
-static uint32_t range_next(struct remote *r, uint32_t number)
+static uint32_t range_next(struct client_pages *r, uint32_t number)
 {
     const bool continues = number >= r->run_end && number - r->run_end <= r->run_length / 2;
     const bool begins = number > r->last_fetched && number - r->last_fetched <= 2;
@@ -493,12 +496,12 @@ static uint32_t range_next(struct remote *r, uint32_t number)
     return first;
 }
 
-int remote_fetch(struct remote *r, uint64_t now_ns, uint32_t number)
+int client_pages_fetch(struct client_pages *r, uint64_t now_ns, uint32_t number)
 {
     const uint32_t first = range_next(r, number);
     uint32_t count = 1;
 
-    if (remote_changed_has(&r->changed, number))
+    if (changed_pages_has(&r->changed, number))
         return err_set(&r->error, ERR_IO, "cannot read the temporary file of the transaction");
     ASSERT(number >= 1);
     ASSERT(number <= r->version.page_count);
@@ -520,7 +523,7 @@ int remote_fetch(struct remote *r, uint64_t now_ns, uint32_t number)
     return operation_begin(r, now_ns);
 }
 
-int remote_fetch_ahead(struct remote *r, uint64_t now_ns, uint32_t number)
+int client_pages_fetch_ahead(struct client_pages *r, uint64_t now_ns, uint32_t number)
 {
     if (!r->scans || r->run_end > r->version.page_count || r->run_end - number > r->run_length)
         return 0;
@@ -528,24 +531,24 @@ int remote_fetch_ahead(struct remote *r, uint64_t now_ns, uint32_t number)
     body_begin(r, WIRE_PAGES_READ);
     for (uint32_t i = 0; i < r->run_length; i++)
         read_list_add(r, r->run_end++);
-    return operation_begin(r, now_ns) == REMOTE_PENDING ? REMOTE_PENDING : 0;
+    return operation_begin(r, now_ns) == CLIENT_PAGES_PENDING ? CLIENT_PAGES_PENDING : 0;
 }
 
 /* Caches the pages of a READ. If the needed page is missing, the next node is asked. */
-static int pages_replied(struct remote *r, const struct wire_pages_reply *reply)
+static int pages_replied(struct client_pages *r, const struct wire_pages_reply *reply)
 {
     for (size_t at = 0; at < reply->list.len; at += 4 + WIRE_PAGE_BYTES) {
         const uint32_t number = get_u32(reply->list.data + at);
         if (number <= r->version.page_count &&
-            !remote_pages_put(&r->cache, number, reply->list.data + at + 4))
+            !page_map_put(&r->cache, number, reply->list.data + at + 4))
             return err_set(&r->error, ERR_NOMEM, "out of memory");
     }
-    if (r->needed_page == 0 || remote_pages_find(&r->cache, r->needed_page))
+    if (r->needed_page == 0 || page_map_find(&r->cache, r->needed_page))
         return 0;
     if (++r->omissions < r->config.node_count || r->omissions < READ_ATTEMPTS_MIN) {
         r->request.other_node = true;
         r->request.delay_ns = 0;
-        return REMOTE_PENDING;
+        return CLIENT_PAGES_PENDING;
     }
     r->fresh_until_ns = 0;
     return err_set(&r->error, ERR_STALE,
@@ -555,20 +558,20 @@ static int pages_replied(struct remote *r, const struct wire_pages_reply *reply)
 
 /* ---- commits --------------------------------------------------------------------------------- */
 
-void remote_spill_set(struct remote *r, const struct remote_spill *spill)
+void client_pages_spill_set(struct client_pages *r, const struct client_pages_spill *spill)
 {
     ASSERT(r->changed.memory.count == 0);
     ASSERT(!spill || (spill->memory_pages >= 2 && spill->memory_pages <= WIRE_PAGES_COMMIT_MAX));
-    r->changed.spill = spill ? *spill : (struct remote_spill){0};
+    r->changed.spill = spill ? *spill : (struct client_pages_spill){0};
 }
 
-int remote_page_write(struct remote *r, uint32_t number, const uint8_t *bytes)
+int client_pages_write(struct client_pages *r, uint32_t number, const uint8_t *bytes)
 {
-    return remote_changed_put(&r->changed, number, bytes, &r->error);
+    return changed_pages_put(&r->changed, number, bytes, &r->error);
 }
 
 /* Asks for the writer, after which the commit starts with its first part. */
-static int commit_lock(struct remote *r, uint64_t now_ns)
+static int commit_lock(struct client_pages *r, uint64_t now_ns)
 {
     ASSERT(is_committing(r));
     if (++r->commit.locks > COMMIT_LOCKS_MAX)
@@ -581,13 +584,13 @@ static int commit_lock(struct remote *r, uint64_t now_ns)
 }
 
 /* Appends the next pages that differ, and counts them. */
-static int part_fill(struct remote *r, uint32_t *count)
+static int part_fill(struct client_pages *r, uint32_t *count)
 {
-    struct remote_commit *c = &r->commit;
+    struct client_pages_commit *c = &r->commit;
 
     while (c->next < c->changes.count && *count < PART_PAGES &&
            (*count == 0 || buf_len(&r->body) < r->config.part_bytes)) {
-        struct remote_change change;
+        struct client_pages_change change;
         int rc = c->changes.get(c->changes.ctx, c->next++, &change);
         if (rc)
             return err_set(&r->error, rc, "cannot read a changed page: %s", err_text_of(rc));
@@ -600,9 +603,9 @@ static int part_fill(struct remote *r, uint32_t *count)
 }
 
 /* Sends the next pages as a PART, or as the COMMIT if they are the last ones. */
-static int part_send(struct remote *r, uint64_t now_ns)
+static int part_send(struct client_pages *r, uint64_t now_ns)
 {
-    const struct remote_commit *c = &r->commit;
+    const struct client_pages_commit *c = &r->commit;
     uint32_t count = 0;
 
     ASSERT(is_committing(r));
@@ -615,7 +618,7 @@ static int part_send(struct remote *r, uint64_t now_ns)
         count == 0 && c->part == 0 && c->page_count == r->version.page_count;
     if (changes_nothing) {
         r->generation++;
-        return remote_end(r, now_ns);
+        return client_pages_end(r, now_ns);
     }
     if (!r->locked)
         return commit_lock(r, now_ns);
@@ -627,63 +630,65 @@ static int part_send(struct remote *r, uint64_t now_ns)
     return operation_begin(r, now_ns);
 }
 
-static int commit_begin(struct remote *r, uint64_t now_ns, uint32_t page_count,
-                        const struct remote_changes *changes)
+static int commit_begin(struct client_pages *r, uint64_t now_ns, uint32_t page_count,
+                        const struct client_pages_changes *changes)
 {
     if (page_count == 0 || page_count > WIRE_PAGES_COUNT_MAX)
         return err_set(&r->error, ERR_NOSPC, "a database cannot have %u pages", page_count);
-    r->commit = (struct remote_commit){.changes = *changes, .page_count = page_count};
+    r->commit = (struct client_pages_commit){.changes = *changes, .page_count = page_count};
     return part_send(r, now_ns);
 }
 
-int remote_commit_changes(struct remote *r, uint64_t now_ns, const struct wire_version *base,
-                          uint32_t page_count, const struct remote_changes *changes)
+int client_pages_commit_changes(struct client_pages *r, uint64_t now_ns,
+                                const struct wire_version *base, uint32_t page_count,
+                                const struct client_pages_changes *changes)
 {
     ASSERT(r->changed.memory.count == 0);
-    remote_pages_truncate(&r->cache, 0);
+    page_map_truncate(&r->cache, 0);
     r->version = *base;
     r->fresh_until_ns = 0;
     return commit_begin(r, now_ns, page_count, changes);
 }
 
-static int own_change_get(void *ctx, uint32_t at, struct remote_change *out)
+static int own_change_get(void *ctx, uint32_t at, struct client_pages_change *out)
 {
-    struct remote *r = ctx;
+    struct client_pages *r = ctx;
     const uint32_t number = r->changed.numbers[at];
-    const struct remote_page *old = remote_pages_find(&r->cache, number);
+    const struct page_map_entry *old = page_map_find(&r->cache, number);
 
-    *out = (struct remote_change){number, old ? old->bytes : NULL, remote_page(r, number)};
+    *out =
+        (struct client_pages_change){number, old ? old->bytes : NULL, client_pages_read(r, number)};
     return out->now ? 0 : ERR_IO;
 }
 
-int remote_commit(struct remote *r, uint64_t now_ns, uint32_t page_count)
+int client_pages_commit(struct client_pages *r, uint64_t now_ns, uint32_t page_count)
 {
     if (!r->locked)
         return err_set(&r->error, ERR_INVALID, "a transaction cannot continue after fork()");
-    if (!remote_changed_list(&r->changed, page_count))
+    if (!changed_pages_list(&r->changed, page_count))
         return err_set(&r->error, ERR_NOMEM, "out of memory");
     return commit_begin(r, now_ns, page_count,
-                        &(struct remote_changes){r->changed.count, own_change_get, r});
+                        &(struct client_pages_changes){r->changed.count, own_change_get, r});
 }
 
-static void changes_forget(struct remote *r)
+static void changes_forget(struct client_pages *r)
 {
-    remote_changed_reset(&r->changed);
-    r->commit = (struct remote_commit){.part = 0};
+    changed_pages_reset(&r->changed);
+    r->commit = (struct client_pages_commit){.part = 0};
 }
 
-static int commit_replied(struct remote *r, const struct wire_pages_reply *reply)
+static int commit_replied(struct client_pages *r, const struct wire_pages_reply *reply)
 {
     const uint32_t page_count = r->commit.page_count;
 
     if (page_count < r->version.page_count)
-        remote_pages_truncate(&r->cache, page_count);
+        page_map_truncate(&r->cache, page_count);
     for (uint32_t i = 0; i < r->changed.count; i++) {
-        const struct remote_page *p = remote_pages_find(&r->changed.memory, r->changed.numbers[i]);
+        const struct page_map_entry *p = page_map_find(&r->changed.memory, r->changed.numbers[i]);
         if (p)
-            (void)remote_pages_put(&r->cache, p->number, p->bytes);
+            (void)page_map_put(&r->cache, p->number, p->bytes);
         else
-            (void)remote_pages_remove(&r->cache, r->changed.numbers[i]);
+            (void)page_map_remove(&r->cache, r->changed.numbers[i]);
     }
     changes_forget(r);
     r->version.index = reply->version.index;
@@ -695,7 +700,7 @@ static int commit_replied(struct remote *r, const struct wire_pages_reply *reply
     return 0;
 }
 
-int remote_end(struct remote *r, uint64_t now_ns)
+int client_pages_end(struct client_pages *r, uint64_t now_ns)
 {
     changes_forget(r);
     return unlock(r, now_ns, 0);
@@ -703,7 +708,7 @@ int remote_end(struct remote *r, uint64_t now_ns)
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
-static int outcome_unknown(struct remote *r)
+static int outcome_unknown(struct client_pages *r)
 {
     const struct err_text reason = r->error;
 
@@ -711,20 +716,20 @@ static int outcome_unknown(struct remote *r)
                    reason.text);
 }
 
-bool remote_has_tried_all(const struct remote *r)
+bool client_pages_has_tried_all(const struct client_pages *r)
 {
     return r->failures >= r->config.node_count;
 }
 
-/* Returns true if a remote_call has not tried each node yet. After a failed call a mount uses its
+/* Returns true if a client_pages_call has not tried each node yet. After a failed call a mount uses its
  * stored pages, and the failure of a single node must not cause that. */
-static bool must_try_next(const struct remote *r)
+static bool must_try_next(const struct client_pages *r)
 {
     return r->is_call && r->failures + 1 < r->config.node_count;
 }
 
 /* Prepares an attempt at the next node, or ends the operation if its time is over. */
-static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
+static int attempt_repeat(struct client_pages *r, uint64_t now_ns, bool was_sent)
 {
     const bool is_late =
         !must_try_next(r) && now_ns - r->began_ns >= r->config.timeout_ns + r->request.work_ns;
@@ -733,7 +738,7 @@ static int attempt_repeat(struct remote *r, uint64_t now_ns, bool was_sent)
     r->node_has_failed = true;
     /* If no node was ever reached, the URLs are probably wrong, and one round is enough. */
     const bool never_reached = r->version.page_count == 0 && !r->has_replied && !r->in_doubt;
-    if (r->config.timeout_ns == 0 || is_late || (never_reached && remote_has_tried_all(r))) {
+    if (r->config.timeout_ns == 0 || is_late || (never_reached && client_pages_has_tried_all(r))) {
         if (r->operation == WIRE_PAGES_COMMIT && r->in_doubt)
             return outcome_unknown(r);
         return ERR_UNREACHABLE;
@@ -782,7 +787,7 @@ static int refusal_of(enum wire_pages_result result)
 
 /* Ends the operation, or prepares its next attempt. Only a conflict shows that no earlier attempt of a
  * COMMIT has succeeded, so a COMMIT that is in doubt is repeated even after other refusals. */
-static int failure_handle(struct remote *r, uint64_t now_ns, enum wire_pages_result result,
+static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pages_result result,
                           const char *text)
 {
     const bool may_have_committed = r->operation == WIRE_PAGES_COMMIT && r->in_doubt;
@@ -807,18 +812,18 @@ static int failure_handle(struct remote *r, uint64_t now_ns, enum wire_pages_res
 }
 
 /* An UNLOCK without a response gets one more attempt. After that, a timeout frees the writer. */
-static int unlock_failed(struct remote *r, enum wire_pages_result result)
+static int unlock_failed(struct client_pages *r, enum wire_pages_result result)
 {
     const bool has_response = result != WIRE_PAGES_NOT_SENT && result != WIRE_PAGES_NO_RESPONSE;
 
     if (has_response || ++r->failures > 1)
         return r->unlock_result;
     r->request.other_node = true;
-    return REMOTE_PENDING;
+    return CLIENT_PAGES_PENDING;
 }
 
-int remote_attempt_failed(struct remote *r, uint64_t now_ns, enum wire_pages_result result,
-                          const char *text)
+int client_pages_attempt_failed(struct client_pages *r, uint64_t now_ns,
+                                enum wire_pages_result result, const char *text)
 {
     const bool reads_ahead = r->operation == WIRE_PAGES_READ && r->needed_page == 0 && !r->is_call;
 
@@ -833,8 +838,8 @@ int remote_attempt_failed(struct remote *r, uint64_t now_ns, enum wire_pages_res
     return failure_handle(r, now_ns, result, text);
 }
 
-int remote_attempt_succeeded(struct remote *r, uint64_t now_ns,
-                             const struct wire_pages_reply *reply)
+int client_pages_attempt_succeeded(struct client_pages *r, uint64_t now_ns,
+                                   const struct wire_pages_reply *reply)
 {
     ASSERT(!r->request.method);
     if (r->operation == WIRE_PAGES_UNLOCK)
@@ -856,17 +861,17 @@ int remote_attempt_succeeded(struct remote *r, uint64_t now_ns,
     return rc;
 }
 
-/* Handles the response to remote_database_create or remote_get. */
-static int plain_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
+/* Handles the response to client_pages_database_create or client_pages_http_get. */
+static int plain_replied(struct client_pages *r, uint64_t now_ns, int status, struct slice body)
 {
-    const struct remote_request sent = r->request;
+    const struct client_pages_request sent = r->request;
     const bool creates = strcmp(sent.method, "PUT") == 0;
     const bool exists_already = creates && status == 409;
     struct err_text why;
 
     if (status / 100 == 2 || exists_already)
         return reply_add(r, &(struct wire_pages_reply){.list = body});
-    const enum wire_pages_result result = remote_http_failure(status, body, &why);
+    const enum wire_pages_result result = http_failure_classify(status, body, &why);
     if (creates && result == WIRE_PAGES_DENIED)
         return err_set(
             &r->error, ERR_DENIED,
@@ -879,7 +884,7 @@ static int plain_replied(struct remote *r, uint64_t now_ns, int status, struct s
     return rc;
 }
 
-int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice body)
+int client_pages_replied(struct client_pages *r, uint64_t now_ns, int status, struct slice body)
 {
     struct wire_pages_reply reply;
     struct err_text why;
@@ -888,9 +893,9 @@ int remote_replied(struct remote *r, uint64_t now_ns, int status, struct slice b
         return plain_replied(r, now_ns, status, body);
     if (status == 200) {
         if (wire_pages_reply_get(body, r->operation, &reply) == 0)
-            return remote_attempt_succeeded(r, now_ns, &reply);
+            return client_pages_attempt_succeeded(r, now_ns, &reply);
         r->in_doubt = true; /* a node may have executed the request */
     }
-    const enum wire_pages_result result = remote_http_failure(status, body, &why);
-    return remote_attempt_failed(r, now_ns, result, why.text);
+    const enum wire_pages_result result = http_failure_classify(status, body, &why);
+    return client_pages_attempt_failed(r, now_ns, result, why.text);
 }

@@ -11,10 +11,10 @@ enum { TEXT_BYTES_MAX = 300 };
 static enum wire_pages_result result_of_status(int status)
 {
     switch (status) {
-    case REMOTE_NOT_SENT:
+    case CLIENT_PAGES_NOT_SENT:
     case 421: /* a node of another cluster has executed nothing */
         return WIRE_PAGES_NOT_SENT;
-    case REMOTE_NO_RESPONSE:
+    case CLIENT_PAGES_NO_RESPONSE:
         return WIRE_PAGES_NO_RESPONSE;
     case 400:
         return WIRE_PAGES_INVALID;
@@ -49,7 +49,7 @@ static void server_text_copy(struct err_text *why, struct slice text)
     (void)err_set(why, 0, "%.*s", (int)text.len, text.len > 0 ? (const char *)text.data : "");
 }
 
-enum wire_pages_result remote_http_failure(int status, struct slice body, struct err_text *why)
+enum wire_pages_result http_failure_classify(int status, struct slice body, struct err_text *why)
 {
     enum wire_pages_result result;
     struct slice text = body;

@@ -66,7 +66,8 @@ static int page_write(void *ctx, uint32_t number, const uint8_t *page)
     return rc == SQLITE_FULL ? ERR_NOSPC : ERR_IO;
 }
 
-struct remote_spill vfs_temp_spill(struct vfs_temp *t)
+struct client_pages_spill vfs_temp_spill(struct vfs_temp *t)
 {
-    return (struct remote_spill){VFS_MEMORY_BYTES / WIRE_PAGE_BYTES, page_read, page_write, t};
+    return (struct client_pages_spill){VFS_MEMORY_BYTES / WIRE_PAGE_BYTES, page_read, page_write,
+                                       t};
 }

@@ -1,5 +1,5 @@
 /* vfs.c — the VFS "rqlite". A database is on a cluster if its URI names this VFS, or if
- * RQLITE_DATABASES or RQLITE_DIRECTORIES maps its path (remote_path_find).
+ * RQLITE_DATABASES or RQLITE_DIRECTORIES maps its path (client_path_find).
  *
  * Under `rqlite run` a copy of it is the default VFS. Only that opens a local main database. */
 #include "vfs_int.h"
@@ -17,47 +17,47 @@ static char *directories; /* the same for RQLITE_DIRECTORIES */
 
 /* Finds out where a database is, and sets its options; o->url may point to `urls`. An attached database
  * inherits the VFS without naming it, and is a local file. */
-static enum remote_path kind_of(const char *name, char urls[REMOTE_URLS_BYTES],
-                                struct remote_options *o)
+static enum client_path kind_of(const char *name, char urls[CLIENT_PATH_URLS_BYTES],
+                                struct client_http_options *o)
 {
     const char *named = sqlite3_uri_parameter(name, "vfs");
 
-    *o = (struct remote_options){.url = sqlite3_uri_parameter(name, "url"),
-                                 .user = sqlite3_uri_parameter(name, "user"),
-                                 .ca_cert = sqlite3_uri_parameter(name, "ca_cert"),
-                                 .cache_mb = sqlite3_uri_parameter(name, "cache_mb"),
-                                 .staleness = sqlite3_uri_parameter(name, "staleness"),
-                                 .timeout = sqlite3_uri_parameter(name, "timeout"),
-                                 .cluster = sqlite3_uri_parameter(name, "cluster")};
+    *o = (struct client_http_options){.url = sqlite3_uri_parameter(name, "url"),
+                                      .user = sqlite3_uri_parameter(name, "user"),
+                                      .ca_cert = sqlite3_uri_parameter(name, "ca_cert"),
+                                      .cache_mb = sqlite3_uri_parameter(name, "cache_mb"),
+                                      .staleness = sqlite3_uri_parameter(name, "staleness"),
+                                      .timeout = sqlite3_uri_parameter(name, "timeout"),
+                                      .cluster = sqlite3_uri_parameter(name, "cluster")};
     if (o->url)
-        return REMOTE_PATH_FILE;
-    const enum remote_path kind = remote_path_find(databases, directories, name, urls);
-    if (kind != REMOTE_PATH_LOCAL) {
+        return CLIENT_PATH_FILE;
+    const enum client_path kind = client_path_find(databases, directories, name, urls);
+    if (kind != CLIENT_PATH_LOCAL) {
         o->url = urls;
         return kind;
     }
     if (named && strcmp(named, vfs.zName) == 0)
-        return REMOTE_PATH_FILE; /* opening it reports the missing URL */
-    return REMOTE_PATH_LOCAL;
+        return CLIENT_PATH_FILE; /* opening it reports the missing URL */
+    return CLIENT_PATH_LOCAL;
 }
 
-static int database_open(sqlite3_file *file, const char *name, enum remote_path kind,
-                         const struct remote_options *o, int flags)
+static int database_open(sqlite3_file *file, const char *name, enum client_path kind,
+                         const struct client_http_options *o, int flags)
 {
-    if (kind == REMOTE_PATH_FILE) /* its database must exist */
+    if (kind == CLIENT_PATH_FILE) /* its database must exist */
         return vfs_remote_open(base, file, name, o, flags & ~SQLITE_OPEN_CREATE);
-    if (kind == REMOTE_PATH_REFUSED)
+    if (kind == CLIENT_PATH_REFUSED)
         return vfs_report(
             SQLITE_CANTOPEN, name, NULL,
             "with --dir, a database is DIR/NAME.db, and NAME has only a-z, 0-9, - and _: "
             "change --suffix, map this file with --db, or keep it here with --local");
-    if (remote_path_has_data(name))
+    if (client_path_has_data(name))
         return vfs_report(SQLITE_CANTOPEN, name, NULL,
                           "this is a local file: add --import to load it into the cluster, or "
                           "--local to keep it here");
     int rc = vfs_remote_open(base, file, name, o, flags);
     if (rc == SQLITE_OK)
-        remote_path_reserve(name);
+        client_path_reserve(name);
     return rc;
 }
 
@@ -87,22 +87,22 @@ static int vfs_open(sqlite3_vfs *self, const char *name, sqlite3_file *file, int
                     int *out_flags)
 {
     const bool journal = (flags & SQLITE_OPEN_MAIN_JOURNAL) && vfs_link_owns(name);
-    struct remote_options options;
-    char urls[REMOTE_URLS_BYTES];
+    struct client_http_options options;
+    char urls[CLIENT_PATH_URLS_BYTES];
 
     /* With locking_mode=EXCLUSIVE, SQLite could use a WAL, and commit to that local file. */
     if ((flags & SQLITE_OPEN_WAL) && vfs_link_owns(name))
         return SQLITE_CANTOPEN;
     const bool database = name && (flags & SQLITE_OPEN_MAIN_DB);
-    const enum remote_path kind = database ? kind_of(name, urls, &options) : REMOTE_PATH_LOCAL;
+    const enum client_path kind = database ? kind_of(name, urls, &options) : CLIENT_PATH_LOCAL;
     const bool may_have_lost_url = database && self == &vfs; /* see vfs_local_open */
-    if (!journal && kind == REMOTE_PATH_LOCAL && !may_have_lost_url)
+    if (!journal && kind == CLIENT_PATH_LOCAL && !may_have_lost_url)
         return base->xOpen(base, name, file, flags, out_flags);
     if (out_flags)
         *out_flags = flags;
     if (journal)
         return vfs_database_journal_open(base, name, file);
-    if (kind == REMOTE_PATH_LOCAL) /* it can only be attached to an open database */
+    if (kind == CLIENT_PATH_LOCAL) /* it can only be attached to an open database */
         return vfs_link_any() ? vfs_local_open(base, name, file, flags, refuse) : refuse(name);
     /* The parameters of a mapped path belong to an unchanged program. */
     if (options.url != urls && !parameters_are_known(name))
@@ -152,13 +152,13 @@ static int vfs_full_pathname(sqlite3_vfs *self, const char *name, int size, char
 static int vfs_sleep(sqlite3_vfs *self, int microseconds)
 {
     (void)self;
-    return remote_link_sleep(microseconds / 1000) ? microseconds : base->xSleep(base, microseconds);
+    return client_http_sleep(microseconds / 1000) ? microseconds : base->xSleep(base, microseconds);
 }
 
 /* Returns false if memory is short. */
 static bool variable_copy(const char *name, char **copy)
 {
-    const char *value = remote_link_variable(name);
+    const char *value = client_http_variable(name);
 
     free(*copy);
     *copy = value ? strdup(value) : NULL;

@@ -19,13 +19,13 @@ void vfs_make_default(void);
 
 struct vfs_link {
     struct list in_use;
-    struct remote_link *link;
+    struct client_http *link;
     const char *name, *journal, *wal; /* the pointers that SQLite uses for these files */
-    bool forked;                      /* call remote_link_forked before the next use */
+    bool forked;                      /* call client_http_forked before the next use */
 };
-/* Sets l->link to an idle link with these options, or to a new one. Returns as remote_link_create.
+/* Sets l->link to an idle link with these options, or to a new one. Returns as client_http_create.
  */
-int vfs_link_take(struct vfs_link *l, const char *name, const struct remote_options *o,
+int vfs_link_take(struct vfs_link *l, const char *name, const struct client_http_options *o,
                   struct err_text *why) MUST_USE;
 void vfs_link_give(struct vfs_link *l, bool keep); /* it has no transaction */
 /* Returns true for the journal or the WAL of an open database on a cluster. A local file may have
@@ -40,6 +40,6 @@ bool vfs_link_any(void); /* returns true if a database on a cluster is open */
 int vfs_report(int code, const char *name, const char *url, const char *text);
 /* flags: of xOpen. Returns a result code of SQLite. */
 int vfs_remote_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
-                    const struct remote_options *o, int flags);
+                    const struct client_http_options *o, int flags);
 
 #endif

@@ -8,7 +8,7 @@ enum { IDLE_MAX = 8 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct list in_use = {&in_use, &in_use};
-static struct remote_link *idle[IDLE_MAX]; /* the most recent is last */
+static struct client_http *idle[IDLE_MAX]; /* the most recent is last */
 static size_t idle_count;
 
 static void lock(void)
@@ -26,10 +26,10 @@ static void unlock(void)
 static void after_fork_in_child(void)
 {
     for (size_t i = 0; i < idle_count; i++)
-        remote_link_forked(idle[i]);
+        client_http_forked(idle[i]);
     for (struct list *l = in_use.next; l != &in_use; l = l->next) {
         struct vfs_link *open = LIST_ENTRY(l, struct vfs_link, in_use);
-        remote_link_socket_close(open->link);
+        client_http_socket_close(open->link);
         open->forked = true;
     }
     unlock();
@@ -40,23 +40,23 @@ static void fork_handlers_install(void)
     (void)pthread_atfork(lock, unlock, after_fork_in_child);
 }
 
-static struct remote_link *idle_remove(size_t i)
+static struct client_http *idle_remove(size_t i)
 {
-    struct remote_link *link = idle[i];
+    struct client_http *link = idle[i];
 
     for (idle_count--; i < idle_count; i++)
         idle[i] = idle[i + 1];
     return link;
 }
 
-int vfs_link_take(struct vfs_link *l, const char *name, const struct remote_options *o,
+int vfs_link_take(struct vfs_link *l, const char *name, const struct client_http_options *o,
                   struct err_text *why)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    struct remote_link *created;
+    struct client_http *created;
 
     (void)pthread_once(&once, fork_handlers_install);
-    int rc = remote_link_create(o, &created, why);
+    int rc = client_http_create(o, &created, why);
     if (rc)
         return rc;
     *l = (struct vfs_link){.link = created,
@@ -66,18 +66,18 @@ int vfs_link_take(struct vfs_link *l, const char *name, const struct remote_opti
     list_init(&l->in_use);
     lock();
     for (size_t i = idle_count; i > 0 && l->link == created; i--)
-        if (remote_link_equal(idle[i - 1], created))
+        if (client_http_equal(idle[i - 1], created))
             l->link = idle_remove(i - 1);
     list_push_back(&in_use, &l->in_use);
     unlock();
     if (l->link != created)
-        remote_link_destroy(created);
+        client_http_destroy(created);
     return 0;
 }
 
 void vfs_link_give(struct vfs_link *l, bool keep)
 {
-    struct remote_link *unused = keep ? NULL : l->link;
+    struct client_http *unused = keep ? NULL : l->link;
 
     lock();
     list_remove(&l->in_use);
@@ -86,7 +86,7 @@ void vfs_link_give(struct vfs_link *l, bool keep)
     if (keep)
         idle[idle_count++] = l->link;
     unlock();
-    remote_link_destroy(unused);
+    client_http_destroy(unused);
 }
 
 bool vfs_link_owns(const char *name)

@@ -8,7 +8,7 @@ enum { BEGIN_ATTEMPTS = 3 };
 struct source {
     struct vfs_database database;
     struct vfs_link link;
-    struct remote *remote;
+    struct client_pages *remote;
     struct vfs_temp changed;
     bool creates; /* a missing database is created; only until the first snapshot */
 };
@@ -19,7 +19,7 @@ static struct source *source_of(struct vfs_database *d)
     struct source *s = (struct source *)d;
 
     if (s->link.forked)
-        remote_link_forked(s->link.link);
+        client_http_forked(s->link.link);
     s->link.forked = false;
     return s;
 }
@@ -37,50 +37,50 @@ static void source_report(struct vfs_database *d, int code, const char *text)
 {
     const struct source *s = source_of(d);
 
-    (void)vfs_report(code, s->link.name, remote_link_url(s->link.link), text);
+    (void)vfs_report(code, s->link.name, client_http_url(s->link.link), text);
 }
 
 static const char *source_error(struct vfs_database *d)
 {
-    return remote_error(source_of(d)->remote);
+    return client_pages_error(source_of(d)->remote);
 }
 
 /* Returns the time for the next operation, which must not begin during a read-ahead. */
 static uint64_t settled_now(struct source *s)
 {
-    remote_link_settle(s->link.link);
-    return remote_link_now_ns();
+    client_http_settle(s->link.link);
+    return client_http_now_ns();
 }
 
 static int run(struct source *s, int rc)
 {
-    const struct remote_busy_handler busy = {s->database.busy.wait, s->database.busy.ctx};
+    const struct client_http_busy_handler busy = {s->database.busy.wait, s->database.busy.ctx};
 
-    return remote_link_run(s->link.link, rc, busy.wait ? &busy : NULL);
+    return client_http_run(s->link.link, rc, busy.wait ? &busy : NULL);
 }
 
 static struct vfs_snapshot source_snapshot(struct vfs_database *d)
 {
-    const struct remote *r = source_of(d)->remote;
+    const struct client_pages *r = source_of(d)->remote;
 
-    return (struct vfs_snapshot){remote_page_count(r), remote_generation(r), remote_replacements(r),
-                                 remote_short_digits(r)};
+    return (struct vfs_snapshot){client_pages_count(r), client_pages_generation(r),
+                                 client_pages_replacements(r), client_pages_short_digits(r)};
 }
 
 static int source_page(struct vfs_database *d, uint32_t number, const uint8_t **page)
 {
     struct source *s = source_of(d);
 
-    *page = remote_page(s->remote, number);
-    if (!*page && remote_link_is_ahead(s->link.link)) {
-        remote_link_settle(s->link.link);
-        *page = remote_page(s->remote, number);
+    *page = client_pages_read(s->remote, number);
+    if (!*page && client_http_is_ahead(s->link.link)) {
+        client_http_settle(s->link.link);
+        *page = client_pages_read(s->remote, number);
     }
     if (*page)
         return 0;
-    const int rc = run(s, remote_fetch(s->remote, settled_now(s), number));
+    const int rc = run(s, client_pages_fetch(s->remote, settled_now(s), number));
     if (rc == 0)
-        *page = remote_page(s->remote, number);
+        *page = client_pages_read(s->remote, number);
     return rc;
 }
 
@@ -88,16 +88,16 @@ static void source_page_used(struct vfs_database *d, uint32_t number)
 {
     struct source *s = source_of(d);
 
-    if (!remote_link_is_ahead(s->link.link))
-        remote_link_send_ahead(s->link.link,
-                               remote_fetch_ahead(s->remote, remote_link_now_ns(), number));
+    if (!client_http_is_ahead(s->link.link))
+        client_http_send_ahead(s->link.link,
+                               client_pages_fetch_ahead(s->remote, client_http_now_ns(), number));
 }
 
 static void source_end(struct vfs_database *d)
 {
     struct source *s = source_of(d);
 
-    (void)!run(s, remote_end(s->remote, settled_now(s)));
+    (void)!run(s, client_pages_end(s->remote, settled_now(s)));
     vfs_temp_close(&s->changed);
 }
 
@@ -116,12 +116,12 @@ static int source_begin(struct vfs_database *d, bool for_writing)
     int rc = ERR_STALE;
 
     for (int i = 0; rc == ERR_STALE && i < BEGIN_ATTEMPTS; i++) {
-        rc = run(s, remote_begin(s->remote, settled_now(s), for_writing));
+        rc = run(s, client_pages_begin(s->remote, settled_now(s), for_writing));
         rc = rc ? rc : source_page(d, 1, &first);
         if (rc)
             source_end(d);
         if (rc == ERR_NO_DATABASE && s->creates) {
-            rc = run(s, remote_database_create(s->remote, settled_now(s)));
+            rc = run(s, client_pages_database_create(s->remote, settled_now(s)));
             if (rc)
                 return rc;
             s->creates = false;
@@ -137,52 +137,52 @@ static int source_lock(struct vfs_database *d)
 {
     struct source *s = source_of(d);
 
-    return run(s, remote_lock(s->remote, settled_now(s)));
+    return run(s, client_pages_lock(s->remote, settled_now(s)));
 }
 
 static int source_page_write(struct vfs_database *d, uint32_t number, const uint8_t *bytes)
 {
-    return remote_page_write(source_of(d)->remote, number, bytes);
+    return client_pages_write(source_of(d)->remote, number, bytes);
 }
 
 static int source_commit(struct vfs_database *d, uint32_t page_count)
 {
     struct source *s = source_of(d);
 
-    return run(s, remote_commit(s->remote, settled_now(s), page_count));
+    return run(s, client_pages_commit(s->remote, settled_now(s), page_count));
 }
 
 static void source_close(struct vfs_database *d)
 {
     struct source *s = source_of(d);
 
-    remote_spill_set(s->remote, NULL);
+    client_pages_spill_set(s->remote, NULL);
     vfs_link_give(&s->link, true);
     sqlite3_free(s);
 }
 
-static int source_connect(struct source *s, const char *name, const struct remote_options *o)
+static int source_connect(struct source *s, const char *name, const struct client_http_options *o)
 {
-    const struct remote_spill spill = vfs_temp_spill(&s->changed);
+    const struct client_pages_spill spill = vfs_temp_spill(&s->changed);
     struct err_text why;
 
     if (sqlite3_uri_boolean(name, "nolock", false))
         return vfs_report(SQLITE_CANTOPEN, name, NULL, "nolock is not supported");
     if (vfs_link_take(&s->link, name, o, &why))
         return vfs_report(SQLITE_CANTOPEN, name, NULL, why.text);
-    s->remote = remote_link_remote(s->link.link);
-    remote_spill_set(s->remote, &spill);
-    int rc = remote_page_count(s->remote) == 0 ? source_begin(&s->database, false) : 0;
+    s->remote = client_http_pages(s->link.link);
+    client_pages_spill_set(s->remote, &spill);
+    int rc = client_pages_count(s->remote) == 0 ? source_begin(&s->database, false) : 0;
     if (rc) {
         rc = rc == ERR_DENIED ? SQLITE_AUTH : SQLITE_CANTOPEN;
-        source_report(&s->database, rc, remote_error(s->remote));
+        source_report(&s->database, rc, client_pages_error(s->remote));
         vfs_link_give(&s->link, false);
     }
     return rc;
 }
 
 int vfs_remote_open(sqlite3_vfs *base, sqlite3_file *file, const char *name,
-                    const struct remote_options *o, int flags)
+                    const struct client_http_options *o, int flags)
 {
     static const struct vfs_source source = {.begin = source_begin,
                                              .snapshot = source_snapshot,

@@ -17,24 +17,24 @@ enum { CLUSTER_BYTES = 24 };
 
 static void cluster_header_copy(void *text, struct slice name, struct slice value)
 {
-    if (slice_equal_str_nocase(name, REMOTE_CLUSTER_HEADER))
+    if (slice_equal_str_nocase(name, CLIENT_HTTP_CLUSTER_HEADER))
         (void)text_copy(text, CLUSTER_BYTES, value);
 }
 
 static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struct request *r,
                     struct err_text *why)
 {
-    const struct remote_options *o = &fs->options.remote;
+    const struct client_http_options *o = &fs->options.remote;
     struct slice password = slice_str(text_or(o->user, ""));
     char url[FS_URLS_BYTES], user[1024], sent[CLUSTER_BYTES], answered[CLUSTER_BYTES] = "";
-    const uint64_t cluster = remote_link_cluster(fs->identity.link);
+    const uint64_t cluster = client_http_cluster(fs->identity.link);
 
     (void)snprintf(sent, sizeof(sent), "%llx", (unsigned long long)cluster);
     (void)text_copy(user, sizeof(user), text_cut(&password, ':'));
     (void)snprintf(url, sizeof(url), "%.*s%s", (int)base.len, (const char *)base.data, r->query);
     struct env_fetch f = {.method = r->method,
                           .url = url,
-                          .headers = &(struct env_fetch_header){REMOTE_CLUSTER_HEADER, sent},
+                          .headers = &(struct env_fetch_header){CLIENT_HTTP_CLUSTER_HEADER, sent},
                           .header_count = 1,
                           .on_header = cluster_header_copy,
                           .ctx = answered,
@@ -48,7 +48,7 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
     if (env_fetch(fs->env, &f, &fs->stopping, why))
         return ERR_UNREACHABLE;
     if (f.status / 100 == 2 || f.status == 409) { /* 409: the database exists already */
-        if (!remote_link_cluster_confirm(fs->identity.link, cluster, slice_str(answered)))
+        if (!client_http_cluster_confirm(fs->identity.link, cluster, slice_str(answered)))
             return err_set(why, ERR_UNREACHABLE, "the node is of another cluster");
         fs_identity_store(fs);
         return 0;

@@ -239,7 +239,7 @@ static int processes_start(struct fs *fs, struct err_text *why)
     int rc = *fs->options.program ? program_fork(fs, why) : 0;
     if (getrlimit(RLIMIT_NOFILE, &files) == 0)
         (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){files.rlim_max, files.rlim_max});
-    (void)setenv("no_proxy", "*", 1); /* for libcurl, because remote_link uses none either */
+    (void)setenv("no_proxy", "*", 1); /* for libcurl, because client_http uses none either */
     pthread_sigmask(SIG_BLOCK, &handled, NULL);
     rc = rc ? rc : fs_cache_fork(fs, why);
     rc = rc ? rc
@@ -298,7 +298,7 @@ static void stop(struct fs *fs)
     }
     fs_tree_fini(fs);
     fs_databases_fini(fs);
-    remote_link_destroy(fs->identity.link);
+    client_http_destroy(fs->identity.link);
     if (fs->locks_hidden)
         (void)unlinkat(fs->root.pinned, FS_HIDDEN, AT_REMOVEDIR);
     if (fs->env)

@@ -11,7 +11,7 @@
 enum { MARK_BYTES = 24, NAMES_BYTES = 64 << 20, PAUSE_MS = 200 };
 
 static const char placeholder[] =
-    REMOTE_PLACEHOLDER "Start `rqlite mount` for this directory before the program.\n";
+    CLIENT_PATH_PLACEHOLDER "Start `rqlite mount` for this directory before the program.\n";
 
 enum fs_content fs_content_of(struct slice start)
 {
@@ -390,7 +390,7 @@ static int file_import(struct fs *fs, const char *path, const char *name, struct
     (void)snprintf(mapping, sizeof(mapping), "%s/%s=%s", fs->path, path, urls);
     char cluster[24];
     (void)snprintf(cluster, sizeof(cluster), "%.0llx", /* empty for 0 */
-                   (unsigned long long)remote_link_cluster(fs->identity.link));
+                   (unsigned long long)client_http_cluster(fs->identity.link));
     (void)setenv("RQLITE_CLUSTER", cluster, 1);
     (void)setenv("RQLITE_USER", text_or(fs->options.remote.user, ""), 1);
     (void)setenv("RQLITE_CA_CERT", text_or(fs->options.remote.ca_cert, ""), 1);

@@ -1,4 +1,4 @@
-/* fs_host.c — struct mount_host, with POSIX threads, remote_link and the cache process. */
+/* fs_host.c — struct mount_host, with POSIX threads, client_http and the cache process. */
 #include "fs_int.h"
 
 enum { IDLE_S = 60, CHECKPOINT_FRAMES = 1000, CONDITION_COUNT = 251 };
@@ -11,7 +11,7 @@ struct fs_host {
 
 struct mount_link {
     struct fs *fs;
-    struct remote_link *link;
+    struct client_http *link;
 };
 
 static void host_lock(void *ctx)
@@ -32,7 +32,7 @@ static pthread_cond_t *condition_of(struct fs_host *h, const void *channel)
 static void host_wait(void *ctx, const void *channel, uint64_t ns)
 {
     struct fs_host *h = ctx;
-    const uint64_t end_ns = remote_link_now_ns() + (ns < INT64_MAX ? ns : INT64_MAX);
+    const uint64_t end_ns = client_http_now_ns() + (ns < INT64_MAX ? ns : INT64_MAX);
     const struct timespec end = {(time_t)(end_ns / ENV_S_NS), (long)(end_ns % ENV_S_NS)};
 
     (void)pthread_cond_timedwait(condition_of(h, channel), &h->mutex, &end);
@@ -49,34 +49,34 @@ static int host_spawn(void *ctx, void (*run)(void *argument), void *argument)
     return fs_thread_start(run, argument) ? 0 : ERR_NOMEM;
 }
 
-static struct mount_link *link_create(void *ctx, const char *database, struct remote **remote)
+static struct mount_link *link_create(void *ctx, const char *database, struct client_pages **remote)
 {
     struct fs *fs = ((struct fs_host *)ctx)->fs;
-    struct remote_options o = fs->options.remote;
+    struct client_http_options o = fs->options.remote;
     struct mount_link *l = mem_alloc(sizeof(*l));
     char urls[FS_URLS_BYTES];
 
     fs_options_urls(&fs->options, database, urls);
     o.url = urls;
-    if (!l || remote_link_create(&o, &l->link, NULL)) {
+    if (!l || client_http_create(&o, &l->link, NULL)) {
         mem_free(l);
         return NULL;
     }
     l->fs = fs;
-    *remote = remote_link_remote(l->link);
+    *remote = client_http_pages(l->link);
     return l;
 }
 
 static void link_destroy(struct mount_link *link)
 {
-    remote_link_destroy(link->link);
+    client_http_destroy(link->link);
     mem_free(link);
 }
 
 static int link_run(struct mount_link *link, int rc, bool (*continues)(void *argument),
                     void *argument)
 {
-    rc = remote_link_run_while(link->link, rc, continues, argument);
+    rc = client_http_run_while(link->link, rc, continues, argument);
     if (rc == 0)
         fs_identity_store(link->fs);
     return rc;

@@ -27,7 +27,7 @@ static int file_read(struct fs_identity *id)
 int fs_identity_load(struct fs *fs, int state_fd, struct err_text *why)
 {
     struct fs_identity *id = &fs->identity;
-    struct remote_options *o = &fs->options.remote;
+    struct client_http_options *o = &fs->options.remote;
 
     id->state_fd = state_fd;
     pthread_mutex_init(&id->mutex, NULL);
@@ -37,12 +37,12 @@ int fs_identity_load(struct fs *fs, int state_fd, struct err_text *why)
                        text_or(fs->options.state, FS_HIDDEN));
     if (!o->cluster && id->stored)
         o->cluster = id->option;
-    return remote_link_create(o, &id->link, why);
+    return client_http_create(o, &id->link, why);
 }
 
 bool fs_identity_is_moving(const struct fs *fs)
 {
-    return fs->identity.stored && fs->identity.stored != remote_link_cluster(fs->identity.link);
+    return fs->identity.stored && fs->identity.stored != client_http_cluster(fs->identity.link);
 }
 
 /* A replica without its version is compared with the cluster before it is used (mount_disk.c). */
@@ -91,10 +91,10 @@ void fs_identity_store(struct fs *fs)
 {
     struct fs_identity *id = &fs->identity;
 
-    if (id->stored == remote_link_cluster(id->link))
+    if (id->stored == client_http_cluster(id->link))
         return;
     pthread_mutex_lock(&id->mutex);
-    if (id->stored != remote_link_cluster(id->link))
-        stored_replace(fs, remote_link_cluster(id->link));
+    if (id->stored != client_http_cluster(id->link))
+        stored_replace(fs, client_http_cluster(id->link));
     pthread_mutex_unlock(&id->mutex);
 }

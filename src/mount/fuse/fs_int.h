@@ -55,7 +55,7 @@ enum {
 };
 
 struct fs_options { /* texts are borrowed from argv or the environment; NULL: not given */
-    struct remote_options remote;
+    struct client_http_options remote;
     const char *directory, *state, *suffix;
     struct fs_mapping {
         struct slice path; /* relative to the directory */
@@ -135,7 +135,7 @@ struct fs_handle { /* an open file or directory */
 };
 
 struct fs_identity {
-    struct remote_link *link; /* sends nothing; it has the cluster of all links */
+    struct client_http *link; /* sends nothing; it has the cluster of all links */
     int state_fd;             /* the directory of the replicas */
     pthread_mutex_t mutex;    /* held while the file is written */
     _Atomic uint64_t stored;  /* the cluster in that file; 0: none */

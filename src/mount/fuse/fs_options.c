@@ -82,7 +82,7 @@ static int mapping_check(struct fs_options *o, struct fs_mapping *m, struct err_
 
 static int options_check(struct fs_options *o, struct err_text *why)
 {
-    struct remote_link *link = NULL;
+    struct client_http *link = NULL;
 
     if (!o->remote.url || !text_or(o->directory, NULL))
         return err_set(why, ERR_INVALID, "name the cluster with --url, and a directory; see -h");
@@ -92,8 +92,8 @@ static int options_check(struct fs_options *o, struct err_text *why)
         return err_set(why, ERR_INVALID, "--suffix needs a value such as .sqlite");
     if (o->staleness_ns != 0 && o->staleness_ns < 100 * (int64_t)ENV_MS_NS)
         return err_set(why, ERR_INVALID, "--max-staleness must be at least 100ms");
-    int rc = remote_link_create(&o->remote, &link, why);
-    remote_link_destroy(link);
+    int rc = client_http_create(&o->remote, &link, why);
+    client_http_destroy(link);
     rc = rc ? rc : http_duration_parse(slice_str(o->remote.timeout), &o->timeout_ns);
     for (size_t i = 0; rc == 0 && i < o->mapping_count; i++)
         rc = mapping_check(o, &o->mappings[i], why);

@@ -120,7 +120,7 @@ struct replica_transaction {
 
 struct replica_link {
     struct mount_link *link;
-    struct remote *remote;
+    struct client_pages *remote;
 };
 
 struct replica_writer { /* the cluster's write lock */

@@ -66,7 +66,7 @@ static bool continues(void *argument)
     mount_enter(m);
     /* A stored replica can be very old, so it is used only if no node answers. */
     const bool tries_more =
-        t->replica->phase == REPLICA_OPENING && !remote_has_tried_all(t->link->remote);
+        t->replica->phase == REPLICA_OPENING && !client_pages_has_tried_all(t->link->remote);
     const bool result =
         replica_is_needed(t->replica) && (tries_more || !t->end_ns || mount_now_ns(m) < *t->end_ns);
     mount_leave(m);
@@ -76,7 +76,7 @@ static bool continues(void *argument)
 static int call(struct transfer *t, const struct wire_pages_request *q)
 {
     struct replica *r = t->replica;
-    struct remote *remote = t->link->remote;
+    struct client_pages *remote = t->link->remote;
     const uint64_t now_ns = mount_now_ns(r->mount);
     const bool locks = q->operation == WIRE_PAGES_LOCK;
 
@@ -84,14 +84,15 @@ static int call(struct transfer *t, const struct wire_pages_request *q)
         return ERR_CANCELED;
     mount_leave(r->mount);
     if (locks)
-        remote_version_set(remote, &q->version);
-    int rc = locks ? remote_begin(remote, now_ns, true) : remote_call(remote, now_ns, q);
+        client_pages_version_set(remote, &q->version);
+    int rc =
+        locks ? client_pages_begin(remote, now_ns, true) : client_pages_call(remote, now_ns, q);
     rc = r->mount->config.host.link_run(t->link->link, rc, continues, t);
     mount_enter(r->mount);
     if (rc && rc != ERR_BUSY)
         (void)replica_fail(r, rc, "%s: %s",
                            locks ? "programs cannot write" : "the replica is not updated",
-                           remote_error(remote));
+                           client_pages_error(remote));
     return rc;
 }
 
@@ -128,7 +129,7 @@ static int pages_fetch(struct transfer *t, const struct buf *numbers)
         rc = call(t, &(struct wire_pages_request){.operation = WIRE_PAGES_READ,
                                                   .version = t->to,
                                                   .list = slice_of(list, 4 * count)});
-        const struct slice got = rc ? slice_str("") : remote_reply(t->link->remote)->list;
+        const struct slice got = rc ? slice_str("") : client_pages_reply(t->link->remote)->list;
         for (size_t i = 0; rc == 0 && i < got.len; i += 4 + PAGE)
             rc = page_receive(t, get_u32(got.data + i), got.data + i + 4);
         /* A reply also ends at the node's limit for responses. The pages after its last one
@@ -194,7 +195,7 @@ static int pages_compare(struct transfer *t, struct buf *wanted)
         progress_log(t, q.first_page);
         if ((rc = call(t, &q)))
             return rc;
-        const struct wire_pages_reply *reply = remote_reply(t->link->remote);
+        const struct wire_pages_reply *reply = client_pages_reply(t->link->remote);
         if (reply->next_page > 0 && reply->next_page <= q.first_page)
             return ERR_PROTOCOL;
         q.first_page = reply->next_page;
@@ -210,7 +211,7 @@ static int pages_compare(struct transfer *t, struct buf *wanted)
  * reply to a request with the version t->from. */
 static int round_run(struct transfer *t)
 {
-    const struct wire_pages_reply *reply = remote_reply(t->link->remote);
+    const struct wire_pages_reply *reply = client_pages_reply(t->link->remote);
     struct buf wanted;
 
     t->to = reply->version;
@@ -326,7 +327,7 @@ int replica_update(struct replica *r, const struct replica_link *l,
 
     if (rc)
         return rc;
-    const struct wire_version v = remote_reply(l->remote)->version;
+    const struct wire_version v = client_pages_reply(l->remote)->version;
     const uint64_t limit_ns = mount_deadline_ns(r->mount, WAIT_MS);
     while ((repairs || !replica_has(r, &before, &v)) && !may_stage(r, repairs))
         if (!mount_wait(r->mount, r, limit_ns))

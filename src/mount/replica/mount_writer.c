@@ -21,8 +21,8 @@ static void writer_release(struct replica *r)
 
     r->writer.held = false;
     mount_leave(r->mount);
-    (void)r->mount->config.host.link_run(l->link, remote_end(l->remote, mount_now_ns(r->mount)),
-                                         NULL, NULL);
+    (void)r->mount->config.host.link_run(
+        l->link, client_pages_end(l->remote, mount_now_ns(r->mount)), NULL, NULL);
     mount_enter(r->mount);
 }
 
@@ -138,7 +138,7 @@ struct commit {
     uint8_t old[PAGE], now[PAGE]; /* both versions of the page that change_get returned last */
 };
 
-static int first_page_get(struct commit *c, struct remote_change *out)
+static int first_page_get(struct commit *c, struct client_pages_change *out)
 {
     struct replica *r = c->replica;
     int rc = page_read(r, 1, true, c->first);
@@ -148,16 +148,17 @@ static int first_page_get(struct commit *c, struct remote_change *out)
     header_for_cluster(r, c->first);
     if (memcmp(c->first, r->first, PAGE) != 0)
         file_header_note_program(c->first, version);
-    *out = (struct remote_change){1, r->first, c->first};
+    *out = (struct client_pages_change){1, r->first, c->first};
     return rc;
 }
 
-static int page_get(struct commit *c, uint32_t number, struct remote_change *out)
+static int page_get(struct commit *c, uint32_t number, struct client_pages_change *out)
 {
     struct replica *r = c->replica;
     int rc = page_read(r, number, true, c->now);
 
-    *out = (struct remote_change){number, number <= r->version.page_count ? c->old : NULL, c->now};
+    *out = (struct client_pages_change){number, number <= r->version.page_count ? c->old : NULL,
+                                        c->now};
     if (rc || !out->old)
         return rc;
     rc = page_read(r, number, false, c->old);
@@ -171,7 +172,7 @@ static int page_get(struct commit *c, uint32_t number, struct remote_change *out
 }
 
 /* Supplies one changed page to the request, and records its checksum. Called without the mutex. */
-static int change_get(void *ctx, uint32_t at, struct remote_change *out)
+static int change_get(void *ctx, uint32_t at, struct client_pages_change *out)
 {
     struct commit *c = ctx;
     const uint32_t number = numbers_at(&c->numbers, at);
@@ -187,19 +188,22 @@ static int commit_send(struct commit *c, uint32_t page_count)
 {
     struct replica *r = c->replica;
     const struct replica_link *l = &r->writer.link;
-    const struct remote_changes changes = {(uint32_t)(buf_len(&c->numbers) / 4), change_get, c};
+    const struct client_pages_changes changes = {(uint32_t)(buf_len(&c->numbers) / 4), change_get,
+                                                 c};
 
     mount_leave(r->mount);
-    int rc =
-        remote_commit_changes(l->remote, mount_now_ns(r->mount), &r->version, page_count, &changes);
+    int rc = client_pages_commit_changes(l->remote, mount_now_ns(r->mount), &r->version, page_count,
+                                         &changes);
     rc = r->mount->config.host.link_run(l->link, rc, NULL, NULL);
     mount_enter(r->mount);
     if (rc == ERR_TIMEOUT)
-        return replica_fail(r, ERR_TIMEOUT, "COMMIT has no result: %s", remote_error(l->remote));
+        return replica_fail(r, ERR_TIMEOUT, "COMMIT has no result: %s",
+                            client_pages_error(l->remote));
     if (rc)
         return replica_fail(r, rc == ERR_NOSPC ? ERR_NOSPC : ERR_IO,
-                            "COMMIT has failed, and changed nothing: %s", remote_error(l->remote));
-    struct wire_version v = *remote_version(l->remote);
+                            "COMMIT has failed, and changed nothing: %s",
+                            client_pages_error(l->remote));
+    struct wire_version v = *client_pages_version(l->remote);
     const uint64_t sum = staged_sum(r, &c->numbers, page_count);
     if (v.sum != 0 && v.sum != sum)
         r->is_suspect = true;

@@ -1,4 +1,4 @@
-/* test_call.c — remote_call, and remote_link_run_while with servers that never respond. */
+/* test_call.c — client_pages_call, and client_http_run_while with servers that never respond. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,11 +11,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-static const struct remote_config config = {
-    .node_count = 2, .cache_pages = REMOTE_CACHE_PAGES_MIN, .timeout_ns = 100};
+static const struct client_pages_config config = {
+    .node_count = 2, .cache_pages = CLIENT_PAGES_CACHE_PAGES_MIN, .timeout_ns = 100};
 static const uint8_t numbers[] = {2, 0, 0, 0, 3, 0, 0, 0};
 
-static int reply(struct remote *r, uint8_t flags, uint64_t index, struct slice list)
+static int reply(struct client_pages *r, uint8_t flags, uint64_t index, struct slice list)
 {
     struct buf body;
 
@@ -23,101 +23,104 @@ static int reply(struct remote *r, uint8_t flags, uint64_t index, struct slice l
     wire_pages_reply_put(
         &body, &(struct wire_pages_reply){.flags = flags, .version = {1, 0, index, index, 5}});
     assert_int_equal(buf_append_slice(&body, list), 0);
-    int rc = remote_replied(r, 0, 200, buf_slice(&body));
+    int rc = client_pages_replied(r, 0, 200, buf_slice(&body));
     buf_fini(&body);
     return rc;
 }
 
 static void test_a_call_leaves_snapshot_and_writer(void **state)
 {
-    struct remote *r = remote_create(&config, 1);
+    struct client_pages *r = client_pages_create(&config, 1);
     struct wire_pages_request q = {.operation = WIRE_PAGES_READ, .version = {1, 0, 3, 3, 5}}, sent;
 
     (void)state;
-    remote_version_set(r, &q.version);
-    assert_int_equal(remote_begin(r, 0, true), REMOTE_PENDING);
+    client_pages_version_set(r, &q.version);
+    assert_int_equal(client_pages_begin(r, 0, true), CLIENT_PAGES_PENDING);
     assert_int_equal(reply(r, 0, 4, slice_of(numbers, 8)), 0);
-    q.list = remote_reply(r)->list;
-    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 503, slice_str("later")), REMOTE_PENDING);
-    assert_int_equal(wire_pages_request_get(remote_request(r)->body, &sent), 0);
+    q.list = client_pages_reply(r)->list;
+    assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 503, slice_str("later")), CLIENT_PAGES_PENDING);
+    assert_int_equal(wire_pages_request_get(client_pages_request(r)->body, &sent), 0);
     assert_true(sent.version.index == 3);
     assert_true(slice_equal(sent.list, slice_of(numbers, 8)));
     assert_int_equal(reply(r, 0, 3, slice_of(numbers, 0)), 0);
-    assert_int_equal(remote_reply(r)->list.len, 0);
-    assert_int_equal(remote_version(r)->index, 4);
-    assert_int_equal(remote_lock(r, 0), 0);
-    remote_destroy(r);
+    assert_int_equal(client_pages_reply(r)->list.len, 0);
+    assert_int_equal(client_pages_version(r)->index, 4);
+    assert_int_equal(client_pages_lock(r, 0), 0);
+    client_pages_destroy(r);
 }
 
 static void test_the_changes_of_a_repeated_sync_add_up(void **state)
 {
-    struct remote *r = remote_create(&config, 1);
+    struct client_pages *r = client_pages_create(&config, 1);
 
     (void)state;
-    assert_int_equal(remote_begin(r, 0, false), REMOTE_PENDING);
-    assert_int_equal(reply(r, WIRE_PAGES_VERSIONS_BEGUN, 4, slice_of(numbers, 4)), REMOTE_PENDING);
+    assert_int_equal(client_pages_begin(r, 0, false), CLIENT_PAGES_PENDING);
+    assert_int_equal(reply(r, WIRE_PAGES_VERSIONS_BEGUN, 4, slice_of(numbers, 4)),
+                     CLIENT_PAGES_PENDING);
     assert_int_equal(reply(r, 0, 5, slice_of(numbers + 4, 4)), 0);
-    assert_true(slice_equal(remote_reply(r)->list, slice_of(numbers, 8)));
-    remote_destroy(r);
+    assert_true(slice_equal(client_pages_reply(r)->list, slice_of(numbers, 8)));
+    client_pages_destroy(r);
 }
 
 static void test_the_next_operation_leaves_a_node_that_has_failed(void **state)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_SYNC};
-    struct remote *r = remote_create(&config, 1);
+    struct client_pages *r = client_pages_create(&config, 1);
 
     (void)state;
-    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, config.timeout_ns, 503, slice_str("")), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, config.timeout_ns, 503, slice_str("")), ERR_UNREACHABLE);
-    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_true(remote_request(r)->other_node);
-    assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 404, slice_str("Not Found")), ERR_PROTOCOL);
-    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_true(remote_request(r)->other_node);
+    assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, config.timeout_ns, 503, slice_str("")),
+                     CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, config.timeout_ns, 503, slice_str("")),
+                     ERR_UNREACHABLE);
+    assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
+    assert_true(client_pages_request(r)->other_node);
+    assert_int_equal(client_pages_replied(r, 0, 404, slice_str("Not Found")), CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 404, slice_str("Not Found")), ERR_PROTOCOL);
+    assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
+    assert_true(client_pages_request(r)->other_node);
     assert_int_equal(reply(r, 0, 3, slice_of(numbers, 0)), 0);
-    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_false(remote_request(r)->other_node);
-    remote_destroy(r);
+    assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
+    assert_false(client_pages_request(r)->other_node);
+    client_pages_destroy(r);
 }
 
-static int refuse(struct remote *r, enum wire_pages_result result)
+static int refuse(struct client_pages *r, enum wire_pages_result result)
 {
     uint8_t body[] = "..reason";
 
     wire_pages_failure_head(body, result);
-    return remote_replied(r, 0, wire_pages_status(result), slice_of(body, sizeof(body) - 1));
+    return client_pages_replied(r, 0, wire_pages_status(result), slice_of(body, sizeof(body) - 1));
 }
 
 static void test_the_result_decides_about_a_repetition(void **state)
 {
-    struct remote *r = remote_create(&config, 1);
+    struct client_pages *r = client_pages_create(&config, 1);
 
     (void)state;
-    assert_int_equal(remote_begin(r, 0, false), REMOTE_PENDING);
-    assert_int_equal(refuse(r, WIRE_PAGES_UNAVAILABLE), REMOTE_PENDING);
+    assert_int_equal(client_pages_begin(r, 0, false), CLIENT_PAGES_PENDING);
+    assert_int_equal(refuse(r, WIRE_PAGES_UNAVAILABLE), CLIENT_PAGES_PENDING);
     assert_int_equal(refuse(r, WIRE_PAGES_NOT_RESTORED), ERR_NOT_RESTORED); /* the same status */
-    assert_string_equal(remote_error(r), "reason");
-    remote_destroy(r);
+    assert_string_equal(client_pages_error(r), "reason");
+    client_pages_destroy(r);
 }
 
 static void test_only_a_node_can_deny_that_a_database_exists(void **state)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_WAIT};
     const struct slice of_proxy = slice_str("the database was dropped");
-    struct remote *r = remote_create(&config, 1);
+    struct client_pages *r = client_pages_create(&config, 1);
 
     (void)state;
-    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 404, of_proxy), REMOTE_PENDING);
-    assert_int_equal(remote_replied(r, 0, 404, of_proxy), ERR_PROTOCOL);
-    assert_int_equal(remote_call(r, 0, &q), REMOTE_PENDING);
+    assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 404, of_proxy), CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 404, of_proxy), ERR_PROTOCOL);
+    assert_int_equal(client_pages_call(r, 0, &q), CLIENT_PAGES_PENDING);
     assert_int_equal(refuse(r, WIRE_PAGES_NO_DATABASE), ERR_NO_DATABASE);
-    assert_int_equal(remote_begin(r, 0, true), REMOTE_PENDING);
+    assert_int_equal(client_pages_begin(r, 0, true), CLIENT_PAGES_PENDING);
     assert_int_equal(refuse(r, WIRE_PAGES_NO_DATABASE), ERR_NO_DATABASE);
-    remote_destroy(r);
+    client_pages_destroy(r);
 }
 
 static bool count_down(void *argument)
@@ -133,7 +136,7 @@ static void test_each_wait_ends_when_the_caller_gives_up(void **state)
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     const int fd = socket(AF_INET, SOCK_STREAM, 0);
     socklen_t len = sizeof(address);
-    struct remote_link *l;
+    struct client_http *l;
     struct err_text why;
     char url[64];
 
@@ -144,13 +147,14 @@ static void test_each_wait_ends_when_the_caller_gives_up(void **state)
     assert_true(getsockname(fd, (struct sockaddr *)&address, &len) == 0);
     (void)snprintf(url, sizeof(url), "http://127.0.0.1:%u", ntohs(address.sin_port));
     assert_int_equal(
-        remote_link_create(&(struct remote_options){.url = url, .timeout = "1ms"}, &l, &why), 0);
+        client_http_create(&(struct client_http_options){.url = url, .timeout = "1ms"}, &l, &why),
+        0);
     for (int writes = 0; writes < 2; writes++) {
-        int left = 3, rc = remote_begin(remote_link_remote(l), remote_link_now_ns(), writes);
-        assert_int_equal(remote_link_run_while(l, rc, count_down, &left), ERR_BUSY);
+        int left = 3, rc = client_pages_begin(client_http_pages(l), client_http_now_ns(), writes);
+        assert_int_equal(client_http_run_while(l, rc, count_down, &left), ERR_BUSY);
         assert_int_equal(left, 0);
     }
-    remote_link_destroy(l);
+    client_http_destroy(l);
     (void)close(fd);
 }
 

@@ -60,7 +60,7 @@ struct launch {
     bool imports;
     char **program;
     char self[PATH_MAX];
-    struct buf mapping, rules; /* the files and the directories for remote_path_find */
+    struct buf mapping, rules; /* the files and the directories for client_path_find */
     struct err_text why;
 };
 
@@ -232,21 +232,22 @@ static int path_resolve(struct launch *l, char *file, char path[PATH_MAX])
 
 /* Checks that the database can be read. creates: a missing database is created. *empty: with
  * --import, the database has no table. */
-static int cluster_check(struct launch *l, struct remote_link *link, bool creates, bool *empty)
+static int cluster_check(struct launch *l, struct client_http *link, bool creates, bool *empty)
 {
     enum { KIND_AT = 100, CELL_COUNT_AT = 103, LEAF = 13 }; /* fileformat2.html §1.6 */
-    struct remote *r = remote_link_remote(link);
-    int rc = remote_link_run(link, remote_begin(r, remote_link_now_ns(), false), NULL);
+    struct client_pages *r = client_http_pages(link);
+    int rc = client_http_run(link, client_pages_begin(r, client_http_now_ns(), false), NULL);
 
     if (rc == ERR_NO_DATABASE && creates) {
-        rc = remote_link_run(link, remote_database_create(r, remote_link_now_ns()), NULL);
-        rc = rc ? rc : remote_link_run(link, remote_begin(r, remote_link_now_ns(), false), NULL);
+        rc = client_http_run(link, client_pages_database_create(r, client_http_now_ns()), NULL);
+        rc = rc ? rc
+                : client_http_run(link, client_pages_begin(r, client_http_now_ns(), false), NULL);
     }
     if (rc == 0 && l->imports)
-        rc = remote_link_run(link, remote_fetch(r, remote_link_now_ns(), 1), NULL);
+        rc = client_http_run(link, client_pages_fetch(r, client_http_now_ns(), 1), NULL);
     if (rc)
-        return err_set(&l->why, rc, "%s: %s", remote_link_url(link), remote_error(r));
-    const uint8_t *first = remote_page(r, 1);
+        return err_set(&l->why, rc, "%s: %s", client_http_url(link), client_pages_error(r));
+    const uint8_t *first = client_pages_read(r, 1);
     *empty = first && first[KIND_AT] == LEAF && get_be16(first + CELL_COUNT_AT) == 0;
     return 0;
 }
@@ -315,18 +316,18 @@ static int file_import(struct launch *l, const char *path, const char *url)
 static int database_prepare(struct launch *l, const char *text, const char *path, const char *urls,
                             bool creates)
 {
-    struct remote_link *link = NULL;
+    struct client_http *link = NULL;
     bool empty = false;
 
-    int rc = remote_link_create(&(struct remote_options){.url = urls}, &link, &l->why);
+    int rc = client_http_create(&(struct client_http_options){.url = urls}, &link, &l->why);
     rc = rc ? rc : cluster_check(l, link, creates, &empty);
     const char *reachable = urls;
-    for (uint32_t i = rc ? 0 : remote_link_node(link); i > 0; i--)
+    for (uint32_t i = rc ? 0 : client_http_node(link); i > 0; i--)
         reachable += strcspn(reachable, ",") + 1;
-    remote_link_destroy(link);
+    client_http_destroy(link);
     if (rc)
         return rc;
-    if (remote_path_has_data(path)) {
+    if (client_path_has_data(path)) {
         if (empty)
             rc = file_import(l, path, reachable);
         else if (l->imports)
@@ -346,7 +347,7 @@ static int database_prepare(struct launch *l, const char *text, const char *path
                       text);
     }
     if (rc == 0)
-        remote_path_reserve(path);
+        client_path_reserve(path);
     return rc;
 }
 
@@ -382,7 +383,7 @@ static int directory_map(struct launch *l, char *text, struct directory *d)
     if (!realpath(text, d->path))
         return system_error(l, text);
     if (strpbrk(d->path, "\t\n") || strstr(d->urls, "/databases/") ||
-        strlen(d->urls) > REMOTE_URLS_BYTES / 2)
+        strlen(d->urls) > CLIENT_PATH_URLS_BYTES / 2)
         return err_set(&l->why, ERR_INVALID,
                        "--dir needs DIR=http://HOST:PORT, without /databases/NAME");
     (void)stpcpy(d->path + strlen(d->path), d->path[1] ? "/" : "");
@@ -393,10 +394,11 @@ static int directory_map(struct launch *l, char *text, struct directory *d)
     return 0;
 }
 
-static bool is_of_directory(const struct launch *l, const char *path, char urls[REMOTE_URLS_BYTES])
+static bool is_of_directory(const struct launch *l, const char *path,
+                            char urls[CLIENT_PATH_URLS_BYTES])
 {
-    return remote_path_find((const char *)l->mapping.data, (const char *)l->rules.data, path,
-                            urls) == REMOTE_PATH_IN_DIRECTORY;
+    return client_path_find((const char *)l->mapping.data, (const char *)l->rules.data, path,
+                            urls) == CLIENT_PATH_IN_DIRECTORY;
 }
 
 static bool is_sqlite_file(const char *path)
@@ -416,7 +418,7 @@ static bool is_sqlite_file(const char *path)
 /* Imports or refuses the local databases in it. SQLite opens the target of a link, not its name. */
 static int directory_check(struct launch *l, const struct directory *d)
 {
-    char path[2 * PATH_MAX], urls[REMOTE_URLS_BYTES];
+    char path[2 * PATH_MAX], urls[CLIENT_PATH_URLS_BYTES];
     DIR *entries = opendir(d->path);
     struct stat s;
     int rc = 0;
@@ -448,7 +450,7 @@ static int directory_check(struct launch *l, const struct directory *d)
 static int listed_reserve(struct launch *l, const struct directory *d, struct slice body,
                           char target[TARGET_MAX])
 {
-    char path[2 * PATH_MAX], urls[REMOTE_URLS_BYTES];
+    char path[2 * PATH_MAX], urls[CLIENT_PATH_URLS_BYTES];
     struct arena arena;
 
     arena_init(&arena, 64 * 1024 * 1024);
@@ -460,7 +462,7 @@ static int listed_reserve(struct launch *l, const struct directory *d, struct sl
             snprintf(path, sizeof(path), "%s%.*s%s", d->path, (int)name.len,
                      (const char *)name.data, l->suffix) < PATH_MAX &&
             is_of_directory(l, path, urls))
-            remote_path_reserve(path);
+            client_path_reserve(path);
     }
     const struct slice next = json_member_text(page, "next");
     const int rc = list ? 0 : err_set(&l->why, ERR_PROTOCOL, "the server of --dir is no rqlited");
@@ -477,16 +479,16 @@ static int directory_fill(struct launch *l, const struct directory *d)
 {
     enum { REQUESTS_MAX = 1000 };
     char target[TARGET_MAX] = "/databases";
-    struct remote_link *link = NULL;
-    int rc = remote_link_create(&(struct remote_options){.url = d->urls}, &link, &l->why);
+    struct client_http *link = NULL;
+    int rc = client_http_create(&(struct client_http_options){.url = d->urls}, &link, &l->why);
 
     for (int i = 0; rc == 0 && target[0] && i < REQUESTS_MAX; i++) {
-        struct remote *r = remote_link_remote(link);
-        rc = remote_link_run(link, remote_get(r, remote_link_now_ns(), target), NULL);
-        rc = rc ? err_set(&l->why, rc, "%s: %s", remote_link_url(link), remote_error(r))
-                : listed_reserve(l, d, remote_reply(r)->list, target);
+        struct client_pages *r = client_http_pages(link);
+        rc = client_http_run(link, client_pages_http_get(r, client_http_now_ns(), target), NULL);
+        rc = rc ? err_set(&l->why, rc, "%s: %s", client_http_url(link), client_pages_error(r))
+                : listed_reserve(l, d, client_pages_reply(r)->list, target);
     }
-    remote_link_destroy(link);
+    client_http_destroy(link);
     return rc;
 }
 
@@ -523,7 +525,7 @@ static int prepare(struct launch *l, char **argv)
         rc = directory_check(l, &directories[i]);
         rc = rc ? rc : directory_fill(l, &directories[i]);
     }
-    if (rc == 0 && remote_link_clusters_export())
+    if (rc == 0 && client_http_clusters_export())
         rc = err_set(&l->why, ERR_NOMEM, "out of memory");
     return rc || !*l->program ? rc : library_preload(l);
 }

@@ -239,9 +239,9 @@ int local_call_create(struct local_conn *c)
     return rc;
 }
 
-/* ---- the operations of struct remote --------------------------------------------------------- */
+/* ---- the operations of struct client_pages --------------------------------------------------------- */
 
-/* Passes the successful call to the struct remote. That caches no pages here, and only needs to know
+/* Passes the successful call to the struct client_pages. That caches no pages here, and only needs to know
  * whether a LOCK has found any change. So page 1 stands for all changed pages. */
 static int success_pass(struct local_conn *c)
 {
@@ -254,7 +254,7 @@ static int success_pass(struct local_conn *c)
 
     if (c->call.locked && has_changed)
         reply.list = slice_of(page_one, sizeof(page_one));
-    return remote_attempt_succeeded(c->database->remote, local_now_ns(c), &reply);
+    return client_pages_attempt_succeeded(c->database->remote, local_now_ns(c), &reply);
 }
 
 static int failure_pass(struct local_conn *c, bool asks_busy)
@@ -267,18 +267,19 @@ static int failure_pass(struct local_conn *c, bool asks_busy)
     else if (result == WIRE_PAGES_UNAVAILABLE && call->pages.operation == WIRE_PAGES_COMMIT &&
              call->outcome == WIRE_OUTCOME_NOT_EXECUTED)
         result = WIRE_PAGES_NOT_SENT;
-    return remote_attempt_failed(c->database->remote, local_now_ns(c), result, call->why.text);
+    return client_pages_attempt_failed(c->database->remote, local_now_ns(c), result,
+                                       call->why.text);
 }
 
 /* Like local_call_run, but it does not free the writer after an error. */
 static int operation_run(struct local_conn *c, int rc, enum local_run how)
 {
-    struct remote *r = c->database->remote;
+    struct client_pages *r = c->database->remote;
     const uint64_t timeout_ns = c->options.timeout_ns;
     const bool confirms = c->options.level == LOCAL_LEVEL_LINEARIZABLE;
 
-    for (uint64_t limit_ns = ATTEMPT_MS * ENV_MS_NS; rc == REMOTE_PENDING;) {
-        const struct remote_request *request = remote_request(r);
+    for (uint64_t limit_ns = ATTEMPT_MS * ENV_MS_NS; rc == CLIENT_PAGES_PENDING;) {
+        const struct client_pages_request *request = client_pages_request(r);
         const bool asks_busy = request->waits && how != LOCAL_RUN_RESERVED;
         if (request->delay_ns)
             (void)wait_for(c, has_stopped, request->delay_ns);
@@ -296,17 +297,17 @@ static int operation_run(struct local_conn *c, int rc, enum local_run how)
             limit_ns *= 2;
         const bool node_has_stopped = !c->call.done;
         const bool may_repeat = !node_has_stopped && how != LOCAL_RUN_RESERVED;
-        remote_timeout_set(r, may_repeat ? timeout_ns : 0);
+        client_pages_timeout_set(r, may_repeat ? timeout_ns : 0);
         rc = c->call.rc ? failure_pass(c, asks_busy) : success_pass(c);
     }
     if (rc == ERR_DENIED)
         return denied(c);
-    return rc ? err_set(&c->error, rc, "%s", remote_error(r)) : 0;
+    return rc ? err_set(&c->error, rc, "%s", client_pages_error(r)) : 0;
 }
 
 void local_call_unlock(struct local_conn *c)
 {
-    (void)operation_run(c, remote_end(c->database->remote, local_now_ns(c)), LOCAL_RUN_PLAIN);
+    (void)operation_run(c, client_pages_end(c->database->remote, local_now_ns(c)), LOCAL_RUN_PLAIN);
 }
 
 int local_call_run(struct local_conn *c, int rc, enum local_run how)

@@ -57,15 +57,16 @@ void local_end(struct local_conn *c)
 /* Under the mutex. Returns NULL if memory is short. */
 static struct local_database *database_get(struct local *l, const char *name, uint64_t seed)
 {
-    const struct remote_config config = {
-        .node_count = 1, .cache_pages = REMOTE_CACHE_PAGES_MIN, .part_bytes = l->host.part_bytes};
+    const struct client_pages_config config = {.node_count = 1,
+                                               .cache_pages = CLIENT_PAGES_CACHE_PAGES_MIN,
+                                               .part_bytes = l->host.part_bytes};
 
     name = strcmp(name, WIRE_DEFAULT_DATABASE) == 0 ? "" : name;
     for (struct list *at = l->databases.next; at != &l->databases; at = at->next)
         if (strcmp(LIST_ENTRY(at, struct local_database, link)->name, name) == 0)
             return LIST_ENTRY(at, struct local_database, link);
     struct local_database *d = mem_zalloc(sizeof(*d));
-    if (!d || !(d->remote = remote_create(&config, seed))) {
+    if (!d || !(d->remote = client_pages_create(&config, seed))) {
         mem_free(d);
         return NULL;
     }
@@ -86,7 +87,7 @@ static bool conn_init(struct local_conn *c, struct local *l, const struct local_
     c->options.timeout_ns = o->timeout_ns ? o->timeout_ns : TIMEOUT_S * ENV_S_NS;
     c->version.index = LOCAL_NO_INDEX;
     list_init(&c->queue_link);
-    if (!remote_changed_init(&c->changed) || !(c->reader = db_local_create()) ||
+    if (!changed_pages_init(&c->changed) || !(c->reader = db_local_create()) ||
         !(c->condition = l->host.condition_create(l->host.ctx)))
         return false;
     c->changed.spill = o->spill;
@@ -105,7 +106,7 @@ static void conn_free(struct local_conn *c)
     if (c->condition)
         c->local->host.condition_destroy(c->local->host.ctx, c->condition);
     db_local_destroy(c->reader);
-    remote_changed_fini(&c->changed);
+    changed_pages_fini(&c->changed);
     mem_free(c);
 }
 
@@ -158,7 +159,7 @@ void local_close(struct local_conn *c)
         list_remove(&d->link);
     local_mutex_unlock(c->local);
     if (unused) {
-        remote_destroy(d->remote);
+        client_pages_destroy(d->remote);
         mem_free(d);
     }
     conn_free(c);

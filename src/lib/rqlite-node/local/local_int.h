@@ -50,7 +50,7 @@ struct local_bundle {
     struct wire_version base;
     uint32_t commit_count, page_count, count;
     uint32_t numbers[LOCAL_BUNDLE_PAGES]; /* the last of equal ones is valid */
-    struct remote_page *pages[LOCAL_BUNDLE_PAGES];
+    struct page_map_entry *pages[LOCAL_BUNDLE_PAGES];
 
     bool done; /* the next three are set */
     int rc;
@@ -71,7 +71,7 @@ struct local_database { /* exists while it has connections; under the mutex */
     bool sending; /* a member of the last bundle uses `remote`; otherwise the owner may */
     uint64_t bundles_from_ns; /* until then, each transaction is committed alone */
     bool lags; /* for the owner: this node must catch up before it asks for the writer */
-    struct remote *remote;
+    struct client_pages *remote;
     uint64_t held_transaction; /* the one that has the leader's writer; 0: none */
 };
 
@@ -119,7 +119,7 @@ struct local_conn {
     struct wire_version pinned;
     struct local_bundle *bundle; /* may be NULL */
     uint32_t bundle_count;       /* so many of its pages */
-    struct remote_changed changed;
+    struct changed_pages changed;
     /* Without pending changes. The index is LOCAL_NO_INDEX if no entry has this state. */
     struct wire_version version;
     uint32_t generation, replacements;
@@ -167,7 +167,7 @@ enum local_run {
     LOCAL_RUN_RESERVES, /* a commit; see local_call.reserves */
     LOCAL_RUN_RESERVED, /* the LOCK after it: one attempt, without the busy handler */
 };
-/* Completes an operation of the database's struct remote; rc: the result of its function. After an
+/* Completes an operation of the database's struct client_pages; rc: the result of its function. After an
  * error the writer is free. ERR_NOT_READY: a LOCK was granted, but this node was behind. */
 int local_call_run(struct local_conn *c, int rc, enum local_run how) MUST_USE;
 void local_call_unlock(struct local_conn *c);

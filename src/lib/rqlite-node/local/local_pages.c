@@ -29,7 +29,7 @@ void local_pages_drop(struct local_conn *c)
     struct local_bundle *g = c->bundle;
 
     if (c->changed.memory.count > 0)
-        remote_changed_reset(&c->changed);
+        changed_pages_reset(&c->changed);
     if (!g)
         return;
     local_mutex_lock(c->local);
@@ -115,8 +115,8 @@ int local_page(struct local_conn *c, uint32_t number, const uint8_t **page)
 {
     if (!c->has_snapshot)
         return err_set(&c->error, ERR_STALE, "the snapshot has changes that were not committed");
-    if (remote_changed_has(&c->changed, number)) {
-        *page = remote_changed_get(&c->changed, number);
+    if (changed_pages_has(&c->changed, number)) {
+        *page = changed_pages_get(&c->changed, number);
         if (*page)
             return 0;
         return err_set(&c->error, ERR_IO, "cannot read the temporary file of the transaction");
@@ -130,5 +130,5 @@ int local_page(struct local_conn *c, uint32_t number, const uint8_t **page)
 int local_page_write(struct local_conn *c, uint32_t number, const uint8_t *bytes)
 {
     ASSERT(c->writes);
-    return remote_changed_put(&c->changed, number, bytes, &c->error);
+    return changed_pages_put(&c->changed, number, bytes, &c->error);
 }

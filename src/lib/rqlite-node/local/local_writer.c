@@ -1,7 +1,7 @@
 /* local_writer.c — the connections to one database write one after the other, and share commits
  * (docs/decisions/0059).
  *
- *   wait to be the owner ─┬─► LOCK ─────────┬─► write ─┬─► COMMIT alone
+ *   wait to be the owner ─┬─► LOCK ──────────┬─► write ─┬─► COMMIT alone
  *                         └─► join a bundle ─┘          └─► add to the bundle, pass on, wait for it
  *
  * A member sends the bundle when no connection waits, when it is full, or after host.bundle_ns. If the
@@ -25,17 +25,17 @@ struct changes {
     bool differs;   /* one of the pages so far differs from its old content */
 };
 
-/* Implements remote_changes.get. */
-static int change_get(void *ctx, uint32_t at, struct remote_change *out)
+/* Implements client_pages_changes.get. */
+static int change_get(void *ctx, uint32_t at, struct client_pages_change *out)
 {
     struct changes *all = ctx;
     struct local_conn *c = all->conn;
     const uint32_t number = all->numbers[at];
     const uint32_t page_count = (all->of_bundle ? c->pinned : c->version).page_count;
 
-    *out = (struct remote_change){.number = number};
+    *out = (struct client_pages_change){.number = number};
     if (!all->of_bundle)
-        out->now = remote_changed_get(&c->changed, number);
+        out->now = changed_pages_get(&c->changed, number);
     else if (local_pages_get(c, c->bundle->count, number, &out->now))
         out->now = NULL;
     if (!out->now)
@@ -56,14 +56,14 @@ static int changes_send(struct changes *all, struct wire_version *version, uint3
                         enum local_run how)
 {
     struct local_conn *c = all->conn;
-    struct remote *r = c->database->remote;
-    const struct remote_changes changes = {all->count, change_get, all};
-    int rc = remote_commit_changes(r, local_now_ns(c), version, page_count, &changes);
+    struct client_pages *r = c->database->remote;
+    const struct client_pages_changes changes = {all->count, change_get, all};
+    int rc = client_pages_commit_changes(r, local_now_ns(c), version, page_count, &changes);
 
     rc = local_call_run(c, rc, how);
     if (rc)
         return rc;
-    *version = *remote_version(r);
+    *version = *client_pages_version(r);
     local_mutex_lock(c->local);
     if (version->index > c->local->committed_index)
         c->local->committed_index = version->index;
@@ -180,9 +180,10 @@ static void bundle_send(struct local_conn *c)
     bundle_finish(c, rc);
     if (rc == 0 && reserves) {
         local_mutex_unlock(c->local);
-        rc = local_call_run(c, remote_lock_again(d->remote, local_now_ns(c)), LOCAL_RUN_RESERVED);
+        rc = local_call_run(c, client_pages_lock_again(d->remote, local_now_ns(c)),
+                            LOCAL_RUN_RESERVED);
         local_mutex_lock(c->local);
-        g->committed = rc ? version : *remote_version(d->remote);
+        g->committed = rc ? version : *client_pages_version(d->remote);
     }
     c->options.timeout_ns = own_timeout_ns;
     d->sending = false;
@@ -261,7 +262,7 @@ static bool bundle_add(struct local_conn *c, uint32_t page_count)
     ASSERT(g->count + count <= LOCAL_BUNDLE_PAGES);
     for (uint32_t i = 0; i < count; i++) {
         g->numbers[g->count] = c->changed.numbers[i];
-        g->pages[g->count++] = remote_pages_take(&c->changed.memory, c->changed.numbers[i]);
+        g->pages[g->count++] = page_map_take(&c->changed.memory, c->changed.numbers[i]);
     }
     g->page_count = page_count;
     g->commit_count++;
@@ -338,7 +339,7 @@ static int lock_when_caught_up(struct local_conn *c)
         if (d->lags && (rc = catch_up(c)))
             break;
         const uint64_t began_ns = local_now_ns(c);
-        rc = local_call_run(c, remote_begin(d->remote, began_ns, true), LOCAL_RUN_PLAIN);
+        rc = local_call_run(c, client_pages_begin(d->remote, began_ns, true), LOCAL_RUN_PLAIN);
         d->lags = rc == ERR_NOT_READY;
         if (!d->lags)
             return rc;
@@ -362,7 +363,7 @@ static int lock_when_caught_up(struct local_conn *c)
 /* Gets the leader's writer and a current snapshot. keeps_snapshot: fails if the snapshot would change. */
 static int leader_lock(struct local_conn *c, bool keeps_snapshot)
 {
-    struct remote *r = c->database->remote;
+    struct client_pages *r = c->database->remote;
 
     for (int i = 0; i < LOCK_ATTEMPTS; i++) {
         int rc = lock_when_caught_up(c);
@@ -370,8 +371,8 @@ static int leader_lock(struct local_conn *c, bool keeps_snapshot)
             return rc;
         c->writer_term = c->call.term;
         const enum db_local_state state = local_pages_pin(c, keeps_snapshot);
-        c->version.cluster_id = remote_version(r)->cluster_id;
-        c->version.database_id = remote_version(r)->database_id;
+        c->version.cluster_id = client_pages_version(r)->cluster_id;
+        c->version.database_id = client_pages_version(r)->database_id;
         if (state == DB_LOCAL_UNCHANGED || (state == DB_LOCAL_CHANGED && !keeps_snapshot))
             return 0;
         local_call_unlock(c);
@@ -455,7 +456,7 @@ static int writer_free(struct local_conn *c, bool confirms)
     if (!c->writes)
         return 0;
     c->writes = false;
-    remote_changed_reset(&c->changed);
+    changed_pages_reset(&c->changed);
     local_mutex_lock(c->local);
     const bool shares = c->database->bundle != NULL;
     int rc = shares ? bundle_await(c) : bundle_leave(c);
@@ -490,11 +491,11 @@ static bool may_share(struct local_conn *c, uint32_t page_count)
 
     if (c->changed.spilled_count > 0 || page_count < c->version.page_count)
         return false;
-    if (!remote_changed_has(&c->changed, 1))
+    if (!changed_pages_has(&c->changed, 1))
         return true;
     if (local_pages_get(c, c->bundle_count, 1, &old))
         return false;
-    const uint8_t *now = remote_changed_get(&c->changed, 1);
+    const uint8_t *now = changed_pages_get(&c->changed, 1);
     return get_be32(old + FILE_SCHEMA_COOKIE_AT) == get_be32(now + FILE_SCHEMA_COOKIE_AT);
 }
 
@@ -514,7 +515,7 @@ static int pages_commit(struct local_conn *c, uint32_t page_count)
         owner_end(c);
     }
     if (rc) {
-        remote_changed_reset(&c->changed);
+        changed_pages_reset(&c->changed);
         return rc;
     }
     c->bundle_count = bundle_count;
@@ -525,7 +526,7 @@ static int pages_commit(struct local_conn *c, uint32_t page_count)
 int local_commit(struct local_conn *c, uint32_t page_count)
 {
     ASSERT(c->writes);
-    if (!remote_changed_list(&c->changed, page_count)) {
+    if (!changed_pages_list(&c->changed, page_count)) {
         local_rollback(c);
         return err_set(&c->error, ERR_NOMEM, "out of memory");
     }

@@ -24,7 +24,7 @@ struct sqlite { /* the functions of the SQLite that the caller is linked with */
 /* php-fpm, for example, clears the environment of its workers before they open a database. */
 __attribute__((constructor)) static void before_main(void)
 {
-    remote_link_variables_save();
+    client_http_variables_save();
 }
 
 static void function_find(void *library, const char *name, void *field)
