@@ -171,7 +171,9 @@ void flags_usage(void (*line)(void *ctx, const char *text), void *ctx);
 /* Converts the value of a duration flag to milliseconds. A positive value gives at least 1. */
 static inline uint64_t flags_ms(int64_t ns)
 {
-    return ns <= 0 ? 0 : ns < FLAGS_MS ? 1 : (uint64_t)(ns / FLAGS_MS);
+    if (ns <= 0)
+        return 0;
+    return ns < FLAGS_MS ? 1 : (uint64_t)(ns / FLAGS_MS);
 }
 
 #endif
