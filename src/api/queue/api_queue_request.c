@@ -23,8 +23,14 @@ static const char queue_full[] = "write queue is full";
 
 /* ---- responses ------------------------------------------------------------------------------- */
 
+struct envelope {
+    const char *error; /* NULL: none */
+    bool own_fault;    /* see api_db_reply_own_fault */
+    uint64_t sequence; /* without an error */
+};
+
 /* error: NULL, or the error of a request that was refused as a whole. */
-static void envelope_reply(struct api_request *r, const char *error, uint64_t sequence)
+static void envelope_reply(struct api_request *r, struct envelope v)
 {
     struct buf *text = &r->conn->text;
     struct json_writer w;
@@ -32,16 +38,16 @@ static void envelope_reply(struct api_request *r, const char *error, uint64_t se
     json_writer_init(&w, text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
     json_object_begin(&w);
     json_key_str(&w, "results");
-    if (error) {
-        api_error_results_put(&w, slice_str(error), false);
-        json_put_text(&w, "error", error);
-    } else {
+    if (v.error && !v.own_fault)
+        api_error_results_put(&w, slice_str(v.error), false);
+    else
         json_raw(&w, slice_str("[]"));
-    }
+    if (v.error)
+        json_put_text(&w, "error", v.error);
     if (api_params_has(&r->params, API_FLAG_TIMINGS))
         json_put_seconds(&w, "time", env_now_ns(r->conn->api->env) - r->started_ns);
-    if (!error)
-        json_put_u64(&w, "sequence_number", sequence);
+    if (!v.error)
+        json_put_u64(&w, "sequence_number", v.sequence);
     json_object_end(&w);
     if (text->failed) /* status 503 would promise that the request is not in the queue */
         api_reply_abort(r, err_text_of(text->failed));
@@ -153,7 +159,7 @@ static void request_add(struct api_queued *d, struct api_request *r, struct queu
     if (w)
         (void)wait_end(w);
     if (rc == 0)
-        envelope_reply(r, NULL, sequence);
+        envelope_reply(r, (struct envelope){.sequence = sequence});
     else
         refusal_reply(r, rc);
 }
@@ -206,7 +212,8 @@ static void queue_ended(struct api_queued *d, uint64_t sequence, int rc)
             return;
         struct api_request *r = wait_end(w);
         ASSERT(r != NULL);
-        envelope_reply(r, rc == 0 ? NULL : err_text_of(rc), own);
+        envelope_reply(
+            r, (struct envelope){.error = rc == 0 ? NULL : err_text_of(rc), .sequence = own});
     }
 }
 
@@ -297,9 +304,9 @@ static void decoded(struct api_request *r, void *state)
     else if (d->rc != 0)
         refusal_reply(r, d->rc);
     else if (d->has_disallowed_pragma)
-        api_db_reply_own_fault(r, "disallowed pragma");
+        envelope_reply(r, (struct envelope){.error = "disallowed pragma", .own_fault = true});
     else if (d->has_unended_transaction)
-        envelope_reply(r, DB_UNENDED_TEXT, 0);
+        envelope_reply(r, (struct envelope){.error = DB_UNENDED_TEXT});
     else if (!queued)
         refusal_reply(r, ERR_FULL);
     else
