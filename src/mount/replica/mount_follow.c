@@ -39,7 +39,10 @@ static int replica_open(struct replica *r, struct replica_link *link)
     rc = rc ? rc : blocks_assume_version(r);
     if (rc == 0)
         wal_reset(r);
-    r->cache.first = r->cache.last = 0; /* the first open(2) drops the cache */
+    /* The first open(2) drops the kernel's cache, so no page has to be stored there. */
+    for (uint32_t number = r->cache.first; number > 0 && number <= r->cache.last; number++)
+        r->pages[number].cache_is_old = false;
+    r->cache.first = r->cache.last = 0;
     r->wal.index_is_old = true;
     replica_mark_published(r);
     replica_busy_end(r);
