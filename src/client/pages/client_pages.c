@@ -799,6 +799,9 @@ static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pag
     r->fresh_until_ns = 0;
     if (result == WIRE_PAGES_WRONG_SERVER && must_try_next(r))
         return attempt_repeat(r, now_ns, was_sent);
+    /* A follower that is behind may lack the load that has made the database available. */
+    if (result == WIRE_PAGES_NOT_RESTORED && r->failures + 1 < r->config.node_count)
+        return attempt_repeat(r, now_ns, was_sent);
     if (result == WIRE_PAGES_KEY_LOST && may_have_committed)
         return outcome_unknown(r);
     if (refusal == ERR_ABORTED && wire_pages_has_changes(r->operation))

@@ -7,7 +7,8 @@
 enum { TEXT_BYTES_MAX = 300 };
 
 /* No status means WIRE_PAGES_NO_DATABASE. Any server can respond with 404, and a mount deletes its
- * copy of a database that does not exist. */
+ * copy of a database that does not exist. Nor does one mean WIRE_PAGES_CONFLICT, which promises that
+ * no attempt of a COMMIT has succeeded. */
 static enum wire_pages_result result_of_status(int status)
 {
     switch (status) {
@@ -24,10 +25,6 @@ static enum wire_pages_result result_of_status(int status)
     case 408:
     case 429:
         return WIRE_PAGES_UNAVAILABLE;
-    case 409:
-        return WIRE_PAGES_CONFLICT;
-    case 410:
-        return WIRE_PAGES_KEY_LOST;
     case 413:
     case 507:
         return WIRE_PAGES_NO_SPACE;

@@ -94,6 +94,28 @@ static int refuse(struct client_pages *r, enum wire_pages_result result)
     return client_pages_replied(r, 0, wire_pages_status(result), slice_of(body, sizeof(body) - 1));
 }
 
+static void test_all_nodes_are_asked_for_a_database_that_is_not_restored(void **state)
+{
+    struct client_pages *r = client_pages_create(&config, 1);
+
+    (void)state;
+    assert_int_equal(client_pages_begin(r, 0, false), CLIENT_PAGES_PENDING);
+    assert_int_equal(refuse(r, WIRE_PAGES_NOT_RESTORED), CLIENT_PAGES_PENDING);
+    assert_true(client_pages_request(r)->other_node);
+    assert_int_equal(refuse(r, WIRE_PAGES_NOT_RESTORED), ERR_NOT_RESTORED);
+    client_pages_destroy(r);
+}
+
+static void test_status_409_of_a_proxy_is_no_conflict(void **state)
+{
+    struct client_pages *r = client_pages_create(&config, 1);
+
+    (void)state;
+    assert_int_equal(client_pages_begin(r, 0, false), CLIENT_PAGES_PENDING);
+    assert_int_equal(client_pages_replied(r, 0, 409, slice_str("Conflict")), ERR_PROTOCOL);
+    client_pages_destroy(r);
+}
+
 static void test_the_result_decides_about_a_repetition(void **state)
 {
     struct client_pages *r = client_pages_create(&config, 1);
@@ -164,6 +186,8 @@ int main(void)
         cmocka_unit_test(test_a_call_leaves_snapshot_and_writer),
         cmocka_unit_test(test_the_changes_of_a_repeated_sync_add_up),
         cmocka_unit_test(test_the_next_operation_leaves_a_node_that_has_failed),
+        cmocka_unit_test(test_all_nodes_are_asked_for_a_database_that_is_not_restored),
+        cmocka_unit_test(test_status_409_of_a_proxy_is_no_conflict),
         cmocka_unit_test(test_the_result_decides_about_a_repetition),
         cmocka_unit_test(test_only_a_node_can_deny_that_a_database_exists),
         cmocka_unit_test(test_each_wait_ends_when_the_caller_gives_up),
