@@ -16,7 +16,7 @@ import time
 import pytest
 
 from common import BOTH_MODES, small_quarantine
-from harness import Writers, sanitized, until, wait_leader
+from harness import Writers, sanitized, until, wait_applied, wait_leader
 from harness.streaming import Growth, other_clients_latency
 
 pytestmark = pytest.mark.timeout(900)
@@ -233,6 +233,7 @@ def free_again(node, limit_s=10):
 def check_slow_clients(nodes, limit_mb):
     leader, follower = nodes[:2]
     leader.execute("CREATE TABLE small(x)")
+    wait_applied(nodes)  # a backup with noleader has only what its node has applied
     growth = Growth(nodes, limit_mb)
     stalled = [Raw([leader, follower][i % 2]) for i in range(AT_ONCE)]
     answers = [r.answer() for r in stalled]
