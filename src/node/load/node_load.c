@@ -488,7 +488,9 @@ void node_load_progress(struct node_load *u)
     ASSERT(first == u || first->next == u);
     if (u->state == LOAD_CLOSING || first != u)
         return;
-    /* Otherwise done() of the job calls this function. */
+    if (u->database) /* if the load still wants to submit chunks, its step asks again */
+        write_admission_end_chunks_wait(u->database);
+    /* While a job runs, the step waits: job_done calls this function again. */
     if (!u->over && !u->job_out)
         load_step(u);
     if (u->over && u->state != LOAD_CLOSING)

@@ -217,13 +217,14 @@ static void chunk_send(struct node_load *u)
     buf_consume(&u->bytes, load.bytes.len);
 }
 
-static bool is_ahead(struct node_load *u)
+/* Returns true if the next chunks are not admitted yet. The timer of the load then asks again. */
+static bool chunks_must_wait(struct node_load *u)
 {
-    bool ahead = load_pace_awaits_snapshot(u->database);
-
-    if (ahead && !env_timer_armed(&u->timer))
+    if (write_admission(u->database, WORK_CHUNKS) == DELAY_NONE)
+        return false;
+    if (!env_timer_armed(&u->timer))
         env_timer_arm(&u->timer, LOAD_POLL_MS * ENV_MS_NS);
-    return ahead;
+    return true;
 }
 
 /* Goes back to the first unconfirmed chunk. Returns false while it is too early for that. */
@@ -250,7 +251,7 @@ bool node_load_send(struct node_load *u)
     if (u->flow == LOAD_REWINDING && !load_rewind(u))
         return false;
     /* Chunks that are proposed together share their messages, syncs and jobs. */
-    if (buf_len(&u->bytes) > 0 && u->in_flight == 0 && !is_ahead(u))
+    if (buf_len(&u->bytes) > 0 && u->in_flight == 0 && !chunks_must_wait(u))
         while (buf_len(&u->bytes) > 0 && u->in_flight < window && !u->over)
             chunk_send(u);
     if (u->over)

@@ -94,6 +94,8 @@ static enum write_delay new_entry_delay(const struct database *d)
 
     if (!database_access_allows(d, USE_WRITER))
         return DELAY_UNAVAILABLE;
+    if (node_former_is_pending(d->node))
+        return DELAY_RECOVERY;
     if (d->node->view.transferring)
         return DELAY_TRANSFER;
     if (writer->unpublished_count >= DB_UNPUBLISHED_MAX ||
@@ -160,6 +162,8 @@ static enum write_delay load_delay(struct database *d)
 {
     const struct writer *writer = &d->write.writer;
 
+    if (node_former_is_pending(d->node))
+        return DELAY_RECOVERY;
     if (d->node->view.transferring)
         return DELAY_TRANSFER;
     /* A chunk is applied by a job, which would wait for the job of the writer, and delay all later
@@ -191,15 +195,25 @@ enum write_delay write_admission(struct database *d, enum write_work work)
     case WORK_LOAD:
         delay = load_delay(d);
         break;
+    case WORK_CHUNKS:
+        delay = load_pace_awaits_snapshot(d) ? DELAY_SNAPSHOT : DELAY_NONE;
+        break;
     }
     if (work == WORK_LOAD)
         d->write.load_delay = delay;
+    else if (work == WORK_CHUNKS)
+        d->write.chunks_delay = delay;
     else
         d->write.writer_delay = delay;
     return delay;
 }
 
 /* ---- for /status ----------------------------------------------------------------------------- */
+
+void write_admission_end_chunks_wait(struct database *d)
+{
+    d->write.chunks_delay = DELAY_NONE;
+}
 
 /* The last result of write_admission counts only if something waits. */
 static enum write_delay present_delay(const struct database *d)
@@ -229,6 +243,7 @@ const char *write_admission_status(const struct node *n)
         [DELAY_SURVEY] = "survey",
         [DELAY_SNAPSHOT] = "snapshot",
         [DELAY_TRANSFER] = "transfer",
+        [DELAY_RECOVERY] = "recovery",
         [DELAY_FOLLOWER] = "follower",
         [DELAY_ARCHIVE] = "archive",
         [DELAY_LEARNER] = "learner",
@@ -243,6 +258,8 @@ const char *write_admission_status(const struct node *n)
         const enum write_delay delay = present_delay(d);
         if (delay > worst)
             worst = delay;
+        if (d->write.chunks_delay > worst)
+            worst = d->write.chunks_delay;
     }
     return names[worst];
 }

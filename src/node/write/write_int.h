@@ -13,6 +13,7 @@ enum write_work {
     WORK_SERIES,   /* make the next entry of writes that need several */
     WORK_PROPOSAL, /* propose the entry that the writer has made */
     WORK_LOAD,     /* propose the queued entries of a load */
+    WORK_CHUNKS,   /* submit the next chunks of a load; on the node that has the file */
 };
 
 /* Why writes wait, from the most ordinary reason to the most serious. */
@@ -24,20 +25,23 @@ enum write_delay {
     DELAY_LOG_SHARE,   /* large entries leave room for the entries of other databases */
     DELAY_APPLY,       /* entries of an earlier leader, a load or a VACUUM must be applied first */
     DELAY_SURVEY,      /* a VACUUM asks the members for their disk space and their readers */
-    DELAY_SNAPSHOT,    /* a snapshot restarts the WAL, or must store the chunks of a VACUUM */
-    DELAY_TRANSFER,    /* leadership is being transferred */
-    DELAY_FOLLOWER,    /* a load or a VACUUM waits for a slow member */
-    DELAY_ARCHIVE,     /* a load waits for the upload of the log archive */
-    DELAY_LEARNER,     /* writes are slowed down so that a joining voter can catch up */
-    DELAY_MEMORY,      /* large entries of other databases occupy the memory */
-    DELAY_WAL,         /* the WAL is too large, because writes are faster than snapshots */
-    DELAY_DISK,        /* little disk space is free, so the log and the WAL must shrink first */
+    DELAY_SNAPSHOT, /* a snapshot restarts the WAL, or must store the chunks of a load or VACUUM */
+    DELAY_TRANSFER, /* leadership is being transferred */
+    DELAY_RECOVERY, /* after raft/peers.json: the leader checks for the former cluster */
+    DELAY_FOLLOWER, /* a load or a VACUUM waits for a slow member */
+    DELAY_ARCHIVE,  /* a load waits for the upload of the log archive */
+    DELAY_LEARNER,  /* writes are slowed down so that a joining voter can catch up */
+    DELAY_MEMORY,   /* large entries of other databases occupy the memory */
+    DELAY_WAL,      /* the WAL is too large, because writes are faster than snapshots */
+    DELAY_DISK,     /* little disk space is free, so the log and the WAL must shrink first */
     DELAY_UNAVAILABLE, /* the database is being replaced, repaired or stopped */
 };
 
 /* Returns DELAY_NONE if the work may be done now. Otherwise request_write_resume is called when it is
  * worth asking again. Writes that are refused never get here (request_write_queue). */
 enum write_delay write_admission(struct database *d, enum write_work work);
+/* A load that waits for WORK_CHUNKS is in no queue, so it must report the end of that wait. */
+void write_admission_end_chunks_wait(struct database *d);
 /* Returns the name of the most serious reason for which writes of any database wait; a static text. */
 const char *write_admission_status(const struct node *n);
 
@@ -319,8 +323,8 @@ struct database_writes {
     struct writer_holder holder;
     struct auto_maintenance maintenance;
     struct load_pace pace;
-    /* The last results of write_admission: for WORK_LOAD, and for any other work. */
-    enum write_delay load_delay, writer_delay;
+    /* The last results of write_admission: for WORK_LOAD, WORK_CHUNKS, and any other work. */
+    enum write_delay load_delay, chunks_delay, writer_delay;
     struct disk_use counted; /* its part of space.others */
 
     /* Set by snapshot/. */

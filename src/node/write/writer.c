@@ -491,12 +491,13 @@ void writer_end_of_turn(struct database *d)
         request_write_refuse_all(d, ERR_NOT_LEADER, NULL);
     else if (d->node->replication.log.full)
         request_write_refuse_all(d, ERR_NOSPC, NULL);
-    if (d->node->view.role != RAFT_LEADER || node_former_is_pending(d->node))
+    if (d->node->view.role != RAFT_LEADER)
         return;
     if (writer->state == WRITER_MADE)
         entry_propose(d);
     const enum write_delay load_delay = write_admission(d, WORK_LOAD);
-    if (load_delay != DELAY_TRANSFER) /* nothing else delays strong reads */
+    const bool strong_reads_wait = load_delay == DELAY_TRANSFER || load_delay == DELAY_RECOVERY;
+    if (!strong_reads_wait)
         request_write_propose(d, load_delay == DELAY_NONE);
     writer_holder_check(d);
     if (d->node->view.role == RAFT_LEADER)

@@ -460,6 +460,26 @@ static void test_a_slow_follower_needs_no_snapshot(void **state)
     world_destroy(t.world);
 }
 
+static bool chunks_wait(void)
+{
+    return strcmp(write_admission_status(t.a.node), "snapshot") == 0;
+}
+
+static void test_the_status_shows_a_load_that_waits_for_a_snapshot(void **state)
+{
+    (void)state;
+    cluster_start();
+    t.a.node->config.limits.load_ahead_bytes = 1; /* too little to start a snapshot */
+    upload_start(file_large, true);
+    for (int ms = 0; ms < 5000 && !chunks_wait(); ms++)
+        run_ms(1);
+    assert_true(chunks_wait());
+    assert_true(host_call(t.a.host, cancel_now, NULL));
+    run_ms(1000);
+    assert_string_equal(write_admission_status(t.a.node), "none");
+    world_destroy(t.world);
+}
+
 static bool before_index(void *index)
 {
     return t.a.node->default_db->applied_index < *(uint64_t *)index;
@@ -832,6 +852,7 @@ int main(void)
         cmocka_unit_test(test_a_load_that_loses_its_leader_names_a_slow_disk),
         cmocka_unit_test(test_a_load_is_written_twice_and_a_vacuum_needs_one_more_file),
         cmocka_unit_test(test_a_slow_follower_needs_no_snapshot),
+        cmocka_unit_test(test_the_status_shows_a_load_that_waits_for_a_snapshot),
         cmocka_unit_test(test_a_load_continues_after_a_loss_of_the_quorum),
         cmocka_unit_test(test_pages_of_zeros_are_not_written),
         cmocka_unit_test(test_a_follower_without_space_refuses_a_load),
