@@ -301,7 +301,8 @@ struct node_watch {
      * altered, or the node stops. */
     void (*changed)(struct node_watch *w);
 };
-/* Returns false instead if that may have happened already. LOOP; may be called inside of reply. */
+/* Begins the watch. Returns false, without beginning it, if one of those events may have happened
+ * already. LOOP; may be called inside of reply. */
 bool node_watch_begin(struct node *n, struct node_watch *w) MUST_USE;
 
 /* Request the next part after a reply with `more`. It arrives in another reply, later. May be
@@ -327,8 +328,8 @@ struct node_running {
     uint32_t statement_count;
     bool can_end;
 };
-/* database: a name; empty: `default`.
- * Store its oldest requests in out, oldest first. Returns their number, at most max (> 0). LOOP. */
+/* Stores the oldest requests of a database in out, oldest first. Returns their number, at most max
+ * (> 0). database: a name; empty: `default`. LOOP. */
 uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
                            uint32_t max);
 /* End a listed request. Must not be called inside of a reply. LOOP.
@@ -390,8 +391,8 @@ void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_str
  * proposed in chunks and installed (rq/db.h), by this node or through its leader. A node runs one
  * at a time for each database. If two run in a cluster, the one that began later wins. A drop or a
  * rename of the database ends it with ERR_NO_DATABASE.
- * The file is a database or SQL
- * text, either of them possibly compressed with gzip. A database file is created from SQL text.
+ * The file is a database or SQL text, either of them possibly compressed with gzip. From SQL text,
+ * the node first makes a database file.
  *
  *   begin ─► taken ─► give ─► taken ─► give … ─► give(last) ─► done
  *
@@ -440,8 +441,12 @@ struct node_load_args {
     void (*text)(void *ctx, struct slice sql);
     void *ctx;
 };
-/* Returns 0: taken() or done() follows. ERR_BUSY: another load is running (a suspended one is dropped instead); ERR_FULL: too many of other databases are; ERR_NOT_FOUND: no suspended load has this user, digest, offset and size; ERR_TOO_BIG,
- * ERR_NOT_READY, ERR_NOMEM. ask: copied. */
+/* Begins a load, or continues a suspended one. ask: copied.
+ *   returns  0              taken() or done() follows
+ *            ERR_BUSY       another load of the database is running; a suspended one is dropped
+ *            ERR_FULL       too many loads of other databases are running
+ *            ERR_NOT_FOUND  no suspended load has this user, digest, offset and size
+ *            ERR_EXISTS, ERR_TOO_BIG, ERR_NOT_READY, ERR_NOMEM */
 int node_load_begin(struct node *n, const struct node_load_args *ask,
                     struct node_load **out) MUST_USE;
 /* Pass the next chunk after taken(). bytes: copied; may be empty. last: the file is complete. */

@@ -3,7 +3,7 @@
  *   reply that fits into one frame ────────────────────────────► FORWARD_RES, end
  *   longer: SENDING: a frame each time the connection is idle ─► FORWARD_RES ─┬─► end
  *              ▲                                                 with `more`  ▼
- *              └─────── next part ◄── RUNNING ◄── FORWARD_PULL ◄──────────── TAKEN
+ *              └─────── next part ◄── RUNNING ◄── FORWARD_PULL ◄────────── PART_SENT
  *
  * So other messages for that node, such as those of Raft, wait for at most one such frame. A short
  * reply also goes through SENDING if half of the connection's output is in use.
@@ -75,7 +75,8 @@ static bool answer_send(const struct forwarded_reply *r, const struct wire_forwa
     return peer_frame_send(r->node->peers, r->conn) == 0;
 }
 
-/* The reply was sent, or cannot be sent. The other node waits for it while it is connected. */
+/* Continues after the attempt to send a FORWARD_RES. A failure closes the connection, because the
+ * other node would wait for the reply for as long as it is connected. */
 static void answer_over(struct forwarded_reply *r, bool sent)
 {
     r->state = REPLY_PART_SENT;
@@ -87,6 +88,7 @@ static void answer_over(struct forwarded_reply *r, bool sent)
     }
 }
 
+/* Sends the next frame of a long reply: a FORWARD_PART, or the FORWARD_RES with the rest. */
 static void unsent_send(struct forwarded_reply *r)
 {
     struct node *n = r->node;
@@ -108,7 +110,10 @@ static void unsent_send(struct forwarded_reply *r)
     }
     struct wire_forward_answer a = r->answer;
     a.text = a.body = slice_of(NULL, 0);
-    *(r->answer.rc ? &a.text : &a.body) = left;
+    if (r->answer.rc)
+        a.text = left;
+    else
+        a.body = left;
     bool sent = answer_send(r, &a);
     buf_reset(&r->unsent, 0);
     answer_over(r, sent);
@@ -136,6 +141,7 @@ void forwarded_reply_on_drained(struct node *n, peer_conn c)
         peer_drained_want(n->peers, c);
 }
 
+/* Keeps a copy of the reply, to send it frame by frame whenever the connection is idle. */
 static void unsent_begin(struct forwarded_reply *r, const struct wire_forward_answer *a)
 {
     if (!peer_conns_find(r->node, r->conn)) {

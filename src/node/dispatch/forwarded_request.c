@@ -11,7 +11,7 @@
 #include "node_int.h"
 
 struct incoming_request {
-    struct list link; /* in node.serving while auth_queue checks the credentials */
+    struct list link; /* in dispatch.authorizing while auth_queue checks the credentials */
     struct node *node;
     peer_conn conn;
     uint32_t stream;
@@ -212,18 +212,21 @@ static uint32_t kind_perms(enum wire_request_kind kind)
     UNREACHABLE();
 }
 
-/* The payload decides what is executed, so its kind counts, too. */
+/* Returns the permissions that a request needs. The sender could label a command with a harmless
+ * kind of request, so the kind of the command in the payload counts too. */
 static uint32_t forward_perms(const struct wire_forward *f)
 {
     const enum wire_cmd_kind cmd = wire_cmd_kind_of(f->payload);
     uint32_t perms = kind_perms(f->kind);
     struct wire_backup backup;
 
-    if (f->kind == WIRE_BACKUP)
-        return wire_backup_get(f->payload, &backup) == 0 && backup.format == WIRE_BACKUP_SQL
-                   ? perms
-                   : perms | AUTH_DELETED_DATA;
-    if (f->kind > WIRE_BACKUP)
+    if (f->kind == WIRE_BACKUP) {
+        /* Unlike a dump, a database file can contain remains of deleted rows. */
+        const bool is_dump =
+            wire_backup_get(f->payload, &backup) == 0 && backup.format == WIRE_BACKUP_SQL;
+        return is_dump ? perms : perms | AUTH_DELETED_DATA;
+    }
+    if (f->kind > WIRE_BACKUP) /* the payload is not a command */
         return perms;
     if (cmd > WIRE_CMD_QUERY)
         perms |= AUTH_LOAD;
@@ -234,13 +237,16 @@ static uint32_t forward_perms(const struct wire_forward *f)
     return perms;
 }
 
+/* Returns true if the change only marks a database as complete, which is the last step of a
+ * load. */
 static bool ends_load(const struct wire_catalog_change *c)
 {
     return c->operation == WIRE_CATALOG_ALTER && c->new_name.len == 0 &&
            c->given == 1U << WIRE_DATABASE_INCOMPLETE && c->settings[WIRE_DATABASE_INCOMPLETE] == 0;
 }
 
-/* A change of the catalog has its names in the payload. */
+/* Fills in the question for auth_queue. For a change of the catalog, the names of the databases
+ * come from the payload. Returns 0 or ERR_PROTOCOL. */
 static int forward_question(const struct wire_forward *f, struct auth_request *q)
 {
     struct wire_catalog_change change;

@@ -95,6 +95,7 @@ static void dispatch_backup(struct request_pending *req, bool leader)
         request_forward(req);
 }
 
+/* Returns true if this node executes a read of this level itself, instead of forwarding it. */
 static bool answered_here(const struct request_pending *req, bool leader)
 {
     switch (req->args.f.level) {
@@ -116,7 +117,8 @@ static void dispatch_reads(struct request_pending *req, bool leader)
     uint64_t index = req->args.f.wait_index;
 
     ASSERT(req->class != CLASS_WRITES);
-    /* At the other levels it has the leader's index only if that was needed to find its database. */
+    /* A read of a weaker level has the leader's index if it had to catch up to find its database.
+     * It must then see the data of that index too. */
     if (req->args.f.level != WIRE_LEVEL_LINEARIZABLE && req->read_index.index > index)
         index = req->read_index.index;
     if (!answered_here(req, leader))

@@ -17,8 +17,9 @@ static uint32_t forward_stream(const struct request_pending *req)
     return ((req->generation << 14) ^ req->slot) | 0x80000000U;
 }
 
-/* Time limit of each exchange (http-api.md §11.4). A lost connection ends the request at once, so a
- * connected leader is still working on it. */
+/* Returns how long this node waits for each reply (http-api.md §11.4). A write may wait beyond the
+ * client's timeout: a lost connection would end the request at once, so a leader that is connected
+ * is still working on it. */
 static uint64_t answer_limit_ms(const struct request_pending *req)
 {
     return req->args.waits_while_connected && request_may_write(req)
@@ -38,7 +39,8 @@ static int pull_send(struct node *n, peer_conn c, uint32_t stream, struct wire_f
     return rc;
 }
 
-/* The leader may still execute the request. If it has replied already, it ignores the message. */
+/* Frees the request, and tells the leader to stop executing it. A leader that has replied already
+ * ignores that message. */
 static void forward_release(struct request_pending *req)
 {
     if (req->state == REQUEST_FORWARD && req->forward.conn)
@@ -132,9 +134,12 @@ void request_forward_http(struct request_pending *req)
             to = conf->members[i].id;
     /* The heartbeats of a leader must not wait behind a large request. */
     bool delays_raft = n->view.role == RAFT_LEADER && req->payload->len > n->config.part_bytes;
-    if (to == 0)
+    if (to == 0) {
         request_pending_fail(req, ERR_NOT_FOUND, NULL);
-    else if (!forward_send(req, delays_raft ? peer_conns_other(n, to) : peer_conn_of(n->peers, to)))
+        return;
+    }
+    const peer_conn conn = delays_raft ? peer_conns_other(n, to) : peer_conn_of(n->peers, to);
+    if (!forward_send(req, conn))
         request_pending_fail(req, ERR_UNREACHABLE, NULL);
 }
 
@@ -220,7 +225,7 @@ void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *
         (void)answer_append(req, f->body);
 }
 
-static void forward_gave_part(struct request_pending *req, const struct node_answer *a)
+static void part_pass_to_client(struct request_pending *req, const struct node_answer *a)
 {
     ASSERT(req->state == REQUEST_FORWARD);
     if (!req->args.f.in_parts || req->client == CLIENT_READING_PART) {
@@ -278,15 +283,15 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         .forward_ns = env_now_ns(n->env) - req->forward.sent_ns,
     };
     if (a.more) {
-        forward_gave_part(req, &a);
+        part_pass_to_client(req, &a);
         return;
     }
     histogram_add(&n->replication.latency.times.forward, a.forward_ns);
     forward_count_failed(req, got.rc);
     req->forward.conn = 0; /* the request has ended on the leader */
     PROBE(FORWARD_TO_OLD_LEADER, got.rc == ERR_NOT_LEADER);
-    /* The request was not executed. This node will learn about the new leader as soon as the other
-     * one. */
+    /* The request was not executed. The former leader is not asked for its successor, because this
+     * node learns of the new leader just as soon. */
     if (got.rc == ERR_NOT_LEADER) {
         list_remove(&req->link);
         request_retry_leaderless(req);

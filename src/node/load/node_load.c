@@ -17,8 +17,9 @@
 #include "node_load_int.h"
 
 enum { PROGRESS_S = 10 };
-/* Of databases other than `default`. Each takes a thread, and the memory of a connection. A job counts
- * only during its turn, so that slow files do not stop the other loads. */
+/* Checking, rewriting or executing a file is a long job: it takes a thread and the memory of a
+ * connection. Loads of named databases start at most LONG_JOBS at a time. A job counts only for its
+ * first TURN_MS, so that slow files do not stop the other loads. */
 enum { LONG_JOBS = 2, TURN_MS = 1000 };
 
 /* ---- end of a load --------------------------------------------------------------------------- */
@@ -30,7 +31,7 @@ static void load_free(struct node_load *u)
 
     ASSERT(n->loads.at[u->place] == u);
     ASSERT(!u->file);
-    ASSERT(!u->job_out);
+    ASSERT(!u->has_job);
     ASSERT(u->in_flight == 0);
     ASSERT(u->copy.ticket == 0);
     env_turn_cancel(&u->turn);
@@ -57,11 +58,12 @@ static void load_free(struct node_load *u)
 
 static bool has_long_job(const struct node_load *u)
 {
-    return u && u->place > 0 && u->job_out &&
+    return u && u->place > 0 && u->has_job &&
            (u->state == LOAD_CHECKING || u->state == LOAD_REWRITING || u->state == LOAD_EXECUTING);
 }
 
-/* Begins after the place `last`, so that every load gets its turn. */
+/* Starts waiting long jobs. The search begins after the place `last`, so that each load gets its
+ * turn. */
 static void long_jobs_start(struct node *n, uint32_t last)
 {
     uint32_t running = 0;
@@ -92,8 +94,8 @@ static void job_done(struct env_job *job)
 {
     struct node_load *u = LIST_ENTRY(job, struct node_load, job);
 
-    ASSERT(u->job_out);
-    u->job_out = false;
+    ASSERT(u->has_job);
+    u->has_job = false;
     env_timer_disarm(&u->long_job.turn);
     long_jobs_start(u->node, u->place);
     if (u->state == LOAD_CLOSING) {
@@ -110,9 +112,9 @@ void node_load_job_submit(struct node_load *u, void (*run)(struct env_job *job))
     u->long_job.statement_ns = node_load_statement_ns(u);
     u->target.memory = node_memory_account(u->node, node_database_id(u->node, u->config.database),
                                            NODE_MEMORY_EXECUTION);
-    ASSERT(!u->job_out);
+    ASSERT(!u->has_job);
     ASSERT(u->state != LOAD_WAITING); /* the client may then append to `bytes` */
-    u->job_out = true;
+    u->has_job = true;
     u->rc = 0;
     u->why.text[0] = '\0';
     u->job.run = run;
@@ -204,6 +206,7 @@ static void copy_received(void *ctx, const struct node_answer *a)
     env_turn_schedule(&u->turn);
 }
 
+/* Submits r as a request for a database file, whose parts go to received(). */
 static void backup_request(struct node_load *u, struct node_request r, node_reply_fn *received)
 {
     const struct wire_backup backup = {.format = WIRE_BACKUP_DELETE,
@@ -221,7 +224,8 @@ static void backup_request(struct node_load *u, struct node_request r, node_repl
         node_load_fail(u, rc, NULL);
 }
 
-/* The state of this node may be old. Then the installation is refused, like after other writes. */
+/* Requests a backup of the database from this node, on which the SQL text is then executed. If this
+ * node is behind, the installation is refused, just as if other writes had come in between. */
 static void copy_start(struct node_load *u)
 {
     struct node_request r = node_load_request(u, WIRE_BACKUP);
@@ -322,10 +326,10 @@ static void load_end(struct node_load *u)
         node_abandon(u->node, u->copy.ticket);
     u->copy.ticket = 0;
     if (u->long_job.waits)
-        u->job_out = u->long_job.waits = false;
+        u->has_job = u->long_job.waits = false;
     if (u->target.incomplete && u->config.creates)
         node_load_drop_incomplete(u);
-    if (u->job_out || u->in_flight > 0)
+    if (u->has_job || u->in_flight > 0)
         return;
     u->state = LOAD_CLOSING;
     node_load_job_submit(u, node_load_close_run);
@@ -353,6 +357,7 @@ static bool may_have_data(const struct database *d)
            !database_access_allows(d, USE_WRITER);
 }
 
+/* Chooses the next step after the file was checked, rewritten, or made from SQL text. */
 static void load_checked(struct node_load *u)
 {
     ASSERT(!u->file);
@@ -491,7 +496,7 @@ void node_load_progress(struct node_load *u)
     if (u->database) /* if the load still wants to submit chunks, its step asks again */
         write_admission_end_chunks_wait(u->database);
     /* While a job runs, the step waits: job_done calls this function again. */
-    if (!u->over && !u->job_out)
+    if (!u->over && !u->has_job)
         load_step(u);
     if (u->over && u->state != LOAD_CLOSING)
         load_end(u);
@@ -517,8 +522,9 @@ void node_load_stop(struct node *n)
         struct node_load *u = n->loads.at[i];
         if (!u || u->state == LOAD_CLOSING)
             continue;
-        const bool decides = u->state == LOAD_INSTALLING || u->state == LOAD_COMPLETING;
-        node_load_over(u, ERR_CANCELED, decides ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
+        const bool may_take_effect = u->state == LOAD_INSTALLING || u->state == LOAD_COMPLETING;
+        node_load_over(u, ERR_CANCELED,
+                       may_take_effect ? WIRE_OUTCOME_UNKNOWN : WIRE_OUTCOME_NOT_EXECUTED,
                        "the node is stopping");
         load_end(u);
     }

@@ -13,6 +13,8 @@ static void load_drop(struct node_load *u)
     env_turn_schedule(&u->turn);
 }
 
+/* Drops a suspended load for which no client has come, or asks its new client for the next
+ * bytes. */
 static void client_timer_fired(struct env_timer *t)
 {
     struct node_load *u = t->ctx;
@@ -31,13 +33,14 @@ static bool is_resumable_by(const struct node_load *u, const struct node_load_ar
            memcmp(u->config.sha256, ask->sha256, sizeof(ask->sha256)) == 0;
 }
 
+/* Gives a suspended load to a new client, whose body must be exactly the rest of the file. */
 static int load_resume(struct node_load *u, const struct node_load_args *ask,
                        struct node_load **out)
 {
     if (!is_resumable_by(u, ask) || !u->notified || ask->offset != u->client.received)
         return ERR_NOT_FOUND;
-    if ((ask->bytes || ask->empty) && u->config.bytes &&
-        ask->bytes != u->config.bytes - u->client.received)
+    const bool sizes_are_known = (ask->bytes != 0 || ask->empty) && u->config.bytes != 0;
+    if (sizes_are_known && ask->bytes != u->config.bytes - u->client.received)
         return ERR_NOT_FOUND;
     ASSERT(u->client.suspended);
     env_log(u->node->env, "load", "%scontinued at byte %llu", node_load_label(u),
@@ -97,6 +100,7 @@ static void load_poll(struct env_timer *t)
     node_load_progress(t->ctx);
 }
 
+/* Copies a borrowed text, and makes the slice point to the copy. */
 static void text_keep(struct slice *text, void *copy, size_t cap)
 {
     ASSERT(text->len <= cap);
@@ -117,7 +121,9 @@ int node_load_begin(struct node *n, const struct node_load_args *config, struct 
         return ERR_EXISTS;
     if (config->offset)
         return load_resume(former, config, out);
-    if (former && (!former->client.suspended || !former->notified || former->next))
+    const bool may_replace_former =
+        former && former->client.suspended && former->notified && !former->next;
+    if (former && !may_replace_former)
         return ERR_BUSY;
     if (place == NODE_LOADS)
         return ERR_FULL;
@@ -133,8 +139,9 @@ int node_load_begin(struct node *n, const struct node_load_args *config, struct 
     text_keep(&u->config.password, u->client.credentials + WIRE_USER_MAX, WIRE_PASSWORD_MAX);
     text_keep(&u->config.database, u->target.name, sizeof(u->target.name));
     text_keep(&u->config.from, u->target.from, sizeof(u->target.from));
-    u->id =
-        env_random_u64(n->env) | UINT64_C(1) << 63 | 1; /* no generation, and no id of a VACUUM */
+    /* The two bits keep the id apart from the generations of snapshots and from the ids of
+     * VACUUMs. */
+    u->id = env_random_u64(n->env) | UINT64_C(1) << 63 | 1;
     u->logged_ns = env_now_ns(n->env);
     buf_init(&u->bytes, LIMIT_HTTP_BODY_BYTES);
     env_turn_init(&u->turn, n->env, load_turn, u);

@@ -39,6 +39,8 @@ static void submitted(struct node_load *u, int rc)
         u->in_flight++;
 }
 
+/* Counts the reply to a request of the load ctx, and lets the load continue. ctx NULL: no load
+ * waits. */
 static void answered(void *ctx, const struct node_answer *a)
 {
     struct node_load *u = ctx;
@@ -67,6 +69,8 @@ static int change_submit(struct node *n, struct node_request r, const struct wir
     return rc;
 }
 
+/* Submits a change of the load's database. CREATE makes it as an incomplete one, ALTER completes
+ * it, and DROP removes it only if it is still incomplete. */
 static void change(struct node_load *u, enum wire_catalog_operation operation, node_reply_fn *reply)
 {
     struct wire_catalog_change c = {.operation = operation,
@@ -164,10 +168,15 @@ bool node_load_lost_database(const struct node_load *u)
     const struct catalog_record *record = catalog_find(c, u->config.database);
     const uint64_t id = u->config.database_id;
 
-    return u->state != LOAD_FINDING && id != 0 && id <= c->index &&
-           (!record || record->database.id != id);
+    if (u->state == LOAD_FINDING || id == 0)
+        return false;
+    if (id > c->index) /* this node has not applied the creation yet */
+        return false;
+    return !record || record->database.id != id;
 }
 
+/* Returns a setting of the database, or the requested one if this node does not have its record
+ * yet. */
 static uint64_t setting(const struct node_load *u, enum wire_database_setting which)
 {
     const struct catalog_record *record = catalog_find_id(&u->node->catalog, u->config.database_id);
@@ -270,6 +279,8 @@ static bool has_passed(const struct node *n, uint64_t since_ns, uint64_t heartbe
            heartbeats * n->config.heartbeat_timeout_ms;
 }
 
+/* Alters nothing but the record's altered_index, which shows the leader that the load still
+ * runs. */
 static void renew(struct node_load *u)
 {
     const struct wire_catalog_change c = {

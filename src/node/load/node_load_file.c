@@ -70,9 +70,10 @@ static int space_check(struct node_load *u, uint64_t bytes)
 {
     /* A load leaves a third of what it has taken to the other databases (catalog_share_allows). */
     const bool shares = atomic_load(&u->node->first_database_index) != 0;
-    const uint64_t left =
-        shares && u->written > u->hole_bytes ? (u->written - u->hole_bytes) / 3 : 0;
-    uint64_t free_bytes = 0, need = (bytes > left ? bytes : left) + LIMIT_DISK_RESERVE_BYTES;
+    const uint64_t taken = u->written > u->hole_bytes ? u->written - u->hole_bytes : 0;
+    const uint64_t for_others = shares ? taken / 3 : 0;
+    const uint64_t need = (bytes > for_others ? bytes : for_others) + LIMIT_DISK_RESERVE_BYTES;
+    uint64_t free_bytes = 0;
 
     int rc = env_disk_free(u->node->env, u->node->dir, &free_bytes);
     if (rc)
@@ -228,6 +229,7 @@ static struct db_import_limits limits_of(const struct node_load *u)
                                      .canceled = &u->canceled};
 }
 
+/* Erases the remains of deleted rows, so that a fork does not disclose them. */
 static int deleted_erase(struct node_load *u)
 {
     const struct db_erase erase = {.path = u->body_path, .limits = limits_of(u)};
@@ -365,7 +367,8 @@ void node_load_read_run(struct env_job *job)
         return;
     }
     file_read(u, u->sent, len);
-    const uint64_t counted = u->checksum.bytes - u->sent; /* of repeated chunks */
+    /* After a rewind, the checksums already include the chunks that are read again. */
+    const uint64_t counted = u->checksum.bytes - u->sent;
     if (u->rc || counted >= len)
         return;
     const struct slice fresh = slice_of(buf_slice(&u->bytes).data + counted, len - (size_t)counted);

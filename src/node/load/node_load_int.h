@@ -12,20 +12,20 @@
 enum { LOAD_POLL_MS = 20, LOAD_AGAIN_MS = 100 };
 
 enum load_state {
-    LOAD_FINDING, /* finds or creates a database other than `default` */
-    LOAD_OPENING,
-    LOAD_WAITING, /* waits for the next bytes of the client */
-    LOAD_WRITING,
-    LOAD_CHECKING,
-    LOAD_REWRITING,
-    LOAD_COPYING, /* stores a backup of the database, on which SQL text is then executed */
-    LOAD_EXECUTING,
-    LOAD_OFFERING,
-    LOAD_SENDING,
-    LOAD_INSTALLING,
-    LOAD_SNAPSHOT,
+    LOAD_FINDING,    /* finds or creates a database other than `default` */
+    LOAD_OPENING,    /* creates the file for the received bytes */
+    LOAD_WAITING,    /* waits for the next bytes of the client */
+    LOAD_WRITING,    /* appends them to the file */
+    LOAD_CHECKING,   /* validates the complete file */
+    LOAD_REWRITING,  /* converts it to the page size of this node */
+    LOAD_COPYING,    /* stores a backup of the database, on which SQL text is then executed */
+    LOAD_EXECUTING,  /* makes a database file from SQL text */
+    LOAD_OFFERING,   /* moves the file to where the stored snapshot can adopt it */
+    LOAD_SENDING,    /* proposes the chunks */
+    LOAD_INSTALLING, /* has proposed the entry that replaces the database */
+    LOAD_SNAPSHOT,   /* only after a boot */
     LOAD_COMPLETING, /* makes the created database usable */
-    LOAD_CLOSING,
+    LOAD_CLOSING,    /* removes the files */
 };
 
 struct node_load {
@@ -63,18 +63,19 @@ struct node_load {
     struct node_load *next; /* replaces this load, and starts when its files are removed */
 
     struct env_job job;
-    bool job_out;
+    bool has_job; /* `job` runs, or waits for its turn */
     struct {
-        bool waits;            /* for those of other loads */
-        struct env_timer turn; /* armed while it makes them wait */
+        bool waits;            /* for the long jobs of other loads */
+        struct env_timer turn; /* armed while the job counts toward LONG_JOBS */
         uint64_t statement_ns; /* from node_load_statement_ns */
     } long_job;
     struct env_file *file;
-    struct buf bytes; /* received bytes that are being written, or the next chunks */
-    bool last;
+    struct buf bytes;      /* received bytes that are being written, or the next chunks */
+    bool last;             /* the client has given the last bytes of the file */
     struct gunzip *gunzip; /* NULL: the file is not compressed */
     struct db_import file_facts;
-    bool is_text, pass_text; /* the file is SQL text; it is in `bytes`, for config.text() */
+    bool is_text;   /* the file is SQL text */
+    bool pass_text; /* that text is small, and is in `bytes` for config.text() */
     atomic_bool canceled;
     struct {
         uint64_t ticket; /* of the backup that is being stored; 0: none */
@@ -92,7 +93,9 @@ struct node_load {
     int rc;
     struct err_text why;
 
-    uint64_t id, total, sent;
+    uint64_t id;    /* identifies the load in its log entries */
+    uint64_t total; /* size of the database file in bytes */
+    uint64_t sent;  /* offset of the next chunk */
     struct {
         uint64_t bytes; /* at least so many are committed */
         uint64_t ns;    /* since when */
@@ -102,8 +105,9 @@ struct node_load {
         LOAD_PIPELINED, /* after a success */
         LOAD_REWINDING, /* after a failure: continues at `confirmed` when nothing is pending */
     } flow;
-    uint64_t again_ns; /* REWINDING: not before */
-    uint32_t digest, in_flight;
+    uint64_t again_ns;  /* REWINDING: not before */
+    uint32_t digest;    /* CRC-32C of the bytes that were read for chunks */
+    uint32_t in_flight; /* requests whose callbacks still refer to this load */
     struct db_checksum checksum;
     bool proposed;          /* a chunk was proposed */
     struct env_turn turn;   /* calls done() outside of the caller's functions */
@@ -125,7 +129,8 @@ const char *node_load_label(const struct node_load *u); /* begins its lines in t
 /* Proposes what is due. Returns true if node_load_read_run must follow. */
 bool node_load_send(struct node_load *u);
 void node_load_drop_chunks(const struct node_load *u);
-uint64_t node_load_interruption_ns(const struct node_load *u); /* how long one may last */
+/* Returns how long the load waits for a new client or a new leader. */
+uint64_t node_load_interruption_ns(const struct node_load *u);
 /* Sets the outcome; only the first one counts. */
 void node_load_over(struct node_load *u, int rc, enum wire_outcome outcome, const char *why);
 void node_load_fail(struct node_load *u, int rc, const char *why); /* nothing was loaded */
@@ -142,8 +147,10 @@ void node_load_complete(struct node_load *u);
 void node_load_drop_incomplete(struct node_load *u);
 bool node_load_hold(struct node_load *u); /* sets `database`; false: not yet, or it has ended */
 uint64_t node_load_statement_ns(const struct node_load *u); /* in a dump; 0: no limit */
+/* Returns the size limit for each temporary file of the load. */
 uint64_t node_load_bytes_max(const struct node_load *u);
 bool node_load_fork_is_too_large(const struct node_load *u);
+/* Returns true if the database was dropped or renamed after the load had found it. */
 bool node_load_lost_database(const struct node_load *u);
 
 /* The run() of node_load.job, in the READ lane. A failure sets rc, and usually `why`. */
@@ -153,8 +160,8 @@ void node_load_check_run(struct env_job *job); /* sets is_text, pass_text and fi
 void node_load_rewrite_run(struct env_job *job);
 void node_load_copy_run(struct env_job *job);    /* appends `bytes` to the copy of the database */
 void node_load_execute_run(struct env_job *job); /* executes the SQL text on that copy */
-void node_load_offer_run(
-    struct env_job *job); /* opens the database, and offers it to the stored snapshot */
+/* Opens the database file, and offers it to the stored snapshot. */
+void node_load_offer_run(struct env_job *job);
 void node_load_read_run(struct env_job *job);  /* the next chunks into `bytes`; none: closes */
 void node_load_close_run(struct env_job *job); /* removes the files */
 

@@ -71,6 +71,7 @@ void node_load_drop_chunks(const struct node_load *u)
 
 /* ---- proposing ------------------------------------------------------------------------------- */
 
+/* Fails the load. The error names the disk of this node if that may have cost the leadership. */
 static void leader_lost(struct node_load *u)
 {
     enum { RECENT_S = 30 };
@@ -115,13 +116,17 @@ static struct wire_settings settings_of(const struct node_load *u)
 
 bool node_load_repeats(const struct node_load *u, const struct node_answer *a)
 {
-    /* The next leader begins its own automatic restore. */
-    if ((u->notified && !u->client.suspended) || u->config.origin ||
-        env_now_ns(u->node->env) - u->confirmed.ns >= node_load_interruption_ns(u))
+    const bool is_abandoned = u->notified && !u->client.suspended;
+    const bool is_restore = u->config.origin != 0; /* the next leader begins its own */
+
+    if (is_abandoned || is_restore)
+        return false;
+    if (env_now_ns(u->node->env) - u->confirmed.ns >= node_load_interruption_ns(u))
         return false;
     if (a->rc == 0) /* the chunk was refused, perhaps only because an earlier one is missing */
         return u->flow != LOAD_ALONE;
-    /* A second first chunk could revive a load after another one has overwritten its file. */
+    /* The first chunk and the installation are repeated only if they had no effect. A repeated
+     * first chunk could revive this load after another load has overwritten its file. */
     if ((u->confirmed.bytes == 0 || u->state == LOAD_INSTALLING) &&
         !wire_changed_nothing(a->outcome))
         return false;
@@ -246,7 +251,7 @@ bool node_load_send(struct node_load *u)
 {
     const uint32_t window = u->flow == LOAD_PIPELINED ? LIMIT_LOAD_WINDOW : 1;
 
-    ASSERT(!u->job_out);
+    ASSERT(!u->has_job);
     ASSERT(u->sent <= u->total);
     if (u->flow == LOAD_REWINDING && !load_rewind(u))
         return false;
@@ -256,7 +261,9 @@ bool node_load_send(struct node_load *u)
             chunk_send(u);
     if (u->over)
         return false;
-    if (buf_len(&u->bytes) == 0 && (u->sent < u->total || (u->in_flight == 0 && u->file)))
+    const bool must_read = u->sent < u->total;
+    const bool must_close = u->in_flight == 0 && u->file; /* before the installation */
+    if (buf_len(&u->bytes) == 0 && (must_read || must_close))
         return true;
     if (u->sent == u->total && u->in_flight == 0) {
         ASSERT(u->confirmed.bytes == u->total);

@@ -62,6 +62,7 @@ static bool set_complete(const struct node *n)
     return set_full(n) && conf_member_by_id(&n->membership.bootstrap.set, n->id) != NULL;
 }
 
+/* Adds a node that has sent a notice to the set, if there is room, or updates its element. */
 static void set_note(struct node *n, const struct wire_member *m)
 {
     struct wire_conf *set = &n->membership.bootstrap.set;
@@ -96,6 +97,7 @@ static bool may_bootstrap(const struct node *n)
 
 /* ---- requests of other nodes ----------------------------------------------------------------- */
 
+/* Grants or renews this node's reservation for the node with store_id. Returns 0 or ERR_BUSY. */
 static int reserve(struct node *n, uint64_t store_id, uint64_t serial)
 {
     struct bootstrap_state *state = &n->membership.bootstrap;
@@ -103,8 +105,9 @@ static int reserve(struct node *n, uint64_t store_id, uint64_t serial)
 
     if (state->reserved_for != 0 && now_ns >= state->reserved_until_ns)
         state->reserved_for = 0;
-    if (!may_bootstrap(n) || (state->reserved_for != 0 && state->reserved_for != store_id) ||
-        (state->reserved_for == store_id && serial < state->reserved_serial))
+    const bool is_taken = state->reserved_for != 0 && state->reserved_for != store_id;
+    const bool is_outdated = state->reserved_for == store_id && serial < state->reserved_serial;
+    if (!may_bootstrap(n) || is_taken || is_outdated)
         return ERR_BUSY;
     state->reserved_for = store_id;
     state->reserved_serial = serial;
@@ -306,7 +309,8 @@ static void collect_answered(void *ctx, int rc, const char *why)
         collect_got(state);
         return;
     }
-    for (uint32_t i = state->set.count; i-- > 0 && rc != ERR_BUSY && rc != ERR_CANCELED;)
+    const bool is_unreachable = rc != ERR_BUSY && rc != ERR_CANCELED;
+    for (uint32_t i = state->set.count; is_unreachable && i-- > 0;)
         if (state->set.members[i].store_id == state->target)
             set_remove(&state->set, i);
     collect_end(n, rc ? rc : ERR_FULL, why);

@@ -36,7 +36,8 @@ void member_advice_on_flags(const struct node *n)
                  self->replica ? "this node stays a read replica, also without -raft-non-voter"
                                : "-raft-non-voter has no effect: this node stays a voter");
     /* The only voter corrects its record itself. */
-    if (self && strcmp(self->addr, n->raft_addr) != 0 && voter_count(n, false) > self->voter)
+    const bool has_other_voters = self && voter_count(n, false) > (self->voter ? 1U : 0U);
+    if (has_other_voters && strcmp(self->addr, n->raft_addr) != 0)
         env_warn(n->env, "cluster",
                  "the new Raft address %s has no effect: the cluster has %s for this node. To "
                  "change it, restart the node with -join",

@@ -107,7 +107,8 @@ bool member_has_recent_contact(const struct node *n, raft_id id)
            node_now_ms(n) - p->last_reply_ms < n->config.heartbeat_timeout_ms;
 }
 
-/* A reply alone is not enough: the voter may have a full disk, or be receiving a snapshot. */
+/* Returns true if the voter has replied since the change began, and has stored what was committed
+ * then. A reply alone is not enough: the voter may have a full disk, or be receiving a snapshot. */
 static bool can_commit(const struct node *n, const struct member_change *c,
                        const struct raft_peer_view *p)
 {
@@ -163,6 +164,8 @@ static void change_remove(struct node *n, struct member_change *c, const struct 
     }
 }
 
+/* Chooses the first step of a join, from the members that have the same name or the same
+ * address. */
 static void start_join(struct node *n, struct member_change *c)
 {
     const struct wire_conf *now = node_conf(n);
@@ -334,8 +337,8 @@ static void catch_up_check(struct node *n, struct member_change *c)
 {
     raft_id id = wire_member_id(slice_str(c->name));
     const struct wire_member *m = node_member(n, id);
-    bool replies = member_has_recent_contact(n, id),
-         others_wait = c->link.next != &n->membership.changes;
+    bool replies = member_has_recent_contact(n, id);
+    bool others_wait = c->link.next != &n->membership.changes;
 
     if (!m || m->store_id != c->store_id || m->replica == c->voter) {
         change_answer(n, c, ERR_CANCELED, "the joining node was removed before it had the data");
@@ -403,7 +406,8 @@ static void change_progress(struct node *n, struct member_change *c)
     }
 }
 
-/* The only voter cannot join again after its address has changed. Later members would get its old
+/* If this node is the only voter and has a new address, it puts that address into the
+ * configuration. It has no other leader to join again, and later members would get its old
  * address. */
 static void own_address_correct(struct node *n)
 {
@@ -447,8 +451,9 @@ void member_change_on_step_down(struct node *n)
         if (c->is_remove && c->step == CHANGE_REMOVING && change_committed(n, c))
             removed(n, c);
     }
-    for (struct list *l; (l = n->membership.changes.next) != &n->membership.changes;)
-        change_answer(n, LIST_ENTRY(l, struct member_change, link), ERR_NOT_LEADER, NULL);
+    while (!list_empty(&n->membership.changes))
+        change_answer(n, LIST_ENTRY(n->membership.changes.next, struct member_change, link),
+                      ERR_NOT_LEADER, NULL);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -484,7 +489,7 @@ static void change_queue(struct node *n, struct member_change *c)
     env_timer_arm(&n->membership.change_timer, 0);
 }
 
-static void change_reached(void *ctx, int rc, const char *why)
+static void address_checked(void *ctx, int rc, const char *why)
 {
     struct member_change *c = ctx;
 
@@ -515,7 +520,7 @@ void member_change_on_request(struct node *n, peer_conn conn, const struct wire_
         change_queue(n, c); /* the reply contains the address of the leader */
         return;
     }
-    int rc = address_check(n, c->addr, change_reached, c);
+    int rc = address_check(n, c->addr, address_checked, c);
     if (rc)
         change_answer(n, c, rc, NULL);
 }

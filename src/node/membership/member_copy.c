@@ -11,8 +11,9 @@
  * timeout of the connection limits that time. */
 #include "node_int.h"
 
-/* A copy may have another name, because the default of -node-id is the address. But two members stay
- * members, even if one was once made from a copy of the other. */
+/* Returns true if node `id`, which has the store id of `member`, can be a copy of it. A copy may
+ * have another name, because the default of -node-id is the address. But a node that is a member
+ * itself does not count as a copy, even if its directory was once made from one. */
 static bool may_be_copy_of(const struct node *n, raft_id id, raft_id member)
 {
     return id == member || !node_member(n, id);
@@ -89,7 +90,8 @@ void member_copy_on_reply(struct node *n, const struct peer_conns_entry *from, u
     }
 }
 
-/* If so, this node is the member, and the sender of a notice has an old configuration. */
+/* Members dial the address in their configuration. If one has reached this node, this node is the
+ * real member, and a node that calls it a copy has an old configuration. */
 static bool is_dialled_by_a_member(const struct node *n)
 {
     for (uint32_t i = 0; i < n->replication.conn_count; i++) {

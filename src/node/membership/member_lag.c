@@ -22,7 +22,8 @@ void member_lag_check(struct node *n)
     for (uint32_t i = 0; i < n->view.peer_count; i++) {
         const struct raft_peer_view *p = &n->view.peers[i];
         struct node_follower *f = &now.followers[now.count++];
-        *f = (struct node_follower){p->id, n->view.commit_index, now_ms, now_ms};
+        *f = (struct node_follower){
+            .id = p->id, .index = n->view.commit_index, .at_ms = now_ms, .had_all_ms = now_ms};
         for (uint32_t k = 0; k < lag->count && lag->term == now.term; k++)
             if (lag->followers[k].id == p->id)
                 *f = lag->followers[k];
@@ -37,7 +38,7 @@ void member_lag_check(struct node *n)
     *lag = now;
 }
 
-static enum wire_behind_why why(const struct node *n, const struct raft_peer_view *p)
+static enum wire_behind_why lag_reason(const struct node *n, const struct raft_peer_view *p)
 {
     uint64_t limit_ms = n->config.heartbeat_timeout_ms / 2; /* several heartbeats */
 
@@ -64,7 +65,8 @@ uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_
         for (uint32_t k = 0; k < lag->count; k++)
             if (lag->followers[k].id == p->id && p->match < view.commit_index &&
                 now_ms - lag->followers[k].had_all_ms > limit_ms)
-                out[count++] = (struct wire_behind){p->id, view.commit_index - p->match, why(n, p)};
+                out[count++] =
+                    (struct wire_behind){p->id, view.commit_index - p->match, lag_reason(n, p)};
     }
     return count;
 }

@@ -104,21 +104,24 @@ struct peer_rpc {
     uint32_t stream;
     bool own_conn;    /* dialled for this request, and closed after it */
     bool of_leader;   /* REMOVE: the node to remove was the leader when the request was sent */
-    bool sees_itself; /* REMOVE: the committed configuration can take the place of the reply */
+    bool awaits_conf; /* REMOVE: the committed configuration can take the place of the reply */
     uint32_t hops;    /* redirects so far */
     raft_id member;   /* META: the receiver */
     struct env_timer timer;
-    struct env_turn turn; /* META about this node: the reply follows in a later turn */
-    char name[WIRE_NAME_MAX + 1];
+    struct env_turn turn;         /* META about this node: the reply follows in a later turn */
+    char name[WIRE_NAME_MAX + 1]; /* REMOVE, STEPDOWN: the member that the request is about */
+    char addr[WIRE_ADDR_MAX + 1]; /* META: of the receiver, for the error text */
     node_done_fn *done;
     void (*meta_done)(void *ctx, int rc, const struct wire_meta *meta, const char *why);
     void *ctx;
     uint64_t database_id; /* META */
 };
 
+/* Sends a request on a new connection. Returns 0 if done() will be called, in a later turn. */
 int peer_rpc_dial(struct node *n, enum peer_rpc_kind kind, const char *raft_addr,
                   uint64_t timeout_ms, node_done_fn *done, void *ctx);
-/* A probe whose done() gets 0 only if the node belongs to this cluster, which is not that of n. */
+/* Probes the node at raft_addr. done() gets 0 only if that node belongs to the cluster cluster_id,
+ * which must differ from the cluster of n. */
 int peer_rpc_find_cluster(struct node *n, const char *raft_addr, uint64_t cluster_id,
                           uint64_t timeout_ms, node_done_fn *done, void *ctx) MUST_USE;
 /* Like node_meta; wire_meta.reading concerns this database. */
@@ -138,7 +141,8 @@ void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m);
 
 struct member_reap {
     uint64_t term, leader_since_ms;
-    bool active, replica; /* a removal is in progress; it is that of a read replica */
+    bool active;  /* a removal is in progress */
+    bool replica; /* the member that is being removed is a read replica */
     char name[WIRE_NAME_MAX + 1];
 };
 

@@ -79,9 +79,10 @@ static uint64_t serial_next(struct node *n)
 {
     int64_t wall_ns = env_wall_ns(n->env);
 
-    n->membership.serial = wall_ns > 0 && (uint64_t)wall_ns > n->membership.serial
-                               ? (uint64_t)wall_ns
-                               : n->membership.serial + 1;
+    if (wall_ns > 0 && (uint64_t)wall_ns > n->membership.serial)
+        n->membership.serial = (uint64_t)wall_ns;
+    else
+        n->membership.serial++;
     return n->membership.serial;
 }
 
@@ -341,7 +342,7 @@ static void meta_unreachable(struct env_turn *t)
     if (refusal)
         (void)snprintf(text, sizeof(text), "%s", refusal);
     else
-        (void)snprintf(text, sizeof(text), "dial tcp %s: connect: connection refused", rpc->name);
+        (void)snprintf(text, sizeof(text), "dial tcp %s: connect: connection refused", rpc->addr);
     rpc_end(rpc, ERR_REFUSED, NULL, text);
 }
 
@@ -367,7 +368,7 @@ int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint6
     rpc->meta_done = done;
     rpc->database_id = database_id;
     rpc->member = m->id;
-    (void)snprintf(rpc->name, sizeof(rpc->name), "%s", m->addr);
+    (void)snprintf(rpc->addr, sizeof(rpc->addr), "%s", m->addr);
     rpc->conn = m->id == n->id ? 0 : peer_conn_of(n->peers, m->id);
     if (rpc->conn && rpc_send(rpc, NULL) == 0)
         return 0;
@@ -412,7 +413,7 @@ void peer_rpc_on_conf_committed(struct node *n)
     for (struct list *l = n->membership.rpcs.next; l != &n->membership.rpcs;) {
         struct peer_rpc *rpc = LIST_ENTRY(l, struct peer_rpc, link);
         l = l->next;
-        if (!rpc->sees_itself)
+        if (!rpc->awaits_conf)
             continue;
         ASSERT(rpc->conn == 0);
         bool gone = removes_its_leader(n, rpc);
@@ -430,7 +431,7 @@ void peer_rpc_on_disconnect(struct node *n, peer_conn c)
             continue;
         rpc->conn = 0; /* already closed */
         if (removes_its_leader(n, rpc) && !n->view.conf_committed) {
-            rpc->sees_itself = true;
+            rpc->awaits_conf = true;
             continue;
         }
         if (removes_its_leader(n, rpc))

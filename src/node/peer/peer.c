@@ -19,7 +19,7 @@ static void turn_run(struct env_turn *t)
         if (rc)
             peer_conn_end(conn, rc); /* it stays in the array until it is closed */
         else
-            peer_output_relieve(conn);
+            peer_output_report_drained(conn);
     }
 }
 

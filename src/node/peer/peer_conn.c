@@ -29,7 +29,7 @@ void peer_conn_end(struct peer_conn_state *conn, int rc)
     conn->state = PEER_CLOSING;
     env_timer_disarm(&conn->timer);
     output_drop(conn);
-    if (conn->explained && !conn->dialled) /* the reply fits into the buffer of the socket */
+    if (conn->replies_to_rqlite) /* the reply fits into the buffer of the socket */
         env_stream_finish(conn->stream);
     else
         env_stream_close(conn->stream);
@@ -93,14 +93,14 @@ static void idle_check(struct peer_conn_state *conn)
     conn->pending_seen = pending;
     /* The dialling end closes only after an unanswered WIRE_PING: if its timer was late, none was
      * sent yet. */
-    bool asked = !conn->dialled || conn->asked_ns > conn->last_contact_ns;
+    bool asked = !conn->dialled || conn->ping_ns > conn->last_contact_ns;
     if (asked && now - conn->last_contact_ns >= (conn->dialled ? idle_ns : 2 * idle_ns)) {
         peer_conn_end(conn, ERR_TIMEOUT);
         return;
     }
     if (conn->dialled && now - conn->last_contact_ns >= idle_ns / 2) {
         (void)peer_output_frame(conn, WIRE_PING, 0, slice_of(NULL, 0));
-        conn->asked_ns = now;
+        conn->ping_ns = now;
     }
     env_timer_arm(&conn->timer, idle_ns / 2);
 }
@@ -146,6 +146,8 @@ static int handshake_refuse(struct peer_conn_state *conn, int rc, const struct w
     return 0;
 }
 
+/* Refuses a connection without a valid proof of the secret. Returns the same as
+ * handshake_refuse. */
 static int handshake_deny(struct peer_conn_state *conn)
 {
     if (conn->dialled || peer_handshake_deny(conn))
@@ -221,7 +223,7 @@ static int handshake_rejected(struct peer_conn_state *conn, struct slice body)
 
     if (!conn->dialled || wire_answer_get(body, &a) || a.rc == 0 || (!proven && a.rc != ERR_DENIED))
         return ERR_PROTOCOL;
-    conn->explained = true;
+    conn->rejection_reported = true;
     s->events->rejected(s->ctx, conn->target ? conn->target->id : 0, conn->number, &a);
     return a.rc;
 }
@@ -341,7 +343,9 @@ static int frame_complete(struct peer_conn_state *conn, struct slice bytes, size
     return rc;
 }
 
-/* A WIRE_PING would wait behind the frame, so the other end gets a WIRE_PONG without one. */
+/* While a large Raft frame arrives, tells the owner and the sender at intervals that the connection
+ * works. The sender gets a WIRE_PONG unasked, because its WIRE_PING would wait behind that
+ * frame. */
 static void report_receiving(struct peer_conn_state *conn)
 {
     struct peer_set *s = conn->set;
@@ -409,7 +413,7 @@ static void conn_ended(void *ctx, int rc)
 
 static void conn_drained(void *ctx)
 {
-    peer_output_relieve(ctx);
+    peer_output_report_drained(ctx);
 }
 
 static const struct env_stream_events conn_events = {

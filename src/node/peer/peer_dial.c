@@ -70,7 +70,7 @@ static void target_conn_closed(struct peer_conn_state *conn)
     target->no_reply_count = 0;
     target->unreachable = !conn->was_open;
     target->fresh_loss = conn->was_open && !conn->bye_received && conn->end_rc != 0;
-    if (!conn->explained && !target->identity_error_logged &&
+    if (!conn->rejection_reported && !target->identity_error_logged &&
         (conn->end_rc == ERR_IDENTITY || conn->end_rc == ERR_VERSION)) {
         target->identity_error_logged = true;
         env_warn(s->env, "cluster", "the node at %s is not the member expected there: %s",
@@ -86,7 +86,8 @@ static void target_conn_closed(struct peer_conn_state *conn)
     /* Also if it was closed soon after the handshake, to avoid dialling without a pause. */
     else
         target->failures++;
-    target_dial_later(target, target->fresh_loss && target->failures == 0 ? 0 : backoff_ns(target));
+    const bool at_once = target->fresh_loss && target->failures == 0;
+    target_dial_later(target, at_once ? 0 : backoff_ns(target));
     if (refused && !s->stopping)
         s->events->refused(s->ctx, id);
 }

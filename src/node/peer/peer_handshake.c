@@ -52,7 +52,8 @@ int peer_handshake_put(struct peer_conn_state *conn)
     return peer_secret_commit(conn);
 }
 
-static bool unlike(uint64_t expected, uint64_t actual)
+/* An expected id of 0 accepts any id. */
+static bool contradicts(uint64_t expected, uint64_t actual)
 {
     return expected != 0 && expected != actual;
 }
@@ -78,7 +79,7 @@ static void rqlite_reply(struct peer_conn_state *conn)
 
     _Static_assert(sizeof(text) <= 128, "the length is one byte");
     put_u64(head, 2 + parts[1].len);
-    conn->explained = env_stream_write(conn->stream, parts, 2, PEER_HELLO_BYTES_MAX) == 0;
+    conn->replies_to_rqlite = env_stream_write(conn->stream, parts, 2, PEER_HELLO_BYTES_MAX) == 0;
 }
 
 int peer_handshake_detect_rqlite(struct peer_conn_state *conn, struct slice bytes)
@@ -90,13 +91,15 @@ int peer_handshake_detect_rqlite(struct peer_conn_state *conn, struct slice byte
     if (bytes.len <= RQLITE_COMMAND_AT)
         return ERR_EOF;
     /* Other programs can begin with the same byte, so the next bytes must fit too. */
-    if (b[0] == RQLITE_RAFT ? b[1] > RQLITE_RAFT_TYPE_MAX || b[2] < 0x80 : get_u32(b + 5) != 0)
+    const bool is_raft = b[0] == RQLITE_RAFT && b[1] <= RQLITE_RAFT_TYPE_MAX && b[2] >= 0x80;
+    const bool is_cluster = b[0] == RQLITE_CLUSTER && get_u32(b + 5) == 0; /* a length below 4 GB */
+    if (!is_raft && !is_cluster)
         return 0;
-    bool joins = b[0] == RQLITE_CLUSTER &&
+    bool joins = is_cluster &&
                  (b[RQLITE_COMMAND_AT] == RQLITE_JOIN || b[RQLITE_COMMAND_AT] == RQLITE_NOTIFY);
     if (joins)
         rqlite_reply(conn);
-    if ((joins || b[0] == RQLITE_RAFT) && foreign_log_is_due(conn->set))
+    if ((joins || is_raft) && foreign_log_is_due(conn->set))
         env_warn(conn->set->env, "cluster",
                  "refusing a node of rqlite: it has another protocol between nodes, so the two "
                  "programs cannot be in one cluster; copy its data with .migrate in the shell");
@@ -128,11 +131,11 @@ int peer_handshake_check(const struct peer_conn_state *conn, const struct wire_h
         foreign_log(conn->set, h);
         return ERR_VERSION;
     }
-    if (h->cluster_id != 0 && unlike(self->cluster_id, h->cluster_id))
+    if (h->cluster_id != 0 && contradicts(self->cluster_id, h->cluster_id))
         return ERR_IDENTITY;
-    if (unlike(h->expect_id, self->id) || unlike(h->expect_store_id, self->store_id))
+    if (contradicts(h->expect_id, self->id) || contradicts(h->expect_store_id, self->store_id))
         return ERR_IDENTITY;
-    if (unlike(conn->expect_id, h->id) || unlike(conn->expect_store_id, h->store_id))
+    if (contradicts(conn->expect_id, h->id) || contradicts(conn->expect_store_id, h->store_id))
         return ERR_IDENTITY;
     return 0;
 }

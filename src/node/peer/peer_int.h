@@ -47,20 +47,21 @@ struct peer_conn_state {
     bool reported;      /* the owner knows the connection: report lost() */
     bool was_open;      /* handshake_done() accepted it */
     bool bye_received;
-    bool want_drained;
-    bool explained; /* dialled: rejected() was called. Accepted: a reply to rqlite is being sent. */
-    int end_rc;     /* reason of the end; 0: closed by this node */
-    raft_id id;     /* the other end; 0 before the handshake */
-    uint16_t protocol;                           /* negotiated version; 0 before the handshake */
-    bool challenged;                             /* the other end's WIRE_CHALLENGE has arrived */
+    bool want_drained;       /* the owner waits for drained() */
+    bool rejection_reported; /* dialled: rejected() was called */
+    bool replies_to_rqlite;  /* accepted: a reply to a node of rqlite is being sent */
+    int end_rc;              /* reason of the end; 0: closed by this node */
+    raft_id id;              /* the other end; 0 before the handshake */
+    uint16_t protocol;       /* negotiated version; 0 before the handshake */
+    bool challenged;         /* the other end's WIRE_CHALLENGE has arrived */
     uint8_t challenges[2][PEER_CHALLENGE_BYTES]; /* of the accepting end, of the dialling end */
     raft_id expect_id;
     uint64_t expect_store_id;
     uint64_t opened_ns;       /* time of the transition to OPEN */
     uint64_t last_contact_ns; /* when data was last received, or output last made progress */
     uint64_t receiving_ns;    /* start of the frame in `in`, or the last receiving() for it */
-    uint64_t asked_ns;        /* time of the last WIRE_PING; 0: none */
-    size_t pending_seen;
+    uint64_t ping_ns;         /* time of the last WIRE_PING; 0: none */
+    size_t pending_seen;      /* unsent bytes at the last check for idleness */
     /* The member for which it was dialled; NULL: accepted, or peer_dial. */
     struct peer_target *target;
     /* Called after the connection is closed, before lost(). It updates the creator's state. */
@@ -84,7 +85,7 @@ struct peer_target {
     /* An open connection was lost without BYE; the next dial shows if the process runs. */
     bool fresh_loss;
     bool unreachable;             /* the last dial did not lead to an open connection */
-    uint32_t no_reply_count;      /* dials since then that were accepted and closed without data */
+    uint32_t no_reply_count;      /* consecutive dials that were accepted and closed without data */
     bool identity_error_logged;   /* an identity error was logged since the last open connection */
     struct peer_conn_state *conn; /* NULL: the timer starts the next dial */
     struct env_timer timer;       /* next dial */
@@ -139,7 +140,7 @@ int peer_output_frame(struct peer_conn_state *conn, enum wire_kind kind, uint32_
                       struct slice body);
 int peer_output_flush(struct peer_conn_state *conn); /* 0, or the error of the stream */
 /* Call drained() if it is due. */
-void peer_output_relieve(struct peer_conn_state *conn);
+void peer_output_report_drained(struct peer_conn_state *conn);
 
 /* ---- peer_secret.c: the shared secret -------------------------------------------------------- */
 
@@ -183,7 +184,7 @@ void peer_conn_send_bye(struct peer_conn_state *conn); /* send BYE, then close *
 
 /* ---- peer_dial.c, peer_accept.c -------------------------------------------------------------- */
 
-void peer_dial_stop(struct peer_set *s); /* remove all targets; their connections remain open */
+void peer_dial_stop(struct peer_set *s); /* removes all targets; their connections send BYE */
 void peer_accept_stop(struct peer_set *s);
 
 /* Empties conn->in or conn->out after its use. */

@@ -74,7 +74,7 @@ int peer_output_flush(struct peer_conn_state *conn)
     return rc;
 }
 
-void peer_output_relieve(struct peer_conn_state *conn)
+void peer_output_report_drained(struct peer_conn_state *conn)
 {
     struct peer_set *s = conn->set;
 

@@ -71,6 +71,7 @@ void change_watch_on_applied(struct database *d)
     }
 }
 
+/* Returns true if the node stops, or the watched database was dropped or has just been altered. */
 static bool is_obsolete(const struct node_watch *w, const void *ctx)
 {
     const struct node *n = ctx;

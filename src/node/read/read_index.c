@@ -15,7 +15,10 @@
  * read waits for the next one until its timeout. */
 #include "node_int.h"
 
-/* Set in tokens for requests of other nodes; clear in those for a group of reads of this node. */
+/* The token of a RAFT_IN_READ tells who waits for the result. With PEER_BIT it is a member: the low
+ * bits are its slot in peer_requests, and the upper half is the `token` of that slot. IDLE_TOKEN is
+ * for read_index_confirm_idle. Otherwise the upper half is the number of a confirmation, which the
+ * reads of this node that arrive in one turn share. */
 #define PEER_BIT (UINT64_C(1) << 31)
 #define IDLE_TOKEN (UINT64_C(1) << 30)
 _Static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slot");
@@ -53,6 +56,7 @@ static void dispatch_all(struct node *n, struct list *from)
 
 /* ---- waiting until the index is applied ------------------------------------------------------ */
 
+/* Inserts the request into a queue that is ordered by the awaited index. */
 static void wait_in(struct list *queue, struct request_pending *req, uint64_t index)
 {
     struct list *after = queue->prev;
@@ -108,43 +112,48 @@ void read_index_on_routed(struct node *n)
 
 /* ---- determining the index ------------------------------------------------------------------- */
 
-static void want_here(struct request_pending *req)
+/* On the leader: the read waits for the confirmation that starts at the end of this turn. */
+static void confirmation_await(struct request_pending *req)
 {
     struct node *n = req->node;
 
     ASSERT(n->view.role == RAFT_LEADER);
     move(req, &n->read.confirming, REQUEST_CONFIRM);
-    req->read_index.group = n->read.index.group;
+    req->read_index.confirmation = n->read.index.confirmation;
     req->read_index.awaited = n->view.commit_index;
     request_pending_set_timeout(req, req->read_index.until_ns);
     env_turn_schedule(&n->request.turn);
 }
 
-/* Returns the read of that link, if it is in the queue `confirming` and in this group. */
-static struct request_pending *of_group(struct node *n, struct list *l, uint32_t group)
+/* l: a link of the queue `confirming`. Returns its read if that waits for this confirmation, or
+ * NULL. */
+static struct request_pending *read_awaiting(struct node *n, struct list *l, uint32_t confirmation)
 {
     struct request_pending *req =
         l == &n->read.confirming ? NULL : LIST_ENTRY(l, struct request_pending, link);
 
-    return req && req->read_index.group == group ? req : NULL;
+    return req && req->read_index.confirmation == confirmation ? req : NULL;
 }
 
 /* On the leader: passes all reads that have arrived since the last call to Raft as one. */
-static void group_confirm(struct node *n)
+static void confirmation_start(struct node *n)
 {
     struct read_index_state *reads = &n->read.index;
-    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = (uint64_t)reads->group << 32};
-    uint32_t group = reads->group;
-    struct request_pending *req;
+    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = (uint64_t)reads->confirmation << 32};
+    uint32_t confirmation = reads->confirmation;
     struct list refused;
 
-    if (!of_group(n, n->read.confirming.prev, group))
+    if (!read_awaiting(n, n->read.confirming.prev, confirmation))
         return;
-    reads->group++;
+    reads->confirmation++;
     int rc = raft_driver_step(n, &in); /* may call read_index_on_confirmed before it returns */
     list_init(&refused);
-    while (rc && (req = of_group(n, n->read.confirming.prev, group)))
+    while (rc != 0) {
+        struct request_pending *req = read_awaiting(n, n->read.confirming.prev, confirmation);
+        if (!req)
+            break;
         move(req, &refused, REQUEST_CONFIRM);
+    }
     if (rc == ERR_NOT_LEADER)
         dispatch_all(n, &refused);
     for (struct list *l; (l = list_pop_front(&refused));)
@@ -163,7 +172,7 @@ void read_index_request(struct request_pending *req)
         req->read_index.until_ns =
             req->read_index.confirm_ns + req->args.f.linearizable_timeout_ms * ENV_MS_NS;
     if (n->view.role == RAFT_LEADER) {
-        want_here(req);
+        confirmation_await(req);
     } else if (req->args.forwarded) {
         request_pending_fail(req, ERR_NOT_LEADER, NULL); /* requests are forwarded only once */
     } else if (n->view.leader == 0 && !under_way) {
@@ -186,6 +195,7 @@ static void retry_all(struct list *from, int rc, const char *text)
         request_retry(LIST_ENTRY(l, struct request_pending, link), rc, text);
 }
 
+/* Asks the leader for its commit index. Returns false if the request could not be sent. */
 static bool rpc_send(struct node *n)
 {
     struct read_index_state *reads = &n->read.index;
@@ -224,7 +234,7 @@ void read_index_end_of_turn(struct node *n)
     struct read_index_state *reads = &n->read.index;
     struct err_text t;
 
-    group_confirm(n);
+    confirmation_start(n);
     if (reads->late && reads->in_flight)
         rpc_drop(n);
     reads->late = false;
@@ -397,10 +407,13 @@ void read_index_on_confirmed(struct node *n, const struct raft_read *r)
         rpc_confirmed(n, r);
         return;
     }
-    /* Raft answers in order. The group can be empty, if its requests were canceled. */
+    /* Raft answers in order. All reads of this confirmation may have been canceled. */
     uint64_t now_ns = env_now_ns(n->env);
-    for (struct request_pending *req;
-         (req = of_group(n, n->read.confirming.next, (uint32_t)(r->token >> 32)));) {
+    const uint32_t confirmation = (uint32_t)(r->token >> 32);
+    for (;;) {
+        struct request_pending *req = read_awaiting(n, n->read.confirming.next, confirmation);
+        if (!req)
+            break;
         list_remove(&req->link);
         n->counters.confirm_last_ns = now_ns - req->read_index.confirm_ns;
         n->counters.reads_confirmed += r->ok;

@@ -10,11 +10,12 @@
 struct read_connection {
     struct db_reader *reader; /* opened by the first job; NULL: not yet */
     bool busy;
-    bool open;                         /* reader != NULL, after the last job */
+    bool open;                         /* not answered yet */
     struct db_query_counts run_counts; /* written by the job */
     struct db_query_counts counts;     /* after the last job */
 };
 
+/* The places in which reads run. A place is the right to occupy a thread of the READ lane. */
 struct read_long {
     struct list turns;   /* the databases that may have queued reads; the first one is next */
     struct list running; /* short reads in a job, oldest first */
@@ -26,8 +27,9 @@ struct read_long {
 };
 
 void request_read_init(struct node *n);
-/* Queues the request for a read connection. */
+/* Queues the request for a read connection. classify: first find out whether it only reads. */
 void request_read_start(struct request_pending *req, bool classify);
+/* Starts the jobs of queued reads, as long as places are free. */
 void request_read_start_next(struct node *n);
 void request_read_resume(struct database *d); /* it allows USE_READ_START again */
 /* Starts a request of step SNAPSHOT or READ. */
@@ -108,7 +110,7 @@ struct read_index_state {
         bool open;
     } peer_requests[RAFT_NODES_MAX];
     uint32_t next_token;
-    uint32_t group; /* of reads of this node that were not passed to Raft yet */
+    uint32_t confirmation; /* number of the next confirmation of this node's own reads */
 };
 
 void read_index_init(struct node *n);
@@ -146,6 +148,7 @@ struct read_freshness_input {
 };
 
 bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_ns, bool strict);
+/* Returns true if the data of this node is as recent as the request demands. */
 bool read_freshness_check(const struct node *n, const struct request_pending *req);
 void read_freshness_on_contact(struct node *n, const struct raft_msg *m);
 void read_freshness_on_applied(struct node *n, const struct db_entry *entries, uint32_t count);
@@ -172,7 +175,8 @@ struct database_reads {
     struct list blocked;             /* requests that database.access keeps from starting */
     struct read_connection *readers; /* config.reader_count */
     uint32_t readers_busy;           /* with a running or paused query */
-    uint32_t backup_count, parts_count, long_count; /* its part of the node's counts */
+    /* This database's part of read_module.backups, parts_count and places.long_count. */
+    uint32_t backup_count, parts_count, long_count;
     struct {
         uint32_t count, vacuumed;
     } client_backups; /* within backup_count */

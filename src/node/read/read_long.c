@@ -39,7 +39,8 @@ static bool is_bound(const struct request_pending *req)
     return req->parts_end_ns != 0 || req->args.f.step != WIRE_STEP_NONE;
 }
 
-/* Returns the further places for the first read of a database. Costly databases leave most of them. */
+/* Returns how many further places the first read of a database may use. A database that has used
+ * much processor time gets only a quarter of them. */
 static uint32_t first_places(const struct database *d)
 {
     if (d->node->catalog.count == 0)
@@ -66,8 +67,9 @@ static struct database *database_of_turn(struct list *link)
     return LIST_ENTRY(link, struct database, cpu.turn_link);
 }
 
-/* Returns true if a long read must give up its place for short reads. It does not for a database that
- * has such a place itself, and it does not fail because of the long reads of other databases. */
+/* Returns true if a long read must give up its place for short reads: another read is queued for
+ * the same database, or for a database that has no short read running. A bound read would fail, so
+ * it stays if most of the long reads belong to other databases. */
 static bool is_in_the_way(const struct request_pending *req)
 {
     const struct read_long *r = &req->node->read.places;
@@ -82,10 +84,23 @@ static bool is_in_the_way(const struct request_pending *req)
     return false;
 }
 
-/* Reads that have lent their places continue beside those that took them. */
+/* Returns true if more reads run than there are places. That happens when a read continues after a
+ * wait for the disk, during which another read has taken its place. */
 static bool is_crowded(const struct node *n)
 {
     return n->read.reads_running + n->read.places.long_count > places(n);
+}
+
+/* Returns true if the read may be slow only because it shares the disk or the processors with many
+ * others. */
+static bool was_held_up(const struct request_pending *req, unsigned disk_waits)
+{
+    const struct node *n = req->node;
+    const bool waits_for_disk = disk_waits % 2 == 1;
+    const bool has_waited_for_disk = disk_waits != req->read.disk_waits_seen;
+    const bool was_crowded = n->read.places.crowded_ns > req->read.job_submitted_ns;
+
+    return waits_for_disk || has_waited_for_disk || is_crowded(n) || was_crowded;
 }
 
 /* A short read has used up its time. The table at the top of this file has the outcomes. */
@@ -106,9 +121,7 @@ static void too_long(struct request_pending *req)
         n->read.places.long_count++;
         req->database->read.long_count++;
     } else if (is_bound(req) && req->read.extensions < LIMIT_READS_AT_DISK &&
-               (disk_waits % 2 || disk_waits != req->read.disk_waits_seen || is_crowded(n) ||
-                n->read.places.crowded_ns > req->read.job_submitted_ns)) {
-        /* It may be slow only because it shares the disk or the processors with so many others. */
+               was_held_up(req, disk_waits)) {
         req->read.extensions++;
         req->read.disk_waits_seen = disk_waits;
         req->read.job_submitted_ns = env_now_ns(n->env);
@@ -183,6 +196,7 @@ static uint32_t disk_places(const struct node *n)
     return count;
 }
 
+/* more: further places that the read may use, beyond the configured ones. */
 static bool has_thread(const struct node *n, uint32_t more)
 {
     return n->read.reads_running + n->read.places.long_count < places(n) + more;
@@ -220,6 +234,8 @@ static struct request_pending *queue_first(struct database *d)
     return list_empty(queue) ? NULL : LIST_ENTRY(queue->next, struct request_pending, link);
 }
 
+/* Returns true if a queued read finds a place. at_disk: the result of disk_places. A health check
+ * has one place beyond all that other reads can occupy. */
 static bool may_start(const struct request_pending *req, uint32_t at_disk)
 {
     const struct node *n = req->node;

@@ -64,7 +64,7 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, bo
 }
 
 /* After try_query: replies, waits for a page, or passes the read to request_read.c. */
-static void tried(struct request_pending *req)
+static void attempt_finish(struct request_pending *req)
 {
     struct database *d = req->database;
 
@@ -143,7 +143,7 @@ static void prefetch_done(struct env_job *job)
     d->read.short_reads.prefetch_jobs--;
     d->read.readers_busy--;
     if (req->client == CLIENT_GONE || d->phase != NODE_OPEN)
-        tried(req);
+        attempt_finish(req);
     else
         list_push_back(&d->read.short_reads.queue, &req->link);
     if (d->phase == NODE_OPEN)
@@ -206,7 +206,7 @@ static void batch_done(struct env_job *job)
     job_give_back(d->node);
     for (struct request_pending *req; (req = take(&s->batch));) {
         req->in_lane = false;
-        tried(req);
+        attempt_finish(req);
     }
     d->read.readers_busy--;
     if (!list_empty(&s->queue))
@@ -217,12 +217,13 @@ static void batch_done(struct env_job *job)
 static void batch_submit(struct database *d)
 {
     struct read_short *s = &d->read.short_reads;
-    struct request_pending *req;
 
     ASSERT(list_empty(&s->batch));
     if (!job_take(d))
         return;
-    for (uint32_t i = 0; i < BATCH_MAX && (req = take(&s->queue)); i++) {
+    for (uint32_t i = 0; i < BATCH_MAX && !list_empty(&s->queue); i++) {
+        struct request_pending *req =
+            LIST_ENTRY(list_pop_front(&s->queue), struct request_pending, link);
         req->in_lane = true;
         list_push_back(&s->batch, &req->link);
     }
@@ -251,7 +252,6 @@ static void run_on_loop(struct database *d)
     struct read_short *s = &d->read.short_reads;
     struct read_short_totals *all = &d->node->read.short_reads;
     uint64_t now_ns = env_now_ns(d->env);
-    struct request_pending *req;
     struct list batch;
 
     ASSERT(s->conn && !db_short_may_block(s->conn));
@@ -259,7 +259,9 @@ static void run_on_loop(struct database *d)
     const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
     if (has_several(&s->queue))
         db_short_batch_begin(s->conn);
-    for (uint32_t i = 0; i < BATCH_MAX && (req = take(&s->queue)); i++) {
+    for (uint32_t i = 0; i < BATCH_MAX && !list_empty(&s->queue); i++) {
+        struct request_pending *req =
+            LIST_ENTRY(list_pop_front(&s->queue), struct request_pending, link);
         now_ns = try_query(req, s->conn, true, now_ns);
         const bool needs_job = db_short_needs_job(s->conn);
         if (needs_job) {
@@ -276,8 +278,8 @@ static void run_on_loop(struct database *d)
     }
     db_short_batch_end(s->conn);
     (void)mem_leave(outer);
-    while ((req = take(&batch)))
-        tried(req);
+    for (struct request_pending *req; (req = take(&batch));)
+        attempt_finish(req);
     if (!list_empty(&s->queue))
         database_schedule(d);
 }
@@ -304,6 +306,24 @@ void read_short_end_of_turn(struct database *d)
     }
 }
 
+/* Returns false if the read needs something that only request_read.c provides. */
+static bool may_be_short(const struct request_pending *req)
+{
+    const struct database *d = req->database;
+    const struct wire_forward *f = &req->args.f;
+    const bool has_settings = (f->session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0;
+    const bool describes = (f->encode_options & d->node->config.codec->describe_option) != 0;
+    const bool has_short_timeout =
+        f->db_timeout_ns != 0 && f->db_timeout_ns < TIMEOUT_MIN_MS * ENV_MS_NS;
+
+    /* An extension can replace any function or collation, and no limit interrupts its code. */
+    if (db_extensions(d->env)->count > 0)
+        return false;
+    if (f->kind == WIRE_PAGES || req->args.health || req->payload->len > LIMIT_SHORT_REQUEST_BYTES)
+        return false;
+    return !has_settings && !describes && !has_short_timeout;
+}
+
 void read_short_start(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -317,12 +337,7 @@ void read_short_start(struct request_pending *req)
         request_read_reply(req);
         return;
     }
-    /* An extension can replace any function or collation, and no limit interrupts its code. */
-    if (db_extensions(d->env)->count > 0 || f->kind == WIRE_PAGES || d->phase != NODE_OPEN ||
-        req->payload->len > LIMIT_SHORT_REQUEST_BYTES || req->args.health ||
-        (req->args.f.session.settings & ~(uint32_t)WIRE_SETTING_FOREIGN_KEYS) != 0 ||
-        (f->encode_options & d->node->config.codec->describe_option) ||
-        (f->db_timeout_ns && f->db_timeout_ns < TIMEOUT_MIN_MS * ENV_MS_NS)) {
+    if (d->phase != NODE_OPEN || !may_be_short(req)) {
         request_read_start(req, false);
         return;
     }

@@ -120,6 +120,7 @@ static void begin_run(struct env_job *job)
     request_memory_leave(req, outer);
 }
 
+/* Appends about `bytes` of compressed output. Returns 0 at the end, DB_MORE, or an error. */
 static int compress(struct request_pending *req, size_t bytes)
 {
     struct node_backup *b = req->backup;
@@ -177,7 +178,7 @@ static void backup_submit(struct request_pending *req, void (*run)(struct env_jo
     database_job_submit(req->database, ENV_LANE_READ, &req->job);
 }
 
-static void ended(struct env_job *job)
+static void end_done(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
     struct database *d = req->database;
@@ -194,7 +195,7 @@ static void request_backup_end(struct request_pending *req)
     ASSERT(req->backup && !req->in_lane);
     list_remove(&req->link);
     req->client = CLIENT_GONE;
-    backup_submit(req, end_run, ended);
+    backup_submit(req, end_run, end_done);
 }
 
 /* Returns why the backup cannot continue, or NULL. */
@@ -207,7 +208,7 @@ static const char *cancel_reason(const struct database *d)
     return NULL;
 }
 
-static void over(struct request_pending *req)
+static void last_reply_send(struct request_pending *req)
 {
     struct database *d = req->database;
     struct node_answer a = {.rc = req->rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
@@ -228,7 +229,7 @@ static void over(struct request_pending *req)
     d->events->database_job_ended(d);
 }
 
-static void paused(struct request_pending *req)
+static void part_send(struct request_pending *req)
 {
     struct database *d = req->database;
     struct node_answer a = {.more = true, .body = buf_slice(&req->out)};
@@ -261,9 +262,9 @@ static void part_done(struct env_job *job)
     if (req->rc == ERR_IO || (req->rc == ERR_CORRUPT && !d->events->damaged(d, req->why.text)))
         env_halt(d->env, "the database cannot be read for a backup: the machine failed");
     if (req->rc == DB_MORE)
-        paused(req);
+        part_send(req);
     else
-        over(req);
+        last_reply_send(req);
 }
 
 static void part_submit(struct request_pending *req)
@@ -283,7 +284,7 @@ void request_backup_next_part(struct request_pending *req)
     part_submit(req);
 }
 
-static void begun(struct env_job *job)
+static void begin_done(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
@@ -291,7 +292,7 @@ static void begun(struct env_job *job)
     if (req->rc == ERR_CORRUPT)
         (void)req->database->events->damaged(req->database, req->why.text);
     if (req->rc)
-        over(req);
+        last_reply_send(req);
     else if (req->client == CLIENT_GONE)
         request_backup_end(req);
     else if (cancel_reason(req->database))
@@ -349,7 +350,7 @@ void request_backup_start(struct request_pending *req)
     req->state = REQUEST_READ;
     request_pending_clear_timeout(req);
     req->release = request_backup_end;
-    backup_submit(req, begin_run, begun);
+    backup_submit(req, begin_run, begin_done);
 }
 
 /* ---- files of a crashed process -------------------------------------------------------------- */

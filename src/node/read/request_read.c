@@ -124,7 +124,7 @@ static void read_query(struct request_pending *req)
     read_stepped(req);
 }
 
-static void read_job_ends(struct request_pending *req, uint64_t began_ns)
+static void job_statistics_update(struct request_pending *req, uint64_t began_ns)
 {
     if (req->reader->reader)
         db_reader_counts(req->reader->reader, &req->reader->run_counts);
@@ -142,7 +142,8 @@ static bool is_only_classified(const struct request_pending *req)
     return req->state == REQUEST_CLASSIFY && (req->class == CLASS_WRITES || needs_index);
 }
 
-/* In a transaction such statements are not classified. So one that cannot be prepared fails on the
+/* Returns true if the text alone shows that all statements only read. In a transaction such
+ * statements are not prepared for classification. So a SELECT that cannot be prepared fails on the
  * snapshot, and does not count as a write. */
 static bool only_selects(const struct request_pending *req)
 {
@@ -194,10 +195,10 @@ static void read_run(struct env_job *job)
     else if (req->rc == 0 && !is_only_classified(req))
         read_query(req);
     request_memory_leave(req, outer);
-    read_job_ends(req, req->read.run_started_ns);
+    job_statistics_update(req, req->read.run_started_ns);
 }
 
-static void read_run_on(struct env_job *job)
+static void next_part_run(struct env_job *job)
 {
     struct request_pending *req = LIST_ENTRY(job, struct request_pending, job);
 
@@ -213,7 +214,7 @@ static void read_run_on(struct env_job *job)
     req->rc = db_query_resume(req->reader->reader, &req->why);
     read_stepped(req);
     request_memory_leave(req, outer);
-    read_job_ends(req, began_ns);
+    job_statistics_update(req, began_ns);
 }
 
 static void read_run_end(struct env_job *job)
@@ -327,8 +328,8 @@ static bool read_keep(struct request_pending *req)
     return false;
 }
 
-/* A part ends after a row, which can have many megabytes. Copying that to a connection at once would
- * delay all other work of the LOOP. */
+/* Returns the bytes to send next. A part ends after a row, which can have many megabytes. Copying
+ * that to a connection at once would delay all other work of the LOOP. */
 static struct slice next_piece(const struct request_pending *req)
 {
     const size_t max = 2 * (size_t)req->node->config.part_bytes;
@@ -439,7 +440,8 @@ void request_read_init(struct node *n)
     env_timer_init(&n->read.places.timer, n->env, long_timer_fired, n);
 }
 
-/* The client does not wait for a statement that is in one long call when its time is over. */
+/* SQLite cannot interrupt a statement within one long function call. This timer answers the client
+ * soon after the deadline, even if the job still runs. */
 static void overrun_timeout_set(struct request_pending *req)
 {
     enum { OVERRUN_MS = 1000 };
@@ -477,7 +479,7 @@ void request_read_start_next(struct node *n)
             overrun_timeout_set(req);
         read_long_job_started(req);
         req->in_lane = true;
-        req->job.run = begins ? read_run : read_run_on;
+        req->job.run = begins ? read_run : next_part_run;
         req->job.done = read_done;
         env_job_submit(n->env, ENV_LANE_READ, &req->job);
         cpu_share_job_started(&req->read.cpu, req->database, &req->job);
@@ -552,7 +554,7 @@ void request_read_step(struct request_pending *req)
                               "while others wrote, or the database was replaced");
         return;
     }
-    if (last) {
+    if (last) { /* take over the connection of the transaction's previous read */
         req->reader = last->reader;
         req->release = request_read_end;
         req->read.keeps_connection = true;

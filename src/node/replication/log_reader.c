@@ -3,15 +3,15 @@
  * thread. */
 #include "node_int.h"
 
-enum { LOAD_FIRST_CAP = 64 };
+enum { ENTRIES_FIRST_CAP = 64 };
 
-static int load_visit(void *ctx, uint64_t index, const struct wire_entry *entry)
+static int entry_keep(void *ctx, uint64_t index, const struct wire_entry *entry)
 {
     struct log_reader *l = ctx;
 
     ASSERT(index == l->first + l->count);
     if (l->count == l->cap) {
-        uint32_t cap = l->cap ? l->cap * 2 : LOAD_FIRST_CAP;
+        uint32_t cap = l->cap ? l->cap * 2 : ENTRIES_FIRST_CAP;
         struct log_entry **grown = mem_realloc(l->entries, cap * sizeof(struct log_entry *));
         if (!grown)
             return ERR_NOMEM;
@@ -29,14 +29,18 @@ static int load_visit(void *ctx, uint64_t index, const struct wire_entry *entry)
     return 0;
 }
 
-static void load_run(struct env_job *job)
+static void read_run(struct env_job *job)
 {
     struct log_reader *l = LIST_ENTRY(job, struct log_reader, job);
-    l->rc = (l->optional ? log_store_inspect : log_store_read)(
-        l->node->replication.log_store, l->first, l->count_max, l->bytes_max, load_visit, l);
+    struct log_store *store = l->node->replication.log_store;
+
+    if (l->optional)
+        l->rc = log_store_inspect(store, l->first, l->count_max, l->bytes_max, entry_keep, l);
+    else
+        l->rc = log_store_read(store, l->first, l->count_max, l->bytes_max, entry_keep, l);
 }
 
-static void load_done(struct env_job *job)
+static void read_done(struct env_job *job)
 {
     struct log_reader *l = LIST_ENTRY(job, struct log_reader, job);
 
@@ -59,17 +63,18 @@ void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint
     l->count_max = count_max;
     l->bytes_max = bytes_max;
     l->busy = true;
-    l->job.run = load_run;
-    l->job.done = load_done;
+    l->job.run = read_run;
+    l->job.done = read_done;
     env_job_submit(n->env, ENV_LANE_LOG, &l->job);
 }
 
-/* In place of a cached entry, the disk may still have the one that it replaces. */
+/* The read ends before the first cached entry: from there on, the disk may still have entries that
+ * a new leader has replaced. */
 void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last)
 {
     enum { COUNT_MAX = 1024, BYTES_MAX = 16 * 1024 * 1024 };
-    const uint64_t cached = n->replication.cache.first,
-                   count = (last < cached ? last + 1 : cached) - first;
+    const uint64_t cached = n->replication.cache.first;
+    const uint64_t count = (last < cached ? last + 1 : cached) - first;
 
     ASSERT(first <= last && first < cached);
     log_reader_free(l);

@@ -24,7 +24,7 @@ static void log_run(struct env_job *job)
     if (l->run_hard)
         l->rc = log_store_hard_save(n->replication.log_store, &l->run_hard_value);
     log_store_keep_free(n->replication.log_store, l->run_reset ? 0 : l->run_keep_free_bytes);
-    if (!l->rc && l->run_range && !l->run_reset) /* a reset must not wait for space for them */
+    if (!l->rc && l->run_range && !l->run_reset) /* a reset would remove the entries anyway */
         l->rc =
             log_store_append(n->replication.log_store, l->run_first, l->run_entries, l->run_count);
     if (!l->rc && l->run_reset)
@@ -75,7 +75,9 @@ uint64_t log_writer_replicated_index(const struct node *n)
     return index;
 }
 
-/* Entries that wait to be routed leave only a full cache. A leader needs its own to publish them. */
+/* Evicts durable entries. A follower also evicts committed entries that are not routed yet, but
+ * only from a full cache. A leader keeps such entries, because it needs them to publish its
+ * writes. */
 static void cache_evict(struct node *n)
 {
     const uint64_t last = n->view.role == RAFT_LEADER ? n->routed_index : n->view.commit_index;

@@ -44,8 +44,9 @@ static void send_encoded(struct node *n, const struct raft_msg *m, const struct 
     (void)peer_frame_send(n->peers, c);
 }
 
-/* The disk may lack the last entries of a message, or still have those that they replace. While it is
- * full, that does not change. Returns NULL if neither the cache nor the reader has the entry. */
+/* Returns an entry from the cache, or else from the reader; NULL: neither has it. The cache comes
+ * first, because the disk may lack the last entries of a message, or still have the entries that
+ * they replace. Waiting for the disk would not help while it is full. */
 static struct log_entry *entry_find(struct node *n, const struct log_reader *l, uint64_t index)
 {
     struct log_entry *e = entry_cache_get(&n->replication.cache, index);
@@ -60,7 +61,6 @@ static struct log_entry *entry_find(struct node *n, const struct log_reader *l, 
 static bool send_append(struct node *n, const struct raft_msg *m, const struct log_reader *l)
 {
     struct wire_entry small[64], *wire = small;
-    struct log_entry *e;
     uint32_t count = 0;
 
     ASSERT(m->kind == RAFT_MSG_APPEND_REQ && m->span.count > 0);
@@ -68,8 +68,12 @@ static bool send_append(struct node *n, const struct raft_msg *m, const struct l
     ASSERT(m->term == n->view.hard.term);
     if (m->span.count > 64)
         wire = mem_must_alloc(m->span.count * sizeof(*wire));
-    while (count < m->span.count && (e = entry_find(n, l, m->span.first + count)))
+    while (count < m->span.count) {
+        const struct log_entry *e = entry_find(n, l, m->span.first + count);
+        if (!e)
+            break;
         wire[count++] = entry_cache_wire(e);
+    }
     if (count == m->span.count)
         send_encoded(n, m, wire);
     if (wire != small)
@@ -85,6 +89,7 @@ static bool append_current(const struct node *n, const struct raft_msg *m)
            m->span.first + m->span.count - 1 <= n->view.last_index;
 }
 
+/* Sends the queued messages of a member, until one needs entries from the disk. */
 static void link_progress(struct node *n, struct member_link *link)
 {
     while (link->count && !link->load.busy) {

@@ -126,7 +126,7 @@ struct log_writer {
     bool full;                                     /* the last job ended with ERR_NOSPC */
     uint64_t keep_free_bytes, run_keep_free_bytes; /* see log_store_keep_free */
     uint64_t slow_ns;           /* when the last job ended that outlasted the heartbeat timeout */
-    struct env_timer retry;     /* after that */
+    struct env_timer retry;     /* repeats a job that has found the disk full */
     uint64_t started_ns;        /* of the running job */
     uint64_t seq_stored;        /* Raft was notified of its outputs up to this one */
     uint64_t hint_written;      /* last commit index that was passed to log_store_hint */
@@ -154,8 +154,10 @@ struct log_writer {
 
 void log_writer_init(struct node *n);
 void log_writer_fini(struct node *n);
-/* Returns the last entry that this node has to send to no other. */
+/* Returns the index up to which no member needs entries from this node. */
 uint64_t log_writer_replicated_index(const struct node *n);
+/* These two only note work for log_writer_start_next. seq: of the output of Raft that demands
+ * it. */
 void log_writer_save_hard_state(struct node *n, const struct raft_hard *hard, uint64_t seq);
 void log_writer_append_from(struct node *n, uint64_t first, uint64_t seq);
 /* After all earlier work: empties the log, which then starts after index. Event: log_reset. */
@@ -181,9 +183,11 @@ struct log_reader {
     void *ctx;
 };
 
+/* Reads entries from disk in a job, then calls l->done(), which the caller has set. */
 void log_reader_start(struct log_reader *l, struct node *n, uint64_t first, uint32_t count_max,
                       size_t bytes_max);
-/* Replaces its entries by the first of these, as far as they have left the cache. */
+/* Frees the entries of the last read, and reads from `first` on, which must have left the cache. It
+ * may end before `last`. */
 void log_reader_start_evicted(struct log_reader *l, struct node *n, uint64_t first, uint64_t last);
 void log_reader_free(struct log_reader *l);
 /* Returns a borrowed entry of the last read, which has ended; or NULL. */

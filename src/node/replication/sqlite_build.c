@@ -53,8 +53,8 @@ void sqlite_build_on_handshake(struct node *n, const struct wire_hello *h)
 {
     struct slice v = version_of(h->sqlite), own = version_of(slice_str(sqlite_build(n)));
     uint32_t at = member_find(&n->replication.builds, h->id);
-    bool known = at < n->replication.builds.count,
-         differs = !slice_equal_str(h->sqlite, sqlite_build(n));
+    bool known = at < n->replication.builds.count;
+    bool differs = !slice_equal_str(h->sqlite, sqlite_build(n));
     bool differed = known && n->replication.builds.members[at].differs;
 
     if (!known && !differs)
@@ -81,9 +81,10 @@ void sqlite_build_on_handshake(struct node *n, const struct wire_hello *h)
 const char *sqlite_build_other(const struct node *n, raft_id id)
 {
     uint32_t at = member_find(&n->replication.builds, id);
-    return at < n->replication.builds.count && n->replication.builds.members[at].differs
-               ? n->replication.builds.members[at].sqlite
-               : NULL;
+    if (at == n->replication.builds.count)
+        return NULL;
+    const struct sqlite_build_member *m = &n->replication.builds.members[at];
+    return m->differs ? m->sqlite : NULL;
 }
 
 void sqlite_build_init(struct node *n)

@@ -56,11 +56,11 @@ enum request_client {
 
 /* The part of a request for read_index.c. */
 struct request_read_index {
-    uint64_t awaited;     /* INDEX */
-    uint64_t until_ns;    /* limit of a linearizable read; 0: not started */
-    uint64_t index, term; /* confirmed commit index; 0: none. Term 0: confirmed on this node */
-    uint64_t confirm_ns;  /* start of CONFIRM */
-    uint32_t group;       /* CONFIRM: the reads that Raft confirms together */
+    uint64_t awaited;      /* INDEX */
+    uint64_t until_ns;     /* limit of a linearizable read; 0: not started */
+    uint64_t index, term;  /* confirmed commit index; 0: none. Term 0: confirmed on this node */
+    uint64_t confirm_ns;   /* start of CONFIRM */
+    uint32_t confirmation; /* CONFIRM: equal for the reads that Raft confirms together */
 };
 
 /* The part of a request for request_forward.c and request_retry.c. */
@@ -83,16 +83,17 @@ enum read_place {
 struct request_read {
     enum read_place place;
     struct cpu_job cpu;
-    bool awaits_overrun;                /* its timer fires if the job outlasts statement_timeout */
-    bool keeps_connection;              /* between two jobs; it counts in parts_count */
-    struct wire_version version;        /* WIRE_PAGES: of this node when the read was started */
-    uint64_t deadline_ns;               /* of the statements; 0: none */
-    uint64_t queued_ns;                 /* waits for a read connection since; 0: it does not */
-    uint32_t short_statements;          /* result of db_short_query */
-    uint32_t uncached_page, prefetches; /* for which it has failed; how often */
-    atomic_uint disk_waits;             /* of struct db_query */
-    unsigned disk_waits_seen,
-        extensions; /* its value when the read last got more time; how often */
+    bool awaits_overrun;         /* its timer fires if the job outlasts statement_timeout */
+    bool keeps_connection;       /* between two jobs; it counts in parts_count */
+    struct wire_version version; /* WIRE_PAGES: of this node when the read was started */
+    uint64_t deadline_ns;        /* of the statements; 0: none */
+    uint64_t queued_ns;          /* waits for a read connection since; 0: it does not */
+    uint32_t short_statements;   /* result of db_short_query */
+    uint32_t uncached_page;      /* the short read has failed for lack of this page; 0: none */
+    uint32_t prefetches;         /* pages that jobs have read for it */
+    atomic_uint disk_waits;      /* of struct db_query: odd while the read waits for the disk */
+    unsigned disk_waits_seen;    /* disk_waits at the last extension */
+    unsigned extensions;         /* how often the read got more time in a place for short reads */
     uint64_t job_submitted_ns;
     uint64_t run_started_ns, run_ns; /* start of the first job; duration of all */
 };
@@ -149,7 +150,7 @@ struct request_pending {
     int cancel_rc;           /* not 0: the request fails with this error after the job */
     const char *cancel_text; /* static */
     int rc;                  /* result of the job */
-    struct err_text why;     /* only its first byte is cleared, and nothing after it */
+    struct err_text why; /* slot_alloc clears the struct only up to the first byte of this field */
     char database_name[WIRE_DATABASE_MAX + 1];
 };
 
@@ -199,7 +200,7 @@ void request_pending_abort(struct request_pending *req, int rc, const char *reas
 void request_pending_discard(struct request_pending *req);
 void request_pending_free(struct request_pending *req);
 void request_pending_cancel_all(struct list *queue); /* the node or their database stops */
-/* A database other than `default` may be closed afterwards. */
+/* Ends the request's use of its database, so that a pooled database can be closed. */
 void request_pending_unbind(struct request_pending *req);
 /* Replies, but the request stays until it is failed or discarded, which the client may do in the
  * reply. Its timer is stopped. */
@@ -239,6 +240,7 @@ uint64_t request_quota_deadline(struct request_pending *req, uint64_t default_ns
 uint64_t request_quota_timeout_ns(struct request_pending *req, uint64_t default_ns);
 uint32_t request_quota_pages(const struct database *d); /* for db_batch.pages_max */
 void request_quota_space_update(struct database *d);    /* passes the size limit to d->space */
+/* Returns true if the request is part of a load that exceeds the size limit of its database. */
 bool request_quota_refuses_load(const struct request_pending *req);
 
 /* ---- request_memory.c ------------------------------------------------------------------------ */

@@ -40,9 +40,11 @@ bool request_pages_start(struct request_pending *req)
     if (q.lease_id != 0 && q.operation != WIRE_PAGES_LOCK) /* its job may start late */
         d->leased_until_ns = req->read.run_started_ns +
                              (LIMIT_TRANSACTION_MS + (uint64_t)LEASE_CHECK_MS) * ENV_MS_NS;
-    return req->args.attaches ||
-           (!wire_pages_reads_version(q.operation) && is_readable(d) &&
-            db_pages_sync(d->db, &q, &req->read.version, false, &req->out) == 0);
+    if (req->args.attaches)
+        return true;
+    if (wire_pages_reads_version(q.operation) || !is_readable(d))
+        return false;
+    return db_pages_sync(d->db, &q, &req->read.version, false, &req->out) == 0;
 }
 
 bool node_attach(struct node *n, uint64_t database_id, struct db_local *r,

@@ -56,7 +56,7 @@ const char *request_pending_leader_text(const struct node *n, const char *before
     return t->text;
 }
 
-/* See load_pace_chunk_delay. */
+/* Returns true while load_pace_chunk_delay holds the chunks of a load back on purpose. */
 static bool chunks_are_delayed(const struct database *d)
 {
     const uint64_t since_ns = d->write.pace.member_ns;
@@ -79,24 +79,32 @@ static int idle_writer_wait(struct request_pending *req, struct err_text *t)
     return 0;
 }
 
+/* Returns true if the writer is busy, or waits for something that ends by itself. */
+static bool writer_makes_progress(const struct database *d)
+{
+    const struct writer *writer = &d->write.writer;
+
+    if (writer->state != WRITER_IDLE || writer->unpublished_count > 0)
+        return true;
+    if (d->applied_index < writer->barrier_index ||
+        d->applied_index < d->node->view.term_start_index)
+        return true;
+    return d->node->write.pause_ms > 0 || chunks_are_delayed(d) || d->write.wal_is_full;
+}
+
 /* A write waits as long as the writer works for others, because each of them has a limit. Returns 0
  * if it continues to wait, or the error. */
 static int writer_wait(struct request_pending *req, struct err_text *t)
 {
     const struct database *d = req->database;
-    const struct writer *writer = &d->write.writer;
     const struct writer_holder *holder = &d->write.holder;
     uint64_t now_ns = env_now_ns(d->env),
              limit_ns = d->node->config.transaction.wait_ms * ENV_MS_NS;
     bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
-    bool works = transactions || writer->state != WRITER_IDLE || writer->unpublished_count > 0 ||
-                 d->applied_index < writer->barrier_index ||
-                 d->applied_index < d->node->view.term_start_index || d->node->write.pause_ms > 0 ||
-                 chunks_are_delayed(d) || d->write.wal_is_full;
+    const bool works = transactions || writer_makes_progress(d);
     /* Plain writes take turns with transactions, so only the present holder delays them. */
-    bool locked = req->args.f.step
-                      ? transactions
-                      : holder->transaction != 0 && now_ns - holder->began_ns >= limit_ns;
+    const bool holder_is_old = holder->transaction != 0 && now_ns - holder->began_ns >= limit_ns;
+    const bool locked = req->args.f.step != WIRE_STEP_NONE ? transactions : holder_is_old;
 
     if (locked && now_ns - req->submitted_ns >= limit_ns)
         return err_set(t, ERR_BUSY,
@@ -118,8 +126,10 @@ void request_pending_wait_for_writer(struct request_pending *req)
     ASSERT(!req->in_lane);
     if (req->args.forwarded && req->until_ns > now_ns && req->until_ns < at_ns)
         at_ns = req->until_ns;
+    if (busy_ns > now_ns && busy_ns < at_ns)
+        at_ns = busy_ns;
     req->state = REQUEST_WRITE_QUEUED;
-    request_pending_set_timeout(req, busy_ns > now_ns && busy_ns < at_ns ? busy_ns : at_ns);
+    request_pending_set_timeout(req, at_ns);
 }
 
 static void timed_out(struct env_timer *timer)
@@ -222,6 +232,8 @@ void request_pending_phases(const struct request_pending *req, uint64_t applied_
         p->sync_ns = latency_sync_ns(n, req->index);
 }
 
+/* Returns a cleared request, or NULL. A slot keeps its struct and its output buffer for the next
+ * request. The new generation makes the tickets of earlier requests invalid. */
 static struct request_pending *slot_alloc(struct node *n)
 {
     struct request_table *t = &n->request.table;
@@ -277,7 +289,8 @@ static void database_copy(struct request_pending *req)
     req->database_name[name->len] = '\0';
 }
 
-/* A load limits its own chunks, and a refusal would waste its work. */
+/* Allocates the payload within the memory budget of its database. The budget never refuses a chunk:
+ * a load limits its own chunks, and a refusal would waste its work. */
 static struct log_entry *payload_new(const struct node *n, const struct wire_forward *f)
 {
     enum { UNCOUNTED_BYTES = 512 }; /* less than the request's own struct */
@@ -318,7 +331,8 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     req->args = *r;
     req->args.f.payload.data = payload->payload;
     database_copy(req);
-    req->args.f.in_parts &= r->f.step == WIRE_STEP_NONE;
+    if (r->f.step != WIRE_STEP_NONE) /* the replies within a transaction have no parts */
+        req->args.f.in_parts = false;
     /* One more attempt than the client requested: the first can fail on an old connection
      * (http-api.md §11.4). */
     req->forward.attempts_left = r->retries + 1;

@@ -38,7 +38,9 @@ static bool is_backup_of_node(const struct wire_forward *f)
            b.reader != WIRE_BACKUP_FOR_CLIENT;
 }
 
-/* A load and a transaction have few requests at a time, and a refusal would waste their work. */
+/* Returns true if the request does not count toward the number of pending requests. That holds for
+ * the node's own requests, and for loads and open transactions: they have few requests at a time,
+ * and a refusal would waste their work. */
 static bool is_exempt(const struct request_pending *req)
 {
     const struct wire_forward *f = &req->args.f;
@@ -125,7 +127,9 @@ static bool is_maintenance(const struct request_pending *req)
            wire_cmd_open(req->args.f.payload, false, &c) == 0 && (c.flags & WIRE_CMD_MAINTENANCE);
 }
 
-/* Maintenance reads the whole database, but it also evaluates the expressions of the schema. */
+/* Returns the statement_timeout of the database; 0: none. Automatic maintenance gets more time,
+ * because it reads the whole database. It still needs a limit, because it evaluates the expressions
+ * that a client has put into the schema. */
 static uint64_t statement_ms_max(const struct request_pending *req)
 {
     enum { BASE_MS = 5000, PAGE_MS = 4 };
@@ -179,8 +183,13 @@ bool request_quota_refuses_load(const struct request_pending *req)
     const uint64_t max = (uint64_t)request_quota_pages(req->database) * WIRE_PAGE_BYTES;
     struct wire_cmd c;
 
-    return max && request_command(req) > WIRE_CMD_QUERY &&
-           wire_cmd_open(req->args.f.payload, false, &c) == 0 &&
-           (c.kind == WIRE_CMD_LOAD_CHUNK || c.kind == WIRE_CMD_LOAD_INSTALL) &&
-           !c.load.was_stored && c.load.at + wire_load_chunk_bytes(&c.load) > max;
+    if (max == 0 || request_command(req) <= WIRE_CMD_QUERY)
+        return false;
+    if (wire_cmd_open(req->args.f.payload, false, &c) != 0)
+        return false;
+    if (c.kind != WIRE_CMD_LOAD_CHUNK && c.kind != WIRE_CMD_LOAD_INSTALL)
+        return false;
+    if (c.load.was_stored) /* a restore or a fork */
+        return false;
+    return c.load.at + wire_load_chunk_bytes(&c.load) > max;
 }

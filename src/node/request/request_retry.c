@@ -62,6 +62,8 @@ void request_retry_until_timeout(struct request_pending *req, int rc, const char
         request_pending_fail(req, rc, text);
 }
 
+/* Without a leader, only the retries that the client has requested are used, not the extra
+ * attempt. */
 void request_retry_leaderless(struct request_pending *req)
 {
     if (req->forward.attempts_left > 1 && !req->args.redirect)
@@ -78,24 +80,25 @@ void request_retry_now(struct node *n)
     env_turn_schedule(&n->request.turn);
 }
 
+/* All pauses are equally long, so the first request of the queue is due first. */
+static uint64_t next_retry_ns(const struct node *n)
+{
+    return LIST_ENTRY(n->request.retrying.next, struct request_pending, link)->forward.retry_at_ns;
+}
+
 void request_retry_end_of_turn(struct node *n)
 {
     uint64_t now = env_now_ns(n->env);
     struct list due;
 
     list_init(&due);
-    while (
-        !list_empty(&n->request.retrying) &&
-        (n->request.retry_now ||
-         LIST_ENTRY(n->request.retrying.next, struct request_pending, link)->forward.retry_at_ns <=
-             now))
+    while (!list_empty(&n->request.retrying) && (n->request.retry_now || next_retry_ns(n) <= now))
         list_push_back(&due, list_pop_front(&n->request.retrying));
     n->request.retry_now = false;
     for (struct list *l; (l = list_pop_front(&due));)
         n->events->dispatch(LIST_ENTRY(l, struct request_pending, link));
     if (!list_empty(&n->request.retrying)) {
-        uint64_t at =
-            LIST_ENTRY(n->request.retrying.next, struct request_pending, link)->forward.retry_at_ns;
+        const uint64_t at = next_retry_ns(n);
         env_timer_arm(&n->request.retry_timer, at > now ? at - now : 0);
     }
 }

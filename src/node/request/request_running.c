@@ -32,7 +32,8 @@ static uint64_t database_id_of(const struct request_pending *req)
     return req->quota.id;
 }
 
-/* The name in a request may belong to another database by now. */
+/* Returns true if the request is for the database that has this name now. It compares ids, because
+ * the name in the request may have passed to another database. */
 static bool is_for(const struct request_pending *req, struct slice name)
 {
     if (name.len == 0 || req->args.f.database.len == 0)
@@ -78,8 +79,8 @@ void request_running_log_slow(const struct request_pending *req, const char *kin
         (int)(r.sql.len < SQL_BYTES_MAX ? r.sql.len : SQL_BYTES_MAX), (const char *)r.sql.data);
 }
 
-/* Only the first write of a group can take long, and only it can be interrupted. */
-static bool follows_in_group(const struct request_pending *req)
+/* Only the first write of a batch can take long, and only it can be interrupted. */
+static bool follows_in_batch(const struct request_pending *req)
 {
     return req->state == REQUEST_EXECUTE && req->database->write.writer.requests[0] != req;
 }
@@ -94,7 +95,7 @@ static const char *state_text(const struct request_pending *req)
         return "forwarded";
     if (req->state == REQUEST_PAUSED)
         return "sending";
-    return req->in_lane && !follows_in_group(req) ? "running" : "waiting";
+    return req->in_lane && !follows_in_batch(req) ? "running" : "waiting";
 }
 
 /* Returns the reason why the request cannot be ended now; NULL: it can. */
@@ -104,7 +105,7 @@ static const char *refusal_of(const struct request_pending *req)
         return "the request is in the log and cannot be ended";
     if (req->state == REQUEST_FORWARD && req->args.f.kind != WIRE_QUERY)
         return "the request was forwarded and may write: end it at the leader";
-    if (follows_in_group(req))
+    if (follows_in_batch(req))
         return "the request is executed together with another write: end that one";
     return NULL;
 }
@@ -133,7 +134,10 @@ uint32_t node_running_list(struct node *n, struct slice database, struct node_ru
             continue;
         if (is_dropped)
             r.sql = slice_str("-- a statement of a dropped database");
-        uint32_t at = count < max ? count++ : max - 1;
+        /* Insert by age. If the array is full, its youngest request is dropped. */
+        if (count < max)
+            count++;
+        uint32_t at = count - 1;
         for (; at > 0 && out[at - 1].age_ns < r.age_ns; at--)
             out[at] = out[at - 1];
         out[at] = r;

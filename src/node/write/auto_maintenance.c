@@ -15,7 +15,7 @@ enum {
     CHECK_MAX_MS = 10 * 1000,
     /* Minimum delay of a VACUUM after one was postponed for lack of disk space, or timed out. */
     PUT_OFF_MS = 10 * 60 * 1000,
-    ENTRY_MS = 60 * 1000,
+    SUBMIT_TIMEOUT_MS = 60 * 1000,
 };
 
 static bool may_check(const struct database *d)
@@ -25,16 +25,20 @@ static bool may_check(const struct database *d)
            !d->write.maintenance.in_lane;
 }
 
-static bool due(const struct database *d, const struct db_maintenance_time *last,
-                uint64_t interval_ms)
+/* Returns true if the interval has passed since the `last` execution, or else since the first
+ * write, and if clients have changed the database meanwhile. An interval of 0 is switched off. */
+static bool is_due(const struct database *d, const struct db_maintenance_time *last,
+                   uint64_t interval_ms)
 {
     const struct db_state *s = &d->apply.state;
-    int64_t base = last->wall_ns ? last->wall_ns : s->maintenance.first_wall_ns;
-    int64_t now = env_wall_ns(d->env);
+    int64_t since_ns = last->wall_ns ? last->wall_ns : s->maintenance.first_wall_ns;
+    int64_t now_ns = env_wall_ns(d->env);
 
-    return s->settings.maintenance == WIRE_SWITCH_ON && interval_ms && base &&
-           s->changed_index > last->index && now > base &&
-           (uint64_t)(now - base) / ENV_MS_NS >= interval_ms;
+    if (s->settings.maintenance != WIRE_SWITCH_ON || interval_ms == 0)
+        return false;
+    if (since_ns == 0 || s->changed_index <= last->index)
+        return false;
+    return now_ns > since_ns && (uint64_t)(now_ns - since_ns) / ENV_MS_NS >= interval_ms;
 }
 
 /* ---- submitting a write ---------------------------------------------------------------------- */
@@ -63,7 +67,7 @@ static void submit(struct database *d, const char *sql)
     r.f.kind = WIRE_EXECUTE;
     r.f.database = slice_str(database_name(d));
     r.f.database_id = d->id;
-    r.f.timeout_ms = ENTRY_MS;
+    r.f.timeout_ms = SUBMIT_TIMEOUT_MS;
     r.f.payload = buf_slice(&b);
     d->write.maintenance.busy = true;
     if (rc == 0)
@@ -79,7 +83,7 @@ static void space_run(struct env_job *job)
 {
     struct database *d = LIST_ENTRY(job, struct database, write.maintenance.job);
 
-    /* Unknown: a full disk is reported by the write itself. */
+    /* If the free space is unknown, the VACUUM is tried: it reports a full disk itself. */
     if (env_disk_free(d->env, d->dir, &d->write.maintenance.free_bytes))
         d->write.maintenance.free_bytes = UINT64_MAX;
 }
@@ -136,12 +140,12 @@ static void check(struct database *d)
     if (!may_check(d))
         return;
     if (env_now_ns(d->env) >= u->not_before_ns &&
-        due(d, &last->vacuum, d->node->config.maintenance.vacuum_interval_ms)) {
+        is_due(d, &last->vacuum, d->node->config.maintenance.vacuum_interval_ms)) {
         u->in_lane = true;
         u->job.run = space_run;
         u->job.done = space_known;
         env_job_submit(d->env, ENV_LANE_READ, &u->job);
-    } else if (due(d, &last->optimize, d->node->config.maintenance.optimize_interval_ms)) {
+    } else if (is_due(d, &last->optimize, d->node->config.maintenance.optimize_interval_ms)) {
         submit(d, DB_MAINTENANCE_OPTIMIZE);
     }
 }
@@ -154,7 +158,8 @@ static void check_fired(struct env_timer *timer)
 
 bool auto_maintenance_before_close(struct database *d)
 {
-    enum { KINDS = 2 }; /* a failing statement must not keep it open */
+    /* One attempt each for VACUUM and ANALYZE: if they fail, the database must still be closed. */
+    enum { KINDS = 2 };
     struct auto_maintenance *u = &d->write.maintenance;
 
     if (u->closing_checks == KINDS || !database_access_allows(d, USE_WRITER))

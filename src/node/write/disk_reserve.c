@@ -46,6 +46,8 @@ static void became_low(struct node *n)
         (unsigned long long)s->reserve_bytes >> 20);
 }
 
+/* Returns true if the node has several databases, and has recently refused a write for lack of
+ * space. */
 static bool tenants_are_refused(const struct node *n)
 {
     const uint64_t ns = n->space.refused_ns;
@@ -61,10 +63,12 @@ static void transfer_leadership(struct node *n)
     struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     uint64_t now_ns = env_now_ns(n->env), term = n->view.hard.term;
 
-    if (n->view.role != RAFT_LEADER || n->view.transferring ||
-        (s->transfer_ns && s->transfer_term != term &&
-         now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS))
+    if (n->view.role != RAFT_LEADER || n->view.transferring)
         return;
+    const bool was_elected_again = s->transfer_ns != 0 && s->transfer_term != term;
+    if (was_elected_again && now_ns - s->transfer_ns < PAUSE_MS * ENV_MS_NS)
+        return;
+    /* The transfer waits for the writes that have started up to transfer_due_ns. */
     if (s->transfer_due_ns == 0 || !tenants_are_refused(n))
         s->transfer_due_ns = now_ns;
     EACH_DATABASE (n, d)
@@ -113,15 +117,17 @@ static uint64_t memory_used(const struct node *n)
     return use_of(n->default_db).memory + n->space.others.memory;
 }
 
+/* Returns true if the databases are in memory, and use more than so many quarters of its limit. */
 static bool memory_exceeds(const struct node *n, uint64_t quarters)
 {
     return !n->config.db.on_disk && n->config.db.memory_bytes &&
            memory_used(n) > n->config.db.memory_bytes / 4 * quarters;
 }
 
-/* SQLite uses free pages again, but only for their own database. So their number, which a client can
- * forge, never decides about the writes of another database. Small databases can still grow, within
- * the budget (db_memory.c). */
+/* Returns true if d may not grow, because the databases use three quarters of the memory limit.
+ * Only the free pages of d itself count as available: SQLite reuses them only for their own
+ * database, and a client can forge their number. Small databases can still grow, within the budget
+ * (db_memory.c). */
 static bool memory_is_low(const struct database *d)
 {
     const struct db_config *c = &d->node->config.db;
@@ -156,7 +162,9 @@ bool disk_reserve_is_near(const struct node *n)
            (s->repeats || s->free_bytes < 4 * s->reserve_bytes + 2 * disk_reserve_pending(n));
 }
 
-/* The entries that a member lacks would fill the leader's disk, and then its own all at once. */
+/* The leader keeps the entries that a slow member lacks. They would fill the leader's disk, and
+ * later the member's disk all at once. So if space is short, writes wait while the slowest member
+ * lacks more than an eighth of the reserve, unless it has made no progress for PROGRESS_MS. */
 bool disk_reserve_awaits_member(struct node *n)
 {
     enum { PROGRESS_MS = 3000 };
@@ -224,7 +232,8 @@ static void check_done(struct env_job *job)
         env_log(n->env, "store", "there is free disk space again: writes are accepted");
     if (s->low && s->for_write && s->reclaim == RECLAIM_IDLE)
         transfer_leadership(n);
-    s->for_write &= s->reclaim != RECLAIM_IDLE;
+    if (s->reclaim == RECLAIM_IDLE) /* otherwise the check after the reclaim decides */
+        s->for_write = false;
     /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
     if (n->view.role == RAFT_LEADER && memory_exceeds(n, 3))
         n->default_db->write.writer.needs_entry = true;
@@ -258,6 +267,7 @@ uint64_t disk_reserve_spare(struct node *n)
         check_start(n);
     if (s->in_lane || !s->run_known)
         return 0;
+    /* At least 1, because 0 means that the space is unknown. */
     return s->free_bytes > s->reserve_bytes ? s->free_bytes - s->reserve_bytes : 1;
 }
 
@@ -288,12 +298,16 @@ void disk_reserve_check(struct node *n)
         n->view.role == RAFT_LEADER ? 0 : disk_reserve_pending(n) + s->reserve_bytes / 8;
     if (bytes < s->checked_bytes)
         s->checked_bytes = s->others.changed;
-    if (n->phase == NODE_OPEN && !s->in_lane &&
-        (captured_rows_count(n) || s->reclaim == RECLAIM_ENDED ||
-         bytes - s->checked_bytes > s->reserve_bytes / 32 || (lacks && is_old(n, s->checked_ns))))
+    if (n->phase != NODE_OPEN || s->in_lane)
+        return;
+    const bool captured_rows_need_check = captured_rows_count(n);
+    const bool much_has_changed = bytes - s->checked_bytes > s->reserve_bytes / 32;
+    if (captured_rows_need_check || much_has_changed || s->reclaim == RECLAIM_ENDED ||
+        (lacks && is_old(n, s->checked_ns)))
         check_start(n);
 }
 
+/* Returns true if each statement deletes, drops, only reads, or controls a transaction. */
 static bool adds_nothing(struct slice sql)
 {
     struct slice statement;
@@ -357,7 +371,9 @@ static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
     return c.load.at + wire_load_chunk_bytes(&c.load) > load_bytes_max(n->config.db.memory_bytes);
 }
 
-/* With several databases, free pages count only for the one that has them. */
+/* Returns true if the disk is low, but the free pages of the request's database make up for it.
+ * With several databases, space.low ignores free pages, because only their own database can use
+ * them. */
 static bool has_own_room(const struct node *n, const struct request_pending *req)
 {
     if (!n->space.low || n->catalog.count == 0 || request_command(req) == WIRE_CMD_CATALOG)
@@ -382,12 +398,12 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (req->args.f.kind == WIRE_LOAD && load_exceeds_memory(n, e))
         return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
                "less";
-    bool memory = memory_is_low(req->database);
-    bool disk = s->low && s->reclaim == RECLAIM_IDLE; /* else the writer asks again afterwards */
-    if (request_command(req) == WIRE_CMD_CATALOG)     /* it passes no writer */
-        disk = s->low;
-    const bool lacks_disk = disk && !has_own_room(n, req);
-    if (!lacks_disk && !memory)
+    const bool lacks_memory = memory_is_low(req->database);
+    /* While space is reclaimed, a write is queued, and the writer asks again before it executes the
+     * write. A change of the catalog does not pass through a writer. */
+    const bool decides_now = s->reclaim == RECLAIM_IDLE || request_command(req) == WIRE_CMD_CATALOG;
+    const bool lacks_disk = s->low && decides_now && !has_own_room(n, req);
+    if (!lacks_disk && !lacks_memory)
         return NULL;
     const bool may_grow = req->args.f.kind == WIRE_PAGES ? request_pages_grow(req) : !is_allowed(e);
     if (!may_grow)
@@ -395,11 +411,11 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (!tenants_are_refused(n))
         s->transfer_due_ns = 0;
     s->refused_ns = env_now_ns(n->env);
-    if (!memory && n->capture.config && n->capture.config->post)
+    if (!lacks_memory && n->capture.config && n->capture.config->post)
         return "no space left for writes: the free disk space of the leader is below the reserve; "
                "DELETE and DROP are accepted (up to 1 MB of SQL). Undelivered row changes stay in "
                "cdc/ up to max_queue_bytes";
-    if (memory)
+    if (lacks_memory)
         return "no memory left for writes: the database has its full share of it; DELETE and DROP "
                "are accepted (up to 1 MB of SQL), and -on-disk needs less";
     return "no space left for writes: the free disk space of the leader is below the reserve; "

@@ -88,9 +88,11 @@ enum write_delay load_pace_chunk_delay(struct database *d)
     bool ahead = false;
 
     raft_view_get(d->node->replication.raft, &d->node->view);
-    for (uint32_t i = 0; !ahead && i < d->node->view.peer_count; i++)
-        ahead = (d->node->view.peers[i].voter || !blocks_writes) &&
-                is_behind(d, &d->node->view.peers[i]);
+    for (uint32_t i = 0; !ahead && i < d->node->view.peer_count; i++) {
+        const struct raft_peer_view *peer = &d->node->view.peers[i];
+        if (peer->voter || !blocks_writes)
+            ahead = is_behind(d, peer);
+    }
     const uint64_t archive_ms = archive_wait_ms(d);
     pace->archive_ms = blocks_writes ? 0 : archive_ms; /* a VACUUM only starts uploads */
     const uint64_t limit_ms =
@@ -116,7 +118,8 @@ static void vacuum_space_check(struct database *d, const char *name, uint64_t sp
         reading ? "; it needs less while no backup, read transaction or long read is open" : "");
 }
 
-/* Returns false while the members are asked. */
+/* Surveys the members, and sets writer_vacuum.choice from their readers and their disk space.
+ * Returns false while the survey is incomplete. */
 static bool vacuum_choose(struct database *d)
 {
     enum { SERIES_COPIES = 4 }; /* log, WAL, journal, and the pages that readers retain */

@@ -15,11 +15,13 @@ void member_survey_fill(struct node *n, uint64_t database_id, struct wire_meta *
         return;
     for (uint32_t i = 0; i < n->request.table.cap && !m->reading; i++) {
         const struct request_pending *req = n->request.table.slots[i];
-        m->reading = req && req->state != REQUEST_FREE && req->database == d && req->reader &&
-                     (req->read.keeps_connection || req->read.place == PLACE_LONG);
+        if (!req || req->state == REQUEST_FREE || req->database != d || !req->reader)
+            continue;
+        m->reading = req->read.keeps_connection || req->read.place == PLACE_LONG;
     }
 }
 
+/* A member that reports 0 spare bytes is still measuring its space, and is asked again. */
 static void answered(void *ctx, int rc, const struct wire_meta *meta, const char *why)
 {
     struct member_survey *s = ctx;
@@ -52,8 +54,9 @@ bool member_survey_step(struct node *n, struct member_survey *s)
     s->node = n;
     for (; conf && s->next < conf->count; s->next++) {
         (void)snprintf(s->name, sizeof(s->name), "%s", conf->members[s->next].name);
-        s->asking = conf->members[s->next].id != n->id &&
-                    peer_rpc_meta(n, slice_str(s->name), s->database_id,
+        if (conf->members[s->next].id == n->id)
+            continue;
+        s->asking = peer_rpc_meta(n, slice_str(s->name), s->database_id,
                                   n->config.heartbeat_timeout_ms, answered, s) == 0;
         if (s->asking)
             return false;

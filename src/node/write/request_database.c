@@ -17,8 +17,10 @@ static uint64_t lower(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-/* Before a refusal because of the catalog. Returns true if the request waits for the leader's index. */
-static bool catches_up(struct request_pending *req, bool is_local)
+/* The catalog of this node may be too old to justify a refusal. Returns true if the request now
+ * waits for the leader's index, and is dispatched again afterwards. Returns false if it has done so
+ * before, or if it is a read of level none (is_local) and there is no leader. */
+static bool catch_up_begin(struct request_pending *req, bool is_local)
 {
     struct wire_forward *f = &req->args.f;
 
@@ -38,7 +40,7 @@ static void unknown_name(struct request_pending *req, bool is_local)
                             !catalog_find_id(&n->catalog, f->database_id);
     struct err_text why;
 
-    if (!is_dropped && catches_up(req, is_local))
+    if (!is_dropped && catch_up_begin(req, is_local))
         return;
     if (f->database_id)
         (void)err_set(&why, 0, "the database \"%s\" was dropped or renamed", req->database_name);
@@ -76,8 +78,9 @@ int node_database_refusal(const struct node *n, uint64_t id, struct err_text *wh
     return 0;
 }
 
-/* Before this index, the database may have been incomplete or have had another name. No read may
- * see that content, although the catalog is ahead of it. A transaction has its snapshot already. */
+/* Returns the index that the database must have applied before this read. At an earlier index it
+ * may have been incomplete or have had another name, and no read may see that content, even if the
+ * catalog is already further. A transaction that has its snapshot needs no index. */
 static uint64_t named_index(const struct request_pending *req, const struct catalog_record *record)
 {
     return req->args.f.step == WIRE_STEP_READ
@@ -85,7 +88,9 @@ static uint64_t named_index(const struct request_pending *req, const struct cata
                : lower(record->database.altered_index, record->database.last_index);
 }
 
-/* The client of the transaction that holds the writer may need a read before it can commit. */
+/* Returns true if the turn of d among the open databases allows the request. While the turn is
+ * ending, open transactions may finish. As long as one holds the writer, all reads are admitted
+ * too, because its client may need a read before it can commit. */
 static bool turn_admits(const struct database *d, const struct request_pending *req, bool writes)
 {
     const struct wire_forward *f = &req->args.f;
@@ -149,19 +154,19 @@ bool request_database_bind(struct request_pending *req, bool writes)
         req->args.f.database_id = request_pages_database_id(req);
     /* A transaction must be able to free the writer of a database that was renamed. A program
      * chooses its id itself, and its permissions were checked only for the name. */
-    struct catalog_record *record =
-        f->step == WIRE_STEP_ROLLBACK && f->database_id && f->kind != WIRE_PAGES
-            ? catalog_find_id(&n->catalog, f->database_id)
-            : catalog_find(&n->catalog, f->database);
-    if (f->database.len > 0 &&
-        (!record || (f->database_id && f->database_id != record->database.id))) {
+    const bool by_id = f->step == WIRE_STEP_ROLLBACK && f->database_id && f->kind != WIRE_PAGES;
+    struct catalog_record *record = by_id ? catalog_find_id(&n->catalog, f->database_id)
+                                          : catalog_find(&n->catalog, f->database);
+    const bool has_other_id = record && f->database_id && f->database_id != record->database.id;
+    const bool is_of_running_load = f->kind == WIRE_LOAD && f->database_id != 0;
+
+    if (f->database.len > 0 && (!record || has_other_id)) {
         unknown_name(req, is_local);
     } else if (req->args.finds || !record) {
         request_pending_reply(
             req, &(struct node_answer){.database_id = record ? record->database.id : 0});
-    } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] &&
-               (f->kind != WIRE_LOAD || f->database_id == 0)) {
-        if (catches_up(req, is_local))
+    } else if (record->database.settings[WIRE_DATABASE_INCOMPLETE] && !is_of_running_load) {
+        if (catch_up_begin(req, is_local))
             return false;
         if (record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
             request_database_not_restored(req, record->database.name);
@@ -193,8 +198,8 @@ void request_database_change(struct request_pending *req)
     } else {
         n->write.change = req;
         if (!node_former_is_pending(n))
-            (void)raft_driver_step(n, &in); /* refused during a leadership transfer */
-        const bool refused = n->write.change != NULL;
+            (void)raft_driver_step(n, &in);           /* refused during a leadership transfer */
+        const bool refused = n->write.change != NULL; /* request_database_on_appended clears it */
         n->write.change = NULL;
         if (refused)
             request_retry_until_timeout(req, ERR_NOT_READY, "the leader is changing");

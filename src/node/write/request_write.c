@@ -16,6 +16,7 @@ static struct request_pending *first_of(const struct list *queue)
 
 /* ---- queues ---------------------------------------------------------------------------------- */
 
+/* Returns true if the payload is proposed as it is, without waiting in the queue of the writer. */
 static bool is_entry_itself(const struct request_pending *req)
 {
     enum wire_cmd_kind kind = request_command(req);
@@ -23,8 +24,8 @@ static bool is_entry_itself(const struct request_pending *req)
     return kind != WIRE_CMD_EXECUTE && kind != WIRE_CMD_REQUEST && kind != WIRE_CMD_LOAD_INSTALL;
 }
 
-/* No node reads the statements in the entry of a strong read, and heartbeats would wait behind a
- * large one. Returns false if memory is short. */
+/* Gives a large strong read an empty entry to propose in its place. No node reads the statements in
+ * that entry, and heartbeats would wait behind a large one. Returns false if memory is short. */
 static bool marker_make(struct request_pending *req)
 {
     struct buf b;
@@ -51,7 +52,8 @@ static bool is_strong_read(const struct request_pending *req)
     return request_command(req) == WIRE_CMD_QUERY;
 }
 
-/* Strong reads pass the chunks of a load, which wait for the writer. */
+/* Appends the request, but puts a strong read before the chunks of a load, which may have to
+ * wait. */
 static void enqueue(struct request_pending *req, struct list *queue)
 {
     struct list *before = queue;
@@ -187,8 +189,9 @@ void request_write_cache(struct node *n, struct log_entry *e)
     n->counters.command_bytes_proposed += e->len;
 }
 
-/* A strong read that passes a write must not have a later time than that write: a restore and a
- * search of the history end at the first entry that is later than their target. */
+/* Returns the time for an entry of entry_queue. A strong read that overtakes a running write must
+ * not have a later time than that write: a restore and a search of the history end at the first
+ * entry that is later than their target. */
 static int64_t entry_wall_ns(const struct database *d)
 {
     const struct writer *writer = &d->write.writer;
@@ -313,11 +316,11 @@ void request_write_on_applied(struct database *d, const struct db_entry *entries
                 entries++;
             load_result(req, entries);
             write_reply(req, now_ns);
-        } else {
+        } else { /* the entry of a load came within a snapshot, so its result is unknown */
             request_pending_fail(req, ERR_LEADERSHIP_LOST, NULL);
         }
     }
-    (void)latency_commit_ns(d->node, d->applied_index);
+    (void)latency_commit_ns(d->node, d->applied_index); /* discards the older samples */
 }
 
 void request_write_fail_through(struct database *d, uint64_t index, int rc, const char *text)

@@ -65,6 +65,7 @@ void request_write_on_appended(struct database *d, uint64_t first, uint32_t coun
 /* Fails the writes that wait, or passes them to another leader (ERR_NOT_LEADER). text: may be NULL.
  */
 void request_write_refuse_all(struct database *d, int rc, const char *text);
+/* Fails those requests in `proposed` whose entries are not known to be committed. */
 void request_write_on_step_down(struct node *n, struct list *proposed);
 /* Proposals may be possible again. */
 void request_write_resume(struct database *d);
@@ -81,6 +82,7 @@ bool request_database_bind(struct request_pending *req, bool writes);
 void request_database_not_restored(struct request_pending *req, const char *name); /* fails req */
 /* On the leader: proposes a change of the catalog. */
 void request_database_change(struct request_pending *req);
+/* Raft has appended the entry of write_module.change. */
 void request_database_on_appended(struct node *n);
 /* Replies to the changes up to this entry. rc, reason: of catalog_apply. */
 void request_database_on_applied(struct node *n, uint64_t index, int rc, const char *reason);
@@ -93,26 +95,28 @@ struct member_survey {
     struct node *node;
     void (*answered)(struct member_survey *s); /* `asking` has ended; may be NULL */
     bool asking;
-    uint32_t next, attempts;
-    uint64_t again_ns; /* the next step is useless before this time */
-    char name[WIRE_NAME_MAX + 1];
+    uint32_t next;                /* position in the configuration of the member to ask */
+    uint32_t attempts;            /* answers of that member without its free space */
+    uint64_t again_ns;            /* the next step is useless before this time */
+    char name[WIRE_NAME_MAX + 1]; /* of that member */
     /* Results. */
-    bool reading;         /* wire_meta.reading of any member */
-    uint64_t spare_bytes; /* the lowest wire_meta.spare_bytes; 0: none is known */
-    char fullest[WIRE_NAME_MAX + 1];
+    bool reading;                    /* wire_meta.reading of any member */
+    uint64_t spare_bytes;            /* the lowest wire_meta.spare_bytes; 0: none is known */
+    char fullest[WIRE_NAME_MAX + 1]; /* name of the member that has reported spare_bytes */
 };
-/* Returns true after the last of the other members. */
+/* Asks the next member and returns false, or returns true if all members have been asked. */
 bool member_survey_step(struct node *n, struct member_survey *s);
-void member_survey_fill(struct node *n, uint64_t database_id,
-                        struct wire_meta *m); /* the answer of this node */
+/* Sets the answer of this node to a survey: m->spare_bytes and m->reading. */
+void member_survey_fill(struct node *n, uint64_t database_id, struct wire_meta *m);
 
 /* ---- writer.c ------------------------------------------------------------------------------- */
 
 /* Of a batch with as_file. */
 struct writer_vacuum {
-    uint64_t bytes, left_bytes; /* of the new file; of those, not in an entry yet */
+    uint64_t bytes;      /* size of the new file */
+    uint64_t left_bytes; /* its part that is not in an entry yet */
     enum { VACUUM_FILE, VACUUM_SERIES, VACUUM_REFUSED } choice; /* for the next job */
-    bool surveys;
+    bool surveys; /* `survey` has begun for the next job */
     struct member_survey survey;
 };
 
@@ -134,10 +138,11 @@ struct writer {
     uint32_t unpublished_count; /* its entries that are proposed and not applied */
     uint64_t unpublished_bytes;
     struct {
-        uint64_t bytes, ns; /* of its entries so far; of the proposal of the last one */
-        bool continues;     /* in a further entry */
-    } last_batch;           /* that has made an entry */
-    struct env_timer pause; /* ends a timed delay of write_admission */
+        uint64_t bytes;                                 /* size of its entries so far */
+        uint64_t ns;                                    /* when the last of them was proposed */
+        bool continues;                                 /* in a further entry */
+    } last_batch;                                       /* that has made an entry */
+    struct env_timer pause;                             /* ends a timed delay of write_admission */
     struct request_pending *requests[WRITER_BATCH_MAX]; /* unless IDLE */
     uint32_t count;
     bool lost;                  /* RUNNING: leadership was lost */
@@ -170,13 +175,14 @@ void writer_stop(struct database *d);
 /* ---- writer_holder.c ------------------------------------------------------------------------ */
 
 struct writer_holder {
-    uint64_t transaction;       /* the one that holds the writer; 0: none */
-    uint64_t began_ns, idle_ns; /* its first job; the end of its last one */
-    uint64_t alive_ns;          /* the last HOLD of its program */
-    uint64_t sending_until_ns;  /* not 0: its program has begun to send the pages */
-    bool of_program;
-    /* Not 0: after this transaction, the next one of its group gets the writer first. It is the
-     * transaction before the holder if that has got the writer in this way. */
+    uint64_t transaction;      /* the one that holds the writer; 0: none */
+    uint64_t began_ns;         /* start of the holder's first job */
+    uint64_t idle_ns;          /* end of the writer's last job */
+    uint64_t alive_ns;         /* the last HOLD of its program */
+    uint64_t sending_until_ns; /* not 0: its program has begun to send the pages */
+    bool of_program;           /* the holder sends pages (WIRE_PAGES), not SQL */
+    /* The transaction that has reserved the writer for the next one with the same hold id; 0: none.
+     * It stays set while that next one holds the writer, which therefore cannot reserve again. */
     uint64_t reserved_by;
     const char *ending;  /* not NULL: it must be rolled back, for this reason */
     struct list steps;   /* its requests that wait */
@@ -200,12 +206,13 @@ void writer_holder_init(struct database *d);
 void writer_holder_dispatch(struct request_pending *req);
 void writer_holder_begin(struct database *d, const struct db_write *first);
 void writer_holder_end(struct database *d); /* frees the lock */
-/* While nobody holds the writer: returns true if it is reserved. *arrived: for the first of `waiting`. */
+/* Call it while no transaction holds the writer. Returns true if a program has reserved the writer.
+ * *arrived: the BEGIN of that program is queued, and has been moved to the front of `waiting`. */
 bool writer_holder_is_reserved(struct database *d, bool *arrived);
 /* Sets `ending` if the transaction has made others wait for too long, or is abandoned. */
 void writer_holder_check(struct database *d);
-/* The same for one that has no request now, because the place of its database is needed. Returns
- * true if a transaction is ending. */
+/* The database must be closed to make room for another: ends the holder if no request uses the
+ * database now. Returns true if a transaction is ending. */
 bool writer_holder_expire(struct database *d);
 /* Ends the transaction of a program, whose ROLLBACK names the database and would no longer find it. */
 void writer_holder_on_rename(struct database *d);
@@ -213,14 +220,14 @@ void writer_holder_on_rename(struct database *d);
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 
 struct auto_maintenance {
-    struct env_timer timer; /* the next check */
-    struct env_job job;     /* reads the free disk space, before a VACUUM */
-    bool in_lane;           /* that job is running */
-    bool busy;              /* an entry for maintenance is pending */
-    uint64_t not_before_ns; /* next attempt of a VACUUM that had too little space */
-    uint64_t free_bytes;    /* result of the job */
-    uint32_t closing_checks;
-    uint64_t vacuums; /* number of them that were logged */
+    struct env_timer timer;  /* the next check */
+    struct env_job job;      /* reads the free disk space, before a VACUUM */
+    bool in_lane;            /* that job is running */
+    bool busy;               /* an entry for maintenance is pending */
+    uint64_t not_before_ns;  /* next attempt of a VACUUM that had too little space */
+    uint64_t free_bytes;     /* result of the job */
+    uint32_t closing_checks; /* calls of auto_maintenance_before_close that have checked */
+    uint64_t vacuums;        /* number of VACUUMs that were logged */
 };
 
 void auto_maintenance_init(struct database *d);
@@ -252,16 +259,17 @@ struct disk_reserve {
     struct env *env;
     const char *dir;
     bool in_lane;
-    bool low;
+    bool low;         /* writes that add data are refused */
     bool for_write;   /* a write has asked for the running job */
     uint32_t repeats; /* writers with `repeats` */
     enum reclaim_step reclaim;
-    bool awaits_member; /* the last result of disk_reserve_awaits_member */
-    uint64_t member_index,
-        member_ns;                 /* what the slowest member has, and since when it is awaited */
-    uint64_t checked_ns, write_ns; /* the last job was submitted; the last for a write. 0: never */
-    uint64_t checked_bytes;        /* db_state.bytes_since_snapshot at checked_ns */
-    struct disk_use others;        /* sums over the databases other than `default` */
+    bool awaits_member;     /* the last result of disk_reserve_awaits_member */
+    uint64_t member_index;  /* the last entry that the slowest member has */
+    uint64_t member_ns;     /* since when writes wait for it to get more; 0: they do not */
+    uint64_t checked_ns;    /* when the last job was submitted; 0: never */
+    uint64_t write_ns;      /* when a write last asked for a job; 0: never */
+    uint64_t checked_bytes; /* db_state.bytes_since_snapshot at checked_ns */
+    struct disk_use others; /* sums over the databases other than `default` */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
     uint64_t transfer_due_ns;            /* since when the next one waits; 0: it does not */

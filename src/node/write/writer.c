@@ -16,8 +16,8 @@
 
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
 
-/* Queues the requests from number `first` on again. The last one is first, so they keep their
- * order. */
+/* Queues the requests from number `first` on again. Each goes to the front of the queue, so the
+ * loop runs backwards to keep their order. */
 static void give_back(struct writer *writer, uint32_t first)
 {
     ASSERT(writer->state != WRITER_RUNNING);
@@ -137,7 +137,8 @@ static bool many_wait(const struct writer_holder *holder)
     return l != &holder->waiting;
 }
 
-/* The reserve of the memory budget covers only ordinary entries. */
+/* Allocates an entry. A large one is counted in the node's account, because the reserve of the
+ * memory budget covers only ordinary entries. */
 static struct log_entry *proposal_new(const struct node *n, size_t len)
 {
     if (len < WRITER_LARGE_ENTRY_BYTES)
@@ -180,6 +181,7 @@ static bool may_succeed_later(int rc)
     return rc == ERR_NOSPC || rc == ERR_NOMEM || rc == ERR_ABORTED;
 }
 
+/* Ends a request whose job has failed, with the error that best names the cause. */
 static void request_refuse(struct database *d, struct request_pending *req)
 {
     const struct writer *writer = &d->write.writer;
@@ -208,7 +210,7 @@ static void request_refuse(struct database *d, struct request_pending *req)
                               writer->why.text);
 }
 
-/* Also keeps the node's count of such writers. */
+/* Sets writer.repeats, and updates the node's count of writers that have it set. */
 static void repeats_set(struct database *d, bool repeats)
 {
     d->node->space.repeats -= d->write.writer.repeats;
@@ -232,9 +234,10 @@ static void job_failed(struct database *d)
     bool interrupted = writer->lost || writer->rc == ERR_CORRUPT ||
                        (writer->stopping && writer->rc == ERR_CANCELED);
     struct disk_reserve *space = &d->node->space;
-    repeats_set(d, writer->rc == ERR_NOSPC && !writer->repeats && !interrupted &&
-                       writer->count > 0 && !writer->batch.has_entry &&
-                       writer->writes[0].step == WIRE_STEP_NONE);
+    const bool plain_write_failed =
+        writer->count > 0 && !writer->batch.has_entry && writer->writes[0].step == WIRE_STEP_NONE;
+    repeats_set(d,
+                writer->rc == ERR_NOSPC && plain_write_failed && !writer->repeats && !interrupted);
     if (writer->rc == ERR_NOSPC)
         space->reclaim = RECLAIM_RUNNING;
     uint32_t refused_count = 1;
@@ -247,8 +250,8 @@ static void job_failed(struct database *d)
         request_refuse(d, writer->requests[--writer->count]);
 }
 
-/* Within a transaction, a client may see changes that Raft has not committed yet: its COMMIT
- * follows them in the log. */
+/* Replies to a step of a transaction that has made no entry. Its client may see changes that Raft
+ * has not committed yet. That is safe, because its COMMIT follows those changes in the log. */
 static void step_reply(struct writer *writer)
 {
     struct request_pending *req = writer->requests[--writer->count];
@@ -284,7 +287,8 @@ static void job_done(struct env_job *job)
     if (writer->executes && writer->count > 0) /* only the first write of a batch can take long */
         request_running_log_slow(writer->requests[0], "write",
                                  holder->idle_ns - writer->started_ns);
-    repeats_set(d, writer->repeats && (writer->rc == ERR_NOSPC || writer->count == 0));
+    if (writer->count > 0 && writer->rc != ERR_NOSPC) /* a repeated write has had enough space */
+        repeats_set(d, false);
     if (!ok)
         job_failed(d);
     else
@@ -339,7 +343,7 @@ static void batch_submit(struct database *d, uint32_t count)
 }
 
 /* Adds the first request of a queue to the batch. */
-static void take(struct database *d, struct list *queue)
+static void batch_add(struct database *d, struct list *queue)
 {
     struct request_pending *req = LIST_ENTRY(list_pop_front(queue), struct request_pending, link);
     const struct node_codec *codec = d->node->config.codec;
@@ -381,7 +385,8 @@ static bool next_installs(const struct list *queue)
            WIRE_CMD_LOAD_INSTALL;
 }
 
-/* The end of a load replaces the pages that further writes would be based on. */
+/* Proposes the last entry of a load. That entry replaces the pages on which further writes would be
+ * based, so the writer waits until it is applied. */
 static void install_propose(struct database *d)
 {
     ASSERT(d->write.writer.state == WRITER_IDLE && !d->write.writer.needs_entry);
@@ -403,7 +408,7 @@ static void requests_start(struct database *d)
         return;
     }
     while (writer->count < WRITER_BATCH_MAX && !list_empty(queue) && !next_installs(queue))
-        take(d, queue);
+        batch_add(d, queue);
     if (writer->count > 0)
         batch_submit(d, writer->count);
 }
@@ -414,7 +419,7 @@ static void transaction_start(struct database *d)
 
     ASSERT(writer->count == 0 && d->write.holder.transaction == 0);
     writer->had_requests = false;
-    take(d, &d->write.holder.waiting);
+    batch_add(d, &d->write.holder.waiting);
     if (writer->count == 0)
         return;
     if (writer->writes[0].step == WIRE_STEP_BEGIN)
@@ -434,7 +439,7 @@ static void holder_continue(struct database *d)
         return;
     }
     if (!list_empty(&holder->steps))
-        take(d, &holder->steps);
+        batch_add(d, &holder->steps);
     if (writer->count > 0)
         batch_submit(d, 1);
 }

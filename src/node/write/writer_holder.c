@@ -24,6 +24,7 @@ static const char abandoned_text[] =
 static const char renamed_text[] = "the transaction was rolled back: its database was renamed";
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
+/* Returns the text for a request of a transaction that does not hold the writer any more. */
 static const char *end_reason(const struct node *n, uint64_t transaction)
 {
     const struct ended_holders *ended = &n->write.ended_holders;
@@ -50,6 +51,8 @@ static void ending_set(struct database *d, const char *reason)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Handles a ROLLBACK. Its transaction may hold the writer, have reserved it, or still wait for
+ * it. */
 static void roll_back(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -104,6 +107,20 @@ static void program_report(struct request_pending *req)
     request_pending_reply(req, &(struct node_answer){.session = req->args.f.session});
 }
 
+/* Returns true for a step that no correct node sends. */
+static bool is_malformed_step(const struct writer_holder *holder, const struct request_pending *req)
+{
+    const struct wire_forward *f = &req->args.f;
+    const bool of_program = f->kind == WIRE_PAGES;
+
+    if (!of_program && request_command(req) != WIRE_CMD_REQUEST)
+        return true;
+    if (holder->transaction != f->transaction || f->step == WIRE_STEP_ROLLBACK)
+        return false;
+    /* The holder can neither begin again, nor change between SQL and pages. */
+    return f->step == WIRE_STEP_BEGIN || of_program != holder->of_program;
+}
+
 void writer_holder_dispatch(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -115,9 +132,7 @@ void writer_holder_dispatch(struct request_pending *req)
     ASSERT(d->node->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
     if (is_program_report(req)) {
         program_report(req);
-    } else if ((!of_program && request_command(req) != WIRE_CMD_REQUEST) ||
-               (holds && step == WIRE_STEP_BEGIN) ||
-               (holds && step != WIRE_STEP_ROLLBACK && of_program != holder->of_program)) {
+    } else if (is_malformed_step(holder, req)) {
         request_pending_fail(req, ERR_PROTOCOL, NULL);
     } else if (step == WIRE_STEP_ROLLBACK) {
         roll_back(req);
@@ -156,6 +171,7 @@ void writer_holder_end(struct database *d)
 {
     struct writer_holder *holder = &d->write.holder;
 
+    /* A reservation outlasts only the transaction that made it, and only after a regular end. */
     if (holder->ending || holder->reserved_by != holder->transaction || d->write.writer.lost)
         holder->reserved_by = 0;
     holder->transaction = 0;
@@ -232,7 +248,9 @@ static void limit_exceeded(struct database *d, const char *reason)
     ended->next = (ended->next + 1) % HOLDER_ENDED_MAX;
 }
 
-/* Although no write waits, the holder keeps its pages, its database open and the WAL long. */
+/* Ends a holder that has been silent since seen_ns for too long. Although no write waits, the
+ * holder occupies memory for its pages, keeps its database open, and prevents a restart of the
+ * WAL. */
 static void abandoned_check(struct database *d, uint64_t seen_ns)
 {
     const uint64_t ms = d->node->config.transaction.abandoned_ms, end_ns = seen_ns + ms * ENV_MS_NS;

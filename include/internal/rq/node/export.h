@@ -82,7 +82,7 @@ uint64_t node_export_first_index(const struct node *n);
 /* Compaction keeps the entries after index on disk, but only the newest of about bytes_max. */
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max);
 
-/* Slow loads down, so that the entries that are not archived stay well below that limit.
+/* Slow loads down, so that the entries that are not archived stay well below that bytes_max.
  *   archived_bytes  proposed_bytes of the last position that the archive has reached
  *   hurry           called repeatedly while an upload should begin; it must not change the node.
  *                   If it returns false or is NULL, loads do not wait */

@@ -13,8 +13,8 @@ bool node_is_of_cluster(const struct node *n, uint64_t cluster_id);
 /* Returns why the node neither reads nor writes data: it has created a second cluster by mistake.
  * NULL: it has not. Borrowed until the end of the turn. */
 const char *node_data_refusal(const struct node *n);
-/* Returns ERR_NOT_READY with `why` if the database could not be restored from its backup, as far as
- * this node knows; else 0. id 0: `default`. */
+/* Returns ERR_NOT_RESTORED with `why` if the database could not be restored from its backup, as far
+ * as this node knows; else 0. id 0: `default`. */
 int node_database_refusal(const struct node *n, uint64_t id, struct err_text *why) MUST_USE;
 
 #endif

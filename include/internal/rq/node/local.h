@@ -12,7 +12,8 @@ struct node_observer {                  /* its functions must not change the nod
     void *ctx;
 };
 void node_observe(struct node *n, const struct node_observer *o); /* borrowed until node_destroy */
-const struct node_config *node_config_get(const struct node *n);  /* with its defaults; the same */
+/* Returns the configuration with its defaults filled in, borrowed until node_destroy. */
+const struct node_config *node_config_get(const struct node *n);
 
 struct node_attachment {
     struct wire_version version; /* the published one */
