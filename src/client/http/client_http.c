@@ -1,6 +1,6 @@
 /* client_http.c — sends one HTTP request after the other, and keeps the connection between them. A
  * second connection has the request that keeps the writer. */
-#include "link_int.h"
+#include "client_http_int.h"
 
 #include <fcntl.h>
 #include <rq/util/hex.h>

@@ -9,7 +9,7 @@
  *
  * SQLite drops its own cache if the change counter of the header differs, which WAL mode does not
  * maintain. So it reads the snapshot's generation there, and the original bytes are sent back. */
-#include "vfs_file_int.h"
+#include "client_vfs_int.h"
 
 #include <rq/util/assert.h>
 

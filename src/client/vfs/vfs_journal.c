@@ -1,6 +1,6 @@
 /* vfs_journal.c — a rollback journal. SQLite needs it only for ROLLBACK and savepoints, because
  * nothing reaches the cluster before COMMIT. Its start is in memory, and the rest in a temporary file. */
-#include "vfs_file_int.h"
+#include "client_vfs_int.h"
 
 /* Returns how many bytes of the range are before `end`. */
 static int bytes_before(sqlite3_int64 end, int len, sqlite3_int64 offset)

@@ -4,7 +4,7 @@
  *
  * SQLite names the connection only after xOpen, with SQLITE_FCNTL_PDB. Until then the file is empty
  * and cannot be locked. A main database stays so. */
-#include "vfs_file_int.h"
+#include "client_vfs_int.h"
 
 struct undecided { /* smaller than a file of SQLite's own VFS */
     sqlite3_file file;

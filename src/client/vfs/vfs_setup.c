@@ -1,5 +1,5 @@
 /* vfs_setup.c — binds a library to the SQLite of the program, and checks the parameters of a URI. */
-#include "vfs_file_int.h"
+#include "client_vfs_int.h"
 
 #include <pthread.h>
 

@@ -3,7 +3,7 @@
  *
  * After fork() both processes have the same file, so the child cannot use it: even its rollback would
  * change the transaction of the parent. */
-#include "vfs_file_int.h"
+#include "client_vfs_int.h"
 
 #include <unistd.h>
 

@@ -1,6 +1,6 @@
 /* vfs_writers.c — the databases that are in a write transaction. SQLite does not tell a VFS which
  * files belong to one transaction. Reads never use this list. */
-#include "vfs_file_int.h"
+#include "client_vfs_int.h"
 
 #include <pthread.h>
 

@@ -1,13 +1,13 @@
-/* link_int.h — private declarations of the module client_http. */
-#ifndef RQ_LINK_INT_H
-#define RQ_LINK_INT_H
+/* client_http_int.h — private declarations of the module client_http. */
+#ifndef RQ_CLIENT_HTTP_INT_H
+#define RQ_CLIENT_HTTP_INT_H
 
 #include <rq/client_http.h>
 #include <rq/http.h>
 
 enum { LINK_NODES_MAX = 16, LINK_TEXT_MAX = 256, LINK_PATH_MAX = 1024, LINK_CLUSTERS_MAX = 4096 };
 
-/* ---- link_options.c -------------------------------------------------------------------------- */
+/* ---- client_options.c -------------------------------------------------------------------------- */
 
 struct link_node {
     bool tls;
@@ -24,19 +24,19 @@ struct link_options { /* unused bytes are zero */
 int link_options_parse(const struct client_http_options *o, struct link_options *out,
                        struct err_text *why) MUST_USE;
 
-/* ---- link_cluster.c; any thread -------------------------------------------------------------- */
+/* ---- client_cluster.c; any thread -------------------------------------------------------------- */
 
 /* Returns the id of the cluster for these options; it exists until the process ends. NULL: the process
  * has used too many lists of nodes. */
 _Atomic uint64_t *link_cluster_find(const struct link_options *o);
 
-/* ---- link_silent.c; any thread --------------------------------------------------------------- */
+/* ---- client_silent.c; any thread --------------------------------------------------------------- */
 
 void link_silent_note(const struct link_node *node, bool silent);
 /* Returns the next node from `first` on that is not silent; `first` if all are. */
 uint32_t link_silent_skip(const struct link_options *o, uint32_t first);
 
-/* ---- link_socket.c, link_tls.c --------------------------------------------------------------- */
+/* ---- client_socket.c, client_tls.c --------------------------------------------------------------- */
 
 struct link_condition { /* of client_http_run_while */
     bool (*continues)(void *argument);

@@ -1,9 +1,9 @@
-/* link_silent.c — the nodes for which a link of this process has recently waited in vain, so that its
+/* client_silent.c — the nodes for which a link of this process has recently waited in vain, so that its
  * other links do not wait again. It only changes the order in which nodes are tried.
  *
  * Each record is one atomic word, so threads and fork() need no lock. Two nodes may share a slot; then
  * the later failure replaces the earlier one. */
-#include "link_int.h"
+#include "client_http_int.h"
 
 #include <rq/util/prng.h>
 #include <stdatomic.h>

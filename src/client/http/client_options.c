@@ -1,6 +1,6 @@
-/* link_options.c — parses the URLs and options of a database. No error text repeats a URL, because
+/* client_options.c — parses the URLs and options of a database. No error text repeats a URL, because
  * it may contain a password. */
-#include "link_int.h"
+#include "client_http_int.h"
 
 #include <rq/util/base64.h>
 #include <rq/util/hex.h>

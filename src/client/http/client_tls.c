@@ -1,7 +1,7 @@
-/* link_tls.c — TLS with the system's OpenSSL 3, which is loaded for the first https:// URL. So
+/* client_tls.c — TLS with the system's OpenSSL 3, which is loaded for the first https:// URL. So
  * other programs get no further library. OpenSSL only uses memory buffers: its own writes to a
  * socket could cause SIGPIPE. */
-#include "link_int.h"
+#include "client_http_int.h"
 
 #include <arpa/inet.h>
 #include <dlfcn.h>

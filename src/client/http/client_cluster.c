@@ -1,7 +1,7 @@
-/* link_cluster.c — the cluster that each list of nodes stands for in this process. The records outlive
+/* client_cluster.c — the cluster that each list of nodes stands for in this process. The records outlive
  * the links, because many programs open their database for each request. They consist of atomic
  * words, so threads and fork() need no lock. */
-#include "link_int.h"
+#include "client_http_int.h"
 
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>

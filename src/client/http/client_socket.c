@@ -1,6 +1,6 @@
-/* link_socket.c — a TCP connection whose calls block for a limited time. The signals of the program
+/* client_socket.c — a TCP connection whose calls block for a limited time. The signals of the program
  * may interrupt any call, and must not extend the limit. */
-#include "link_int.h"
+#include "client_http_int.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,6 +1,6 @@
-/* link_paths.c — which paths `rqlite run` maps to databases, and their placeholders. The command and the
+/* client_path.c — which paths `rqlite run` maps to databases, and their placeholders. The command and the
  * VFS both use it, so they agree on each path. A file with content is never overwritten. */
-#include "link_int.h"
+#include "client_http_int.h"
 
 #include <fcntl.h>
 #include <fnmatch.h>

@@ -1,6 +1,6 @@
-/* vfs_file_int.h — private declarations of rq/client_vfs.h. */
-#ifndef RQ_VFS_FILE_INT_H
-#define RQ_VFS_FILE_INT_H
+/* client_vfs_int.h — private declarations of rq/client_vfs.h. */
+#ifndef RQ_CLIENT_VFS_INT_H
+#define RQ_CLIENT_VFS_INT_H
 
 #include <rq/client_vfs.h>
 
