@@ -25,19 +25,19 @@ struct client_http;
  */
 int client_http_create(const struct client_http_options *o, struct client_http **out,
                        struct err_text *why) MUST_USE;
-void client_http_destroy(struct client_http *l); /* may be NULL */
+void client_http_destroy(struct client_http *client); /* may be NULL */
 /* Returns true if both have the same nodes, credentials and options. */
 bool client_http_equal(const struct client_http *a, const struct client_http *b);
 /* In the child after fork(): leaves connection and transaction to the parent. */
-void client_http_forked(struct client_http *l);
-/* The first part of that. It is also safe if another thread of the parent was using the link. */
-void client_http_socket_close(struct client_http *l);
-struct client_pages *
-client_http_pages(struct client_http *l); /* borrowed until client_http_destroy */
+void client_http_forked(struct client_http *client);
+/* The first part of that. It is also safe if another thread of the parent was using the client. */
+void client_http_socket_close(struct client_http *client);
+/* Returns the state of the page protocol; borrowed until client_http_destroy. */
+struct client_pages *client_http_pages(struct client_http *client);
 /* Returns the position in `url` of the node that was used last, from 0. */
-uint32_t client_http_node(const struct client_http *l);
-/* Returns the URL of that node, without credentials; borrowed like that. */
-const char *client_http_url(const struct client_http *l);
+uint32_t client_http_node(const struct client_http *client);
+/* Returns the URL of that node, without credentials; borrowed until client_http_destroy. */
+const char *client_http_url(const struct client_http *client);
 
 uint64_t client_http_now_ns(void); /* for the functions of rq/client_pages.h; any thread */
 
@@ -49,18 +49,18 @@ struct client_http_busy_handler {
 };
 /* Completes an operation. rc: the result of its function. busy: NULL gives up at once. Returns the
  * result of the operation; or ERR_BUSY if the handler has given up: call client_pages_end then. */
-int client_http_run(struct client_http *l, int rc,
+int client_http_run(struct client_http *client, int rc,
                     const struct client_http_busy_handler *busy) MUST_USE;
 /* The same, but it calls continues() before each repeated attempt, and at least every 250 ms of any
  * wait except that for DNS. After `false` it drops the request and returns ERR_BUSY; call client_pages_end
  * if that was one for the writer. NULL always continues. */
-int client_http_run_while(struct client_http *l, int rc, bool (*continues)(void *argument),
+int client_http_run_while(struct client_http *client, int rc, bool (*continues)(void *argument),
                           void *argument) MUST_USE;
 /* Sends the request of client_pages_fetch_ahead, whose result is rc, and does not wait. */
-void client_http_send_ahead(struct client_http *l, int rc);
+void client_http_send_ahead(struct client_http *client, int rc);
 /* Receives the response to that request, if there is one. Call it before the next operation. */
-void client_http_settle(struct client_http *l);
-bool client_http_is_ahead(const struct client_http *l);
+void client_http_settle(struct client_http *client);
+bool client_http_is_ahead(const struct client_http *client);
 /* Within a handler of this thread: sleeps until the response arrives, at most for so long, and
  * returns true. Otherwise returns false at once. */
 bool client_http_sleep(int milliseconds);
@@ -68,12 +68,12 @@ bool client_http_sleep(int milliseconds);
 /* ---- the cluster that the URLs stand for (docs/decisions/0064) ------------------------------- */
 
 #define CLIENT_HTTP_CLUSTER_HEADER "X-Rqlite-Cluster"
-/* Returns the id of the cluster; 0: not known yet. All links of the process that have the same nodes
+/* Returns the id of the cluster; 0: not known yet. All clients of the process that have the same nodes
  * and the same option `cluster` share it. Any thread. */
-uint64_t client_http_cluster(const struct client_http *l);
+uint64_t client_http_cluster(const struct client_http *client);
 /* Call it for a successful response. sent: the id in its request; value: of its header, or empty.
  * Returns false if the response must not be used: another cluster has answered first. Any thread. */
-bool client_http_cluster_confirm(struct client_http *l, uint64_t sent, struct slice value);
+bool client_http_cluster_confirm(struct client_http *client, uint64_t sent, struct slice value);
 /* Passes the known clusters to child processes, in the environment. No other thread may exist.
  * Returns 0 or ERR_NOMEM. */
 int client_http_clusters_export(void) MUST_USE;

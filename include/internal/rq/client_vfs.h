@@ -89,8 +89,8 @@ struct vfs_database {
     bool read_only;
     bool short_digits;  /* the connection was given FILE_DIGITS_SHORT */
     bool expects_write; /* READING, with the writer */
-    bool was_outdated;  /* the last snapshot, when it needed the writer */
-    bool drops_cache;   /* SQLite must do that after this transaction */
+    bool was_outdated;  /* the last RESERVED has failed because the snapshot was outdated */
+    bool drops_cache;   /* SQLite must drop its page cache after this transaction */
     uint32_t page_count;
     uint32_t first_replacement; /* `replacements` when it was opened */
     uint32_t cache_drops;       /* added to the change counter */
@@ -101,8 +101,9 @@ struct vfs_database {
     struct {
         struct list link;
         const sqlite3 *db; /* *db at its start */
-        bool has_changed, is_confirmed;
-    } writer; /* a write transaction: all states from WRITING on */
+        bool has_changed;  /* SQLite has opened the journal */
+        bool is_confirmed; /* source->confirm has succeeded */
+    } writer;              /* a write transaction: all states from WRITING on */
 };
 /* name, flags: of xOpen. d: borrowed until source->close. */
 void vfs_database_open(sqlite3_file *file, struct vfs_database *d, const struct vfs_source *source,

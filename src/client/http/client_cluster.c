@@ -1,5 +1,5 @@
 /* client_cluster.c — the cluster that each list of nodes stands for in this process. The records outlive
- * the links, because many programs open their database for each request. They consist of atomic
+ * the clients, because many programs open their database for each request. They consist of atomic
  * words, so threads and fork() need no lock. */
 #include "client_http_int.h"
 
@@ -14,15 +14,15 @@ static const char variable[] = "RQLITE_KNOWN_CLUSTERS"; /* KEY=ID,KEY=ID, in hex
 static struct record {
     _Atomic uint64_t key;     /* 0: this record and all later ones are free */
     _Atomic uint64_t cluster; /* 0: not known yet */
-} records[LINK_CLUSTERS_MAX];
+} records[CLIENT_CLUSTERS_MAX];
 
 /* Returns a hash of the list of nodes, never 0. It depends neither on the order of the nodes nor on the
  * database. The start of the path counts, because a proxy may choose a cluster by it. */
-static uint64_t key_of(const struct link_options *o)
+static uint64_t key_of(const struct client_options *o)
 {
     uint64_t key = prng_mix(o->cluster, 1);
 
-    for (const struct link_node *n = o->nodes; n < o->nodes + o->config.node_count; n++) {
+    for (const struct client_node *n = o->nodes; n < o->nodes + o->config.node_count; n++) {
         const char *database = strstr(n->prefix, "/databases/");
         key += prng_hash(0, n->url, strlen(n->url) - (database ? strlen(database) : 0));
     }
@@ -42,12 +42,13 @@ static uint64_t inherited_or(uint64_t key, uint64_t otherwise)
     return otherwise;
 }
 
-_Atomic uint64_t *link_cluster_find(const struct link_options *o)
+_Atomic uint64_t *client_cluster_find(const struct client_options *o)
 {
     const uint64_t key = key_of(o);
 
-    for (struct record *r = records; r < records + LINK_CLUSTERS_MAX; r++) {
+    for (struct record *r = records; r < records + CLIENT_CLUSTERS_MAX; r++) {
         uint64_t found = 0, unknown = 0;
+        /* Claim the record if it is free. Otherwise `found` gets its key. */
         if (!atomic_compare_exchange_strong(&r->key, &found, key) && found != key)
             continue;
         (void)atomic_compare_exchange_strong(&r->cluster, &unknown, inherited_or(key, o->cluster));
@@ -61,7 +62,7 @@ int client_http_clusters_export(void)
     struct buf text;
 
     buf_init(&text, 64 * 1024);
-    for (const struct record *r = records; r < records + LINK_CLUSTERS_MAX && r->key; r++)
+    for (const struct record *r = records; r < records + CLIENT_CLUSTERS_MAX && r->key; r++)
         (void)buf_printf(&text, "%llx=%llx,", (unsigned long long)r->key,
                          (unsigned long long)r->cluster);
     (void)buf_append_str(&text, text_or(getenv(variable), ""));

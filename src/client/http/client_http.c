@@ -21,30 +21,31 @@ enum {
     JOINED_BYTES = 16 * 1024, /* a shorter body is sent together with the head */
 };
 
-enum attempt { /* how far one request has got */
-               ATTEMPT_NOT_SENT,
-               ATTEMPT_SENT, /* the response is still to be received */
-               ATTEMPT_ANSWERED,
-               ATTEMPT_NO_RESPONSE, /* the connection has failed, or the response must not be used */
-               ATTEMPT_WAITED_LONG, /* for the writer; the next node is tried */
-               ATTEMPT_GIVEN_UP,    /* the busy handler has ended the wait for the writer */
+/* How far one request has got. */
+enum attempt {
+    ATTEMPT_NOT_SENT,
+    ATTEMPT_SENT, /* the response is still to be received */
+    ATTEMPT_ANSWERED,
+    ATTEMPT_NO_RESPONSE, /* the connection has failed, or the response must not be used */
+    ATTEMPT_WAITED_LONG, /* for the writer; the next node is tried */
+    ATTEMPT_GIVEN_UP,    /* the busy handler has ended the wait for the writer */
 };
 
 struct connection {
-    struct link_socket socket;
+    struct client_socket socket;
     struct http_conn_parser *parser; /* NULL: not connected */
     uint64_t cluster;                /* in its last request */
 };
 
 struct client_http {
-    struct link_options options;
-    struct client_pages *remote;
-    _Atomic uint64_t *cluster; /* of link_cluster_find */
-    uint32_t node;
+    struct client_options options;
+    struct client_pages *pages;
+    _Atomic uint64_t *cluster; /* of client_cluster_find */
+    uint32_t node;             /* position in options.nodes of the node that `main` uses */
     struct connection main, hold;
-    struct buf held; /* the body of the open request on `hold`; empty: none */
-    uint32_t hold_node;
-    uint64_t hold_again_ns;    /* `hold` does not connect again for the same body before */
+    struct buf held;           /* the body of the open request on `hold`; empty: none */
+    uint32_t hold_node;        /* the same for `hold` */
+    uint64_t hold_again_ns;    /* the same HOLD is not sent again before this time */
     bool ahead;                /* client_http_settle has a response to receive */
     uint64_t sent_ns, used_ns; /* when the last attempt began, and when it ended */
     uint64_t round_trip_ns;    /* a moving average */
@@ -54,7 +55,7 @@ struct client_http {
 };
 
 /* While a busy handler runs: the socket on which the response will arrive. */
-static _Thread_local const struct link_socket *awaited;
+static _Thread_local const struct client_socket *awaited;
 
 static uint64_t seed_draw(void)
 {
@@ -70,53 +71,59 @@ static uint64_t seed_draw(void)
 
 static void connection_close(struct connection *c)
 {
-    link_tls_free(&c->socket);
-    link_socket_close(&c->socket);
+    client_tls_free(&c->socket);
+    client_socket_close(&c->socket);
     if (c->parser)
         http_parser_destroy(c->parser);
     c->parser = NULL;
 }
 
-static void disconnect(struct client_http *l)
+static void disconnect(struct client_http *client)
 {
-    connection_close(&l->main);
-    l->ahead = false;
+    connection_close(&client->main);
+    client->ahead = false;
 }
 
 int client_http_create(const struct client_http_options *o, struct client_http **out,
                        struct err_text *why)
 {
-    struct client_http *l = mem_alloc(sizeof(*l));
+    struct client_http *client = mem_alloc(sizeof(*client));
 
-    if (!l)
+    if (!client)
         return err_set(why, ERR_NOMEM, "out of memory");
-    memset(l, 0, offsetof(struct client_http, input));
-    l->main.socket.fd = l->hold.socket.fd = -1;
-    buf_init(&l->held, JOINED_BYTES);
-    buf_init(&l->head, 2 * JOINED_BYTES);
-    int rc = link_options_parse(o, &l->options, why);
-    if (rc == 0 && !(l->cluster = link_cluster_find(&l->options)))
-        rc = err_set(why, ERR_INVALID, "a process can use at most %d different lists of nodes",
-                     LINK_CLUSTERS_MAX);
-    if (rc == 0 && !(l->remote = client_pages_create(&l->options.config, seed_draw())))
-        rc = err_set(why, ERR_NOMEM, "out of memory");
+    memset(client, 0, offsetof(struct client_http, input));
+    client->main.socket.fd = client->hold.socket.fd = -1;
+    buf_init(&client->held, JOINED_BYTES);
+    buf_init(&client->head, 2 * JOINED_BYTES);
+    int rc = client_options_parse(o, &client->options, why);
+    if (rc == 0) {
+        client->cluster = client_cluster_find(&client->options);
+        if (!client->cluster)
+            rc = err_set(why, ERR_INVALID, "a process can use at most %d different lists of nodes",
+                         CLIENT_CLUSTERS_MAX);
+    }
+    if (rc == 0) {
+        client->pages = client_pages_create(&client->options.config, seed_draw());
+        if (!client->pages)
+            rc = err_set(why, ERR_NOMEM, "out of memory");
+    }
     if (rc)
-        client_http_destroy(l);
-    *out = rc ? NULL : l;
+        client_http_destroy(client);
+    *out = rc ? NULL : client;
     return rc;
 }
 
-void client_http_destroy(struct client_http *l)
+void client_http_destroy(struct client_http *client)
 {
-    if (!l)
+    if (!client)
         return;
-    disconnect(l);
-    connection_close(&l->hold);
-    buf_fini(&l->held);
-    client_pages_destroy(l->remote);
-    buf_wipe(&l->head);
-    mem_wipe(l->options.authorization, sizeof(l->options.authorization));
-    mem_free(l);
+    disconnect(client);
+    connection_close(&client->hold);
+    buf_fini(&client->held);
+    client_pages_destroy(client->pages);
+    buf_wipe(&client->head);
+    mem_wipe(client->options.authorization, sizeof(client->options.authorization));
+    mem_free(client);
 }
 
 bool client_http_equal(const struct client_http *a, const struct client_http *b)
@@ -125,64 +132,67 @@ bool client_http_equal(const struct client_http *a, const struct client_http *b)
            0;
 }
 
-void client_http_forked(struct client_http *l)
+void client_http_forked(struct client_http *client)
 {
-    disconnect(l);
-    connection_close(&l->hold);
-    client_pages_forked(l->remote, seed_draw());
+    disconnect(client);
+    connection_close(&client->hold);
+    client_pages_forked(client->pages, seed_draw());
 }
 
-void client_http_socket_close(struct client_http *l)
+void client_http_socket_close(struct client_http *client)
 {
-    link_socket_close(&l->main.socket);
-    link_socket_close(&l->hold.socket);
+    client_socket_close(&client->main.socket);
+    client_socket_close(&client->hold.socket);
 }
 
-struct client_pages *client_http_pages(struct client_http *l)
+struct client_pages *client_http_pages(struct client_http *client)
 {
-    return l->remote;
+    return client->pages;
 }
 
-uint32_t client_http_node(const struct client_http *l)
+uint32_t client_http_node(const struct client_http *client)
 {
-    return l->node;
+    return client->node;
 }
 
-const char *client_http_url(const struct client_http *l)
+const char *client_http_url(const struct client_http *client)
 {
-    return l->options.nodes[l->node].url;
+    return client->options.nodes[client->node].url;
 }
 
-uint64_t client_http_cluster(const struct client_http *l)
+uint64_t client_http_cluster(const struct client_http *client)
 {
-    return *l->cluster;
+    return *client->cluster;
 }
 
-/* The id also changes after a recovery with peers.json. Nodes that were left out are then refused. */
-bool client_http_cluster_confirm(struct client_http *l, uint64_t sent, struct slice value)
+/* The first response sets the id. A cluster that was recovered with peers.json accepts its former
+ * id and answers with the new one, which replaces it here. Nodes that the recovery left out are
+ * refused from then on. */
+bool client_http_cluster_confirm(struct client_http *client, uint64_t sent, struct slice value)
 {
     uint64_t answered;
 
     if (!hex_parse(value, &answered) || answered == 0 || answered == sent)
         return true;
-    return atomic_compare_exchange_strong(l->cluster, &sent, answered) || *l->cluster == answered;
+    return atomic_compare_exchange_strong(client->cluster, &sent, answered) ||
+           *client->cluster == answered;
 }
 
 /* ---- one request ----------------------------------------------------------------------------- */
 
-static bool is_canceled(const struct client_http *l)
+static bool is_canceled(const struct client_http *client)
 {
-    return l->main.socket.condition && l->main.socket.condition->ended;
+    return client->main.socket.condition && client->main.socket.condition->ended;
 }
 
-static bool connect_now(struct client_http *l, struct connection *c)
+static bool connect_now(struct client_http *client, struct connection *c)
 {
-    const struct link_node *node = &l->options.nodes[l->node];
+    const struct client_node *node = &client->options.nodes[client->node];
     const struct http_parser_limits limits = {.header_bytes_max = 64 * 1024,
                                               .body_bytes_max = 2 * 1024 * 1024};
 
-    if (!link_socket_connect(&c->socket, node) ||
-        (node->tls && !link_tls_connect(&c->socket, node->host, l->options.ca_cert)))
+    if (!client_socket_connect(&c->socket, node) ||
+        (node->tls && !client_tls_connect(&c->socket, node->host, client->options.ca_cert)))
         return false;
     if (http_parser_create(HTTP_CLIENT, &limits, &c->parser))
         return err_set(&c->socket.why, false, "out of memory");
@@ -191,43 +201,44 @@ static bool connect_now(struct client_http *l, struct connection *c)
 
 static bool bytes_send(struct connection *c, struct slice bytes)
 {
-    return c->socket.tls ? link_tls_send(&c->socket, bytes) : link_socket_send(&c->socket, bytes);
+    return c->socket.tls ? client_tls_send(&c->socket, bytes)
+                         : client_socket_send(&c->socket, bytes);
 }
 
-static bool request_send(struct client_http *l, struct connection *c,
+static bool request_send(struct client_http *client, struct connection *c,
                          const struct client_pages_request *q)
 {
-    const struct link_node *node = &l->options.nodes[l->node];
+    const struct client_node *node = &client->options.nodes[client->node];
     const bool joined = q->body.len <= JOINED_BYTES;
 
-    c->cluster = client_http_cluster(l);
-    buf_reset(&l->head, 2 * JOINED_BYTES);
-    (void)buf_printf(&l->head,
+    c->cluster = client_http_cluster(client);
+    buf_reset(&client->head, 2 * JOINED_BYTES);
+    (void)buf_printf(&client->head,
                      "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s" CLIENT_HTTP_CLUSTER_HEADER ": %llx\r\n"
                      "Content-Type: application/%s\r\nContent-Length: %zu\r\n\r\n",
                      q->method ? q->method : "POST", node->prefix, q->path, node->authority,
-                     l->options.authorization, (unsigned long long)c->cluster,
+                     client->options.authorization, (unsigned long long)c->cluster,
                      q->method ? "json" : "octet-stream", q->body.len);
-    if (buf_append(&l->head, q->body.data, joined ? q->body.len : 0))
+    if (buf_append(&client->head, q->body.data, joined ? q->body.len : 0))
         return err_set(&c->socket.why, false, "out of memory");
-    return bytes_send(c, buf_slice(&l->head)) && (joined || bytes_send(c, q->body));
+    return bytes_send(c, buf_slice(&client->head)) && (joined || bytes_send(c, q->body));
 }
 
 /* Receives some input. Returns HTTP_NEED_MORE; HTTP_MESSAGE and *response; or HTTP_BAD. */
-static enum http_progress input_receive(struct client_http *l, struct connection *c,
+static enum http_progress input_receive(struct client_http *client, struct connection *c,
                                         const struct http_message **response)
 {
-    const long got = c->socket.tls ? link_tls_receive(&c->socket, l->input, INPUT_BYTES)
-                                   : link_socket_receive(&c->socket, l->input, INPUT_BYTES);
+    const long got = c->socket.tls ? client_tls_receive(&c->socket, client->input, INPUT_BYTES)
+                                   : client_socket_receive(&c->socket, client->input, INPUT_BYTES);
     struct http_refusal refusal;
     size_t used;
 
     if (got < 0)
-        return got == LINK_AGAIN ? HTTP_NEED_MORE : HTTP_BAD;
+        return got == CLIENT_TLS_AGAIN ? HTTP_NEED_MORE : HTTP_BAD;
     const enum http_progress progress =
         got == 0 ? http_parser_eof(c->parser, response)
-                 : http_parser_feed(c->parser, slice_of(l->input, (size_t)got), &used, response,
-                                    &refusal);
+                 : http_parser_feed(c->parser, slice_of(client->input, (size_t)got), &used,
+                                    response, &refusal);
     if (progress == HTTP_MESSAGE || (progress == HTTP_NEED_MORE && got > 0))
         return progress;
     (void)err_set(&c->socket.why, 0,
@@ -237,49 +248,52 @@ static enum http_progress input_receive(struct client_http *l, struct connection
 
 /* ---- keeping the writer ---------------------------------------------------------------------- */
 
-/* Notices, without waiting, if the response or the connection has ended. */
-static void hold_poll(struct client_http *l)
+/* Reads what has arrived on the connection `hold`, without waiting. A successful response ends the
+ * HOLD, and the connection may be used again. Anything else closes the connection. */
+static void hold_poll(struct client_http *client)
 {
     const struct http_message *response = NULL;
 
-    while (l->hold.parser && link_socket_is_readable(&l->hold.socket, 0)) {
+    while (client->hold.parser && client_socket_is_readable(&client->hold.socket, 0)) {
         const enum http_progress progress =
-            buf_len(&l->held) ? input_receive(l, &l->hold, &response) : HTTP_BAD;
+            buf_len(&client->held) ? input_receive(client, &client->hold, &response) : HTTP_BAD;
         if (progress == HTTP_MESSAGE && response->status == 200) {
             const bool keep = response->keep_alive;
-            buf_truncate(&l->held, 0);
-            http_parser_next(l->hold.parser);
+            buf_truncate(&client->held, 0);
+            http_parser_next(client->hold.parser);
             if (keep)
                 continue;
         }
         if (progress != HTTP_NEED_MORE)
-            connection_close(&l->hold);
+            connection_close(&client->hold);
     }
 }
 
 /* Makes sure that a HOLD is open, if the transaction has the writer. The node has just responded. A
  * failure is ignored: at worst, the transaction loses the writer. */
-static void hold_renew(struct client_http *l)
+static void hold_renew(struct client_http *client)
 {
-    const struct client_pages_request *q = client_pages_hold_request(l->remote);
+    const struct client_pages_request *q = client_pages_hold_request(client->pages);
 
     if (!q)
         return;
-    hold_poll(l);
-    const bool is_open = l->hold.parser != NULL;
-    const bool was_just_tried = l->hold_node == l->node && l->used_ns < l->hold_again_ns;
-    if (slice_equal(q->body, buf_slice(&l->held)) && (is_open || was_just_tried))
+    hold_poll(client);
+    const bool is_open = client->hold.parser != NULL;
+    const bool was_just_tried =
+        client->hold_node == client->node && client->used_ns < client->hold_again_ns;
+    if (slice_equal(q->body, buf_slice(&client->held)) && (is_open || was_just_tried))
         return;
-    if (buf_len(&l->held) > 0 || l->hold_node != l->node)
-        connection_close(&l->hold);
-    buf_reset(&l->held, JOINED_BYTES);
-    l->hold_node = l->node;
-    if (buf_append_slice(&l->held, q->body) == 0 && (l->hold.parser || connect_now(l, &l->hold)) &&
-        request_send(l, &l->hold, q))
-        link_socket_reset_on_close(&l->hold.socket);
+    if (buf_len(&client->held) > 0 || client->hold_node != client->node)
+        connection_close(&client->hold);
+    buf_reset(&client->held, JOINED_BYTES);
+    client->hold_node = client->node;
+    if (buf_append_slice(&client->held, q->body) == 0 &&
+        (client->hold.parser || connect_now(client, &client->hold)) &&
+        request_send(client, &client->hold, q))
+        client_socket_reset_on_close(&client->hold.socket);
     else
-        connection_close(&l->hold);
-    l->hold_again_ns = client_http_now_ns() + (uint64_t)HOLD_AGAIN_MS * MS_NS;
+        connection_close(&client->hold);
+    client->hold_again_ns = client_http_now_ns() + (uint64_t)HOLD_AGAIN_MS * MS_NS;
 }
 
 /* ---- attempts -------------------------------------------------------------------------------- */
@@ -287,20 +301,21 @@ static void hold_renew(struct client_http *l)
 bool client_http_sleep(int milliseconds)
 {
     if (awaited)
-        (void)link_socket_is_readable(awaited, milliseconds);
+        (void)client_socket_is_readable(awaited, milliseconds);
     return awaited != NULL;
 }
 
 /* A node that has stopped looks like a busy writer, so the request goes to the next node after some
  * time. That time doubles, because the request loses its place in the queue. Returns ATTEMPT_SENT if
  * input has arrived, ATTEMPT_WAITED_LONG or ATTEMPT_GIVEN_UP. */
-static enum attempt writer_await(struct client_http *l, const struct client_http_busy_handler *busy)
+static enum attempt writer_await(struct client_http *client,
+                                 const struct client_http_busy_handler *busy)
 {
-    struct link_socket *socket = &l->main.socket;
-    const uint64_t end_ns = client_http_now_ns() + l->patience_ns;
-    const int grace_ms = GRACE_MS + (int)(4 * l->round_trip_ns / MS_NS);
+    struct client_socket *socket = &client->main.socket;
+    const uint64_t end_ns = client_http_now_ns() + client->patience_ns;
+    const int grace_ms = GRACE_MS + (int)(4 * client->round_trip_ns / MS_NS);
 
-    if (link_socket_is_readable(socket, grace_ms))
+    if (client_socket_is_readable(socket, grace_ms))
         return ATTEMPT_SENT;
     do {
         awaited = socket;
@@ -308,174 +323,175 @@ static enum attempt writer_await(struct client_http *l, const struct client_http
         awaited = NULL;
         if (!continues)
             return ATTEMPT_GIVEN_UP;
-        if (link_socket_is_readable(socket, 0))
+        if (client_socket_is_readable(socket, 0))
             return ATTEMPT_SENT;
     } while (client_http_now_ns() < end_ns);
-    l->patience_ns *= 2;
+    client->patience_ns *= 2;
     (void)err_set(&socket->why, 0, "no response");
     return ATTEMPT_WAITED_LONG;
 }
 
 /* Waits for the response to a request that was sent. Sets *response for ATTEMPT_ANSWERED. */
-static enum attempt response_receive(struct client_http *l, bool waits_for_writer,
+static enum attempt response_receive(struct client_http *client, bool waits_for_writer,
                                      const struct client_http_busy_handler *busy,
                                      const struct http_message **response)
 {
     enum http_progress progress = HTTP_NEED_MORE;
 
     while (progress == HTTP_NEED_MORE) {
-        if (waits_for_writer && http_parser_idle(l->main.parser)) {
-            const enum attempt attempt = writer_await(l, busy);
+        if (waits_for_writer && http_parser_idle(client->main.parser)) {
+            const enum attempt attempt = writer_await(client, busy);
             if (attempt != ATTEMPT_SENT)
                 return attempt;
         }
-        progress = input_receive(l, &l->main, response);
+        progress = input_receive(client, &client->main, response);
     }
     if (progress != HTTP_MESSAGE)
         return ATTEMPT_NO_RESPONSE;
     const struct slice cluster = http_header_value(*response, CLIENT_HTTP_CLUSTER_HEADER);
     if ((*response)->status / 100 == 2 &&
-        !client_http_cluster_confirm(l, l->main.cluster, cluster)) {
-        (void)err_set(&l->main.socket.why, 0, "the node is of another cluster");
+        !client_http_cluster_confirm(client, client->main.cluster, cluster)) {
+        (void)err_set(&client->main.socket.why, 0, "the node is of another cluster");
         return ATTEMPT_NO_RESPONSE;
     }
     return ATTEMPT_ANSWERED;
 }
 
-static void node_leave(struct client_http *l)
+static void next_node_select(struct client_http *client)
 {
-    disconnect(l);
-    l->node = (l->node + 1) % l->options.config.node_count;
+    disconnect(client);
+    client->node = (client->node + 1) % client->options.config.node_count;
 }
 
 /* Sleeps, unless the condition of client_http_run_while ends the wait earlier. */
-static void delay_await(const struct client_http *l, uint64_t ns)
+static void delay_await(const struct client_http *client, uint64_t ns)
 {
-    const struct link_socket never_readable = {.fd = -1, .condition = l->main.socket.condition};
+    const struct client_socket never_readable = {.fd = -1,
+                                                 .condition = client->main.socket.condition};
 
-    (void)link_socket_is_readable(&never_readable, (int)(ns / MS_NS));
+    (void)client_socket_is_readable(&never_readable, (int)(ns / MS_NS));
 }
 
 /* Sends the pending request. Returns ATTEMPT_SENT, ATTEMPT_NOT_SENT or ATTEMPT_NO_RESPONSE. */
-static enum attempt attempt_begin(struct client_http *l)
+static enum attempt attempt_begin(struct client_http *client)
 {
-    const struct client_pages_request *q = client_pages_request(l->remote);
+    const struct client_pages_request *q = client_pages_request(client->pages);
 
     if (q->other_node)
-        node_leave(l);
+        next_node_select(client);
     if (q->delay_ns)
-        delay_await(l, q->delay_ns);
-    if (is_canceled(l))
+        delay_await(client, q->delay_ns);
+    if (is_canceled(client))
         return ATTEMPT_NOT_SENT;
-    l->sent_ns = client_http_now_ns();
-    const bool was_idle = l->sent_ns - l->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS;
-    if (l->main.parser && was_idle && link_socket_is_readable(&l->main.socket, 0))
-        disconnect(l); /* the server has closed the connection */
-    if (!l->main.parser && !connect_now(l, &l->main))
+    client->sent_ns = client_http_now_ns();
+    const bool was_idle = client->sent_ns - client->used_ns > (uint64_t)IDLE_CHECK_MS * MS_NS;
+    if (client->main.parser && was_idle && client_socket_is_readable(&client->main.socket, 0))
+        disconnect(client); /* the server has closed the connection */
+    if (!client->main.parser && !connect_now(client, &client->main))
         return ATTEMPT_NOT_SENT;
-    return request_send(l, &l->main, q) ? ATTEMPT_SENT : ATTEMPT_NO_RESPONSE;
+    return request_send(client, &client->main, q) ? ATTEMPT_SENT : ATTEMPT_NO_RESPONSE;
 }
 
 /* Updates the average after a successful request, unless more than the network has delayed it. */
-static void round_trip_note(struct client_http *l, const struct client_pages_request *q)
+static void round_trip_note(struct client_http *client, const struct client_pages_request *q)
 {
     const bool is_small = q->body.len < JOINED_BYTES && q->work_ns < (uint64_t)GRACE_MS * MS_NS;
 
-    if (is_small && !q->waits && !l->ahead)
-        l->round_trip_ns = (3 * l->round_trip_ns + l->used_ns - l->sent_ns) / 4;
+    if (is_small && !q->waits && !client->ahead)
+        client->round_trip_ns = (3 * client->round_trip_ns + client->used_ns - client->sent_ns) / 4;
 }
 
 /* Passes an attempt without a response to the struct client_pages. Returns as attempt_end. */
-static int attempt_unanswered(struct client_http *l, enum attempt attempt)
+static int attempt_unanswered(struct client_http *client, enum attempt attempt)
 {
-    const char *why = l->main.socket.why.text;
+    const char *why = client->main.socket.why.text;
 
-    if (attempt == ATTEMPT_GIVEN_UP || is_canceled(l))
+    if (attempt == ATTEMPT_GIVEN_UP || is_canceled(client))
         return ERR_BUSY;
     if (attempt == ATTEMPT_WAITED_LONG)
-        return client_pages_attempt_failed(l->remote, l->used_ns, WIRE_PAGES_WRITER_BUSY, why);
-    if (!l->ahead && l->used_ns - l->sent_ns >= (uint64_t)SILENT_MS * MS_NS)
-        link_silent_note(&l->options.nodes[l->node], true);
+        return client_pages_attempt_failed(client->pages, client->used_ns, WIRE_PAGES_WRITER_BUSY,
+                                           why);
+    if (!client->ahead && client->used_ns - client->sent_ns >= (uint64_t)SILENT_MS * MS_NS)
+        client_silent_note(&client->options.nodes[client->node], true);
     const int status =
         attempt == ATTEMPT_NOT_SENT ? CLIENT_PAGES_NOT_SENT : CLIENT_PAGES_NO_RESPONSE;
-    return client_pages_replied(l->remote, l->used_ns, status, slice_str(why));
+    return client_pages_replied(client->pages, client->used_ns, status, slice_str(why));
 }
 
 /* Receives the response, and passes it to the struct client_pages. attempt: the result of attempt_begin.
  * Returns as client_http_run, or CLIENT_PAGES_PENDING. */
-static int attempt_end(struct client_http *l, enum attempt attempt,
+static int attempt_end(struct client_http *client, enum attempt attempt,
                        const struct client_http_busy_handler *busy)
 {
-    const struct client_pages_request *q = client_pages_request(l->remote);
+    const struct client_pages_request *q = client_pages_request(client->pages);
     const struct http_message *response = NULL;
     int rc;
 
     if (attempt == ATTEMPT_SENT) {
-        l->main.socket.extra_ms = (int)(q->work_ns / MS_NS);
-        attempt = response_receive(l, q->waits, busy, &response);
-        l->main.socket.extra_ms = 0;
+        client->main.socket.extra_ms = (int)(q->work_ns / MS_NS);
+        attempt = response_receive(client, q->waits, busy, &response);
+        client->main.socket.extra_ms = 0;
     }
-    l->used_ns = client_http_now_ns();
+    client->used_ns = client_http_now_ns();
     const bool answered = attempt == ATTEMPT_ANSWERED;
     const bool succeeded = answered && response->status == 200;
     if (succeeded)
-        round_trip_note(l, q);
+        round_trip_note(client, q);
     if (answered) {
-        link_silent_note(&l->options.nodes[l->node], false);
-        rc = client_pages_replied(l->remote, l->used_ns, response->status, response->body);
+        client_silent_note(&client->options.nodes[client->node], false);
+        rc = client_pages_replied(client->pages, client->used_ns, response->status, response->body);
     } else {
-        rc = attempt_unanswered(l, attempt);
+        rc = attempt_unanswered(client, attempt);
     }
 
     if (answered && response->keep_alive)
-        http_parser_next(l->main.parser);
+        http_parser_next(client->main.parser);
     else
-        disconnect(l);
-    l->ahead = false;
+        disconnect(client);
+    client->ahead = false;
     if (succeeded)
-        hold_renew(l);
-    else if (!client_pages_hold_request(
-                 l->remote)) /* this frees the writer if an UNLOCK was lost */
-        connection_close(&l->hold);
+        hold_renew(client);
+    else if (!client_pages_hold_request(client->pages))
+        connection_close(&client->hold); /* this frees the writer if an UNLOCK was lost */
     return rc;
 }
 
-void client_http_send_ahead(struct client_http *l, int rc)
+void client_http_send_ahead(struct client_http *client, int rc)
 {
     if (rc != CLIENT_PAGES_PENDING)
         return;
-    const enum attempt attempt = attempt_begin(l);
-    l->ahead = true;
+    const enum attempt attempt = attempt_begin(client);
+    client->ahead = true;
     if (attempt != ATTEMPT_SENT)
-        (void)attempt_end(l, attempt, NULL);
+        (void)attempt_end(client, attempt, NULL);
 }
 
-void client_http_settle(struct client_http *l)
+void client_http_settle(struct client_http *client)
 {
-    if (l->ahead)
-        (void)attempt_end(l, ATTEMPT_SENT, NULL);
+    if (client->ahead)
+        (void)attempt_end(client, ATTEMPT_SENT, NULL);
 }
 
-bool client_http_is_ahead(const struct client_http *l)
+bool client_http_is_ahead(const struct client_http *client)
 {
-    return l->ahead;
+    return client->ahead;
 }
 
-int client_http_run(struct client_http *l, int rc, const struct client_http_busy_handler *busy)
+int client_http_run(struct client_http *client, int rc, const struct client_http_busy_handler *busy)
 {
-    l->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
-    if (rc == CLIENT_PAGES_PENDING && client_pages_request(l->remote)->any_node) {
-        const uint32_t responsive = link_silent_skip(&l->options, l->node);
-        while (l->node != responsive)
-            node_leave(l);
+    client->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
+    if (rc == CLIENT_PAGES_PENDING && client_pages_request(client->pages)->any_node) {
+        const uint32_t responsive = client_silent_skip(&client->options, client->node);
+        while (client->node != responsive)
+            next_node_select(client);
     }
     while (rc == CLIENT_PAGES_PENDING) {
-        rc = attempt_end(l, attempt_begin(l), busy);
-        if (rc == CLIENT_PAGES_PENDING && !link_condition_holds(l->main.socket.condition))
+        rc = attempt_end(client, attempt_begin(client), busy);
+        if (rc == CLIENT_PAGES_PENDING && !client_condition_holds(client->main.socket.condition))
             rc = ERR_BUSY;
     }
     if (rc == ERR_BUSY) /* the node may have stopped */
-        node_leave(l);
+        next_node_select(client);
     return rc;
 }
 
@@ -485,13 +501,14 @@ static int wait_unless_canceled(void *ctx)
     return !is_canceled(ctx);
 }
 
-int client_http_run_while(struct client_http *l, int rc, bool (*continues)(void *argument),
+int client_http_run_while(struct client_http *client, int rc, bool (*continues)(void *argument),
                           void *argument)
 {
-    struct link_condition condition = {.continues = continues, .argument = argument};
+    struct client_condition condition = {.continues = continues, .argument = argument};
 
-    l->main.socket.condition = continues ? &condition : NULL;
-    rc = client_http_run(l, rc, &(struct client_http_busy_handler){wait_unless_canceled, l});
-    l->main.socket.condition = NULL;
+    client->main.socket.condition = continues ? &condition : NULL;
+    rc = client_http_run(client, rc,
+                         &(struct client_http_busy_handler){wait_unless_canceled, client});
+    client->main.socket.condition = NULL;
     return rc;
 }

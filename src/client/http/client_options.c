@@ -16,7 +16,8 @@ static struct {
                  {.name = "RQLITE_TIMEOUT"},       {.name = "RQLITE_CLUSTER"},
                  {.name = "RQLITE_KNOWN_CLUSTERS"}};
 
-/* Servers also overwrite the original strings, to change the title of their process. */
+/* The values are copied, because some servers overwrite the strings of their environment to change
+ * the title of their process. */
 void client_http_variables_save(void)
 {
     for (size_t i = 0; i < sizeof(variables) / sizeof(variables[0]); i++) {
@@ -52,11 +53,11 @@ static bool url_part_copy(char *dst, size_t cap, struct slice text)
     return true;
 }
 
-static int credentials_set(struct link_options *out, struct slice text, struct err_text *why)
+static int credentials_set(struct client_options *out, struct slice text, struct err_text *why)
 {
     struct buf encoded;
 
-    buf_init(&encoded, LINK_PATH_MAX);
+    buf_init(&encoded, CLIENT_PATH_MAX);
     const bool valid = memchr(text.data, ':', text.len) && base64_append(&encoded, text) == 0;
     if (valid)
         (void)snprintf(out->authorization, sizeof(out->authorization),
@@ -66,7 +67,7 @@ static int credentials_set(struct link_options *out, struct slice text, struct e
     return valid ? 0 : err_set(why, ERR_INVALID, "the user must have the form NAME:PASSWORD");
 }
 
-static int url_credentials_set(struct link_options *out, struct slice text, struct err_text *why)
+static int url_credentials_set(struct client_options *out, struct slice text, struct err_text *why)
 {
     struct slice decoded, bad;
     struct arena arena;
@@ -80,9 +81,9 @@ static int url_credentials_set(struct link_options *out, struct slice text, stru
 }
 
 /* http[s]://[user:password@]host[:port][/prefix] */
-static int node_parse(struct slice url, struct link_options *out, struct err_text *why)
+static int node_parse(struct slice url, struct client_options *out, struct err_text *why)
 {
-    struct link_node *n = &out->nodes[out->config.node_count++];
+    struct client_node *n = &out->nodes[out->config.node_count++];
     const char *text = (const char *)url.data, *end = text + url.len;
     struct slice host, port;
 
@@ -102,11 +103,13 @@ static int node_parse(struct slice url, struct link_options *out, struct err_tex
     }
     if (end > path && end[-1] == '/')
         end--;
-    if (host.len == 0 || !url_part_copy(n->authority, sizeof(n->authority), authority) ||
-        !url_part_copy(n->host, sizeof(n->host), host) ||
-        !url_part_copy(n->port, sizeof(n->port), port) || n->port[strspn(n->port, "0123456789")] ||
-        !url_part_copy(n->prefix, sizeof(n->prefix), slice_of(path, (size_t)(end - path))) ||
-        strpbrk(n->prefix, "?#@"))
+    const bool parts_fit =
+        host.len > 0 && url_part_copy(n->authority, sizeof(n->authority), authority) &&
+        url_part_copy(n->host, sizeof(n->host), host) &&
+        url_part_copy(n->port, sizeof(n->port), port) &&
+        url_part_copy(n->prefix, sizeof(n->prefix), slice_of(path, (size_t)(end - path)));
+    const bool port_is_number = n->port[strspn(n->port, "0123456789")] == '\0';
+    if (!parts_fit || !port_is_number || strpbrk(n->prefix, "?#@"))
         return err_set(why, ERR_INVALID, "a URL must have the form http://HOST:PORT");
     (void)snprintf(n->url, sizeof(n->url), "%.*s%.*s", (int)(start - text), text, (int)(end - at),
                    at);
@@ -115,7 +118,7 @@ static int node_parse(struct slice url, struct link_options *out, struct err_tex
 }
 
 /* Returns the end of the prefix that names a database; "": none. */
-static const char *database_of(const struct link_node *n)
+static const char *database_of(const struct client_node *n)
 {
     const char *part = strstr(n->prefix, "/databases/");
 
@@ -123,11 +126,11 @@ static const char *database_of(const struct link_node *n)
 }
 
 /* urls: with commas between them. */
-static int nodes_parse(const char *urls, struct link_options *out, struct err_text *why)
+static int nodes_parse(const char *urls, struct client_options *out, struct err_text *why)
 {
     for (const char *url = urls; url;) {
-        if (out->config.node_count == LINK_NODES_MAX)
-            return err_set(why, ERR_INVALID, "at most %d URLs are possible", LINK_NODES_MAX);
+        if (out->config.node_count == CLIENT_NODES_MAX)
+            return err_set(why, ERR_INVALID, "at most %d URLs are possible", CLIENT_NODES_MAX);
         const size_t len = strcspn(url, ",");
         const int rc = node_parse(slice_of(url, len), out, why);
         if (rc)
@@ -141,7 +144,7 @@ static int nodes_parse(const char *urls, struct link_options *out, struct err_te
     return 0;
 }
 
-static bool any_node_has_tls(const struct link_options *o)
+static bool any_node_has_tls(const struct client_options *o)
 {
     for (uint32_t i = 0; i < o->config.node_count; i++)
         if (o->nodes[i].tls)
@@ -159,8 +162,8 @@ static int duration_parse(const char *name, const char *text, uint64_t *out, str
     return 0;
 }
 
-int link_options_parse(const struct client_http_options *o, struct link_options *out,
-                       struct err_text *why)
+int client_options_parse(const struct client_http_options *o, struct client_options *out,
+                         struct err_text *why)
 {
     const char *user = option(o->user, "RQLITE_USER", NULL);
     const char *ca_cert = option(o->ca_cert, "RQLITE_CA_CERT", "");
@@ -172,7 +175,7 @@ int link_options_parse(const struct client_http_options *o, struct link_options 
     if (*end || cache_mb < 1 || cache_mb > 65536)
         return err_set(why, ERR_INVALID, "the size of the cache must be 1 to 65536 (MB)");
     out->config.cache_pages = (uint32_t)cache_mb * (1024 * 1024 / WIRE_PAGE_BYTES);
-    if (snprintf(out->ca_cert, sizeof(out->ca_cert), "%s", ca_cert) >= LINK_PATH_MAX)
+    if (snprintf(out->ca_cert, sizeof(out->ca_cert), "%s", ca_cert) >= CLIENT_PATH_MAX)
         return err_set(why, ERR_INVALID, "the path of the certificate is too long");
     if (cluster && (!hex_parse(slice_str(cluster), &out->cluster) || out->cluster == 0))
         return err_set(

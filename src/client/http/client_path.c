@@ -55,7 +55,8 @@ static bool urls_format(struct slice nodes, struct slice name, char urls[CLIENT_
     return len > 0 && len < CLIENT_PATH_URLS_BYTES;
 }
 
-/* rule: the line of the directory, from its suffix on. below: the rest of the path after it. */
+/* Classifies a path within a mapped directory. rule: the line of that directory, from the suffix
+ * on. below: the part of the path after the directory. */
 static enum client_path rule_apply(struct slice rule, const char *path, const char *below,
                                    char urls[CLIENT_PATH_URLS_BYTES])
 {

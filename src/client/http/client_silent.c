@@ -1,5 +1,5 @@
-/* client_silent.c — the nodes for which a link of this process has recently waited in vain, so that its
- * other links do not wait again. It only changes the order in which nodes are tried.
+/* client_silent.c — the nodes for which a client in this process has recently waited in vain, so
+ * that the other clients do not wait again. It only changes the order in which nodes are tried.
  *
  * Each record is one atomic word, so threads and fork() need no lock. Two nodes may share a slot; then
  * the later failure replaces the earlier one. */
@@ -12,12 +12,12 @@ enum { SLOTS = 509, AVOID_S = 300, S_NS = 1000 * 1000 * 1000 };
 
 static _Atomic uint64_t records[SLOTS]; /* key << 32 | the second at which it ends */
 
-static uint32_t key_of(const struct link_node *node)
+static uint32_t key_of(const struct client_node *node)
 {
     return (uint32_t)prng_hash(node->tls, node->authority, strlen(node->authority));
 }
 
-void link_silent_note(const struct link_node *node, bool silent)
+void client_silent_note(const struct client_node *node, bool silent)
 {
     const uint32_t key = key_of(node);
 
@@ -27,7 +27,7 @@ void link_silent_note(const struct link_node *node, bool silent)
         records[key % SLOTS] = 0;
 }
 
-uint32_t link_silent_skip(const struct link_options *o, uint32_t first)
+uint32_t client_silent_skip(const struct client_options *o, uint32_t first)
 {
     for (uint32_t i = 0; i < o->config.node_count; i++) {
         const uint32_t node = (first + i) % o->config.node_count;

@@ -23,7 +23,7 @@ uint64_t client_http_now_ns(void)
     return (uint64_t)t.tv_sec * 1000 * MS_NS + (uint64_t)t.tv_nsec;
 }
 
-bool link_condition_holds(struct link_condition *c)
+bool client_condition_holds(struct client_condition *c)
 {
     if (!c)
         return true;
@@ -33,17 +33,17 @@ bool link_condition_holds(struct link_condition *c)
 }
 
 /* Returns true unless the condition has ended. The condition is evaluated only if that is due. */
-static bool wait_continues(struct link_condition *c, uint64_t now_ns)
+static bool wait_continues(struct client_condition *c, uint64_t now_ns)
 {
     if (!c)
         return true;
-    return now_ns < c->due_ns ? !c->ended : link_condition_holds(c);
+    return now_ns < c->due_ns ? !c->ended : client_condition_holds(c);
 }
 
 /* Returns false with ETIMEDOUT or ECANCELED. A negative fd only sleeps. */
-static bool wait_for(const struct link_socket *s, short events, int milliseconds)
+static bool wait_for(const struct client_socket *s, short events, int milliseconds)
 {
-    struct link_condition *c = s->condition;
+    struct client_condition *c = s->condition;
     struct pollfd p = {.fd = s->fd, .events = events};
     uint64_t now_ns = client_http_now_ns();
     const uint64_t end_ns = now_ns + (uint64_t)milliseconds * MS_NS;
@@ -64,12 +64,12 @@ static bool wait_for(const struct link_socket *s, short events, int milliseconds
     return false;
 }
 
-bool link_socket_is_readable(const struct link_socket *s, int milliseconds)
+bool client_socket_is_readable(const struct client_socket *s, int milliseconds)
 {
     return wait_for(s, POLLIN, milliseconds);
 }
 
-static bool failed(struct link_socket *s, int error)
+static bool failed(struct client_socket *s, int error)
 {
     char text[128] = "error";
 
@@ -77,7 +77,7 @@ static bool failed(struct link_socket *s, int error)
     return err_set(&s->why, false, "%s", text);
 }
 
-static bool address_connect(struct link_socket *s, const struct addrinfo *a)
+static bool address_connect(struct client_socket *s, const struct addrinfo *a)
 {
     const int on = 1;
     socklen_t len = sizeof(int);
@@ -95,14 +95,14 @@ static bool address_connect(struct link_socket *s, const struct addrinfo *a)
         getsockopt(s->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
         error = errno;
     if (error) {
-        link_socket_close(s);
+        client_socket_close(s);
         return failed(s, error);
     }
     (void)setsockopt(s->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
     return true;
 }
 
-bool link_socket_connect(struct link_socket *s, const struct link_node *node)
+bool client_socket_connect(struct client_socket *s, const struct client_node *node)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
     struct addrinfo *addresses;
@@ -110,13 +110,14 @@ bool link_socket_connect(struct link_socket *s, const struct link_node *node)
 
     if (rc)
         return err_set(&s->why, false, "%s", gai_strerror(rc));
-    for (const struct addrinfo *a = addresses; a && !address_connect(s, a);)
-        a = a->ai_next;
+    for (const struct addrinfo *a = addresses; a; a = a->ai_next)
+        if (address_connect(s, a))
+            break;
     freeaddrinfo(addresses);
     return s->fd >= 0;
 }
 
-void link_socket_close(struct link_socket *s)
+void client_socket_close(struct client_socket *s)
 {
     const int fd = s->fd;
 
@@ -125,14 +126,14 @@ void link_socket_close(struct link_socket *s)
         (void)close(fd);
 }
 
-void link_socket_reset_on_close(const struct link_socket *s)
+void client_socket_reset_on_close(const struct client_socket *s)
 {
     const struct linger none = {.l_onoff = 1};
 
     (void)setsockopt(s->fd, SOL_SOCKET, SO_LINGER, &none, sizeof(none));
 }
 
-bool link_socket_send(struct link_socket *s, struct slice bytes)
+bool client_socket_send(struct client_socket *s, struct slice bytes)
 {
     for (size_t at = 0; at < bytes.len;) {
         const ssize_t sent = send(s->fd, bytes.data + at, bytes.len - at, MSG_NOSIGNAL);
@@ -144,7 +145,7 @@ bool link_socket_send(struct link_socket *s, struct slice bytes)
     return true;
 }
 
-long link_socket_receive(struct link_socket *s, void *dst, size_t cap)
+long client_socket_receive(struct client_socket *s, void *dst, size_t cap)
 {
     while (wait_for(s, POLLIN, SILENCE_MS + s->extra_ms)) {
         const ssize_t got = recv(s->fd, dst, cap, 0);

@@ -43,7 +43,7 @@ static struct {
 
 enum { RECORD_BYTES = 16 * 1024 };
 
-struct link_tls {
+struct client_tls {
     SSL *ssl;
     BIO *in, *out; /* owned by ssl */
     uint8_t bytes[2 * RECORD_BYTES];
@@ -68,20 +68,25 @@ static void openssl_load(void)
     }
 }
 
-static bool output_send(struct link_socket *s)
+/* Sends what OpenSSL has written to its memory buffer. */
+static bool output_send(struct client_socket *s)
 {
-    struct link_tls *t = s->tls;
+    struct client_tls *t = s->tls;
 
-    for (int len; (len = openssl.BIO_read(t->out, t->bytes, sizeof(t->bytes))) > 0;)
-        if (!link_socket_send(s, slice_of(t->bytes, (size_t)len)))
+    for (;;) {
+        const int len = openssl.BIO_read(t->out, t->bytes, sizeof(t->bytes));
+        if (len <= 0)
+            return true;
+        if (!client_socket_send(s, slice_of(t->bytes, (size_t)len)))
             return false;
-    return true;
+    }
 }
 
-/* After a call of OpenSSL that has failed with rc. Returns true if it can be repeated. */
-static bool input_receive(struct link_socket *s, int rc)
+/* After a call of OpenSSL has failed with rc: if the call only lacks input, sends the pending
+ * output, receives more input, and returns true. The call can then be repeated. */
+static bool input_receive(struct client_socket *s, int rc)
 {
-    struct link_tls *t = s->tls;
+    struct client_tls *t = s->tls;
     const long verified = openssl.SSL_get_verify_result(t->ssl);
     const int error = openssl.SSL_get_error(t->ssl, rc);
 
@@ -91,15 +96,15 @@ static bool input_receive(struct link_socket *s, int rc)
                        openssl.X509_verify_cert_error_string(verified));
     if (error != SSL_ERROR_WANT_READ)
         return err_set(&s->why, false, "TLS: the handshake or the connection has failed");
-    const long got = output_send(s) ? link_socket_receive(s, t->bytes, sizeof(t->bytes)) : -1;
+    const long got = output_send(s) ? client_socket_receive(s, t->bytes, sizeof(t->bytes)) : -1;
     if (got == 0)
         return err_set(&s->why, false, "the connection was closed");
     return got > 0 && openssl.BIO_write(t->in, t->bytes, (int)got) == got;
 }
 
-static bool session_create(struct link_socket *s, const char *host, const char *ca_cert)
+static bool session_create(struct client_socket *s, const char *host, const char *ca_cert)
 {
-    struct link_tls *t = s->tls;
+    struct client_tls *t = s->tls;
     SSL_CTX *context = openssl.SSL_CTX_new(openssl.TLS_client_method());
     const bool trusts = context && (ca_cert[0] ? openssl.SSL_CTX_load_verify_file(context, ca_cert)
                                                : openssl.SSL_CTX_set_default_verify_paths(context));
@@ -115,14 +120,16 @@ static bool session_create(struct link_socket *s, const char *host, const char *
     openssl.SSL_set_bio(t->ssl, t->in, t->out);
     openssl.SSL_set_verify(t->ssl, SSL_VERIFY_PEER, NULL);
     (void)openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_2_VERSION, NULL);
+    /* The server name may not be an IP address (RFC 6066 §3). */
     if (inet_pton(AF_INET, host, &address) != 1 && inet_pton(AF_INET6, host, &address) != 1)
         (void)openssl.SSL_ctrl(t->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name,
                                (void *)host);
-    return (t->in && t->out && openssl.SSL_set1_host(t->ssl, host)) ||
-           err_set(&s->why, false, "out of memory");
+    if (!t->in || !t->out || !openssl.SSL_set1_host(t->ssl, host))
+        return err_set(&s->why, false, "out of memory");
+    return true;
 }
 
-bool link_tls_connect(struct link_socket *s, const char *host, const char *ca_cert)
+bool client_tls_connect(struct client_socket *s, const char *host, const char *ca_cert)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
 
@@ -134,13 +141,16 @@ bool link_tls_connect(struct link_socket *s, const char *host, const char *ca_ce
         return err_set(&s->why, false, "out of memory");
     if (!session_create(s, host, ca_cert))
         return false;
-    for (int rc; (rc = openssl.SSL_connect(s->tls->ssl)) != 1;)
+    for (;;) {
+        const int rc = openssl.SSL_connect(s->tls->ssl);
+        if (rc == 1)
+            return output_send(s);
         if (!input_receive(s, rc))
             return false;
-    return output_send(s);
+    }
 }
 
-void link_tls_free(struct link_socket *s)
+void client_tls_free(struct client_socket *s)
 {
     if (s->tls)
         openssl.SSL_free(s->tls->ssl);
@@ -148,21 +158,25 @@ void link_tls_free(struct link_socket *s)
     s->tls = NULL;
 }
 
-bool link_tls_send(struct link_socket *s, struct slice bytes)
+bool client_tls_send(struct client_socket *s, struct slice bytes)
 {
     openssl.ERR_clear_error();
     for (size_t at = 0; at < bytes.len;) {
         const size_t len = bytes.len - at < RECORD_BYTES ? bytes.len - at : RECORD_BYTES;
         const int rc = openssl.SSL_write(s->tls->ssl, bytes.data + at, (int)len);
-        if (rc > 0 ? !output_send(s) : !input_receive(s, rc))
+        if (rc > 0) {
+            if (!output_send(s))
+                return false;
+            at += (size_t)rc;
+        } else if (!input_receive(s, rc)) {
             return false;
-        at += rc > 0 ? (size_t)rc : 0;
+        }
     }
     return true;
 }
 
 /* After the handshake, a server sends tickets. So readable input need not be a response. */
-long link_tls_receive(struct link_socket *s, void *dst, size_t cap)
+long client_tls_receive(struct client_socket *s, void *dst, size_t cap)
 {
     int rc = openssl.SSL_read(s->tls->ssl, dst, (int)cap);
 
@@ -171,8 +185,11 @@ long link_tls_receive(struct link_socket *s, void *dst, size_t cap)
     if (rc <= 0)
         rc = openssl.SSL_read(s->tls->ssl, dst, (int)cap);
     /* poll() does not show further records that were received already. */
-    for (int more; rc > 0 && (size_t)rc < cap &&
-                   (more = openssl.SSL_read(s->tls->ssl, (uint8_t *)dst + rc, (int)cap - rc)) > 0;)
+    while (rc > 0 && (size_t)rc < cap) {
+        const int more = openssl.SSL_read(s->tls->ssl, (uint8_t *)dst + rc, (int)cap - rc);
+        if (more <= 0)
+            break;
         rc += more;
-    return rc > 0 ? rc : LINK_AGAIN;
+    }
+    return rc > 0 ? rc : CLIENT_TLS_AGAIN;
 }

@@ -65,8 +65,8 @@ struct client_pages {
     /* Read-ahead. */
     uint32_t wanted[WANTED_MAX], wanted_count; /* were in the cache until they changed */
     uint32_t run_end, run_length;              /* the last range of a sequential read */
-    uint32_t last_fetched;
-    bool scans; /* that range has the largest length */
+    uint32_t last_fetched;                     /* the last page that was missing in the cache */
+    bool scans; /* the sequential read has reached the largest run_length */
 
     /* The pending operation. */
     enum wire_pages_operation operation;
@@ -185,8 +185,8 @@ static uint32_t request_lease_id(const struct client_pages *r)
     return r->lease_id;
 }
 
-/* The caller appends the list. */
-static void body_begin(struct client_pages *r, enum wire_pages_operation operation)
+/* Begins the body of a request. The caller appends the list of pages, if the operation has one. */
+static void client_pages_body_begin(struct client_pages *r, enum wire_pages_operation operation)
 {
     r->operation = operation;
     r->is_call = false;
@@ -212,7 +212,7 @@ static bool takes_new_snapshot(const struct client_pages *r)
 }
 
 /* Makes r->body the request that the caller sends next. Returns CLIENT_PAGES_PENDING or ERR_NOMEM. */
-static int attempt_prepare(struct client_pages *r)
+static int client_pages_attempt_prepare(struct client_pages *r)
 {
     r->request = (struct client_pages_request){
         .path = wire_pages_writes(r->operation) ? "/db/pages/write" : "/db/pages/read",
@@ -226,13 +226,14 @@ static int attempt_prepare(struct client_pages *r)
     return r->body.failed ? err_set(&r->error, ERR_NOMEM, "out of memory") : CLIENT_PAGES_PENDING;
 }
 
-static int operation_begin(struct client_pages *r, uint64_t now_ns)
+/* Begins the first attempt of the request in r->body. Returns CLIENT_PAGES_PENDING or ERR_NOMEM. */
+static int client_pages_operation_begin(struct client_pages *r, uint64_t now_ns)
 {
     r->began_ns = now_ns;
     r->failures = r->omissions = 0;
     r->has_synced_again = false;
     r->in_doubt = false;
-    return attempt_prepare(r);
+    return client_pages_attempt_prepare(r);
 }
 
 const struct client_pages_request *client_pages_hold_request(const struct client_pages *r)
@@ -240,8 +241,9 @@ const struct client_pages_request *client_pages_hold_request(const struct client
     return r->locked && !r->hold.body.failed ? &r->hold.request : NULL;
 }
 
-/* The body is the same for all transactions with one hold id, so an open HOLD is not sent again. */
-static void hold_prepare(struct client_pages *r)
+/* Prepares the HOLD for a transaction that has got the writer. The body is the same for all
+ * transactions with one hold id, so an open HOLD is not sent again. */
+static void client_pages_hold_prepare(struct client_pages *r)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
                                          .version.cluster_id = r->version.cluster_id,
@@ -257,7 +259,8 @@ static void hold_prepare(struct client_pages *r)
 /* Prepares a LOCK with a new, odd number of a transaction. A repeated LOCK also needs a new number,
  * and unlocks the earlier one: a proxy may keep a request whose client has disconnected, and that
  * request must not get the writer. */
-static void lock_body(struct client_pages *r, uint64_t now_ns, uint64_t earlier_transaction)
+static void client_pages_lock_prepare(struct client_pages *r, uint64_t now_ns,
+                                      uint64_t earlier_transaction)
 {
     if (now_ns >= r->hold.until_ns) {
         r->hold.last = prng_u64(&r->random) | 1;
@@ -266,21 +269,22 @@ static void lock_body(struct client_pages *r, uint64_t now_ns, uint64_t earlier_
     r->hold.last += 2;
     r->transaction = r->hold.last;
     r->earlier_transaction = earlier_transaction;
-    body_begin(r, WIRE_PAGES_LOCK);
+    client_pages_body_begin(r, WIRE_PAGES_LOCK);
 }
 
 /* Frees the writer, and then ends the operation with this result. */
-static int unlock(struct client_pages *r, uint64_t now_ns, int result)
+static int client_pages_unlock(struct client_pages *r, uint64_t now_ns, int result)
 {
     if (r->transaction == 0)
         return result;
-    body_begin(r, WIRE_PAGES_UNLOCK);
+    client_pages_body_begin(r, WIRE_PAGES_UNLOCK);
     if (!r->locked) /* the node may have stopped */
         r->hold.until_ns = 0;
     r->transaction = 0;
     r->locked = false;
     r->unlock_result = result;
-    return operation_begin(r, now_ns) == CLIENT_PAGES_PENDING ? CLIENT_PAGES_PENDING : result;
+    return client_pages_operation_begin(r, now_ns) == CLIENT_PAGES_PENDING ? CLIENT_PAGES_PENDING
+                                                                           : result;
 }
 
 /* ---- for a client that stores the pages itself ----------------------------------------------- */
@@ -304,14 +308,16 @@ const struct wire_pages_reply *client_pages_reply(const struct client_pages *r)
     return &r->reply;
 }
 
-static void reply_reset(struct client_pages *r)
+/* Empties the reply of client_pages_reply. */
+static void client_pages_reply_reset(struct client_pages *r)
 {
     buf_reset(&r->reply_list, BODY_KEEP_BYTES);
     r->reply = (struct wire_pages_reply){.version = r->version};
 }
 
-/* client_pages_begin can need two requests, whose changes add up. */
-static int reply_add(struct client_pages *r, const struct wire_pages_reply *reply)
+/* Adds a reply to that of client_pages_reply. client_pages_begin can need two requests, whose lists
+ * of changed pages add up. Returns 0 or ERR_NOMEM. */
+static int client_pages_reply_add(struct client_pages *r, const struct wire_pages_reply *reply)
 {
     r->reply.flags |= reply->flags;
     r->reply.version = reply->version;
@@ -332,8 +338,8 @@ int client_pages_call(struct client_pages *r, uint64_t now_ns, const struct wire
     buf_reset(&r->body, BODY_KEEP_BYTES);
     wire_pages_request_put(&r->body, q);
     (void)buf_append_slice(&r->body, q->list);
-    reply_reset(r);
-    return operation_begin(r, now_ns);
+    client_pages_reply_reset(r);
+    return client_pages_operation_begin(r, now_ns);
 }
 
 /* ---- databases ------------------------------------------------------------------------------- */
@@ -367,15 +373,15 @@ int client_pages_begin(struct client_pages *r, uint64_t now_ns, bool for_writing
     ASSERT(r->changed.memory.count == 0);
     ASSERT(r->transaction == 0);
     r->keeps_snapshot = r->scans = false;
-    reply_reset(r);
+    client_pages_reply_reset(r);
     r->commit = (struct client_pages_commit){.part = 0};
     if (for_writing)
-        lock_body(r, now_ns, 0);
+        client_pages_lock_prepare(r, now_ns, 0);
     else if (now_ns < r->fresh_until_ns)
         return 0;
     else
-        body_begin(r, WIRE_PAGES_SYNC);
-    return operation_begin(r, now_ns);
+        client_pages_body_begin(r, WIRE_PAGES_SYNC);
+    return client_pages_operation_begin(r, now_ns);
 }
 
 int client_pages_lock(struct client_pages *r, uint64_t now_ns)
@@ -383,13 +389,13 @@ int client_pages_lock(struct client_pages *r, uint64_t now_ns)
     if (r->locked)
         return 0;
     r->keeps_snapshot = true;
-    lock_body(r, now_ns, 0);
-    return operation_begin(r, now_ns);
+    client_pages_lock_prepare(r, now_ns, 0);
+    return client_pages_operation_begin(r, now_ns);
 }
 
 int client_pages_lock_again(struct client_pages *r, uint64_t now_ns)
 {
-    r->hold.until_ns = now_ns + 1; /* so lock_body keeps the hold id */
+    r->hold.until_ns = now_ns + 1; /* so client_pages_lock_prepare keeps the hold id */
     return client_pages_lock(r, now_ns);
 }
 
@@ -411,21 +417,24 @@ static void cache_update(struct client_pages *r, const struct wire_pages_reply *
 }
 
 /* Handles the reply to a SYNC or LOCK: its version becomes the snapshot. */
-static int snapshot_replied(struct client_pages *r, uint64_t now_ns,
-                            const struct wire_pages_reply *reply)
+static int client_pages_snapshot_replied(struct client_pages *r, uint64_t now_ns,
+                                         const struct wire_pages_reply *reply)
 {
     const bool unchanged = wire_pages_unchanged(&r->version, reply);
     /* The version of the reply replaces the base of a pending commit. */
     const bool base_differs = is_committing(r) && reply->version.sum != r->version.sum;
 
-    if (r->keeps_snapshot &&
-        (!unchanged || base_differs || !wire_version_same_database(&reply->version, &r->version))) {
+    const bool is_outdated =
+        !unchanged || base_differs || !wire_version_same_database(&reply->version, &r->version);
+
+    if (r->keeps_snapshot && is_outdated) {
         r->fresh_until_ns = 0;
-        return unlock(r, now_ns,
-                      err_set(&r->error, ERR_ABORTED,
-                              "another client has written since this transaction began"));
+        return client_pages_unlock(
+            r, now_ns,
+            err_set(&r->error, ERR_ABORTED,
+                    "another client has written since this transaction began"));
     }
-    if (!r->keeps_snapshot && reply_add(r, reply))
+    if (!r->keeps_snapshot && client_pages_reply_add(r, reply))
         return ERR_NOMEM;
     if (!unchanged)
         cache_update(r, reply);
@@ -434,15 +443,15 @@ static int snapshot_replied(struct client_pages *r, uint64_t now_ns,
     r->fresh_until_ns = r->config.staleness_ns ? r->began_ns + r->config.staleness_ns : 0;
     r->locked = r->operation == WIRE_PAGES_LOCK;
     if (r->locked) {
-        hold_prepare(r);
+        client_pages_hold_prepare(r);
         return 0;
     }
     if (!(reply->flags & WIRE_PAGES_VERSIONS_BEGUN) || r->has_synced_again)
         return 0;
     /* The node may lack former pages of this version, but it keeps those of a slightly later one. */
     r->has_synced_again = true;
-    body_begin(r, WIRE_PAGES_SYNC);
-    int rc = attempt_prepare(r);
+    client_pages_body_begin(r, WIRE_PAGES_SYNC);
+    int rc = client_pages_attempt_prepare(r);
     r->request.delay_ns = (uint64_t)PAUSE_MS * MS_NS;
     return rc;
 }
@@ -506,7 +515,7 @@ int client_pages_fetch(struct client_pages *r, uint64_t now_ns, uint32_t number)
     ASSERT(number >= 1);
     ASSERT(number <= r->version.page_count);
     r->needed_page = number;
-    body_begin(r, WIRE_PAGES_READ);
+    client_pages_body_begin(r, WIRE_PAGES_READ);
     read_list_add(r, number);
     if (first != 0) {
         count = r->run_length;
@@ -520,22 +529,25 @@ int client_pages_fetch(struct client_pages *r, uint64_t now_ns, uint32_t number)
         if (wanted != number)
             read_list_add(r, wanted);
     }
-    return operation_begin(r, now_ns);
+    return client_pages_operation_begin(r, now_ns);
 }
 
 int client_pages_fetch_ahead(struct client_pages *r, uint64_t now_ns, uint32_t number)
 {
-    if (!r->scans || r->run_end > r->version.page_count || r->run_end - number > r->run_length)
+    const bool is_in_last_range = r->run_end - number <= r->run_length;
+
+    if (!r->scans || !is_in_last_range || r->run_end > r->version.page_count)
         return 0;
     r->needed_page = 0;
-    body_begin(r, WIRE_PAGES_READ);
+    client_pages_body_begin(r, WIRE_PAGES_READ);
     for (uint32_t i = 0; i < r->run_length; i++)
         read_list_add(r, r->run_end++);
-    return operation_begin(r, now_ns) == CLIENT_PAGES_PENDING ? CLIENT_PAGES_PENDING : 0;
+    return client_pages_operation_begin(r, now_ns) == CLIENT_PAGES_PENDING ? CLIENT_PAGES_PENDING
+                                                                           : 0;
 }
 
 /* Caches the pages of a READ. If the needed page is missing, the next node is asked. */
-static int pages_replied(struct client_pages *r, const struct wire_pages_reply *reply)
+static int client_pages_read_replied(struct client_pages *r, const struct wire_pages_reply *reply)
 {
     for (size_t at = 0; at < reply->list.len; at += 4 + WIRE_PAGE_BYTES) {
         const uint32_t number = get_u32(reply->list.data + at);
@@ -545,7 +557,8 @@ static int pages_replied(struct client_pages *r, const struct wire_pages_reply *
     }
     if (r->needed_page == 0 || page_map_find(&r->cache, r->needed_page))
         return 0;
-    if (++r->omissions < r->config.node_count || r->omissions < READ_ATTEMPTS_MIN) {
+    r->omissions++;
+    if (r->omissions < r->config.node_count || r->omissions < READ_ATTEMPTS_MIN) {
         r->request.other_node = true;
         r->request.delay_ns = 0;
         return CLIENT_PAGES_PENDING;
@@ -571,16 +584,17 @@ int client_pages_write(struct client_pages *r, uint32_t number, const uint8_t *b
 }
 
 /* Asks for the writer, after which the commit starts with its first part. */
-static int commit_lock(struct client_pages *r, uint64_t now_ns)
+static int client_pages_commit_lock(struct client_pages *r, uint64_t now_ns)
 {
     ASSERT(is_committing(r));
-    if (++r->commit.locks > COMMIT_LOCKS_MAX)
+    r->commit.locks++;
+    if (r->commit.locks > COMMIT_LOCKS_MAX)
         return ERR_ABORTED;
     r->commit.part = r->commit.next = 0;
     r->keeps_snapshot = true;
     r->locked = false;
-    lock_body(r, now_ns, r->transaction);
-    return operation_begin(r, now_ns);
+    client_pages_lock_prepare(r, now_ns, r->transaction);
+    return client_pages_operation_begin(r, now_ns);
 }
 
 /* Appends the next pages that differ, and counts them. */
@@ -603,14 +617,14 @@ static int part_fill(struct client_pages *r, uint32_t *count)
 }
 
 /* Sends the next pages as a PART, or as the COMMIT if they are the last ones. */
-static int part_send(struct client_pages *r, uint64_t now_ns)
+static int client_pages_part_send(struct client_pages *r, uint64_t now_ns)
 {
     const struct client_pages_commit *c = &r->commit;
     uint32_t count = 0;
 
     ASSERT(is_committing(r));
     ASSERT(c->next <= c->changes.count);
-    body_begin(r, WIRE_PAGES_COMMIT);
+    client_pages_body_begin(r, WIRE_PAGES_COMMIT);
     int rc = part_fill(r, &count);
     if (rc)
         return rc;
@@ -621,13 +635,13 @@ static int part_send(struct client_pages *r, uint64_t now_ns)
         return client_pages_end(r, now_ns);
     }
     if (!r->locked)
-        return commit_lock(r, now_ns);
+        return client_pages_commit_lock(r, now_ns);
     ASSERT(r->transaction != 0);
     if (c->next < c->changes.count) {
         r->operation = WIRE_PAGES_PART;
         r->body.data[WIRE_PAGES_OPERATION_AT] = WIRE_PAGES_PART;
     }
-    return operation_begin(r, now_ns);
+    return client_pages_operation_begin(r, now_ns);
 }
 
 static int commit_begin(struct client_pages *r, uint64_t now_ns, uint32_t page_count,
@@ -636,7 +650,7 @@ static int commit_begin(struct client_pages *r, uint64_t now_ns, uint32_t page_c
     if (page_count == 0 || page_count > WIRE_PAGES_COUNT_MAX)
         return err_set(&r->error, ERR_NOSPC, "a database cannot have %u pages", page_count);
     r->commit = (struct client_pages_commit){.changes = *changes, .page_count = page_count};
-    return part_send(r, now_ns);
+    return client_pages_part_send(r, now_ns);
 }
 
 int client_pages_commit_changes(struct client_pages *r, uint64_t now_ns,
@@ -677,7 +691,8 @@ static void changes_forget(struct client_pages *r)
     r->commit = (struct client_pages_commit){.part = 0};
 }
 
-static int commit_replied(struct client_pages *r, const struct wire_pages_reply *reply)
+/* After a successful COMMIT: the changed pages go into the cache, and become the new snapshot. */
+static int client_pages_commit_replied(struct client_pages *r, const struct wire_pages_reply *reply)
 {
     const uint32_t page_count = r->commit.page_count;
 
@@ -703,7 +718,7 @@ static int commit_replied(struct client_pages *r, const struct wire_pages_reply 
 int client_pages_end(struct client_pages *r, uint64_t now_ns)
 {
     changes_forget(r);
-    return unlock(r, now_ns, 0);
+    return client_pages_unlock(r, now_ns, 0);
 }
 
 /* ---- responses ------------------------------------------------------------------------------- */
@@ -744,8 +759,8 @@ static int attempt_repeat(struct client_pages *r, uint64_t now_ns, bool was_sent
         return ERR_UNREACHABLE;
     }
     if (r->operation == WIRE_PAGES_LOCK && was_sent)
-        lock_body(r, now_ns, r->transaction);
-    const int rc = attempt_prepare(r);
+        client_pages_lock_prepare(r, now_ns, r->transaction);
+    const int rc = client_pages_attempt_prepare(r);
     if (r->failures % r->config.node_count == 0) {
         uint32_t doublings = r->failures / r->config.node_count - 1;
         if (doublings > PAUSE_DOUBLINGS_MAX)
@@ -805,7 +820,7 @@ static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pag
     if (result == WIRE_PAGES_KEY_LOST && may_have_committed)
         return outcome_unknown(r);
     if (refusal == ERR_ABORTED && wire_pages_has_changes(r->operation))
-        return commit_lock(r, now_ns);
+        return client_pages_commit_lock(r, now_ns);
     if (refusal && !may_have_committed)
         return refusal;
     r->in_doubt |= was_sent;
@@ -849,18 +864,18 @@ int client_pages_attempt_succeeded(struct client_pages *r, uint64_t now_ns,
         return r->unlock_result;
     r->has_replied = true;
     if (r->is_call)
-        return reply_add(r, reply);
+        return client_pages_reply_add(r, reply);
     if (r->operation == WIRE_PAGES_READ)
-        return pages_replied(r, reply);
+        return client_pages_read_replied(r, reply);
     if (r->operation == WIRE_PAGES_COMMIT)
-        return commit_replied(r, reply);
+        return client_pages_commit_replied(r, reply);
     if (r->operation == WIRE_PAGES_PART) {
         r->commit.part++;
-        return part_send(r, now_ns);
+        return client_pages_part_send(r, now_ns);
     }
-    const int rc = snapshot_replied(r, now_ns, reply);
+    const int rc = client_pages_snapshot_replied(r, now_ns, reply);
     if (rc == 0 && is_committing(r)) /* the commit has got the writer, and sends its first part */
-        return part_send(r, now_ns);
+        return client_pages_part_send(r, now_ns);
     return rc;
 }
 
@@ -873,7 +888,7 @@ static int plain_replied(struct client_pages *r, uint64_t now_ns, int status, st
     struct err_text why;
 
     if (status / 100 == 2 || exists_already)
-        return reply_add(r, &(struct wire_pages_reply){.list = body});
+        return client_pages_reply_add(r, &(struct wire_pages_reply){.list = body});
     const enum wire_pages_result result = http_failure_classify(status, body, &why);
     if (creates && result == WIRE_PAGES_DENIED)
         return err_set(

@@ -6,9 +6,9 @@
 
 enum { TEXT_BYTES_MAX = 300 };
 
-/* No status means WIRE_PAGES_NO_DATABASE. Any server can respond with 404, and a mount deletes its
- * copy of a database that does not exist. Nor does one mean WIRE_PAGES_CONFLICT, which promises that
- * no attempt of a COMMIT has succeeded. */
+/* Never returns WIRE_PAGES_NO_DATABASE: any server can respond with 404, and a mount deletes its
+ * copy of a database that does not exist. Never returns WIRE_PAGES_CONFLICT either, which
+ * guarantees that no attempt of a COMMIT has succeeded. */
 static enum wire_pages_result result_of_status(int status)
 {
     switch (status) {

@@ -17,6 +17,8 @@ void page_map_fini(struct page_map *c)
     mem_free(c->buckets);
 }
 
+/* Returns the pointer in the bucket's chain that points to the page, or the NULL at the chain's
+ * end. */
 static struct page_map_entry **place_of(const struct page_map *c, uint32_t number)
 {
     struct page_map_entry **at = &c->buckets[number % c->bucket_count];
@@ -55,7 +57,9 @@ bool page_map_put(struct page_map *c, uint32_t number, const uint8_t *bytes)
 
     if (!p && c->count == c->max)
         p = page_map_take(c, LIST_ENTRY(c->by_use.next, struct page_map_entry, link)->number);
-    if (!p && !(p = mem_alloc(sizeof(*p))))
+    if (!p)
+        p = mem_alloc(sizeof(*p));
+    if (!p)
         return false;
     p->next = NULL;
     p->number = number;

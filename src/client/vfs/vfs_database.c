@@ -43,7 +43,8 @@ static uint32_t change_counter(struct vfs_database *d)
     return d->source->snapshot(d).generation + d->cache_drops;
 }
 
-/* A loaded database can have the same schema cookie, and SQLite would keep the former schema. */
+/* Returns what is added to the schema cookie that SQLite sees. A loaded database can have the same
+ * cookie as the one that it replaces, and SQLite would then keep the former schema. */
 static uint32_t cookie_shift(struct vfs_database *d)
 {
     return (d->source->snapshot(d).replacements - d->first_replacement) << 16;
@@ -90,7 +91,9 @@ static int header_load(struct vfs_database *d)
 /* Returns true if a running statement writes any file of the connection. */
 static bool statement_writes(const struct vfs_database *d)
 {
-    for (sqlite3_stmt *s = NULL; d->db && (s = sqlite3_next_stmt(*d->db, s));)
+    if (!d->db)
+        return false;
+    for (sqlite3_stmt *s = sqlite3_next_stmt(*d->db, NULL); s; s = sqlite3_next_stmt(*d->db, s))
         if (sqlite3_stmt_busy(s) && !sqlite3_stmt_readonly(s))
             return true;
     return false;
@@ -102,11 +105,14 @@ static int database_lock(sqlite3_file *file, int level);
  * would expose a read to pending commits, because a program may have no busy handler. */
 static bool has_several_databases(const struct vfs_database *d)
 {
-    const bool is_known = d->db && sqlite3_libversion_number() >= DB_NAME_VERSION;
-    const char *schema;
     int count = 0;
 
-    for (int i = 0; is_known && (schema = sqlite3_db_name(*d->db, i)); i++) {
+    if (!d->db || sqlite3_libversion_number() < DB_NAME_VERSION)
+        return false;
+    for (int i = 0;; i++) {
+        const char *schema = sqlite3_db_name(*d->db, i);
+        if (!schema)
+            break;
         const char *path = sqlite3_db_filename(*d->db, schema);
         if (!path || !path[0] || sqlite3_db_readonly(*d->db, schema))
             continue;
@@ -118,9 +124,10 @@ static bool has_several_databases(const struct vfs_database *d)
     return count > 1;
 }
 
-/* A snapshot that is taken before the wait for the writer may be outdated after it. But SQLite does
- * not tell which of several databases a statement writes, and taking all writers could deadlock. Then
- * RESERVED fails once, and SQLite's busy handler repeats both locks. */
+/* Returns true if the lock SHARED should wait for the writer, because a snapshot from before that
+ * wait may be outdated after it. But SQLite does not tell which of several databases a statement
+ * writes, and taking all their writers could deadlock. With several databases, RESERVED may
+ * therefore fail once (was_outdated), and SQLite's busy handler repeats both locks. */
 static bool needs_writer_first(const struct vfs_database *d)
 {
     return !d->read_only && statement_writes(d) && (d->was_outdated || !has_several_databases(d));
@@ -157,7 +164,8 @@ static int lock_error(struct vfs_database *d, int rc, bool writes)
     }
 }
 
-/* The program must compute the same keys of indexes as the nodes. */
+/* Gives the connection the database's setting real_digits. An index can contain a REAL that was
+ * converted to text, and the program must compute the same keys as the nodes. */
 static void digits_follow(struct vfs_database *d)
 {
     const bool is_short = d->source->snapshot(d).short_digits;
@@ -186,7 +194,8 @@ static int write_begin(struct vfs_database *d)
     int rc = d->source->lock(d);
 
     d->was_outdated = rc == ERR_ABORTED;
-    rc = rc ? rc : header_load(d);
+    if (rc == 0)
+        rc = header_load(d);
     if (rc) {
         const int code = lock_error(d, rc, true);
         (void)writer_free(d, false);
@@ -199,7 +208,9 @@ static int write_begin(struct vfs_database *d)
     return SQLITE_OK;
 }
 
-/* For the lock EXCLUSIVE. BEGIN EXCLUSIVE takes it before its transaction counts as writing. */
+/* Returns true if SQLite takes the lock EXCLUSIVE within a write transaction, and no database is
+ * attached. BEGIN EXCLUSIVE differs: it takes that lock before its transaction counts as
+ * writing. */
 static bool commits_without_attached(const struct vfs_database *d)
 {
     return d->db && sqlite3_libversion_number() >= DB_NAME_VERSION &&
@@ -207,8 +218,10 @@ static bool commits_without_attached(const struct vfs_database *d)
            sqlite3_txn_state(*d->db, "main") == SQLITE_TXN_WRITE;
 }
 
-/* SQLite has EXCLUSIVE on all files before it commits the first one. An unchanged file gets no further
- * call until the others have committed, and then SQLite may ignore its error. */
+/* Confirms the snapshot of an unchanged file, because the commit of another file may depend on what
+ * was read from it. This is the last chance: SQLite has EXCLUSIVE on all files before it commits
+ * the first one. An unchanged file gets no further call until the others have committed, and then
+ * SQLite may ignore its error. */
 static int exclusive_begin(struct vfs_database *d)
 {
     ASSERT(d->state == VFS_WRITING);
@@ -274,7 +287,9 @@ int vfs_database_journal_open(sqlite3_vfs *base, const char *journal, sqlite3_fi
     return vfs_journal_open(base, file);
 }
 
-/* Ends a transaction that has nothing to commit. After SQLITE_BUSY, a second COMMIT would succeed. */
+/* Ends a transaction that has nothing to commit, and confirms its snapshot. A failure is an I/O
+ * error, because after SQLITE_BUSY the program could repeat the COMMIT, which would then
+ * succeed. */
 static int unchanged_commit(struct vfs_database *d)
 {
     if (d->state != VFS_WRITING || !may_see_pending_commits(d) || d->writer.is_confirmed)
@@ -306,8 +321,8 @@ static int commit_error(struct vfs_database *d, int rc)
     }
 }
 
-/* SQLite also syncs after a rollback, which has restored the counter. A file shrinks only after the
- * sync, so its size is taken from the header. */
+/* Commits when SQLite syncs the file. SQLite also syncs after a rollback, but then it has restored
+ * the change counter. A file shrinks only after the sync, so its size is taken from the header. */
 static int commit(struct vfs_database *d)
 {
     if (d->state == VFS_FAILED)
@@ -317,7 +332,8 @@ static int commit(struct vfs_database *d)
         return SQLITE_OK;
     const uint8_t *first;
     int rc = d->source->page(d, 1, &first);
-    rc = rc ? rc : d->source->commit(d, get_be32(first + FILE_PAGE_COUNT_AT));
+    if (rc == 0)
+        rc = d->source->commit(d, get_be32(first + FILE_PAGE_COUNT_AT));
     d->state = rc ? VFS_FAILED : VFS_COMMITTED;
     return rc ? commit_error(d, rc) : SQLITE_OK;
 }
@@ -346,8 +362,8 @@ static int database_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 o
     const uint32_t number = (uint32_t)(offset / PAGE) + 1;
     const uint8_t *page = d->header;
 
-    if (d->state == VFS_IDLE &&
-        len == FILE_HEADER_BYTES) { /* sqlite3_open() asks for the page size */
+    /* sqlite3_open() reads the header without a lock, and needs only the page size. */
+    if (d->state == VFS_IDLE && len == FILE_HEADER_BYTES) {
         memset(dst, 0, FILE_HEADER_BYTES);
         put_be32((uint8_t *)dst + FILE_PAGE_SIZE_AT, (uint32_t)PAGE << 16);
         return SQLITE_OK;
@@ -373,7 +389,8 @@ static int database_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 o
     memcpy(dst, page + at, (size_t)len);
     if (offset < FILE_HEADER_BYTES) {
         uint8_t header[FILE_HEADER_BYTES];
-        header_translate(d, memcpy(header, page, sizeof(header)));
+        memcpy(header, page, sizeof(header));
+        header_translate(d, header);
         memcpy(dst, header + at,
                offset + len < FILE_HEADER_BYTES ? (size_t)len : sizeof(header) - at);
     }
@@ -402,7 +419,8 @@ static int database_write(sqlite3_file *file, const void *src, int len, sqlite3_
                     "the page size must be 4096; .restore of the rqlite shell converts a file");
     if (number == 1) {
         d->written_counter = get_be32((const uint8_t *)src + FILE_CHANGE_COUNTER_AT);
-        src = memcpy(first, src, PAGE);
+        memcpy(first, src, PAGE);
+        src = first;
         d->drops_cache |= first[FILE_WRITE_VERSION_AT] != 1; /* a restored file was in WAL mode */
         file_header_restore(first, d->header, cookie_shift(d));
         file_header_note_program(first, (uint32_t)sqlite3_libversion_number());

@@ -38,15 +38,18 @@ sqlite3_vfs vfs_setup_copy(const sqlite3_vfs *base, const char *name)
     return vfs;
 }
 
-/* Drivers for Go have parameters that begin with "_". No message has a value, or a key that may be
- * the rest of a password. */
+/* Keys that begin with "_" are allowed, because drivers for Go add them. The error names a
+ * parameter only by its position: a value may be a password, and an unknown key may be the rest of
+ * one. */
 int vfs_setup_check_uri(const char *name, const char *const *known, const char *hint,
                         struct err_text *why)
 {
     uint32_t seen = 0;
-    const char *key;
 
-    for (int i = 0; (key = sqlite3_uri_key(name, i)); i++) {
+    for (int i = 0;; i++) {
+        const char *key = sqlite3_uri_key(name, i);
+        if (!key)
+            break;
         size_t k = 0;
         while (known[k] && strcmp(key, known[k]) != 0)
             k++;
