@@ -15,13 +15,15 @@ option(RQ_COVERAGE "counters for coverage" OFF)
 option(RQ_HARDEN "hardening flags" OFF)
 option(RQ_LTO "link-time optimization: the request path calls many small functions of other modules" OFF)
 option(RQ_MOLD "link with mold if it is installed: there are more than 150 test programs" OFF)
-option(RQ_SMALL "optimize the modules that no request passes for size" OFF)
+option(RQ_SMALL "optimize for size in the modules that are not on the path of reads and writes" OFF)
 option(RQ_PORTABLE "on Linux, use the code for other systems (src/env/platform)" OFF)
 set(RQ_SANITIZE "" CACHE STRING "sanitizers, comma-separated")
 set(RQ_VERSION "v10.3.0" CACHE STRING "version of rqlite that is reported to clients")
 
 include(CTest)
 include(tools/cmake/modules.cmake)
+
+# Libraries of the system. tools/packages.txt names their Debian packages.
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
@@ -47,7 +49,7 @@ pkg_check_modules(PCRE2 REQUIRED IMPORTED_TARGET libpcre2-8)
 pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat)
 pkg_check_modules(LIBARCHIVE REQUIRED IMPORTED_TARGET libarchive)
 find_library(WSLAY_LIBRARY wslay REQUIRED) # it has no file for pkg-config
-pkg_check_modules(CRYPT_INFO QUIET libcrypt) # its version only: for /licenses
+pkg_check_modules(CRYPT QUIET libcrypt) # its version only: for /licenses
 
 # rq_append_supported(<list> <options…>): appends those options that the compiler accepts for its processor without a warning.
 include(CheckCCompilerFlag)
@@ -95,18 +97,20 @@ if(RQ_HARDEN)
   target_link_options(rq_flags INTERFACE $<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-pie> -Wl,-z,relro,-z,now,-z,noexecstack)
 endif()
 
-# For SQLite, and with RQ_LTO for all code. On x86, gcc clears and copies structs with "rep" instructions, which take long to start.
+# Options for SQLite and the simulated environment, and with RQ_LTO for all code. On x86, gcc clears and copies structs with "rep"
+# instructions, which take long to start; memset and memcpy are faster.
 set(speed_options -fno-plt)
 rq_append_supported(speed_options -mstringop-strategy=libcall)
 
 include(tools/cmake/sqlite.cmake)
-if(RQ_LTO) # after SQLite, which would be compiled again for each program
+if(RQ_LTO) # only for the targets below: with link-time optimization, SQLite would be compiled again for each program
   include(CheckIPOSupported)
   check_ipo_supported(RESULT CMAKE_INTERPROCEDURAL_OPTIMIZATION)
   target_compile_options(rq_flags INTERFACE ${speed_options})
 endif()
 
 # The modules, lowest first. Pure modules use only util; I/O modules use env and pure modules; node connects them.
+# tools/cmake/modules.cmake explains the arguments.
 rq_module(util DEPS PkgConfig::ZLIB)
 rq_module(env DEPS rq_util)
 rq_module(raft DEPS rq_util)
@@ -118,6 +122,8 @@ rq_module(websocket DIR src/format/websocket DEPS rq_util PkgConfig::OPENSSL ${W
 rq_module(hrana DIR src/format/hrana DEPS rq_json rq_sql rq_wire rq_util)
 rq_module(auth DEPS rq_util PkgConfig::CJSON PkgConfig::OPENSSL crypt)
 rq_module(auth_queue DIR src/auth/queue DEPS rq_env rq_auth rq_util)
+
+# Storage, and the node.
 rq_module(log_store DIR src/storage/log_store DEPS rq_env rq_wire rq_util)
 rq_module(snapshot_store DIR src/storage/snapshot_store DEPS rq_env rq_util PkgConfig::ZSTD PkgConfig::OPENSSL)
 rq_module(db DIR src/storage/db SUBDIRS vfs sql snapshot entry write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::OPENSSL PkgConfig::PCRE2 m)
@@ -125,6 +131,8 @@ rq_module(catalog DIR src/storage/catalog DEPS rq_env rq_wire rq_util)
 rq_module(cdc DIR src/storage/cdc DEPS rq_env rq_json rq_util)
 rq_module(peer DIR src/node/peer DEPS rq_env rq_wire rq_util PkgConfig::OPENSSL)
 rq_module(node SUBDIRS replication membership slot request forward read write apply dispatch snapshot load database DEPS rq_catalog rq_cdc rq_json rq_raft rq_log_store rq_snapshot_store rq_db rq_peer rq_auth_queue rq_auth rq_wire rq_env rq_util PkgConfig::OPENSSL)
+
+# The HTTP API.
 rq_module(console DIR src/api/console DEPS rq_util)
 # The files of the web console, as C arrays.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
@@ -134,14 +142,19 @@ add_custom_command(OUTPUT console_files.c DEPENDS ${console_web} tools/console
 target_sources(rq_console PRIVATE ${CMAKE_BINARY_DIR}/console_files.c)
 rq_module(api SUBDIRS server codec queue db transaction hrana admin DEPS rq_console rq_websocket rq_hrana rq_node rq_auth_queue rq_auth rq_http rq_json rq_sql rq_wire rq_env rq_util PkgConfig::CJSON)
 # Versions for /licenses, of libraries that the api module cannot query.
-set_source_files_properties(src/api/admin/api_licenses.c PROPERTIES COMPILE_DEFINITIONS
-  "RQ_UV_VERSION=\"${UV_VERSION}\";RQ_URING_VERSION=\"${URING_VERSION}\";RQ_CJSON_VERSION=\"${CJSON_VERSION}\";RQ_CRYPT_VERSION=\"${CRYPT_INFO_VERSION}\";RQ_CURL_VERSION=\"${CURL_VERSION}\";RQ_CARES_VERSION=\"${CARES_VERSION}\";RQ_OPENSSL_VERSION=\"${OPENSSL_VERSION}\";RQ_PCRE2_VERSION=\"${PCRE2_VERSION}\";RQ_EXPAT_VERSION=\"${EXPAT_VERSION}\";RQ_LIBARCHIVE_VERSION=\"${LIBARCHIVE_VERSION}\";RQ_ZSTD_VERSION=\"${ZSTD_VERSION}\";RQ_ZLIB_VERSION=\"${ZLIB_VERSION}\"")
+foreach(library UV URING CJSON CRYPT CURL CARES OPENSSL PCRE2 EXPAT LIBARCHIVE ZSTD ZLIB)
+  set_property(SOURCE src/api/admin/api_licenses.c APPEND PROPERTY COMPILE_DEFINITIONS "RQ_${library}_VERSION=\"${${library}_VERSION}\"")
+endforeach()
+
+# The environment of a real process.
 rq_module(tls DIR src/env/tls DEPS rq_env rq_util PkgConfig::OPENSSL)
 rq_module(fetch DIR src/env/fetch DEPS rq_env rq_util PkgConfig::CURL PkgConfig::CARES Threads::Threads)
 target_compile_definitions(rq_fetch PRIVATE CARES_NO_DEPRECATED) # the c-ares of Debian 12 lacks the replacements
 rq_module(platform DIR src/env/platform DEPS rq_util PkgConfig::UV $<TARGET_NAME_IF_EXISTS:PkgConfig::URING>)
 target_compile_definitions(rq_platform PRIVATE $<$<BOOL:${RQ_PORTABLE}>:RQ_PORTABLE>)
 rq_module(env_uv DIR src/env/uv DEPS rq_fetch rq_platform rq_env rq_util PkgConfig::UV Threads::Threads)
+
+# The services around a node, and the daemon that starts them.
 rq_module(disco DIR src/service/cluster/disco DEPS rq_env rq_http rq_json rq_util)
 rq_module(age DIR src/service/backup/age DEPS rq_env PkgConfig::OPENSSL)
 rq_module(objstore DIR src/service/backup/objstore DEPS rq_age rq_env rq_http rq_json rq_util PkgConfig::OPENSSL PkgConfig::EXPAT)
@@ -158,6 +171,8 @@ rq_module(monitor DIR src/service/monitor DEPS rq_api rq_otlp rq_tls)
 rq_module(extensions DIR src/service/extensions DEPS rq_db rq_unpack PkgConfig::OPENSSL)
 rq_module(daemon DEPS rq_backup rq_history rq_cluster rq_capture rq_monitor rq_extensions rq_cli)
 rq_module(runner DIR src/daemon/runner DEPS rq_daemon rq_env_uv rq_platform)
+
+# Clients, libraries, the mount, and the code of the programs.
 rq_module(client_pages DIR src/client/pages DEPS rq_wire rq_util)
 rq_module(local DIR src/lib/rqlite-node/local DEPS rq_client_pages rq_node)
 rq_module(embed DIR src/lib/rqlite-node/embed DEPS rq_local rq_runner)
@@ -177,6 +192,8 @@ else()
 endif()
 rq_module(shell DIR src/cmd/rqlite SUBDIRS terminal session commands input run DEPS rq_mount_fuse rq_shell_text rq_fetch rq_client_http rq_wire rq_json rq_sql rq_util rq_sqlite PkgConfig::EDIT PkgConfig::OPENSSL)
 rq_module(bench DIR src/cmd/rqbench DEPS rq_env_uv rq_tls rq_http_client rq_json rq_cli rq_util m)
+
+# The simulator.
 rq_module(env_sim DIR sim/env DEPS rq_env rq_util)
 target_include_directories(rq_env_sim PUBLIC ${CMAKE_SOURCE_DIR}/sim) # "env/world.h"
 if(RQ_SANITIZE)
@@ -184,6 +201,7 @@ if(RQ_SANITIZE)
 endif()
 target_compile_options(rq_env_sim PRIVATE ${speed_options})
 rq_module(sim DIR sim SUBDIRS common oracle peer cluster history client mount application fault exchange scenario explain DEPS rq_env_sim rq_daemon rq_local rq_mount_replica rq_client_pages PkgConfig::CJSON PkgConfig::PCRE2 PkgConfig::ZLIB m)
+# The HTTP exchanges that the simulator replays are compiled in, so that rqsim runs without the source tree.
 file(GLOB exchanges CONFIGURE_DEPENDS sim/exchange/files/*.txt tests/compat/exchanges/*.txt)
 list(APPEND exchanges ${CMAKE_SOURCE_DIR}/tests/compat/deviations.txt)
 add_custom_command(OUTPUT sim_exchange_files.c DEPENDS ${exchanges} sim/exchange/embed.cmake VERBATIM
@@ -210,6 +228,7 @@ foreach(module runner embed)
   target_compile_definitions(rq_${module} PRIVATE RQ_VERSION="${RQ_VERSION}" RQ_RELEASE="${PROJECT_VERSION}")
 endforeach()
 
+# The programs.
 add_executable(rqlited src/cmd/rqlited/main.c)
 target_link_libraries(rqlited PRIVATE rq_process)
 rq_list_modules(rqlited rq_local)
@@ -224,6 +243,7 @@ target_link_libraries(rqsim PRIVATE rq_sim)
 get_target_property(folders rq_sim RQ_FOLDERS)
 target_include_directories(rqsim PRIVATE ${folders})
 
+# The libraries for applications, and the files for their find_package(rqlite).
 include(tools/cmake/librqlite.cmake)
 include(tools/cmake/librqlite-node.cmake)
 include(CMakePackageConfigHelpers)

@@ -4,12 +4,14 @@
 #   RQ_SQLITE=system                 the shared library of the operating system
 #   RQ_SQLITE_AMALGAMATION=<folder>  the sqlite3.c, sqlite3.h and sqlite3ext.h in that folder, compiled in
 #   RQ_SQLITE_REUSE=ON               (in all presets) compile the pinned version once, and keep it in the cache beside its source
+#   RQ_SQLITE_QUICK=ON               (in the preset quick) unless the cache has that build, compile with less optimization
 #
 # Why: docs/decisions/0009-pinned-sqlite.md.
 set(RQ_SQLITE "pinned" CACHE STRING "SQLite to link: pinned or system")
 set_property(CACHE RQ_SQLITE PROPERTY STRINGS pinned system)
 set(RQ_SQLITE_AMALGAMATION "" CACHE PATH "folder with sqlite3.c and sqlite3.h to compile in instead of the pinned version")
 option(RQ_SQLITE_REUSE "share the compiled SQLite with other build directories of this user" OFF)
+option(RQ_SQLITE_QUICK "if SQLite must be compiled, use -O1, and do not share the result" OFF)
 
 # What SQL can do. Options with an influence on results are part of what nodes compare (src/storage/db/sql/db_library.c).
 set(sqlite_features
@@ -65,12 +67,12 @@ elseif(NOT EXISTS ${sqlite_folder}/sqlite3.c OR NOT EXISTS ${sqlite_folder}/sqli
   message(FATAL_ERROR "RQ_SQLITE_AMALGAMATION: ${sqlite_folder} lacks sqlite3.c or sqlite3.h")
 endif()
 
-# The same optimized code in every preset, without sanitizers and warnings: it is tested by its authors, and the simulator
-# and the tests spend much of their time in it. On arm64, a fused multiply-add would round some time stamps to another day than
-# on amd64.
+# SQLite is optimized also in debug builds, and has no sanitizers and warnings: its authors test it, and the simulator and the
+# tests spend much of their time in it. On arm64, a fused multiply-add would round some time stamps to another day than on amd64.
 set(sqlite_options -O2 -w -fPIC -fvisibility=hidden -ffp-contract=off)
 
-# It takes about as long to compile as all the rest. The compiler is no part of the name, so that the fuzzers use it too.
+# SQLite takes about as long to compile as all the rest, so build directories share one archive. The name of that archive does not
+# depend on the compiler, so that the fuzzers, which are built with clang, use it too.
 set(sqlite_archive "")
 if(RQ_SQLITE_REUSE AND NOT RQ_SQLITE_AMALGAMATION AND NOT CMAKE_CROSSCOMPILING AND NOT CMAKE_C_FLAGS)
   list(APPEND sqlite_options -g1)
@@ -87,7 +89,9 @@ else()
   target_include_directories(rq_sqlite SYSTEM PRIVATE ${sqlite_folder})
   target_compile_definitions(rq_sqlite PRIVATE ${sqlite_features} ${sqlite_build})
   target_compile_options(rq_sqlite PRIVATE ${sqlite_options} ${speed_options})
-  if(sqlite_archive) # renamed at last, because another build may be running
+  if(RQ_SQLITE_QUICK) # the later options win; this build stays out of the cache, where benchmarks would find it
+    target_compile_options(rq_sqlite PRIVATE -O1 -g0)
+  elseif(sqlite_archive) # copy and rename, so that a concurrent build never reads half an archive
     string(MD5 own_suffix ${CMAKE_BINARY_DIR})
     add_custom_command(TARGET rq_sqlite POST_BUILD VERBATIM
       COMMAND ${CMAKE_COMMAND} -E copy $<TARGET_FILE:rq_sqlite> ${sqlite_archive}.${own_suffix}
