@@ -45,7 +45,7 @@ int check_reply(const struct http_client_reply *reply, bool status_only, struct 
         return err_set(why, ERR_REFUSED, "received %d %s", reply->status,
                        http_status_text(reply->status));
     /* Parsing each response would measure this program. Most responses can be recognized as
-  * successful without parsing. */
+     * successful without parsing. */
     const bool plain = text_take(&rest, "{\"results\":[{") && !contains(rest, "\"error\"");
     return status_only || plain ? 0 : check_results(reply->body, why);
 }
@@ -65,5 +65,6 @@ int check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], st
 
 int check_committed(const struct http_client_reply *reply, struct err_text *why)
 {
+    /* A successful commit has no results, so the body is parsed only for the text of an error. */
     return check_reply(reply, !contains(reply->body, "\"error\""), why);
 }

@@ -102,7 +102,7 @@ static const char *invalid_reason(const struct bench_options *o)
         return "-p must begin with /";
     if (o->workload && (o->sql || o->queued || o->transaction))
         return "-workload has statements and endpoints of its own: give no statement, -q or -x";
-    if (o->cert ? !o->key : o->key != NULL)
+    if ((o->cert != NULL) != (o->key != NULL))
         return "-cert and -key must be given together";
     return NULL;
 }
@@ -125,8 +125,11 @@ int bench_options_parse(int argc, const char *const *argv, struct bench_options 
     int at = 1;
 
     *out = defaults;
-    while ((outcome = cli_flag_parse(&flags, argc, argv, &at, out, &taken, &why)) == CLI_STORED)
-        out->detailed = out->detailed || taken >= table + V10_FLAGS;
+    do {
+        outcome = cli_flag_parse(&flags, argc, argv, &at, out, &taken, &why);
+        if (outcome == CLI_STORED && taken >= table + V10_FLAGS)
+            out->detailed = true;
+    } while (outcome == CLI_STORED);
     if (out->databases && !out->database)
         out->database = "rqbench";
     out->sql = at < argc ? argv[at] : NULL;

@@ -20,8 +20,8 @@ struct bench_options { /* texts: borrowed from argv or static */
     bool detailed; /* one of these was given: latencies are printed */
 };
 
-/* Fills out from argv. Returns -1, or the exit status; usage and reason were then printed to
- * standard error. */
+/* Fills out from argv. Returns -1 if the benchmark can run. Otherwise it prints the usage or the
+ * error to standard error, and returns the exit status. */
 int bench_options_parse(int argc, const char *const *argv, struct bench_options *out);
 
 #endif

@@ -38,7 +38,7 @@ struct run {
     struct sender *senders;
     struct sender *idle; /* without a request */
     struct env_timer tick, second;
-    uint64_t counted_ns; /* end of the warm-up */
+    uint64_t warm_up_end_ns;
     uint64_t planned_ns; /* open loop: planned time of the next request */
     uint64_t elapsed_before_ns;
     uint64_t sent;       /* counted requests */
@@ -70,10 +70,10 @@ static bool result_add(const struct run *run, const struct sender *s, bool good)
     const struct run_config *c = run->config;
     struct run_result *r = run->result;
     uint64_t now = env_now_ns(run->env);
-    const bool is_warm_up = s->planned_ns < run->counted_ns;
+    const bool is_warm_up = s->planned_ns < run->warm_up_end_ns;
 
     if (!is_warm_up)
-        r->elapsed_ns = run->elapsed_before_ns + now - run->counted_ns;
+        r->elapsed_ns = run->elapsed_before_ns + now - run->warm_up_end_ns;
     if (!good) {
         if (!is_warm_up || !c->keep_going) /* a failure that ends the run is always reported */
             failure_count(r, s->reason.text);
@@ -91,7 +91,7 @@ static bool result_add(const struct run *run, const struct sender *s, bool good)
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static struct slice path_prefix(struct sender *s, struct slice path)
+static struct slice path_with_database(struct sender *s, struct slice path)
 {
     char number[16] = "";
     if (s->run->config->databases)
@@ -111,7 +111,7 @@ static void request_send(struct sender *s, enum step step, struct slice path, st
     s->step = step;
     buf_reset(&s->request, SIZE_MAX);
     http_put_request(&s->request, c->creates ? "PUT" : "POST",
-                     c->database ? path_prefix(s, path) : path, c->host);
+                     c->database ? path_with_database(s, path) : path, c->host);
     (void)buf_append_str(&s->request, c->authorization);
     http_put_header(&s->request, "Content-Type", slice_str("application/json"));
     http_put_header_u64(&s->request, "Content-Length", body.len);
@@ -125,7 +125,7 @@ static void entry_send(struct sender *s)
 {
     const struct run_config *c = s->run->config;
     /* The databases are used in rotation. With a fixed number of requests, the rotation follows the
- * count of the whole run, so that no database is left out. */
+     * count of the whole run, so that no database is left out. */
     uint64_t position = (uint64_t)(s - s->run->senders) + s->turns * c->connections;
 
     s->turns++;
@@ -188,7 +188,7 @@ static bool is_over(const struct run *run, uint64_t planned_ns)
 {
     const struct run_config *c = run->config;
     return (c->requests > 0 && run->sent >= c->requests) ||
-           (c->duration_ns > 0 && planned_ns >= run->counted_ns + c->duration_ns);
+           (c->duration_ns > 0 && planned_ns >= run->warm_up_end_ns + c->duration_ns);
 }
 
 static void on_stopped(void *ctx)
@@ -222,7 +222,8 @@ static void send_due(struct run *run)
         if (rate > 0)
             run->planned_ns += ENV_S_NS / rate;
         s->planned_ns = planned;
-        run->sent += planned >= run->counted_ns;
+        if (planned >= run->warm_up_end_ns)
+            run->sent++;
         run->busy++;
         entry_send(s);
     }
@@ -262,8 +263,8 @@ static void on_second(struct env_timer *t)
     const struct run *run = t->ctx;
     uint64_t now = env_now_ns(run->env);
     env_timer_arm(t, ENV_S_NS);
-    if (now > run->counted_ns)
-        run->config->second(run->result, run->elapsed_before_ns + now - run->counted_ns);
+    if (now > run->warm_up_end_ns)
+        run->config->second(run->result, run->elapsed_before_ns + now - run->warm_up_end_ns);
 }
 
 void run_execute(const struct run_config *config, struct run_result *out)
@@ -292,7 +293,7 @@ void run_execute(const struct run_config *config, struct run_result *out)
     env_timer_init(&run.tick, e, on_tick, &run);
     env_timer_init(&run.second, e, on_second, &run);
     run.planned_ns = env_now_ns(e);
-    run.counted_ns = run.planned_ns + config->warm_up_ns;
+    run.warm_up_end_ns = run.planned_ns + config->warm_up_ns;
     env_timer_arm(&run.tick, 0);
     if (config->second)
         env_timer_arm(&run.second, ENV_S_NS);

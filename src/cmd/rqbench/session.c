@@ -186,7 +186,7 @@ static const struct workload_entry *queued_entry(const struct workload *w)
 }
 
 /* Waits until all queued writes have been executed. */
-static bool flush(const struct session *s, const struct server *v)
+static bool queue_flush(const struct session *s, const struct server *v)
 {
     struct run_result r;
     char path[sizeof(s->path) + 8], text[32];
@@ -238,13 +238,14 @@ static bool measure(struct session *s, struct server *v)
     if (config.second)
         (void)fputs("\r\x1b[K", stderr);
     if (v->result.failed == failed_before || o->keep_going)
-        return flush(s, v);
+        return queue_flush(s, v);
     (void)printf("failed to run test: %s\n", v->result.reasons[0].text);
     return false;
 }
 
 /* ---- one server, or two alternately ---------------------------------------------------------- */
 
+/* Returns the requests per second since r had `count` requests and a total_ns of `ns`. */
 static double rate_since(const struct bench_options *o, const struct run_result *r, uint64_t count,
                          uint64_t ns)
 {

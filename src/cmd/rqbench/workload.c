@@ -183,7 +183,8 @@ static int sql_store(struct workload *w, struct workload_entry *e, struct slice 
     buf_init(&out, TEXT_MAX);
     while (sql.len > 0 && rc == 0) {
         struct workload_value v;
-        quoted = quoted != (sql.data[0] == '\'');
+        if (sql.data[0] == '\'')
+            quoted = !quoted;
         if (quoted || !take_value(&sql, &v)) {
             (void)buf_append_byte(&out, sql.data[0]);
             sql = slice_of(sql.data + 1, sql.len - 1);

@@ -65,7 +65,8 @@ static void option_apply(struct session *s, const char *command, const char *val
 
 /* ---- inputs ---------------------------------------------------------------------------------- */
 
-static void run_given(struct session *s, const struct options *o)
+/* Runs the texts of -e and the files of -f, in the order of the command line. */
+static void run_arguments(struct session *s, const struct options *o)
 {
     s->scripted = true;
     if (o->transaction)
@@ -99,6 +100,8 @@ static void commit_forced(struct session *s)
 /* Runs a line or a paste. The settings of a paste end with it, or with its transaction. */
 static void run_terminal(struct session *s, struct run_lines *lines, struct slice block)
 {
+    /* A terminal that does not mark pastes sends them line by line. So a line counts as typed only
+     * if no input was waiting before it, and none is waiting after it. */
     bool waited = s->input.waiting;
 
     s->input.direct = !memchr(block.data, '\n', block.len - 1);
@@ -114,6 +117,7 @@ static void run_terminal(struct session *s, struct run_lines *lines, struct slic
         settings_end(s, (struct session_settings){0});
 }
 
+/* Runs standard input, a terminal or a pipe, until it ends or the session stops. */
 static void run_input(struct session *s, const struct options *o)
 {
     char prompt[PROMPT_MAX];
@@ -181,8 +185,9 @@ static int shell_run(struct session *s, struct options *o)
     if (s->outcome != SESSION_GOOD)
         return o->run_count > 0 ? SESSION_USAGE : 1;
     s->bail = o->bail;
-    run_given(s, o);
-    if (o->run_count > 0 || s->interactive) /* otherwise it is for the pipe */
+    run_arguments(s, o);
+    /* Without -e and -f, --transaction applies to the input from a pipe; run_input commits it. */
+    if (o->run_count > 0 || s->interactive)
         commit_forced(s);
     if (o->run_count == 0 || o->interactive)
         run_input(s, o);

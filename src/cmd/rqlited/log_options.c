@@ -19,16 +19,21 @@ static int32_t offset_at(time_t t)
     return localtime_r(&t, &local) ? (int32_t)local.tm_gmtoff : 0;
 }
 
-/* Returns the first second after `before` with another offset; `after` has one. */
+/* Returns the second at which the offset from UTC changes between two times whose offsets
+ * differ. */
 static time_t change_between(time_t before, time_t after)
 {
     while (after - before > 1) {
         time_t middle = before + (after - before) / 2;
-        *(offset_at(middle) == offset_at(before) ? &before : &after) = middle;
+        if (offset_at(middle) == offset_at(before))
+            before = middle;
+        else
+            after = middle;
     }
     return after;
 }
 
+/* Stores the current offset of the time zone from UTC, and its changes in the next YEARS years. */
 static void offsets_find(struct env_uv_log *out)
 {
     const time_t now = time(NULL);

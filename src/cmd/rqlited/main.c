@@ -1,5 +1,5 @@
-/* main.c — the program: parses the flags, and runs the node of the library with what only the owner of
- * a process may use: signals, limits, standard error and the service manager. */
+/* main.c — the program: parses the flags, and runs the node of the library with what only the owner
+ * of a process may use: signals, limits, standard error and the service manager. */
 #include <rq/platform.h>
 #include <rq/process.h>
 
@@ -24,7 +24,9 @@ static void log_early(const char *text)
     fprintf(stderr, "[rqlited] %s %s\n", when, text);
 }
 
-static int flags_failed(enum flags_outcome outcome, const struct err_text *why)
+/* Prints the version, the help or the error with which the program ends before it starts a node.
+ * Returns the exit status. */
+static int outcome_report(enum flags_outcome outcome, const struct err_text *why)
 {
     char version[512];
 
@@ -55,7 +57,8 @@ static int flags_failed(enum flags_outcome outcome, const struct err_text *why)
     return 0;
 }
 
-/* Creates the files of -cpu-profile, -mem-profile and -trace-profile, which stay empty. */
+/* Creates the files of -cpu-profile, -mem-profile and -trace-profile, which stay empty. These flags
+ * exist only for compatibility with rqlite. */
 static void profiles_create(const struct flags *f)
 {
     const char *const paths[] = {f->cpu_profile, f->mem_profile, f->trace_profile};
@@ -93,7 +96,7 @@ static int run(const struct flags *f, const struct env_uv_log *log, const char *
                                              .started = getenv("NOTIFY_SOCKET") ? started : NULL};
 
     if (runner_init(&runner, f, args, (struct env_uv_config){.log = *log}, &why) != 0)
-        return flags_failed(FLAGS_REFUSED, &why);
+        return outcome_report(FLAGS_REFUSED, &why);
     mem_tune(runner.config.memory_bytes);
     profiles_create(f);
     int rc = descriptors_reserve(runner.env, &descriptors, &why);
@@ -118,9 +121,9 @@ int main(int argc, char **argv)
     enum flags_outcome outcome =
         flags_parse(argc - 1, (const char *const *)argv + 1, runner_path_exists, &flags, &why);
     if (outcome != FLAGS_RUN)
-        return flags_failed(outcome, &why);
+        return outcome_report(outcome, &why);
     if (log_options_of(&flags, &log, &why) != 0)
-        return flags_failed(FLAGS_REFUSED, &why);
+        return outcome_report(FLAGS_REFUSED, &why);
     if (!log.json)
         banner_print();
     return run(&flags, &log, (const char *const *)argv);

@@ -58,6 +58,7 @@ static void client_text_write(const char *label, struct slice text)
     (void)!write(STDERR_FILENO, shown, len);
 }
 
+/* Logs the SQL that the crashed thread was executing. It runs in a signal handler: no stdio. */
 static void statement_report(void)
 {
     const struct db_running running = db_running_of_thread();
@@ -89,8 +90,8 @@ void signals_watch(struct signals *s)
 
     for (size_t i = 0; i < sizeof(watched) / sizeof(watched[0]); i++)
         env_uv_on_signal(s->env, watched[i].number, received, s);
-    for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]);
-         i++) /* a sanitizer keeps its handler */
+    /* A handler that a sanitizer has installed stays in place. */
+    for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]); i++)
         if (sigaction(fatal[i].number, NULL, &before) == 0 && before.sa_handler == SIG_DFL)
             (void)sigaction(fatal[i].number, &action, NULL);
 }

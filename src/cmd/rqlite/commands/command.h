@@ -25,7 +25,9 @@ command_fn command_apply;
 /* command_param.c */
 command_fn command_param, command_set;
 /* command_view.c */
-struct command_query { /* before [condition 'argument'] after */
+/* The parts of a query. If the command has an argument, `condition` and the quoted argument are
+ * inserted between `before` and `after`. */
+struct command_query {
     const char *before, *condition, *after;
 };
 void command_query(struct session *s, const struct statement_words *w,

@@ -23,7 +23,7 @@ struct run {
     struct session *session;
     struct progress progress;
     size_t taken, applied, skipped, failed;
-    bool unreachable;
+    bool unreachable; /* no node responds, so no further database is tried */
 };
 
 struct job {
@@ -40,6 +40,7 @@ static void name_put(struct buf *names, const struct json_value *database)
     (void)buf_append(names, name, sizeof(name));
 }
 
+/* Counts and shows the result of migration_apply for one database. The caller holds the mutex. */
 static void outcome_note(struct run *r, const char *name, int rc, const struct err_text *why)
 {
     r->applied += rc == 0;
@@ -54,6 +55,7 @@ static void outcome_note(struct run *r, const char *name, int rc, const struct e
     progress_at(&r->progress, r->progress.rows);
 }
 
+/* The thread of a job: takes one database after another. It releases the mutex for its requests. */
 static void *job_run(void *ctx)
 {
     const struct job *j = ctx;
@@ -66,6 +68,7 @@ static void *job_run(void *ctx)
         (void)pthread_mutex_unlock(&r->mutex);
         client_set_database(j->client, name);
         const int rc = migration_apply(&r->migration, j->client, &why);
+        /* A migration that is sent as text sets foreign_keys itself, so it needs no warning. */
         const bool warns = rc == 0 && !r->migration.is_text && foreign_keys_are_ignored(j->client);
         (void)pthread_mutex_lock(&r->mutex);
         if (warns) {

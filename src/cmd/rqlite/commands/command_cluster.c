@@ -71,7 +71,8 @@ void command_extensions(struct session *s, const struct statement_words *w)
 static const struct client_reply *change_send(struct session *s, const char *method,
                                               const char *path, const char *id)
 {
-    const bool removes = strcmp(method, "DELETE") == 0; /* for rqlite's header and message */
+    /* As in rqlite's shell, .remove sends no Content-Type and words its error differently. */
+    const bool removes = strcmp(method, "DELETE") == 0;
     struct buf body;
 
     buf_init(&body, 1 << 16);

@@ -12,33 +12,48 @@
 enum { BYTES_MAX = 1 << 25, ROWS_DEFAULT = 20, PAGE_ROWS = 1000 };
 
 struct search {
-    struct buf filter; /* parameters of each request */
-    uint64_t left, before;
-    uint64_t first_index; /* not 0: there is no earlier history */
+    struct buf filter;    /* parameters of each request */
+    uint64_t left;        /* commands that are still to be printed */
+    uint64_t before;      /* the next request asks for lower indexes; 0: there are none */
+    uint64_t first_index; /* where the history begins; 0 until the search has reached it */
 };
 
+static void filter_add(struct search *s, const char *name, const char *value)
+{
+    (void)buf_printf(&s->filter, "&%s=", name);
+    http_percent_encode(&s->filter, slice_str(value), false);
+}
+
+/* name: without "--". Returns false for an unknown name or an invalid value. */
+static bool option_store(struct search *s, const char *name, const char *value)
+{
+    if (strcmp(name, "limit") == 0)
+        return text_number(slice_str(value), INT64_MAX, &s->left) && s->left > 0;
+    if (strcmp(name, "before") == 0)
+        return text_number(slice_str(value), INT64_MAX, &s->before) && s->before > 0;
+    if (strcmp(name, "user") != 0 && strcmp(name, "until") != 0)
+        return false;
+    filter_add(s, name, value);
+    return true;
+}
+
+/* Accepts options, each with a value, and at most one text to search for. */
 static bool arguments_parse(const struct statement_words *w, struct search *s)
 {
     bool has_text = false;
 
     for (size_t i = 0; i < w->count; i++) {
         const char *word = w->words[i];
-        bool is_option = strncmp(word, "--", 2) == 0;
-        if (is_option ? ++i == w->count : has_text)
+        if (strncmp(word, "--", 2) == 0) {
+            i++;
+            if (i == w->count || !option_store(s, word + 2, w->words[i]))
+                return false;
+        } else if (has_text) {
             return false;
-        if (!is_option || strcmp(word, "--user") == 0 || strcmp(word, "--until") == 0) {
-            has_text = has_text || !is_option;
-            (void)buf_printf(&s->filter, "&%s=", is_option ? word + 2 : "match");
-            http_percent_encode(&s->filter, slice_str(w->words[i]), false);
-            continue;
+        } else {
+            has_text = true;
+            filter_add(s, "match", word);
         }
-        uint64_t *number = NULL;
-        if (strcmp(word, "--limit") == 0)
-            number = &s->left;
-        else if (strcmp(word, "--before") == 0)
-            number = &s->before;
-        if (!number || !text_number(slice_str(w->words[i]), INT64_MAX, number) || *number == 0)
-            return false;
     }
     return true;
 }
@@ -63,7 +78,8 @@ static void page_print(struct session *session, const struct json_value *page, s
         (void)buf_append_str(&session->text, "  ");
         text_put(&session->text, json_member_text(c, "sql"));
         (void)buf_append_byte(&session->text, '\n');
-        s->left -= s->left > 0;
+        if (s->left > 0)
+            s->left--;
     }
     session_write(session);
     s->before = json_member_u64(page, "next");

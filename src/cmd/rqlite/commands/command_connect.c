@@ -1,5 +1,5 @@
-/* command_connect.c — dot-commands that change the node or the database. If the new node does not respond, the old
- * one stays in use. */
+/* command_connect.c — dot-commands that change the node or the database. If the new node does not
+ * respond, the old one stays in use. */
 #include "command.h"
 
 #include "connect.h"
@@ -105,7 +105,8 @@ static void node_choose(struct session *s, const char *id)
     mem_free(m);
 }
 
-/* A user who may not list the nodes cannot mean one. */
+/* Returns true for "leader" and for the ID of a member. For a user who may not list the nodes, no
+ * ID counts. The timeout is short because it does not matter which nodes are reachable. */
 static bool is_node(struct session *s, const char *id)
 {
     const struct client_request r = {.method = "GET", .path = "nodes?nonvoters&timeout=1ms"};
@@ -121,7 +122,8 @@ static void database_choose(struct session *s, const char *name, bool or_node)
     const bool node = or_node && is_node(s, name);
     char path[128];
 
-    /* It must be possible to leave a node that has no leader. */
+    /* If the name is a node, the lookup must not need a leader: the user may want to change the
+     * node just because the current one has no leader. */
     (void)snprintf(path, sizeof(path), "databases/%s%s", name,
                    node ? "?level=none&timeout=2s" : "");
     const struct client_request r = {.method = "GET", .path = path};
@@ -134,7 +136,7 @@ static void database_choose(struct session *s, const char *name, bool or_node)
                       name, name, name);
     } else if (exists) {
         client_set_database(s->client, name);
-        s->supports_keys = true;
+        s->supports_keys = true; /* as every server with named databases does */
     } else if (node) {
         node_choose(s, name);
     } else if (reply->status == 404) {

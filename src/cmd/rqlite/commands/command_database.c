@@ -14,7 +14,9 @@ static void row_put(struct buf *json, const struct json_value *database)
 {
     static const char *const keys[] = {"name", "size", "last_write"};
 
-    (void)buf_append_str(json, buf_slice(json).data[buf_len(json) - 1] == ']' ? "," : "");
+    const bool follows_row = buf_slice(json).data[buf_len(json) - 1] == ']';
+    if (follows_row)
+        (void)buf_append_byte(json, ',');
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
         const struct json_value *value = json_member(database, keys[i]);
         (void)buf_append_byte(json, i ? ',' : '[');
@@ -37,9 +39,11 @@ void command_databases(struct session *s, const struct statement_words *w)
     buf_fini(&json);
 }
 
-/* members: keys and values of the body in turn, up to the first NULL. */
-static bool change(struct session *s, const char *method, const char *name,
-                   const char *const *members, const char *done)
+/* Sends a request to /databases/NAME and prints its outcome. Returns true after a success.
+ *   members  keys and values of the JSON body in turn, up to the first NULL; NULL: no body
+ *   done     the verb for the message, such as "created" */
+static bool change_send(struct session *s, const char *method, const char *name,
+                        const char *const *members, const char *done)
 {
     char path[128];
     struct buf body;
@@ -82,10 +86,11 @@ static void drop(struct session *s, const char *name, bool confirmed)
     if (!confirmed)
         (void)fprintf(stderr, "All data of the database %s will be deleted.\n", name);
     if (confirmed || confirm_ask_always(s))
-        (void)change(s, "DELETE", name, NULL, "dropped");
+        (void)change_send(s, "DELETE", name, NULL, "dropped");
 }
 
-/* The PRAGMA needs only the permissions that a tenant has. */
+/* .database settings NAME [SETTING=VALUE…]: shows or changes settings. It chooses that database for
+ * one PRAGMA, because the PRAGMA needs only the permissions that a tenant has. */
 static void settings_run(struct session *s, const struct statement_words *w)
 {
     struct wire_settings wanted = {0};
@@ -120,13 +125,14 @@ void command_database(struct session *s, const struct statement_words *w)
     const char *const *words = w->words;
 
     if (w->count == 2 && strcmp(words[0], "create") == 0) {
-        (void)change(s, "PUT", words[1], NULL, "created");
+        (void)change_send(s, "PUT", words[1], NULL, "created");
     } else if ((w->count == 3 || w->count == 4) && strcmp(words[0], "fork") == 0) {
-        (void)change(s, "PUT", words[2], (const char *[]){"from", words[1], "at", words[3], NULL},
-                     "created");
+        (void)change_send(s, "PUT", words[2],
+                          (const char *[]){"from", words[1], "at", words[3], NULL}, "created");
     } else if (w->count == 3 && strcmp(words[0], "rename") == 0) {
         if (databases_name_check(s, words[2]) &&
-            change(s, "PATCH", words[1], (const char *[]){"name", words[2], NULL}, "renamed") &&
+            change_send(s, "PATCH", words[1], (const char *[]){"name", words[2], NULL},
+                        "renamed") &&
             strcmp(client_database(s->client), words[1]) == 0)
             client_set_database(s->client, words[2]);
     } else if ((w->count == 2 || (w->count == 3 && strcmp(words[2], "--yes") == 0)) &&

@@ -23,7 +23,7 @@
 enum { CHUNK_BYTES = 1 << 20, BATCH_ROWS = 20000, BATCH_BYTES = 8 << 20, ARENA_MAX = 1 << 28 };
 
 enum format { FORMAT_CSV, FORMAT_TSV, FORMAT_JSONL };
-/* What the values of a column allow. */
+/* The bits of `kinds`. NOT_INTEGER, NOT_REAL: a column of that type would change a value. */
 enum { HAS_VALUES = 1, NOT_INTEGER = 2, NOT_REAL = 4, NOT_NUMBER = NOT_INTEGER | NOT_REAL };
 
 struct import {
@@ -88,21 +88,24 @@ static bool loses_digits(char *number, double real)
     return digits_keep(printed) > DBL_DECIMAL_DIG || strcmp(number, printed) != 0;
 }
 
-/* Returns the kinds of column that would change this value. */
-static unsigned changed_by(struct slice text)
+/* Returns NOT_INTEGER, NOT_REAL, both or neither: the types that cannot store this value
+ * exactly. */
+static unsigned kinds_of(struct slice text)
 {
     struct slice digits = text;
     char copy[64], *end;
     uint64_t magnitude;
 
     const bool negative = text_take(&digits, "-");
-    /* 007 and +49 are not numbers. */
-    if (digits.len == 0 || !text_copy(copy, sizeof(copy), digits) ||
-        copy[strspn(copy, "0123456789.eE+-")] || strchr("+-", copy[0]) ||
-        (copy[0] == '0' && copy[1] >= '0' && copy[1] <= '9'))
+    if (digits.len == 0 || !text_copy(copy, sizeof(copy), digits))
+        return NOT_NUMBER;
+    /* 007 and +49 stay text, because a number would lose their first characters. */
+    const bool has_other_character = copy[strspn(copy, "0123456789.eE+-")] != '\0';
+    const bool has_leading_zero = copy[0] == '0' && copy[1] >= '0' && copy[1] <= '9';
+    if (has_other_character || has_leading_zero || strchr("+-", copy[0]))
         return NOT_NUMBER;
     if (text_number(digits, (uint64_t)INT64_MAX + negative, &magnitude))
-        return magnitude > UINT64_C(1) << 53 ? NOT_REAL : 0;
+        return magnitude > UINT64_C(1) << 53 ? NOT_REAL : 0; /* a double has 53 bits */
     errno = 0;
     double real = strtod(copy, &end);
     const bool is_real = *end == '\0' && errno == 0 && strpbrk(copy, ".eE");
@@ -111,13 +114,14 @@ static unsigned changed_by(struct slice text)
     return NOT_INTEGER;
 }
 
+/* During the first pass, records which types the value rules out for its column. */
 static void value_note(struct import *m, size_t column, struct slice text)
 {
     if (!m->surveys)
         return;
     if (!m->kinds)
         m->kinds = mem_must_zalloc(m->insert.columns * sizeof(*m->kinds));
-    m->kinds[column] |= HAS_VALUES | changed_by(text);
+    m->kinds[column] |= HAS_VALUES | kinds_of(text);
 }
 
 static const char *type_of(unsigned kinds)
@@ -194,7 +198,7 @@ static enum send_result send_rows(struct import *m, bool single, struct err_text
 }
 
 /* place: position of the statement that failed; the first one creates the table. */
-static void explain(struct import *m, const char *text, size_t place)
+static void statement_error_print(struct import *m, const char *text, size_t place)
 {
     size_t before = m->create && m->rows == 0 ? 1 : 0;
 
@@ -224,7 +228,7 @@ static bool flush_rows(struct import *m)
     if (outcome == SEND_STATEMENT_FAILED && m->insert.rows > 1) /* find out which row failed */
         outcome = send_rows(m, true, &error, &place);
     if (outcome == SEND_STATEMENT_FAILED)
-        explain(m, error.text, place);
+        statement_error_print(m, error.text, place);
     if (outcome != SEND_WRITTEN)
         return false;
     m->rows += m->insert.rows;
@@ -234,21 +238,22 @@ static bool flush_rows(struct import *m)
     return true;
 }
 
+/* Ends a row, and sends the batch if it is full. Returns false after printing a message. */
 static bool row_done(struct import *m)
 {
     insert_row(&m->insert);
-    return (m->insert.rows < m->batch_rows && insert_bytes(&m->insert) < BATCH_BYTES) ||
-           flush_rows(m);
+    const bool is_full = m->insert.rows >= m->batch_rows || insert_bytes(&m->insert) >= BATCH_BYTES;
+    return !is_full || flush_rows(m);
 }
 
 /* ---- records --------------------------------------------------------------------------------- */
 
-static bool record_of_fields(struct import *m)
+static bool csv_record_add(struct import *m)
 {
     const struct csv_reader *r = &m->csv;
     char text[128];
 
-    if (m->insert.columns == 0) {
+    if (m->insert.columns == 0) { /* this record is the header */
         for (size_t i = 0; i < r->fields_count; i++)
             column_add(m, r->fields[i].text);
         return true;
@@ -273,7 +278,7 @@ static bool record_of_fields(struct import *m)
     return row_done(m);
 }
 
-static bool value_of_json(struct import *m, size_t column, const struct json_value *v)
+static bool json_value_add(struct import *m, size_t column, const struct json_value *v)
 {
     struct buf text;
     int rc = 0;
@@ -282,7 +287,7 @@ static bool value_of_json(struct import *m, size_t column, const struct json_val
         insert_json(&m->insert, slice_str("null"));
     } else if (v->kind == JSON_VALUE_NUMBER) {
         /* The server would round a number to a double, also for a column of text. */
-        const unsigned kinds = m->kinds ? m->kinds[column] : changed_by(v->text);
+        const unsigned kinds = m->kinds ? m->kinds[column] : kinds_of(v->text);
         if ((kinds & NOT_NUMBER) == NOT_NUMBER)
             rc = insert_text(&m->insert, v->text);
         else
@@ -304,7 +309,7 @@ static bool value_of_json(struct import *m, size_t column, const struct json_val
     return rc == 0 || fail(m, "the text is not UTF-8");
 }
 
-static bool record_of_json(struct import *m, struct slice line)
+static bool json_record_add(struct import *m, struct slice line)
 {
     arena_reset(&m->json);
     const struct json_value *object = json_value_parse(line, &m->json);
@@ -321,7 +326,7 @@ static bool record_of_json(struct import *m, struct slice line)
     for (size_t i = 0; i < m->insert.columns; i++, name += strlen(name) + 1) {
         const struct json_value *v = json_member(object, name);
         known += v != NULL;
-        if (!value_of_json(m, i, v))
+        if (!json_value_add(m, i, v))
             return false;
     }
     if (known != object->count && !m->columns)
@@ -330,36 +335,44 @@ static bool record_of_json(struct import *m, struct slice line)
     return row_done(m);
 }
 
-/* Parses the next record of the available bytes. Returns 1; 0 if more bytes are needed; -1 after
- * printing a message. */
-static int next_record(struct import *m)
+/* The result of parsing the next record of m->input. */
+enum record_result {
+    RECORD_TAKEN,
+    RECORD_NONE,   /* more bytes are needed, unless the file has ended */
+    RECORD_FAILED, /* a message was printed */
+};
+
+static enum record_result csv_record_take(struct import *m)
+{
+    size_t used = 0;
+    const int rc = csv_next(&m->csv, buf_slice(&m->input), m->ended, &used);
+    enum record_result result = RECORD_NONE;
+
+    m->line = m->csv.line;
+    if (rc < 0) {
+        (void)fail(m, rc == ERR_PROTOCOL ? "a quote is not closed, or text follows a closing quote"
+                                         : err_text_of(rc));
+        return RECORD_FAILED;
+    }
+    if (rc > 0)
+        result = csv_record_add(m) ? RECORD_TAKEN : RECORD_FAILED;
+    buf_consume(&m->input, used);
+    return result;
+}
+
+static enum record_result json_record_take(struct import *m)
 {
     const struct slice input = buf_slice(&m->input);
-    size_t used = 0;
-    bool good;
-
-    if (m->format != FORMAT_JSONL) {
-        int rc = csv_next(&m->csv, input, m->ended, &used);
-        m->line = m->csv.line;
-        if (rc < 0) {
-            (void)fail(m, rc == ERR_PROTOCOL
-                              ? "a quote is not closed, or text follows a closing quote"
-                              : err_text_of(rc));
-            return -1;
-        }
-        good = rc == 0 || record_of_fields(m);
-        buf_consume(&m->input, used);
-        return !good ? -1 : rc;
-    }
     const uint8_t *end = input.len ? memchr(input.data, '\n', input.len) : NULL;
+
     if (input.len == 0 || (!end && !m->ended))
-        return 0;
-    used = end ? (size_t)(end - input.data) + 1 : input.len;
+        return RECORD_NONE;
+    const size_t used = end ? (size_t)(end - input.data) + 1 : input.len;
     m->line++;
     const struct slice line = slice_trim(slice_of(input.data, used));
-    good = line.len == 0 || record_of_json(m, line);
+    const bool good = line.len == 0 || json_record_add(m, line);
     buf_consume(&m->input, used);
-    return good ? 1 : -1;
+    return good ? RECORD_TAKEN : RECORD_FAILED;
 }
 
 static bool read_more(struct import *m)
@@ -380,14 +393,15 @@ static bool read_more(struct import *m)
 static bool import_all(struct import *m)
 {
     for (;;) {
-        int rc = next_record(m);
-        if (rc < 0)
+        const enum record_result result =
+            m->format == FORMAT_JSONL ? json_record_take(m) : csv_record_take(m);
+        if (result == RECORD_FAILED)
             return false;
         if (interrupt_pending())
             return fail(m, "interrupted");
-        if (rc == 0 && m->ended)
+        if (result == RECORD_NONE && m->ended)
             break;
-        if (rc == 0 && !read_more(m))
+        if (result == RECORD_NONE && !read_more(m))
             return false;
     }
     if (m->insert.columns == 0)
@@ -397,9 +411,20 @@ static bool import_all(struct import *m)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static bool is_number(const char *text, uint64_t *number)
+/* Stores an option that has a value. Returns false for an unknown name, or for a value that is
+ * invalid or missing (NULL). */
+static bool option_store(struct import *m, const char *name, const char *value)
 {
-    return text && text_number(slice_str(text), UINT64_MAX, number);
+    if (!value)
+        return false;
+    if (strcmp(name, "--skip") == 0)
+        return text_number(slice_str(value), UINT64_MAX, &m->skip);
+    if (strcmp(name, "--batch") == 0)
+        return text_number(slice_str(value), UINT64_MAX, &m->batch_rows) && m->batch_rows > 0;
+    if (strcmp(name, "--columns") != 0)
+        return false;
+    m->columns = value;
+    return true;
 }
 
 /* Returns false after printing a message. */
@@ -416,14 +441,8 @@ static bool options_take(struct import *m, const struct statement_words *w)
             m->format = FORMAT_JSONL;
         else if (strcmp(word, "--create") == 0)
             m->create = true;
-        else if (strcmp(word, "--skip") == 0)
-            good = is_number(w->words[++i], &m->skip);
-        else if (strcmp(word, "--batch") == 0)
-            good = is_number(w->words[++i], &m->batch_rows) && m->batch_rows > 0;
-        else if (strcmp(word, "--columns") == 0)
-            good = (m->columns = w->words[++i]) != NULL;
         else if (strncmp(word, "--", 2) == 0)
-            good = false;
+            good = option_store(m, word, w->words[++i]);
         else if (!m->path)
             m->path = word;
         else if (!m->table)
@@ -489,7 +508,8 @@ static bool pipe_copy(struct import *m)
     return good || fail(m, "it cannot be copied to a temporary file in TMPDIR");
 }
 
-/* The types of new columns follow from all values, so that SQLite changes none of them. */
+/* The first pass of --create: reads the whole file to choose types for the columns with which
+ * SQLite changes no value. Returns false after printing a message. */
 static bool survey(struct import *m)
 {
     if (fseek(m->file, 0, SEEK_SET) != 0 && !pipe_copy(m))
@@ -524,6 +544,7 @@ void command_import(struct session *s, const struct statement_words *w)
 {
     struct import m = {.session = s, .batch_rows = BATCH_ROWS};
 
+    /* The extension of the file gives the default format; an option overrides it. */
     for (size_t i = 0; i < w->count && m.format == FORMAT_CSV; i++)
         m.format = format_of(w->words[i]);
     if (!options_take(&m, w))

@@ -37,8 +37,11 @@ void command_log(struct session *s, const struct statement_words *w)
 {
     FILE *f = NULL;
 
-    if (strcmp(w->all, "off") != 0 && (f = session_open(s, w->all, "ab")) == NULL)
-        return;
+    if (strcmp(w->all, "off") != 0) {
+        f = session_open(s, w->all, "ab");
+        if (!f)
+            return;
+    }
     if (s->log)
         (void)fclose(s->log);
     s->log = f;

@@ -94,7 +94,8 @@ void command_top(struct session *s, const struct statement_words *w)
 
 /* ---- checksums ------------------------------------------------------------------------------- */
 
-/* Prints the result. Returns false if there is none, because the indexes differ. */
+/* Prints whether the nodes have the same checksum. Returns false, and prints nothing, if that is
+ * undecided because their checksums are of different indexes; the caller then asks them again. */
 static bool checksums_compare(struct session *s, const struct members *m)
 {
     const struct members_node *first = m->nodes;

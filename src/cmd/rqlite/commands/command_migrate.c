@@ -35,7 +35,7 @@ static const char target_needs[] = "the new cluster needs a user with the permis
 static void client_select(struct session *s, struct client *c, const char *needs)
 {
     s->client = c;
-    s->needs = needs;
+    s->permission_hint = needs;
 }
 
 static bool target_is_empty(struct session *s)
@@ -98,7 +98,9 @@ static uint64_t snapshot_index(const char *dir)
 
     (void)snprintf(path, sizeof(path), "%s/wsnapshots", dir);
     DIR *list = opendir(path);
-    for (const struct dirent *e; list && (e = readdir(list));) {
+    if (!list)
+        return 0;
+    for (const struct dirent *e = readdir(list); e; e = readdir(list)) {
         const char *dash = strchr(e->d_name, '-');
         if (!dash || strchr(e->d_name, '.'))
             continue;
@@ -106,8 +108,7 @@ static uint64_t snapshot_index(const char *dir)
         if (*end == '-' && index > newest)
             newest = index;
     }
-    if (list)
-        (void)closedir(list);
+    (void)closedir(list);
     return newest;
 }
 
@@ -189,7 +190,8 @@ struct position {
     char write[24];      /* the index of the last write, as a text; empty: an error was printed */
 };
 
-/* The strong read passes through the log. A follower is then asked until it has applied it. */
+/* Returns how far the log of the old cluster has advanced. A strong read appends an entry to that
+ * log. The source may be a follower, so its status counts only once it has applied that entry. */
 static struct position position_of(struct session *s, struct client *source)
 {
     enum { TRIES = 100, PAUSE_US = 100 * 1000 };
@@ -215,8 +217,9 @@ static struct position position_of(struct session *s, struct client *source)
     return p;
 }
 
-/* Moves *p to the present. db_applied_index misses some writes, such as those with RETURNING
- * (rqlite 10.3). So the only new entry of the log must be the strong read. */
+/* Returns true if the old cluster has accepted no write since *p, and updates *p. db_applied_index
+ * misses some writes, such as those with RETURNING (rqlite 10.3), so the only new entry of the log
+ * must be the strong read of position_of. effect: the end of the error message. */
 static bool is_unchanged(struct session *s, struct client *source, struct position *p,
                          const char *effect)
 {
@@ -271,8 +274,8 @@ static void from_cluster(struct session *s, const char *url)
 
 void command_migrate(struct session *s, const struct statement_words *w)
 {
-    s->needs = target_needs;
-    /* The text is not repeated: it may be an address with a password. */
+    s->permission_hint = target_needs;
+    /* The message omits the argument: it may be an address with a password. */
     if (w->count == 0 || (!strstr(w->all, "://") && access(w->all, F_OK) != 0 && errno == ENOENT)) {
         session_error(s, "please specify the URL of a running rqlite (http://…), or the existing "
                          "data directory of a stopped one");
@@ -282,5 +285,5 @@ void command_migrate(struct session *s, const struct statement_words *w)
         else
             from_directory(s, w->all);
     }
-    s->needs = NULL;
+    s->permission_hint = NULL;
 }

@@ -1,5 +1,5 @@
 /* command_program.c — dot-commands that start another program. Files and pipes cannot use them,
- * because the server determines the content of a dump. */
+ * because a hostile server could put such a command into a dump that the user runs later. */
 #include "command.h"
 
 #include "interrupt.h"

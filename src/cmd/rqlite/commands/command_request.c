@@ -45,7 +45,7 @@ void command_queue(struct session *s, const struct statement_words *w)
     else if (strcmp(w->all, "flush") == 0)
         (void)queue_flush(s);
     else if (strcmp(w->all, "on") == 0 || strcmp(w->all, "off") == 0)
-        s->requests.queue = w->all[1] == 'n';
+        s->requests.queue = strcmp(w->all, "on") == 0;
     else
         session_error(s, "invalid option '%s'. Use 'on', 'off' (default) or 'flush'", w->all);
 }

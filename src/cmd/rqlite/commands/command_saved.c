@@ -147,6 +147,7 @@ void command_run(struct session *s, const struct statement_words *w)
     if (!path_of_existing(s, w->words[0], path))
         return;
     buf_init(&sql, SUBMIT_FILE_BYTES_MAX);
+    /* The values apply to this query only, so they are added to a copy of those of .param. */
     params_init(&s->params);
     if (buf_append_slice(&s->params.pairs, buf_slice(&kept.pairs)) != 0)
         session_error(s, "out of memory");

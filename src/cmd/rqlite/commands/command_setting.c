@@ -10,7 +10,7 @@ void command_toggle(struct session *s, const struct statement_words *w, bool *va
     if (w->count == 0)
         (void)puts(*value ? "on" : "off");
     else if (strcmp(w->all, "on") == 0 || strcmp(w->all, "off") == 0)
-        *value = w->all[1] == 'n';
+        *value = strcmp(w->all, "on") == 0;
     else
         session_error(s, "invalid option '%s'. Use 'on' or 'off'%s", w->all,
                       value == &s->bail ? "" : " (default)");

@@ -26,7 +26,7 @@ enum {
     TESTED_BYTES_MAX = 1 << 16
 };
 
-static command_fn command_dbconfig, command_exit, command_help, command_later, command_once,
+static command_fn command_dbconfig, command_exit, command_help, command_unsupported, command_once,
     command_read;
 
 enum trait {
@@ -208,11 +208,11 @@ static const struct command commands[] = {
     {".rollback", NULL, .sql = "ROLLBACK"},
     {".d", NULL, .run = command_describe, .needs = "a table or view"},
     {".dbconfig", NULL, .run = command_dbconfig},
-    {".analyze", NULL, .run = command_later},
+    {".analyze", NULL, .run = command_unsupported},
 };
 enum { COMMAND_COUNT = sizeof(commands) / sizeof(commands[0]) };
 
-const char *run_command_name(size_t n)
+const char *run_command_synopsis(size_t n)
 {
     return n < COMMAND_COUNT && commands[n].about ? commands[n].synopsis : NULL;
 }
@@ -250,7 +250,7 @@ static void command_dbconfig(struct session *s, const struct statement_words *w)
 }
 
 /* Commands of the specification that are not implemented yet. */
-static void command_later(struct session *s, const struct statement_words *w)
+static void command_unsupported(struct session *s, const struct statement_words *w)
 {
     (void)w;
     session_error(s, "this command is not supported yet");
@@ -282,6 +282,17 @@ static const struct command *command_find(struct slice word)
     return NULL;
 }
 
+/* Ignores case. */
+static size_t common_prefix_len(struct slice word, const char *text)
+{
+    size_t len = 0;
+
+    while (len < word.len && text[len] != '\0' &&
+           strncasecmp(text, (const char *)word.data, len + 1) == 0)
+        len++;
+    return len;
+}
+
 /* Suggests the command with the longest common prefix, unless that is too short. */
 static void unknown_command(struct session *s, struct slice word)
 {
@@ -289,11 +300,13 @@ static void unknown_command(struct session *s, struct slice word)
     size_t longest = 3; /* the dot and two letters */
     int len = (int)(word.len > 100 ? 100 : word.len);
 
-    for (const struct command *c = commands; c->about; c++)
-        for (; longest < word.len && longest < strlen(c->synopsis) &&
-               strncasecmp(c->synopsis, (const char *)word.data, longest + 1) == 0;
-             longest++)
+    for (const struct command *c = commands; c->about; c++) {
+        const size_t common = common_prefix_len(word, c->synopsis);
+        if (common > longest) {
+            longest = common;
             near = c;
+        }
+    }
     if (near)
         session_error(
             s, "unknown command '%.*s', did you mean '%.*s'? Enter \".help\" for usage hints.", len,
@@ -354,7 +367,7 @@ static void run_command(struct session *s, const struct command *c, struct slice
     arena_init(&storage, WORDS_MAX);
     int rc = statement_split_words(argument, getenv("HOME"), &storage, &words);
     if (rc != ERR_NOMEM && words.count > 0 && c->traits & RAW_TEXT)
-        rc = 0;
+        rc = 0; /* raw text may have an open quote, and any number of words */
     if (rc != 0)
         session_error(s, "%s", rc == ERR_INVALID ? "a quote is not closed" : "too many words");
     else if (refusal_of(s, c))
@@ -410,6 +423,8 @@ static void lines_abort(struct session *s, struct run_lines *l)
     s->input.stopped = true;
 }
 
+/* Runs the collected lines. The last line of a dump that sqlite3 could not complete is valid SQL,
+ * so it is reported here; otherwise the script would succeed without loading anything. */
 static void lines_run(struct session *s, struct run_lines *l)
 {
     static const char failed_dump[] = "ROLLBACK; -- due to errors";
@@ -483,7 +498,8 @@ void run_block(struct session *s, struct run_lines *l, struct slice block)
     const struct slice trimmed = slice_trim(block);
     bool first = buf_len(&l->text) == 0;
 
-    /* A paste that the terminal has not marked arrives line by line. */
+    /* A paste that the terminal has not marked arrives line by line. After a failure, its further
+     * lines are refused, except for a command that leaves the shell. */
     if (s->input.stopped) {
         const struct command *c = command_find(trimmed);
         s->leaving = c && c->run == command_exit;
@@ -520,12 +536,13 @@ static void run_lines_of(struct session *s, FILE *f, const char *name)
     struct run_lines lines;
     char *line = NULL;
     size_t cap = 0, number = 0;
-    ssize_t len;
 
     run_lines_init(&lines);
-    /* After an error of reading, getline returns the incomplete line. */
-    while (session_continues(s) && (len = getline(&line, &cap, f)) >= 0 && !ferror(f) &&
-           !interrupt_pending()) {
+    while (session_continues(s)) {
+        const ssize_t len = getline(&line, &cap, f);
+        /* After a read error, getline returns the incomplete line, which must not run. */
+        if (len < 0 || ferror(f) || interrupt_pending())
+            break;
         const unsigned failures = s->failures;
         number++;
         lines_add(s, &lines, slice_of(line, (size_t)len));

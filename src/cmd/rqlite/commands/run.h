@@ -28,7 +28,7 @@ void run_block(struct session *s, struct run_lines *l, struct slice block);
  * transaction that it leaves open is an error. name: for messages. */
 void run_file(struct session *s, FILE *f, const char *name);
 
-/* Returns the name of the n-th dot-command, for completion; NULL after the last. */
-const char *run_command_name(size_t n);
+/* Returns the synopsis of the n-th dot-command, for completion; NULL after the last. */
+const char *run_command_synopsis(size_t n);
 
 #endif

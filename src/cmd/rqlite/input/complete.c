@@ -47,7 +47,7 @@ static void add(struct buf *out, const char *text, size_t len)
     (void)buf_append_byte(out, '\0');
 }
 
-static void add_if(struct buf *out, const char *text, struct slice begin)
+static void add_if_matching(struct buf *out, const char *text, struct slice begin)
 {
     if (begins_with(text, begin))
         add(out, text, strlen(text));
@@ -99,7 +99,7 @@ static void add_arguments(struct buf *out, const char *synopsis, struct slice be
     const char *at = synopsis + strcspn(synopsis, " ");
 
     for (int mode = 0; (strstr(at, "csv") || strstr(at, "MODE")) && mode < PRINT_MODES; mode++)
-        add_if(out, print_mode_name((enum print_mode)mode), begin);
+        add_if_matching(out, print_mode_name((enum print_mode)mode), begin);
     if (strstr(at, "FILE") || strstr(at, "DIRECTORY"))
         add_files(out, begin);
     while (*at != '\0') {
@@ -114,11 +114,12 @@ static void add_arguments(struct buf *out, const char *synopsis, struct slice be
 static void complete_command(struct client *c, struct slice text, struct slice begin,
                              struct buf *out)
 {
-    const char *synopsis;
+    const bool is_first_word = begin.len == text.len;
 
-    for (size_t i = 0; (synopsis = run_command_name(i)) != NULL; i++) {
+    for (size_t i = 0; run_command_synopsis(i); i++) {
+        const char *synopsis = run_command_synopsis(i);
         size_t len = strcspn(synopsis, " ");
-        if (begin.len == text.len) {
+        if (is_first_word) {
             if (begins_with(synopsis, begin) && len >= begin.len)
                 add(out, synopsis, len);
         } else if (text.len > len && text.data[len] == ' ' &&
@@ -157,7 +158,7 @@ static void fetch_names(struct complete *c)
     }
 }
 
-/* Returns true if the statement mentions the table. Its columns are then listed first. */
+/* Returns true if the statement mentions the table. Only then are its columns candidates. */
 static bool mentions(struct slice text, const char *table)
 {
     size_t len = strlen(table);
@@ -190,12 +191,12 @@ static void add_names(const struct complete *c, struct slice text, struct slice 
             continue;
         if (dot) { /* table.column */
             (void)snprintf(joined, sizeof(joined), "%s.%s", table, column);
-            add_if(out, joined, begin);
+            add_if_matching(out, joined, begin);
             continue;
         }
-        add_if(out, table, begin);
+        add_if_matching(out, table, begin);
         if (mentions(text, table))
-            add_if(out, column, begin);
+            add_if_matching(out, column, begin);
     }
 }
 
@@ -211,7 +212,7 @@ static void add_keywords(struct slice begin, struct buf *out)
         for (int k = 0; k < len; k++)
             word[k] = (char)(begin.data[0] >= 'a' ? keyword[k] | 0x20 : keyword[k]);
         word[len] = '\0';
-        add_if(out, word, begin);
+        add_if_matching(out, word, begin);
     }
 }
 

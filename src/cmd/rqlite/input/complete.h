@@ -7,7 +7,7 @@
 
 struct complete {
     struct session *session;
-    struct buf names; /* "table\0column\0" pairs; column "" for the table itself */
+    struct buf names; /* "table\0column\0" pairs */
     bool known;       /* names are those of the database, or the request for them has failed */
 };
 

@@ -141,11 +141,13 @@ static unsigned char search(struct editor *e, int from, int step)
     const char *typed = (const char *)buf_slice(&e->typed).data, *entry = typed;
     int i = from;
 
-    for (; i >= 0 && (entry = past_at(e->past, i)) != NULL; i += step)
+    for (; i >= 0; i += step) {
+        entry = past_at(e->past, i);
+        if (!entry)
+            return CC_ERROR;
         if (strncmp(entry, typed, strlen(typed)) == 0 && !slice_equal_str(line_of(e->el), entry))
             break;
-    if (!entry)
-        return CC_ERROR;
+    }
     e->shown = i < 0 ? -1 : i;
     line_replace(e->el, i < 0 ? typed : entry);
     return CC_REFRESH;
@@ -157,7 +159,7 @@ static unsigned char search_older(EditLine *el, int key)
     const char *last = e->shown >= 0 ? past_at(e->past, e->shown) : NULL;
     (void)key;
 
-    if (!last || !slice_equal_str(line_of(el), last)) {
+    if (!last || !slice_equal_str(line_of(el), last)) { /* a new or edited line: a new search */
         e->shown = -1;
         buf_reset(&e->typed, 1 << 16);
         (void)buf_append_slice(&e->typed, line_of(el));
@@ -215,7 +217,9 @@ static void list_candidates(struct slice candidates, size_t count)
 
     for (size_t at = 0; at < candidates.len; at += strlen(text + at) + 1)
         widest = strlen(text + at) > widest ? strlen(text + at) : widest;
-    size_t per_row = terminal_columns() / (widest + 2) + !(terminal_columns() / (widest + 2));
+    size_t per_row = terminal_columns() / (widest + 2);
+    if (per_row == 0)
+        per_row = 1;
     for (size_t at = 0; at < candidates.len && shown < LISTED_MAX;
          at += strlen(text + at) + 1, shown++)
         (void)printf("%s%-*s", shown % per_row ? "" : "\n", (int)widest + 2, text + at);

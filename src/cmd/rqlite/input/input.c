@@ -37,7 +37,7 @@ void input_fini(struct input *in)
     free(in->line); /* allocated by getline */
 }
 
-static enum input_event edited(struct input *in, const char *prompt, struct slice *line)
+static enum input_event next_from_editor(struct input *in, const char *prompt, struct slice *line)
 {
     complete_forget(&in->names);
     const enum input_event event = editor_next(in->editor, prompt, line);
@@ -56,7 +56,7 @@ enum input_event input_next(struct input *in, const char *prompt, struct slice *
 {
     (void)fflush(stdout);
     if (in->editor && terminal_columns() >= strlen(prompt) + EDIT_COLUMNS_MIN)
-        return edited(in, prompt, line);
+        return next_from_editor(in, prompt, line);
     if (in->prompts)
         (void)fputs(prompt, stdout);
     (void)fflush(stdout);

@@ -71,6 +71,8 @@ static int system_error(struct launch *l, const char *what)
 
 /* ---- options --------------------------------------------------------------------------------- */
 
+/* Adds a value of --db, --dir or --local. Tabs and line ends are refused, because they separate the
+ * fields of the environment variables. form: the start of the error message. */
 static int value_add(struct launch *l, struct values *values, char *value, const char *form)
 {
     const bool lacks_urls = values != &l->locals && (!strstr(value, "=http") || value[0] == '=');
@@ -189,6 +191,7 @@ static int program_check(struct launch *l, const char *name)
                    : 0;
 }
 
+/* Finds librqlite-preload.so near this program, and appends it to LD_PRELOAD. */
 static int library_preload(struct launch *l)
 {
     static const char *const places[] = {"", "/../lib", "/../lib64"};
@@ -240,8 +243,8 @@ static int cluster_check(struct launch *l, struct client_http *link, bool create
 
     if (rc == ERR_NO_DATABASE && creates) {
         rc = client_http_run(link, client_pages_database_create(r, client_http_now_ns()), NULL);
-        rc = rc ? rc
-                : client_http_run(link, client_pages_begin(r, client_http_now_ns(), false), NULL);
+        if (rc == 0)
+            rc = client_http_run(link, client_pages_begin(r, client_http_now_ns(), false), NULL);
     }
     if (rc == 0 && l->imports)
         rc = client_http_run(link, client_pages_fetch(r, client_http_now_ns(), 1), NULL);
@@ -253,7 +256,7 @@ static int cluster_check(struct launch *l, struct client_http *link, bool create
 }
 
 /* Leaving WAL mode moves all rows to the file, and fails if another program has it open. */
-static int file_complete(struct launch *l, const char *path)
+static int file_checkpoint(struct launch *l, const char *path)
 {
     sqlite3 *db = NULL;
     int rc = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL);
@@ -273,8 +276,12 @@ static void command_format(char command[COMMAND_MAX], const char *path)
 {
     char *at = stpcpy(command, ".restore '");
 
-    for (; *path; path++)
-        at = stpcpy(at, *path == '\'' ? "'\"'\"'" : (char[]){*path, '\0'});
+    for (; *path; path++) {
+        if (*path == '\'')
+            at = stpcpy(at, "'\"'\"'");
+        else
+            *at++ = *path;
+    }
     (void)stpcpy(at, "'");
 }
 
@@ -285,7 +292,7 @@ static int file_import(struct launch *l, const char *path, const char *url)
 {
     const char *ca_cert = getenv("RQLITE_CA_CERT");
     char command[COMMAND_MAX], renamed[PATH_MAX + 16], host[TEXT_MAX];
-    int status = 0, rc = file_complete(l, path);
+    int status = 0, rc = file_checkpoint(l, path);
 
     command_format(command, path);
     (void)snprintf(renamed, sizeof(renamed), "%s.imported", path);
@@ -321,7 +328,7 @@ static int database_prepare(struct launch *l, const char *text, const char *path
 
     int rc = client_http_create(&(struct client_http_options){.url = urls}, &link, &l->why);
     rc = rc ? rc : cluster_check(l, link, creates, &empty);
-    const char *reachable = urls;
+    const char *reachable = urls; /* advances to the URL of the node that has responded */
     for (uint32_t i = rc ? 0 : client_http_node(link); i > 0; i--)
         reachable += strcspn(reachable, ",") + 1;
     client_http_destroy(link);
@@ -351,6 +358,8 @@ static int database_prepare(struct launch *l, const char *text, const char *path
     return rc;
 }
 
+/* Prepares the file of one --db, and adds it to l->mapping. text: FILE=URLS; it is split in
+ * place. */
 static int database_map(struct launch *l, char *text)
 {
     char *urls = strstr(text, "=http"), path[PATH_MAX];
@@ -358,8 +367,8 @@ static int database_map(struct launch *l, char *text)
     *urls++ = '\0';
     int rc = path_resolve(l, text, path);
     rc = rc ? rc : database_prepare(l, text, path, urls, false);
-    rc = rc ? rc
-            : path_resolve(l, text, path); /* a symbolic link may have had no target until now */
+    if (rc == 0) /* again, because a symbolic link may have had no target until now */
+        rc = path_resolve(l, text, path);
     if (rc)
         return rc;
     return buf_printf(&l->mapping, "%s=%s\n", path, urls)
@@ -374,6 +383,7 @@ struct directory {
     const char *urls;
 };
 
+/* Fills d from one --dir, and adds it to l->rules. text: DIR=URLS; it is split in place. */
 static int directory_map(struct launch *l, char *text, struct directory *d)
 {
     char *equals = strstr(text, "=http");
@@ -415,7 +425,8 @@ static bool is_sqlite_file(const char *path)
     return found;
 }
 
-/* Imports or refuses the local databases in it. SQLite opens the target of a link, not its name. */
+/* Imports or refuses the local databases in the directory. Symbolic links are refused: SQLite opens
+ * their targets, so the rule for the directory would not apply to them. */
 static int directory_check(struct launch *l, const struct directory *d)
 {
     char path[2 * PATH_MAX], urls[CLIENT_PATH_URLS_BYTES];
@@ -425,7 +436,7 @@ static int directory_check(struct launch *l, const struct directory *d)
 
     if (!entries)
         return system_error(l, d->path);
-    for (const struct dirent *e; rc == 0 && (e = readdir(entries));) {
+    for (const struct dirent *e = readdir(entries); e && rc == 0; e = readdir(entries)) {
         if (snprintf(path, sizeof(path), "%s%s", d->path, e->d_name) >= PATH_MAX ||
             !is_of_directory(l, path, urls))
             continue;
@@ -447,8 +458,8 @@ static int directory_check(struct launch *l, const struct directory *d)
 
 /* Creates a placeholder for each database in a response to GET /databases. Sets `target` to the
  * path of the next request, or to "" if the list is complete. */
-static int listed_reserve(struct launch *l, const struct directory *d, struct slice body,
-                          char target[TARGET_MAX])
+static int placeholders_create(struct launch *l, const struct directory *d, struct slice body,
+                               char target[TARGET_MAX])
 {
     char path[2 * PATH_MAX], urls[CLIENT_PATH_URLS_BYTES];
     struct arena arena;
@@ -474,7 +485,8 @@ static int listed_reserve(struct launch *l, const struct directory *d, struct sl
     return rc;
 }
 
-/* On a further host, the program must find the files of the databases that exist. */
+/* Creates a placeholder for each database of the cluster, so that the program also finds those that
+ * were created from another host. */
 static int directory_fill(struct launch *l, const struct directory *d)
 {
     enum { REQUESTS_MAX = 1000 };
@@ -486,7 +498,7 @@ static int directory_fill(struct launch *l, const struct directory *d)
         struct client_pages *r = client_http_pages(link);
         rc = client_http_run(link, client_pages_http_get(r, client_http_now_ns(), target), NULL);
         rc = rc ? err_set(&l->why, rc, "%s: %s", client_http_url(link), client_pages_error(r))
-                : listed_reserve(l, d, client_pages_reply(r)->list, target);
+                : placeholders_create(l, d, client_pages_reply(r)->list, target);
     }
     client_http_destroy(link);
     return rc;
@@ -527,7 +539,9 @@ static int prepare(struct launch *l, char **argv)
     }
     if (rc == 0 && client_http_clusters_export())
         rc = err_set(&l->why, ERR_NOMEM, "out of memory");
-    return rc || !*l->program ? rc : library_preload(l);
+    if (rc == 0 && *l->program)
+        rc = library_preload(l);
+    return rc;
 }
 
 int launch_main(char **argv)

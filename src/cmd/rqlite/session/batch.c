@@ -36,11 +36,13 @@ void batch_begin(struct session *s, bool transaction)
     (void)buf_append_str(&b->text, transaction ? "BEGIN;\n" : "");
 }
 
+/* Moves the text from memory to the temporary file. Returns false after printing a message. */
 static bool spool_write(struct session *s, struct session_batch *b)
 {
     const struct slice text = buf_slice(&b->text);
 
-    b->spool = b->spool ? b->spool : target_temporary(NULL);
+    if (!b->spool)
+        b->spool = target_temporary(NULL);
     if (!b->spool || fwrite(text.data, text.len, 1, b->spool) != 1 || fflush(b->spool) != 0) {
         session_error(s,
                       "the transaction cannot be written to a temporary file: %s; set TMPDIR, or "
@@ -87,9 +89,13 @@ bool batch_add(struct session *s, struct slice sql)
     bool large = buf_len(&b->text) > MEMORY_BYTES_MAX;
     b->load = b->load || large || !utf8_valid(sql);
     b->has_params = b->has_params || params_are_used(&s->params, sql);
-    bool checks = !changes_rows && sql.len < sizeof(b->check) && is_foreign_key_check(sql);
-    b->has_reads = b->has_reads || b->check[0] != '\0' || (!checks && statement_returns_rows(sql));
-    (void)snprintf(b->check, sizeof(b->check), "%.*s", checks ? (int)sql.len : 0,
+    /* A PRAGMA foreign_key_check at the end does not count as a read, because query.c can repeat it
+     * after COMMIT. It does count as soon as another statement follows it. */
+    const bool is_check = !changes_rows && sql.len < sizeof(b->check) && is_foreign_key_check(sql);
+    const bool follows_check = b->check[0] != '\0';
+    if (follows_check || (!is_check && statement_returns_rows(sql)))
+        b->has_reads = true;
+    (void)snprintf(b->check, sizeof(b->check), "%.*s", is_check ? (int)sql.len : 0,
                    (const char *)sql.data);
     if (!b->load) {
         (void)buf_append_byte(&b->json, b->count ? ',' : '[');

@@ -36,7 +36,7 @@ struct client {
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 /* Copies the elements of a list without surrounding spaces. Empty elements are skipped. */
-static int hosts_split(struct client *c, const char *list)
+static int hosts_append(struct client *c, const char *list)
 {
     for (struct slice rest = slice_str(list); rest.len > 0;) {
         const struct slice host = slice_trim(text_cut(&rest, ','));
@@ -85,7 +85,8 @@ static struct slice segment_cut(struct slice *path)
     return last;
 }
 
-/* Sets prefix and database. */
+/* Splits the prefix of the settings, such as "/proxy/databases/NAME/", into c->prefix ("proxy") and
+ * c->database. */
 static int prefix_split(struct client *c, struct err_text *why)
 {
     const char *name = c->settings.database;
@@ -123,7 +124,7 @@ int client_create(struct client **out, const struct client_settings *s, struct e
     buf_init(&c->reply.body, REPLY_MAX);
     buf_init(&c->url, 1 << 20);
     buf_init(&c->location, 1 << 16);
-    rc = hosts_split(c, s->hosts);
+    rc = hosts_append(c, s->hosts);
     if (rc == 0)
         rc = prefix_split(c, why);
     else if (rc == ERR_INVALID)
@@ -189,8 +190,12 @@ int client_use(struct client *c, const char *host)
 
     while (i < c->host_count && strcmp(c->hosts[i], host) != 0)
         i++;
-    if (i == c->host_count && (hosts_split(c, host) != 0 || i == c->host_count))
-        return ERR_NOMEM;
+    if (i == c->host_count) {
+        const int rc = hosts_append(c, host);
+        const bool was_added = c->host_count > i;
+        if (rc != 0 || !was_added)
+            return ERR_NOMEM;
+    }
     c->current = i;
     return 0;
 }
@@ -223,10 +228,15 @@ static int body_read(void *ctx, uint64_t at, void *dst, size_t cap, size_t *got)
     const size_t wanted = cap < x->file_bytes - at ? cap : (size_t)(x->file_bytes - at);
     const ssize_t len =
         pread(fileno(x->request->file), dst, wanted, (off_t)(x->request->file_offset + at));
-    x->io_error = len < 0 ? errno : EIO; /* or the file has become shorter */
-    *got = len > 0 ? (size_t)len : 0;
-    x->client->file_was_sent |= at + *got == x->file_bytes;
-    return len > 0 ? 0 : ERR_IO;
+    if (len <= 0) {
+        x->io_error = len < 0 ? errno : EIO; /* len 0: the file has become shorter */
+        *got = 0;
+        return ERR_IO;
+    }
+    *got = (size_t)len;
+    if (at + *got == x->file_bytes)
+        x->client->file_was_sent = true;
+    return 0;
 }
 
 /* Stores a part of a response. Of a download it also keeps the first and the last bytes, by which
@@ -279,7 +289,7 @@ static void on_progress(void *ctx, uint64_t sent, uint64_t received, uint64_t ex
 }
 
 /* Converts an error of fetch_http, with its text in *why, to one of client_send. */
-static int explain(const struct exchange *x, int rc, bool sent, struct err_text *why)
+static int error_convert(const struct exchange *x, int rc, bool sent, struct err_text *why)
 {
     const struct err_text cause = *why;
     const char *url = x->fetch.url, *host = strstr(url, "://") ? strstr(url, "://") + 3 : url;
@@ -362,7 +372,7 @@ static int exchange(struct client *c, const struct client_request *r, struct err
     int rc = fetch_http(c->fetch, &x.fetch, &stream, interrupt_flag(), why);
     progress_end(&x.progress);
     if (rc != 0)
-        return explain(&x, rc, stream.sent, why);
+        return error_convert(&x, rc, stream.sent, why);
     c->reply.status = x.fetch.status;
     (void)text_copy(c->reply.status_text, sizeof(c->reply.status_text),
                     slice_str(stream.status_text));
@@ -409,12 +419,13 @@ static int ask_node(struct client *c, const struct client_request *r, const char
     return err_set(why, ERR_UNREACHABLE, "too many redirects from %s", address);
 }
 
+/* Tries the nodes in turn, from the current one, until one responds. Returns like client_send. */
 static int ask_nodes(struct client *c, const struct client_request *r, struct err_text *why)
 {
     /* A single node may be restarting, so there are two attempts. */
     size_t tries = c->host_count + (c->host_count == 1 && r->key ? 1 : 0);
     const bool repeatable = !r->download && (!r->once || r->key);
-    struct err_text lost = {""};
+    struct err_text lost = {""}; /* the error of the last attempt that may have been applied */
 
     if (r->address)
         return ask_node(c, r, r->address, why);
@@ -424,7 +435,8 @@ static int ask_nodes(struct client *c, const struct client_request *r, struct er
         int rc = ask_node(c, r, client_address(c), why);
         if (rc == ERR_RESET)
             lost = *why;
-        if (rc != ERR_UNREACHABLE && (rc != ERR_RESET || !repeatable))
+        const bool tries_next = rc == ERR_UNREACHABLE || (rc == ERR_RESET && repeatable);
+        if (!tries_next)
             return rc;
         log_line("", why->text, "");
         if (c->host_count > 1)
@@ -459,13 +471,14 @@ static uint64_t resume_offset_fetch(struct client *c, const struct client_reques
     return rc ? 0 : c->reply.resume_offset;
 }
 
-int client_send(struct client *c, const struct client_request *r, struct err_text *why)
+/* Sends a file with a digest. After an interruption it asks the node how much has arrived, and
+ * sends the rest to the same node, because no other node has the first part. Returns like
+ * client_send. */
+static int send_resumable(struct client *c, const struct client_request *r, struct err_text *why)
 {
     enum { RECONNECT_MS = 60 * 1000, WITHOUT_PROGRESS_MAX = 100, RESTARTS_MAX = 3 };
     struct client_request rest = *r;
 
-    if (!r->digest)
-        return ask_nodes(c, r, why);
     rest.file_offset = resume_offset_fetch(c, r, 0);
     c->file_was_sent = false;
     for (int idle = 0, restarts = 0;;) {
@@ -484,7 +497,8 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
             return rc;
         if (rest.file_offset > 0)
             continue;
-        /* A complete file that the node no longer has may be installed. */
+        /* The node has no part of the file. If it received all of it, the reason may be that it has
+         * loaded the file, and a second load would discard the writes since then. */
         if (c->file_was_sent)
             return rc;
         if (c->reply.status != 200 || restarts++ == RESTARTS_MAX)
@@ -493,6 +507,11 @@ int client_send(struct client *c, const struct client_request *r, struct err_tex
                            client_host(c));
         log_line("'", client_host(c), "' no longer has the interrupted upload, beginning again");
     }
+}
+
+int client_send(struct client *c, const struct client_request *r, struct err_text *why)
+{
+    return r->digest ? send_resumable(c, r, why) : ask_nodes(c, r, why);
 }
 
 const struct client_reply *client_reply(const struct client *c)

@@ -33,8 +33,8 @@ const struct client_settings *client_settings_of(const struct client *c);
 /* Changes the time limit of later requests; 0: none. */
 void client_set_timeout(struct client *c, int64_t timeout_ms);
 
-/* The database of the paths "db/…" and "boot". "": none is named, so the node takes the user's
- * default. name: valid; it is copied. */
+/* The chosen database, to which requests for "db/…" and "boot" go. With "", requests name no
+ * database, so the node takes the user's default. name: a valid name, or ""; copied. */
 const char *client_database(const struct client *c);
 void client_set_database(struct client *c, const char *name);
 #define CLIENT_INVALID_DATABASE                                                                    \
@@ -58,7 +58,7 @@ struct client_request {
     FILE *file;               /* sent before body, from file_offset; NULL: none */
     uint64_t file_offset;
     const char *digest; /* Repr-Digest: an interrupted transfer is continued; NULL: none */
-    bool accepts_204;   /* as a success, for session_fetch */
+    bool accepts_204;   /* session_fetch takes the status 204 as a success too */
     bool chunked;       /* send the file without a Content-Length */
     FILE *download;    /* receives the body of a response with status 200; NULL: reply->body does */
     const char *label; /* of a progress line; NULL: none */

@@ -13,18 +13,18 @@ bool confirm_ask_always(struct session *s)
 {
     char answer[8] = "";
     size_t len = 0;
-    int c;
 
     (void)fflush(stdout);
     (void)tcflush(STDIN_FILENO, TCIFLUSH); /* earlier input is not an answer */
     (void)fputs("This cannot be undone. Continue? [y/N] ", stderr);
-    while ((c = getchar()) != EOF && c != '\n')
+    int c = getchar();
+    for (; c != EOF && c != '\n'; c = getchar())
         if (len < sizeof(answer) - 1)
             answer[len++] = (char)c;
     if (c == EOF) {
         clearerr(stdin);
         if (s->input.direct && s->read_depth == 0)
-            interrupt_clear(); /* otherwise Ctrl-C also ends the file */
+            interrupt_clear(); /* in a script, Ctrl-C stays pending and ends the script too */
         (void)fputc('\n', stderr);
     } else if (strcasecmp(answer, "y") == 0 || strcasecmp(answer, "yes") == 0) {
         return true;

@@ -38,7 +38,9 @@ static bool ask_password(const char *user, char *password, size_t cap)
     return got;
 }
 
-static int credentials(const char *text, struct connect_storage *storage, struct err_text *why)
+/* text: "NAME:PASSWORD"; "NAME", to ask for the password on the terminal; or "" for none. */
+static int credentials_store(const char *text, struct connect_storage *storage,
+                             struct err_text *why)
 {
     struct slice rest = slice_str(text);
 
@@ -57,7 +59,7 @@ int connect_client(struct client **out, const struct options *o, struct connect_
 {
     const char *variable = getenv("RQLITE_USER");
     bool bare_v6 = strchr(o->host, ':') && o->host[0] != '[';
-    int rc = credentials(o->user[0] || !variable ? o->user : variable, storage, why);
+    int rc = credentials_store(o->user[0] || !variable ? o->user : variable, storage, why);
 
     if (rc != 0)
         return rc;
@@ -79,8 +81,9 @@ int connect_client(struct client **out, const struct options *o, struct connect_
     return client_create(out, &settings, why);
 }
 
-/* Sets what the status shows about the server. Nothing is known without the permission for it. */
-static void learn(struct session *s, const struct client *c)
+/* Sets s->supports_keys and s->load_tail from the response to /status that c has just received.
+ * If the user may not read the status, the shell assumes no feature that it cannot confirm. */
+static void server_features_store(struct session *s, const struct client *c)
 {
     const struct client_reply *reply = client_reply(c);
     const struct json_value *root = reply->status == 200 ? reply->json : NULL;
@@ -92,7 +95,8 @@ static void learn(struct session *s, const struct client *c)
     /* Every server with named databases has keys. */
     s->supports_keys =
         client_database(c)[0] || json_member_is_true(json_member(root, "http"), "idempotency_keys");
-    /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. */
+    /* A server without keys is rqlite, where the PRAGMA of a dump stays in effect. So each load
+     * must end with a PRAGMA that restores the server's own setting. */
     if (s->supports_keys || !store)
         s->load_tail = "";
     else if (foreign_keys)
@@ -110,7 +114,7 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
     int rc = client_send(c, &r, &why);
     if (rc == ERR_UNREACHABLE)
         session_error(s, "Unable to connect to rqlited at %s - is it running?", client_address(c));
-    else if (rc == ERR_CANCELED && c != s->client)
+    else if (rc == ERR_CANCELED && c != s->client) /* during .connect or .use */
         session_interrupted(s, false);
     else if (rc != 0)
         session_error(s, "%s", why.text);
@@ -118,6 +122,6 @@ bool connect_greet(struct session *s, struct client *c, const char *banner)
         (void)printf("%sConnected to %s running version %s\n", banner, client_address(c),
                      reply->version[0] ? reply->version : "unknown");
     if (rc == 0)
-        learn(s, c);
+        server_features_store(s, c);
     return rc == 0;
 }

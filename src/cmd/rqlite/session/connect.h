@@ -20,8 +20,9 @@ int connect_address(struct options *o, struct connect_storage *storage,
  * text. */
 int connect_client(struct client **out, const struct options *o, struct connect_storage *storage,
                    struct err_text *why) MUST_USE;
-/* Sends the first request of c; any response is sufficient. Sets s->keys, or returns false after
- * printing a message. banner: printed before "Connected to …"; NULL: neither is printed. */
+/* Sends the first request of c; any response is sufficient. Sets s->supports_keys and
+ * s->load_tail, or returns false after printing a message. banner: printed before "Connected to …";
+ * NULL: neither is printed. */
 bool connect_greet(struct session *s, struct client *c, const char *banner);
 
 #endif

@@ -35,13 +35,16 @@ void foreign_keys_check(struct session *s, struct slice sql)
     struct session_foreign_keys *k = &s->foreign_keys;
     const char *database = client_database(s->client);
 
-    if (strcmp(k->database, database) != 0 ||
-        (k->state == SESSION_FOREIGN_KEYS_CHECKED && sql_begins_with(sql, "CREATE ALTER PRAGMA")))
+    /* These statements can add a foreign key or switch enforcement off. */
+    const bool outdates_check =
+        k->state == SESSION_FOREIGN_KEYS_CHECKED && sql_begins_with(sql, "CREATE ALTER PRAGMA");
+    if (outdates_check || strcmp(k->database, database) != 0)
         k->state = SESSION_FOREIGN_KEYS_UNKNOWN;
-    /* A script with its own settings has decided about them. A server without idempotency keys is
-     * rqlite, which lacks the PRAGMA that the warning recommends. */
-    if (k->state != SESSION_FOREIGN_KEYS_UNKNOWN || s->settings.given || !s->supports_keys ||
-        !(statement_changes_rows(sql) || sql_begins_with(sql, "DROP")))
+    /* A script with its own settings has chosen how foreign keys are treated. A server without
+     * idempotency keys is rqlite, which lacks the PRAGMA that the warning recommends. */
+    if (k->state != SESSION_FOREIGN_KEYS_UNKNOWN || s->settings.given || !s->supports_keys)
+        return;
+    if (!statement_changes_rows(sql) && !sql_begins_with(sql, "DROP"))
         return;
     (void)text_copy(k->database, sizeof(k->database), slice_str(database));
     k->state = SESSION_FOREIGN_KEYS_CHECKED;

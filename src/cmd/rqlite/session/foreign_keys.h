@@ -5,7 +5,8 @@
 
 #include "session.h"
 
-/* Sends a query for the database of c. Returns false also if that fails. The thread of c. */
+/* Returns true if the chosen database of c has foreign keys and does not enforce them; false also
+ * if the query fails. Call it on the thread that uses c. */
 bool foreign_keys_are_ignored(struct client *c);
 void foreign_keys_warn(const char *database); /* on standard error; "": the user's default */
 /* Call it before each statement. It warns before the first change of rows in a database. */

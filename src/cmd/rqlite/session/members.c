@@ -6,14 +6,20 @@
 struct members *members_fetch(struct session *s, bool with_replicas)
 {
     const struct json_value *root = session_get(s, with_replicas ? "nodes?nonvoters" : "nodes");
-    struct members *m = NULL;
 
-    if (root && (root->count == 0 || root->count > MEMBERS_MAX))
+    if (!root)
+        return NULL;
+    if (root->count == 0 || root->count > MEMBERS_MAX) {
         session_error(s, "the cluster has %u nodes, this command needs 1 to %d", root->count,
                       MEMBERS_MAX);
-    else if (root && (m = mem_zalloc(sizeof(*m) + root->count * sizeof(m->nodes[0]))) == NULL)
+        return NULL;
+    }
+    struct members *m = mem_zalloc(sizeof(*m) + root->count * sizeof(m->nodes[0]));
+    if (!m) {
         session_error(s, "out of memory");
-    for (const struct json_value *v = m ? root->child : NULL; v; v = v->next) {
+        return NULL;
+    }
+    for (const struct json_value *v = root->child; v; v = v->next) {
         struct members_node *n = &m->nodes[m->count++];
         text_copy(n->id, sizeof(n->id), v->key);
         text_copy(n->address, sizeof(n->address), json_member_text(v, "api_addr"));

@@ -26,7 +26,7 @@ static const char *statements_put(struct slice rest, struct buf *out, struct sli
     bool awaits_commit = false;
     struct slice sql;
 
-    (void)text_take(&rest, "\xef\xbb\xbf");
+    (void)text_take(&rest, "\xef\xbb\xbf"); /* a byte order mark */
     if (rest.len > 0 && (!utf8_valid(rest) || memchr(rest.data, '\0', rest.len)))
         return "it is not a text in UTF-8";
     if (statement_is_cut(rest))
@@ -61,6 +61,8 @@ static const char *statements_put(struct slice rest, struct buf *out, struct sli
     return NULL;
 }
 
+/* Writes the body as SQL text if there is a PRAGMA foreign_keys (`setting`), which has no effect
+ * inside a transaction and so must precede BEGIN. Otherwise the body is a JSON array. */
 static void body_put(struct migration *m, struct slice setting, struct slice statements)
 {
     struct slice sql;
@@ -80,7 +82,8 @@ static void body_put(struct migration *m, struct slice setting, struct slice sta
     (void)buf_append_byte(&m->body, ']');
 }
 
-/* Returns as statements_put. */
+/* Fills m, except for its path, from the name and content of the file. Returns why the file is
+ * refused, or NULL. */
 static const char *requests_make(struct migration *m, struct slice name, struct slice content)
 {
     struct slice setting = {0};
@@ -127,7 +130,7 @@ bool migration_read(struct session *s, const char *file, struct migration *m)
         (void)snprintf(end, (size_t)(m->path + sizeof(m->path) - end), "timeout=%lldms",
                        (long long)s->requests.timeout_ms);
     else
-        end[-1] = '\0';
+        end[-1] = '\0'; /* no parameter follows the '?' or '&' */
     return loaded && !refusal;
 }
 
@@ -160,8 +163,9 @@ static int outcome_of(const struct client_reply *reply, struct err_text *why)
                    (const char *)error.data);
 }
 
-/* Returns as migration_apply, or a reason to repeat it: ERR_NOT_READY if the query has failed too,
- * as during an election; otherwise ERR_BUSY. */
+/* Sends the migration once and, if that fails, looks for its row in rqlite_migrations. Returns as
+ * migration_apply, or a reason for another attempt: ERR_NOT_READY if the lookup has failed too, as
+ * during an election; ERR_BUSY if only the write has failed. */
 static int attempt(const struct migration *m, struct client *c, struct err_text *why)
 {
     const struct client_request write = {.method = "POST",

@@ -10,7 +10,7 @@
 struct migration {
     char path[80];     /* of the request that applies it */
     struct buf body;   /* … and its body */
-    bool is_text;      /* for /db/load, where alone foreign_keys can be set for one request */
+    bool is_text;      /* SQL for /db/load, the only way to set foreign_keys for one request */
     struct buf lookup; /* the body of the query for its row */
     char sha256[65];   /* of the file */
 };
@@ -18,7 +18,8 @@ struct migration {
 /* Returns false after printing a message. Call migration_fini in both cases. */
 bool migration_read(struct session *s, const char *file, struct migration *m);
 void migration_fini(struct migration *m);
-/* Applies it to the chosen database of c; waits for a change of leader. Any thread with its own c.
+/* Applies the migration to the chosen database of c, and retries during a change of leader. Several
+ * threads may call this at once, each with its own client.
  *   returns  0; ERR_EXISTS: the database had it already; ERR_CANCELED; otherwise with a text:
  *            ERR_UNREACHABLE: no node responds; ERR_SQL: any other failure */
 int migration_apply(const struct migration *m, struct client *c, struct err_text *why) MUST_USE;

@@ -6,9 +6,15 @@
 
 bool prompt_is_valid(const char *format)
 {
-    for (const char *at = format; *at != '\0'; at++)
-        if ((unsigned char)*at < ' ' || (*at == '%' && !memchr("hdltn%", *++at, 6)))
+    for (const char *at = format; *at != '\0'; at++) {
+        if ((unsigned char)*at < ' ')
             return false;
+        if (*at != '%')
+            continue;
+        at++;
+        if (*at == '\0' || !strchr("hdltn%", *at))
+            return false;
+    }
     return true;
 }
 
@@ -30,7 +36,11 @@ void prompt_build(const struct session *s, bool more, char prompt[PROMPT_MAX])
 
     (void)snprintf(count, sizeof(count), "%zu", s->transaction.batch.count);
     for (const char *at = text_or(s->input.prompt, standard); *at != '\0'; at++) {
-        const struct slice part = *at == '%' ? slice_str(escapes[(uint8_t)*++at]) : slice_of(at, 1);
+        struct slice part = slice_of(at, 1);
+        if (*at == '%') {
+            at++;
+            part = slice_str(escapes[(uint8_t)*at]); /* prompt_is_valid has checked the letter */
+        }
         (void)text_copy(prompt + len, PROMPT_MAX - len, part);
         len = strlen(prompt);
     }

@@ -1,5 +1,6 @@
-/* prompt.h — creates the prompt. In its format %h is the host, %d the chosen database, %l the read consistency, %t is * in
- * a transaction and ! after its failure, %n the number of collected statements, %% is %. */
+/* prompt.h — creates the prompt. In its format %h is the host, %d the chosen database, %l the read
+ * consistency, %t is * in a transaction and ! after its failure, %n the number of collected
+ * statements, %% is %. */
 #ifndef RQ_SHELL_PROMPT_H
 #define RQ_SHELL_PROMPT_H
 

@@ -194,6 +194,9 @@ bool query_send(struct session *s, const char *path, struct slice body)
     return session_fetch(s, &r) != NULL;
 }
 
+/* Sends a JSON array of statements, within the open transaction if there is one, and prints the
+ * results. writes: they may change data, so the request is repeated only with an idempotency
+ * key. */
 static void send_statements(struct session *s, struct slice body, bool writes,
                             enum request_kind kind)
 {
@@ -274,7 +277,8 @@ static bool has_invalid_token(struct slice sql)
     return false;
 }
 
-/* Executes a statement at once. */
+/* Executes a statement at once. A write outside of a transaction goes to /db/load as text if it
+ * needs the settings of its script, or if JSON cannot represent it. */
 static void run_now(struct session *s, struct slice sql, enum statement_kind kind)
 {
     enum request_kind request = statement_changes_rows(sql) ? REQUEST_ROWS : REQUEST_ONE;
@@ -315,8 +319,9 @@ static bool syntax_check(struct session *s, struct slice sql)
     return false;
 }
 
-/* A script cannot react to results, and it may be a large dump. One request for all its statements
- * is faster and has no conflicts. Settings cannot be part of a transaction of the server. */
+/* At a terminal, BEGIN opens a transaction on the server. The statements of a script are collected
+ * instead: a script cannot react to results, and one request is faster and has no conflicts. They
+ * are also collected after a PRAGMA setting, which only /db/load can apply. */
 static void run_begin(struct session *s, struct slice sql)
 {
     if (s->transaction.state != SESSION_TRANSACTION_NONE) {
@@ -391,7 +396,7 @@ static void run_control(struct session *s, struct slice sql, enum statement_kind
 
 /* As in SQLite, a SAVEPOINT outside of a transaction begins one. Returns true if the statement is
  * the RELEASE that commits it. */
-static bool savepoint_follow(struct session *s, struct slice sql)
+static bool savepoint_track(struct session *s, struct slice sql)
 {
     struct session_transaction *t = &s->transaction;
     bool saves = sql_begins_with(sql, "SAVEPOINT");
@@ -410,7 +415,7 @@ static bool savepoint_follow(struct session *s, struct slice sql)
 }
 
 /* A statement between BEGIN and COMMIT. */
-static void run_part(struct session *s, struct slice sql, enum statement_kind kind)
+static void run_in_transaction(struct session *s, struct slice sql, enum statement_kind kind)
 {
     struct session_transaction *t = &s->transaction;
 
@@ -427,41 +432,64 @@ static void run_part(struct session *s, struct slice sql, enum statement_kind ki
     }
 }
 
-/* Returns true if the statement is finished: it was a setting that the shell keeps for the script,
- * or a query of such a setting. */
+/* Answers a query such as "PRAGMA foreign_keys" with the value that the script has set, which the
+ * server does not have. Returns like run_setting. */
+static bool setting_show(struct session *s, const struct setting *setting)
+{
+    char query[SETTINGS_QUERY_MAX];
+
+    if (s->transaction.state != SESSION_TRANSACTION_NONE || !settings_query(s, setting, query))
+        return false;
+    send_one(s, slice_str(query), REQUEST_ONE);
+    return true;
+}
+
+/* The shell does not keep a setting that is typed at the prompt, so it refuses one that the server
+ * would not keep either. Returns like run_setting. */
+static bool setting_check_typed(struct session *s, const struct setting *setting)
+{
+    if (setting->shared) {
+        say_line(s, "This setting is for all clients of the cluster.");
+        return false;
+    }
+    if (s->transaction.state == SESSION_TRANSACTION_OPEN)
+        return false;
+    session_error(s, "this setting would end with its statement: type it after BEGIN, or put "
+                     "it in a script");
+    return true;
+}
+
+/* Handles a PRAGMA of settings.h. Returns true if the statement has been answered, recorded or
+ * refused; false if the caller must send it like any other statement. */
 static bool run_setting(struct session *s, struct slice sql)
 {
     struct session_transaction *t = &s->transaction;
     /* The first statements of --transaction count as being before its BEGIN. */
-    bool outside = t->state == SESSION_TRANSACTION_NONE || (t->forced && t->batch.count == 0);
+    const bool before_forced = t->forced && t->batch.count == 0;
+    const bool in_transaction = t->state != SESSION_TRANSACTION_NONE && !before_forced;
     struct setting setting;
-    char query[SETTINGS_QUERY_MAX];
 
     if (!settings_parse(sql, &setting))
         return false;
-    if (!setting.assigned) {
-        if (t->state != SESSION_TRANSACTION_NONE || !settings_query(s, &setting, query))
-            return false;
-        send_one(s, slice_str(query), REQUEST_ONE);
-    } else if (!outside && !setting.outlasts_transaction) {
+    if (!setting.assigned)
+        return setting_show(s, &setting);
+    if (in_transaction && !setting.outlasts_transaction)
         return false;
-    } else if (s->input.typed && !s->settings.given) {
-        if (setting.shared)
-            say_line(s, "This setting is for all clients of the cluster.");
-        if (setting.shared || t->state == SESSION_TRANSACTION_OPEN)
-            return false;
-        session_error(s, "this setting would end with its statement: type it after BEGIN, or put "
-                         "it in a script");
-    } else if (t->state == SESSION_TRANSACTION_OPEN) {
+    if (s->input.typed && !s->settings.given)
+        return setting_check_typed(s, &setting);
+    if (t->state == SESSION_TRANSACTION_OPEN) {
         session_error(s, "this setting would end with the open transaction: put it before BEGIN");
-    } else if (syntax_check(s, sql)) {
-        settings_set(s, &setting, sql);
-        if (outside && t->forced)
-            batch_begin(s, true);
-        t->batch.load = t->batch.load || t->state == SESSION_TRANSACTION_COLLECTING;
-        return outside;
+        return true;
     }
-    return true;
+    if (!syntax_check(s, sql))
+        return true;
+    settings_set(s, &setting, sql);
+    if (before_forced)
+        batch_begin(s, true); /* again, so that the new setting precedes BEGIN */
+    if (t->state == SESSION_TRANSACTION_COLLECTING)
+        t->batch.load = true;
+    /* Within a transaction, the PRAGMA must also run at its place among the statements. */
+    return !in_transaction;
 }
 
 void query_run(struct session *s, struct slice sql)
@@ -478,14 +506,15 @@ void query_run(struct session *s, struct slice sql)
         return;
     foreign_keys_check(s, sql);
     unsigned failures = s->failures;
-    bool commits = savepoint_follow(s, sql);
-    /* A script could copy rows to such a table and then delete them. */
+    bool commits = savepoint_track(s, sql);
+    /* Outside of a transaction, a temporary table ends with its request. A script that copies rows
+     * to such a table and then deletes the originals would lose them. */
     if (t->state == SESSION_TRANSACTION_NONE && sql_creates_temporary(sql))
         session_error(s, SQL_TEMPORARY_TEXT);
     else if (t->state == SESSION_TRANSACTION_NONE)
         run_now(s, sql, kind);
     else
-        run_part(s, sql, kind);
+        run_in_transaction(s, sql, kind);
     if (commits && (s->failures == failures || t->state == SESSION_TRANSACTION_FAILED))
         run_commit(s);
 }

@@ -39,7 +39,8 @@ void repeat_pause_until(int64_t then_ms)
     }
 }
 
-static void head(struct session *s, struct slice title, double seconds)
+/* Clears the terminal, if there is one, and prints the line above a result. */
+static void heading_print(struct session *s, struct slice title, double seconds)
 {
     char stamp[32];
     const time_t now = time(NULL);
@@ -63,20 +64,27 @@ struct repeat repeat_take(struct slice *text)
     return r;
 }
 
+/* A failure ends the repetition in a script, but not after a command that was typed. */
+static bool may_repeat(const struct session *s)
+{
+    if (interrupt_pending())
+        return false;
+    return s->input.typed ? !s->leaving : session_continues(s);
+}
+
 void repeat_run(struct session *s, struct repeat r, repeat_fn *action, struct slice text)
 {
-    bool paged = s->pager;
+    const bool paged = s->pager;
+    const bool endless = r.count < 1;
 
     s->pager = false;
-    for (double n = 0; (r.count < 1 || n < r.count) && !interrupt_pending() &&
-                       (s->input.typed ? !s->leaving : session_continues(s));
-         n++) {
+    for (double n = 0; (endless || n < r.count) && may_repeat(s); n++) {
         int64_t next = progress_clock_ms() + (int64_t)(r.seconds * 1000);
-        head(s, text, r.seconds);
+        heading_print(s, text, r.seconds);
         action(s, text);
         if (s->interrupted)
             break;
-        if (r.count < 1 || n + 1 < r.count)
+        if (endless || n + 1 < r.count)
             repeat_pause_until(next);
     }
     if (s->interactive && interrupt_pending()) {

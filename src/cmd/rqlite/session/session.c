@@ -212,9 +212,9 @@ void session_refused(struct session *s, const char *lead, const char *joint)
     if (reply->status == 401) {
         enum session_outcome before = s->outcome;
         const char *user = client_settings_of(s->client)->user;
-        if (s->needs)
+        if (s->permission_hint)
             session_error(s, "unauthorized at %s %s%s: %s", client_address(s->client),
-                          user[0] ? "as user " : "without credentials", user, s->needs);
+                          user[0] ? "as user " : "without credentials", user, s->permission_hint);
         else
             session_error(s, "unauthorized");
         s->outcome = before == SESSION_GOOD ? SESSION_UNAUTHORIZED : before;

@@ -59,10 +59,11 @@ struct session_transaction {
     struct session_batch batch;
 };
 
-/* The PRAGMA settings of a script (settings.h). One bit for each. */
+/* The PRAGMA settings of a script (settings.h). Each setting has one bit in both masks. */
 struct session_settings {
-    uint8_t given, on;
-    bool unused; /* no write was sent with them */
+    uint8_t given; /* the settings that are sent with each write */
+    uint8_t on;    /* their values */
+    bool unused;   /* no write was sent with them */
 };
 
 struct session_foreign_keys { /* see foreign_keys.h */
@@ -109,8 +110,9 @@ struct session {
     bool supports_keys; /* the server supports idempotency keys */
     /* SQL to append to a text for /db/load, if the server does not restore its settings itself. */
     const char *load_tail;
-    /* During a command with two clusters: what a user needs at that of `client`. Otherwise NULL. */
-    const char *needs;
+    /* During .migrate, which uses two clusters: the advice that is printed if the cluster of
+     * `client` responds with 401. Otherwise NULL. */
+    const char *permission_hint;
 
     /* settings of dot-commands */
     bool blobarray, changes, forcewrites, timer, writetime, bail;
@@ -133,7 +135,7 @@ struct session {
     FILE *log;        /* the file of .log; owned; NULL: none */
     bool color;       /* errors is a terminal that may show colours */
     bool interactive; /* standard input is a terminal */
-    bool batch;       /* results only */
+    bool batch;       /* --batch: no banner, prompts or notes are printed */
 
     enum session_outcome outcome; /* result of the first failure */
     unsigned failures;            /* number of failures; it may wrap around */
@@ -143,7 +145,7 @@ struct session {
 
     struct buf last;  /* the last SQL input, for .watch */
     bool exporting;   /* out receives rows only: no errors, plans or times */
-    bool once;        /* the target of results is for one result */
+    bool once;        /* .once: after the next result, `out` is stdout again */
     bool interrupted; /* by Ctrl-C, during the last request */
 
     struct session_transaction transaction;

@@ -30,9 +30,12 @@ bool settings_parse(struct slice sql, struct setting *out)
     for (unsigned i = 0; i < SETTING_COUNT; i++) {
         if (!slice_equal_str_nocase(pragma.name, names[i]))
             continue;
-        /* Inside a transaction SQLite ignores the first of these, and COMMIT resets the second. */
-        *out = (struct setting){i, pragma.has_value, i != FOREIGN_KEYS && i != DEFER_FOREIGN_KEYS,
-                                i == FOREIGN_KEYS};
+        /* SQLite ignores foreign_keys inside a transaction; COMMIT resets defer_foreign_keys. */
+        *out =
+            (struct setting){.index = i,
+                             .assigned = pragma.has_value,
+                             .outlasts_transaction = i != FOREIGN_KEYS && i != DEFER_FOREIGN_KEYS,
+                             .shared = i == FOREIGN_KEYS};
         return true;
     }
     return false;
@@ -59,6 +62,7 @@ void settings_set(struct session *s, const struct setting *setting, struct slice
 {
     unsigned i = setting->index;
     bool on = value_of(s->parser, names[i], sql);
+    /* Each request begins with these two off, so OFF need not be sent. */
     bool off_at_server = i == DEFER_FOREIGN_KEYS || i == WRITABLE_SCHEMA;
 
     s->settings.unused = s->settings.unused || s->settings.given == 0;
@@ -86,6 +90,7 @@ void settings_put(const struct session *s, struct buf *out)
 void settings_used(struct session *s)
 {
     s->settings.unused = false;
+    /* As in SQLite, this setting lasts for one transaction. */
     s->settings.given = with_bit(s->settings.given, DEFER_FOREIGN_KEYS, false);
 }
 

@@ -58,12 +58,15 @@ void submit_sql(struct session *s, struct slice sql)
 bool submit_load(struct session *s, const char *path, struct buf *sql)
 {
     char piece[4096];
-    size_t len;
     FILE *f = session_open(s, path, "rb");
     if (!f)
         return false;
-    while (!sql->failed && (len = fread(piece, 1, sizeof(piece), f)) > 0)
+    while (!sql->failed) {
+        const size_t len = fread(piece, 1, sizeof(piece), f);
+        if (len == 0)
+            break;
         (void)buf_append(sql, piece, len);
+    }
     bool complete = !sql->failed && !ferror(f);
     if (!complete)
         session_error(s, "read %s: %s", path,

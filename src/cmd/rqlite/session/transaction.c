@@ -43,7 +43,7 @@ void transaction_begin(struct session *s, enum sql_transaction_mode mode)
         (void)snprintf(t->path, sizeof(t->path), "db/transaction/%s", id);
         (void)snprintf(t->address, sizeof(t->address), "%s", client_address(s->client));
         t->state = SESSION_TRANSACTION_OPEN;
-    } else {
+    } else { /* the server lacks this endpoint, or the user lacks its permission */
         t->state = SESSION_TRANSACTION_COLLECTING;
     }
 }
@@ -100,6 +100,6 @@ void transaction_commit(struct session *s)
         transaction_refused(s);
     if (continues)
         return;
-    t->path[0] = '\0';
+    t->path[0] = '\0'; /* so that transaction_drop sends no request */
     transaction_drop(s);
 }

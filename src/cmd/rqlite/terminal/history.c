@@ -42,16 +42,16 @@ static void load(struct past *p)
     FILE *f = fopen(p->path, "rb");
     char *line = NULL;
     size_t cap = 0;
-    ssize_t len;
 
-    while (f && (len = getline(&line, &cap, f)) >= 0) {
+    if (!f)
+        return;
+    for (ssize_t len = getline(&line, &cap, f); len >= 0; len = getline(&line, &cap, f)) {
         if (len > 0 && line[len - 1] == '\n')
             line[len - 1] = '\0';
         remember(p, line);
     }
     free(line);
-    if (f)
-        (void)fclose(f);
+    (void)fclose(f);
 }
 
 void past_init(struct past *p, bool keep)
@@ -108,10 +108,12 @@ void past_add(struct past *p, struct slice line)
 
     while (line.len > 0 && memchr(" \t\r\n", line.data[line.len - 1], 4))
         line.len--;
-    bool lines = line.len > 0 && memchr(line.data, '\n', line.len);
-    /* A comment would hide the lines that are joined after it. */
-    if (!p->entries || line.len == 0 || spaced || statement_has_credentials(line) ||
-        (lines && text_contains(line, "--")) || (last && slice_equal_str(line, last)))
+    if (!p->entries || line.len == 0)
+        return;
+    /* Pasted lines are joined, so a comment would hide all lines after it. */
+    const bool cannot_be_joined = memchr(line.data, '\n', line.len) && text_contains(line, "--");
+    const bool repeats_last = last && slice_equal_str(line, last);
+    if (spaced || statement_has_credentials(line) || cannot_be_joined || repeats_last)
         return;
     char *text = mem_alloc(line.len + 2);
     if (!text)

@@ -10,6 +10,7 @@ const char *reason_of(int number)
 
     if (strerror_r(number, text, sizeof(text)) != 0)
         (void)snprintf(text, sizeof(text), "error %d", number);
+    /* Go's texts begin in lower case, unless they begin with an abbreviation. */
     if (text[0] >= 'A' && text[0] <= 'Z' && !(text[1] >= 'A' && text[1] <= 'Z'))
         text[0] = (char)(text[0] - 'A' + 'a');
     return text;

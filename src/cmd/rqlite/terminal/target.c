@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static int explain(struct err_text *why, const char *verb, const char *path)
+static int errno_report(struct err_text *why, const char *verb, const char *path)
 {
     return err_set(why, ERR_IO, "%s %s: %s", verb, path, reason_of(errno));
 }
@@ -19,7 +19,7 @@ int target_open(struct target *t, const char *path, struct err_text *why)
 {
     struct stat facts;
     bool replace = stat(path, &facts) != 0 || S_ISREG(facts.st_mode);
-    const mode_t mask = umask(0);
+    const mode_t mask = umask(0); /* the mask can only be read by setting it */
 
     (void)umask(mask);
     *t = (struct target){.path = path};
@@ -34,7 +34,7 @@ int target_open(struct target *t, const char *path, struct err_text *why)
     } else {
         t->file = fopen(path, "wb");
     }
-    return t->file ? 0 : explain(why, "open", path);
+    return t->file ? 0 : errno_report(why, "open", path);
 }
 
 int target_commit(struct target *t, struct err_text *why)
@@ -42,11 +42,11 @@ int target_commit(struct target *t, struct err_text *why)
     int rc = 0;
 
     if (fflush(t->file) != 0 || (t->temporary[0] && fsync(fileno(t->file)) != 0))
-        rc = explain(why, "write", t->path);
+        rc = errno_report(why, "write", t->path);
     if (fclose(t->file) != 0 && rc == 0)
-        rc = explain(why, "write", t->path);
+        rc = errno_report(why, "write", t->path);
     if (rc == 0 && t->temporary[0] && rename(t->temporary, t->path) != 0)
-        rc = explain(why, "rename", t->path);
+        rc = errno_report(why, "rename", t->path);
     if (rc != 0 && t->temporary[0])
         (void)unlink(t->temporary);
     return rc;

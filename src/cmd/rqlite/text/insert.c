@@ -49,6 +49,7 @@ int insert_text(struct insert *i, struct slice text)
         i->column++;
         return 0;
     }
+    /* The server would take this string for a BLOB, so its bytes are sent, and cast to TEXT. */
     const struct insert_cast cast = {i->rows, i->column++};
     (void)buf_append(&i->casts, &cast, sizeof(cast));
     for (size_t k = 0; k < text.len; k++)
@@ -142,12 +143,12 @@ bool insert_body(const struct insert *i, struct slice first, bool single, struct
     if (first.len > 0)
         print_json_string(out, first);
     for (size_t row = 0, count = 0; row < i->rows; row += count) {
-        size_t special = cast_at(i, cast).row;
+        const size_t cast_row = cast_at(i, cast).row; /* that row gets a statement of its own */
         count = i->rows - row < rows_max ? i->rows - row : rows_max;
-        if (special == row)
+        if (cast_row == row)
             count = 1;
-        else if (special < row + count)
-            count = special - row;
+        else if (cast_row < row + count)
+            count = cast_row - row;
         (void)buf_append_str(out, row || first.len ? ",[" : "[");
         put_statement(out, i, row, count, &cast);
         memcpy(&end, ends + (row + count - 1) * sizeof(end), sizeof(end));

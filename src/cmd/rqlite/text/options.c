@@ -197,7 +197,8 @@ static const char *next_value(struct words *w, enum kind kind)
     if (kind == KIND_BOOL || w->at == w->argc)
         return "";
     const char *word = w->argv[w->at];
-    if (word[0] == '-' && kind != KIND_SQL && !(kind == KIND_FILE && word[1] == '\0'))
+    const bool is_stdin = kind == KIND_FILE && strcmp(word, "-") == 0;
+    if (word[0] == '-' && kind != KIND_SQL && !is_stdin)
         return "";
     w->at++;
     return word;

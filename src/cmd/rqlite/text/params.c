@@ -79,8 +79,12 @@ static bool put_quoted(struct buf *out, struct slice inside)
     for (size_t i = 0; i < inside.len; i++) {
         bool doubled = i + 1 < inside.len && inside.data[i + 1] == '\'';
         (void)buf_append_byte(&text, inside.data[i]);
-        good = good && (inside.data[i] != '\'' || doubled);
-        i += inside.data[i] == '\'' && doubled;
+        if (inside.data[i] != '\'')
+            continue;
+        if (doubled)
+            i++;
+        else
+            good = false;
     }
     print_json_string(out, buf_slice(&text));
     buf_fini(&text);
@@ -99,6 +103,8 @@ static bool is_number(struct slice text)
     return json_next(&r) == JSON_NUMBER && r.at == text.len;
 }
 
+/* Writes an SQL literal as JSON; any other text becomes a string. Returns false for a malformed
+ * string or BLOB literal. */
 static bool put_literal(struct buf *out, struct slice text)
 {
     bool quoted = text.len >= 2 && text.data[text.len - 1] == '\'';
@@ -174,9 +180,8 @@ static struct needs needs_of(struct slice sql)
             continue;
         }
         const size_t position = t.text.len == 1 ? n.positions + 1 : sql_variable_number(t.text);
-        n.positions = position > n.positions && position <= LIMIT_PARAMS_PER_STATEMENT
-                          ? position
-                          : n.positions;
+        if (position > n.positions && position <= LIMIT_PARAMS_PER_STATEMENT)
+            n.positions = position;
     }
     return n;
 }

@@ -2,7 +2,8 @@
 #include <rq/shell_text/plan.h>
 #include <rq/shell_text/print.h>
 
-enum { DEPTH_MAX = 64, COLUMNS = 4 };
+enum { DEPTH_MAX = 64 };
+enum { COLUMN_ID, COLUMN_PARENT, COLUMN_UNUSED, COLUMN_DETAIL, COLUMNS }; /* EXPLAIN QUERY PLAN */
 
 static const struct json_value *cell(const struct json_value *row, unsigned n)
 {
@@ -12,12 +13,12 @@ static const struct json_value *cell(const struct json_value *row, unsigned n)
     return v;
 }
 
-/* Returns the next row after `after` that has this parent. Parents precede their children, so a row
- * is never its own descendant. */
-static const struct json_value *next_child(const struct json_value *after, struct slice parent)
+/* Returns the first row from `first` on that has this parent. Parents precede their children, so a
+ * row is never its own descendant. */
+static const struct json_value *next_child(const struct json_value *first, struct slice parent)
 {
-    const struct json_value *row = after;
-    while (row && !slice_equal(cell(row, 1)->text, parent))
+    const struct json_value *row = first;
+    while (row && !slice_equal(cell(row, COLUMN_PARENT)->text, parent))
         row = row->next;
     return row;
 }
@@ -32,11 +33,11 @@ static void put_children(struct buf *out, const struct json_value *first, struct
         size_t indent = buf_len(lead);
         (void)buf_append_slice(out, buf_slice(lead));
         (void)buf_append_str(out, next ? "|--" : "`--");
-        print_escaped(out, cell(row, 3)->text);
+        print_escaped(out, cell(row, COLUMN_DETAIL)->text);
         (void)buf_append_byte(out, '\n');
         (void)buf_append_str(lead, next ? "|  " : "   ");
         if (indent < DEPTH_MAX * 3)
-            put_children(out, row->next, cell(row, 0)->text, lead);
+            put_children(out, row->next, cell(row, COLUMN_ID)->text, lead);
         buf_truncate(lead, indent);
         row = next;
     }

@@ -47,7 +47,8 @@ static bool is_table(const struct print_parts *p)
 bool print_result(struct buf *out, const struct json_value *result, const struct print_style *style)
 {
     const struct print_parts p = {json_member(result, "columns"), json_member(result, "values")};
-    if (is_table(&p))
-        modes[style->mode].print(out, p, style);
-    return is_table(&p);
+    if (!is_table(&p))
+        return false;
+    modes[style->mode].print(out, p, style);
+    return true;
 }

@@ -53,7 +53,8 @@ void print_json_value(struct buf *out, const struct json_value *v)
     (void)buf_append_byte(out, v->kind == JSON_VALUE_ARRAY ? ']' : '}');
 }
 
-/* Writes the column names as JSON strings, one per line. A repeated name becomes name:1, name:2, … */
+/* Writes the column names as JSON strings, one per line. A repeated name becomes name:1, name:2,
+ * … */
 static void put_keys(struct buf *keys, const struct json_value *first)
 {
     for (const struct json_value *c = first; c; c = c->next) {

@@ -6,6 +6,8 @@
 
 /* ---- csv, tsv, list -------------------------------------------------------------------------- */
 
+/* Also true for leading white space, which some readers drop, and for a backslash with a dot, which
+ * ends the data of PostgreSQL's COPY. */
 static bool needs_quotes(struct slice text, struct slice separator)
 {
     if (text.len == 0)

@@ -36,8 +36,10 @@ void statement_scan_line(struct statement_scan *scan, struct slice line)
     for (size_t i = 0; i < line.len; i++) {
         uint8_t c = line.data[i], next = i + 1 < line.len ? line.data[i + 1] : 0;
         if (scan->closer == '*') {
-            scan->closer = c == '*' && next == '/' ? 0 : '*';
-            i += scan->closer == 0;
+            if (c == '*' && next == '/') {
+                scan->closer = 0;
+                i++;
+            }
         } else if (scan->closer) {
             scan->closer = c == scan->closer ? 0 : scan->closer;
         } else if (c == '-' && next == '-') {
@@ -63,6 +65,7 @@ bool statement_next(struct slice *rest, struct slice *statement)
 
     if (!sql_split_next(rest, statement))
         return false;
+    /* The semicolons in the body of a trigger do not end its statement. */
     if (sql_begins_with(*statement, "CREATE EXPLAIN"))
         while (!statement_is_terminated(*statement) && sql_split_next(rest, &more))
             statement->len = (size_t)(more.data + more.len - statement->data);
@@ -71,6 +74,8 @@ bool statement_next(struct slice *rest, struct slice *statement)
 
 enum verdict { VERDICT_OPEN, VERDICT_WRONG, VERDICT_UNKNOWN };
 
+/* Tells a statement that further text can complete (OPEN) from one with a syntax error (WRONG).
+ * SQLite has the same error code for both, so only its message shows the difference. */
 static enum verdict parser_verdict(sqlite3 *parser, struct slice statement)
 {
     static const char wrong[] = ": syntax error";
@@ -113,7 +118,7 @@ static bool is_row_verb(struct sql_token t)
 
 /* For WITH … INSERT the verb comes later. It is found at any level, so a name with this text makes
  * a read count as a write, which is harmless. */
-static bool with_writes(struct sql_tokens tokens)
+static bool has_row_verb(struct sql_tokens tokens)
 {
     for (struct sql_token t = sql_tokens_next(&tokens);
          t.kind != SQL_TOKEN_END && t.kind != SQL_TOKEN_SEMICOLON; t = sql_tokens_next(&tokens))
@@ -128,7 +133,7 @@ bool statement_changes_rows(struct slice statement)
 
     sql_tokens_init(&tokens, statement);
     const struct sql_token first = sql_tokens_next(&tokens);
-    return sql_token_is(first, "WITH") ? with_writes(tokens) : is_row_verb(first);
+    return sql_token_is(first, "WITH") ? has_row_verb(tokens) : is_row_verb(first);
 }
 
 static enum statement_kind kind_of_one(struct slice statement)
@@ -140,7 +145,7 @@ static enum statement_kind kind_of_one(struct slice statement)
     if (text_is_one_of(first.text, "SELECT VALUES EXPLAIN PRAGMA"))
         return STATEMENT_READ;
     if (sql_token_is(first, "WITH"))
-        return with_writes(tokens) ? STATEMENT_WRITE : STATEMENT_READ;
+        return has_row_verb(tokens) ? STATEMENT_WRITE : STATEMENT_READ;
     if (sql_token_is(first, "BEGIN"))
         return STATEMENT_BEGIN;
     if (sql_token_is(first, "COMMIT") || sql_token_is(first, "END"))
@@ -165,7 +170,7 @@ enum statement_kind statement_kind_of(struct slice text)
 }
 
 /* Returns true for the names of PRAGMAs whose argument is not a new value, such as table_info. */
-static bool names_report(struct slice name)
+static bool is_reporting_pragma(struct slice name)
 {
     static const char *const ends[] = {"info", "list", "check"};
 
@@ -184,10 +189,11 @@ bool statement_returns_rows(struct slice statement)
 
     if (kind_of_one(statement) == STATEMENT_READ)
         return !sql_pragma_parse(statement, &pragma) || !pragma.has_value ||
-               names_report(pragma.name);
+               is_reporting_pragma(pragma.name);
     return sql_has_word(statement, "RETURNING");
 }
 
+/* Returns true for DROP, and for a DELETE or UPDATE without a WHERE outside of parentheses. */
 static bool one_is_destructive(struct slice statement)
 {
     struct sql_tokens tokens;
@@ -271,8 +277,10 @@ static char *word_copy(struct slice word, const char *home, struct arena *storag
         memcpy(copy, home, home_len);
     for (size_t i = tilde; i < word.len; i++) {
         uint8_t c = word.data[i];
-        if (quote ? c == quote : c == '"' || c == '\'')
-            quote = quote ? 0 : c;
+        if (quote && c == quote)
+            quote = 0;
+        else if (!quote && (c == '"' || c == '\''))
+            quote = c;
         else
             copy[at++] = (char)c;
     }
@@ -283,14 +291,17 @@ static char *word_copy(struct slice word, const char *home, struct arena *storag
 int statement_split_words(struct slice argument, const char *home, struct arena *storage,
                           struct statement_words *w)
 {
-    struct slice rest = argument = slice_trim(argument);
+    argument = slice_trim(argument);
+    struct slice rest = argument;
     size_t len = 0;
 
     *w = (struct statement_words){.all = "", .raw = argument};
     while (rest.len > 0) {
         int rc = word_measure(rest, &len);
-        if (rc != 0 || w->count == STATEMENT_WORDS_MAX)
-            return rc != 0 ? rc : ERR_TOO_BIG;
+        if (rc != 0)
+            return rc;
+        if (w->count == STATEMENT_WORDS_MAX)
+            return ERR_TOO_BIG;
         w->words[w->count] = word_copy(slice_of(rest.data, len), home, storage);
         if (!w->words[w->count++])
             return ERR_NOMEM;

@@ -38,7 +38,7 @@ int variables_set(struct variables *v, const char *name, const char *text)
 
     if (name[0] <= '9' || name[strspn(name, allowed)] != '\0')
         return ERR_INVALID;
-    if (find(v, slice_str(name)) == VARIABLES_MAX)
+    if (find(v, slice_str(name)) == VARIABLES_MAX) /* the name is new, and the table is full */
         return ERR_TOO_BIG;
     const struct variable item = {mem_strdup(name), mem_strdup(text)};
     if (!item.name || !item.text) {
@@ -74,6 +74,7 @@ void variables_expand(const struct variables *v, struct slice sql, struct buf *o
     size_t len = 0;
 
     while (v->count > 0 && skip_to_reference(&rest, &len) && rest.len > 0) {
+        /* `rest` begins after the colon of :NAME, :'NAME' or :"NAME"; `sql` is not yet copied. */
         uint8_t quote = rest.data[0] == '\'' || rest.data[0] == '"' ? rest.data[0] : 0;
         const uint8_t *end = quote ? memchr(rest.data + 1, quote, rest.len - 1) : NULL;
         len = end ? (size_t)(end + 1 - rest.data) : len;
