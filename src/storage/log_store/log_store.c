@@ -27,7 +27,8 @@ int log_store_open(struct env *e, const struct log_store_config *config, uint64_
 {
     struct log_store *l = mem_must_zalloc(sizeof(*l));
 
-    ASSERT(config->segment_bytes >= 4096 && config->segment_bytes <= UINT32_MAX - 4095);
+    ASSERT(config->segment_bytes >= 4096);
+    ASSERT(config->segment_bytes <= UINT32_MAX - 4095);
     ASSERT(config->spare_count <= LOG_STORE_SPARES_MAX);
     l->env = e;
     l->dir = mem_must_strdup(config->dir);
@@ -87,19 +88,19 @@ static int entry_get(struct log_store *l, uint64_t index, struct wire_entry *e)
         return rc;
     if (!log_store_rec_get(p, &s->head, &r) || r.type != LOG_STORE_REC_ENTRY || r.index != index)
         return ERR_CORRUPT;
-    if (offset + log_store_entry_bytes(r.length) > s->end)
+    if (offset + log_store_entry_bytes(r.payload_bytes) > s->end)
         return ERR_CORRUPT;
-    rc = log_store_window_get(l, s, offset, LOG_STORE_HEAD_BYTES + (size_t)r.length, &p);
+    rc = log_store_window_get(l, s, offset, LOG_STORE_HEAD_BYTES + (size_t)r.payload_bytes, &p);
     if (rc)
         return rc;
     e->term = r.term;
     e->kind = (enum raft_entry_kind)r.kind;
-    e->payload = slice_of(p + LOG_STORE_HEAD_BYTES, r.length);
-    return crc32c(0, e->payload.data, e->payload.len) == r.aux ? 0 : ERR_CORRUPT;
+    e->payload = slice_of(p + LOG_STORE_HEAD_BYTES, r.payload_bytes);
+    return crc32c(0, e->payload.data, e->payload.len) == r.payload_crc ? 0 : ERR_CORRUPT;
 }
 
 static int entries_read(struct log_store *l, uint64_t first, uint32_t count, size_t bytes_max,
-                        log_store_visit_fn *visit, void *ctx, bool poisons)
+                        log_store_visit_fn *visit, void *ctx, bool failure_poisons)
 {
     size_t bytes = 0;
     uint64_t term;
@@ -112,11 +113,12 @@ static int entries_read(struct log_store *l, uint64_t first, uint32_t count, siz
         struct wire_entry e;
         int rc = entry_get(l, i, &e);
         if (rc)
-            return poisons ? log_store_poison(l, rc) : rc;
+            return failure_poisons ? log_store_poison(l, rc) : rc;
         ASSERT(bytes <= bytes_max);
-        if (i > first && e.payload.len > bytes_max - bytes)
+        const size_t room = bytes_max - bytes;
+        if (i > first && e.payload.len > room) /* the first entry may exceed the limit */
             return 0;
-        bytes += e.payload.len < bytes_max - bytes ? e.payload.len : bytes_max - bytes;
+        bytes += e.payload.len < room ? e.payload.len : room;
         rc = visit(ctx, i, &e);
         if (rc)
             return rc;
@@ -261,31 +263,33 @@ void log_store_stat(const struct log_store *l, struct log_store_stat *out)
         out->disk_bytes += l->spare[i] ? l->segment_bytes : 0;
 }
 
-static void segment_check(const struct log_store *l, const struct segment *s, uint64_t *next)
+/* *last_index: of the entries in the preceding segments; it is advanced to the end of s. */
+static void segment_check(const struct log_store *l, const struct segment *s, uint64_t *last_index)
 {
-    ASSERT(s->end >= LOG_STORE_SECTOR && s->end <= s->head.file_bytes);
+    ASSERT(s->end >= LOG_STORE_SECTOR);
+    ASSERT(s->end <= s->head.file_bytes);
     ASSERT(s->end % LOG_STORE_SECTOR == 0);
     ASSERT(s->head.store_id == l->hard.store_id);
     ASSERT(s->count <= s->cap);
     if (s->count == 0)
         return;
-    ASSERT(s->base_index == *next);
+    ASSERT(s->base_index == *last_index);
     for (uint32_t i = 1; i < s->count; i++)
         ASSERT(s->at[i - 1] < s->at[i]);
     ASSERT((uint64_t)s->at[s->count - 1] * 8 + LOG_STORE_HEAD_BYTES <= s->end);
-    *next += s->count;
+    *last_index += s->count;
 }
 
 void log_store_check(const struct log_store *l)
 {
-    uint64_t term, next = log_store_base(l, &term);
+    uint64_t term, last_index = log_store_base(l, &term);
 
     ASSERT(l->segment_count >= 1);
     for (uint32_t i = 0; i < l->segment_count; i++) {
-        segment_check(l, l->segments[i], &next);
+        segment_check(l, l->segments[i], &last_index);
         ASSERT(i == 0 || l->segments[i]->head.number == l->segments[i - 1]->head.number + 1);
     }
-    ASSERT(next == l->last_index);
+    ASSERT(last_index == l->last_index);
     ASSERT(l->hint.batch <= l->batch);
     ASSERT(l->hard.store_id != 0);
     ASSERT(l->hard.number != 0);

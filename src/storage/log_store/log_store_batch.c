@@ -62,6 +62,7 @@ static uint64_t batch_bytes(const struct log_store_batch *b)
     return bytes;
 }
 
+/* Writes entry i of the batch, and advances *chain to the chain value of its head. */
 static int entry_put(struct writer *w, const struct log_store_seg_head *h,
                      const struct log_store_batch *b, uint32_t i, uint32_t *chain)
 {
@@ -70,8 +71,8 @@ static int entry_put(struct writer *w, const struct log_store_seg_head *h,
     struct log_store_rec r = {
         .type = LOG_STORE_REC_ENTRY,
         .kind = (uint8_t)e->kind,
-        .length = (uint32_t)e->payload.len,
-        .aux = crc32c(0, e->payload.data, e->payload.len),
+        .payload_bytes = (uint32_t)e->payload.len,
+        .payload_crc = crc32c(0, e->payload.data, e->payload.len),
         .batch = b->number,
         .index = b->index + 1 + i,
         .term = e->term,
@@ -103,8 +104,8 @@ static int batch_put(struct log_store *l, struct segment *s, const struct log_st
     struct log_store_rec r = {
         .type = LOG_STORE_REC_BATCH,
         .kind = (uint8_t)b->kind,
-        .length = (uint32_t)(batch_bytes(b) / 8),
-        .aux = b->count,
+        .batch_words = (uint32_t)(batch_bytes(b) / 8),
+        .entry_count = b->count,
         .batch = b->number,
         .index = b->index,
         .term = b->term,
@@ -164,14 +165,16 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b)
         s = log_store_tail(l);
     }
     uint32_t chain = l->chain;
-    l->window.of = NULL;
+    l->window.of = NULL; /* the window may contain the bytes that are overwritten now */
     PROBE(LOG_BATCH, bytes > 2 * LOG_STORE_SECTOR);
     int rc = batch_put(l, s, b, &chain);
     if (rc == 0)
         rc = log_store_file_sync(l, s->file);
     if (rc) {
         batch_invalidate(s);
-        return rc == ERR_NOSPC && !l->poisoned ? ERR_NOSPC : log_store_poison(l, ERR_IO);
+        if (rc == ERR_NOSPC && !l->poisoned) /* a write has failed, not the sync */
+            return ERR_NOSPC;
+        return log_store_poison(l, ERR_IO);
     }
     uint64_t at = s->end + LOG_STORE_HEAD_BYTES;
     log_store_batch_adopt(l, b, chain, s->end + bytes);

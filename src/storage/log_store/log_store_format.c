@@ -151,8 +151,13 @@ void log_store_rec_put(uint8_t out[LOG_STORE_HEAD_BYTES], const struct log_store
     out[12] = (uint8_t)r->type;
     out[13] = r->kind;
     put_u16(out + 14, 0);
-    put_u32(out + 16, r->length);
-    put_u32(out + 20, r->aux);
+    if (r->type == LOG_STORE_REC_BATCH) {
+        put_u32(out + 16, r->batch_words);
+        put_u32(out + 20, r->entry_count);
+    } else {
+        put_u32(out + 16, r->payload_bytes);
+        put_u32(out + 20, r->payload_crc);
+    }
     put_u64(out + 24, r->batch);
     put_u64(out + 32, r->index);
     put_u64(out + 40, r->term);
@@ -174,14 +179,19 @@ bool log_store_rec_get(const uint8_t in[LOG_STORE_HEAD_BYTES], const struct log_
     *r = (struct log_store_rec){
         .type = (enum log_store_rec_type)in[12],
         .kind = in[13],
-        .length = get_u32(in + 16),
-        .aux = get_u32(in + 20),
         .batch = get_u64(in + 24),
         .index = get_u64(in + 32),
         .term = get_u64(in + 40),
         .check = get_u32(in + 4),
         .chain = get_u32(in + 8),
     };
+    if (r->type == LOG_STORE_REC_BATCH) {
+        r->batch_words = get_u32(in + 16);
+        r->entry_count = get_u32(in + 20);
+    } else {
+        r->payload_bytes = get_u32(in + 16);
+        r->payload_crc = get_u32(in + 20);
+    }
     return true;
 }
 

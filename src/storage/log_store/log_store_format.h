@@ -83,10 +83,12 @@ enum log_store_batch_kind {
 /* Head of a batch or of an entry. */
 struct log_store_rec {
     enum log_store_rec_type type;
-    uint8_t kind;
-    uint32_t length, aux;
-    uint64_t batch, index, term;
-    uint32_t check, chain; /* set by put and get */
+    uint8_t kind; /* enum log_store_batch_kind or enum raft_entry_kind, according to the type */
+    /* The stored fields `length` and `aux`. The pair of the other type is 0. */
+    uint32_t batch_words, entry_count;   /* batch: its size in units of 8 bytes; its entries */
+    uint32_t payload_bytes, payload_crc; /* entry */
+    uint64_t batch, index, term;         /* see the format above */
+    uint32_t check, chain;               /* set by put and get */
 };
 
 struct log_store_hard_rec {

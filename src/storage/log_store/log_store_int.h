@@ -17,9 +17,8 @@
 
 enum {
     LOG_STORE_SPARES_MAX = 8,
-    LOG_STORE_CHUNK_BYTES = 64 * 1024, /* maximum size of a write, except for large payloads */
-    LOG_STORE_DIRECT_BYTES =
-        16 * 1024, /* payloads of this size or more are written without a copy */
+    LOG_STORE_CHUNK_BYTES = 64 * 1024,  /* maximum size of a write, except for large payloads */
+    LOG_STORE_DIRECT_BYTES = 16 * 1024, /* a payload this large is written without a copy */
     LOG_STORE_WINDOW_BYTES = 64 * 1024, /* read-ahead */
     LOG_STORE_NAME_MAX = 32,
 };
@@ -71,8 +70,7 @@ struct log_store {
     uint64_t sync_count, batch_count;
 };
 
-/* ---- log_store_segment.c: files and names
- * --------------------------------------------------------- */
+/* ---- log_store_segment.c: files and names ---------------------------------------------------- */
 
 static inline struct segment *log_store_tail(const struct log_store *l)
 {
@@ -110,8 +108,8 @@ void log_store_segment_free(struct segment *s);
 void log_store_index_truncate(struct log_store *l, uint64_t index, uint64_t term);
 /* Add entry last_index + 1, which is in the last segment at this offset. */
 void log_store_index_push(struct log_store *l, uint64_t offset, uint64_t term);
-uint64_t log_store_base(const struct log_store *l,
-                        uint64_t *term); /* position before the first entry */
+/* Returns the index before the first entry, and sets *term to the term at that index. */
+uint64_t log_store_base(const struct log_store *l, uint64_t *term);
 /* Returns the segment and the offset of an entry; base < index <= last_index. */
 struct segment *log_store_index_find(const struct log_store *l, uint64_t index, uint64_t *offset);
 /* Returns len bytes of s at offset, borrowed until the next call. 0, ERR_IO, ERR_CORRUPT (the file
@@ -119,8 +117,7 @@ struct segment *log_store_index_find(const struct log_store *l, uint64_t index, 
 int log_store_window_get(struct log_store *l, const struct segment *s, uint64_t offset, size_t len,
                          const uint8_t **out) MUST_USE;
 
-/* ---- log_store_batch.c: the only function that writes batches
- * ------------------------------------- */
+/* ---- log_store_batch.c: the only function that writes batches -------------------------------- */
 
 struct log_store_batch {
     enum log_store_batch_kind kind;
@@ -137,13 +134,12 @@ int log_store_batch_write(struct log_store *l, const struct log_store_batch *b) 
 void log_store_batch_adopt(struct log_store *l, const struct log_store_batch *b, uint32_t chain,
                            uint64_t end);
 
-/* ---- log_store_hard.c
- * ----------------------------------------------------------------------------- */
+/* ---- log_store_hard.c ------------------------------------------------------------------------ */
 
 /* Content of the two files on disk. */
 struct log_store_hard_found {
-    bool there[2];
-    bool good[2];
+    bool there[2]; /* the file exists */
+    bool good[2];  /* its record is valid */
     struct log_store_hard_rec rec[2];
     struct log_store_hint_rec hint; /* the hint with the higher batch number; batch 0: none */
 };
@@ -160,11 +156,10 @@ int log_store_hint_put(struct log_store *l) MUST_USE;
 struct two_copies log_store_hard_copies(const struct log_store_hard_found *found);
 void log_store_hard_close(struct log_store *l);
 
-/* ---- log_store_recover.c
- * -------------------------------------------------------------------------- */
+/* ---- log_store_recover.c --------------------------------------------------------------------- */
 
-/* Open the directory and make all recovered entries durable. Fills found, except `fresh`. Does not
- * call visit. */
+/* Open the directory and make all recovered entries durable. Sets only `fresh`, `hard_repaired` and
+ * `torn_tail_removed` of *found. */
 int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
                       struct log_store_recovered *found, struct err_text *why) MUST_USE;
 

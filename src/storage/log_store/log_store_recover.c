@@ -20,7 +20,12 @@
 #include <rq/util/text.h>
 #include <string.h>
 
-enum { VERDICT_WHOLE, VERDICT_BAD, VERDICT_STOP };
+/* The result of reading a head, a payload or a batch. */
+enum verdict {
+    VERDICT_WHOLE, /* complete and valid */
+    VERDICT_BAD,   /* invalid at bad_offset: the end of the log, a torn write, or damage */
+    VERDICT_STOP,  /* the recovery fails; the error is in the argument *rc */
+};
 
 struct recovery {
     struct log_store *l;
@@ -28,7 +33,7 @@ struct recovery {
     uint64_t *numbers; /* numbers of the .seg files, ascending */
     size_t number_count, number_cap;
     /* spare.N exists, with this size and with this number in its head. */
-    bool leftover[LOG_STORE_SPARES_MAX];
+    bool spare_exists[LOG_STORE_SPARES_MAX];
     uint64_t spare_bytes[LOG_STORE_SPARES_MAX], spare_number[LOG_STORE_SPARES_MAX];
     struct log_store_hard_found hard;
     uint32_t *offsets; /* offset / 8 of each entry in the current batch */
@@ -36,7 +41,7 @@ struct recovery {
     uint32_t entry_count, entry_cap;
     uint64_t last_offset; /* of the last batch that was read, in its segment */
     uint64_t bad_offset;  /* valid after VERDICT_BAD */
-    bool torn;
+    bool torn;            /* remains of an unacknowledged batch follow the last valid batch */
 };
 
 static int corrupt(struct recovery *r, uint64_t number, uint64_t offset, const char *what)
@@ -63,7 +68,7 @@ static void name_seen(void *ctx, const char *name)
 
     if (strncmp(name, "spare.", 6) == 0 && name[6] >= '0' && name[6] < '0' + LOG_STORE_SPARES_MAX &&
         !name[7])
-        r->leftover[name[6] - '0'] = true;
+        r->spare_exists[name[6] - '0'] = true;
     if (!segment_number_of(name, &number))
         return;
     if (r->number_count == r->number_cap) {
@@ -112,11 +117,13 @@ static bool directory_is_fresh(const struct recovery *r)
         if (r->hard.there[i] && (!r->hard.good[i] || r->hard.rec[i].number != 1))
             return false;
     for (unsigned i = 0; i < LOG_STORE_SPARES_MAX; i++)
-        if (r->leftover[i])
+        if (r->spare_exists[i])
             return false;
     return r->number_count == 0;
 }
 
+/* Returns true if both copies are valid, but differ in a way that an interrupted save cannot
+ * cause. */
 static bool copies_contradict(const struct log_store_hard_found *h)
 {
     const struct log_store_hard_rec *a = &h->rec[0], *b = &h->rec[1];
@@ -157,6 +164,7 @@ static int hard_choose(struct recovery *r)
 
 /* ---- one batch ------------------------------------------------------------------------------- */
 
+/* Records an entry of the current batch. It enters the index only if the whole batch is valid. */
 static void entry_note(struct recovery *r, uint64_t offset, uint64_t term)
 {
     if (r->entry_count == r->entry_cap) {
@@ -168,15 +176,15 @@ static void entry_note(struct recovery *r, uint64_t offset, uint64_t term)
     r->terms[r->entry_count++] = term;
 }
 
-static int verdict_bad(struct recovery *r, uint64_t offset)
+static enum verdict verdict_bad(struct recovery *r, uint64_t offset)
 {
     r->bad_offset = offset;
     return VERDICT_BAD;
 }
 
 /* Reads a valid head at offset that follows `chain` into *out. */
-static int rec_read(struct recovery *r, struct segment *s, uint64_t offset, uint32_t chain,
-                    struct log_store_rec *out, int *rc)
+static enum verdict rec_read(struct recovery *r, struct segment *s, uint64_t offset, uint32_t chain,
+                             struct log_store_rec *out, int *rc)
 {
     const uint8_t *p;
 
@@ -191,17 +199,20 @@ static int rec_read(struct recovery *r, struct segment *s, uint64_t offset, uint
     return VERDICT_WHOLE;
 }
 
-static int entry_read(struct recovery *r, struct segment *s, uint64_t offset, uint64_t end,
-                      struct log_store_rec *e, int *rc)
+/* Verifies the payload of the entry whose head e is at offset. end: offset of the end of its
+ * batch. */
+static enum verdict payload_verify(struct recovery *r, struct segment *s, uint64_t offset,
+                                   uint64_t end, struct log_store_rec *e, int *rc)
 {
     const uint8_t *p;
 
-    if (offset + log_store_entry_bytes(e->length) > end)
+    if (offset + log_store_entry_bytes(e->payload_bytes) > end)
         return verdict_bad(r, offset);
-    *rc = log_store_window_get(r->l, s, offset, LOG_STORE_HEAD_BYTES + (size_t)e->length, &p);
+    *rc =
+        log_store_window_get(r->l, s, offset, LOG_STORE_HEAD_BYTES + (size_t)e->payload_bytes, &p);
     if (*rc)
         return VERDICT_STOP;
-    if (crc32c(0, p + LOG_STORE_HEAD_BYTES, e->length) != e->aux)
+    if (crc32c(0, p + LOG_STORE_HEAD_BYTES, e->payload_bytes) != e->payload_crc)
         return verdict_bad(r, offset);
     return VERDICT_WHOLE;
 }
@@ -217,42 +228,42 @@ static bool batch_fits(const struct log_store *l, const struct log_store_rec *b)
         return b->batch == l->batch + 1 && b->index <= l->last_index &&
                (b->index != l->last_index || b->term == l->last_term);
     case LOG_STORE_BATCH_RESET:
-        return b->batch == l->batch + 1 && b->aux == 0;
+        return b->batch == l->batch + 1 && b->entry_count == 0;
     case LOG_STORE_BATCH_VOID:
-        return b->index == l->last_index && b->aux == 0;
+        return b->index == l->last_index && b->entry_count == 0;
     default:
         return false;
     }
 }
 
 /* Read the batch at s->end. VERDICT_WHOLE: it was added to the in-memory state. */
-static int batch_read(struct recovery *r, struct segment *s, int *rc)
+static enum verdict batch_read(struct recovery *r, struct segment *s, int *rc)
 {
     struct log_store *l = r->l;
     struct log_store_rec head, e;
 
     ASSERT(s == log_store_tail(l));
-    int verdict = rec_read(r, s, s->end, l->chain, &head, rc);
+    enum verdict verdict = rec_read(r, s, s->end, l->chain, &head, rc);
     if (verdict != VERDICT_WHOLE)
         return verdict;
     if (!batch_fits(l, &head)) {
         *rc = corrupt(r, s->head.number, s->end, "intact batch that does not belong here");
         return VERDICT_STOP;
     }
-    uint64_t at = s->end + LOG_STORE_HEAD_BYTES, end = s->end + (uint64_t)head.length * 8;
+    uint64_t at = s->end + LOG_STORE_HEAD_BYTES, end = s->end + (uint64_t)head.batch_words * 8;
     uint32_t chain = head.chain;
     r->entry_count = 0;
-    for (uint32_t i = 0; i < head.aux; i++) {
+    for (uint32_t i = 0; i < head.entry_count; i++) {
         verdict = rec_read(r, s, at, chain, &e, rc);
         if (verdict == VERDICT_WHOLE &&
             (e.type != LOG_STORE_REC_ENTRY || e.index != head.index + 1 + i))
             verdict = verdict_bad(r, at);
         if (verdict == VERDICT_WHOLE)
-            verdict = entry_read(r, s, at, end, &e, rc);
+            verdict = payload_verify(r, s, at, end, &e, rc);
         if (verdict != VERDICT_WHOLE)
             return verdict;
         entry_note(r, at, e.term);
-        at += log_store_entry_bytes(e.length);
+        at += log_store_entry_bytes(e.payload_bytes);
         chain = e.chain;
     }
     if (at != end)
@@ -333,19 +344,22 @@ static int segment_enter(struct recovery *r, struct segment *s, bool first)
     return 0;
 }
 
+/* Reads all batches of s. next: the head of the following segment, or NULL for the last segment,
+ * which is read up to its first invalid batch; tail_check then examines the rest. */
 static int segment_read(struct recovery *r, struct segment *s,
                         const struct log_store_seg_head *next)
 {
-    int rc = 0, verdict = VERDICT_WHOLE;
+    int rc = 0;
+    enum verdict verdict = VERDICT_WHOLE;
     uint64_t limit = next ? next->prev_end : UINT64_MAX;
 
     while (verdict == VERDICT_WHOLE && s->end < limit)
         verdict = batch_read(r, s, &rc);
+    if (verdict == VERDICT_STOP && rc == ERR_IO)
+        return err_set(r->why, rc, "%s/%010llu.seg: offset %llu: cannot be read", r->l->dir,
+                       (unsigned long long)s->head.number, (unsigned long long)s->end);
     if (verdict == VERDICT_STOP)
-        return rc == ERR_IO
-                   ? err_set(r->why, rc, "%s/%010llu.seg: offset %llu: cannot be read", r->l->dir,
-                             (unsigned long long)s->head.number, (unsigned long long)s->end)
-                   : rc;
+        return rc;
     if (next && verdict == VERDICT_BAD)
         return corrupt(r, s->head.number, r->bad_offset, "bad record, followed by a later segment");
     if (next && s->end != limit)
@@ -414,6 +428,8 @@ static int remains_scan(struct recovery *r, struct segment *s, uint64_t offset, 
     return 0;
 }
 
+/* Decides whether the bytes after the last valid batch are unused, torn (r->torn) or damaged
+ * (ERR_CORRUPT). The rule is at the top of this file. */
 static int tail_check(struct recovery *r)
 {
     struct log_store *l = r->l;
@@ -444,13 +460,14 @@ static int leftovers_repair(struct recovery *r)
 
     for (uint32_t i = 0; rc == 0 && i < LOG_STORE_SPARES_MAX; i++) {
         char name[LOG_STORE_NAME_MAX];
-        if (!r->leftover[i])
+        if (!r->spare_exists[i])
             continue;
         /* Reuse a spare of the right size, unless it is a second name of a current segment (a
          * rename interrupted by a power failure). */
-        l->spare[i] = i < l->spare_max && r->spare_bytes[i] == l->segment_bytes &&
-                      (r->spare_number[i] < l->segments[0]->head.number ||
-                       r->spare_number[i] > log_store_tail(l)->head.number);
+        const bool is_current_segment = r->spare_number[i] >= l->segments[0]->head.number &&
+                                        r->spare_number[i] <= log_store_tail(l)->head.number;
+        l->spare[i] =
+            i < l->spare_max && r->spare_bytes[i] == l->segment_bytes && !is_current_segment;
         log_store_spare_name(name, i);
         if (!l->spare[i])
             rc = log_store_file_remove(l, name);
@@ -460,7 +477,8 @@ static int leftovers_repair(struct recovery *r)
 
 /* After a failed sync the kernel may keep the last batch in its cache without ever writing it, and
  * the sync of the next start would succeed. The batch may also have been acknowledged long ago, so
- * it must not be invalidated. Writing it again gives it to that next sync. */
+ * it must not be invalidated. Writing the batch again marks its pages as dirty, so the next sync
+ * stores them. */
 static void last_batch_rewrite(struct recovery *r)
 {
     const struct segment *s = log_store_tail(r->l);
@@ -540,7 +558,7 @@ int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
         PROBE(LOG_RECOVERY, true);
         rc = hard_choose(&r);
         for (uint32_t i = 0; rc == 0 && i < LOG_STORE_SPARES_MAX; i++)
-            if (r.leftover[i])
+            if (r.spare_exists[i])
                 rc = spare_inspect(&r, i);
         if (rc == 0)
             rc = segments_read(&r);

@@ -128,12 +128,28 @@ void log_store_keep_free(struct log_store *l, uint64_t bytes)
     l->keep_free_bytes = bytes;
 }
 
+/* Create a file of zeros, unless that would leave less than keep_free_bytes on the disk. Returns
+ * its name in `name`, also after an error. */
+static int blank_create(struct log_store *l, uint64_t bytes, char name[LOG_STORE_NAME_MAX],
+                        struct env_file **out)
+{
+    uint64_t free_bytes = 0;
+
+    snprintf(name, LOG_STORE_NAME_MAX, "spare.new");
+    if (l->keep_free_bytes && env_disk_free(l->env, l->dir, &free_bytes) == 0 &&
+        free_bytes < bytes + l->keep_free_bytes)
+        return ERR_NOSPC;
+    int rc = log_store_file_remove(l, name);
+    if (rc == 0)
+        rc = log_store_file_open(l, name, ENV_FILE_CREATE, out);
+    return rc ? rc : zeros_fill(l, *out, bytes);
+}
+
 /* Open a spare, or create a file of zeros. Returns its name in `name`. */
 static int blank_open(struct log_store *l, uint64_t bytes, char name[LOG_STORE_NAME_MAX],
                       struct env_file **out)
 {
     uint32_t slot = 0;
-    int rc = 0;
 
     ASSERT(bytes >= l->segment_bytes);
     while (slot < LOG_STORE_SPARES_MAX && !l->spare[slot])
@@ -141,21 +157,11 @@ static int blank_open(struct log_store *l, uint64_t bytes, char name[LOG_STORE_N
     bool recycled = slot < LOG_STORE_SPARES_MAX && bytes == l->segment_bytes;
     ASSERT(!recycled || slot < l->spare_max);
     PROBE(LOG_SEGMENT_REUSED, recycled);
-    if (recycled)
-        log_store_spare_name(name, slot);
-    else
-        snprintf(name, LOG_STORE_NAME_MAX, "spare.new");
-    uint64_t free_bytes = 0;
-    if (!recycled && l->keep_free_bytes && env_disk_free(l->env, l->dir, &free_bytes) == 0 &&
-        free_bytes < bytes + l->keep_free_bytes)
-        return ERR_NOSPC;
     if (!recycled)
-        rc = log_store_file_remove(l, name);
+        return blank_create(l, bytes, name, out);
+    log_store_spare_name(name, slot);
+    int rc = log_store_file_open(l, name, 0, out);
     if (rc == 0)
-        rc = log_store_file_open(l, name, recycled ? 0 : ENV_FILE_CREATE, out);
-    if (rc == 0 && !recycled)
-        rc = zeros_fill(l, *out, bytes);
-    if (rc == 0 && recycled)
         l->spare[slot] = false; /* from here on, the file is not a spare, even after an error */
     return rc;
 }
@@ -264,7 +270,7 @@ int log_store_segment_drop(struct log_store *l)
     if (keep) {
         log_store_spare_name(spare, slot);
         rc = log_store_file_rename(l, name, spare);
-        keep = rc != ERR_NOSPC; /* for the new name */
+        keep = rc != ERR_NOSPC; /* a new name may need space in the directory; a removal does not */
     }
     if (!keep)
         rc = log_store_file_remove(l, name);
@@ -314,7 +320,8 @@ void log_store_index_push(struct log_store *l, uint64_t offset, uint64_t term)
 {
     struct segment *s = log_store_tail(l);
 
-    ASSERT(offset % 8 == 0 && offset / 8 <= UINT32_MAX);
+    ASSERT(offset % 8 == 0);
+    ASSERT(offset / 8 <= UINT32_MAX);
     ASSERT(offset < s->end);
     ASSERT(s->count == 0 || offset / 8 > s->at[s->count - 1]);
     if (s->count == 0) {
