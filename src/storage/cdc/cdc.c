@@ -9,9 +9,10 @@ static void tick_fired(struct env_timer *t)
 
     ASSERT(c->phase == CDC_RUNNING);
     ASSERT(c->applied >= c->tick_applied);
-    c->feed.prune_due |= c->applied != c->tick_applied || c->watermark != c->tick_watermark ||
-                         atomic_load(&c->store.reserve_bytes) > 0 ||
-                         (c->share.retention_bytes && c->file_bytes > c->share.retention_bytes);
+    const bool has_advanced = c->applied != c->tick_applied || c->watermark != c->tick_watermark;
+    const bool exceeds_share = c->share.retention_bytes && c->file_bytes > c->share.retention_bytes;
+    if (has_advanced || exceeds_share || atomic_load(&c->store.reserve_bytes) > 0)
+        c->feed.prune_due = true;
     c->tick_applied = c->applied;
     c->tick_watermark = c->watermark;
     cdc_feed_schedule(c);
@@ -112,8 +113,8 @@ void cdc_share_set(struct cdc *c, struct cdc_share share)
 void cdc_readers_take(struct cdc *c, struct list *out)
 {
     ASSERT(c->phase == CDC_STOPPED);
-    for (struct list *l; (l = list_pop_front(&c->feed.readers));)
-        list_push_back(out, l);
+    while (!list_empty(&c->feed.readers))
+        list_push_back(out, list_pop_front(&c->feed.readers));
 }
 
 void cdc_stop(struct cdc *c)

@@ -124,7 +124,9 @@ static void proceed(struct cdc *c)
                 buf_len(&s->lines) - cdc_lines_after(buf_slice(&s->lines), c->watermark).len);
     envelope_build(c);
     bool partial = s->body_groups > 0 && s->body_groups < c->config->batch_size;
-    if (s->lines.failed || s->body.failed || (partial && !s->delayed && s->through >= c->applied)) {
+    /* An envelope that is not full waits once for further groups, if none are stored yet. */
+    const bool awaits_more = partial && !s->delayed && s->through >= c->applied;
+    if (s->lines.failed || s->body.failed || awaits_more) {
         s->state = CDC_SENDER_DELAYING;
         env_timer_arm(&s->timer, c->config->batch_delay_ns);
     } else if (s->body_groups == 0) {
@@ -205,8 +207,8 @@ static bool is_lacking(const struct cdc_sender *s, uint64_t id)
     return false;
 }
 
-/* Asks one voter to deliver them. They are lost only if every voter has replied that it lacks them.
- */
+/* Asks one voter to deliver the missing groups. They are lost only if every voter has replied that
+ * it lacks them. */
 static void missing_ask(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;

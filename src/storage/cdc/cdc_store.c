@@ -196,7 +196,8 @@ static int segment_begin(struct cdc_store *s, uint64_t after)
     const struct path path = segment_path(s, after);
     struct env_file *f;
 
-    ASSERT(after >= s->last && after > s->segments[s->count - 1].after);
+    ASSERT(after >= s->last);
+    ASSERT(after > s->segments[s->count - 1].after);
     int rc = cdc_store_sync(s);
     if (rc == 0)
         rc = env_file_open(s->env, path.text, ENV_FILE_CREATE, &f);
@@ -213,7 +214,8 @@ static int segment_begin(struct cdc_store *s, uint64_t after)
     return 0;
 }
 
-/* Only segment_end_for_share needs the exact index. */
+/* Returns the index of the last line. Only a pooled database needs it exactly, for
+ * segment_end_for_share; the others get the upper bound `through`. */
 static uint64_t last_group_of(const struct cdc_store *s, struct slice lines, uint64_t through)
 {
     size_t at = lines.len - 1;
@@ -241,7 +243,8 @@ int cdc_store_append(struct cdc_store *s, uint64_t after, uint64_t through, stru
         return rc;
     }
     s->last = through;
-    s->last_group = lines.len ? last_group_of(s, lines, through) : s->last_group;
+    if (lines.len > 0)
+        s->last_group = last_group_of(s, lines, through);
     /* After a failure the lines stay pending, and the next call tries again. */
     uint64_t bytes = s->segments[s->count - 1].bytes + buf_len(&s->pending);
     if (bytes >= SEGMENT_BYTES || bytes >= s->config->retention_bytes / SEGMENTS_RETAINED)
@@ -335,7 +338,8 @@ uint64_t cdc_store_bytes(const struct cdc_store *s)
     return bytes;
 }
 
-/* The newest groups always stay, for the readers that follow the end. */
+/* Returns true if delivered groups should be deleted early because the disk is almost full. Up to a
+ * quarter of the reserve always stays, for the readers that follow the newest groups. */
 static bool lacks_space(const struct cdc_store *s)
 {
     uint64_t reserve = atomic_load(&s->reserve_bytes), free_bytes = 0;
@@ -397,7 +401,7 @@ void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
     ASSERT(s->count > 0);
     /* After a recovery of the cluster from this node, higher indexes belong to other entries. */
     watermark = watermark < s->last ? watermark : s->last;
-    if (!s->is_pooled) /* the owner stores those of all others with one sync */
+    if (!s->is_pooled) /* the owner stores the watermarks of pooled databases together */
         watermark_store(s, watermark);
     segment_end_for_space(s, watermark);
     while (s->count > 1) {
@@ -415,7 +419,8 @@ void cdc_store_prune(struct cdc_store *s, uint64_t watermark)
                      "max_queue_bytes is reached: deleted undelivered changes up to index %llu%s%s",
                      (unsigned long long)s->segments[1].after, s->is_pooled ? " in " : "",
                      s->is_pooled ? s->dir : "");
-        memmove(s->segments, s->segments + 1, --s->count * sizeof(*s->segments));
+        s->count--;
+        memmove(s->segments, s->segments + 1, s->count * sizeof(*s->segments));
     }
     segment_end_for_share(s); /* its readers have time until the next call */
 }

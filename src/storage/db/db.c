@@ -20,19 +20,19 @@ static int remove_file(const struct db_files *f, const char *suffix, struct err_
 
     (void)snprintf(path, sizeof(path), "%s%s", f->path, suffix);
     int rc = env_file_remove(f->env, path);
-    return rc && rc != ERR_NOT_FOUND
-               ? err_set(why, rc, "cannot remove %s: %s", path, err_text_of(rc))
-               : 0;
+    if (rc && rc != ERR_NOT_FOUND)
+        return err_set(why, rc, "cannot remove %s: %s", path, err_text_of(rc));
+    return 0;
 }
 
-/* keep: do not remove the main file. */
-static int remove_old(const struct db_files *f, bool keep, struct err_text *why)
+/* Removes the files that an earlier use has left. */
+static int remove_old(const struct db_files *f, bool keeps_main, struct err_text *why)
 {
     ASSERT(!f->stores[DB_SLOT_MAIN].exists);
-    ASSERT(!keep || f->live);
+    ASSERT(!keeps_main || f->live);
     if (!f->on_disk)
         return 0;
-    int rc = keep ? 0 : remove_file(f, "", why);
+    int rc = keeps_main ? 0 : remove_file(f, "", why);
     /* db_shared.c removes the -wal and -shm files when no other process uses them. */
     if (f->shared.on && rc == 0)
         return remove_file(f, "-journal", why);
@@ -56,12 +56,12 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
     f->lazy = d->config.lazy;
     f->dirty.all = true;
     f->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
-    if (!f->mutex || !d->view.mutex ||
-        !d->versions.mutex) /* SQLite would ignore the calls that lock them */
+    /* SQLite would silently ignore the calls that lock a NULL mutex. */
+    if (!f->mutex || !d->view.mutex || !d->versions.mutex)
         return err_set(why, ERR_NOMEM, "no memory for opening the database");
-    return len < (int)sizeof(f->path)
-               ? 0
-               : err_set(why, ERR_INVALID, "the database's path is too long");
+    if (len >= (int)sizeof(f->path))
+        return err_set(why, ERR_INVALID, "the database's path is too long");
+    return 0;
 }
 
 static void files_close(struct db_files *f)
@@ -83,6 +83,7 @@ static void files_close(struct db_files *f)
     f->dirty = (struct db_dirty){.all = true};
 }
 
+/* Reduces the caches, and a WAL in memory, to what c->share_bytes allows. */
 static void share_apply(struct db_config *c)
 {
     enum { STATEMENT_BYTES = 16 * 1024 }; /* several times that of a usual statement */
@@ -118,8 +119,11 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
     d->keys.sum = &d->writer.state.keys;
     d->keys.limit = (struct db_keys_limit){
         .count = d->config.limits.keys_count, .bytes = LIMIT_KEYS_BYTES, .age_ns = DB_KEY_AGE_NS};
-    if (config->capture && !(d->capture = db_capture_create(d)))
-        return err_set(why, ERR_NOMEM, "no memory for capturing changes");
+    if (config->capture) {
+        d->capture = db_capture_create(d);
+        if (!d->capture)
+            return err_set(why, ERR_NOMEM, "no memory for capturing changes");
+    }
     if (db_temp_init(&d->temp, e, config->temp_dir))
         return err_set(why, ERR_INVALID, "the path for temporary files is too long");
     if (config->temp_dir && !config->clean)
@@ -141,7 +145,7 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
 
 int db_connect(struct db *d, const struct db_source *source, struct err_text *why)
 {
-    bool in_place = source && source->main_sums;
+    bool in_place = source && source->main_sums; /* the existing main file is used */
 
     ASSERT(!d->files.shm[0]);
     ASSERT(!d->writer.conn);

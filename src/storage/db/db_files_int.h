@@ -161,7 +161,7 @@ struct db_leases {         /* db_lease.c */
     uint32_t count;
 };
 struct db_retained {
-    sqlite3_mutex *changing;
+    sqlite3_mutex *changing;    /* held while pages are added or freed */
     struct db_position through; /* older pins may need retained pages */
     struct db_retained_page {
         uint64_t from, until;  /* the states from <= db_position.frames < until have this version */
@@ -201,7 +201,7 @@ struct db_wal {
     struct list pins; /* oldest first */
     struct db_retained retained;
     struct db_leases leases;
-    bool in_snapshot; /* its pin must not expire, so there is no checkpoint */
+    bool in_snapshot; /* a snapshot runs: no checkpoint, because its pin must not expire */
     /* The space that the current writes may use. */
     struct db_wal_room {
         uint64_t from, checked; /* offsets: of their first frame; at the last check of the disk */
@@ -211,9 +211,9 @@ struct db_wal {
         uint64_t pending_bytes, reserve_bytes; /* see struct db_batch */
         /* The log and the journal each hold at most so many bytes of these writes; 0: all. */
         uint64_t copied_max;
-        uint32_t page_count, last_page; /* of the file before them; the highest since */
+        uint32_t page_count, last_page; /* before these writes; their highest page number */
         uint32_t pages_max;             /* the file must not grow beyond; 0: no limit */
-        bool exceeded; /* a write has failed because of that, or of the working space */
+        bool exceeded; /* a write has failed because of pages_max or the working space */
     } room;
 };
 
@@ -247,7 +247,7 @@ struct db_memory {                    /* db_memory.c */
     const atomic_bool *stops_waiting; /* see db_config */
     uint64_t bytes;                   /* its part of budget->pages */
     bool has_share;                   /* writes must leave room for other databases */
-    uint64_t excess_until; /* it has waited in vain, and may grow to these bytes without room */
+    uint64_t excess_until; /* after a vain wait for room, the files may grow to this size */
 };
 
 struct db_files {
@@ -335,7 +335,7 @@ int db_files_wal_shorten(struct db_files *f, uint64_t size);
 
 /* db_sparse.c. With so many chunks, db_files_change moves the content to a file before it grows. */
 enum { DB_SPARSE_CHUNKS = 64 };
-/* out: from the file to `bytes`; otherwise the other way. */
+/* Copies from the file to `bytes` if `out` is true, and else from `bytes` to the file. */
 void db_sparse_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t offset, bool out);
 void db_sparse_truncate(struct db_backing *s, uint64_t size);
 /* Frees the frames that no view contains. APPLY, with db.view; the writer has no transaction. */
@@ -403,7 +403,8 @@ int db_published_read(struct db_files *f, uint32_t number,
 int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t frame, uint8_t *page,
                  uint32_t *crc);
 
-/* db_lease.c. Any thread. reader: the number of a client of librqlite; 0: it wants no lease. */
+/* db_lease.c. Any thread. reader: the lease_id of a client (rq/wire/pages.h); 0: the client wants
+ * no lease. */
 void db_lease_publish(struct db_files *f, struct db_position at, uint64_t index, uint64_t sum);
 /* Moves the reader's lease to the published state, and advances *now to that. */
 void db_lease_take(struct db_files *f, uint32_t reader, struct wire_version *now);
@@ -495,7 +496,8 @@ int db_vfs_register(void);
 /* Checks if the writer may extend its WAL to the offset `end`, for this page (0: unknown). Returns
  * 0, ERR_NOMEM, ERR_NOSPC. */
 int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page) MUST_USE;
-/* A connection that is opened with the first one sees the tip. */
+/* The names of the two VFSs. Connections of the first see the tip, the others the published
+ * view. */
 extern const char db_vfs_writer_name[], db_vfs_reader_name[];
 /* Limit the net amount of memory that SQLite allocates in this thread from now on. Further
  * allocations return NULL (db_library.c). 0: no limit. */

@@ -58,8 +58,10 @@ void db_replicated_resolve(struct db_replicated *r, uint64_t index); /* replaces
 /* Returns the commit number of the transaction that follows this state. It is the same on all
  * nodes, higher than the index of each earlier transaction, and not higher than its own. */
 uint64_t db_commit_number(const struct db_replicated *before);
-/* All three give every field. stored: equal on all nodes. exported: for a backup. effective: on this
- * node; no field is AUTO. */
+/* The settings of a database in this state, with a value for every field:
+ *   stored     as they are on all nodes
+ *   exported   as they are written into a backup
+ *   effective  as they apply on this node; no field is AUTO */
 struct wire_settings db_settings_stored(const struct db_config *config,
                                         const struct db_replicated *r);
 struct wire_settings db_settings_exported(const struct db_config *config,
@@ -93,7 +95,8 @@ struct db_load_staging {
     struct db_load_staging_part older, newest;
     bool in_snapshot;    /* a snapshot uses `older` */
     bool dropped;        /* its load was dropped during the snapshot */
-    bool stored, stores; /* the stored snapshot has chunks; the running one has */
+    bool stored;         /* the stored snapshot has chunks */
+    bool stores;         /* the running snapshot has chunks */
     uint64_t touched_ns; /* when this process applied the latest chunk; 0: never */
 };
 /* The id for the result of a VACUUM. Those of clients' loads are odd. */
@@ -140,7 +143,7 @@ struct db_mark {
     struct db_position at[DB_SET_LOAD];
 };
 /* db_publish uses these fields on another thread, so a job that can run at the same time locks the
- * mutex. db_apply cannot. */
+ * mutex. db_apply never runs at the same time, and needs no lock. */
 struct db_view {
     sqlite3_mutex *mutex;
     uint64_t index, term;                   /* last applied entry */
@@ -195,7 +198,8 @@ void db_versions_reset(struct db *d);
 /* The transaction after the state `before` changes a page. old: NULL if the page is new. */
 void db_versions_note(struct db *d, const struct db_replicated *before, uint32_t number,
                       const uint8_t *old);
-/* It leaves the file with page_count pages. Returns 0 or a system error. */
+/* The transaction after the state `before` leaves the file with page_count pages. Returns 0 or a
+ * system error. */
 int db_versions_note_size(struct db *d, const struct db_replicated *before, struct db_position base,
                           uint32_t page_count);
 void db_versions_rewind(struct db *d); /* forgets the entries that are not applied */
@@ -230,12 +234,13 @@ static inline struct db_files *db_files_of(struct db *d, unsigned set)
 /* Publish a state: the entry e is the last one of its transaction. */
 void db_view_publish(struct db *d, const struct db_entry *e, const struct db_position *at,
                      const struct db_replicated *state, const struct wire_delta *delta);
-/* Its first step: passes on the captured rows, and logs changes of the schema. */
+/* The first step of db_view_publish: passes on the captured rows, and logs changes of the
+ * schema. */
 void db_view_announce(struct db *d, const struct db_entry *e, const struct db_replicated *state,
                       const struct wire_delta *delta);
 /* The entry is applied. complete: it is not within a series. */
 void db_view_advance(struct db *d, const struct db_entry *e, bool complete);
-/* Apply an entry that needs no file. Returns false if it is another one. */
+/* Apply an entry that needs no file. Returns false, without an effect, for any other entry. */
 bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd);
 /* Adds a line for db_config.capture. events: JSON objects with commas between them. */
 void db_view_capture(struct db *d, uint64_t index, struct slice events);
@@ -322,8 +327,9 @@ struct db_import_file {
     struct db_files files, target; /* target: of VACUUM INTO */
     sqlite3 *conn;
 };
-/* Enclose all use of SQLite on a file of this size: the expressions of its schema can need any time
- * and memory. The second returns rc, unless the work was canceled or late. */
+/* Call these before and after all use of SQLite on a file of this size. They limit time and memory,
+ * because the expressions of its schema can need any amount. db_import_work_end returns rc, unless
+ * the work was canceled or has timed out. */
 void db_import_work_begin(struct env *e, struct db_import_limits limits, uint64_t bytes);
 int db_import_work_end(int rc, struct err_text *why);
 /* Open or create the file. The caller closes *out, also after a failure. */
@@ -344,7 +350,8 @@ int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t byte
 /* db_dump_value.c: one value of a row as SQL. Errors are stored in out->failed. */
 struct db_dump_value {
     struct slice rest; /* of a large value: call db_dump_value_continue until it is empty */
-    bool hex, cast;
+    bool hex;          /* it is written as X'…' */
+    bool cast;         /* it is a text that is written in hex, within a CAST */
 };
 void db_dump_value_begin(struct db_dump_value *v, sqlite3_stmt *row, int column, struct buf *out);
 void db_dump_value_continue(struct db_dump_value *v, struct buf *out);

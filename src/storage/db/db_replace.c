@@ -20,15 +20,19 @@ static int files_switch(struct db *d, const struct db_entry *e, const struct db_
     db_state_put(d, next, state);
     db_view_advance(d, e, true);
     (void)db_capture_flush(d);
-    /* After a failure and a crash, readers are told that the entry is missing. */
+    /* The entry is not applied again after the switch, so its events are synced now. If that fails
+     * and the node then crashes, consumers are told that the entry is missing. */
     if (d->config.capture)
         (void)d->config.capture->sync(d->config.capture->ctx, e->index);
     db_disconnect(d);
     int rc = r->replace(r->ctx, &m, &source, why);
     if (rc)
         return rc;
-    while ((rc = db_connect(d, &source, why)) != 0 && r->repeats && r->repeats(r->ctx, rc))
+    rc = db_connect(d, &source, why);
+    while (rc && r->repeats && r->repeats(r->ctx, rc)) {
         db_disconnect(d);
+        rc = db_connect(d, &source, why);
+    }
     return rc;
 }
 
@@ -63,8 +67,10 @@ int db_replace_vacuumed(struct db *d, const struct db_entry *e, const struct wir
 {
     struct db_replicated next;
 
-    if (!db_replicated_get(delta->state, e->index, &next) || d->series.on ||
-        d->stage.now.id != db_vacuum_load_id(e->term) || db_load_staging_is_abandoned(d) ||
+    if (!db_replicated_get(delta->state, e->index, &next) || d->series.on)
+        return ERR_CORRUPT;
+    /* The staged chunks must be the complete file of this leader's VACUUM. */
+    if (d->stage.now.id != db_vacuum_load_id(e->term) || db_load_staging_is_abandoned(d) ||
         d->stage.now.bytes != next.files[DB_SET_MAIN].page_count * DB_PAGE_BYTES)
         return ERR_CORRUPT;
     if (!e->prepared)

@@ -64,8 +64,9 @@ struct db_exec_context {
 struct db_exec_context *db_exec_context(void);
 void db_context_query(int64_t wall_ns); /* before a job uses SQLite */
 void db_context_write(int64_t wall_ns); /* the same for the writer */
-void db_context_repeatable(
-    struct wire_results *seen);  /* before each text; uses its clock and seed */
+/* Call it before each text of a read that must be repeatable; sets the clock and the seed of
+ * *seen. */
+void db_context_repeatable(struct wire_results *seen);
 void db_context_statement(void); /* before each statement */
 void db_context_idle(void);
 void db_context_resume(const struct db_exec_context *saved); /* possibly of another thread */
@@ -349,8 +350,8 @@ int db_vector_functions_install(sqlite3 *conn);
 int db_vector_search_install(sqlite3 *conn);
 /* Returns true if the first statement creates an index with libsql_vector_idx. */
 bool db_vector_index_is(struct slice sql);
-/* Returns the statement to prepare instead of such a one; free it with sqlite3_free. NULL: why has
- * the error, or memory is short. */
+/* Returns the SQL that replaces a statement for which db_vector_index_is holds; free it with
+ * sqlite3_free. NULL: why has the error, or memory is short. */
 char *db_vector_index_translate(sqlite3 *conn, struct slice statement, struct err_text *why);
 /* Returns an error text of SQLite; if such an index has raised it, without SQLite's own words. */
 struct slice db_vector_index_error(const char *text);
@@ -372,8 +373,9 @@ struct db_run_at { /* position in the text */
     uint32_t from;        /* parameters used by the statements before */
     bool ran;             /* there was a statement */
     struct db_stmt *stmt; /* the running statement; NULL: between two statements */
-    bool rows, report,
-        reported; /* it returns rows; a sink receives them; the sink has the columns */
+    bool rows;            /* the statement returns rows */
+    bool report;          /* a sink receives the rows */
+    bool reported;        /* the sink has received the columns */
     bool last, sink_stopped;
     bool paused;
     bool was_in_transaction;
@@ -399,7 +401,7 @@ struct db_run {
     bool *schema_touched;       /* set after a statement that is not plain; may be NULL */
     bool *plans_changed;        /* set after a change of anything but rows of users; may be NULL */
     bool in_transaction;        /* stop if the enclosing transaction ends */
-    bool stopped;               /* it has ended */
+    bool stopped;               /* the run has stopped because of in_transaction or as_autocommit */
     bool as_autocommit;         /* also stop if a failed statement may not have been undone */
     bool dump;                  /* statements that only dumps contain are accepted */
     struct err_text *failure;   /* receives the first error, if it is empty; may be NULL */
@@ -455,7 +457,7 @@ void db_capture_install(struct db_capture *c); /* on a new connection of the wri
 /* Returns the events since the last entry, each followed by a comma; borrowed until the next call
  * of this file. *failed: memory was short, so some are missing. */
 struct slice db_capture_events(const struct db_capture *c, bool *failed);
-/* Keeps only the first len bytes of them, as committed. The writer has no transaction. */
+/* Keeps only the first len bytes of the events, as committed. The writer has no transaction. */
 void db_capture_truncate(struct db_capture *c, size_t len);
 /* The rows that change from now on are ignored, until db_capture_install. */
 void db_capture_suspend(struct db_capture *c);

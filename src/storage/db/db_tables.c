@@ -4,7 +4,7 @@
 
 #include <rq/db/tables.h>
 
-static uint8_t *byte_of(void *start, size_t len, struct prng *r)
+static uint8_t *random_byte_of(void *start, size_t len, struct prng *r)
 {
     return start && len ? (uint8_t *)start + prng_below(r, len) : NULL;
 }
@@ -15,7 +15,8 @@ static uint32_t mostly_low(uint32_t count, struct prng *r)
     return 1 + (uint32_t)prng_below(r, count > 8 && prng_below(r, 2) ? 8 : count);
 }
 
-/* sqlite.org/walformat.html §2.1, §2.3 */
+/* Chooses a byte in this part of the WAL index (sqlite.org/walformat.html §2.1, §2.3), mostly one
+ * of a recent frame. NULL: there is none. */
 static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng *r)
 {
     enum { START_WORDS = 34, NUMBERS = 4096, SLOTS = 8192 };
@@ -24,8 +25,8 @@ static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng 
     uint8_t *first = tip ? f->wal.tip : f->shm[0];
 
     if (table == DB_TABLE_INDEX_HEADER)
-        return byte_of(tip || prng_below(r, 2) ? first : f->wal.readers,
-                       START_WORDS * sizeof(uint32_t), r);
+        return random_byte_of(tip || prng_below(r, 2) ? first : f->wal.readers,
+                              START_WORDS * sizeof(uint32_t), r);
     if (frames == 0)
         return NULL;
     const uint32_t word = START_WORDS + frames - mostly_low(frames, r);
@@ -33,14 +34,14 @@ static uint8_t *index_byte(struct db_files *f, enum db_table table, struct prng 
     if (!numbers)
         return NULL;
     if (table == DB_TABLE_INDEX_NUMBERS)
-        return byte_of(&numbers[word % NUMBERS], sizeof(*numbers), r);
+        return random_byte_of(&numbers[word % NUMBERS], sizeof(*numbers), r);
     uint16_t *slots = (void *)(numbers + NUMBERS);
     size_t slot = 0;
     const uint32_t frame_in_region = word % NUMBERS + 1 - (word < NUMBERS ? START_WORDS : 0);
     while (slot < SLOTS && slots[slot] != frame_in_region)
         slot++;
     /* A search also reads the next slot, which may be free. */
-    return byte_of(&slots[(slot + prng_below(r, 2)) % SLOTS], sizeof(*slots), r);
+    return random_byte_of(&slots[(slot + prng_below(r, 2)) % SLOTS], sizeof(*slots), r);
 }
 
 static uint8_t *former_byte(struct db_versions *v, struct prng *r)
@@ -48,9 +49,9 @@ static uint8_t *former_byte(struct db_versions *v, struct prng *r)
     if (v->count == 0)
         return NULL;
     struct db_former_page *p = &v->ring[(v->first + v->count - mostly_low(v->count, r)) % v->cap];
-    return prng_below(r, 4)
-               ? byte_of(&p->index, sizeof(*p) - offsetof(struct db_former_page, index), r)
-               : byte_of(p->bytes, DB_PAGE_BYTES, r);
+    if (prng_below(r, 4) == 0)
+        return random_byte_of(p->bytes, DB_PAGE_BYTES, r);
+    return random_byte_of(&p->index, sizeof(*p) - offsetof(struct db_former_page, index), r);
 }
 
 uint8_t *db_table_byte(struct db *d, enum db_table table, struct prng *r)
@@ -64,15 +65,17 @@ uint8_t *db_table_byte(struct db *d, enum db_table table, struct prng *r)
     const uint32_t page = mostly_low(db_wal_published(f).page_count, r), frames = s->frame_count;
     switch (table) {
     case DB_TABLE_PAGE_SUMS:
-        return byte_of(&s->pages[page], sizeof(*s->pages), r);
+        return random_byte_of(&s->pages[page], sizeof(*s->pages), r);
     case DB_TABLE_FRAME_SUMS:
-        return frames
-                   ? byte_of(&s->frames[frames + 1 - mostly_low(frames, r)], sizeof(*s->frames), r)
-                   : NULL;
+        if (frames == 0)
+            return NULL;
+        return random_byte_of(&s->frames[frames + 1 - mostly_low(frames, r)], sizeof(*s->frames),
+                              r);
     case DB_TABLE_DIRTY:
         return page < f->dirty.cap ? &f->dirty.page[page] : NULL;
     case DB_TABLE_CHANGED_AT:
-        return page < v->page_cap ? byte_of(&v->changed_at[page], sizeof(*v->changed_at), r) : NULL;
+        return page < v->page_cap ? random_byte_of(&v->changed_at[page], sizeof(*v->changed_at), r)
+                                  : NULL;
     case DB_TABLE_FORMER_PAGES:
         return former_byte(v, r);
     case DB_TABLE_INDEX_HEADER:

@@ -134,11 +134,11 @@ struct db_page_checks {
 
 /* What db_page_commit.c has appended for the open transaction of a program. */
 struct db_page_parts {
-    uint32_t count;
+    uint32_t count;                /* of the parts */
     uint32_t page_count;           /* of the database afterwards */
     uint32_t last_page, new_pages; /* the highest number; how many are beyond the former end */
     bool has_header, changes_schema;
-    bool lacks_rowids; /* those of long entries of an index */
+    bool lacks_rowids; /* `rowids` is incomplete: an entry of an index was too long to read */
     struct buf rowids; /* only if there are computed indexes; ERR_TOO_BIG: too many to list */
 };
 
@@ -169,12 +169,13 @@ struct db_writer {
     struct db_outcome_record record;
     /* For the next entry. */
     int64_t wall_ns;
-    bool of_program;          /* its pages are from db_page_commit */
-    bool shared, maintenance; /* it has several requests; only maintenance */
-    struct db_writer_file {   /* the whole main file is replicated, in chunks */
+    bool of_program;        /* its pages are from db_page_commit */
+    bool shared;            /* it has several requests */
+    bool maintenance;       /* it has only automatic maintenance */
+    struct db_writer_file { /* the whole main file is replicated, in chunks */
         bool on;
         uint32_t pages; /* that entries have so far */
-        uint64_t sum;   /* of these */
+        uint64_t sum;   /* checksum of those pages */
     } file;
     struct buf keys, commands;
     uint32_t command_count;

@@ -152,13 +152,14 @@ uint64_t snapshot_page_hash(uint64_t salt, const uint8_t *page, uint32_t bytes)
     (void)SHA256_Update(&hash, page, bytes);
     (void)SHA256_Final(digest, &hash);
     const uint64_t bits = get_u64(digest) & ~(uint64_t)SNAPSHOT_HASH_INCOMING;
-    return bits ? bits : 2;
+    return bits ? bits : 2; /* 0 means a missing page, and the lowest bit is the flag */
 }
 
 void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,
                        uint32_t count)
 {
-    ASSERT(count >= 1 && count <= SNAPSHOT_SUMS_PER_SECTOR);
+    ASSERT(count >= 1);
+    ASSERT(count <= SNAPSHOT_SUMS_PER_SECTOR);
     memset(out, 0, SNAPSHOT_SECTOR);
     for (uint32_t i = 0; i < count; i++)
         put_u32(out + (size_t)4 * i, sums[i]);

@@ -16,7 +16,8 @@ enum {
     CACHED_BYTES = 32 * RUN_BYTES
 };
 
-/* It has the name of another generation, so an open removes it. */
+/* The load id takes the place of the generation in the name, so an open removes the file as a
+ * leftover. */
 void snapshot_load_offer_path(const char *dir, uint64_t load_id, char *out, size_t cap)
 {
     char name[SNAPSHOT_NAME_MAX];
@@ -113,9 +114,9 @@ int snapshot_load_page(struct snapshot_store *store, uint32_t number, struct sli
         return 0;
     ASSERT(recorded == 0 || page.len == store->now.metadata.set[SNAPSHOT_LOAD].page_bytes);
     l->appended = true;
-    return snapshot_load_is_adopted(store)
-               ? 0
-               : run_add(store, (uint64_t)(number - 1) * page.len, page);
+    if (snapshot_load_is_adopted(store))
+        return 0; /* the adopted file has the page already */
+    return run_add(store, (uint64_t)(number - 1) * page.len, page);
 }
 
 int snapshot_load_sync(struct snapshot_store *store)

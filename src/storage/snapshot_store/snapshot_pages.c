@@ -66,16 +66,21 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
     char name[192];
     size_t got = 0;
 
-    ASSERT(number >= 1 && number <= store->now.metadata.set[set].page_count);
+    ASSERT(number >= 1);
+    ASSERT(number <= store->now.metadata.set[set].page_count);
     if (store->damaged)
         return err_set(why, ERR_CORRUPT, "%s: the entire snapshot is damaged", store->dir);
     if (snapshot_is_applying(store) || (is_borrowed(store, set) && !store->database.read))
         return ERR_BUSY;
     place_name(store, set, name, sizeof(name));
-    for (int i = 0; i < READ_ATTEMPTS && pages_read(store, set, dst, bytes, offset, &got); i++)
+    for (int i = 0; i < READ_ATTEMPTS; i++) {
+        if (pages_read(store, set, dst, bytes, offset, &got) == 0)
+            break;
         got = 0;
-    if ((got != bytes || crc32c(0, dst, bytes) != store->set[set].sums[number - 1]) &&
-        !page_repair(store, set, number, dst))
+    }
+    const bool is_intact =
+        got == bytes && crc32c(0, dst, bytes) == store->set[set].sums[number - 1];
+    if (!is_intact && !page_repair(store, set, number, dst))
         return err_set(why, ERR_CORRUPT, "%s: offset %llu: page %u is damaged", name,
                        (unsigned long long)offset, number);
     return 0;
@@ -227,9 +232,11 @@ static int place_change(struct snapshot_store *store, const char *own)
         rc = env_file_remove(store->env, from);
     if (rc == ERR_NOT_FOUND) /* the file was renamed */
         rc = 0;
-    /* That does not hold for main_path once another generation has replaced the file: it would then
-     * look like the file of a user. */
-    return rc || store->live ? rc : snapshot_parent_sync(store->env, from);
+    /* The removal of main_path must be durable nevertheless. If that name came back after another
+     * generation has replaced the file, it would look like the file of a user. */
+    if (rc || store->live)
+        return rc;
+    return snapshot_parent_sync(store->env, from);
 }
 
 int snapshot_place_move(struct snapshot_store *store, uint64_t generation)
@@ -390,9 +397,11 @@ static uint32_t first_bad(const struct snapshot_store *store, enum snapshot_set 
     uint32_t bytes = store->now.metadata.set[set].page_bytes;
 
     ASSERT(number - 1 + pages.len / bytes <= store->now.metadata.set[set].page_count);
-    for (; pages.len >= bytes; pages = slice_of(pages.data + bytes, pages.len - bytes))
-        if (crc32c(0, pages.data, bytes) != store->set[set].sums[number++ - 1])
-            return number - 1;
+    for (; pages.len >= bytes; pages = slice_of(pages.data + bytes, pages.len - bytes)) {
+        if (crc32c(0, pages.data, bytes) != store->set[set].sums[number - 1])
+            break;
+        number++;
+    }
     return number;
 }
 

@@ -58,9 +58,11 @@ bool snapshot_can_be_patched(struct snapshot_store *store)
     /* A file that the open found damaged may be a user's, and is kept (snapshot_file_keep). */
     if (store->now.number == 0 || store->damaged)
         return false;
-    return !store->live ||
-           (env_file_stat(store->env, store->main_path, &facts) == 0 &&
-            facts.inode == (store->database.read ? store->live_inode : store->now.main.inode));
+    if (!store->live)
+        return true;
+    /* Another program may have replaced the live file. */
+    const uint64_t inode = store->database.read ? store->live_inode : store->now.main.inode;
+    return env_file_stat(store->env, store->main_path, &facts) == 0 && facts.inode == inode;
 }
 
 static int set_open(struct snapshot_sink *sink, unsigned i, uint32_t page_bytes)

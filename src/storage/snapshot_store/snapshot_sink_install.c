@@ -19,9 +19,9 @@ static int page_get(struct snapshot_sink *sink, unsigned i, uint32_t number)
     else if (have == SNAPSHOT_IN_STORE)
         read = snapshot_page_salvage(sink->store, (enum snapshot_set)i, number, sink->page);
 
-    return read && crc32c(0, sink->page, sink->got[i].page_bytes) == sink->set[i].sums[number - 1]
-               ? 0
-               : ERR_CANCELED;
+    if (!read || crc32c(0, sink->page, sink->got[i].page_bytes) != sink->set[i].sums[number - 1])
+        return ERR_CANCELED;
+    return 0;
 }
 
 static int failure(int rc, struct err_text *why)
@@ -124,7 +124,9 @@ int snapshot_sink_fill(struct snapshot_sink *sink, uint64_t bytes_max, bool *all
     return 0;
 }
 
-/* A power failure may lose both names of the file. Nothing refers to it yet. */
+/* Renames the incoming file of set i to the new generation, and creates an empty checksum table. A
+ * power failure during the rename may lose both names, which is harmless: no record refers to the
+ * file yet. */
 static int set_name_give(struct snapshot_sink *sink, unsigned i)
 {
     struct snapshot_store *store = sink->store;

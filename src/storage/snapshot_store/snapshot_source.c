@@ -107,7 +107,8 @@ static int source_check(const struct snapshot_source *s, struct err_text *why)
 
 /* ---- comparison ------------------------------------------------------------------------------ */
 
-/* A page that cannot be read stays wanted; page_put reports it. */
+/* Stops wanting the pages for which the receiver has sent the right hash. A page that cannot be
+ * read stays wanted; page_put reports it. */
 static void hashes_compare(struct snapshot_source *s, const struct snapshot_frame *f,
                            const uint8_t *payload)
 {
@@ -304,7 +305,8 @@ void snapshot_sources_ended(struct snapshot_store *store)
 {
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
         snapshot_sink_forget(store->sink, i, 1, UINT32_MAX);
-    for (struct list *l; (l = list_pop_front(&store->sends));) {
+    while (!list_empty(&store->sends)) {
+        struct list *l = list_pop_front(&store->sends);
         LIST_ENTRY(l, struct snapshot_source, link)->store = NULL;
         list_init(l);
     }

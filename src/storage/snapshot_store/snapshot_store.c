@@ -288,8 +288,9 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
     return rc ? rc : main_trust(store, verified, why);
 }
 
-/* Opens a lazy store that needs no recovery, and only reads. Returns false, with the store as it was,
- * if anything is unusual. One of two equal records is durable: a write of one begins only then. */
+/* Opens a lazy store that needs no recovery, and only reads. Returns false, with the store as it
+ * was, if anything is unusual. One of two equal records is durable: the write of the second began
+ * after the sync of the first. */
 static bool reopen(struct snapshot_store *store, struct snapshot_records *found,
                    const struct snapshot_place *place)
 {

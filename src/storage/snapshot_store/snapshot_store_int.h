@@ -94,9 +94,11 @@ struct snapshot_sink {
         uint8_t *have;                /* enum snapshot_have */
         bool unsynced;                /* pages were received since the last sync */
     } got[SNAPSHOT_SET_COUNT];
-    uint64_t salt;
+    uint64_t salt; /* of the page hashes in summaries */
     uint64_t incoming_bytes;
-    bool may_patch, complete, settled;
+    bool may_patch; /* the result may be installed as an update of the stored snapshot */
+    bool complete;  /* all pages and the metadata were received and verified */
+    bool settled;   /* snapshot_sink_finalize has made the new files durable */
     struct snapshot_head head;
     uint8_t *state;
     uint8_t page[SNAPSHOT_PAGE_MAX];
@@ -126,7 +128,7 @@ struct snapshot_store {
     struct snapshot_pages set[SNAPSHOT_SET_COUNT];
     struct snapshot_update update;
     struct snapshot_window window;
-    struct list sends;
+    struct list sends; /* struct snapshot_source: the running transfers to other nodes */
 };
 
 /* ---- snapshot_files.c ---------------------------------------------------------------------------

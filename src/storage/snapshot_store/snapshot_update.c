@@ -38,7 +38,9 @@ static uint32_t pages_kept(const struct snapshot_store *store, unsigned i)
     return old < next->set[i].page_count ? old : next->set[i].page_count;
 }
 
-/* Only sectors that change are copied: a load takes thousands of snapshots of a growing table. */
+/* Returns the update's copy of sector s of the checksum table of set i, which is made at the first
+ * call. Only changed sectors are copied, because a load takes thousands of snapshots of a growing
+ * table. */
 static struct snapshot_sector *sector_change(struct snapshot_store *store, unsigned i, uint32_t s)
 {
     struct snapshot_sector *sector = store->update.set[i].sectors[s];
@@ -120,7 +122,9 @@ static int generation_begin(struct snapshot_store *store)
         snapshot_generation_close(store->set);
     if (rc == 0)
         rc = env_dir_sync(store->env, store->dir);
-    return rc || !store->live ? rc : snapshot_parent_sync(store->env, store->main_path);
+    if (rc || !store->live)
+        return rc;
+    return snapshot_parent_sync(store->env, store->main_path);
 }
 
 int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m)
@@ -168,15 +172,16 @@ int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, ui
     if (store->poisoned)
         return ERR_IO;
     ASSERT(update->phase == SNAPSHOT_UPDATING);
-    ASSERT(number >= 1 && number <= update->head.metadata.set[set].page_count);
+    ASSERT(number >= 1);
+    ASSERT(number <= update->head.metadata.set[set].page_count);
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_PAGE,
                                .set = set,
                                .length = update->head.metadata.set[set].page_bytes,
                                .number = number};
     bool stored = false;
-    int rc = set == SNAPSHOT_LOAD
-                 ? snapshot_load_page(store, number, slice_of(bytes, f.length), &stored)
-                 : 0;
+    int rc = 0;
+    if (set == SNAPSHOT_LOAD)
+        rc = snapshot_load_page(store, number, slice_of(bytes, f.length), &stored);
     if (!stored)
         rc = frame_put(store, &f, bytes);
     sum_set(store, set, number, stored ? crc32c(0, bytes, f.length) : f.crc);
@@ -250,7 +255,8 @@ int snapshot_update_seal(struct snapshot_store *store)
     return 0;
 }
 
-/* Thousands of small databases would otherwise take twice their size. */
+/* Returns the size up to which the journal keeps its space between updates. It is small for a lazy
+ * store, or thousands of small databases would take twice their size. */
 static uint64_t journal_kept(const struct snapshot_store *store)
 {
     enum { LAZY_BYTES = 64 * 1024 };
@@ -393,6 +399,7 @@ int snapshot_update_flush(struct snapshot_store *store)
     return snapshot_store_poison(store, rc);
 }
 
+/* Merges the changed sectors into the checksums of set i in memory. */
 static void table_finish(struct snapshot_store *store, unsigned i)
 {
     const uint32_t sectors = snapshot_sums_sectors(store->update.head.metadata.set[i].page_count);
@@ -425,6 +432,7 @@ static int update_finish(struct snapshot_store *store)
         return rc;
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT && update->set[i].sectors; i++)
         table_finish(store, i);
+    /* frame_apply has not reported the pages that bypassed the journal. */
     for (uint32_t n = update->head.metadata.set[SNAPSHOT_LOAD].page_count;
          update->load.appended && n > pages_kept(store, SNAPSHOT_LOAD); n--)
         snapshot_sources_changed(store, SNAPSHOT_LOAD, n);

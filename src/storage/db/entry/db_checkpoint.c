@@ -29,6 +29,7 @@ static int frame_copy(struct db_files *f, uint32_t frame, uint32_t last)
 /* Returns 0, ERR_IO or ERR_CORRUPT. If space is short, the frames stay in use. */
 static int frames_copy(struct db *d, struct db_files *f)
 {
+    /* Only the checkpoints of the main file are counted. */
     struct db_counters unused = {0}, *c = f == &d->files ? &d->counters : &unused;
     const struct db_position to = db_wal_published(f);
     const uint64_t began_ns = env_now_ns(d->env);
@@ -51,7 +52,8 @@ static int frames_copy(struct db *d, struct db_files *f)
     return rc == ERR_IO || rc == ERR_CORRUPT ? rc : 0;
 }
 
-/* The WAL grows during a snapshot, and with a large transaction. */
+/* Shortens the file of an empty WAL that is far above its usual size, as it is after a long
+ * snapshot or a large transaction. */
 static void wal_shrink(struct db *d, struct db_files *f)
 {
     const uint64_t keep = d->config.wal_limit_bytes + d->config.wal_limit_bytes / 2;
@@ -66,7 +68,9 @@ static void wal_shrink(struct db *d, struct db_files *f)
         mem_trim(); /* malloc would keep the memory */
 }
 
-/* The caller holds the mutex of the view, so nothing is published meanwhile. */
+/* Copies the frames of a long WAL to the main file, if that is allowed now, and drops the copied
+ * frames. wait_ms: how long to wait for readers in other processes. The caller holds the mutex of
+ * the view, so nothing is published meanwhile. */
 static int wal_restart(struct db *d, struct db_files *f, int wait_ms)
 {
     const uint64_t bytes = (uint64_t)db_wal_frames(f, NULL) * DB_PAGE_BYTES;

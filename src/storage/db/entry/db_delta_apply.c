@@ -39,6 +39,8 @@ static bool lacks_space(struct db *d)
            free_bytes < pages * WAL_FRAME_BYTES;
 }
 
+/* Builds the new content of a page, verifies it, appends it to the WAL, and updates the checksum of
+ * the series. */
 static int page_apply(struct db *d, const struct wire_page *p)
 {
     struct db_files *f = db_files_of(d, p->file);
@@ -90,9 +92,9 @@ static int file_check(struct db *d, unsigned set, const struct db_replicated *st
     int rc = db_wal_share_after(f, base, d->view.state.files[set].sum, count, &lost);
     if (rc)
         return rc;
-    return s->last <= count && s->added == added && s->sum - lost == state->files[set].sum
-               ? 0
-               : ERR_CORRUPT;
+    const bool has_all_pages = s->last <= count && s->added == added;
+    const bool has_sum = s->sum - lost == state->files[set].sum;
+    return has_all_pages && has_sum ? 0 : ERR_CORRUPT;
 }
 
 static int series_end(struct db *d, const struct db_entry *e, const struct wire_delta *delta)
@@ -127,7 +129,8 @@ int db_delta_apply(struct db *d, const struct db_entry *e, const struct wire_del
     struct slice pages = delta->pages;
     struct wire_page p;
 
-    ASSERT(d->writer.term == 0 && e->index > d->view.index);
+    ASSERT(d->writer.term == 0);
+    ASSERT(e->index > d->view.index);
     if (delta->flags & WIRE_DELTA_FIRST)
         series_begin(d);
     const struct db_series before = d->series;

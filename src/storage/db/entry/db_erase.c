@@ -18,8 +18,9 @@ static int failed(const struct eraser *x, const char *table, int sqlite_rc)
                    "the table %.100s: %.150s", table, sqlite3_errmsg(x->conn));
 }
 
-/* rq_node_erase(node, coordinates). A node is | depth u16 | count u16 | cells |, and a cell has an id
- * of 8 bytes and coordinates of 4. */
+/* The SQL function rq_node_erase(node, coordinates) returns the R-tree node with zeros after its
+ * last cell. A node is | depth u16 | count u16 | cells |, and a cell has an id of 8 bytes and
+ * coordinates of 4. */
 static void node_erase(sqlite3_context *c, int argc, sqlite3_value **argv)
 {
     const uint8_t *node = sqlite3_value_blob(argv[0]);
@@ -52,7 +53,8 @@ static void node_erase(sqlite3_context *c, int argc, sqlite3_value **argv)
 /* FTS5 accepts each prefix of the name of an option. */
 static bool has_content_option(struct sql_tokens t)
 {
-    for (struct sql_token word; (word = sql_tokens_next(&t)).kind != SQL_TOKEN_END;)
+    for (struct sql_token word = sql_tokens_next(&t); word.kind != SQL_TOKEN_END;
+         word = sql_tokens_next(&t))
         if (text_is_one_of(word.text, "c co con cont conte conten content") &&
             sql_tokens_take(&t, "="))
             return true;
@@ -87,7 +89,7 @@ static int table_erase(const struct eraser *x, const char *name, const char *cre
     else if (text_is_one_of(module, "fts5"))
         sql = sqlite3_mprintf("INSERT INTO \"%w\"(\"%w\") VALUES(%Q)", name, name,
                               fts5_needs_rebuild(x, name, t) ? "rebuild" : "optimize");
-    else if (text_is_one_of(module, "rtree rtree_i32")) /* both tables have the auxiliary columns */
+    else if (text_is_one_of(module, "rtree rtree_i32")) /* auxiliary columns cancel out below */
         sql = sqlite3_mprintf("UPDATE \"%w_node\" SET data = rq_node_erase(data, 1 +"
                               " (SELECT count(*) FROM pragma_table_info('%q')) -"
                               " (SELECT count(*) FROM pragma_table_info('%q_rowid')))",
@@ -103,6 +105,8 @@ static int table_erase(const struct eraser *x, const char *name, const char *cre
     return rc == SQLITE_OK ? 0 : failed(x, name, rc);
 }
 
+/* Calls table_erase for each object of the schema, and appends the u32 root page of each b-tree to
+ * roots, for db_erase_pages. */
 static int tables_erase(struct eraser *x, struct buf *roots)
 {
     sqlite3_stmt *s = NULL;
@@ -119,8 +123,11 @@ static int tables_erase(struct eraser *x, struct buf *roots)
     if (step == SQLITE_OK)
         step = sqlite3_prepare_v2(x->conn, "SELECT rootpage, name, sql FROM sqlite_schema", -1, &s,
                                   NULL);
-    db_append_u32(roots, 1);
-    while (s && rc == 0 && (step = sqlite3_step(s)) == SQLITE_ROW) {
+    db_append_u32(roots, 1); /* sqlite_schema has no row for itself */
+    while (s && rc == 0) {
+        step = sqlite3_step(s);
+        if (step != SQLITE_ROW)
+            break;
         db_append_u32(roots, (uint32_t)sqlite3_column_int64(s, 0));
         rc = table_erase(x, text_or((const char *)sqlite3_column_text(s, 1), ""),
                          (const char *)sqlite3_column_text(s, 2));

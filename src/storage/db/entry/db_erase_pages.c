@@ -75,10 +75,13 @@ static bool btree_page_get(const struct walk *w, uint32_t number, struct btree_p
            p->pointers + 2 * p->cell_count <= w->usable;
 }
 
+/* Locates cell i of w->page. The formulas for the part of the payload that stays on the page are
+ * those of §1.6 of the source. */
 static struct cell cell_get(const struct walk *w, const struct btree_page *p, size_t i)
 {
-    const size_t min = (w->usable - 12) * 32 / 255 - 23;
-    const size_t max = p->type == TABLE_LEAF ? w->usable - 35 : (w->usable - 12) * 64 / 255 - 23;
+    const size_t local_min = (w->usable - 12) * 32 / 255 - 23;
+    const size_t local_max =
+        p->type == TABLE_LEAF ? w->usable - 35 : (w->usable - 12) * 64 / 255 - 23;
     struct cell c = {.from = get_be16(w->page + p->pointers + 2 * i) % DB_PAGE_BYTES};
 
     c.child = is_interior(p) ? get_be32(w->page + c.from) : 0;
@@ -86,12 +89,12 @@ static struct cell cell_get(const struct walk *w, const struct btree_page *p, si
     const uint64_t payload = p->type == TABLE_INTERIOR ? 0 : db_varint_take(w->page, &c.to);
     if (p->type == TABLE_INTERIOR || p->type == TABLE_LEAF)
         (void)db_varint_take(w->page, &c.to);
-    if (payload <= max) {
+    if (payload <= local_max) {
         c.to += (size_t)payload;
         return c;
     }
-    const size_t surplus = min + (size_t)((payload - min) % (w->usable - 4));
-    const size_t local = surplus <= max ? surplus : min;
+    const size_t surplus = local_min + (size_t)((payload - local_min) % (w->usable - 4));
+    const size_t local = surplus <= local_max ? surplus : local_min;
     c.to += local + 4;
     c.overflow = c.to <= DB_PAGE_BYTES ? get_be32(w->page + c.to - 4) : 0;
     c.overflow_bytes = payload - local;
@@ -108,6 +111,7 @@ static bool btree_page_copy(const struct walk *w, const struct btree_page *p, ui
             return false;
         memcpy(to + c.from, w->page + c.from, c.to - c.from);
     }
+    /* The header of each free block stays. Their offsets must ascend, which also ends a cycle. */
     for (size_t at = get_be16(w->page + p->head + FREEBLOCK_AT), before = 0;
          at > before && at + 4 <= w->usable; at = get_be16(w->page + at)) {
         memcpy(to + at, w->page + at, 4);
@@ -125,6 +129,8 @@ static void first_bytes_note(struct walk *w, uint32_t number, uint64_t bytes)
         w->uses[number].first_bytes = (uint16_t)bytes;
 }
 
+/* Notes the used bytes of the overflow chain that begins at this page and has so many bytes of
+ * payload. The limit on all chains together ends the cycles of a damaged file. */
 static int overflow_follow(struct walk *w, uint32_t number, uint64_t bytes, struct err_text *why)
 {
     uint8_t next[4];
@@ -143,6 +149,8 @@ static int overflow_follow(struct walk *w, uint32_t number, uint64_t bytes, stru
     return 0;
 }
 
+/* Notes all pages of the b-trees, and their overflow pages. stack: the u32 pages that are still to
+ * be visited, at first the roots. */
 static int btrees_follow(struct walk *w, struct buf *stack, struct err_text *why)
 {
     struct btree_page p;
@@ -193,6 +201,7 @@ static int header_follow(struct walk *w)
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
+/* Rewrites the page with only the bytes that are in use, and its reserved bytes. */
 static int page_erase(struct walk *w, uint32_t number)
 {
     const struct page_use use = w->uses[number];

@@ -4,8 +4,8 @@
  *   header: magic, page size, file size ─► replace WAL mode in the header ─► integrity_check
  *   ─► page size other than DB_PAGE_BYTES: VACUUM INTO another file
  *
- * Damage of the file is refused, and what db_fulltext.c refuses: not rows that violate constraints,
- * and not the content of virtual tables.
+ * A damaged file is refused, and so is a schema that db_fulltext.c refuses. Rows that violate
+ * constraints are accepted, and the content of virtual tables is not checked.
  *
  * The -wal file of a database in WAL mode is not part of the request. If the main file alone is
  * damaged, the error explains how to copy such a database. A main file that is valid but older than
@@ -23,6 +23,8 @@ static bool is_wal(const struct db_head *h)
     return h->write_version == 2 || h->read_version == 2;
 }
 
+/* Reads and validates the header. Also switches the file out of WAL mode, so that SQLite can open
+ * it without a -wal file; *h still has the original mode. */
 static int head_check(struct env_file *f, uint64_t *bytes, struct db_head *h, struct err_text *why)
 {
     static const uint8_t no_wal[2] = {1, 1};
@@ -51,7 +53,7 @@ void db_import_prepare(void *first, size_t len)
 
     ASSERT(len >= DB_HEAD_BYTES);
     head[WRITE_VERSION] = head[READ_VERSION] = 2;
-    put_be32(head + FILE_SETTINGS_AT, 0); /* they would become outdated */
+    put_be32(head + FILE_SETTINGS_AT, 0); /* the replicated state has the current values */
     put_be32(head + FILE_INDEX_BUILD_AT, 0);
 }
 
@@ -212,19 +214,20 @@ static int check_reading_ahead(struct db_import_file *i, struct err_text *why)
     return rc;
 }
 
-/* A stored generated column counts too: new rows must get the same text as the old ones. */
+/* Returns true if the file has computed indexes, or if that cannot be determined. A stored
+ * generated column counts too: new rows must get the same text as the old ones. */
 static bool has_computed_values(sqlite3 *conn)
 {
     struct db_authorizer none = {.conn = conn};
     int some = 0;
 
-    return db_query_integer(&none,
-                            "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL
-                            ") OR EXISTS(" DB_STORED_COLUMNS_SQL ")",
-                            &some) ||
-           some;
+    const int rc = db_query_integer(
+        &none, "SELECT EXISTS(" DB_COMPUTED_INDEXES_SQL ") OR EXISTS(" DB_STORED_COLUMNS_SQL ")",
+        &some);
+    return rc != 0 || some;
 }
 
+/* Returns how many of the listed indexes disagree with their tables under this real_digits. */
 static uint32_t differing_count(sqlite3 *conn, struct slice list, uint8_t digits)
 {
     uint32_t count = 0;
@@ -235,9 +238,9 @@ static uint32_t differing_count(sqlite3 *conn, struct slice list, uint8_t digits
     return count;
 }
 
-/* The keys of computed indexes can depend on real_digits. They stay as they are, so the database gets
- * the digits with which more of them are valid; else those in *digits. integrity_check cannot decide
- * that, because it also fails for other reasons, such as the collation of a program. */
+/* The keys of computed indexes can depend on real_digits. The indexes are not rebuilt, so *digits
+ * changes if more indexes are valid with the other value. integrity_check cannot decide that,
+ * because it also fails for other reasons, such as the collation of a program. */
 static int digits_find(sqlite3 *conn, uint8_t *digits, struct err_text *why)
 {
     const uint8_t other = *digits == FILE_DIGITS_SHORT ? FILE_DIGITS_EXACT : FILE_DIGITS_SHORT;
@@ -292,9 +295,11 @@ static int content_check(struct env *e, const char *path, const struct db_head *
     }
     /* An index with a collation or a function of another program cannot be compared with its table.
      */
-    for (int n = 0; rc && i && i->conn && n < SUBSTITUTES_MAX && substitute_add(i->conn, why->text);
-         n++)
+    for (int n = 0; rc && i && i->conn && n < SUBSTITUTES_MAX; n++) {
+        if (!substitute_add(i->conn, why->text))
+            break;
         rc = db_check(i->conn, DB_CHECK_WITHOUT_ORDER, why);
+    }
     if (rc == ERR_CORRUPT) {
         const struct err_text reason = *why;
         (void)err_set(
@@ -346,10 +351,11 @@ int db_import_check(struct env *e, const char *path, enum db_import_checks check
         out->settings.real_digits = FILE_DIGITS_SHORT;
     out->unused = h.encoding == 0;
     out->rewrite = h.page_bytes != DB_PAGE_BYTES;
-    bool incomplete = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
+    /* A missing -wal file can explain a wrong size or wrong content, but no other wrong header. */
+    bool may_lack_wal = rc == 0 || (uint64_t)h.page_count * h.page_bytes != out->bytes;
     if (rc == 0 && checks != DB_IMPORT_HEADER)
         rc = content_check(e, path, &h, checks, limits, out, why);
-    return rc == ERR_INVALID && out->wal && incomplete ? db_import_explain_wal(why) : rc;
+    return rc == ERR_INVALID && out->wal && may_lack_wal ? db_import_explain_wal(why) : rc;
 }
 
 /* Each page of 512 bytes can become one of DB_PAGE_BYTES. */
@@ -373,11 +379,13 @@ int db_import_rewrite(struct env *e, const char *path, const char *into,
         sql ? db_import_open(e, path, &i, why) : err_set(why, ERR_NOMEM, "no memory for loading");
     uint8_t digits = FILE_DIGITS_EXACT;
     rc = rc ? rc : digits_find(i->conn, &digits, why); /* the guard computes the keys */
-    const int guarded = rc ? 0
-                           : db_index_guard(i->conn, DB_COLLATED_INDEXES_SQL, NULL,
-                                            "changing the page size to 4096", why);
-    rc = rc ? rc : guarded;
-    rc = rc ? rc : db_exec_context()->machine_rc; /* the guard has not seen all rows */
+    int guard_rc = 0;
+    if (rc == 0) {
+        guard_rc = db_index_guard(i->conn, DB_COLLATED_INDEXES_SQL, NULL,
+                                  "changing the page size to 4096", why);
+        rc = guard_rc;
+    }
+    rc = rc ? rc : db_exec_context()->machine_rc; /* a system error ends the guard silently */
     if (rc == 0) {
         (void)snprintf(i->target.path, sizeof(i->target.path), "%s", into);
         i->target.bytes_max = bytes_max;
@@ -387,7 +395,7 @@ int db_import_rewrite(struct env *e, const char *path, const char *into,
         *bytes = i->target.stores[DB_SLOT_MAIN].size;
     }
     rc = import_result(rc);
-    if (rc == ERR_INVALID && !guarded && i && i->conn)
+    if (rc == ERR_INVALID && !guard_rc && i && i->conn)
         (void)err_set(why, rc,
                       "the page size cannot be changed: %.200s; execute PRAGMA page_size=%d and "
                       "VACUUM in the program that created the file",

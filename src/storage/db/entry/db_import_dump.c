@@ -43,13 +43,19 @@ static int on_progress(void *ctx)
     return db_progress_is_due(x->run.env) && must_stop(ctx);
 }
 
+/* Removes the first len bytes of x->unexecuted, and counts their lines. */
 static void consume(struct dump_run *x, size_t len)
 {
     const uint8_t *at = buf_slice(&x->unexecuted).data, *end = at + len;
 
     ASSERT(len <= buf_len(&x->unexecuted));
-    for (; (at = memchr(at, '\n', (size_t)(end - at))) != NULL; at++)
+    for (;;) {
+        const uint8_t *newline = memchr(at, '\n', (size_t)(end - at));
+        if (!newline)
+            break;
         x->line++;
+        at = newline + 1;
+    }
     buf_consume(&x->unexecuted, len);
 }
 
@@ -78,7 +84,8 @@ static int statement_run(struct dump_run *x, struct slice statement, struct err_
     return 0;
 }
 
-/* An incomplete statement is examined again after each read, so the reads grow with it. */
+/* Appends the next piece of the text to x->unexecuted. An incomplete statement is scanned again
+ * after each piece, so the pieces grow with the statement, which keeps the total time linear. */
 static int piece_read(struct dump_run *x, struct err_text *why)
 {
     size_t held = buf_len(&x->unexecuted), len = held < PIECE_BYTES ? PIECE_BYTES : held, got = 0;
@@ -131,7 +138,7 @@ static int text_run(struct dump_run *x, struct err_text *why)
     return x->rolled_back ? err_set(why, ERR_INVALID, DB_DUMP_ROLLBACK_TEXT) : 0;
 }
 
-/* The last statement gives an empty file its first page. */
+/* bytes: the size of the file. For an empty file, PRAGMA user_version creates the first page. */
 static int connection_set_up(struct dump_run *x, sqlite3 *conn, uint64_t bytes,
                              struct err_text *why)
 {

@@ -1,7 +1,8 @@
 /* db_local.c — readers on threads of the application (rq/db/local.h).
  *
- * A reader uses its database only while it holds its own mutex, so the database can close as soon as
- * it has held each of them. The mutex of the files protects the list, and is taken second. */
+ * A reader uses its database only while it holds its own mutex, so the database can close as soon
+ * as it has detached each reader under that mutex. The mutex of the files protects the list, and is
+ * taken second. */
 #include "db_int.h"
 
 #include <rq/db/local.h>
@@ -20,7 +21,10 @@ struct db_local *db_local_create(void)
 {
     struct db_local *r = mem_zalloc(sizeof(*r));
 
-    if (!r || !(r->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST))) {
+    if (!r)
+        return NULL;
+    r->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
+    if (!r->mutex) {
         mem_free(r);
         return NULL;
     }
@@ -113,7 +117,8 @@ bool db_local_any_has_read(struct db *d)
 void db_local_detach_all(struct db *d)
 {
     sqlite3_mutex_enter(d->files.mutex);
-    for (struct list *l; (l = list_pop_front(&d->local_readers));) {
+    while (!list_empty(&d->local_readers)) {
+        struct list *l = list_pop_front(&d->local_readers);
         struct db_local *r = LIST_ENTRY(l, struct db_local, link);
         atomic_fetch_add(&r->references, 1); /* its owner may destroy it meanwhile */
         sqlite3_mutex_leave(d->files.mutex);
@@ -127,7 +132,9 @@ void db_local_detach_all(struct db *d)
     sqlite3_mutex_leave(d->files.mutex);
 }
 
-/* Equal checksums are not enough: a page that contains the CRC of its data has a constant one. */
+/* db_local_pin, with the mutex of the reader held. The database is unchanged only if no entry after
+ * v->index has changed a page. Equal checksums alone would not show that: a page that ends with the
+ * CRC of its data has the same CRC whatever the data is. */
 static enum db_local_state pin_locked(struct db_local *r, struct wire_version *v, bool if_unchanged)
 {
     struct db_files *f = &r->db->files;

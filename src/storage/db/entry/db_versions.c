@@ -108,7 +108,9 @@ static bool may_have_changed(const struct db_versions *v, uint32_t number, uint6
 /* Returns a new last element with room for a page; NULL: memory is short. */
 static struct db_former_page *ring_push(struct db_versions *v, bool may_grow)
 {
-    if (!v->ring && !(v->ring = mem_zalloc(v->cap * sizeof(*v->ring))))
+    if (!v->ring)
+        v->ring = mem_zalloc(v->cap * sizeof(*v->ring));
+    if (!v->ring)
         return NULL;
     if (v->count == v->cap && ring_at(v, 0)->check != check_of(ring_at(v, 0)))
         ring_drop_damaged(v);
@@ -118,7 +120,9 @@ static struct db_former_page *ring_push(struct db_versions *v, bool may_grow)
         v->count--;
     }
     struct db_former_page *p = ring_at(v, v->count);
-    if (!p->bytes && (!may_grow || !(p->bytes = mem_alloc(DB_PAGE_BYTES))))
+    if (!p->bytes && may_grow)
+        p->bytes = mem_alloc(DB_PAGE_BYTES);
+    if (!p->bytes)
         return NULL;
     v->count++;
     return p;
@@ -163,7 +167,8 @@ int db_versions_note_size(struct db *d, const struct db_replicated *before, stru
     const bool keeps = v->keeps_pages && base.page_count - page_count < v->cap;
     for (uint32_t number = base.page_count; !keeps && number > page_count; number--)
         changed_at_set(v, number, index);
-    v->floor = keeps ? v->floor : index;
+    if (!keeps)
+        v->floor = index;
     sqlite3_mutex_leave(v->mutex);
     for (uint32_t number = base.page_count; keeps && rc == 0 && number > page_count; number--) {
         if (number == DB_LOCK_PAGE)
@@ -399,9 +404,11 @@ static int digests_put(const struct version_read *r, struct buf *out)
     ASSERT(out->max_bytes >= HEAD_BYTES + ELEMENT_BYTES);
     if (next < end && end - next > RANGE_PAGES)
         end = next + RANGE_PAGES;
-    while ((next = changed_next(r->versions, after, next, end)) < end &&
-           count < WIRE_PAGES_COMPARE_MAX && count < room)
-        numbers[count++] = next++;
+    next = changed_next(r->versions, after, next, end);
+    while (next < end && count < WIRE_PAGES_COMPARE_MAX && count < room) {
+        numbers[count++] = next;
+        next = changed_next(r->versions, after, next + 1, end);
+    }
     reply.next_page = next <= q->version.page_count ? next : 0;
     wire_pages_reply_put(out, &reply);
     for (uint32_t i = 0; i < count; i++) {
@@ -423,7 +430,8 @@ int db_pages_read(struct db_reader *r, const struct wire_pages_request *q,
     struct db_versions *v = &r->db->versions;
     struct version_read read = {.versions = v, .request = q};
 
-    ASSERT(!r->under_way && !r->holds);
+    ASSERT(!r->under_way);
+    ASSERT(!r->holds);
     sqlite3_mutex_enter(v->mutex);
     read.known = version_match(v, &q->version, now) != MATCH_NO;
     v->keeps_pages = true;

@@ -52,7 +52,8 @@ void db_view_advance(struct db *d, const struct db_entry *e, bool complete)
 {
     struct db_view *v = &d->view;
 
-    ASSERT(e->index > v->index && e->term >= v->term);
+    ASSERT(e->index > v->index);
+    ASSERT(e->term >= v->term);
     v->index = e->index;
     v->term = e->term;
     if (complete) {
@@ -130,7 +131,8 @@ static void own_publish(struct db *d, const struct db_entry *e, const struct wir
         db_view_advance(d, e, false);
         return;
     }
-    ASSERT(v->mark_count > 0 && mark->commit_number == db_commit_number(&v->state));
+    ASSERT(v->mark_count > 0);
+    ASSERT(mark->commit_number == db_commit_number(&v->state));
     if (!db_replicated_get(delta.state, e->index, &state))
         UNREACHABLE();
     db_view_publish(d, e, mark->at, &state, &delta);

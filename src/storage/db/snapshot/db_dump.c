@@ -18,7 +18,7 @@
 
 enum section { HEAD, OBJECTS, ROWS, OVER };
 enum part { PART_VIRTUAL, PART_TABLE, PART_SEQUENCE, PART_OTHER, PART_STATISTICS };
-enum { AT_PART, AT_NAME, AT_TABLE, AT_SQL };
+enum { AT_PART, AT_NAME, AT_TABLE, AT_SQL }; /* the columns of objects_sql */
 
 static const char objects_sql[] =
     "SELECT CASE WHEN type<>'table' THEN 3 WHEN name='sqlite_sequence' THEN 2"
@@ -32,12 +32,12 @@ static const char analyze[] = "ANALYZE \"sqlite_master\";\n";
 struct db_dump {
     sqlite3 *conn;
     const struct db *db;
-    bool selects;      /* not all tables are dumped */
+    bool is_partial;   /* not all tables are dumped */
     struct buf tables; /* names of the selected ones, each with a NUL */
     enum section section;
     sqlite3_stmt *objects;
     bool unchecked; /* the text has switched off CHECK constraints */
-    bool analyzed;  /* it contains sqlite_stat1 */
+    bool analyzed;  /* the text contains sqlite_stat1 */
     /* Section ROWS: */
     sqlite3_stmt *rows;
     char *insert;       /* text before the values of a row */
@@ -57,7 +57,7 @@ struct db_dump *db_dump_new(sqlite3 *conn, const struct db *db, const struct sli
     ASSERT(!sqlite3_get_autocommit(conn));
     if (!d)
         return NULL;
-    *d = (struct db_dump){.conn = conn, .db = db, .selects = table_count > 0};
+    *d = (struct db_dump){.conn = conn, .db = db, .is_partial = table_count > 0};
     buf_init(&d->tables, LIMIT_ENTRY_BYTES);
     for (uint32_t i = 0; i < table_count; i++) {
         (void)buf_append_slice(&d->tables, tables[i]);
@@ -91,7 +91,9 @@ void db_dump_free(struct db_dump *d)
 
 /* ---- calls of SQLite ------------------------------------------------------------------------- */
 
-static int refused(const struct db_dump *d, int rc, struct err_text *why)
+/* Translates the result code rc of SQLite into an error with a text. A failure of memory or disk
+ * that the execution context has recorded is the more exact cause. */
+static int sqlite_failure(const struct db_dump *d, int rc, struct err_text *why)
 {
     int machine = db_exec_context()->machine_rc;
 
@@ -118,7 +120,7 @@ static int prepare(const struct db_dump *d, sqlite3_stmt **out, struct err_text 
     va_end(args);
     int rc = sql ? sqlite3_prepare_v2(d->conn, sql, -1, out, NULL) : SQLITE_NOMEM;
     sqlite3_free(sql);
-    return rc == SQLITE_OK ? 0 : refused(d, rc, why);
+    return rc == SQLITE_OK ? 0 : sqlite_failure(d, rc, why);
 }
 
 /* format: as for sqlite3_mprintf. db_dump_step notices a lack of memory. */
@@ -140,7 +142,7 @@ static int next_row(const struct db_dump *d, sqlite3_stmt *s, struct err_text *w
 
     if (rc == SQLITE_ROW)
         return 0;
-    return rc == SQLITE_DONE ? ERR_EOF : refused(d, rc, why);
+    return rc == SQLITE_DONE ? ERR_EOF : sqlite_failure(d, rc, why);
 }
 
 /* Finalizes a statement after a loop over its rows that ended with rc. */
@@ -169,7 +171,7 @@ static bool wanted(const struct db_dump *d, const char *table)
     for (size_t at = 0; at < buf_len(&d->tables); at += strlen(name_at(d, at)) + 1)
         if (sqlite3_stricmp(name_at(d, at), table) == 0)
             return true;
-    return !d->selects;
+    return !d->is_partial;
 }
 
 /* Returns true if the table may hold data of this virtual table. Modules of extensions do not
@@ -188,9 +190,11 @@ static int shadows_select(struct db_dump *d, const char *owner, const char *owne
     sqlite3_stmt *s = NULL;
     int rc = prepare(d, &s, why, "SELECT name FROM sqlite_schema WHERE type='table' AND rootpage");
 
-    while (rc == 0 && (rc = next_row(d, s, why)) == 0)
-        if (is_shadow(text_of(s, 0), owner, owner_sql))
+    while (rc == 0) {
+        rc = next_row(d, s, why);
+        if (rc == 0 && is_shadow(text_of(s, 0), owner, owner_sql))
             rc = buf_append(&d->tables, text_of(s, 0), strlen(text_of(s, 0)) + 1);
+    }
     return finish(s, rc);
 }
 
@@ -206,7 +210,9 @@ static int tables_resolve(struct db_dump *d, struct err_text *why)
                      "SELECT name, sql, type='table' AND NOT rootpage FROM sqlite_schema"
                      " WHERE type IN ('table','view') AND name=%Q COLLATE NOCASE",
                      name_at(d, at));
-        if (rc == 0 && (rc = next_row(d, s, why)) == ERR_EOF)
+        if (rc == 0)
+            rc = next_row(d, s, why);
+        if (rc == ERR_EOF)
             rc = err_set(why, ERR_SQL, "no such table: %s", name_at(d, at));
         if (rc == 0 && sqlite3_column_int(s, 2))
             rc = shadows_select(d, text_of(s, 0), text_of(s, 1), why);
@@ -224,7 +230,7 @@ static int definitions_check(const struct db_dump *d, struct err_text *why)
     sqlite3 *trial = NULL;
 
     if (!files)
-        return refused(d, SQLITE_NOMEM, why);
+        return sqlite_failure(d, SQLITE_NOMEM, why);
     (void)snprintf(files->path, sizeof(files->path), ":memory:");
     files->env = d->db->env;
     int rc = db_conn_open(files, &d->db->config, DB_CONN_CHECKING, &trial, why);
@@ -235,10 +241,14 @@ static int definitions_check(const struct db_dump *d, struct err_text *why)
             prepare(d, &s, why,
                     "SELECT tbl_name, type='table', sql FROM sqlite_schema WHERE rootpage AND sql"
                     " NOT NULL AND tbl_name NOT GLOB 'sqlite_*' ORDER BY 1 COLLATE NOCASE, 2 DESC");
-    while (rc == 0 && (rc = next_row(d, s, why)) == 0) {
+    while (rc == 0) {
+        rc = next_row(d, s, why);
+        if (rc)
+            break;
         if (!wanted(d, text_of(s, 0)))
             continue;
-        if (sqlite3_column_int(s, 1))
+        if (sqlite3_column_int(s,
+                               1)) /* the next table: discard the previous one with its indexes */
             rc = db_exec(trial, "ROLLBACK;BEGIN", why);
         sqlite3_stmt *create = NULL;
         if (rc == 0 && (sqlite3_prepare_v2(trial, text_of(s, 2), -1, &create, NULL) ||
@@ -269,7 +279,10 @@ static int columns_read(struct db_dump *d, const char *table, sqlite3_str *list,
 
     d->column_count = 0;
     int rc = prepare(d, &s, why, "PRAGMA table_xinfo(%Q)", table);
-    while (rc == 0 && (rc = next_row(d, s, why)) == 0) {
+    while (rc == 0) {
+        rc = next_row(d, s, why);
+        if (rc)
+            break;
         for (size_t i = 0; i < ROWID_NAME_COUNT; i++)
             taken[i] |= sqlite3_stricmp(text_of(s, AT_COLUMN), rowid_names[i]) == 0;
         if (sqlite3_column_int(s, AT_HIDDEN) == 0)
@@ -299,9 +312,9 @@ static bool rowid_is_hidden(const struct db_dump *d, const char *table, const ch
     return hidden;
 }
 
-/* by_table: the table is one of SQLite, whose rows belong to other tables. Virtual generated
- * columns are selected but not written: if their expression fails for a row, its INSERT would fail
- * too. */
+/* Enters the section ROWS. by_table: the table is sqlite_sequence or sqlite_stat1, in which each
+ * row describes another table, and is dumped only with that table. Virtual generated columns are
+ * selected but not written: if their expression fails for a row, its INSERT would fail too. */
 static int rows_begin(struct db_dump *d, const char *table, bool by_table, struct err_text *why)
 {
     sqlite3_str *list = sqlite3_str_new(d->conn), *computed_list = sqlite3_str_new(d->conn);
@@ -318,7 +331,7 @@ static int rows_begin(struct db_dump *d, const char *table, bool by_table, struc
     }
     d->insert = sqlite3_mprintf("INSERT INTO \"%w\" VALUES(", table);
     if (rc == 0 && (!d->insert || !columns))
-        rc = refused(d, SQLITE_NOMEM, why);
+        rc = sqlite_failure(d, SQLITE_NOMEM, why);
     if (rc == 0) /* with an index the rows would be in the order of the index */
         rc = prepare(d, &d->rows, why, "SELECT %s%s%s%s FROM \"%w\" NOT INDEXED",
                      d->insert_rowid ? rowid : "", d->insert_rowid ? "," : "", columns,
@@ -345,6 +358,8 @@ static void row_begin(struct db_dump *d, struct buf *out)
     db_dump_value_begin(&d->value, d->rows, d->column++, out);
 }
 
+/* Writes the next piece: a chunk of a long value, the end of a row, a value, or the start of a
+ * row. */
 static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
 {
     ASSERT(d->column <= d->column_count);
@@ -362,7 +377,7 @@ static int rows_step(struct db_dump *d, struct buf *out, struct err_text *why)
             rows_end(d);
         else if (rc)
             return rc == ERR_SQL ? unrestorable(text_of(d->objects, AT_NAME), d->conn, why) : rc;
-        else if (!d->by_table || !d->selects || wanted(d, text_of(d->rows, 0)))
+        else if (!d->by_table || !d->is_partial || wanted(d, text_of(d->rows, 0)))
             row_begin(d, out);
     }
     return 0;
@@ -402,20 +417,23 @@ static int table_begin(struct db_dump *d, const char *name, const char *sql, str
 static int sequence_begin(struct db_dump *d, struct buf *out, struct err_text *why)
 {
     sqlite3_stmt *s = NULL;
-    bool created = false;
+    bool has_autoincrement = false;
 
     int rc =
         prepare(d, &s, why, "SELECT name, sql FROM sqlite_schema WHERE type='table' AND rootpage");
-    while (rc == 0 && (rc = next_row(d, s, why)) == 0) {
+    while (rc == 0) {
+        rc = next_row(d, s, why);
+        if (rc)
+            break;
         if (!wanted(d, text_of(s, 0)) || !sql_has_word(slice_str(text_of(s, 1)), "AUTOINCREMENT"))
             continue;
         put(out, "DELETE FROM \"sqlite_sequence\" WHERE name=%Q;\n", text_of(s, 0));
-        created = true;
+        has_autoincrement = true;
     }
     rc = finish(s, rc);
-    if (rc || (!created && d->selects))
+    if (rc || (!has_autoincrement && d->is_partial))
         return rc;
-    if (!created)
+    if (!has_autoincrement)
         put(out, DB_SEQUENCE_CREATE_SQL);
     return rows_begin(d, "sqlite_sequence", true, why);
 }
@@ -451,13 +469,16 @@ static int object_put(struct db_dump *d, struct buf *out, struct err_text *why)
     UNREACHABLE();
 }
 
+/* Writes a PRAGMA that restores this value of the file header, unless the value is 0. */
 static int header_value_put(const struct db_dump *d, const char *name, struct buf *out,
                             struct err_text *why)
 {
     sqlite3_stmt *s = NULL;
 
     int rc = prepare(d, &s, why, "PRAGMA %s", name);
-    if (rc == 0 && (rc = next_row(d, s, why)) == 0 && sqlite3_column_int(s, 0) != 0)
+    if (rc == 0)
+        rc = next_row(d, s, why);
+    if (rc == 0 && sqlite3_column_int(s, 0) != 0)
         put(out, "PRAGMA %s=%d;\n", name, sqlite3_column_int(s, 0));
     return finish(s, rc);
 }
@@ -471,8 +492,8 @@ static int objects_step(struct db_dump *d, struct buf *out, struct err_text *why
     d->section = OVER;
     if (d->analyzed)
         put(out, analyze);
-    rc = d->selects ? 0 : header_value_put(d, "user_version", out, why);
-    if (rc == 0 && !d->selects)
+    rc = d->is_partial ? 0 : header_value_put(d, "user_version", out, why);
+    if (rc == 0 && !d->is_partial)
         rc = header_value_put(d, "application_id", out, why);
     if (d->unchecked)
         put(out, "PRAGMA ignore_check_constraints=OFF;\n");
@@ -501,9 +522,11 @@ int db_dump_step(struct db_dump *d, struct buf *out, size_t bytes, struct err_te
     while (rc == 0 && d->section != OVER && buf_len(out) < bytes) {
         rc = step[d->section](d, out, why);
         if (db_exec_context()->machine_rc)
-            rc = refused(d, SQLITE_NOMEM, why);
+            rc = sqlite_failure(d, SQLITE_NOMEM, why);
         if (rc == 0)
             rc = out->failed;
     }
-    return rc || d->section == OVER ? rc : DB_MORE;
+    if (rc)
+        return rc;
+    return d->section == OVER ? 0 : DB_MORE;
 }

@@ -9,8 +9,9 @@
 
 enum { CHUNK_BYTES = 16 * 1024 };
 
-/* SQLite does not round correctly when it reads a number that is almost in the middle between two
- * doubles. So the text must also give v if its distance from v were a quarter larger. */
+/* Writes v with the fewest digits, from 15 on, that are safe. SQLite does not round correctly when
+ * it reads a number that is almost in the middle between two doubles. So the text must also give v
+ * if its distance from v were a quarter larger. */
 static void put_digits(double v, struct buf *out)
 {
     char text[40];
@@ -62,8 +63,8 @@ static void put_quoted(struct slice bytes, struct buf *out)
     }
 }
 
-/* A NUL ends SQL text, the sqlite3 program removes a CR at the end of a line, and many tools change
- * invalid UTF-8. */
+/* Returns true if the text can be written between quotes. A NUL ends SQL text, the sqlite3 program
+ * removes a CR at the end of a line, and many tools change invalid UTF-8. */
 static bool is_plain(struct slice text)
 {
     return text.len == 0 || (!memchr(text.data, 0, text.len) &&
@@ -75,7 +76,10 @@ void db_dump_value_continue(struct db_dump_value *v, struct buf *out)
     size_t len = v->rest.len < CHUNK_BYTES ? v->rest.len : CHUNK_BYTES;
 
     ASSERT(v->hex || !v->cast);
-    (v->hex ? put_hex : put_quoted)(slice_of(v->rest.data, len), out);
+    if (v->hex)
+        put_hex(slice_of(v->rest.data, len), out);
+    else
+        put_quoted(slice_of(v->rest.data, len), out);
     if (len < v->rest.len) {
         v->rest = slice_of(v->rest.data + len, v->rest.len - len);
         return;

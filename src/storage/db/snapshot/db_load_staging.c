@@ -102,7 +102,8 @@ static int part_read(struct db_load_staging_part *p, uint64_t offset, uint8_t *d
     const uint64_t at = offset - p->from, rest = DB_PAGE_BYTES - at % DB_PAGE_BYTES;
     size_t got = 0;
 
-    ASSERT(p->from <= offset && offset < p->to);
+    ASSERT(p->from <= offset);
+    ASSERT(offset < p->to);
     *len = (size_t)(p->to - offset < rest ? p->to - offset : rest);
     int rc = in_memory(p, at, *len) ? db_backing_read(&p->memory, dst, *len, at, &got)
                                     : db_backing_read(&p->file, dst, *len, at - p->file_from, &got);
@@ -381,6 +382,7 @@ void db_load_staging_snapshot_end(struct db *d, bool kept)
         part_drop(d, &s->older);
     else if (s->in_snapshot && kept) /* the next chunks reuse its memory */
         s->older.from = s->older.to = 0;
-    s->stored = kept ? s->stores : s->stored;
+    if (kept)
+        s->stored = s->stores;
     s->in_snapshot = s->dropped = false;
 }

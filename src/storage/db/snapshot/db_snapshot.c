@@ -192,7 +192,10 @@ int db_snapshot_pages(struct db_snapshot *c, const uint32_t known_count[DB_SET_C
     int rc = 0;
 
     for (unsigned i = 0; i < DB_SET_LOAD; i++) {
-        for (uint32_t number; rc == 0 && (number = page_next(&c->files[i], known_count[i])) != 0;) {
+        while (rc == 0) {
+            const uint32_t number = page_next(&c->files[i], known_count[i]);
+            if (number == 0)
+                break;
             rc = db_pin_read(&c->files[i].pin, number, bytes, NULL);
             rc = rc ? rc : page(ctx, i, number, bytes);
         }
@@ -224,7 +227,8 @@ void db_snapshot_end(struct db_snapshot *c, bool kept)
 {
     db_context_query(0);
     sqlite3_mutex_enter(c->db->view.mutex);
-    c->db->counters.checkpoints += kept && c->db->config.live;
+    if (kept && c->db->config.live)
+        c->db->counters.checkpoints++;
     db_load_staging_snapshot_end(c->db, kept);
     for (unsigned i = 0; i < DB_SET_LOAD; i++)
         file_release(&c->files[i], kept);

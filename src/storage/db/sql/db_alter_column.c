@@ -27,7 +27,8 @@ static bool is_column(const struct db_steps *s, struct sql_token token)
     return same;
 }
 
-/* Columns precede the constraints of a table, so the first item with that name is the column. */
+/* Returns the CREATE TABLE `old` with the new definition of the column, or NULL. Columns precede
+ * the constraints of a table, so the first item with that name is the column. */
 static char *create_edit(const struct db_steps *s, const char *old, struct slice definition)
 {
     struct sql_tokens t;
@@ -64,8 +65,9 @@ static char *create_make(struct db_steps *s, struct slice definition)
 
 /* ---- checks before the change ---------------------------------------------------------------- */
 
-/* The text has what decides how the table is stored. In a table without rowid, that includes the
- * types and collations of the primary key. Its value is NULL if the column is generated. */
+/* Returns a text that describes all that decides how the table is stored in this schema. In a table
+ * without rowid, that includes the types and collations of the primary key. Returns NULL if
+ * the column is generated. */
 static char *layout_of(struct db_steps *s, const char *schema)
 {
     return db_steps_text(
@@ -93,7 +95,8 @@ static char *affinity_of(struct db_steps *s, const char *schema)
                          schema, s->column, schema, s->table, schema);
 }
 
-/* The text is partly the client's, and no authorizer checks it, so it must be one statement. */
+/* Creates the new table as a temporary one. The text is partly the client's, and no authorizer
+ * checks it, so it must be one statement. */
 static void trial_create(struct db_steps *s, const char *create)
 {
     if (s->rc)
@@ -135,6 +138,8 @@ struct conversion {
     bool from_real; /* such a column stores 5.0 as an integer, which another type would read as 5 */
 };
 
+/* Steps 1 and 2, which are rolled back afterwards. Returns what the change will do to the
+ * values. */
 static struct conversion trial_run(struct db_steps *s, const char *create)
 {
     struct conversion conversion = {.any = false};
@@ -164,7 +169,7 @@ static struct conversion trial_run(struct db_steps *s, const char *create)
 /* Returns statements that succeed now, and must still succeed after the change. They check that
  * foreign keys of other tables find their index, which depends on the collation; and, if values are
  * converted, that full-text indexes with options, such as content=, match their source. */
-static char *probes_find(struct db_steps *s, bool converts)
+static char *dependents_find(struct db_steps *s, bool converts)
 {
     char *all = db_steps_text(
         s,
@@ -179,13 +184,13 @@ static char *probes_find(struct db_steps *s, bool converts)
         "  AND d.type = 'shadow' AND d.name IN (t.name || '_config', t.name || '_segdir')"
         "  AND instr(t.sql, '='))",
         converts);
-    struct slice rest = slice_str(all ? all : ""), probe;
+    struct slice rest = slice_str(all ? all : ""), statement;
     sqlite3_str *passed = sqlite3_str_new(NULL);
 
-    while (s->rc == SQLITE_OK && sql_split_next(&rest, &probe)) {
-        db_steps_run(s, "%.*s", (int)probe.len, probe.data);
+    while (s->rc == SQLITE_OK && sql_split_next(&rest, &statement)) {
+        db_steps_run(s, "%.*s", (int)statement.len, statement.data);
         if (s->rc == SQLITE_OK)
-            sqlite3_str_append(passed, (const char *)probe.data, (int)probe.len);
+            sqlite3_str_append(passed, (const char *)statement.data, (int)statement.len);
         else if (s->rc == SQLITE_ERROR || s->rc == SQLITE_CORRUPT_VTAB)
             s->rc = SQLITE_OK;
     }
@@ -193,22 +198,23 @@ static char *probes_find(struct db_steps *s, bool converts)
     return sqlite3_str_finish(passed);
 }
 
-static void probes_check(struct db_steps *s, const char *probes)
+static void dependents_check(struct db_steps *s, const char *checks)
 {
-    struct slice rest = slice_str(probes ? probes : ""), probe;
+    struct slice rest = slice_str(checks ? checks : ""), statement;
 
-    while (s->rc == SQLITE_OK && sql_split_next(&rest, &probe)) {
-        db_steps_run(s, "%.*s", (int)probe.len, probe.data);
+    while (s->rc == SQLITE_OK && sql_split_next(&rest, &statement)) {
+        db_steps_run(s, "%.*s", (int)statement.len, statement.data);
         if (s->rc == SQLITE_CORRUPT_VTAB)
             s->rc = err_set(s->why, SQLITE_ERROR,
                             "ALTER COLUMN: first drop the full-text index that would not match the "
                             "converted values: this check fails: %.*s",
-                            (int)probe.len, (const char *)probe.data);
+                            (int)statement.len, (const char *)statement.data);
     }
 }
 
 /* ---- the change ------------------------------------------------------------------------------ */
 
+/* Steps 3 and 5. from_real: see struct conversion. */
 static void rows_write(struct db_steps *s, bool from_real)
 {
     const char *c = s->column;
@@ -278,7 +284,7 @@ static void steps_run(struct db_steps *s, struct slice definition)
                        "ALTER COLUMN", s->why))
         s->rc = SQLITE_ERROR;
     const struct conversion conversion = trial_run(s, create);
-    char *probes = probes_find(s, conversion.any);
+    char *checks = dependents_find(s, conversion.any);
     sequence_update(s, create, definition);
     rows_write(s, false);
     text_replace(s, create);
@@ -286,11 +292,13 @@ static void steps_run(struct db_steps *s, struct slice definition)
     /* The UPDATE skips a CHECK that does not use the column. */
     db_steps_check(s, "SELECT nullif(integrity_check, 'ok') FROM pragma_integrity_check(?1)");
     db_steps_foreign_keys_check(s, NULL);
-    probes_check(s, probes);
-    sqlite3_free(probes);
+    dependents_check(s, checks);
+    sqlite3_free(checks);
     sqlite3_free(create);
 }
 
+/* Runs all steps or none. Meanwhile the schema is writable, and rewriting the rows fires neither
+ * triggers nor foreign key actions. */
 static void savepoint_run(struct db_steps *s, struct slice definition)
 {
     static const int switched_off[] = {SQLITE_DBCONFIG_DEFENSIVE, SQLITE_DBCONFIG_ENABLE_TRIGGER,

@@ -6,7 +6,7 @@
  *
  *   a rollback of the transaction   SQLite's rollback hook reports it
  *   ROLLBACK TO                     this file has the length of the events at each savepoint
- *   a failed statement              unless its changes stay (OR FAIL): see struct probe
+ *   a failed statement              unless its changes stay (OR FAIL): see struct first_row
  */
 #include "db_capture_int.h"
 #include <rq/db/space.h>
@@ -16,12 +16,13 @@
 enum {
     EVENTS_BYTES_MAX = 32 * 1024 * 1024, /* of one entry */
     SPARE_BYTES = 1024,                  /* for a GAP event */
-    KEEP_BYTES = 256 * 1024,
+    KEEP_BYTES = 256 * 1024,             /* memory that an emptied buffer keeps */
 };
 
 /* The first row that the statement changed, in its former state. SQLite does not report if it has
- * rolled back a failed statement, and changes() omits the rows of triggers. */
-struct probe {
+ * rolled back a failed statement, and changes() omits the rows of triggers. So this row is read
+ * again after a failure: if it still differs from its former state, the changes have stayed. */
+struct first_row {
     const struct db_capture_table *table; /* NULL: none yet */
     bool existed;
     uint64_t hash; /* of its values */
@@ -39,12 +40,13 @@ struct db_capture {
     struct buf events; /* each followed by a comma */
     void *for_copies;  /* never written: keeps room in the memory budget until the entry is made */
     struct buf savepoints; /* struct savepoint, the newest last */
-    /* Lengths of events: at the last commit; before the statement; after a GAP event, or 0. */
-    size_t committed_len, statement_len, gap_len;
-    bool no_memory;
-    bool tables_stale; /* a rollback may have changed the schema */
+    size_t committed_len;  /* length of `events` at the last commit */
+    size_t statement_len;  /* its length before the current statement */
+    size_t gap_len;        /* its length after the GAP event; 0: there is no such event */
+    bool no_memory;        /* an allocation has failed, so events may be missing */
+    bool tables_stale;     /* a rollback may have changed the schema */
     struct db_capture_table *tables;
-    struct probe probe;
+    struct first_row first_row;
     _Atomic uint64_t free_bytes; /* see db_space_estimate */
 };
 
@@ -54,7 +56,7 @@ struct db_capture {
 struct row {
     const struct db_capture_table *table;
     sqlite3_stmt *query;
-    bool old;
+    bool old; /* the values before the change, not those after it */
 };
 
 /* Returns NULL if SQLite is out of memory. */
@@ -66,8 +68,10 @@ static sqlite3_value *value_of(struct db_capture *c, struct row r, uint32_t i)
     if (r.query)
         return sqlite3_column_value(r.query, (int)i);
 #if RQ_SQLITE_HAS_PREUPDATE
-    (void)(r.old ? sqlite3_preupdate_old : sqlite3_preupdate_new)(c->db->writer.conn,
-                                                                  r.table->columns[i].number, &v);
+    if (r.old)
+        (void)sqlite3_preupdate_old(c->db->writer.conn, r.table->columns[i].number, &v);
+    else
+        (void)sqlite3_preupdate_new(c->db->writer.conn, r.table->columns[i].number, &v);
 #else
     (void)c;
 #endif
@@ -136,7 +140,8 @@ static void events_truncate(struct db_capture *c, size_t len)
     ASSERT(c->gap_len <= buf_len(&c->events));
 }
 
-/* No further event of the entry follows, unless this one is rolled back. */
+/* Appends a GAP event, which tells consumers that changes are missing. No further event of the
+ * entry follows, unless the GAP event is rolled back. */
 static void gap_put(struct db_capture *c, const char *reason)
 {
     if (c->gap_len)
@@ -147,6 +152,7 @@ static void gap_put(struct db_capture *c, const char *reason)
     c->gap_len = buf_len(&c->events);
 }
 
+/* Replaces the last event, which begins at len_before, by a GAP event if it did not fit. */
 static void event_limit(struct db_capture *c, size_t len_before)
 {
     if (!c->events.failed && buf_len(&c->events) <= EVENTS_BYTES_MAX)
@@ -188,7 +194,8 @@ static void event_put(struct db_capture *c, int op, struct row r, int64_t old_ro
 
 /* ---- failed statements ----------------------------------------------------------------------- */
 
-static sqlite3_value *probe_key(const struct probe *p, size_t i)
+/* Returns value i of the primary key; NULL after the last value. */
+static sqlite3_value *first_row_key(const struct first_row *p, size_t i)
 {
     void *v = NULL;
 
@@ -197,18 +204,18 @@ static sqlite3_value *probe_key(const struct probe *p, size_t i)
     return v;
 }
 
-static void probe_clear(struct probe *p)
+static void first_row_clear(struct first_row *p)
 {
-    for (size_t i = 0; probe_key(p, i); i++)
-        sqlite3_value_free(probe_key(p, i));
+    for (size_t i = 0; first_row_key(p, i); i++)
+        sqlite3_value_free(first_row_key(p, i));
     buf_reset(&p->key, KEEP_BYTES);
     p->table = NULL;
 }
 
-static void probe_set(struct db_capture *c, int op, const struct db_capture_table *t,
-                      int64_t old_rowid, int64_t new_rowid)
+static void first_row_set(struct db_capture *c, int op, const struct db_capture_table *t,
+                          int64_t old_rowid, int64_t new_rowid)
 {
-    struct probe *p = &c->probe;
+    struct first_row *p = &c->first_row;
     const struct row r = {.table = t, .old = op != SQLITE_INSERT};
 
     ASSERT(buf_len(&p->key) == 0);
@@ -229,18 +236,18 @@ static void probe_set(struct db_capture *c, int op, const struct db_capture_tabl
 }
 
 /* Returns true if the row is not in its former state. */
-static bool probe_changed(struct db_capture *c)
+static bool first_row_changed(struct db_capture *c)
 {
-    const struct probe *p = &c->probe;
-    bool has_key = p->table && (p->table->rowid || probe_key(p, 0));
+    const struct first_row *p = &c->first_row;
+    bool has_key = p->table && (p->table->rowid || first_row_key(p, 0));
     sqlite3_stmt *s = has_key ? db_capture_table_select(c->db, p->table) : NULL;
 
     if (!s)
         return false;
     if (p->table->rowid)
         (void)sqlite3_bind_int64(s, 1, p->rowid);
-    for (size_t i = 0; probe_key(p, i); i++)
-        (void)sqlite3_bind_value(s, (int)i + 1, probe_key(p, i));
+    for (size_t i = 0; first_row_key(p, i); i++)
+        (void)sqlite3_bind_value(s, (int)i + 1, first_row_key(p, i));
     bool exists = sqlite3_step(s) == SQLITE_ROW;
     bool changed = exists != p->existed ||
                    (exists && row_hash(c, (struct row){.table = p->table, .query = s}) != p->hash);
@@ -248,6 +255,7 @@ static bool probe_changed(struct db_capture *c)
     return changed;
 }
 
+/* SQLite's pre-update hook. */
 static void on_row(void *ctx, sqlite3 *conn, int op, const char *schema, const char *table,
                    sqlite3_int64 old_rowid, sqlite3_int64 new_rowid)
 {
@@ -261,8 +269,8 @@ static void on_row(void *ctx, sqlite3 *conn, int op, const char *schema, const c
         gap_put(c, "a table cannot be read");
     if (!t || !t->wanted)
         return;
-    if (!c->probe.table)
-        probe_set(c, op, t, old_rowid, new_rowid);
+    if (!c->first_row.table)
+        first_row_set(c, op, t, old_rowid, new_rowid);
     event_put(c, op, (struct row){.table = t}, old_rowid, new_rowid);
 }
 
@@ -276,6 +284,8 @@ static void on_rollback(void *ctx)
     c->tables_stale = true;
 }
 
+/* Handles RELEASE or ROLLBACK TO of the newest savepoint whose name has this hash. Both remove all
+ * later savepoints, but ROLLBACK TO keeps the named one. */
 static void savepoint_end(struct db_capture *c, uint64_t hash, bool rollback)
 {
     struct savepoint p;
@@ -300,7 +310,7 @@ void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
         buf_reset(&c->savepoints, KEEP_BYTES);
         return;
     }
-    if (!sqlite3_stmt_readonly(s))
+    if (!sqlite3_stmt_readonly(s)) /* statements that control transactions count as read-only */
         return;
     const struct sql_control control = sql_control_parse(slice_str(sqlite3_sql(s)));
     const struct savepoint p = {.name_hash = control.name, .events_len = buf_len(&c->events)};
@@ -314,7 +324,7 @@ void db_capture_control(struct db_capture *c, sqlite3_stmt *s)
 
 void db_capture_statement_begin(struct db_capture *c)
 {
-    probe_clear(&c->probe);
+    first_row_clear(&c->first_row);
     if (c->tables_stale)
         db_capture_tables_free(&c->tables);
     c->tables_stale = false;
@@ -330,7 +340,8 @@ void db_capture_statement_end(struct db_capture *c, const struct db_stmt *s, boo
     ASSERT(sqlite3_db_handle(s->stmt) == conn);
     if (!ok && len > c->statement_len) {
         /* In autocommit mode, on_rollback would have removed the events. */
-        bool stays = autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || probe_changed(c);
+        bool stays =
+            autocommit || (s->is_dml && sqlite3_changes64(conn) > 0) || first_row_changed(c);
         if (!stays)
             events_truncate(c, c->statement_len);
     }
@@ -363,8 +374,10 @@ static void copies_release(struct db_capture *c)
     c->for_copies = NULL;
 }
 
-/* Events are copied into the entry, the log, messages and the sink, which cannot be refused. An account
- * leaves as much free as it has, so this asks for room for five copies. */
+/* The events will be copied into the entry, the log, messages and the sink, and those allocations
+ * must not fail. So the room is reserved now, while the write can still be refused. The budget lets
+ * an account grow only while as much stays free as the account uses: reserving twice the size of
+ * the events therefore ensures room for five copies. Returns false if the budget refuses. */
 static bool copies_reserve(struct db_capture *c)
 {
     if (buf_len(&c->events) < KEEP_BYTES || !mem_scope_account())
@@ -377,7 +390,8 @@ static bool copies_reserve(struct db_capture *c)
 }
 
 /* Events are stored in the log and by the sink. Those of a DELETE can be far larger than its pages,
- * which are all that db_vfs_room_check counts. Like there, the reserve covers small writes. */
+ * which are all that db_vfs_room_check counts. As in that function, small writes are not checked,
+ * because the disk reserve covers them. */
 int db_capture_room_check(struct db *d, uint64_t end)
 {
     enum { SMALL_BYTES = 16 * 1024 };
@@ -392,8 +406,10 @@ int db_capture_room_check(struct db *d, uint64_t end)
     uint64_t growth = (uint64_t)(r->last_page - r->page_count) * DB_PAGE_BYTES;
     uint64_t needed = r->pending_bytes + 2 * bytes + growth + r->reserve_bytes / 4;
     if (free_bytes >= 2 * (needed + r->reserve_bytes))
-        return 0;
-    return env_disk_free(d->env, r->dir, &free_bytes) == 0 && free_bytes < needed ? ERR_NOSPC : 0;
+        return 0; /* the estimate is so far above the need that no system call is necessary */
+    if (env_disk_free(d->env, r->dir, &free_bytes) == 0 && free_bytes < needed)
+        return ERR_NOSPC;
+    return 0;
 }
 
 void db_capture_truncate(struct db_capture *c, size_t len)
@@ -437,15 +453,15 @@ struct db_capture *db_capture_create(struct db *d)
     c->db = d;
     buf_init(&c->events, EVENTS_BYTES_MAX + SPARE_BYTES);
     buf_init(&c->savepoints, INT32_MAX); /* SQLite's memory limits their number */
-    buf_init(&c->probe.key, KEEP_BYTES);
+    buf_init(&c->first_row.key, KEEP_BYTES);
     return c;
 }
 
 void db_capture_destroy(struct db_capture *c)
 {
-    probe_clear(&c->probe);
+    first_row_clear(&c->first_row);
     db_capture_tables_free(&c->tables);
-    buf_fini(&c->probe.key);
+    buf_fini(&c->first_row.key);
     buf_fini(&c->savepoints);
     copies_release(c);
     buf_fini(&c->events);

@@ -24,7 +24,8 @@ enum db_shadow db_shadow_of(const char *create, const char *suffix)
     return DB_SHADOW_UNKNOWN;
 }
 
-/* sql: transferred; may be NULL. */
+/* Prepares a statement on the writer, without the authorizer. sql: transferred; may be NULL.
+ * Returns NULL after a failure. */
 static sqlite3_stmt *prepare(struct db *d, char *sql)
 {
     enum db_authorizer_mode mode = d->writer.authorizer.mode;
@@ -38,11 +39,14 @@ static sqlite3_stmt *prepare(struct db *d, char *sql)
     return s;
 }
 
+/* Inserts the column in the order of names. column.name: transferred, also after a failure. Returns
+ * false if memory is lacking. */
 static bool column_add(struct db_capture_table *t, struct db_capture_column column)
 {
     struct db_capture_column *all = sqlite3_realloc64(t->columns, (t->count + 1) * sizeof(*all));
 
-    t->columns = all ? all : t->columns;
+    if (all)
+        t->columns = all;
     if (!all || !column.name) {
         sqlite3_free(column.name);
         return false;
@@ -54,6 +58,7 @@ static bool column_add(struct db_capture_table *t, struct db_capture_column colu
     return true;
 }
 
+/* Sets t->columns and t->rowid. Returns false after a failure. */
 static bool columns_read(struct db *d, struct db_capture_table *t)
 {
     enum { NUMBER = 0, NAME = 1, KEY = 5, HIDDEN = 6, HIDDEN_VIRTUAL = 2 };
@@ -65,7 +70,8 @@ static bool columns_read(struct db *d, struct db_capture_table *t)
     while (ok && sqlite3_step(s) == SQLITE_ROW) {
         const char *name = (const char *)sqlite3_column_text(s, NAME);
         for (size_t i = 0; i < 3; i++)
-            rowids[i] = sqlite3_stricmp(rowids[i], name) == 0 ? NULL : rowids[i];
+            if (sqlite3_stricmp(rowids[i], name) == 0)
+                rowids[i] = NULL;
         if (sqlite3_column_int(s, HIDDEN) != HIDDEN_VIRTUAL)
             ok = column_add(t, (struct db_capture_column){.name = sqlite3_mprintf("%s", name),
                                                           .number = sqlite3_column_int(s, NUMBER),
@@ -85,7 +91,8 @@ static bool columns_read(struct db *d, struct db_capture_table *t)
     return rc == SQLITE_DONE || rc == SQLITE_ROW;
 }
 
-static bool describe(struct db *d, struct db_capture_table *t)
+/* Sets t->wanted and, for a table that is captured, its columns. Returns false after a failure. */
+static bool table_describe(struct db *d, struct db_capture_table *t)
 {
     const struct db_capture_sink *sink = d->config.capture;
 
@@ -98,10 +105,14 @@ static bool describe(struct db *d, struct db_capture_table *t)
                            " AND rootpage=0 AND name IN (%Q, %.*Q)",
                            t->name, t->name, suffix ? (int)(suffix - t->name) : 0, t->name));
     bool skipped = false;
-    while (s && !skipped && sqlite3_step(s) == SQLITE_ROW)
-        skipped = sqlite3_column_int(s, 0) ||
-                  (suffix && db_shadow_of((const char *)sqlite3_column_text(s, 1), suffix + 1) ==
-                                 DB_SHADOW_YES);
+    while (s && !skipped && sqlite3_step(s) == SQLITE_ROW) {
+        const bool is_virtual = sqlite3_column_int(s, 0);
+        if (is_virtual)
+            skipped = true;
+        else if (suffix) /* the row is that of a virtual table whose name is the prefix */
+            skipped =
+                db_shadow_of((const char *)sqlite3_column_text(s, 1), suffix + 1) == DB_SHADOW_YES;
+    }
     if (!s || sqlite3_finalize(s) != SQLITE_OK)
         return false;
     t->wanted = !skipped;
@@ -110,7 +121,8 @@ static bool describe(struct db *d, struct db_capture_table *t)
 
 void db_capture_tables_free(struct db_capture_table **list)
 {
-    for (struct db_capture_table *t; (t = *list) != NULL;) {
+    while (*list) {
+        struct db_capture_table *t = *list;
         *list = t->next;
         for (uint32_t i = 0; i < t->count; i++)
             sqlite3_free(t->columns[i].name);
@@ -127,10 +139,13 @@ const struct db_capture_table *db_capture_table_get(struct db *d, struct db_capt
 
     while (t && strcmp(t->name, name) != 0)
         t = t->next;
-    if (t || !(t = sqlite3_malloc64(sizeof(*t))))
+    if (t)
         return t;
+    t = sqlite3_malloc64(sizeof(*t));
+    if (!t)
+        return NULL;
     *t = (struct db_capture_table){.name = sqlite3_mprintf("%s", name)};
-    if (!t->name || !describe(d, t)) {
+    if (!t->name || !table_describe(d, t)) {
         db_capture_tables_free(&t);
         return NULL;
     }

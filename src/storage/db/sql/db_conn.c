@@ -144,8 +144,9 @@ static int set_up(struct env *e, sqlite3 *conn, const struct db_config *config, 
     return rc ? err_set(why, rc, "%s", error_of(conn)) : 0;
 }
 
-/* Opening reads the schema and the statistics, and often has no client whose time limit applies. In an
- * intact file it needs each page only a few times. */
+/* Opening reads the schema and the statistics, and often has no client whose time limit applies. So
+ * the number of page fetches is limited instead: an intact file needs each page only a few
+ * times. */
 static int set_up_bounded(struct db_files *files, sqlite3 *conn, const struct db_config *config,
                           bool writer, struct err_text *why)
 {
@@ -196,7 +197,8 @@ uint64_t db_schema_bytes(sqlite3 *conn)
     return (uint32_t)bytes;
 }
 
-/* Each connection keeps a copy, and a node cannot refuse to open a database. */
+/* Each connection keeps a copy of the schema, and a node cannot refuse to open a database. So a
+ * large schema must be refused before it is committed. */
 int db_schema_size_check(uint64_t bytes, struct err_text *why)
 {
     const struct mem_account *account = mem_scope_account();
@@ -231,12 +233,14 @@ int db_statistics_check(sqlite3 *conn, struct buf *roots, struct err_text *why)
     rc = rc == SQLITE_OK ? sqlite3_finalize(s) : rc;
     if (rc != SQLITE_OK)
         return err_set(why, db_machine_code(rc), "%s", error_of(conn));
-    return differs ? err_set(why, ERR_SQL,
-                             "a table of statistics is not as ANALYZE creates it: drop "
-                             "sqlite_stat1 and sqlite_stat4")
-                   : 0;
+    if (differs)
+        return err_set(why, ERR_SQL,
+                       "a table of statistics is not as ANALYZE creates it: drop "
+                       "sqlite_stat1 and sqlite_stat4");
+    return 0;
 }
 
+/* Closes the file of a schema without SQLite's knowledge; see db_conn_close. */
 static void file_abandon(sqlite3 *conn, const char *schema)
 {
     sqlite3_file *file = NULL;
@@ -257,7 +261,7 @@ void db_conn_close(sqlite3 *conn)
         return;
     (void)sqlite3_set_authorizer(conn, NULL, NULL);
     sqlite3_progress_handler(conn, 0, NULL, NULL);
-    for (sqlite3_stmt *s = NULL; (s = sqlite3_next_stmt(conn, s)) != NULL;)
+    for (sqlite3_stmt *s = sqlite3_next_stmt(conn, NULL); s; s = sqlite3_next_stmt(conn, s))
         (void)sqlite3_reset(s);
     (void)sqlite3_exec(conn, "ROLLBACK", NULL, NULL, NULL);
     (void)sqlite3_exec(conn, "PRAGMA writable_schema=RESET", NULL, NULL, NULL);

@@ -5,7 +5,8 @@
  *   INSERT INTO sqlite_schema …         only the row of a virtual table; the dump itself creates
  *                                       and fills the shadow tables
  *   CREATE TABLE sqlite_sequence …      creates that table if it is missing; also sqlite_stat1
- *   DELETE FROM sqlite_sequence         the same first: it is dumped even if no table uses it
+ *   DELETE FROM sqlite_sequence         first creates that table too, because a dump has this
+ *                                       statement even if no table uses AUTOINCREMENT
  *   CREATE or INSERT of sqlite_stat4    no effect: this build of SQLite does not read such samples
  *   Inf as a value                      9e999 (findings/sqlite_dump_infinity.sh)
  *
@@ -63,20 +64,23 @@ static bool virtual_table_parse(struct sql_tokens *t, struct slice *name, struct
            memcmp(sql->data, create, strlen(create)) == 0;
 }
 
-static bool virtual_table_add(struct db_authorizer *g, struct sql_tokens *t, struct err_text *why)
+/* Executes the INSERT INTO sqlite_schema whose rest is in t. Returns 0, or ERR_SQL with the
+ * text. */
+static int virtual_table_add(struct db_authorizer *g, struct sql_tokens *t, struct err_text *why)
 {
     struct slice name, sql;
 
     if (!virtual_table_parse(t, &name, &sql))
-        return err_set(why, 0, "a dump may insert only virtual tables into sqlite_schema");
+        return err_set(why, ERR_SQL, "a dump may insert only virtual tables into sqlite_schema");
     if (exists(g, name))
-        return err_set(why, 0, "table %.*s already exists", (int)name.len, (const char *)name.data);
+        return err_set(why, ERR_SQL, "table %.*s already exists", (int)name.len,
+                       (const char *)name.data);
 
     /* Other connections read the schema again because its version changes. This connection reads it
      * at once, so that a row that SQLite cannot parse is never committed. */
     int version = 0;
     if (db_query_integer(g, "PRAGMA schema_version", &version))
-        return err_set(why, 0, "%s", sqlite3_errmsg(g->conn));
+        return err_set(why, ERR_SQL, "%s", sqlite3_errmsg(g->conn));
     bool ok = run(g,
                   sqlite3_mprintf("SAVEPOINT rq_entry_schema; PRAGMA writable_schema=ON;"
                                   "INSERT INTO sqlite_schema VALUES('table',%.*s,%.*s,0,%.*s);"
@@ -89,7 +93,7 @@ static bool virtual_table_add(struct db_authorizer *g, struct sql_tokens *t, str
         (void)db_exec_internal(g, "ROLLBACK TO rq_entry_schema; RELEASE rq_entry_schema", NULL);
         (void)db_exec_internal(g, "PRAGMA writable_schema=RESET", NULL);
     }
-    return ok;
+    return ok ? 0 : ERR_SQL;
 }
 
 /* ---- statements ------------------------------------------------------------------------------ */
@@ -100,13 +104,13 @@ static bool sequence_create(struct db_authorizer *g, struct err_text *why)
            run(g, sqlite3_mprintf("%s", DB_SEQUENCE_CREATE_SQL), why);
 }
 
-static bool is_samples(struct sql_token table)
+static bool is_samples_table(struct sql_token table)
 {
     return is_name(table, "sqlite_stat4") || is_name(table, "sqlite_stat3");
 }
 
-static enum db_dump_action create_take(struct db_authorizer *g, struct sql_token table,
-                                       struct err_text *why)
+static enum db_dump_action create_handle(struct db_authorizer *g, struct sql_token table,
+                                         struct err_text *why)
 {
     bool ok = true;
 
@@ -114,24 +118,24 @@ static enum db_dump_action create_take(struct db_authorizer *g, struct sql_token
         ok = sequence_create(g, why);
     else if (is_name(table, "sqlite_stat1"))
         ok = run(g, sqlite3_mprintf("ANALYZE sqlite_schema"), why);
-    else if (!is_samples(table))
+    else if (!is_samples_table(table))
         return DB_DUMP_RUN;
     return ok ? DB_DUMP_DONE : DB_DUMP_FAIL;
 }
 
-static enum db_dump_action insert_take(struct db_authorizer *g, struct slice sql,
-                                       struct sql_tokens *t, struct err_text *why)
+static enum db_dump_action insert_handle(struct db_authorizer *g, struct slice sql,
+                                         struct sql_tokens *t, struct err_text *why)
 {
     struct sql_token table = sql_tokens_next(t);
     struct slice rest = sql, statement;
 
-    if (is_samples(table))
+    if (is_samples_table(table))
         return DB_DUMP_DONE;
     if (!is_name(table, "sqlite_schema") && !is_name(table, "sqlite_master"))
         return DB_DUMP_RUN;
     (void)sql_split_next(&rest, &statement);
-    t->input.len = sql.len - rest.len;
-    return virtual_table_add(g, t, why) ? DB_DUMP_DONE : DB_DUMP_FAIL;
+    t->input.len = sql.len - rest.len; /* the tokens end with this statement */
+    return virtual_table_add(g, t, why) == 0 ? DB_DUMP_DONE : DB_DUMP_FAIL;
 }
 
 enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
@@ -144,10 +148,10 @@ enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
     struct sql_token first = sql_tokens_first(&t);
     if (sql_token_is(first, "INSERT") &&
         (sql_tokens_take(&t, "INTO") || sql_tokens_take(&t, "OR IGNORE INTO")))
-        return insert_take(g, sql, &t, why);
+        return insert_handle(g, sql, &t, why);
     if (sql_token_is(first, "CREATE") &&
         (sql_tokens_take(&t, "TABLE IF NOT EXISTS") || sql_tokens_take(&t, "TABLE")))
-        return create_take(g, sql_tokens_next(&t), why);
+        return create_handle(g, sql_tokens_next(&t), why);
     if (sql_token_is(first, "DELETE") && sql_tokens_take(&t, "FROM") &&
         is_name(sql_tokens_next(&t), "sqlite_sequence"))
         return sequence_create(g, why) ? DB_DUMP_RUN : DB_DUMP_FAIL;
@@ -158,7 +162,7 @@ enum db_dump_action db_dump_statement(struct db_authorizer *g, struct slice sql,
 
 char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement)
 {
-    const uint8_t *from = statement.data;
+    const uint8_t *from = statement.data; /* the first byte that is not copied yet */
     struct sql_tokens tokens;
 
     sql_tokens_init(&tokens, statement);
@@ -166,9 +170,11 @@ char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement)
         !sql_tokens_take(&tokens, "INSERT INTO"))
         return NULL;
     sqlite3_str *s = sqlite3_str_new(NULL);
-    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;) {
-        if (!sql_token_is(t, "VALUES") && from == statement.data)
-            continue; /* a table or a column may have that name */
+    for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
+         t = sql_tokens_next(&tokens)) {
+        const bool precedes_values = from == statement.data && !sql_token_is(t, "VALUES");
+        if (precedes_values)
+            continue; /* a table or a column may be named Inf */
         sqlite3_str_append(s, (const char *)from, (int)(t.text.data - from));
         from = t.text.data;
         if (!slice_equal_str(t.text, "Inf"))

@@ -67,7 +67,8 @@ static void view_follow(struct check *c, const char *sql)
     struct sql_tokens tokens;
 
     sql_tokens_init(&tokens, slice_str(sql));
-    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;) {
+    for (struct sql_token t = sql_tokens_next(&tokens); t.kind != SQL_TOKEN_END;
+         t = sql_tokens_next(&tokens)) {
         if (sql_token_is(t, "DISTINCT") && sql_tokens_take(&tokens, "FROM"))
             continue; /* the operator IS DISTINCT FROM */
         const bool opens = sql_token_is(t, "(");
@@ -111,9 +112,10 @@ static char *content_of(struct slice argument, bool fts5)
     if (fts5)
         value = slice_trim(value);
     sql_tokens_init(&t, value);
-    return value.len > 0 && strchr("'\"`[", value.data[0])
-               ? db_name_of(sql_tokens_next(&t))
-               : sqlite3_mprintf("%.*s", (int)value.len, (const char *)value.data);
+    const bool is_quoted = value.len > 0 && strchr("'\"`[", value.data[0]);
+    if (is_quoted)
+        return db_name_of(sql_tokens_next(&t));
+    return sqlite3_mprintf("%.*s", (int)value.len, (const char *)value.data);
 }
 
 static void content_follow(struct check *c, const struct object *table)
@@ -140,7 +142,8 @@ static const struct object *search(struct check *c)
         }
         o->reached = false;
     }
-    for (const struct object *o; (o = c->pending) != NULL;) {
+    while (c->pending) {
+        const struct object *o = c->pending;
         c->pending = o->next;
         if (o->is_view)
             view_follow(c, o->sql);

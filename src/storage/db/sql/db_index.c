@@ -56,6 +56,8 @@ static struct slice term_take(sqlite3_stmt *index, struct sql_tokens *t)
     return term;
 }
 
+/* Appends the SQL for one key of an index. term: its text in CREATE INDEX, used for an
+ * expression. */
 static void key_put(sqlite3_str *out, sqlite3_stmt *column, struct slice term, const char *rowid)
 {
     enum { CID_EXPRESSION = -2, CID_ROWID = -1 }; /* of PRAGMA index_xinfo */
@@ -76,6 +78,8 @@ static void field_put(struct buf *out, const char *text)
     (void)buf_append(out, text, strlen(text) + 1);
 }
 
+/* Appends the strings of struct db_index to the list. index: at a row of indexes_sql. columns: the
+ * prepared query for the columns of an index. */
 static void index_put(sqlite3_stmt *index, sqlite3_stmt *columns, struct buf *out)
 {
     sqlite3_str *keys = sqlite3_str_new(NULL), *lookup = sqlite3_str_new(NULL);
@@ -103,7 +107,8 @@ static void index_put(sqlite3_stmt *index, sqlite3_stmt *columns, struct buf *ou
     }
     (void)sqlite3_reset(columns);
     sqlite3_str_appendf(keys, " FROM \"%w\" ", text_of(index, COLUMN_TABLE));
-    /* WITHOUT ROWID, SQLite would take the keys from a covering index despite NOT INDEXED. */
+    /* For a table WITHOUT ROWID, SQLite would take the keys from a covering index despite NOT
+     * INDEXED. */
     sqlite3_str_appendf(keys, text_of(index, ROWID)[0] ? "NOT INDEXED" : "INDEXED BY \"%w\"",
                         text_of(index, COLUMN_PRIMARY_KEY));
     for (int i = NAME; i <= ROWID; i++)

@@ -131,7 +131,8 @@ static const struct pragma_rule *rule_find(const char *name)
     return &unknown;
 }
 
-/* SQLite interprets some other values as false, such as 256 and 0x0. */
+/* Returns true only for values that are certainly true. Not every number other than 0 is: SQLite
+ * interprets 256 and 0x0 as false. */
 static bool is_true(const char *value)
 {
     return text_is_one_of(slice_str(value), "1 on yes true");
@@ -161,8 +162,9 @@ static int note_auto_vacuum(struct db_authorizer *g, const char *value, const ch
     return SQLITE_DENY;
 }
 
-/* Returns true for PRAGMA foreign_keys=OFF while they are enforced. It must not be ignored: a
- * migration that relies on it would delete the child rows of the tables that it drops. */
+/* Returns true for PRAGMA foreign_keys=OFF while foreign keys are enforced. The PRAGMA must not be
+ * ignored: a migration that relies on it would delete the child rows of the tables that it
+ * drops. */
 static bool ends_enforcement(const struct db_authorizer *g, const struct pragma_rule *rule,
                              const char *value)
 {
@@ -172,6 +174,8 @@ static bool ends_enforcement(const struct db_authorizer *g, const struct pragma_
     return value && enforced && !is_true(value) && strcmp(rule->name, "foreign_keys") == 0;
 }
 
+/* Decides about a PRAGMA on the writer. value: NULL if it has none. Returns SQLITE_OK to execute
+ * it, SQLITE_IGNORE to accept it without effect, or SQLITE_DENY with *refusal. */
 static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
                        const char **refusal)
 {
@@ -205,8 +209,9 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
                        "='NAME=VALUE, ...' as a request of its own, outside a transaction";
             return SQLITE_DENY;
         }
-        return sqlite3_stricmp(rule->name, "auto_vacuum") == 0 ? note_auto_vacuum(g, value, refusal)
-                                                               : SQLITE_OK;
+        if (strcmp(rule->name, "auto_vacuum") == 0)
+            return note_auto_vacuum(g, value, refusal);
+        return SQLITE_OK;
     case VALUE_REFUSED_IF_ON:
         if (!turns_on(value))
             return SQLITE_IGNORE;
@@ -221,15 +226,18 @@ static int write_check(struct db_authorizer *g, const struct pragma_rule *rule, 
     return SQLITE_IGNORE;
 }
 
-static bool is_of_session(const struct pragma_rule *rule)
+/* Returns true for the settings of a session, except defer_foreign_keys, which SQLite resets at the
+ * end of each transaction. */
+static bool outlasts_transaction(const struct pragma_rule *rule)
 {
     return rule->value == VALUE_OF_SESSION && strcmp(rule->name, "defer_foreign_keys") != 0;
 }
 
+/* Decides about a PRAGMA on a read connection. Arguments and result are those of write_check. */
 static int query_check(struct db_authorizer *g, const struct pragma_rule *rule, const char *value,
                        const char **refusal)
 {
-    if (value && g->own_settings && is_of_session(rule)) {
+    if (value && g->own_settings && outlasts_transaction(rule)) {
         g->settings = true;
         return SQLITE_OK;
     }
@@ -237,7 +245,8 @@ static int query_check(struct db_authorizer *g, const struct pragma_rule *rule, 
         *refusal = "a query cannot switch foreign keys off: send this PRAGMA to /db/execute";
         return SQLITE_DENY;
     }
-    if (value ? rule->value == VALUE_CHANGE : rule->plain == PLAIN_CHANGE) {
+    const bool changes_file = value ? rule->value == VALUE_CHANGE : rule->plain == PLAIN_CHANGE;
+    if (changes_file) {
         *refusal = "attempt to change database via query operation";
         return SQLITE_DENY;
     }
@@ -276,14 +285,16 @@ bool db_pragma_reads(const struct sql_pragma *p, bool own_settings)
 {
     const struct pragma_rule *rule = rule_of(p);
 
-    return p->has_value ? rule->value == VALUE_ARGUMENT || rule->value == VALUE_IGNORED ||
-                              (own_settings && is_of_session(rule))
-                        : rule->plain == PLAIN_SHOW || rule->plain == PLAIN_NOTHING;
+    if (!p->has_value)
+        return rule->plain == PLAIN_SHOW || rule->plain == PLAIN_NOTHING;
+    if (own_settings && outlasts_transaction(rule))
+        return true;
+    return rule->value == VALUE_ARGUMENT || rule->value == VALUE_IGNORED;
 }
 
 /* ---- PRAGMAs for which the whole request is refused (http-api.md §8) ------------------------- */
 
-static bool disallowed(struct slice statement)
+static bool statement_is_disallowed(struct slice statement)
 {
     struct sql_pragma p;
 
@@ -295,12 +306,12 @@ static bool disallowed(struct slice statement)
 }
 
 /* Checks every statement of the text. */
-static bool disallowed_text(struct slice sql)
+static bool text_has_disallowed(struct slice sql)
 {
     struct sql_tokens t;
     size_t start = 0;
 
-    /* The text can be a dump of many megabytes. */
+    /* The text can be a dump of many megabytes, so it is parsed only if it has one of the names. */
     if (!db_text_contains(sql, "journal_mode") && !db_text_contains(sql, "wal_") &&
         !db_text_contains(sql, "synchronous") && !db_text_contains(sql, "query_only"))
         return false;
@@ -310,7 +321,7 @@ static bool disallowed_text(struct slice sql)
         if (token.kind != SQL_TOKEN_SEMICOLON && token.kind != SQL_TOKEN_END &&
             token.kind != SQL_TOKEN_ILLEGAL)
             continue;
-        if (disallowed(slice_of(sql.data + start, t.at - start)))
+        if (statement_is_disallowed(slice_of(sql.data + start, t.at - start)))
             return true;
         start = t.at;
         if (token.kind != SQL_TOKEN_SEMICOLON)
@@ -322,7 +333,7 @@ bool db_text_contains(struct slice text, const char *word)
 {
     size_t len = strlen(word);
 
-    ASSERT((word[0] | 0x20) == word[0]);
+    ASSERT((word[0] | 0x20) == word[0]); /* the bit makes an ASCII letter lower case */
     for (size_t i = 0; i + len <= text.len; i++)
         if ((text.data[i] | 0x20) == word[0] &&
             sqlite3_strnicmp((const char *)text.data + i, word, (int)len) == 0)
@@ -338,8 +349,10 @@ bool db_disallowed_pragma(struct slice payload)
 
     if (wire_cmd_open(payload, false, &c))
         return false;
+    /* Bulk writes repeat one text with other parameters; it is checked only once. */
     for (; wire_cmd_next(&c, &sql, &params) == 0; previous = sql)
-        if (!slice_equal(sql, previous) && db_text_contains(sql, "pragma") && disallowed_text(sql))
+        if (!slice_equal(sql, previous) && db_text_contains(sql, "pragma") &&
+            text_has_disallowed(sql))
             return true;
     return false;
 }

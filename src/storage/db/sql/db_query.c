@@ -133,8 +133,10 @@ static bool wants_pause(const struct db_reader *r)
 /* Counts the current text for the statistics, unless it has only paused. */
 static void count_text(struct db_reader *r, int rc, bool ok)
 {
-    r->counts.statements += rc != DB_MORE;
-    r->counts.errors += rc == 0 && !ok;
+    if (rc != DB_MORE)
+        r->counts.statements++;
+    if (rc == 0 && !ok)
+        r->counts.errors++;
 }
 
 /* FTS5 checks its index against a structure that the connection has read earlier, and reports
@@ -202,7 +204,8 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
         rc = db_session_leave(&r->session, q->session_after);
     if (rc == 0 && !q->transaction && !sqlite3_get_autocommit(r->conn))
         q->sink->ops->request_error(q->sink, slice_str(DB_UNENDED_TEXT));
-    r->counts.transactions += q->transaction && rc != DB_MORE;
+    if (q->transaction && rc != DB_MORE)
+        r->counts.transactions++;
     if (rc == 0 && q->transaction && db_run_late(&r->run))
         q->sink->ops->request_error(
             q->sink, slice_str("sql: transaction has already been committed or rolled back"));

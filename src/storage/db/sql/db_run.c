@@ -191,7 +191,10 @@ FLATTEN static void step_rows(struct db_run *r)
 
     ASSERT(!at->paused);
     ASSERT(!at->report || at->last);
-    while ((at->rc = step_once(r)) == SQLITE_ROW) {
+    for (;;) {
+        at->rc = step_once(r);
+        if (at->rc != SQLITE_ROW)
+            break;
         int count = sqlite3_column_count(s);
         if (at->report && !at->reported)
             at->sink_stopped = report_columns(r, s, count, NULL) != 0;

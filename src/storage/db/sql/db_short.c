@@ -68,8 +68,9 @@ static bool may_prepare_on_loop(struct db_short *s, struct slice sql)
     return !s->needs_job;
 }
 
-/* SQLite asks before it resolves any name. It also prepares cached statements again, for other
- * parameters or after it has read a newer schema than s->simple describes. */
+/* SQLite calls the authorizer for a SELECT before it resolves any name, so costly work can still be
+ * refused here. SQLite also prepares cached statements again, for other parameters or after it has
+ * read a newer schema than s->simple describes. */
 static bool select_is_allowed(struct db_short *s)
 {
     if (s->on_loop && !db_short_is_current(s))
@@ -149,8 +150,9 @@ static bool costly_functions_remove(sqlite3 *conn)
     return ok;
 }
 
-/* The planner visits all columns and indexes of a table without allocating memory. And a statement
- * that finds the schema changed frees all of it. */
+/* Sets s->schema_is_small; returns false after an error. No other limit covers a large schema. The
+ * planner visits all columns and indexes of a table without allocating memory. And a statement that
+ * finds the schema changed frees the whole schema. */
 static bool schema_measure(struct db_short *s)
 {
     char sql[256];
@@ -165,7 +167,8 @@ static bool schema_measure(struct db_short *s)
     return rc == 0;
 }
 
-/* The cache is for the inner pages of large tables, which leaves displace. On disk each miss is a system call. */
+/* The cache must be large enough that leaves do not displace the inner pages of large tables. It is
+ * larger for a database on disk, where each miss is a system call. */
 static uint32_t cache_pages(const struct db_config *c)
 {
     const uint32_t pages = c->on_disk ? 2048 : 768;
@@ -202,6 +205,7 @@ static bool restrict_connection(struct db_short *s)
 
 /* ---- connection ------------------------------------------------------------------------------ */
 
+/* Returns true if the operating system cannot tell whether a read of the main file would block. */
 static bool cache_is_unknown(const struct db *d)
 {
     struct env_file *file = d->files.stores[DB_SLOT_MAIN].file;
@@ -283,6 +287,8 @@ void db_short_batch_end(struct db_short *s)
     (void)sqlite3_reset(s->snapshot);
 }
 
+/* Returns false if the text was not answered. It is then skipped for SKIP_COUNT requests, unless it
+ * only lacked a cached page or must be prepared in a job. */
 static bool text_run(struct db_short *s, struct db_run *run, struct slice sql)
 {
     uint64_t hash = db_stmts_hash(sql);

@@ -6,7 +6,8 @@
 
 enum { TOKENS_MAX = 128, DEFINITION_BYTES_MAX = 4096 };
 
-/* Only letters and digits count, so case and quotes make no difference. A collision costs a job. */
+/* Hashes the name of a table. Only letters and digits count, so case and quotes make no difference.
+ * A collision is harmless: at worst a simple query is prepared in a job instead of on the LOOP. */
 static size_t slot_of(struct slice name)
 {
     size_t hash = 0;
@@ -48,6 +49,7 @@ struct scan {
     bool in_parentheses;
 };
 
+/* Returns false for nested parentheses and for the start of a subquery. */
 static bool expression_allows(struct scan *s, struct sql_token t)
 {
     if (t.kind == SQL_TOKEN_PUNCT) {
@@ -63,6 +65,7 @@ static bool expression_allows(struct scan *s, struct sql_token t)
     return !sql_token_is(t, "SELECT") && !sql_token_is(t, "VALUES");
 }
 
+/* Advances the scan by one token. Returns false if the token shows that the query is not simple. */
 static bool scan_allows(struct scan *s, const struct db_simple *schema, struct sql_token t)
 {
     switch (s->place) {

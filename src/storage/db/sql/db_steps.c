@@ -2,7 +2,9 @@
  * about the schema only through SQL, where SQLite reports whatever is unusual as an error. */
 #include "db_steps.h"
 
-static char *text_of(struct db_steps *s, const char *format, va_list arguments)
+/* Runs the statements until one returns a value other than NULL, and returns a copy of that value.
+ * ?1 is the table and ?2 the column. Does nothing after an earlier error. */
+static char *statements_run(struct db_steps *s, const char *format, va_list arguments)
 {
     if (s->rc)
         return NULL;
@@ -33,7 +35,7 @@ char *db_steps_text(struct db_steps *s, const char *format, ...)
     va_list arguments;
 
     va_start(arguments, format);
-    char *text = text_of(s, format, arguments);
+    char *text = statements_run(s, format, arguments);
     va_end(arguments);
     return text;
 }
@@ -43,7 +45,7 @@ bool db_steps_run(struct db_steps *s, const char *format, ...)
     va_list arguments;
 
     va_start(arguments, format);
-    char *text = text_of(s, format, arguments);
+    char *text = statements_run(s, format, arguments);
     va_end(arguments);
     const bool found = text != NULL;
     sqlite3_free(text);
@@ -55,7 +57,7 @@ void db_steps_check(struct db_steps *s, const char *format, ...)
     va_list arguments;
 
     va_start(arguments, format);
-    char *text = text_of(s, format, arguments);
+    char *text = statements_run(s, format, arguments);
     va_end(arguments);
     if (text)
         db_steps_refuse(s, text, "");
@@ -116,10 +118,14 @@ bool db_fragment_is_complete(struct slice fragment)
     int depth = 0;
 
     sql_tokens_init(&t, fragment);
-    for (struct sql_token token; (token = sql_tokens_next(&t)).kind != SQL_TOKEN_END;) {
+    for (struct sql_token token = sql_tokens_next(&t); token.kind != SQL_TOKEN_END;
+         token = sql_tokens_next(&t)) {
         if (token.kind == SQL_TOKEN_ILLEGAL || memchr(token.text.data, 0, token.text.len))
             return false;
-        depth += slice_equal_str(token.text, "(") - slice_equal_str(token.text, ")");
+        if (slice_equal_str(token.text, "("))
+            depth++;
+        else if (slice_equal_str(token.text, ")"))
+            depth--;
     }
     return depth == 0;
 }

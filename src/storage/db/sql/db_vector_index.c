@@ -15,7 +15,8 @@
 #include <rq/util/text.h>
 
 #define MARKER "/* libsql_vector_idx metric="
-/* Plain SQLite has no function that raises an error, but it repeats an invalid JSON path. */
+/* Plain SQLite has no function that raises an error with a chosen text. But the error for an
+ * invalid JSON path quotes that path, so the text is passed as one. */
 #define ERROR_WRAPPER "bad JSON path: '"
 #define ERROR_START "vector index(insert): "
 

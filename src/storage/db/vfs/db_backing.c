@@ -52,10 +52,14 @@ enum db_file_origin db_file_origin(struct env *e, const char *path, uint64_t tag
     for (int i = LIBRARY_AT + 1; i < HEADER_END; i++)
         library = library << 8 | header[i];
     bool from_wal = header[WRITE_VERSION_AT] == 2 && library == SQLITE_VERSION_NUMBER;
-    return found != 0 || from_wal || memcmp(header, magic, sizeof(magic)) != 0 ? DB_FILE_UNCLEAR
-                                                                               : DB_FILE_FOREIGN;
+    const bool lacks_header = memcmp(header, magic, sizeof(magic)) != 0;
+    if (found != 0 || from_wal || lacks_header)
+        return DB_FILE_UNCLEAR;
+    return DB_FILE_FOREIGN;
 }
 
+/* db_memory.c counts the chunks of pages, so they must not count for the account of this thread
+ * too. */
 static uint8_t *chunk_new(const struct db_backing *s)
 {
     if (!s->of_pages)

@@ -31,11 +31,12 @@ static struct lease *find_reader(const struct db_leases *all, uint32_t reader)
 }
 
 static struct lease *find_version(const struct db_leases *all, const struct wire_version *v,
-                                  bool pinned)
+                                  bool needs_pages)
 {
     for (struct list *l = all->by_use.next; l != &all->by_use; l = l->next) {
         struct lease *lease = LIST_ENTRY(l, struct lease, link);
-        if (lease->index == v->index && lease->sum == v->sum && !(pinned && lease->pin.expired))
+        if (lease->index == v->index && lease->sum == v->sum &&
+            !(needs_pages && lease->pin.expired))
             return lease;
     }
     return NULL;
@@ -48,13 +49,15 @@ static void renew(struct db_files *f, struct lease *lease)
     list_push_front(&f->wal.leases.by_use, &lease->link);
 }
 
-/* Without memory the reader gets no lease. */
+/* Gives the reader a lease of the published state. At LEASES_MAX, a new reader takes over the least
+ * recently used lease. Without memory the reader gets no lease. */
 static void move_to_published(struct db_files *f, uint32_t reader)
 {
     struct db_leases *all = &f->wal.leases;
     struct lease *lease = find_reader(all, reader);
 
-    ASSERT(reader != 0 && all->count <= LEASES_MAX);
+    ASSERT(reader != 0);
+    ASSERT(all->count <= LEASES_MAX);
     ASSERT(all->at.frames >= f->wal.retained.through.frames);
     if (!lease && all->count == LEASES_MAX)
         lease = LIST_ENTRY(all->by_use.prev, struct lease, link);
@@ -84,7 +87,8 @@ void db_lease_publish(struct db_files *f, struct db_position at, uint64_t index,
     sqlite3_mutex_leave(f->mutex);
 }
 
-/* On a follower, lane APPLY publishes an entry before the LOOP learns of it. */
+/* On a follower, lane APPLY publishes an entry before the LOOP learns of it. So the published state
+ * can be newer than *now, which the LOOP has determined. */
 void db_lease_take(struct db_files *f, uint32_t reader, struct wire_version *now)
 {
     const struct db_leases *all = &f->wal.leases;
@@ -121,7 +125,7 @@ bool db_lease_pin(struct db_pin *p, struct db_files *f, uint32_t reader,
     const struct db_leases *all = &f->wal.leases;
 
     sqlite3_mutex_enter(f->mutex);
-    /* Its snapshot may be from another node, or from its own COMMIT. */
+    /* The reader may lack a lease of v, if it got v from another node or from its own COMMIT. */
     if (reader != 0 && v->index == all->index && v->sum == all->sum)
         move_to_published(f, reader);
     struct lease *own = find_reader(all, reader), *lease = find_version(all, v, true);

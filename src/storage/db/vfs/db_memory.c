@@ -83,7 +83,7 @@ int db_memory_for_write(struct db_files *f, uint64_t wal_end)
     return ERR_NOMEM;
 }
 
-/* Sleeps briefly, unless the database must continue without room. */
+/* Returns true if the database must continue without room. Otherwise it sleeps for POLL_MS. */
 static bool wait_ends(struct db_files *f, unsigned waited_ms)
 {
     struct db_memory *m = &f->memory;

@@ -100,6 +100,8 @@ void db_page_sums_drop(struct db_page_sums *s, uint32_t frames)
     const uint32_t last = s->frame_count;
 
     ASSERT(frames <= last);
+    /* Unlink the frames that stay, move the checksums of the dropped frames to their pages, and
+     * then link the remaining frames again with their new numbers. */
     db_page_sums_truncate(s, frames);
     for (uint32_t frame = 1; frame <= frames; frame++)
         *page_of(s, frame) = (struct db_page_sum){.crc = s->frames[frame].crc};
@@ -116,12 +118,15 @@ bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t num
     const bool is_last = last > 0 && last <= s->frame_count && db_page_sums_page(s, last) == number;
     uint32_t at = is_last ? last : db_link_get(page.last);
 
-    for (uint32_t later = s->frame_count + 1; at > 0;
-         later = at, at = db_link_get(s->frames[at].previous)) {
+    /* Follow the frames of the page from new to old. Any other order, or page, shows damage. */
+    uint32_t later = s->frame_count + 1;
+    while (at > 0) {
         if (at >= later || db_page_sums_page(s, at) != number)
             return false;
         if (at <= last)
             break;
+        later = at;
+        at = db_link_get(s->frames[at].previous);
     }
     *frame = at;
     *crc = at ? s->frames[at].crc : page.crc;

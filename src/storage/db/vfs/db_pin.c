@@ -63,7 +63,8 @@ static int place_find(const struct db_pin *p, uint32_t number, struct db_page_pl
     return 0;
 }
 
-/* A version never returns to a place that it has left. */
+/* Returns true if the pinned version of the page is no longer at `from`. A version never returns to
+ * a place that it has left. */
 static bool has_moved(const struct db_pin *p, uint32_t number, const struct db_page_place *from)
 {
     struct db_page_place now;
@@ -84,9 +85,10 @@ static int place_read_and_unlock(struct db_files *f, const struct db_page_place 
     int rc = db_files_read_and_unlock(f, place->slot, page, DB_PAGE_BYTES, place->offset, &got);
     if (rc == ERR_IO && f->repairer.fetch)
         return ERR_CORRUPT;
-    return rc || (got == DB_PAGE_BYTES && crc32c(0, page, DB_PAGE_BYTES) == place->crc)
-               ? rc
-               : ERR_CORRUPT;
+    if (rc)
+        return rc;
+    const bool is_intact = got == DB_PAGE_BYTES && crc32c(0, page, DB_PAGE_BYTES) == place->crc;
+    return is_intact ? 0 : ERR_CORRUPT;
 }
 
 /* ---- damage ---------------------------------------------------------------------------------- */
@@ -117,14 +119,15 @@ static int place_repair(struct db_files *f, const struct db_pin *p, uint32_t num
     if (!f->repairer.fetch)
         return ERR_CORRUPT;
     if (!f->repairer.fetch(f->repairer.ctx, id, page)) {
-        /* A passing fault of shared storage must not make all nodes wait for a repair. */
+        /* No node has supplied the page, so read it again: a temporary fault of shared storage must
+         * not make all nodes wait for a repair. */
         sqlite3_mutex_enter(f->mutex);
         return place_read_and_unlock(f, place, page);
     }
     sqlite3_mutex_enter(f->writing[place->slot]);
-    int rc = p && has_moved(p, number, place)
-                 ? 0
-                 : db_files_change(f, place->slot, page, DB_PAGE_BYTES, place->offset);
+    int rc = 0;
+    if (!p || !has_moved(p, number, place)) /* otherwise the place may hold another version now */
+        rc = db_files_change(f, place->slot, page, DB_PAGE_BYTES, place->offset);
     sqlite3_mutex_leave(f->writing[place->slot]);
     if (rc == 0)
         env_log(f->env, "repair", "repaired page %u of %s from another node", number, f->path);

@@ -100,7 +100,10 @@ int db_work_on_progress(void *unused)
     const struct db_work *w = &db_exec_context()->progress.work;
 
     (void)unused;
-    return w->env && (w->rc || db_progress_is_due(w->env)) && db_work_must_stop();
+    if (!w->env)
+        return 0;
+    const bool must_check = w->rc != 0 || db_progress_is_due(w->env);
+    return must_check && db_work_must_stop();
 }
 
 int db_work_end(void)

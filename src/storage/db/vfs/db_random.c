@@ -107,7 +107,7 @@ int db_functions_install(sqlite3 *conn)
     const int flags = SQLITE_UTF8 | SQLITE_INNOCUOUS;
     int rc = sqlite3_create_function(conn, "random", 0, flags, NULL, sql_random, NULL, NULL);
 
-    return rc ? rc
-              : sqlite3_create_function(conn, "randomblob", 1, flags, NULL, sql_randomblob, NULL,
-                                        NULL);
+    if (rc != SQLITE_OK)
+        return rc;
+    return sqlite3_create_function(conn, "randomblob", 1, flags, NULL, sql_randomblob, NULL, NULL);
 }

@@ -136,7 +136,8 @@ static void pin_expire(struct db_pin *p)
     ASSERT(!p->expired);
     p->expired = true;
     list_remove(&p->link);
-    p->files->wal.retained.expired_pins += !p->leased;
+    if (!p->leased)
+        p->files->wal.retained.expired_pins++;
 }
 
 static int table_grow(struct db_retained *r)
@@ -279,7 +280,8 @@ static bool oldest_expire(struct db_files *f, const struct db_retained_page *ver
 {
     sqlite3_mutex_enter(f->mutex);
     struct db_pin *pin = pin_of(f, version);
-    pin = pin && of_all ? least_needed_pin(f) : pin;
+    if (pin && of_all)
+        pin = least_needed_pin(f);
     if (pin)
         pin_expire(pin);
     const bool ends_reader = pin && !pin->leased;

@@ -107,9 +107,9 @@ static int main_lock_downgrade(struct db_files *f)
 
     ASSERT(f->shared.index);
     int rc = env_file_lock(file, ENV_LOCKED_SHARED, MAIN_SHARED_AT, MAIN_SHARED_BYTES);
-    return rc ? rc
-              : env_file_lock(file, ENV_UNLOCKED, MAIN_PENDING_AT,
-                              MAIN_SHARED_AT - MAIN_PENDING_AT);
+    if (rc)
+        return rc;
+    return env_file_lock(file, ENV_UNLOCKED, MAIN_PENDING_AT, MAIN_SHARED_AT - MAIN_PENDING_AT);
 }
 
 int db_main_exclude_others(struct db *d, bool on)
@@ -150,7 +150,8 @@ static int index_begin(struct db_files *f)
     return rc ? rc : db_shared_map(f, 0, &f->shm[0]);
 }
 
-/* The spare file is renamed, because another process could take the space that its removal frees. */
+/* On a full disk, the WAL index takes the space of the spare file. The spare file is renamed,
+ * because another process could take the space that its removal frees. */
 static int index_from_spare(struct db_files *f)
 {
     char spare[DB_PATH_MAX + sizeof(DB_SPARE_NAME)], path[DB_PATH_MAX + 8];
@@ -200,9 +201,10 @@ int db_shared_open(struct db_files *f, bool create, struct err_text *why)
         rc = sidecars_create(f);
     if (rc == 0)
         rc = main_lock_downgrade(f);
-    return rc ? err_set(why, rc, "%s: cannot be held against other processes: %s", f->path,
-                        err_text_of(rc))
-              : 0;
+    if (rc)
+        return err_set(why, rc, "%s: cannot be held against other processes: %s", f->path,
+                       err_text_of(rc));
+    return 0;
 }
 
 /* A process that still reads keeps its descriptors. It finds a truncated WAL, so its reads fail,

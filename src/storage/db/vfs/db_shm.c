@@ -19,14 +19,18 @@ int db_shm_region_create(struct db_files *s, uint32_t region)
         return s->shared.on ? ERR_NOSPC : ERR_NOMEM;
     if (db_shm_region(s, region)) /* only one lane creates regions */
         return 0;
-    if (region >= DB_SHM_REGIONS_FIRST && !s->more_shm &&
-        !(s->more_shm = mem_zalloc(DB_SHM_REGIONS_MAX * sizeof(uint8_t *))))
-        return ERR_NOMEM;
+    if (region >= DB_SHM_REGIONS_FIRST && !s->more_shm) {
+        s->more_shm = mem_zalloc(DB_SHM_REGIONS_MAX * sizeof(uint8_t *));
+        if (!s->more_shm)
+            return ERR_NOMEM;
+    }
     uint8_t *created = NULL;
-    if (s->shared.on)
+    if (s->shared.on) {
         rc = db_shared_map(s, region, &created);
-    else if (!(created = mem_zalloc(WAL_REGION_BYTES)))
-        rc = ERR_NOMEM;
+    } else {
+        created = mem_zalloc(WAL_REGION_BYTES);
+        rc = created ? 0 : ERR_NOMEM;
+    }
     if (region < DB_SHM_REGIONS_FIRST)
         s->shm[region] = created;
     else

@@ -26,7 +26,8 @@ static uint8_t *chunk_create(struct db_backing *s, size_t i)
         s->chunk_count = s->chunk_cap = count;
     }
     s->sparse_count++;
-    return s->chunks[i] = mem_region_must_zalloc(WAL_FRAME_BYTES);
+    s->chunks[i] = mem_region_must_zalloc(WAL_FRAME_BYTES);
+    return s->chunks[i];
 }
 
 static void chunk_free(struct db_backing *s, size_t i)
@@ -40,7 +41,8 @@ static void chunk_free(struct db_backing *s, size_t i)
 
 void db_sparse_copy(struct db_backing *s, uint8_t *bytes, size_t len, uint64_t offset, bool out)
 {
-    ASSERT(s->sparse && !s->file);
+    ASSERT(s->sparse);
+    ASSERT(!s->file);
     for (size_t n; len > 0; bytes += n, offset += n, len -= n) {
         const size_t i = chunk_at(offset), at = (size_t)((offset + SHIFT) % WAL_FRAME_BYTES);
         uint8_t *chunk = i < s->chunk_count ? s->chunks[i] : NULL;

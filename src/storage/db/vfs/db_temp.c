@@ -68,7 +68,8 @@ int db_temp_working_exceeded(const struct db_temp *t, const char *use, const cha
                    advice);
 }
 
-/* Not ERR_NOSPC, after which the writers of all databases would wait for snapshots. */
+/* Fails the statement with ERR_SQL. ERR_NOSPC would make the writers of all databases wait for
+ * snapshots. */
 static int share_exceeded(const struct db_temp *t, const char *resource)
 {
     struct db_exec_context *now = db_exec_context();
@@ -81,9 +82,11 @@ static int share_exceeded(const struct db_temp *t, const char *resource)
         t->space->label, resource);
 }
 
-/* Like catalog_share_allows, but the total is what is free above the reserve. A large use also leaves
- * a second reserve, so that many databases together do not make the node refuse writes. A small one may
- * be that of a DELETE on a full disk. */
+/* Returns true if the temporary files of this database may have own_bytes. As in
+ * catalog_share_allows, a database leaves a third of its own use free; here that is counted above
+ * the disk reserve. A large use also leaves a second reserve, so that many databases together do
+ * not make the node refuse writes. A small use is always allowed, because a DELETE may need it on a
+ * full disk. */
 static bool disk_share_allows(const struct db_temp *t, uint64_t own_bytes)
 {
     uint64_t free_bytes = 0, size = 0;
@@ -91,10 +94,13 @@ static bool disk_share_allows(const struct db_temp *t, uint64_t own_bytes)
     if (env_disk_free(t->env, t->dir, &free_bytes) || env_disk_size(t->env, t->dir, &size))
         return true;
     const uint64_t reserve = limit_disk_reserve(size);
-    return own_bytes <= reserve / 8 ||
-           free_bytes >= reserve + (own_bytes < reserve ? own_bytes : reserve) + own_bytes / 3;
+    if (own_bytes <= reserve / 8)
+        return true;
+    const uint64_t second_reserve = own_bytes < reserve ? own_bytes : reserve;
+    return free_bytes >= reserve + second_reserve + own_bytes / 3;
 }
 
+/* Reduces to `size` what the file counts against the working space. */
 static void bytes_release(struct db_temp_file *f, uint64_t size)
 {
     if (size >= f->counted_bytes)
@@ -227,7 +233,7 @@ void db_temp_close(struct db_temp_file *f)
     db_backing_drop(&f->store);
 }
 
-static int copy(struct db_temp_file *f, struct db_backing *to)
+static int content_copy(struct db_temp_file *f, struct db_backing *to)
 {
     struct db_backing *from = &f->store;
     uint8_t *chunk = mem_alloc(STORE_CHUNK_BYTES);
@@ -260,7 +266,7 @@ int db_temp_create(struct db_temp *t, uint32_t *number, struct env_file **out)
     return rc == 0 || rc == ERR_SQL || rc == ERR_IO || rc == ERR_NOMEM ? rc : ERR_NOSPC;
 }
 
-/* Returns 0, or an error; the file is in memory then. */
+/* Moves the content from memory to a new file. After an error it is still in memory. */
 static int to_disk(struct db_temp_file *f)
 {
     struct db_temp *t = f->temp;
@@ -269,7 +275,7 @@ static int to_disk(struct db_temp_file *f)
     int rc = db_temp_create(t, &f->number, &disk.file);
     if (rc)
         return rc;
-    rc = copy(f, &disk);
+    rc = content_copy(f, &disk);
     if (rc) {
         db_temp_remove(t, f->number, disk.file);
         return rc;

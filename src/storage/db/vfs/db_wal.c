@@ -82,7 +82,8 @@ static bool headers_are_valid(const uint8_t *region)
 }
 
 /* Readers compare the two copies, and read the first one first. A connection that finds another
- * header than before empties its cache. The salt is free for the position. */
+ * header than before empties its cache. Frames are never verified by their salt, so that field
+ * carries the position, for db_wal_reader_lock. */
 static void header_write(uint8_t *region, uint32_t change, uint32_t frames, struct db_position at)
 {
     struct wal_index_header h = {.change = change,
@@ -243,9 +244,9 @@ int db_wal_read_neighbors(struct db_files *f, struct db_position at, const struc
 
     for (size_t i = 0; rc == 0 && i < p->neighbor_count; i++) {
         uint32_t number = p->neighbors[i];
-        rc = number > at.page_count || number == DB_LOCK_PAGE
-                 ? ERR_CORRUPT
-                 : db_wal_read(f, at, number, base + (i + 1) * DB_PAGE_BYTES, NULL);
+        if (number > at.page_count || number == DB_LOCK_PAGE)
+            return ERR_CORRUPT;
+        rc = db_wal_read(f, at, number, base + (i + 1) * DB_PAGE_BYTES, NULL);
     }
     return rc;
 }
@@ -605,7 +606,8 @@ static bool other_readers_are_after(struct db_files *f, uint32_t frame)
     return after;
 }
 
-/* Returns the last frame of that state; 0: the main file contains it. Only then can the WAL restart. */
+/* Returns the last frame of the state `to`, or 0 if the main file contains that state already. The
+ * number stays valid, because the WAL cannot restart before its frames are copied. */
 static uint32_t frame_to_copy(struct db_files *f, struct db_position to)
 {
     sqlite3_mutex_enter(f->mutex);
@@ -730,9 +732,9 @@ int db_wal_init(struct db_files *f)
     list_init(&f->wal.leases.by_use);
     f->writing[DB_SLOT_MAIN] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     f->writing[DB_SLOT_WAL] = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
-    return f->wal.tip && f->wal.readers && f->writing[DB_SLOT_MAIN] && f->writing[DB_SLOT_WAL]
-               ? 0
-               : ERR_NOMEM;
+    if (!f->wal.tip || !f->wal.readers || !f->writing[DB_SLOT_MAIN] || !f->writing[DB_SLOT_WAL])
+        return ERR_NOMEM;
+    return 0;
 }
 
 void db_wal_fini(struct db_files *f)

@@ -134,7 +134,8 @@ static bool is_one_schema_change(struct slice sql)
            sql_classify(sql) == SQL_CLASS_EMPTY;
 }
 
-/* An operator must find a DROP TABLE, also if it follows many statements or ends a long text. */
+/* Records the SQL of a request in the entry, for /db/history. Changes of the schema get extra room.
+ * An operator must find a DROP TABLE, also if it follows many statements or ends a long text. */
 static void commands_note(struct db_writer *writer, const struct db_write *req, struct wire_cmd cmd)
 {
     const bool schema_changed = writer->state.plans_index == DB_THIS_ENTRY;
@@ -272,7 +273,8 @@ static int attempt_run(struct db *d, const struct attempt *a, bool *stopped)
 {
     int refused = SQLITE_OK;
 
-    ASSERT(a->count >= 1 && a->count <= a->batch->count);
+    ASSERT(a->count >= 1);
+    ASSERT(a->count <= a->batch->count);
     int rc = a->together ? db_control(d, DB_BEGIN, NULL) : 0;
     if (rc == 0)
         rc = writes_run(d, a, stopped);
@@ -346,7 +348,8 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     struct db_undo before;
     struct wire_cmd first;
 
-    ASSERT(d->writer.conn && db_writer_is_idle(&d->writer));
+    ASSERT(d->writer.conn);
+    ASSERT(db_writer_is_idle(&d->writer));
     cmd_open(b->writes, &first);
     enum effect effect = effect_of(d, &first);
     int refused = effect == EFFECT_ROWS ? 0 : schema_change_begin(d, first, why);
@@ -437,7 +440,8 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
     struct db_write *req = b->writes;
     bool held = db_writer_in_transaction(writer);
 
-    ASSERT(b->count == 1 && req->step <= WIRE_STEP_ROLLBACK);
+    ASSERT(b->count == 1);
+    ASSERT(req->step <= WIRE_STEP_ROLLBACK);
     ASSERT(req->step == WIRE_STEP_COMMIT || held == (req->step != WIRE_STEP_BEGIN));
     if (!held)
         db_undo_save(d, &writer->held);
@@ -471,6 +475,7 @@ static void cache_renew(struct db *d)
         db_stmts_clear(&d->writer.stmts);
 }
 
+/* Rebuilds the computed indexes if another build of SQLite has written last. */
 static int indexes_renew(struct db *d, struct err_text *why)
 {
     struct db_replicated *state = &d->writer.state;
@@ -520,7 +525,8 @@ static int writer_open_for(struct db *d, const struct db_batch *b, struct err_te
 /* Prepares the writer while it has no transaction. */
 static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *why)
 {
-    ASSERT(buf_len(&d->writer.keys) == 0 && d->writer.command_count == 0);
+    ASSERT(buf_len(&d->writer.keys) == 0);
+    ASSERT(d->writer.command_count == 0);
     if (d->writer.term == 0)
         db_writer_begin(d, b->term);
     ASSERT(d->writer.term == b->term);
@@ -540,8 +546,9 @@ static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *
     return indexes_renew(d, why);
 }
 
-/* Deleting can need new pages, as in a full-text index. It is limited too, because a trigger can
- * insert. A transaction keeps the lowest limit of its steps. */
+/* A deletion may exceed the size limit a little, because it can need new pages, as in a full-text
+ * index. It still has a limit, because a trigger can insert rows. A transaction keeps the lowest
+ * limit of its steps. */
 static void size_limit_set(struct db *d, const struct db_batch *b)
 {
     struct db_wal_room *r = &d->files.wal.room;
@@ -589,7 +596,8 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     struct db_writer *writer = &d->writer;
     bool steps = b->count > 0 && b->writes->step != WIRE_STEP_NONE;
 
-    ASSERT(writer->next_entry == DB_ENTRY_NONE && (steps || !db_writer_in_transaction(writer)));
+    ASSERT(writer->next_entry == DB_ENTRY_NONE);
+    ASSERT(steps || !db_writer_in_transaction(writer));
     why->text[0] = '\0';
     b->done = 0;
     b->in_transaction = b->pages_exceed = false;
@@ -608,15 +616,17 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
         b->has_entry = b->in_transaction = false;
     if (rc == ERR_NOSPC || (d->files.memory.budget && !b->has_entry && !b->in_transaction))
         db_limit_wal_release(d);
-    b->as_file = writer->file.on = writer->file.on && rc == 0 && file_is_large_and_new(d);
+    if (writer->file.on && (rc || !file_is_large_and_new(d)))
+        writer->file.on = false;
+    b->as_file = writer->file.on;
     if (b->has_entry)
         writer->next_entry = DB_ENTRY_FIRST;
     else if (!b->in_transaction)
         db_writer_entry_reset(d);
     if (!b->in_transaction && (writer->authorizer.temporary || schema_must_be_freed(d)))
         db_writer_close(d); /* temporary objects end here */
-    ASSERT(b->in_transaction == db_writer_in_transaction(writer) &&
-           !(b->in_transaction && b->has_entry));
+    ASSERT(b->in_transaction == db_writer_in_transaction(writer));
+    ASSERT(!b->in_transaction || !b->has_entry);
     rc = rc ? refusal_explain(rc, why) : 0;
     db_context_idle();
     return rc;

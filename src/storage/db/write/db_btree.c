@@ -20,14 +20,30 @@ static size_t cell_at(const uint8_t *page, size_t head, size_t i)
     return at + 4 <= DB_PAGE_BYTES ? at : 0;
 }
 
+/* Sets is_cell[offset] for each cell of a page other than the first. */
+static void cells_mark(const uint8_t *page, bool is_cell[DB_PAGE_BYTES])
+{
+    for (size_t i = 0;; i++) {
+        const size_t at = cell_at(page, 0, i);
+        if (at == 0)
+            return;
+        is_cell[at] = true;
+    }
+}
+
 void db_btree_changed_rowids(const uint8_t *old, const uint8_t *now, struct buf *out)
 {
     bool was_cell[DB_PAGE_BYTES] = {false};
     uint8_t rowid[8];
 
-    for (size_t i = 0, at; old[0] == LEAF && (at = cell_at(old, 0, i)) != 0; i++)
-        was_cell[at] = true;
-    for (size_t i = 0, start; now[0] == LEAF && (start = cell_at(now, 0, i)) != 0; i++) {
+    if (now[0] != LEAF)
+        return;
+    if (old[0] == LEAF)
+        cells_mark(old, was_cell);
+    for (size_t i = 0;; i++) {
+        const size_t start = cell_at(now, 0, i);
+        if (start == 0)
+            break;
         size_t at = start;
         const uint64_t payload = db_varint_take(now, &at);
         put_u64(rowid, db_varint_take(now, &at));
@@ -73,7 +89,8 @@ static void last_integer_add(const uint8_t *page, size_t at, size_t end, struct 
 
 bool db_btree_entry_rowids(const uint8_t *page, const uint8_t *other, struct buf *out)
 {
-    /* The limits for a record without overflow pages, and the least of any other in its page. */
+    /* A record of up to LOCAL_MAX bytes has no overflow pages. A longer one has at least LOCAL_MIN
+     * bytes in its page. Both hold for any number of reserved bytes. */
     enum {
         USABLE_MIN = DB_PAGE_BYTES - 255,
         LOCAL_MAX = (USABLE_MIN - 12) * 64 / 255 - 23,
@@ -83,9 +100,12 @@ bool db_btree_entry_rowids(const uint8_t *page, const uint8_t *other, struct buf
     if (!is_index(page))
         return true;
     bool in_other[DB_PAGE_BYTES] = {false}, complete = true;
-    for (size_t i = 0, at; other[0] == page[0] && (at = cell_at(other, 0, i)) != 0; i++)
-        in_other[at] = true;
-    for (size_t i = 0, start; (start = cell_at(page, 0, i)) != 0; i++) {
+    if (other[0] == page[0])
+        cells_mark(other, in_other);
+    for (size_t i = 0;; i++) {
+        const size_t start = cell_at(page, 0, i);
+        if (start == 0)
+            break;
         size_t at = start + (page[0] == INDEX_INTERIOR ? 4 : 0);
         const uint64_t payload = db_varint_take(page, &at);
         const size_t end = at + (payload <= LOCAL_MAX ? (size_t)payload : LOCAL_MIN);
@@ -156,7 +176,10 @@ int db_btree_schema_pages(struct db *d, struct slice roots, struct buf *out)
         }
         if (page[head] == INTERIOR)
             number_add(out, get_be32(page + head + RIGHT_CHILD_AT));
-        for (size_t i = 0, at; (at = cell_at(page, head, i)) != 0; i++) {
+        for (size_t i = 0;; i++) {
+            const size_t at = cell_at(page, head, i);
+            if (at == 0)
+                break;
             if (page[head] == INTERIOR)
                 number_add(out, get_be32(page + at));
             else

@@ -38,14 +38,18 @@ static int frames_list(struct db_files *f, struct db_position base, struct db_ch
     uint32_t first = (uint32_t)(base.frames - f->wal.dropped) + 1;
     uint32_t count = (uint32_t)(tip.frames - base.frames);
 
-    ASSERT(f->wal.dropped <= base.frames && base.frames <= tip.frames);
+    ASSERT(f->wal.dropped <= base.frames);
+    ASSERT(base.frames <= tip.frames);
     db_changed_reset(c);
-    c->pages = count ? mem_alloc(count * sizeof(*c->pages)) : NULL;
+    if (count == 0)
+        return 0;
+    c->pages = mem_alloc(count * sizeof(*c->pages));
     if (!c->pages)
-        return count ? ERR_NOMEM : 0;
+        return ERR_NOMEM;
     for (uint32_t i = 0; i < count; i++)
         c->pages[i] = (uint64_t)db_wal_page_of(f, first + i) << 32 | (first + i);
     qsort(c->pages, count, sizeof(*c->pages), compare);
+    /* Keep only the last frame of each page, and no page beyond the end of the file. */
     for (uint32_t i = 0; i < count && c->pages[i] >> 32 <= tip.page_count; i++)
         if (i + 1 == count || c->pages[i + 1] >> 32 != c->pages[i] >> 32)
             c->pages[c->count++] = c->pages[i];
@@ -98,6 +102,8 @@ static int file_begin(struct db *d, unsigned set)
     return rc;
 }
 
+/* Appends the changes of one page to the entry, and updates the checksum of the file in the
+ * writer's state. listed: an element of db_changed.pages. */
 static int page_put(struct db *d, unsigned set, uint64_t listed, struct buf *out)
 {
     struct db_writer *writer = &d->writer;
@@ -149,6 +155,8 @@ static int pages_put(struct db *d, unsigned set, size_t bytes_max, struct buf *o
 
 /* ---- the last entry -------------------------------------------------------------------------- */
 
+/* Completes the last entry of a transaction with the pages of the idempotency keys, the captured
+ * rows and the replicated state. */
 static int last_put(struct db *d, uint8_t flags, struct buf *out)
 {
     struct db_writer *writer = &d->writer;
@@ -159,7 +167,7 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
     bool failed = false;
 
     ASSERT(writer->changed.next == writer->changed.count);
-    const bool has_no_rows = writer->of_program && writer->changed.differs;
+    const bool rows_are_unknown = writer->of_program && writer->changed.differs;
     writer->state.last_index = DB_THIS_ENTRY;
     /* One request of a batch may have reverted the change that another one has seen. */
     const bool changed = writer->changed.differs || (writer->shared && writer->changed.count > 0);
@@ -176,7 +184,7 @@ static int last_put(struct db *d, uint8_t flags, struct buf *out)
         rc = file_begin(d, DB_SET_KEYS);
     if (rc == 0)
         rc = pages_put(d, DB_SET_KEYS, SIZE_MAX, out);
-    if (has_no_rows) {
+    if (rows_are_unknown) {
         delta.flags |= WIRE_DELTA_CAPTURED;
         delta.events = slice_str("{\"op\":\"GAP\",\"error\":\"the changed rows are not known: a "
                                  "program has written pages with librqlite\"}");
@@ -214,13 +222,14 @@ static void entry_note(struct db *d, bool last)
     sqlite3_mutex_leave(v->mutex);
 }
 
+/* Makes the next entry of a series. Returns DB_MORE unless it is the last one. */
 static int delta_put(struct db *d, struct buf *out)
 {
     uint8_t flags = d->writer.next_entry == DB_ENTRY_FIRST ? WIRE_DELTA_FIRST : 0;
 
     wire_delta_begin(out);
     int rc = 0;
-    if (flags && d->writer.file.pages > 0) /* file_put has begun the file */
+    if (flags && d->writer.file.pages > 0) /* file_put has called file_begin already */
         rc = frames_list(&d->files, d->writer.base.at[DB_SET_MAIN], &d->writer.changed);
     else if (flags)
         rc = file_begin(d, DB_SET_MAIN);
@@ -261,6 +270,8 @@ static int chunk_put(struct db *d, struct buf *out)
     return rc ? rc : DB_MORE;
 }
 
+/* Makes the next entry after a large VACUUM: a chunk of the file (DB_MORE), or finally the entry
+ * that installs the chunks. */
 static int file_put(struct db *d, struct buf *out)
 {
     struct db_writer *writer = &d->writer;
@@ -281,6 +292,8 @@ static int file_put(struct db *d, struct buf *out)
     return last_put(d, WIRE_DELTA_FIRST | WIRE_DELTA_FILE, out);
 }
 
+/* Takes the VACUUM back from the tip, because applying its entries replaces the file. The counters
+ * keep their new values. */
 static void file_end(struct db *d)
 {
     d->writer.base.counters = d->counters;
@@ -318,7 +331,8 @@ int db_write_entry(struct db *d, struct buf *out, struct err_text *why)
 {
     struct db_writer *writer = &d->writer;
 
-    ASSERT(!db_writer_in_transaction(writer) && buf_len(out) == 0);
+    ASSERT(!db_writer_in_transaction(writer));
+    ASSERT(buf_len(out) == 0);
     ASSERT(writer->next_entry != DB_ENTRY_NONE);
     db_context_query(writer->wall_ns);
     db_exec_context()->writer = true;

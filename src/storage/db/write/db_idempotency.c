@@ -15,8 +15,9 @@ struct pending {
     size_t key_len;
 };
 
-/* A quarter, because the keys themselves need space too, and a snapshot stores all of it again.
- * In memory, the keys of one tenant also take room from the pages of all others. */
+/* Returns how many bytes the stored outcomes may have: a quarter of the working space, because the
+ * keys themselves need space too, and a snapshot stores all of it again. In memory, the keys of one
+ * tenant also take room from the pages of all others. */
 static uint64_t share_bytes(const struct db *d)
 {
     const struct db_config *c = &d->config;
@@ -27,7 +28,7 @@ static uint64_t share_bytes(const struct db *d)
     return c->budget->limit / 32;
 }
 
-static uint64_t print_of(const struct db_write *req, const struct wire_cmd *c)
+static uint64_t fingerprint_of(const struct db_write *req, const struct wire_cmd *c)
 {
     return prng_hash(prng_mix(prng_mix(c->kind, c->flags), req->transaction), c->body.data,
                      c->body.len);
@@ -50,7 +51,7 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
                          struct db_key *found, struct db_sink **sink)
 {
     struct db_outcome_record *record = &d->writer.record;
-    uint64_t print = print_of(req, cmd);
+    uint64_t print = fingerprint_of(req, cmd);
     int rc = db_idempotency_find(d, cmd->idempotency_key, found);
 
     if (rc)
@@ -87,7 +88,8 @@ int db_idempotency_keep(struct db *d, struct slice key, const struct db_key *fou
 {
     struct pending p = {.seen = *found, .key_len = key.len};
 
-    ASSERT(!found->known && key.len > 0);
+    ASSERT(!found->known);
+    ASSERT(key.len > 0);
     p.seen.bytes = outcome.len;
     (void)buf_append(&d->writer.keys, &p, sizeof(p));
     (void)buf_append_slice(&d->writer.keys, key);
@@ -99,7 +101,8 @@ int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key
     uint64_t dropped = 0;
     int rc = db_idempotency_keys_dropped(&d->keys, &dropped);
 
-    ASSERT(!found->known && req->step == WIRE_STEP_COMMIT);
+    ASSERT(!found->known);
+    ASSERT(req->step == WIRE_STEP_COMMIT);
     req->aborted = true;
     req->keys_lost_index = found->index > dropped ? found->index : dropped;
     return rc;

@@ -63,7 +63,7 @@ static int checks_renew(struct db *d, struct db_page_parts *c)
     rc = known ? 0 : db_index_check_prepare(d);
     rc = rc ? rc : schema_pages_list(d, &k->schema_pages);
     k->known = rc == 0;
-    c->changes_schema |= rc == ERR_INVALID;
+    c->changes_schema |= rc == ERR_INVALID; /* its pages are unknown, so any may be changed */
     return rc == ERR_INVALID ? 0 : rc;
 }
 
@@ -87,7 +87,8 @@ static int room_check(struct db *d, uint32_t last)
     return db_vfs_room_check(&d->files, db_limit_wal_end(d) + unsent * WAL_FRAME_BYTES, last);
 }
 
-/* REINDEX adds and removes entries without changing a row. */
+/* Collects the rows whose index entries must be verified. The pages of indexes count too, because
+ * REINDEX adds and removes entries without changing a row. */
 static void rowids_note(struct db_page_parts *c, const uint8_t *before, const uint8_t *after)
 {
     db_btree_changed_rowids(before, after, &c->rowids);
@@ -114,6 +115,7 @@ static int page_append(struct db *d, struct db_position base, const struct wire_
         return refuse(why, "a page has a wrong checksum");
     if (p->number == 1) {
         rc = header_check(old, now, page_count, why);
+        /* Any change from the schema cookie on counts, except one of the program's version. */
         memcpy(old + FILE_PROGRAM_VERSION_AT, now + FILE_PROGRAM_VERSION_AT, 4);
         c->changes_schema |= memcmp(old + FILE_SCHEMA_COOKIE_AT, now + FILE_SCHEMA_COOKIE_AT,
                                     DB_PAGE_BYTES - FILE_SCHEMA_COOKIE_AT) != 0;
@@ -135,19 +137,23 @@ static int part_append(struct db *d, const struct wire_pages_request *q, struct 
 
     ASSERT(q->part == c->count);
     ASSERT(c->count > 0 || db_wal_tip(&d->files).frames == base.frames);
-    int rc = c->count++ == 0 ? checks_renew(d, c) : 0;
+    c->count++;
+    int rc = q->part == 0 ? checks_renew(d, c) : 0;
     if (q->part > 0 && q->new_page_count != c->page_count)
         return refuse(why, "the parts have different sizes of the database");
     c->page_count = q->new_page_count;
     for (struct wire_page p; rc == 0 && wire_delta_next_page(&rest, &p); c->last_page = p.number) {
         c->has_header |= p.number == 1;
         c->new_pages += p.number > base.page_count;
-        rc = p.number > c->last_page ? page_append(d, base, &p, q->new_page_count, c, why)
-                                     : refuse(why, "the pages are not in ascending order");
+        if (p.number > c->last_page)
+            rc = page_append(d, base, &p, q->new_page_count, c, why);
+        else
+            rc = refuse(why, "the pages are not in ascending order");
     }
     return rc;
 }
 
+/* Gives the tip the page count of the commit, after all parts were appended. */
 static int size_set(struct db *d, struct err_text *why)
 {
     struct db_page_parts *c = &d->writer.parts;
@@ -219,7 +225,8 @@ static int pages_commit(struct db *d, const struct db_write *req,
     return rc ? rc : indexes_check(d, req, had_indexes, why);
 }
 
-/* The checksum also covers automatic maintenance, which does not set changed_index. */
+/* Returns true if the tip still has the pages of this version. The checksum also covers automatic
+ * maintenance, which does not set changed_index. */
 static bool is_tip(const struct db *d, const struct wire_version *v)
 {
     const struct db_replicated *tip = &d->writer.state;
@@ -234,7 +241,8 @@ static bool is_next(const struct db *d, const struct wire_pages_request *q)
     return q->part == d->writer.parts.count && is_tip(d, &q->version);
 }
 
-/* A COMMIT that changes nothing also makes an entry, which must not have their pages. Returns rc. */
+/* Takes back the pages of earlier PARTs: a COMMIT that changes nothing also makes an entry, which
+ * must not contain them. Returns rc. */
 static int parts_discard(struct db *d, int rc)
 {
     if (d->writer.parts.count > 0)
@@ -246,7 +254,8 @@ int db_page_commit_part(struct db *d, const struct db_write *req, struct err_tex
 {
     struct wire_pages_request q;
 
-    ASSERT(req->of_program && db_writer_in_transaction(&d->writer));
+    ASSERT(req->of_program);
+    ASSERT(db_writer_in_transaction(&d->writer));
     if (wire_pages_request_get(req->payload, &q) || q.operation != WIRE_PAGES_PART)
         return refuse(why, "the request is no PART");
     if (q.part < d->writer.parts.count) /* it was repeated */
@@ -263,7 +272,8 @@ int db_page_commit(struct db *d, struct db_write *req, struct err_text *why)
     struct wire_pages_request q;
     struct db_key found;
 
-    ASSERT(req->of_program && req->step == WIRE_STEP_COMMIT);
+    ASSERT(req->of_program);
+    ASSERT(req->step == WIRE_STEP_COMMIT);
     if (wire_pages_request_get(req->payload, &q) || q.operation != WIRE_PAGES_COMMIT)
         return refuse(why, "the request is no COMMIT");
     put_u64(key + 2, req->transaction);

@@ -26,7 +26,7 @@ static const struct syntax phrases[] = {
 
 enum { DEPTH_MAX = 64 };
 
-/* t is after RAISE. */
+/* Returns true if the message of a RAISE has more than one token. t: the tokens after RAISE. */
 static bool raises_expression(struct sql_tokens t)
 {
     if (!sql_tokens_take(&t, "(") || sql_token_is(sql_tokens_next(&t), "IGNORE") ||
@@ -36,14 +36,16 @@ static bool raises_expression(struct sql_tokens t)
     return !sql_tokens_take(&t, ")");
 }
 
-/* t is after k. The keywords of a join can have any order, and RIGHT and FULL are also names. */
-static bool is_right_or_full_join(struct sql_token before, struct sql_token k, struct sql_tokens t)
+/* t: what follows the token. The keywords of a join can have any order, and RIGHT and FULL are also
+ * names. */
+static bool is_right_or_full_join(struct sql_token before, struct sql_token token,
+                                  struct sql_tokens t)
 {
     /* Only reserved words: LIKE, for example, may be the name of the left table. */
     static const char before_names[] = "AS FROM JOIN ON AND OR NOT IS IN "
                                        ". , ( = == != <> < <= > >= + - * / % || & | << >> ~";
 
-    return text_is_one_of(k.text, "RIGHT FULL") && !text_is_one_of(before.text, before_names) &&
+    return text_is_one_of(token.text, "RIGHT FULL") && !text_is_one_of(before.text, before_names) &&
            text_is_one_of(sql_tokens_next(&t).text, "JOIN OUTER NATURAL LEFT");
 }
 
@@ -51,18 +53,19 @@ struct clauses { /* of one statement in a trigger, so far */
     bool has_set, has_upsert;
 };
 
-/* k is outside of parentheses, and t is after it. */
-static struct syntax newer_clause(struct clauses *c, struct sql_token k, struct sql_tokens t)
+/* Returns the newer clause that begins with this token, if any, and updates *c. The token is
+ * outside of parentheses; t: what follows it. */
+static struct syntax newer_clause(struct clauses *c, struct sql_token token, struct sql_tokens t)
 {
-    if (sql_token_is(k, "FROM") && c->has_set)
+    if (sql_token_is(token, "FROM") && c->has_set)
         return (struct syntax){"FROM in an UPDATE", 3033000};
-    if (sql_token_is(k, "ON") && sql_tokens_take(&t, "CONFLICT")) {
+    if (sql_token_is(token, "ON") && sql_tokens_take(&t, "CONFLICT")) {
         if (c->has_upsert)
             return (struct syntax){"a second ON CONFLICT", 3035000};
         c->has_upsert = sql_tokens_take(&t, "(");
     }
-    c->has_set |= sql_token_is(k, "SET");
-    if (sql_token_is(k, ";"))
+    c->has_set |= sql_token_is(token, "SET");
+    if (sql_token_is(token, ";"))
         *c = (struct clauses){false, false};
     return (struct syntax){NULL, 0};
 }
@@ -80,32 +83,33 @@ static struct syntax newer_syntax(struct slice statement, uint32_t version)
         for (size_t i = 0; i < sizeof(phrases) / sizeof(phrases[0]); i++)
             if (version < phrases[i].since && sql_tokens_take(&t, phrases[i].text))
                 return phrases[i];
-        const struct sql_token k = sql_tokens_next(&t);
+        const struct sql_token token = sql_tokens_next(&t);
         struct syntax found = {NULL, 0};
-        if (sql_token_is(k, "("))
+        if (sql_token_is(token, "("))
             in_call[++depth % DEPTH_MAX] =
                 !sql_token_is(before, "OVER") && !sql_token_is(before, "AS");
-        else if (sql_token_is(k, ")") || sql_token_is(k, "SELECT"))
+        else if (sql_token_is(token, ")") || sql_token_is(token, "SELECT"))
             in_call[depth % DEPTH_MAX] = false;
-        else if (sql_token_is(k, "ORDER") && in_call[depth % DEPTH_MAX])
+        else if (sql_token_is(token, "ORDER") && in_call[depth % DEPTH_MAX])
             found = (struct syntax){"ORDER BY in an aggregate function", 3044000};
-        else if (k.kind == SQL_TOKEN_NUMBER && memchr(k.text.data, '_', k.text.len))
+        else if (token.kind == SQL_TOKEN_NUMBER && memchr(token.text.data, '_', token.text.len))
             found = (struct syntax){"an underscore in a number", 3046000};
-        else if (sql_token_is(k, "RAISE") && raises_expression(t))
+        else if (sql_token_is(token, "RAISE") && raises_expression(t))
             found = (struct syntax){"an expression in RAISE", 3047000};
-        else if (is_right_or_full_join(before, k, t))
+        else if (is_right_or_full_join(before, token, t))
             found = (struct syntax){"a RIGHT or FULL JOIN", 3039000};
         else if (depth == 0)
-            found = newer_clause(&clauses, k, t);
-        if (version < found.since || k.kind == SQL_TOKEN_END)
+            found = newer_clause(&clauses, token, t);
+        if (version < found.since || token.kind == SQL_TOKEN_END)
             return found;
-        if (depth > 0 && sql_token_is(k, ")"))
+        if (depth > 0 && sql_token_is(token, ")"))
             depth--;
-        before = k;
+        before = token;
     }
 }
 
-/* The query of CREATE TABLE AS is not stored. */
+/* Returns true if the text of the statement goes into the schema. The query of CREATE TABLE AS is
+ * not stored. */
 static bool is_stored(struct slice statement)
 {
     struct sql_tokens t;
@@ -130,8 +134,9 @@ int db_program_syntax_check(struct db *d, struct wire_cmd cmd, struct err_text *
 
     while (version && wire_cmd_next(&cmd, &sql, &params) == 0) {
         while (sql_split_next(&sql, &statement)) {
-            const struct syntax s =
-                is_stored(statement) ? newer_syntax(statement, version) : (struct syntax){NULL, 0};
+            if (!is_stored(statement))
+                continue;
+            const struct syntax s = newer_syntax(statement, version);
             if (s.text)
                 return err_set(
                     why, ERR_SQL,

@@ -228,7 +228,7 @@ static int reads_repeat(struct request *exec)
     exec->run.authorizer->mode = DB_AUTHORIZER_WRITER;
     bool same = !exec->run.stopped && seen.digest == expected->digest;
     exec->run = run;
-    if (rc == 0) /* otherwise it has the reason */
+    if (rc == 0) /* otherwise the present context has the reason for the error */
         *db_exec_context() = context;
     return rc || same ? rc : ERR_ABORTED;
 }

@@ -22,7 +22,8 @@ bool db_settings_change_is(struct wire_cmd cmd, struct slice *text)
     return true;
 }
 
-/* An index is rebuilt only if the digits are the only reason for its difference. */
+/* Rebuilds the index if it is valid with the present digits, but not with the new ones. An index
+ * that is valid with neither differs for another reason, and the change is refused. */
 static int index_convert(struct db_writer *writer, const struct db_index *index, uint8_t digits,
                          struct err_text *why)
 {
@@ -125,12 +126,14 @@ static bool has_stored_columns(struct db *d)
 {
     int some = 0;
 
-    return db_query_integer(&d->writer.authorizer, "SELECT EXISTS(" DB_STORED_COLUMNS_SQL ")",
-                            &some) ||
-           some;
+    const int rc =
+        db_query_integer(&d->writer.authorizer, "SELECT EXISTS(" DB_STORED_COLUMNS_SQL ")", &some);
+    return rc != 0 || some; /* after an error, assume that there are some */
 }
 
-/* Texts in existing rows have the present digits, so only the first computed index justifies a change. */
+/* Returns true if real_digits may change to the value of a program with this version of SQLite.
+ * Texts in existing rows have the present digits, so only the first computed index justifies a
+ * change. */
 static bool digits_may_follow(struct db *d, uint32_t version, bool had_indexes)
 {
     /* The library gives these versions the digits of the database. */

@@ -172,7 +172,8 @@ void db_undo_restore(struct db *d, const struct db_undo *u)
         db_wal_rewind(db_files_of(d, i), u->at[i]);
     writer->state = u->state;
     settings_apply(d);
-    writer->deferred_keys = writer->schema_touched ? DB_DEFERRED_UNKNOWN : writer->deferred_keys;
+    if (writer->schema_touched)
+        writer->deferred_keys = DB_DEFERRED_UNKNOWN;
     d->counters.executions = u->counters.executions;
     d->counters.requests = u->counters.requests;
     d->counters.vacuums = u->counters.vacuums;
@@ -205,9 +206,11 @@ void db_writer_begin(struct db *d, uint64_t term)
 {
     struct db_writer *writer = &d->writer;
 
-    ASSERT(writer->term == 0 && !d->series.on);
+    ASSERT(writer->term == 0);
+    ASSERT(!d->series.on);
     sqlite3_mutex_enter(d->view.mutex);
-    ASSERT(d->view.term == term && d->view.mark_count == 0);
+    ASSERT(d->view.term == term);
+    ASSERT(d->view.mark_count == 0);
     d->view.own_term = writer->term = term;
     writer->state = d->view.state;
     sqlite3_mutex_leave(d->view.mutex);
