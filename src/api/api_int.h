@@ -263,10 +263,10 @@ struct api_request { /* part of its connection; valid until the response */
     struct slice path;                  /* percent-decoded */
     struct slice path_raw, query_raw;
     struct slice database; /* a valid name; empty: `default`. `path` lacks its prefix */
-    uint64_t database_id;  /* not 0: it fails unless the name still has this id */
+    uint64_t database_id;  /* not 0: the request fails if the name has another id now */
     bool names_database;   /* in its path, a header or its host; it may be `default` */
     bool asks_cluster;     /* it has X-Rqlite-Cluster, so the response gets that header too */
-    bool has_prefix;       /* its path names it */
+    bool has_prefix;       /* the path names the database */
     api_catalog_fn *catalog_done; /* api_databases.c */
     struct {                      /* api_choice_prepare */
         bool binds, read_only;
@@ -383,11 +383,16 @@ struct api_conn { /* api_conn.c */
     struct api *api;
     struct env_stream *stream;
     enum api_conn_state state;
-    bool reading, saw_eof, busy, pumping, output_blocked, close_after;
-    bool retiring;   /* shutdown: accept one more request if it arrives soon */
-    bool over_share; /* api_conn_admit has refused it */
-    bool in_reserve; /* it is beyond conn_max, and serves no database */
-    uint32_t source; /* in_reserve: auth_queue_source of its client */
+    bool reading;        /* the stream delivers input */
+    bool saw_eof;        /* the client has closed its side */
+    bool busy;           /* `request` is in progress */
+    bool pumping;        /* conn_pump is running, and must not be entered again */
+    bool output_blocked; /* too much output is pending, so no input is parsed */
+    bool close_after;    /* the current response is the last one */
+    bool retiring;       /* shutdown: accept one more request if it arrives soon */
+    bool over_share;     /* api_conn_admit has refused it */
+    bool in_reserve;     /* it is beyond conn_max, and serves no database */
+    uint32_t source;     /* in_reserve: auth_queue_source of its client */
     bool has_owner;
     uint64_t owner;                 /* id of the database for which it was last admitted */
     uint64_t unused_ns;             /* time of the accept or of the last response */
@@ -523,7 +528,8 @@ void api_error_results_put(struct json_writer *w, struct slice error, bool unkno
 /* Begins the head of a response, and counts it. */
 static inline void api_status_put(struct api *a, struct buf *head, int status)
 {
-    ASSERT(status >= API_STATUS_FIRST && status < API_STATUS_END);
+    ASSERT(status >= API_STATUS_FIRST);
+    ASSERT(status < API_STATUS_END);
     a->responses[status - API_STATUS_FIRST]++;
     http_put_status(head, status);
 }
@@ -646,8 +652,8 @@ static inline struct mem_account *api_conn_account(const struct api_conn *c,
         id = c->owner;
     return node_memory_account(c->api->node, id, use);
 }
-/* Like mem_enter, for input that c keeps. Anyone can fill the account of the connections without a
- * database, so these still get small blocks. */
+/* Like mem_enter, for input that c keeps. Connections without a database share one account, which
+ * any client can fill. So they are not refused small blocks. */
 static inline struct mem_scope api_conn_input_enter(const struct api_conn *c)
 {
     return mem_enter(api_conn_account(c, NODE_MEMORY_INPUT),
@@ -658,7 +664,8 @@ enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes,
                                          const struct http_message **message,
                                          struct http_refusal *refusal);
 
-/* Returns true if there are others than `default`, so that each gets only a share of a limit. */
+/* Returns true if there are databases besides `default`, so that each gets only a share of a
+ * limit. */
 static inline bool api_has_databases(const struct api *a)
 {
     return a->node && node_catalog(a->node)->count > 0;
@@ -755,7 +762,8 @@ uint16_t api_db_cmd_flags(const struct api_request *r);
 void api_db_transaction(struct api_request *r); /* api_db_transaction.c */
 void api_pages_read(struct api_request *r);     /* api_pages.c */
 void api_pages_write(struct api_request *r);
-/* Gives r->database its content of that moment. found: its id, or ERR_NO_DATABASE. */
+/* Restores r->database to the time or index `at`. found: the id of the database, or
+ * ERR_NO_DATABASE. */
 void api_load_past(struct api_request *r, struct slice at, const struct node_answer *found);
 void api_boot(struct api_request *r);
 void api_changes(struct api_request *r);

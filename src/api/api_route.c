@@ -29,7 +29,7 @@ enum route_scope {
     CLUSTER,      /* it is refused after /databases/NAME */
     NEUTRAL,      /* it is the same after /databases/NAME, where clients of libSQL expect it */
     DATABASE,     /* it concerns the database that the request chooses */
-    CREATES,      /* the same, and it can be the first use; streams decide that themselves */
+    CREATES,      /* as DATABASE, and with -database-auto-create the router creates it */
     ONLY_DEFAULT, /* as DATABASE, but any other than `default` is refused */
 };
 
@@ -160,6 +160,8 @@ static bool prefix_take(struct api_request *r, struct slice rest)
     return true;
 }
 
+/* Sets the route for the rest of a path that began with the name of a database. Returns false after
+ * sending the response. */
 static bool route_choose_after_prefix(struct api_request *r)
 {
     const bool manages =
@@ -194,9 +196,12 @@ static bool route_choose(struct api_request *r)
         r->route = &namespace_route;
         if (!prefix_take(r, rest))
             return false;
-    } else if (!(r->route = route_find(r->path))) {
-        api_reply_empty(r, 404);
-        return false;
+    } else {
+        r->route = route_find(r->path);
+        if (!r->route) {
+            api_reply_empty(r, 404);
+            return false;
+        }
     }
     if (route_is_of_database(r->route))
         return api_choose_by_headers(r) && api_choose_by_host(r, route_is_of_libsql(r));
@@ -232,8 +237,9 @@ static void route_prepared(struct api_request *r, const struct node_answer *a)
         r->route->handle(r);
 }
 
-/* Responds and returns true if the node serves no data. The node refuses its own requests, but some
- * endpoints need none. Clients of libSQL get the node's error in their format. */
+/* Responds and returns true if the node serves no data. The node would refuse a submitted request
+ * itself, but some endpoints submit none. Clients of libSQL get the node's error in their
+ * format. */
 static bool route_lacks_data(struct api_request *r)
 {
     const struct node *node = r->conn->api->node;
@@ -253,10 +259,10 @@ static void route_handle(struct api_request *r)
 {
     if (route_refuses(r) || route_lacks_data(r))
         return;
-    const bool allowed = r->route->methods & (1 << r->message->method);
-    if (allowed && r->database.len > 0 && r->route->scope == CREATES)
+    const bool method_is_allowed = r->route->methods & (1 << r->message->method);
+    if (method_is_allowed && r->database.len > 0 && r->route->scope == CREATES)
         api_choice_prepare(r, false, route_prepared);
-    else if (allowed)
+    else if (method_is_allowed)
         r->route->handle(r);
     else if (r->route->json)
         api_reply_empty_json(r, 405);

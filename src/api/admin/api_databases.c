@@ -197,18 +197,21 @@ static int listing_parse(struct api_request *r, struct listing *l, struct err_te
     return 0;
 }
 
-/* The client's pattern comes last: the time that it takes would tell about the names of others. */
+/* The client's pattern is tested last, because the time of the match could reveal names that the
+ * client may not see. */
 static bool is_listed(const struct listing *l, const char *name)
 {
     return strcmp(name, l->after) > 0 && auth_patterns_match(buf_slice(&l->permitted), name) &&
            fnmatch(l->match, name, 0) == 0;
 }
 
+/* Writes one page of the list. `default` is not in the catalog, so it is inserted at its place in
+ * the order of names. */
 static void listing_write(struct api_request *r, const struct listing *l, struct json_writer *w)
 {
     const struct catalog *c = node_catalog(r->conn->api->node);
-    const struct wire_database own = default_record(r->conn->api);
-    const uint32_t own_at = catalog_seek(c, slice_str(own.name));
+    const struct wire_database of_default = default_record(r->conn->api);
+    const uint32_t default_at = catalog_seek(c, slice_str(of_default.name));
     const char *last = "";
     uint64_t count = 0;
 
@@ -217,9 +220,15 @@ static void listing_write(struct api_request *r, const struct listing *l, struct
     json_array_begin(w);
     for (uint32_t i = catalog_seek(c, slice_str(l->after)); i <= c->count && count <= l->limit;
          i++) {
-        const struct wire_database *d =
-            i == own_at ? &own : &c->by_name[i - (i > own_at)]->database;
-        if (is_listed(l, d->name) && count++ < l->limit) {
+        const struct wire_database *d = &of_default;
+        if (i < default_at)
+            d = &c->by_name[i]->database;
+        else if (i > default_at)
+            d = &c->by_name[i - 1]->database;
+        if (!is_listed(l, d->name))
+            continue;
+        count++; /* one match beyond the limit shows that there is a next page */
+        if (count <= l->limit) {
             record_write(w, d, NULL);
             last = d->name;
         }

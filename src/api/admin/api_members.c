@@ -28,7 +28,8 @@ static int id_parse(struct slice body, struct arena *a, struct slice *id, uint32
         if (!slice_equal_str(m->key, "id") ||
             (m->kind != JSON_VALUE_STRING && m->kind != JSON_VALUE_NULL))
             return ERR_PROTOCOL;
-        *id = m->kind == JSON_VALUE_STRING ? m->text : *id;
+        if (m->kind == JSON_VALUE_STRING)
+            *id = m->text;
     }
     return root->kind == JSON_VALUE_OBJECT ? 0 : ERR_PROTOCOL;
 }
@@ -69,15 +70,15 @@ static struct member_op *member_op_begin(struct api_request *r, const struct nod
     return op;
 }
 
-static struct node_member_request member_order(const struct api_request *r, struct slice name)
+static struct node_member_request member_request_of(const struct api_request *r, struct slice name)
 {
-    const struct node_member_request order = {
+    const struct node_member_request request = {
         .name = name,
         .user = api_auth_user(r),
         .password = api_auth_password(r),
         .timeout_ms = api_params_timeout_ms(&r->params),
     };
-    return order;
+    return request;
 }
 
 /* ---- /remove --------------------------------------------------------------------------------- */
@@ -111,14 +112,14 @@ void api_remove(struct api_request *r)
         return;
     /* No node has an empty name or one that is too long. Removing it succeeds, like removing any
      * unknown node (§14.5). */
-    const struct node_member_request order = member_order(r, id);
-    int rc;
-    if (id.len == 0 || id.len > WIRE_NAME_MAX)
-        rc = 0;
-    else
-        rc = node_remove(a->node, &order, member_done, op);
-    if (rc != 0 || id.len == 0 || id.len > WIRE_NAME_MAX)
-        member_done(op, rc, rc ? NULL : "nothing was removed: no node has such an ID");
+    if (id.len == 0 || id.len > WIRE_NAME_MAX) {
+        member_done(op, 0, "nothing was removed: no node has such an ID");
+        return;
+    }
+    const struct node_member_request request = member_request_of(r, id);
+    const int rc = node_remove(a->node, &request, member_done, op);
+    if (rc != 0)
+        member_done(op, rc, NULL);
 }
 
 /* ---- POST /leader ---------------------------------------------------------------------------- */
@@ -155,8 +156,8 @@ static void stepdown_wait(struct api_request *r, const struct node_status *statu
     if (!op)
         return;
     op->stepdown = true;
-    const struct node_member_request order = member_order(r, id);
-    int rc = node_stepdown(a->node, &order, member_done, op);
+    const struct node_member_request request = member_request_of(r, id);
+    int rc = node_stepdown(a->node, &request, member_done, op);
     if (rc != 0)
         member_done(op, rc, rc == ERR_NOT_FOUND ? "node not found in cluster" : NULL);
 }
@@ -219,8 +220,9 @@ static void leader_post(struct api_request *r)
     }
     /* Without `wait`, a follower in rqlite has no effect here (http-api.md §14.4). If the
      * client names a successor, the request is forwarded to the leader (daemon.md, Q-16). */
-    const struct node_member_request order = member_order(r, id);
-    if (rc == 0 && (leads || id.len > 0) && node_stepdown(a->node, &order, ignore_done, NULL) != 0)
+    const struct node_member_request request = member_request_of(r, id);
+    if (rc == 0 && (leads || id.len > 0) &&
+        node_stepdown(a->node, &request, ignore_done, NULL) != 0)
         env_warn(a->env, "http", "leadership transfer could not be started");
     const struct api_reply reply = {.status = 200, .served_by = a->adv_addr};
     api_reply(r, &reply);

@@ -30,8 +30,11 @@ static int sql_entries(struct json_writer *w, struct slice payload)
     struct slice sql;
     uint32_t params = 0;
     int rc = wire_cmd_open(payload, false, &cmd);
-    while (rc == 0 && (rc = wire_cmd_next(&cmd, &sql, &params)) == 0) {
+    while (rc == 0) {
         struct wire_param p;
+        rc = wire_cmd_next(&cmd, &sql, &params);
+        if (rc)
+            break;
         json_object_begin(w);
         json_put_slice(w, "original", sql);
         json_put_slice(w, "rewritten", sql);

@@ -154,7 +154,7 @@ static void fork_source_found(struct api_request *r, const struct node_answer *f
 
     if (!api_database_record(r, found, &source))
         return;
-    r->names_database = false;
+    r->names_database = false; /* from here on, the request concerns the new database */
     if (!api_choose_name(r, fork_name(r)) || !plan_parse(r, &plan))
         return;
     for (unsigned i = WIRE_DATABASE_MAX_BYTES; i < WIRE_DATABASE_SETTINGS; i++) {

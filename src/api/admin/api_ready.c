@@ -73,7 +73,8 @@ static void ready_db_done(void *ctx, const struct node_answer *answer)
     struct ready_op *op = ctx;
     struct err_text line;
     bool ok = answer->rc == 0 && answer->body.len > 0 && answer->body.data[0] == API_BODY_RESULTS;
-    /* A schema of `default` that SQLite cannot read would take all nodes and databases out of service. */
+    /* ERR_SQL counts as ready. Otherwise a schema of `default` that SQLite cannot read would take
+     * all nodes and databases out of service. */
     ok |= answer->rc == ERR_SQL;
     if (op->op.conn)
         op->op.conn->request.ticket = 0;
@@ -114,13 +115,13 @@ static void ready_store(struct ready_op *op, struct api *a)
     struct node_status status;
     struct err_text line;
     api_node_status(a, &status);
+    const bool may_catch_up = status.ready || (sync && status.applied_index < op->commit_index);
     if (status.ready && node_has_caught_up(&status, op->term, op->commit_index)) {
         ready_line(&op->text, "store ok");
         if (sync)
             ready_line(&op->text, "sync ok");
         ready_db(op, a);
-    } else if ((status.ready || (sync && status.applied_index < op->commit_index)) &&
-               env_now_ns(a->env) < op->deadline_ns) {
+    } else if (may_catch_up && env_now_ns(a->env) < op->deadline_ns) {
         env_timer_arm(&op->timer, POLL_MS * ENV_MS_NS);
     } else if (!status.ready) {
         ready_refuse(op, status.not_ready.text);

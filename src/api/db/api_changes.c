@@ -22,7 +22,7 @@ struct stream {
     struct node *node; /* api_changes_set ends the stream before it is destroyed */
     struct cdc_reader reader;
     struct env_timer timer;
-    bool events;        /* text/event-stream */
+    bool is_sse;        /* text/event-stream */
     uint64_t end;       /* the response ends at this index or later */
     size_t unsent;      /* output of the connection when the timer was armed */
     char cluster[17];   /* its ID, as in /status */
@@ -102,7 +102,7 @@ static void line_end(const struct stream *s, struct buf *out)
         buf_truncate(out, buf_len(out) - 1);
         (void)buf_printf(out, ",\"database\":\"%.*s\"}", (int)name.len, (const char *)name.data);
     }
-    (void)buf_append_str(out, s->events ? "\n\n" : "\n");
+    (void)buf_append_str(out, s->is_sse ? "\n\n" : "\n");
 }
 
 static void lines_put(struct stream *s, struct slice lines, struct buf *out)
@@ -110,7 +110,7 @@ static void lines_put(struct stream *s, struct slice lines, struct buf *out)
     while (lines.len > 0 && !out->failed) {
         const struct slice line = text_cut(&lines, '\n');
         size_t len = buf_len(out);
-        if (s->events)
+        if (s->is_sse)
             (void)buf_printf(out, "id: %llu\ndata: ", (unsigned long long)cdc_line_index(line));
         if (cdc_line_filter(line, is_selected, s, out))
             line_end(s, out);
@@ -136,15 +136,15 @@ static void stream_send(struct stream *s, struct slice text)
 
     if (r->in_parts && !api_auth_continues(r, AUTH_QUERY))
         return;
-    int len = s->events ? snprintf(position, sizeof(position), "id: %llu\ndata: ", index) : 0;
+    int len = s->is_sse ? snprintf(position, sizeof(position), "id: %llu\ndata: ", index) : 0;
     (void)snprintf(position + len, sizeof(position) - (size_t)len,
-                   "{\"index\":%llu,\"events\":[]}\n%s", index, s->events ? "\n" : "");
+                   "{\"index\":%llu,\"events\":[]}\n%s", index, s->is_sse ? "\n" : "");
     (void)snprintf(headers, sizeof(headers),
                    "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\nX-Rqlite-Cluster: %s\r\n",
                    s->cluster);
     const struct api_reply reply = {
         .status = 200,
-        .content_type = s->events ? "text/event-stream" : "application/x-ndjson",
+        .content_type = s->is_sse ? "text/event-stream" : "application/x-ndjson",
         .headers = slice_str(headers),
         .parts = {text.len > 0 ? text : slice_str(position)},
     };
@@ -164,7 +164,7 @@ static void stream_send(struct stream *s, struct slice text)
 static void stream_fail(struct stream *s, int status, const char *members)
 {
     const struct api_request *r = &s->op.conn->request;
-    bool event = s->events && r->in_parts;
+    bool event = s->is_sse && r->in_parts;
     char text[320];
 
     (void)snprintf(text, sizeof(text), "%s{%s}\n%s", event ? "event: gone\ndata: " : "", members,
@@ -188,7 +188,8 @@ static void stream_missing(struct stream *s, unsigned long long through)
     stream_fail(s, 410, text);
 }
 
-/* Returns true if it has freed s. A rename also ends it, because permissions are given for names. */
+/* Ends the stream if its database was dropped, or renamed, because permissions are given for names.
+ * Returns true if it has freed s. */
 static bool stream_lost_database(struct stream *s)
 {
     const struct catalog_record *record =
@@ -200,7 +201,7 @@ static bool stream_lost_database(struct stream *s)
     return true;
 }
 
-/* The number of streams bounds the small parts. */
+/* Small parts are always admitted; the limit on streams bounds their memory. */
 static bool budget_admits(const struct api_request *r, size_t len)
 {
     return len < MEM_STEP_BYTES ||
@@ -224,7 +225,7 @@ static void read_done(struct cdc_reader *reader, const struct cdc_chunk *chunk)
         return;
     }
     buf_init(&out, PART_BYTES_MAX);
-    if (s->events || reader->database_id || buf_len(&s->tables) > 0) {
+    if (s->is_sse || reader->database_id || buf_len(&s->tables) > 0) {
         lines_put(s, text, &out);
         text = buf_slice(&out);
     }
@@ -245,6 +246,8 @@ static void read_done(struct cdc_reader *reader, const struct cdc_chunk *chunk)
     buf_fini(&out);
 }
 
+/* Sends the position on an idle stream. While output is pending, it instead checks that the client
+ * has read some of it. */
 static void timer_fired(struct env_timer *t)
 {
     struct stream *s = t->ctx;
@@ -311,7 +314,7 @@ static int request_parse(struct api_request *r, struct stream *s, uint64_t appli
         return err_set(why, ERR_INVALID, "Last-Event-ID is not a valid index");
     if (r->params.fmt.len > 0 && !slice_equal_str_nocase(r->params.fmt, "sse"))
         return err_set(why, ERR_INVALID, "fmt is not valid: use sse, or omit it");
-    s->events = r->params.fmt.len > 0 ||
+    s->is_sse = r->params.fmt.len > 0 ||
                 (accept && slice_equal_str_nocase(accept->value, "text/event-stream"));
     return 0;
 }
@@ -348,12 +351,12 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
     applied = record ? node_capture_position(a->node, record) : status.db.applied_index;
     struct err_text why;
     const int rc = request_parse(r, s, applied, &why);
-    if (record && record->database.last_index < applied) { /* the later entries are of others */
+    if (record && record->database.last_index < applied) { /* the rest is of other databases */
         applied = record->database.last_index;
         if (s->end != UINT64_MAX)
             s->end = applied;
     }
-    if (record) /* it may have to wait for a place among the open databases */
+    if (record) /* the database may have to wait for a place among the open databases */
         env_timer_arm(&s->timer, POSITION_MS * ENV_MS_NS);
     if (rc != 0)
         api_reply_text(stream_end(s), err_http_status(rc), why.text);
@@ -361,7 +364,7 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
         api_reply_text(stream_end(s), 409,
                        "the index is of another cluster, for example from before a restore: copy "
                        "the tables again");
-    else if (s->reader.after > 0 && s->reader.after < id)
+    else if (s->reader.after > 0 && s->reader.after < id) /* the id is the index of its creation */
         api_reply_text(
             stream_end(s), 409,
             "the index is from before the creation of this database: copy the tables again");

@@ -294,11 +294,12 @@ static void db_replied(void *ctx, const struct node_answer *answer)
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-struct ask {
+/* What differs between the endpoints of this file. */
+struct endpoint {
     enum wire_request_kind kind;
     enum wire_cmd_kind cmd;
     enum api_counter statements;
-    uint64_t linearizable_ms;
+    uint64_t linearizable_ms; /* the default of linearizable_timeout */
 };
 
 static uint32_t encode_options(const struct api_params *p, enum wire_request_kind kind)
@@ -316,10 +317,10 @@ static uint32_t encode_options(const struct api_params *p, enum wire_request_kin
 }
 
 /* Returns the timeout of a linearizable read; an explicit 0 means 1 s (§2.3). */
-static uint64_t linearizable_ms(const struct api_params *p, const struct ask *ask)
+static uint64_t linearizable_ms(const struct api_params *p, const struct endpoint *endpoint)
 {
     if (!p->has_linearizable_timeout)
-        return ask->linearizable_ms;
+        return endpoint->linearizable_ms;
     if (p->linearizable_timeout_ns == 0)
         return 1000;
     if (p->linearizable_timeout_ns < 1000000)
@@ -332,14 +333,14 @@ uint32_t api_db_encode_options(const struct api_request *r)
     return encode_options(&r->params, WIRE_REQUEST);
 }
 
-static void db_submit(struct api_request *r, const struct ask *ask)
+static void db_submit(struct api_request *r, const struct endpoint *endpoint)
 {
     struct api_conn *c = r->conn;
     const struct api_params *p = &r->params;
-    struct node_request request = api_node_request(r, ask->kind, buf_slice(&c->payload));
+    struct node_request request = api_node_request(r, endpoint->kind, buf_slice(&c->payload));
     request.f.level = p->level;
-    request.f.encode_options = encode_options(p, ask->kind);
-    request.f.linearizable_timeout_ms = linearizable_ms(p, ask);
+    request.f.encode_options = encode_options(p, endpoint->kind);
+    request.f.linearizable_timeout_ms = linearizable_ms(p, endpoint);
     request.f.db_timeout_ns = p->db_timeout_ns > 0 ? (uint64_t)p->db_timeout_ns : 0;
     request.f.wait_index = (uint64_t)p->wait_index;
     request.f.in_parts = true;
@@ -351,7 +352,7 @@ static void db_submit(struct api_request *r, const struct ask *ask)
     request.waits_while_connected = !p->has_timeout;
     /* §6.9: the limit was reached before the first statement, and nothing is sent to src/node. For
      * a read, the time starts when it gets its connection; db checks it. */
-    bool logged = ask->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
+    bool logged = endpoint->kind != WIRE_QUERY || p->level == WIRE_LEVEL_STRONG;
     if (logged && request.f.db_timeout_ns > 0 &&
         env_now_ns(c->api->env) - r->started_ns >= request.f.db_timeout_ns) {
         api_db_reply_own_fault(r, "context deadline exceeded");
@@ -371,10 +372,10 @@ uint16_t api_db_cmd_flags(const struct api_request *r)
 
 /* The conversion of a request to the payload of its connection. */
 struct decoding {
-    const struct ask *ask;
+    const struct endpoint *endpoint;
     bool json; /* the statements are in the body; otherwise in `sql` */
     struct slice sql;
-    const char *(*load_refused)(struct slice sql);
+    const char *(*load_refused)(struct slice sql); /* NULL unless the SQL is that of /db/load */
     int rc;           /* ERR_INVALID: status 400. ERR_SQL: the error of the envelope. */
     const char *text; /* of the error; static or in the arena. NULL: that of rc. */
     bool has_disallowed_pragma;
@@ -398,10 +399,10 @@ static int payload_build(struct api_request *r, struct decoding *d, struct err_t
         d->text = "string field contains invalid UTF-8";
         return ERR_SQL;
     }
-    if (d->ask->cmd == WIRE_CMD_QUERY)
-        wire_cmd_begin(&c->payload, d->ask->cmd, api_db_cmd_flags(r), no_text);
+    if (d->endpoint->cmd == WIRE_CMD_QUERY)
+        wire_cmd_begin(&c->payload, d->endpoint->cmd, api_db_cmd_flags(r), no_text);
     else
-        rc = api_write_options_begin(r, d->ask->cmd, api_db_cmd_flags(r), why);
+        rc = api_write_options_begin(r, d->endpoint->cmd, api_db_cmd_flags(r), why);
     if (rc != 0)
         return rc;
     if (d->json) {
@@ -440,13 +441,13 @@ static void decoded(struct api_request *r, void *state)
 {
     const struct decoding *d = state;
 
-    r->conn->api->counters[d->ask->statements] += d->count;
+    r->conn->api->counters[d->endpoint->statements] += d->count;
     if (d->rc != 0)
         refusal_reply(r, d->rc, d->text, false);
     else if (d->has_disallowed_pragma)
         api_db_reply_own_fault(r, "disallowed pragma");
     else
-        db_submit(r, d->ask);
+        db_submit(r, d->endpoint);
 }
 
 static void db_start(struct api_request *r, struct decoding *d)
@@ -457,12 +458,12 @@ static void db_start(struct api_request *r, struct decoding *d)
 }
 
 /* The body is one SQL text if the content type starts with exactly this text (§4.4), else JSON. */
-static void db_start_body(struct api_request *r, const struct ask *ask)
+static void db_start_body(struct api_request *r, const struct endpoint *endpoint)
 {
     const bool plain =
         slice_begins_with(http_header_value(r->message, "Content-Type"), "text/plain");
 
-    db_start(r, &(struct decoding){.ask = ask, .json = !plain, .sql = r->message->body});
+    db_start(r, &(struct decoding){.endpoint = endpoint, .json = !plain, .sql = r->message->body});
 }
 
 /* /db/load with SQL text: executes one text without an additional transaction (§13.3). If a
@@ -470,14 +471,14 @@ static void db_start_body(struct api_request *r, const struct ask *ask)
 void api_db_load_text(struct api_request *r, struct slice sql,
                       const char *(*refused)(struct slice sql))
 {
-    static const struct ask ask = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE, 1000};
-    db_start(r, &(struct decoding){.ask = &ask, .sql = sql, .load_refused = refused});
+    static const struct endpoint endpoint = {WIRE_LOAD, WIRE_CMD_EXECUTE, API_COUNT_NONE, 1000};
+    db_start(r, &(struct decoding){.endpoint = &endpoint, .sql = sql, .load_refused = refused});
 }
 
 void api_db_execute(struct api_request *r)
 {
-    static const struct ask ask = {WIRE_EXECUTE, WIRE_CMD_EXECUTE, API_COUNT_EXECUTE_STMTS_RX,
-                                   1000};
+    static const struct endpoint endpoint = {WIRE_EXECUTE, WIRE_CMD_EXECUTE,
+                                             API_COUNT_EXECUTE_STMTS_RX, 1000};
     bool queued = api_params_has(&r->params, API_FLAG_QUEUE);
     const char *refused = queued ? api_write_options_refused(r) : NULL;
     if (refused)
@@ -485,23 +486,24 @@ void api_db_execute(struct api_request *r)
     else if (queued)
         api_queue_execute(r);
     else
-        db_start_body(r, &ask);
+        db_start_body(r, &endpoint);
 }
 
 void api_db_query(struct api_request *r)
 {
-    static const struct ask ask = {WIRE_QUERY, WIRE_CMD_QUERY, API_COUNT_QUERY_STMTS_RX, 10000};
+    static const struct endpoint endpoint = {WIRE_QUERY, WIRE_CMD_QUERY, API_COUNT_QUERY_STMTS_RX,
+                                             10000};
     if (r->message->method == HTTP_METHOD_POST)
-        db_start_body(r, &ask);
+        db_start_body(r, &endpoint);
     else if (r->params.has_q)
-        db_start(r, &(struct decoding){.ask = &ask, .sql = r->params.q});
+        db_start(r, &(struct decoding){.endpoint = &endpoint, .sql = r->params.q});
     else
         api_db_reply_nothing(r, NULL);
 }
 
 void api_db_request(struct api_request *r)
 {
-    static const struct ask ask = {WIRE_REQUEST, WIRE_CMD_REQUEST, API_COUNT_REQUEST_STMTS_RX,
-                                   1000};
-    db_start(r, &(struct decoding){.ask = &ask, .json = true});
+    static const struct endpoint endpoint = {WIRE_REQUEST, WIRE_CMD_REQUEST,
+                                             API_COUNT_REQUEST_STMTS_RX, 1000};
+    db_start(r, &(struct decoding){.endpoint = &endpoint, .json = true});
 }

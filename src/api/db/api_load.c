@@ -14,7 +14,7 @@ static const char too_many_text[] = "too many loads are in progress, try again";
 struct load_op {
     struct api_op op; /* must be the first field */
     struct node_load *load;
-    const struct api_history *past; /* not NULL: it runs the load */
+    const struct api_history *past; /* not NULL: a restore of a past moment is running */
     bool boot;
     bool text;                     /* the body is SQL text that is not compressed */
     struct api_database_plan plan; /* of a new database */
@@ -186,7 +186,7 @@ static bool is_dump(struct slice start)
 }
 
 /* Reads Repr-Digest (RFC 9530 §3) and Upload-Offset. Returns false if they are invalid. */
-static bool resumption_read(const struct api_request *r, struct node_load_args *ask)
+static bool resumption_read(const struct api_request *r, struct node_load_args *args)
 {
     const struct http_header *offset = http_header_find(r->message, "Upload-Offset");
     size_t len;
@@ -196,25 +196,25 @@ static bool resumption_read(const struct api_request *r, struct node_load_args *
         if (!text_take(&member, "sha-256="))
             continue;
         if (!text_take(&member, ":") ||
-            !base64_decode(text_cut(&member, ':'), ask->sha256, sizeof(ask->sha256), &len) ||
-            len != sizeof(ask->sha256))
+            !base64_decode(text_cut(&member, ':'), args->sha256, sizeof(args->sha256), &len) ||
+            len != sizeof(args->sha256))
             return false;
-        ask->resumable = true;
+        args->resumable = true;
     }
-    return !offset || (ask->resumable && text_number(offset->value, UINT64_MAX, &ask->offset));
+    return !offset || (args->resumable && text_number(offset->value, UINT64_MAX, &args->offset));
 }
 
 /* A request with a digest and no body asks where an interrupted load can continue. */
-static void offset_reply(struct api_request *r, const struct node_load_args *ask)
+static void offset_reply(struct api_request *r, const struct node_load_args *args)
 {
     char line[48];
 
     (void)snprintf(line, sizeof(line), "Upload-Offset: %llu\r\n",
-                   (unsigned long long)node_load_suspend(r->conn->api->node, ask));
+                   (unsigned long long)node_load_suspend(r->conn->api->node, args));
     api_reply(r, &(struct api_reply){.status = 200, .headers = slice_str(line)});
 }
 
-static struct node_load_args config_of(const struct api_request *r, bool boot)
+static struct node_load_args load_args_of(const struct api_request *r, bool boot)
 {
     return (struct node_load_args){
         .database = r->database,
@@ -234,15 +234,15 @@ static struct node_load_args config_of(const struct api_request *r, bool boot)
     };
 }
 
-static void load_begin(struct api_request *r, struct node_load_args ask)
+static void load_begin(struct api_request *r, struct node_load_args args)
 {
     struct load_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
         return;
-    ask.ctx = op;
-    op->boot = ask.boot;
-    op->text = ask.offset == 0 && is_text(r->message->body);
-    int rc = node_load_begin(r->conn->api->node, &ask, &op->load);
+    args.ctx = op;
+    op->boot = args.boot;
+    op->text = args.offset == 0 && is_text(r->message->body);
+    int rc = node_load_begin(r->conn->api->node, &args, &op->load);
     if (rc == ERR_NOT_FOUND) {
         api_reply_text(api_op_end(&op->op), 409,
                        "this node has no interrupted load with this user, digest, offset and size");
@@ -265,25 +265,25 @@ static void load_begin(struct api_request *r, struct node_load_args ask)
 void api_load(struct api_request *r)
 {
     struct node_status status;
-    struct node_load_args ask = config_of(r, false);
-    const bool open = api_node_status(r->conn->api, &status), valid = resumption_read(r, &ask);
-    const bool begins = ask.offset == 0;
+    struct node_load_args args = load_args_of(r, false);
+    const bool open = api_node_status(r->conn->api, &status), valid = resumption_read(r, &args);
+    const bool begins = args.offset == 0;
     const char *form = begins ? api_form_not_database(r->message) : NULL;
     if (!valid)
         api_reply_text(r, 400,
                        "expected Repr-Digest: sha-256=:BASE64:, and a number in Upload-Offset");
     else if (form)
         api_reply_text(r, 400, form);
-    else if (!ask.resumable && is_text(r->message->body) && !r->body_open)
+    else if (!args.resumable && is_text(r->message->body) && !r->body_open)
         api_db_load_text(r, r->message->body, text_refused);
-    else if (open && begins && ask.empty)
-        offset_reply(r, &ask);
+    else if (open && begins && args.empty)
+        offset_reply(r, &args);
     else if (!open || (begins && !status.has_leader))
         api_reply_text(r, 500, "store not ready");
     else if (begins && status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
         api_redirect_leader(r);
     else
-        load_begin(r, ask);
+        load_begin(r, args);
 }
 
 void api_boot(struct api_request *r)
@@ -305,7 +305,7 @@ void api_boot(struct api_request *r)
     else if (status.member_count != 1)
         api_reply_text(r, 503, "not single-node");
     else
-        load_begin(r, config_of(r, true));
+        load_begin(r, load_args_of(r, true));
 }
 
 /* ---- a new database from a file, or from another one ----------------------------------------- */
@@ -332,6 +332,7 @@ static void creation_done(void *ctx, int rc, enum wire_outcome outcome, const ch
         api_reply_text(r, rc == ERR_SQL ? 400 : err_http_status(rc), why);
 }
 
+/* The `begin` of struct api_turn for a load from a past moment. */
 static bool past_begin(struct api_turn *t, bool may_wait)
 {
     struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
@@ -350,6 +351,7 @@ static bool past_begin(struct api_turn *t, bool may_wait)
     return true;
 }
 
+/* The `begin` of struct api_turn for a load from a file or from another database. */
 static bool content_begin(struct api_turn *t, bool may_wait)
 {
     struct load_op *op = LIST_ENTRY(t, struct load_op, turn);
@@ -384,7 +386,7 @@ static void turn_take(struct load_op *op, struct api_turns *queue,
 
 void api_load_past(struct api_request *r, struct slice at, const struct node_answer *found)
 {
-    struct api_past past = {.from = r->database, .at = at, .load = config_of(r, false)};
+    struct api_past past = {.from = r->database, .at = at, .load = load_args_of(r, false)};
     struct load_op *op = api_op_begin(r, sizeof(*op));
 
     if (!op)
@@ -398,7 +400,7 @@ void api_load_past(struct api_request *r, struct slice at, const struct node_ans
     turn_take(op, &r->conn->api->databases.restores, past_begin);
 }
 
-/* If not, it sends the response and frees op. */
+/* Returns true if the permission was granted. Otherwise it sends the response and frees op. */
 static bool creation_is_allowed(struct load_op *op, enum auth_queue_result answer)
 {
     if (answer == AUTH_QUEUE_YES)
@@ -422,22 +424,22 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     r->database = op->database;
     if (!creation_is_allowed(op, answer))
         return;
-    struct node_load_args ask = config_of(r, false);
-    ask.creates = true;
-    memcpy(ask.settings, op->plan.change.settings, sizeof(ask.settings));
-    ask.from = op->plan.from;
-    ask.fork.on = !op->plan.file;
-    if (ask.fork.on) {
-        ask.checks = DB_IMPORT_HEADER;
-        ask.bytes = 0;
+    struct node_load_args args = load_args_of(r, false);
+    args.creates = true;
+    memcpy(args.settings, op->plan.change.settings, sizeof(args.settings));
+    args.from = op->plan.from;
+    args.fork.on = !op->plan.file;
+    if (args.fork.on) {
+        args.checks = DB_IMPORT_HEADER;
+        args.bytes = 0;
     }
-    ask.done = creation_done;
-    ask.text = NULL;
-    ask.ctx = op;
+    args.done = creation_done;
+    args.text = NULL;
+    args.ctx = op;
     op->wanted = (struct api_past){.from = op->plan.from,
                                    .at = op->plan.at,
                                    .given_limits = op->plan.change.given,
-                                   .load = ask};
+                                   .load = args};
     if (op->plan.file)
         (void)content_begin(&op->turn, false);
     else if (op->plan.at.len > 0)
@@ -446,6 +448,8 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
         turn_take(op, &a->databases.forks, content_begin);
 }
 
+/* Follows the check for the new database. api_auth_check tests r->database, so that is the source
+ * until creation_begin restores it. */
 static void source_authorize(struct api_request *r, enum auth_queue_result answer)
 {
     struct load_op *op = LIST_ENTRY(r->op, struct load_op, op);

@@ -26,9 +26,10 @@ struct hrana {
     bool closed;   /* the stream ends with this response */
     bool executed; /* an earlier request to src/node has ended */
     bool waits;    /* a job, or a request to src/node, is pending */
-    bool over;     /* the request to src/node has failed; its later records are ignored */
-    bool in_span;  /* the request to src/node consists of the steps of plan.span */
-    bool commits;  /* … commits the open transaction */
+    /* The request to src/node has failed; its later records are ignored. */
+    bool node_request_failed;
+    bool in_span;               /* the request to src/node consists of the steps of plan.span */
+    bool commits;               /* … commits the open transaction */
     struct sql_control control; /* … is this statement of the open transaction */
     struct api_hrana_plan plan;
     struct env_turn turn;
@@ -210,7 +211,7 @@ static void record_error(struct hrana *h, struct slice record)
 static void record_take(struct hrana *h, uint8_t kind, struct slice record)
 {
     /* Rest of a request that has failed. */
-    if (h->over)
+    if (h->node_request_failed)
         return;
     span_begin(h);
     switch (kind) {
@@ -229,7 +230,7 @@ static void record_take(struct hrana *h, uint8_t kind, struct slice record)
         return;
     default:
         record_error(h, record);
-        h->over = true;
+        h->node_request_failed = true;
         return;
     }
 }
@@ -263,7 +264,7 @@ static bool records_take(struct hrana *h, struct slice body)
         at += API_RECORD_HEAD_BYTES;
         if (len > body.len - at || len < record_bytes_min(kind))
             return false;
-        if (!h->over && is_batch(h) && h->plan.step == h->plan.request->step_count)
+        if (!h->node_request_failed && is_batch(h) && h->plan.step == h->plan.request->step_count)
             return false; /* more results than steps */
         record_take(h, kind, slice_of(body.data + at, len));
         at += len;
@@ -298,12 +299,12 @@ static struct api_hrana_error error_of_answer(const struct hrana *h, const struc
 }
 
 /* Ends a request to src/node after its records. e: an error that has no record; NULL: none. */
-static void request_over(struct hrana *h, const struct api_hrana_error *e)
+static void node_request_end(struct hrana *h, const struct api_hrana_error *e)
 {
     struct api_stream *s = h->stream;
-    bool succeeded = !e && !h->over;
+    bool succeeded = !e && !h->node_request_failed;
 
-    if (e && !h->over)
+    if (e && !h->node_request_failed)
         step_failed(h, e);
     else if (h->commits && succeeded)
         step_done(h);
@@ -314,7 +315,7 @@ static void request_over(struct hrana *h, const struct api_hrana_error *e)
     if (s->transaction && (s->transaction->state == API_TRANSACTION_COMMITTED ||
                            s->transaction->state == API_TRANSACTION_ROLLED_BACK))
         api_stream_transaction_end(s);
-    h->waits = h->over = h->commits = false;
+    h->waits = h->node_request_failed = h->commits = false;
     h->control.kind = SQL_CONTROL_NONE;
 }
 
@@ -380,7 +381,7 @@ static void replied(void *ctx, const struct node_answer *a)
         return;
     }
     h->executed = true;
-    request_over(h, e.code ? &e : NULL);
+    node_request_end(h, e.code ? &e : NULL);
     run(h);
 }
 
@@ -389,7 +390,7 @@ static void answered_now(struct hrana *h, const struct node_answer *a)
 {
     const struct api_hrana_error e = a->rc ? error_of_answer(h, a) : (struct api_hrana_error){0};
 
-    request_over(h, a->rc ? &e : NULL);
+    node_request_end(h, a->rc ? &e : NULL);
 }
 
 /* ---- requests to src/node -------------------------------------------------------------------- */
@@ -437,7 +438,7 @@ static void transaction_step(struct hrana *h, bool commits, uint32_t options)
         (void)api_transaction_abort(t, "the credentials do not permit writes any more");
     if (t->state == API_TRANSACTION_UNKNOWN) {
         const struct api_hrana_error e = api_hrana_error_of("OUTCOME_UNKNOWN", t->why.text);
-        request_over(h, &e);
+        node_request_end(h, &e);
         return;
     }
     if (!commits && !payload_check(h))
@@ -549,7 +550,7 @@ static void step_run(struct hrana *h)
         break;
     case API_HRANA_SPAN:
         h->in_span = true;
-        if (p->span.commit == p->span.begin + 1)
+        if (p->span.commit == p->span.begin + 1) /* an empty transaction */
             span_end(h, false);
         else
             submit(h, 0);
@@ -606,6 +607,8 @@ static size_t step_bytes(const struct hrana *h)
     return current_statement(h)->text.sql.len;
 }
 
+/* Plans the next step and runs it. With a large input the plan is made in a job, and planned()
+ * continues. */
 static void step_begin(struct hrana *h)
 {
     const struct api_transaction *t = h->stream->transaction;
@@ -630,7 +633,8 @@ static size_t stored_len(const struct hrana *h, const struct hrana_text *t)
     return t->has_id && api_stream_text(h->stream, t->id, &sql) ? sql.len : 0;
 }
 
-/* Stops when the input is known to be large. */
+/* Adds the stored texts that the request uses to h->input_bytes. It stops early once the input is
+ * too large for the LOOP. */
 static void input_count(struct hrana *h, const struct hrana_request *q)
 {
     h->input_bytes += stored_len(h, &q->text) + stored_len(h, &q->statement.text);

@@ -5,7 +5,8 @@
 enum { TURN_BYTES = 256 * 1024 }; /* of the messages that start in one turn; of one fetch */
 
 struct channel {
-    /* The place of its request, payload and arena. It has no transport, and is in no list. */
+    /* Holds the request, the payload and the arena that api_hrana.c needs. It has no transport, and
+     * is in no list. */
     struct api_conn conn;
     struct list link;
     struct api_socket *socket;
@@ -181,6 +182,8 @@ static void channel_free(struct channel *c)
     api_job_release(&c->conn, channel_destroy, c);
 }
 
+/* Takes the stream back after a request; NULL: an error has closed it. Without a transaction, only
+ * its session is kept. */
 static void stream_keep(struct channel *c, struct api_stream *stream)
 {
     c->broken = !stream;

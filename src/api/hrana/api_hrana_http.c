@@ -4,7 +4,7 @@
  * has only its session, so the node keeps nothing, and the baton contains the session:
  *
  *   's', then 16 hexadecimal digits each: settings, last rowid, changes, total changes;
- *   unless its database is `default`, also the id of that and a hash of its name
+ *   unless its database is `default`, also the id of the database and a hash of its name
  *
  * Such a stream never expires, and continues on any node. A client that alters its baton gains
  * nothing that it could not set with SQL: the id is compared with that of the named database. */
@@ -198,8 +198,8 @@ static bool id_is_doubtful(struct api_request *r, struct slice baton)
     return !record || record->database.id != r->database_id;
 }
 
-/* A new stream is bound to the id of its database, for which a follower must ask the leader. A stream
- * that executes one statement and closes is spared that, if this node knows the name. */
+/* A new stream is bound to the id of its database, for which a follower must ask the leader. A
+ * stream that executes one statement and closes needs no id, if this node knows the name. */
 static bool needs_database_id(const struct api_request *r, const struct api_hrana_task *task)
 {
     const struct hrana_body *b = &task->body;

@@ -11,9 +11,9 @@ static bool is_insert(struct slice sql)
            (sql_begins_with(sql, "WITH") && sql_has_word(sql, "INTO"));
 }
 
-/* Finds the text of a request. one: it must be a single statement. Returns false and sets *e if
- * there is none. */
-static bool text_find(struct api_hrana_plan *p, struct hrana_text *t, bool one,
+/* Finds the text of a request. must_be_single: the text must have exactly one statement. Returns
+ * false and sets *e if there is none. */
+static bool text_find(struct api_hrana_plan *p, struct hrana_text *t, bool must_be_single,
                       struct api_hrana_error *e)
 {
     struct slice rest, statement;
@@ -27,9 +27,9 @@ static bool text_find(struct api_hrana_plan *p, struct hrana_text *t, bool one,
     if (p->stored_bytes > LIMIT_STORED_USE_BYTES)
         *e = api_hrana_error_of("SQL_STORE_TOO_MANY",
                                 "the stored SQL that this request uses is larger than 16 MB");
-    else if (one && !sql_split_next(&rest, &statement))
+    else if (must_be_single && !sql_split_next(&rest, &statement))
         *e = api_hrana_error_of("SQL_NO_STATEMENT", "SQL string does not contain any statement");
-    else if (one && sql_split_next(&rest, &statement))
+    else if (must_be_single && sql_split_next(&rest, &statement))
         *e = api_hrana_error_of("SQL_MANY_STATEMENTS",
                                 "SQL string contains more than one statement");
     else
@@ -125,7 +125,8 @@ static void refuse(struct api_hrana_plan *p, const char *code, const char *prefi
 }
 
 /* A temporary object ends with its request to src/node. So the rest of a sequence becomes a part of
- * that request. Otherwise a script could copy rows to such a table, and then delete them. */
+ * that request. Otherwise a script could copy rows to such a table, delete the originals, and so
+ * lose the rows. */
 static void temporary_plan(struct api_hrana_plan *p, const struct hrana_statement *s)
 {
     bool joins = p->request->kind == HRANA_SEQUENCE;
@@ -148,14 +149,14 @@ static void temporary_plan(struct api_hrana_plan *p, const struct hrana_statemen
 static void statement_plan(struct api_hrana_plan *p, const struct hrana_statement *s)
 {
     p->control = sql_control_parse(s->text.sql);
-    const bool alone = !p->in_transaction && p->control.kind == SQL_CONTROL_NONE;
+    const bool autocommits = !p->in_transaction && p->control.kind == SQL_CONTROL_NONE;
 
     if (s->refusal) {
         refuse(p, "ARGS_INVALID", "Arguments do not match SQL parameters: ", s->refusal);
-    } else if (alone && !p->conn->request.read_only && sql_creates_temporary(s->text.sql)) {
+    } else if (autocommits && !p->conn->request.read_only && sql_creates_temporary(s->text.sql)) {
         temporary_plan(p, s);
     } else {
-        statement_put(payload_begin(p, alone ? kind_of(p, s->text.sql) : WIRE_REQUEST, 0), s);
+        statement_put(payload_begin(p, autocommits ? kind_of(p, s->text.sql) : WIRE_REQUEST, 0), s);
         payload_finish(p, API_HRANA_STATEMENT);
     }
 }

@@ -2,6 +2,8 @@
  * its memory and time (api_hrana_socket.h). */
 #include "api_hrana_socket.h"
 
+#include <rq/util/text.h>
+
 enum {
     FEED_BYTES = 4096,       /* so much input can arrive beyond LIMIT_SOCKET_PENDING_BYTES */
     MESSAGE_OVERHEAD = 1024, /* the first chunk of an arena */
@@ -274,13 +276,11 @@ static void timer_fired(struct env_timer *t)
 static bool header_lists(const struct http_message *m, const char *name, const char *item)
 {
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
-        for (size_t at = 0, end = 0; slice_equal_str_nocase(h->name, name) && at < h->value.len;
-             at = ++end) {
-            while (end < h->value.len && h->value.data[end] != ',')
-                end++;
-            if (slice_equal_str_nocase(slice_trim(slice_of(h->value.data + at, end - at)), item))
+        if (!slice_equal_str_nocase(h->name, name))
+            continue;
+        for (struct slice rest = h->value; rest.len > 0;)
+            if (slice_equal_str_nocase(slice_trim(text_cut(&rest, ',')), item))
                 return true;
-        }
     }
     return false;
 }
@@ -292,11 +292,15 @@ static bool origin_is_allowed(const struct api_request *r)
     const uint8_t *slash = origin.len > 0 ? memchr(origin.data, '/', origin.len - 1) : NULL;
     const char *allowed = r->conn->api->allow_origin;
 
-    return origin.len == 0 ||
-           (allowed && (strcmp(allowed, "*") == 0 || slice_equal_str(origin, allowed))) ||
-           (slash &&
-            slice_equal(slice_of(slash + 2, (size_t)(origin.data + origin.len - slash - 2)),
-                        http_header_value(r->message, "Host")));
+    if (origin.len == 0) /* the client is not a browser */
+        return true;
+    if (allowed && (strcmp(allowed, "*") == 0 || slice_equal_str(origin, allowed)))
+        return true;
+    if (!slash)
+        return false;
+    /* A page of this server itself has the origin "scheme://" plus the Host header. */
+    const struct slice host = slice_of(slash + 2, (size_t)(origin.data + origin.len - slash - 2));
+    return slice_equal(host, http_header_value(r->message, "Host"));
 }
 
 /* Returns the newest subprotocol that the client offers and this server supports, or NULL. */

@@ -47,9 +47,9 @@ static void count_failure(struct api_queued *d, int rc)
 /* Returns NULL for `default`, and after a drop. */
 static const struct catalog_record *record_of(const struct api_queued *d)
 {
-    return d->database_id && d->api->node
-               ? catalog_find_id(node_catalog(d->api->node), d->database_id)
-               : NULL;
+    if (d->database_id == 0 || !d->api->node)
+        return NULL;
+    return catalog_find_id(node_catalog(d->api->node), d->database_id);
 }
 
 /* Returns true for errors that would also occur in the next attempt. */
@@ -83,6 +83,7 @@ static void attempt_failed(struct api_queued *d, int rc, const char *text)
 {
     const struct api_queue_batch *b = &d->queue.batch;
     const char *error_text = text && text[0] != '\0' ? text : err_text_of(rc);
+    /* A database that still has a record was only renamed; the next attempt uses its new name. */
     bool again = rc == ERR_NO_DATABASE ? record_of(d) != NULL : !refused_for_good(rc);
     count_failure(d, rc);
     if (!again || d->attempts % LOG_EVERY == 0)
@@ -114,7 +115,8 @@ static bool no_memory_attempt_count(struct api_queued *d)
 static void attempt_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_queued *d = ctx;
-    ASSERT(d->queue.batch.under_way && d->ticket != 0);
+    ASSERT(d->queue.batch.under_way);
+    ASSERT(d->ticket != 0);
     d->ticket = 0;
     if (answer->rc == ERR_SQL || (answer->rc == ERR_NOMEM && no_memory_attempt_count(d))) {
         attempt_refused(d, answer->text);
@@ -154,7 +156,8 @@ static void flush_attempt(struct api_queued *d)
                                    secrets.len - b->user_len)},
         .waits_while_connected = true,
     };
-    ASSERT(d->queue.batch.under_way && d->ticket == 0);
+    ASSERT(d->queue.batch.under_way);
+    ASSERT(d->ticket == 0);
     int rc = api_submit(a, &request, attempt_replied, d, &d->ticket);
     if (rc != 0)
         attempt_failed(d, rc, NULL);
@@ -196,7 +199,8 @@ static void flush_check(struct api_queued *d)
     } else if (due_ns > now_ns) {
         env_timer_arm(&d->timer, due_ns - now_ns);
     } else {
-        d->api->counters[API_COUNT_QUEUE_TIMEOUT] += due_ns != 0;
+        if (due_ns != 0)
+            d->api->counters[API_COUNT_QUEUE_TIMEOUT]++;
         batch_begin(d);
     }
 }
@@ -205,7 +209,8 @@ static void flush_turn(struct env_turn *t)
 {
     struct api_queued *d = t->ctx;
     if (d->database_id && api_queue_pending(&d->queue) == 0) {
-        ASSERT(list_empty(&d->blocked) && list_empty(&d->waiting));
+        ASSERT(list_empty(&d->blocked));
+        ASSERT(list_empty(&d->waiting));
         api_queue_flush_free(d);
     } else {
         flush_check(d);

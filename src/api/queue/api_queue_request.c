@@ -29,7 +29,6 @@ struct envelope {
     uint64_t sequence; /* without an error */
 };
 
-/* error: NULL, or the error of a request that was refused as a whole. */
 static void envelope_reply(struct api_request *r, struct envelope v)
 {
     struct buf *text = &r->conn->text;
@@ -120,6 +119,8 @@ static void wait_for_batch(struct queue_wait *w, uint64_t sequence)
     list_push_back(&d->waiting, &w->link);
 }
 
+/* The queues of the databases other than `default` share one limit. A queue that stays below its
+ * equal part of that limit is never refused. */
 static bool exceeds_share(const struct api_queued *d, size_t len)
 {
     const struct api *a = d->api;

@@ -19,7 +19,7 @@ int api_auth_read(struct api_request *r)
     return 0;
 }
 
-/* Not for a request without credentials: many clients send them only after a 401. */
+/* A request without credentials is not logged: many clients send them only after a 401. */
 static void refusal_log(const struct api_request *r)
 {
     struct api *a = r->conn->api;
@@ -37,7 +37,7 @@ static void refusal_log(const struct api_request *r)
                                                 : "wrong password or missing permission");
 }
 
-static struct auth_request question(const struct api_request *r, uint32_t perms)
+static struct auth_request auth_request_of(const struct api_request *r, uint32_t perms)
 {
     return (struct auth_request){.user = api_auth_user(r),
                                  .password = api_auth_password(r),
@@ -47,7 +47,7 @@ static struct auth_request question(const struct api_request *r, uint32_t perms)
 
 static enum auth_queue_result ask(struct api_request *r, uint32_t perms)
 {
-    const struct auth_request access = question(r, perms);
+    const struct auth_request access = auth_request_of(r, perms);
 
     return auth_queue_ask(r->conn->api->auth_queue, &access, &r->auth_queue_request);
 }
@@ -61,7 +61,7 @@ static bool default_database_choose(struct api_request *r, uint32_t perms)
     r->auth.has_database = true;
     if (chosen || !r->conn->api->auth_queue || !(perms & AUTH_OF_DATA))
         return true;
-    const struct auth_request client = question(r, perms);
+    const struct auth_request client = auth_request_of(r, perms);
     const struct slice name = auth_queue_default_database(r->conn->api->auth_queue, &client);
     const char *copy = name.len > 0 ? arena_dup(&r->conn->arena, name.data, name.len) : NULL;
 
@@ -80,10 +80,12 @@ static void checked(struct auth_queue_request *w, enum auth_queue_result answer)
         r->read_only = true;
         answer = ask(r, AUTH_QUERY);
     }
-    counters[API_COUNT_AUTH_OK] += answer == AUTH_QUEUE_YES;
-    counters[API_COUNT_AUTH_FAIL] += answer == AUTH_QUEUE_NO;
-    if (answer == AUTH_QUEUE_NO)
+    if (answer == AUTH_QUEUE_YES) {
+        counters[API_COUNT_AUTH_OK]++;
+    } else if (answer == AUTH_QUEUE_NO) {
+        counters[API_COUNT_AUTH_FAIL]++;
         refusal_log(r);
+    }
     if (answer != AUTH_QUEUE_LATER)
         r->auth.done(r, answer);
 }
@@ -120,7 +122,7 @@ bool api_auth_also(struct api_request *r, uint32_t perms, struct slice database,
                    void (*again)(struct api_request *r))
 {
     struct auth_queue_request *w = &r->auth_queue_request;
-    struct auth_request access = question(r, perms);
+    struct auth_request access = auth_request_of(r, perms);
 
     access.database = database;
     r->auth.again = again;
@@ -133,7 +135,7 @@ bool api_auth_also(struct api_request *r, uint32_t perms, struct slice database,
 
 int api_auth_patterns(const struct api_request *r, struct buf *out)
 {
-    const struct auth_request client = question(r, AUTH_LIST);
+    const struct auth_request client = auth_request_of(r, AUTH_LIST);
 
     return auth_queue_patterns(r->conn->api->auth_queue, &client, out);
 }

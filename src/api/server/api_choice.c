@@ -193,6 +193,7 @@ static void found(struct api_request *r, const struct node_answer *a)
     r->choice.done(r, a);
 }
 
+/* The last step of api_choice_prepare: looks up the id of the database, if the caller needs it. */
 static void prepared(struct api_request *r)
 {
     if (r->choice.binds && r->database.len > 0)
@@ -216,7 +217,7 @@ static void creation_authorized(struct api_request *r, enum auth_queue_result an
     const struct wire_catalog_change change = {.operation = WIRE_CATALOG_CREATE,
                                                .name = r->database};
 
-    r->read_only = r->choice.read_only;
+    r->read_only = r->choice.read_only; /* api_auth_check has reset it */
     if (answer == AUTH_QUEUE_YES)
         api_database_change(r, &change, created);
     else

@@ -265,7 +265,8 @@ static void conn_closed(void *ctx)
     struct api_conn *c = ctx;
     api_conn_request_drop(c);
     env_timer_disarm(&c->timer);
-    c->api->conn_closed_count += c->state != API_CONN_CLOSED;
+    if (c->state != API_CONN_CLOSED)
+        c->api->conn_closed_count++;
     c->state = API_CONN_CLOSED;
     conn_reserve_set(c, false);
     api_job_release(c, conn_free, c);
@@ -718,8 +719,11 @@ static bool conn_share_make(struct api *a, uint64_t owner)
         return true;
     for (struct list *l = a->conns.next; l != &a->conns; l = l->next) {
         const struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
-        all += conn_is_counted(c);
-        own += conn_is_counted(c) && c->owner == owner;
+        if (!conn_is_counted(c))
+            continue;
+        all++;
+        if (c->owner == owner)
+            own++;
     }
     for (struct list *l = a->conns.next; !catalog_share_allows(own, all, 1, a->conn_max);
          l = l->next) {
@@ -729,7 +733,8 @@ static bool conn_share_make(struct api *a, uint64_t owner)
         if (!conn_is_counted(c) || !conn_is_unused(c, now))
             continue;
         all--;
-        own -= c->owner == owner;
+        if (c->owner == owner)
+            own--;
         a->overflow.unused_closed++;
         api_conn_close(c);
     }

@@ -52,9 +52,12 @@ bool api_body_streams(const void *api, const struct http_message *m, struct slic
     if (m->method != HTTP_METHOD_POST || (!loads && !slice_equal_str(path, boot)))
         return false;
     uint64_t bytes = api_body_announced_bytes(m);
-    return start.len == 0 || !loads || api_body_is_sqlite(start) || gzip_is_start(start) ||
-           bytes == 0 || bytes > node_load_text_bytes(node_memory_budget(a->node)) ||
-           http_header_find(m, "Upload-Offset");
+    if (start.len == 0 || !loads || api_body_is_sqlite(start) || gzip_is_start(start))
+        return true;
+    /* SQL text for /db/load is collected only if it is known to fit into one write. */
+    const bool may_be_large =
+        bytes == 0 || bytes > node_load_text_bytes(node_memory_budget(a->node));
+    return may_be_large || http_header_find(m, "Upload-Offset");
 }
 
 static void store_free(struct api_conn_buffers *s)
@@ -129,8 +132,9 @@ bool api_conn_buffers_count(struct api_conn *c, size_t more_bytes)
            c->input_bytes <= c->api->limits.http_input_small_bytes;
 }
 
-/* Anyone can fill the account without a database. Heads and small bodies must pass even then; the
- * limit of connections bounds them. head: NULL while it is incomplete. */
+/* Enters the account that pays for the input of the parser. Heads and small bodies use the account
+ * without a database. Any client can fill that account, so small blocks pass even then; the limit
+ * of connections bounds them. head: NULL while it is incomplete. */
 static struct mem_scope parser_account_enter(struct api_conn *c, const struct http_message *head)
 {
     enum { SMALL_BYTES = 8192 };
@@ -157,7 +161,9 @@ enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes,
     if (!node_memory_budget(n))
         return http_parser_feed(c->parser, bytes, used, message, refusal);
     const struct http_message *head = http_parser_head(c->parser);
-    c->store->has_body_owner &= head != NULL;
+    if (!head)
+        c->store->has_body_owner = false;
+    /* Parse little more than the head, so that a large body is counted for its database. */
     if (!head && bytes.len > FIRST_BYTES)
         bytes.len = FIRST_BYTES;
     if (http_parser_idle(c->parser))
@@ -170,7 +176,7 @@ enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes,
     return progress;
 }
 
-static void trim(struct buf *dst, struct buf *src)
+static void buffer_take_back(struct buf *dst, struct buf *src)
 {
     *dst = *src;
     buf_reset(dst, KEEP_BYTES);
@@ -209,11 +215,11 @@ void api_conn_buffers_give(struct api_conn *c)
     s->arena = c->arena;
     arena_reset(&s->arena);
     arena_init(&c->arena, 0);
-    trim(&s->in, &c->in);
-    trim(&s->out, &c->out);
+    buffer_take_back(&s->in, &c->in);
+    buffer_take_back(&s->out, &c->out);
     api_conn_buffer_return(&s->out, &a->spare.out);
-    trim(&s->payload, &c->payload);
-    trim(&s->text, &c->text);
+    buffer_take_back(&s->payload, &c->payload);
+    buffer_take_back(&s->text, &c->text);
     c->store = NULL;
     c->parser = NULL;
     const bool has_enough =
@@ -231,8 +237,10 @@ void api_conn_buffers_give(struct api_conn *c)
 
 void api_conn_buffers_free_all(struct api *a)
 {
-    for (struct list *l; (l = list_pop_front(&a->spare.stores));)
+    while (!list_empty(&a->spare.stores)) {
+        struct list *l = list_pop_front(&a->spare.stores);
         store_free(LIST_ENTRY(l, struct api_conn_buffers, link));
+    }
     a->spare.store_count = 0;
     buf_fini(&a->spare.out);
     buf_fini(&a->spare.payload);

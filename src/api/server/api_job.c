@@ -50,8 +50,8 @@ static void turn_end(struct api_jobs *q, uint64_t database)
             list_push_back(&own, l);
         }
     }
-    for (struct list *l; (l = list_pop_front(&own));)
-        list_push_back(&q->waiting, l);
+    while (!list_empty(&own))
+        list_push_back(&q->waiting, list_pop_front(&own));
 }
 
 static void job_run(struct env_job *job)

@@ -208,7 +208,8 @@ void api_leader_not_found(struct api_request *r, int status)
     api_reply_text(r, status, "leader not found");
 }
 
-/* Its URL comes with the handshake, and is empty for an embedded node without -http-addr. */
+/* The leader's URL comes with the handshake, and is empty for an embedded node without
+ * -http-addr. */
 static bool leader_lacks_http(const struct node_status *s)
 {
     for (uint32_t i = 0; i < s->member_count; i++)
@@ -279,7 +280,8 @@ bool api_not_ready_explained(struct api_request *r, int rc, const char *text)
 
 void *api_op_begin(struct api_request *r, size_t size)
 {
-    ASSERT(r->op == NULL && size >= sizeof(struct api_op));
+    ASSERT(r->op == NULL);
+    ASSERT(size >= sizeof(struct api_op));
     struct api_op *op = mem_zalloc(size);
     if (!op) {
         api_reply_text(r, 503, err_text_of(ERR_NOMEM));

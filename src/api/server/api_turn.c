@@ -28,8 +28,8 @@ static void move_to_end(struct api_turns *q, struct slice database)
             list_push_back(&moved, l);
         }
     }
-    for (struct list *l; (l = list_pop_front(&moved));)
-        list_push_back(&q->waiting, l);
+    while (!list_empty(&moved))
+        list_push_back(&q->waiting, list_pop_front(&moved));
 }
 
 /* Tries to begin the first waiting request. If it begins, the other requests of its database move to
@@ -66,7 +66,8 @@ static void timer_fired(struct env_timer *timer)
 
     for (bool begun = true; begun && !list_empty(&q->waiting);)
         begun = first_begin(q);
-    for (struct api_turn *t; (t = expired_find(q)) != NULL;) {
+    /* The search starts again each time, because begin() can change the queue. */
+    for (struct api_turn *t = expired_find(q); t; t = expired_find(q)) {
         api_turn_cancel(t);
         const bool ended = t->begin(t, false);
         ASSERT(ended);

@@ -214,6 +214,7 @@ static void begin(struct api_request *r, const struct node_answer *found)
         api_reply_text(r, 400, "mode must be write, deferred or read");
         return;
     }
+    /* A body such as {} or [] is accepted. One with a string probably has statements. */
     if (r->message->body.len > 0 && memchr(r->message->body.data, '"', r->message->body.len)) {
         api_reply_text(
             r, 400,
@@ -300,7 +301,8 @@ static void outcome_rolled_back(void *ctx, const struct node_answer *a)
         reply_ask_again(r, a);
 }
 
-/* Another database would report that the transaction has changed nothing. */
+/* The database must still be the one in which the transaction began. Another database lacks the
+ * key, and would wrongly report that the transaction has changed nothing. */
 static void outcome_database_found(struct api_request *r, const struct node_answer *a)
 {
     r->database_id = a->database_id;
@@ -348,6 +350,7 @@ static void relay_failed(struct api_request *r, int rc)
         api_reply_text(r, relay_status(rc), api_relay_text(rc));
 }
 
+/* Handles a request whose transaction this node cannot find or use. */
 static void not_here(struct api_request *r, const struct target *t)
 {
     uint32_t address;

@@ -20,16 +20,19 @@ struct pages {
     struct api_op op; /* must be the first field */
     struct wire_pages_request request;
     struct api_request *owner;
-    bool locked;   /* LOCK: the writer was obtained */
-    uint64_t term; /* of this node when the request arrived */
+    bool locked;   /* LOCK: the writer was obtained, and the SYNC is in progress */
+    uint64_t term; /* Raft's term on this node when the request arrived */
 
-    /* WAIT */
-    struct node_watch watch; /* `changed` is set after the first SYNC */
-    struct env_timer timer;  /* armed together with the watch */
-    uint64_t until_ns;
+    /* Only for WAIT: */
+    bool has_watched; /* the first SYNC found no change; watch and timer are initialized */
+    struct node_watch watch;
+    struct env_timer timer; /* armed while the watch waits */
+    uint64_t until_ns;      /* when the client gets a reply even without a change */
 };
 
-static void writer_release(const struct api_request *r, const struct pages *p)
+/* Frees the writer after a LOCK whose client will not learn of a success. Otherwise all writes
+ * would wait until the transaction times out. */
+static void lock_undo(const struct api_request *r, const struct pages *p)
 {
     if (p->request.operation == WIRE_PAGES_LOCK)
         api_writer_release(r, p->request.transaction);
@@ -37,7 +40,7 @@ static void writer_release(const struct api_request *r, const struct pages *p)
 
 static void watch_end(struct pages *p)
 {
-    if (!p->watch.changed)
+    if (!p->has_watched)
         return;
     list_remove(&p->watch.link);
     env_timer_disarm(&p->timer);
@@ -48,7 +51,7 @@ static void disconnected(struct api_op *op)
     struct pages *p = LIST_ENTRY(op, struct pages, op);
 
     watch_end(p);
-    writer_release(p->owner, p);
+    lock_undo(p->owner, p);
     mem_free(p);
 }
 
@@ -64,13 +67,14 @@ static void failure_respond(struct api_request *r, enum wire_pages_result result
                                      .parts = {slice_of(head, sizeof(head)), slice_str(text)}});
 }
 
+/* Sends the HTTP response, and frees p. */
 static void respond(struct api_request *r, struct pages *p, const struct node_answer *a)
 {
     const enum wire_pages_operation operation = p->request.operation;
     struct buf *text = &r->conn->text;
 
     if (a->rc)
-        writer_release(r, p);
+        lock_undo(r, p);
     (void)api_op_end(&p->op);
     mem_free(p);
     if (a->rc) {
@@ -80,6 +84,8 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
                                          .content_type = "application/octet-stream",
                                          .parts = {a->body}});
     } else {
+        /* The client expects a reply of the page protocol, which the step ROLLBACK does not
+         * make. */
         buf_reset(text, 4096);
         wire_pages_reply_put(text, &(struct wire_pages_reply){0});
         api_reply_buf(r, "application/octet-stream", text);
@@ -88,18 +94,23 @@ static void respond(struct api_request *r, struct pages *p, const struct node_an
 
 static void replied(void *ctx, const struct node_answer *a);
 
+/* Submits the body of the request to the node: as this step of its transaction, or as a read with
+ * WIRE_STEP_NONE. wait_index: the node first applies the log up to this index. If the submission
+ * fails, this responds and frees p. */
 static void submit(struct api_request *r, struct pages *p, enum wire_step step, uint64_t wait_index)
 {
     struct api_conn *c = r->conn;
     struct node_request request = api_node_request(r, WIRE_PAGES, r->message->body);
-    if (wire_pages_reads_version(p->request.operation) || p->watch.changed)
+    /* These need not ask the leader: READ and COMPARE name their version, and a WAIT has done its
+     * linearizable read already. */
+    if (wire_pages_reads_version(p->request.operation) || p->has_watched)
         request.f.level = WIRE_LEVEL_NONE;
     request.f.wait_index = wait_index;
-    request.f.repeated = step == WIRE_STEP_COMMIT;
+    request.f.repeated = step == WIRE_STEP_COMMIT; /* an earlier attempt may have committed */
     request.f.begin_index = p->request.version.index;
     request.f.session.own = step != WIRE_STEP_NONE;
     request.f.step = step;
-    request.f.transaction = step ? p->request.transaction : 0;
+    request.f.transaction = step != WIRE_STEP_NONE ? p->request.transaction : 0;
     request.waits_while_connected = true;
     int rc = api_submit(c->api, &request, replied, c, &r->ticket);
     if (rc)
@@ -119,7 +130,8 @@ static void watch_timed_out(struct env_timer *t)
     watch_changed(t->ctx);
 }
 
-static void watch_shorten(struct api_op *op)
+/* Ends the wait now, so that it does not delay the shutdown of the server. */
+static void watch_expire(struct api_op *op)
 {
     struct pages *p = LIST_ENTRY(op, struct pages, op);
 
@@ -127,7 +139,8 @@ static void watch_shorten(struct api_op *op)
         env_timer_arm(&p->timer, 0);
 }
 
-/* Returns true if this reply to a WAIT is withheld, and another one will follow. */
+/* Handles the result of a SYNC for a WAIT. Returns true if the result shows no change and time is
+ * left: it is then discarded, and the watch submits another SYNC later. */
 static bool watch_begin(struct pages *p, const struct node_answer *a)
 {
     const struct api *api = p->owner->conn->api;
@@ -135,21 +148,27 @@ static bool watch_begin(struct pages *p, const struct node_answer *a)
     const uint64_t now_ns = env_now_ns(api->env);
     struct wire_pages_reply reply;
 
-    if (!p->watch.changed)
-        p->until_ns =
-            now_ns +
-            ENV_MS_NS * (q->wait_ms < WIRE_PAGES_WAIT_MS_MAX ? q->wait_ms : WIRE_PAGES_WAIT_MS_MAX);
-    if (api->stopping || !api->node || now_ns >= p->until_ns ||
-        wire_pages_reply_get(a->body, q->operation, &reply) ||
-        !wire_version_same_database(&reply.version, &q->version) ||
+    if (!p->has_watched) {
+        const uint64_t wait_ms =
+            q->wait_ms < WIRE_PAGES_WAIT_MS_MAX ? q->wait_ms : WIRE_PAGES_WAIT_MS_MAX;
+        p->until_ns = now_ns + wait_ms * ENV_MS_NS;
+    }
+    if (api->stopping || !api->node || now_ns >= p->until_ns)
+        return false;
+    if (wire_pages_reply_get(a->body, q->operation, &reply) != 0)
+        return false;
+    if (!wire_version_same_database(&reply.version, &q->version) ||
         !wire_pages_unchanged(&q->version, &reply))
         return false;
-    p->op.stopping = watch_shorten;
+
+    p->has_watched = true;
+    p->op.stopping = watch_expire;
     p->watch = (struct node_watch){
         .database_id = a->database_id, .index = reply.version.index, .changed = watch_changed};
     list_init(&p->watch.link);
     env_timer_init(&p->timer, api->env, watch_timed_out, &p->watch);
-    env_timer_arm_at(&p->timer, node_watch_begin(api->node, &p->watch) ? p->until_ns : now_ns);
+    const bool is_watching = node_watch_begin(api->node, &p->watch);
+    env_timer_arm_at(&p->timer, is_watching ? p->until_ns : now_ns);
     return true;
 }
 
@@ -158,28 +177,48 @@ static uint64_t term_of(const struct api_request *r)
     return r->conn->api->node ? node_term(r->conn->api->node) : 0;
 }
 
+/* The first half of a LOCK has succeeded. Its reply has the format of the reply to a COMMIT, with
+ * the index of the writer's last entry, which the SYNC must include. */
+static void lock_obtained(struct api_request *r, struct pages *p, const struct node_answer *a)
+{
+    struct wire_pages_reply tip;
+
+    if (wire_pages_reply_get(a->body, WIRE_PAGES_COMMIT, &tip) != 0) {
+        respond(r, p, &(struct node_answer){.rc = ERR_PROTOCOL});
+        return;
+    }
+    p->locked = true;
+    submit(r, p, WIRE_STEP_NONE, tip.version.index);
+}
+
+/* The second half of a LOCK has succeeded. It fails nevertheless if the term has changed: holding
+ * the writer of a former leader does not exclude a pending COMMIT at the new leader. */
+static void lock_synced(struct api_request *r, struct pages *p, const struct node_answer *a)
+{
+    if (p->term == term_of(r))
+        respond(r, p, a);
+    else
+        respond(r, p, &(struct node_answer){.rc = ERR_BUSY, .text = "the leader has changed"});
+}
+
 static void replied(void *ctx, const struct node_answer *a)
 {
     struct api_request *r = &((struct api_conn *)ctx)->request;
     struct pages *p = LIST_ENTRY(r->op, struct pages, op);
-    struct wire_pages_reply tip;
 
     r->ticket = 0;
     if (a->rc == 0 && p->request.operation == WIRE_PAGES_WAIT && watch_begin(p, a))
         return;
-    if (a->rc == 0 && p->locked && p->term != term_of(r)) {
-        /* The writer of a former leader does not exclude a pending COMMIT at the new one. */
-        respond(r, p, &(struct node_answer){.rc = ERR_BUSY, .text = "the leader has changed"});
-    } else if (a->rc || p->request.operation != WIRE_PAGES_LOCK || p->locked) {
+    if (a->rc || p->request.operation != WIRE_PAGES_LOCK)
         respond(r, p, a);
-    } else if (wire_pages_reply_get(a->body, WIRE_PAGES_COMMIT, &tip)) {
-        respond(r, p, &(struct node_answer){.rc = ERR_PROTOCOL});
-    } else {
-        p->locked = true;
-        submit(r, p, WIRE_STEP_NONE, tip.version.index);
-    }
+    else if (p->locked)
+        lock_synced(r, p, a);
+    else
+        lock_obtained(r, p, a);
 }
 
+/* writes: the endpoint is /db/pages/write. The permission was checked for the endpoint, so an
+ * operation of the other endpoint is refused. */
 static void handle(struct api_request *r, bool writes)
 {
     struct wire_pages_request q;

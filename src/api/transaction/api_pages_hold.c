@@ -1,10 +1,10 @@
-/* api_pages_hold.c — the request HOLD of librqlite (docs/decisions/0036). While it is open, this node
- * reports to the leader that the program is alive, so its transaction does not count as idle. If the
- * client disconnects, the node frees the writer. If the node fails, the reports end, and the usual
- * limit applies.
+/* api_pages_hold.c — the request HOLD of librqlite (docs/decisions/0036). While it is open, this
+ * node reports to the leader that the program is alive, so its transaction does not count as idle.
+ * If the client disconnects, the node frees the writer. If the node fails, the reports end, and the
+ * usual limit applies.
  *
- * The response gets a byte for each report. So a proxy does not time out, and notices that its client
- * is gone. It ends when a report finds that the program does not have the writer.
+ * The response gets a byte for each report. So a proxy does not time out, and notices that its
+ * client is gone. The response ends when a report finds that the program does not have the writer.
  *
  * Called by api_pages.c. LOOP. */
 #include "api_transaction.h"
@@ -16,10 +16,12 @@ struct hold {
     struct api_request *owner;
     uint64_t transaction;
     uint64_t ticket;     /* of the report; 0: none is pending */
-    uint32_t unanswered; /* intervals since the leader has confirmed one */
+    uint32_t unanswered; /* intervals since the leader last confirmed a report */
     struct env_timer timer;
 };
 
+/* Sends a step of the transaction to the leader: CONTINUE keeps the writer, and ROLLBACK frees it.
+ * A failure is ignored, because the next report or the leader's idle limit follows. */
 static void report(struct hold *h, enum wire_step step, node_reply_fn *reply, uint64_t *ticket)
 {
     struct api_request *r = h->owner;
@@ -59,7 +61,8 @@ static void reported(void *ctx, const struct node_answer *a)
     struct api_request *r = h->owner;
 
     h->ticket = 0;
-    h->unanswered = a->rc ? h->unanswered : 0;
+    if (a->rc == 0)
+        h->unanswered = 0;
     if (a->rc == ERR_ABORTED || a->rc == ERR_NO_DATABASE)
         hold_end(h);
     else if (!r->in_parts)
@@ -82,7 +85,8 @@ static void timer_fired(struct env_timer *t)
 {
     struct hold *h = t->ctx;
 
-    if (h->owner->conn->api->stopping || ++h->unanswered > UNANSWERED_MAX) {
+    h->unanswered++;
+    if (h->owner->conn->api->stopping || h->unanswered > UNANSWERED_MAX) {
         hold_end(h);
         return;
     }
@@ -96,7 +100,8 @@ static void released(void *ctx, const struct node_answer *a)
     (void)ctx, (void)a;
 }
 
-/* The program of a node that stops continues at another one. */
+/* Frees the writer, unless this node has closed the connection because it stops: the program then
+ * continues its transaction through another node. */
 static void disconnected(struct api_op *op)
 {
     struct hold *h = LIST_ENTRY(op, struct hold, op);
@@ -106,6 +111,7 @@ static void disconnected(struct api_op *op)
     hold_free(h);
 }
 
+/* Nothing to do: the next byte is sent after the next report. */
 static void part_sent(struct api_op *op)
 {
     (void)op;

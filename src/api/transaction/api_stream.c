@@ -118,6 +118,7 @@ void api_streams_destroy(struct api *a)
 /* Returns an unused slot; UINT32_MAX if memory is short or all streams are in use. */
 static uint32_t slot_find(struct api_streams *all)
 {
+    /* At the limit, close the stream without a transaction that has been idle longest. */
     for (struct list *l = all->idle.next; all->count == all->api->limits.streams;) {
         if (l == &all->idle)
             return UINT32_MAX;
@@ -142,8 +143,9 @@ static uint32_t slot_find(struct api_streams *all)
     return slot;
 }
 
-/* /status shows batons, so a baton alone must not give access. The credentials were verified, so a
- * client cannot choose the input of the hash. */
+/* Returns a hash of the credentials, which each request of a stream must repeat. /status shows
+ * batons, so a baton alone must not give access. The credentials were verified, so a client cannot
+ * choose the input of the hash. */
 static uint64_t owner_of(const struct api_request *r)
 {
     const struct slice user = api_auth_user(r), password = api_auth_password(r);
@@ -162,6 +164,7 @@ static void baton_renew(struct api_stream *s)
                    (unsigned long long)env_random_u64(a->env), (uint32_t)env_random_u64(a->env));
 }
 
+/* Returns the six hexadecimal digits that stand for a database in a baton; 0 only for `default`. */
 static uint32_t database_digits(uint64_t id)
 {
     return id ? (uint32_t)(id % 0xffffff) + 1 : 0;
@@ -183,8 +186,9 @@ static void baton_index_set(struct api_stream *s)
                        database_digits(s->database_id) & 0xffffff);
 }
 
-/* Idle streams without a transaction make room for new ones, so they are no reason to refuse. But a
- * database with very many replaces its own, not those of others. */
+/* Returns false if the database has its share of the streams. Idle streams without a transaction
+ * make room for new ones, so they are no reason to refuse. But a database with very many replaces
+ * its own, not those of others. */
 static bool share_make_room(struct api_streams *all, uint64_t database_id)
 {
     const size_t max = all->api->limits.streams;
@@ -223,7 +227,7 @@ bool api_stream_may_begin(const struct api_stream *s)
     const struct catalog_record *record = catalog_find_id(node_catalog(a->node), s->database_id);
     const uint64_t max = record ? record->database.settings[WIRE_DATABASE_TRANSACTIONS] : 0;
     if ((max == 0 || open < max) && catalog_share_allows(open, open, 1, a->transactions.open_max))
-        return true; /* even if all were its own */
+        return true; /* even if all open transactions were of this database */
     for (uint32_t i = 0; i < all->cap; i++) {
         const struct api_stream *other = all->slots[i];
         if (other && other->transaction && other->database_id == s->database_id)

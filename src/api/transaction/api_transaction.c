@@ -376,7 +376,7 @@ static void read_replied(void *ctx, const struct node_answer *answer)
     const struct api_transaction_request ask = pending_end(t, &a);
 
     if (t->state == API_TRANSACTION_ABORTED) {
-        node_snapshot_release(t->api->node, t->number); /* that had no effect during the read */
+        node_snapshot_release(t->api->node, t->number); /* the abort could not, during the read */
     } else if (a.rc) {
         fail_by(t, &a);
     } else if (!a.writes) {
