@@ -58,14 +58,14 @@ struct daemon {
     bool clustered;                   /* cluster_ready was called */
     struct wire_conf initial_members; /* count 0: this node alone */
     struct env_job state_job;
-    struct data_dir found; /* written by the job */
-    bool checking;         /* the job is running */
+    struct data_dir found; /* written by state_job */
+    bool state_job_runs;
     /* The node is, or was, created again with the first configuration of a cluster. */
     bool bootstrapping;
     /* With other nodes: limit for creating the cluster, after which their reservations may have
      * expired. 0: no limit. */
-    uint64_t found_by_ns;
-    bool node_stopping; /* the old node is being stopped for that */
+    uint64_t bootstrap_deadline_ns;
+    bool node_stopping; /* the node is being stopped, in order to be created again */
     bool open;          /* daemon_parts.open */
     bool stopping;
     struct err_text failure; /* "": none */
@@ -79,12 +79,12 @@ struct daemon {
     struct start_watch start_watch;
     struct extensions *extensions; /* written by state_job, as are the next fields */
     struct err_text state_error;   /* "": none */
-    int claim_rc;
+    int claim_rc;                  /* result of data_dir_claim */
 };
 
 static void daemon_stop_begin(struct daemon *d);
 
-static void report(const struct daemon *d)
+static void observer_notify(const struct daemon *d)
 {
     const struct daemon_observer *o = d->config.observer;
     const struct daemon_parts parts = {.api = d->api,
@@ -113,16 +113,16 @@ static void daemon_fail(struct daemon *d, const char *what, const char *why)
     if (!has_failed(d))
         (void)err_set(&d->failure, ERR_INVALID, "%s%s", what, why);
     ASSERT(has_failed(d));
-    report(d);
+    observer_notify(d);
     daemon_stop_begin(d);
 }
 
-/* The API no longer uses the node. */
+/* Makes the API and the observer stop using the node. */
 static void node_withdraw(struct daemon *d)
 {
     api_node_set(d->api, NULL);
     d->open = false;
-    report(d);
+    observer_notify(d);
 }
 
 /* ---- shutdown -------------------------------------------------------------------------------- */
@@ -137,6 +137,8 @@ static void part_stopped(void *ctx)
     d->finished(d->ctx, has_failed(d));
 }
 
+/* The node has stopped, or never existed. Frees it and the API, and stops the parts that they
+ * used. */
 static void daemon_finish(void *ctx)
 {
     struct daemon *d = ctx;
@@ -146,12 +148,14 @@ static void daemon_finish(void *ctx)
     d->node = NULL;
     api_destroy(d->api);
     d->api = NULL;
-    report(d);
-    d->stop_waits += d->cluster ? 2 : 1;
-    if (d->cluster)
+    observer_notify(d);
+    d->stop_waits++; /* for the secrets */
+    if (d->cluster) {
+        d->stop_waits++;
         cluster_finish(d->cluster, part_stopped, d);
+    }
     secrets_stop(&d->secrets, part_stopped, d);
-    part_stopped(d);
+    part_stopped(d); /* the count that daemon_stop_node has added for this function */
 }
 
 /* Stops the parts that use the node, and the node. */
@@ -202,8 +206,8 @@ static bool has_other_members(const struct node *n)
 }
 
 /* Removes this node from the cluster before the shutdown (-raft-cluster-remove-shutdown). Not if it
- * is the only member, or after a failed start. */
-static bool daemon_leaves(struct daemon *d)
+ * is the only member, or after a failed start. Returns true if daemon_left will be called. */
+static bool daemon_leave_begin(struct daemon *d)
 {
     if (!d->flags->raft_cluster_remove_shutdown || has_failed(d) || !d->node ||
         !has_other_members(d->node))
@@ -219,7 +223,7 @@ static void api_stopped(void *ctx)
     struct daemon *d = ctx;
     monitor_export_end(d->monitor);
     node_withdraw(d);
-    if (!daemon_leaves(d))
+    if (!daemon_leave_begin(d))
         daemon_stop_node(d);
 }
 
@@ -227,8 +231,8 @@ static void daemon_stop_run(struct env_turn *t)
 {
     struct daemon *d = t->ctx;
     api_changes_set(d->api, NULL);
-    /* Otherwise done() of the job calls this function again. */
-    if (!d->checking && !d->node_stopping)
+    /* Otherwise state_done or bootstrap_node_stopped schedules this function again. */
+    if (!d->state_job_runs && !d->node_stopping)
         api_stop(d->api, STOP_GRACE_MS, api_stopped, d);
 }
 
@@ -239,7 +243,7 @@ static void daemon_stop_begin(struct daemon *d)
         return;
     d->stopping = true;
     start_watch_cancel(&d->start_watch);
-    report(d);
+    observer_notify(d);
     if (d->cluster)
         (void)cluster_stop(d->cluster, &message);
     env_turn_schedule(&d->stop_turn);
@@ -261,7 +265,7 @@ void daemon_stop(struct daemon *d)
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static void daemon_ready(struct daemon *d)
+static void http_addresses_log(struct daemon *d)
 {
     const struct flags *f = d->flags;
     const char *host = f->http_adv_host[0] != '\0' ? f->http_adv_host : "localhost";
@@ -276,7 +280,8 @@ static void backup_failed(void *ctx, const char *why)
     daemon_fail(ctx, "failed to start auto-backups: ", why);
 }
 
-/* Not before a restore has ended: an empty database must not replace the backup. */
+/* Starts automatic backups once the node is in a cluster and the restore has ended; it is called
+ * after each of the two. An earlier start could replace the backup by an empty database. */
 static void backup_begin(void *ctx)
 {
     struct daemon *d = ctx;
@@ -294,13 +299,13 @@ static void cluster_ready(void *ctx)
 {
     struct daemon *d = ctx;
     d->clustered = true;
-    report(d);
+    observer_notify(d);
     if (!d->stopping) {
         node_cluster_ready(d->node);
         monitor_export_begin(d->monitor, d->api);
     }
     if (flags_has_http(d->flags))
-        daemon_ready(d);
+        http_addresses_log(d);
     backup_begin(d);
 }
 
@@ -317,7 +322,7 @@ static void bootstrap_node_stopped(void *ctx)
     node_destroy(d->node);
     d->node = NULL;
     d->node_stopping = false;
-    report(d);
+    observer_notify(d);
     if (d->stopping)
         env_turn_schedule(&d->stop_turn);
     else
@@ -330,10 +335,10 @@ static void cluster_create_requested(void *ctx, const struct wire_conf *initial_
     struct daemon *d = ctx;
     d->bootstrapping = true;
     d->initial_members.count = 0;
-    d->found_by_ns = 0;
+    d->bootstrap_deadline_ns = 0;
     if (initial_members) {
         d->initial_members = *initial_members;
-        d->found_by_ns = env_now_ns(d->env) + NODE_FOUND_BY_MS * ENV_MS_NS;
+        d->bootstrap_deadline_ns = env_now_ns(d->env) + NODE_FOUND_BY_MS * ENV_MS_NS;
     }
     d->node_stopping = true;
     start_watch_cancel(&d->start_watch);
@@ -363,7 +368,7 @@ static struct cluster_options cluster_options_of(const struct flags *f)
     };
 }
 
-static void daemon_cluster(struct daemon *d)
+static void cluster_begin(struct daemon *d)
 {
     static const struct cluster_events events = {.ready = cluster_ready,
                                                  .failed = cluster_failed,
@@ -389,7 +394,8 @@ static void daemon_cluster(struct daemon *d)
 
 /* ---- the node -------------------------------------------------------------------------------- */
 
-/* rqlite keeps its database on disk, so an operator who comes from it may not expect this limit. */
+/* Warns if a database in memory takes more than half of the memory. rqlite keeps its database on
+ * disk, so an operator who comes from rqlite may not expect a limit. */
 static void memory_check(const struct daemon *d)
 {
     struct node_status s;
@@ -420,16 +426,18 @@ static void node_opened(void *ctx, int rc, const char *why)
                 d->secrets.node_tls ? "TLS " : "", node_bound_addr(d->node),
                 d->flags->raft_adv_addr);
         d->open = true;
-        report(d);
+        observer_notify(d);
         memory_check(d);
         monitor_start(d->monitor);
         const struct daemon_observer *o = d->config.observer;
         if (o && o->started)
             start_watch_begin(&d->start_watch, d->env, d->node, o->started, o->ctx);
-        daemon_cluster(d);
+        cluster_begin(d);
     }
 }
 
+/* Returns what the backups and the monitor report as wrong; "": nothing. Valid until the next
+ * call. */
 static const char *problem_of(void *ctx)
 {
     struct daemon *d = ctx;
@@ -466,7 +474,8 @@ static void daemon_open_node(struct daemon *d)
     const struct flags *f = d->flags;
     struct err_text why = {""};
     struct raft_timeouts timing;
-    if (d->bootstrapping && d->found_by_ns != 0 && env_now_ns(d->env) > d->found_by_ns) {
+    if (d->bootstrapping && d->bootstrap_deadline_ns != 0 &&
+        env_now_ns(d->env) > d->bootstrap_deadline_ns) {
         env_warn(d->env, "store", "cluster bootstrap failed: it took too long to stop this node");
         d->bootstrapping = false;
         d->initial_members.count = 0;
@@ -490,7 +499,7 @@ static void daemon_open_node(struct daemon *d)
     if (d->capture)
         api_changes_set(d->api, node_capture_enable(d->node, &d->capture->config));
     auto_restore_node(d->restore, d->node);
-    report(d);
+    observer_notify(d);
 }
 
 /* ---- -auto-restore --------------------------------------------------------------------------- */
@@ -507,6 +516,7 @@ static void restore_failed(void *ctx, const char *why)
     daemon_fail(ctx, why, "");
 }
 
+/* Also runs without -auto-restore. In both cases restore_prepared then opens the node. */
 static void restore_begin(struct daemon *d)
 {
     const struct flags *f = d->flags;
@@ -546,7 +556,7 @@ static void state_run(struct env_job *job)
 static void state_done(struct env_job *job)
 {
     struct daemon *d = (struct daemon *)(void *)((char *)job - offsetof(struct daemon, state_job));
-    d->checking = false;
+    d->state_job_runs = false;
     if (d->stopping) {
         env_turn_schedule(&d->stop_turn);
         return;
@@ -566,7 +576,7 @@ static void state_done(struct env_job *job)
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
-static uint32_t count_of(int64_t v)
+static uint32_t positive_count(int64_t v)
 {
     return (uint32_t)clamp_i64(v, 1, UINT32_MAX);
 }
@@ -658,14 +668,14 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .allow_origin = f->http_allow_origin,
         .database_domain = f->database_domain,
         .creates_databases = f->database_auto_create,
-        .queue = {.capacity = count_of(f->write_queue_capacity),
-                  .batch_size = count_of(f->write_queue_batch_size),
+        .queue = {.capacity = positive_count(f->write_queue_capacity),
+                  .batch_size = positive_count(f->write_queue_batch_size),
                   .timeout_ns = f->write_queue_timeout > 0 ? (uint64_t)f->write_queue_timeout : 0,
                   .transaction = f->write_queue_tx},
         .transactions = {.idle_ms = flags_ms(f->tx_idle_timeout),
                          .lock_idle_ms = flags_ms(f->tx_lock_idle),
                          .age_ms = flags_ms(f->tx_timeout),
-                         .open_max = count_of(f->tx_max_open)},
+                         .open_max = positive_count(f->tx_max_open)},
         .auth_queue = d->secrets.auth_queue,
         .connection_max = d->config.http_max,
         .net = f->http_cert[0] != '\0' ? tls_net(d->secrets.tls) : NULL,
@@ -734,10 +744,10 @@ int daemon_start(struct env *e, const struct daemon_config *config,
     secrets_watch(&d->secrets);
     d->state_job.run = state_run;
     d->state_job.done = state_done;
-    d->checking = true;
+    d->state_job_runs = true;
     env_job_submit(e, ENV_LANE_LOG, &d->state_job);
     *out = d;
-    report(d);
+    observer_notify(d);
     return 0;
 }
 

@@ -33,7 +33,12 @@ struct claim {
     bool has_state, has_peers, has_other; /* files in raft/: of the node, peers.json, any other */
     struct buf owned;                     /* content of the file `owned` */
     const char *database;                 /* path of the database file; NULL: in memory */
-    enum { FILE_STAYS, FILE_IS_REMOVED, FILE_IS_KEPT } fate; /* of the file at that path */
+    /* What database_clear does with the file at that path. */
+    enum {
+        FILE_STAYS,        /* it is missing or empty, or the stored snapshot will verify it */
+        FILE_IS_REMOVED,   /* its tag shows that the last start has created it */
+        FILE_IS_SET_ASIDE, /* it may be a user's, so it is kept under another name */
+    } fate;
     uint64_t old_tag, tag; /* of the last start with that path, and of this one; 0: none */
 };
 
@@ -82,7 +87,8 @@ static int refuse_rqlite(const struct claim *c, const char *name)
                    c->has_state ? ". If you have migrated, move rqlite's files away" : "");
 }
 
-/* Under its former name, the snapshot or its sealed journal would seem to be missing. */
+/* Earlier formats had other names for the snapshot and its sealed journal. Without this refusal the
+ * node would start as if those files were missing. */
 static int refuse_older(const struct claim *c)
 {
     return err_set(c->why, ERR_VERSION,
@@ -101,6 +107,8 @@ static int refuse_database(const struct claim *c, const char *path)
         path);
 }
 
+/* Refuses a directory with files of another program, of an earlier format, or of a node whose log
+ * is missing. */
 static int others_check(const struct claim *c)
 {
     static const char *const of_rqlite[] = {"raft.db", "wsnapshots", "rsnapshots",
@@ -114,10 +122,13 @@ static int others_check(const struct claim *c)
     for (size_t i = 0; i < sizeof(of_rqlite) / sizeof(of_rqlite[0]); i++)
         if (exists(c, of_rqlite[i]))
             return refuse_rqlite(c, of_rqlite[i]);
-    if (c->has_state)
-        return exists(c, "image/record.a") || exists(c, "snapshot/cut") ? refuse_older(c) : 0;
+    if (c->has_state) {
+        const bool is_older = exists(c, "image/record.a") || exists(c, "snapshot/cut");
+        return is_older ? refuse_older(c) : 0;
+    }
     for (size_t i = 0; i < sizeof(of_others) / sizeof(of_others[0]); i++)
-        found = exists(c, of_others[i]) ? of_others[i] : found;
+        if (exists(c, of_others[i]))
+            found = of_others[i];
     if (found)
         return err_set(c->why, ERR_EXISTS,
                        "failed to open store: %.200s seems to be the data directory of another "
@@ -155,6 +166,7 @@ static void file_visit(void *ctx, const char *name)
     *(bool *)ctx = true;
 }
 
+/* Adds a folder to c->owned, unless the folder has files that the node did not create. */
 static int folder_claim(struct claim *c, const char *name)
 {
     char path[PATH_BYTES];
@@ -176,13 +188,17 @@ static int folder_claim(struct claim *c, const char *name)
 /* Removes the line with the tag of the database from the list, and returns the tag; 0: none. */
 static uint64_t tag_take(struct claim *c)
 {
-    size_t len = TAG_DIGITS + 1 + strlen(c->database) + 1;
-    char *line = (char *)buf_slice(&c->owned).data, *next;
+    size_t len = TAG_DIGITS + 1 + strlen(c->database) + 1; /* of "TAG PATH\n" */
+    char *line = (char *)buf_slice(&c->owned).data;
 
-    for (size_t left = buf_len(&c->owned); left >= len && (next = memchr(line, '\n', left));) {
-        size_t found = (size_t)(++next - line);
-        left -= found;
-        if (found == len && line[TAG_DIGITS] == ' ' &&
+    for (size_t left = buf_len(&c->owned); left >= len;) {
+        char *newline = memchr(line, '\n', left);
+        if (!newline)
+            break;
+        char *next = newline + 1;
+        const size_t line_len = (size_t)(next - line);
+        left -= line_len;
+        if (line_len == len && line[TAG_DIGITS] == ' ' &&
             memcmp(line + TAG_DIGITS + 1, c->database, strlen(c->database)) == 0) {
             uint64_t tag = strtoull(line, NULL, 16);
             memmove(line, next, left);
@@ -194,7 +210,8 @@ static uint64_t tag_take(struct claim *c)
     return 0;
 }
 
-/* live: the stored snapshot keeps its pages in the file. */
+/* Decides c->fate, and adds the database file to c->owned; or refuses a file of the user. Changes
+ * nothing on disk. live: the stored snapshot keeps its pages in the file. */
 static int database_claim(struct claim *c, bool live)
 {
     char other[PATH_BYTES];
@@ -208,7 +225,7 @@ static int database_claim(struct claim *c, bool live)
     if (origin == DB_FILE_TAGGED)
         c->fate = FILE_IS_REMOVED;
     else if (!of_snapshot && origin == DB_FILE_UNCLEAR)
-        c->fate = FILE_IS_KEPT;
+        c->fate = FILE_IS_SET_ASIDE;
     (void)snprintf(other, sizeof(other), "%s-wal", c->database);
     if (!of_snapshot && c->fate == FILE_STAYS &&
         (has_data || (c->old_tag == 0 && has_content(c, other))))
@@ -225,7 +242,7 @@ static int database_clear(const struct claim *c)
 
     if (c->fate == FILE_STAYS)
         return 0;
-    int rc = c->fate == FILE_IS_KEPT ? snapshot_file_keep(c->env, c->database, c->why) : 0;
+    int rc = c->fate == FILE_IS_SET_ASIDE ? snapshot_file_keep(c->env, c->database, c->why) : 0;
     if (rc != 0)
         return rc;
     (void)snprintf(wal, sizeof(wal), "%s-wal", c->database);
@@ -255,9 +272,11 @@ static int owned_write(const struct claim *c)
     return rc ? rc : env_dir_sync(c->env, c->dir);
 }
 
-/* The lock shows that no node is running in the directory, whose temporary files the caller would
- * remove. The node reports other errors of the directory and of the lock when it opens them. */
-static int record(struct claim *c, bool changed)
+/* Clears the database file and writes `owned`, both under the lock of the directory. changed: the
+ * list differs in more than the tag. The lock shows that no node is running in the directory, whose
+ * temporary files the caller would remove. The node reports other errors of the directory and of
+ * the lock when it opens them. */
+static int claim_store(struct claim *c, bool changed)
 {
     char path[PATH_BYTES];
     struct env_lock *lock = NULL;
@@ -270,14 +289,16 @@ static int record(struct claim *c, bool changed)
     if (rc != 0)
         return 0;
     rc = database_clear(c);
-    int written = rc == 0 && (changed || c->tag) ? owned_write(c) : 0;
+    int write_rc = 0;
+    if (rc == 0 && (changed || c->tag))
+        write_rc = owned_write(c);
     (void)!env_file_remove(c->env, path_of(c, "owned.new", path)); /* of a failed attempt */
     env_lock_release(lock);
-    if (written == ERR_NOSPC && !changed) /* a full disk must not prevent the start */
+    if (write_rc == ERR_NOSPC && !changed) /* a full disk must not prevent the start */
         c->tag = c->old_tag;
-    else if (written != 0)
-        rc = err_set(c->why, written, "failed to open store: %s/owned: %s", c->dir,
-                     err_text_of(written));
+    else if (write_rc != 0)
+        rc = err_set(c->why, write_rc, "failed to open store: %s/owned: %s", c->dir,
+                     err_text_of(write_rc));
     return rc;
 }
 
@@ -308,7 +329,7 @@ int data_dir_claim(struct env *e, const char *dir, const struct flags *f, struct
     if (rc == 0 && alone && !c.has_state && !is_owned(&c, creator_line))
         rc = buf_printf(&c.owned, "%s\n", creator_line);
     if (rc == 0)
-        rc = record(&c, !listed || buf_len(&c.owned) != listed_bytes);
+        rc = claim_store(&c, !listed || buf_len(&c.owned) != listed_bytes);
     if (c.owned.failed)
         rc = err_set(why, c.owned.failed, "failed to open store: %s/owned: %s", dir,
                      err_text_of(c.owned.failed));

@@ -59,12 +59,15 @@ enum cli_outcome flags_store(int argc, const char *const *argv, int *at, struct 
 {
     const struct cli_flags flags = flags_rows();
     const struct cli_flag *taken = NULL;
-    enum cli_outcome parsed;
-    while ((parsed = cli_flag_parse(&flags, argc, argv, at, out, &taken, why)) == CLI_STORED) {
+
+    for (;;) {
+        const enum cli_outcome parsed = cli_flag_parse(&flags, argc, argv, at, out, &taken, why);
+        if (parsed != CLI_STORED)
+            return parsed;
+        /* For these two flags 0 is the default, but an error if it is given (flags_check_reap). */
         out->reap_given |= strcmp(taken->name, "raft-reap-node-timeout") == 0;
         out->reap_read_only_given |= strcmp(taken->name, "raft-reap-read-only-node-timeout") == 0;
     }
-    return parsed;
 }
 
 enum flags_outcome flags_parse(int argc, const char *const *argv,

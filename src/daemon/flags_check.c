@@ -42,7 +42,8 @@ static bool is_unspecified(const char *host)
 /* Accepts what Go's Atoi accepts: an optional sign and digits. */
 static bool is_integer(const char *text)
 {
-    text += *text == '-' || *text == '+';
+    if (*text == '-' || *text == '+')
+        text++;
     size_t len = strlen(text);
     return len > 0 && len < 19 && strspn(text, "0123456789") == len;
 }
@@ -131,7 +132,7 @@ static int check_raft(const struct flags *f, struct err_text *why)
 
 /* ---- 19–24 ----------------------------------------------------------------------------------- */
 
-/* Copies the elements of the list without spaces. */
+/* Splits -join at its commas into f->joins, and removes the spaces around each address. */
 static int join_split(struct flags *f, struct err_text *why)
 {
     size_t len = strlen(f->join);

@@ -9,6 +9,8 @@
 
 enum { PATHS_BYTES_MAX = 64 * 1024 };
 
+/* Names of flags: those that affect the whole process, which the library does not own; those that
+ * need an HTTP port; and those whose value is a path. */
 static const char of_process[] = "version log-timezone cpu-profile mem-profile trace-profile";
 static const char of_http[] =
     "http-adv-addr http-allow-origin http-cert http-key http-verify-client http-verify-common-name "
@@ -19,7 +21,8 @@ static const char with_path[] =
     "node-ca-cert node-cert node-key auto-backup auto-restore otlp-ca-cert otlp-cert otlp-key "
     "on-disk-path";
 
-/* separator: between the elements of *paths; NUL if it is one path. */
+/* Replaces *paths by a copy in e->arena with absolute paths, because the program may change its
+ * working directory later. separator: between the elements of *paths; NUL if it is one path. */
 static int make_absolute(const struct flags_embedded *e, const char **paths, char separator,
                          struct err_text *why)
 {
@@ -50,6 +53,8 @@ static int make_absolute(const struct flags_embedded *e, const char **paths, cha
     return rc;
 }
 
+/* For a flag that was set: refuses it if it does not apply to the library, or makes its path
+ * absolute. */
 static int flag_adapt(const struct flags_embedded *e, const struct cli_flag *row, struct flags *f,
                       struct err_text *why)
 {
@@ -60,8 +65,8 @@ static int flag_adapt(const struct flags_embedded *e, const struct cli_flag *row
         return err_set(why, ERR_INVALID, "-%s is only for rqlited, not for the library", row->name);
     if (text_is_one_of(name, of_http) && !flags_has_http(f))
         return err_set(why, ERR_INVALID, "-%s requires -http-addr", row->name);
-    /* -disco-config is a path unless it begins like JSON or a variable. -cdc-config may stay relative:
- * it is read only once, before rqlite_node_open returns. */
+    /* -disco-config is a path unless it begins like JSON or a variable. -cdc-config may stay
+     * relative: it is read only once, before rqlite_node_open returns. */
     const bool is_disco_path =
         value == &f->disco_config && !strchr("{[$ \t\r\n", f->disco_config[0]);
     if (text_is_one_of(name, with_path) || is_disco_path)

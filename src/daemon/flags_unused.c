@@ -9,6 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
+/* If the rule applies, each of its flags that differs from the default gets a warning. */
 struct rule {
     const char *names; /* separated by spaces */
     bool applies;
@@ -49,8 +50,8 @@ static void rules_log(struct env *e, const struct flags *f, const struct rule *r
 static void combinations_log(struct env *e, const struct flags *f)
 {
     bool https = flags_join_by_https(f), joins = f->join_count > 0;
-    bool dns = strncmp(f->disco_mode, "dns", 3) == 0, record = f->disco_mode[0] && !dns;
-    bool boots = dns || (joins && f->bootstrap_expect > 0);
+    bool dns = strncmp(f->disco_mode, "dns", 3) == 0, key_value = f->disco_mode[0] && !dns;
+    bool bootstraps = dns || (joins && f->bootstrap_expect > 0);
     const struct rule rules[] = {
         {"on-disk-startup raft-no-freelist-sync", true, "has no effect in this program"},
         {"cpu-profile mem-profile trace-profile", true, "has no effect: the file stays empty"},
@@ -63,15 +64,16 @@ static void combinations_log(struct env *e, const struct flags *f)
         {"node-ca-cert", f->node_no_verify && !f->node_verify_client,
          "has no effect with -node-no-verify"},
         {"join-as", !f->auth[0], "has no effect without -auth, which has the password"},
-        {"join-attempts join-interval", boots,
+        {"join-attempts join-interval", bootstraps,
          "has no effect with -bootstrap-expect or DNS discovery: see -bootstrap-expect-timeout"},
-        {"join-attempts join-interval", !joins && !dns && !record, "has no effect without -join"},
+        {"join-attempts join-interval", !joins && !dns && !key_value,
+         "has no effect without -join"},
         {"bootstrap-expect", !joins && !dns,
          "has no effect without -join or DNS discovery: a new node creates a cluster alone"},
-        {"bootstrap-expect-timeout", !boots,
+        {"bootstrap-expect-timeout", !bootstraps,
          "has no effect without -bootstrap-expect and -join, or DNS discovery"},
-        {"disco-key", !record, "has no effect without -disco-mode consul-kv or etcd-kv"},
-        {"disco-config", !dns && !record, "has no effect without -disco-mode"},
+        {"disco-key", !key_value, "has no effect without -disco-mode consul-kv or etcd-kv"},
+        {"disco-config", !dns && !key_value, "has no effect without -disco-mode"},
         {"raft-snap-wal-size", f->raft_snap_int == 0,
          "has no effect on snapshots with -raft-snap-int 0"},
         {"auto-vacuum-int auto-optimize-int raft-reap-node-timeout "

@@ -45,10 +45,19 @@ static uint32_t long_read_jobs(uint32_t cpu_count)
 /* A service blocks a thread while it waits for the network, so each gets its own. */
 unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count)
 {
-    /* backup, segment, snapshot, other databases, history, restore of a past moment */
-    unsigned transfers = f->auto_backup[0] != '\0' ? 6 : f->auto_restore[0] != '\0';
-    unsigned clients = (unsigned)(f->disco_mode[0] != '\0') + (f->cdc_config[0] != '\0') +
-                       (f->otlp_endpoint[0] != '\0');
+    unsigned transfers = 0, clients = 0;
+
+    /* The six: backup, segment, snapshot, other databases, history, restore of a past moment. */
+    if (f->auto_backup[0] != '\0')
+        transfers = 6;
+    else if (f->auto_restore[0] != '\0')
+        transfers = 1;
+    if (f->disco_mode[0] != '\0')
+        clients++;
+    if (f->cdc_config[0] != '\0')
+        clients++;
+    if (f->otlp_endpoint[0] != '\0')
+        clients++;
 
     return short_read_jobs(cpu_count) + long_read_jobs(cpu_count) + LIMIT_DECODE_JOBS +
            LIMIT_PREFETCH_JOBS + LIMIT_READS_AT_DISK + LIMIT_FIRST_READS + LIMIT_BACKUPS +
@@ -60,6 +69,8 @@ static uint32_t reader_count(int64_t flag)
     return flag <= 0 || flag > LIMIT_NODE_READERS ? LIMIT_NODE_READERS : (uint32_t)flag;
 }
 
+/* Returns how many databases may be open at once: -db-max-open, or else what the memory allows;
+ * never more than the file descriptors allow. */
 static uint32_t open_databases(int64_t flag, const struct daemon_config *c)
 {
     enum { DATABASE_BYTES = 4 * 1024 * 1024 };

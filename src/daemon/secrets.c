@@ -22,7 +22,8 @@ static const char *or_null(const char *text)
 /* ---- credentials, and the secret of the nodes ----------------------------------------------- */
 
 /* Loads the user with which this node joins and leaves. Without a usable password the node starts
- * nevertheless, because a member does not need it. Other nodes refuse to let a new node join. */
+ * nevertheless, because a member does not need the password. A new node then fails when it tries to
+ * join. */
 static void join_as_load(struct secrets *s, struct slice json)
 {
     const char *user = s->flags->join_as;
@@ -197,8 +198,10 @@ int secrets_load(struct env *e, const struct flags *f, struct secrets *out, stru
         rc = node_tls_load(e, f, &out->node_tls, why);
     if (rc == 0 && (given(f->otlp_cert) || given(f->otlp_ca_cert)))
         rc = otlp_check(e, f, why);
-    if (rc == 0 && (given(f->auth) || given(f->auth_jwt_key_file)) && !given(f->node_secret_file) &&
-        !(out->node_tls && f->node_verify_client))
+    const bool checks_clients = given(f->auth) || given(f->auth_jwt_key_file);
+    const bool checks_nodes =
+        given(f->node_secret_file) || (out->node_tls && f->node_verify_client);
+    if (rc == 0 && checks_clients && !checks_nodes)
         env_warn(
             e, "rqlited",
             "-auth does not protect the traffic between nodes: anyone who can reach %s can read "

@@ -39,7 +39,8 @@ struct secrets {
 
     struct secrets_file files[SECRETS_FILE_COUNT];
     struct env_task task;
-    bool reload_wanted, reloads_all; /* the next check, or the running one, follows a signal */
+    bool reload_wanted; /* secrets_reload was called since the last check began */
+    bool reloads_all;   /* the running check also loads files that have not changed */
 };
 /* f: borrowed until secrets_destroy. Returns 0; or an error with the text of the fatal log line,
  * and nothing is loaded. */
@@ -53,7 +54,7 @@ void secrets_reload(struct secrets *s); /* reads all files now; not after secret
 /* Call it when no other part uses the secrets any more. stopped() is called once, later. */
 void secrets_stop(struct secrets *s, void (*stopped)(void *ctx), void *ctx);
 
-/* Between the two files. */
+/* For secrets.c: reads the file for the first time, and calls f->use. Blocks. */
 int secrets_file_load(struct secrets *s, struct secrets_file *f, struct err_text *why) MUST_USE;
 
 #endif

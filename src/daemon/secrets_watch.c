@@ -11,6 +11,7 @@ enum { CHECK_MS = 2000 };
 
 static void check(void *ctx);
 
+/* Runs on the lane READ. A pipe is skipped, because it can be read only once. */
 static int files_read(void *ctx)
 {
     struct secrets *s = ctx;
@@ -34,7 +35,7 @@ static void content_drop(struct secrets_file *f)
     buf_init(&f->content, AUTH_FILE_MAX);
 }
 
-static void file_take(struct secrets *s, struct secrets_file *f)
+static void file_reload(struct secrets *s, struct secrets_file *f)
 {
     uint64_t digest = digest_of(f);
 
@@ -50,13 +51,13 @@ static void file_take(struct secrets *s, struct secrets_file *f)
                   f->path, f->why.text);
 }
 
-static void files_take(void *ctx)
+static void files_reload(void *ctx)
 {
     struct secrets *s = ctx;
 
     for (struct secrets_file *f = s->files; f < s->files + SECRETS_FILE_COUNT; f++) {
         if (f->was_read)
-            file_take(s, f);
+            file_reload(s, f);
         content_drop(f);
     }
     s->reloads_all = false;
@@ -69,7 +70,7 @@ static void check(void *ctx)
 
     s->reloads_all = s->reload_wanted;
     s->reload_wanted = false;
-    env_task_run(&s->task, ENV_LANE_READ, files_read, files_take);
+    env_task_run(&s->task, ENV_LANE_READ, files_read, files_reload);
 }
 
 int secrets_file_load(struct secrets *s, struct secrets_file *f, struct err_text *why)

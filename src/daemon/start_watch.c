@@ -1,4 +1,5 @@
-/* start_watch.c — asks the leader for its commit index until the node reaches it in time. */
+/* start_watch.c — asks the leader for its commit index, and checks CHECK_MS later whether this node
+ * has reached that index. It repeats this until the node has, or has had no leader for ALONE_MS. */
 #include "start_watch.h"
 
 enum { CHECK_MS = 500, REPLY_MS = 5000, ALONE_MS = 5000 };

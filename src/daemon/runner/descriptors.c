@@ -13,11 +13,12 @@ enum {
     DIALED_MAX = LIMIT_CLUSTER_NODES,
     FIXED = LIMIT_FILES_RESERVED + DIALED_MAX + LIMIT_HTTP_REFUSALS,
     NEEDED = FIXED + PEER_MIN + HTTP_MIN,
-    /* An open database has 2 to 5, and 7 more during a snapshot. Two are for temporary files. */
+    /* An open database has 2 to 5 descriptors, and 7 more during a snapshot. Two are for temporary
+     * files. */
     PER_DATABASE = 14,
     DATABASES_MAX = 16 * 1024,
     DATABASES_BEYOND = 2, /* that database_pool.c may open beyond its limit */
-    HTTP_UNSHARED = 256,  /* of further descriptors, databases get at least a quarter */
+    HTTP_UNSHARED = 256,  /* only for HTTP; databases get at least a quarter of the rest */
     /* Higher limits have no effect. Temporary files and transfers may need more than the
      * reserve. */
     WANTED = FIXED + LIMIT_HTTP_CONNECTIONS + LIMIT_PEER_CONNECTIONS + 1024 +
@@ -31,6 +32,7 @@ static int too_few(uint64_t limit, int needed, struct err_text *why)
                    (unsigned long long)limit, needed);
 }
 
+/* Returns the limit on open databases that so many descriptors allow; at least 1. */
 static uint32_t databases_for(uint64_t descriptors)
 {
     const uint64_t count = descriptors / PER_DATABASE;

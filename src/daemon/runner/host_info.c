@@ -76,6 +76,8 @@ static void interface_add_address(struct api_interface *f, const struct ifaddrs 
     }
 }
 
+/* Returns the element of the list with the name of a, which is added if necessary; NULL: the list
+ * is full. */
 static struct api_interface *interface_of(struct api_interface *list, uint32_t *count, uint32_t max,
                                           const struct ifaddrs *a)
 {
@@ -117,8 +119,8 @@ uint64_t host_info_memory_max(void)
 {
     long pages = sysconf(_SC_PHYS_PAGES), page = sysconf(_SC_PAGESIZE);
     uint64_t machine = pages > 0 && page > 0 ? (uint64_t)pages * (uint64_t)page : 0;
-    uint64_t group = platform_memory_limit();
-    uint64_t lowest = group < machine ? group : machine;
+    uint64_t cgroup = platform_memory_limit();
+    uint64_t lowest = cgroup < machine ? cgroup : machine;
     struct rlimit data;
     if (getrlimit(RLIMIT_DATA, &data) == 0 && (uint64_t)data.rlim_cur < lowest)
         return (uint64_t)data.rlim_cur;
