@@ -45,7 +45,7 @@ enum auth_perm {
     AUTH_PERM_TABLE(AUTH_PERM_)
 #undef AUTH_PERM_
     /* Required in addition where deleted data can be seen. It has no name in the file: all users
-     * have it, and signed tokens unless they may only read. */
+     * have it, and so do signed tokens that may write. */
     AUTH_DELETED_DATA = 1 << 24,
     /* These have no name either; they follow from others. */
     AUTH_LIMITS = 1 << 25,  /* change the limits of a database: `databases`, but not of a pattern */

@@ -66,7 +66,7 @@ struct cdc_counters {
 struct cdc_common {
     const struct cdc_config *config; /* NULL: changes are not captured */
     bool posting;                    /* a database is posting an envelope */
-    struct list queued;              /* the senders that wait for the end of that */
+    struct list queued;              /* the senders that wait until that post has ended */
     size_t held_bytes;               /* of lines that wait for their delivery */
     _Atomic uint64_t appended_bytes; /* see cdc_space_take_appended; jobs add to it */
     struct cdc_counters counters;    /* without file_bytes */
@@ -101,7 +101,8 @@ int cdc_sync(struct cdc *c, uint64_t through) MUST_USE;
 /* Reports the state of the node. The first call, after cdc_open, starts the delivery. */
 void cdc_update(struct cdc *c, uint64_t applied_index, bool leader);
 void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m);
-/* Returns false if it has never been running. Not during cdc_close. */
+/* Gets the watermark and the size of the files. Returns false if c has never been RUNNING, so that
+ * both are unknown. Do not call it during cdc_close. */
 bool cdc_progress(const struct cdc *c, uint64_t *watermark, uint64_t *file_bytes);
 /* Lower limits than those of the configuration; they also apply to the newest groups. 0: none. */
 struct cdc_share {

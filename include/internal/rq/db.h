@@ -1,5 +1,5 @@
-/* db.h — one replica of an SQLite database. The leader executes writes and turns their changed
- * pages into log entries; every node applies these entries, and executes queries. See
+/* db.h — this node's copy of one replicated SQLite database. The leader executes writes and turns
+ * their changed pages into log entries; every node applies these entries, and executes queries. See
  * docs/decisions/0026-replicate-pages.md, and docs/architecture.md for the path of a request.
  *
  * The database has two views. The tip is what the writer's connection sees; it is used only in lane
@@ -91,12 +91,12 @@ struct db_config {
     uint32_t cache_pages;       /* page cache of each connection in pages, >= 10 */
     uint64_t wal_limit_bytes;   /* a longer WAL is checkpointed */
     /* For one of many databases: */
-    uint64_t
-        share_bytes; /* limits each cache, a WAL in memory and retained pages in memory; 0: no limit */
-    bool
-        lazy; /* with on_disk: the WALs and the copy of the keys stay in memory while they are small */
-    bool
-        clean; /* with lazy: only db_close has left files, so db_open need not look for leftovers */
+    /* Limits each cache, a WAL in memory and retained pages in memory; 0: no limit. */
+    uint64_t share_bytes;
+    /* With on_disk: the WALs and the copy of the keys stay in memory while they are small. */
+    bool lazy;
+    /* With lazy: the last use has ended with db_close, so db_open need not look for leftovers. */
+    bool clean;
     struct limits limits;
     struct db_repairer repairer;
     const struct db_replacer *replacer; /* borrowed until db_close; NULL: loads are not possible */
@@ -224,7 +224,7 @@ struct db_snapshot_metadata {
     uint32_t page_bytes[DB_SET_COUNT], page_count[DB_SET_COUNT];
     struct slice state;  /* other replicated state: checksums, counters, settings; opaque */
     uint64_t load_id;    /* of the pages of DB_SET_LOAD; 0: none. Not needed for db_open */
-    bool load_is_vacuum; /* they are the result of a VACUUM; likewise */
+    bool load_is_vacuum; /* those pages are the result of a VACUUM. Not needed for db_open */
 };
 /* A snapshot to open. */
 struct db_source {
@@ -307,8 +307,9 @@ struct db_write {
      * is not the current one. */
     bool aborted;
     uint64_t replayed_index; /* COMMIT of_program: the entry of an earlier attempt; 0: none */
-    uint64_t
-        keys_lost_index; /* aborted: its key may have been removed, if from an entry up to here */
+    /* With aborted: keys of entries up to this index may have been removed, so an earlier attempt
+     * in one of those entries cannot be ruled out. */
+    uint64_t keys_lost_index;
 };
 struct db_batch {
     uint64_t term; /* of the leader; an entry of this term is applied */
@@ -316,8 +317,8 @@ struct db_batch {
     uint64_t proposed_index;
     struct db_write *writes;
     uint32_t count; /* 0: only an entry is needed; with a step: 1 */
-    /* Of the disk: what earlier writes still need, and limit_disk_reserve. Large writes must leave
-     * the first free, and at least a quarter of the second. */
+    /* Disk space: what earlier writes still need, and limit_disk_reserve. A large write must leave
+     * pending_bytes free, and at least a quarter of reserve_bytes. */
     uint64_t pending_bytes, reserve_bytes;
     /* A write that extends the file beyond this fails with ERR_SQL; one that deletes may exceed it a
      * little. 0: no limit. */
@@ -362,7 +363,8 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why) MUST_USE;
 int db_write_entry(struct db *d, struct buf *out, struct err_text *why) MUST_USE;
 /* For a batch with as_file, before its last entry. APPLY. */
 uint64_t db_write_file_left(const struct db *d); /* bytes of the file that no entry has yet */
-/* The further entries are an ordinary series. The earlier ones must be applied; they have no effect. */
+/* Makes the remaining entries an ordinary series with all changes. The chunks that were made so far
+ * must be applied; they have no effect. */
 void db_write_file_to_series(struct db *d);
 void db_write_file_undo(struct db *d); /* like a failure of db_write_entry */
 /* Returns the checksum of the database at the tip. Call it after the last entry of a batch. APPLY.

@@ -220,11 +220,12 @@ enum {
 
     /* Databases other than `default`; beyond: 413. All members must have the same value. */
     LIMIT_DATABASES = 100 * 1000,
-    /* Those that a node keeps open. For a further one, the one that was idle longest is closed. Any is
-     * closed after the second value without use. */
+    /* Databases that a node keeps open. To open a further one, it closes the one that was idle
+     * longest. A database is also closed after LIMIT_DATABASE_IDLE_MS without use. */
     LIMIT_OPEN_DATABASES = 1024,
     LIMIT_DATABASE_IDLE_MS = 30 * 1000,
-    /* Their log entries; after this size all of them take a snapshot, so that the log is compacted. */
+    /* Size of the log entries of these databases, after which all of them take a snapshot, so that
+     * the log is compacted. */
     LIMIT_DATABASES_LOG_BYTES = 256 * 1024 * 1024,
 
     /* Connections between nodes. */

@@ -58,7 +58,8 @@ void local_destroy(struct local *l);
 
 /* ---- connections ----------------------------------------------------------------------------- */
 
-/* What a snapshot for reading contains. Each has all commits of this struct local. */
+/* What a snapshot for reading contains. At each level it has all commits that were made through
+ * this struct local. */
 enum local_level {
     /* On the leader, what it has committed; a quorum has confirmed it within the last second. On other
      * nodes the same as linearizable. */
@@ -68,7 +69,7 @@ enum local_level {
 };
 struct local_options {
     const char *database; /* its name, such as "default"; copied */
-    bool creates;         /* a missing database */
+    bool creates;         /* create the database if it is missing */
     enum local_level level;
     uint64_t timeout_ns;             /* as in struct client_pages_config; 0: 30 s */
     struct client_pages_spill spill; /* zeros: none */
@@ -88,7 +89,7 @@ void local_sleep(struct local_conn *c, uint64_t ns); /* within busy(); ends earl
  * the writer. That snapshot may contain transactions of other connections whose commits are pending.
  * Also fails with ERR_BUSY: busy() has given up; ERR_NOSPC. After an error there is no snapshot. */
 int local_begin(struct local_conn *c, bool for_writing) MUST_USE;
-/* These three are like those of rq/client_pages.h. */
+/* These four are like those of rq/client_pages.h. */
 uint32_t local_page_count(const struct local_conn *c);
 uint32_t local_generation(const struct local_conn *c);
 uint32_t local_replacements(const struct local_conn *c);

@@ -94,7 +94,8 @@ int mount_size(struct mount *m, const char *database, enum mount_kind kind,
                uint64_t *bytes) MUST_USE;
 /* unlink(2). It is allowed only where SQLite does it, and can be a COMMIT. Returns as mount_write. */
 int mount_remove(struct mount *m, const char *database, enum mount_kind kind) MUST_USE;
-/* The cluster no longer has it: removes its replica in the background, unless that is in use. */
+/* For a database that the cluster no longer has: removes its replica in the background, unless the
+ * replica is in use. */
 void mount_forget(struct mount *m, const char *database);
 
 struct mount_file;

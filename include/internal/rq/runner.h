@@ -37,8 +37,8 @@ struct runner {
 };
 
 /* Creates the environment, and logs the version. f, and args, which ends with NULL: borrowed until
- * runner_fini. uv: without what follows from the flags, except for the log. After an error, with why,
- * there is nothing to release. */
+ * runner_fini. uv: its read_threads and io_uring are replaced according to the flags. After an
+ * error, with why, there is nothing to release. */
 int runner_init(struct runner *r, const struct flags *f, const char *const *args,
                 struct env_uv_config uv, struct err_text *why) MUST_USE;
 /* Returns like daemon_start. observer: borrowed until runner_fini. */

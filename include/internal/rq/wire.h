@@ -503,8 +503,8 @@ struct wire_results {
     uint64_t digest;       /* of their results (src/storage/db/sql/db_results.c) */
     int64_t wall_ns;       /* the clock for the SQL functions of these statements */
     struct wire_seed seed; /* the same for random() */
-    bool uses_seed;        /* a statement has; otherwise the seed is not encoded */
-    bool timed_out;        /* a statement has, so they cannot be repeated; not encoded */
+    bool uses_seed;        /* a statement has used the seed; otherwise it is not encoded */
+    bool timed_out; /* a statement has timed out, so the reads cannot be repeated; not encoded */
 };
 enum wire_param_type { WIRE_NULL = 0, WIRE_INTEGER, WIRE_REAL, WIRE_TEXT, WIRE_BLOB };
 

@@ -118,7 +118,7 @@ static inline void wal_segment_add(struct wal_segment s, uint32_t frame, uint32_
 
     ASSERT(frame > s.before);
     ASSERT(count <= WAL_REGION_FRAMES);
-    if (count == 1) /* frames of the time before a restart or a rewind */
+    if (count == 1) /* the region may still list frames from before a restart or a rewind */
         wal_segment_clear(s);
     while (step < WAL_HASH_SLOTS && *wal_slot_of(s, page, step))
         step++;
