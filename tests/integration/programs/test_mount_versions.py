@@ -1,5 +1,6 @@
 """A commit on a mount rests on the pages that its transaction has read. docs/internals/mount.md lists these cases."""
 import contextlib
+import ctypes
 import itertools
 import mmap
 import os
@@ -133,6 +134,35 @@ def test_store_to_the_mapped_index_reaches_no_commit(db):
         sql(LARGE)
     sql(LARGE)
     assert db.http(ROWS) == [["first"], ["next"], ["large"]]
+
+
+def is_cached(file, offset):
+    """Asks mincore(2), which does not load the page."""
+    resident = ctypes.c_ubyte()
+    with mmap.mmap(file.fileno(), 1, access=mmap.ACCESS_COPY, offset=offset - offset % mmap.PAGESIZE) as mapping:
+        address = ctypes.addressof(ctypes.c_char.from_buffer(mapping))
+        assert ctypes.CDLL(None).mincore(ctypes.c_void_p(address), ctypes.c_size_t(1), ctypes.byref(resident)) == 0
+    return bool(resident.value & 1)
+
+
+def test_commit_verifies_a_page_that_was_updated_while_the_replica_opened(cluster, node):
+    """The verification reads the page through the kernel, so a dropped page is in its cache again afterwards.
+    The table `distance` keeps the page out of the read-ahead of the first page."""
+    mount = Mount(cluster, [node], flags=["--state", f"{cluster.root}/state"]).start()
+    with Database(node, mount) as db:
+        sql = db.connect()
+        sql("PRAGMA journal_mode=wal", "CREATE TABLE distance AS SELECT zeroblob(2000000)", *TABLES)
+        sql.close()
+        mount.terminate()
+        db.http("INSERT INTO t VALUES('http')")
+        [[offset]] = db.http("SELECT (rootpage - 1) * 4096 FROM sqlite_schema WHERE name = 't'")
+        mount.start()
+        sql = db.connect()
+        sql("BEGIN IMMEDIATE", "INSERT INTO t VALUES('next')")
+        with open(db.path, "rb") as f:
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            sql("COMMIT")
+            assert is_cached(f, offset)
 
 
 # ---- the files of the replica
