@@ -3,6 +3,7 @@
 #include "api_hrana.h"
 
 #include <rq/json/fields.h>
+#include <rq/sql/message.h>
 
 enum { CODE_ERROR = 1, CODE_CONSTRAINT = 19, CODE_RANGE = 25 }; /* sqlite.org/rescode.html */
 enum { MESSAGE_BYTES_MAX = 64 * 1024 }; /* an error of SQLite can quote a whole request */
@@ -44,12 +45,10 @@ static const char *constraint_name(uint32_t sqlite_rc)
 /* libSQL has a code for syntax errors. SQLite has none, so only its text can tell. */
 static bool is_syntax_error(struct slice text)
 {
-    static const char start[] = "unrecognized token", end[] = ": syntax error";
+    const enum sql_message message = sql_message_of(text);
 
-    return slice_equal_str(text, "incomplete input") ||
-           (text.len > strlen(start) &&
-            (memcmp(text.data, start, strlen(start)) == 0 ||
-             memcmp(text.data + text.len - strlen(end), end, strlen(end)) == 0));
+    return message == SQL_MESSAGE_SYNTAX || message == SQL_MESSAGE_BAD_TOKEN ||
+           message == SQL_MESSAGE_INCOMPLETE;
 }
 
 struct api_hrana_error api_hrana_error_of_sqlite(uint32_t code, struct slice text)

@@ -2,6 +2,7 @@
  *
  * The tests use SQLite's own VFS, and only observe its calls. So a failure names the behaviour that
  * another version of SQLite has changed, independently of our VFS. */
+#include <rq/sql/message.h>
 #include <rq/util/endian.h>
 #include <rq/wire/sqlite_wal.h>
 #include <setjmp.h>
@@ -146,13 +147,6 @@ static void expect_row(const char *sql, const char *expected)
     assert_int_equal(sqlite3_step(s), SQLITE_ROW);
     assert_string_equal((const char *)sqlite3_column_text(s, 0), expected);
     assert_int_equal(sqlite3_finalize(s), SQLITE_OK);
-}
-
-static void expect_error(const char *sql, const char *part)
-{
-    assert_int_not_equal(sqlite3_exec(conn, sql, NULL, NULL, NULL), SQLITE_OK);
-    if (!strstr(sqlite3_errmsg(conn), part))
-        fail_msg("%s: %s", sql, sqlite3_errmsg(conn));
 }
 
 static void definition_replace(const char *name, const char *create)
@@ -394,21 +388,39 @@ static void test_a_restart_and_a_recovery_ask_for_several_locks(void **state)
 
 /* ---- texts ----------------------------------------------------------------------------------- */
 
+static void expect_message(const char *sql, enum sql_message message)
+{
+    assert_int_not_equal(sqlite3_exec(conn, sql, NULL, NULL, NULL), SQLITE_OK);
+    if (sql_message_of(slice_str(sqlite3_errmsg(conn))) != message)
+        fail_msg("%s: %s", sql, sqlite3_errmsg(conn));
+}
+
+static void expect_finding(const char *sql, const char *line, enum sql_finding finding)
+{
+    expect_row(sql, line);
+    assert_int_equal(sql_finding_of(slice_str(line)), finding);
+}
+
 static void test_the_texts_for_unknown_names(void **state)
 {
     (void)state;
-    expect_error("INSERT INTO t VALUES(Inf, 1)", "no such column: Inf");
+    expect_message("INSERT INTO absent VALUES(1)", SQL_MESSAGE_NO_TABLE);
+    expect_message("SELECT Info", SQL_MESSAGE_OTHER);
+    expect_message("INSERT INTO t VALUES(Inf, 1)", SQL_MESSAGE_NO_COLUMN_INF);
     run("CREATE INDEX i ON t(abs(n))");
     definition_replace("i", "CREATE INDEX i ON t(own(n))");
-    expect_error("PRAGMA integrity_check", "unknown function: own()");
+    expect_message("PRAGMA integrity_check", SQL_MESSAGE_NO_FUNCTION);
+    assert_true(slice_equal_str(sql_message_function(slice_str(sqlite3_errmsg(conn))), "own"));
     definition_replace("i", "CREATE INDEX i ON t(n COLLATE own)");
-    expect_error("PRAGMA integrity_check", "no such collation sequence");
+    expect_message("PRAGMA integrity_check", SQL_MESSAGE_NO_COLLATION);
 }
 
 static void test_the_text_of_a_syntax_error(void **state)
 {
     (void)state;
-    expect_error("SELECT FROM t", ": syntax error");
+    expect_message("SELECT FROM t", SQL_MESSAGE_SYNTAX);
+    expect_message("SELECT 'a: syntax error", SQL_MESSAGE_BAD_TOKEN);
+    expect_message("SELECT 1 +", SQL_MESSAGE_INCOMPLETE);
 }
 
 static void test_the_texts_of_integrity_check(void **state)
@@ -417,20 +429,31 @@ static void test_the_texts_of_integrity_check(void **state)
     run("CREATE TABLE w(k TEXT PRIMARY KEY) WITHOUT ROWID; INSERT INTO w VALUES('B'), ('a');"
         "CREATE TABLE v(x TEXT); INSERT INTO v VALUES('5')");
     definition_replace("w", "CREATE TABLE w(k TEXT COLLATE NOCASE PRIMARY KEY) WITHOUT ROWID");
-    expect_row("PRAGMA integrity_check(w)", "row not in PRIMARY KEY order for w");
+    expect_finding("PRAGMA integrity_check(w)", "row not in PRIMARY KEY order for w",
+                   SQL_FINDING_KEY_ORDER);
+    expect_finding("PRAGMA quick_check(v)", "ok", SQL_FINDING_NONE);
     definition_replace("v", "CREATE TABLE v(x INT)");
-    expect_row("PRAGMA quick_check(v)", "TEXT value in v.x");
+    expect_finding("PRAGMA quick_check(v)", "TEXT value in v.x", SQL_FINDING_CONSTRAINT);
+
+    run("CREATE TABLE c(x, y); INSERT INTO c VALUES(5, NULL)");
+    definition_replace("c", "CREATE TABLE c(x CHECK(x < 5), y)");
+    expect_finding("PRAGMA quick_check(c)", "CHECK constraint failed in c", SQL_FINDING_CONSTRAINT);
+    definition_replace("c", "CREATE TABLE c(x, y NOT NULL)");
+    expect_finding("PRAGMA quick_check(c)", "NULL value in c.y", SQL_FINDING_CONSTRAINT);
+    definition_replace("c", "CREATE TABLE c(x TEXT, y)");
+    expect_finding("PRAGMA quick_check(c)", "NUMERIC value in c.x", SQL_FINDING_CONSTRAINT);
+    definition_replace("c", "CREATE TABLE c(x BLOB, y ANY) STRICT");
+    expect_finding("PRAGMA quick_check(c)", "non-BLOB value in c.x", SQL_FINDING_CONSTRAINT);
 }
 
 static void test_the_texts_for_virtual_tables(void **state)
 {
     (void)state;
     run("CREATE VIRTUAL TABLE f USING fts5(x); INSERT INTO f(rowid) VALUES(1)");
-    expect_error("INSERT INTO f(rowid) VALUES(1)", "constraint");
-    assert_string_equal(sqlite3_errmsg(conn), sqlite3_errstr(SQLITE_CONSTRAINT));
+    expect_message("INSERT INTO f(rowid) VALUES(1)", SQL_MESSAGE_BARE_CONSTRAINT);
     assert_int_equal(sqlite3_db_config(conn, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL), SQLITE_OK);
-    expect_error("CREATE TRIGGER g AFTER INSERT ON f_data BEGIN SELECT 1; END",
-                 "cannot create triggers on shadow tables");
+    expect_message("CREATE TRIGGER g AFTER INSERT ON f_data BEGIN SELECT 1; END",
+                   SQL_MESSAGE_SHADOW_TRIGGER);
 }
 
 #define WITH_DATABASE(test) cmocka_unit_test_setup_teardown(test, database_create, database_remove)

@@ -12,6 +12,7 @@
 #include <rq/shell_text/csv.h>
 #include <rq/shell_text/insert.h>
 #include <rq/shell_text/width.h>
+#include <rq/sql/message.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
 
@@ -207,7 +208,7 @@ static void statement_error_print(struct import *m, const char *text, size_t pla
     else
         session_error(m->session, "%s, record %llu: %s", m->path,
                       (unsigned long long)(m->skip + m->rows + place - before + 1), text);
-    if (!m->create && strncmp(text, "no such table:", 14) == 0)
+    if (!m->create && sql_message_of(slice_str(text)) == SQL_MESSAGE_NO_TABLE)
         (void)printf("--create makes the table from the columns of the file\n");
 }
 

@@ -2,6 +2,7 @@
  * and triggers, SQLite's parser everything else, so the shell needs no grammar. */
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
+#include <rq/sql/message.h>
 #include <rq/util/text.h>
 #include <sqlite3.h>
 
@@ -78,22 +79,17 @@ enum verdict { VERDICT_OPEN, VERDICT_WRONG, VERDICT_UNKNOWN };
  * SQLite has the same error code for both, so only its message shows the difference. */
 static enum verdict parser_verdict(sqlite3 *parser, struct slice statement)
 {
-    static const char wrong[] = ": syntax error";
     sqlite3_stmt *prepared = NULL;
     int len = statement.len < INT32_MAX ? (int)statement.len : INT32_MAX;
     int rc = sqlite3_prepare_v2(parser, (const char *)statement.data, len, &prepared, NULL);
-    const char *message = sqlite3_errmsg(parser);
-    size_t message_len = strlen(message);
+    const enum sql_message message = sql_message_of(slice_str(sqlite3_errmsg(parser)));
 
     (void)sqlite3_finalize(prepared);
     if (rc == SQLITE_OK)
         return VERDICT_UNKNOWN;
-    if (strcmp(message, "incomplete input") == 0)
+    if (message == SQL_MESSAGE_INCOMPLETE)
         return VERDICT_OPEN;
-    return message_len > sizeof(wrong) &&
-                   strcmp(message + message_len + 1 - sizeof(wrong), wrong) == 0
-               ? VERDICT_WRONG
-               : VERDICT_UNKNOWN;
+    return message == SQL_MESSAGE_SYNTAX ? VERDICT_WRONG : VERDICT_UNKNOWN;
 }
 
 bool statement_is_open(struct sqlite3 *parser, struct slice text)

@@ -11,6 +11,7 @@
  * damaged, the error explains how to copy such a database. A main file that is valid but older than
  * its -wal file cannot be detected: the caller decides (struct db_import). */
 #include "db_int.h"
+#include <rq/sql/message.h>
 
 enum { SUBSTITUTES_MAX = 64 }; /* unknown functions of one file */
 
@@ -147,16 +148,15 @@ static void compute_nothing(sqlite3_context *c, int argc, sqlite3_value **argv)
  * for any other error. SQLite reports a missing function, and its name, only in this text. */
 static bool substitute_add(sqlite3 *conn, const char *error)
 {
-    static const char start[] = "unknown function: ";
-    const size_t len = strlen(error);
+    const enum sql_message message = sql_message_of(slice_str(error));
     char name[256];
 
-    if (strstr(error, "no such collation sequence"))
+    if (message == SQL_MESSAGE_NO_COLLATION)
         return sqlite3_collation_needed(conn, NULL, on_collation_needed) == SQLITE_OK;
-    if (strncmp(error, start, strlen(start)) != 0 || len < strlen(start) + 2)
+    if (message != SQL_MESSAGE_NO_FUNCTION)
         return false;
-    (void)snprintf(name, sizeof(name), "%.*s", (int)(len - strlen(start) - 2),
-                   error + strlen(start));
+    const struct slice function = sql_message_function(slice_str(error));
+    (void)snprintf(name, sizeof(name), "%.*s", (int)function.len, (const char *)function.data);
     return sqlite3_create_function(conn, name, -1, DB_PURE_FUNCTION, NULL, compute_nothing, NULL,
                                    NULL) == SQLITE_OK;
 }

@@ -13,6 +13,7 @@
  *   5. Each row is written again, which converts it.
  *   6. Constraints, indexes, foreign keys and full-text indexes are checked. */
 #include "db_steps.h"
+#include <rq/sql/message.h>
 
 #include <stdlib.h>
 
@@ -278,7 +279,8 @@ static void steps_run(struct db_steps *s, struct slice definition)
      * convert. */
     db_steps_check(s, "SELECT 'ALTER COLUMN: a ' || quick_check || ' would become a number: copy"
                       " the rows to a new table in which that column is TEXT'"
-                      " FROM pragma_quick_check(?1) WHERE quick_check GLOB 'TEXT value in *'");
+                      " FROM pragma_quick_check(?1)"
+                      " WHERE quick_check GLOB '" SQL_FINDING_TEXT_VALUE "*'");
     if (s->rc == SQLITE_OK &&
         db_index_guard(s->conn, DB_COMPUTED_INDEXES_SQL " UNION " DB_COLLATED_INDEXES_SQL, s->table,
                        "ALTER COLUMN", s->why))

@@ -12,6 +12,7 @@
  *
  * Source: https://sqlite.org/cli.html#converting_an_entire_database_to_a_text_file */
 #include "db_int.h"
+#include <rq/sql/message.h>
 
 /* Returns true if the token is this name, with or without quotes. */
 static bool is_name(struct sql_token t, const char *name)
@@ -166,7 +167,7 @@ char *db_dump_statement_with_infinity(sqlite3 *conn, struct slice statement)
     struct sql_tokens tokens;
 
     sql_tokens_init(&tokens, statement);
-    if (strcmp(sqlite3_errmsg(conn), "no such column: Inf") != 0 ||
+    if (sql_message_of(slice_str(sqlite3_errmsg(conn))) != SQL_MESSAGE_NO_COLUMN_INF ||
         !sql_tokens_take(&tokens, "INSERT INTO"))
         return NULL;
     sqlite3_str *s = sqlite3_str_new(NULL);

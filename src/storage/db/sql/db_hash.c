@@ -2,6 +2,7 @@
  * hash does not depend on how the content is distributed over pages. Also contains the integrity
  * check. */
 #include "db_int.h"
+#include <rq/sql/message.h>
 #include <rq/util/endian.h>
 
 static int fold_select(sqlite3 *conn, const char *sql, uint64_t *h)
@@ -80,15 +81,12 @@ int db_content_hash(struct db *d, uint64_t *out)
 
 /* A row that violates a constraint of its table is no damage: PRAGMA ignore_check_constraints
  * allows it. */
-static bool is_damage(const char *line)
+static bool is_damage(const char *line, enum db_check_kind kind)
 {
-    static const char *const rules[] = {
-        "CHECK constraint failed", "NULL value in", "NUMERIC value in",
-        "TEXT value in",           "non-",          "ok"};
-    for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++)
-        if (strncmp(line, rules[i], strlen(rules[i])) == 0)
-            return false;
-    return true;
+    const enum sql_finding finding = sql_finding_of(slice_str(line));
+
+    return finding == SQL_FINDING_DAMAGE ||
+           (finding == SQL_FINDING_KEY_ORDER && kind == DB_CHECK_ALL);
 }
 
 int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why)
@@ -101,7 +99,7 @@ int db_check(sqlite3 *conn, enum db_check_kind kind, struct err_text *why)
         conn, all ? "PRAGMA integrity_check(1000)" : "PRAGMA quick_check(1000)", -1, &s, NULL);
     while (rc == SQLITE_OK && result == 0 && (rc = sqlite3_step(s)) == SQLITE_ROW) {
         const char *line = (const char *)sqlite3_column_text(s, 0);
-        if (line && is_damage(line) && (all || !strstr(line, "not in PRIMARY KEY order")))
+        if (line && is_damage(line, kind))
             result = err_set(why, ERR_CORRUPT, "%s", line);
         rc = SQLITE_OK;
     }

@@ -10,6 +10,7 @@
  *
  * The queries of a transaction (db_query.seen) leave their read transaction open. */
 #include "db_int.h"
+#include <rq/sql/message.h>
 
 static bool must_stop(void *ctx)
 {
@@ -431,7 +432,7 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
     /* A syntax error counts as a read, which this node can report. Other errors depend on the schema,
      * which may be newer on the leader. SQLite has the same code for both. */
     if (!s && db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) != SQLITE_OK)
-        return db_text_contains(slice_str(sqlite3_errmsg(r->conn)), ": syntax error");
+        return sql_message_of(slice_str(sqlite3_errmsg(r->conn))) == SQL_MESSAGE_SYNTAX;
     if (!s)
         return true; /* blank */
     bool reads = s->read_only || s->is_explain;

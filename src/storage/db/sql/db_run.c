@@ -13,6 +13,7 @@
  *   REQUEST    DML, other changes            all reads, EXPLAIN, RETURNING
  *   QUERY      (a change is an error)        all statements */
 #include "db_int.h"
+#include <rq/sql/message.h>
 
 enum { RUN_COLUMNS_SMALL = 32 };
 enum { EXPLAIN_OPCODE = 1, EXPLAIN_P4 = 5 }; /* columns; https://sqlite.org/opcode.html */
@@ -169,7 +170,7 @@ static bool schema_read_again(struct db_authorizer *g)
  * error only then, before it has executed anything. */
 NOINLINE static int step_after_reset(const struct db_run *r)
 {
-    if (!strstr(sqlite3_errmsg(r->conn), "cannot create triggers on shadow tables") ||
+    if (sql_message_of(slice_str(sqlite3_errmsg(r->conn))) != SQL_MESSAGE_SHADOW_TRIGGER ||
         r->at.reported || !schema_read_again(r->authorizer))
         return SQLITE_CORRUPT;
     return db_progress_step(r);
@@ -657,7 +658,7 @@ static bool failure_is_undone(const struct db_run *r)
 
     return at->stmt->read_only ||
            ((at->rc & 0xFF) == SQLITE_CONSTRAINT && at->rc != SQLITE_CONSTRAINT_DATATYPE &&
-            strcmp(sqlite3_errmsg(r->conn), sqlite3_errstr(SQLITE_CONSTRAINT)) != 0);
+            sql_message_of(slice_str(sqlite3_errmsg(r->conn))) != SQL_MESSAGE_BARE_CONSTRAINT);
 }
 
 static int schemas_check(const struct db_run *r)
