@@ -32,7 +32,7 @@ static void removed(void *ctx, int rc, const char *why)
 {
     struct sim *s = ctx;
     (void)why;
-    s->result->families[SIM_FAMILY_MEMBER] += rc == 0;
+    s->result->families[SIM_FAMILY_MEMBER] += rc == 0 || rc == ERR_NOT_FOUND;
 }
 
 static void removal_run(struct env *e, void *ctx)

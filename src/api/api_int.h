@@ -544,7 +544,7 @@ void api_leader_not_found(struct api_request *r, int status);
 /* Respond if rc means: there is no leader; another node is leader and the client requested a
  * redirect; or another node denied access. Otherwise returns false and sends nothing. */
 bool api_leader_refused(struct api_request *r, int rc);
-/* Respond with 503 and the text for ERR_NOT_RESTORED, or ERR_NOT_READY with a reason. Otherwise returns
+/* Respond with 503 and the text for ERR_NOT_RESTORED and ERR_NOT_READY. Otherwise returns
  * false and sends nothing. text: borrowed, or NULL. */
 bool api_not_ready_explained(struct api_request *r, int rc, const char *text);
 /* Bind an operation to the request. size >= sizeof(struct api_op). If out of memory, sends the
@@ -634,11 +634,11 @@ api_node_request(const struct api_request *r, enum wire_request_kind kind, struc
                                        .user = api_auth_user(r),
                                        .password = api_auth_password(r)}};
 }
-/* Like node_submit, but returns ERR_NOT_READY while there is no node. */
+/* Like node_submit, but returns ERR_NOT_OPEN while there is no node. */
 static inline int api_submit(struct api *a, const struct node_request *request,
                              node_reply_fn *reply, void *ctx, uint64_t *ticket)
 {
-    return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_READY;
+    return a->node ? node_submit(a->node, request, reply, ctx, ticket) : ERR_NOT_OPEN;
 }
 
 /* Returns an account of the database that c serves; NULL: the node has no memory budget. */

@@ -229,8 +229,9 @@ struct node_answer {
      * in_parts. */
     bool more;
     /* 0, or the reason why the complete request failed: ERR_NOT_LEADER, ERR_NO_LEADER,
-     * ERR_LEADERSHIP_LOST, ERR_TIMEOUT, ERR_FULL, ERR_STALE, ERR_NOT_READY, ERR_DENIED (by the
-     * leader), ERR_RESET / ERR_REFUSED (leader not reachable), ERR_SQL (a top-level error). */
+     * ERR_LEADERSHIP_LOST, ERR_TIMEOUT, ERR_FULL, ERR_STALE, ERR_NOT_READY (with a reason),
+     * ERR_NOT_OPEN, ERR_DENIED (both by the leader),
+     * ERR_RESET / ERR_REFUSED (leader not reachable), ERR_SQL (a top-level error). */
     int rc;
     /* If rc != 0. Only `outcome` tells if the request may have written, never rc or a text. */
     enum wire_outcome outcome;
@@ -259,7 +260,7 @@ typedef void node_reply_fn(void *ctx, const struct node_answer *a);
  * the level. REQUEST: like QUERY if it only reads, else like EXECUTE.
  *   returns  0: reply runs exactly once without `more`, later, on the LOOP. *ticket (if not NULL)
  *            identifies the request for node_cancel and node_abandon.
- *            ERR_FULL, ERR_NOMEM, ERR_TOO_BIG, ERR_NOT_READY: reply never runs; nothing was done.
+ *            ERR_FULL, ERR_NOMEM, ERR_TOO_BIG, ERR_NOT_OPEN: reply never runs; nothing was done.
  */
 int node_submit(struct node *n, const struct node_request *r, node_reply_fn *reply, void *ctx,
                 uint64_t *ticket) MUST_USE;
@@ -446,7 +447,7 @@ struct node_load_args {
  *            ERR_BUSY       another load of the database is running; a suspended one is dropped
  *            ERR_FULL       too many loads of other databases are running
  *            ERR_NOT_FOUND  no suspended load has this user, digest, offset and size
- *            ERR_EXISTS, ERR_TOO_BIG, ERR_NOT_READY, ERR_NOMEM */
+ *            ERR_EXISTS, ERR_TOO_BIG, ERR_NOT_OPEN, ERR_NOMEM */
 int node_load_begin(struct node *n, const struct node_load_args *ask,
                     struct node_load **out) MUST_USE;
 /* Pass the next chunk after taken(). bytes: copied; may be empty. last: the file is complete. */
@@ -499,8 +500,8 @@ struct node_member_request {
     struct slice user, password; /* user.len 0: no credentials */
     uint64_t timeout_ms;
 };
-/* Remove a member by name, through the leader. If it is unknown, rc is 0 and why contains a text;
- * otherwise why is "" with rc 0. o: borrowed for the call. */
+/* Remove a member by name, through the leader. If it is unknown, done gets ERR_NOT_FOUND and a
+ * text that lists the members. o: borrowed for the call. */
 int node_remove(struct node *n, const struct node_member_request *o,
                 void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 /* The same as node_transfer, through the leader. May also return ERR_NO_LEADER, ERR_REFUSED. */

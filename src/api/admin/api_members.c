@@ -39,23 +39,25 @@ static void reply_failed(struct api_request *r, bool stepdown, int rc, const cha
     struct err_text text;
     if (api_leader_refused(r, rc))
         return;
+    const bool is_temporary = rc == ERR_NOT_OPEN || rc == ERR_NOT_READY || rc == ERR_FULL;
     (void)err_set(&text, rc, "%s%s", stepdown ? "stepdown: " : "", text_or(why, err_text_of(rc)));
-    api_reply_text(r, rc == ERR_NOT_READY || rc == ERR_FULL ? 503 : 500, text.text);
+    api_reply_text(r, is_temporary ? 503 : 500, text.text);
 }
 
 static void member_done(void *ctx, int rc, const char *why)
 {
     struct member_op *op = ctx;
     struct api_request *r = api_op_end(&op->op);
-    if (r && rc != 0) {
+    /* As in rqlite, the removal of an unknown member is no error. */
+    const bool was_unknown = !op->stepdown && rc == ERR_NOT_FOUND;
+    if (r && rc != 0 && !was_unknown) {
         reply_failed(r, op->stepdown, rc, why);
     } else if (r) {
-        bool nothing = why && why[0] != '\0';
         const struct api_reply reply = {
             /* an empty body, like rqlite, unless nothing was removed */
             .status = 200,
-            .content_type = nothing ? API_TYPE_TEXT : NULL,
-            .parts = {slice_str(nothing ? why : ""), slice_str(nothing ? "\n" : "")},
+            .content_type = was_unknown ? API_TYPE_TEXT : NULL,
+            .parts = {slice_str(was_unknown ? why : ""), slice_str(was_unknown ? "\n" : "")},
             .served_by = op->served_by[0] != '\0' ? op->served_by : r->conn->api->adv_addr};
         api_reply(r, &reply);
     }
@@ -113,7 +115,7 @@ void api_remove(struct api_request *r)
     /* No node has an empty name or one that is too long. Removing it succeeds, like removing any
      * unknown node (§14.5). */
     if (id.len == 0 || id.len > WIRE_NAME_MAX) {
-        member_done(op, 0, "nothing was removed: no node has such an ID");
+        member_done(op, ERR_NOT_FOUND, "nothing was removed: no node has such an ID");
         return;
     }
     const struct node_member_request request = member_request_of(r, id);

@@ -41,7 +41,7 @@ static void backup_refused(struct api_request *r, int rc, const char *text)
         api_reply_text(r, 500, "not leader");
     else if (rc == ERR_NO_DATABASE)
         api_reply_text(r, 404, text);
-    else if (rc == ERR_NOT_READY)
+    else if (rc == ERR_NOT_OPEN)
         api_reply_text(r, 503, "store not open");
     else
         api_reply_text(r, rc == ERR_FULL || rc == ERR_NOMEM ? 503 : 500,

@@ -205,7 +205,7 @@ static void refusal_reply(struct api_request *r, int rc, const char *text, bool 
     case ERR_NOT_LEADER:
         api_db_reply_error(r, 200, "not leader");
         return;
-    case ERR_NOT_READY:
+    case ERR_NOT_OPEN:
         api_db_reply_error(r, 200, "store not open");
         return;
     case ERR_STALE:

@@ -66,7 +66,7 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
         return;
     switch (rc) {
     case ERR_NO_LEADER:
-    case ERR_NOT_READY:
+    case ERR_NOT_OPEN:
         api_reply_text(r, 500, "store not ready");
         return;
     case ERR_DENIED:

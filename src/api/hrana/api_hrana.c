@@ -287,7 +287,7 @@ static const char *code_of_error(int rc)
     case ERR_READ_ONLY:
         return "SQLITE_READONLY";
     default:
-        return err_name_of(rc) + strlen("ERR_");
+        return api_hrana_code_of(rc);
     }
 }
 

@@ -70,6 +70,8 @@ void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, boo
 /* Returns the error as libSQL's server reports it. code: as in a record of api_hrana_encode.c.
  * text: borrowed by the result. */
 struct api_hrana_error api_hrana_error_of_sqlite(uint32_t code, struct slice text);
+/* Returns the code that clients get for an ERR_*; static. */
+const char *api_hrana_code_of(int rc);
 static inline struct api_hrana_error api_hrana_error_of(const char *code, const char *text)
 {
     return (struct api_hrana_error){.code = code, .text = slice_str(text)};

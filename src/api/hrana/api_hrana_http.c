@@ -228,8 +228,7 @@ static void bound(struct api_request *r, const struct node_answer *a)
 
     (void)api_op_end(&b->op);
     if (a->rc)
-        api_reply_libsql_error(r, err_http_status(a->rc), err_name_of(a->rc) + strlen("ERR_"),
-                               a->text);
+        api_reply_libsql_error(r, err_http_status(a->rc), api_hrana_code_of(a->rc), a->text);
     else
         task_start(r, &b->task);
     mem_free(b);

@@ -91,8 +91,7 @@ static void database_bound(struct api_request *r, const struct node_answer *a)
         credentials_checked(r, AUTH_QUEUE_YES);
         return;
     }
-    const struct api_hrana_error e =
-        api_hrana_error_of(err_name_of(a->rc) + strlen("ERR_"), a->text);
+    const struct api_hrana_error e = api_hrana_error_of(api_hrana_code_of(a->rc), a->text);
     refuse(s, &e, true);
     env_turn_schedule(&s->turn);
 }

@@ -34,7 +34,7 @@ static void count_failure(struct api_queued *d, int rc)
 {
     uint64_t *counters = d->api->counters;
     counters[API_COUNT_QUEUED_FAILED]++;
-    if (rc == ERR_NO_LEADER || rc == ERR_NOT_READY || rc == ERR_NOT_RESTORED)
+    if (rc == ERR_NO_LEADER || rc == ERR_NOT_OPEN || rc == ERR_NOT_READY || rc == ERR_NOT_RESTORED)
         counters[API_COUNT_QUEUED_NO_LEADER]++;
     else if (rc == ERR_NOT_LEADER)
         counters[API_COUNT_QUEUED_NOT_LEADER]++;

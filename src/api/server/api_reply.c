@@ -4,6 +4,7 @@
 
 #include <rq/json/fields.h>
 #include <rq/node/identity.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 
 /* The Date header changes once per second. */
@@ -268,13 +269,9 @@ bool api_leader_refused(struct api_request *r, int rc)
 
 bool api_not_ready_explained(struct api_request *r, int rc, const char *text)
 {
-    if (rc == ERR_NOT_RESTORED) {
-        api_reply_text(r, 503, text ? text : err_text_of(rc));
-        return true;
-    }
-    if (rc != ERR_NOT_READY || !text || text[0] == '\0' || strcmp(text, err_text_of(rc)) == 0)
+    if (rc != ERR_NOT_READY && rc != ERR_NOT_RESTORED)
         return false;
-    api_reply_text(r, 503, text);
+    api_reply_text(r, 503, text_or(text, err_text_of(rc)));
     return true;
 }
 

@@ -45,6 +45,7 @@ static const int rc_of_number[] = {
     [36] = ERR_ABORTED,
     [37] = ERR_NO_DATABASE,
     [38] = ERR_NOT_RESTORED,
+    [39] = ERR_NOT_OPEN,
 };
 
 enum { RC_COUNT = sizeof(rc_of_number) / sizeof(rc_of_number[0]) };

@@ -178,7 +178,7 @@ static void run_notify(struct incoming_request *s, struct slice body)
 static void incoming_run(struct incoming_request *s, struct slice body)
 {
     if (s->node->phase != NODE_OPEN)
-        incoming_fail(s, ERR_NOT_READY);
+        incoming_fail(s, ERR_NOT_OPEN);
     else if (s->kind == WIRE_FORWARD_REQ)
         run_forward(s, body);
     else if (s->kind == WIRE_JOIN_REQ)

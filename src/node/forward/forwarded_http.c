@@ -93,7 +93,7 @@ void forwarded_http_start(struct request_pending *req)
 
     ASSERT(req->args.forwarded && req->state == REQUEST_SUBMITTED);
     if (!h) {
-        request_pending_fail(req, all->accepted ? ERR_NOMEM : ERR_NOT_READY, NULL);
+        request_pending_fail(req, all->accepted ? ERR_NOMEM : ERR_NOT_OPEN, NULL);
         return;
     }
     h->env.ops = &ops;

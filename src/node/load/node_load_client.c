@@ -116,7 +116,7 @@ int node_load_begin(struct node *n, const struct node_load_args *config, struct 
 
     ASSERT(!config->creates || (!config->resumable && !config->text));
     if (n->phase != NODE_OPEN)
-        return ERR_NOT_READY;
+        return ERR_NOT_OPEN;
     if (config->creates && place == 0)
         return ERR_EXISTS;
     if (config->offset)

@@ -252,7 +252,7 @@ static void remove_unknown(struct node *n, struct member_change *c)
         m = next_by_name(conf, m->name);
     }
     env_log(n->env, "store", "%s", text.text);
-    change_answer(n, c, 0, text.text);
+    change_answer(n, c, ERR_NOT_FOUND, text.text);
 }
 
 static void start_change(struct node *n, struct member_change *c)

@@ -12,7 +12,7 @@ static void reaped(void *ctx, int rc, const char *why)
 
     ASSERT(r->active);
     r->active = false;
-    if (rc == 0) {
+    if (rc == 0 || rc == ERR_NOT_FOUND) { /* another request may have removed it first */
         n->counters.members_reaped++;
         env_log(n->env, "store", "successfully reaped %s node %s", kind, r->name);
     } else {

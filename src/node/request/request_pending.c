@@ -357,7 +357,7 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
 
     ASSERT(reply);
     if (n->phase != NODE_OPEN)
-        return ERR_NOT_READY;
+        return ERR_NOT_OPEN;
     if (r->f.payload.len > LIMIT_ENTRY_BYTES)
         return ERR_TOO_BIG;
     struct request_pending *req = request_pending_new(n, r, reply, ctx, &rc);
@@ -452,7 +452,7 @@ static const char *consequence_text(const struct request_pending *req, const str
     /* Only the lookup of the database has failed. Without the addition, a client would take these
  * errors for an unknown outcome of its write. */
     if (req->args.finds && a->rc != ERR_NO_DATABASE && a->rc != ERR_NO_LEADER &&
-        a->rc != ERR_NOT_READY)
+        a->rc != ERR_NOT_READY && a->rc != ERR_NOT_OPEN)
         return "; the request was not executed";
     if (a->outcome == WIRE_OUTCOME_COMMITTED)
         return "; the write is committed";

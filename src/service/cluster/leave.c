@@ -38,7 +38,7 @@ static void leave_end(struct leave *l, int rc, const char *why)
 static void leave_answered(void *ctx, int rc, const char *why)
 {
     struct leave *l = ctx;
-    if (rc == 0) {
+    if (rc == 0 || rc == ERR_NOT_FOUND) { /* an earlier attempt may have removed this node */
         l->removed = true;
         l->end_ns = env_now_ns(l->env) + KNOW_MS * ENV_MS_NS;
         env_timer_arm(&l->timer, 0);

@@ -136,7 +136,7 @@ static void test_failures_before_the_first_byte(void **state)
         {"", ERR_NOT_LEADER, NULL, "500", "\r\n\r\nnot leader\n"},
         {"", ERR_DENIED, NULL, "401", "\r\n\r\nremote backup not authorized\n"},
         {"", ERR_FULL, "too many backups are being made, try again", "503", "Retry-After: 1\r\n"},
-        {"", ERR_NOT_READY, NULL, "503", "\r\n\r\nstore not open\n"},
+        {"", ERR_NOT_OPEN, NULL, "503", "\r\n\r\nstore not open\n"},
         {"", ERR_REFUSED, "dial tcp h:4002: connect: connection refused", "500",
          "\r\n\r\ndial tcp h:4002: connect: connection refused\n"},
         {"?vacuum", ERR_NOSPC, "no space for a vacuumed copy", "500",

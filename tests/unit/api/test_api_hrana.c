@@ -393,7 +393,7 @@ static void test_a_sequence_ends_at_its_first_error(void **state)
 static void test_a_baton_of_another_node_is_relayed(void **state)
 {
     (void)state;
-    fake.submit_rc = ERR_NOT_READY;
+    fake.submit_rc = ERR_NOT_OPEN;
     const char *answer = with_baton("1111111122223333444444444444444444444444", "");
     expect_starts(answer, 503, "its node is down");
     expect_has(answer, "NODE_UNREACHABLE");

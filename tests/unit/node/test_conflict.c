@@ -261,7 +261,7 @@ static void test_unknown_node_is_removed_with_a_text(void **state)
 {
     (void)state;
     begin();
-    assert_int_equal(remove_by(&t.b, "nobody"), 0); /* as by rqlite */
+    assert_int_equal(remove_by(&t.b, "nobody"), ERR_NOT_FOUND);
     assert_string_equal(removal_text,
                         "nothing was removed: no node has the ID nobody. The members are a, b, c");
     assert_true(was_logged("a nothing was removed: no node has the ID nobody"));

@@ -56,7 +56,8 @@
     X(ERR_OPEN_FILES, 503, "too many open files")                                                  \
     X(ERR_ABORTED, 409, "the transaction was rolled back")                                         \
     X(ERR_NO_DATABASE, 404, "the database does not exist")                                         \
-    X(ERR_NOT_RESTORED, 503, "the database could not be restored")
+    X(ERR_NOT_RESTORED, 503, "the database could not be restored")                                 \
+    X(ERR_NOT_OPEN, 503, "store not ready") /* the node starts or stops; no reason is given */
 
 enum err {
     ERR_OK = 0,

@@ -52,6 +52,9 @@ export async function execute(body, signal) {
   }
 }
 
+// A commit that violates a deferred foreign key leaves its transaction open.
+const isOpenOnNode = (of) => run(`transaction/${of.id}`, ['SELECT 1']).then(() => true, () => false);
+
 export async function commit() {
   const of = current;
   change(of, { busy: true });
@@ -60,7 +63,7 @@ export async function commit() {
     await run(`transaction/${of.id}/commit`, [], { key: `console-${of.id}` });
     change(of, { state: 'committed' });
   } catch (error) {
-    if (error.status === 200 && /constraint failed/.test(error.message)) {
+    if (error.status === 200 && await isOpenOnNode(of)) {
       change(of, { busy: false });
       throw new ApiError(200, `Not committed; the transaction is still open. ${error.message}`);
     }

@@ -145,6 +145,8 @@ static int leader_ask(struct operation *o, enum request_kind kind, const char *i
 
     if (code != RQLITE_NODE_OK || r->rc == 0)
         return code;
+    if (r->rc == ERR_NOT_FOUND && kind == REQUEST_REMOVE && o->was_member)
+        return RQLITE_NODE_OK; /* an earlier attempt may have removed it */
     if (r->rc == ERR_NOT_FOUND && r->member[0] != '\0')
         return refuse_unknown(r);
     if (r->rc == ERR_INVALID || r->rc == ERR_NOT_FOUND)
@@ -208,18 +210,11 @@ static int remove_attempt(struct operation *o)
         return again(o, "the node has not created or joined a cluster yet");
     if (leaves && (atomic_load(&o->node->has_left) || knows_removal(s)))
         return RQLITE_NODE_OK;
-    o->was_member |= has_member(s, r->member);
+    o->was_member |= leaves || has_member(s, r->member);
     const int code = leader_ask(o, REQUEST_REMOVE, "the last voter cannot be removed");
-    if (code != RQLITE_NODE_OK)
-        return code;
-    if (leaves) {
+    if (code == RQLITE_NODE_OK && leaves)
         atomic_store(&o->node->has_left, true);
-        return RQLITE_NODE_OK;
-    }
-    /* node_remove succeeds with a note if the leader did not know the member. That is no error if an
-     * earlier attempt may have removed the member. */
-    const bool was_unknown = r->why.text[0] != '\0';
-    return was_unknown && !o->was_member ? refuse_unknown(r) : RQLITE_NODE_OK;
+    return code;
 }
 
 int rqlite_node_remove(rqlite_node node, const char *id, int timeout_ms)
