@@ -491,14 +491,17 @@ static void transaction_begin(struct hrana *h, const struct sql_control *c)
     struct api_conn *conn = h->op.conn;
     struct api_stream *stream = h->stream;
 
-    if (api_stream_may_begin(stream))
-        stream->transaction =
-            api_transaction_begin(&conn->request, is_read_only(h) ? SQL_TRANSACTION_READ : c->mode,
-                                  env_random_u64(conn->api->env) | 1, &stream->session);
+    if (!api_stream_may_begin(stream)) {
+        step_refused(h, "SQLITE_BUSY", "too many transactions are open, try again");
+        return;
+    }
+    stream->transaction =
+        api_transaction_begin(&conn->request, is_read_only(h) ? SQL_TRANSACTION_READ : c->mode,
+                              env_random_u64(conn->api->env) | 1, &stream->session);
     if (!stream->transaction ||
         (c->kind == SQL_CONTROL_SAVEPOINT && !api_stream_savepoint_push(stream, c->name))) {
         api_stream_transaction_end(stream);
-        step_refused(h, "SQLITE_BUSY", "too many transactions are open, try again");
+        step_refused(h, "SQLITE_NOMEM", err_text_of(ERR_NOMEM));
     } else if (c->kind == SQL_CONTROL_SAVEPOINT) {
         h->control = *c;
         transaction_step(h, false, 0);

@@ -94,8 +94,11 @@ static void answer_send(struct api_socket *s, struct api_socket_message *m,
 
 static const struct api_hrana_error no_error;
 
-static struct api_hrana_error too_many_streams(void)
+/* rc: ERR_FULL or ERR_NOMEM. */
+static struct api_hrana_error no_stream(int rc)
 {
+    if (rc == ERR_NOMEM)
+        return api_hrana_error_of("NOMEM", err_text_of(rc));
     return api_hrana_error_of("TOO_MANY_STREAMS", "too many streams are in use, try again");
 }
 
@@ -194,14 +197,15 @@ static void stream_keep(struct channel *c, struct api_stream *stream)
     }
 }
 
-/* Returns false if the node has no free stream. */
-static bool stream_open(struct channel *c)
+/* Returns as api_stream_open. */
+static int stream_open(struct channel *c)
 {
-    c->stream = api_stream_open(&c->socket->op.conn->request, false);
+    const int rc = api_stream_open(&c->socket->op.conn->request, false, &c->stream);
+
     c->broken = !c->stream;
     if (c->stream && c->session.own)
         c->stream->session = c->session;
-    return !c->broken;
+    return rc;
 }
 
 static void executed(struct api_request *r, const struct api_hrana_result *result)
@@ -277,10 +281,12 @@ static bool channel_step(struct channel *c)
                 api_hrana_error_of("STREAM_NOT_OPEN", "an earlier error has closed the stream"));
     } else if (kind == HRANA_FETCH_CURSOR) {
         cursor_fetch(c, m);
-    } else if (!c->stream && !stream_open(c)) {
-        respond(c->socket, m, too_many_streams());
     } else {
-        execute(c, m);
+        const int rc = c->stream ? 0 : stream_open(c);
+        if (rc)
+            respond(c->socket, m, no_stream(rc));
+        else
+            execute(c, m);
     }
     return kind != HRANA_CLOSE_STREAM;
 }
@@ -351,12 +357,14 @@ static struct channel *channel_find(struct api_socket *s, const struct hrana_mes
 
 static struct api_hrana_error channel_open(struct api_socket *s, int32_t stream_id)
 {
+    if (s->channel_count >= LIMIT_SOCKET_STREAMS)
+        return no_stream(ERR_FULL);
     const struct mem_scope outer = api_conn_input_enter(s->conn);
-    struct channel *c = s->channel_count < LIMIT_SOCKET_STREAMS ? mem_zalloc(sizeof(*c)) : NULL;
+    struct channel *c = mem_zalloc(sizeof(*c));
 
     (void)mem_leave(outer);
     if (!c)
-        return too_many_streams();
+        return no_stream(ERR_NOMEM);
     c->socket = s;
     c->stream_id = stream_id;
     c->conn.api = s->api;
@@ -429,9 +437,8 @@ void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m)
     struct channel *c = channel_find(s, &m->parsed, by_cursor);
 
     if (q->kind == HRANA_STORE_SQL) {
-        if (!s->texts)
-            s->texts = api_stream_open(&s->op.conn->request, false);
-        respond(s, m, s->texts ? api_hrana_text_store(s->texts, &q->text) : too_many_streams());
+        const int rc = s->texts ? 0 : api_stream_open(&s->op.conn->request, false, &s->texts);
+        respond(s, m, rc ? no_stream(rc) : api_hrana_text_store(s->texts, &q->text));
     } else if (q->kind == HRANA_CLOSE_SQL) {
         if (s->texts)
             api_stream_remove_text(s->texts, q->text.id);

@@ -132,7 +132,12 @@ static struct api_stream *stream_of(struct api_request *r, struct slice baton)
         api_reply_libsql_error(r, 400, "BATON_INVALID", API_STREAM_ELSEWHERE_TEXT);
         return NULL;
     }
-    struct api_stream *s = opens ? api_stream_open(r, false) : api_stream_take(r, baton, false);
+    struct api_stream *s = NULL;
+    int rc = 0;
+    if (opens)
+        rc = api_stream_open(r, false, &s);
+    else
+        s = api_stream_take(r, baton, false);
     if (s && has_session)
         s->session = session;
     if (s)
@@ -140,7 +145,9 @@ static struct api_stream *stream_of(struct api_request *r, struct slice baton)
     enum api_baton_origin origin = api_baton_origin(r->conn->api, baton, &address);
     if (origin == API_BATON_OTHER_NODE)
         api_relay(r, address, relay_failed);
-    else if (opens)
+    else if (rc == ERR_NOMEM)
+        refuse_with(r, 503, "NOMEM", err_text_of(rc));
+    else if (rc == ERR_FULL)
         refuse_with(r, 503, "TOO_MANY_STREAMS", "too many streams are in use, try again");
     else if (origin == API_BATON_EARLIER_START)
         refuse_with(r, 400, "STREAM_EXPIRED",

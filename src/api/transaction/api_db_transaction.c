@@ -221,14 +221,19 @@ static void begin(struct api_request *r, const struct node_answer *found)
             "this request only begins a transaction: send statements to /db/transaction/ID");
         return;
     }
-    struct api_stream *s = api_stream_open(r, true);
-    if (s && api_stream_may_begin(s))
+    struct api_stream *s = NULL;
+    int rc = api_stream_open(r, true, &s);
+    if (rc == 0 && !api_stream_may_begin(s))
+        rc = ERR_FULL;
+    if (rc == 0)
         s->transaction = api_transaction_begin(
             r, mode, api_baton_transaction(r, slice_str(s->baton)), &s->session);
-    if (!s || !s->transaction) {
+    if (rc || !s->transaction) {
         if (s)
             api_stream_close(s);
-        api_reply_text(r, 503, "too many transactions are open, try again");
+        api_reply_text(r, 503,
+                       rc == ERR_FULL ? "too many transactions are open, try again"
+                                      : err_text_of(ERR_NOMEM));
         return;
     }
     api_stream_keep(s);

@@ -115,13 +115,13 @@ void api_streams_destroy(struct api *a)
     a->streams = NULL;
 }
 
-/* Returns an unused slot; UINT32_MAX if memory is short or all streams are in use. */
-static uint32_t slot_find(struct api_streams *all)
+/* Finds an unused slot. Returns 0; ERR_FULL: all streams are in use; ERR_NOMEM. */
+static int slot_find(struct api_streams *all, uint32_t *out)
 {
     /* At the limit, close the stream without a transaction that has been idle longest. */
     for (struct list *l = all->idle.next; all->count == all->api->limits.streams;) {
         if (l == &all->idle)
-            return UINT32_MAX;
+            return ERR_FULL;
         struct api_stream *s = LIST_ENTRY(l, struct api_stream, link);
         l = l->next;
         if (!s->transaction)
@@ -131,7 +131,7 @@ static uint32_t slot_find(struct api_streams *all)
         uint32_t cap = all->cap ? all->cap * 2 : 16;
         struct api_stream **slots = mem_realloc(all->slots, cap * sizeof(struct api_stream *));
         if (!slots)
-            return UINT32_MAX;
+            return ERR_NOMEM;
         for (uint32_t i = all->cap; i < cap; i++)
             slots[i] = NULL;
         all->slots = slots;
@@ -140,7 +140,8 @@ static uint32_t slot_find(struct api_streams *all)
     uint32_t slot = 0;
     while (all->slots[slot])
         slot++;
-    return slot;
+    *out = slot;
+    return 0;
 }
 
 /* Returns a hash of the credentials, which each request of a stream must repeat. /status shows
@@ -222,6 +223,8 @@ bool api_stream_may_begin(const struct api_stream *s)
     const uint32_t open = a->transaction_count;
     uint32_t own = 0;
 
+    if (open >= a->transactions.open_max)
+        return false;
     if (!api_has_databases(a))
         return true;
     const struct catalog_record *record = catalog_find_id(node_catalog(a->node), s->database_id);
@@ -262,15 +265,18 @@ bool api_streams_reads_exceed_share(const struct api *a, uint64_t database_id, s
                          a->limits.all_repeated_read_bytes);
 }
 
-struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
+int api_stream_open(const struct api_request *r, bool fixed, struct api_stream **out)
 {
     struct api_streams *all = r->conn->api->streams;
     struct api_stream *s = mem_zalloc(sizeof(*s));
-    uint32_t slot = s && share_make_room(all, r->database_id) ? slot_find(all) : UINT32_MAX;
+    uint32_t slot = 0;
 
-    if (slot == UINT32_MAX) {
+    if (!s)
+        return ERR_NOMEM;
+    const int rc = share_make_room(all, r->database_id) ? slot_find(all, &slot) : ERR_FULL;
+    if (rc) {
         mem_free(s);
-        return NULL;
+        return rc;
     }
     s->all = all;
     s->slot = slot;
@@ -289,7 +295,8 @@ struct api_stream *api_stream_open(const struct api_request *r, bool fixed)
     list_init(&s->link);
     all->slots[slot] = s;
     all->count++;
-    return s;
+    *out = s;
+    return 0;
 }
 
 /* ---- batons ---------------------------------------------------------------------------------- */

@@ -32,10 +32,10 @@ struct api_stream {
     bool fixed; /* its baton stays the same: api_db_transaction.c */
 };
 
-/* Creates a stream, which is in use. Returns NULL if memory is short or too many streams are in
- * use. */
-struct api_stream *api_stream_open(const struct api_request *r, bool fixed);
-/* Returns false if its database has reached its limit, or its share, of open transactions. */
+/* Creates a stream, which is in use. Returns 0 and *out; ERR_FULL: too many streams are in use;
+ * ERR_NOMEM. */
+int api_stream_open(const struct api_request *r, bool fixed, struct api_stream **out) MUST_USE;
+/* Returns false if the node or its database has reached its limit, or its share, of open transactions. */
 bool api_stream_may_begin(const struct api_stream *s);
 /* Returns true if the deferred transactions of a database may not keep `more` bytes of reads. */
 bool api_streams_reads_exceed_share(const struct api *a, uint64_t database_id, size_t more);

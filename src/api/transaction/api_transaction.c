@@ -221,8 +221,7 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
 
     ASSERT(number != 0);
     ASSERT(session->own);
-    if (a->transaction_count >= a->transactions.open_max)
-        return NULL;
+    ASSERT(a->transaction_count < a->transactions.open_max);
     struct api_transaction *t = mem_zalloc(sizeof(*t) + user.len + password.len);
     if (!t)
         return NULL;

@@ -61,7 +61,7 @@ struct api_transaction {
 };
 
 /* Begins a transaction with the credentials and the database of r. number: unique in the cluster,
- * not 0. Returns NULL if too many are open, or memory is short. */
+ * not 0. api_stream_may_begin must have allowed it. Returns NULL if memory is short. */
 struct api_transaction *api_transaction_begin(const struct api_request *r,
                                               enum sql_transaction_mode mode, uint64_t number,
                                               struct wire_session *session);
