@@ -217,6 +217,16 @@ static void replied(void *ctx, const struct node_answer *a)
         lock_obtained(r, p, a);
 }
 
+/* The writer checks only the index and the checksum of the base, which a restored cluster can share.
+ * The other operations treat a version of another cluster as unknown (db_versions.c). */
+static bool changes_other_cluster(const struct node *node, const struct wire_pages_request *q)
+{
+    if (!wire_pages_has_changes(q->operation) || q->version.cluster_id == 0)
+        return false;
+    const bool has_cluster = node && node_cluster_id(node) != 0;
+    return has_cluster && !node_is_of_cluster(node, q->version.cluster_id);
+}
+
 /* writes: the endpoint is /db/pages/write. The permission was checked for the endpoint, so an
  * operation of the other endpoint is refused. */
 static void handle(struct api_request *r, bool writes)
@@ -227,6 +237,10 @@ static void handle(struct api_request *r, bool writes)
         q.operation == WIRE_PAGES_RESERVE) {
         /* Plain text, which a client of any version can show. */
         api_reply_text(r, 400, "this is no request of librqlite, or one of another version");
+        return;
+    }
+    if (changes_other_cluster(r->conn->api->node, &q)) {
+        api_reply_text(r, 421, "the transaction has read its pages from another cluster");
         return;
     }
     if (q.operation == WIRE_PAGES_HOLD) {

@@ -159,7 +159,6 @@ const struct client_pages_request *client_pages_hold_request(const struct client
 void client_pages_hold_prepare(struct client_pages *r)
 {
     const struct wire_pages_request q = {.operation = WIRE_PAGES_HOLD,
-                                         .version.cluster_id = r->version.cluster_id,
                                          .version.database_id = r->version.database_id,
                                          .transaction = r->transaction | UINT32_MAX};
 

@@ -311,3 +311,14 @@ def test_a_copy_replaces_a_silent_member(cluster):
     eventually(lambda: wait_members([one, two, moved], 3)["3"]["addr"] == f"localhost:{moved.raft}", moved.tail)
     three.resume()
     three.exits_with(1, f"is a copy of that of the member at localhost:{moved.raft}")
+
+
+def test_pages_of_another_cluster_are_refused_without_the_header(cluster):
+    node = cluster.node("1").start()
+    node.wait_ready()
+    node.execute("CREATE TABLE t(n)")
+    own = page_protocol.reply(page_protocol.send(node, page_protocol.LOCK, transaction=1)).version
+    other = own._replace(cluster_id=own.cluster_id ^ 1)
+    for version, status in (other, 421), (own, 200):
+        response = page_protocol.send(node, page_protocol.COMMIT, version, transaction=1, new_page_count=own.page_count)
+        assert response.status == status
