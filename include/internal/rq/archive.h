@@ -111,7 +111,8 @@ struct archive_target {
         ARCHIVE_TARGET_TIME,
         ARCHIVE_TARGET_LATEST
     } kind;
-    uint64_t value;      /* the index, or Unix time in ms */
+    uint64_t index;      /* INDEX */
+    uint64_t ms;         /* TIME: Unix time */
     uint64_t cluster_id; /* 0: the only cluster in the archive */
 };
 /* Parse the values of -restore-to, -restore-index and -restore-cluster; "": not given. Returns 0 or

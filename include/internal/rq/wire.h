@@ -556,7 +556,7 @@ struct wire_load {
     /* INSTALL, unless 0: the file restores the stored backup with this fingerprint. It is installed
      * only if no entry has changed the database. */
     uint64_t origin;
-    uint64_t at;        /* CHUNK: offset of the bytes in the file; INSTALL: size of the file */
+    uint64_t at;        /* CHUNK, INSTALL: how many bytes of the file the earlier CHUNKs have */
     uint32_t digest;    /* INSTALL: crc32c of the file */
     uint64_t sum;       /* INSTALL: checksum of the database (struct db_checksum) */
     uint64_t if_index;  /* INSTALL: refused if an entry after this one changed data; 0: never */

@@ -25,6 +25,11 @@ struct slice wire_take_database(struct wire_reader *r)
     return r->bad ? slice_of(NULL, 0) : name;
 }
 
+/* The byte before the settings has a bit for each setting that follows. In a record it also tells
+ * whether the record ends with a fallback_index. */
+enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_FALLBACK = 0x80 };
+_Static_assert((SETTING_FLAGS & HAS_FALLBACK) == 0, "each flag has its own bit");
+
 static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings)
 {
     wire_give_u8(b, given);
@@ -33,9 +38,9 @@ static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings
             wire_give_u64(b, settings[i]);
 }
 
-static uint8_t settings_take(struct wire_reader *r, uint64_t *settings)
+static uint8_t settings_take(struct wire_reader *r, uint8_t allowed, uint64_t *settings)
 {
-    const uint8_t given = wire_take_flags(r, (1 << WIRE_DATABASE_SETTINGS) - 1);
+    const uint8_t given = wire_take_flags(r, allowed);
 
     for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++) {
         settings[i] = given >> i & 1 ? wire_take_u64(r) : 0;
@@ -62,7 +67,7 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     c->name = wire_take_database(&r);
     c->id = wire_take_u64(&r);
     c->new_name = wire_take_database(&r);
-    c->given = settings_take(&r, c->settings);
+    c->given = settings_take(&r, SETTING_FLAGS, c->settings);
     r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_DROP || c->name.len == 0 ||
              (operation != WIRE_CATALOG_ALTER && c->new_name.len > 0);
     return wire_reader_end(&r);
@@ -77,7 +82,7 @@ void wire_database_limits_inherit(uint64_t *settings, uint8_t given, const uint6
 
 void wire_database_put(struct buf *out, const struct wire_database *d, bool whole)
 {
-    unsigned given = 0;
+    unsigned given = d->fallback_index ? HAS_FALLBACK : 0;
 
     wire_give_u64(out, d->id);
     wire_give_text(out, slice_str(whole ? d->name : ""), WIRE_DATABASE_MAX);
@@ -94,6 +99,8 @@ void wire_database_put(struct buf *out, const struct wire_database *d, bool whol
     wire_give_u64(out, (uint64_t)d->local.written_ns);
     wire_give_u64(out, d->local.delivered_index);
     wire_give_u64(out, d->local.changes_bytes);
+    if (d->fallback_index)
+        wire_give_u64(out, d->fallback_index);
 }
 
 int wire_database_take(struct slice *rest, struct wire_database *d)
@@ -104,7 +111,7 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
     const struct slice name = wire_take_database(&r);
     if (name.len > 0) {
         memcpy(d->name, name.data, name.len);
-        (void)settings_take(&r, d->settings);
+        const uint8_t given = settings_take(&r, SETTING_FLAGS | HAS_FALLBACK, d->settings);
         d->created_ns = (int64_t)wire_take_u64(&r);
         d->altered_index = wire_take_u64(&r);
         d->last_index = wire_take_u64(&r);
@@ -113,6 +120,8 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
         d->local.written_ns = (int64_t)wire_take_u64(&r);
         d->local.delivered_index = wire_take_u64(&r);
         d->local.changes_bytes = wire_take_u64(&r);
+        if (given & HAS_FALLBACK)
+            d->fallback_index = wire_take_u64(&r);
     }
     *rest = slice_of(r.at, r.left);
     return r.bad || d->id == 0 || slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? ERR_PROTOCOL : 0;

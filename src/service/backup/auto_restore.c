@@ -655,6 +655,13 @@ static void catalog_change(struct auto_restore *r, enum wire_catalog_operation o
         catalog_changed(r, &(struct node_answer){.rc = rc});
 }
 
+static bool is_left_out(const struct wire_database *d)
+{
+    const uint64_t incomplete = d->settings[WIRE_DATABASE_INCOMPLETE];
+
+    return incomplete == WIRE_BEING_CREATED || incomplete == WIRE_DROPPED_MEANWHILE;
+}
+
 /* Starts the next step: drop the databases of an earlier attempt; create, load and limit each
  * database of the backup; load `default`. */
 static void step_next(struct auto_restore *r, const struct node_status *status)
@@ -670,9 +677,7 @@ static void step_next(struct auto_restore *r, const struct node_status *status)
         o->step = OTHERS_CREATE;
         o->at = 0;
     }
-    while (o->at < o->catalog.count &&
-           o->catalog.by_id[o->at]->database.settings[WIRE_DATABASE_INCOMPLETE] ==
-               WIRE_BEING_CREATED)
+    while (o->at < o->catalog.count && is_left_out(&o->catalog.by_id[o->at]->database))
         o->at++;
     if (o->at == o->catalog.count)
         o->step = OTHERS_DONE;

@@ -112,7 +112,7 @@ static void check_tenants(const struct tenants *m)
     }
     const uint64_t i = prng_below(&t.rng, TENANTS);
     t.database = slice_str(tenant_names[i]);
-    assert_int_equal(restore((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .value = m->ms}),
+    assert_int_equal(restore((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .ms = m->ms}),
                      m->named[i].id ? 0 : ERR_NO_DATABASE);
     assert_int_equal(t.rc ? 0 : value_of("data/out"), m->named[i].value);
     t.database.len = 0;
@@ -327,7 +327,7 @@ static void test_a_database_is_dropped_during_a_restore(void **state)
         assert_int_equal(t.others.count, TENANTS - (c == AT_MANIFEST));
         for (const struct wire_database *d = t.records; d < t.records + t.others.count; d++) {
             const uint64_t of_others = c == IMAGES_LOST ? WIRE_NOT_RESTORED : 0;
-            assert_int_equal(d->settings[WIRE_DATABASE_INCOMPLETE], d->name[0] == 'b' ? WIRE_BEING_CREATED : of_others);
+            assert_int_equal(d->settings[WIRE_DATABASE_INCOMPLETE], d->name[0] == 'b' ? WIRE_DROPPED_MEANWHILE : of_others);
             archive_restore_path("data", d->id, path, sizeof(path));
             if (!d->settings[WIRE_DATABASE_INCOMPLETE])
                 assert_int_equal(value_of(path), tenants.named[d->name[0] - 'a'].value);

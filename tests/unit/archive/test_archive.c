@@ -484,7 +484,7 @@ static int restore(struct archive_target target)
 
 static struct archive_target at_index(uint64_t index)
 {
-    return (struct archive_target){.kind = ARCHIVE_TARGET_INDEX, .value = index};
+    return (struct archive_target){.kind = ARCHIVE_TARGET_INDEX, .index = index};
 }
 
 static int64_t value_of(const char *path)
@@ -519,7 +519,7 @@ static void check_time(uint64_t ms)
     uint64_t index = 0;
     while (index < t.last && t.ms[index + 1] <= ms)
         index++;
-    check_restore((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .value = ms}, index);
+    check_restore((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .ms = ms}, index);
 }
 
 static void check_refused(struct archive_target target, int rc, const char *words)
@@ -729,7 +729,7 @@ static void test_archive_continues_after_a_gap(void **state)
     run_ms(3000);
     const struct archive_range g = settle(2);
     check_refused(at_index(g.first - 1), ERR_NOT_FOUND, "gap after index");
-    check_refused((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .value = t.ms[50]},
+    check_refused((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .ms = t.ms[50]},
                   ERR_NOT_FOUND, "gap after index");
     check_refused(at_index(g.last + 1), ERR_NOT_FOUND, "ends before");
     check_restore(at_index(g.first + 1), g.first + 1);
@@ -752,7 +752,7 @@ static void test_a_time_after_the_last_write_is_restored(void **state)
     begin(3, 3600, 10);
     const struct archive_range g = settle(1);
     check_time(t.ms[t.last] + 4000);
-    check_refused((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .value = g.last_ms + 1},
+    check_refused((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .ms = g.last_ms + 1},
                   ERR_NOT_FOUND, "ends before");
     unsigned markers = 0;
     for (size_t i = 0; i < t.object_count; i++)
@@ -833,7 +833,7 @@ static void test_targets(void **state)
                          ERR_INVALID);
     assert_int_equal(
         archive_target_parse("1970-01-01T01:30:02.3459+01:30", "", "", &t.target, &t.why), 0);
-    assert_int_equal(t.target.value, 2345);
+    assert_int_equal(t.target.ms, 2345);
 }
 
 #include "archive_tenants.inc"

@@ -25,6 +25,7 @@ enum wire_database_setting {
 enum wire_incomplete {
     WIRE_BEING_CREATED = 1, /* it is dropped if that load fails */
     WIRE_NOT_RESTORED,      /* its backup was unusable; it stays until an operator acts */
+    WIRE_DROPPED_MEANWHILE, /* only in a backup or a restore, during which it was dropped */
 };
 
 enum wire_catalog_operation { WIRE_CATALOG_CREATE = 1, WIRE_CATALOG_ALTER, WIRE_CATALOG_DROP };
@@ -68,6 +69,9 @@ struct wire_database {
         uint64_t delivered_index; /* the watermark of its captured changes (rq/cdc.h) */
         uint64_t changes_bytes;   /* of their files */
     } local;
+    /* Only in the manifest of a backup, if the leader could not read the database: the index of its
+     * older image in the store, or ARCHIVE_NO_IMAGE. Otherwise 0. */
+    uint64_t fallback_index;
 };
 /* Append a record; unless `whole`, only its id. Errors are stored in out->failed. */
 void wire_database_put(struct buf *out, const struct wire_database *d, bool whole);

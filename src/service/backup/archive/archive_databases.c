@@ -310,7 +310,7 @@ static void record_skip(struct archive_databases *d, struct wire_database *r)
 
     if (!image)
         image = archive_listing_former_image(&d->objects, &d->manifest, r->id);
-    r->local.stored_index = image ? image->last : ARCHIVE_NO_IMAGE;
+    r->fallback_index = image ? image->last : ARCHIVE_NO_IMAGE;
     if (d->config.for_backup)
         d->is_partial = true;
     else
@@ -326,7 +326,7 @@ static void image_failed(struct archive_databases *d)
     ASSERT(r->id == d->upload.object.database_id);
     if (!record_of(node_catalog(d->config.node), r->id)) {
         /* It was dropped during the round. A replay of the catalog still needs its record. */
-        r->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_BEING_CREATED;
+        r->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_DROPPED_MEANWHILE;
         image_next(d);
     } else if (may_skip(d)) {
         record_skip(d, r);

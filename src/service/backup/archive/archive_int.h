@@ -206,12 +206,11 @@ uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
 /* ---- archive_databases.c: LOOP --------------------------------------------------------------- */
 
-/* If the leader could not read a database, its record in the manifest has a local.stored_index: the
- * index of the older image that the store has, or ARCHIVE_NO_IMAGE. */
+/* A wire_database.fallback_index that no image can have: entry 1 is a configuration. */
 enum { ARCHIVE_NO_IMAGE = 1 };
 static inline bool archive_was_unreadable(const struct wire_database *record)
 {
-    return record->local.stored_index != 0;
+    return record->fallback_index != 0;
 }
 
 /* After a successful round: restores need the entries after this index. 0: they need all entries

@@ -43,7 +43,7 @@ static int target_resolve(struct restore *r, uint64_t *newest)
             *newest = c->at[i].last;
     if (t->kind == ARCHIVE_TARGET_LATEST) {
         t->kind = ARCHIVE_TARGET_INDEX;
-        t->value = *newest;
+        t->index = *newest;
     }
     return 0;
 }
@@ -59,9 +59,9 @@ static int range_find(struct restore *r)
     bool by_time = r->target.kind == ARCHIVE_TARGET_TIME;
     for (size_t at = 0; archive_listing_range(&r->listing, &at, g);) {
         if (g->cluster_id != r->target.cluster_id ||
-            r->target.value < (by_time ? g->first_ms : g->first))
+            (by_time ? r->target.ms < g->first_ms : r->target.index < g->first))
             continue;
-        if (r->target.value <= (by_time ? g->last_ms : g->last))
+        if (by_time ? r->target.ms <= g->last_ms : r->target.index <= g->last)
             return 0;
         before = g->last;
     }
@@ -87,9 +87,11 @@ static const struct archive_object *snapshot_find(const struct restore *r)
     const struct archive_object *found = NULL;
     for (size_t i = 0; i < r->listing.count; i++) {
         const struct archive_object *o = &r->listing.at[i];
-        const uint64_t position = r->target.kind == ARCHIVE_TARGET_TIME ? o->ms : o->last;
+        const bool is_early_enough = r->target.kind == ARCHIVE_TARGET_TIME
+                                         ? o->ms <= r->target.ms
+                                         : o->last <= r->target.index;
         if (o->cluster_id == r->range.cluster_id && archive_is_snapshot(o) &&
-            o->last <= r->range.last && position <= r->target.value)
+            o->last <= r->range.last && is_early_enough)
             found = o;
     }
     ASSERT(found != NULL); /* a range begins with a snapshot */
@@ -237,7 +239,7 @@ int archive_restore_open_default(struct restore *r)
 
 bool archive_restore_is_after_target(const struct restore *r, uint64_t index, uint64_t ms)
 {
-    return (r->target.kind == ARCHIVE_TARGET_TIME ? ms : index) > r->target.value;
+    return r->target.kind == ARCHIVE_TARGET_TIME ? ms > r->target.ms : index > r->target.index;
 }
 
 static int save(struct restore *r)
@@ -369,7 +371,7 @@ static int from_archive(struct restore *r)
     if (rc != 0 || !c->others || r->empty_index >= r->saved_index)
         return rc;
     r->target.kind = ARCHIVE_TARGET_INDEX;
-    r->target.value = r->saved_index;
+    r->target.index = r->saved_index;
     return archive_restore_others(r);
 }
 

@@ -109,6 +109,12 @@ static int manifest_read(struct restore *r)
                     catalog_merge(s->catalog, buf_slice(&s->encoded), false) ||
                     s->before.index != s->manifest->base))
         rc = ERR_CORRUPT;
+    /* Release 1.1.0 wrote the fallback in a field that is 0 in all later manifests. */
+    for (uint32_t i = 0; i < s->before.count; i++) {
+        struct wire_database *d = &s->before.by_id[i]->database;
+        if (d->local.stored_index != 0)
+            d->fallback_index = d->local.stored_index;
+    }
     return rc;
 }
 
@@ -288,7 +294,7 @@ static int successor_open(struct restore *r, uint64_t id, uint64_t least_index)
 /* Returns the least index of the image for a record of the manifest; 0: it needs none. */
 static uint64_t image_index(const struct wire_database *d)
 {
-    const uint64_t older = d->local.stored_index;
+    const uint64_t older = d->fallback_index;
 
     if (older == ARCHIVE_NO_IMAGE)
         return 0;
@@ -354,10 +360,10 @@ static void unreadable_accept(struct restore *r)
         struct wire_database *d = &s->before.by_id[i]->database;
         if (!archive_was_unreadable(d))
             continue;
-        const bool is_absent = d->local.stored_index == ARCHIVE_NO_IMAGE;
+        const bool is_absent = d->fallback_index == ARCHIVE_NO_IMAGE;
         env_error(r->env, "archive", "the database %s is %s: it could not be read for this backup",
                   d->name, is_absent ? "not restored" : "restored from an older copy");
-        d->last_index = d->local.stored_index;
+        d->last_index = d->fallback_index;
         s->catalog->by_id[i]->database.settings[WIRE_DATABASE_INCOMPLETE] =
             is_absent ? WIRE_NOT_RESTORED : 0;
     }
@@ -406,7 +412,7 @@ static int catalog_of_archive(struct restore *r)
     if (rc == 0 && !r->others->manifest && r->empty_index == 0)
         rc = archive_restore_open_default(r);
     r->others->start_index = r->others->manifest ? r->others->manifest->base : r->empty_index;
-    r->saved_index = r->target.kind == ARCHIVE_TARGET_TIME ? r->range.last : r->target.value;
+    r->saved_index = r->target.kind == ARCHIVE_TARGET_TIME ? r->range.last : r->target.index;
     return rc ? rc : segments_read(r);
 }
 
@@ -441,9 +447,8 @@ static int database_omit(struct restore *r, uint64_t id, int rc)
               " and the id %" PRIu64,
               d->name, text_or(r->why->text, err_text_of(rc)),
               r->others->manifest ? r->others->manifest->cluster_id : r->range.cluster_id, id);
-    /* A database that was dropped is left out, like one that did not exist yet. */
     d->settings[WIRE_DATABASE_INCOMPLETE] =
-        rc == ERR_NO_DATABASE ? WIRE_BEING_CREATED : WIRE_NOT_RESTORED;
+        rc == ERR_NO_DATABASE ? WIRE_DROPPED_MEANWHILE : WIRE_NOT_RESTORED;
     r->why->text[0] = '\0';
     return 0;
 }

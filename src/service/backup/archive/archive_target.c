@@ -62,13 +62,13 @@ int archive_target_parse(const char *time, const char *index, const char *cluste
         return err_set(why, ERR_INVALID, "-restore-cluster must be an id of 16 hexadecimal digits");
     if (*index) {
         out->kind = ARCHIVE_TARGET_INDEX;
-        if (!text_number(slice_str(index), UINT64_MAX - 1, &out->value) || out->value == 0)
+        if (!text_number(slice_str(index), UINT64_MAX - 1, &out->index) || out->index == 0)
             return err_set(why, ERR_INVALID, "-restore-index must be a positive number");
     } else if (strcmp(time, "latest") == 0) {
         out->kind = ARCHIVE_TARGET_LATEST;
     } else if (*time) {
         out->kind = ARCHIVE_TARGET_TIME;
-        if (!archive_time_parse(time, &out->value))
+        if (!archive_time_parse(time, &out->ms))
             return err_set(
                 why, ERR_INVALID,
                 "-restore-to must be latest, or a time with its zone such as 2026-12-19T10:15:00Z");
