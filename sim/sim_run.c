@@ -224,6 +224,7 @@ static void hooks_set(struct sim *s)
     s->on.acked = sim_leader_change_acked;
     s->on.led = sim_leader_change_led;
     s->on.committed = sim_leader_change_committed;
+    s->on.repair = sim_raft_on_repair;
     s->on.scripted_client_done = sim_leader_change_scripted_client_done;
 }
 

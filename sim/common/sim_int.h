@@ -111,6 +111,8 @@ enum sim_role {
     SIM_ROLE_STRANGER, /* a scenario decides */
 };
 
+enum { SIM_POSTPONED_MAX = 256 };
+
 /* One server: a host and the objects of its current incarnation. */
 struct sim_server {
     struct sim *sim;
@@ -134,12 +136,13 @@ struct sim_server {
     bool stays_down; /* damaged beyond its own repair: stays down, within the fault budget */
     bool wiped;      /* its disk was replaced by an empty one; false again when it can vote */
     bool damaged;    /* bits of its durable log were flipped: recovery may refuse to start */
-    struct sim_repairs {
-        uint64_t
-            postponed;    /* databases that catch-ups have left to a repair, in all incarnations */
-        uint64_t pending; /* those of them whose repair has not ended */
-        /* The counters of the node at the last check. */
-        uint64_t seen_incarnation, seen_postponed, seen_begun, seen_ended;
+    struct
+        sim_repairs { /* the databases that catch-ups have left to a repair, in all incarnations */
+        uint32_t count;
+        struct sim_postponed {
+            uint64_t database_id;
+            bool is_repaired;
+        } postponed[SIM_POSTPONED_MAX];
     } repairs;      /* oracle S5 */
     bool corrupted; /* the nemesis changed its stored snapshot or its pages: it may find damage */
     unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
@@ -207,6 +210,8 @@ struct sim_callbacks {
     void (*acked)(struct sim *s, struct sim_server *v, uint64_t index);
     void (*led)(struct sim *s, struct sim_server *v, uint64_t term); /* v became the leader */
     void (*committed)(struct sim *s, struct sim_server *leader, uint64_t term);
+    /* called on the stack of v */
+    void (*repair)(struct sim_server *v, enum probe_repair event, uint64_t database_id);
     void (*scripted_client_done)(struct sim *s, const struct sim_client_op *d);
 };
 
@@ -293,7 +298,14 @@ static inline bool sim_disk_was_full(const struct sim *s)
 }
 static inline bool sim_may_have_damage(const struct sim_server *v)
 {
-    return v->corrupted || v->repairs.postponed > 0;
+    return v->corrupted || v->repairs.count > 0;
+}
+static inline bool sim_was_postponed(const struct sim_server *v, uint64_t database_id)
+{
+    for (uint32_t i = 0; i < v->repairs.count; i++)
+        if (v->repairs.postponed[i].database_id == database_id)
+            return true;
+    return false;
 }
 
 /* sim_record.c */
@@ -614,6 +626,7 @@ const struct sim_power_loss *sim_power_loss_learn(struct sim *s, struct sim_serv
                                                   uint64_t version); /* clone: transferred */
 
 /* sim_raft.c */
+void sim_raft_on_repair(struct sim_server *v, enum probe_repair event, uint64_t database_id);
 void sim_raft_watch_create(struct sim *s);
 void sim_raft_watch_destroy(struct sim *s);
 void sim_raft_inspect(struct sim *s); /* after every event */

@@ -55,7 +55,8 @@ static int database_recover(struct recovery *r, const struct wire_database *d, u
     (void)snprintf(main_path, sizeof(main_path), "%s/db.sqlite", dir);
     int rc = snapshot_store_open_placed(r->env, path, &place, &store, &r->why);
     /* With such a record, the node would not use older files. */
-    const bool awaits_repair = r->server->repairs.postponed > 0 && d->local.stored_index >= needed;
+    const bool awaits_repair =
+        sim_was_postponed(r->server, d->id) && d->local.stored_index >= needed;
     if (rc == 0 && snapshot_store_now(store)->index < needed && !awaits_repair)
         rc = err_set(&r->why, ERR_CORRUPT, "%s would lack entry %llu", dir, (ULL)needed);
     else if (rc == ERR_CORRUPT && sim_may_have_damage(r->server))

@@ -523,34 +523,40 @@ static bool leader_was_corrupted(const struct sim *s, const struct sim_server *v
     return false;
 }
 
-/* A repair from another node would hide a wrong page from all other oracles. Without damage, each
- * database that a catch-up has postponed excuses one repair, which a restart may begin again. */
-static void check_repairs(struct sim *s, struct sim_server *v, const struct node_counters *now)
+static struct sim_postponed *unrepaired_find(struct sim_repairs *r, uint64_t database_id)
 {
+    for (struct sim_postponed *p = r->postponed; p < r->postponed + r->count; p++)
+        if (p->database_id == database_id && !p->is_repaired)
+            return p;
+    return NULL;
+}
+
+/* A repair from another node would hide a wrong page from all other oracles. Without damage, only a
+ * database that a catch-up has postponed may be repaired, once. A restart may begin that again. */
+void sim_raft_on_repair(struct sim_server *v, enum probe_repair event, uint64_t database_id)
+{
+    struct sim *s = v->sim;
     struct sim_repairs *r = &v->repairs;
+    struct sim_postponed *postponed = unrepaired_find(r, database_id);
 
-    if (r->seen_incarnation != host_incarnation(v->host))
-        r->seen_postponed = r->seen_begun = r->seen_ended = 0;
-    const uint64_t postponed = now->databases.postponed - r->seen_postponed;
-    const uint64_t begun = now->repairs_begun - r->seen_begun;
-    const uint64_t ended = now->repairs - r->seen_ended;
-    r->seen_incarnation = host_incarnation(v->host);
-    r->seen_postponed = now->databases.postponed;
-    r->seen_begun = now->repairs_begun;
-    r->seen_ended = now->repairs;
-
-    sim_evaluated(s, SIM_S5);
-    if (postponed > 0 && (commits_have_stalled(s) || leader_was_corrupted(s, v))) {
-        s->result->skipped[SIM_SKIP_POSTPONED] += postponed;
-        r->postponed += postponed;
-        r->pending += postponed;
+    switch (event) {
+    case PROBE_REPAIR_POSTPONED:
+        ASSERT(r->count < SIM_POSTPONED_MAX);
+        if (sim_skipped(s, SIM_SKIP_POSTPONED,
+                        commits_have_stalled(s) || leader_was_corrupted(s, v)))
+            r->postponed[r->count++] = (struct sim_postponed){.database_id = database_id};
+        break;
+    case PROBE_REPAIR_BEGUN:
+        if (!postponed && !v->corrupted && !v->damaged)
+            sim_violate(s, SIM_S5,
+                        "%s has begun a repair of database %llu, but its data was not changed",
+                        v->name, (unsigned long long)database_id);
+        break;
+    case PROBE_REPAIR_ENDED:
+        if (postponed)
+            postponed->is_repaired = true;
+        break;
     }
-    if (v->corrupted || v->damaged)
-        return;
-    if (now->repaired_pages > 0 || (begun > 0 && r->pending == 0) || ended > r->pending)
-        sim_violate(s, SIM_S5, "%s has begun a repair, but its data was not changed", v->name);
-    else
-        r->pending -= ended;
 }
 
 static void check_counters(struct sim *s, struct sim_server *v)
@@ -559,7 +565,9 @@ static void check_counters(struct sim *s, struct sim_server *v)
 
     node_counters_get(v->node, &counters);
     sim_bounds_note_snapshots(v, &counters);
-    check_repairs(s, v, &counters);
+    sim_evaluated(s, SIM_S5);
+    if (counters.repaired_pages > 0 && !v->corrupted && !v->damaged)
+        sim_violate(s, SIM_S5, "%s has repaired a page, but its data was not changed", v->name);
 }
 
 /* ---- M1 -------------------------------------------------------------------------------------- */

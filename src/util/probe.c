@@ -5,3 +5,8 @@ __attribute__((weak)) void probe_hit(enum probe_id p)
 {
     (void)p;
 }
+
+__attribute__((weak)) void probe_repair(enum probe_repair event, uint64_t database_id)
+{
+    (void)event, (void)database_id;
+}

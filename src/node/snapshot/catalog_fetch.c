@@ -117,6 +117,7 @@ static void database_give_up(struct database *d, uint64_t index)
         d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE)
         return;
     d->node->counters.databases.postponed++;
+    probe_repair(PROBE_REPAIR_POSTPONED, d->id);
     (void)d->events->damaged(
         d, d->snapshot.receiver.met_stall
                ? "it is out of date, and the leader must first commit a large write"

@@ -214,6 +214,7 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
                   ? "requests are refused until the database has been copied from another node"
                   : "the stored snapshot is written again from the database in memory");
     d->node->counters.repairs_begun++;
+    probe_repair(PROBE_REPAIR_BEGUN, d->id);
     if (exclusive)
         request_read_cancel_all(d, true);
     env_timer_arm(&r->timer, 0);
@@ -263,6 +264,7 @@ void repair_finish(struct database *d)
             r->exclusive ? "database" : "stored snapshot",
             (unsigned long long)d->snapshot.stored.index);
     d->node->counters.repairs++;
+    probe_repair(PROBE_REPAIR_ENDED, d->id);
     env_timer_disarm(&r->timer);
     r->active = false;
     r->exclusive = false;

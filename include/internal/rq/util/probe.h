@@ -4,6 +4,8 @@
 #ifndef RQ_UTIL_PROBE_H
 #define RQ_UTIL_PROBE_H
 
+#include <stdint.h>
+
 #define PROBE_TABLE(X)                                                                             \
     X(OLD_TERM_REPLY, "raft: a reply from an older term arrives")                                  \
     X(OLD_TERM_LEADER, "raft: a leader of an older term sends entries")                            \
@@ -71,6 +73,10 @@ enum probe_id {
 
 /* Does nothing; rqsim links a function of its own. Any thread. */
 void probe_hit(enum probe_id p);
+
+/* Likewise, for the oracle that needs to know which database is repaired. LOOP. */
+enum probe_repair { PROBE_REPAIR_POSTPONED, PROBE_REPAIR_BEGUN, PROBE_REPAIR_ENDED };
+void probe_repair(enum probe_repair event, uint64_t database_id);
 
 /* The condition must have no side effects. */
 #define PROBE(name, condition) ((condition) ? probe_hit(PROBE_##name) : (void)0)
