@@ -5,6 +5,7 @@
 #include "sim_operator.h"
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
+#include <rq/util/text.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -128,7 +129,7 @@ static void conn_send(struct sim_http_client *t)
     if (env_stream_write(k->stream, &t->requests, 1, BODY_MAX)) {
         sim_http_client_break(t);
     } else if (!k->socket && is_unusual(t, 8)) {
-        k->half_closed = true;
+        k->half_closed = t->asked.is_half_closed = true;
         sim_stream_shutdown(k->stream);
     } else if (is_unusual(t, 3)) {
         env_stream_read_stop(k->stream);
@@ -173,6 +174,7 @@ static void on_message(struct sim_http_conn *k, const struct http_message *m)
                            .len = m->body.len,
                            .replayed = http_header_find(m, "Idempotency-Replayed") != NULL,
                            .message = m,
+                           .client = t,
                            .incarnation = k->incarnation};
     bool more = --t->due > 0;
     if (close) /* before the callback, which may send the next request */
@@ -300,6 +302,22 @@ static void conn_open(struct sim_http_client *t, struct sim_server *v)
     t->conn = k;
 }
 
+static struct sim_asked asked_of(const struct sim_http_client *t, struct slice requests)
+{
+    const bool is_socket = t->conn ? t->conn->socket : t->socket;
+    const bool is_libsql =
+        is_socket || text_contains(requests, "/pipeline") || text_contains(requests, "/cursor");
+
+    return (struct sim_asked){
+        .at_ns = world_now_ns(t->sim->world),
+        .has_stream = is_libsql || text_contains(requests, "/db/transaction"),
+        .is_queued = text_contains(requests, "?queue") || text_contains(requests, "&queue"),
+        .has_key = text_contains(requests, "Idempotency-Key"),
+        .has_freshness = text_contains(requests, "freshness="),
+        .names_database = t->is_of_tenant,
+    };
+}
+
 void sim_http_client_ask(struct sim_http_client *t, struct sim_server *v, struct slice requests,
                          uint32_t count)
 {
@@ -307,6 +325,7 @@ void sim_http_client_ask(struct sim_http_client *t, struct sim_server *v, struct
     if (t->conn && t->conn->server != v)
         sim_http_client_drop(t);
     t->requests = requests;
+    t->asked = asked_of(t, requests);
     t->sent = false;
     t->due = count;
     if (!t->conn)

@@ -9,12 +9,19 @@
 
 struct sim_http_conn;
 
+/* The last requests of a client, for sim_cause.h. A flag is set if it is true for any of them. */
+struct sim_asked {
+    uint64_t at_ns; /* virtual time */
+    bool has_stream, is_queued, has_key, has_freshness, names_database, is_half_closed;
+};
+
 struct sim_answer { /* borrowed during the callback */
     int status;
     const char *body; /* NUL-terminated */
     size_t len;
     bool replayed; /* header Idempotency-Replayed */
     const struct http_message *message;
+    const struct sim_http_client *client;
     uint64_t incarnation; /* of the server process that accepted the connection */
 };
 
@@ -25,9 +32,11 @@ struct sim_http_client {
     uint32_t due;          /* responses that have not arrived yet */
     bool sent;             /* the request has been sent */
     struct slice requests; /* borrowed until the last response or broken() */
+    struct sim_asked asked;
     /* The next connection is a WebSocket: the first request is its handshake with frames after it.
      * Each message with "request_id":1 is a response with status 200, and others are skipped. */
     bool socket;
+    bool is_of_tenant; /* its requests are for databases other than `default` */
     /* Not NULL: with plan.unusual_http it sometimes reads slowly or closes its side early. */
     struct prng *rng;
     void *ctx;

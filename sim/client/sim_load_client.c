@@ -234,7 +234,7 @@ static enum sim_op_end outcome_of(const struct sim_load_client *l, const struct 
     if (l->adds || (a->status == 409 && l->step == STEP_CONTINUES) || a->status == 500 ||
         a->status == 503)
         return SIM_END_FAIL;
-    return sim_refusal_end(l->actor.sim, a->status, a->body);
+    return sim_refusal_end(a);
 }
 
 /* Returns true if another request of this load follows. */

@@ -25,12 +25,11 @@ static bool fails_by_itself(const struct sim_client_op *d, const struct sim_answ
            (d->level <= SIM_WEAK && strstr(a->body, "no such table: "));
 }
 
-static enum sim_op_end outcome_of(struct sim *s, const struct sim_client_op *d,
-                                  const struct sim_answer *a)
+static enum sim_op_end outcome_of(const struct sim_client_op *d, const struct sim_answer *a)
 {
     if (a->status == 200 && !strstr(a->body, "\"error\""))
         return SIM_END_OK;
-    return fails_by_itself(d, a) ? SIM_END_FAIL : sim_refusal_end(s, a->status, a->body);
+    return fails_by_itself(d, a) ? SIM_END_FAIL : sim_refusal_end(a);
 }
 
 static uint64_t number_after(const char *body, const char *name)
@@ -171,7 +170,7 @@ enum sim_op_end sim_outcome(struct sim *s, struct sim_client_op *d, uint32_t lar
         sim_violate(s, SIM_C7,
                     "keyed write %llu was repeated and treated as a different request: %.200s",
                     (ULL)d->number, a->body);
-    enum sim_op_end end = outcome_of(s, d, a);
+    enum sim_op_end end = outcome_of(d, a);
     if (end != SIM_END_OK)
         return end;
     sim_evaluated(s, large ? SIM_C11 : SIM_C8);

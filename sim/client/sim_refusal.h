@@ -3,7 +3,7 @@
 #ifndef SIM_REFUSAL_H
 #define SIM_REFUSAL_H
 
-#include "sim_int.h"
+#include "sim_http_client.h"
 
 enum sim_promise {
     SIM_NO_REFUSAL,   /* the table has no such response */
@@ -16,11 +16,13 @@ enum sim_promise {
 enum sim_promise sim_refusal_find(int status, const char *text);
 /* The same for a response that is known to be an error. One that the table does not have violates
  * C15, and so does one whose cause has not occurred. Never returns SIM_NO_REFUSAL. */
-enum sim_promise sim_refusal_check(struct sim *s, int status, const char *text);
+enum sim_promise sim_refusal_check(const struct sim_http_client *client, int status,
+                                   const char *text);
 
-static inline enum sim_op_end sim_refusal_end(struct sim *s, int status, const char *text)
+static inline enum sim_op_end sim_refusal_end(const struct sim_answer *a)
 {
-    return sim_refusal_check(s, status, text) == SIM_MAY_BE_DONE ? SIM_END_INFO : SIM_END_FAIL;
+    return sim_refusal_check(a->client, a->status, a->body) == SIM_MAY_BE_DONE ? SIM_END_INFO
+                                                                               : SIM_END_FAIL;
 }
 
 #endif

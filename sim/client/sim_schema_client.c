@@ -497,7 +497,7 @@ static void response_take(struct sim_schema_client *c, const struct sim_answer *
     } else {
         if (strstr(a->body, "conflict:"))
             sim_violate(s, SIM_C13, "a transaction has a conflict, but no client shares its data");
-        failed(c, sim_refusal_check(s, a->status, a->body) == SIM_MAY_BE_DONE ||
+        failed(c, sim_refusal_check(a->client, a->status, a->body) == SIM_MAY_BE_DONE ||
                       (a->status == 200 && !c->is_atomic));
     }
 }

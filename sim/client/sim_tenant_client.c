@@ -289,7 +289,7 @@ static void visit_answered(struct sim_tenant *t, const struct sim_answer *a)
             unexpected(t, SIM_T1, a);
     } else if (!has_succeeded(a) && !strstr(a->body, "no such table: ")) {
         if (op != BACKUP)
-            (void)sim_refusal_check(t->actor.sim, a->status, a->body);
+            (void)sim_refusal_check(a->client, a->status, a->body);
     } else if (op == READ || op == BACKUP) {
         sim_visit_check_rows(t->actor.sim, &t->visit, a->body);
     }
@@ -322,7 +322,7 @@ static enum sim_op_end change_outcome(struct sim_tenant *t, const struct sim_ans
     if (t->operation == LOAD || t->operation == FORK) /* as in sim_load_client.c */
         return strstr(a->body, "nevertheless") || strstr(a->body, "is committed") ? SIM_END_INFO
                                                                                   : SIM_END_FAIL;
-    return sim_refusal_end(s, a->status, a->body);
+    return sim_refusal_end(a);
 }
 
 static void change_done(struct sim_tenant *t, const char *body)
@@ -417,6 +417,7 @@ void sim_tenants_create(struct sim *s)
             .next = next, .answered = answered, .timeout_ns = TIMEOUT_MS * ENV_MS_NS};
         (void)snprintf(name, sizeof(name), "tenant%u", i + 1);
         sim_actor_start(&t->actor, s, name, THINK_MS * ENV_MS_NS);
+        t->actor.http.is_of_tenant = true;
     }
 }
 

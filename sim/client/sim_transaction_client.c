@@ -286,7 +286,7 @@ static void commit_answered(struct sim_transaction_client *c, int status,
                             const struct sim_results *r)
 {
     enum sim_promise promise =
-        r->failed ? sim_refusal_check(c->sim, status, r->error) : SIM_NO_REFUSAL;
+        r->failed ? sim_refusal_check(&c->http, status, r->error) : SIM_NO_REFUSAL;
 
     c->t.op.raft_index = r->raft_index;
     sim_probe(c->sim, SIM_PROBE_KEY_DISPLACED, status == 410);
@@ -398,7 +398,7 @@ static void step_failed(struct sim_transaction_client *c, int status, const stru
             steps_abandon(c, false);
         return;
     }
-    bool ended = sim_refusal_check(c->sim, status, r->error) == SIM_ROLLED_BACK;
+    bool ended = sim_refusal_check(&c->http, status, r->error) == SIM_ROLLED_BACK;
     sim_probe(c->sim, SIM_PROBE_CONFLICT, conflict);
     sim_probe(c->sim, SIM_PROBE_HOLDER_ENDED, ended && !conflict && t->has_writer);
     require(c, SIM_C13,

@@ -23,17 +23,17 @@
     X(GAP_MEMBER, "gap_member", "S8: a gap after voters were removed or replaced")                 \
     X(GAP_DISK, "gap_disk", "S8: a gap after a disk was lost, damaged or full")                    \
     X(GAP_MEMORY, "gap_memory", "S8: a gap after an allocation failed")                            \
-    X(GAP_SCRIPT, "gap_script", "S8: a gap in a scenario")                                         \
     X(LATE_CREATE, "late_create", "S8: a late request may have created a database again")          \
-    X(ERROR_USUAL, "error_usual", "C15: an error that concurrent or slow requests can cause")      \
+    X(ERROR_WAIT, "error_wait", "C15: a timeout of a request that has waited")                     \
+    X(ERROR_REQUEST, "error_request", "C15: an error that belongs to the kind of the request")     \
+    X(ERROR_REPLACEMENT, "error_replacement", "C15: an error of a database that is replaced")      \
     X(ERROR_LIMIT, "error_limit", "C15: an error of a limit that the seed has lowered")            \
     X(ERROR_SETTING, "error_setting", "C15: an error of credentials or of a restore")              \
-    X(ERROR_LEADER, "error_leader", "C15: an error after a fault or a change of the leader")       \
-    X(ERROR_FAULT, "error_fault", "C15: an error of a node that stops, starts or repairs")         \
+    X(ERROR_LEADER, "error_leader", "C15: an error after a node was without a leader")             \
+    X(ERROR_FAULT, "error_fault", "C15: an error after a fault")                                   \
     X(ERROR_SPACE, "error_space", "C15: an error after a disk was full")                           \
     X(ERROR_MEMORY, "error_memory", "C15: an error after an allocation failed")                    \
     X(ERROR_DAMAGE, "error_damage", "C15: an error after a database was damaged")                  \
-    X(ERROR_SCRIPT, "error_script", "C15: an error whose cause a scenario may have set up")        \
     X(LOG_LENGTH, "log_length", "N3: the archive, or a recent start, lets a node keep entries")
 enum sim_skip {
 #define SIM_SKIP_ENUM_(id, name, text) SIM_SKIP_##id,

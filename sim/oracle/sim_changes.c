@@ -44,8 +44,7 @@ static void loss_check(struct sim *s, const char *consumer, uint64_t index)
 
     if (sim_skipped(s, SIM_SKIP_GAP_DISK, disk_has_failed(s)) ||
         sim_skipped(s, SIM_SKIP_GAP_MEMORY, sim_was_injected(s, SIM_FAMILY_NO_MEMORY)) ||
-        sim_skipped(s, SIM_SKIP_GAP_MEMBER, voters_may_have_left) ||
-        sim_skipped(s, SIM_SKIP_GAP_SCRIPT, s->plan.scenario != NULL))
+        sim_skipped(s, SIM_SKIP_GAP_MEMBER, voters_may_have_left))
         return;
     sim_violate(s, SIM_S8, "%s got a gap at index %llu, but no node has lost data", consumer,
                 (ULL)index);
