@@ -217,6 +217,13 @@ static bool expiry_is_awaited(struct sim *s, const struct idle_check *c)
                        may_be_only_holders && rollback_may_be_lost(c->server));
 }
 
+/* The scrub opens one database after the other at a fixed period. Checks at a fixed period could
+ * all miss the moments in which none is open. */
+static uint64_t pause_ns(const struct sim *s)
+{
+    return (80 + prng_mix(s->plan.seed, world_now_ns(s->world)) % 100) * ENV_MS_NS;
+}
+
 /* Within WAIT_S, abandoned streams and results expire (LIMIT_PARTS_STALL_MS), and a snapshot that is
  * due is taken. */
 void sim_bounds_check_idle(struct sim *s)
@@ -234,7 +241,7 @@ void sim_bounds_check_idle(struct sim *s)
         if (!c.excess.text[0])
             i++;
         else if (world_now_ns(s->world) - began_ns < wait_s * ENV_S_NS)
-            (void)sim_go(s, 130 * ENV_MS_NS, NULL);
+            (void)sim_go(s, pause_ns(s), NULL);
         else if (wait_s == WAIT_S && expiry_is_awaited(s, &c))
             wait_s = LONG_WAIT_S;
         else
