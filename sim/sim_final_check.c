@@ -65,9 +65,9 @@ static bool converged(struct sim *s)
         if (!v->node || !v->open)
             return false;
         raft_view_get(node_raft(v->node), &view);
-        if (view.applied_index != view.last_index || (applied && applied != view.applied_index))
+        if (sim_applied_index(v) != view.last_index || (applied && applied != sim_applied_index(v)))
             return false;
-        applied = view.applied_index;
+        applied = sim_applied_index(v);
     }
     return true;
 }
@@ -175,15 +175,6 @@ static char *check_equal(struct sim *s, const char *query)
 
 /* ---- S2 -------------------------------------------------------------------------------------- */
 
-static uint64_t applied_index(const struct sim_server *v)
-{
-    struct raft_view view = {0};
-
-    if (v->node && v->open)
-        raft_view_get(node_raft(v->node), &view);
-    return view.applied_index;
-}
-
 /* Hashes the database file of a node. Returns false unless it is that of the index. */
 static bool file_hash(struct sim *s, struct sim_server *v, uint64_t index, uint64_t *hash)
 {
@@ -195,7 +186,7 @@ static bool file_hash(struct sim *s, struct sim_server *v, uint64_t index, uint6
         *hash = prng_hash(0, file, sim_single_request_len(s));
     else
         (void)sim_go(s, AGAIN_S * ENV_S_NS, NULL);
-    taken = taken && applied_index(v) == index;
+    taken = taken && sim_applied_index(v) == index;
     if (taken)
         sim_tenants_check_default(s, slice_of(file, sim_single_request_len(s)));
     if (taken && v == sim_leader(s))
@@ -212,7 +203,7 @@ static bool files_compare(struct sim *s, struct sim_server *first, struct sim_se
 
     if (!sim_go(s, SERVE_LIMIT_S * ENV_S_NS, converged))
         return false;
-    uint64_t now = applied_index(first);
+    uint64_t now = sim_applied_index(first);
     if (now != *index && !file_hash(s, first, now, expected)) {
         *index = 0;
         return false;

@@ -3,6 +3,7 @@
 #include "env/sim_mem.h"
 #include "sim_tenant_model.h"
 #include <fnmatch.h>
+#include <rq/util/clamp.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -68,7 +69,7 @@ static void databases_check(struct idle_check *c)
     const struct catalog *all = node_catalog(c->server->node);
     uint32_t open = 0;
 
-    for (uint32_t i = 0; i < all->count; i++)
+    for (uint32_t i = 1; i < all->count; i++) /* `default` is never closed */
         open += all->by_id[i]->ctx != NULL;
     if (all->first_index)
         sim_evaluated(c->server->sim, SIM_L7);
@@ -119,7 +120,7 @@ static void file_check(void *ctx, const char *path, uint64_t size)
 /* The log is deleted in whole segments, after a snapshot. One batch can exceed their usual size. */
 static void disk_check(struct idle_check *c)
 {
-    enum { ENTRY_BYTES_MIN = 32 };
+    enum { ENTRY_BYTES_MIN = 32, EXTRA_PLACES = 2 };
     const struct sim_node_plan *p = c->server->plan;
     const struct node_status *x = &c->status;
 
@@ -128,10 +129,16 @@ static void disk_check(struct idle_check *c)
     /* After a failed snapshot, the node waits for as many new entries. */
     sim_bounds_note_snapshots(c->server, &c->counters);
     const uint64_t failed = c->server->failed_snapshots.index;
-    const uint64_t since = failed > x->snapshot_index ? failed : x->snapshot_index;
-    if (p->snapshot_entries && x->db.complete_index > since)
+    const uint64_t since =
+        max_u64(max_u64(failed, x->snapshot_index), c->counters.databases.saved_index);
+    /* The threshold is multiplied by the number of databases that were open at the last check. */
+    const uint64_t open_max =
+        1 + min_u64(c->counters.databases.opened,
+                    limits_complete(c->server->sim->plan.limits).open_databases + EXTRA_PLACES);
+    const bool needs_none = open_max > 1 && x->db.changed_index <= x->snapshot_index;
+    if (p->snapshot_entries && x->db.complete_index > since && !needs_none)
         idle_require(c, SIM_N3, "entries after the last snapshot or attempt",
-                     x->db.complete_index - since, p->snapshot_entries);
+                     x->db.complete_index - since, p->snapshot_entries * open_max);
     /* The archive keeps entries until they are uploaded; the next snapshot deletes them. After a
      * start, nothing is deleted until new trailing entries follow the snapshot of the start. */
     struct raft_view view;

@@ -33,7 +33,7 @@ void sim_thread_op_begin(struct sim_thread *t, bool writes, enum local_level lev
     else
         op->level = SIM_LINEARIZABLE;
     op->mount = (uint32_t)a->incarnation * 100 + a->server->at + 1;
-    op->leader_index = view.applied_index;
+    op->leader_index = sim_applied_index(a->server);
     if (level == LOCAL_LEVEL_WEAK && op->invoke_ns > WEAK_AGE_MS * ENV_MS_NS)
         op->fresh_ns = op->invoke_ns - WEAK_AGE_MS * ENV_MS_NS;
     t->led = view.role == RAFT_LEADER;

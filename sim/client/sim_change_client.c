@@ -134,12 +134,9 @@ static void on_opened(void *ctx, int rc)
     struct sim_change_client *c = ctx;
     const struct sim_server *v = c->server;
     bool follows = prng_chance_ppm(&c->rng, 700000), resumes = prng_chance_ppm(&c->rng, 300000);
-    struct raft_view view = {.applied_index = 0};
     char request[400];
 
-    if (v->open)
-        raft_view_get(node_raft(v->node), &view);
-    c->due = follows ? 0 : view.applied_index;
+    c->due = follows || !v->open ? 0 : sim_applied_index(v);
     int len =
         snprintf(request, sizeof(request),
                  "GET /db/changes?%s%s%s%s%s%s%llu%s\r\nHost: sim\r\nConnection: close\r\n%s\r\n",

@@ -173,7 +173,8 @@ static void ready_check(struct sim_operator_client *c, const struct raft_view *n
     if (leader->hard.term == 0 || c->before.hard.term != leader->hard.term ||
         c->before.role == RAFT_LEADER || now->hard.term != leader->hard.term)
         return;
-    require(c, now->applied_index >= leader->commit_index, "it is ready, but lacks rows");
+    require(c, sim_applied_index(c->actor.server) >= leader->commit_index,
+            "it is ready, but lacks rows");
     require(c, now->durable_index >= leader->commit_index, "it is ready, but lacks entries");
     if (now->conf_index == c->before.conf_index)
         require(c, now->am_voter || c->actor.server->plan->replica, "it is ready, but has no vote");

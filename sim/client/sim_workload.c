@@ -71,7 +71,7 @@ static bool leads_now(const struct sim_server *v, uint64_t *applied)
     if (!r)
         return false;
     raft_view_get(r, &view);
-    *applied = view.applied_index;
+    *applied = sim_applied_index(v);
     return view.role == RAFT_LEADER;
 }
 

@@ -80,8 +80,7 @@ static void on_applied(void *ctx, uint64_t id, uint64_t index, const struct db_e
 {
     struct sim_server *v = ctx;
 
-    if (id != 0)
-        sim_databases_note_change(v->sim, id, state->changed_index);
+    sim_databases_note_change(v->sim, id, state->changed_index);
     sim_raft_applied(v->sim, v, id, index, entries, count, state);
 }
 

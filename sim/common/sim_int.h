@@ -64,6 +64,7 @@
 #include <rq/api.h>
 #include <rq/cdc.h>
 #include <rq/node.h>
+#include <rq/node/export.h>
 
 /* ---- the result of a seed -------------------------------------------------------------------- */
 
@@ -353,6 +354,11 @@ void sim_server_move(struct sim_server *v);     /* v is down; it restarts with a
 void sim_server_rejoin(struct sim_server *v);   /* stop it if it runs; it restarts with -join */
 /* NULL: the host of a client */
 struct sim_server *sim_server_of(struct sim *s, const struct host *h);
+/* Returns the index up to which the server has applied the entries of `default`; 0: it has no node. */
+static inline uint64_t sim_applied_index(const struct sim_server *v)
+{
+    return v->node && node_raft(v->node) ? node_export_position(v->node).index : 0;
+}
 struct sim_server *sim_leader(struct sim *s); /* the leader with the highest term; NULL: none */
 
 /* sim_sqlite_mutex.c: db_library_init, with simulated mutexes. */
@@ -601,7 +607,7 @@ struct sim_power_loss {
     int rc;            /* result of snapshot_store_open and log_store_open */
     bool needs_repair; /* the stored snapshot is damaged */
     struct raft_hard hard;
-    uint64_t stored_index;            /* 0: none */
+    uint64_t stored_index;            /* the saved index of the catalog; 0: none */
     uint64_t first_index, last_index; /* of the log */
     uint64_t terms_cap;
     uint64_t *terms; /* by index; owned by the cache of sim_power_loss.c */

@@ -198,7 +198,7 @@ static bool is_settled(struct sim *s)
         if (!v->open || !v->clustered)
             return false;
         raft_view_get(node_raft(v->node), &view);
-        if (view.hard.term != first.hard.term || view.applied_index != first.last_index)
+        if (view.hard.term != first.hard.term || sim_applied_index(v) != first.last_index)
             return false;
     }
     return first.committed_in_term;

@@ -93,7 +93,7 @@ static void tenant_flip(struct flips *f, const struct catalog *c)
 {
     char dir[64], path[96];
 
-    catalog_database_dir("data", c->by_id[prng_below(f->rng, c->count)]->database.id, dir,
+    catalog_database_dir("data", c->by_id[1 + prng_below(f->rng, c->count - 1)]->database.id, dir,
                          sizeof(dir));
     (void)snprintf(path, sizeof(path), "%s/db.sqlite", dir);
     file_end_flip(f, path);
@@ -106,7 +106,7 @@ bool sim_flip(struct sim_server *v, struct prng *r)
     struct flips f = {
         .rng = r, .disk = host_disk(v->host), .ppm = prng_below(r, 2) ? 1000000 : 400000};
 
-    if (v->plan->on_disk && node_catalog(v->node)->count > 0 && prng_below(r, 2)) {
+    if (v->plan->on_disk && node_catalog(v->node)->count > 1 && prng_below(r, 2)) {
         tenant_flip(&f, node_catalog(v->node));
     } else if (prng_below(r, 2)) {
         tables_flip(&f, v);

@@ -68,14 +68,6 @@ static uint64_t last_index(const struct sim_server *v)
     return view.last_index;
 }
 
-static uint64_t applied_index(const struct sim_server *v)
-{
-    struct raft_view view;
-
-    raft_view_get(node_raft(v->node), &view);
-    return view.applied_index;
-}
-
 static void status_run(struct env *e, void *ctx)
 {
     struct sim_storage_case *x = ctx;
@@ -215,7 +207,7 @@ static bool has_passed_target(struct sim *s)
 {
     struct sim_storage_case *x = s->storage_case;
 
-    return !same_processes(x) || applied_index(x->victim) > x->target;
+    return !same_processes(x) || sim_applied_index(x->victim) > x->target;
 }
 
 /* The sender continues to update its stored snapshot. The stored snapshot must be older than the
@@ -229,7 +221,7 @@ static bool snapshot_is_late(struct sim *s)
         x->target = status_of(s, x->leader)->snapshot_index;
         (void)sim_go(s, 2 * ENV_S_NS, has_passed_target);
         late = same_processes(x) && status_of(s, x->victim)->transfers.receiving &&
-               applied_index(x->victim) > status_of(s, x->leader)->snapshot_index;
+               sim_applied_index(x->victim) > status_of(s, x->leader)->snapshot_index;
     }
     return late;
 }
@@ -271,7 +263,7 @@ static bool break_after_chunks(struct sim *s)
     struct sim_storage_case *x = s->storage_case;
     struct node_counters c;
 
-    if (!same_processes(x) || applied_index(x->victim) >= x->target)
+    if (!same_processes(x) || sim_applied_index(x->victim) >= x->target)
         return true;
     node_counters_get(x->victim->node, &c);
     if (c.snapshot_receive.chunks < x->chunk_count + TRICKLE_CHUNKS)
@@ -347,7 +339,7 @@ static uint64_t transfer_bytes_max(const struct sim_storage_case *x)
     }
     /* Of the further databases, all files of those that the victim has not stored. */
     const struct catalog *all = node_catalog(x->leader->node);
-    for (uint32_t i = 0; i < all->count; i++) {
+    for (uint32_t i = 1; i < all->count; i++) {
         const struct wire_database *d = &all->by_id[i]->database;
         const struct catalog_record *own = catalog_find_id(node_catalog(x->victim->node), d->id);
         struct directory dir = {.bytes = METADATA_BYTES};
@@ -402,7 +394,7 @@ static void storage_case_trickle(struct sim *s)
         return;
     sim_evaluated(s, SIM_L3);
     s->result->storage_cases[SIM_STORAGE_CASE_TRICKLE] += x->breaks > 0;
-    if (!ended || applied_index(x->victim) < x->target)
+    if (!ended || sim_applied_index(x->victim) < x->target)
         sim_violate(s, SIM_L3,
                     "%s did not receive a snapshot of %u pages, although at least %d chunks "
                     "arrived on each "
@@ -423,7 +415,7 @@ static bool has_incoming_page(struct sim *s)
     const struct sim_storage_case *x = s->storage_case;
     uint64_t size = 0;
 
-    return !same_processes(x) || applied_index(x->victim) >= x->target ||
+    return !same_processes(x) || sim_applied_index(x->victim) >= x->target ||
            (sim_disk_cache_size(host_disk(x->victim->host), "data/snapshot/incoming.main", &size) ==
                 0 &&
             size > 0);

@@ -1,5 +1,5 @@
 /* sim_databases.c — oracle P6: the log is compacted only up to an index up to which a power failure
- * would take no change from any database other than `default`. */
+ * would take no change from any database. */
 #include "sim_int.h"
 #include <rq/snapshot_store.h>
 #include <rq/util/assert.h>
@@ -7,6 +7,7 @@
 #include <string.h>
 
 #define ULL unsigned long long
+#define NO_OWNER UINT64_MAX
 
 void sim_databases_note_change(struct sim *s, uint64_t id, uint64_t index)
 {
@@ -16,10 +17,11 @@ void sim_databases_note_change(struct sim *s, uint64_t id, uint64_t index)
         const uint64_t cap = 2 * index + 1;
         uint64_t *grown = realloc(o->ids, cap * sizeof(*grown));
         ASSERT(grown);
-        memset(grown + o->cap, 0, (cap - o->cap) * sizeof(*grown));
+        for (uint64_t i = o->cap; i < cap; i++)
+            grown[i] = NO_OWNER;
         *o = (struct sim_entry_owners){grown, cap};
     }
-    if (index && o->ids[index] && o->ids[index] != id)
+    if (index && o->ids[index] != NO_OWNER && o->ids[index] != id)
         sim_violate(s, SIM_T2, "entry %llu has changed the databases with the ids %llu and %llu",
                     (ULL)index, (ULL)o->ids[index], (ULL)id);
     o->ids[index] = id;
@@ -70,9 +72,10 @@ static void recovery_run(void *ctx)
     struct recovery *r = ctx;
     struct catalog_files files = {.env = r->env, .data_dir = "data"};
     struct catalog c = {0};
-    uint64_t saved_index = 0;
+    struct catalog_position saved;
 
-    r->rc = catalog_files_load(&files, &c, &saved_index, &r->why);
+    r->rc = catalog_files_load(&files, &c, &saved, &r->why);
+    const uint64_t saved_index = saved.index;
     if (r->rc == 0 && saved_index < r->compacted_index)
         r->rc = err_set(&r->why, ERR_CORRUPT, "its catalog would end at %llu", (ULL)saved_index);
     for (uint32_t i = 0; r->rc == 0 && i < c.count; i++)
@@ -82,10 +85,6 @@ static void recovery_run(void *ctx)
 
 void sim_databases_check_compaction(struct sim *s, struct sim_server *v, uint64_t index)
 {
-    const uint64_t first_index = node_catalog(v->node)->first_index;
-
-    if (first_index == 0 || index < first_index)
-        return;
     struct sim_disk *clone = sim_power_loss_clone(s, v);
     struct recovery r = {
         .server = v, .env = env_sim_create(clone, s->plan.seed), .compacted_index = index};

@@ -34,6 +34,19 @@ static int recovery_visit(void *ctx, uint64_t index, const struct wire_entry *e)
     return 0;
 }
 
+static int saved_index_read(struct env *e, uint64_t *index)
+{
+    struct catalog_files files = {.env = e, .data_dir = "data"};
+    struct catalog catalog = {0};
+    struct catalog_position saved;
+    struct err_text why;
+
+    const int rc = catalog_files_load(&files, &catalog, &saved, &why);
+    catalog_fini(&catalog);
+    *index = saved.index;
+    return rc;
+}
+
 static void recovery_run(void *ctx)
 {
     struct recovery *r = ctx;
@@ -49,8 +62,10 @@ static void recovery_run(void *ctx)
     r->out->needs_repair = r->out->rc == ERR_CORRUPT && stored;
     if (r->out->rc && !r->out->needs_repair)
         return;
-    r->out->stored_index = snapshot_store_now(stored)->index;
     snapshot_store_close(stored);
+    r->out->rc = saved_index_read(r->env, &r->out->stored_index);
+    if (r->out->rc)
+        return;
     r->out->rc = log_store_open(r->env, &config, 1, recovery_visit, r->out, &found, &log, &why);
     if (r->out->rc)
         return;

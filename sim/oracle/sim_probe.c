@@ -113,7 +113,7 @@ uint32_t sim_server_states(const struct sim_server *v, uint64_t *term)
         role = SIM_STATE_FOLLOWER;
     return paused | bit_if(role, true) | bit_if(SIM_STATE_NON_VOTER, !view.am_voter) |
            bit_if(SIM_STATE_SYNCING, view.durable_index < view.last_index) |
-           bit_if(SIM_STATE_APPLYING, view.applied_index < view.commit_index) |
+           bit_if(SIM_STATE_APPLYING, sim_applied_index(v) < view.commit_index) |
            bit_if(SIM_STATE_SENDING, sending) | bit_if(SIM_STATE_CHANGING, !view.conf_committed) |
            bit_if(SIM_STATE_TRANSFERRING, view.transferring);
 }

@@ -395,11 +395,7 @@ static void check_snapshot(struct sim *s, struct sim_server *v, uint64_t index, 
     if (v->damaged || !(installed || sim_power_loss_sampled(s, index)))
         return;
     const struct sim_power_loss *x = sim_power_loss_take(s, v);
-    /* An installation keeps a log that has the last entry of the snapshot. */
-    const bool keeps_log = installed && x->rc == 0 && x->first_index <= index &&
-                           index <= x->last_index &&
-                           x->terms[index] == raft_term_at(node_raft(v->node), index);
-    sim_databases_check_compaction(s, v, keeps_log ? x->first_index - 1 : index);
+    sim_databases_check_compaction(s, v, index);
     sim_evaluated(s, SIM_P5);
     if (x->rc || x->stored_index < index)
         sim_violate(s, SIM_P5,
@@ -434,10 +430,10 @@ static void check_commit(struct sim *s, struct sim_server *v, const struct raft 
 
     snapshot_record(s, v, view);
     sim_evaluated(s, SIM_R10);
-    if (view->applied_index > view->commit_index || view->commit_index > view->last_index)
+    if (sim_applied_index(v) > view->commit_index || view->commit_index > view->last_index)
         sim_violate(s, SIM_R10, "%s: applied %llu, commit %llu, last %llu", v->name,
-                    (unsigned long long)view->applied_index, (unsigned long long)view->commit_index,
-                    (unsigned long long)view->last_index);
+                    (unsigned long long)sim_applied_index(v),
+                    (unsigned long long)view->commit_index, (unsigned long long)view->last_index);
     sim_evaluated(s, SIM_R6);
     if (view->hard.term < m->term || view->commit_index < m->commit)
         sim_violate(s, SIM_R6, "%s went back: term %llu after %llu, commit %llu after %llu",
@@ -498,20 +494,6 @@ static void check_quorum_contact(struct sim *s, struct sim_server *v, const stru
 
 /* ---- S5 -------------------------------------------------------------------------------------- */
 
-/* The leader waits for 10 s; its clock may be fast. */
-static bool commits_have_stalled(const struct sim *s)
-{
-    const uint64_t *times_ns = s->watch->committed_ns, now_ns = world_now_ns(s->world);
-    uint64_t next_ns = now_ns;
-
-    /* They may have resumed while the leader's reply was on its way. */
-    for (uint64_t i = s->watch->committed_last; i > 0 && now_ns - next_ns < 2 * ENV_S_NS;
-         next_ns = times_ns[i--])
-        if (next_ns >= times_ns[i] + 8 * ENV_S_NS)
-            return true;
-    return false;
-}
-
 static bool leader_was_corrupted(const struct sim *s, const struct sim_server *v)
 {
     struct raft_view view;
@@ -543,7 +525,7 @@ void sim_raft_on_repair(struct sim_server *v, enum probe_repair event, uint64_t 
     case PROBE_REPAIR_POSTPONED:
         ASSERT(r->count < SIM_POSTPONED_MAX);
         if (sim_skipped(s, SIM_SKIP_POSTPONED,
-                        commits_have_stalled(s) || leader_was_corrupted(s, v)))
+                        v->corrupted || v->damaged || leader_was_corrupted(s, v)))
             r->postponed[r->count++] = (struct sim_postponed){.database_id = database_id};
         break;
     case PROBE_REPAIR_BEGUN:

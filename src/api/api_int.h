@@ -668,7 +668,7 @@ enum http_progress api_conn_buffers_feed(struct api_conn *c, struct slice bytes,
  * limit. */
 static inline bool api_has_databases(const struct api *a)
 {
-    return a->node && node_catalog(a->node)->count > 0;
+    return a->node && node_catalog(a->node)->count > 1;
 }
 
 /* Like node_status_get, but all fields are zero while there is no node. Returns out->open. */

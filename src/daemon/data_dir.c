@@ -13,7 +13,6 @@
  * checksums. The file of -on-disk-path has none, so each start gives it a new random tag, which
  * precedes the path in `owned`. */
 #include "data_dir.h"
-#include "older_format.h"
 
 #include <rq/db.h>
 #include <rq/snapshot_store.h>
@@ -88,6 +87,8 @@ static int refuse_rqlite(const struct claim *c, const char *name)
                    c->has_state ? ". If you have migrated, move rqlite's files away" : "");
 }
 
+/* Earlier formats had other names for the snapshot and its sealed journal. Without this refusal the
+ * node would start as if those files were missing. */
 static int refuse_older(const struct claim *c)
 {
     return err_set(c->why, ERR_VERSION,
@@ -121,8 +122,10 @@ static int others_check(const struct claim *c)
     for (size_t i = 0; i < sizeof(of_rqlite) / sizeof(of_rqlite[0]); i++)
         if (exists(c, of_rqlite[i]))
             return refuse_rqlite(c, of_rqlite[i]);
-    if (c->has_state)
-        return older_format_is_in(c->env, c->dir) ? refuse_older(c) : 0;
+    if (c->has_state) {
+        const bool is_older = exists(c, "image/record.a") || exists(c, "snapshot/cut");
+        return is_older ? refuse_older(c) : 0;
+    }
     for (size_t i = 0; i < sizeof(of_others) / sizeof(of_others[0]); i++)
         if (exists(c, of_others[i]))
             found = of_others[i];

@@ -166,7 +166,7 @@ int node_create(struct env *e, const struct node_config *config,
         return rc;
     }
     init_state(n);
-    struct database_slot *slot = database_slot_new(n, NULL);
+    struct database_slot *slot = database_slot_new(n, catalog_add_default(&n->catalog));
     n->default_db = database_new(slot);
     n->write.propose_bytes = mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->write.propose_bytes));
     n->replication.incoming.confs =
@@ -176,7 +176,7 @@ int node_create(struct env *e, const struct node_config *config,
     if (rc) {
         if (n->default_db)
             database_free(n->default_db);
-        database_slot_free(slot);
+        database_pool_fini(n);
         mem_free(n->write.propose_bytes);
         mem_free(n->replication.incoming.confs);
         mem_free(n);
@@ -196,9 +196,7 @@ void node_destroy(struct node *n)
     ASSERT(!env_timer_armed(&n->replication.tick));
     message_send_fini(n);
     forwarded_reply_fini(n);
-    struct database_slot *slot = n->default_db->slot;
     database_free(n->default_db);
-    database_slot_free(slot);
     database_pool_fini(n);
     log_writer_fini(n);
     entry_cache_fini(&n->replication.cache);
@@ -273,7 +271,7 @@ void node_check(const struct node *n)
     ASSERT(n->membership.joining == (n->cluster_id == 0));
     ASSERT(list_empty(&n->membership.rpcs) == (n->membership.rpc_count == 0));
     ASSERT(n->replication.cache.first + n->replication.cache.count == n->view.last_index + 1);
-    ASSERT(node_raft_applied_index(n) <= n->route.target);
+    ASSERT(n->view.snapshot_index <= n->saved.index);
     ASSERT(n->routed_index <= n->route.target && n->routed_index <= n->catalog.index);
     ASSERT(n->route.target <= n->view.commit_index);
     ASSERT(n->replication.log.seq_stored <= n->replication.log.seq_pending);

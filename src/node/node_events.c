@@ -75,33 +75,30 @@ static uint64_t file_operation_ns(struct database *d, uint64_t now_ns)
     return a->busy || d->write.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
 }
 
-/* Transfers leadership if a disk does not respond for an election timeout while there is work. */
-static void watch_lanes(struct node *n)
+/* These two transfer leadership if a disk does not respond for an election timeout while there is
+ * work. */
+static void watch_log(struct node *n)
 {
-    uint64_t now = env_now_ns(n->env);
-    uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
-    bool log_stuck = n->replication.log.full ||
-                     (n->replication.log.busy && now - n->replication.log.started_ns > limit_ns);
-    bool apply_stuck =
-        file_operation_ns(n->default_db, now) > limit_ns || n->default_db->apply.obstacle.text[0];
+    const struct log_writer *log = &n->replication.log;
+    const uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
+    const bool is_stuck =
+        log->full || (log->busy && env_now_ns(n->env) - log->started_ns > limit_ns);
 
-    if (n->view.role != RAFT_LEADER || !(log_stuck || apply_stuck) || n->view.transferring)
+    if (n->view.role != RAFT_LEADER || !is_stuck || n->view.transferring)
         return;
-    struct raft_in in = {.kind = RAFT_IN_TRANSFER};
-    if (raft_driver_step(n, &in) == 0)
-        env_warn(n->env, "store", "transferring leadership: the %s makes no progress",
-                 log_stuck ? "log's disk" : "database");
+    if (raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
+        env_warn(n->env, "store", "transferring leadership: the log's disk makes no progress");
 }
 
-static void watch_other_lanes(struct node *n)
+static void watch_databases(struct node *n)
 {
-    const uint64_t now_ns = env_now_ns(n->env),
-                   limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
+    const uint64_t now_ns = env_now_ns(n->env);
+    const uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
 
-    if (n->view.role != RAFT_LEADER || now_ns - n->databases.watch.lanes_ns < limit_ns / 10)
+    if (n->view.role != RAFT_LEADER || now_ns - n->databases.watch.lanes_ns < limit_ns / 20)
         return;
     n->databases.watch.lanes_ns = now_ns;
-    for (struct database *d = n->default_db; (d = database_next(d));)
+    EACH_DATABASE (n, d)
         if (d->phase == NODE_OPEN &&
             (file_operation_ns(d, now_ns) > limit_ns || d->apply.obstacle.text[0]))
             repair_yield_leadership(d);
@@ -122,17 +119,10 @@ static void record_former(struct node *n)
         former_cluster_record(n, own > others ? own : others);
 }
 
-static void step_ended(struct node *n)
-{
-    log_route_start_next(n);
-    page_repair_check(n->default_db);
-    lease_expiry_check(n->default_db);
-}
-
 static void tick(struct node *n)
 {
-    watch_lanes(n);
-    watch_other_lanes(n);
+    watch_log(n);
+    watch_databases(n);
     record_former(n);
     member_change_progress(n);
     member_change_resume(n);
@@ -141,17 +131,23 @@ static void tick(struct node *n)
     cluster_conflict_check(n);
     member_lag_check(n);
     catch_up_tick(n);
-    request_write_resume(n->default_db); /* a leadership transfer may have failed */
     member_advice_check(n);
     member_copy_check(n);
     database_memory_check(n);
 }
 
-/* A job of a lane has ended: continues everything that waits for this. */
+/* A job of a lane has ended: these two continue everything that waits for this. */
+static void job_ended(struct node *n)
+{
+    snapshot_policy_reclaim(n);
+    disk_reserve_check(n);
+    if (n->route.paused_ns && n->phase == NODE_OPEN)
+        env_turn_schedule(&n->request.turn);
+    node_stop_progress(n);
+}
+
 static void database_job_ended(struct database *d)
 {
-    struct node *n = d->node;
-
     if (env_timer_armed(&d->snapshot.stored.write_timer)) /* before the next write begins */
         snapshot_tasks_start_next(d);
     catalog_save_note(d);
@@ -160,29 +156,19 @@ static void database_job_ended(struct database *d)
     request_write_resume(d);
     snapshot_policy_check(d);
     wal_truncate_check(d);
-    snapshot_policy_reclaim(n);
-    disk_reserve_check(n);
     main_file_replace_progress(d);
     snapshot_install_progress(d);
-    if (n->route.paused_ns && n->phase == NODE_OPEN)
-        env_turn_schedule(&n->request.turn);
     database_pool_close_if_stopped(d);
-    node_stop_progress(n);
+    job_ended(d->node);
 }
 
-static void job_ended(struct node *n)
+static void repaired(struct database *d)
 {
-    database_job_ended(n->default_db);
-}
-
-static void snapshot_offered(struct node *n, raft_id from, uint64_t index)
-{
-    snapshot_receive_request(n->default_db, from, index);
-}
-
-static void log_reset(struct node *n)
-{
-    snapshot_install_on_log_reset(n->default_db);
+    if (!d->snapshot.repair.active)
+        return;
+    repair_finish(d);
+    page_repair_check(d);
+    database_watch_check(d->node);
 }
 
 static void space_checked(struct node *n)
@@ -223,16 +209,16 @@ const struct node_events node_events_table = {
     .committed = log_route_on_committed,
     .view_updated = view_updated,
     .read_confirmed = read_index_on_confirmed,
-    .snapshot_offered = snapshot_offered,
-    .step_ended = step_ended,
+    .snapshot_offered = catalog_fetch_on_offer,
+    .step_ended = log_route_start_next,
     .tick = tick,
-    .log_reset = log_reset,
+    .log_reset = catalog_fetch_on_log_reset,
     .dispatch = request_route_dispatch,
     .space_checked = space_checked,
     .captured = node_capture_update,
     .needs_main_file = main_file_replace_begin,
     .damaged = repair_on_damaged_database,
-    .repaired = repair_finish,
+    .repaired = repaired,
     .database_disk_bytes = database_disk_bytes,
     .applied_index = database_applied_index,
     .is_ready = node_is_ready,

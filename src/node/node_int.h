@@ -45,6 +45,7 @@
 #include <rq/cdc.h>
 #include <rq/limits.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
 #include <rq/util/probe.h>
@@ -108,8 +109,8 @@ struct node_start {
     bool peers_recovered;                 /* this start has applied peers.json */
     struct raft_term_run *runs;           /* terms of the entries after the snapshot */
     uint32_t run_count, run_cap;
-    uint64_t
-        stored_term; /* of the log entry at the index of the stored snapshot; 0: not in the log */
+    uint64_t saved_term; /* of the log entry at the saved index; 0: not in the log */
+    bool converts;       /* the data directory has the previous format */
     node_done_fn *done;
     void *ctx;
 };
@@ -119,7 +120,7 @@ struct node_stop {
     struct env_job job;
     struct env_timer timer; /* starts the next step */
     bool peers_done;        /* all connections are closed */
-    bool saving;            /* the databases other than `default` take their snapshots */
+    bool saving;            /* the databases take their snapshots */
     bool closing;           /* the jobs that close database and log have started */
     void (*done)(void *ctx);
     void *ctx;
@@ -132,10 +133,13 @@ struct database {
     struct env *env;
     const struct node_events *events;
     struct database_slot *slot;
-    uint64_t id; /* 0: `default` */
+    uint64_t id;
     enum node_phase phase;
     uint32_t users; /* loads, and requests that name it; they keep it open */
-    bool is_extra;  /* it was opened beyond the limit, and no place has become free since */
+    /* database_pool.c opens and closes it. Thousands can be open, so they share threads and memory.
+     * Otherwise it is open as long as the node, as the users of rqlite expect of `default`. */
+    bool is_pooled;
+    bool is_extra; /* it was opened beyond the limit, and no place has become free since */
     uint64_t used_ns;
     struct database_turn turn;
     uint64_t reclaimed_ns; /* while others still wait, local transactions do not keep it open */
@@ -169,7 +173,9 @@ struct database {
 
 /* A database is freed only by the end of a job, so the body may do anything. */
 // NOLINTBEGIN(bugprone-macro-parentheses): d is the name of a variable
-#define EACH_DATABASE(n, d) for (struct database *d = (n)->default_db; d; d = database_next(d))
+#define EACH_DATABASE(n, d)                                                                        \
+    for (struct database *d = database_after(n, &(n)->databases.all); d;                           \
+         d = database_after(n, &d->link))
 // NOLINTEND(bugprone-macro-parentheses)
 
 struct node {
@@ -189,10 +195,10 @@ struct node {
     struct raft_view view; /* after the last Raft step */
     uint64_t routed_index; /* the entries up to here were passed to their databases */
     struct peer_set *peers;
-    struct database *default_db;
+    struct database *default_db; /* for requests that name none */
     struct catalog catalog;
-    /* catalog.first_index, also if only a snapshot of `default` has told it. Jobs read it. */
-    _Atomic uint64_t first_database_index;
+    struct catalog_position saved;         /* of the stored catalog, which is Raft's snapshot */
+    _Atomic uint64_t first_database_index; /* catalog.first_index, for jobs */
     struct database_pool databases;
     struct node_counters counters;
 
@@ -217,53 +223,33 @@ struct node {
     void *on_applied_ctx;
 };
 
-static inline struct database *database_next(const struct database *d)
+static inline struct database *database_after(const struct node *n, const struct list *link)
 {
-    return d->link.next == &d->node->databases.all
-               ? NULL
-               : LIST_ENTRY(d->link.next, struct database, link);
+    return link->next == &n->databases.all ? NULL : LIST_ENTRY(link->next, struct database, link);
 }
 
-/* Returns true if the database has a record in the catalog, and database_pool.c opens and closes it.
- * Thousands can be open, so they share threads and memory. `default` is open as long as the node. */
-static inline bool database_is_pooled(const struct database *d)
+/* Returns true if the cluster has several databases. Each then gets only a share of the node, and the
+ * trouble of one must not delay the others. */
+static inline bool node_is_shared(const struct node *n)
 {
-    return d->id != 0;
+    return n->catalog.count > 1;
 }
 
-/* Returns true if the stored snapshot of the database is also Raft's (docs/decisions/0072). That
- * database advances over every entry of the log, and the node cannot serve or lead without it. */
-static inline bool database_has_raft_snapshot(const struct database *d)
+/* Returns the database of a cluster that has only one; else NULL. */
+static inline struct database *node_sole_database(const struct node *n)
 {
-    return d->id == 0;
+    return node_is_shared(n) ? NULL : n->default_db;
 }
 
-/* Returns the index of Raft's snapshot on disk; 0: there is none. The log can begin before it. */
-static inline uint64_t node_raft_snapshot_index(const struct node *n)
+static inline bool database_is_sole(const struct database *d)
 {
-    return n->default_db->snapshot.stored.index;
+    return d == node_sole_database(d->node);
 }
 
-/* Returns true while a received snapshot replaces Raft's. That may delete the log. */
-static inline bool node_installs_raft_snapshot(const struct node *n)
+/* Returns true while a catch-up deletes the log. Entries cannot be read or added meanwhile. */
+static inline bool node_resets_log(const struct node *n)
 {
-    return n->default_db->snapshot.install.step != INSTALL_IDLE;
-}
-
-/* Returns the index that is reported to Raft as applied. Pooled databases can be behind it. */
-static inline uint64_t node_raft_applied_index(const struct node *n)
-{
-    return n->default_db->applied_index;
-}
-
-/* Returns the index up to which the pooled databases do not need the log. */
-static inline uint64_t node_saved_index(const struct node *n)
-{
-    const uint64_t first = atomic_load(&n->first_database_index), saved = n->route.saved_index;
-
-    if (first == 0) /* no such database was ever created */
-        return UINT64_MAX;
-    return saved >= first ? saved : first - 1;
+    return n->snapshot.fetch.step == FETCH_RESET_LOG;
 }
 
 static inline uint64_t node_now_ms(const struct node *n)
@@ -297,7 +283,7 @@ enum { NODE_AWAIT_INDEX = 2 };
 static inline bool node_awaits_restore(const struct node *n)
 {
     return n->config.awaits_restore || db_state_awaits_restore(&n->default_db->apply.state) ||
-           (n->start.restore_logged && node_raft_applied_index(n) < NODE_AWAIT_INDEX);
+           (n->start.restore_logged && n->default_db->applied_index < NODE_AWAIT_INDEX);
 }
 
 /* Members are dialled repeatedly, so a slow attempt is replaced by a new one. */

@@ -1,14 +1,14 @@
 /* node_open.c — starts a node from its data directory.
  *
- *   LOG    lock ─► snapshot_store_open ─► log_store_open (collect terms, configurations)
- *          ─► compare snapshot and log ─► bootstrap, if this node creates a cluster
+ *   LOG    lock ─► catalog ─► snapshot of `default` ─► log_store_open (collect terms, configurations)
+ *          ─► compare catalog and log ─► bootstrap, if this node creates a cluster
  *   APPLY  db_open, from the snapshot; empty if there is none
  *   LOOP   raft_create ─► listen ─► members ─► first step; entries are applied again when Raft
  *          reports them as committed
  *
- * The database starts with the snapshot, up to index S; only log entries after S add to it. If the
- * snapshot is newer than the log, it was received just before a crash: the log is then deleted, as
- * it would have been without the crash. */
+ * Raft starts at the saved index of the catalog. Each database starts with its own snapshot, and skips
+ * the entries that this contains. If the saved index is beyond the log, a catch-up ended just before a
+ * crash: the log is then deleted, as it would have been without the crash. */
 #include "node_int.h"
 
 static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
@@ -20,9 +20,9 @@ static int visit_entry(void *ctx, uint64_t index, const struct wire_entry *e)
     if (index == NODE_AWAIT_INDEX && e->kind == RAFT_ENTRY_NORMAL)
         n->start.restore_logged =
             wire_cmd_open(e->payload, true, &cmd) == 0 && cmd.kind == WIRE_CMD_LOAD_AWAIT;
-    if (index <= node_raft_snapshot_index(n)) { /* the snapshot contains it */
-        if (index == node_raft_snapshot_index(n))
-            n->start.stored_term = e->term;
+    if (index <= n->saved.index) { /* the snapshot contains it */
+        if (index == n->saved.index)
+            n->start.saved_term = e->term;
         return 0;
     }
     if (n->start.run_count == 0 || n->start.runs[n->start.run_count - 1].term != e->term) {
@@ -108,25 +108,54 @@ static int bootstrap(struct node *n)
     return rc;
 }
 
+/* In the previous format, the snapshot of `default` had the term and the members, and a cluster with
+ * only that database had no catalog. If the other databases are behind that snapshot, the term is
+ * taken from the log. */
+static void catalog_convert(struct node *n, const struct snapshot_state *state)
+{
+    const struct snapshot_tasks *stored = &n->default_db->snapshot.stored;
+    struct wire_database *record = &n->default_db->slot->record->database;
+    const uint64_t first =
+        n->catalog.first_index ? n->catalog.first_index : state->first_database_index;
+    uint64_t index = state->has_conf ? stored->index : 0;
+
+    if (first != 0)
+        index = min_u64(index, max_u64(n->saved.index, first - 1));
+    n->saved = (struct catalog_position){.index = index,
+                                         .term = index == stored->index ? stored->term : 0,
+                                         .conf_index = min_u64(state->conf_index, index),
+                                         .conf = state->conf};
+    n->catalog.index = max_u64(n->catalog.index, index);
+    record->last_index = n->catalog.index; /* it may be lower */
+    record->local.stored_index = stored->index;
+    n->start.converts = index > 0;
+}
+
 static int open_snapshot(struct node *n)
 {
     struct database *d = n->default_db;
-    struct snapshot_state state;
+    struct snapshot_state state = {.database_id = d->id};
 
     ASSERT(n->lock);
-    ASSERT(n->replication.confs.count == 0);
+    d->opening.least_index = d->slot->record->database.local.stored_index;
     int rc = database_open_snapshot(d, &n->start.why);
-    if (rc || d->snapshot.stored.index == 0)
-        return rc;
-    if (snapshot_state_decode(snapshot_store_now(d->snapshot.stored.store)->state, &state))
-        return err_set(&n->start.why, ERR_CORRUPT,
-                       "%s/snapshot: the state beside the pages is malformed", n->dir);
-    if (state.database_id != d->id)
-        return err_set(&n->start.why, ERR_CORRUPT, "%.400s has the files of another database",
-                       n->dir);
-    atomic_store(&n->first_database_index, state.first_database_index);
-    conf_list_push(&n->replication.confs, state.conf_index, &state.conf);
-    return 0;
+    if (rc == 0 && d->snapshot.stored.index > 0)
+        rc = snapshot_tasks_decode_state(d, &state, &n->start.why);
+    if (rc == 0 && n->saved.term == 0)
+        catalog_convert(n, &state);
+    return rc;
+}
+
+/* A catch-up fetches the catalog first, so it can be ahead of the log. That prevents a recovery
+ * (database_recovery.c). But a catalog that no entry has ever changed is valid at the saved index too. */
+static void catalog_rewind(struct node *n)
+{
+    struct wire_database *d = &n->catalog.by_id[0]->database;
+
+    ASSERT(n->catalog.count == 1);
+    n->catalog.index = n->saved.index;
+    d->last_index = min_u64(d->last_index, min_u64(d->local.stored_index, n->saved.index));
+    n->snapshot.catalog.files.origin = (struct catalog_origin){0};
 }
 
 static int open_catalog(struct node *n)
@@ -135,42 +164,63 @@ static int open_catalog(struct node *n)
 
     s->files = (struct catalog_files){.env = n->env, .data_dir = n->dir};
     s->has_dropped = true;
-    int rc = catalog_files_load(&s->files, &n->catalog, &n->route.saved_index, &n->start.why);
+    const int rc = catalog_files_load(&s->files, &n->catalog, &n->saved, &n->start.why);
+    if (rc)
+        return rc;
+    if (n->catalog.first_index == 0)
+        catalog_rewind(n);
     s->origin = s->files.origin;
-    if (n->catalog.first_index)
-        atomic_store(&n->first_database_index, n->catalog.first_index);
-    return rc;
+    atomic_store(&n->first_database_index, n->catalog.first_index);
+    return 0;
 }
 
-/* The log must continue where the snapshot ends. */
+static int catalog_store(struct node *n)
+{
+    struct buf encoded;
+
+    buf_init(&encoded, CATALOG_BYTES_MAX);
+    int rc = catalog_encode(&n->catalog, 0, &encoded);
+    if (rc == 0)
+        rc = catalog_files_store(&n->snapshot.catalog.files, buf_slice(&encoded), &n->saved);
+    buf_fini(&encoded);
+    if (rc)
+        return err_set(&n->start.why, rc, "%.300s/databases: the catalog cannot be written: %s",
+                       n->dir, err_text_of(rc));
+    return 0;
+}
+
+/* The log must continue at the saved index. */
 static int fit_log(struct node *n)
 {
     struct log_store_recovered *recovered = &n->start.recovered;
-    uint64_t index = node_raft_snapshot_index(n), term = n->default_db->snapshot.stored.term;
+    const uint64_t index = n->saved.index;
+    const uint64_t log_term =
+        recovered->compacted_index == index ? recovered->compacted_term : n->start.saved_term;
 
-    if (recovered->compacted_index > index)
-        return err_set(&n->start.why, ERR_CORRUPT,
-                       "%s: the log begins behind entry %llu, but the stored snapshot ends at %llu",
-                       n->dir, (unsigned long long)recovered->compacted_index,
-                       (unsigned long long)index);
-    bool agrees = recovered->compacted_index == index ? recovered->compacted_term == term
-                                                      : n->start.stored_term == term;
-    if (node_saved_index(n) < (agrees ? recovered->compacted_index : index))
+    if (n->start.converts && n->saved.term == 0)
+        n->saved.term = log_term;
+    const uint64_t term = n->saved.term;
+    if (recovered->compacted_index > index || (index > 0 && term == 0))
         return err_set(&n->start.why, ERR_CORRUPT,
                        "%.300s/databases: the catalog is missing, or older than the log. Put it "
                        "back; or empty the data directory and join the cluster again",
                        n->dir);
+    const bool agrees = log_term == term;
     PROBE(INSTALL_INTERRUPTED, !agrees);
+    /* The last sync of the catalog may have failed, so it is stored again before the log is deleted. */
+    int rc = n->start.converts || !agrees ? catalog_store(n) : 0;
+    if (rc)
+        return rc;
     /* The node knew this term, but crashed before it was durable. So it has sent no vote in it. */
     if (term > recovered->hard.term) {
         recovered->hard.term = term;
         recovered->hard.vote = 0;
-        int rc = log_store_hard_save(n->replication.log_store, &recovered->hard);
+        rc = log_store_hard_save(n->replication.log_store, &recovered->hard);
         if (rc)
             return err_set(&n->start.why, rc, "%s/raft: the term cannot be stored", n->dir);
     }
     if (!agrees) {
-        int rc = log_store_reset(n->replication.log_store, index, term);
+        rc = log_store_reset(n->replication.log_store, index, term);
         if (rc)
             return err_set(&n->start.why, rc, "%s/raft: cannot be reset", n->dir);
         recovered->last_index = index;
@@ -180,6 +230,24 @@ static int fit_log(struct node *n)
     recovered->compacted_index = index;
     recovered->compacted_term = term;
     return 0;
+}
+
+/* A catch-up can leave a database ahead of the log, and the leader then sends the rest. A node that
+ * would lead by itself would use these indexes again, and the database would skip its writes. */
+static int log_check_length(struct node *n)
+{
+    const struct log_store_recovered *recovered = &n->start.recovered;
+    const uint64_t stored = n->default_db->snapshot.stored.index;
+    const bool is_alone =
+        recovered->identity.cluster_id == 0 || (node_member(n, n->id) && !repair_possible(n));
+
+    if (stored <= recovered->last_index || !is_alone)
+        return 0;
+    return err_set(
+        &n->start.why, ERR_CORRUPT,
+        "%.300s/raft: the log ends at entry %llu, but the stored snapshot has entry %llu. "
+        "Put the log back, or restore a backup",
+        n->dir, (unsigned long long)recovered->last_index, (unsigned long long)stored);
 }
 
 /* Determines the valid configurations: an operator may have forced one. */
@@ -194,7 +262,7 @@ static int recover(struct node *n, const char *log_dir)
                                .last_index = n->start.recovered.last_index,
                                .hard = n->start.recovered.hard};
 
-    ASSERT(n->start.recovered.compacted_index == node_raft_snapshot_index(n));
+    ASSERT(n->start.recovered.compacted_index == n->saved.index);
     int rc = database_recovery_check(n, &r);
     if (rc == 0)
         rc = peers_recovery_run(&r, n->replication.log_store, &n->start.why);
@@ -205,11 +273,11 @@ static int recover(struct node *n, const char *log_dir)
     n->start.peers_recovered = r.recovered;
     n->membership.conflict.recovered = r.recovered || r.recovered_before;
     former_cluster_note(n, r.cluster_id);
-    if (peers_recovery_confs(&r, &n->replication.confs, node_raft_snapshot_index(n),
-                             &n->default_db->snapshot.policy.wanted))
+    bool needs_forced;
+    if (peers_recovery_confs(&r, &n->replication.confs, n->saved.index, &needs_forced))
         return err_set(&n->start.why, ERR_CORRUPT,
                        "%s/forced: missing: the stored snapshot is of a former cluster", log_dir);
-    if (r.forced_exists && !n->default_db->snapshot.policy.wanted)
+    if (r.forced_exists && !needs_forced)
         peers_recovery_remove_file(&r);
     return 0;
 }
@@ -252,11 +320,13 @@ static int open_log(struct node *n)
     if (rc)
         return err_set(&n->start.why, rc, "cannot lock %s: %s", n->dir, err_text_of(rc));
     node_load_remove_leftovers(n);
-    rc = open_snapshot(n);
+    rc = open_catalog(n);
     if (rc == 0)
-        rc = open_catalog(n);
+        rc = open_snapshot(n);
     if (rc)
         return rc;
+    if (n->saved.index > 0)
+        conf_list_push(&n->replication.confs, n->saved.conf_index, &n->saved.conf);
     (void)snprintf(path, sizeof(path), "%s/raft", n->dir);
     config.segment_bytes = segment_bytes(n);
     config.spare_count = spare_count(n);
@@ -266,6 +336,8 @@ static int open_log(struct node *n)
         rc = fit_log(n);
     if (rc == 0)
         rc = recover(n, path);
+    if (rc == 0)
+        rc = log_check_length(n);
     if (rc)
         return rc;
     n->store_id = n->start.recovered.identity.store_id;
@@ -310,23 +382,13 @@ static void open_log_run(struct env_job *job)
 static void open_db_run(struct env_job *job)
 {
     struct node *n = LIST_ENTRY(job, struct node, start.job);
+    struct database *d = n->default_db;
 
     ASSERT(n->lock);
     ASSERT(n->replication.log_store);
-    n->default_db->opening.may_repair = repair_possible(n);
-    n->start.rc = database_open_files(n->default_db, &n->start.why);
-}
-
-/* The other databases may need entries that the snapshot of `default` has passed. */
-static void route_begin(struct node *n)
-{
-    const struct snapshot_tasks *stored = &n->default_db->snapshot.stored;
-
-    n->route.target = stored->index;
-    n->routed_index = node_saved_index(n) < stored->index ? node_saved_index(n) : stored->index;
-    n->route.term = n->routed_index == stored->index ? stored->term : 0;
-    if (n->catalog.index < n->routed_index)
-        n->catalog.index = n->routed_index;
+    n->start.rc = database_open_files(d, &n->start.why);
+    if (n->start.rc == 0 && d->opening.damage.text[0] && repair_must_stop_node(d))
+        n->start.rc = ERR_CORRUPT;
 }
 
 static int create_raft(struct node *n)
@@ -357,14 +419,14 @@ static int create_raft(struct node *n)
         .runs = n->start.runs,
         .run_count = n->start.run_count,
         .confs = confs,
-        .applied_index = node_raft_snapshot_index(n),
+        .applied_index = n->saved.index,
     };
 
     for (uint32_t i = 0; i < n->replication.confs.count; i++) {
         struct raft_conf_at *at = &confs[restore.conf_count];
         at->index = n->replication.confs.at[i].index;
         wire_conf_to_raft(&n->replication.confs.at[i].conf, n->id, n->store_id, &at->conf);
-        if (at->index <= node_raft_snapshot_index(n))
+        if (at->index <= n->saved.index)
             restore.snapshot_conf = at->conf;
         else
             restore.conf_count++;
@@ -380,7 +442,8 @@ static int start_running(struct node *n)
     int rc = create_raft(n);
     if (rc)
         return rc;
-    route_begin(n);
+    n->routed_index = n->route.target = n->saved.index;
+    n->route.term = n->saved.term;
     entry_cache_init(&n->replication.cache, n->start.recovered.last_index + 1,
                      n->config.entry_cache_bytes);
     n->membership.joining = n->cluster_id == 0;
@@ -389,10 +452,10 @@ static int start_running(struct node *n)
     if (rc)
         return rc;
     n->phase = NODE_OPEN;
+    env_turn_init(&n->request.turn, n->env, request_route_end_of_turn, n);
     database_start(n->default_db);
     database_pool_wake(n);
     message_send_set_members(n);
-    env_turn_init(&n->request.turn, n->env, request_route_end_of_turn, n);
     raft_driver_start(n);
     if (n->start.bootstrapped && n->initial_members.count > 1)
         bootstrap_start_election(n);
@@ -432,7 +495,7 @@ static void open_log_done(struct env_job *job)
     }
     ASSERT(n->phase == NODE_OPENING);
     env_log(n->env, "store", "%d preexisting snapshots present",
-            node_raft_snapshot_index(n) ? 1 : 0);
+            n->default_db->snapshot.stored.index ? 1 : 0);
     if (n->start.recovered.torn_tail_removed)
         env_warn(n->env, "store", "removed an incomplete write at the end of the log");
     if (n->start.recovered.hard_repaired)

@@ -242,11 +242,15 @@ static bool is_leaders(enum raft_msg_kind kind)
 /* For Raft, such a message is lost. */
 static bool is_ignored(const struct node *n, const struct raft_msg *m)
 {
-    if (m->kind == RAFT_MSG_APPEND_REQ)
-        return n->default_db->snapshot.install.step == INSTALL_RESET_LOG ||
-               (m->span.count > 0 &&
-                (wal_pace_refuses_entries(n->default_db) || n->databases.watch.refuses_entries));
-    return m->kind == RAFT_MSG_TIMEOUT_NOW && repair_refuses_leadership(n->default_db);
+    const struct database *sole = node_sole_database(n);
+
+    if (m->kind == RAFT_MSG_TIMEOUT_NOW)
+        return sole && repair_refuses_leadership(sole);
+    if (m->kind != RAFT_MSG_APPEND_REQ)
+        return false;
+    /* Many databases are checked only at intervals. */
+    const bool is_full = sole ? wal_pace_refuses_entries(sole) : n->databases.watch.refuses_entries;
+    return node_resets_log(n) || (m->span.count > 0 && is_full);
 }
 
 static void raft_frame(struct node *n, const struct peer_conns_entry *from, struct slice body)

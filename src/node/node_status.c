@@ -72,7 +72,7 @@ static int obstacle_of(const struct node *n, struct err_text *why)
         return rc;
     if (n->view.leader == 0)
         return err_set(why, ERR_NO_LEADER, "no leader is known");
-    if (n->default_db->snapshot.receiver.active || node_installs_raft_snapshot(n))
+    if (n->snapshot.fetch.step != FETCH_IDLE)
         return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
     const uint64_t applied = database_applied_index(n);
     if (applied < n->start.recovered.last_index &&
@@ -81,7 +81,7 @@ static int obstacle_of(const struct node *n, struct err_text *why)
                        "entries of the log from before the start are being applied: %llu of %llu",
                        (unsigned long long)applied,
                        (unsigned long long)n->start.recovered.last_index);
-    if (node_raft_applied_index(n) < NODE_AWAIT_INDEX)
+    if (applied < NODE_AWAIT_INDEX)
         return err_set(why, ERR_NOT_READY, "the first entries of the log are not applied yet");
     if (!self || !(self->voter || self->replica))
         return err_set(why, ERR_NOT_READY, "this node is joining or leaving, and does not vote");
@@ -135,10 +135,10 @@ void node_counters_get(const struct node *n, struct node_counters *out)
             list_length(&d->write.queue) + list_length(&d->write.holder.waiting);
         out->writers.held += d->write.holder.transaction != 0;
     }
-    out->databases.count = n->catalog.count;
+    out->databases.count = n->catalog.count - 1; /* /status has `default` elsewhere */
     out->databases.open = n->databases.count;
-    out->databases.saved_index = n->route.saved_index;
-    for (uint32_t i = 0; i < n->catalog.count; i++)
+    out->databases.saved_index = n->saved.index;
+    for (uint32_t i = 1; i < n->catalog.count; i++)
         out->databases.bytes += n->catalog.by_id[i]->database.local.bytes;
 }
 
@@ -220,11 +220,9 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->transfers.write_pause_ms = n->write.pause_ms;
     out->write_delay = write_admission_status(n);
 
-    out->pending_reads = list_length(&n->default_db->read.blocked) +
-
-                         list_length(&n->read.places.waiting);
+    out->pending_reads = list_length(&n->read.places.waiting);
     EACH_DATABASE (n, d)
-        out->pending_reads += list_length(&d->cpu.read_queue);
+        out->pending_reads += list_length(&d->read.blocked) + list_length(&d->cpu.read_queue);
 
     status_database(n->default_db, out);
     status_leader(n, out);

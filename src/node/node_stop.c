@@ -61,12 +61,12 @@ static void close_db_done(struct env_job *job)
     env_job_submit(n->env, ENV_LANE_LOG, &n->stop.job);
 }
 
-static void default_snapshot(struct node *n);
-
 void node_stop_progress(struct node *n)
 {
-    if (n->stop.saving && !catalog_save_is_pending(n))
-        default_snapshot(n);
+    if (n->stop.saving && !catalog_save_is_pending(n)) {
+        n->stop.saving = false;
+        env_timer_arm(&n->stop.timer, 0);
+    }
     if (n->phase == NODE_STOPPING)
         EACH_DATABASE (n, d)
             database_pool_close_if_stopped(d);
@@ -132,32 +132,6 @@ static void stop_timer_fired(struct env_timer *t)
     stop_now(t->ctx);
 }
 
-/* The previous step has ended, with or without success. The timer starts the next one, because this
- * function may run inside a Raft step. */
-static void stop_next(struct node *n, void (*fired)(struct env_timer *t))
-{
-    ASSERT(n->phase == NODE_OPEN);
-    env_timer_disarm(&n->stop.timer);
-    env_timer_init(&n->stop.timer, n->env, fired, n);
-    env_timer_arm(&n->stop.timer, 0);
-}
-
-static void stop_snapshot_ended(void *ctx, int rc, const char *why)
-{
-    struct node *n = ctx;
-    (void)rc;
-    (void)why;
-    if (n->phase == NODE_OPEN) /* otherwise stop_now() has canceled the snapshot */
-        stop_next(n, stop_timer_fired);
-}
-
-static void default_snapshot(struct node *n)
-{
-    n->stop.saving = false;
-    if (n->phase != NODE_OPEN || !snapshot_policy_final(n->default_db, stop_snapshot_ended, n))
-        env_timer_arm(&n->stop.timer, 0);
-}
-
 /* Takes snapshots, so that the next start has no entries to apply again. A full or slow disk does
  * not delay the shutdown. */
 static void stop_snapshot(struct env_timer *t)
@@ -166,19 +140,25 @@ static void stop_snapshot(struct env_timer *t)
 
     env_timer_init(&n->stop.timer, n->env, stop_timer_fired, n);
     env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
-    EACH_DATABASE (n, d)
+    EACH_DATABASE (n, d) {
         writer_stop(d); /* a snapshot needs its lane */
+        d->snapshot.take.final = true;
+    }
     if (n->phase == NODE_OPEN)
-        catalog_save_demand(n);
+        catalog_save_demand(n, n->routed_index);
     n->stop.saving = true;
     node_stop_progress(n);
 }
 
+/* The timer starts the next step, because this function may run inside a Raft step. */
 static void stop_transferred(void *ctx, int rc, const char *why)
 {
+    struct node *n = ctx;
+
     (void)rc;
     (void)why;
-    stop_next(ctx, stop_snapshot);
+    ASSERT(n->phase == NODE_OPEN);
+    env_timer_arm(&n->stop.timer, 0);
 }
 
 void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)

@@ -104,7 +104,7 @@ static void restore_apply(struct raft *r, const struct raft_restore *f)
     conf_reset(r, f->snapshot_index, &f->snapshot_conf);
     for (uint32_t i = 0; i < f->conf_count; i++)
         conf_push(r, f->confs[i].index, &f->confs[i].conf);
-    r->applied_index = r->apply_index = r->commit_index = f->applied_index;
+    r->apply_index = r->commit_index = f->applied_index;
     conf_commit(r);
 }
 
@@ -304,10 +304,6 @@ static int step_input(struct raft *r, const struct raft_in *in)
         disk_stored(r, in->u.stored_seq);
         election_stored(r);
         return 0;
-    case RAFT_IN_APPLIED:
-        ASSERT(in->u.applied_index <= r->apply_index);
-        r->applied_index = max_u64(r->applied_index, in->u.applied_index);
-        return 0;
     case RAFT_IN_READ:
         return r->role == RAFT_LEADER ? read_add(r, in->u.read_token, in->reader) : ERR_NOT_LEADER;
     case RAFT_IN_TRANSFER:
@@ -442,7 +438,6 @@ void raft_view_get(const struct raft *r, struct raft_view *out)
     out->last_index = r->terms.last_index;
     out->last_term = raft_terms_last_term(&r->terms);
     out->commit_index = r->commit_index;
-    out->applied_index = r->applied_index;
     out->durable_index = r->disk.durable_index;
     out->term_start_index = r->term_start_index;
     out->committed_in_term = commit_in_term(r);

@@ -28,8 +28,7 @@ static void check_indexes(const struct raft *r)
     ASSERT(r->commit_index <= r->terms.last_index);
     ASSERT(r->apply_index <= r->commit_index);
     ASSERT(r->apply_index <= r->disk.durable_index);
-    ASSERT(r->applied_index <= r->apply_index);
-    ASSERT(r->terms.base_index <= r->applied_index);
+    ASSERT(r->terms.base_index <= r->apply_index);
     ASSERT(r->match_index <= r->terms.last_index);
 }
 

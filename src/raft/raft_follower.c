@@ -195,7 +195,7 @@ static int snapshot_taken(struct raft *r, uint64_t index, uint64_t term)
 {
     if (index <= r->terms.base_index)
         return 0;
-    if (index > r->applied_index || raft_terms_term_at(&r->terms, index) != term)
+    if (index > r->apply_index || raft_terms_term_at(&r->terms, index) != term)
         return ERR_INVALID;
     raft_terms_drop(&r->terms, index);
     return 0;
@@ -241,8 +241,6 @@ int follower_snapshot(struct raft *r, uint64_t index, uint64_t term, const struc
         if (rc)
             return rc;
     }
-    /* Also if the caller was already asked to apply these entries: a node in repair could not. */
-    r->applied_index = max_u64(r->applied_index, index);
     if (r->role == RAFT_LEADER || r->leader == 0)
         return 0;
     struct raft_msg reply = msg_to(r, r->leader, RAFT_MSG_SNAPSHOT_RES);

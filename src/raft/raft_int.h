@@ -14,6 +14,7 @@
 
 #include <rq/raft.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/prng.h>
 #include <rq/util/probe.h>
 
@@ -213,7 +214,6 @@ struct raft {
     uint64_t commit_index; /* <= last_index */
     /* Last entry that was output for applying; <= commit_index, <= durable_index. */
     uint64_t apply_index;
-    uint64_t applied_index; /* last entry that the caller reported as applied; <= apply_index */
 
     /* LEADER only */
     struct peer peers[RAFT_NODES_MAX]; /* active configuration without this node, by id */
@@ -334,14 +334,6 @@ static inline bool is_before(uint64_t index, uint64_t term, uint64_t other_index
                              uint64_t other_term)
 {
     return term != other_term ? term < other_term : index < other_index;
-}
-static inline uint64_t min_u64(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-static inline uint64_t max_u64(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
 }
 
 #endif

@@ -84,15 +84,12 @@ void rworld_duplicate(struct world *w, uint32_t at)
 void rworld_applied(struct world *w, raft_id id)
 {
     struct world_node *n = &w->nodes[id];
-    struct raft_in in = {.kind = RAFT_IN_APPLIED};
 
     for (uint64_t i = n->applied + 1; i <= n->apply_ordered; i++) {
         ASSERT(w->committed[i] == n->log[i].chain && "state machine safety");
         ASSERT(rworld_disk_has(n, i, n->log[i].chain) && "applied ahead of the own log");
     }
     n->applied = n->apply_ordered;
-    in.u.applied_index = n->applied;
-    rworld_step(w, n, &in, NULL);
 }
 
 int rworld_propose(struct world *w, raft_id id, uint32_t count, uint32_t bytes, bool more)

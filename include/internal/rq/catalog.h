@@ -1,5 +1,5 @@
-/* catalog.h — the databases of a cluster other than `default`, as of one log index, and the files
- * that store this list (docs/internals/databases.md).
+/* catalog.h — the databases of a cluster, as of one log index, and the files that store this list
+ * (docs/internals/databases.md).
  *
  * The catalog is replicated state: the same entries give the same catalog on every node. Committed
  * changes cannot be refused for lack of memory, so this module allocates with mem_must_alloc. One
@@ -27,15 +27,16 @@ struct catalog_record {
     struct wire_database database; /* the owner of the catalog updates last_index and local */
     void *ctx;                     /* for the owner; NULL in a new record */
     bool clean; /* for the owner: this process has closed its files, and left nothing to recover */
+    uint64_t fetch_index;           /* for the owner: the snapshot that its catch-up needs */
     struct catalog_pending pending; /* for the owner; zeros in a new record */
 };
 
-/* Zeros are an empty catalog. */
+/* Zeros are a catalog without any database. */
 struct catalog {
     uint64_t index;       /* it contains the entries up to here; the owner advances it */
     uint64_t first_index; /* of the entry that has created the first database; 0: none */
-    /* Last entry of the catalog or, updated by the owner, of one of its databases. catalog_merge
-     * cannot tell the index of a drop. */
+    /* Last entry of the catalog or, updated by the owner, of a database that an entry has created.
+     * catalog_merge cannot tell the index of a drop. */
     uint64_t changed_index;
     uint32_t count, cap;
     struct catalog_record **by_id, **by_name; /* both ascending */
@@ -44,9 +45,13 @@ struct catalog {
     void (*dropped)(struct catalog *c, struct catalog_record *r);
 };
 
+/* Add the record with which every cluster begins, and return it. c must not have it yet. */
+struct catalog_record *catalog_add_default(struct catalog *c);
+/* Remove and free a record of c, without dropped(). */
+void catalog_remove(struct catalog *c, struct catalog_record *r);
 void catalog_fini(struct catalog *c); /* frees all records, without dropped() */
 
-/* Both return NULL if there is no such database; also for `default`. */
+/* Both return NULL if there is no such database. */
 struct catalog_record *catalog_find(const struct catalog *c, struct slice name);
 struct catalog_record *catalog_find_id(const struct catalog *c, uint64_t id);
 /* Return the first position in by_name, or by_id, whose key is not lower; count if there is none. */
@@ -64,8 +69,21 @@ enum { CATALOG_BYTES_MAX = 32 * 1024 * 1024 }; /* of an encoded catalog */
  * out->failed. */
 int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out) MUST_USE;
 /* Make c equal to an encoded catalog (untrusted), unless that is not newer. own: this node has encoded
- * it, so its fields `local` apply. Returns 0; ERR_PROTOCOL: nothing has changed. */
+ * it, so its fields `local` apply. `default` is never dropped, because earlier versions did not encode
+ * it. Returns 0; ERR_PROTOCOL: nothing has changed. */
 int catalog_merge(struct catalog *c, struct slice encoded, bool own) MUST_USE;
+
+/* What Raft needs to know about a snapshot (thesis §5.1): its last entry, and the members there. */
+struct catalog_position {
+    uint64_t index, term;
+    uint64_t conf_index; /* of the entry with conf */
+    struct wire_conf conf;
+};
+
+/* Append p to out. Returns out->failed. */
+int catalog_position_put(struct buf *out, const struct catalog_position *p) MUST_USE;
+/* Remove a position from the start of *rest (untrusted). Returns 0 or ERR_PROTOCOL. */
+int catalog_position_take(struct slice *rest, struct catalog_position *p) MUST_USE;
 
 /* ---- files: in run(), one call at a time ------------------------------------------------------ */
 
@@ -82,19 +100,20 @@ struct catalog_files {
     struct catalog_origin origin; /* is loaded and stored with the catalog */
 };
 
-/* Write the directory of a database to out. id: not 0. Any thread. */
+/* Write the directory of a database to out. Any thread. */
 void catalog_database_dir(const char *data_dir, uint64_t id, char *out, size_t cap);
-/* Read the stored catalog into the empty c. f: with env and data_dir. Delete no log entry because of
+/* Read the stored catalog into c, whose index is 0. f: with env and data_dir. Delete no log entry because of
  * it before it was stored again: its last sync may have failed.
- *   returns  0 and *saved_index, which is 0 if no catalog was stored; ERR_CORRUPT: both copies are
- *            damaged; the errors of files. why names them. */
-int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *saved_index,
+ *   returns  0 and *saved, which has zeros if no catalog was stored, and only an index if it has the
+ *            previous format; ERR_CORRUPT: both copies are damaged; the errors of files. why names
+ *            them. */
+int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalog_position *saved,
                        struct err_text *why) MUST_USE;
-/* Store the result of catalog_encode durably. saved_index: the stored snapshots of its databases contain
- * all their entries up to here. Returns 0, or the error of a file: then, as after a crash, a load
+/* Store the result of catalog_encode durably. saved: the stored snapshots of its databases contain all
+ * their entries up to here. Returns 0, ERR_NOMEM or the error of a file: then, as after a crash, a load
  * finds the previous version or this one. */
 int catalog_files_store(struct catalog_files *f, struct slice encoded,
-                        uint64_t saved_index) MUST_USE;
+                        const struct catalog_position *saved) MUST_USE;
 /* Remove the directories of the databases that were dropped up to the index of a stored catalog.
  * ids: ascending, those that it contains. Returns 0, or the first error. */
 int catalog_files_prune(const struct catalog_files *f, const uint64_t *ids, uint32_t count,

@@ -118,9 +118,4 @@ struct log_store_stat {
 void log_store_stat(const struct log_store *l, struct log_store_stat *out);
 void log_store_check(const struct log_store *l); /* asserts the invariants of the in-memory index */
 
-/* Calls visit() for the entries in the files of a log that is not open and was never compacted, until
- * visit returns non-zero, which is then the result. Changes nothing. Returns 0 at the end, and at the
- * first error. Entries that were truncated later are visited too. */
-int log_store_peek(struct env *e, const char *dir, log_store_visit_fn *visit, void *ctx);
-
 #endif

@@ -136,10 +136,9 @@ enum raft_in_kind {
     RAFT_IN_MSG,  /* from a peer; the caller has checked format, cluster id and store id */
     /* Leader only: append `propose.count` NORMAL entries with the given payload sizes. */
     RAFT_IN_PROPOSE,
-    RAFT_IN_CONF,    /* leader only: propose this configuration (one membership change) */
-    RAFT_IN_STORED,  /* all outputs up to number `stored_seq` are durable */
-    RAFT_IN_APPLIED, /* the database contains all entries up to `applied_index` */
-    RAFT_IN_READ,    /* leader only: confirm leadership for `read_token` (§6.4) */
+    RAFT_IN_CONF,   /* leader only: propose this configuration (one membership change) */
+    RAFT_IN_STORED, /* all outputs up to number `stored_seq` are durable */
+    RAFT_IN_READ,   /* leader only: confirm leadership for `read_token` (§6.4) */
     /* Leader only: transfer leadership to transfer_to; 0: to the most up-to-date voter (§3.10). */
     RAFT_IN_TRANSFER,
     /* The process of `suspect` refused a new connection. If it is the leader, its last contact is
@@ -180,7 +179,6 @@ struct raft_in {
         } propose;
         const struct raft_conf *conf; /* borrowed */
         uint64_t stored_seq;
-        uint64_t applied_index;
         uint64_t read_token; /* chosen by the caller; returned in out.reads */
         raft_id transfer_to;
         raft_id suspect, connected, receiving;
@@ -327,7 +325,7 @@ void raft_destroy(struct raft *r);
  *                           is running
  *           ERR_INVALID     CONF: a change of several members, or no voter would remain.
  *                           TRANSFER: not a voter, or this node.
- *                           SNAPSHOT: beyond the applied index, or inconsistent with the log
+ *                           SNAPSHOT: beyond raft_out.apply so far, or inconsistent with the log
  * After an error the state is unchanged and out contains no outputs, only a valid wake_ms.
  * Invalid messages are ignored. They never fail an assertion. */
 int raft_step(struct raft *r, const struct raft_in *in, struct raft_out *out) MUST_USE;
@@ -347,7 +345,6 @@ struct raft_view {
     struct raft_hard hard;
     uint64_t snapshot_index, last_index, last_term;
     uint64_t commit_index;     /* as known on this node */
-    uint64_t applied_index;    /* as reported by RAFT_IN_APPLIED */
     uint64_t durable_index;    /* last entry that is durable on this node */
     uint64_t term_start_index; /* leader: index of its no-op; 0 otherwise */
     bool committed_in_term;    /* leader: an entry of this term is committed */

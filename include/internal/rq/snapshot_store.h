@@ -260,8 +260,4 @@ void snapshot_sink_suspend(struct snapshot_sink *sink);
 /* Remove such pages. No sink may exist. */
 void snapshot_incoming_remove(struct snapshot_store *store);
 
-/* Returns the state in the first valid record of a store that is not open, as a part of *scratch.
- * Changes nothing on disk. It is empty if there is no snapshot, or none can be read. */
-struct slice snapshot_store_peek(struct env *e, const char *dir, struct buf *scratch);
-
 #endif

@@ -60,8 +60,8 @@ enum wire_kind {
     WIRE_CHALLENGE = 28, /* the same in all versions */
     WIRE_PAGE_REQ,    /* a damaged page: u32 number << 1 | page set, u32 its crc32c, u64 database */
     WIRE_PAGE_RES,    /* that page; empty: the member does not have it */
-    WIRE_CATALOG_REQ, /* u64 index of the requester's catalog */
-    WIRE_CATALOG_RES, /* the result of catalog_encode (rq/catalog.h) */
+    WIRE_CATALOG_REQ, /* catalog_fetch.c describes these two */
+    WIRE_CATALOG_RES,
     WIRE_KIND_MAX_
 };
 

@@ -6,6 +6,7 @@
 #include "api_databases.h"
 
 #include <fnmatch.h>
+#include <rq/node/identity.h>
 #include <rq/util/gzip.h>
 #include <rq/util/text.h>
 
@@ -20,16 +21,15 @@ static const char *const limit_names[WIRE_DATABASE_SETTINGS] = {
 
 /* ---- list and show --------------------------------------------------------------------------- */
 
-static struct wire_database default_record(const struct api *a)
+/* Returns the record as clients see it. */
+static struct wire_database record_view(const struct api *a, const struct catalog_record *record)
 {
-    struct node_status s;
+    struct wire_database d = record->database;
+    struct err_text why;
 
-    (void)api_node_status(a, &s);
-    return (struct wire_database){
-        .name = WIRE_DEFAULT_DATABASE,
-        .settings[WIRE_DATABASE_INCOMPLETE] =
-            db_state_is_not_restored(&s.db) ? WIRE_NOT_RESTORED : 0,
-        .local = {.bytes = s.db.page_count * WIRE_PAGE_BYTES, .written_ns = s.db.entry_wall_ns}};
+    if (node_database_refusal(a->node, d.id, &why) == ERR_NOT_RESTORED)
+        d.settings[WIRE_DATABASE_INCOMPLETE] = WIRE_NOT_RESTORED;
+    return d;
 }
 
 bool api_database_record(struct api_request *r, const struct node_answer *found,
@@ -39,11 +39,11 @@ bool api_database_record(struct api_request *r, const struct node_answer *found,
     const struct catalog_record *record =
         found->rc ? NULL : catalog_find_id(node_catalog(a->node), found->database_id);
 
-    if (found->rc || (!record && r->database.len > 0)) {
+    if (!record) {
         api_database_failed(r, found->rc ? found->rc : ERR_NO_DATABASE, found->text);
         return false;
     }
-    *out = record ? record->database : default_record(a);
+    *out = record_view(a, record);
     return true;
 }
 
@@ -210,27 +210,22 @@ static bool is_listed(const struct listing *l, const char *name)
 static void listing_write(struct api_request *r, const struct listing *l, struct json_writer *w)
 {
     const struct catalog *c = node_catalog(r->conn->api->node);
-    const struct wire_database of_default = default_record(r->conn->api);
-    const uint32_t default_at = catalog_seek(c, slice_str(of_default.name));
     const char *last = "";
     uint64_t count = 0;
 
     json_object_begin(w);
     json_key_str(w, "databases");
     json_array_begin(w);
-    for (uint32_t i = catalog_seek(c, slice_str(l->after)); i <= c->count && count <= l->limit;
+    for (uint32_t i = catalog_seek(c, slice_str(l->after)); i < c->count && count <= l->limit;
          i++) {
-        const struct wire_database *d = &of_default;
-        if (i < default_at)
-            d = &c->by_name[i]->database;
-        else if (i > default_at)
-            d = &c->by_name[i - 1]->database;
-        if (!is_listed(l, d->name))
+        const struct catalog_record *record = c->by_name[i];
+        if (!is_listed(l, record->database.name))
             continue;
         count++; /* one match beyond the limit shows that there is a next page */
         if (count <= l->limit) {
-            record_write(w, d, NULL);
-            last = d->name;
+            const struct wire_database d = record_view(r->conn->api, record);
+            record_write(w, &d, NULL);
+            last = record->database.name;
         }
     }
     json_array_end(w);

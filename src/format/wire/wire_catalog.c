@@ -124,5 +124,7 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
             d->fallback_index = wire_take_u64(&r);
     }
     *rest = slice_of(r.at, r.left);
-    return r.bad || d->id == 0 || slice_equal_str(name, WIRE_DEFAULT_DATABASE) ? ERR_PROTOCOL : 0;
+    if (name.len > 0 && slice_equal_str(name, WIRE_DEFAULT_DATABASE) != (d->id == WIRE_DEFAULT_ID))
+        return ERR_PROTOCOL;
+    return r.bad ? ERR_PROTOCOL : 0;
 }

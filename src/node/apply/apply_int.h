@@ -16,12 +16,10 @@ struct log_route {
     uint64_t held_bytes; /* of all slots */
     uint64_t paused_ns;  /* since when that has kept it from advancing; 0: it has not */
 
-    /* Of the databases other than `default`. */
     struct list slots;
-    struct list wanted;   /* slots that wait to be opened, oldest first */
-    uint64_t saved_index; /* their stored snapshots have all entries up to here */
-    uint64_t bytes; /* of their entries, since all of them were last made to take a snapshot */
-    bool changed;   /* the stored catalog is older than the one in memory */
+    struct list wanted; /* slots that wait to be opened, oldest first */
+    uint64_t bytes;     /* of the entries since all databases were last made to take a snapshot */
+    bool changed;       /* the stored catalog is older than the one in memory */
 };
 
 void log_route_init(struct node *n);
@@ -29,7 +27,7 @@ void log_route_on_committed(struct node *n, uint64_t first, uint64_t last);
 void log_route_start_next(struct node *n); /* also within a Raft step */
 void log_route_end_of_turn(struct node *n);
 void log_route_check(struct node *n); /* at intervals */
-/* A snapshot of `default` was installed. */
+/* A catch-up has given all databases their entries up to this one. */
 void log_route_on_installed(struct node *n, uint64_t index, uint64_t term);
 /* Advances an open database to node.routed_index, after its queued entries. */
 void log_route_skip(struct database *d);

@@ -105,10 +105,6 @@ static void batch_applied(struct database *d, uint32_t done)
 
 static void applied_notify(struct database *d)
 {
-    struct raft_in in = {.kind = RAFT_IN_APPLIED, .u.applied_index = d->applied_index};
-    int rc = database_has_raft_snapshot(d) ? raft_driver_step(d->node, &in) : 0;
-
-    ASSERT(rc == 0);
     log_apply_start_next(d);
     read_index_on_applied(d);
     change_watch_on_applied(d);

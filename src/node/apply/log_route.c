@@ -3,9 +3,8 @@
  *   committed ─► routed ─┬─► the catalog, at once
  *                        └─► the queue of its database ─► log_apply.c
  *
- * Routing waits for no single database. A database sees nothing of the entries of others, with two
- * exceptions: each open one learns of a new term, which ends what is unpublished; and `default`
- * advances over all entries, because its snapshot is also that of Raft. */
+ * Routing waits for no single database. A database sees nothing of the entries of others. Raft's own
+ * entries advance each open one, because a new term ends what is unpublished. */
 #include "node_int.h"
 
 enum { STEP_ENTRIES = 4096, PAUSE_MAX_MS = 1000 };
@@ -22,17 +21,12 @@ void log_route_skip(struct database *d)
 
 static void advance(struct node *n, uint64_t index, uint64_t term)
 {
-    const bool is_new_term = term != n->route.term;
-
     ASSERT(index > n->routed_index && term >= n->route.term);
     n->routed_index = index;
     n->route.term = term;
     n->route.paused_ns = 0;
     if (n->catalog.index < index)
         n->catalog.index = index;
-    if (is_new_term)
-        EACH_DATABASE (n, d)
-            log_route_skip(d);
 }
 
 /* ---- one entry ------------------------------------------------------------------------------- */
@@ -63,8 +57,6 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
     if (rc == 0 && n->view.role == RAFT_LEADER)
         rename_report(n, &cmd);
     n->route.changed = true;
-    if (!list_empty(&n->route.slots)) /* see entry_route */
-        n->route.bytes += e->len;
     advance(n, index, e->term);
     n->events->databases_changed(n);
     if (n->read.observer)
@@ -74,19 +66,17 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
 }
 
 /* An entry that was proposed while its database was being dropped has no effect. */
-static void named_push(struct node *n, uint64_t id, uint64_t index, struct log_entry *e)
+static void change_push(struct node *n, uint64_t id, uint64_t index, struct log_entry *e)
 {
-    struct log_route *r = &n->route;
     struct catalog_record *record = catalog_find_id(&n->catalog, id);
 
-    r->bytes += e->len;
     if (!record)
         return;
-    if (record->database.last_index < index)
-        record->database.last_index = n->catalog.changed_index = index;
-    r->changed = true;
+    record->database.last_index = max_u64(record->database.last_index, index);
+    if (id != WIRE_DEFAULT_ID)
+        n->catalog.changed_index = max_u64(n->catalog.changed_index, index);
     const struct database *d = database_find_open(n, id);
-    if (index <= r->saved_index || index <= record->database.local.stored_index ||
+    if (index <= n->saved.index || index <= record->database.local.stored_index ||
         (d && index <= d->applied_index))
         return;
     struct database_slot *s = database_slot_want(n, record);
@@ -101,21 +91,21 @@ static void named_push(struct node *n, uint64_t id, uint64_t index, struct log_e
 static void entry_route(struct node *n, uint64_t index, struct log_entry *e)
 {
     const struct slice payload = slice_of(e->payload, e->len);
-    const uint64_t id = e->kind == RAFT_ENTRY_NORMAL ? wire_cmd_database(payload) : 0;
-    /* A strong read must neither open its database on every node nor make it need a snapshot. */
-    const bool only_reads = id != 0 && wire_cmd_kind_of(payload) == WIRE_CMD_QUERY;
 
-    /* One unsaved change of a database that stays open keeps these entries in the log too. */
-    if ((id == 0 || only_reads) && !list_empty(&n->route.slots))
-        n->route.bytes += e->len;
-    if (id == 0 && index > n->default_db->applied_index)
-        database_slot_push(n->default_db->slot, index, e->term, e);
-    else if (id != 0 && !only_reads)
-        named_push(n, id, index, e);
-    advance(n, index, e->term);
-    struct database *d = only_reads ? database_find_open(n, id) : NULL;
-    if (d && !list_empty(&d->write.proposed))
-        log_route_skip(d);
+    if (e->kind != RAFT_ENTRY_NORMAL) {
+        advance(n, index, e->term);
+        EACH_DATABASE (n, d)
+            log_route_skip(d);
+    } else if (wire_cmd_kind_of(payload) == WIRE_CMD_QUERY) {
+        /* A strong read must neither open its database on every node nor make it need a snapshot. */
+        struct database *d = database_find_open(n, wire_cmd_database(payload));
+        advance(n, index, e->term);
+        if (d)
+            log_route_skip(d);
+    } else {
+        change_push(n, wire_cmd_database(payload), index, e);
+        advance(n, index, e->term);
+    }
 }
 
 /* ---- all committed entries ------------------------------------------------------------------- */
@@ -130,15 +120,14 @@ static struct log_entry *entry_next(struct node *n)
         return NULL;
     struct log_entry *e = entry_cache_get(&n->replication.cache, index);
     /* Beyond the limit, many databases would each read the log again. */
-    if (r->held_bytes > n->config.entry_cache_bytes && !list_empty(&r->slots) &&
-        !(e && e->of_writer)) {
+    if (r->held_bytes > n->config.entry_cache_bytes && node_is_shared(n) && !(e && e->of_writer)) {
         if (r->paused_ns == 0)
             r->paused_ns = env_now_ns(n->env);
         return NULL;
     }
     if (!e)
         e = log_reader_get(&r->reader, index);
-    if (e || node_installs_raft_snapshot(n)) /* the log may be deleted */
+    if (e || node_resets_log(n))
         return e;
     log_reader_start_evicted(&r->reader, n, index, r->target);
     return NULL;
@@ -159,6 +148,7 @@ static void route(struct node *n, bool may_reply)
             env_turn_schedule(&n->request.turn);
             break;
         }
+        r->bytes += e->len;
         if (of_catalog)
             catalog_change(n, n->routed_index + 1, e);
         else
@@ -167,7 +157,6 @@ static void route(struct node *n, bool may_reply)
     r->running = false;
     if (!r->reader.busy && r->reader.count > 0 && !log_reader_get(&r->reader, n->routed_index + 1))
         log_reader_free(&r->reader);
-    log_route_skip(n->default_db);
     if (count > 0 && !may_reply && !list_empty(&n->read.index.unrouted))
         env_turn_schedule(&n->request.turn);
 }
@@ -175,7 +164,6 @@ static void route(struct node *n, bool may_reply)
 void log_route_start_next(struct node *n)
 {
     route(n, false);
-    log_apply_start_next(n->default_db);
 }
 
 void log_route_end_of_turn(struct node *n)
@@ -190,7 +178,6 @@ void log_route_check(struct node *n)
     struct log_route *r = &n->route;
 
     if (r->paused_ns && env_now_ns(n->env) - r->paused_ns >= PAUSE_MAX_MS * ENV_MS_NS) {
-        database_slot_release_payloads(n->default_db->slot);
         for (struct list *l = r->slots.next; l != &r->slots; l = l->next)
             database_slot_release_payloads(LIST_ENTRY(l, struct database_slot, link));
     }
@@ -205,14 +192,13 @@ void log_route_on_committed(struct node *n, uint64_t first, uint64_t last)
     latency_on_commit(n, last);
 }
 
-/* Entries that other databases have not saved are still in the log, and are routed as usual. */
 void log_route_on_installed(struct node *n, uint64_t index, uint64_t term)
 {
     struct log_route *r = &n->route;
 
-    if (r->target < index)
-        r->target = index;
-    if (index <= n->routed_index || index > node_saved_index(n))
+    ASSERT(index <= n->saved.index);
+    r->target = max_u64(r->target, index);
+    if (index <= n->routed_index)
         return;
     advance(n, index, term);
     request_database_on_applied(n, index, ERR_LEADERSHIP_LOST, NULL);

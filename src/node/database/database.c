@@ -37,7 +37,7 @@ struct database *database_new(struct database_slot *s)
     struct node *n = s->node;
     struct database *d =
         mem_zalloc(sizeof(*d) + n->config.reader_count * sizeof(struct read_connection));
-    const char *path = s->id == 0 ? n->config.db.path : NULL;
+    const char *path = s->id == WIRE_DEFAULT_ID ? n->config.db.path : NULL;
 
     ASSERT(!s->database);
     if (!d)
@@ -50,13 +50,11 @@ struct database *database_new(struct database_slot *s)
     d->env = n->env;
     d->events = n->events;
     d->read.readers = (struct read_connection *)(void *)(d + 1);
-    if (d->id == 0)
-        memcpy(d->dir, n->dir, sizeof(d->dir));
-    else
-        catalog_database_dir(n->dir, d->id, d->dir, sizeof(d->dir));
+    d->is_pooled = d->id != WIRE_DEFAULT_ID;
+    catalog_database_dir(n->dir, d->id, d->dir, sizeof(d->dir));
     (void)snprintf(d->db_path, sizeof(d->db_path), "%s%s", path ? path : d->dir,
                    path ? "" : "/db.sqlite");
-    if (s->record)
+    if (d->id != WIRE_DEFAULT_ID) /* its log lines are those of rqlite */
         (void)snprintf(d->label, sizeof(d->label),
                        "database %s (id %llu): ", s->record->database.name,
                        (unsigned long long)d->id);
@@ -106,10 +104,11 @@ int database_open_snapshot(struct database *d, struct err_text *why)
     char path[DB_PATH_MAX + 32], main_path[DB_PATH_MAX + 32];
     const struct snapshot_place place = {.main_path = main_path,
                                          .live = d->live,
-                                         .keeps = d->id == 0 && d->node->config.db.shared,
+                                         .keeps =
+                                             d->id == WIRE_DEFAULT_ID && d->node->config.db.shared,
                                          .fetch = page_fetch,
                                          .fetch_ctx = d,
-                                         .lazy = database_is_pooled(d),
+                                         .lazy = d->is_pooled,
                                          .durable_index = d->opening.least_index,
                                          .clean = d->clean};
 
@@ -122,6 +121,9 @@ int database_open_snapshot(struct database *d, struct err_text *why)
         d->opening.damage = *why;
     d->snapshot.stored.index = snapshot_store_now(d->snapshot.stored.store)->index;
     d->snapshot.stored.term = snapshot_store_now(d->snapshot.stored.store)->term;
+    if (d->snapshot.stored.index < d->opening.least_index)
+        (void)err_set(&d->opening.damage, 0,
+                      "%.400s: the files are missing, or older than this node left them", d->dir);
     if (!d->clean)
         request_backup_remove_leftovers(d);
     return 0;
@@ -137,9 +139,6 @@ int database_open_files(struct database *d, struct err_text *why)
     ASSERT(!d->db && d->snapshot.stored.store);
     if (rc)
         return rc;
-    if (stored < index)
-        (void)err_set(&o->damage, 0,
-                      "%.400s: the files are missing, or older than this node left them", d->dir);
     if (!o->damage.text[0]) {
         const struct mem_scope outer = request_memory_enter_node(d->node);
         rc = snapshot_tasks_open_database(d, why);
@@ -151,9 +150,9 @@ int database_open_files(struct database *d, struct err_text *why)
     if (o->damage.text[0]) {
         *why = o->damage;
         d->apply.run_state = (struct db_state){.applied_index = index, .complete_index = index};
-        return o->may_repair || !database_has_raft_snapshot(d) ? 0 : ERR_CORRUPT;
+        return 0;
     }
-    if (rc == 0 && d->id == 0) /* for /status */
+    if (rc == 0 && d->id == WIRE_DEFAULT_ID) /* for /status */
         db_settings(d->db, &d->db_settings);
     if (rc == 0)
         db_state(d->db, &d->apply.run_state);
@@ -172,10 +171,15 @@ void database_start(struct database *d)
     d->phase = NODE_OPEN;
     if (d->opening.damage.text[0])
         (void)repair_on_damaged_database(d, d->opening.damage.text);
+    d->snapshot.policy.opened_index = d->node->routed_index;
+    catalog_save_note(d);
+    disk_reserve_count(d);
     scrub_start(d);
     snapshot_receive_clean_later(d);
     auto_maintenance_start(d);
     node_capture_start(d);
+    page_repair_check(d);
+    log_route_skip(d);
 }
 
 /* ---- closing --------------------------------------------------------------------------------- */
@@ -194,7 +198,7 @@ void database_stop(struct database *d)
     if (d->phase > NODE_OPEN)
         return;
     d->phase = NODE_STOPPING;
-    d->node->databases.closing += database_is_pooled(d);
+    d->node->databases.closing += d->is_pooled;
     list_remove(&d->idle_link);
     access_state_update(d);
     snapshot_policy_stop(d);

@@ -27,7 +27,7 @@ static void writer_counters_add(const struct database *d, struct node_writer_cou
     sum->db.checkpoints += c->checkpoints;
     sum->db.checkpoint_errors += c->checkpoint_errors;
     sum->db.readers_ended += c->readers_ended;
-    if (d->id != 0)
+    if (d->id != WIRE_DEFAULT_ID) /* these are rqlite's, and cannot be added */
         return;
     sum->db.vacuums.last_ns = c->vacuums.last_ns;
     sum->db.optimizes.last_ns = c->optimizes.last_ns;

@@ -13,7 +13,7 @@ struct node_capture {
     struct db_capture_sink sink;
 };
 
-/* node_capture_pool.c: the changes of the databases other than `default`. */
+/* node_capture_pool.c: the changes of the pooled databases. */
 enum { CAPTURE_VISITS = 32 };
 struct capture_pool {
     struct list readers;   /* of those that are not open */
@@ -30,7 +30,7 @@ struct capture_pool {
     uint64_t lowered_ns; /* when its retention_bytes last was */
 };
 
-/* database.c. Its job opens and closes a database other than `default`. */
+/* database.c. Its job opens and closes a pooled database. */
 struct database_opening {
     struct env_job job;
     uint64_t least_index; /* that its stored snapshot must have */
@@ -41,7 +41,7 @@ struct database_opening {
     struct err_text damage; /* of the stored snapshot; "": none */
 };
 
-/* database_watch.c: about the databases other than `default`. */
+/* database_watch.c */
 struct database_watch {
     uint32_t damaged;
     bool refuses_entries;    /* wal_pace_refuses_entries of any */

@@ -33,8 +33,7 @@ static uint64_t page_bytes_of(const struct database *d)
 
 bool database_memory_is_large(const struct database *d)
 {
-    return database_is_pooled(d) &&
-           !mem_budget_is_small(d->node->config.db.budget, page_bytes_of(d));
+    return d->is_pooled && !mem_budget_is_small(d->node->config.db.budget, page_bytes_of(d));
 }
 
 bool node_memory_is_used_only_by(const struct node *n, uint64_t database_id)

@@ -1,11 +1,11 @@
-/* database_pool.c — decides which of the databases other than `default` are open.
+/* database_pool.c — decides which of the pooled databases are open.
  *
  *   wanted, by an entry, a request or another member ─► opened, if there is a place
  *   idle for long, or longest while others are wanted ─► snapshot, if it has changed ─► closed
  *   dropped ─► its requests fail ─► closed ─► catalog_save.c removes its files
  *
  * A database is closed only when its stored snapshot has all its applied entries, because its WAL does
- * not survive that. Without such databases, nothing here runs. */
+ * not survive that. */
 #include "node_int.h"
 
 enum { OPEN_RETRY_MS = 1000, FRAMES_MAX = 64, FRAME_WAIT_MS = 10 * 1000 };
@@ -68,7 +68,7 @@ static bool trim_is_due(struct node *n)
 
 void database_pool_close_if_stopped(struct database *d)
 {
-    if (!database_is_pooled(d) || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
+    if (!d->is_pooled || d->phase != NODE_STOPPING || d->users > 0 || database_has_jobs(d))
         return;
     d->opening.trims = trim_is_due(d->node);
     d->phase = NODE_STOPPED;
@@ -268,9 +268,7 @@ static void open_done(struct env_job *job)
         database_start(d);
         request_quota_space_update(d);
         database_touch(d);
-        log_route_skip(d);
         database_schedule(d);
-        page_repair_check(d);
         database_turns_begin(d);
     }
     database_pool_wake(n);
@@ -371,18 +369,9 @@ struct waiting_frame {
     struct list link;
     peer_conn conn;
     uint64_t id, index, until_ns;
-    uint64_t commit_index; /* when it began to wait; 0: it has not waited */
     struct wire_frame frame;
     uint8_t body[];
 };
-
-/* A snapshot contains a series of entries only as a whole. The rest of the series may not be committed
- * without the receiver, which then has to continue without this database, as if it were damaged. */
-static bool is_series_stalled(const struct database *d, const struct waiting_frame *w)
-{
-    return d->apply.state.complete_index < w->index && w->index <= d->applied_index &&
-           d->node->view.role == RAFT_LEADER && d->node->view.commit_index == w->commit_index;
-}
 
 /* Returns false if the frame must wait for its database, or for a snapshot of it. */
 static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may_wait)
@@ -406,9 +395,6 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
     }
     if (w->frame.kind == WIRE_PAGE_REQ)
         page_repair_on_request(n, d, from, &w->frame);
-    else if (d && is_series_stalled(d, w))
-        snapshot_send_refuse(n, w->conn, w->frame.stream, ERR_ABORTED,
-                             "the sender has a large write that is committed only in part");
     else if (d)
         snapshot_send_on_request(d, w->conn, &w->frame);
     else
@@ -439,7 +425,6 @@ void database_pool_on_request(struct node *n, peer_conn c, const struct wire_fra
         return;
     }
     *w = now;
-    w->commit_index = n->view.commit_index;
     w->frame.body.data = memcpy(w->body, f->body.data, f->body.len);
     list_push_back(&n->databases.frames, &w->link);
 }
@@ -466,8 +451,7 @@ static void progress(struct env_timer *timer)
     extra_admit(n);
     wanted_open(n);
     frames_retry(n);
-    if (catalog_fetch_progress(n))
-        snapshot_receive_complete(n->default_db);
+    catalog_fetch_progress(n);
     catalog_save_progress(n);
     node_load_check_catalog(n);
     idle_close(n);
@@ -476,13 +460,20 @@ static void progress(struct env_timer *timer)
     n->events->job_ended(n);
 }
 
+static void check_schedule(struct node *n)
+{
+    enum { CHECK_MAX_MS = 100 };
+
+    env_timer_arm(&n->databases.check, min_u64(n->config.heartbeat_timeout_ms * ENV_MS_NS / 10,
+                                               CHECK_MAX_MS * ENV_MS_NS));
+}
+
 void database_pool_wake(struct node *n)
 {
     struct database_pool *p = &n->databases;
 
-    if (n->catalog.first_index)
-        atomic_store(&n->first_database_index, n->catalog.first_index);
-    if (n->phase != NODE_OPEN || atomic_load(&n->first_database_index) == 0)
+    atomic_store(&n->first_database_index, n->catalog.first_index);
+    if (n->phase != NODE_OPEN)
         return;
     if (p->has_dropped) {
         p->has_dropped = false;
@@ -495,10 +486,9 @@ void database_pool_wake(struct node *n)
     if (!env_timer_armed(&p->soon))
         env_timer_arm(&p->soon, ENV_MS_NS);
     if (!env_timer_armed(&p->check))
-        env_timer_arm(&p->check, n->config.heartbeat_timeout_ms * ENV_MS_NS / 10);
+        check_schedule(n);
 }
 
-/* This timer runs only if there are pooled databases, so node_events.c also checks `default`. */
 static void check(struct env_timer *timer)
 {
     struct node *n = timer->ctx;
@@ -516,10 +506,11 @@ static void check(struct env_timer *timer)
         lease_expiry_check(d);
         if (database_access_allows(d, USE_READ_START) && db_local_any_has_read(d->db))
             database_touch(d);
-        request_write_resume(d);
+        request_write_resume(d); /* a leadership transfer may have failed */
         log_apply_start_next(d);
     }
-    database_pool_wake(n);
+    check_schedule(n);
+    progress(timer);
 }
 
 void database_pool_init(struct node *n)

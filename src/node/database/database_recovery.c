@@ -65,6 +65,9 @@ int database_recovery_check(struct node *n, struct peers_recovery *r)
     if (rc && rc != ERR_NOT_FOUND)
         return err_set(&n->start.why, rc, "failed to recover node: %.300s: %s", path,
                        err_text_of(rc));
+    const struct snapshot_tasks *stored = &n->default_db->snapshot.stored; /* it is elsewhere */
+    if (stored->index > s.index && !log_has(n, stored->index, stored->term))
+        s.index = stored->index;
     if (n->catalog.index > n->start.recovered.last_index && n->catalog.index > s.index)
         s.index = n->catalog.index;
     /* Entries that were never committed can make the log longer than a fetched catalog. */

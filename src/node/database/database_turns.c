@@ -46,7 +46,7 @@ static struct waiters waiters_find(struct node *n)
 
 static void state_set(struct database *d, enum database_turn_state state)
 {
-    ASSERT(database_is_pooled(d) && d->phase == NODE_OPEN);
+    ASSERT(d->is_pooled && d->phase == NODE_OPEN);
     d->turn = (struct database_turn){state, env_now_ns(d->env)};
     if (state == TURN_RUNNING)
         database_slot_dispatch(d->slot);
@@ -59,7 +59,7 @@ static bool may_end(const struct database *d)
 {
     const struct database_snapshots *s = &d->snapshot;
 
-    return database_is_pooled(d) && d->phase == NODE_OPEN && database_admits_requests(d) &&
+    return d->is_pooled && d->phase == NODE_OPEN && database_admits_requests(d) &&
            !d->write.maintenance.busy && !s->receiver.active && s->sender_count == 0 &&
            !node_export_uses(d) && !node_load_needs_place(d);
 }

@@ -1,4 +1,4 @@
-/* database_watch.c — tells the operator which databases other than `default` are damaged, and which
+/* database_watch.c — tells the operator which databases are damaged, and which
  * one keeps the log from being compacted. The log is never given up for it: it may have the only copy
  * of acknowledged writes. /status has ids, because its reader may not be allowed to know the names. */
 #include "node_int.h"
@@ -16,7 +16,7 @@ static void holder_report(struct node *n, const struct database_slot *s)
                    "%sthe log is kept from index %llu for the database with id %llu: %.180s",
                    len ? "; " : "", (unsigned long long)s->unsaved_index, (unsigned long long)s->id,
                    catalog_save_obstacle(s));
-    if (s->unsaved_index > n->snapshot.catalog.compact_index ||
+    if (n->routed_index - s->unsaved_index < n->config.snapshot.trailing ||
         (w->logged_ns && now_ns - w->logged_ns < LOG_MS * ENV_MS_NS))
         return;
     w->logged_ns = now_ns;
@@ -55,6 +55,6 @@ void database_watch_check(struct node *n)
     }
     if (w->damaged)
         (void)err_set(&w->trouble, 0, "damaged databases: %u (ids:%s)", w->damaged, ids);
-    if (holder)
+    if (holder && node_is_shared(n))
         holder_report(n, holder);
 }

@@ -99,9 +99,7 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
                             .watermark = get_u64(body.data + AT_WATERMARK),
                             .until = get_u64(body.data + AT_UNTIL)};
     if (config && config->post) {
-        if (id == 0)
-            cdc_receive(n->default_db->capture.cdc, from, &m);
-        else if (record)
+        if (record)
             record_on_message(n, record, from, &m);
     } else if (m.kind == CDC_MESSAGE_DELIVER) {
         m.kind = CDC_MESSAGE_MISSING;
@@ -154,7 +152,7 @@ void node_capture_create(struct database *d)
     const struct cdc_owner owner = {.dir = d->dir,
                                     .name = d->node->name,
                                     .database_id = d->id,
-                                    .is_pooled = database_is_pooled(d),
+                                    .is_pooled = d->is_pooled,
                                     .watermark =
                                         record ? record->database.local.delivered_index : 0,
                                     .database_name = name_get,

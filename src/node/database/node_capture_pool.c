@@ -139,7 +139,7 @@ static void visits_continue(struct node *n)
     for (uint32_t i = 0; i < CAPTURE_VISITS && i <= n->config.limits.open_databases / PLACES_SHARE;
          i++) {
         struct capture_visit *v = &n->databases.capture.visits[i];
-        struct catalog_record *record = catalog_find_id(&n->catalog, v->id);
+        struct catalog_record *record = v->id ? catalog_find_id(&n->catalog, v->id) : NULL;
         if (!record || now_ns >= v->until_ns || !needs_visit(n, &record->database)) {
             record = visit_find(n, &steps);
             *v = (struct capture_visit){record ? record->database.id : 0,
@@ -175,7 +175,7 @@ void node_capture_pool_check(struct node *n)
     if (!n->capture.config)
         return;
     EACH_DATABASE (n, d) {
-        if (!database_is_pooled(d) || d->phase != NODE_OPEN)
+        if (!d->is_pooled || d->phase != NODE_OPEN)
             continue;
         if (delivers_for_leader(d))
             database_touch(d);

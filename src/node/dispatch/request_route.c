@@ -184,8 +184,8 @@ static void dispatch_before_restore(struct request_pending *req)
 {
     const struct node *n = req->node;
     const bool may_be_committed = n->default_db->apply.state.changed_index > 0 ||
-                                  n->default_db->applied_index < n->route.target ||
-                                  n->default_db->applied_index < n->view.term_start_index;
+                                  database_current_index(n->default_db) < n->route.target ||
+                                  database_current_index(n->default_db) < n->view.term_start_index;
 
     if (req->args.forwarded && may_be_committed)
         request_retry_until_timeout(req, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT);
@@ -326,9 +326,9 @@ static void submitted_dispatch(struct node *n)
         list_push_back(&arrived, l);
     for (struct list *l; (l = list_pop_front(&arrived));) {
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
-        if (n->catalog.count > 0 && req->database == n->default_db && !req->args.health)
+        if (node_is_shared(n) && req->database && !req->database->is_pooled && !req->args.health)
             cpu_share_on_use(req->database, req->submitted_ns); /* others: database_touch */
-        if (n->catalog.count == 0 || request_quota_admit(req))
+        if (!node_is_shared(n) || request_quota_admit(req))
             request_route_dispatch(req);
     }
 }

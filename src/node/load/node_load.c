@@ -27,7 +27,7 @@ enum { LONG_JOBS = 2, TURN_MS = 1000 };
 static void load_free(struct node_load *u)
 {
     struct node *n = u->node;
-    struct database *d = u->database ? u->database : n->default_db;
+    struct database *d = u->database;
 
     ASSERT(n->loads.at[u->place] == u);
     ASSERT(!u->file);
@@ -40,7 +40,7 @@ static void load_free(struct node_load *u)
     if (u->proposed && u->result.rc && wire_changed_nothing(u->result.outcome) &&
         n->phase == NODE_OPEN && !u->config.creates)
         node_load_drop_chunks(u);
-    if (u->database)
+    if (d)
         d->users--;
     n->loads.at[u->place] = NULL;
     n->loads.count--;
@@ -51,7 +51,10 @@ static void load_free(struct node_load *u)
     gunzip_free(u->gunzip);
     mem_wipe(u->client.credentials, sizeof(u->client.credentials));
     mem_free(u);
-    n->events->database_job_ended(d);
+    if (d)
+        n->events->database_job_ended(d);
+    else
+        n->events->job_ended(n);
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */

@@ -301,7 +301,7 @@ bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_ind
     const struct raft_peer_view *p = peer_of(n, id);
 
     return n->view.role == RAFT_LEADER && member_has_recent_contact(n, id) &&
-           (p->match <= stored_index || p->next <= node_raft_applied_index(n));
+           (p->match <= stored_index || p->next <= n->routed_index);
 }
 
 static void joined(struct node *n, struct member_change *c)

@@ -78,8 +78,6 @@ static bool is_obsolete(const struct node_watch *w, const void *ctx)
 
     if (n->phase != NODE_OPEN)
         return true;
-    if (w->database_id == 0)
-        return false; /* `default` cannot be dropped or renamed */
     const struct catalog_record *record = catalog_find_id(&n->catalog, w->database_id);
     return !record || record->database.altered_index == n->routed_index;
 }

@@ -38,7 +38,7 @@ bool read_freshness_check(const struct node *n, const struct request_pending *re
         return true;
     /* The last applied entry may be of another database, so the oldest one that waits decides. */
     const struct queued_entry *q =
-        n->catalog.first_index && req->database ? database_slot_oldest(req->database->slot) : NULL;
+        node_is_shared(n) && req->database ? database_slot_oldest(req->database->slot) : NULL;
     if (q) {
         f.applied_wall_ns = env_wall_ns(n->env);
         f.appended_wall_ns = q->entry && q->entry->kind == RAFT_ENTRY_NORMAL

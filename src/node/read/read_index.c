@@ -77,8 +77,10 @@ static void wait_in(struct list *queue, struct request_pending *req, uint64_t in
 void read_index_wait(struct request_pending *req, uint64_t index)
 {
     ASSERT(index > database_current_index(req->database));
-    ASSERT(database_has_raft_snapshot(req->database) || index <= req->node->routed_index);
-    wait_in(&req->database->read.indexed, req, index);
+    if (index > req->node->routed_index)
+        wait_in(&req->node->read.index.unrouted, req, index);
+    else
+        wait_in(&req->database->read.indexed, req, index);
 }
 
 void read_index_wait_routed(struct request_pending *req, uint64_t index)
@@ -385,12 +387,12 @@ void read_index_confirm_idle(struct node *n)
     struct node_idle *pending = &n->read.index.idle_unconfirmed;
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = IDLE_TOKEN};
 
-    if (pending->index != 0 || node_raft_applied_index(n) != n->view.last_index)
+    if (pending->index != 0 || n->routed_index != n->view.last_index)
         return;
     EACH_DATABASE (n, d)
         if (d->write.writer.state != WRITER_IDLE)
             return;
-    *pending = (struct node_idle){node_raft_applied_index(n), env_wall_ns(n->env)};
+    *pending = (struct node_idle){n->routed_index, env_wall_ns(n->env)};
     if (raft_driver_step(n, &in) != 0)
         pending->index = 0;
 }

@@ -43,7 +43,7 @@ static bool is_bound(const struct request_pending *req)
  * much processor time gets only a quarter of them. */
 static uint32_t first_places(const struct database *d)
 {
-    if (d->node->catalog.count == 0)
+    if (!node_is_shared(d->node))
         return 0;
     return cpu_share_is_costly(d) ? LIMIT_FIRST_READS / 4 : LIMIT_FIRST_READS;
 }
@@ -57,7 +57,7 @@ static bool has_place(const struct request_pending *req)
 
     if (is_bound(req) || own == 0) /* it may borrow the places for short reads, except the last */
         max += n->config.reader_jobs - 1;
-    if (own == 0 && n->catalog.count > 0)
+    if (own == 0 && node_is_shared(n))
         max += LIMIT_FIRST_READS / 4;
     return request_quota_has_share(n, own, n->read.places.long_count, max);
 }
@@ -218,7 +218,7 @@ static struct request_pending *waiting_next(struct node *n, uint32_t at_disk)
         struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
         if (!next || req->database->read.long_count < next->database->read.long_count)
             next = req;
-        if (n->catalog.count == 0)
+        if (!node_is_shared(n))
             break;
     }
     if (!next || !has_place(next))
@@ -243,7 +243,7 @@ static bool may_start(const struct request_pending *req, uint32_t at_disk)
     const uint32_t own = d->cpu.reads_running;
 
     if (req->args.health) {
-        const uint32_t first = n->catalog.count > 0 ? LIMIT_FIRST_READS : 0;
+        const uint32_t first = node_is_shared(n) ? LIMIT_FIRST_READS : 0;
         return has_short_place(n, further_places(n, disk_places_max(n) + first) + 1);
     }
     if (own == 0)

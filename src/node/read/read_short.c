@@ -271,7 +271,7 @@ static void run_on_loop(struct database *d)
             list_push_back(&batch, &req->link);
         }
         all->turn_ns += req->read.run_ns;
-        if (d->node->catalog.count > 0)
+        if (node_is_shared(d->node))
             loop_charge(s, req->read.run_ns, now_ns);
         if (needs_job || all->turn_ns >= LOOP_MS * ENV_MS_NS || s->excluded_until_ns)
             break;

@@ -518,7 +518,7 @@ void request_read_start(struct request_pending *req, bool classify)
     req->state = classify ? REQUEST_CLASSIFY : REQUEST_READ;
     if (!database_access_allows(req->database, USE_READ_QUEUE)) {
         request_pending_fail(req, ERR_NOT_READY,
-                             database_is_pooled(req->database)
+                             req->database->is_pooled
                                  ? DATABASE_DAMAGED_TEXT
                                  : "the database of this node is being repaired");
         return;

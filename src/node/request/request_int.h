@@ -161,7 +161,7 @@ struct request_table {
     uint32_t free_count, live_count;
     uint64_t live_bytes;
     /* request_quota.c: all that it counts, and those of them that have no record. */
-    struct catalog_pending counted, of_default, of_unknown;
+    struct catalog_pending counted, of_unknown;
 };
 
 enum { HTTP_RESULT_BYTES = LIMIT_RESULT_BYTES + LIMIT_HTTP_OUTPUT_BYTES }; /* of kind WIRE_HTTP */

@@ -25,9 +25,7 @@ const char *request_memory_owner(const struct node *n, const struct mem_account 
     const uint64_t id = a->key / 2;
     const struct catalog_record *record = catalog_find_id(&n->catalog, id);
 
-    if (record)
-        return record->database.name;
-    return id == 0 ? WIRE_DEFAULT_DATABASE : "(unknown)";
+    return record ? record->database.name : "(unknown)";
 }
 
 struct mem_scope request_memory_enter(const struct node *n, struct slice database,

@@ -383,7 +383,7 @@ struct request_pending *request_pending_find(struct node *n, uint64_t ticket)
 
 void request_pending_unbind(struct request_pending *req)
 {
-    if (!req->database || !database_is_pooled(req->database))
+    if (!req->database || !req->database->is_pooled)
         return;
     ASSERT(req->database->users > 0 && !req->reader && !req->backup);
     req->database->users--;
@@ -438,7 +438,7 @@ static void reply_call(struct request_pending *req, const struct node_answer *a)
 {
     struct node_answer named;
 
-    if (req->database && req->database->id != 0) {
+    if (req->database && req->database->id != a->database_id) {
         named = *a;
         named.database_id = req->database->id;
         a = &named;

@@ -12,7 +12,7 @@ static uint64_t setting(const struct database *d, enum wire_database_setting whi
 
 bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, uint64_t max)
 {
-    return n->catalog.count > 0 ? catalog_share_allows(own, all, 1, max) : all < max;
+    return node_is_shared(n) ? catalog_share_allows(own, all, 1, max) : all < max;
 }
 
 /* ---- pending requests ------------------------------------------------------------------------ */
@@ -22,8 +22,6 @@ bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, u
 /* Returns NULL if the database was dropped. */
 static struct catalog_pending *pending_of(struct node *n, uint64_t id)
 {
-    if (id == 0)
-        return &n->request.table.of_default;
     if (id == UNKNOWN_NAME)
         return &n->request.table.of_unknown;
     struct catalog_record *record = catalog_find_id(&n->catalog, id);
@@ -73,7 +71,7 @@ bool request_quota_admit(struct request_pending *req)
     if (record)
         req->quota.id = record->database.id;
     else
-        req->quota.id = req->args.f.database.len > 0 ? UNKNOWN_NAME : 0;
+        req->quota.id = req->args.f.database.len > 0 ? UNKNOWN_NAME : WIRE_DEFAULT_ID;
     struct catalog_pending *own = pending_of(n, req->quota.id);
     ASSERT(own);
     if (count && max && own->count >= max) {
@@ -174,8 +172,7 @@ void request_quota_space_update(struct database *d)
         db_space_working_bytes((limit > pages ? limit : pages) * WIRE_PAGE_BYTES);
 
     atomic_store_explicit(&d->space.working_bytes, limit ? bytes : 0, memory_order_relaxed);
-    atomic_store_explicit(&d->space.has_neighbors, d->node->catalog.count > 0,
-                          memory_order_relaxed);
+    atomic_store_explicit(&d->space.has_neighbors, node_is_shared(d->node), memory_order_relaxed);
 }
 
 bool request_quota_refuses_load(const struct request_pending *req)

@@ -51,7 +51,7 @@ static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
     if (!is_costly(d, now_ns) || now_ns >= d->node->cpu.light_until_ns ||
         !cpu_share_is_contended(d))
         return;
-    if (c != &d->cpu.writer || !database_is_pooled(d))
+    if (c != &d->cpu.writer || !d->is_pooled)
         env_job_confine(c->job);
     else if (lane->running == c->job)
         env_job_confine(&lane->job);
@@ -87,7 +87,7 @@ void cpu_share_job_started(struct cpu_job *c, struct database *d, struct env_job
     struct cpu_share *s = &d->node->cpu;
 
     ASSERT(!c->database);
-    if (d->node->catalog.count == 0)
+    if (!node_is_shared(d->node))
         return;
     *c = (struct cpu_job){.database = d, .job = job, .started_ns = env_now_ns(d->env)};
     list_init(&c->link);

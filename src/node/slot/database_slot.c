@@ -14,13 +14,11 @@ struct database_slot *database_slot_new(struct node *n, struct catalog_record *r
     list_init(&s->link);
     list_init(&s->wanted_link);
     list_init(&s->requests);
-    if (record) {
-        ASSERT(!record->ctx);
-        record->ctx = s;
-        s->record = record;
-        s->id = record->database.id;
-        list_push_back(&n->route.slots, &s->link);
-    }
+    ASSERT(!record->ctx);
+    record->ctx = s;
+    s->record = record;
+    s->id = record->database.id;
+    list_push_back(&n->route.slots, &s->link);
     return s;
 }
 
@@ -128,10 +126,8 @@ void database_slot_trim(struct database_slot *s, uint64_t index)
 
 void database_slot_rewind(struct database_slot *s, uint64_t index)
 {
-    const uint64_t last = s->id == 0 ? s->node->routed_index : s->routed_index;
-
     database_slot_trim(s, UINT64_MAX);
-    for (uint64_t i = index < s->unsaved_index ? s->unsaved_index : index + 1; i <= last; i++) {
+    for (uint64_t i = max_u64(s->unsaved_index, index + 1); i <= s->routed_index; i++) {
         room_make(s);
         s->entries[s->end++] = (struct queued_entry){.index = i};
     }
@@ -151,18 +147,10 @@ bool database_admits_requests(const struct database *d)
     return d->phase == NODE_OPEN && !(d->is_extra && d->node->view.role == RAFT_LEADER);
 }
 
-/* Returns NULL if the database is unknown, or closed and not wanted. */
-static const struct database_slot *slot_find(const struct node *n, uint64_t id)
-{
-    if (id == 0)
-        return n->default_db->slot;
-    const struct catalog_record *record = catalog_find_id(&n->catalog, id);
-    return record ? record->ctx : NULL;
-}
-
 struct database *database_find_open(const struct node *n, uint64_t id)
 {
-    const struct database_slot *s = slot_find(n, id);
+    const struct catalog_record *record = catalog_find_id(&n->catalog, id);
+    const struct database_slot *s = record ? record->ctx : NULL;
 
     if (!s || !s->database || s->database->phase != NODE_OPEN)
         return NULL;
@@ -173,8 +161,6 @@ uint64_t database_current_index(const struct database *d)
 {
     const struct database_slot *s = d->slot;
 
-    if (database_has_raft_snapshot(d)) /* it advances over every entry */
-        return d->applied_index;
     uint64_t index = d->node->routed_index;
     if (!database_slot_is_empty(s)) {
         /* An entry that skips can have the routed index, and the result must not decrease. */
@@ -195,10 +181,11 @@ const struct queued_entry *database_slot_oldest(const struct database_slot *s)
 uint64_t database_applied_index(const struct node *n)
 {
     const struct list *slots = &n->route.slots;
-    uint64_t index = n->default_db->applied_index;
+    const struct database *sole = node_sole_database(n);
+    uint64_t index = n->routed_index;
 
-    if (n->routed_index < index)
-        index = n->routed_index;
+    if (sole)
+        return min_u64(index, database_current_index(sole));
     for (const struct list *l = slots->next; l != slots; l = l->next) {
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
         const struct queued_entry *q = database_slot_oldest(s);
@@ -213,14 +200,12 @@ uint64_t database_applied_index(const struct node *n)
 
 const char *database_name(const struct database *d)
 {
-    if (d->id == 0)
-        return WIRE_DEFAULT_DATABASE;
     return d->slot->record ? d->slot->record->database.name : "(dropped)";
 }
 
 void database_touch(struct database *d)
 {
-    if (!database_is_pooled(d) || d->phase != NODE_OPEN)
+    if (!d->is_pooled || d->phase != NODE_OPEN)
         return;
     d->used_ns = env_now_ns(d->env);
     cpu_share_on_use(d, d->used_ns);
@@ -270,7 +255,7 @@ void database_job_submit(struct database *d, enum env_lane lane, struct env_job 
 {
     struct database_lane *own = &d->lane;
 
-    if (lane != ENV_LANE_APPLY || !database_is_pooled(d)) {
+    if (lane != ENV_LANE_APPLY || !d->is_pooled) {
         env_job_submit(d->env, lane, job);
         return;
     }

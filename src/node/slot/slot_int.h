@@ -28,7 +28,7 @@ struct database_slot {
     struct list link, wanted_link; /* in log_route.slots and .wanted */
     struct node *node;
     uint64_t id;
-    struct catalog_record *record; /* NULL: `default`, or it was dropped */
+    struct catalog_record *record; /* NULL: it was dropped */
     struct database *database;     /* NULL: it is closed */
     struct list requests;          /* that wait until it is open */
     uint64_t not_before_ns;        /* of the next attempt to open it; 0: none has failed */
@@ -59,7 +59,7 @@ struct database_turn {
     uint64_t since_ns; /* of this state */
 };
 
-/* The lane APPLY of a database other than `default`: its jobs run one at a time, in order. */
+/* The lane APPLY of a pooled database: its jobs run one at a time, in order. */
 struct database_lane {
     struct env_job job;
     struct env_job *running, *head, *tail;
@@ -84,7 +84,7 @@ static inline bool database_slot_is_empty(const struct database_slot *s)
 }
 static inline bool database_slot_is_dropped(const struct database_slot *s)
 {
-    return s->id != 0 && !s->record;
+    return !s->record;
 }
 
 /* Returns the database if it is open; else NULL. */
@@ -94,7 +94,8 @@ struct database *database_find_open(const struct node *n, uint64_t id);
 bool database_admits_requests(const struct database *d);
 /* Returns the index up to which the log has no entry that the database still has to apply. */
 uint64_t database_current_index(const struct database *d);
-/* The same for all databases, except those that are damaged, stalled or cannot be opened. */
+/* The same for all databases. If there are several, those that are damaged, stalled or cannot be
+ * opened do not count. */
 uint64_t database_applied_index(const struct node *n);
 /* Returns its first queued entry that does not skip; NULL: none. */
 const struct queued_entry *database_slot_oldest(const struct database_slot *s);
@@ -113,7 +114,7 @@ enum database_access {
     ACCESS_INSTALLING,        /* a received snapshot replaces the database */
     ACCESS_REPAIRING,         /* the database is damaged */
     ACCESS_REPAIR_INSTALLING, /* a received snapshot replaces such a database */
-    ACCESS_CLOSED,            /* it is not `default`, and has stopped */
+    ACCESS_CLOSED,            /* it is pooled, and has stopped */
 };
 
 enum database_use {

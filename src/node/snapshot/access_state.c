@@ -7,7 +7,7 @@ enum database_access access_state(const struct database *d)
     bool installing = d->snapshot.install.step != INSTALL_IDLE;
 
     ASSERT(!d->snapshot.repair.exclusive || d->snapshot.repair.active);
-    if (database_is_pooled(d) && d->phase > NODE_OPEN)
+    if (d->is_pooled && d->phase > NODE_OPEN)
         return ACCESS_CLOSED;
     if (d->snapshot.repair.exclusive)
         return installing ? ACCESS_REPAIR_INSTALLING : ACCESS_REPAIRING;
@@ -25,7 +25,7 @@ void access_state_update(struct database *d)
     d->access = access_state(d);
     if (d->access == ACCESS_STALLED)
         d->write_refusal = d->snapshot.replace.stall.text;
-    else if (database_is_pooled(d))
+    else if (!database_is_sole(d))
         d->write_refusal = DATABASE_DAMAGED_TEXT;
     else
         d->write_refusal = "the leader's database is being repaired";

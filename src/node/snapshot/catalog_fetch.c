@@ -1,107 +1,210 @@
-/* catalog_fetch.c — brings the databases other than `default` up to date when the leader has deleted
- * entries that this node lacks.
+/* catalog_fetch.c — catches up when the leader has deleted entries that this node lacks. Raft's snapshot
+ * consists of the catalog and the snapshots of all its databases.
  *
- *   the snapshot of `default` is received, with index D ─► fetch the catalog, as of D or later
- *   ─► for each database that has changed: fetch its snapshot ─► store the catalog
- *   ─► install the snapshot of `default`, which deletes the log
+ *   offer ─► fetch the catalog, and a position in the leader's log: the target
+ *   ─► for each database that lacks entries up to there: fetch its snapshot
+ *   ─► store the catalog with the target as its saved index ─► delete the log ─► notify Raft
  *
- * So Raft learns of the snapshot only when all databases contain its entries durably. Until then some
- * are ahead of the log, also after a crash; they skip the entries that they contain.
+ * So Raft learns of the snapshot only when all databases contain its entries durably. Databases can be
+ * ahead of the log, also after a crash; they skip the entries that they contain.
  *
- * A database that the senders cannot provide does not prevent this for long: it becomes damaged here,
- * and repair.c continues to ask for it. */
+ * A database that the senders cannot provide does not delay the others for long: it becomes damaged
+ * here, and repair.c continues to ask for it.
+ *
+ *   request:  u64 index of the requester's catalog, u64 target that it prefers
+ *   reply:    u64 term of the sender, u64 count, (u64 id, u64 index) …, position, catalog
+ *
+ * The list has the databases whose stored snapshot is older than both their last entry and the target.
+ * It still has all their entries up to the target, so the sender need not take another one. */
 #include "node_int.h"
 #include <rq/util/endian.h>
 
 enum { ASK_MS = 2000, AGAIN_MS = 200, LOG_MS = 10 * 1000 };
 enum { DAMAGE_AGAIN_MS = 2000, DAMAGE_WAIT_MS = 30 * 1000 };
+enum { PAIR_BYTES = 2 * sizeof(uint64_t) };
 
-/* Returns true if no entry of another database is lost when a snapshot with this index is installed. */
-static bool is_covered(const struct node *n, uint64_t index, uint64_t term)
-{
-    return index <= n->snapshot.catalog.durable_index || index <= n->view.snapshot_index ||
-           (index <= n->view.durable_index && raft_term_at(n->replication.raft, index) == term);
-}
-
-bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_metadata *m)
+void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index)
 {
     struct catalog_fetch *f = &n->snapshot.fetch;
-    const uint64_t first_index = snapshot_state_first_database(m->state);
 
-    ASSERT(f->index == 0);
-    if (first_index == 0 || first_index > m->index)
-        return false;
-    atomic_store(&n->first_database_index, first_index);
-    n->events->databases_changed(n);
-    if (is_covered(n, m->index, m->term))
-        return false;
-    *f = (struct catalog_fetch){.index = m->index,
-                                .term = m->term,
+    PROBE(OFFER_DURING_INSTALL, f->step >= FETCH_STORE);
+    /* A new leader may need this node for a quorum before it can reach the target of the old one. */
+    const bool has_new_leader = f->step < FETCH_STORE && from != f->from;
+    if (f->step != FETCH_IDLE && !has_new_leader)
+        return;
+    *f = (struct catalog_fetch){.step = FETCH_CATALOG,
                                 .from = from,
-                                .fetched_index = f->fetched_index,
+                                .offered_index = index,
                                 .logged_ns = env_now_ns(n->env)};
-    return true;
+    n->events->databases_changed(n);
 }
 
-bool catalog_fetch_cancel(struct node *n)
+/* ---- sending the catalog --------------------------------------------------------------------- */
+
+static void pair_put(struct buf *out, uint64_t first, uint64_t second)
 {
-    struct catalog_fetch *f = &n->snapshot.fetch;
+    uint8_t pair[PAIR_BYTES];
 
-    if (f->fetched_index >= f->index)
-        return false;
-    f->index = 0;
-    return true;
+    put_u64(pair, first);
+    put_u64(pair + sizeof(first), second);
+    (void)buf_append(out, pair, sizeof(pair));
 }
 
-/* ---- the catalog ----------------------------------------------------------------------------- */
+static bool has_older_snapshot(const struct wire_database *d, uint64_t target)
+{
+    return d->local.stored_index < min_u64(d->last_index, target);
+}
+
+static int reply_encode(const struct node *n, uint64_t since, uint64_t target, struct buf *out)
+{
+    struct catalog_position position;
+    uint64_t count = 0;
+
+    for (uint32_t i = 0; i < n->catalog.count; i++)
+        count += has_older_snapshot(&n->catalog.by_id[i]->database, target);
+    pair_put(out, n->view.hard.term, count);
+    for (uint32_t i = 0; i < n->catalog.count; i++) {
+        const struct wire_database *d = &n->catalog.by_id[i]->database;
+        if (has_older_snapshot(d, target))
+            pair_put(out, d->id, d->local.stored_index);
+    }
+    catalog_save_position(n, target, &position);
+    const int rc = catalog_position_put(out, &position);
+    return rc ? rc : catalog_encode(&n->catalog, since, out);
+}
+
+static void catalog_send(struct node *n, const struct peer_conns_entry *to, uint64_t since,
+                         uint64_t preferred)
+{
+    uint64_t target = min_u64(n->saved.index, n->routed_index);
+
+    if (preferred >= n->view.snapshot_index && preferred < target)
+        target = preferred;
+    if (target == 0 || n->replication.stopped)
+        return;
+    struct buf *out = peer_frame_begin(n->peers, to->conn, WIRE_CATALOG_RES, 0);
+    if (!out)
+        return;
+    const size_t before = buf_len(out);
+    if (reply_encode(n, since, target, out) == 0)
+        n->counters.snapshot_send.bytes += buf_len(out) - before;
+    n->snapshot.catch_up.receiver = to->id;
+    n->snapshot.catch_up.sent_index = target;
+    (void)peer_frame_send(n->peers, to->conn);
+}
+
+/* ---- receiving the catalog ------------------------------------------------------------------- */
+
+/* Returns the target that needs the fewest further transfers. A long transfer ends with a newer snapshot
+ * than was asked for, and the leader may then offer a snapshot again. */
+static uint64_t preferred_target(const struct node *n)
+{
+    const struct catalog_fetch *f = &n->snapshot.fetch;
+    uint64_t index = 0;
+
+    if (f->step == FETCH_DATABASES)
+        return f->target.index;
+    for (uint32_t i = 0; i < n->catalog.count; i++)
+        index = max_u64(index, n->catalog.by_id[i]->database.local.stored_index);
+    return index;
+}
 
 /* Also after a failed transfer, because its database may have been dropped. */
 static void catalog_ask(struct node *n)
 {
     struct catalog_fetch *f = &n->snapshot.fetch;
     const uint64_t now_ns = env_now_ns(n->env);
-    uint8_t body[sizeof(uint64_t)];
+    const bool is_needed =
+        f->step == FETCH_CATALOG || f->failures != n->counters.snapshot_receive.failed;
+    uint8_t body[PAIR_BYTES];
 
-    if (now_ns < f->ask_ns ||
-        (n->catalog.index >= f->index && f->failures == n->counters.snapshot_receive.failed))
+    if (!is_needed || now_ns < f->ask_ns)
         return;
     put_u64(body, n->catalog.index);
+    put_u64(body + sizeof(uint64_t), preferred_target(n));
     if (peer_send(n->peers, peer_conns_to(n, f->from), WIRE_CATALOG_REQ, 0,
-                  slice_of(body, sizeof(body))))
-        return;
-    f->ask_ns = now_ns + ASK_MS * ENV_MS_NS;
-    f->failures = n->counters.snapshot_receive.failed;
+                  slice_of(body, sizeof(body))) == 0)
+        f->ask_ns = now_ns + ASK_MS * ENV_MS_NS;
 }
 
-static void catalog_send(struct node *n, peer_conn c, uint64_t since)
-{
-    struct buf *out =
-        n->catalog.first_index ? peer_frame_begin(n->peers, c, WIRE_CATALOG_RES, 0) : NULL;
+struct reply {
+    uint64_t sender_term;
+    struct slice older; /* the list */
+    struct catalog_position target;
+    struct slice catalog;
+};
 
-    if (!out)
-        return;
-    const size_t before = buf_len(out);
-    if (catalog_encode(&n->catalog, since, out) == 0)
-        n->counters.snapshot_send.bytes += buf_len(out) - before;
-    (void)peer_frame_send(n->peers, c);
+static int reply_decode(struct slice body, struct reply *r)
+{
+    if (body.len < PAIR_BYTES)
+        return ERR_PROTOCOL;
+    const uint64_t count = get_u64(body.data + sizeof(uint64_t));
+    if (count >= body.len / PAIR_BYTES)
+        return ERR_PROTOCOL;
+    r->sender_term = get_u64(body.data);
+    r->older = slice_of(body.data + PAIR_BYTES, count * PAIR_BYTES);
+    r->catalog = slice_of(r->older.data + r->older.len, body.len - PAIR_BYTES - r->older.len);
+    if (catalog_position_take(&r->catalog, &r->target) != 0 || r->target.term > r->sender_term)
+        return ERR_PROTOCOL;
+    return 0;
+}
+
+/* Notes in each record which snapshot has all entries of its database up to the target. */
+static void fetch_indexes_set(struct catalog *c, const struct reply *reply)
+{
+    for (uint32_t i = 0; i < c->count; i++) {
+        struct catalog_record *r = c->by_id[i];
+        const bool exists = r->database.id <= reply->target.index;
+        r->fetch_index = exists ? min_u64(r->database.last_index, reply->target.index) : 0;
+    }
+    for (size_t at = 0; at < reply->older.len; at += PAIR_BYTES) {
+        const uint8_t *pair = reply->older.data + at;
+        struct catalog_record *r = catalog_find_id(c, get_u64(pair));
+        if (r)
+            r->fetch_index = min_u64(r->fetch_index, get_u64(pair + sizeof(uint64_t)));
+    }
+}
+
+static int catalog_receive(struct node *n, struct slice body)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+    struct reply reply;
+
+    if (reply_decode(body, &reply) != 0 || reply.target.conf.cluster_id != n->cluster_id)
+        return ERR_PROTOCOL;
+    /* This node could still be elected in a term before the target was committed. */
+    if (reply.sender_term > n->view.hard.term)
+        return 0;
+    if (catalog_merge(&n->catalog, reply.catalog, false) != 0 ||
+        n->catalog.index < reply.target.index)
+        return ERR_PROTOCOL;
+    PROBE(CATALOG_FETCHED, true);
+    fetch_indexes_set(&n->catalog, &reply);
+    f->step = FETCH_DATABASES;
+    f->target = reply.target;
+    f->next_id = 0;
+    f->failures = n->counters.snapshot_receive.failed;
+    if (f->target.index > n->snapshot.catalog.origin.index)
+        n->snapshot.catalog.origin = (struct catalog_origin){f->target.index, f->target.term};
+    /* Before a crash, this node may have opened a database that neither catalog has. */
+    n->snapshot.catalog.has_dropped = true;
+    n->route.changed = true;
+    return 0;
 }
 
 void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
                             const struct wire_frame *frame)
 {
+    const struct catalog_fetch *f = &n->snapshot.fetch;
+    const struct slice body = frame->body;
+
     if (frame->kind == WIRE_CATALOG_REQ) {
-        if (frame->body.len == sizeof(uint64_t))
-            catalog_send(n, from->conn, get_u64(frame->body.data));
-    } else if (n->snapshot.fetch.index && from->id == n->snapshot.fetch.from) {
-        n->counters.snapshot_receive.bytes += frame->body.len;
-        PROBE(CATALOG_FETCHED, true);
-        if (catalog_merge(&n->catalog, frame->body, false))
+        if (body.len == PAIR_BYTES)
+            catalog_send(n, from, get_u64(body.data), get_u64(body.data + sizeof(uint64_t)));
+    } else if ((f->step == FETCH_CATALOG || f->step == FETCH_DATABASES) && from->id == f->from) {
+        n->counters.snapshot_receive.bytes += body.len;
+        if (catalog_receive(n, body) != 0)
             env_warn(n->env, "snapshot", "the received catalog of databases is malformed");
-        n->snapshot.catalog.origin =
-            (struct catalog_origin){n->snapshot.fetch.index, n->snapshot.fetch.term};
-        /* Before a crash, this node may have opened a database that neither catalog has. */
-        n->snapshot.catalog.has_dropped = true;
-        n->route.changed = true;
         n->events->databases_changed(n);
     }
 }
@@ -114,14 +217,12 @@ static void database_give_up(struct database *d, uint64_t index)
     struct database_slot *s = d->slot;
 
     if (d->snapshot.receiver.active || d->apply.busy || d->apply.load.busy ||
-        d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE)
+        d->snapshot.install.step != INSTALL_IDLE || d->snapshot.replace.step != REPLACE_IDLE ||
+        repair_must_stop_node(d))
         return;
     d->node->counters.databases.postponed++;
     probe_repair(PROBE_REPAIR_POSTPONED, d->id);
-    (void)d->events->damaged(
-        d, d->snapshot.receiver.met_stall
-               ? "it is out of date, and the leader must first commit a large write"
-               : "it is out of date, and no member has sent an intact copy");
+    (void)d->events->damaged(d, "it is out of date, and no member has sent an intact copy");
     d->snapshot.repair.sender_damaged = false;
     s->record->database.local.stored_index = d->opening.least_index = index;
     s->unsaved_index = s->routed_index > index ? index + 1 : 0;
@@ -159,15 +260,19 @@ static void database_fetch(struct database *d, uint64_t index)
 
     if (receiver->met_damage && f->damage_ns == 0)
         f->damage_ns = now_ns;
+    const bool delays_others = node_is_shared(d->node) && receiver->met_damage &&
+                               now_ns - f->damage_ns >= DAMAGE_WAIT_MS * ENV_MS_NS;
+    /* A repair needs the applied index. The leader may be unable to reach it without this node. */
+    const bool needs_newer = !is_usable && d->applied_index > index;
+    const bool is_applying = is_usable && !database_slot_is_empty(d->slot) &&
+                             !a->obstacle.text[0] && d->access != ACCESS_STALLED;
     if (is_usable && a->state.complete_index >= index) {
         (void)catalog_save_snapshot(d);
-    } else if (receiver->met_stall ||
-               (receiver->met_damage && now_ns - f->damage_ns >= DAMAGE_WAIT_MS * ENV_MS_NS)) {
+    } else if (needs_newer || delays_others) {
         database_give_up(d, index);
-    } else if ((!is_usable || database_slot_is_empty(d->slot) || a->obstacle.text[0]) &&
-               now_ns - receiver->began_ns >= again_ms * ENV_MS_NS) {
+    } else if (!is_applying && now_ns - receiver->began_ns >= again_ms * ENV_MS_NS) {
         snapshot_receive_start(d, source_choose(d),
-                               index > d->applied_index ? index : d->applied_index + 1);
+                               is_usable ? max_u64(index, d->applied_index + 1) : index);
     }
 }
 
@@ -178,12 +283,10 @@ static bool databases_fetch(struct node *n)
     const uint32_t first = catalog_seek_id(&n->catalog, f->next_id);
     uint32_t lacking = 0;
 
-    ASSERT(n->catalog.index >= f->index);
+    ASSERT(n->catalog.index >= f->target.index);
     for (uint32_t i = first; i < n->catalog.count && lacking < NODE_PARALLEL_DATABASES; i++) {
         struct catalog_record *r = n->catalog.by_id[i];
-        const uint64_t index =
-            r->database.last_index < f->index ? r->database.last_index : f->index;
-        if (r->database.id > f->index || r->database.local.stored_index >= index) {
+        if (r->database.local.stored_index >= r->fetch_index) {
             if (lacking == 0)
                 f->next_id = r->database.id + 1;
             continue;
@@ -193,7 +296,7 @@ static bool databases_fetch(struct node *n)
         s->for_transfer = true;
         lacking++;
         if (d && d->phase == NODE_OPEN)
-            database_fetch(d, index);
+            database_fetch(d, r->fetch_index);
     }
     if (env_now_ns(n->env) - f->logged_ns >= LOG_MS * ENV_MS_NS) {
         f->logged_ns = env_now_ns(n->env);
@@ -202,22 +305,76 @@ static bool databases_fetch(struct node *n)
     return lacking == 0;
 }
 
-bool catalog_fetch_progress(struct node *n)
+/* ---- the log and Raft ------------------------------------------------------------------------ */
+
+static void raft_notify(struct node *n)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+    const struct catalog_position *target = &f->target;
+    struct raft_conf conf;
+    struct raft_in in = {
+        .kind = RAFT_IN_SNAPSHOT,
+        .u.snapshot = {
+            .index = target->index, .term = target->term, .conf = &conf, .installed = true}};
+
+    f->step = FETCH_IDLE;
+    if (n->replication.stopped) /* the next start finds the catalog */
+        return;
+    wire_conf_to_raft(&target->conf, n->id, n->store_id, &conf);
+    log_route_on_installed(n, target->index, target->term);
+    if (raft_driver_step(n, &in) != 0)
+        env_halt(n->env, "the snapshot that was received contradicts the log");
+}
+
+void catalog_fetch_on_log_reset(struct node *n)
+{
+    const struct catalog_position *target = &n->snapshot.fetch.target;
+
+    ASSERT(n->snapshot.fetch.step == FETCH_RESET_LOG);
+    if (n->phase != NODE_OPEN || n->replication.stopped) /* Raft takes no further step */
+        return;
+    entry_cache_reset(&n->replication.cache, target->index + 1);
+    n->replication.confs.count = 0;
+    conf_list_push(&n->replication.confs, target->conf_index, &target->conf);
+    raft_notify(n);
+}
+
+/* Raft paper, figure 13: entries after an entry that log and snapshot have in common are kept. */
+static void log_replace(struct node *n)
 {
     struct catalog_fetch *f = &n->snapshot.fetch;
 
-    if (f->index == 0)
-        return false;
-    if (is_covered(n, f->index, f->term)) {
-        f->index = 0;
-        return true;
+    if (f->target.index <= n->route.target ||
+        raft_term_at(n->replication.raft, f->target.index) == f->target.term) {
+        raft_notify(n);
+        return;
     }
-    if (n->view.leader != 0 && n->view.leader != n->id)
-        f->from = n->view.leader;
-    catalog_ask(n);
-    if (f->fetched_index < f->index && n->catalog.index >= f->index && databases_fetch(n))
-        f->fetched_index = f->index;
-    if (f->fetched_index >= f->index)
-        n->snapshot.catalog.demanded_index = f->fetched_index;
-    return false;
+    f->step = FETCH_RESET_LOG;
+    log_writer_reset(n, f->target.index, f->target.term);
+}
+
+/* Returns true if another leader has sent the missing entries from its log. */
+static bool is_needless(const struct node *n)
+{
+    const struct catalog_fetch *f = &n->snapshot.fetch;
+
+    return n->route.target >= (f->step == FETCH_CATALOG ? f->offered_index : f->target.index);
+}
+
+void catalog_fetch_progress(struct node *n)
+{
+    struct catalog_fetch *f = &n->snapshot.fetch;
+
+    if (f->step == FETCH_CATALOG || f->step == FETCH_DATABASES) {
+        if (is_needless(n))
+            f->step = FETCH_IDLE;
+        else
+            catalog_ask(n);
+    }
+    if (f->step == FETCH_DATABASES && databases_fetch(n)) {
+        f->step = FETCH_STORE;
+        catalog_save_demand(n, f->target.index);
+    }
+    if (f->step == FETCH_STORE && n->snapshot.catalog.durable_index >= f->target.index)
+        log_replace(n);
 }

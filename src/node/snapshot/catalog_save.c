@@ -1,15 +1,35 @@
-/* catalog_save.c — stores the catalog, so that the log can be compacted although it has entries of
- * many databases.
+/* catalog_save.c — stores the catalog, which is Raft's snapshot, and then compacts the log.
  *
- * The stored catalog has a *saved index*: the snapshots of the databases other than `default` contain
- * all their entries up to it. The log is never compacted beyond it, and a start routes the entries
+ * The stored catalog has a *saved index*: the snapshots of the databases contain all their entries up
+ * to it. The log is never compacted beyond it, and a start routes the entries
  * after it again. A database takes a snapshot for its own reasons, or before it is closed. Only when
  * they keep much of the log from deletion are all made to take one. The files of a dropped database are
  * removed after a catalog without it is durable. */
 #include "node_int.h"
 
-enum { RETRY_MS = 1000, PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
+enum {
+    RETRY_MS = 1000,
+    PAUSE_MS = 1000,
+    PAUSE_MS_PER_DATABASE = 1,
+    SHORT_PAUSE_MS_PER_DATABASE = 10
+};
 enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
+
+/* There may be no configuration of this cluster at that index, if the log starts with those of a former
+ * one (peers_recovery.c). The position then has no members, like a node that is joining. */
+void catalog_save_position(const struct node *n, uint64_t index, struct catalog_position *out)
+{
+    const struct conf_list *confs = &n->replication.confs;
+
+    *out = (struct catalog_position){.index = index,
+                                     .term = raft_term_at(n->replication.raft, index),
+                                     .conf.cluster_id = n->cluster_id};
+    ASSERT(out->term != 0);
+    for (uint32_t i = 0; i < confs->count && confs->at[i].index <= index; i++) {
+        out->conf_index = confs->at[i].index;
+        out->conf = confs->at[i].conf;
+    }
+}
 
 void catalog_save_note(struct database *d)
 {
@@ -33,11 +53,9 @@ void catalog_save_note(struct database *d)
     local->written_ns = state->entry_wall_ns;
 }
 
-void catalog_save_demand(struct node *n)
+void catalog_save_demand(struct node *n, uint64_t index)
 {
-    if (n->catalog.first_index == 0)
-        return;
-    n->snapshot.catalog.demanded_index = n->routed_index;
+    n->snapshot.catalog.demanded_index = max_u64(n->snapshot.catalog.demanded_index, index);
     n->snapshot.catalog.is_blocked = false;
     n->route.bytes = 0;
     n->events->databases_changed(n);
@@ -47,7 +65,7 @@ bool catalog_save_is_pending(const struct node *n)
 {
     const struct catalog_save *s = &n->snapshot.catalog;
 
-    return s->demanded_index > s->durable_index && !s->is_blocked;
+    return s->demanded_index > s->durable_index && !s->is_blocked && !s->has_failed;
 }
 
 const char *catalog_save_obstacle(const struct database_slot *s)
@@ -64,7 +82,26 @@ const char *catalog_save_obstacle(const struct database_slot *s)
         return d->snapshot.replace.stall.text;
     if (d->apply.obstacle.text[0])
         return d->apply.obstacle.text;
+    if (d->snapshot.take.final && d->apply.state.complete_index != d->applied_index &&
+        d->apply.state.complete_index <= d->snapshot.stored.index)
+        return "the node stops within a large write";
     return d->snapshot.take.obstacle.text[0] ? d->snapshot.take.obstacle.text : NULL;
+}
+
+/* Returns the highest index that the stored snapshots allow as the saved index. */
+static uint64_t saved_index_max(const struct node *n)
+{
+    const struct list *slots = &n->route.slots;
+    uint64_t index = n->routed_index;
+
+    for (const struct list *l = slots->next; l != slots; l = l->next) {
+        const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
+        if (s->record && s->unsaved_index != 0)
+            index = min_u64(index, s->unsaved_index - 1);
+    }
+    if (n->snapshot.fetch.step == FETCH_STORE)
+        index = max_u64(index, n->snapshot.fetch.target.index);
+    return max_u64(index, n->saved.index);
 }
 
 /* ---- a snapshot of all databases ------------------------------------------------------------- */
@@ -86,34 +123,44 @@ static void manual_continue(void *node, int rc, const char *why)
         manual_reply(n, rc, why);
         return;
     }
-    n->snapshot.catalog.manual.index = n->routed_index;
-    catalog_save_demand(n);
+    /* Later entries of a sole database would make it take a second snapshot. */
+    struct catalog_manual *m = &n->snapshot.catalog.manual;
+    m->index = node_is_shared(n) ? n->routed_index : saved_index_max(n);
+    if (m->index == 0) /* no entry was applied yet */
+        manual_reply(n, ERR_EXISTS, "");
+    else
+        catalog_save_demand(n, m->index);
 }
 
 static void manual_check(struct node *n)
 {
     const struct catalog_save *s = &n->snapshot.catalog;
+    const struct catalog_manual *m = &s->manual;
 
-    if (s->manual.index && s->durable_index >= s->manual.index)
+    if (m->index == 0)
+        return;
+    if (s->durable_index >= m->index) {
+        log_compact(n, m->index - min_u64(m->index, m->trailing));
         manual_reply(n, 0, "");
-    else if (s->manual.index && (s->is_blocked || s->rc))
+    } else if (s->has_failed) {
+        manual_reply(n, ERR_BUSY, "the catalog of databases cannot be written");
+    } else if (s->is_blocked && saved_index_max(n) < m->index) {
         manual_reply(n, ERR_BUSY,
-                     s->rc ? "the catalog of databases cannot be written"
-                           : "a database cannot take a snapshot: see store.snapshot in /status");
+                     "a database cannot take a snapshot: see store.snapshot in /status");
+    }
 }
 
+/* rqlite's API reports the outcome for `default`, so that one comes first. */
 int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *ctx)
 {
     struct catalog_save *s = &n->snapshot.catalog;
 
-    if (n->phase != NODE_OPEN || n->catalog.first_index == 0)
-        return snapshot_take_manual(n->default_db, trailing, done, ctx);
-    const int rc = s->manual.done
-                       ? ERR_BUSY
-                       : snapshot_take_manual(n->default_db, trailing, manual_continue, n);
-    if (rc && (rc != ERR_EXISTS || s->durable_index >= n->routed_index))
+    if (s->manual.done)
+        return ERR_BUSY;
+    const int rc = snapshot_take_manual(n->default_db, manual_continue, n);
+    if (rc && (rc != ERR_EXISTS || n->saved.index >= n->routed_index))
         return rc;
-    s->manual = (struct catalog_manual){.done = done, .ctx = ctx};
+    s->manual = (struct catalog_manual){.done = done, .ctx = ctx, .trailing = trailing};
     if (rc)
         manual_continue(n, 0, "");
     return 0;
@@ -131,18 +178,18 @@ bool catalog_save_reclaim(struct node *n)
     struct catalog_save *s = &n->snapshot.catalog;
     const uint64_t now_ns = env_now_ns(n->env);
 
-    if (n->phase != NODE_OPEN || n->catalog.first_index == 0 ||
-        (s->reclaim_index == 0 && now_ns < s->reclaim_ns))
+    if (n->phase != NODE_OPEN)
+        return false;
+    if (!node_is_shared(n)) /* snapshot_policy.c has taken its snapshot */
+        return !s->has_failed && s->durable_index < saved_index_max(n);
+    if (s->reclaim_index == 0 && now_ns < s->reclaim_ns)
         return false;
     if (s->reclaim_index == 0) {
         s->reclaim_index = database_applied_index(n);
         s->reclaim_ns = now_ns + RECLAIM_WAIT_MS * ENV_MS_NS;
-        s->raft_index = s->reclaim_index;
-        catalog_save_demand(n);
+        catalog_save_demand(n, n->routed_index);
     }
-    const bool is_done =
-        s->durable_index >= s->reclaim_index && node_raft_snapshot_index(n) >= s->reclaim_index;
-    if (is_done) {
+    if (s->durable_index >= s->reclaim_index) {
         s->reclaim_ns = 0;
         return false;
     }
@@ -161,7 +208,7 @@ static void store_run(struct env_job *job)
     struct catalog_save *s = LIST_ENTRY(job, struct catalog_save, job);
 
     PROBE(CATALOG_STORED, true);
-    s->rc = catalog_files_store(&s->files, buf_slice(&s->encoded), s->run_saved_index);
+    s->rc = catalog_files_store(&s->files, buf_slice(&s->encoded), &s->run_saved);
     s->prune_rc = 0;
     if (s->rc == 0 && s->ids)
         s->prune_rc = catalog_files_prune(&s->files, s->ids, s->id_count, s->run_index);
@@ -172,7 +219,7 @@ static void store_done(struct env_job *job)
     struct node *n = LIST_ENTRY(job, struct node, snapshot.catalog.job);
     struct catalog_save *s = &n->snapshot.catalog;
 
-    ASSERT(s->busy && s->run_saved_index >= n->route.saved_index);
+    ASSERT(s->busy && s->run_saved.index >= n->saved.index);
     if (s->rc == ERR_IO)
         env_halt(n->env, "the catalog of databases cannot be written: the machine failed");
     if (s->rc || s->prune_rc)
@@ -182,15 +229,22 @@ static void store_done(struct env_job *job)
                         err_text_of(s->rc ? s->rc : s->prune_rc));
     s->has_dropped |= s->ids && s->rc;
     n->route.changed |= s->rc != 0;
-    if (s->rc == 0)
-        n->route.saved_index = s->durable_index = s->run_saved_index;
+    s->has_failed = s->rc != 0;
+    const bool has_advanced = s->rc == 0 && s->run_saved.index > s->durable_index;
+    if (has_advanced) {
+        n->saved = s->run_saved;
+        s->durable_index = n->saved.index;
+    }
     s->busy = false;
     s->stored_ns = env_now_ns(n->env);
     buf_fini(&s->encoded);
     mem_free(s->ids);
     s->ids = NULL;
-    if (n->phase == NODE_OPEN && !node_installs_raft_snapshot(n))
-        log_compact(n, s->compact_index);
+    if (has_advanced && n->phase == NODE_OPEN) {
+        if (!s->manual.done) /* its caller chooses the number of trailing entries */
+            catch_up_compact(n, log_compact_default_index(n, s->durable_index));
+        log_compact_for_space(n);
+    }
     n->events->databases_changed(n);
     n->events->job_ended(n);
 }
@@ -228,7 +282,13 @@ static void store_start(struct node *n, uint64_t saved_index)
     for (uint32_t i = 0; i < n->catalog.count; i++)
         s->total_bytes += n->catalog.by_id[i]->database.local.bytes;
     n->route.changed = false;
-    s->run_saved_index = saved_index;
+    if (saved_index == n->saved.index)
+        s->run_saved = n->saved;
+    else if (saved_index > n->routed_index)
+        s->run_saved = n->snapshot.fetch.target;
+    else
+        catalog_save_position(n, saved_index, &s->run_saved);
+    ASSERT(s->run_saved.index == saved_index);
     s->files.origin = s->origin;
     s->busy = true;
     s->job.run = store_run;
@@ -253,31 +313,23 @@ bool catalog_save_snapshot(struct database *d)
     return take->step != SNAPSHOT_IDLE && now_ns < d->snapshot.policy.demand_ns;
 }
 
-/* Starts the snapshots that are demanded. Returns the highest possible saved index. */
-static uint64_t snapshots_start(struct node *n)
+/* Starts the snapshots that the demanded index needs. */
+static void snapshots_start(struct node *n)
 {
-    const struct log_route *r = &n->route;
-    uint64_t index = n->routed_index;
+    struct catalog_save *save = &n->snapshot.catalog;
+    const struct list *slots = &n->route.slots;
     uint32_t running = 0, demanded = 0, blocked = 0;
 
-    for (struct list *l = r->slots.next; l != &r->slots; l = l->next) {
+    for (struct list *l = slots->next; l != slots; l = l->next) {
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
-        if (!s->record || s->unsaved_index == 0)
+        if (!s->record || s->unsaved_index == 0 || s->unsaved_index > save->demanded_index)
             continue;
-        if (s->unsaved_index <= index)
-            index = s->unsaved_index - 1;
-        if (s->database && s->unsaved_index <= n->snapshot.catalog.demanded_index &&
-            running < NODE_PARALLEL_DATABASES)
+        if (s->database && running < NODE_PARALLEL_DATABASES)
             running += catalog_save_snapshot(s->database);
-        if (s->unsaved_index <= n->snapshot.catalog.demanded_index) {
-            demanded++;
-            blocked += catalog_save_obstacle(s) != NULL;
-        }
+        demanded++;
+        blocked += catalog_save_obstacle(s) != NULL;
     }
-    n->snapshot.catalog.is_blocked = blocked > 0 && blocked == demanded;
-    if (index < n->snapshot.fetch.fetched_index)
-        index = n->snapshot.fetch.fetched_index;
-    return index > r->saved_index ? index : r->saved_index;
+    save->is_blocked = blocked > 0 && blocked == demanded;
 }
 
 static bool log_is_long(const struct node *n)
@@ -287,8 +339,8 @@ static bool log_is_long(const struct node *n)
 
     return bytes >= n->config.limits.databases_log_bytes ||
            (bytes > 0 && disk_reserve_is_near(n) &&
-            (space->low || space->others.obstacles || n->replication.log.full ||
-             bytes + space->others.changed > space->reserve_bytes / 4));
+            (space->low || space->total.obstacles || n->replication.log.full ||
+             bytes + space->total.changed > space->reserve_bytes / 4));
 }
 
 /* Returns true if something waits for a stored catalog with this saved index. */
@@ -300,33 +352,48 @@ static bool is_awaited(const struct node *n, uint64_t index)
     for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++)
         if (s->durable_index < awaited[i] && awaited[i] <= index)
             return true;
+    if (n->space.reclaim == RECLAIM_RUNNING && s->durable_index < index)
+        return true;
     return s->durable_index == 0 || (s->has_dropped && disk_reserve_is_near(n));
+}
+
+/* Returns true if the catalog should be stored now, with this saved index. The pauses grow with its
+ * size. */
+static bool store_is_due(const struct node *n, uint64_t index)
+{
+    const struct catalog_save *s = &n->snapshot.catalog;
+    const uint64_t count = n->catalog.count;
+    const uint64_t passed_ms = (env_now_ns(n->env) - s->stored_ns) / ENV_MS_NS;
+    const bool is_useful =
+        n->route.changed || s->has_dropped || index - n->saved.index >= n->config.snapshot.entries;
+
+    if (is_useful && passed_ms >= PAUSE_MS + count * PAUSE_MS_PER_DATABASE)
+        return true;
+    if (s->has_failed)
+        return false;
+    const bool shortens_log = is_useful && index > s->durable_index;
+    return is_awaited(n, index) ||
+           (shortens_log && passed_ms >= (count - 1) * SHORT_PAUSE_MS_PER_DATABASE);
 }
 
 void catalog_save_progress(struct node *n)
 {
     struct catalog_save *s = &n->snapshot.catalog;
 
-    if (n->catalog.first_index == 0)
-        return;
+    /* The snapshots of a sole database keep the log short. */
+    if (!node_is_shared(n))
+        n->route.bytes = 0;
     if (s->reclaim_index == 0 && log_is_long(n)) {
-        catalog_save_demand(n);
-        s->raft_index = n->routed_index;
+        catalog_save_demand(n, n->routed_index);
         if (disk_reserve_is_near(n) && n->space.reclaim == RECLAIM_IDLE)
             n->space.reclaim = RECLAIM_RUNNING;
     }
-    if (node_raft_snapshot_index(n) < s->raft_index && node_raft_applied_index(n) >= s->raft_index)
-        (void)catalog_save_snapshot(n->default_db);
-    if (!node_installs_raft_snapshot(n))
-        log_compact(n, s->compact_index);
-    const uint64_t index = snapshots_start(n);
-    if (s->busy || index == 0) /* a new member can have the catalog before any entry */
+    snapshots_start(n);
+    if (s->busy)
         return;
     manual_check(n);
-    const bool is_useful = n->route.changed || s->has_dropped ||
-                           (s->compact_index > s->durable_index && index > s->durable_index);
-    const uint64_t pause_ms = PAUSE_MS + (uint64_t)n->catalog.count * PAUSE_MS_PER_DATABASE;
-    if ((is_awaited(n, index) && s->rc == 0) ||
-        (is_useful && env_now_ns(n->env) - s->stored_ns >= pause_ms * ENV_MS_NS))
+    const uint64_t index = saved_index_max(n);
+    if (index > 0 &&
+        store_is_due(n, index)) /* a new member can have the catalog before any entry */
         store_start(n, index);
 }

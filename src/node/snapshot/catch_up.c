@@ -29,30 +29,45 @@ static bool joins(const struct node *n, raft_id id)
 
 static bool log_may_grow(const struct node *n)
 {
-    uint64_t bytes = n->replication.log.stat.disk_bytes;
-    const uint64_t of_others = n->catalog.first_index ? n->snapshot.catalog.total_bytes +
-                                                            n->config.limits.databases_log_bytes
-                                                      : 0;
+    uint64_t bytes_max =
+        max_u64(n->config.limits.snapshot_postponed_bytes, n->snapshot.catalog.total_bytes);
 
-    bytes -= bytes < of_others ? bytes : of_others;
+    if (node_is_shared(n))
+        bytes_max += n->config.limits.databases_log_bytes;
     return n->view.role == RAFT_LEADER && !disk_reserve_is_near(n) && !n->replication.log.full &&
-           (bytes < n->config.limits.snapshot_postponed_bytes ||
-            bytes < n->default_db->apply.state.page_count * WIRE_PAGE_BYTES);
+           n->replication.log.stat.disk_bytes < bytes_max;
+}
+
+/* A transfer follows the snapshots that are taken meanwhile. So its receiver will not need their
+ * entries, unless other databases have some among them. */
+void catch_up_on_chunk(const struct database *d)
+{
+    const struct catalog *catalog = &d->node->catalog;
+    struct catch_up *c = &d->node->snapshot.catch_up;
+
+    if (d->snapshot.stored.index <= c->sent_index)
+        return;
+    for (uint32_t i = 0; i < catalog->count; i++) {
+        const struct wire_database *other = &catalog->by_id[i]->database;
+        if (other->id != d->id && other->last_index > c->sent_index)
+            return;
+    }
+    c->sent_index = d->snapshot.stored.index;
 }
 
 void catch_up_compact(struct node *n, uint64_t index)
 {
     struct catch_up *c = &n->snapshot.catch_up;
 
-    ASSERT(index <= node_raft_snapshot_index(n));
+    ASSERT(index <= n->saved.index);
     c->compact_index = index;
     raft_view_get(n->replication.raft, &n->view);
     for (uint32_t i = 0; log_may_grow(n) && i < n->view.peer_count; i++) {
         const struct raft_peer_view *p = &n->view.peers[i];
-        uint64_t has = p->snapshotting ? c->sent_index : p->match;
+        const bool needs_snapshot = p->snapshotting || p->match < n->view.snapshot_index;
+        const uint64_t has = needs_snapshot ? c->sent_index : p->match;
         if (has < index && has >= n->view.snapshot_index && replies(n, p) &&
-            (joins(n, p->id) ||
-             (p->id == n->default_db->snapshot.policy.last_receiver && peer_conns_to(n, p->id))))
+            (joins(n, p->id) || (p->id == c->receiver && peer_conns_to(n, p->id))))
             index = has;
     }
     log_compact(n, index);
@@ -130,7 +145,7 @@ void catch_up_tick(struct node *n)
     if (n->phase != NODE_OPEN || node_now_ms(n) - c->checked_ms < CHECK_MS)
         return;
     c->checked_ms = node_now_ms(n);
-    if (c->compact_index > n->view.snapshot_index && !node_installs_raft_snapshot(n))
+    if (c->compact_index > n->view.snapshot_index)
         catch_up_compact(n, c->compact_index);
     raft_view_get(n->replication.raft, &n->view);
     uint32_t pause_ms = pause_next(n, learner_find(n), n->write.pause_ms);

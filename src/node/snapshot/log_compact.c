@@ -40,14 +40,8 @@ static uint64_t files_limit(const struct node *n, uint64_t index)
 
 void log_compact(struct node *n, uint64_t index)
 {
-    struct catalog_save *others = &n->snapshot.catalog;
-
-    if (index > others->compact_index)
-        others->compact_index = index;
-    if (atomic_load(&n->first_database_index) && index > others->durable_index)
-        index = others->durable_index;
-    /* Once Raft has stopped, it does not learn of an installed snapshot. */
-    if (index <= n->view.snapshot_index || n->replication.stopped)
+    index = min_u64(index, min_u64(n->snapshot.catalog.durable_index, n->routed_index));
+    if (index <= n->view.snapshot_index || n->replication.stopped || node_resets_log(n))
         return;
     uint64_t term = raft_term_at(n->replication.raft, index);
     ASSERT(term != 0);
@@ -66,14 +60,12 @@ void log_compact_for_space(struct node *n)
     enum { PROGRESS_MS = 10000 };
     struct catch_up *c = &n->snapshot.catch_up;
 
-    if (n->phase != NODE_OPEN || !disk_reserve_is_near(n) ||
-        !database_access_allows(n->default_db, USE_SNAPSHOT))
+    if (n->phase != NODE_OPEN || !disk_reserve_is_near(n))
         return;
     /* A node that cannot store or apply entries needs the space of the old ones. */
-    bool blocked = n->replication.log.full || n->space.others.obstacles ||
-                   n->default_db->apply.obstacle.text[0];
+    bool blocked = n->replication.log.full || n->space.total.obstacles;
     uint64_t keep_bytes = blocked ? 0 : n->space.reserve_bytes / 2;
-    uint64_t index = trailing_start(n, node_raft_snapshot_index(n), keep_bytes);
+    uint64_t index = trailing_start(n, n->saved.index, keep_bytes);
     uint64_t now_ns = env_now_ns(n->env);
     raft_view_get(n->replication.raft, &n->view);
     uint64_t replicated = n->view.role == RAFT_LEADER ? log_writer_replicated_index(n) : index;

@@ -165,7 +165,6 @@ static void stall(struct database *d)
 static void stalled_retry(struct database *d)
 {
     struct main_file_replace *r = &d->snapshot.replace;
-    struct raft_in in = {.kind = RAFT_IN_TRANSFER};
     uint64_t now_ns = env_now_ns(d->env);
 
     ASSERT(r->step == REPLACE_STALLED);
@@ -173,12 +172,10 @@ static void stalled_retry(struct database *d)
     snapshot_take_request(d);
     if (r->lacks_space && !r->task.queued)
         snapshot_tasks_submit(d, &r->task, ENV_LANE_READ, space_probe, space_probed);
-    if (!database_has_raft_snapshot(d)) {
-        repair_yield_leadership(d);
-    } else if (d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
-               (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {
+    if (d->node->view.role == RAFT_LEADER && !d->node->view.transferring &&
+        (r->transfer_ns == 0 || now_ns - r->transfer_ns >= TRANSFER_PAUSE_MS * ENV_MS_NS)) {
         r->transfer_ns = now_ns;
-        (void)raft_driver_step(d->node, &in); /* refused if there is no other voter */
+        repair_yield_leadership(d);
     }
 }
 

@@ -32,7 +32,7 @@ struct node_export_position node_export_position(const struct node *n)
         .cluster_id = n->cluster_id,
         .idle = n->read.index.idle,
         .term = n->view.hard.term,
-        .index = n->default_db->applied_index,
+        .index = min_u64(database_current_index(n->default_db), n->routed_index),
         .checksum = n->default_db->apply.state.checksum,
     };
     if (p.leads)
@@ -112,8 +112,7 @@ static void entries_get(struct node *n, struct node_export *x, uint64_t first, u
     const struct entry_cache *cache = &n->replication.cache;
 
     ASSERT(first <= last);
-    /* Until its reset, the log may have entries that a received snapshot has replaced. */
-    if (node_installs_raft_snapshot(n)) {
+    if (node_resets_log(n)) {
         part_end(x, ERR_NOT_FOUND);
         return;
     }
@@ -219,6 +218,11 @@ static void chunk_done(struct snapshot_task *t)
 
 static void chunk_get(struct database *d, struct node_export *x, const struct node_export_source *s)
 {
+    if (d->applied_index < s->index) { /* the last entries may belong to other databases */
+        log_route_skip(d);
+        part_end(x, ERR_BUSY);
+        return;
+    }
     if (d->snapshot.stored.index < s->index) {
         bool failed = d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.take.index >= s->index;
         snapshot_take_request(d);

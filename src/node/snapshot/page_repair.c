@@ -6,7 +6,7 @@
  *   LOOP:                     WANTED ─► ASKED ─► FILLING ─► FOUND, MISSING
  *
  * After its timeout the job also frees WANTED and ASKED. A job cannot wake the LOOP, so the LOOP
- * looks after each step of Raft, which is at least once per heartbeat. After a page has arrived
+ * looks at least once per heartbeat. After a page has arrived
  * it polls for a while, because damage often covers several pages. */
 #include "node_int.h"
 
@@ -93,8 +93,8 @@ void page_repair_check(struct database *d)
     struct page_repair *r = &d->snapshot.pages;
     uint8_t body[REQUEST_BYTES];
 
-    atomic_store_explicit(&r->possible,
-                          d->node->replication.conn_count > 0 && !d->snapshot.repair.exclusive,
+    const bool has_others = d->node->replication.conn_count > 0 || repair_possible(d->node);
+    atomic_store_explicit(&r->possible, has_others && !d->snapshot.repair.exclusive,
                           memory_order_relaxed);
     if (atomic_load(&r->state) != WANTED || !move(r, WANTED, ASKED))
         return;

@@ -12,8 +12,8 @@
  * this node returns to an older one and applies its log again, as after a restart. It serves no read
  * until it has reached its former index.
  *
- * A leader repairs a database other than `default` without a transfer of leadership: it stops that
- * writer, and receives a snapshot that contains all its proposals. */
+ * A transfer of leadership interrupts the writes of all databases. So if there are several, a leader
+ * repairs one by itself: it stops that writer, and receives a snapshot that contains all its proposals. */
 #include "node_int.h"
 
 enum { REPAIR_TRY_MS = 500, FOLLOWER_TRIES = 6 };
@@ -42,7 +42,8 @@ static raft_id source_choose(struct database *d)
 
 /* ---- leadership ------------------------------------------------------------------------------ */
 
-/* A leader cannot install a snapshot. If this node fails to repair itself, the leader may be the
+/* For a sole database, which is repaired only on a follower.
+ * If this node fails to repair itself, the leader may be the
  * only node that can, so they change places. */
 bool repair_refuses_leadership(const struct database *d)
 {
@@ -83,13 +84,13 @@ void repair_yield_leadership(struct database *d)
     struct node *n = d->node;
     const uint64_t now_ns = env_now_ns(d->env);
 
-    ASSERT(!database_has_raft_snapshot(d));
-    if (n->view.role != RAFT_LEADER || n->view.transferring ||
+    const bool pauses =
         now_ns < r->yield_ns + r->yield_pause_ms * ENV_MS_NS ||
-        (n->snapshot.yield_ns && now_ns < n->snapshot.yield_ns + YIELD_PAUSE_MS * ENV_MS_NS))
+        (n->snapshot.yield_ns && now_ns < n->snapshot.yield_ns + YIELD_PAUSE_MS * ENV_MS_NS);
+    if (n->view.role != RAFT_LEADER || n->view.transferring || (pauses && node_is_shared(n)))
         return;
     n->snapshot.yield_ns = r->yield_ns = now_ns;
-    if (r->yield_pause_ms < YIELD_PAUSE_MAX_MS)
+    if (node_is_shared(n) && r->yield_pause_ms < YIELD_PAUSE_MAX_MS)
         r->yield_pause_ms = YIELD_PAUSE_FACTOR * (r->yield_pause_ms + YIELD_PAUSE_MS);
     if (raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
         env_warn(d->env, "store", "transferring leadership: the database %s makes no progress",
@@ -161,13 +162,13 @@ static void attempt_due(struct env_timer *timer)
     ASSERT(d->phase == NODE_OPEN);
     env_timer_arm(timer, (REPAIR_TRY_MS * ENV_MS_NS) << slower);
     /* Committed writes have no timeout, and this leader does not step down to end them. */
-    if (!database_has_raft_snapshot(d) && d->snapshot.repair.exclusive)
+    if (node_is_shared(d->node) && d->snapshot.repair.exclusive)
         request_write_fail_through(d, d->node->route.target, ERR_LEADERSHIP_LOST,
                                    "the database of this node is damaged");
     if (!d->snapshot.repair.exclusive) {
         d->snapshot.repair.tries++;
         snapshot_take_rewrite_all(d);
-    } else if (d->node->view.role == RAFT_LEADER && !database_has_raft_snapshot(d)) {
+    } else if (d->node->view.role == RAFT_LEADER && node_is_shared(d->node)) {
         leader_try(d);
     } else if (d->node->view.role == RAFT_LEADER) {
         env_timer_arm(timer, REPAIR_TRY_MS * ENV_MS_NS); /* this was no attempt */
@@ -194,7 +195,6 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
 
     ASSERT(d->phase == NODE_OPEN);
     ASSERT(exclusive || !d->node->config.db.on_disk);
-    ASSERT(!exclusive || !database_has_raft_snapshot(d) || repair_possible(d->node));
     const bool becomes_exclusive = exclusive && !r->exclusive;
     if (r->active && !becomes_exclusive)
         return;
@@ -206,7 +206,7 @@ static void repair_begin(struct database *d, bool exclusive, const char *text)
     r->sender_damaged = false;
     r->since_ns = env_wall_ns(d->env);
     (void)err_set(&r->text, ERR_CORRUPT, "%s", text);
-    if (database_is_pooled(d))
+    if (node_is_shared(d->node))
         env_error(d->env, "repair", "the database %s is damaged", database_name(d));
     env_error(d->env, "repair", "%s", text);
     env_error(d->env, "repair", "%s",
@@ -243,11 +243,14 @@ void repair_on_damage(struct database *d, const char *text)
     repair_begin(d, d->node->config.db.on_disk, text);
 }
 
+bool repair_must_stop_node(const struct database *d)
+{
+    return database_is_sole(d) && !repair_possible(d->node);
+}
+
 bool repair_on_damaged_database(struct database *d, const char *text)
 {
-    /* The node cannot continue without Raft's snapshot. Any other database only refuses its
-     * requests, even if no member can repair it. */
-    if (database_has_raft_snapshot(d) && (d->phase != NODE_OPEN || !repair_possible(d->node)))
+    if (repair_must_stop_node(d))
         return false;
     if (d->phase == NODE_OPEN)
         repair_begin(d, true, text[0] ? text : "the database is damaged");
@@ -258,8 +261,7 @@ void repair_finish(struct database *d)
 {
     struct repair *r = &d->snapshot.repair;
 
-    if (!r->active)
-        return;
+    ASSERT(r->active);
     env_log(d->env, "repair", "repaired: the %s is valid again, at index %llu",
             r->exclusive ? "database" : "stored snapshot",
             (unsigned long long)d->snapshot.stored.index);

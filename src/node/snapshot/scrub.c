@@ -13,11 +13,6 @@
 enum { STEP_PAGES = 64, STEP_PAGES_MAX = 1024, STEP_MIN_MS = 10, PAUSE_MAX_S = 3600 };
 enum { VISIT_MIN_MS = 500, FEW_PLACES = 8 };
 
-static uint64_t lower(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static void scrub_run(struct snapshot_task *t)
 {
     struct scrub *s = LIST_ENTRY(t, struct scrub, task);
@@ -47,7 +42,7 @@ static void scrubbed(struct snapshot_task *t)
     struct database *d = t->database;
     const uint64_t now_ns = env_now_ns(d->env), min_ns = STEP_MIN_MS * ENV_MS_NS;
     const uint64_t left_ns = s->end_ns > now_ns ? s->end_ns - now_ns : 0;
-    uint64_t pause_ns = lower(left_ns / (s->left / STEP_PAGES + 2), ENV_S_NS);
+    uint64_t pause_ns = min_u64(left_ns / (s->left / STEP_PAGES + 2), ENV_S_NS);
 
     ASSERT(!env_timer_armed(&s->timer));
     if (d->phase != NODE_OPEN)
@@ -60,7 +55,7 @@ static void scrubbed(struct snapshot_task *t)
     if (s->left == 0) {
         s->passes += s->at > 0 && !s->is_partial;
         s->at = s->end_ns = 0;
-        pause_ns = lower(left_ns, (s->is_partial ? 1 : PAUSE_MAX_S) * ENV_S_NS);
+        pause_ns = min_u64(left_ns, (s->is_partial ? 1 : PAUSE_MAX_S) * ENV_S_NS);
         s->is_partial = false;
     }
     s->step_pages = pause_ns < min_ns ? STEP_PAGES_MAX : STEP_PAGES;
@@ -136,7 +131,7 @@ static void visit_begin(struct node *n)
     struct scrub_round *r = &n->snapshot.scrub;
     const struct catalog *c = &n->catalog;
     const uint64_t share_ms =
-        lower(n->config.snapshot.scrub_ms / 2 / c->count, PAUSE_MAX_S * UINT64_C(1000));
+        min_u64(n->config.snapshot.scrub_ms / 2 / c->count, PAUSE_MAX_S * UINT64_C(1000));
     const uint64_t period_ns = (share_ms > VISIT_MIN_MS ? share_ms : VISIT_MIN_MS) * ENV_MS_NS;
     const uint64_t now_ns = env_now_ns(n->env);
 
@@ -146,7 +141,8 @@ static void visit_begin(struct node *n)
         return;
     const uint64_t at =
         r->id ? catalog_seek_id(c, r->id + 1) : (uint64_t)env_wall_ns(n->env) / period_ns;
-    struct catalog_record *record = c->by_id[at % c->count];
+    /* The first database is always open, and needs no visit. */
+    struct catalog_record *record = c->by_id[max_u64(at % c->count, 1)];
     *r = (struct scrub_round){.id = record->database.id, .began_ns = now_ns};
     if (record->database.local.stored_index == 0)
         return;
@@ -180,7 +176,7 @@ void scrub_round_check(struct node *n)
     struct scrub_round *r = &n->snapshot.scrub;
 
     if (r->step == VISIT_NONE) {
-        if (n->config.snapshot.scrub_ms && n->catalog.count > 0)
+        if (n->config.snapshot.scrub_ms && node_is_shared(n))
             visit_begin(n);
         return;
     }
@@ -197,7 +193,7 @@ void scrub_round_check(struct node *n)
         if (d->used_ns != r->used_ns)
             return;
         /* Only the visit has used the database. Counting it as long idle makes the pool close it. */
-        d->used_ns -= lower(d->used_ns, n->config.limits.database_idle_ms * ENV_MS_NS);
+        d->used_ns -= min_u64(d->used_ns, n->config.limits.database_idle_ms * ENV_MS_NS);
         list_remove(&d->idle_link);
         list_push_front(&n->databases.by_use, &d->idle_link);
     }

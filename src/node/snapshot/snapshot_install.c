@@ -1,12 +1,9 @@
-/* snapshot_install.c — replaces snapshot, database and log by a received snapshot.
+/* snapshot_install.c — replaces a database and its stored snapshot by a received snapshot.
  *
  *   stop applying, reads and snapshots ─► READ: close readers
- *   ─► APPLY: patch or switch the stored snapshot, open the database from it
- *   ─► LOG: delete the log, unless it has the last entry of the snapshot ─► notify Raft
+ *   ─► APPLY: patch or switch the stored snapshot, open the database from it ─► continue
  *
- * After a crash in between, the next start finds a snapshot that is newer than the log
- * (node_open.c). While the log is being deleted, new entries are dropped; the leader sends them
- * again. */
+ * The log does not change. If the database is now ahead of it, it skips the entries that it contains. */
 #include "node_int.h"
 
 enum { READS_TIMEOUT_MS = 2000 };
@@ -25,31 +22,24 @@ static void install_over(struct database *d)
     ASSERT(!d->snapshot.install.task.queued);
     env_timer_disarm(&d->snapshot.install.timeout);
     step_set(d, INSTALL_IDLE);
-    log_route_start_next(d->node);
     log_apply_start_next(d);
     d->events->databases_changed(d->node);
     request_read_resume(d);
     d->events->database_job_ended(d);
 }
 
-/* ---- Raft and the cached log ----------------------------------------------------------------- */
+/* ---- after the switch ------------------------------------------------------------------------ */
 
-static void notify_raft(struct database *d)
+static void installed(struct database *d)
 {
     struct snapshot_install *install = &d->snapshot.install;
-    struct raft_conf conf;
-    struct raft_in in = {
-        .kind = RAFT_IN_SNAPSHOT,
-        .u.snapshot = {.index = install->index, .term = install->term, .installed = true}};
 
-    ASSERT(install->step == INSTALL_SWITCH || install->step == INSTALL_RESET_LOG);
+    ASSERT(install->step == INSTALL_SWITCH);
     ASSERT(!d->apply.busy);
     ASSERT(!install->receive);
     uint64_t before = d->applied_index;
     if (d->snapshot.repair.exclusive && before > d->apply.former_index)
         d->apply.former_index = before;
-    wire_conf_to_raft(&install->conf, d->node->id, d->node->store_id, &conf);
-    in.u.snapshot.conf = &conf;
     d->applied_index = install->index;
     if (install->index < before)
         database_slot_rewind(d->slot, install->index);
@@ -60,13 +50,8 @@ static void notify_raft(struct database *d)
     d->db_settings = install->settings;
     d->snapshot.stored.index = install->index;
     d->snapshot.stored.term = install->term;
-    d->snapshot.policy.wanted &= install->index == 0;
     d->node->counters.installs++;
     d->node->counters.snapshot_receive.in_place += install->in_place;
-    if (database_has_raft_snapshot(d))
-        log_route_on_installed(d->node, install->index, install->term);
-    if (database_has_raft_snapshot(d) && install->index && raft_driver_step(d->node, &in))
-        env_halt(d->env, "the snapshot that was received contradicts the log");
     if (d->node->on_applied && install->index > before && install->index > d->apply.former_index)
         d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, NULL, 0,
                             &install->state);
@@ -79,33 +64,7 @@ static void notify_raft(struct database *d)
     env_log(d->env, "snapshot", "%sinstalled the snapshot of index %llu", d->label,
             (unsigned long long)install->index);
     d->events->repaired(d);
-    /* After a repair, Raft keeps the entries before the snapshot. */
-    if (database_has_raft_snapshot(d))
-        catch_up_compact(d->node, log_compact_default_index(d->node, install->index));
     install_over(d);
-}
-
-void snapshot_install_on_log_reset(struct database *d)
-{
-    struct snapshot_install *install = &d->snapshot.install;
-
-    ASSERT(install->step == INSTALL_RESET_LOG);
-    if (d->phase != NODE_OPEN) /* Raft takes no further step; the next start finds the snapshot */
-        return;
-    entry_cache_reset(&d->node->replication.cache, install->index + 1);
-    d->node->replication.confs.count = 0;
-    conf_list_push(&d->node->replication.confs, install->conf_index, &install->conf);
-    notify_raft(d);
-}
-
-/* Raft paper, figure 13: entries after an entry that log and snapshot have in common are kept. */
-static bool log_agrees(const struct database *d)
-{
-    const struct snapshot_install *install = &d->snapshot.install;
-
-    return install->index >= d->node->view.snapshot_index &&
-           install->index <= d->node->view.last_index &&
-           raft_term_at(d->node->replication.raft, install->index) == install->term;
 }
 
 static void drop_run(struct snapshot_task *t)
@@ -144,14 +103,8 @@ static void switched(struct snapshot_task *t)
         env_error(d->env, "snapshot", "%s%s", d->label, t->why.text);
         env_halt(d->env, "the database cannot be opened from the snapshot that was received");
     }
-    if (d->phase != NODE_OPEN)
-        return;
-    if (!database_has_raft_snapshot(d) || log_agrees(d)) {
-        notify_raft(d);
-        return;
-    }
-    step_set(d, INSTALL_RESET_LOG);
-    log_writer_reset(d->node, d->snapshot.install.index, d->snapshot.install.term);
+    if (d->phase == NODE_OPEN)
+        installed(d);
 }
 
 /* ---- in the lanes ---------------------------------------------------------------------------- */
@@ -257,7 +210,7 @@ void snapshot_install_progress(struct database *d)
     bool late = d->snapshot.repair.exclusive ? install->index < repair_index_min(d)
                                              : install->index <= d->applied_index;
     /* The sender follows a leader that this node has not had contact with. It will send again
-     * afterwards. A log must not start with a term that is newer than the hard state on disk. */
+     * afterwards. */
     bool early = install->term > d->node->view.hard.term;
     /* The damage may be in a page that was intact when it was compared. */
     bool unverified =
@@ -300,14 +253,6 @@ static bool has_checksums_of_log(const struct snapshot_sink *receive, struct sli
     return db_snapshot_check(&pages, sums) == 0;
 }
 
-/* A database that has not changed since a recovery still has the id of the former cluster. */
-static bool state_belongs_to(const struct database *d, const struct snapshot_state *state)
-{
-    if (database_has_raft_snapshot(d) && state->conf.cluster_id != d->node->cluster_id)
-        return false;
-    return state->database_id == d->id;
-}
-
 void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
 {
     struct snapshot_install *install = &d->snapshot.install;
@@ -324,7 +269,7 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
     install->index = m->index;
     install->term = m->term;
     /* A malformed state is handled like a snapshot that is too old: it is dropped. */
-    if (snapshot_state_decode(m->state, &state) || !state_belongs_to(d, &state)) {
+    if (snapshot_state_decode(m->state, &state) || state.database_id != d->id) {
         env_warn(d->env, "snapshot", "%sthe state beside a received snapshot is malformed",
                  d->label);
         install->index = 0;
@@ -335,8 +280,6 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive)
             d->label, (unsigned long long)install->index);
         install->index = 0;
     }
-    install->conf_index = state.conf_index;
-    install->conf = state.conf;
     request_read_cancel_all(d, false);
     env_timer_arm(&install->timeout, READS_TIMEOUT_MS * ENV_MS_NS);
     snapshot_install_progress(d);
@@ -348,11 +291,9 @@ void snapshot_install_empty(struct database *d)
 
     ASSERT(d->snapshot.repair.exclusive); /* so the reads are canceled */
     ASSERT(!install->receive);
-    ASSERT(!database_has_raft_snapshot(d) || d->node->view.snapshot_index == 0);
     step_set(d, INSTALL_WAIT);
     install->in_place = false;
     install->index = install->term = 0;
-    install->conf = (struct wire_conf){.cluster_id = d->node->cluster_id};
     snapshot_install_progress(d);
 }
 

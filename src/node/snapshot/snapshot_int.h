@@ -26,16 +26,16 @@
 /* What a stored snapshot has beside its pages. */
 struct snapshot_state {
     uint64_t database_id;
-    struct slice db_state; /* opaque; borrowed */
-    /* Only Raft's snapshot has the rest. In the others it is zero, except for conf.cluster_id. */
-    uint64_t first_database_index; /* see struct node */
+    struct slice db_state;         /* opaque; borrowed */
+    uint64_t first_database_index; /* see struct node; for a restore from the log archive */
+    bool has_conf;                 /* the rest is valid; only in the previous formats */
     uint64_t conf_index;           /* of the log entry with conf */
     struct wire_conf conf;
 };
 
 /* Replaces the content of out. Returns 0, or the error of the buffer. */
 int snapshot_state_encode(const struct snapshot_state *state, struct buf *out);
-/* out->db_state points into bytes. Returns 0 or ERR_CORRUPT. */
+/* out->db_state points into bytes. Returns 0, ERR_CORRUPT, or ERR_VERSION: its format is unknown. */
 int snapshot_state_decode(struct slice bytes, struct snapshot_state *out);
 /* Returns first_database_index; 0 if the bytes are malformed. */
 uint64_t snapshot_state_first_database(struct slice bytes);
@@ -80,9 +80,11 @@ void snapshot_tasks_start_next(struct database *d);
 void snapshot_tasks_submit(struct database *d, struct snapshot_task *t, enum env_lane lane,
                            void (*run)(struct snapshot_task *t),
                            void (*done)(struct snapshot_task *t));
-/* Sets snapshot_tasks.state. The members of conf are stored only in Raft's snapshot. */
-int snapshot_tasks_encode_state(struct database *d, uint64_t conf_index,
-                                const struct wire_conf *conf, struct slice db_state);
+int snapshot_tasks_encode_state(struct database *d,
+                                struct slice db_state); /* to snapshot_tasks.state */
+/* In a job: decodes the state of the stored snapshot, and checks that it belongs to d. */
+int snapshot_tasks_decode_state(struct database *d, struct snapshot_state *out,
+                                struct err_text *why);
 int snapshot_tasks_open_database(struct database *d, struct err_text *why); /* APPLY */
 void snapshot_tasks_close_database(struct database *d); /* APPLY; it may be closed */
 
@@ -123,7 +125,7 @@ enum snapshot_step {
     SNAPSHOT_COPY,         /* copy pages from the journal to the page files */
     SNAPSHOT_CHECKPOINT,   /* live: SQLite records that the pages are in the main file */
     SNAPSHOT_RELEASE,      /* end the read transaction */
-    SNAPSHOT_FINISH,       /* write the record; then the log is compacted */
+    SNAPSHOT_FINISH,       /* write the record */
 };
 
 enum snapshot_journal { JOURNAL_NONE, JOURNAL_OPEN, JOURNAL_SEALED, JOURNAL_COPIED };
@@ -133,7 +135,6 @@ enum snapshot_result { SNAPSHOT_FAILED, SNAPSHOT_NOTHING_NEW, SNAPSHOT_DONE };
 struct snapshot_manual {
     node_done_fn *done; /* NULL: none */
     void *ctx;
-    uint64_t trailing;
     bool started;
 };
 
@@ -172,7 +173,7 @@ void snapshot_take_resume(struct database *d);
 void snapshot_take_request(struct database *d);
 void snapshot_take_rewrite_all(struct database *d);
 /* Like node_snapshot, but for one database. */
-int snapshot_take_manual(struct database *d, uint64_t trailing, node_done_fn *done, void *ctx);
+int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx);
 void snapshot_take_cancel(struct database *d);
 /* Returns true if the snapshot in progress waits for something that this node does not control:
  * disk space, or the end of a read in another process. `obstacle` then names it. */
@@ -187,7 +188,7 @@ void log_compact_for_space(struct node *n);
 /* Returns the index that leaves at most config.snapshot.trailing entries and
  * LIMIT_LOG_TRAILING_BYTES before stored_index. */
 uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index);
-/* Deletes the entries up to index, which the stored snapshot must contain. */
+/* Deletes the entries up to index, but none after the durable saved index. */
 void log_compact(struct node *n, uint64_t index);
 
 /* ---- snapshot_policy.c ----------------------------------------------------------------------- */
@@ -196,7 +197,7 @@ struct snapshot_policy {
     struct env_timer timer; /* the next check */
     uint64_t started_bytes,
         started_load_bytes; /* not in the stored snapshot when the last one started */
-    bool wanted;            /* the stored snapshot has members of a former cluster */
+    uint64_t opened_index;  /* routed when the database was opened */
     raft_id last_receiver;  /* of the stored snapshot; 0: none */
     raft_id late_receiver;  /* snapshots are postponed until it has caught up; 0: none */
     uint64_t log_bytes_max; /* ends the postponement; 0: no snapshot is postponed */
@@ -209,15 +210,14 @@ void snapshot_policy_init(struct database *d);
 void snapshot_policy_check(struct database *d);
 /* A job has ended: starts or ends the reclaiming of disk space (enum reclaim_step). */
 void snapshot_policy_reclaim(struct node *n);
-/* Starts the snapshot of a shutdown. Returns true: done() will run; false: none is taken. */
-bool snapshot_policy_final(struct database *d, node_done_fn *done, void *ctx);
 void snapshot_policy_stop(struct database *d);
 
 /* ---- catch_up.c ------------------------------------------------------------------------------ */
 
 struct catch_up {
     uint64_t compact_index; /* the log is compacted up to here when no member needs it */
-    uint64_t sent_index;    /* of the stored snapshot when the last chunk of a transfer was made */
+    raft_id receiver;       /* the last member that has fetched the catalog; 0: none */
+    uint64_t sent_index;    /* it will need the entries after this one */
     uint64_t checked_ms;
     /* Near the disk's reserve: the last entry that all members have, and since when. */
     uint64_t replicated_index, replicated_ns;
@@ -232,6 +232,7 @@ struct catch_up {
 
 /* Like log_compact, but entries that a member still needs are deleted later. */
 void catch_up_compact(struct node *n, uint64_t index);
+void catch_up_on_chunk(const struct database *d); /* a transfer has sent a chunk of its snapshot */
 void catch_up_tick(struct node *n);
 
 /* ---- wal_pace.c ------------------------------------------------------------------------------ */
@@ -290,7 +291,6 @@ struct snapshot_receiver {
     bool last_resort;       /* see struct wire_snapshot_req */
     bool may_revert;        /* the stored snapshot would be recent enough, if it were intact */
     bool met_damage;        /* the sender has ended the last transfer, because it is damaged */
-    bool met_stall;         /* the leader has no such snapshot, and can commit nothing */
     bool needs_new_files;   /* another process has prevented a patch */
     bool complete, ready;   /* results of the job: all chunks are stored; it can be installed */
     uint64_t repairs_begun; /* the counter of the node, before the first page was described */
@@ -330,13 +330,10 @@ void snapshot_send_fini(struct database *d);
 
 void snapshot_receive_init(struct database *d);
 void snapshot_receive_free_buffers(struct database *d);
-/* The leader offers a snapshot (thesis §5.1). */
-void snapshot_receive_request(struct database *d, raft_id from, uint64_t index);
 /* Requests a snapshot that includes the entry at index. No effect during another transfer. */
 void snapshot_receive_start(struct database *d, raft_id from, uint64_t index);
 /* Removes the pages of interrupted transfers, unless another transfer begins soon. */
 void snapshot_receive_clean_later(struct database *d);
-void snapshot_receive_complete(struct database *d); /* installs the received snapshot */
 void snapshot_receive_on_connect(struct database *d, peer_conn c);
 void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wire_frame *f);
 void snapshot_receive_on_disconnect(struct database *d, peer_conn c);
@@ -347,9 +344,8 @@ void snapshot_receive_close(struct database *d); /* APPLY */
 
 enum install_step {
     INSTALL_IDLE,
-    INSTALL_WAIT,      /* until nothing uses the old database */
-    INSTALL_SWITCH,    /* jobs switch to the received files, or delete them */
-    INSTALL_RESET_LOG, /* the log is being deleted: new entries are dropped */
+    INSTALL_WAIT,   /* until nothing uses the old database */
+    INSTALL_SWITCH, /* jobs switch to the received files, or delete them */
 };
 
 struct snapshot_install {
@@ -358,8 +354,7 @@ struct snapshot_install {
     struct env_timer timeout; /* interrupts running reads */
     struct snapshot_sink *receive;
     bool in_place;
-    uint64_t index, term, conf_index;
-    struct wire_conf conf;
+    uint64_t index, term;
     struct db_state state;
     struct db_settings settings;
 };
@@ -371,7 +366,6 @@ void snapshot_install_start(struct database *d, struct snapshot_sink *receive);
 /* For the repair of a node without a stored snapshot: returns to the empty database. */
 void snapshot_install_empty(struct database *d);
 void snapshot_install_progress(struct database *d);
-void snapshot_install_on_log_reset(struct database *d);
 
 /* ---- main_file_replace.c --------------------------------------------------------------------- */
 
@@ -445,7 +439,7 @@ struct repair {
     uint32_t led_tries;  /* `tries` when this node was last the leader */
     uint32_t offers;     /* of its leadership, in this term */
     bool sender_damaged; /* a transfer has failed for that reason */
-    /* Not for `default`. As the leader of that term, it has proposed nothing after this index. */
+    /* As the leader of that term, it has proposed nothing after this index. */
     uint64_t quiet_term, quiet_index;
     uint64_t yield_ns, yield_pause_ms; /* of the last repair_yield_leadership */
     struct env_timer timer;
@@ -463,7 +457,7 @@ struct scrub {
     uint64_t pages, passes, damaged; /* totals since the start */
 };
 
-/* Visits the databases other than `default`, one at a time. */
+/* Visits the pooled databases, one at a time. */
 struct scrub_round {
     uint64_t id; /* of the current or last one */
     enum { VISIT_NONE, VISIT_OPENING, VISIT_READING } step;
@@ -474,7 +468,9 @@ struct scrub_round {
 void repair_init(struct database *d);
 /* A page of the stored snapshot is damaged. */
 void repair_on_damage(struct database *d, const char *text);
-/* Returns false if no other member can replace the database. */
+/* Returns true if damage of d leaves the node nothing to serve, and no member to repair it from. */
+bool repair_must_stop_node(const struct database *d);
+/* Returns false if the node must stop. */
 bool repair_on_damaged_database(struct database *d, const char *text);
 /* Returns true if there is another voter. */
 bool repair_possible(const struct node *n);
@@ -487,8 +483,8 @@ static inline bool repair_is_last_resort(const struct repair *r)
 }
 /* Returns true if a transfer of leadership to this node is to be ignored. */
 bool repair_refuses_leadership(const struct database *d);
-/* For a database other than `default` that another leader might serve. A transfer interrupts the
- * writes of all databases, so most calls do nothing. */
+/* For a database that another leader might serve. A transfer interrupts the writes of all databases,
+ * so if there are several, most calls do nothing. */
 void repair_yield_leadership(struct database *d);
 /* Returns true if the leader of that term may install a snapshot with that index. */
 static inline bool repair_is_quiet_after(const struct repair *r, uint64_t term, uint64_t index)
@@ -536,9 +532,8 @@ struct catalog_save {
 
     uint64_t durable_index;  /* the saved index that this process has stored; 0: none yet */
     uint64_t demanded_index; /* it must reach this soon */
-    uint64_t raft_index;     /* the same for Raft's snapshot */
-    uint64_t compact_index;  /* the log is compacted up to here once it may be */
     uint64_t stored_ns;      /* end of the last job */
+    bool has_failed;         /* the last job has */
     bool has_dropped;        /* there may be files to remove */
     bool is_blocked;         /* only databases with an obstacle keep it from demanded_index */
     uint64_t total_bytes;    /* of the databases, when the last job began */
@@ -547,6 +542,7 @@ struct catalog_save {
     struct catalog_manual {  /* a call of node_snapshot */
         node_done_fn *done;  /* NULL: none */
         void *ctx;
+        uint64_t trailing;
         uint64_t index; /* 0: the snapshot of `default` has not ended */
     } manual;
     struct env_log_limit log;
@@ -554,16 +550,18 @@ struct catalog_save {
     struct env_job job;
     bool busy;
     struct buf encoded;
-    uint64_t run_saved_index;
+    struct catalog_position run_saved;
     uint64_t *ids, run_index; /* for catalog_files_prune; NULL: it is not called */
     uint32_t id_count;
     int rc, prune_rc;
 };
 
+/* index: routed, and not before the start of Raft's log. */
+void catalog_save_position(const struct node *n, uint64_t index, struct catalog_position *out);
 void catalog_save_note(struct database *d); /* copies its state to its record */
-/* Makes the saved index reach the routed one. It is pending until that is durable, or
+/* Makes the saved index reach this one. It is pending until that is durable, or
  * impossible for now. */
-void catalog_save_demand(struct node *n);
+void catalog_save_demand(struct node *n, uint64_t index);
 bool catalog_save_is_pending(const struct node *n);
 /* Starts a snapshot, unless one has just failed. Returns true if one is likely to end soon. */
 bool catalog_save_snapshot(struct database *d);
@@ -574,22 +572,29 @@ const char *catalog_save_obstacle(const struct database_slot *s);
 bool catalog_save_reclaim(struct node *n);
 void catalog_save_stop(struct node *n);
 
+enum fetch_step {
+    FETCH_IDLE,
+    FETCH_CATALOG,   /* it is requested from the leader */
+    FETCH_DATABASES, /* those that lack entries are received */
+    FETCH_STORE,     /* the catalog is stored with the new position */
+    FETCH_RESET_LOG,
+};
+
 struct catalog_fetch {
-    uint64_t index, term; /* of the snapshot of `default` that waits; 0: none */
+    enum fetch_step step;
     raft_id from;
-    uint64_t next_id;       /* the databases before it are up to date */
-    uint64_t fetched_index; /* all have their entries up to here */
-    uint64_t failures;      /* of transfers, when the catalog was last requested */
-    uint64_t damage_ns;     /* when a sender was first found damaged; 0: none was */
+    uint64_t offered_index;
+    struct catalog_position target; /* from FETCH_DATABASES on */
+    uint64_t next_id;               /* the databases before it are up to date */
+    uint64_t failures;              /* of transfers, when the catalog last arrived */
+    uint64_t damage_ns;             /* when a sender was first found damaged; 0: none was */
     uint64_t ask_ns, logged_ns;
 };
 
-/* Returns true if this received snapshot of `default` must wait until catalog_fetch_progress returns true. */
-bool catalog_fetch_begin(struct node *n, raft_id from, const struct snapshot_metadata *m);
-bool catalog_fetch_progress(struct node *n);
-/* Another leader offers a snapshot. It may be unable to apply the entries of the waiting one without this
- * node. Returns true if that one waits no longer, and must be dropped. */
-bool catalog_fetch_cancel(struct node *n);
+/* The leader offers a snapshot, because it has deleted entries that this node lacks (thesis §5.1). */
+void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index);
+void catalog_fetch_progress(struct node *n);
+void catalog_fetch_on_log_reset(struct node *n);
 void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
                             const struct wire_frame *frame);
 

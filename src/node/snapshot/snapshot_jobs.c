@@ -113,7 +113,7 @@ static int copy_chunk(struct snapshot_take *take)
     if (complete)
         take->journal = JOURNAL_COPIED;
     /* Most other databases have one chunk, which the end of the update syncs anyway. */
-    return rc || (complete && database_is_pooled(d)) ? rc : chunk_flush(take, started_ns);
+    return rc || (complete && d->is_pooled) ? rc : chunk_flush(take, started_ns);
 }
 
 static int release(struct snapshot_take *take)

@@ -1,7 +1,7 @@
 /* snapshot_policy.c — decides when to take a snapshot. It checks at intervals after entries were
  * applied, so an idle node does nothing. Reasons are: the number of entries since the last
- * snapshot, the number of changed bytes, little disk space, a recovery, and the shutdown of the
- * node. */
+ * snapshot, the number of changed bytes, and little disk space. catalog_save.c has those that concern
+ * all databases. */
 #include "node_int.h"
 
 enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000, FAILURE_PAUSE_MS = 1000 };
@@ -14,15 +14,15 @@ static bool has_just_failed(const struct database *d)
 }
 
 /* After a failed snapshot only newer entries count. Otherwise a full disk would cause an attempt at
- * every check. */
+ * every check. The entries belong to all open databases, so the threshold grows with their number. */
 static bool due_by_entries(const struct database *d)
 {
-    uint64_t since = d->snapshot.take.index > d->snapshot.stored.index ? d->snapshot.take.index
-                                                                       : d->snapshot.stored.index;
+    const struct database_snapshots *s = &d->snapshot;
+    const uint64_t since = max_u64(max_u64(s->take.index, s->stored.index), s->policy.opened_index);
+    const uint64_t open_count = 1 + (uint64_t)d->node->databases.count;
 
-    /* Most of these entries belong to others; catalog_save.c limits the log for them. */
-    return database_has_raft_snapshot(d) && d->apply.state.complete_index > since &&
-           d->apply.state.complete_index - since >= d->node->config.snapshot.entries;
+    return d->slot->unsaved_index != 0 && d->apply.state.complete_index > since &&
+           (d->apply.state.complete_index - since) / open_count >= d->node->config.snapshot.entries;
 }
 
 static bool due_by_bytes(const struct database *d)
@@ -83,11 +83,7 @@ static void check_now(struct database *d)
 {
     if (!may_begin(d))
         return;
-    if (d->snapshot.policy.wanted && has_just_failed(d)) { /* it stays due without new entries */
-        env_timer_arm(&d->snapshot.policy.timer, FAILURE_PAUSE_MS * ENV_MS_NS);
-        return;
-    }
-    bool due = d->snapshot.policy.wanted || wal_pace_is_exceeded(d) || due_by_load(d) ||
+    bool due = wal_pace_is_exceeded(d) || due_by_load(d) ||
                ((due_by_bytes(d) || due_by_entries(d)) && !waits_for_receiver(d));
     if (!due)
         return;
@@ -114,8 +110,7 @@ void snapshot_policy_check(struct database *d)
     const bool soon_full = d->live && d->snapshot.take.index <= d->snapshot.stored.index &&
                            !d->snapshot.policy.late_receiver && due_by_bytes(d) &&
                            d->apply.state.bytes_since_snapshot > wal_pace_limit(d) / 2;
-    if (interval_ms == 0 || soon_full || wal_pace_is_exceeded(d) || d->snapshot.policy.wanted ||
-        due_by_load(d))
+    if (interval_ms == 0 || soon_full || wal_pace_is_exceeded(d) || due_by_load(d))
         check_now(d);
     else if (!env_timer_armed(timer))
         env_timer_arm(timer, (interval_ms + env_random_u64(d->env) % interval_ms) * ENV_MS_NS);
@@ -146,39 +141,41 @@ static bool is_hindered(const struct database *d, uint64_t now_ns)
                                         now_ns - take->blocked_ns > RECLAIM_READERS_MS * ENV_MS_NS);
 }
 
+/* Takes a snapshot of the sole database if that frees space. Returns true while writes should wait. */
+static bool sole_reclaim(struct database *d)
+{
+    const uint64_t now_ns = env_now_ns(d->env);
+    const bool is_running = d->snapshot.take.step != SNAPSHOT_IDLE;
+    const bool hindered = is_hindered(d, now_ns);
+
+    if (is_running)
+        d->snapshot.policy.running_ns = now_ns;
+    if (hindered)
+        return false;
+    if (due_by_space(d) && (is_running || may_begin(d))) {
+        d->node->space.reclaim = RECLAIM_RUNNING;
+        d->snapshot.policy.running_ns = now_ns;
+        snapshot_take_request(d);
+        return true;
+    }
+    return is_running || d->snapshot.wal_truncate.active;
+}
+
 void snapshot_policy_reclaim(struct node *n)
 {
-    struct database *d = n->default_db; /* catalog_save_reclaim saves the pooled databases */
     struct disk_reserve *s = &n->space;
     const struct log_writer *log = &n->replication.log;
-    bool running = d->snapshot.take.step != SNAPSHOT_IDLE;
 
     if (s->reclaim != RECLAIM_RUNNING && (s->reclaim != RECLAIM_IDLE || !disk_reserve_is_near(n)))
         return;
-    uint64_t now_ns = env_now_ns(n->env);
-    bool hindered = is_hindered(d, now_ns);
-    bool shortens = d->snapshot.wal_truncate.active || (log->compact_pending && !log->full) ||
-                    (log->busy && log->run_compact);
-    if (running)
-        d->snapshot.policy.running_ns = now_ns;
-    if (!hindered && due_by_space(d) && (running || may_begin(d))) {
-        s->reclaim = RECLAIM_RUNNING;
-        d->snapshot.policy.running_ns = now_ns;
-        snapshot_take_request(d);
-    } else if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) &&
-               (hindered || !(running || shortens))) {
+    struct database *sole = node_sole_database(n);
+    if (sole && sole_reclaim(sole))
+        return;
+    const bool compacts = (log->compact_pending && !log->full) || (log->busy && log->run_compact);
+    if (s->reclaim == RECLAIM_RUNNING && !catalog_save_reclaim(n) && !compacts) {
         s->reclaim = RECLAIM_ENDED;
         n->snapshot.catalog.reclaim_index = 0;
     }
-}
-
-bool snapshot_policy_final(struct database *d, void (*done)(void *ctx, int rc, const char *why),
-                           void *ctx)
-{
-    ASSERT(!d->snapshot.take.final);
-    d->snapshot.take.final = true;
-    return d->apply.state.bytes_since_snapshot > 0 && d->snapshot.replace.step == REPLACE_IDLE &&
-           snapshot_take_manual(d, d->node->config.snapshot.trailing, done, ctx) == 0;
 }
 
 void snapshot_policy_stop(struct database *d)

@@ -276,7 +276,7 @@ static void describe_done(struct snapshot_task *t)
     job_start_next(t->database);
 }
 
-void snapshot_receive_complete(struct database *d)
+static void receiver_complete(struct database *d)
 {
     struct snapshot_receiver *receiver = &d->snapshot.receiver;
     struct snapshot_sink *receive = receiver->receive;
@@ -303,10 +303,7 @@ static void fill_done(struct snapshot_task *t)
         io_throttle_submit(&receiver->throttle, is_urgent(t->database), fill_run, fill_done);
         return;
     }
-    if (!database_has_raft_snapshot(t->database) ||
-        !catalog_fetch_begin(t->database->node, receiver->from,
-                             snapshot_sink_metadata(receiver->receive)))
-        snapshot_receive_complete(t->database);
+    receiver_complete(t->database);
 }
 
 static void chunk_done(struct snapshot_task *t)
@@ -358,7 +355,6 @@ void snapshot_receive_on_reply(struct database *d, peer_conn c, const struct wir
         d->snapshot.repair.sender_damaged |=
             res.rc == ERR_CORRUPT && d->snapshot.stored.index >= d->opening.least_index;
         receiver->met_damage = res.rc == ERR_CORRUPT;
-        receiver->met_stall = res.rc == ERR_ABORTED;
         receiver_end(d, text);
         return;
     }
@@ -472,7 +468,6 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
 {
     struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
-    PROBE(OFFER_DURING_INSTALL, d->snapshot.install.step != INSTALL_IDLE);
     if (env_timer_armed(&receiver->timer) && receiver->conn == 0 && receiver->from != from)
         receiver_end(d, "another node is to send one");
     if (d->phase == NODE_OPEN)
@@ -487,7 +482,7 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
     ASSERT(from != d->node->id);
     ASSERT(!receiver->receive);
     receiver->active = true;
-    receiver->met_damage = receiver->met_stall = false;
+    receiver->met_damage = false;
     receiver->complete = receiver->over = receiver->storing = receiver->described = false;
     receiver->last_resort = repair_is_last_resort(&d->snapshot.repair);
     receiver->may_revert = receiver->last_resort && index == d->snapshot.stored.index;
@@ -500,15 +495,6 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
     env_timer_arm(&receiver->timer, POLL_MS * ENV_MS_NS);
     receiver_dial(d);
     job_start_next(d);
-}
-
-void snapshot_receive_request(struct database *d, raft_id from, uint64_t index)
-{
-    if (from != d->snapshot.receiver.from && catalog_fetch_cancel(d->node))
-        receiver_end(d, "another node is to send one");
-    /* Otherwise, or if no transfer can start now, the leader offers it again. */
-    if (index > d->applied_index)
-        snapshot_receive_start(d, from, index);
 }
 
 /* ---- start and stop of the node -------------------------------------------------------------- */

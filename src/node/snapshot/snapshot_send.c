@@ -190,8 +190,7 @@ static void made(struct snapshot_task *t)
         sender->has_paused = true;
         env_timer_arm(&sender->pause, PAUSE_MS * ENV_MS_NS);
     } else {
-        if (database_has_raft_snapshot(d))
-            d->node->snapshot.catch_up.sent_index = d->snapshot.stored.index;
+        catch_up_on_chunk(d);
         d->node->snapshot.catch_up.learner.outrun |=
             sender->repeats && sender->to == d->node->snapshot.catch_up.learner.id;
         if (sender->repeats)
@@ -286,9 +285,7 @@ static struct snapshot_sender *sender_begin(struct database *d, const struct pee
 {
     struct snapshot_sender *sender;
 
-    /* A wanted snapshot replaces one with the configuration of a former cluster. */
-    if (d->snapshot.stored.index == 0 || d->snapshot.stored.index < q->index ||
-        d->snapshot.policy.wanted) {
+    if (d->snapshot.stored.index == 0 || d->snapshot.stored.index < q->index) {
         snapshot_take_request(d);
         snapshot_send_refuse(d->node, from->conn, stream,
                              d->snapshot.repair.exclusive ? ERR_CORRUPT : ERR_BUSY,

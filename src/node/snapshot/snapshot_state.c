@@ -1,7 +1,7 @@
 /* snapshot_state.c — encodes the state that a stored snapshot has beside its pages. Pure.
  *
- *   | 'RQS3' | database id | first database index | conf index | conf bytes | conf … | db state … |
- *     u32      u64           u64                    u64          u32
+ *   | 'RQS3' | database id | first database index | db state … |
+ *     u32      u64           u64
  *
  * Data directories and archives can also have the previous layouts, which are only read:
  *
@@ -11,7 +11,7 @@
 #include <rq/util/endian.h>
 
 enum { MAGIC_1 = 0x31535152, MAGIC_2 = 0x32535152, MAGIC = 0x33535152 };
-enum { AT_DATABASE = 4, AT_FIRST = 12, AT_CONF_INDEX = 20, AT_CONF_BYTES = 28, HEAD_BYTES = 32 };
+enum { AT_DATABASE = 4, AT_FIRST = 12, HEAD_BYTES = 20 };
 enum { PREVIOUS_AT_CONF_INDEX = 4, PREVIOUS_AT_CONF_BYTES = 12, PREVIOUS_HEAD_BYTES = 16 };
 
 int snapshot_state_encode(const struct snapshot_state *state, struct buf *out)
@@ -21,13 +21,8 @@ int snapshot_state_encode(const struct snapshot_state *state, struct buf *out)
     put_u32(head, MAGIC);
     put_u64(head + AT_DATABASE, state->database_id);
     put_u64(head + AT_FIRST, state->first_database_index);
-    put_u64(head + AT_CONF_INDEX, state->conf_index);
     buf_reset(out, SNAPSHOT_STATE_MAX);
     (void)buf_append(out, head, sizeof(head));
-    (void)wire_conf_put(out, &state->conf);
-    if (out->failed)
-        return out->failed;
-    put_u32(out->data + out->start + AT_CONF_BYTES, (uint32_t)(buf_len(out) - sizeof(head)));
     return buf_append_slice(out, state->db_state);
 }
 
@@ -54,11 +49,12 @@ static int previous_decode(struct slice bytes, uint32_t magic, struct snapshot_s
         out->first_database_index = get_u64(bytes.data + bytes.len);
     if (body_decode(bytes, PREVIOUS_HEAD_BYTES, get_u32(bytes.data + PREVIOUS_AT_CONF_BYTES), out))
         return ERR_CORRUPT;
-    /* Only Raft's snapshot has members. The others had their id in place of the index. */
+    /* Only `default` had members. The others had their id in place of the index. */
     if (out->conf.count > 0)
         out->conf_index = get_u64(bytes.data + PREVIOUS_AT_CONF_INDEX);
     else
         out->database_id = get_u64(bytes.data + PREVIOUS_AT_CONF_INDEX);
+    out->has_conf = true;
     return 0;
 }
 
@@ -70,12 +66,14 @@ int snapshot_state_decode(struct slice bytes, struct snapshot_state *out)
     const uint32_t magic = get_u32(bytes.data);
     if (magic == MAGIC_1 || magic == MAGIC_2)
         return previous_decode(bytes, magic, out);
-    if (magic != MAGIC || bytes.len < HEAD_BYTES)
+    if (magic != MAGIC) /* the record around it has a checksum, so this is no damage */
+        return ERR_VERSION;
+    if (bytes.len < HEAD_BYTES)
         return ERR_CORRUPT;
     out->database_id = get_u64(bytes.data + AT_DATABASE);
     out->first_database_index = get_u64(bytes.data + AT_FIRST);
-    out->conf_index = get_u64(bytes.data + AT_CONF_INDEX);
-    return body_decode(bytes, HEAD_BYTES, get_u32(bytes.data + AT_CONF_BYTES), out);
+    out->db_state = slice_of(bytes.data + HEAD_BYTES, bytes.len - HEAD_BYTES);
+    return 0;
 }
 
 uint64_t snapshot_state_first_database(struct slice bytes)

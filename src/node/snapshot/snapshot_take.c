@@ -110,7 +110,7 @@ static void step_start_throttled(struct snapshot_take *take, enum snapshot_step 
 /* The WALs of many databases must not fill what is left of the disk. */
 static bool wal_is_long(const struct database *d)
 {
-    const bool is_short_of_space = database_is_pooled(d) && disk_reserve_is_near(d->node);
+    const bool is_short_of_space = node_is_shared(d->node) && disk_reserve_is_near(d->node);
 
     return d->live && d->apply.state.wal_used_bytes >
                           (is_short_of_space ? 0 : d->node->config.db.wal_limit_bytes);
@@ -286,22 +286,6 @@ static void timer_fired(struct env_timer *timer)
 
 /* ---- after each step ------------------------------------------------------------------------- */
 
-/* Encodes the newest configuration at or before index, which is committed, because its entry is
- * applied. There is none if the log starts with configurations of a former cluster, which are
- * ignored (peers_recovery.c), and the first one of this cluster was not applied yet. The snapshot
- * then has no members, as on a node without a configuration. */
-static int state_make(struct database *d, uint64_t index, struct slice db_state)
-{
-    const struct conf_list *confs = &d->node->replication.confs;
-    const struct wire_conf empty = {.cluster_id = d->node->cluster_id};
-    uint32_t i = confs->count;
-
-    while (i > 0 && confs->at[i - 1].index > index)
-        i--;
-    return snapshot_tasks_encode_state(d, i ? confs->at[i - 1].index : 0,
-                                       i ? &confs->at[i - 1].conf : &empty, db_state);
-}
-
 static void captured(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
@@ -316,7 +300,7 @@ static void captured(struct snapshot_take *take)
     const struct db_snapshot_metadata *m = db_snapshot_metadata(take->pinned);
     take->index = m->index;
     take->term = m->term;
-    if (take->index == d->snapshot.stored.index && !take->rewrite_all && !d->snapshot.policy.wanted)
+    if (take->index == d->snapshot.stored.index && !take->rewrite_all)
         take->result = SNAPSHOT_NOTHING_NEW;
     take->new_bytes = db_snapshot_new_bytes(take->pinned);
     if (take->new_bytes > d->node->config.limits.io_chunk_bytes) {
@@ -326,7 +310,7 @@ static void captured(struct snapshot_take *take)
     }
     bool useful = d->phase == NODE_OPEN && take->result != SNAPSHOT_NOTHING_NEW &&
                   m->index >= d->snapshot.stored.index;
-    int rc = useful ? state_make(d, m->index, m->state) : 0;
+    int rc = useful ? snapshot_tasks_encode_state(d, m->state) : 0;
     if (rc) {
         take->task.rc = err_set(&take->task.why, rc, "a snapshot at index %llu failed: %s",
                                 (unsigned long long)m->index, err_text_of(rc));
@@ -383,18 +367,6 @@ static void released(struct snapshot_take *take)
         copy_next(take);
 }
 
-static void compact(const struct snapshot_take *take)
-{
-    struct node *n = take->task.database->node;
-
-    if (take->manual.done && take->manual.started)
-        log_compact(n,
-                    take->index > take->manual.trailing ? take->index - take->manual.trailing : 0);
-    else
-        catch_up_compact(n, log_compact_default_index(n, take->index));
-    log_compact_for_space(n);
-}
-
 static void finished(struct snapshot_take *take)
 {
     struct database *d = take->task.database;
@@ -406,11 +378,9 @@ static void finished(struct snapshot_take *take)
     take->failed_ns = 0;
     d->snapshot.stored.index = take->index;
     d->snapshot.stored.term = take->term;
-    d->snapshot.policy.wanted = false;
     d->node->counters.snapshots++;
     d->node->counters.snapshots_asked += take->manual.started;
-    if (database_has_raft_snapshot(d))
-        compact(take);
+    catalog_save_note(d);
     d->events->databases_changed(d->node);
     if (take->rewrite_all)
         d->events->repaired(d);
@@ -455,7 +425,7 @@ static void step_done(struct snapshot_task *t)
 
 /* ---- requests for a snapshot ----------------------------------------------------------------- */
 
-int snapshot_take_manual(struct database *d, uint64_t trailing, node_done_fn *done, void *ctx)
+int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx)
 {
     struct snapshot_take *take = &d->snapshot.take;
 
@@ -465,7 +435,7 @@ int snapshot_take_manual(struct database *d, uint64_t trailing, node_done_fn *do
         return ERR_BUSY;
     if (d->apply.state.complete_index == d->snapshot.stored.index && snapshot_take_possible(d))
         return ERR_EXISTS;
-    take->manual = (struct snapshot_manual){.done = done, .ctx = ctx, .trailing = trailing};
+    take->manual = (struct snapshot_manual){.done = done, .ctx = ctx};
     snapshot_take_resume(d);
     return 0;
 }
@@ -476,12 +446,9 @@ void snapshot_take_resume(struct database *d)
         snapshot_take_begin(d);
 }
 
-/* Also for the same index, after a recovery: another node may need the snapshot before anything can
- * be committed. */
 void snapshot_take_request(struct database *d)
 {
-    if (snapshot_take_possible(d) &&
-        (d->apply.state.complete_index > d->snapshot.stored.index || d->snapshot.policy.wanted))
+    if (snapshot_take_possible(d) && d->apply.state.complete_index > d->snapshot.stored.index)
         snapshot_take_begin(d);
 }
 

@@ -153,18 +153,29 @@ void snapshot_tasks_fini(struct database *d)
 
 /* ---- state ----------------------------------------------------------------------------------- */
 
-int snapshot_tasks_encode_state(struct database *d, uint64_t conf_index,
-                                const struct wire_conf *conf, struct slice db_state)
+int snapshot_tasks_encode_state(struct database *d, struct slice db_state)
 {
-    struct snapshot_state state = {
-        .database_id = d->id, .db_state = db_state, .conf.cluster_id = conf->cluster_id};
+    const struct snapshot_state state = {.database_id = d->id,
+                                         .db_state = db_state,
+                                         .first_database_index =
+                                             atomic_load(&d->node->first_database_index)};
 
-    if (database_has_raft_snapshot(d)) {
-        state.first_database_index = atomic_load(&d->node->first_database_index);
-        state.conf_index = conf_index;
-        state.conf = *conf;
-    }
     return snapshot_state_encode(&state, &d->snapshot.stored.state);
+}
+
+int snapshot_tasks_decode_state(struct database *d, struct snapshot_state *out,
+                                struct err_text *why)
+{
+    const int rc = snapshot_state_decode(snapshot_store_now(d->snapshot.stored.store)->state, out);
+
+    if (rc == ERR_VERSION)
+        return err_set(why, rc, "%.400s/snapshot was written by a newer version: start that one",
+                       d->dir);
+    if (rc)
+        return err_set(why, rc, "%s/snapshot: the state beside the pages is malformed", d->dir);
+    if (out->database_id != d->id)
+        return err_set(why, ERR_CORRUPT, "%.400s has the files of another database", d->dir);
+    return 0;
 }
 
 /* ---- opening the database from the stored snapshot
@@ -237,13 +248,9 @@ static int source_fill(struct database *d, struct db_source *source, struct err_
     }
     if (d->live)
         source->main_sums = snapshot_sums(d->snapshot.stored.store, SNAPSHOT_MAIN);
-    if (snapshot_state_decode(m->state, &state))
-        return err_set(why, ERR_CORRUPT, "%s/snapshot: the state beside the pages is malformed",
-                       d->dir);
-    if (state.database_id != d->id)
-        return err_set(why, ERR_CORRUPT, "%.400s has the files of another database", d->dir);
+    const int rc = snapshot_tasks_decode_state(d, &state, why);
     source->metadata.state = state.db_state;
-    return 0;
+    return rc;
 }
 
 /* ---- replacing the main file: called by db, within a task (main_file_replace.c) -------------- */
@@ -257,16 +264,6 @@ static int load_page(void *ctx, uint32_t number, void *dst, struct err_text *why
     if (rc)
         env_error(d->env, "store", "%s%s", d->label, d->snapshot.stored.why.text);
     return rc ? err_set(why, rc, "%s", d->snapshot.stored.why.text) : 0;
-}
-
-/* The configuration does not change: there is none between the snapshot and the entry that replaces
- * the main file. */
-static int state_make(struct database *d, struct slice db_state)
-{
-    struct snapshot_state old;
-
-    const int rc = snapshot_state_decode(snapshot_store_now(d->snapshot.stored.store)->state, &old);
-    return rc ? rc : snapshot_tasks_encode_state(d, old.conf_index, &old.conf, db_state);
 }
 
 /* Chunks that were damaged in memory must not replace an intact database. */
@@ -291,7 +288,8 @@ static int replace(void *ctx, const struct db_snapshot_metadata *m, struct db_so
 
     ASSERT(snapshot_store_now(d->snapshot.stored.store)->index < m->index);
     snapshot_live_end(d->snapshot.stored.store);
-    int rc = load_is_intact(d->snapshot.stored.store, *m) ? state_make(d, m->state) : ERR_CORRUPT;
+    int rc = load_is_intact(d->snapshot.stored.store, *m) ? snapshot_tasks_encode_state(d, m->state)
+                                                          : ERR_CORRUPT;
     next.state = buf_slice(&d->snapshot.stored.state);
     if (rc == 0)
         rc = snapshot_replace(d->snapshot.stored.store, &next);
@@ -323,13 +321,13 @@ static int open_from(struct database *d, struct err_text *why)
     config.live = d->live;
     config.label = d->label;
     config.id = d->id;
-    config.stops_waiting = database_is_pooled(d) ? &d->snapshot.stored.stopping : NULL;
-    config.lazy = database_is_pooled(d);
+    config.stops_waiting = d->is_pooled ? &d->snapshot.stored.stopping : NULL;
+    config.lazy = d->is_pooled;
     config.clean = d->clean;
     config.share_bytes = d->share_bytes;
     config.capture = d->capture.cdc ? &d->capture.sink : NULL;
-    config.tag = d->id == 0 ? config.tag : 0;
-    config.shared = d->id == 0 && d->live && d->node->config.db.shared;
+    config.tag = d->id == WIRE_DEFAULT_ID ? config.tag : 0;
+    config.shared = d->id == WIRE_DEFAULT_ID && d->live && d->node->config.db.shared;
 
     struct main_file_replace *r = &d->snapshot.replace;
     r->replacer = (struct db_replacer){.ctx = d,
@@ -365,7 +363,7 @@ int snapshot_tasks_open_database(struct database *d, struct err_text *why)
 {
     ASSERT(!d->db);
     ASSERT(d->snapshot.stored.store);
-    int rc = d->id == 0 && d->node->config.db.path ? directory_create(d) : 0;
+    int rc = d->id == WIRE_DEFAULT_ID && d->node->config.db.path ? directory_create(d) : 0;
     if (rc)
         return err_set(why, rc, "cannot create the folder of %s: %s", d->db_path, err_text_of(rc));
     d->snapshot.stored.why.text[0] = '\0';

@@ -52,7 +52,7 @@ static bool tenants_are_refused(const struct node *n)
 {
     const uint64_t ns = n->space.refused_ns;
 
-    return n->catalog.count > 0 && ns && env_now_ns(n->env) - ns < PAUSE_MS * ENV_MS_NS;
+    return node_is_shared(n) && ns && env_now_ns(n->env) - ns < PAUSE_MS * ENV_MS_NS;
 }
 
 /* Transfers leadership. If this node is still leader of the same term, the last transfer has
@@ -96,9 +96,8 @@ static struct disk_use use_of(const struct database *d)
 
 void disk_reserve_count(struct database *d)
 {
-    struct disk_use *sum = &d->node->space.others, *counted = &d->write.counted;
-    const struct disk_use now =
-        database_is_pooled(d) && d->phase == NODE_OPEN ? use_of(d) : (struct disk_use){0};
+    struct disk_use *sum = &d->node->space.total, *counted = &d->write.counted;
+    const struct disk_use now = d->phase == NODE_OPEN ? use_of(d) : (struct disk_use){0};
 
     sum->changed += now.changed - counted->changed;
     sum->pending += now.pending - counted->pending;
@@ -107,21 +106,10 @@ void disk_reserve_count(struct database *d)
     *counted = now;
 }
 
-static uint64_t changed_bytes(const struct node *n)
-{
-    return use_of(n->default_db).changed + n->space.others.changed;
-}
-
-static uint64_t memory_used(const struct node *n)
-{
-    return use_of(n->default_db).memory + n->space.others.memory;
-}
-
-/* Returns true if the databases are in memory, and use more than so many quarters of its limit. */
 static bool memory_exceeds(const struct node *n, uint64_t quarters)
 {
     return !n->config.db.on_disk && n->config.db.memory_bytes &&
-           memory_used(n) > n->config.db.memory_bytes / 4 * quarters;
+           n->space.total.memory > n->config.db.memory_bytes / 4 * quarters;
 }
 
 /* Returns true if d may not grow, because the databases use three quarters of the memory limit.
@@ -133,12 +121,12 @@ static bool memory_is_low(const struct database *d)
     const struct db_config *c = &d->node->config.db;
     const uint64_t own = d->apply.state.page_count * WIRE_PAGE_BYTES;
     const uint64_t unused = d->apply.state.freelist_count * WIRE_PAGE_BYTES;
-    const uint64_t for_others = database_is_pooled(d) ? (own - unused) / 3 : 0;
+    const uint64_t for_others = node_is_shared(d->node) ? (own - unused) / 3 : 0;
 
     ASSERT(unused <= own);
     if (c->on_disk || c->memory_bytes == 0 || (c->budget && mem_budget_is_small(c->budget, own)))
         return false;
-    return memory_used(d->node) + for_others > c->memory_bytes / 4 * 3 + unused;
+    return d->node->space.total.memory + for_others > c->memory_bytes / 4 * 3 + unused;
 }
 
 uint64_t disk_reserve_idle_ms(const struct node *n)
@@ -150,7 +138,7 @@ uint64_t disk_reserve_idle_ms(const struct node *n)
 
 uint64_t disk_reserve_pending(const struct node *n)
 {
-    return use_of(n->default_db).pending + n->space.others.pending;
+    return n->space.total.pending;
 }
 
 /* The last check may not include the newest entries in log and WAL, so they count twice. */
@@ -215,6 +203,7 @@ static void check_done(struct env_job *job)
 {
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
     struct node *n = LIST_ENTRY(s, struct node, space);
+    struct database *sole = node_sole_database(n);
     bool was_low = s->low;
 
     s->in_lane = false;
@@ -224,8 +213,7 @@ static void check_done(struct env_job *job)
         s->reclaim = RECLAIM_IDLE;
     /* If the free space is unknown, a full disk is reported by the write itself. */
     if (s->reclaim == RECLAIM_IDLE)
-        s->low = s->run_known &&
-                 disk_is_low(n, n->catalog.count ? 0 : n->default_db->apply.state.freelist_count);
+        s->low = s->run_known && disk_is_low(n, sole ? sole->apply.state.freelist_count : 0);
     if (s->low && !was_low)
         became_low(n);
     else if (!s->low && was_low)
@@ -234,9 +222,6 @@ static void check_done(struct env_job *job)
         transfer_leadership(n);
     if (s->reclaim == RECLAIM_IDLE) /* otherwise the check after the reclaim decides */
         s->for_write = false;
-    /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
-    if (n->view.role == RAFT_LEADER && memory_exceeds(n, 3))
-        n->default_db->write.writer.needs_entry = true;
     n->events->space_checked(n);
     n->events->job_ended(n);
 }
@@ -251,7 +236,7 @@ static void check_start(struct node *n)
     struct disk_reserve *s = &n->space;
 
     s->checked_ns = env_now_ns(n->env);
-    s->checked_bytes = changed_bytes(n);
+    s->checked_bytes = n->space.total.changed;
     s->in_lane = true;
     if (s->reclaim == RECLAIM_ENDED)
         s->reclaim = RECLAIM_CHECKING;
@@ -289,15 +274,14 @@ void disk_reserve_check(struct node *n)
 {
     struct disk_reserve *s = &n->space;
     struct log_writer *log = &n->replication.log;
-    uint64_t bytes = changed_bytes(n);
-    bool lacks = log->full || s->others.obstacles || n->default_db->apply.obstacle.text[0] ||
-                 disk_reserve_is_near(n);
+    uint64_t bytes = n->space.total.changed;
+    bool lacks = log->full || s->total.obstacles || disk_reserve_is_near(n);
 
     /* The leader has checked the space for its entries before it made them. */
     log->keep_free_bytes =
         n->view.role == RAFT_LEADER ? 0 : disk_reserve_pending(n) + s->reserve_bytes / 8;
     if (bytes < s->checked_bytes)
-        s->checked_bytes = s->others.changed;
+        s->checked_bytes = 0;
     if (n->phase != NODE_OPEN || s->in_lane)
         return;
     const bool captured_rows_need_check = captured_rows_count(n);
@@ -376,7 +360,7 @@ static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
  * them. */
 static bool has_own_room(const struct node *n, const struct request_pending *req)
 {
-    if (!n->space.low || n->catalog.count == 0 || request_command(req) == WIRE_CMD_CATALOG)
+    if (!n->space.low || !node_is_shared(n) || request_command(req) == WIRE_CMD_CATALOG)
         return false;
     const uint64_t free_pages = req->database->apply.state.freelist_count;
     return free_pages > 0 && !disk_is_low(n, free_pages);
@@ -390,7 +374,8 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
     if (is_old(n, s->write_ns)) {
         s->write_ns = env_now_ns(n->env);
         s->for_write = !has_own_room(n, req);
-        if (memory_is_low(req->database) && database_is_pooled(req->database)) /* see check_done */
+        /* Only the start of a batch shortens the leader's WAL, and refused writes start none. */
+        if (memory_is_low(req->database))
             req->database->write.writer.needs_entry = true;
         if (!s->in_lane)
             check_start(n);

@@ -7,16 +7,6 @@
 #include "node_int.h"
 #include <rq/node/identity.h>
 
-static uint64_t higher(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
-static uint64_t lower(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* The catalog of this node may be too old to justify a refusal. Returns true if the request now
  * waits for the leader's index, and is dispatched again afterwards. Returns false if it has done so
  * before, or if it is a read of level none (is_local) and there is no leader. */
@@ -70,9 +60,9 @@ int node_database_refusal(const struct node *n, uint64_t id, struct err_text *wh
 {
     if (n->phase != NODE_OPEN)
         return 0;
-    if (id == 0 && db_state_is_not_restored(&n->default_db->apply.state))
+    if (id == WIRE_DEFAULT_ID && db_state_is_not_restored(&n->default_db->apply.state))
         return not_restored(WIRE_DEFAULT_DATABASE, why);
-    const struct catalog_record *record = id ? catalog_find_id(&n->catalog, id) : NULL;
+    const struct catalog_record *record = catalog_find_id(&n->catalog, id);
     if (record && record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
         return not_restored(record->database.name, why);
     return 0;
@@ -85,7 +75,7 @@ static uint64_t named_index(const struct request_pending *req, const struct cata
 {
     return req->args.f.step == WIRE_STEP_READ
                ? 0
-               : lower(record->database.altered_index, record->database.last_index);
+               : min_u64(record->database.altered_index, record->database.last_index);
 }
 
 /* Returns true if the turn of d among the open databases allows the request. While the turn is
@@ -119,7 +109,7 @@ static bool record_bind(struct request_pending *req, struct catalog_record *reco
     d->users++;
     request_quota_space_update(d);
     const uint64_t index =
-        higher(d->opened_index, lower(named_index(req, record), s->routed_index));
+        max_u64(d->opened_index, min_u64(named_index(req, record), s->routed_index));
     if (writes || database_current_index(d) >= index || !database_access_allows(d, USE_WRITER))
         return true;
     read_index_wait(req, index);
@@ -134,10 +124,10 @@ bool request_database_bind(struct request_pending *req, bool writes)
     uint64_t index = req->read_index.index; /* the catalog must have all changes up to here */
 
     if (!writes)
-        index = higher(index, f->wait_index);
+        index = max_u64(index, f->wait_index);
     /* A new leader may not have routed a rename or a drop that was acknowledged. */
     if (n->view.role == RAFT_LEADER && !is_local)
-        index = higher(index, n->view.term_start_index);
+        index = max_u64(index, n->view.term_start_index);
 
     /* On a follower, the name may still be that of a database that was dropped. */
     const bool needs_index = req->args.finds || (n->view.role != RAFT_LEADER &&
@@ -175,7 +165,7 @@ bool request_database_bind(struct request_pending *req, bool writes)
     } else if (record->database.id > n->routed_index && record->database.local.stored_index == 0) {
         read_index_wait_routed(req, record->database.id); /* it is not fetched yet */
     } else if (named_index(req, record) >
-               higher(n->routed_index, record->database.local.stored_index)) {
+               max_u64(n->routed_index, record->database.local.stored_index)) {
         read_index_wait_routed(req, named_index(req, record));
     } else {
         return record_bind(req, record, writes);

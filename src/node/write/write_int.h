@@ -269,7 +269,7 @@ struct disk_reserve {
     uint64_t checked_ns;    /* when the last job was submitted; 0: never */
     uint64_t write_ns;      /* when a write last asked for a job; 0: never */
     uint64_t checked_bytes; /* db_state.bytes_since_snapshot at checked_ns */
-    struct disk_use others; /* sums over the databases other than `default` */
+    struct disk_use total;  /* of the open databases */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
     uint64_t transfer_due_ns;            /* since when the next one waits; 0: it does not */
@@ -333,7 +333,7 @@ struct database_writes {
     struct load_pace pace;
     /* The last results of write_admission: for WORK_LOAD, WORK_CHUNKS, and any other work. */
     enum write_delay load_delay, chunks_delay, writer_delay;
-    struct disk_use counted; /* its part of space.others */
+    struct disk_use counted; /* its part of space.total */
 
     /* Set by snapshot/. */
     bool wal_is_full;        /* writes wait for the snapshot in progress (wal_pace.c) */

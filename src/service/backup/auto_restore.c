@@ -669,7 +669,7 @@ static void step_next(struct auto_restore *r, const struct node_status *status)
     struct others *o = &r->others;
     const struct catalog *present = node_catalog(r->node);
 
-    if (o->step == OTHERS_DROP && present->count > 0) {
+    if (o->step == OTHERS_DROP && present->count > 1) {
         catalog_change(r, WIRE_CATALOG_DROP, &present->by_id[present->count - 1]->database);
         return;
     }

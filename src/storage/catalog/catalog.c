@@ -1,6 +1,7 @@
 /* catalog.c — the catalog in memory: two sorted arrays of the same records.
  *
- *   encoded:  u64 index, u64 first index, u32 count, records by ascending id (rq/wire/catalog.h) */
+ *   encoded:  u64 index, u64 first index, u32 count, records by ascending id (rq/wire/catalog.h)
+ *   position: u64 index, u64 term, u64 conf index, u32 length of the configuration, configuration */
 #include <rq/catalog.h>
 #include <rq/limits.h>
 #include <rq/util/assert.h>
@@ -111,6 +112,27 @@ static void record_unlink(struct catalog *c, const struct catalog_record *r)
     c->count--;
 }
 
+struct catalog_record *catalog_add_default(struct catalog *c)
+{
+    struct catalog_record *r = mem_must_zalloc(sizeof(*r));
+
+    r->database.id = WIRE_DEFAULT_ID;
+    record_link(c, r, slice_str(WIRE_DEFAULT_DATABASE));
+    return r;
+}
+
+void catalog_remove(struct catalog *c, struct catalog_record *r)
+{
+    record_unlink(c, r);
+    mem_free(r);
+}
+
+/* Returns the number of databases that count for LIMIT_DATABASES. */
+static uint32_t created_count(const struct catalog *c)
+{
+    return c->count - catalog_seek_id(c, WIRE_DEFAULT_ID + 1);
+}
+
 static void record_drop(struct catalog *c, struct catalog_record *r)
 {
     if (c->dropped)
@@ -137,7 +159,7 @@ static int change_check(const struct catalog *c, const struct wire_catalog_chang
     if (catalog_find(c, new_name) || slice_equal_str(new_name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_EXISTS, "the database \"%.*s\" exists already", (int)new_name.len,
                        (const char *)new_name.data);
-    if (creates && c->count == LIMIT_DATABASES)
+    if (creates && created_count(c) == LIMIT_DATABASES)
         return err_set(why, ERR_TOO_BIG, "a cluster can have %d databases: drop one first",
                        LIMIT_DATABASES);
     return 0;
@@ -189,7 +211,7 @@ int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out)
     (void)buf_append(out, head, sizeof(head));
     for (uint32_t i = 0; i < c->count; i++) {
         const struct wire_database *d = &c->by_id[i]->database;
-        wire_database_put(out, d, d->altered_index > since || d->last_index > since);
+        wire_database_put(out, d, since == 0 || d->altered_index > since || d->last_index > since);
     }
     return out->failed;
 }
@@ -204,21 +226,22 @@ static int name_compare(const void *a, const void *b)
 /* Fills `next` with new records. Those that have only an id are copied from c. */
 static int records_decode(const struct catalog *c, struct slice rest, struct catalog *next)
 {
-    for (uint64_t last_id = 0; rest.len > 0;) {
+    for (uint64_t least_id = 0; rest.len > 0;) {
         struct wire_database d;
-        if (next->count == LIMIT_DATABASES || wire_database_take(&rest, &d) || d.id <= last_id ||
-            d.id > next->index || d.last_index > next->index ||
-            (d.name[0] && d.altered_index < d.id))
+        if (created_count(next) == LIMIT_DATABASES || wire_database_take(&rest, &d) ||
+            d.id < least_id || d.id == UINT64_MAX || d.id > next->index ||
+            d.last_index > next->index || (d.name[0] && d.altered_index < d.id))
             return ERR_PROTOCOL;
         const struct catalog_record *known = catalog_find_id(c, d.id);
-        if (!known && (d.name[0] == '\0' || d.id <= c->index))
+        const bool was_dropped = !known && d.id != WIRE_DEFAULT_ID && d.id <= c->index;
+        if (was_dropped || (!known && d.name[0] == '\0'))
             return ERR_PROTOCOL;
         struct catalog_record *r = mem_must_zalloc(sizeof(*r));
         r->database = d.name[0] ? d : known->database;
         room_make(next);
         next->by_id[next->count] = next->by_name[next->count] = r;
         next->count++;
-        last_id = d.id;
+        least_id = d.id + 1;
     }
     if (next->count > 1)
         qsort(next->by_name, next->count, POINTER_BYTES, name_compare);
@@ -229,7 +252,7 @@ static int records_decode(const struct catalog *c, struct slice rest, struct cat
 }
 
 /* The owner has pointers to the records of c, so these take the places of their copies. */
-static void records_adopt(struct catalog *c, struct catalog *next)
+static void records_adopt(struct catalog *c, struct catalog *next, bool own)
 {
     for (uint32_t i = 0; i < c->count; i++) {
         struct catalog_record *r = c->by_id[i], *copy = catalog_find_id(next, r->database.id);
@@ -237,7 +260,8 @@ static void records_adopt(struct catalog *c, struct catalog *next)
             record_drop(c, r);
             continue;
         }
-        copy->database.local = r->database.local;
+        if (!own)
+            copy->database.local = r->database.local;
         r->database = copy->database;
         next->by_id[catalog_seek_id(next, r->database.id)] = r;
         next->by_name[catalog_seek(next, slice_str(r->database.name))] = r;
@@ -250,7 +274,7 @@ static uint64_t changed_index_of(const struct catalog *c, uint64_t known)
 {
     uint64_t index = known > c->first_index ? known : c->first_index;
 
-    for (uint32_t i = 0; i < c->count; i++) {
+    for (uint32_t i = catalog_seek_id(c, WIRE_DEFAULT_ID + 1); i < c->count; i++) {
         const struct wire_database *d = &c->by_id[i]->database;
         index = d->last_index > index ? d->last_index : index;
         index = d->altered_index > index ? d->altered_index : index;
@@ -267,17 +291,57 @@ int catalog_merge(struct catalog *c, struct slice encoded, bool own)
                            .dropped = c->dropped};
     if (next.index <= c->index)
         return 0;
-    if (next.first_index == 0 || next.first_index > next.index ||
+    if (next.first_index > next.index ||
         records_decode(c, slice_of(encoded.data + HEAD_BYTES, encoded.len - HEAD_BYTES), &next) ||
-        next.count != get_u32(encoded.data + 16)) {
+        next.count != get_u32(encoded.data + 16) ||
+        (next.first_index == 0 && created_count(&next) > 0)) {
         catalog_fini(&next);
         return ERR_PROTOCOL;
     }
     for (uint32_t i = 0; !own && i < next.count; i++)
         next.by_id[i]->database.local = (struct wire_database_local){0};
     next.changed_index = changed_index_of(&next, c->changed_index);
-    records_adopt(c, &next);
+    if (catalog_find_id(c, WIRE_DEFAULT_ID) && !catalog_find_id(&next, WIRE_DEFAULT_ID))
+        (void)catalog_add_default(&next);
+    records_adopt(c, &next, own);
     catalog_fini(c);
     *c = next;
     return 0;
+}
+
+/* ---- positions ------------------------------------------------------------------------------- */
+
+enum { AT_TERM = 8, AT_CONF_INDEX = 16, AT_CONF_BYTES = 24, POSITION_HEAD_BYTES = 28 };
+
+int catalog_position_put(struct buf *out, const struct catalog_position *p)
+{
+    const size_t start = buf_len(out);
+    uint8_t head[POSITION_HEAD_BYTES] = {0};
+
+    put_u64(head, p->index);
+    put_u64(head + AT_TERM, p->term);
+    put_u64(head + AT_CONF_INDEX, p->conf_index);
+    (void)buf_append(out, head, sizeof(head));
+    (void)wire_conf_put(out, &p->conf);
+    if (out->failed)
+        return out->failed;
+    const size_t conf_bytes = buf_len(out) - start - sizeof(head);
+    put_u32(out->data + out->start + start + AT_CONF_BYTES, (uint32_t)conf_bytes);
+    return 0;
+}
+
+int catalog_position_take(struct slice *rest, struct catalog_position *p)
+{
+    if (rest->len < POSITION_HEAD_BYTES)
+        return ERR_PROTOCOL;
+    const struct slice body =
+        slice_of(rest->data + POSITION_HEAD_BYTES, rest->len - POSITION_HEAD_BYTES);
+    const size_t conf_bytes = get_u32(rest->data + AT_CONF_BYTES);
+    p->index = get_u64(rest->data);
+    p->term = get_u64(rest->data + AT_TERM);
+    p->conf_index = get_u64(rest->data + AT_CONF_INDEX);
+    if (p->index == 0 || p->term == 0 || p->conf_index > p->index || conf_bytes > body.len)
+        return ERR_PROTOCOL;
+    *rest = slice_of(body.data + conf_bytes, body.len - conf_bytes);
+    return wire_conf_get(slice_of(body.data, conf_bytes), &p->conf);
 }

@@ -3,11 +3,11 @@
  *   <data>/databases/  catalog.a  catalog.b   two equal copies
  *                      ID/                    one database; its id has 16 hexadecimal digits
  *
- *   copy:  | 'RQC1' | crc32c | number | saved index | length | encoded catalog … |
- *            u32      u32      u64      u64           u64
+ *   copy:  | 'RQC3' | crc32c | number | saved index | length | origin  | position, catalog … |
+ *            u32      u32      u64      u64           u64      2 × u64
  *
- * With 'RQC2', the index and the term of the origin (u64 each) follow the length.
- * The checksum covers what follows it. 
+ * The checksum covers what follows it. Two previous formats are only read: 'RQC2' has no position, and
+ * 'RQC1' has no origin either.
  *
  * The copies follow rq/util/two_copies.h. A load writes nothing, and a store can be repeated after a
  * failure. So either copy can be the one that is not durable, and a store begins with that one. The
@@ -23,8 +23,9 @@
 #include <stdio.h>
 
 enum {
-    MAGIC = 0x31435152,
-    MAGIC_ORIGIN = 0x32435152,
+    MAGIC_1 = 0x31435152,
+    MAGIC_2 = 0x32435152,
+    MAGIC = 0x33435152,
     AT_CRC = 4,
     AT_NUMBER = 8,
     AT_SAVED = 16,
@@ -32,7 +33,7 @@ enum {
     AT_ORIGIN = 32,
     HEAD_BYTES = 48 /* at most; no valid file is shorter */
 };
-enum { PATH_BYTES = 1400, ID_DIGITS = 16, DEPTH_MAX = 4 };
+enum { PATH_BYTES = 1400, ID_DIGITS = 16, DEPTH_MAX = 4, POSITION_BYTES_MAX = 64 * 1024 };
 
 struct path {
     char text[PATH_BYTES];
@@ -48,8 +49,10 @@ static struct path path_of(const struct catalog_files *f, const char *suffix)
 
 void catalog_database_dir(const char *data_dir, uint64_t id, char *out, size_t cap)
 {
-    ASSERT(id != 0);
-    (void)snprintf(out, cap, "%s/databases/%016llx", data_dir, (unsigned long long)id);
+    if (id == WIRE_DEFAULT_ID) /* where the users of rqlite expect its file */
+        (void)snprintf(out, cap, "%s", data_dir);
+    else
+        (void)snprintf(out, cap, "%s/databases/%016llx", data_dir, (unsigned long long)id);
 }
 
 /* ---- the two copies -------------------------------------------------------------------------- */
@@ -72,12 +75,15 @@ static int copy_open(const struct catalog_files *f, unsigned copy, unsigned flag
 
 static size_t head_bytes(const uint8_t *head)
 {
-    return get_u32(head) == MAGIC_ORIGIN ? HEAD_BYTES : AT_ORIGIN;
+    return get_u32(head) == MAGIC_1 ? AT_ORIGIN : HEAD_BYTES;
 }
 
 static uint32_t copy_crc(const uint8_t *head, struct slice encoded)
 {
-    return crc32c(crc32c(0, head + AT_NUMBER, head_bytes(head) - AT_NUMBER), encoded.data,
+    /* The magics differ in single bits, so a flipped bit must not turn one format into another. */
+    const uint32_t seed = get_u32(head) == MAGIC ? MAGIC : 0;
+
+    return crc32c(crc32c(seed, head + AT_NUMBER, head_bytes(head) - AT_NUMBER), encoded.data,
                   encoded.len);
 }
 
@@ -88,9 +94,10 @@ static void content_read(struct env_file *file, struct copy *c)
 
     if (env_file_read(file, c->head, HEAD_BYTES, 0, &got) != 0 || got != HEAD_BYTES)
         return;
-    if (get_u32(c->head) != MAGIC && get_u32(c->head) != MAGIC_ORIGIN)
+    const uint32_t magic = get_u32(c->head);
+    if (magic != MAGIC && magic != MAGIC_1 && magic != MAGIC_2)
         return;
-    if (get_u64(c->head + AT_LENGTH) > CATALOG_BYTES_MAX)
+    if (get_u64(c->head + AT_LENGTH) > CATALOG_BYTES_MAX + POSITION_BYTES_MAX)
         return;
     c->len = (size_t)get_u64(c->head + AT_LENGTH);
     c->bytes = mem_must_alloc(c->len);
@@ -123,7 +130,7 @@ static unsigned first_copy_of(uint64_t number)
 
 /* Decodes the durable copy into c, and decides with which copy the next store begins. */
 static int copies_decode(struct catalog_files *f, const struct copy copies[2], struct catalog *c,
-                         uint64_t *saved_index)
+                         struct catalog_position *saved)
 {
     const uint64_t a = copies[COPY_A].number, b = copies[COPY_B].number;
     const struct two_copies found = {.valid = {a != 0, b != 0}, .number = {a, b}};
@@ -139,14 +146,17 @@ static int copies_decode(struct catalog_files *f, const struct copy copies[2], s
 
     const struct copy *copy = &copies[durable];
     f->number = copy->number;
-    *saved_index = get_u64(copy->head + AT_SAVED);
-    if (get_u32(copy->head) == MAGIC_ORIGIN)
+    saved->index = get_u64(copy->head + AT_SAVED);
+    if (get_u32(copy->head) != MAGIC_1)
         f->origin = (struct catalog_origin){.index = get_u64(copy->head + AT_ORIGIN),
                                             .term = get_u64(copy->head + AT_ORIGIN + 8)};
-    return catalog_merge(c, slice_of(copy->bytes, copy->len), true) == 0 ? 0 : ERR_CORRUPT;
+    struct slice rest = slice_of(copy->bytes, copy->len);
+    if (get_u32(copy->head) == MAGIC && catalog_position_take(&rest, saved) != 0)
+        return ERR_CORRUPT;
+    return catalog_merge(c, rest, true) == 0 ? 0 : ERR_CORRUPT;
 }
 
-int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *saved_index,
+int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalog_position *saved,
                        struct err_text *why)
 {
     const struct path dir = path_of(f, "");
@@ -154,12 +164,12 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *sav
 
     ASSERT(c->index == 0);
     f->number = 0;
-    *saved_index = 0;
+    *saved = (struct catalog_position){0};
     int rc = copy_read(f, COPY_A, &copies[COPY_A]);
     if (rc == 0)
         rc = copy_read(f, COPY_B, &copies[COPY_B]);
     if (rc == 0)
-        rc = copies_decode(f, copies, c, saved_index);
+        rc = copies_decode(f, copies, c, saved);
     if (rc == 0 && f->number != 0)
         rc = env_dir_sync(f->env, dir.text);
     mem_free(copies[COPY_A].bytes);
@@ -167,35 +177,63 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, uint64_t *sav
     return rc ? err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir.text, err_text_of(rc)) : 0;
 }
 
-int catalog_files_store(struct catalog_files *f, struct slice encoded, uint64_t saved_index)
+static int weak_copy_write(const struct catalog_files *f, struct slice head, struct slice encoded)
 {
     const struct path dir = path_of(f, "");
-    uint8_t head[HEAD_BYTES];
-    int rc = env_dir_create(f->env, dir.text);
+    struct env_file *file = NULL;
 
-    ASSERT(saved_index > 0);
+    int rc = copy_open(f, f->weak_copy, ENV_FILE_CREATE, &file);
+    if (rc == 0)
+        rc = env_file_write(file, encoded.data, encoded.len, head.len);
+    if (rc == 0)
+        rc = env_file_write(file, head.data, head.len, 0);
+    if (rc == 0)
+        rc = env_file_sync(file);
+    env_file_close(file);
+    return rc ? rc : env_dir_sync(f->env, dir.text);
+}
+
+/* Writes all that precedes the encoded catalog in a copy to the empty `out`. */
+static int head_encode(const struct catalog_files *f, struct slice encoded,
+                       const struct catalog_position *saved, struct buf *out)
+{
+    (void)buf_append(out, (uint8_t[HEAD_BYTES]){0}, HEAD_BYTES);
+    if (catalog_position_put(out, saved) != 0)
+        return out->failed;
+    uint8_t *head = out->data + out->start;
+    const struct slice position = slice_of(head + HEAD_BYTES, buf_len(out) - HEAD_BYTES);
+    put_u32(head, MAGIC);
+    put_u64(head + AT_NUMBER, f->number);
+    put_u64(head + AT_SAVED, saved->index);
+    put_u64(head + AT_LENGTH, position.len + encoded.len);
+    put_u64(head + AT_ORIGIN, f->origin.index);
+    put_u64(head + AT_ORIGIN + 8, f->origin.term);
+    put_u32(head + AT_CRC, crc32c(copy_crc(head, position), encoded.data, encoded.len));
+    return 0;
+}
+
+int catalog_files_store(struct catalog_files *f, struct slice encoded,
+                        const struct catalog_position *saved)
+{
+    const struct path dir = path_of(f, "");
+    struct buf head;
+
+    ASSERT(saved->index > 0);
+    ASSERT(saved->term > 0);
     ASSERT(encoded.len <= CATALOG_BYTES_MAX);
-    put_u32(head, f->origin.index ? MAGIC_ORIGIN : MAGIC);
     f->number++;
     if (first_copy_of(f->number) != f->weak_copy)
         f->number++;
-    put_u64(head + AT_NUMBER, f->number);
-    put_u64(head + AT_SAVED, saved_index);
-    put_u64(head + AT_LENGTH, encoded.len);
-    put_u64(head + AT_ORIGIN, f->origin.index);
-    put_u64(head + AT_ORIGIN + 8, f->origin.term);
-    put_u32(head + AT_CRC, copy_crc(head, encoded));
+    buf_init(&head, POSITION_BYTES_MAX);
+    int rc = head_encode(f, encoded, saved, &head);
+    if (rc == 0)
+        rc = env_dir_create(f->env, dir.text);
     for (unsigned i = 0; rc == 0 && i < 2; i++) {
-        struct env_file *file = NULL;
-        rc = copy_open(f, f->weak_copy, ENV_FILE_CREATE, &file);
-        rc = rc ? rc : env_file_write(file, encoded.data, encoded.len, head_bytes(head));
-        rc = rc ? rc : env_file_write(file, head, head_bytes(head), 0);
-        rc = rc ? rc : env_file_sync(file);
-        env_file_close(file);
-        rc = rc ? rc : env_dir_sync(f->env, dir.text);
+        rc = weak_copy_write(f, buf_slice(&head), encoded);
         if (rc == 0)
             f->weak_copy = two_copies_other(f->weak_copy);
     }
+    buf_fini(&head);
     return rc;
 }
 

@@ -269,28 +269,6 @@ int snapshot_records_inspect(struct snapshot_store *store, struct snapshot_recor
     return rc ? rc : record_inspect(store, 1, found, why);
 }
 
-struct slice snapshot_store_peek(struct env *e, const char *dir, struct buf *scratch)
-{
-    char path[4096];
-    struct snapshot_head head;
-    struct err_text ignored;
-
-    for (unsigned copy = 0; copy < 2; copy++) {
-        const int len = snprintf(path, sizeof(path), "%s/%s", dir, record_name[copy]);
-        buf_reset(scratch, 0);
-        if ((size_t)len >= sizeof(path) || env_file_load(e, path, scratch, &ignored))
-            continue;
-        const struct slice file = buf_slice(scratch);
-        if (file.len < SNAPSHOT_SECTOR || snapshot_head_get(file.data, SNAPSHOT_HEAD_RECORD, &head))
-            continue;
-        const struct slice state = slice_of(file.data + SNAPSHOT_SECTOR, head.metadata.state.len);
-        if (state.len <= file.len - SNAPSHOT_SECTOR &&
-            crc32c(0, state.data, state.len) == head.state_crc)
-            return state;
-    }
-    return slice_of(NULL, 0);
-}
-
 /* Write only one copy: the other one is durable, with the same or the previous number. */
 int snapshot_record_write(struct snapshot_store *store, unsigned copy)
 {

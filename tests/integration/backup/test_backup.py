@@ -15,8 +15,8 @@ import time
 
 import pytest
 
-from common import BOTH_MODES, small_quarantine
-from harness import Writers, sanitized, until, wait_applied, wait_leader
+from common import BOTH_MODES, small_quarantine, wait_applied
+from harness import Writers, sanitized, until, wait_leader
 from harness.streaming import Growth, other_clients_latency
 
 pytestmark = pytest.mark.timeout(900)

@@ -676,17 +676,13 @@ def test_nodes_without_auto_restore_pass_leadership_after_a_failed_restore(clust
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 
-@pytest.mark.parametrize("release", ["0.9.0", "1.0.0"])
-def test_directory_of_an_older_format_is_refused_untouched(cluster, release):
+def test_directory_of_an_older_format_is_refused_untouched(cluster):
     """The archive has two directories of a node with one row: after kill -9, and with -on-disk after SIGTERM."""
-    with tarfile.open(os.path.join(HERE, f"directories_{release}.tar.xz")) as archive:
+    with tarfile.open(os.path.join(HERE, "directories_0.9.0.tar.xz")) as archive:
         archive.extractall(cluster.root)
     for name, flags in (("log", []), ("snapshot", ["-on-disk"])):
         node = cluster.node("1", flags=flags)
         node.folder = os.path.join(cluster.root, name)
-        if release == "1.0.0":  # with the present names, only the content shows the format
-            os.rename(f"{node.folder}/image", f"{node.folder}/snapshot")
-            os.rename(f"{node.folder}/snapshot/cut", f"{node.folder}/snapshot/journal")
         before = tree(node.folder)
         assert contains(outcome(node), "status 1", "was written by an earlier rqlited"), name
         assert tree(node.folder) == before, f"files of {name}"

@@ -5,7 +5,10 @@ The archive has two directories of a single node: `memory`, and `disk` for -on-d
 1. `default`, `idle`, `busy`, `before` and `dropped` get a table t with the row 'NAME 1'. `busy` has a size limit.
 2. POST /snapshot.
 3. `default` and `busy` get the row 'NAME 2'. `before` is renamed to `renamed`, and `dropped` is dropped.
-4. `fork` is created from `busy`, and `late` with the row 'late 1'."""
+4. `fork` is created from `busy`, and `late` with the row 'late 1'.
+
+In two further ones, `default` has the rows 1 to 31, of which 30 are in an automatic snapshot. `single` has no catalog. In
+`unsaved`, the database `other` has an earlier row that is only in the log."""
 import pathlib
 import tarfile
 
@@ -25,12 +28,27 @@ def rows(node, database):
     return [v for v, in node.request("POST", f"/databases/{database}/db/query?level=strong", ["SELECT v FROM t"], 60).rows()]
 
 
-@pytest.mark.parametrize("directory, flags", [("memory", []), ("disk", ["-on-disk"])])
-def test_all_databases_of_a_stored_directory_open(cluster, directory, flags):
+def stored_node(cluster, directory, flags):
     with tarfile.open(pathlib.Path(__file__).with_name("directories_18ffcfb2.tar.xz")) as archive:
         archive.extractall(cluster.root)
     node = cluster.node("1", flags=flags)
     node.folder = f"{cluster.root}/{directory}"
+    return node
+
+
+@pytest.mark.parametrize("directory, others", [("single", {}), ("unsaved", {"other": ["other 1"]})])
+def test_the_catalog_takes_over_the_members_from_the_snapshot_of_default(cluster, directory, others):
+    node = stored_node(cluster, directory, ["-on-disk"])
+    expected = {"default": list(range(1, 32)), **others}
+    for end in (node.kill, node.stop, node.kill):
+        node.start().wait_ready()
+        assert {name: rows(node, name) for name in expected} == expected
+        end()
+
+
+@pytest.mark.parametrize("directory, flags", [("memory", []), ("disk", ["-on-disk"])])
+def test_all_databases_of_a_stored_directory_open(cluster, directory, flags):
+    node = stored_node(cluster, directory, flags)
     node.start().wait_ready()
     assert {name: rows(node, name) for name in ROWS} == ROWS
     assert node.request("GET", "/databases/dropped").status == 404

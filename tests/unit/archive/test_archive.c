@@ -209,7 +209,7 @@ static void model_apply(const struct db_entry *e)
     struct wire_delta delta;
     struct wire_cmd cmd;
     struct slice user, sql;
-    for (; has_tenants && t.last + 1 < e->index; t.last++)
+    for (; (has_tenants || e->kind != RAFT_ENTRY_NORMAL) && t.last + 1 < e->index; t.last++)
         t.value[t.last + 1] = t.value[t.last];
     assert_int_equal(e->index, ++t.last);
     assert_true(t.last < ENTRIES_MAX);

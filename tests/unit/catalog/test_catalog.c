@@ -131,13 +131,14 @@ static void process_main(void *ctx)
     struct catalog_files files = {.env = p->env, .data_dir = "data"};
     struct catalog c = {0};
     struct err_text why;
-    uint64_t saved = 0;
+    struct catalog_position saved;
     char name[16];
 
     p->rc = catalog_files_load(&files, &c, &saved, &why);
     if (p->rc == 0) {
-        assert_in_range(saved, p->stored, p->begun);
-        assert_int_equal(c.count, saved);
+        assert_in_range(saved.index, p->stored, p->begun);
+        assert_int_equal(c.count, saved.index);
+        assert_int_equal(saved.term, 2 * saved.index);
     }
     for (unsigned i = 0; p->rc == 0 && i < p->versions; i++) {
         for (unsigned k = 0; k < PER_VERSION; k++) {
@@ -146,7 +147,9 @@ static void process_main(void *ctx)
         }
         struct buf b = encoded(&c, 0);
         p->begun = c.index > p->begun ? c.index : p->begun;
-        p->rc = catalog_files_store(&files, buf_slice(&b), c.index);
+        saved =
+            (struct catalog_position){.index = c.index, .term = 2 * c.index, .conf.cluster_id = 1};
+        p->rc = catalog_files_store(&files, buf_slice(&b), &saved);
         p->stored = p->rc ? p->stored : c.index;
         buf_fini(&b);
     }

@@ -201,8 +201,9 @@ static bool caught_up(const struct server *s)
 {
     return s->open && s->node->view.leader != 0 &&
            s->node->view.hard.term == t.a.node->view.hard.term &&
-           s->node->default_db->applied_index == s->node->view.last_index &&
-           s->node->default_db->applied_index == t.a.node->default_db->applied_index &&
+           database_current_index(s->node->default_db) == s->node->view.last_index &&
+           database_slot_is_empty(s->node->default_db->slot) &&
+           s->node->routed_index == t.a.node->routed_index &&
            !s->node->default_db->snapshot.repair.active;
 }
 

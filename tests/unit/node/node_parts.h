@@ -9,7 +9,7 @@ static void node_parts_init(struct node *n)
 {
     database_pool_init(n);
     log_route_init(n);
-    n->default_db = database_new(database_slot_new(n, NULL));
+    n->default_db = database_new(database_slot_new(n, catalog_add_default(&n->catalog)));
     n->default_db->phase = NODE_OPEN;
 }
 

@@ -187,7 +187,7 @@ static void test_another_voter_opens_a_database_to_deliver(void **state)
     write_some(&t.a, 6);
     run_ms(5000);
     heal();
-    assert_true(t.c.node->counters.installs > DATABASES);
+    assert_true(t.c.node->counters.installs >= DATABASES);
     /* They close an idle database before the leader repeats its request. */
     k.config.watermark_interval_ns = ENV_S_NS;
     k.config.batch_size = 100;

@@ -317,7 +317,7 @@ static void test_a_leader_that_cannot_apply_rarely_transfers_leadership(void **s
 static void test_idle_databases_leave_memory_that_is_short(void **state)
 {
     (void)state;
-    t.a.node->config.db.memory_bytes = t.a.node->space.others.memory / 2;
+    t.a.node->config.db.memory_bytes = t.a.node->space.total.memory / 2;
     run_ms(2000);
     assert_int_equal(t.a.node->databases.count, on_disk ? 2 : 0);
 }
@@ -436,14 +436,7 @@ static void test_a_member_catches_up_with_many_busy_databases(void **state)
     expect_rows("d11", 8 + writes / COUNT);
 }
 
-static void default_snapshot_now(struct env *e, void *ctx)
-{
-    (void)e;
-    (void)ctx;
-    snapshot_take_request(t.a.node->default_db);
-}
-
-/* The snapshot of `default` lies within a series of `one`, whose end cannot commit without c. */
+/* The leader is within a series of `one`, whose end cannot commit without c. */
 static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
 {
     struct call c = {.database = "one"};
@@ -457,11 +450,10 @@ static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
     RUN_UNTIL(d->applied_index > d->apply.state.complete_index);
     host_crash(t.b.host, HOST_CRASH_POWER);
     run_ms(20);
-    assert_true(host_call(t.a.host, default_snapshot_now, NULL));
-    RUN_UNTIL(t.a.node->default_db->snapshot.stored.index > d->apply.state.complete_index);
     host_start(t.c.host, boot, &t.c);
     run_ms(20 * 1000);
-    assert_true(t.c.node->snapshot.fetch.index == 0);
+    assert_true(t.c.node->snapshot.fetch.step == FETCH_IDLE);
+    assert_int_equal(t.c.node->counters.databases.postponed, 0);
     assert_true(t.c.node->counters.installs > 0);
     rows_add("two", 1);
     rows_add("one", 1);
@@ -504,7 +496,7 @@ static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
     log_delete();
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->counters.installs == 1);
+    RUN_UNTIL(t.c.open && record_of(&t.c, "one")->local.stored_index > t.c.node->view.last_index);
     c_recover();
     assert_false(t.c.open);
     assert_non_null(strstr(t.c.why, "it was catching up"));
@@ -550,12 +542,14 @@ static void test_a_stale_log_does_not_hide_a_fetched_catalog(void **state)
     if (t.b.node->view.role == RAFT_LEADER)
         leadership_transfer(&t.b, &t.a);
     assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "two", ""), 0);
+    rows_add("one", 1);
     log_delete();
     links_set(&t.c, true);
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open &&
-              t.c.node->snapshot.catalog.durable_index >= t.a.node->view.snapshot_index);
+    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.step == FETCH_DATABASES);
+    links_set(&t.c, false);
+    run_ms(3000); /* it stores the catalog, but cannot fetch `one` */
     assert_true(t.c.node->catalog.index < t.c.node->view.last_index);
 
     host_crash(t.c.host, HOST_CRASH_POWER); /* the next start stores the catalog again */

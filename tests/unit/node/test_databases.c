@@ -209,7 +209,7 @@ static void test_a_database_is_not_empty_before_it_is_fetched(void **state)
     log_delete();
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->catalog.count == 3);
+    RUN_UNTIL(t.c.open && t.c.node->catalog.count == 4);
     assert_int_equal(rows_of(&t.c, "new"), 3);
 }
 
@@ -217,12 +217,44 @@ static void test_the_log_keeps_what_a_database_has_not_saved(void **state)
 {
     (void)state;
     for (int i = 0; i < 3; i++)
-        all[i]->node->config.snapshot.entries = 2;
+        all[i]->node->config.snapshot.entries = 1;
     for (int i = 0; i < 20; i++, run_ms(200))
         execute("INSERT INTO t(x) VALUES(randomblob(30000))");
     assert_true(t.a.node->counters.snapshots > 5);
     all_restart();
     expect_rows("two", 2);
+}
+
+static void test_default_sees_nothing_of_the_entries_of_others(void **state)
+{
+    const struct database *d = t.b.node->default_db;
+
+    (void)state;
+    log_delete();
+    const uint64_t applied = d->applied_index, stored = d->snapshot.stored.index;
+    rows_add("one", 5);
+    log_delete();
+    assert_int_equal(d->applied_index, applied);
+    assert_int_equal(d->snapshot.stored.index, stored);
+    assert_true(t.a.node->view.snapshot_index > t.a.node->default_db->snapshot.stored.index);
+    all_restart();
+    expect_rows("one", 6);
+}
+
+static void test_a_catch_up_needs_no_new_snapshot_of_its_sender(void **state)
+{
+    (void)state;
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    rows_add("one", 1);
+    rows_add("two", 1);
+    log_delete();
+    rows_add("one", 1);
+    const uint64_t snapshots = t.a.node->counters.snapshots;
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && t.c.node->routed_index == t.a.node->routed_index);
+    assert_int_equal(t.a.node->counters.snapshots, snapshots);
+    expect_rows("one", 3);
 }
 
 static void test_an_open_database_does_not_keep_the_entries_of_default(void **state)
@@ -235,7 +267,7 @@ static void test_an_open_database_does_not_keep_the_entries_of_default(void **st
     for (int i = 0; i < 20; i++, run_ms(200))
         execute("INSERT INTO t(x) VALUES(randomblob(30000))");
     assert_int_equal(t.a.node->counters.databases.closed, 0);
-    assert_true(node_saved_index(t.a.node) > index);
+    assert_true(t.a.node->saved.index > index);
 }
 
 static void test_a_member_gets_only_the_changed_databases(void **state)
@@ -293,7 +325,7 @@ static void test_a_catch_up_begins_again_with_a_new_leader(void **state)
     run_ms(2000);
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.index);
+    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.step == FETCH_DATABASES);
     host_crash(t.b.host, HOST_CRASH_POWER);
     host_crash(t.a.host, HOST_CRASH_POWER);
     host_start(t.a.host, boot, &t.a);
@@ -317,7 +349,7 @@ static void test_uncommitted_writes_leave_a_place_for_transfers(void **state)
     log_delete();
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.index);
+    RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.step == FETCH_DATABASES);
     host_crash(t.b.host, HOST_CRASH_POWER);
     for (int i = COUNT - 1; i >= 0; i--) {
         writes[i] = (struct call){.database = names[i], .waits_while_connected = true};
@@ -463,7 +495,7 @@ static void test_an_open_database_does_not_keep_changes_of_the_catalog(void **st
     t.a.node->config.limits.databases_log_bytes = t.a.node->route.bytes + 200;
     for (int i = 0; i < 20; i++, run_ms(200))
         assert_int_equal(change(&t.a, WIRE_CATALOG_CREATE, "one", ""), ERR_EXISTS);
-    assert_true(node_saved_index(t.a.node) > index);
+    assert_true(t.a.node->saved.index > index);
 }
 
 static void exported(void *rc, const struct node_export_part *part)
@@ -501,8 +533,9 @@ static void catch_up_during_a_long_write(bool pauses)
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
     RUN_UNTIL(caught_up(&t.c));
-    assert_int_equal(t.c.node->counters.snapshot_receive.failed, !pauses);
+    assert_int_equal(t.c.node->counters.snapshot_receive.failed, 0);
     assert_int_equal(t.a.node->snapshot.catalog.manual.done == NULL, pauses);
+    run_ms(5000);
     int rc = 1;
     assert_true(host_call(t.a.host, export_one, &rc));
     RUN_UNTIL(rc != 1);
@@ -512,7 +545,7 @@ static void catch_up_during_a_long_write(bool pauses)
     RUN_UNTIL(!t.a.node->snapshot.catalog.manual.done);
 }
 
-static void test_a_catch_up_asks_another_member_during_a_long_write(void **state)
+static void test_a_catch_up_does_not_wait_for_a_long_instruction(void **state)
 {
     (void)state;
     catch_up_during_a_long_write(false);
@@ -540,7 +573,7 @@ static void test_a_member_stops_while_its_log_is_deleted(void **state)
     log_delete();
     host_start(t.c.host, boot, &t.c);
     run_ms(1);
-    RUN_UNTIL(t.c.open && t.c.node->default_db->snapshot.install.step == INSTALL_RESET_LOG);
+    RUN_UNTIL(t.c.open && node_resets_log(t.c.node));
     assert_true(host_call(t.c.host, stop_c, &stopped));
     RUN_UNTIL(stopped);
     node_check(t.c.node);
@@ -556,6 +589,8 @@ int main(void)
         T(test_a_long_write_delays_no_other_database),
         T(test_one_database_cannot_have_all_pending_requests),
         T(test_a_small_write_waits_for_one_entry_of_a_large_one),
+        T(test_default_sees_nothing_of_the_entries_of_others),
+        T(test_a_catch_up_needs_no_new_snapshot_of_its_sender),
         T(test_closed_databases_keep_their_rows),
         T(test_transactions_do_not_keep_all_places),
         T(test_the_reason_of_a_rollback_is_kept_after_its_database_closes),
@@ -574,7 +609,7 @@ int main(void)
         T(test_a_name_does_not_show_content_from_before_it_was_given),
         T(test_a_catch_up_does_not_show_a_name_before_its_content),
         T(test_an_open_database_does_not_keep_changes_of_the_catalog),
-        T(test_a_catch_up_asks_another_member_during_a_long_write),
+        T(test_a_catch_up_does_not_wait_for_a_long_instruction),
         T(test_a_long_write_pauses_for_a_snapshot),
         T(test_a_catch_up_survives_power_failures),
         T(test_a_catch_up_begins_again_with_a_new_leader),

@@ -101,7 +101,7 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     host_start(t.b.host, boot, &t.b);
     run_ms(500);
     host_post(t.b.host, 0, join_now, &t.b);
-    while (t.b.node->view.last_index == 0)
+    while (t.b.node->view.last_index <= t.a.node->view.snapshot_index)
         assert_true(world_step(t.world));
     world_link_set(t.world, t.a.host, t.b.host, false);
     run_ms(1000);

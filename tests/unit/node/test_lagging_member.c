@@ -65,6 +65,7 @@ static void expect_a_postponed_snapshot(const char *sql)
     uint64_t waiting = 0; /* bytes of changed pages, or of new log */
     n->default_db->snapshot.policy.late_receiver = t.c.node->id;
     while (waiting <= 2 * POSTPONED_BYTES && n->default_db->snapshot.stored.index == index) {
+        log_bytes = min_u64(log_bytes, n->replication.log.stat.disk_bytes); /* by a compaction */
         uint64_t grown = n->replication.log.stat.disk_bytes - log_bytes;
         uint64_t changed = n->default_db->apply.state.bytes_since_snapshot;
         waiting = grown > changed ? grown : changed;

@@ -94,6 +94,12 @@ static void await_four(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     t.node.default_db->applied_index = 4;
+    t.node.routed_index = 20;
+    for (uint64_t index = 5; index <= t.node.routed_index; index++) {
+        struct log_entry *e = entry_cache_new_entry(0);
+        database_slot_push(t.node.default_db->slot, index, 1, e);
+        entry_cache_unref(e);
+    }
     for (uint32_t i = 0; i < 4; i++)
         read_index_wait(&t.waits[i], wanted[i]);
 }
@@ -102,6 +108,7 @@ static void apply_to(struct env *e, void *ctx)
 {
     (void)e;
     t.node.default_db->applied_index = *(const uint64_t *)ctx;
+    database_slot_trim(t.node.default_db->slot, t.node.default_db->applied_index);
     read_index_on_applied(t.node.default_db);
     read_index_check(t.node.default_db);
 }

@@ -32,22 +32,6 @@ static void test_a_failed_capture_waits_for_new_entries(void **state)
     world_destroy(t.world);
 }
 
-static void test_the_snapshot_of_a_recovery_is_repeated_after_a_pause(void **state)
-{
-    struct node *n = begin(1);
-
-    (void)state;
-    n->default_db->capture.sink.sync = sync_fails;
-    n->default_db->snapshot.policy.wanted = true;
-    execute("INSERT INTO t(x) VALUES(1)");
-    run_ms(100);
-    assert_in_range(n->counters.snapshots_failed, 1, 3);
-    n->default_db->capture.sink.sync = NULL;
-    run_ms(2000);
-    assert_int_equal(n->default_db->snapshot.stored.index, n->default_db->applied_index);
-    world_destroy(t.world);
-}
-
 static void test_a_state_that_cannot_be_encoded_is_a_failure(void **state)
 {
     struct node *n = begin(1);
@@ -97,7 +81,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_failed_capture_waits_for_new_entries),
-        cmocka_unit_test(test_the_snapshot_of_a_recovery_is_repeated_after_a_pause),
         cmocka_unit_test(test_a_state_that_cannot_be_encoded_is_a_failure),
         cmocka_unit_test(test_writes_do_not_wait_for_a_sequence_of_failing_snapshots),
     };

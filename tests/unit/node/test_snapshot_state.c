@@ -59,7 +59,7 @@ static void expect_previous_layout(const char *magic, uint64_t number,
 
 static void test_each_value_has_its_own_field(void **state)
 {
-    struct snapshot_state s = state_with_members();
+    struct snapshot_state s = {.db_state = slice_str("of db")};
     struct buf bytes;
 
     (void)state;
@@ -83,11 +83,20 @@ static void test_previous_layouts_are_read(void **state)
     expect_previous_layout("RQS2", of_raft.conf_index, &of_raft);
 }
 
+static void test_an_unknown_layout_is_not_damage(void **state)
+{
+    struct snapshot_state s;
+
+    (void)state;
+    assert_int_equal(snapshot_state_decode(slice_str("RQS4 of a later version"), &s), ERR_VERSION);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_value_has_its_own_field),
         cmocka_unit_test(test_previous_layouts_are_read),
+        cmocka_unit_test(test_an_unknown_layout_is_not_damage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,6 +4,16 @@
 
 #include <stdint.h>
 
+static inline uint64_t min_u64(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static inline uint64_t max_u64(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
 /* Both functions return the number of min .. max that is nearest to value; min <= max. */
 static inline uint64_t clamp_u64(uint64_t value, uint64_t min, uint64_t max)
 {

@@ -5,8 +5,9 @@
 
 #include <rq/wire.h>
 
-/* The database that always exists. Its id is 0, and it has no record. */
+/* The database that always exists. */
 #define WIRE_DEFAULT_DATABASE "default"
+enum { WIRE_DEFAULT_ID = 0 };
 
 /* Returns true for 1 to WIRE_DATABASE_MAX lower case letters, digits, '-' and '_'. */
 bool wire_database_name_is_valid(struct slice name);

@@ -69,6 +69,8 @@ static int list_run(void *ctx)
     int rc = d->encoded.failed;
     if (rc == 0)
         rc = catalog_merge(&d->catalog, buf_slice(&d->encoded), false);
+    if (rc == 0) /* its snapshot is an object of its own */
+        catalog_remove(&d->catalog, catalog_find_id(&d->catalog, WIRE_DEFAULT_ID));
     if (rc == 0 && !d->store)
         rc = objstore_open(c->env, c->path, OBJSTORE_BACKUP, &d->settings, &d->store, why);
     if (rc == 0)

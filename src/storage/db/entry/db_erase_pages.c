@@ -76,7 +76,7 @@ static bool btree_page_get(const struct walk *w, uint32_t number, struct btree_p
 }
 
 /* Locates cell i of w->page. The formulas for the part of the payload that stays on the page are
- * those of §1.6 of the source. */
+ * those of "B-tree Pages" in sqlite.org/fileformat2.html. */
 static struct cell cell_get(const struct walk *w, const struct btree_page *p, size_t i)
 {
     const size_t local_min = (w->usable - 12) * 32 / 255 - 23;
