@@ -38,6 +38,7 @@ static int usage(void)
         "      --seconds S    end after S seconds\n"
         "      --cpu-limit S  a seed that needs more CPU seconds counts as hung; default: 600\n"
         "      --until-found  stop at the first violation (used to test mutants)\n"
+        "      --with C,...   only seeds with these faults or settings: NAME or NAME=NUMBER\n"
         "  rqsim scenario NAME|all|list [A..B] [--jobs J] [--twice] [--trace FILE]\n"
         "      situations that once stopped a real cluster; default: seeds 1..3\n"
         "  rqsim scenario FILE [A..B] [--jobs J] [--twice]\n"
@@ -101,6 +102,8 @@ static int run_seeds(const struct options *o)
         if (sums.profiles[i].seeds)
             enough &= sim_sums_print(stdout, &sums.profiles[i], (enum sim_profile)i);
     enough &= sim_totals_print(stdout, &sums.all, c->profiles == ALL_PROFILES && !c->nodes);
+    if (c->conditions) /* the limits are meant for seeds of all kinds */
+        enough = true;
     (void)printf("%llu seeds in %lld s: %llu violations, %llu mismatches%s\n",
                  (unsigned long long)sums.all.seeds, (long long)(time(NULL) - began),
                  (unsigned long long)sums.all.violations, (unsigned long long)sums.all.mismatches,
@@ -310,6 +313,10 @@ static bool parse_option(struct options *o, const char *name, const char *value)
         return parse_profile(value, o);
     if (strcmp(name, "--tries") == 0)
         return parse_number(value, 0, UINT32_MAX, &o->tries);
+    if (strcmp(name, "--with") == 0) {
+        c->conditions = value;
+        return true;
+    }
     const char **path = NULL;
     if (strcmp(name, "--trace") == 0)
         path = &o->trace;

@@ -26,6 +26,23 @@ struct campaign {
     struct worker *workers; /* `jobs` for the first run of a seed, then as many for the second */
 };
 
+/* Each variant has a block of seeds, and stands for the first of them that meets the conditions.
+ * The plan is not changed, so that seed also runs without the conditions. */
+static void plan_select(const struct sim_campaign *c, uint64_t variant, enum sim_profile profile,
+                        struct sim_plan *out)
+{
+    enum { BLOCK_SEEDS = 100000 };
+
+    for (uint64_t i = 0; i < BLOCK_SEEDS; i++) {
+        sim_plan_draw(out, variant * BLOCK_SEEDS + i, profile, c->nodes);
+        if (sim_plan_meets(out, c->conditions))
+            return;
+    }
+    (void)fprintf(stderr, "rqsim: found no seed of %s with %s\n", sim_profile_name(profile),
+                  c->conditions);
+    exit(2);
+}
+
 void sim_campaign_plan(const struct sim_campaign *c, uint64_t seed, enum sim_profile profile,
                        struct sim_plan *out)
 {
@@ -34,6 +51,8 @@ void sim_campaign_plan(const struct sim_campaign *c, uint64_t seed, enum sim_pro
         out->world.seed += seed;
     } else if (c->scenario) {
         sim_scenario_draw(out, c->scenario, seed);
+    } else if (c->conditions) {
+        plan_select(c, seed, profile, out);
     } else {
         sim_plan_draw(out, seed, profile, c->nodes);
     }
@@ -157,8 +176,9 @@ static bool run_take(struct campaign *x, uint64_t run, const struct sim_plan *p,
         (void)printf("seed=%llu profile=%s %s\n", (unsigned long long)p->seed,
                      sim_profile_name(p->profile),
                      died ? died : "MISMATCH: two runs of this seed differ");
-    if (c->fixed && (died || differs || first.violated))
-        (void)printf("  that was variant %llu\n", (unsigned long long)(c->first + run));
+    if ((c->fixed || c->conditions) && (died || differs || first.violated))
+        (void)printf("  that was variant %llu\n",
+                     (unsigned long long)(c->first + run / x->profile_count));
     (void)fflush(stdout);
     return died || differs || first.violated;
 }

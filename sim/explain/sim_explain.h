@@ -43,6 +43,9 @@ void sim_case_redraw(struct sim_case *c);
 /* Moves setting number i towards its simplest value: all the way, or half of it. Returns 0;
  * ERR_EXISTS if that changes nothing; ERR_NOT_FOUND if there is no such setting. */
 int sim_case_simplify(struct sim_case *c, size_t i, bool half) MUST_USE;
+/* True if all comma-separated conditions hold. Each is NAME=NUMBER, or NAME for any value but 0.
+ * The names are those of the lines `families` and `set` of a file; no plan meets another name. */
+bool sim_plan_meets(const struct sim_plan *p, const char *conditions);
 
 /* ---- sim_shrink.c ---------------------------------------------------------------------------- */
 

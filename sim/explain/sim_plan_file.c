@@ -9,6 +9,7 @@
  *
  * To keep a new field of the plan in these files, add it to a table below. */
 #include "sim_explain.h"
+#include <rq/util/assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -211,14 +212,21 @@ static bool families_read(char **line, struct sim_plan *p)
     return true;
 }
 
+/* Returns NULL if the table has no such field. */
+static const struct field *field_find(const struct field *table, const char *name)
+{
+    for (const struct field *f = table; f->name; f++)
+        if (strcmp(f->name, name) == 0)
+            return f;
+    return NULL;
+}
+
 static bool fields_read(char **line, const struct field *table, void *base)
 {
     for (const char *name; *(name = word(line));) {
-        const struct field *f = table;
+        const struct field *f = field_find(table, name);
         int64_t value;
-        while (f->name && strcmp(f->name, name) != 0)
-            f++;
-        if (!f->name || !number_parse(word(line), f->simplest, f->most, &value))
+        if (!f || !number_parse(word(line), f->simplest, f->most, &value))
             return false;
         field_set(f, base, value);
     }
@@ -282,4 +290,38 @@ int sim_case_read(FILE *in, struct sim_case *out, struct err_text *why)
     free(text);
     out->plan.faults = &out->faults;
     return rc || out->plan.node_count ? rc : err_set(why, ERR_INVALID, "there is no line `seed`");
+}
+
+/* ---- conditions ------------------------------------------------------------------------------ */
+
+/* condition: NAME or NAME=NUMBER; it is modified. */
+static bool condition_holds(const struct sim_plan *p, char *condition)
+{
+    const char *name = strsep(&condition, "=");
+    const char *number = condition;
+    const struct field *field = field_find(plan_fields, name);
+    enum sim_family family;
+    int64_t value, wanted;
+
+    if (field)
+        value = field_get(field, p);
+    else if (family_parse(name, &family))
+        value = p->family[family];
+    else
+        return false;
+    if (!number)
+        return value != 0;
+    return number_parse(number, INT64_MIN, INT64_MAX, &wanted) && value == wanted;
+}
+
+bool sim_plan_meets(const struct sim_plan *p, const char *conditions)
+{
+    char *copy = strdup(conditions);
+    bool meets = true;
+
+    ASSERT(copy);
+    for (char *rest = copy; rest && meets;)
+        meets = condition_holds(p, strsep(&rest, ","));
+    free(copy);
+    return meets;
 }
