@@ -584,6 +584,8 @@ static void inspect_server(struct sim *s, struct sim_server *v)
     if (m->inspections++ % 64 == 0) {
         node_check(v->node);
         check_counters(s, v);
+    } else if (view.snapshot_index != m->snapshot) {
+        check_counters(s, v); /* P6 must know of a database that was postponed just now */
     }
     if (view.role == RAFT_LEADER && m->role != RAFT_LEADER)
         check_cluster(s, v);
