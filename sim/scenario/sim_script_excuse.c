@@ -64,7 +64,7 @@ static void fall_behind(struct sim_script *g, struct sim_server *leader, struct 
     for (int i = 0; i < 20; i++)
         request_send(g, leader, "POST", "/databases/a/db/execute",
                      "[\"INSERT INTO t VALUES(randomblob(900))\"]");
-    request_send(g, leader, "POST", "/snapshot", "");
+    request_send(g, leader, "POST", "/snapshot?trailing_logs=1", "");
 }
 
 static struct node_counters counters_of(const struct sim_server *v)

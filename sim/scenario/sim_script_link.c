@@ -286,6 +286,72 @@ static const struct sim_scenario deposed = {
     .play = play_deposed,
 };
 
+/* ---- writes that a broken link interrupts ---------------------------------------------------- */
+
+enum { WRITE_MS = 300 }; /* less than the heartbeat timeout */
+
+static void play_lost_reply(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    struct sim_server *follower = sim_script_other(g, leader, 0);
+
+    sim_require_post(g, follower, "/db/execute", "[\"CREATE TABLE once(v)\"]", "\"results\"",
+                     "a write through a follower");
+    sim_script_block(g, leader, follower);
+    sim_ask_long(s, follower, "/db/execute?retries=3", "[\"INSERT INTO once VALUES(1)\"]");
+    sim_script_pass_ms(g, WRITE_MS);
+    world_reset_all(s->world, leader->host, follower->host);
+    sim_script_repair(g, leader, follower);
+    sim_require_long(g, LONG * g->unit_ns / ENV_MS_NS, "", "a write whose reply is lost");
+    sim_require_post(g, leader, "/db/query?level=strong", "[\"SELECT count(*)<2 FROM once\"]",
+                     "[[1]]", "a write is executed at most once");
+    sim_script_met(g);
+}
+
+static const struct sim_scenario lost_reply = {
+    .name = "forwarded_write_loses_its_reply",
+    .text = "a connection breaks after the leader has executed a write: it is not sent again",
+    .nodes = 3,
+    .plan = sim_plan_alone,
+    .play = play_lost_reply,
+};
+
+/* Each page is an entry, and is replicated alone. */
+static void plan_cut_series(struct sim_plan *p)
+{
+    sim_plan_alone(p);
+    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        n->delta_bytes = 200;
+        n->append_count_max = n->window_msgs = 1;
+    }
+}
+
+static void play_cut_series(struct sim_script *g, struct sim_server *leader)
+{
+    enum { COMMITTED_ENTRIES = 10 };
+    struct sim *s = g->sim;
+    const uint64_t index = sim_applied_index(leader) + COMMITTED_ENTRIES;
+    int status;
+
+    sim_ask_long(s, leader, "/db/execute", "[\"CREATE TABLE large AS SELECT randomblob(300000)\"]");
+    for (int ms = 0; ms < PROMPT_MS && !sim_raft_committed_ns(s, index); ms++)
+        sim_script_pass_ms(g, 1);
+    if (!sim_ask_long_done(s))
+        sim_script_met(g);
+    sim_script_isolate(g, leader);
+    sim_script_watch(g, sim_script_all(g) & ~sim_script_bit(leader), LONG, ELECTION);
+    sim_script_pass(g, ELECTION);
+    free(sim_ask_long_end(s, &status));
+}
+
+static const struct sim_scenario cut_series = {
+    .name = "leader_cut_off_within_a_series",
+    .text = "only the first entries of a large write are committed: all nodes drop their pages",
+    .nodes = 3,
+    .plan = plan_cut_series,
+    .play = play_cut_series,
+};
+
 /* ---- a candidate that loses ------------------------------------------------------------------ */
 
 static bool is_candidate(struct sim *s)
@@ -415,6 +481,8 @@ const struct sim_scenario *const sim_scripts_of_links[] = {
     &follower_to_leader,
     &follower_receives_nothing,
     &deposed,
+    &lost_reply,
+    &cut_series,
     &loser,
     &distant,
     NULL,
