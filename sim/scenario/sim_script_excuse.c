@@ -140,12 +140,12 @@ static void database_damage(struct sim_server *v)
 
 static bool has_postponed(struct sim *s)
 {
-    return s->watched->repairs.postponed > 0;
+    return s->watched->repairs.count > 0;
 }
 
 static bool has_repaired(struct sim *s)
 {
-    return s->watched->repairs.pending == 0;
+    return s->watched->repairs.postponed[0].is_repaired;
 }
 
 static void play_damaged_sender(struct sim_script *g, struct sim_server *leader)

@@ -40,7 +40,7 @@ def stored_node(cluster, directory, flags):
 def test_the_catalog_takes_over_the_members_from_the_snapshot_of_default(cluster, directory, others):
     node = stored_node(cluster, directory, ["-on-disk"])
     expected = {"default": list(range(1, 32)), **others}
-    for end in (node.kill, node.stop, node.kill):
+    for end in (node.kill, node.terminate, node.kill):
         node.start().wait_ready()
         assert {name: rows(node, name) for name in expected} == expected
         end()

@@ -96,9 +96,9 @@ static void await_four(struct env *e, void *ctx)
     t.node.default_db->applied_index = 4;
     t.node.routed_index = 20;
     for (uint64_t index = 5; index <= t.node.routed_index; index++) {
-        struct log_entry *e = entry_cache_new_entry(0);
-        database_slot_push(t.node.default_db->slot, index, 1, e);
-        entry_cache_unref(e);
+        struct log_entry *entry = entry_cache_new_entry(0);
+        database_slot_push(t.node.default_db->slot, index, 1, entry);
+        entry_cache_unref(entry);
     }
     for (uint32_t i = 0; i < 4; i++)
         read_index_wait(&t.waits[i], wanted[i]);
