@@ -64,7 +64,8 @@ static void task_done(struct env_job *job)
     ASSERT(t->queued);
     tasks->running = NULL;
     t->queued = false;
-    write_resume(d);
+    if (tasks->write_wait_ns == 0) /* otherwise the pause is for a step that still waits */
+        write_resume(d);
     if (t->rc == ERR_IO) {
         env_error(d->env, "snapshot", "%s%s", d->label, t->why.text);
         env_halt(
@@ -74,6 +75,28 @@ static void task_done(struct env_job *job)
     t->done(t);
     snapshot_tasks_start_next(d);
     d->events->database_job_ended(d);
+}
+
+/* Returns the task that can run now; NULL: none. While a step waits for a write, a transfer of the
+ * stored snapshot continues: a member may need it to catch up. */
+static struct snapshot_task *task_choose(struct database *d)
+{
+    struct snapshot_tasks *tasks = &d->snapshot.stored;
+    struct snapshot_task *first = LIST_ENTRY(tasks->tasks.next, struct snapshot_task, link);
+    const bool needs_pause = is_behind_write(d, first);
+
+    if (!needs_pause)
+        write_resume(d);
+    if (!needs_pause || write_pause(d)) {
+        tasks->write_wait_ns = 0;
+        return first;
+    }
+    for (struct list *l = first->link.next; l != &tasks->tasks; l = l->next) {
+        struct snapshot_task *t = LIST_ENTRY(l, struct snapshot_task, link);
+        if (t->lane == ENV_LANE_READ)
+            return t;
+    }
+    return NULL;
 }
 
 void snapshot_tasks_start_next(struct database *d)
@@ -86,15 +109,12 @@ void snapshot_tasks_start_next(struct database *d)
         write_resume(d);
         return;
     }
-    struct snapshot_task *next = LIST_ENTRY(tasks->tasks.next, struct snapshot_task, link);
-    ASSERT(next->queued);
-    if (!is_behind_write(d, next))
-        write_resume(d);
-    else if (!write_pause(d))
+    struct snapshot_task *next = task_choose(d);
+    if (!next)
         return;
+    ASSERT(next->queued);
     list_remove(&next->link);
     tasks->running = next;
-    tasks->write_wait_ns = 0;
     tasks->job.run = task_run;
     tasks->job.done = task_done;
     database_job_submit(d, tasks->pauses_write ? ENV_LANE_READ : next->lane, &tasks->job);
