@@ -86,7 +86,13 @@ struct snapshot_frame {
     enum snapshot_frame_type type;
     enum snapshot_set set;
     uint32_t length;
-    uint64_t number;
+    union {                    /* by type */
+        uint64_t number;       /* PAGE: of the page; HASHES: of the first page */
+        uint64_t sector;       /* SUMS: in the table of checksums */
+        uint64_t frame_count;  /* END: of the journal */
+        uint64_t digest;       /* METADATA: of all pages */
+        uint64_t needed_bytes; /* PLAN: the space for the pages that will follow */
+    };
     uint32_t crc;   /* crc32c of the payload */
     uint32_t chain; /* set by put and get */
 };

@@ -365,7 +365,7 @@ static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame
             return rc;
     }
     const uint32_t *const sums[] = {sink->set[0].sums, sink->set[1].sums, sink->set[2].sums};
-    if (snapshot_digest(&sink->head.metadata, sums) != f->number)
+    if (snapshot_digest(&sink->head.metadata, sums) != f->digest)
         return err_set(why, ERR_PROTOCOL,
                        "the pages of the stored snapshot do not match its metadata");
     sink->state = mem_must_alloc(sink->head.metadata.state.len);
@@ -379,7 +379,7 @@ static int frame_take(struct snapshot_sink *sink, const struct snapshot_frame *f
                       const uint8_t *payload, struct err_text *why)
 {
     if (f->type == SNAPSHOT_FRAME_PLAN && f->length == sizeof(uint64_t))
-        return plan_take(sink, f->number, get_u64(payload), why);
+        return plan_take(sink, f->needed_bytes, get_u64(payload), why);
     if (f->type == SNAPSHOT_FRAME_METADATA)
         return metadata_take(sink, f, payload, why);
     int rc = f->type == SNAPSHOT_FRAME_PAGE ? page_take(sink, f, payload) : ERR_PROTOCOL;

@@ -141,8 +141,8 @@ static int plan_put(const struct snapshot_source *s, bool known, struct buf *out
 
     for (unsigned i = 0; known && i < SNAPSHOT_SET_COUNT; i++)
         for (uint32_t n = 0; n < s->count[i]; n++)
-            f.number += s->wanted[i][n] ? m->set[i].page_bytes : 0;
-    f.number -= s->overwritten_bytes < f.number ? s->overwritten_bytes : f.number;
+            f.needed_bytes += s->wanted[i][n] ? m->set[i].page_bytes : 0;
+    f.needed_bytes -= s->overwritten_bytes < f.needed_bytes ? s->overwritten_bytes : f.needed_bytes;
     put_u64(total, known ? snapshot_total_bytes(m) : 0);
     return snapshot_frame_append(out, &chain, &f, total);
 }
@@ -183,7 +183,7 @@ static int metadata_put(const struct snapshot_source *s, struct buf *out)
     uint32_t crc = crc32c(0, head, sizeof(head));
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_METADATA,
                                .length = (uint32_t)(SNAPSHOT_SECTOR + h.metadata.state.len),
-                               .number = snapshot_digest(&h.metadata, sums),
+                               .digest = snapshot_digest(&h.metadata, sums),
                                .crc = crc32c(crc, h.metadata.state.data, h.metadata.state.len)};
     snapshot_frame_put(frame, 0, &f);
     (void)buf_append(out, frame, sizeof(frame));

@@ -198,7 +198,7 @@ static int table_put(struct snapshot_store *store, unsigned i)
         struct snapshot_frame f = {.type = SNAPSHOT_FRAME_SUMS,
                                    .set = (enum snapshot_set)i,
                                    .length = SNAPSHOT_SECTOR,
-                                   .number = s};
+                                   .sector = s};
         const struct snapshot_sector *changed = store->update.set[i].sectors[s];
         if (!changed)
             continue;
@@ -231,7 +231,7 @@ static void apply_begin(struct snapshot_store *store)
 int snapshot_update_seal(struct snapshot_store *store)
 {
     struct snapshot_update *update = &store->update;
-    struct snapshot_frame end = {.type = SNAPSHOT_FRAME_END, .number = update->frames};
+    struct snapshot_frame end = {.type = SNAPSHOT_FRAME_END, .frame_count = update->frames};
 
     if (store->poisoned)
         return ERR_IO;
@@ -287,7 +287,7 @@ static bool frame_is_sane(const struct snapshot_head *h, const struct snapshot_f
         return f->length == h->metadata.set[f->set].page_bytes && f->number >= 1 &&
                f->number <= count;
     case SNAPSHOT_FRAME_SUMS:
-        return f->length == SNAPSHOT_SECTOR && f->number < snapshot_sums_sectors(count);
+        return f->length == SNAPSHOT_SECTOR && f->sector < snapshot_sums_sectors(count);
     case SNAPSHOT_FRAME_END:
         return f->length == 0;
     case SNAPSHOT_FRAME_METADATA:
@@ -332,7 +332,7 @@ static int frame_apply(struct snapshot_store *store, const struct snapshot_frame
     store->update.set[f->set].changed = true;
     if (f->type == SNAPSHOT_FRAME_SUMS)
         return env_file_write(store->set[f->set].table, payload, SNAPSHOT_SECTOR,
-                              f->number * SNAPSHOT_SECTOR);
+                              f->sector * SNAPSHOT_SECTOR);
     snapshot_sources_changed(store, f->set, (uint32_t)f->number);
     bool present = false;
     int rc = f->set == SNAPSHOT_LOAD ? snapshot_load_adopt(store, &present) : 0;
@@ -516,7 +516,7 @@ int snapshot_update_find(struct snapshot_store *store)
             break;
         frame_pass(store, &f);
     }
-    if (rc || f.type != SNAPSHOT_FRAME_END || f.number != update->frames) {
+    if (rc || f.type != SNAPSHOT_FRAME_END || f.frame_count != update->frames) {
         snapshot_update_fini(store);
         return rc;
     }
