@@ -64,7 +64,8 @@ def test_keys(home):
 def test_history(home):
     with FakeNode({"POST /db/request": ONE}) as node:
         s = Session(node, home)
-        for line in ("SELECT 1", "SELECT 1", "  ", "DELETE FROM t", " SELECT 'secret'", ".connect x://me:secret@host", "SELECT 2", ".mode"):
+        for line in ("SELECT 1", "SELECT 1", "  ", "DELETE FROM t", " SELECT 'secret'", ".connect x://me:secret@host",
+                     ".migrate x://me:secret@host", "SELECT 2", ".mode"):
             s.type(line + "\n").until(lambda t: t.screen.text().rstrip().endswith("\n" + s.prompt.rstrip()))
             time.sleep(0.05)
         s.keys("SEL" + UP, "SELECT 2").keys(UP, "SELECT 1").keys(DOWN, "SELECT 2").keys(DOWN, "SEL")  # S4.25

@@ -308,13 +308,18 @@ int statement_split_words(struct slice argument, const char *home, struct arena 
     return w->all ? 0 : ERR_NOMEM;
 }
 
-bool statement_has_credentials(struct slice text)
+static bool has_at_sign_after(struct slice text, const char *command)
 {
-    static const char name[] = ".connect";
+    const size_t len = strlen(command);
 
-    for (size_t i = 0; i + sizeof(name) <= text.len; i++)
-        if (sqlite3_strnicmp((const char *)text.data + i, name, sizeof(name) - 1) == 0 &&
-            is_blank(text.data[i + sizeof(name) - 1]))
+    for (size_t i = 0; i + len < text.len; i++)
+        if (sqlite3_strnicmp((const char *)text.data + i, command, (int)len) == 0 &&
+            is_blank(text.data[i + len]))
             return memchr(text.data + i, '@', text.len - i) != NULL;
     return false;
+}
+
+bool statement_has_credentials(struct slice text)
+{
+    return has_at_sign_after(text, ".connect") || has_at_sign_after(text, ".migrate");
 }
