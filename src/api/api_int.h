@@ -184,8 +184,8 @@ enum { API_TIME_TEXT_MAX = 48 };
 size_t api_time_text(int64_t seconds, uint32_t nanos, char *dst);
 /* Wall clock of env as RFC 3339. */
 size_t api_time_wall_text(int64_t wall_ns, char *dst);
-/* §5.6.5: convert a date or time text to RFC 3339. Returns 0 if the text is invalid, or if a part
- * of it would be lost. */
+/* §5.6.5: convert a date, which may have a time, to RFC 3339. Returns the length, or 0 unless the
+ * whole text is a valid date. At most nine digits of a fraction are kept. */
 size_t api_time_from_text(struct slice text, char *dst);
 
 /* ---- objects of the module ------------------------------------------------------------------- */
@@ -238,8 +238,8 @@ enum api_counter {
 struct api_conn;
 struct api_route;
 
-/* The first field of an operation that cannot be canceled. If its connection closes, the operation
- * continues and sends no response. */
+/* The first field of the state that an endpoint keeps while its request waits. If the connection
+ * closes, the operation sends no response. It continues unless disconnected() ends it. */
 struct api_op {
     struct api_conn *conn; /* NULL: the client has disconnected */
     /* Called when the client disconnects; may free the operation. May be NULL. */
@@ -267,7 +267,7 @@ struct api_request { /* part of its connection; valid until the response */
     bool names_database;   /* in its path, a header or its host; it may be `default` */
     bool asks_cluster;     /* it has X-Rqlite-Cluster, so the response gets that header too */
     bool has_prefix;       /* the path names the database */
-    api_catalog_fn *catalog_done; /* api_databases.c */
+    api_catalog_fn *catalog_done; /* api_choice.c */
     struct {                      /* api_choice_prepare */
         bool binds, read_only;
         api_catalog_fn *done;
@@ -350,7 +350,7 @@ struct api {
         struct buf out, payload; /* api_conn_buffer_borrow */
     } spare;
     void (*dispatch)(struct api_request *r); /* responds now or later, with api_reply */
-    void (*conn_removed)(struct api *a);     /* a connection was removed from conns */
+    void (*conn_removed)(struct api *a);     /* a connection, job or batch has ended */
     uint64_t counters[API_COUNT_MAX_];
     struct api_queued *queued; /* of `default` (api_queue.h) */
     struct {
@@ -361,7 +361,7 @@ struct api {
         struct api_turns forks, restores, searches;
     } databases;
     struct api_streams *streams; /* api_stream.c */
-    uint32_t transaction_count;  /* open transactions (api_transaction.c) */
+    uint32_t transaction_count;  /* until api_transaction_end, also failed ones */
     struct api_transaction_config transactions;
     /* Nanoseconds from request to response, for requests that src/node handled. */
     struct {
@@ -418,7 +418,7 @@ typedef void api_job_fn(struct api_request *r, void *state);
  * state. Returns false, and calls nothing, if memory is short. */
 bool api_job_start(struct api_request *r, size_t input_bytes, api_job_fn *work, api_job_fn *then,
                    const void *state, size_t state_bytes) MUST_USE;
-/* Calls work() now, within the memory budget. */
+/* Calls work() now, within the memory budget unless the input is very small. */
 void api_job_work_now(struct api_request *r, size_t input_bytes, api_job_fn *work, void *state);
 /* Like api_job_start, but both are called now if the input of work() is small, or memory is short. */
 static inline void api_job_run(struct api_request *r, size_t input_bytes, api_job_fn *work,
@@ -461,28 +461,32 @@ const char *api_conn_admit(struct api_conn *c) MUST_USE;
  * may be used again. */
 void api_conn_answer(struct api_conn *c, const struct slice *parts, uint32_t count, bool keep);
 /* Send a part of the body immediately; the request continues. When the part is sent, the next one
- * is requested from src/node, possibly before this returns. Send the last part with
- * api_conn_answer. */
+ * is requested from op->part_sent, or else from src/node, possibly before this returns. Send the
+ * last part with api_conn_answer. */
 void api_conn_part(struct api_conn *c, const struct slice *parts, uint32_t count);
-/* Make node_cancel() end the current request if the client closes its side of the connection. Call
- * it before the request is submitted. */
+/* From now on, the current request is canceled shortly after the client has closed its side of the
+ * connection: with node_cancel(), or else by closing the connection. */
 void api_conn_cancelable(struct api_conn *c);
 /* Request the next bytes of the body. r->body is called once, possibly before this returns. */
 void api_conn_body_want(struct api_conn *c);
 /* For an operation that is `upgraded`: sends bytes, and reads again if conn->in has room. last: the
  * connection ends after them. It may call op->disconnected. */
 void api_conn_send(struct api_conn *c, struct slice bytes, bool last);
-/* Cancels the current request, whose response cannot be delivered. */
+/* Abandons the current request, whose response cannot be delivered, and calls op->disconnected. A
+ * write that was submitted may still be applied. */
 void api_conn_request_drop(struct api_conn *c);
 /* Close now. The current request gets no response. */
 void api_conn_close(struct api_conn *c);
-/* Close as soon as no request is in progress. */
+/* For a stop: close after the current request. An idle connection first waits briefly for one more
+ * request. */
 void api_conn_retire(struct api_conn *c);
 
 /* Streamed bodies: files and large texts for /db/load and /boot (§13.3, §13.4). */
 enum { API_BODY_START_BYTES = 14 };
 bool api_body_is_sqlite(struct slice start);
 uint64_t api_body_announced_bytes(const struct http_message *m); /* 0: unknown */
+/* Returns true if the endpoint gets the body while it arrives. start: the first bytes of the body;
+ * if it is empty, true means only that the body may be streamed. */
 bool api_body_streams(const void *api, const struct http_message *m, struct slice start);
 
 /* Detect bodies in a form that no endpoint accepts (api_form.c). Both return the text for a 400, or
@@ -509,7 +513,7 @@ struct api_reply {
 
 void api_reply(struct api_request *r, const struct api_reply *reply);
 /* A response of unknown length: begin, any number of parts, end. api_conn_part requests each
- * further part from src/node. */
+ * further part. */
 void api_reply_begin(struct api_request *r, const struct api_reply *reply); /* parts[0] and [1] */
 void api_reply_part(struct api_request *r, struct slice bytes);
 void api_reply_end(struct api_request *r, struct slice bytes, struct slice tail);
@@ -547,8 +551,8 @@ bool api_leader_refused(struct api_request *r, int rc);
 /* Respond with 503 and the text for ERR_NOT_RESTORED and ERR_NOT_READY. Otherwise returns
  * false and sends nothing. text: borrowed, or NULL. */
 bool api_not_ready_explained(struct api_request *r, int rc, const char *text);
-/* Bind an operation to the request. size >= sizeof(struct api_op). If out of memory, sends the
- * response and returns NULL. */
+/* Allocate a zeroed operation, which the caller frees, and bind it to the request. size >=
+ * sizeof(struct api_op). If out of memory, sends the response and returns NULL. */
 void *api_op_begin(struct api_request *r, size_t size);
 /* Unbind the operation. Returns its request, or NULL if the client has disconnected. */
 struct api_request *api_op_end(struct api_op *op);
@@ -605,7 +609,8 @@ int api_write_options_begin(const struct api_request *r, enum wire_cmd_kind kind
 /* Get the idempotency key; length 0: none. Returns 0; ERR_INVALID with the text for a 400. */
 int api_write_options_key(const struct api_request *r, struct slice *key,
                           struct err_text *why) MUST_USE;
-/* Returns the text for a 400 if a queued request has a key or a condition, else NULL. */
+/* Returns NULL unless the request has a key or a condition; then the text for a 400 to a queued
+ * write. */
 const char *api_write_options_refused(const struct api_request *r);
 
 /* ---- credentials (api_auth.c; §16) ----------------------------------------------------------- */
@@ -687,8 +692,9 @@ static inline bool api_node_status(const struct api *a, struct node_status *out)
  * but never with AUTH_QUEUE_LATER, and not if the request is dropped. */
 void api_auth_check(struct api_request *r, uint32_t perms, bool or_read_only,
                     void (*done)(struct api_request *r, enum auth_queue_result answer));
-/* For a permission that depends on the body. Returns true if the client has it. Otherwise it responds,
- * or calls again() later, when the password has been checked. */
+/* For a permission that depends on the body. Returns true if the client is known to have it.
+ * Otherwise it responds with a refusal, now or later, or calls again() once the password was
+ * accepted. */
 bool api_auth_also(struct api_request *r, uint32_t perms, struct slice database,
                    void (*again)(struct api_request *r));
 /* After a check of AUTH_LIST: like auth_queue_patterns. */
@@ -708,6 +714,7 @@ void api_db_execute(struct api_request *r);    /* api_db.c */
 void api_queue_execute(struct api_request *r); /* api_queue_request.c */
 void api_db_query(struct api_request *r);
 void api_db_request(struct api_request *r);
+/* /db/sql: returns the statements without executing them. */
 void api_db_sql(struct api_request *r);         /* api_misc.c */
 void api_hrana_pipeline(struct api_request *r); /* api_hrana_http.c */
 void api_hrana_cursor(struct api_request *r);
@@ -715,6 +722,7 @@ void api_hrana_v1_execute(struct api_request *r);
 void api_hrana_v1_batch(struct api_request *r);
 void api_hrana_supported(struct api_request *r); /* GET /v1, /v2, /v3 */
 void api_hrana_no_protobuf(struct api_request *r);
+/* Refuses the endpoints of libSQL's embedded replicas. */
 void api_hrana_no_replica(struct api_request *r);
 void api_hrana_version(struct api_request *r);
 void api_hrana_dump(struct api_request *r);
@@ -737,6 +745,7 @@ void api_remove(struct api_request *r);
 void api_ready(struct api_request *r);
 #define API_CONSOLE_STATIC "/console/static/"
 void api_console(struct api_request *r); /* api_console.c */
+/* Both redirect to /console/. */
 void api_console_slash(struct api_request *r);
 void api_root(struct api_request *r);
 /* Respond to a request without permission if it is a browser's request for the console. Otherwise
@@ -746,10 +755,11 @@ void api_licenses(struct api_request *r); /* api_licenses.c */
 void api_pprof(struct api_request *r);
 void api_backup(struct api_request *r); /* api_backup.c */
 void api_load(struct api_request *r);   /* api_load.c */
-/* api_db.c. sql: borrowed until the response. refused: returns NULL, or the text for a 400; any
- * thread. */
+/* api_db.c: executes the SQL text of /db/load as one write. sql: borrowed until the response.
+ * refused: returns NULL, or the text for a 400; any thread. */
 void api_db_load_text(struct api_request *r, struct slice sql,
                       const char *(*refused)(struct slice sql));
+/* Responds with status 200 and empty results. served_by: may be NULL. */
 void api_db_reply_nothing(struct api_request *r, const char *served_by);
 /* Respond with the results or the error. Not for responses in parts. */
 void api_db_reply(struct api_request *r, const struct node_answer *answer);
@@ -771,7 +781,9 @@ void api_snapshot(struct api_request *r);
 void api_history(struct api_request *r);
 void api_restore(struct api_request *r);
 void api_running(struct api_request *r);
+/* DELETE /db/running/ID: ends that request. */
 void api_running_end(struct api_request *r);
+/* /reap exists for clients of rqlite, and removes nothing. */
 void api_reap(struct api_request *r);
 
 #endif

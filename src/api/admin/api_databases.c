@@ -205,8 +205,8 @@ static bool is_listed(const struct listing *l, const char *name)
            fnmatch(l->match, name, 0) == 0;
 }
 
-/* Writes one page of the list. `default` is not in the catalog, so it is inserted at its place in
- * the order of names. */
+/* Writes one page of the list, in the order of names. If more names match, "next" is the last name
+ * of this page. */
 static void listing_write(struct api_request *r, const struct listing *l, struct json_writer *w)
 {
     const struct catalog *c = node_catalog(r->conn->api->node);

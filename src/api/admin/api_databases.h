@@ -7,14 +7,14 @@
 
 #include <rq/json/value.h>
 
-/* Copies the record that was found, also for `default`; or responds and returns false. */
+/* Copies the record of found->database_id as clients see it; or responds and returns false. */
 bool api_database_record(struct api_request *r, const struct node_answer *found,
                          struct wire_database *out);
-/* Sends the response. */
+/* Responds to a creation, change or drop. Status 502: it may have been executed. */
 void api_database_changed(struct api_request *r, const struct node_answer *a);
 
-/* Reads a body that is empty or a small JSON object. *first: its first member, or NULL. Returns 0 or
- * ERR_INVALID. */
+/* Reads a body that is empty or a small JSON object. *first: its first member, or NULL. Returns 0,
+ * ERR_INVALID or ERR_NOMEM. */
 int api_database_body(struct api_request *r, const struct json_value **first,
                       struct err_text *why) MUST_USE;
 /* Returns ERR_INVALID with a sentence that begins with the key of v. */
@@ -28,7 +28,8 @@ struct api_database_plan { /* its slices are valid until the response */
     struct wire_settings settings;
     api_catalog_fn *created; /* responds after a creation with content has succeeded; may be NULL */
 };
-/* Creates r->database with content, and responds as api_database_changed does. */
+/* Checks the further permissions, creates r->database with content, and responds (api_load.c). An
+ * unknown outcome has status 500. */
 void api_database_create_from(struct api_request *r, const struct api_database_plan *plan);
 
 void api_databases(struct api_request *r); /* GET /databases */

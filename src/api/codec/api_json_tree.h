@@ -28,7 +28,8 @@ void api_json_tree_bytes(cJSON *parent, const char *key, uint64_t bytes);
  * with numbers converted to doubles (§15.1). root: transferred. */
 void api_json_tree_reply(struct api_request *r, cJSON *root);
 
-/* Adds "transactions": the open ones of a database (empty: `default`); absent if there are none (api_stream.c). */
+/* Adds "transactions": the open ones of a database (empty: `default`); absent if none of its
+ * streams has a transaction, open or failed (api_stream.c). */
 void api_streams_show(const struct api *a, struct slice database, cJSON *parent, bool with_sql);
 /* Adds store.snapshot (api_status_snapshot.c). */
 void api_status_snapshot(cJSON *store, const struct api *a, const struct node_status *s);

@@ -319,7 +319,8 @@ static int request_parse(struct api_request *r, struct stream *s, uint64_t appli
     return 0;
 }
 
-/* record: NULL for `default`. */
+/* record: callers pass NULL for `default`, which is always open and has its position in
+ * node_status. */
 static void stream_begin(struct api_request *r, const struct catalog_record *record)
 {
     struct api *a = r->conn->api;

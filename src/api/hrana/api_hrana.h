@@ -48,7 +48,8 @@ void api_hrana_answer_fini(struct api_hrana_answer *a);
 /* Writes one request: begin, then its result or those of its steps in order, then end. */
 void api_hrana_begin(struct api_hrana_answer *a, enum hrana_kind kind);
 void api_hrana_end(struct api_hrana_answer *a);
-/* Replaces the output of the current request by an error, and ends the request. */
+/* Replaces the output of the current request by an error, and ends the request. A cursor keeps its
+ * lines, and the error follows them. */
 void api_hrana_fail(struct api_hrana_answer *a, const struct api_hrana_error *e);
 
 /* Writes one result: columns and rows as JSON (if there are any), then done or error. A step can be
@@ -64,11 +65,11 @@ void api_hrana_description(struct api_hrana_answer *a, struct slice json);
 /* Writes the result of GET_AUTOCOMMIT. */
 void api_hrana_autocommit(struct api_hrana_answer *a, bool autocommit);
 
-/* Writes {"message":…,"code":…}. whole: within a member `error` as well, for responses with another
- * status than 200. */
+/* Writes {"message":…,"code":…}. whole: the message is repeated in a member `error`, for responses
+ * with another status than 200. */
 void api_hrana_error_write(struct buf *out, const struct api_hrana_error *e, bool whole);
-/* Returns the error as libSQL's server reports it. code: as in a record of api_hrana_encode.c.
- * text: borrowed by the result. */
+/* Returns the error as libSQL's server reports it. code: the first u32 of an error record, with
+ * result code and position (api_hrana_record.h). text: borrowed by the result. */
 struct api_hrana_error api_hrana_error_of_sqlite(uint32_t code, struct slice text);
 /* Returns the code that clients get for an ERR_*; static. */
 const char *api_hrana_code_of(int rc);

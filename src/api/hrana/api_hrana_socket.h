@@ -55,9 +55,10 @@ void api_socket_message_destroy(void *message);
 void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m);
 /* Starts the next messages of all channels. Returns true if a channel has unfinished messages. */
 bool api_socket_channels_run(struct api_socket *s);
-/* Rolls back the transactions that were idle or open for too long. */
+/* Rolls back the transactions that were idle for too long. */
 void api_socket_channels_expire(struct api_socket *s);
-/* Cancels all requests, and rolls all transactions back. */
+/* Frees all channels, abandons their requests, and ends their transactions. A write or COMMIT that
+ * was already sent may still be applied. */
 void api_socket_channels_close(struct api_socket *s);
 
 #endif

@@ -82,18 +82,21 @@ bool api_queue_has_room(const struct api_queue *q, size_t len);
  * ERR_TOO_BIG if it can never be part of a batch; ERR_NOMEM. */
 int api_queue_add(struct api_queue *q, const struct api_queue_entry *entry, uint64_t now_ns,
                   uint64_t *sequence) MUST_USE;
-/* Returns when the next batch may start. 0: now, because it is full. UINT64_MAX: the queue is
- * empty, a batch is in progress, or the batch is not full and there is no timeout. */
+/* Returns when the next batch may start. 0: now, because it is full, the queue is flushing, or
+ * `singles` wait. UINT64_MAX: the queue is empty, a batch is in progress, or the batch is not full
+ * and there is no timeout. */
 uint64_t api_queue_due_ns(const struct api_queue *q);
 /* Makes the first elements the current batch. The queue must not be empty, and no batch may be in
  * progress. Returns 0; ERR_NOMEM if nothing has changed. */
 int api_queue_batch_begin(struct api_queue *q, uint64_t store_id) MUST_USE;
+/* Frees the current batch, which was written or is dropped, and advances `finished`. */
 void api_queue_batch_end(struct api_queue *q);
 /* Turns each request of the current batch into a separate batch, because the batch was refused.
  * Call it only if it is certain that nothing was written. */
 void api_queue_batch_split(struct api_queue *q);
 /* Returns the number of requests that are not complete. */
 uint32_t api_queue_pending(const struct api_queue *q);
+/* Asserts the invariants of the queue. */
 void api_queue_check(const struct api_queue *q);
 
 /* ---- the queue of a running server (api_queue_flush.c) --------------------------------------- */
@@ -138,7 +141,8 @@ void api_queue_flush_init(struct api_queued *d, struct api *a,
 void api_queue_flush_free(struct api_queued *d);
 /* A request was added, or all elements are due now. */
 void api_queue_flush_schedule(struct api_queued *d);
-/* Stops sending. Logs how many queued requests may never be written. */
+/* Stops sending, discards all requests, and logs their number. The current batch may still be
+ * written. */
 void api_queue_flush_abandon(struct api_queued *d);
 
 #endif

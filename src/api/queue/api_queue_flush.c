@@ -44,7 +44,7 @@ static void count_failure(struct api_queued *d, int rc)
         counters[API_COUNT_QUEUED_UNKNOWN_ERROR]++;
 }
 
-/* Returns NULL for `default`, and after a drop. */
+/* Returns NULL after a drop, without a node, and for `default`, whose name cannot change. */
 static const struct catalog_record *record_of(const struct api_queued *d)
 {
     if (d->database_id == 0 || !d->api->node)

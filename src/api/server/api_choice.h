@@ -22,15 +22,17 @@ void api_database_change(struct api_request *r, const struct wire_catalog_change
 /* Executes the PRAGMA of the settings in r->database. change: NULL to read them, with a short timeout. */
 void api_database_settings(struct api_request *r, const struct wire_settings *change,
                            api_catalog_fn *done);
-/* Sends the response. text: NULL for that of rc. */
+/* Responds with the error rc. text: NULL for that of rc. */
 void api_database_failed(struct api_request *r, int rc, const char *text);
 
-/* Each sets r->database if it finds a name; or responds and returns false. name: valid until the
- * response. libsql: the endpoint is one of libSQL's server. */
+/* Each sets r->database if it finds a name, and returns true also if there is none. If it refuses
+ * the request, as for an invalid or conflicting name, it responds and returns false. name: valid
+ * until the response. libsql: the endpoint is one of libSQL's server. */
 bool api_choose_name(struct api_request *r, struct slice name);
 bool api_choose_by_headers(struct api_request *r);
 bool api_choose_by_host(struct api_request *r, bool libsql);
-/* Returns true if r->database is `default` or in the catalog of this node, which may be behind. */
+/* Returns true if r->database is in the catalog of this node, which may be behind. `default` is
+ * known even while there is no node. */
 bool api_choice_is_known(const struct api_request *r);
 /* For an authorized request: creates r->database if that is enabled and permitted. binds: then sets
  * r->database_id, or fails with ERR_NO_DATABASE. It calls done() as api_database_find does; at once

@@ -15,6 +15,7 @@ struct api_turns {
 
 struct api_turn {          /* zeroed at first; then the caller sets the first three fields */
     struct slice database; /* borrowed */
+    /* From this time (env_now_ns) on, begin() is called without may_wait. */
     uint64_t until_ns;
     /* Returns false if it must wait, which it may only with may_wait. Otherwise it has begun or
      * has responded, and may have freed t. */

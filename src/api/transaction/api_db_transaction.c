@@ -83,6 +83,7 @@ static void reply_ask_again(struct api_request *r, const struct node_answer *a)
 
 /* ---- requests in a transaction of this node -------------------------------------------------- */
 
+/* Ends the transaction. A COMMIT that was already sent may still be applied. */
 static void step_disconnected(struct api_op *op)
 {
     struct step *s = LIST_ENTRY(op, struct step, op);

@@ -10,7 +10,7 @@
  *   0                   8                      12     16
  *   | node_http_address  | start of the process | slot | secret |
  *
- * In the baton of a fixed stream, the last ten of them are the applied index at its start. Unless
+ * In the baton of a fixed stream, the last ten of them are a committed index at its start. Unless
  * its database is `default`, six more digits follow and tell which it is.
  *
  * LOOP thread. */

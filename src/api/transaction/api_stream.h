@@ -25,15 +25,15 @@ struct api_stream {
     uint32_t text_count;
     size_t text_bytes;
     struct wire_session session;
-    struct api_transaction *transaction; /* owned; NULL: none is open */
+    struct api_transaction *transaction; /* owned; NULL: none. It may have failed. */
     /* If a SAVEPOINT has begun the transaction: the names of its savepoints, each a uint64_t as in
      * struct sql_control. */
     struct buf savepoints;
     bool fixed; /* its baton stays the same: api_db_transaction.c */
 };
 
-/* Creates a stream, which is in use. Returns 0 and *out; ERR_FULL: too many streams are in use;
- * ERR_NOMEM. */
+/* Creates a stream, which is in use. To make room, it may close an idle stream without a
+ * transaction. Returns 0 and *out; ERR_FULL: too many streams are in use; ERR_NOMEM. */
 int api_stream_open(const struct api_request *r, bool fixed, struct api_stream **out) MUST_USE;
 /* Returns false if the node or its database has reached its limit, or its share, of open transactions. */
 bool api_stream_may_begin(const struct api_stream *s);
@@ -52,7 +52,9 @@ bool api_stream_is_elsewhere(const struct api_request *r, struct slice baton);
     "this one"
 /* Returns the stream with this baton in the database of r, of any owner, idle or in use; NULL: none. */
 struct api_stream *api_stream_find(const struct api_request *r, struct slice baton);
-void api_stream_close(struct api_stream *s); /* rolls its transaction back, and frees it */
+/* Frees the stream, and rolls its transaction back unless COMMIT was sent: a pending COMMIT may
+ * still be applied. A pending request must have been abandoned. */
+void api_stream_close(struct api_stream *s);
 
 enum api_baton_origin {
     API_BATON_INVALID,
@@ -77,7 +79,8 @@ void api_stream_remove_text(struct api_stream *s, int32_t id); /* no effect if t
 /* Returns false if there is no such text. *sql: borrowed until the text is removed. */
 bool api_stream_text(struct api_stream *s, int32_t id, struct slice *sql);
 
-/* Rolls the transaction back unless it has committed; the stream is in autocommit mode again. */
+/* Ends the transaction as api_stream_close does, but the stream stays and is in autocommit mode
+ * again. */
 void api_stream_transaction_end(struct api_stream *s);
 
 /* Savepoints are followed only if a SAVEPOINT has begun the transaction, because its RELEASE

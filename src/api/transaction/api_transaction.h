@@ -65,11 +65,12 @@ struct api_transaction {
 struct api_transaction *api_transaction_begin(const struct api_request *r,
                                               enum sql_transaction_mode mode, uint64_t number,
                                               struct wire_session *session);
-/* Rolls t back unless it has committed, and frees it. A pending request must have been abandoned.
- * t may be NULL. */
+/* Frees t, and rolls it back unless COMMIT was sent: a pending COMMIT may still be applied. A
+ * pending request must have been abandoned. t may be NULL. */
 void api_transaction_end(struct api_transaction *t);
 /* Rolls t back, and keeps the reason for its pending and its later requests. Returns false and does
- * nothing if its COMMIT was sent. */
+ * nothing if t has committed or its COMMIT may be applied. If t has already failed, the first
+ * reason stays. */
 bool api_transaction_abort(struct api_transaction *t, const char *reason);
 
 /* What a transaction must know about the statements of a payload. */

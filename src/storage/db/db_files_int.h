@@ -317,7 +317,8 @@ const char *db_backing_path(const struct db_files *f, const struct db_backing *s
 /* Creates DB_SLOT_MAIN or DB_SLOT_WAL of a replicated file, which is about to get this size. A small
  * file of a lazy database stays in memory (db_sparse.c). Returns 0 or ERR_*. */
 int db_files_create(struct db_files *f, enum db_slot slot, uint64_t size);
-void db_files_remove(struct db_files *f, enum db_slot slot); /* also drops it */
+/* Like db_backing_drop, and also removes the file from the disk. */
+void db_files_remove(struct db_files *f, enum db_slot slot);
 /* Like db_backing_read. The caller holds the mutex of the files, which this function releases. With
  * db_exec_context.cached_only it also returns the errors of env_file_read_cached. */
 int db_files_read_and_unlock(struct db_files *f, enum db_slot slot, void *dst, size_t len,
@@ -356,6 +357,7 @@ static inline void db_memory_barrier(void)
     __sync_synchronize();
 }
 
+/* db_shm.c. The next seven are methods of sqlite3_io_methods, with SQLite's result codes. */
 int db_shm_map(sqlite3_file *f, int region, int bytes, int extend, void volatile **out);
 int db_shm_lock(sqlite3_file *f, int offset, int n, int flags);
 void db_shm_barrier(sqlite3_file *f);
@@ -371,7 +373,7 @@ int db_shm_region_create(struct db_files *files, uint32_t region);
 void db_dirty_note(struct db_dirty *d, uint32_t page);
 void db_dirty_merge(struct db_dirty *into, struct db_dirty *from); /* from is emptied */
 
-/* Use the existing file. Returns 0; ERR_CORRUPT: the file is too short; ERR_*. */
+/* Use the existing file. Returns 0; ERR_CORRUPT: the file is missing or too short; ERR_*. */
 int db_live_adopt(struct db_files *files, uint32_t page_count);
 /* A WAL is truncated in steps of this size, because other threads wait during a step. */
 enum { DB_WAL_CHUNK_BYTES = 8 * 1024 * 1024 };
@@ -394,7 +396,7 @@ void db_pin_begin(struct db_pin *p, struct db_files *f); /* at the published sta
 void db_pin_begin_at(struct db_pin *p, struct db_files *f, struct db_position at);
 void db_pin_end(struct db_pin *p); /* no effect if it has ended */
 /* crc: may be NULL. Returns 0; ERR_EOF: that state has no such page; ERR_ABORTED: the page is not
- * kept any more; ERR_CORRUPT; a system error. */
+ * kept any more; ERR_BUSY: see db_exec_context.cached_only; ERR_CORRUPT; a system error. */
 int db_pin_read(const struct db_pin *p, uint32_t number, uint8_t *page, uint32_t *crc);
 int db_published_read(struct db_files *f, uint32_t number,
                       uint8_t *page); /* with a pin of its own */
@@ -404,7 +406,8 @@ int db_page_read(struct db_files *f, uint32_t last, uint32_t number, uint32_t fr
                  uint32_t *crc);
 
 /* db_lease.c. Any thread. reader: the lease_id of a client (rq/wire/pages.h); 0: the client wants
- * no lease. */
+ * no lease.
+ * Records the published state, to which leases move from now on. */
 void db_lease_publish(struct db_files *f, struct db_position at, uint64_t index, uint64_t sum);
 /* Moves the reader's lease to the published state, and advances *now to that. */
 void db_lease_take(struct db_files *f, uint32_t reader, struct wire_version *now);
@@ -414,6 +417,7 @@ bool db_lease_verifies(struct db_files *f, const struct wire_version *v);
 /* Begins a pin at that version, and renews the reader's lease. Returns false if no lease keeps it. */
 bool db_lease_pin(struct db_pin *p, struct db_files *f, uint32_t reader,
                   const struct wire_version *v);
+/* Releases the pages of the leases that were not used for LIMIT_TRANSACTION_MS. */
 void db_lease_expire(struct db_files *f);
 void db_lease_fini(struct db_files *f);
 
@@ -467,8 +471,9 @@ void db_wal_publish(struct db_files *f, struct db_position to); /* any thread; n
  * that state to the main file. ERR_BUSY: another process reads an older state. */
 int db_wal_checkpoint_begin(struct db_files *f, struct db_position to);
 int db_wal_checkpoint_end(struct db_files *f, struct db_position to);
-/* Remove the published frames, if the main file contains them and no other process reads them. The writer
- * has no transaction. *done: it has happened. */
+/* Remove the published frames, if the main file contains them, no other process reads them, and the
+ * unpublished frames do not outnumber them. The writer has no transaction. *done: no published
+ * frame is left. */
 int db_wal_drop_copied(struct db_files *f, bool *done);
 
 /* SQLite's accesses to a replicated file, in any lane. */
@@ -494,7 +499,8 @@ static inline void db_files_count_operation(atomic_uint *count)
 int db_vfs_configure(void);
 int db_vfs_register(void);
 /* Checks if the writer may extend its WAL to the offset `end`, for this page (0: unknown). Returns
- * 0, ERR_NOMEM, ERR_NOSPC. */
+ * 0, ERR_NOMEM, ERR_NOSPC; ERR_SQL: the size limit or the working space of the database is
+ * exceeded. */
 int db_vfs_room_check(struct db_files *s, uint64_t end, uint32_t page) MUST_USE;
 /* The names of the two VFSs. Connections of the first see the tip, the others the published
  * view. */

@@ -116,21 +116,26 @@ bool db_load_staging_is_active(const struct db *d);
  * ERR_*. */
 int db_load_staging_open(struct db *d, const struct db_source *source);
 void db_load_staging_close(struct db *d);
-/* Store the chunk of an entry. *refused: NULL if it was stored, else the reason, which is the same
- * on all nodes. */
+/* Store the chunk of an entry. *refused: NULL if it was stored, now or before, else the reason,
+ * which is the same on all nodes. */
 int db_load_staging_put(struct db *d, const struct wire_load *chunk, uint64_t index,
                         const char **refused);
-void db_load_staging_drop(struct db *d);                /* drops all chunks, if there are any */
-void db_load_staging_age(struct db *d, uint64_t index); /* drops an inactive load */
-uint32_t db_load_staging_pages(const struct db *d);     /* of all chunks */
+void db_load_staging_drop(struct db *d); /* drops all chunks, if there are any */
+/* Drops an abandoned VACUUM, or a client's load whose latest chunk is more than
+ * LIMIT_LOAD_IDLE_ENTRIES entries before index. */
+void db_load_staging_age(struct db *d, uint64_t index);
+uint32_t db_load_staging_pages(const struct db *d); /* of all chunks */
 /* Returns how many bytes of the load are not in the stored snapshot yet. */
 uint64_t db_load_staging_since_snapshot(const struct db *d);
+/* Moves the chunks that are not in the stored snapshot to `older`, so that further ones can arrive
+ * during the snapshot. Returns 0 or a system error. */
 int db_load_staging_snapshot_begin(struct db *d);
 /* *given: number of pages already passed to page() for this snapshot; initially 0. */
 int db_load_staging_snapshot_pages(struct db *d, uint32_t *given,
                                    int (*page)(void *ctx, unsigned set, uint32_t number,
                                                const void *bytes),
                                    void *ctx);
+/* kept: the snapshot was stored, so its chunks are no longer needed here. */
 void db_load_staging_snapshot_end(struct db *d, bool kept);
 
 #include "db_write_int.h"
@@ -240,7 +245,8 @@ void db_view_announce(struct db *d, const struct db_entry *e, const struct db_re
                       const struct wire_delta *delta);
 /* The entry is applied. complete: it is not within a series. */
 void db_view_advance(struct db *d, const struct db_entry *e, bool complete);
-/* Apply an entry that needs no file. Returns false, without an effect, for any other entry. */
+/* Apply an entry that needs no file: one that changes no data, or a delta of this node's writer.
+ * Returns false, without an effect, for any other entry. */
 bool db_view_apply(struct db *d, const struct db_entry *e, const struct wire_cmd *cmd);
 /* Adds a line for db_config.capture. events: JSON objects with commas between them. */
 void db_view_capture(struct db *d, uint64_t index, struct slice events);
@@ -371,7 +377,8 @@ struct db_vacuum *db_backup_vacuum_new(struct db *d, const char *path);
 void db_backup_vacuum_free(struct db_vacuum *v); /* may be NULL */
 int db_backup_vacuum_step(struct db_vacuum *v, struct buf *out, size_t bytes, struct err_text *why);
 
-/* db_snapshot.c */
+/* db_snapshot.c. Returns true if the WAL of a live database has more than twice the size of its
+ * data and of wal_limit_bytes. */
 bool db_wal_has_free_tail(struct db *d);
 /* The replicated state that a snapshot stores in addition to the pages. */
 enum { DB_STATE_BYTES = 4 + DB_REPLICATED_BYTES + 64 };

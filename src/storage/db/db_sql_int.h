@@ -68,6 +68,7 @@ void db_context_write(int64_t wall_ns); /* the same for the writer */
  * *seen. */
 void db_context_repeatable(struct wire_results *seen);
 void db_context_statement(void); /* before each statement */
+/* After a job has used SQLite: clears its errors, its limits of pages, and `temp`. */
 void db_context_idle(void);
 void db_context_resume(const struct db_exec_context *saved); /* possibly of another thread */
 /* Returns false, and records ERR_SQL, if the job uses more than LIMIT_SQL_STACK_BYTES of stack. */
@@ -94,6 +95,7 @@ void db_work_begin(struct env *e, struct db_limit limit);
 /* The same for work on a whole file, which gets more time than a statement. timeout_ns: 0: none. */
 void db_work_begin_on_file(struct env *e, uint64_t bytes, uint64_t timeout_ns,
                            const atomic_bool *canceled);
+/* Returns true, and sets machine_rc, if that work is canceled or late. */
 bool db_work_must_stop(void);
 int db_work_on_progress(void *unused); /* the progress handler of a new connection */
 int db_work_end(void);                 /* returns db_work.rc */
@@ -109,6 +111,7 @@ struct db_simple {
 };
 /* out: zeros. Returns false after any error. */
 bool db_simple_read_schema(struct db_simple *out, sqlite3 *conn);
+/* Returns true if sql is one SELECT that is known to be cheap to prepare with this schema. */
 bool db_simple_is(const struct db_simple *schema, struct slice sql);
 
 /* ---- random numbers (vfs/db_random.c) -------------------------------------------------------- */
@@ -308,8 +311,8 @@ uint64_t db_stmts_hash(struct slice sql);
 struct db_stmt *db_stmts_find(const struct db_stmts *c, struct slice sql);
 void db_stmts_used(struct db_stmts *c, struct db_stmt *s); /* marks s as most recently used */
 /* Prepare the first statement of sql. *tail is the remaining text. *out is NULL for comments and
- * blanks. The statement is cached if it is the complete text, and neither a PRAGMA nor of class
- * ALONE. Returns a SQLite code. */
+ * blanks. The statement is cached if it is the complete text, of SQL_CLASS_ORDINARY, and `plain`.
+ * Returns a SQLite code. */
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail);
 void db_stmt_release(struct db_stmt *s); /* reset and unbind; finalised unless cached */
@@ -426,13 +429,13 @@ int db_run_describe(struct db_run *r, struct slice sql, bool *ok);
 /* Makes *name "table.name", in the arena. Returns false if memory is short; then it is
  * unchanged. */
 bool db_column_qualify(struct slice table, struct slice *name, struct arena *a);
-/* Gives the sink SQLite's result code and counters. sink: may be NULL. counts: the statement
- * changed rows. */
+/* Gives the sink SQLite's result code and counters. sink: may be NULL. counts: sqlite3_changes64 is
+ * that of this statement; else 0 is reported. */
 void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, bool counts);
 /* paused_ns: duration of the pause. */
 int db_run_resume(struct db_run *r, uint64_t paused_ns, bool *ok);
 void db_run_end(struct db_run *r);        /* abandons a paused run */
-bool db_run_late(const struct db_run *r); /* true: the deadline has passed */
+bool db_run_late(const struct db_run *r); /* the deadline has passed, or env_halted */
 
 /* ---- results of the reads of a transaction (db_results.c) ----------------------------------- */
 

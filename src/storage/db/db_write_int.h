@@ -70,7 +70,8 @@ int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, in
 int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index);
 /* Replace the commit number in the newest keys by the index of their entry. */
 int db_idempotency_keys_resolve(struct db_idempotency_keys *k, uint64_t number, uint64_t index);
-/* Store seen->index and seen->print. seen->row: the file may contain the expired key. */
+/* Store the key with its outcome, seen->index and seen->print. Old keys are removed to make room.
+ * seen->row: the file may contain the expired key. */
 int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
                             const struct db_key *seen, struct slice outcome);
 
@@ -87,6 +88,7 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found);
 /* A COMMIT with an unknown key cannot succeed: sets req->aborted and req->keys_lost_index. */
 int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key *found);
+/* Returns true if the key is kept for the next entry. */
 bool db_idempotency_is_pending(const struct db *d, struct slice key);
 int db_idempotency_store(struct db *d); /* all pending ones */
 
@@ -217,7 +219,7 @@ int db_control(struct db *d, enum db_control which, int *refused);
 int db_roll_back(struct db *d); /* any open transaction */
 /* Stores the given settings of the database at the tip. */
 void db_writer_settings_store(struct db *d, struct wire_settings change);
-/* Returns the settings for a write of this client. */
+/* Returns the PRAGMAs (wire_session.settings) for a write of this client. */
 uint32_t db_writer_settings(const struct db *d, const struct wire_session *client);
 
 /* db_limit.c */
@@ -255,14 +257,16 @@ bool db_settings_change_is(struct wire_cmd cmd, struct slice *text);
 /* The writer has no transaction. Returns 0; ERR_INVALID with why: nothing has changed; an error of
  * db_write. */
 int db_settings_change(struct db *d, struct slice text, struct err_text *why);
-/* A program has appended pages to the tip. Returns 0, a system error, or writer.limit_rc.
+/* Call it after a program has appended pages to the tip. Turns maintenance from AUTO to OFF, and
+ * may adopt the real_digits of the program's SQLite. Returns 0, a system error, or writer.limit_rc.
  * had_indexes: there were computed indexes before them. */
 int db_settings_note_program(struct db *d, bool had_indexes);
-/* *allowed: the node may change pages without a request of a client. Returns 0 or a system error. */
+/* *allowed: the node may change pages without a request of a client. Turns maintenance from AUTO to
+ * OFF if a program has written the file. Returns 0 or a system error. */
 int db_settings_allow_maintenance(struct db *d, bool *allowed);
 
-/* db_reindex.c: rebuild the indexes whose content depends on the build of SQLite. Returns 0 or a
- * system error. */
+/* db_reindex.c: rebuild the indexes whose content depends on the build of SQLite. If the setting
+ * maintenance is off, it only logs a warning. Returns 0 or a system error. */
 int db_reindex(struct db *d, struct err_text *why);
 
 /* ---- one write (db_request.c, db_cond.c, db_maintenance.c) ---------------------------------- */
@@ -277,12 +281,15 @@ enum db_place {
  * back. */
 int db_request_run(struct db *d, struct db_write *req, const struct wire_cmd *cmd,
                    enum db_place place, bool *stopped);
-/* Commit the transaction of a client, if *open. It stays open if SQLite refuses that, or if the key
- * belongs to another request; the sink then has the error. */
+/* Commit the transaction of a client, if *open. If SQLite refuses that, *open tells whether it
+ * continues, and the sink has the error. With a known key nothing is committed, and the sink
+ * has the result of db_idempotency_begin. Without a transaction or a known key, req->aborted is
+ * set. */
 int db_request_commit(struct db *d, struct db_write *req, const struct wire_cmd *cmd, bool *open);
 
-/* db_page_commit.c: execute the COMMIT of a program, with or without an open transaction.
- * Returns as db_request_run; ERR_SQL with why: the pages are refused. */
+/* db_page_commit.c: execute the COMMIT of a program. Without an open transaction it commits
+ * nothing, and only sets req->replayed_index or req->aborted. Returns as db_request_run; ERR_SQL
+ * with why: the pages are refused. */
 int db_page_commit(struct db *d, struct db_write *req, struct err_text *why);
 /* The same for a PART, within the transaction. ERR_ABORTED: its version is not the tip. */
 int db_page_commit_part(struct db *d, const struct db_write *req, struct err_text *why);
@@ -291,6 +298,8 @@ int db_page_commit_part(struct db *d, const struct db_write *req, struct err_tex
  * error. Returns 0 or a system error. */
 int db_cond_evaluate(struct db *d, const struct wire_cmd *cmd, struct db_run *run, bool *met);
 
+/* Around automatic maintenance: begin limits the rows that ANALYZE reads; end removes that limit,
+ * and records the time of the run, also of a failed one. */
 int db_maintenance_begin(struct db *d); /* both return 0 or a system error */
 int db_maintenance_end(struct db *d, const struct wire_cmd *cmd, bool failed, uint64_t began_ns);
 

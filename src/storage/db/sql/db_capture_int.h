@@ -27,7 +27,8 @@ void db_capture_tables_free(struct db_capture_table **list);
  * the rowid, or else the key columns. Returns NULL after a failure. */
 sqlite3_stmt *db_capture_table_select(struct db *d, const struct db_capture_table *t);
 
-/* Returns ERR_NOSPC if the current writes and their events do not fit, else 0. end: of the WAL. */
+/* Returns ERR_NOSPC if the current writes and their events do not fit on the disk; ERR_NOMEM if no
+ * memory can be reserved for copies of the events; else 0. end: of the WAL. */
 int db_capture_room_check(struct db *d, uint64_t end) MUST_USE;
 
 #endif

@@ -24,6 +24,7 @@ char *db_steps_text(struct db_steps *s, const char *format, ...);
 bool db_steps_run(struct db_steps *s, const char *format, ...);
 /* The same, but a value is the text of an error. */
 void db_steps_check(struct db_steps *s, const char *format, ...);
+/* Fails with the error text + name, unless an earlier step has failed. */
 void db_steps_refuse(struct db_steps *s, const char *text, const char *name);
 /* Fails if a row has no parent. With a column, it checks the foreign keys that may depend on that
  * column. Without one, it checks those that refer to the table, against `replacement`. */
