@@ -1,4 +1,4 @@
-/* node_int.h — one node of the cluster: Raft, its log, the database, the stored snapshot and the
+/* node_int.h — one node of the cluster: Raft, its log, the catalog, the databases and the
  * other members.
  *
  * The subfolders are modules, listed here from the highest to the lowest. Each has one header, and
@@ -6,7 +6,7 @@
  * database that each may use.
  *
  *   node.c              create, destroy
- *   node_open.c         start: lock, snapshot files, log, database, Raft
+ *   node_open.c         start: lock, catalog, log, `default`, Raft
  *   node_stop.c         shutdown in a fixed order
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
@@ -20,7 +20,7 @@
  *   read/               queries and backups
  *   forward/            passes requests to other members
  *   request/            what all requests share: table, limits, replies
- *   slot/               the queue of entries and the lane of each database
+ *   slot/               the queues of entries and of jobs of each database
  *   membership/         joins, removals, bootstrap, requests to other members
  *   replication/        Raft, its log entries and its messages
  *
@@ -84,13 +84,13 @@ struct node_events {
     void (*space_checked)(struct node *n); /* the free disk space was read */
     /* The next committed entry replaces the main file of the database. */
     void (*needs_main_file)(struct database *d);
-    /* The database is damaged. Returns false if no member can replace it: the node must stop. */
+    /* The database is damaged. Returns false if the node must stop (repair_must_stop_node). */
     bool (*damaged)(struct database *d, const char *text);
 
     /* The snapshot or the database was replaced by a valid one. */
     void (*repaired)(struct database *d);
 
-    /* Returns the disk space of the database; 0 if it is in memory. */
+    /* Returns the disk space of `default`; 0 if it is in memory. */
     uint64_t (*database_disk_bytes)(const struct node *n);
     uint64_t (*applied_index)(const struct node *n); /* of node_status */
     /* Returns node_status.ready. */
@@ -107,7 +107,7 @@ struct node_start {
     bool restore_logged;                  /* the log has the LOAD_AWAIT entry */
     bool bootstrapped;                    /* this start has created the cluster */
     bool peers_recovered;                 /* this start has applied peers.json */
-    struct raft_term_run *runs;           /* terms of the entries after the snapshot */
+    struct raft_term_run *runs;           /* terms of the entries after the saved index */
     uint32_t run_count, run_cap;
     uint64_t saved_term; /* of the log entry at the saved index; 0: not in the log */
     bool converts;       /* the data directory has the previous format */
@@ -120,8 +120,8 @@ struct node_stop {
     struct env_job job;
     struct env_timer timer; /* starts the next step */
     bool peers_done;        /* all connections are closed */
-    bool saving;            /* the databases take their snapshots */
-    bool closing;           /* the jobs that close database and log have started */
+    bool saving;            /* waits for the snapshots and the stored catalog */
+    bool closing;           /* the jobs that close `default` and the log have started */
     void (*done)(void *ctx);
     void *ctx;
 };
@@ -156,7 +156,7 @@ struct database {
     enum database_access access; /* set by access_state.c, like the next */
     const char *write_refusal;   /* the response to writes while `access` does not allow them */
     uint64_t leased_until_ns;    /* snapshots of librqlite may be kept until then; 0: none is */
-    struct database_lane lane;
+    struct database_jobs jobs;
     struct database_cpu cpu;
 
     struct database_reads read;
@@ -165,7 +165,7 @@ struct database {
     struct database_snapshots snapshot;
     struct node_capture capture;
     struct database_opening opening;
-    struct db_settings db_settings; /* only of `default` */
+    struct db_settings db_settings; /* for /status, which reads those of `default` */
     /* The start of its log lines; "" for `default`. Jobs read it, so a rename does not change it. */
     char label[WIRE_DATABASE_MAX + 48];
     char dir[DB_PATH_MAX], db_path[DB_PATH_MAX + 16];
@@ -298,6 +298,8 @@ extern const struct node_events node_events_table;
 extern const struct peer_events node_peer_events;
 
 bool node_is_ready(const struct node *n);
+/* Submits the first job of the start, and returns 0. start.done gets the result. */
 int node_open_start(struct node *n);
+/* Takes the next step of a shutdown if nothing delays it; no effect without a shutdown. */
 void node_stop_progress(struct node *n);
 #endif

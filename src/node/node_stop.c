@@ -1,8 +1,8 @@
 /* node_stop.c — stops a node in a fixed order.
  *
- *   transfer leadership (limited time) ─► take a snapshot (limited time) ─► fail pending requests
+ *   transfer leadership (limited time) ─► snapshots, catalog (limited time) ─► fail pending requests
  *   ─► peers get BYE and the connections close ─► jobs of all lanes end
- *   ─► database and log are closed in their lanes ─► stopped() */
+ *   ─► `default` and the log are closed in their lanes ─► stopped() */
 #include "node_int.h"
 
 enum { STOP_SNAPSHOT_MS = 20 * 1000 };
@@ -141,7 +141,7 @@ static void stop_snapshot(struct env_timer *t)
     env_timer_init(&n->stop.timer, n->env, stop_timer_fired, n);
     env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
     EACH_DATABASE (n, d) {
-        writer_stop(d); /* a snapshot needs its lane */
+        writer_stop(d); /* a snapshot would wait behind a running write */
         d->snapshot.take.final = true;
     }
     if (n->phase == NODE_OPEN)

@@ -1,6 +1,9 @@
 /* catalog.h — the databases of a cluster, as of one log index, and the files that store this list
  * (docs/internals/databases.md).
  *
+ * `default` has a record like the others. The stored catalog, with its position in the log, is Raft's
+ * snapshot.
+ *
  * The catalog is replicated state: the same entries give the same catalog on every node. Committed
  * changes cannot be refused for lack of memory, so this module allocates with mem_must_alloc. One
  * thread at a time may use a catalog. */
@@ -34,8 +37,8 @@ struct catalog_record {
 /* Zeros are a catalog without any database. */
 struct catalog {
     uint64_t index;       /* it contains the entries up to here; the owner advances it */
-    uint64_t first_index; /* of the entry that has created the first database; 0: none */
-    /* Last entry of the catalog or, updated by the owner, of a database that an entry has created.
+    uint64_t first_index; /* of the first entry that has created a database; 0: none has */
+    /* Last entry that changed the catalog or, set by the owner, a database other than `default`.
      * catalog_merge cannot tell the index of a drop. */
     uint64_t changed_index;
     uint32_t count, cap;
@@ -65,8 +68,8 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
                   struct err_text *why);
 
 enum { CATALOG_BYTES_MAX = 32 * 1024 * 1024 }; /* of an encoded catalog */
-/* Append the catalog to out, for a reader whose own catalog has at least the index `since`. Returns
- * out->failed. */
+/* Append the catalog to out, for a reader whose own catalog has at least the index `since`. Records
+ * that have not changed since then get only their id; 0: all are complete. Returns out->failed. */
 int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out) MUST_USE;
 /* Make c equal to an encoded catalog (untrusted), unless that is not newer. own: this node has encoded
  * it, so its fields `local` apply. `default` is never dropped, because earlier versions did not encode
@@ -100,7 +103,7 @@ struct catalog_files {
     struct catalog_origin origin; /* is loaded and stored with the catalog */
 };
 
-/* Write the directory of a database to out. Any thread. */
+/* Write the directory of a database to out; for `default` that is data_dir. Any thread. */
 void catalog_database_dir(const char *data_dir, uint64_t id, char *out, size_t cap);
 /* Read the stored catalog into c, whose index is 0. f: with env and data_dir. Delete no log entry because of
  * it before it was stored again: its last sync may have failed.

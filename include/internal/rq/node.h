@@ -97,7 +97,7 @@ struct node_config {
     /* The leader removes members that it could not reach for this long; 0: never. */
     uint64_t reap_voter_ms, reap_replica_ms;
 
-    struct db_config db; /* path NULL: <dir>/db.sqlite */
+    struct db_config db; /* path: of `default`; NULL: <dir>/db.sqlite */
     uint32_t segment_bytes;
     uint64_t heartbeat_timeout_ms; /* -raft-heartbeat-timeout of followers; randomised 1x-2x */
     /* -raft-election-timeout of candidates, randomised 1x-2x; also the limit of a leadership
@@ -134,7 +134,7 @@ struct node_config {
     size_t part_bytes;          /* 0: LIMIT_PART_BYTES */
     uint64_t entry_cache_bytes; /* 0: LIMIT_ENTRY_CACHE_BYTES */
     struct node_snapshot_config {
-        uint64_t entries; /* -raft-snap: entries between two snapshots; 0: 8192 */
+        uint64_t entries; /* -raft-snap: entries between snapshots, per open database; 0: 8192 */
         /* -raft-snap-wal-size: bytes in the WAL between two snapshots; 0: not checked. */
         uint64_t wal_bytes;
         /* -raft-snap-int: interval of the checks, randomised 1x-2x; 0: after each batch. */
@@ -174,21 +174,22 @@ static inline uint64_t node_snapshot_trailing(uint64_t snapshot_entries)
 int node_create(struct env *e, const struct node_config *config,
                 void (*opened)(void *ctx, int rc, const char *why), void *ctx, struct node **out,
                 struct err_text *why) MUST_USE;
-/* Stop: transfer leadership (limited by the election timeout), reply to pending requests with
- * ERR_CANCELED, close connections, wait for the lanes. stopped() is called exactly once; then call
- * node_destroy. */
+/* Stop: transfer leadership and take snapshots, each for a limited time; reply to pending requests
+ * with ERR_CANCELED, close connections, wait for the lanes. stopped() is called exactly once; then
+ * call node_destroy. */
 void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx);
 void node_destroy(struct node *n);
 
-/* Capture row changes (rq/cdc.h). Call it in the same turn as node_create. config and the result
- * are borrowed until node_destroy. */
 struct cdc_config;
+/* Capture row changes (rq/cdc.h) of all databases, and return the capture of `default`. Call it in
+ * the same turn as node_create. config and the result are borrowed until node_destroy. */
 struct cdc *node_capture_enable(struct node *n, const struct cdc_config *config);
 /* Like cdc_read, for r->database_id. A waiting reader does not keep its database open. done() gets
  * NULL if that is dropped. Cancel the read before node_destroy. */
 struct cdc_reader;
 void node_capture_read(struct node *n, struct cdc_reader *r);
-/* Returns the index up to which this node has applied the entries of a database. */
+/* Returns the index up to which this node has applied the entries of a database; at least that of
+ * its creation. */
 uint64_t node_capture_position(const struct node *n, const struct catalog_record *record);
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -348,7 +349,8 @@ void node_interrupt(struct node *n, uint64_t ticket);
  * To change the catalog, submit an EXECUTE with a payload of wire_cmd_catalog. Its reply has no body,
  * and the rc of catalog_apply; raft_index is the id of a new database. */
 
-/* Returns the catalog of this node, borrowed for this turn; empty until the node is open. */
+/* Returns the catalog of this node, including `default`, borrowed for this turn. It is empty until
+ * the node is open. */
 const struct catalog *node_catalog(const struct node *n);
 
 /* Each database has two accounts in the memory budget. Input that waits must not take the memory that
@@ -452,8 +454,9 @@ int node_load_begin(struct node *n, const struct node_load_args *ask,
                     struct node_load **out) MUST_USE;
 /* Pass the next chunk after taken(). bytes: copied; may be empty. last: the file is complete. */
 void node_load_give(struct node_load *u, struct slice bytes, bool last);
-/* The client has disconnected: stop as far as possible; done() is not called. A resumable load is
- * only suspended, for a limited time (http-api.md §13.3). */
+/* The client has disconnected: done() is not called. An installation that was proposed continues.
+ * Before that, the load is dropped or, if it is resumable, suspended for a limited time
+ * (http-api.md §13.3). */
 void node_load_cancel(struct node_load *u);
 /* Returns the offset at which the load with ask's user and digest can be continued; 0: it cannot.
  * If it still has a client, it is suspended, and done() is called at once with ERR_BUSY. */
@@ -508,13 +511,14 @@ int node_remove(struct node *n, const struct node_member_request *o,
 int node_stepdown(struct node *n, const struct node_member_request *o,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 /* Transfer leadership to a member, or (len 0) to any. Returns ERR_NOT_LEADER, ERR_NOT_FOUND,
- * ERR_INVALID immediately; 0: done() is called when the transfer has ended. */
+ * ERR_INVALID, or ERR_BUSY (a transfer is running) immediately; 0: done() is called when the
+ * transfer has ended. */
 int node_transfer(struct node *n, struct slice name,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 
-/* Create a snapshot now, and compact the log before it, except for `trailing` entries (POST
- * /snapshot). Returns 0: done() is called exactly once. ERR_EXISTS: the snapshot is current;
- * ERR_BUSY: another request is running; ERR_NOT_READY. */
+/* Take a snapshot of each database with new entries, store the catalog, and compact the log except
+ * for `trailing` entries (POST /snapshot). Returns 0: done() is called exactly once. ERR_EXISTS:
+ * all snapshots are current; ERR_BUSY: another request is running; ERR_NOT_READY. */
 int node_snapshot(struct node *n, uint64_t trailing,
                   void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
 
@@ -547,6 +551,8 @@ struct node_member_view {
     uint64_t match_index; /* the last entry that it has stored */
     uint64_t lag_ms;      /* time since it had all committed entries; 0: it has them */
 };
+/* Fields that describe one database are those of `default`: snapshot_*, db*, applied_wall_ns,
+ * readers, writer_busy, database_access, and transfers.receiving and .sending. */
 struct node_status {
     bool open;                    /* the store is open */
     char name[WIRE_NAME_MAX + 1]; /* this node's */
@@ -571,7 +577,7 @@ struct node_status {
     enum cluster_conflict_kind conflict;
     /* Reason and next step for the operator; NULL: none. Borrowed for this turn. */
     const char *conflict_text;
-    uint64_t snapshot_index, snapshot_term; /* of the last snapshot; 0: none */
+    uint64_t snapshot_index, snapshot_term; /* not Raft's: that is saved_index; 0: none */
     struct db_state db;                     /* after the last completed batch */
     struct db_settings db_settings;
     struct {
@@ -579,7 +585,7 @@ struct node_status {
         uint64_t durable_index; /* the last entry that is synced, or in a snapshot */
         bool recovered;         /* by raft/peers.json, at this start or an earlier one */
     } log;
-    /* In progress; of these: waiting for a read connection. */
+    /* All requests in progress, including reads; the reads among them that wait to start. */
     uint32_t pending_writes, pending_reads;
     uint64_t pending_bytes;
     int64_t applied_wall_ns; /* time of the last applied batch; 0: none */
@@ -589,14 +595,14 @@ struct node_status {
     bool writer_busy;
     uint64_t cache_bytes; /* recent entries in memory */
     struct {
-        uint64_t free_bytes, reserve_bytes; /* 0, 0: no write since the start */
+        uint64_t free_bytes, reserve_bytes; /* 0, 0: not measured yet */
         bool low;                           /* writes are refused */
     } disk;
     struct {
-        enum { NODE_WHOLE, NODE_DAMAGED } state;
-        bool held;        /* requests are refused until it is repaired */
+        enum { NODE_WHOLE, NODE_DAMAGED } state; /* DAMAGED: any open database is */
+        bool held;        /* `default` refuses requests until it is repaired */
         const char *text; /* description of the damage; "": none. Borrowed for this turn. */
-        int64_t since_ns; /* wall clock */
+        int64_t since_ns; /* wall clock; start of the last repair of `default` */
     } repair;
     /* Static texts (docs/internals/storage.md, "States"); NULL until the node is open. */
     const char *database_access, *snapshot_step;
@@ -634,11 +640,11 @@ static inline bool node_has_caught_up(const struct node_status *s, uint64_t term
 struct node_counters {
     struct node_forwarded_counters { /* client requests forwarded to the leader */
         uint64_t executions, queries, requests, loads, backups, removals, stepdowns;
-        uint64_t executions_failed, queries_failed, requests_failed; /* without a reply */
+        uint64_t executions_failed, queries_failed, requests_failed; /* error reply or disconnect */
     } forwarded;
-    struct node_retried_counters { /* further attempts to forward */
+    struct node_retried_counters { /* further attempts to reach a leader */
         uint64_t executions, queries, requests, loads;
-        uint64_t last_attempts; /* on a new connection after the previous one failed */
+        uint64_t last_attempts; /* retries that used a request's last attempt, for any cause */
     } retried;
     struct node_served_counters { /* requests of other nodes */
         uint64_t executions, queries, requests, loads, backups, removals, stepdowns;
@@ -648,12 +654,12 @@ struct node_counters {
         uint64_t opened, closed;
         uint64_t postponed; /* left to a repair by a catch-up, because no member could send them */
         uint64_t count, open, bytes, saved_index; /* present values; only in node_counters_get */
-    } databases;                                  /* other than `default` */
-    uint64_t self_metas;                          /* requests of this node about itself */
-    uint64_t asks_timed_out;                      /* requests of this node that timed out */
-    /* as leader */
+    } databases;             /* only postponed and saved_index cover `default` */
+    uint64_t self_metas;     /* requests of this node about itself */
+    uint64_t asks_timed_out; /* requests of this node that timed out */
+    /* Requests that got an entry, which several can share; bytes of those entries. */
     uint64_t commands_proposed, command_bytes_proposed;
-    uint64_t executions_refused;   /* writes that exceeded a limit */
+    uint64_t executions_refused;   /* writes that failed in the writer without an entry */
     uint64_t transactions_aborted; /* rolled back because they made others wait */
     uint64_t joins, joins_ignored, removed_before_joins;
     uint64_t reads_confirmed, reads_unconfirmed; /* linearizable */
@@ -661,7 +667,7 @@ struct node_counters {
     uint64_t members_reaped, members_not_reaped;
     uint64_t members_suspected;      /* lost connections of members that then refused a new one */
     uint64_t leader_changes;         /* another leader, or none */
-    uint64_t applies, apply_last_ns; /* jobs of the database, and duration of the last one */
+    uint64_t applies, apply_last_ns; /* applied batches, and duration of the last one */
     uint64_t short_reads;            /* answered without a job of their own */
     uint64_t reader_waits, reader_wait_ns; /* reads that waited for a connection */
     uint64_t snapshots, snapshots_asked; /* snapshots; part of them that node_snapshot requested */
@@ -704,8 +710,9 @@ struct node_times {
 };
 const struct node_times *node_times_get(const struct node *n);
 
-/* Request the state of a member (GET /nodes, /leader, readyz's sync). done is called exactly once,
- * in a later turn; meta: borrowed, NULL unless rc is 0. name: of a member, also of this node. */
+/* Request the state of a member (GET /nodes, /leader, readyz's sync). name: also that of this node.
+ * Returns ERR_NOT_READY, ERR_NOT_FOUND, ERR_FULL, or 0: done is called exactly once, in a later
+ * turn; meta: borrowed, NULL unless rc is 0. */
 int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
               void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),
               void *ctx) MUST_USE;
@@ -713,7 +720,7 @@ int node_meta(struct node *n, struct slice name, uint64_t timeout_ms,
 /* For oracles and tests: internal state, read-only; not for the api module. */
 const struct raft *node_raft(const struct node *n); /* NULL while opening */
 void node_check(const struct node *n);              /* asserts the invariants of the module */
-struct db *node_database(const struct node *n);     /* for rq/db/tables.h; may be NULL */
+struct db *node_database(const struct node *n);     /* `default`; may be NULL */
 /* Calls visit for each queue and buffer of the node. It counts their elements, so it is slow. */
 void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx);
 /* Simulator: fn is called after each batch of applied entries of any database, and without entries

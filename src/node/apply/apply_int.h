@@ -14,7 +14,7 @@ struct log_route {
     struct log_reader reader; /* entries that are no longer in the cache */
     bool running;
     uint64_t held_bytes; /* of all slots */
-    uint64_t paused_ns;  /* since when that has kept it from advancing; 0: it has not */
+    uint64_t paused_ns;  /* since when held_bytes has paused the routing; 0: it has not */
 
     struct list slots;
     struct list wanted; /* slots that wait to be opened, oldest first */
@@ -24,8 +24,11 @@ struct log_route {
 
 void log_route_init(struct node *n);
 void log_route_on_committed(struct node *n, uint64_t first, uint64_t last);
+/* Routes committed entries, up to the next change of the catalog, which could cause replies. */
 void log_route_start_next(struct node *n); /* also within a Raft step */
+/* The same, including changes of the catalog. Then dispatches the reads that waited for routing. */
 void log_route_end_of_turn(struct node *n);
+/* Ends a long pause of the routing by releasing the payloads that the slots hold. */
 void log_route_check(struct node *n); /* at intervals */
 /* A catch-up has given all databases their entries up to this one. */
 void log_route_on_installed(struct node *n, uint64_t index, uint64_t term);
@@ -65,6 +68,8 @@ struct log_apply {
 
 void log_apply_init(struct database *d);
 void log_apply_fini(struct database *d);
+/* Both start the next batch if possible. On a leader, the first leaves that to the end of the
+ * turn. */
 void log_apply_start_next(struct database *d);
 void log_apply_end_of_turn(struct database *d);
 /* Applies the remaining entries of the batch within a job of the caller: first in APPLY, then on

@@ -69,7 +69,7 @@ struct database *database_new(struct database_slot *s)
 
 void database_free(struct database *d)
 {
-    ASSERT(!d->db && !d->snapshot.stored.store && !d->lane.running);
+    ASSERT(!d->db && !d->snapshot.stored.store && !d->jobs.running);
     ASSERT(d->users == 0);
     writer_fini(d);
     log_apply_fini(d);
@@ -227,7 +227,7 @@ void database_stop(struct database *d)
 bool database_has_jobs(const struct database *d)
 {
 
-    return d->lane.running || d->apply.busy || d->apply.capture_busy || d->apply.load.busy ||
+    return d->jobs.running || d->apply.busy || d->apply.capture_busy || d->apply.load.busy ||
            d->write.writer.state == WRITER_RUNNING || d->write.writer.vacuum.survey.asking ||
            d->read.readers_busy || d->read.backup_count || d->write.maintenance.in_lane ||
            d->write.maintenance.busy || d->snapshot.stored.running ||

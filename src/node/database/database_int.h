@@ -34,8 +34,8 @@ struct capture_pool {
 struct database_opening {
     struct env_job job;
     uint64_t least_index; /* that its stored snapshot must have */
-    bool may_repair;
-    bool trims; /* its close returns free memory to the system */
+    bool may_repair;      /* there is another voter, so damaged records may be discarded */
+    bool trims;           /* its close returns free memory to the system */
     int rc;
     struct err_text why;
     struct err_text damage; /* of the stored snapshot; "": none */
@@ -43,10 +43,11 @@ struct database_opening {
 
 /* database_watch.c */
 struct database_watch {
-    uint32_t damaged;
+    uint32_t damaged;        /* open databases with known damage */
     bool refuses_entries;    /* wal_pace_refuses_entries of any */
     struct err_text trouble; /* for /status; "": none */
-    uint64_t logged_ns, lanes_ns;
+    uint64_t logged_ns;      /* of the last line about a log that cannot be compacted */
+    uint64_t lanes_ns; /* when the leader last looked for databases whose disk does not respond */
 };
 
 /* database_memory.c */
@@ -70,7 +71,7 @@ struct database_pool {
     uint32_t peak;           /* of count, since memory was last returned to the system */
     uint64_t freed_ns;       /* when a place was last freed, or none was needed */
     uint64_t turned_ns;      /* when turns were last ended, a place was given, or none was needed */
-    bool turns_end;          /* a database may have another state than TURN_RUNNING */
+    bool turns_end;          /* some database may not be in TURN_RUNNING */
     uint64_t none_waited_ns; /* like the next, but requests in an extra place also wait */
     uint64_t had_place_ns;   /* when no database last waited for a place */
     bool has_dropped;        /* an open database must be stopped */
@@ -88,14 +89,20 @@ void database_free(struct database *d);
 /* In a job, in this order. Damage that can be repaired is no error: opening.damage has it. */
 int database_open_snapshot(struct database *d, struct err_text *why);
 int database_open_files(struct database *d, struct err_text *why);
+/* After database_open_files: makes d OPEN, and starts its timers and any repair. */
 void database_start(struct database *d);
+/* Makes d STOPPING, stops its timers and fails its queued requests. Its files stay open. */
 void database_stop(struct database *d);
 bool database_has_jobs(const struct database *d);
 void database_close_files(struct database *d); /* APPLY */
 
 void database_pool_init(struct node *n);
+/* Cancels what waits for a database or for node_snapshot, and stops all databases. */
 void database_pool_stop(struct node *n); /* also stops `default` */
+/* Also frees all slots and the catalog. */
 void database_pool_fini(struct node *n);
+/* Stops dropped databases and opens wanted ones now. Schedules the rest: catch-up, storing the
+ * catalog, and closing idle databases. */
 void database_pool_wake(struct node *n);
 void database_pool_close_if_stopped(struct database *d);
 /* A WIRE_SNAPSHOT_REQ or WIRE_PAGE_REQ. */
@@ -119,13 +126,16 @@ bool database_memory_is_exceeded(const struct node *n);
 bool database_memory_is_large(const struct database *d);
 /* Returns true if closing d frees memory that it does not need. The node must have a budget. */
 bool database_memory_wants_closed(const struct database *d);
+/* Logs refusals of the budget, and frees caches if memory is short. */
 void database_memory_check(struct node *n); /* at intervals */
 
+/* Recomputes struct database_watch. */
 void database_watch_check(struct node *n); /* at intervals */
 /* LOG, at a start: sets r->ahead_index. Returns 0, or an error with start.why. */
 int database_recovery_check(struct node *n, struct peers_recovery *r);
 
 void node_counters_add(const struct database *d, struct node_counters *out);
+/* Tells the capture of d how far its rows are stored, and whether this node is the leader. */
 void node_capture_update(struct database *d);
 void node_capture_on_message(struct node *n, raft_id from, struct slice body);
 /* Steps of database.c. They do nothing unless the node captures changes. */

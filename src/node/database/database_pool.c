@@ -533,7 +533,7 @@ void database_pool_stop(struct node *n)
     ASSERT(n->phase == NODE_STOPPING);
     env_timer_disarm(&n->databases.soon);
     env_timer_disarm(&n->databases.check);
-    catalog_save_stop(n);
+    catalog_save_cancel_manual(n);
     frames_retry(n);
     for (struct list *l = slots->next; l != slots; l = l->next)
         request_pending_cancel_all(&LIST_ENTRY(l, struct database_slot, link)->requests);

@@ -7,6 +7,8 @@
 
 /* ---- request_route.c ------------------------------------------------------------------------- */
 
+/* Routes and applies committed entries, dispatches new requests, and runs the databases that are
+ * due. */
 void request_route_end_of_turn(struct env_turn *t);
 /* Starts the next step of a request, from its kind, its level and the role of this node. */
 void request_route_dispatch(struct request_pending *req);
@@ -28,7 +30,10 @@ struct forwarded_reply {
     void (*over)(struct forwarded_reply *r);
 };
 
+/* Checks the credentials of another node's request, then executes it. Also for joins,
+ * notifications, removals and stepdowns. */
 void forwarded_request_run(struct node *n, peer_conn c, const struct wire_frame *f);
+/* Fails only the requests whose credentials are still being checked. */
 void forwarded_request_cancel_all(struct node *n);
 void forwarded_reply_init(struct forwarded_reply *r, struct node *n, peer_conn c, uint32_t stream,
                           void (*over)(struct forwarded_reply *r));
@@ -36,6 +41,7 @@ void forwarded_reply_init(struct forwarded_reply *r, struct node *n, peer_conn c
 void forwarded_reply_started(struct forwarded_reply *r);
 /* A node_reply_fn; ctx is the struct forwarded_reply. */
 void forwarded_reply_send(void *ctx, const struct node_answer *a);
+/* Handles WIRE_FORWARD_PULL, which asks for the next part, or stops or cancels the request. */
 void forwarded_reply_next_part(struct node *n, peer_conn c, const struct wire_frame *f);
 void forwarded_reply_on_drained(struct node *n, peer_conn c);
 void forwarded_reply_on_disconnect(struct node *n, peer_conn c);

@@ -7,9 +7,12 @@
 
 /* ---- request_forward.c ----------------------------------------------------------------------- */
 
+/* Sends the request to the leader, or retries later. One that came from another node, or whose
+ * client wants a redirect, fails instead. */
 void request_forward(struct request_pending *req);
 void request_forward_http(struct request_pending *req); /* to the member with args.address */
 void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
+/* Handles WIRE_FORWARD_PART: collects a piece of a reply that needs several frames. */
 void request_forward_part(struct node *n, peer_conn c, const struct wire_frame *f);
 void request_forward_on_disconnect(struct node *n, peer_conn c);
 void request_forward_next_part(struct request_pending *req);

@@ -19,7 +19,9 @@ void node_load_stop(struct node *n);
 /* Returns true if a load keeps d open for work that ends by itself, unlike the SQL of a dump. */
 bool node_load_needs_place(const struct database *d);
 void node_load_end_turn(const struct database *d); /* ends a load that executes a dump for d */
-void node_load_check_catalog(struct node *n);      /* after it has changed, and at intervals */
+/* Fails loads whose database is gone, and renews those that create one. The leader also drops
+ * abandoned incomplete databases. */
+void node_load_check_catalog(struct node *n); /* after it has changed, and at intervals */
 /* Removes files of a crashed process. LOG. */
 void node_load_remove_leftovers(struct node *n);
 

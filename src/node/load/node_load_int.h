@@ -128,10 +128,11 @@ const char *node_load_label(const struct node_load *u); /* begins its lines in t
 /* node_load_send.c */
 /* Proposes what is due. Returns true if node_load_read_run must follow. */
 bool node_load_send(struct node_load *u);
+/* Submits an entry that makes all members discard the chunks; its result is ignored. */
 void node_load_drop_chunks(const struct node_load *u);
 /* Returns how long the load waits for a new client or a new leader. */
 uint64_t node_load_interruption_ns(const struct node_load *u);
-/* Sets the outcome; only the first one counts. */
+/* Sets the outcome and cancels the job; only the first call counts. It may notify the client. */
 void node_load_over(struct node_load *u, int rc, enum wire_outcome outcome, const char *why);
 void node_load_fail(struct node_load *u, int rc, const char *why); /* nothing was loaded */
 void node_load_notify(struct node_load *u); /* tells the client the outcome, once */

@@ -67,6 +67,7 @@ enum {
 }; /* committed entries that a learner may lack at its promotion */
 /* This node leads, and the member replies, but still needs entries that a snapshot could delete. */
 bool member_is_catching_up(const struct node *n, raft_id id, uint64_t stored_index);
+/* Handles a request to join. */
 void member_change_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 
 /* ---- leader_transfer.c ----------------------------------------------------------------------- */
@@ -78,6 +79,7 @@ struct leader_transfer {
     struct env_timer timer;
 };
 
+/* Schedules done() if Raft has ended the transfer. */
 void leader_transfer_progress(struct node *n);
 void leader_transfer_cancel(struct node *n);
 
@@ -128,13 +130,16 @@ int peer_rpc_find_cluster(struct node *n, const char *raft_addr, uint64_t cluste
 int peer_rpc_meta(struct node *n, struct slice name, uint64_t database_id, uint64_t timeout_ms,
                   void (*done)(void *ctx, int rc, const struct wire_meta *meta, const char *why),
                   void *ctx);
+/* The connection has reached this node itself: its request ends with ERR_EXISTS. */
 void peer_rpc_on_own_address(struct node *n, peer_conn c);
 void peer_rpc_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void peer_rpc_on_connect(struct node *n, peer_conn c);
+/* The other node has refused the handshake: ends the request of that connection. */
 void peer_rpc_rejected(struct node *n, peer_conn c, const struct wire_answer *a);
 void peer_rpc_on_disconnect(struct node *n, peer_conn c);
 void peer_rpc_on_conf_committed(struct node *n);
 void peer_rpc_cancel_all(struct node *n);
+/* Describes this node. member_survey_fill adds the rest. */
 void peer_rpc_fill_member_info(const struct node *n, struct wire_meta *m);
 
 /* ---- member_reap.c, member_lag.c ------------------------------------------------------------- */
@@ -156,8 +161,11 @@ struct member_lag {
     } followers[RAFT_NODES_MAX];
 };
 
+/* On the leader: begins to remove a member that was unreachable for too long. */
 void member_reap_check(struct node *n);
+/* With remove_shutdown: stops Raft after this node was removed. */
 void member_reap_check_own_removal(struct node *n); /* after each step */
+/* On the leader: notes when each member last had all committed entries. */
 void member_lag_check(struct node *n);
 /* Returns the members that are behind; 0 if this node is not the leader. */
 uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_MAX]);
@@ -171,6 +179,7 @@ struct member_advice {
     uint64_t due_ms; /* of the next warning, if the risk lasts */
 };
 
+/* Both only log warnings: about a lasting risk, and about flags that have no effect. */
 void member_advice_check(struct node *n);          /* also when the leader changes */
 void member_advice_on_flags(const struct node *n); /* once, when the node has found its cluster */
 
@@ -234,27 +243,34 @@ struct cluster_conflict {
 
 void cluster_conflict_init(struct node *n);
 void cluster_conflict_stop(struct node *n);
+/* For struct peer_events: this node refuses a handshake; another node has refused one. */
 int cluster_conflict_refusing(void *ctx, int rc, const struct wire_hello *h, struct err_text *why);
 void cluster_conflict_rejected(void *ctx, raft_id member, peer_conn c, const struct wire_answer *a);
 /* Returns why the member refused the last handshake; NULL: it did not, or is connected. */
 const char *cluster_conflict_of(const struct node *n, raft_id member);
+/* Tells a node that it is no member, if a leader is known and the configuration is committed. The
+ * next function handles that frame. */
 void cluster_conflict_notify_removed(struct node *n, const struct peer_conns_entry *to);
 void cluster_conflict_notice(struct node *n, const struct peer_conns_entry *from,
                              struct slice body);
 void cluster_conflict_leader_changed(struct node *n);
+/* On a non-voter that has long had no leader: finds out whether it was removed. */
 void cluster_conflict_check(struct node *n);
+/* Begins or ends NODE_CONFLICT_OLDER. */
 void cluster_conflict_stepped(struct node *n); /* after each step */
 /* A follower has lost entries that it had acknowledged to this leader. */
 void cluster_conflict_follower_older(struct node *n, const struct peer_conns_entry *from);
 
 /* ---- member_copy.c --------------------------------------------------------------------------- */
 
+/* Marks connections that may come from a copy of a member, and probes the original. */
 void member_copy_check(struct node *n); /* when a connection opens or closes, and at intervals */
 /* Returns true while another process with this store id is connected at the address of a member. */
 bool member_copy_is_suspected(const struct node *n, raft_id id, uint64_t store_id,
                               uint64_t start_id);
 /* Closes the connection and returns true if the other node is a copy of this one. */
 bool member_copy_refuse_own(struct node *n, const struct peer_conns_entry *from);
+/* If this answers such a probe, the original runs, and the copy is refused. */
 void member_copy_on_reply(struct node *n, const struct peer_conns_entry *from, uint32_t stream);
 /* body: of WIRE_REFUSED. It does not return if this node is a copy. */
 void member_copy_notice(struct node *n, const struct peer_conns_entry *from, struct slice body);
@@ -266,6 +282,8 @@ void member_copy_on_own_id(struct node *n, const struct wire_hello *h);
 
 /* ---- address_change.c, address_check.c ------------------------------------------------------- */
 
+/* If this leader has a new Raft address: transfers leadership. The only voter probes its old
+ * address. */
 void address_change_check(struct node *n);
 /* Returns 0: done() runs once, possibly within this call. It gets an error only for a name that
  * does not resolve, a refused certificate, or a shutdown. ERR_FULL, ERR_NOMEM: it never runs. */
@@ -279,11 +297,11 @@ struct peers_recovery {
     const char *dir; /* of the log */
     raft_id self;
     uint64_t store_id;
-    const struct conf_list *confs; /* of snapshot and log */
+    const struct conf_list *confs; /* of the stored catalog and the log */
     uint64_t cluster_id;           /* changed by a recovery */
     struct raft_hard hard;         /* a recovery clears the record of missing entries */
     uint64_t last_index;           /* of the log */
-    uint64_t ahead_index;          /* a database has this entry, but not the log; 0: none */
+    uint64_t ahead_index;          /* in the catalog or a database, but not the log; 0: none */
     bool forced_exists;            /* the file raft/forced */
     bool forced;                   /* its configuration `conf` is valid */
     struct wire_conf conf;
@@ -295,11 +313,12 @@ struct peers_recovery {
 int peers_file_parse(struct slice text, struct wire_conf *out, struct err_text *why);
 /* Executes the recovery if peers.json exists. After an error the next start can repeat it. */
 int peers_recovery_run(struct peers_recovery *r, struct log_store *log, struct err_text *why);
-/* Removes configurations of former clusters. *base: that of raft/forced replaces that of the stored
- * snapshot. ERR_CORRUPT: the stored snapshot is of a former cluster, and raft/forced is missing. */
+/* Removes configurations of former clusters. stored_index: the saved index. *base: the
+ * configuration of raft/forced replaces that of the stored catalog. ERR_CORRUPT: the stored catalog
+ * is of a former cluster, and raft/forced is missing. */
 int peers_recovery_confs(const struct peers_recovery *r, struct conf_list *confs,
                          uint64_t stored_index, bool *base);
-/* Removes raft/forced, when the stored snapshot contains its configuration. */
+/* Removes raft/forced, when the stored catalog contains its configuration. */
 void peers_recovery_remove_file(const struct peers_recovery *r);
 
 /* ---- former_cluster.c ------------------------------------------------------------------------ */
@@ -312,9 +331,11 @@ struct former_cluster {
     uint32_t running;      /* voters that have answered as members of the former cluster */
 };
 
-/* At the start, in LOG, before peers_recovery_confs. cluster_id: of this node. */
+/* Keeps the last configuration of another cluster than cluster_id, which is that of this node. At
+ * the start, in LOG, before peers_recovery_confs. */
 void former_cluster_note(struct node *n, uint64_t cluster_id);
-/* The leader calls it at intervals while node_former_is_pending. last_index: of the last change. */
+/* Probes the former voters, then proposes a configuration that records what was inherited. The
+ * leader calls it at intervals while node_former_is_pending. last_index: of the last change. */
 void former_cluster_record(struct node *n, uint64_t last_index);
 
 /* ---- state of the module --------------------------------------------------------------------- */

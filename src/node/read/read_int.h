@@ -10,7 +10,7 @@
 struct read_connection {
     struct db_reader *reader; /* opened by the first job; NULL: not yet */
     bool busy;
-    bool open;                         /* not answered yet */
+    bool open; /* `reader` was set at the end of its last use; for /status */
     struct db_query_counts run_counts; /* written by the job */
     struct db_query_counts counts;     /* after the last job */
 };
@@ -46,6 +46,7 @@ void request_read_close_connections(struct database *d);
 
 /* Finds running reads that have become long. Places may be free afterwards. */
 void read_long_check(struct node *n);
+/* Fails the long reads that are in a job, because the node stops. */
 void read_long_stop(struct node *n);
 /* Queues a read for a place for short reads. */
 void read_long_enqueue(struct request_pending *req);
@@ -82,6 +83,7 @@ struct read_short_totals {
 void read_short_init(struct database *d);
 /* Starts a request that only reads. It is passed to request_read_start if it is not short. */
 void read_short_start(struct request_pending *req);
+/* Runs the queued reads: on the LOOP, in one job, or through request_read_start. */
 void read_short_end_of_turn(struct database *d);
 
 /* ---- read_index.c ---------------------------------------------------------------------------- */
@@ -90,7 +92,7 @@ struct read_index_state {
     struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_idle; zeros: none */
     struct list unsent;   /* LEADER_INDEX: arrived after the request in flight was sent */
     struct list sent;     /* LEADER_INDEX: covered by it */
-    struct list unrouted; /* INDEX, by the awaited index: those that wait for the catalog */
+    struct list unrouted; /* INDEX, by the awaited index: those that wait for routing */
 
     /* On a follower: its request to the leader. */
     bool in_flight;
@@ -107,7 +109,7 @@ struct read_index_state {
         peer_conn conn;
         uint32_t stream;
         uint32_t token; /* identifies Raft's confirmation */
-        bool open;
+        bool open;      /* not answered yet */
     } peer_requests[RAFT_NODES_MAX];
     uint32_t next_token;
     uint32_t confirmation; /* number of the next confirmation of this node's own reads */
@@ -120,6 +122,7 @@ void read_index_request(struct request_pending *req);
 void read_index_wait(struct request_pending *req, uint64_t index);
 /* On a leader that has applied all its writes: updates `idle` once a quorum has confirmed it. */
 void read_index_confirm_idle(struct node *n);
+/* Starts one confirmation, or one request to the leader, for all reads that wait for one. */
 void read_index_end_of_turn(struct node *n);
 void read_index_on_applied(struct database *d);
 /* The same as read_index_wait and read_index_on_applied, for node.routed_index. */
@@ -130,6 +133,7 @@ void read_index_on_leader_changed(struct node *n);
 void read_index_on_request(struct node *n, peer_conn c, const struct wire_frame *f);
 void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f);
 void read_index_on_disconnect(struct node *n, peer_conn c);
+/* Only asserts invariants, for node_check. */
 void read_index_check(const struct database *d);
 
 /* ---- read_freshness.c ------------------------------------------------------------------------ */
@@ -147,6 +151,8 @@ struct read_freshness_input {
     int64_t appended_wall_ns, applied_wall_ns;
 };
 
+/* Returns true if the last contact with the leader is within the bound. strict: a node that is
+ * behind must also have applied its last entry within the bound after the leader appended it. */
 bool read_freshness_allows(const struct read_freshness_input *f, uint64_t bound_ns, bool strict);
 /* Returns true if the data of this node is as recent as the request demands. */
 bool read_freshness_check(const struct node *n, const struct request_pending *req);

@@ -40,7 +40,8 @@ struct raft_driver_incoming {
 };
 
 void raft_driver_start(struct node *n);
-/* Calls raft_step and processes its outputs. Returns the result of raft_step. */
+/* Calls raft_step and processes its outputs. Returns the result of raft_step; also 0, without a
+ * step, if the node is not open or Raft has stopped. */
 int raft_driver_step(struct node *n, struct raft_in *in);
 
 struct peer_conns_entry;
@@ -108,6 +109,7 @@ struct conf_list {
     uint32_t count;
 };
 
+/* A full list loses its oldest configuration. */
 void conf_list_push(struct conf_list *c, uint64_t index, const struct wire_conf *conf);
 /* Removes the configurations at index and after it. */
 void conf_list_truncate(struct conf_list *c, uint64_t index);
@@ -246,10 +248,13 @@ struct member_link {
     struct log_reader load;
 };
 
+/* Adapts the connections and links to the latest configuration. */
 void message_send_set_members(struct node *n);
 void message_send_fini(struct node *n);
+/* The message may be dropped, for example if the member's queue is full. */
 void message_send(struct node *n, const struct raft_msg *m);
 void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t seq);
+/* Sends the messages whose state is durable now, and drops those of earlier terms. */
 void message_send_release_deferred(struct node *n);
 
 /* ---- sqlite_build.c -------------------------------------------------------------------------- */
@@ -294,7 +299,7 @@ void latency_on_commit(struct node *n, uint64_t index);
 /* Returns when the entry was committed; 0: unknown. Discards the times of older entries. */
 uint64_t latency_commit_ns(struct node *n, uint64_t index);
 void latency_on_sync(struct node *n, uint64_t first, uint32_t count, uint64_t ns);
-/* Returns the duration of the job that synced the entry on this node; 0: it has not ended. */
+/* Returns the duration of the job that synced the entry on this node; 0: not ended, or long ago. */
 uint64_t latency_sync_ns(const struct node *n, uint64_t index);
 
 /* ---- state of the module --------------------------------------------------------------------- */

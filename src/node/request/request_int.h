@@ -197,6 +197,7 @@ void request_pending_reply(struct request_pending *req, const struct node_answer
 void request_pending_fail(struct request_pending *req, int rc, const char *reason);
 /* The outcome is ROLLED_BACK: the client is told that nothing was changed. */
 void request_pending_abort(struct request_pending *req, int rc, const char *reason);
+/* Without a reply. */
 void request_pending_discard(struct request_pending *req);
 void request_pending_free(struct request_pending *req);
 void request_pending_cancel_all(struct list *queue); /* the node or their database stops */
@@ -211,6 +212,7 @@ void request_table_fini(struct request_table *t); /* when no request is pending 
 bool request_pending_part(struct request_pending *req, const struct node_answer *a);
 /* Makes the running job end soon. rc, text: for cancel_rc and cancel_text. */
 void request_pending_interrupt(struct request_pending *req, int rc, const char *text);
+/* Only notes that the client waits again, and renews the timeout; the caller produces the part. */
 void request_pending_next_part(struct request_pending *req);
 void request_pending_set_timeout(struct request_pending *req, uint64_t at_ns);
 /* Sets the state WRITE_QUEUED and its timeout. */
@@ -257,13 +259,14 @@ const char *request_memory_owner(const struct node *n, const struct mem_account 
 /* ---- request_retry.c ------------------------------------------------------------------------- */
 
 void request_retry_init(struct node *n);
-/* The leader was not reachable: dispatches the request again later, or fails it with rc and text,
- * which may be NULL. */
+/* No leader was known or reachable, or its connection was full: uses one attempt to dispatch the
+ * request again later. If none is left, fails it with rc and text, which may be NULL. */
 void request_retry(struct request_pending *req, int rc, const char *text);
 /* The same for an obstacle on this node. It uses none of the attempts. */
 void request_retry_until_timeout(struct request_pending *req, int rc, const char *text);
+/* Retries only if the client has asked for retries and not for a redirect; else ERR_NO_LEADER. */
 void request_retry_leaderless(struct request_pending *req);
-/* There is a new connection, or another leader. */
+/* Makes all retries due in this turn: there is a new connection, or another leader. */
 void request_retry_now(struct node *n);
 void request_retry_end_of_turn(struct node *n);
 
@@ -280,7 +283,7 @@ void request_pages_result(struct request_pending *req, const struct db_write *do
                           uint64_t sum);
 enum wire_pages_operation request_pages_operation(const struct request_pending *req);
 bool request_pages_grow(const struct request_pending *req); /* the database would become larger */
-/* Returns the id of the database in which its transaction began; 0: it begins one. */
+/* Returns the id of the database in which its transaction began; 0: `default`, or it begins one. */
 uint64_t request_pages_database_id(const struct request_pending *req);
 
 /* ---- request_running.c ----------------------------------------------------------------------- */

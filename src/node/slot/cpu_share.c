@@ -46,15 +46,15 @@ bool cpu_share_is_contended(const struct database *d)
 static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
 {
     struct database *d = c->database;
-    struct database_lane *lane = &d->lane;
+    struct database_jobs *jobs = &d->jobs;
 
     if (!is_costly(d, now_ns) || now_ns >= d->node->cpu.light_until_ns ||
         !cpu_share_is_contended(d))
         return;
     if (c != &d->cpu.writer || !d->is_pooled)
         env_job_confine(c->job);
-    else if (lane->running == c->job)
-        env_job_confine(&lane->job);
+    else if (jobs->running == c->job)
+        env_job_confine(&jobs->job);
 }
 
 /* Adds twice the sampled time, so busy_until_ns outruns the clock above half a thread. */

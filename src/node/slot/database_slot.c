@@ -1,4 +1,4 @@
-/* database_slot.c — what each database has for itself: its queue of committed entries, and its lane.
+/* database_slot.c — what each database has for itself: its queues of committed entries and of jobs.
  *
  * An entry stays in the queue until it is applied. The queue of a database that is far behind has only
  * indexes, so that database holds little memory, and delays no other. */
@@ -222,53 +222,53 @@ void database_schedule(struct database *d)
     env_turn_schedule(&d->node->request.turn);
 }
 
-/* ---- the lane -------------------------------------------------------------------------------- */
+/* ---- the jobs -------------------------------------------------------------------------------- */
 
-static void lane_run(struct env_job *job)
+static void jobs_run(struct env_job *job)
 {
-    const struct database_lane *lane = LIST_ENTRY(job, struct database_lane, job);
+    const struct database_jobs *jobs = LIST_ENTRY(job, struct database_jobs, job);
 
-    lane->running->run(lane->running);
+    jobs->running->run(jobs->running);
 }
 
-static void lane_start_next(struct database *d)
+static void jobs_start_next(struct database *d)
 {
-    struct database_lane *lane = &d->lane;
+    struct database_jobs *jobs = &d->jobs;
 
-    lane->running = lane->head;
-    if (!lane->running)
+    jobs->running = jobs->head;
+    if (!jobs->running)
         return;
-    lane->head = lane->head->next;
-    env_job_submit(d->env, ENV_LANE_DATABASES, &lane->job);
+    jobs->head = jobs->head->next;
+    env_job_submit(d->env, ENV_LANE_DATABASES, &jobs->job);
 }
 
-static void lane_done(struct env_job *job)
+static void jobs_done(struct env_job *job)
 {
-    struct database *d = LIST_ENTRY(job, struct database, lane.job);
-    struct env_job *ended = d->lane.running;
+    struct database *d = LIST_ENTRY(job, struct database, jobs.job);
+    struct env_job *ended = d->jobs.running;
 
-    lane_start_next(d);
+    jobs_start_next(d);
     ended->done(ended); /* may free d */
 }
 
 void database_job_submit(struct database *d, enum env_lane lane, struct env_job *job)
 {
-    struct database_lane *own = &d->lane;
+    struct database_jobs *jobs = &d->jobs;
 
     if (lane != ENV_LANE_APPLY || !d->is_pooled) {
         env_job_submit(d->env, lane, job);
         return;
     }
-    ASSERT(job != own->running);
+    ASSERT(job != jobs->running);
     job->next = NULL;
-    if (own->head)
-        own->tail->next = job;
+    if (jobs->head)
+        jobs->tail->next = job;
     else
-        own->head = job;
-    own->tail = job;
-    if (own->running)
+        jobs->head = job;
+    jobs->tail = job;
+    if (jobs->running)
         return;
-    own->job.run = lane_run;
-    own->job.done = lane_done;
-    lane_start_next(d);
+    jobs->job.run = jobs_run;
+    jobs->job.done = jobs_done;
+    jobs_start_next(d);
 }

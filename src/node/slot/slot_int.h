@@ -59,15 +59,16 @@ struct database_turn {
     uint64_t since_ns; /* of this state */
 };
 
-/* The lane APPLY of a pooled database: its jobs run one at a time, in order. */
-struct database_lane {
+/* A pooled database's queue of APPLY jobs. They run one at a time, in order, in ENV_LANE_DATABASES. */
+struct database_jobs {
     struct env_job job;
     struct env_job *running, *head, *tail;
 };
 
 struct database_slot *database_slot_new(struct node *n, struct catalog_record *record);
 void database_slot_free(struct database_slot *s);
-/* Returns the slot of a database, which is open or will be. */
+/* Returns the slot of a database. Asks the pool to open the database, or marks an open one as
+ * used. */
 struct database_slot *database_slot_want(struct node *n, struct catalog_record *record);
 void database_slot_dispatch(struct database_slot *s); /* its waiting requests try again */
 /* e: referenced if the queue keeps it; NULL: an entry that skips. */
@@ -77,6 +78,7 @@ void database_slot_trim(struct database_slot *s,
                         uint64_t index); /* removes the entries up to index */
 /* A repair has taken the database back to this index: queues the later entries again. */
 void database_slot_rewind(struct database_slot *s, uint64_t index);
+/* Frees memory: queued entries keep only their index, except those of this node's writer. */
 void database_slot_release_payloads(struct database_slot *s);
 static inline bool database_slot_is_empty(const struct database_slot *s)
 {
@@ -89,8 +91,9 @@ static inline bool database_slot_is_dropped(const struct database_slot *s)
 
 /* Returns the database if it is open; else NULL. */
 struct database *database_find_open(const struct node *n, uint64_t id);
-/* A write keeps its database open until it is committed. That may need a member which first needs the
- * snapshot of another database. So on a leader, the places beyond the limit serve no requests. */
+/* Returns true if d is open and, on a leader, has a regular place. A write keeps its database open
+ * until it is committed. That may need a member which first needs the snapshot of another database,
+ * so the places beyond the limit must stay available. */
 bool database_admits_requests(const struct database *d);
 /* Returns the index up to which the log has no entry that the database still has to apply. */
 uint64_t database_current_index(const struct database *d);
@@ -102,7 +105,7 @@ const struct queued_entry *database_slot_oldest(const struct database_slot *s);
 const char *database_name(const struct database *d); /* for log lines */
 void database_touch(struct database *d);             /* it is not idle */
 void database_schedule(struct database *d);          /* it has work at the end of this turn */
-/* Like env_job_submit, but each database has a lane APPLY of its own. */
+/* Like env_job_submit, but APPLY jobs of a pooled database go through its struct database_jobs. */
 void database_job_submit(struct database *d, enum env_lane lane, struct env_job *job);
 
 /* ---- database_access.c ----------------------------------------------------------------------- */

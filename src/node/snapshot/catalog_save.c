@@ -166,7 +166,7 @@ int node_snapshot(struct node *n, uint64_t trailing, node_done_fn *done, void *c
     return 0;
 }
 
-void catalog_save_stop(struct node *n)
+void catalog_save_cancel_manual(struct node *n)
 {
     manual_reply(n, ERR_CANCELED, "the node is stopping");
 }

@@ -1,5 +1,5 @@
-/* log_compact.c — deletes log entries that a durable snapshot contains (thesis §5.1). Some entries
- * before its index are kept, so that a follower that is slightly behind needs no snapshot. */
+/* log_compact.c — deletes log entries up to the saved index (thesis §5.1). Some entries
+ * before that index are kept, so that a follower that is slightly behind needs no snapshot. */
 #include "node_int.h"
 
 /* The size of entries that the cache does not know is estimated by the average. */

@@ -1,10 +1,10 @@
-/* snapshot_int.h — the stored snapshot: take, send, receive and install it; detect and
- * repair damage. Included by node_int.h.
+/* snapshot_int.h — the stored snapshot of each database: take, send, receive, install and repair it.
+ * Also stores and fetches the catalog, which is Raft's snapshot. Included by node_int.h.
  *
  * node_events.c starts the work when a job has ended or Raft offers a snapshot, and
  * node_peer_frames.c passes on the frames of transfers. This module guarantees:
  *
- *   - Log entries are deleted only after a snapshot that contains them is durable.
+ *   - Log entries are deleted only up to the saved index of a durable catalog (catalog_save.c).
  *   - One task at a time uses the stored snapshot (snapshot_tasks.c), so it needs no lock.
  *   - A received snapshot is verified before it replaces anything, and is not installed over
  *     newer data, unless that is damaged.
@@ -70,7 +70,7 @@ struct snapshot_tasks {
 };
 
 /* In a task that has closed the old database and cannot go back: pauses and returns true if rc is
- * ERR_NOSPC, so that the caller repeats its step. Returns false once the node stops. */
+ * ERR_NOSPC, so that the caller repeats its step. Returns false once the database stops. */
 bool snapshot_tasks_await_space(void *database, int rc);
 /* In a task: returns true if it has removed the file DB_SPARE_NAME. */
 bool snapshot_tasks_remove_spare(struct database *d);
@@ -131,7 +131,7 @@ enum snapshot_step {
 enum snapshot_journal { JOURNAL_NONE, JOURNAL_OPEN, JOURNAL_SEALED, JOURNAL_COPIED };
 enum snapshot_result { SNAPSHOT_FAILED, SNAPSHOT_NOTHING_NEW, SNAPSHOT_DONE };
 
-/* A call of node_snapshot. It waits for a snapshot that starts after the call. */
+/* A call of snapshot_take_manual. It waits for a snapshot that starts after the call. */
 struct snapshot_manual {
     node_done_fn *done; /* NULL: none */
     void *ctx;
@@ -167,13 +167,16 @@ void snapshot_take_init(struct database *d);
 bool snapshot_take_possible(const struct database *d);
 /* The step must be IDLE. */
 void snapshot_take_begin(struct database *d);
-/* These three start one only if it is possible: for a waiting call of node_snapshot; for another
- * node; with all pages, followed by the event `repaired`. */
+/* These three start a snapshot only if that is possible: for a waiting snapshot_take_manual; if
+ * there are new entries; with all pages, followed by the event `repaired`. */
 void snapshot_take_resume(struct database *d);
 void snapshot_take_request(struct database *d);
 void snapshot_take_rewrite_all(struct database *d);
-/* Like node_snapshot, but for one database. */
+/* Takes a snapshot of d, with the results of node_snapshot. done() waits neither for the stored
+ * catalog nor for the compaction of the log. */
 int snapshot_take_manual(struct database *d, node_done_fn *done, void *ctx);
+/* At a stop: disarms the timers and fails a waiting snapshot_take_manual. A running job
+ * continues. */
 void snapshot_take_cancel(struct database *d);
 /* Returns true if the snapshot in progress waits for something that this node does not control:
  * disk space, or the end of a read in another process. `obstacle` then names it. */
@@ -206,7 +209,7 @@ struct snapshot_policy {
 };
 
 void snapshot_policy_init(struct database *d);
-/* Entries may have been applied. */
+/* Entries may have been applied: starts a snapshot that is due, or schedules that check. */
 void snapshot_policy_check(struct database *d);
 /* A job has ended: starts or ends the reclaiming of disk space (enum reclaim_step). */
 void snapshot_policy_reclaim(struct node *n);
@@ -233,6 +236,7 @@ struct catch_up {
 /* Like log_compact, but entries that a member still needs are deleted later. */
 void catch_up_compact(struct node *n, uint64_t index);
 void catch_up_on_chunk(const struct database *d); /* a transfer has sent a chunk of its snapshot */
+/* Repeats a postponed compaction, and adapts write.pause_ms to the progress of a joining voter. */
 void catch_up_tick(struct node *n);
 
 /* ---- wal_pace.c ------------------------------------------------------------------------------ */
@@ -244,6 +248,7 @@ struct wal_pace {
     uint64_t last_bytes, growth_bytes;
 };
 
+/* Returns the size of the WAL, in bytes, above which writes are slowed down. */
 uint64_t wal_pace_limit(const struct database *d);
 /* The size of the WAL or the step of the snapshot may have changed. Sets write.wal_is_full. */
 void wal_pace_update(struct database *d);
@@ -261,6 +266,7 @@ struct lease_expiry {
     uint64_t began_ns; /* of the last one */
 };
 
+/* Frees the pages that were kept for expired snapshots of librqlite. */
 void lease_expiry_check(struct database *d); /* at intervals */
 
 /* ---- wal_truncate.c -------------------------------------------------------------------------- */
@@ -324,6 +330,7 @@ void snapshot_send_refuse(struct node *n, peer_conn c, uint32_t stream, int rc, 
 void snapshot_send_on_drained(struct database *d, peer_conn c);
 void snapshot_send_on_disconnect(struct database *d, peer_conn c);
 bool snapshot_send_is_active(struct database *d, raft_id to);
+/* Only stops the timers. The next two close the sources and free the transfers. */
 void snapshot_send_stop(struct database *d);
 void snapshot_send_close(struct database *d); /* APPLY */
 void snapshot_send_fini(struct database *d);
@@ -360,10 +367,12 @@ struct snapshot_install {
 };
 
 void snapshot_install_init(struct database *d);
+/* Only disarms the timeout for reads. */
 void snapshot_install_stop(struct database *d);
-/* receive: transferred. */
+/* Takes ownership of `receive`. When nothing uses the database, the snapshot is installed, or
+ * dropped if it is invalid or unsuitable. The log does not change. */
 void snapshot_install_start(struct database *d, struct snapshot_sink *receive);
-/* For the repair of a node without a stored snapshot: returns to the empty database. */
+/* For the repair of a database without a stored snapshot: returns to the empty database. */
 void snapshot_install_empty(struct database *d);
 void snapshot_install_progress(struct database *d);
 
@@ -454,7 +463,7 @@ struct scrub {
     /* Written by the job: */
     uint64_t count, run_ns;          /* its pages and its duration */
     uint64_t at, left;               /* pages of the current pass */
-    uint64_t pages, passes, damaged; /* totals since the start */
+    uint64_t pages, passes, damaged; /* totals since the database was opened */
 };
 
 /* Visits the pooled databases, one at a time. */
@@ -470,7 +479,7 @@ void repair_init(struct database *d);
 void repair_on_damage(struct database *d, const char *text);
 /* Returns true if damage of d leaves the node nothing to serve, and no member to repair it from. */
 bool repair_must_stop_node(const struct database *d);
-/* Returns false if the node must stop. */
+/* Begins an exclusive repair. Returns false instead if the node must stop. */
 bool repair_on_damaged_database(struct database *d, const char *text);
 /* Returns true if there is another voter. */
 bool repair_possible(const struct node *n);
@@ -483,8 +492,8 @@ static inline bool repair_is_last_resort(const struct repair *r)
 }
 /* Returns true if a transfer of leadership to this node is to be ignored. */
 bool repair_refuses_leadership(const struct database *d);
-/* For a database that another leader might serve. A transfer interrupts the writes of all databases,
- * so if there are several, most calls do nothing. */
+/* Transfers leadership, because another leader might serve d. That interrupts the writes of all
+ * databases, so if there are several, most calls do nothing. */
 void repair_yield_leadership(struct database *d);
 /* Returns true if the leader of that term may install a snapshot with that index. */
 static inline bool repair_is_quiet_after(const struct repair *r, uint64_t term, uint64_t index)
@@ -515,7 +524,9 @@ struct node_export {
     uint64_t keep_index, keep_bytes; /* of node_export_keep */
 };
 
+/* Returns true if d must stay open for the next chunk of an export. */
 bool node_export_uses(const struct database *d);
+/* Ends the calls of node_export_database for d whose task has not begun, with ERR_BUSY. */
 void node_export_stop(struct database *d);
 void node_export_close(struct database *d); /* APPLY */
 
@@ -531,19 +542,19 @@ struct catalog_save {
     struct catalog_origin origin;
 
     uint64_t durable_index;  /* the saved index that this process has stored; 0: none yet */
-    uint64_t demanded_index; /* it must reach this soon */
+    uint64_t demanded_index; /* the saved index must reach this soon */
     uint64_t stored_ns;      /* end of the last job */
-    bool has_failed;         /* the last job has */
+    bool has_failed;         /* the last job could not store the catalog */
     bool has_dropped;        /* there may be files to remove */
-    bool is_blocked;         /* only databases with an obstacle keep it from demanded_index */
+    bool is_blocked;         /* only databases with an obstacle delay demanded_index */
     uint64_t total_bytes;    /* of the databases, when the last job began */
-    uint64_t reclaim_index;  /* writes wait until it has reached this; 0: they do not */
+    uint64_t reclaim_index;  /* writes wait for this saved index; 0: they do not */
     uint64_t reclaim_ns;     /* the end of that wait, or of the pause after one that failed */
     struct catalog_manual {  /* a call of node_snapshot */
         node_done_fn *done;  /* NULL: none */
         void *ctx;
         uint64_t trailing;
-        uint64_t index; /* 0: the snapshot of `default` has not ended */
+        uint64_t index; /* the awaited saved index; 0: the snapshot of `default` has not ended */
     } manual;
     struct env_log_limit log;
     /* The job. */
@@ -556,28 +567,32 @@ struct catalog_save {
     int rc, prune_rc;
 };
 
-/* index: routed, and not before the start of Raft's log. */
+/* Sets *out to the term and the members at index; it stores nothing. index: routed, and not before
+ * the start of Raft's log. */
 void catalog_save_position(const struct node *n, uint64_t index, struct catalog_position *out);
-void catalog_save_note(struct database *d); /* copies its state to its record */
+void catalog_save_note(struct database *d); /* updates its record and slot.unsaved_index */
 /* Makes the saved index reach this one. It is pending until that is durable, or
  * impossible for now. */
 void catalog_save_demand(struct node *n, uint64_t index);
 bool catalog_save_is_pending(const struct node *n);
 /* Starts a snapshot, unless one has just failed. Returns true if one is likely to end soon. */
 bool catalog_save_snapshot(struct database *d);
+/* Starts the snapshots that are demanded, answers node_snapshot, and stores the catalog if that is
+ * due. */
 void catalog_save_progress(struct node *n);
 /* Returns why the database cannot take a snapshot of its entries; NULL: it can. */
 const char *catalog_save_obstacle(const struct database_slot *s);
 /* During RECLAIM_RUNNING: saves all databases. Returns true while writes should wait for that. */
 bool catalog_save_reclaim(struct node *n);
-void catalog_save_stop(struct node *n);
+/* Answers a pending node_snapshot with ERR_CANCELED. A job that stores the catalog continues. */
+void catalog_save_cancel_manual(struct node *n);
 
 enum fetch_step {
     FETCH_IDLE,
     FETCH_CATALOG,   /* it is requested from the leader */
     FETCH_DATABASES, /* those that lack entries are received */
     FETCH_STORE,     /* the catalog is stored with the new position */
-    FETCH_RESET_LOG,
+    FETCH_RESET_LOG, /* the log is deleted, because it lacks the target */
 };
 
 struct catalog_fetch {
@@ -625,7 +640,7 @@ struct snapshot_module {
     uint64_t yield_ns; /* of any database, see struct repair */
     struct catalog_save catalog;
     struct catalog_fetch fetch;
-    struct node_export exported; /* the snapshot for the archive, and what the log keeps */
+    struct node_export exported; /* `default` for the archive, and what the log keeps */
     struct node_export named[NODE_EXPORT_READERS]; /* snapshots of the other databases */
     struct node_export segment, history; /* entries for the archive, and for the history */
 };

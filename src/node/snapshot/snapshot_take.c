@@ -17,8 +17,8 @@
  * snapshot follows at once; if little was written since, no entries are applied from its start to
  * its end. If the writes are too fast for that, wal_pace.c slows them down.
  *
- * Apart from that, writes continue during a snapshot. The log is compacted only when the snapshot
- * is durable. If a snapshot fails for lack of disk space, nothing changes, and the next attempt
+ * Apart from that, writes continue during a snapshot. catalog_save.c compacts the log
+ * afterwards. If a snapshot fails for lack of disk space, nothing changes, and the next attempt
  * follows after the same number of entries. */
 #include "node_int.h"
 

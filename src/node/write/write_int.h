@@ -50,7 +50,8 @@ const char *write_admission_status(const struct node *n);
 /* Queues a request for the log: in `queue`, or with NULL in the one for its kind. It fails if the
  * leader accepts no writes. */
 void request_write_queue(struct request_pending *req, struct list *queue);
-/* Queues an executed request before all others, without its results. */
+/* Queues an executed request before all others, without its results. It ends instead if it was
+ * canceled or its database stops. */
 void request_write_again(struct request_pending *req);
 /* Returns true if the next batch must run even without requests. */
 bool request_write_is_due(const struct database *d);
@@ -58,7 +59,8 @@ bool request_write_is_due(const struct database *d);
 void request_write_propose(struct database *d, bool loads);
 /* The request, which is in no queue, waits until entry `index` is applied. */
 void request_write_proposed(struct request_pending *req, uint64_t index, struct list *proposed);
-/* Passes a proposal that Raft has appended to the entry cache, which takes a reference. */
+/* Passes a proposal that Raft has appended to the entry cache, which takes a reference. Sets its
+ * term, and counts its bytes. */
 void request_write_cache(struct node *n, struct log_entry *e);
 /* Raft has appended the entries of request_write_propose. */
 void request_write_on_appended(struct database *d, uint64_t first, uint32_t count);
@@ -67,7 +69,7 @@ void request_write_on_appended(struct database *d, uint64_t first, uint32_t coun
 void request_write_refuse_all(struct database *d, int rc, const char *text);
 /* Fails those requests in `proposed` whose entries are not known to be committed. */
 void request_write_on_step_down(struct node *n, struct list *proposed);
-/* Proposals may be possible again. */
+/* Schedules the database if writes wait, because proposals may be possible again. */
 void request_write_resume(struct database *d);
 /* Replies to the requests of applied entries. entries: the last ones; count 0 after a snapshot. */
 void request_write_on_applied(struct database *d, const struct db_entry *entries, uint32_t count);
@@ -234,7 +236,9 @@ void auto_maintenance_init(struct database *d);
 void auto_maintenance_start(struct database *d);
 /* Returns true if it has started what was due; the database then stays open. */
 bool auto_maintenance_before_close(struct database *d);
+/* Only disarms the timer; work that has begun continues. */
 void auto_maintenance_stop(struct database *d);
+/* Logs a VACUUM that has ended. */
 void auto_maintenance_on_applied(struct database *d);
 
 /* ---- disk_reserve.c -------------------------------------------------------------------------- */
@@ -242,7 +246,7 @@ void auto_maintenance_on_applied(struct database *d);
 /* No write is started or applied while disk space is reclaimed. */
 enum reclaim_step {
     RECLAIM_IDLE,
-    RECLAIM_RUNNING, /* a snapshot, then log and WAL are shortened (snapshot_policy.c) */
+    RECLAIM_RUNNING, /* snapshots and catalog, then log and WAL are shortened (snapshot_policy.c) */
     RECLAIM_ENDED,
     RECLAIM_CHECKING, /* the free space is read again */
 };
@@ -268,7 +272,7 @@ struct disk_reserve {
     uint64_t member_ns;     /* since when writes wait for it to get more; 0: they do not */
     uint64_t checked_ns;    /* when the last job was submitted; 0: never */
     uint64_t write_ns;      /* when a write last asked for a job; 0: never */
-    uint64_t checked_bytes; /* db_state.bytes_since_snapshot at checked_ns */
+    uint64_t checked_bytes; /* total.changed at checked_ns */
     struct disk_use total;  /* of the open databases */
     uint64_t free_bytes, reserve_bytes;  /* results of the last job; 0, 0: none */
     uint64_t transfer_ns, transfer_term; /* last attempt to transfer leadership; 0: none */
@@ -286,8 +290,8 @@ struct disk_reserve {
 };
 
 void disk_reserve_init(struct node *n);
-void disk_reserve_count(struct database *d); /* its state may have changed */
-/* Returns wire_meta.spare_bytes. If that is 0, the space is being measured. */
+void disk_reserve_count(struct database *d); /* updates its part of space.total */
+/* Returns wire_meta.spare_bytes. 0: the space is being measured, or cannot be. */
 uint64_t disk_reserve_spare(struct node *n);
 /* A job has ended: reads the free space again if it may have changed much. */
 void disk_reserve_check(struct node *n);

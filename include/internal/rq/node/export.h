@@ -19,14 +19,14 @@ struct node_idle {
 };
 
 struct node_export_position {
-    /* The node is leader, has applied an entry of its term, has no known damage, and does not wait
+    /* The node is leader, has applied an entry of its term, has an intact `default`, and does not wait
      * for a restore. After a restore, a client has changed data: until then the cluster may be a
      * test, and must leave the store to the cluster that wrote the backup. */
     bool leads;
     uint64_t cluster_id, term;
     struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
     uint64_t term_start_index;                  /* leader: the first entry of its term */
-    uint64_t index, checksum; /* last applied entry, and db_state.checksum after it */
+    uint64_t index, checksum; /* `default` has its entries up to index; its db_state.checksum */
     uint64_t routed_index;    /* last entry that was passed to its database */
     uint64_t proposed_bytes;  /* of all entries of requests that this process has proposed */
     struct node_idle idle;
@@ -48,13 +48,13 @@ struct node_export_part {
 /* Called once for each of the next three calls, possibly within it. */
 typedef void node_export_fn(void *ctx, const struct node_export_part *part);
 
-/* Read some entries, from `first` to at most `last`, which must be applied. rc: ERR_NOT_FOUND: the
+/* Read some entries, from `first` to at most `last`, which must be routed. rc: ERR_NOT_FOUND: the
  * log does not contain `first` any more; ERR_NOMEM. */
 void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
                          void *ctx);
-/* Read the next chunk (snapshot_source_next) of a snapshot that includes the applied entry `index`;
- * with restart, the first one. rc: ERR_BUSY: repeat the call later; ERR_NOT_READY: taking it has
- * failed; the errors of snapshot_source_next. */
+/* Read the next chunk (snapshot_source_next) of a snapshot of `default` that includes the applied
+ * entry `index`; with restart, the first one. rc: ERR_BUSY: repeat the call later; ERR_NOT_READY:
+ * taking it has failed; the errors of snapshot_source_next. */
 void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
                           void *ctx);
 /* The same for a database other than `default`, which is opened for it. Each reader has one pending
@@ -88,7 +88,8 @@ void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max);
  *                   If it returns false or is NULL, loads do not wait */
 void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(void *ctx), void *ctx);
 
-/* Find the state of db in the state of an exported snapshot. 0 or ERR_CORRUPT. Any thread. */
+/* Find the state of db in the state of an exported snapshot. Returns 0, ERR_CORRUPT or ERR_VERSION.
+ * Any thread. */
 int node_export_db_state(struct slice state, struct slice *db_state);
 /* Returns catalog.first_index as of such a state of `default`, or of a later one. Any thread. */
 uint64_t node_export_first_database(struct slice state);
