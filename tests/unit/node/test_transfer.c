@@ -79,8 +79,7 @@ static void test_an_interrupted_transfer_resumes(void **state)
         run_to_chunk(at);
         world_reset_all(t.world, t.a.host, t.b.host);
         resets++;
-        while (t.b.node->counters.snapshot_receive.resumed < resets)
-            (void)world_run_for(t.world, 50 * 1000);
+        RUN_UNTIL(t.b.node->counters.snapshot_receive.resumed >= resets);
     }
     assert_int_equal(t.b.node->counters.installs, 0);
     expect_equal();
