@@ -18,6 +18,8 @@ static void capture_run(struct env_job *job)
     d->apply.run_captured_index = db_capture_flush(d->db);
 }
 
+/* Entries that are published on the LOOP have no job that stores their captured rows. This starts
+ * one. */
 static void capture_start(struct database *d)
 {
     struct log_apply *a = &d->apply;
@@ -87,6 +89,7 @@ static void batch_applied(struct database *d, uint32_t done)
     d->node->counters.apply_last_ns = a->run_ended_ns - a->started_ns;
     d->applied_index = a->entries[done - 1].index;
     for (uint32_t i = 0; i < done; i++) {
+        /* writer_on_step_down has reset the counts, so entries from before it are not in them. */
         if (a->refs[i] && a->refs[i]->of_writer && a->refs[i]->term == writer->batch.term &&
             writer->unpublished_count > 0) {
             writer->unpublished_count--;
@@ -96,6 +99,7 @@ static void batch_applied(struct database *d, uint32_t done)
     database_slot_trim(d->slot, d->applied_index);
     if (database_slot_is_empty(d->slot) && a->load.count > 0)
         log_reader_free(&a->load);
+    /* Entries up to former_index are applied again after a repair, and were reported before. */
     if (d->node->on_applied && d->applied_index > a->former_index)
         d->node->on_applied(d->node->on_applied_ctx, d->id, d->applied_index, a->entries, done,
                             &a->state);
@@ -334,6 +338,7 @@ static void batch_start(struct database *d)
     }
     a->busy = true;
     a->started_ns = env_now_ns(d->env);
+    /* A leader's own entries are already in its WAL, and need no job. */
     if (d->node->view.role != RAFT_LEADER || !batch_publish(d))
         database_job_submit(d, ENV_LANE_APPLY, &a->job);
 }

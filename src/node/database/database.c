@@ -143,6 +143,7 @@ int database_open_files(struct database *d, struct err_text *why)
         const struct mem_scope outer = request_memory_enter_node(d->node);
         rc = snapshot_tasks_open_database(d, why);
         (void)mem_leave(outer);
+        /* Without a stored snapshot, there is no damaged content that a repair could replace. */
         if (rc == ERR_CORRUPT && stored)
             o->damage = *why;
     }

@@ -22,6 +22,7 @@ static bool is_older(const struct node *n, uint64_t ns, uint64_t ms)
     return env_now_ns(n->env) - ns >= ms * ENV_MS_NS;
 }
 
+/* A database that is being opened has no state yet, so its size comes from the catalog. */
 static uint64_t page_bytes_of(const struct database *d)
 {
     const struct db_state *s = &d->apply.state;
@@ -98,6 +99,8 @@ bool database_memory_admits(struct node *n, const struct database_slot *s, bool 
     if (first && all <= mem_budget_pages_max(b, LEVEL_OPEN))
         return true;
     b->wants_pages = true;
+    /* The higher levels apply only after database_memory_reclaim has found nothing to close, and
+     * while `all` contains no estimate for a database that is being opened. */
     if (m->wanted_ns < m->freeing_ns + STALLED_MS * ENV_MS_NS || n->databases.opening > 0)
         return false;
     /* Entries and transfers cannot be refused; db_open waits for their memory. */
@@ -164,6 +167,7 @@ void database_memory_reclaim(struct node *n, bool (*try_close)(struct database *
     }
 }
 
+/* Frees the caches of idle read connections. A busy connection belongs to its job. */
 static void caches_free(struct database *d)
 {
     if (d->phase != NODE_OPEN || !database_access_allows(d, USE_READ_START))

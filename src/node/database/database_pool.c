@@ -77,6 +77,7 @@ void database_pool_close_if_stopped(struct database *d)
     database_job_submit(d, ENV_LANE_APPLY, &d->opening.job);
 }
 
+/* Returns true if closing d would interrupt a request, a transfer or work of the node itself. */
 static bool is_in_use(const struct database *d)
 {
     const struct writer *writer = &d->write.writer;
@@ -87,6 +88,7 @@ static bool is_in_use(const struct database *d)
         (list_empty(&d->node->route.wanted) ||
          d->node->databases.count < d->node->config.limits.open_databases))
         return true;
+    /* The queued entries cannot be applied before the repair, so they do not keep the place. */
     if (repair_may_pause(d))
         return d->users > 0 || s->receiver.active || s->sender_count > 0;
     if (d->write.maintenance.busy || d->write.maintenance.in_lane || scrub_keeps_open(d))
@@ -150,6 +152,7 @@ static void idle_close(struct node *n)
     database_turns_progress(n, frees_regular);
 }
 
+/* Closes databases for the memory that this frees, even if no other one needs their place. */
 static void idle_close_for_memory(struct node *n)
 {
     const struct list *by_use = &n->databases.by_use;
@@ -184,6 +187,7 @@ static void on_dropped(struct catalog *c, struct catalog_record *record)
         database_slot_free(s);
 }
 
+/* Ends all requests of a dropped database, because it is closed only when it has no users. */
 static void dropped_stop(struct database *d)
 {
     const struct request_table *t = &d->node->request.table;
@@ -330,6 +334,8 @@ static void wanted_open(struct node *n)
         const bool only_for_clients = (!list_empty(&s->requests) || s->for_load) &&
                                       database_slot_is_empty(s) && !s->for_transfer;
         next = l->next;
+        /* It is still being closed, has just failed to open, or would take an extra place that is
+         * kept for entries and transfers. */
         if (s->database || now_ns < s->not_before_ns ||
             (p->count >= for_clients && only_for_clients))
             continue;
@@ -385,6 +391,7 @@ static bool frame_handle(struct node *n, const struct waiting_frame *w, bool may
 
     if (record)
         database_slot_want(n, record)->for_transfer = true;
+    /* A damaged database cannot take the newer snapshot, so waiting for that would be in vain. */
     if (record && may_wait &&
         (!d || (d->snapshot.stored.index < w->index && !d->snapshot.repair.exclusive))) {
         if (d && d->apply.state.complete_index < w->index)

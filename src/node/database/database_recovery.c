@@ -11,6 +11,7 @@ struct search {
     bool failed;
 };
 
+/* An entry before the first run was compacted. Its term is unknown, and it counts as present. */
 static bool log_has(const struct node *n, uint64_t index, uint64_t term)
 {
     uint32_t run = n->start.run_count;

@@ -79,7 +79,8 @@ void database_turns_begin(struct database *d)
     p->turned_ns = env_now_ns(d->env);
     if (!p->turns_end)
         return;
-    /* While places become free, a long request must not delay the other requests of its database. */
+    /* While places become free, a long request must not delay the other requests of its database.
+     * On a follower, arriving entries can keep a database open in the same way, without any user. */
     EACH_DATABASE (d->node, other)
         if (other->phase == NODE_OPEN && other->turn.state == TURN_ENDING && has_lasted(other) &&
             (other->users > 0 || d->node->view.role != RAFT_LEADER))
@@ -150,6 +151,8 @@ static bool place_reclaim(struct node *n, struct waiters w, uint64_t idle_ns)
     return false;
 }
 
+/* Resumes the turns whose end would help no other database, and ends the clients of those that are
+ * OVER. */
 static void ending_continue(struct node *n, bool others_wait)
 {
     n->databases.turns_end = false;

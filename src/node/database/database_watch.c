@@ -16,6 +16,7 @@ static void holder_report(struct node *n, const struct database_slot *s)
                    "%sthe log is kept from index %llu for the database with id %llu: %.180s",
                    len ? "; " : "", (unsigned long long)s->unsaved_index, (unsigned long long)s->id,
                    catalog_save_obstacle(s));
+    /* A compaction keeps the trailing entries anyway, so fewer are not worth an error. */
     if (n->routed_index - s->unsaved_index < n->config.snapshot.trailing ||
         (w->logged_ns && now_ns - w->logged_ns < LOG_MS * ENV_MS_NS))
         return;

@@ -74,6 +74,7 @@ static void record_on_message(struct node *n, struct catalog_record *record, raf
                                     .watermark = record->database.local.delivered_index};
 
     watermark_note(n, &record->database, m->watermark);
+    /* The sender is behind, and a closed database has no cdc that could tell it so. */
     if (!d && m->watermark < own.watermark) {
         (void)frame_send(n, record->database.id, from, &own);
     } else if (m->kind == CDC_MESSAGE_DELIVER) {

@@ -33,6 +33,7 @@ void node_capture_read(struct node *n, struct cdc_reader *r)
         list_push_back(&n->databases.capture.readers, &r->link);
 }
 
+/* Retries the readers that wait at closed databases, and ends those of dropped ones. */
 static void readers_check(struct node *n)
 {
     struct list all;
@@ -42,6 +43,7 @@ static void readers_check(struct node *n)
         list_push_back(&all, l);
     for (struct list *l; (l = list_pop_front(&all));) {
         struct cdc_reader *r = LIST_ENTRY(l, struct cdc_reader, link);
+        /* An id is the index of the creating entry, so a higher one may not have arrived yet. */
         if (r->database_id > n->catalog.index || catalog_find_id(&n->catalog, r->database_id))
             node_capture_read(n, r);
         else
@@ -87,6 +89,8 @@ static void share_update(struct node *n)
                                : 0;
 }
 
+/* Sums the stored changes for share_update, in steps, so that a large catalog does not block the
+ * LOOP. */
 static void sum_continue(struct node *n)
 {
     struct capture_sum *sum = &n->databases.capture.sum;

@@ -164,6 +164,8 @@ static void dispatch_step(struct request_pending *req, bool leader)
         request_forward(req);
 }
 
+/* Returns true for an entry of a loaded file. A database that awaits its restore, or whose restore
+ * has failed, gets its content through these, so they are not refused. */
 static bool is_part_of_file(const struct request_pending *req)
 {
     struct wire_cmd cmd;
@@ -172,6 +174,8 @@ static bool is_part_of_file(const struct request_pending *req)
            wire_cmd_loads(&cmd);
 }
 
+/* Returns true if the request needs the data of `default`, whose restore has failed. A lookup and a
+ * health check need none, and a load replaces it. */
 static bool needs_lost_default(const struct request_pending *req)
 {
     return db_state_is_not_restored(&req->node->default_db->apply.state) &&
@@ -227,6 +231,8 @@ static bool dispatch_named(struct request_pending *req, bool leader)
     return false;
 }
 
+/* A restore changes the catalog only in its own term, because the next leader begins another
+ * one. */
 static void dispatch_of_restore(struct request_pending *req, bool leader)
 {
     const struct node *n = req->node;

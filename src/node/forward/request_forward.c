@@ -92,6 +92,7 @@ void request_forward(struct request_pending *req)
 
     list_remove(&req->link);
     request_pending_unbind(req);
+    /* A request is forwarded only once. A redirect needs the address of another leader. */
     if (req->args.forwarded || (req->args.redirect && m && leader != n->id)) {
         request_pending_fail(req, ERR_NOT_LEADER, NULL);
         return;
@@ -257,6 +258,8 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
                         "the leader has ended the request while the client read a part");
         return;
     }
+    /* No reply is due before the next FORWARD_PULL. ERR_NOT_LEADER would repeat a request of which
+     * the client already has parts. */
     if (!from || rc || req->client == CLIENT_READING_PART ||
         (got.rc == ERR_NOT_LEADER && req->parts_end_ns)) {
         answer_malformed(req);

@@ -37,6 +37,8 @@ static void load_free(struct node_load *u)
     env_turn_cancel(&u->turn);
     env_timer_disarm(&u->timer);
     env_timer_disarm(&u->client.timer);
+    /* An installation of unknown outcome may still need the chunks. A database that the load has
+     * created is dropped together with them. */
     if (u->proposed && u->result.rc && wire_changed_nothing(u->result.outcome) &&
         n->phase == NODE_OPEN && !u->config.creates)
         node_load_drop_chunks(u);

@@ -26,6 +26,8 @@ static void client_timer_fired(struct env_timer *t)
         u->config.taken(u->config.ctx);
 }
 
+/* Only the same user may continue a load, and only with the same file. Once the installation is
+ * proposed, the load needs no client. */
 static bool is_resumable_by(const struct node_load *u, const struct node_load_args *ask)
 {
     return u && u->config.resumable && ask->resumable && u->client.received > 0 && !u->over &&

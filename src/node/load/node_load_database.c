@@ -202,6 +202,7 @@ uint64_t node_load_bytes_max(const struct node_load *u)
     enum { FACTOR = 16 };
     const uint64_t limit = setting(u, WIRE_DATABASE_MAX_BYTES);
 
+    /* The size limit applies neither to a restore nor to a fork that keeps its source's limit. */
     if (u->config.checks == DB_IMPORT_HEADER &&
         (!u->config.fork.on || limit == u->config.fork.source_limit))
         return LIMIT_LOAD_BYTES;

@@ -400,6 +400,8 @@ void cluster_conflict_check(struct node *n)
 {
     uint64_t timeout_ms = NO_CONTACT_TIMEOUTS * n->config.heartbeat_timeout_ms;
 
+    /* A node without a configuration was never a member, and a leader contacts only members. A
+     * voter gets the notice of its removal in reply to its vote requests. */
     if (!n->replication.confs.count || n->view.leader || n->view.am_voter ||
         node_now_ms(n) - n->membership.conflict.leaderless_ms < timeout_ms)
         return;

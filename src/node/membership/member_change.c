@@ -180,6 +180,7 @@ static void start_join(struct node *n, struct member_change *c)
         change_answer(n, c, 0, NULL);
         return;
     }
+    /* Another data directory may take over the name of a lost member, but not of a running one. */
     if (same_name && same_name->store_id && same_name->store_id != c->store_id &&
         member_has_recent_contact(n, same_name->id)) {
         change_answer(n, c, ERR_IDENTITY, "a node with this ID is alive and in the cluster");

@@ -221,6 +221,7 @@ static int handshake_rejected(struct peer_conn_state *conn, struct slice body)
     struct wire_answer a;
     bool proven = peer_secret_verify(conn, &body);
 
+    /* Only the accepting end refuses. One with another secret cannot prove its ERR_DENIED. */
     if (!conn->dialled || wire_answer_get(body, &a) || a.rc == 0 || (!proven && a.rc != ERR_DENIED))
         return ERR_PROTOCOL;
     conn->rejection_reported = true;

@@ -68,6 +68,7 @@ static void wait_in(struct list *queue, struct request_pending *req, uint64_t in
            LIST_ENTRY(after, struct request_pending, link)->read_index.awaited > index)
         after = after->prev; /* most reads need a recent index, so the loop is short */
     list_push_back(after->next, &req->link);
+    /* The leader may be delaying the entries that the client waits for, so it is asked at once. */
     if (index == req->args.f.wait_index && index > req->node->view.commit_index) {
         req->node->read.index.wanted = true;
         env_turn_schedule(&req->node->request.turn);
@@ -387,6 +388,7 @@ void read_index_confirm_idle(struct node *n)
     struct node_idle *pending = &n->read.index.idle_unconfirmed;
     struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = IDLE_TOKEN};
 
+    /* One confirmation runs at a time, and a leader with unrouted entries is not idle. */
     if (pending->index != 0 || n->routed_index != n->view.last_index)
         return;
     EACH_DATABASE (n, d)

@@ -151,6 +151,8 @@ static void prefetch_done(struct env_job *job)
     d->events->database_job_ended(d);
 }
 
+/* Starts jobs that bring missing pages into the cache, so that the next attempt of each read need
+ * not wait for the disk. */
 static void prefetches_start(struct database *d)
 {
     struct read_short *s = &d->read.short_reads;

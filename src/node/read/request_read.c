@@ -447,6 +447,7 @@ static void overrun_timeout_set(struct request_pending *req)
     enum { OVERRUN_MS = 1000 };
     const uint64_t at_ns = req->read.deadline_ns + OVERRUN_MS * ENV_MS_NS;
 
+    /* A request has one timer, so the earlier timeout of a forwarded request must stay. */
     req->read.awaits_overrun = !req->args.forwarded || at_ns < req->until_ns;
     if (req->read.awaits_overrun)
         request_pending_set_timeout(req, at_ns);

@@ -57,6 +57,7 @@ static void log_no_space(struct node *n)
     if (!l->full)
         env_error(n->env, "store", "no space left for the log in %s: refusing writes", n->dir);
     l->full = true;
+    /* The next job must cover both the failed entries and those that were added meanwhile. */
     if (l->run_range && (!l->range_pending || l->run_first < l->range_first))
         l->range_first = l->run_first;
     l->range_pending |= l->run_range;

@@ -132,6 +132,7 @@ void raft_driver_start(struct node *n)
     ASSERT(n->replication.log.seq_pending == 0);
     env_timer_init(&n->replication.tick, n->env, tick_fired, n);
     raft_view_get(n->replication.raft, &n->view);
+    /* The only member need not wait for an election timeout, because no other can be leader. */
     bool alone = n->view.am_voter && n->view.conf->count == 1;
     struct raft_in in = {.kind = alone ? RAFT_IN_CAMPAIGN : RAFT_IN_TICK};
     int rc = raft_driver_step(n, &in);

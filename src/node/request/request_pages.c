@@ -37,11 +37,13 @@ bool request_pages_start(struct request_pending *req)
     ASSERT(req->args.f.step == WIRE_STEP_NONE);
     req->read.version = version_of(d);
     req->read.run_started_ns = env_now_ns(d->env);
-    if (q.lease_id != 0 && q.operation != WIRE_PAGES_LOCK) /* its job may start late */
+    /* A LOCK names its lease only to release it. The margin is for a job that starts late. */
+    if (q.lease_id != 0 && q.operation != WIRE_PAGES_LOCK)
         d->leased_until_ns = req->read.run_started_ns +
                              (LIMIT_TRANSACTION_MS + (uint64_t)LEASE_CHECK_MS) * ENV_MS_NS;
     if (req->args.attaches)
         return true;
+    /* These requests need a read connection, or must wait until the database is readable. */
     if (wire_pages_reads_version(q.operation) || !is_readable(d))
         return false;
     return db_pages_sync(d->db, &q, &req->read.version, false, &req->out) == 0;

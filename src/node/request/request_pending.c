@@ -257,6 +257,7 @@ static struct request_pending *slot_alloc(struct node *n)
     return req;
 }
 
+/* The request outlives the memory of its caller. request_pending_free wipes the copy. */
 static int credentials_copy(struct request_pending *req, const struct wire_forward *f)
 {
     req->args.f.user = req->args.f.password = slice_of(NULL, 0);
@@ -273,6 +274,8 @@ static int credentials_copy(struct request_pending *req, const struct wire_forwa
     return 0;
 }
 
+/* Copies the name of the database into the request. `default` and a change of the catalog need no
+ * lookup, so they are bound at once. */
 static void database_copy(struct request_pending *req)
 {
     struct slice *name = &req->args.f.database;
@@ -434,6 +437,7 @@ static void release(struct request_pending *req)
     }
 }
 
+/* Calls the reply function, and tells it the id of the database that the name was resolved to. */
 static void reply_call(struct request_pending *req, const struct node_answer *a)
 {
     struct node_answer named;

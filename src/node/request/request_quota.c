@@ -28,6 +28,7 @@ static struct catalog_pending *pending_of(struct node *n, uint64_t id)
     return record ? &record->pending : NULL;
 }
 
+/* Returns true for a backup that the node reads for its own purposes, and not for a client. */
 static bool is_backup_of_node(const struct wire_forward *f)
 {
     struct wire_backup b;

@@ -23,6 +23,8 @@ static bool is_stopping(const struct request_pending *req)
            (req->client == CLIENT_GONE || req->cancel_rc);
 }
 
+/* A request that waits or was forwarded is not bound to a database. Its id is then the one that it
+ * demands, or else the one that its name had in request_quota_admit. */
 static uint64_t database_id_of(const struct request_pending *req)
 {
     if (req->database)
@@ -49,6 +51,7 @@ static bool statements_get(const struct request_pending *req, struct node_runnin
     struct wire_cmd c;
     uint32_t params;
 
+    /* Health checks and maintenance come from the node itself, and a load has no statements. */
     if (!request_command(req) || req->args.health ||
         wire_cmd_open(req->args.f.payload, false, &c) != 0 || wire_cmd_loads(&c) ||
         (c.flags & WIRE_CMD_MAINTENANCE))

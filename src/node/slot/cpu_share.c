@@ -43,6 +43,7 @@ bool cpu_share_is_contended(const struct database *d)
     return env_now_ns(d->env) < (s->last_id == d->id ? s->other_until_ns : s->last_until_ns);
 }
 
+/* The free processor helps only if another database, which is not costly itself, is in use. */
 static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
 {
     struct database *d = c->database;
@@ -51,6 +52,8 @@ static void confine_if_costly(const struct cpu_job *c, uint64_t now_ns)
     if (!is_costly(d, now_ns) || now_ns >= d->node->cpu.light_until_ns ||
         !cpu_share_is_contended(d))
         return;
+    /* The writer of a pooled database runs within jobs->job (database_job_submit), so env knows
+     * only that job. */
     if (c != &d->cpu.writer || !d->is_pooled)
         env_job_confine(c->job);
     else if (jobs->running == c->job)

@@ -20,6 +20,7 @@ static const struct {
 
 bool database_access_allows(const struct database *d, enum database_use use)
 {
+    /* A repair has returned to an older snapshot. Reads must not see older data than before. */
     if (d->applied_index < d->apply.former_index &&
         (use & (USE_READ_QUEUE | USE_READ_START | USE_BACKUP)) != 0)
         return false;

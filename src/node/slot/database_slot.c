@@ -144,6 +144,8 @@ void database_slot_release_payloads(struct database_slot *s)
 
 bool database_admits_requests(const struct database *d)
 {
+    /* Extra places are kept for entries and transfers. A follower also uses one for clients,
+     * because it cannot close a database that keeps getting entries. */
     return d->phase == NODE_OPEN && !(d->is_extra && d->node->view.role == RAFT_LEADER);
 }
 
@@ -189,6 +191,8 @@ uint64_t database_applied_index(const struct node *n)
     for (const struct list *l = slots->next; l != slots; l = l->next) {
         const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
         const struct queued_entry *q = database_slot_oldest(s);
+        /* A database that is dropped, cannot be opened, or is damaged or stalled would hold the
+         * index back without limit. */
         if (!q || q->index > index || !s->record || s->not_before_ns)
             continue;
         if (!s->database || s->database->phase != NODE_OPEN ||

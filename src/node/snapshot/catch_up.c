@@ -18,6 +18,7 @@ static bool replies(const struct node *n, const struct raft_peer_view *p)
     return p->last_reply_ms && node_now_ms(n) - p->last_reply_ms < SILENT_MS;
 }
 
+/* A joining voter has no vote until it has caught up. A replica never gets one. */
 static bool joins(const struct node *n, raft_id id)
 {
     const struct wire_member *m = node_member(n, id);
@@ -27,6 +28,8 @@ static bool joins(const struct node *n, raft_id id)
 
 /* ---- the log --------------------------------------------------------------------------------- */
 
+/* Returns true if entries may be kept for a member. Beyond the size of the databases, sending
+ * snapshots costs less than sending the log. */
 static bool log_may_grow(const struct node *n)
 {
     uint64_t bytes_max =
@@ -66,6 +69,7 @@ void catch_up_compact(struct node *n, uint64_t index)
         const struct raft_peer_view *p = &n->view.peers[i];
         const bool needs_snapshot = p->snapshotting || p->match < n->view.snapshot_index;
         const uint64_t has = needs_snapshot ? c->sent_index : p->match;
+        /* Keeping entries is useless if the next one that the member needs is already deleted. */
         if (has < index && has >= n->view.snapshot_index && replies(n, p) &&
             (joins(n, p->id) || (p->id == c->receiver && peer_conns_to(n, p->id))))
             index = has;

@@ -12,6 +12,7 @@ static void expired(struct snapshot_task *t)
 {
     struct database *d = t->database;
 
+    /* Only a task that began after the end of the last lease has freed all pages. */
     if (d->snapshot.lease_expiry.began_ns >= d->leased_until_ns)
         d->leased_until_ns = 0;
 }

@@ -224,6 +224,7 @@ static void chunk_get(struct database *d, struct node_export *x, const struct no
         return;
     }
     if (d->snapshot.stored.index < s->index) {
+        /* A snapshot that would have been recent enough has ended without being stored. */
         bool failed = d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.take.index >= s->index;
         snapshot_take_request(d);
         part_end(x, failed ? ERR_NOT_READY : ERR_BUSY);

@@ -22,6 +22,7 @@ static bool move(struct page_repair *r, int from, int to)
     return atomic_compare_exchange_strong(&r->state, &from, to);
 }
 
+/* Packs the id into one number, for the atomic wanted_id and for the request. */
 static uint64_t id_of(struct db_page_id page)
 {
     ASSERT(page.set < DB_SET_LOAD);

@@ -125,6 +125,7 @@ static uint64_t index_needed(const struct database *d)
     return index > proposed ? index : proposed;
 }
 
+/* One attempt of a leader with several databases to repair d without giving up its leadership. */
 static void leader_try(struct database *d)
 {
     struct repair *r = &d->snapshot.repair;
@@ -133,6 +134,7 @@ static void leader_try(struct database *d)
     if (d->snapshot.receiver.active || d->snapshot.install.step != INSTALL_IDLE)
         return;
     const raft_id from = source_choose(d);
+    /* Only a new term ends the series; or the repair as leader has failed too often. */
     if (in_series || r->tries > r->led_tries + REPAIR_LEADER_TRIES)
         repair_yield_leadership(d);
     if (from == 0 || d->node->view.transferring)

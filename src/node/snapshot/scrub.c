@@ -111,6 +111,7 @@ void scrub_start(struct database *d)
 
 void scrub_stop(struct database *d)
 {
+    /* The timer is not initialized if the database stops before scrub_start. */
     if (d->snapshot.scrub.task.database)
         env_timer_disarm(&d->snapshot.scrub.timer);
 }
@@ -121,6 +122,7 @@ bool scrub_keeps_open(const struct database *d)
 {
     const struct node *n = d->node;
 
+    /* With few places, a visit gives way to the databases that wait for one. */
     return n->snapshot.scrub.step != VISIT_NONE && n->snapshot.scrub.id == d->id &&
            (n->config.limits.open_databases > FEW_PLACES || list_empty(&n->route.wanted));
 }
@@ -153,6 +155,7 @@ static void visit_begin(struct node *n)
     }
 }
 
+/* The visited database is open: gives its pass a time by its size, unless it has completed one. */
 static void visit_read(struct database *d)
 {
     struct scrub_round *r = &d->node->snapshot.scrub;
@@ -183,6 +186,7 @@ void scrub_round_check(struct node *n)
     const struct catalog_record *record = catalog_find_id(&n->catalog, r->id);
     const struct database_slot *slot = record ? record->ctx : NULL;
     struct database *d = database_find_open(n, r->id);
+    /* The database was dropped or closed, or cannot be opened. */
     if (!slot || slot->not_before_ns) {
         r->step = VISIT_NONE;
     } else if (d && r->step == VISIT_OPENING) {

@@ -52,6 +52,7 @@ static void installed(struct database *d)
     d->snapshot.stored.term = install->term;
     d->node->counters.installs++;
     d->node->counters.snapshot_receive.in_place += install->in_place;
+    /* A repair can install an index that was reported before. */
     if (d->node->on_applied && install->index > before && install->index > d->apply.former_index)
         d->node->on_applied(d->node->on_applied_ctx, d->id, install->index, NULL, 0,
                             &install->state);
@@ -67,12 +68,14 @@ static void installed(struct database *d)
     install_over(d);
 }
 
+/* Keeps the received files, so that the next transfer need not send their pages again. */
 static void drop_run(struct snapshot_task *t)
 {
     snapshot_sink_suspend(t->database->snapshot.install.receive);
     t->database->snapshot.install.receive = NULL;
 }
 
+/* Also removes the received files, because the disk is full. */
 static void discard_run(struct snapshot_task *t)
 {
     drop_run(t);
@@ -232,6 +235,7 @@ void snapshot_install_progress(struct database *d)
             d->env, "snapshot",
             "%signoring the snapshot of index %llu: its term is newer than the term of this node",
             d->label, (unsigned long long)install->index);
+    /* snapshot_install_start marks an invalid snapshot with index 0. */
     if ((install->receive && install->index == 0) || late || early || leads || stalled ||
         unverified)
         snapshot_tasks_submit(d, &install->task, ENV_LANE_READ, drop_run, dropped);
@@ -239,6 +243,8 @@ void snapshot_install_progress(struct database *d)
         snapshot_tasks_submit(d, &install->task, ENV_LANE_READ, readers_close, readers_closed);
 }
 
+/* Compares the received pages with the checksums that the entries have left in the state, so that
+ * wrong content of the sender does not spread. */
 static bool has_checksums_of_log(const struct snapshot_sink *receive, struct slice db_state)
 {
     const struct snapshot_metadata *m = snapshot_sink_metadata(receive);

@@ -125,6 +125,7 @@ static int release(struct snapshot_take *take)
     ASSERT(take->pinned);
     db_snapshot_end(take->pinned, sealed);
     take->pinned = NULL;
+    /* Applying was paused for this restart, which needs all pages of the WAL in the main file. */
     if (d->apply.paused && (sealed || take->result == SNAPSHOT_NOTHING_NEW))
         rc = db_wal_restart(d->db);
     db_state(d->db, &take->released_state);

@@ -25,6 +25,7 @@ static bool due_by_entries(const struct database *d)
            (d->apply.state.complete_index - since) / open_count >= d->node->config.snapshot.entries;
 }
 
+/* After a failed snapshot only newer bytes count, as in due_by_entries. */
 static bool due_by_bytes(const struct database *d)
 {
     bool given_up = d->snapshot.take.index > d->snapshot.stored.index;
@@ -107,6 +108,8 @@ void snapshot_policy_check(struct database *d)
     snapshot_take_resume(d);
     if (!may_begin(d))
         return;
+    /* By the next interval the WAL may reach its limit, which delays writes. A failed snapshot and
+     * a late receiver are reasons to wait nevertheless. */
     const bool soon_full = d->live && d->snapshot.take.index <= d->snapshot.stored.index &&
                            !d->snapshot.policy.late_receiver && due_by_bytes(d) &&
                            d->apply.state.bytes_since_snapshot > wal_pace_limit(d) / 2;
@@ -116,6 +119,8 @@ void snapshot_policy_check(struct database *d)
         env_timer_arm(timer, (interval_ms + env_random_u64(d->env) % interval_ms) * ENV_MS_NS);
 }
 
+/* Returns true if a snapshot is worth taking for the disk space that it frees. Any amount is enough
+ * once entries or writes lack space. */
 static bool due_by_space(const struct database *d)
 {
     const struct disk_reserve *s = &d->node->space;

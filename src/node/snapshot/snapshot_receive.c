@@ -254,6 +254,7 @@ static void job_start_next(struct database *d)
     ASSERT(receiver->arrived - receiver->next <= NODE_SNAPSHOT_WINDOW);
     if (receiver->task.queued || receiver->storing)
         return;
+    /* There are two buffers, and each summary is kept until its answer is stored. */
     if (!receiver->described && receiver->summary_count < receiver->next + 2) {
         snapshot_tasks_submit(d, &receiver->task, ENV_LANE_READ, describe_run, describe_done);
     } else if (receiver->next < receiver->arrived) {
@@ -468,6 +469,7 @@ void snapshot_receive_start(struct database *d, raft_id from, uint64_t index)
 {
     struct snapshot_receiver *receiver = &d->snapshot.receiver;
 
+    /* A transfer that has lost its sender must not delay another sender until its timeout. */
     if (env_timer_armed(&receiver->timer) && receiver->conn == 0 && receiver->from != from)
         receiver_end(d, "another node is to send one");
     if (d->phase == NODE_OPEN)

@@ -127,6 +127,7 @@ static void timed_out(struct env_timer *timer)
 {
     struct snapshot_sender *sender = timer->ctx;
     struct database *d = sender->task.database;
+    /* The receiver has acknowledged every chunk, so its silence is caused by this node. */
     const bool is_late = sender->conn && sender->sent == sender->acked;
     const bool is_working = sender->has_paused || (d->node->view.role == RAFT_LEADER &&
                                                    d->write.writer.state == WRITER_RUNNING);

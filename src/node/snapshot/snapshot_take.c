@@ -189,6 +189,7 @@ static void end(struct snapshot_take *take)
                      take->obstacle.text[0] ? take->obstacle.text : "the snapshot failed");
     else if (take->manual.started)
         manual_reply(take, result == SNAPSHOT_DONE ? 0 : ERR_EXISTS, "");
+    /* A second snapshot has little to copy, so it can restart the WAL (see the top of the file). */
     bool repeat = result == SNAPSHOT_DONE && !take->restart_wal && wal_is_long(d);
     take->repeats = repeat ? take->repeats + 1 : 0;
     if ((take->manual.done || repeat) && snapshot_take_possible(d))

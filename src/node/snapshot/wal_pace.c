@@ -48,6 +48,7 @@ void wal_pace_update(struct database *d)
 
     if (bytes <= wal_pace_limit(d) || !snapshots_proceed(d))
         p->start_bytes = 0;
+    /* Pacing begins, or begins again because the WAL has restarted. */
     else if (p->start_bytes == 0 || bytes < p->last_bytes)
         p->start_bytes = p->allowed_bytes = bytes;
     if (bytes > p->last_bytes + p->growth_bytes)

@@ -218,6 +218,7 @@ static void check_done(struct env_job *job)
         became_low(n);
     else if (!s->low && was_low)
         env_log(n->env, "store", "there is free disk space again: writes are accepted");
+    /* Another leader helps only if writes need the space, and no reclaim may still free it. */
     if (s->low && s->for_write && s->reclaim == RECLAIM_IDLE)
         transfer_leadership(n);
     if (s->reclaim == RECLAIM_IDLE) /* otherwise the check after the reclaim decides */
@@ -344,6 +345,8 @@ static uint64_t load_bytes_max(uint64_t memory_bytes)
     return memory_bytes - OVERHEAD_BYTES;
 }
 
+/* Returns true if this entry of a load shows that the file is too large for a database in
+ * memory. */
 static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
 {
     struct wire_cmd c;

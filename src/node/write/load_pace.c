@@ -135,6 +135,7 @@ static bool vacuum_choose(struct database *d)
     member_survey_fill(d->node, d->id, &own);
     if (!member_survey_step(d->node, s))
         return false;
+    /* This node is still measuring its own space. */
     if (own.spare_bytes == 0 && d->node->space.in_lane && ++s->attempts < MEASURE_POLLS) {
         s->again_ns = env_now_ns(d->env) + POLL_MS * ENV_MS_NS;
         return false;

@@ -22,6 +22,8 @@ static bool catch_up_begin(struct request_pending *req, bool is_local)
     return true;
 }
 
+/* Refuses the request, unless a newer catalog may know its database. An id is never used again, so
+ * a dropped one needs no newer catalog. */
 static void unknown_name(struct request_pending *req, bool is_local)
 {
     const struct node *n = req->node;
@@ -148,6 +150,7 @@ bool request_database_bind(struct request_pending *req, bool writes)
     struct catalog_record *record = by_id ? catalog_find_id(&n->catalog, f->database_id)
                                           : catalog_find(&n->catalog, f->database);
     const bool has_other_id = record && f->database_id && f->database_id != record->database.id;
+    /* Such a load is what fills an incomplete database, so it must not be refused. */
     const bool is_of_running_load = f->kind == WIRE_LOAD && f->database_id != 0;
 
     if (f->database.len > 0 && (!record || has_other_id)) {

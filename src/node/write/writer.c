@@ -231,6 +231,7 @@ static void job_failed(struct database *d)
             env_error(d->env, "store", "%s", writer->why.text);
         env_halt(d->env, "a write could not be executed because the machine failed");
     }
+    /* The requests have not caused these failures, so none of them is refused. */
     bool interrupted = writer->lost || writer->rc == ERR_CORRUPT ||
                        (writer->stopping && writer->rc == ERR_CANCELED);
     struct disk_reserve *space = &d->node->space;
@@ -378,6 +379,7 @@ static void batch_add(struct database *d, struct list *queue)
     writer->requests[writer->count++] = req;
 }
 
+/* The last entry of a load waits in order with the writes, but cannot be part of a batch. */
 static bool next_installs(const struct list *queue)
 {
     ASSERT(queue->next != queue);
@@ -427,6 +429,7 @@ static void transaction_start(struct database *d)
     batch_submit(d, 1);
 }
 
+/* Starts the next step of the transaction that holds the writer, or its rollback. */
 static void holder_continue(struct database *d)
 {
     struct writer *writer = &d->write.writer;
