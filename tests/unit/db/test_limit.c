@@ -113,6 +113,8 @@ static void test_a_canceled_write_is_never_a_machine_failure(void **state)
     const struct db_limit limit = {.canceled = &canceled, .deadline_ns = soon().deadline_ns};
 
     (void)state;
+    /* Whether the writes below interrupt an internal statement depends on their step counts. */
+    assert_int_equal(db_machine_code(SQLITE_INTERRUPT), ERR_CANCELED);
     expect_refused(ERR_CANCELED, payload_make('e', ARRAY(ENDLESS "INSERT INTO t SELECT i FROM c")),
                    limit);
     for (int i = 0; i < 400; i++)
