@@ -43,7 +43,7 @@ bool api_body_streams(const void *api, const struct http_message *m, struct slic
     const struct api *a = api;
     struct slice path, query;
     http_target_split(m->target, &path, &query);
-    const bool named = text_take(&path, "/databases/");
+    const bool named = text_take(&path, "/databases/") || text_take(&path, "/dev/");
     while (named && path.len > 0 && path.data[0] != '/')
         path = slice_of(path.data + 1, path.len - 1);
     if (named && path.len == 0 && m->method == HTTP_METHOD_PUT)
