@@ -108,15 +108,14 @@ static void watch_databases(struct node *n)
  * the former cluster, whichever member had it. */
 static void record_former(struct node *n)
 {
-    const struct db_state *s = &n->default_db->apply.state;
-    const uint64_t own =
-                       s->changed_index > s->settings_index ? s->changed_index : s->settings_index,
-                   others = n->catalog.changed_index;
+    uint64_t index = n->catalog.changed_index;
 
-    if (node_former_is_pending(n) && n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
-        n->default_db->applied_index >= n->view.term_start_index &&
-        !n->default_db->snapshot.repair.active)
-        former_cluster_record(n, own > others ? own : others);
+    if (!node_former_is_pending(n) || n->phase != NODE_OPEN || n->view.role != RAFT_LEADER ||
+        n->routed_index < n->view.term_start_index)
+        return;
+    for (uint32_t i = 0; i < n->catalog.count; i++)
+        index = max_u64(index, n->catalog.by_id[i]->database.last_index);
+    former_cluster_record(n, index);
 }
 
 static void tick(struct node *n)
@@ -182,13 +181,6 @@ static void space_checked(struct node *n)
         database_pool_wake(n);
 }
 
-static uint64_t database_disk_bytes(const struct node *n)
-{
-    const struct db_state *db = &n->default_db->apply.state;
-
-    return n->config.db.on_disk ? db->main_bytes + db->wal_bytes : 0;
-}
-
 static void appended(struct node *n, uint64_t first, uint32_t count)
 {
     struct database *d = n->write.proposer;
@@ -219,7 +211,7 @@ const struct node_events node_events_table = {
     .needs_main_file = main_file_replace_begin,
     .damaged = repair_on_damaged_database,
     .repaired = repaired,
-    .database_disk_bytes = database_disk_bytes,
+    .database_disk_bytes = node_database_disk_bytes,
     .applied_index = database_applied_index,
     .is_ready = node_is_ready,
 };

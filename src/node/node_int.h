@@ -90,7 +90,7 @@ struct node_events {
     /* The snapshot or the database was replaced by a valid one. */
     void (*repaired)(struct database *d);
 
-    /* Returns the disk space of `default`; 0 if it is in memory. */
+    /* node_database_disk_bytes, for dir_size of /nodes. */
     uint64_t (*database_disk_bytes)(const struct node *n);
     uint64_t (*applied_index)(const struct node *n); /* of node_status */
     /* Returns node_status.ready. */

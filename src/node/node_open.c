@@ -238,8 +238,9 @@ static int log_check_length(struct node *n)
 {
     const struct log_store_recovered *recovered = &n->start.recovered;
     const uint64_t stored = n->default_db->snapshot.stored.index;
-    const bool is_alone =
-        recovered->identity.cluster_id == 0 || (node_member(n, n->id) && !repair_possible(n));
+    const struct wire_member *self = node_member(n, n->id);
+    const bool is_member = self && self->store_id == recovered->identity.store_id;
+    const bool is_alone = recovered->identity.cluster_id == 0 || (is_member && !repair_possible(n));
 
     if (stored <= recovered->last_index || !is_alone)
         return 0;

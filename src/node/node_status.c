@@ -142,6 +142,23 @@ void node_counters_get(const struct node *n, struct node_counters *out)
         out->databases.bytes += n->catalog.by_id[i]->database.local.bytes;
 }
 
+uint64_t node_database_disk_bytes(const struct node *n)
+{
+    uint64_t bytes = 0;
+
+    if (!n->config.db.on_disk)
+        return 0;
+    for (uint32_t i = 0; i < n->catalog.count; i++) {
+        const struct catalog_record *record = n->catalog.by_id[i];
+        const struct database_slot *s = record->ctx;
+        if (s && s->database && s->database->phase == NODE_OPEN)
+            bytes += s->database->apply.state.main_bytes + s->database->apply.state.wal_bytes;
+        else
+            bytes += record->database.local.bytes;
+    }
+    return bytes;
+}
+
 const struct node_times *node_times_get(const struct node *n)
 {
     return &n->replication.latency.times;
@@ -153,6 +170,9 @@ static void status_database(const struct database *d, struct node_status *out)
     out->snapshot_index = d->snapshot.stored.index;
     out->snapshot_term = d->snapshot.stored.term;
     out->db = d->apply.state;
+    /* The entries of other databases do not change it, and the members must report one index. */
+    if (database_slot_is_empty(d->slot))
+        out->db.applied_index = database_current_index(d);
     out->db_settings = d->db_settings;
     out->applied_wall_ns = d->apply.wall_ns;
     out->writer_busy =

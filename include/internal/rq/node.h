@@ -698,6 +698,8 @@ struct node_counters {
     struct peer_counters peers;
 };
 void node_counters_get(const struct node *n, struct node_counters *out);
+/* Returns the size of the files of all databases of an open node; 0 if they are in memory. */
+uint64_t node_database_disk_bytes(const struct node *n);
 
 /* Histograms of durations on this node, in nanoseconds. LOOP; borrowed until node_destroy. */
 struct node_times {

@@ -222,11 +222,11 @@ static void status_behind(cJSON *store, const struct node_status *s)
     }
 }
 
-/* Returns the size of the data directory as known to this node: the log, and the database if it is
- * on disk. */
+/* Returns the size of the data directory as known to this node: the log, and the databases if they
+ * are on disk. */
 static uint64_t dir_bytes(const struct api *a, const struct node_status *s)
 {
-    return s->log.disk_bytes + (a->facts.on_disk ? s->db.main_bytes + s->db.wal_bytes : 0);
+    return s->log.disk_bytes + (s->open ? node_database_disk_bytes(a->node) : 0);
 }
 
 static void status_disk(cJSON *store, const struct api *a, const struct node_status *s)

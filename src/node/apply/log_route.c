@@ -148,7 +148,8 @@ static void route(struct node *n, bool may_reply)
             env_turn_schedule(&n->request.turn);
             break;
         }
-        r->bytes += e->len;
+        if (node_is_shared(n)) /* the snapshots of a sole database keep the log short */
+            r->bytes += e->len;
         if (of_catalog)
             catalog_change(n, n->routed_index + 1, e);
         else

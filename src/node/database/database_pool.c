@@ -511,6 +511,7 @@ static void check(struct env_timer *timer)
         request_quota_space_update(d);
         page_repair_check(d);
         lease_expiry_check(d);
+        snapshot_policy_check_idle(d);
         if (database_access_allows(d, USE_READ_START) && db_local_any_has_read(d->db))
             database_touch(d);
         request_write_resume(d); /* a leadership transfer may have failed */

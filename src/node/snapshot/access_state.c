@@ -25,7 +25,7 @@ void access_state_update(struct database *d)
     d->access = access_state(d);
     if (d->access == ACCESS_STALLED)
         d->write_refusal = d->snapshot.replace.stall.text;
-    else if (!database_is_sole(d))
+    else if (d->id != WIRE_DEFAULT_ID) /* the text advises to drop it */
         d->write_refusal = DATABASE_DAMAGED_TEXT;
     else
         d->write_refusal = "the leader's database is being repaired";

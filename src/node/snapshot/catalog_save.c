@@ -180,20 +180,19 @@ bool catalog_save_reclaim(struct node *n)
 
     if (n->phase != NODE_OPEN)
         return false;
-    if (!node_is_shared(n)) /* snapshot_policy.c has taken its snapshot */
-        return !s->has_failed && s->durable_index < saved_index_max(n);
     if (s->reclaim_index == 0 && now_ns < s->reclaim_ns)
         return false;
     if (s->reclaim_index == 0) {
-        s->reclaim_index = database_applied_index(n);
+        /* snapshot_policy.c has already taken the snapshot of a sole database. */
+        s->reclaim_index = node_is_shared(n) ? database_applied_index(n) : saved_index_max(n);
         s->reclaim_ns = now_ns + RECLAIM_WAIT_MS * ENV_MS_NS;
-        catalog_save_demand(n, n->routed_index);
+        catalog_save_demand(n, node_is_shared(n) ? n->routed_index : s->reclaim_index);
     }
     if (s->durable_index >= s->reclaim_index) {
         s->reclaim_ns = 0;
         return false;
     }
-    if (!s->is_blocked && now_ns < s->reclaim_ns)
+    if (!s->is_blocked && !s->has_failed && now_ns < s->reclaim_ns)
         return true;
     /* The attempt has failed. Writes continue, and do not wait again soon. */
     s->reclaim_index = 0;
@@ -352,8 +351,6 @@ static bool is_awaited(const struct node *n, uint64_t index)
     for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++)
         if (s->durable_index < awaited[i] && awaited[i] <= index)
             return true;
-    if (n->space.reclaim == RECLAIM_RUNNING && s->durable_index < index)
-        return true;
     return s->durable_index == 0 || (s->has_dropped && disk_reserve_is_near(n));
 }
 
@@ -380,9 +377,6 @@ void catalog_save_progress(struct node *n)
 {
     struct catalog_save *s = &n->snapshot.catalog;
 
-    /* The snapshots of a sole database keep the log short. */
-    if (!node_is_shared(n))
-        n->route.bytes = 0;
     if (s->reclaim_index == 0 && log_is_long(n)) {
         catalog_save_demand(n, n->routed_index);
         if (disk_reserve_is_near(n) && n->space.reclaim == RECLAIM_IDLE)

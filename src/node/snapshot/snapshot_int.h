@@ -211,6 +211,8 @@ struct snapshot_policy {
 void snapshot_policy_init(struct database *d);
 /* Entries may have been applied: starts a snapshot that is due, or schedules that check. */
 void snapshot_policy_check(struct database *d);
+/* At intervals: an unsaved change of an idle database keeps all later entries of the others. */
+void snapshot_policy_check_idle(struct database *d);
 /* A job has ended: starts or ends the reclaiming of disk space (enum reclaim_step). */
 void snapshot_policy_reclaim(struct node *n);
 void snapshot_policy_stop(struct database *d);

@@ -15,14 +15,14 @@ static bool has_just_failed(const struct database *d)
 
 /* After a failed snapshot only newer entries count. Otherwise a full disk would cause an attempt at
  * every check. The entries belong to all open databases, so the threshold grows with their number. */
-static bool due_by_entries(const struct database *d)
+static bool due_by_entries(const struct database *d, uint64_t index)
 {
     const struct database_snapshots *s = &d->snapshot;
     const uint64_t since = max_u64(max_u64(s->take.index, s->stored.index), s->policy.opened_index);
     const uint64_t open_count = 1 + (uint64_t)d->node->databases.count;
 
-    return d->slot->unsaved_index != 0 && d->apply.state.complete_index > since &&
-           (d->apply.state.complete_index - since) / open_count >= d->node->config.snapshot.entries;
+    return d->slot->unsaved_index != 0 && index > since &&
+           (index - since) / open_count >= d->node->config.snapshot.entries;
 }
 
 /* After a failed snapshot only newer bytes count, as in due_by_entries. */
@@ -85,7 +85,8 @@ static void check_now(struct database *d)
     if (!may_begin(d))
         return;
     bool due = wal_pace_is_exceeded(d) || due_by_load(d) ||
-               ((due_by_bytes(d) || due_by_entries(d)) && !waits_for_receiver(d));
+               ((due_by_bytes(d) || due_by_entries(d, d->apply.state.complete_index)) &&
+                !waits_for_receiver(d));
     if (!due)
         return;
     d->snapshot.policy.log_bytes_max = 0;
@@ -181,6 +182,13 @@ void snapshot_policy_reclaim(struct node *n)
         s->reclaim = RECLAIM_ENDED;
         n->snapshot.catalog.reclaim_index = 0;
     }
+}
+
+void snapshot_policy_check_idle(struct database *d)
+{
+    if (database_slot_is_empty(d->slot) && !env_timer_armed(&d->snapshot.policy.timer) &&
+        may_begin(d) && due_by_entries(d, d->node->routed_index))
+        log_route_skip(d); /* snapshot_policy_check follows */
 }
 
 void snapshot_policy_stop(struct database *d)

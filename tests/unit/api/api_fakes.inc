@@ -123,7 +123,8 @@ static void f_listener_close(struct env_listener *l)
     (void)l;
     fake.listening = false;
 }
-static void f_log(struct env *e, enum env_log_level level, const char *component, const char *fmt, va_list args)
+static void f_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,
+                  va_list args)
 {
     (void)level;
     (void)e;
@@ -209,6 +210,12 @@ uint64_t node_capture_position(const struct node *n, const struct catalog_record
     return record->database.id;
 }
 
+uint64_t node_database_disk_bytes(const struct node *n)
+{
+    (void)n;
+    return 0;
+}
+
 const struct catalog *node_catalog(const struct node *n)
 {
     static const struct catalog empty;
@@ -241,7 +248,8 @@ void node_abandon(struct node *n, uint64_t ticket)
     fake.forgotten++;
     fake.reply = NULL;
 }
-uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out, uint32_t max)
+uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
+                           uint32_t max)
 {
     (void)database;
     (void)n;
@@ -324,8 +332,7 @@ int node_remove(struct node *n, const struct node_member_request *o,
     done(ctx, fake.order_rc, "");
     return 0;
 }
-int node_load_begin(struct node *n, const struct node_load_args *ask,
-                      struct node_load **out)
+int node_load_begin(struct node *n, const struct node_load_args *ask, struct node_load **out)
 {
     (void)n;
     if (fake.upload_rc != 0)

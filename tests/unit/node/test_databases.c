@@ -225,6 +225,12 @@ static void test_the_log_keeps_what_a_database_has_not_saved(void **state)
     expect_rows("two", 2);
 }
 
+static void status_of_b(struct env *e, void *out)
+{
+    (void)e;
+    node_status_get(t.b.node, out);
+}
+
 static void test_default_sees_nothing_of_the_entries_of_others(void **state)
 {
     const struct database *d = t.b.node->default_db;
@@ -236,9 +242,38 @@ static void test_default_sees_nothing_of_the_entries_of_others(void **state)
     log_delete();
     assert_int_equal(d->applied_index, applied);
     assert_int_equal(d->snapshot.stored.index, stored);
+    static struct node_status status;
+    assert_true(host_call(t.b.host, status_of_b, &status));
+    assert_int_equal(status.db.applied_index, t.b.node->routed_index);
     assert_true(t.a.node->view.snapshot_index > t.a.node->default_db->snapshot.stored.index);
     all_restart();
     expect_rows("one", 6);
+}
+
+static void test_an_idle_database_does_not_keep_the_entries_of_others(void **state)
+{
+    (void)state;
+    execute("INSERT INTO t(x) VALUES(1)");
+    const uint64_t index = t.a.node->routed_index;
+    t.a.node->config.snapshot.entries = 4;
+    for (int i = 0; i < 20; i++, run_ms(200))
+        rows_add("one", 1);
+    assert_true(t.a.node->saved.index >= index);
+}
+
+static void test_the_entries_of_dropped_databases_are_deleted(void **state)
+{
+    (void)state;
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "one", ""), 0);
+    assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "two", ""), 0);
+    const uint64_t index = t.a.node->routed_index;
+    t.a.node->config.limits.databases_log_bytes = t.a.node->route.bytes + 100000;
+    for (int i = 0; i < 5; i++, run_ms(200)) {
+        create("brief", 0);
+        assert_int_equal(write_to(&t.a, "brief", "INSERT INTO t VALUES(randomblob(30000))"), 0);
+        assert_int_equal(change(&t.a, WIRE_CATALOG_DROP, "brief", ""), 0);
+    }
+    assert_true(t.a.node->saved.index >= index);
 }
 
 static void test_a_catch_up_needs_no_new_snapshot_of_its_sender(void **state)
@@ -590,6 +625,8 @@ int main(void)
         T(test_one_database_cannot_have_all_pending_requests),
         T(test_a_small_write_waits_for_one_entry_of_a_large_one),
         T(test_default_sees_nothing_of_the_entries_of_others),
+        T(test_an_idle_database_does_not_keep_the_entries_of_others),
+        T(test_the_entries_of_dropped_databases_are_deleted),
         T(test_a_catch_up_needs_no_new_snapshot_of_its_sender),
         T(test_closed_databases_keep_their_rows),
         T(test_transactions_do_not_keep_all_places),
