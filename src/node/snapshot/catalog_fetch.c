@@ -34,9 +34,18 @@ void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index)
         return;
     *f = (struct catalog_fetch){.step = FETCH_CATALOG,
                                 .from = from,
+                                .installs = n->counters.installs,
                                 .offered_index = index,
                                 .logged_ns = env_now_ns(n->env)};
     n->events->databases_changed(n);
+}
+
+bool catalog_fetch_is_reversible(const struct node *n)
+{
+    const struct catalog_fetch *f = &n->snapshot.fetch;
+
+    return (f->step == FETCH_CATALOG || f->step == FETCH_DATABASES) &&
+           f->installs == n->counters.installs;
 }
 
 /* ---- sending the catalog --------------------------------------------------------------------- */
@@ -281,10 +290,11 @@ static bool databases_fetch(struct node *n)
 {
     struct catalog_fetch *f = &n->snapshot.fetch;
     const uint32_t first = catalog_seek_id(&n->catalog, f->next_id);
+    const uint32_t parallel = catalog_fetch_is_reversible(n) ? 1 : NODE_PARALLEL_DATABASES;
     uint32_t lacking = 0;
 
     ASSERT(n->catalog.index >= f->target.index);
-    for (uint32_t i = first; i < n->catalog.count && lacking < NODE_PARALLEL_DATABASES; i++) {
+    for (uint32_t i = first; i < n->catalog.count && lacking < parallel; i++) {
         struct catalog_record *r = n->catalog.by_id[i];
         if (r->database.local.stored_index >= r->fetch_index) {
             if (lacking == 0)

@@ -61,11 +61,19 @@ void catalog_save_demand(struct node *n, uint64_t index)
     n->events->databases_changed(n);
 }
 
+static bool store_is_postponed(const struct node *n)
+{
+    const bool needs_space = disk_reserve_is_near(n) || n->replication.log.full;
+
+    return catalog_fetch_is_reversible(n) && !needs_space && !n->snapshot.catalog.manual.done;
+}
+
 bool catalog_save_is_pending(const struct node *n)
 {
     const struct catalog_save *s = &n->snapshot.catalog;
 
-    return s->demanded_index > s->durable_index && !s->is_blocked && !s->has_failed;
+    return s->demanded_index > s->durable_index && !s->is_blocked && !s->has_failed &&
+           !store_is_postponed(n);
 }
 
 const char *catalog_save_obstacle(const struct database_slot *s)
@@ -383,7 +391,7 @@ void catalog_save_progress(struct node *n)
             n->space.reclaim = RECLAIM_RUNNING;
     }
     snapshots_start(n);
-    if (s->busy)
+    if (s->busy || store_is_postponed(n))
         return;
     manual_check(n);
     const uint64_t index = saved_index_max(n);

@@ -600,6 +600,7 @@ enum fetch_step {
 struct catalog_fetch {
     enum fetch_step step;
     raft_id from;
+    uint64_t installs; /* the counter of the node, at the offer */
     uint64_t offered_index;
     struct catalog_position target; /* from FETCH_DATABASES on */
     uint64_t next_id;               /* the databases before it are up to date */
@@ -611,6 +612,10 @@ struct catalog_fetch {
 /* The leader offers a snapshot, because it has deleted entries that this node lacks (thesis §5.1). */
 void catalog_fetch_on_offer(struct node *n, raft_id from, uint64_t index);
 void catalog_fetch_progress(struct node *n);
+/* Returns true during a catch-up that has replaced no database yet. If the leader is lost now, the node
+ * can still be recovered with its former data (database_recovery.c). So the fetched catalog is not
+ * stored yet, and no small database is installed before the first transfer has ended. */
+bool catalog_fetch_is_reversible(const struct node *n);
 void catalog_fetch_on_log_reset(struct node *n);
 void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
                             const struct wire_frame *frame);

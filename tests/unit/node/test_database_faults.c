@@ -488,6 +488,23 @@ static void test_a_recovery_keeps_all_databases(void **state)
     assert_int_equal(rows_of(&t.c, "two"), 2);
 }
 
+static void test_a_node_is_recovered_during_its_first_transfer(void **state)
+{
+    (void)state;
+    all_close();
+    host_crash(t.c.host, HOST_CRASH_POWER);
+    execute("INSERT INTO t(x) VALUES(randomblob(20000000))");
+    rows_add("one", 1);
+    log_delete();
+    host_start(t.c.host, boot, &t.c);
+    run_ms(1);
+    RUN_UNTIL(t.c.open && t.c.node->counters.snapshot_receive.stored_bytes > 10000000);
+    links_set(&t.c, false);
+    run_ms(3000);
+    c_recover();
+    assert_int_equal(rows_of(&t.c, "one"), 1);
+}
+
 static void test_a_node_that_was_catching_up_is_not_recovered(void **state)
 {
     (void)state;
@@ -549,7 +566,8 @@ static void test_a_stale_log_does_not_hide_a_fetched_catalog(void **state)
     run_ms(1);
     RUN_UNTIL(t.c.open && t.c.node->snapshot.fetch.step == FETCH_DATABASES);
     links_set(&t.c, false);
-    run_ms(3000); /* it stores the catalog, but cannot fetch `one` */
+    t.c.node->counters.installs++; /* as if another database had arrived */
+    run_ms(3000);                  /* it stores the catalog, but cannot fetch `one` */
     assert_true(t.c.node->catalog.index < t.c.node->view.last_index);
 
     host_crash(t.c.host, HOST_CRASH_POWER); /* the next start stores the catalog again */
@@ -611,6 +629,7 @@ int main(void)
         T(test_a_member_catches_up_with_many_busy_databases),
         T(test_a_catch_up_does_not_wait_for_the_end_of_a_series),
         T(test_a_recovery_keeps_all_databases),
+        T(test_a_node_is_recovered_during_its_first_transfer),
         T(test_a_node_that_was_catching_up_is_not_recovered),
         T(test_a_stale_log_does_not_hide_a_fetched_catalog),
         T(test_damage_does_not_stop_a_single_node),
