@@ -170,9 +170,8 @@ static void status_database(const struct database *d, struct node_status *out)
     out->snapshot_index = d->snapshot.stored.index;
     out->snapshot_term = d->snapshot.stored.term;
     out->db = d->apply.state;
-    /* The entries of other databases do not change it, and the members must report one index. */
-    if (database_slot_is_empty(d->slot))
-        out->db.applied_index = database_current_index(d);
+    out->checksum_index =
+        database_slot_is_empty(d->slot) ? database_current_index(d) : d->applied_index;
     out->db_settings = d->db_settings;
     out->applied_wall_ns = d->apply.wall_ns;
     out->writer_busy =

@@ -579,6 +579,7 @@ struct node_status {
     const char *conflict_text;
     uint64_t snapshot_index, snapshot_term; /* not Raft's: that is saved_index; 0: none */
     struct db_state db;                     /* after the last completed batch */
+    uint64_t checksum_index; /* db.checksum holds up to here, past the entries of other databases */
     struct db_settings db_settings;
     struct {
         uint64_t first_index, last_index, disk_bytes, sync_count, oldest_segment_entries;

@@ -277,7 +277,7 @@ static void store_first(cJSON *store, const struct api *a, const struct node_sta
     api_json_tree_bool(cdc, "enabled", f->captures);
     api_json_tree_bool(cdc, "registered", a->cdc != NULL);
     cJSON *checksum = api_json_tree_object(store, "checksum");
-    api_json_tree_u64(checksum, "index", s->db.applied_index);
+    api_json_tree_u64(checksum, "index", s->checksum_index);
     api_json_tree_hex(checksum, "value", s->db.checksum);
     api_json_tree_hex(store, "cluster_id", s->cluster_id);
     api_json_tree_duration(store, "commit_timeout", f->commit_timeout_ns);

@@ -52,6 +52,7 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
 
     if (wire_cmd_open(slice_of(e->payload, e->len), true, &cmd))
         env_halt(n->env, "an entry of the log is damaged in memory");
+    /* The result of an entry that the catalog already has is lost, so its outcome is unknown. */
     const int rc = index > n->catalog.index ? catalog_apply(&n->catalog, &cmd, index, &why)
                                             : ERR_LEADERSHIP_LOST;
     if (rc == 0 && n->view.role == RAFT_LEADER)

@@ -244,7 +244,8 @@ static void test_default_sees_nothing_of_the_entries_of_others(void **state)
     assert_int_equal(d->snapshot.stored.index, stored);
     static struct node_status status;
     assert_true(host_call(t.b.host, status_of_b, &status));
-    assert_int_equal(status.db.applied_index, t.b.node->routed_index);
+    assert_int_equal(status.db.applied_index, applied); /* change streams wait for this one */
+    assert_int_equal(status.checksum_index, t.b.node->routed_index);
     assert_true(t.a.node->view.snapshot_index > t.a.node->default_db->snapshot.stored.index);
     all_restart();
     expect_rows("one", 6);
