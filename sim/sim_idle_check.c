@@ -39,7 +39,7 @@ static void memory_check(struct idle_check *c)
     const struct node_status *x = &c->status;
     uint64_t page_bytes = x->db.page_count * 4096;
     uint64_t max = FIXED_BYTES + (4 + x->readers.open) * (CONNECTION_BYTES + page_bytes) +
-                   2 * x->cache_bytes + (c->server->plan->on_disk ? 0 : 2 * x->db.wal_bytes);
+                   2 * x->log.cache_bytes + (c->server->plan->on_disk ? 0 : 2 * x->db.wal_bytes);
 
     idle_require(c, SIM_N2, "bytes of memory", sim_pool_live_bytes(host_pool(c->server->host)),
                  max);

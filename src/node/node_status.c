@@ -226,7 +226,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->log.sync_count = n->replication.log.stat.sync_count;
     out->pending_writes = n->request.table.live_count;
     out->pending_bytes = n->request.table.live_bytes;
-    out->cache_bytes = n->replication.cache.bytes;
+    out->log.cache_bytes = n->replication.cache.bytes;
     out->disk.free_bytes = n->space.free_bytes;
     out->disk.reserve_bytes = n->space.reserve_bytes;
     out->disk.low = n->space.low;

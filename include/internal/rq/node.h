@@ -584,6 +584,7 @@ struct node_status {
     struct {
         uint64_t first_index, last_index, disk_bytes, sync_count, oldest_segment_entries;
         uint64_t durable_index; /* the last entry that is synced, or in a snapshot */
+        uint64_t cache_bytes;   /* recent entries in memory */
         bool recovered;         /* by raft/peers.json, at this start or an earlier one */
     } log;
     /* All requests in progress, including reads; the reads among them that wait to start. */
@@ -594,7 +595,6 @@ struct node_status {
         uint32_t max, open, busy; /* read connections */
     } readers;
     bool writer_busy;
-    uint64_t cache_bytes; /* recent entries in memory */
     struct {
         uint64_t free_bytes, reserve_bytes; /* 0, 0: not measured yet */
         bool low;                           /* writes are refused */

@@ -298,7 +298,7 @@ static void metrics_store(const struct metrics *m)
     GAUGE("log_entries", "Entries in the Raft log.",
           s->log.first_index ? s->log.last_index + 1 - s->log.first_index : 0);
     COUNTER("log_syncs_total", "Calls that made log files durable.", s->log.sync_count);
-    GAUGE("entry_cache_bytes", "Recent entries in memory.", s->cache_bytes);
+    GAUGE("entry_cache_bytes", "Recent entries in memory.", s->log.cache_bytes);
     GAUGE("db_bytes", "Size of the database as of its last commit.", s->db.page_count * page);
     GAUGE("db_free_bytes", "Part of it that is free pages.", s->db.freelist_count * page);
     GAUGE("db_retained_bytes", "Older versions of pages that reads and backups need.",

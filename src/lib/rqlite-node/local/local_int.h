@@ -123,7 +123,9 @@ struct local_conn {
     /* Without pending changes. The index is LOCAL_NO_INDEX if no entry has this state. */
     struct wire_version version;
     uint32_t generation, replacements;
-    bool has_snapshot, writes;
+    /* False outside a transaction, or if the snapshot has pages of a commit that has failed. */
+    bool has_snapshot;
+    bool writes;
     bool has_first; /* SQLite reads the first page in every transaction */
     uint8_t first[WIRE_PAGE_BYTES], page[WIRE_PAGE_BYTES];
 };
