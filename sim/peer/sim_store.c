@@ -5,7 +5,9 @@
 #include <inttypes.h>
 #include <rq/age.h>
 #include <rq/util/assert.h>
+#include <rq/util/endian.h>
 #include <rq/util/gzip.h>
+#include <rq/wire/sqlite_file.h>
 #include <sqlite3.h>
 #include <stdlib.h>
 
@@ -280,6 +282,9 @@ static void first_backup_make(struct prng *r, struct buf *out)
     rc = rc ? rc : sqlite3_exec(conn, SIM_SQL_SCHEMA, NULL, NULL, NULL);
     uint8_t *file = sqlite3_serialize(conn, "main", &len, 0);
     ASSERT(rc == SQLITE_OK && file);
+    /* Otherwise a backup of another cluster would count as one of 1.1, which had 15 digits. */
+    put_be32(file + FILE_SETTINGS_AT,
+             wire_settings_pack((struct wire_settings){.real_digits = FILE_DIGITS_EXACT}));
     const struct slice bytes =
         prng_chance_ppm(r, 200000) ? slice_str(SIM_SQL_SCHEMA) : slice_of(file, (size_t)len);
     struct gzip *g = prng_chance_ppm(r, 500000) ? gzip_new() : NULL;
