@@ -93,6 +93,9 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
         execute("INSERT INTO t VALUES(1)");
     uint64_t former_index = t.a.node->default_db->applied_index;
     host_crash(t.a.host, HOST_CRASH_PROCESS);
+    /* As if it had crashed before the first one was stored, so that it sends its whole log. */
+    sim_disk_file_erase(host_disk(t.a.host), "data/databases/catalog.a");
+    sim_disk_file_erase(host_disk(t.a.host), "data/databases/catalog.b");
     sim_disk_file_put(host_disk(t.a.host), "data/raft/peers.json", peers, sizeof(peers) - 1);
     host_start(t.a.host, boot, &t.a);
     run_ms(3000);
@@ -101,8 +104,8 @@ static void test_joining_node_applies_entries_from_before_a_recovery(void **stat
     host_start(t.b.host, boot, &t.b);
     run_ms(500);
     host_post(t.b.host, 0, join_now, &t.b);
-    while (t.b.node->view.last_index <= t.a.node->view.snapshot_index)
-        assert_true(world_step(t.world));
+    while (t.b.node->view.last_index == 0)
+        assert_true(world_step(t.world) && world_now_ns(t.world) < 120 * ENV_S_NS);
     world_link_set(t.world, t.a.host, t.b.host, false);
     run_ms(1000);
     assert_in_range(t.b.node->default_db->snapshot.stored.index, 1, former_index);
