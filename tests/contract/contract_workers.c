@@ -1,7 +1,7 @@
 /* contract_workers.c — the threads of env_uv take turns with the loop and with jobs. No job may
  * delay the loop, and no event or job may be missed. */
 #include "env_contract.h"
-#include <rq/env_uv.h>
+#include "env_uv_int.h"
 #include <signal.h>
 #include <stdatomic.h>
 #include <string.h>
@@ -62,6 +62,7 @@ static void block_both_lanes(struct env_timer *timer)
         t.jobs[lane] = (struct env_job){.run = blocked_run, .done = blocked_done};
         env_job_submit(t.env, (enum env_lane)lane, &t.jobs[lane]);
     }
+    env_timer_disarm(&uv_env_of(t.env)->load.tick); /* it would hide a missed wake-up too */
     timer->fire = on_timer;
     if (!t.by_signal)
         env_timer_arm(timer, 2 * ENV_MS_NS);
