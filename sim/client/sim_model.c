@@ -425,6 +425,8 @@ bool sim_model_run(sqlite3 *model, const char *sql, const struct sim_form *f, st
         (void)sqlite3_exec(model, "SAVEPOINT flush;RELEASE flush", NULL, NULL, NULL);
     while (*sql && rc == SQLITE_DONE) {
         sqlite3_stmt *s = NULL;
+        /* findings/sqlite_stale_schema_after_rollback.sh */
+        (void)sqlite3_exec(model, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
         rc = sqlite3_prepare_v2(model, sql, -1, &s, &sql);
         if (s) /* the last statement has the result (§6.4) */
             sim_text_truncate(out, start);
