@@ -116,3 +116,13 @@ def test_legacy_alter_table_and_percentiles_work(cluster):
     restart_with(node, [], snapshot=True)
     assert errors(node, "/db/execute", ["PRAGMA legacy_alter_table=ON", "ALTER TABLE new_t RENAME TO t"]) == [], "the rename, after a restart"
     assert node.rows("SELECT median(x), percentile(x, 100) FROM v") == [[2, 9]], "median and percentile"
+
+
+def test_a_rollback_after_a_failed_alter_table_removes_new_objects(cluster):
+    """SQLite 3.54.1 by itself answers that the trigger already exists."""
+    node = cluster.start()
+    node.execute("CREATE TABLE t(a INT) STRICT")
+    create = "CREATE TRIGGER g BEFORE UPDATE ON t BEGIN SELECT 1; END"
+    found = errors(node, "/db/request", ["BEGIN", create, "ALTER TABLE t ADD x VARCHAR(20)", "SELECT * FROM t", "ROLLBACK", create])
+    assert len(found) == 1, found
+    assert node.rows("SELECT name FROM sqlite_schema WHERE type='trigger'") == [["g"]]

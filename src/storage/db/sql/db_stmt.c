@@ -156,6 +156,30 @@ static struct slice text_to_prepare(struct slice sql)
                : sql;
 }
 
+static bool adds_to_schema(struct slice sql)
+{
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, sql);
+    const struct sql_token first = sql_tokens_next(&tokens);
+    return sql_token_is(first, "CREATE") || sql_token_is(first, "ALTER");
+}
+
+/* After a failed ALTER TABLE, SQLite 3.54 keeps its copy of the schema through a rollback, and reports
+ * that the objects which were rolled back already exist. A read makes it check that copy
+ * (findings/sqlite_stale_schema_after_rollback.sh). */
+static int prepare_with_current_schema(sqlite3 *conn, struct slice text, unsigned flags,
+                                       sqlite3_stmt **stmt, const char **rest)
+{
+    const char *sql = (const char *)text.data;
+    const int rc = sqlite3_prepare_v3(conn, sql, (int)text.len, flags, stmt, rest);
+
+    if (rc != SQLITE_ERROR || !adds_to_schema(text))
+        return rc;
+    (void)sqlite3_exec(conn, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
+    return sqlite3_prepare_v3(conn, sql, (int)text.len, flags, stmt, rest);
+}
+
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail)
 {
@@ -174,9 +198,8 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
     }
     memset(s, 0, sizeof(*s));
     list_init(&s->link);
-    int rc = sqlite3_prepare_v3(conn, (const char *)text.data, (int)text.len,
-                                c->prepare_flags | (keep ? SQLITE_PREPARE_PERSISTENT : 0), &s->stmt,
-                                &rest);
+    int rc = prepare_with_current_schema(
+        conn, text, c->prepare_flags | (keep ? SQLITE_PREPARE_PERSISTENT : 0), &s->stmt, &rest);
     c->prepared++;
     if (rest) {
         ASSERT((const uint8_t *)rest >= sql.data && (const uint8_t *)rest <= sql.data + sql.len);
