@@ -607,8 +607,9 @@ struct sim_power_loss {
     int rc;            /* result of snapshot_store_open and log_store_open */
     bool needs_repair; /* the stored snapshot is damaged */
     struct raft_hard hard;
-    uint64_t stored_index;            /* the saved index of the catalog; 0: none */
-    uint64_t first_index, last_index; /* of the log */
+    uint64_t stored_index;                /* the saved index of the catalog; 0: none */
+    uint64_t default_index, default_term; /* of the stored snapshot of `default` */
+    uint64_t first_index, last_index;     /* of the log */
     uint64_t terms_cap;
     uint64_t *terms; /* by index; owned by the cache of sim_power_loss.c */
 };

@@ -136,6 +136,14 @@ static bool all_are_back(struct sim *s)
     return present == s->plan.node_count && view.conf_committed;
 }
 
+/* Such a node has crashed during a catch-up, and refuses the file (docs/decisions/0072). */
+static bool has_snapshot_beyond_log(struct sim *s, struct sim_server *v)
+{
+    const struct sim_power_loss *x = sim_power_loss_take(s, v);
+
+    return x->rc == 0 && !sim_power_loss_has(x, x->default_index, x->default_term);
+}
+
 static void chosen_draw(struct sim *s, struct sim_server *first, bool *chosen)
 {
     struct prng r;
@@ -146,6 +154,8 @@ static void chosen_draw(struct sim *s, struct sim_server *first, bool *chosen)
         chosen[i] =
             &s->servers[i] == first || more == 2 ||
             (more == 1 && prng_chance_ppm(&r, 400000) && has_all_entries(s, &s->servers[i], first));
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        chosen[i] = chosen[i] && !has_snapshot_beyond_log(s, &s->servers[i]);
     /* A node that is behind may have databases that are ahead of its log, and then refuses the file. */
     for (uint32_t i = 0; s->plan.tenant_count > 0 && i < s->plan.node_count; i++)
         chosen[i] = chosen[i] && has_log_of(s, &s->servers[i], first);

@@ -62,6 +62,8 @@ static void recovery_run(void *ctx)
     r->out->needs_repair = r->out->rc == ERR_CORRUPT && stored;
     if (r->out->rc && !r->out->needs_repair)
         return;
+    r->out->default_index = snapshot_store_now(stored)->index;
+    r->out->default_term = snapshot_store_now(stored)->term;
     snapshot_store_close(stored);
     r->out->rc = saved_index_read(r->env, &r->out->stored_index);
     if (r->out->rc)
