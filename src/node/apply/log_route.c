@@ -77,9 +77,9 @@ static void change_push(struct node *n, uint64_t id, uint64_t index, struct log_
     if (id != WIRE_DEFAULT_ID)
         n->catalog.changed_index = max_u64(n->catalog.changed_index, index);
     const struct database *d = database_find_open(n, id);
-    if (index <= n->saved.index || index <= record->database.local.stored_index ||
-        (d && index <= d->applied_index))
+    if (index <= n->saved.index || index <= record->database.local.stored_index)
         return;
+    ASSERT(!d || index > d->applied_index); /* only a stored snapshot is ahead of the routing */
     struct database_slot *s = database_slot_want(n, record);
     database_slot_push(s, index, e->term, e);
     s->routed_index = index;

@@ -37,13 +37,17 @@ void catalog_save_note(struct database *d)
     const struct db_state *state = &d->apply.state;
     const uint64_t stored = d->snapshot.stored.index;
 
-    if (!s->record || d->phase != NODE_OPEN || d->snapshot.repair.exclusive)
+    if (!s->record || d->phase != NODE_OPEN)
         return;
     struct wire_database_local *local = &s->record->database.local;
+    /* Also for a damaged snapshot: the routing skips its entries, and this index tells a member that
+     * catches up which snapshot it needs. */
     if (stored > local->stored_index) {
         local->stored_index = stored;
         d->node->route.changed = true;
     }
+    if (d->snapshot.repair.exclusive)
+        return;
     if (s->unsaved_index && stored >= s->unsaved_index)
         s->unsaved_index = stored >= s->routed_index ? 0 : stored + 1;
     const struct queued_entry *next = stored == d->applied_index ? database_slot_oldest(s) : NULL;

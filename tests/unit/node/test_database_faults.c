@@ -462,6 +462,21 @@ static void test_a_catch_up_does_not_wait_for_the_end_of_a_series(void **state)
     expect_rows("one", rows_of(&t.a, "one"));
 }
 
+/* As after a crash between a snapshot and the next catalog, if the start finds the snapshot damaged. */
+static void test_a_damaged_leader_tells_the_index_of_its_snapshot(void **state)
+{
+    (void)state;
+    rows_add("one", 1);
+    log_delete();
+    struct database *d = one_of(&t.a);
+    assert_true(host_call(t.a.host, damage_now, d));
+    d->slot->record->database.local.stored_index = 0;
+    catalog_save_note(d);
+    assert_int_equal(record_of(&t.a, "one")->local.stored_index, d->snapshot.stored.index);
+    run_ms(5000);
+    expect_rows("one", 2);
+}
+
 /* ---- peers.json ------------------------------------------------------------------------------ */
 
 static void c_recover(void)
@@ -630,6 +645,7 @@ int main(void)
         T(test_a_catch_up_does_not_wait_for_the_end_of_a_series),
         T(test_a_recovery_keeps_all_databases),
         T(test_a_node_is_recovered_during_its_first_transfer),
+        T(test_a_damaged_leader_tells_the_index_of_its_snapshot),
         T(test_a_node_that_was_catching_up_is_not_recovered),
         T(test_a_stale_log_does_not_hide_a_fetched_catalog),
         T(test_damage_does_not_stop_a_single_node),
