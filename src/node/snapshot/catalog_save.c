@@ -7,12 +7,7 @@
  * removed after a catalog without it is durable. */
 #include "node_int.h"
 
-enum {
-    RETRY_MS = 1000,
-    PAUSE_MS = 1000,
-    PAUSE_MS_PER_DATABASE = 1,
-    SHORT_PAUSE_MS_PER_DATABASE = 10
-};
+enum { RETRY_MS = 1000, PAUSE_MS = 1000, PAUSE_MS_PER_DATABASE = 1 };
 enum { RECLAIM_WAIT_MS = 2000, RECLAIM_PAUSE_MS = 30 * 1000 };
 
 /* There may be no configuration of this cluster at that index, if the log starts with those of a former
@@ -366,8 +361,8 @@ static bool is_awaited(const struct node *n, uint64_t index)
     return s->durable_index == 0 || (s->has_dropped && disk_reserve_is_near(n));
 }
 
-/* Returns true if the catalog should be stored now, with this saved index. The pauses grow with its
- * size. */
+/* Returns true if the catalog should be stored now, with this saved index. With several databases
+ * it changes often, so there are pauses, which grow with its size. */
 static bool store_is_due(const struct node *n, uint64_t index)
 {
     const struct catalog_save *s = &n->snapshot.catalog;
@@ -381,8 +376,7 @@ static bool store_is_due(const struct node *n, uint64_t index)
     if (s->has_failed)
         return false;
     const bool shortens_log = is_useful && index > s->durable_index;
-    return is_awaited(n, index) ||
-           (shortens_log && passed_ms >= (count - 1) * SHORT_PAUSE_MS_PER_DATABASE);
+    return is_awaited(n, index) || (shortens_log && !node_is_shared(n));
 }
 
 void catalog_save_progress(struct node *n)
