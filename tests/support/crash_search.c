@@ -61,7 +61,7 @@ static bool process_run(struct crash_search *s, struct sim_disk *d, const void *
 {
     struct env *env = env_sim_create(d, 77);
     struct crash_run process = {
-        .env = env, .ops = ops, .expectation = expectation, .fails_sync = s->fails_sync};
+        .env = env, .disk = d, .ops = ops, .expectation = expectation, .fails_sync = s->fails_sync};
     void *both[2] = {s, &process};
 
     if (s->syncs)

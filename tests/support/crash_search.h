@@ -49,6 +49,7 @@ struct crash_effort {
 
 struct crash_run {
     struct env *env;
+    struct sim_disk *disk;
     const void *ops; /* the script's; NULL: open and check only */
     void *expectation;
     bool fails_sync;

@@ -124,7 +124,8 @@ int snapshot_page_read(struct snapshot_store *store, enum snapshot_set set, uint
 /* ---- update ---------------------------------------------------------------------------------- */
 
 /* Begin to change the stored snapshot to m (copied). m->index must not decrease. If the page_bytes
- * of a set changes, the caller must pass all of its pages; otherwise the changed and the new ones.
+ * of a set changes, the caller must pass all of its pages; otherwise the new ones, and those that an
+ * entry has written, even if a later entry has restored their content: increments rely on that.
  * SQLite's lock page at 1 GiB is never passed and reads as zeros. Returns 0; ERR_IO; ERR_NOSPC:
  * unchanged. */
 int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m) MUST_USE;
@@ -259,5 +260,34 @@ void snapshot_sink_end(struct snapshot_sink *sink); /* discards the received fil
 void snapshot_sink_suspend(struct snapshot_sink *sink);
 /* Remove such pages. No sink may exist. */
 void snapshot_incoming_remove(struct snapshot_store *store);
+
+/* ---- increments ------------------------------------------------------------------------------ */
+
+/* An increment is a transfer that omits the pages which no entry after its parent has written. The
+ * parent is the same database at an earlier index of the same log, from any node. The store keeps
+ * for each page the index of the update that last wrote it (docs/decisions/0077). It does not know
+ * what happened before a received snapshot or a snapshot_replace, so an increment on a parent from
+ * before those has all pages. So has one on index 0, or on an index above the stored one.
+ *
+ * A chain is a full transfer and any number of increments, each on the one before it:
+ *
+ *   sink_begin or sink_begin_plain ─► sink_chunk* ─► (sink_continue ─► sink_chunk*)*
+ *
+ * The last chunk of each transfer verifies all pages, including those of its ancestors. */
+
+/* Like snapshot_source_begin, for an increment. It takes no summary. */
+int snapshot_source_begin_since(struct snapshot_store *store, uint64_t parent_index,
+                                struct snapshot_source **out) MUST_USE;
+/* Returns the bytes of the pages that such an increment has now, without a running update. It reads
+ * no file. parent_index 0 gives the size of a full transfer. */
+uint64_t snapshot_bytes_since(const struct snapshot_store *store, uint64_t parent_index);
+/* Make a complete sink expect the next transfer of its chain. If that is an increment on another
+ * index, snapshot_sink_chunk returns ERR_PROTOCOL. */
+void snapshot_sink_continue(struct snapshot_sink *sink);
+/* Returns a sink without a store, for snapshot_sink_chunk, _continue, _metadata, _sums and _end. It
+ * verifies all sets, and needs up to 15 bytes of memory for each page. Any lane.
+ *   file  borrowed until snapshot_sink_end; NULL: nothing is written. Whenever the sink is complete,
+ *         the file has exactly the pages of SNAPSHOT_MAIN. The caller syncs it. */
+struct snapshot_sink *snapshot_sink_begin_plain(struct env_file *file);
 
 #endif

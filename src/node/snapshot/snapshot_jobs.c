@@ -41,7 +41,7 @@ static int growth_check(struct snapshot_take *take)
             bytes += (uint64_t)(m->page_count[i] - now->set[i].page_count) * m->page_bytes[i];
     /* The end of the journal is not written yet. */
     return bytes && env_disk_free(d->env, d->dir, &free_bytes) == 0 &&
-                   free_bytes < bytes + bytes / 256 + take->chunk_bytes
+                   free_bytes < bytes + bytes / 128 + take->chunk_bytes
                ? ERR_NOSPC
                : 0;
 }

@@ -26,6 +26,7 @@ void snapshot_store_check(const struct snapshot_store *store)
         ASSERT(store->set[i].pages || (i == SNAPSHOT_MAIN && store->live) ||
                (i == SNAPSHOT_LOAD && store->lazy.released));
         ASSERT(store->set[i].sums || now->metadata.set[i].page_count == 0);
+        ASSERT(!store->set[i].written == now->is_v1 || now->metadata.set[i].page_count == 0);
     }
 }
 
@@ -132,6 +133,7 @@ void snapshot_generation_close(struct snapshot_pages set[SNAPSHOT_SET_COUNT])
         env_file_close(set[i].pages);
         env_file_close(set[i].table);
         mem_free(set[i].sums);
+        mem_free(set[i].written);
         set[i] = (struct snapshot_pages){0};
     }
 }
@@ -157,15 +159,17 @@ int snapshot_set_sync(struct snapshot_pages *set)
 int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set, struct err_text *why)
 {
     struct snapshot_pages *p = &store->set[set];
-    uint32_t count = store->now.metadata.set[set].page_count;
-    uint32_t sectors = snapshot_sums_sectors(count);
+    const uint32_t sectors = snapshot_table_sectors(&store->now, set);
+    const size_t per_sector = snapshot_sums_per_sector(&store->now);
     char name[SNAPSHOT_NAME_MAX];
 
     ASSERT(store->update.phase == SNAPSHOT_STORE_IDLE);
     ASSERT(store->now.generation != 0);
     snapshot_set_name(name, store->now.generation, set, true);
     mem_free(p->sums);
-    p->sums = mem_must_zalloc((size_t)sectors * SNAPSHOT_SUMS_PER_SECTOR * sizeof(uint32_t));
+    mem_free(p->written);
+    p->sums = mem_must_zalloc(sectors * per_sector * sizeof(uint32_t));
+    p->written = store->now.is_v1 ? NULL : mem_must_zalloc(sectors * per_sector * sizeof(uint32_t));
     for (uint32_t i = 0; i < sectors; i++) {
         uint8_t sector[SNAPSHOT_SECTOR];
         size_t got = 0;
@@ -173,23 +177,26 @@ int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set, stru
             env_file_read(p->table, sector, sizeof(sector), (uint64_t)i * SNAPSHOT_SECTOR, &got);
         if (rc)
             return err_set(why, ERR_IO, "%s/%s: cannot be read", store->dir, name);
+        uint32_t *written = p->written ? p->written + i * per_sector : NULL;
         if (got != sizeof(sector) ||
-            !snapshot_sums_get(sector, i, p->sums + (size_t)i * SNAPSHOT_SUMS_PER_SECTOR))
+            !snapshot_sums_get(sector, i, p->sums + i * per_sector, written))
             return err_set(why, ERR_CORRUPT, "%s/%s: offset %llu: damaged checksums", store->dir,
                            name, (unsigned long long)i * SNAPSHOT_SECTOR);
     }
     return 0;
 }
 
-int snapshot_table_write(struct snapshot_pages *set, uint32_t count)
+int snapshot_table_write(struct snapshot_pages *set, const struct snapshot_head *h, unsigned i)
 {
+    const uint32_t per_sector = snapshot_sums_per_sector(h);
     int rc = 0;
 
-    for (uint32_t s = 0; rc == 0 && s < snapshot_sums_sectors(count); s++) {
+    for (uint32_t s = 0; rc == 0 && s < snapshot_table_sectors(h, i); s++) {
         uint8_t sector[SNAPSHOT_SECTOR];
-        uint32_t first = s * SNAPSHOT_SUMS_PER_SECTOR, left = count - first;
-        snapshot_sums_put(sector, s, set->sums + first,
-                          left < SNAPSHOT_SUMS_PER_SECTOR ? left : SNAPSHOT_SUMS_PER_SECTOR);
+        const uint32_t first = s * per_sector, left = h->metadata.set[i].page_count - first;
+        const uint32_t *written = h->is_v1 ? NULL : set->written + first;
+        snapshot_sums_put(sector, s, set->sums + first, written,
+                          left < per_sector ? left : per_sector);
         rc = env_file_write(set->table, sector, sizeof(sector), (uint64_t)s * SNAPSHOT_SECTOR);
     }
     return rc;
@@ -356,7 +363,7 @@ static int set_acquire(struct snapshot_store *store, enum snapshot_set set)
 
     if (creates) {
         rc = generation_file(store, generation, set, true, true, &p->table);
-        rc = rc ? rc : snapshot_table_write(p, store->now.metadata.set[set].page_count);
+        rc = rc ? rc : snapshot_table_write(p, &store->now, set);
         rc = rc ? rc : env_file_sync(p->table);
     }
     if (rc == 0 && set == SNAPSHOT_LOAD && !p->pages) {

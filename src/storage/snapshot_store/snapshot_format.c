@@ -30,7 +30,7 @@ void snapshot_head_put(uint8_t out[SNAPSHOT_SECTOR], enum snapshot_head_kind kin
     ASSERT(snapshot_metadata_is_sane(m));
     memset(out, 0, SNAPSHOT_SECTOR);
     memcpy(out, head_magic[kind], 8);
-    put_u32(out + 8, SNAPSHOT_VERSION);
+    put_u32(out + 8, h->is_v1 ? 1 : SNAPSHOT_VERSION);
     put_u64(out + 16, h->number);
     put_u64(out + 24, h->generation);
     put_u64(out + 32, h->nonce);
@@ -47,6 +47,8 @@ void snapshot_head_put(uint8_t out[SNAPSHOT_SECTOR], enum snapshot_head_kind kin
         put_u64(out + 88, h->main.inode);
         put_u64(out + 96, (uint64_t)h->main.changed_ns);
     }
+    put_u64(out + 112, h->is_v1 ? 0 : h->tracked_from);
+    put_u64(out + 120, h->parent_index);
     h->crc = head_crc(out);
     put_u32(out + 12, h->crc);
 }
@@ -56,13 +58,16 @@ int snapshot_head_get(const uint8_t in[SNAPSHOT_SECTOR], enum snapshot_head_kind
 {
     if (memcmp(in, head_magic[kind], 8) != 0 || get_u32(in + 12) != head_crc(in))
         return ERR_CORRUPT;
-    if (get_u32(in + 8) != SNAPSHOT_VERSION)
-        return get_u32(in + 8) > SNAPSHOT_VERSION ? ERR_VERSION : ERR_CORRUPT;
+    const uint32_t version = get_u32(in + 8);
+    if (version == 0 || version > SNAPSHOT_VERSION)
+        return version ? ERR_VERSION : ERR_CORRUPT;
     *h = (struct snapshot_head){
         .number = get_u64(in + 16),
         .generation = get_u64(in + 24),
         .nonce = get_u64(in + 32),
         .metadata = {.index = get_u64(in + 40), .term = get_u64(in + 48)},
+        .parent_index = get_u64(in + 120),
+        .is_v1 = version == 1,
         .state_crc = get_u32(in + 76),
         .main = {.size = get_u64(in + 80),
                  .inode = get_u64(in + 88),
@@ -74,6 +79,7 @@ int snapshot_head_get(const uint8_t in[SNAPSHOT_SECTOR], enum snapshot_head_kind
         h->metadata.set[i].page_count = get_u32(in + set_at(i) + 4);
     }
     h->metadata.state = slice_of(NULL, get_u32(in + 72));
+    h->tracked_from = h->is_v1 ? h->metadata.index : get_u64(in + 112);
     bool sane = h->number != 0 && h->generation != 0 && h->metadata.state.len <= SNAPSHOT_STATE_MAX;
     return sane && snapshot_metadata_is_sane(&h->metadata) ? 0 : ERR_CORRUPT;
 }
@@ -155,24 +161,38 @@ uint64_t snapshot_page_hash(uint64_t salt, const uint8_t *page, uint32_t bytes)
     return bits ? bits : 2; /* 0 means a missing page, and the lowest bit is the flag */
 }
 
-void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,
-                       uint32_t count)
+enum { WRITTEN_AT = 4 * SNAPSHOT_SUMS_PER_SECTOR };
+
+/* The seeds differ, so that a sector of one version is never valid in the other. */
+static uint32_t sector_crc(const uint8_t bytes[SNAPSHOT_SECTOR], uint32_t sector, bool is_v1)
 {
-    ASSERT(count >= 1);
-    ASSERT(count <= SNAPSHOT_SUMS_PER_SECTOR);
-    memset(out, 0, SNAPSHOT_SECTOR);
-    for (uint32_t i = 0; i < count; i++)
-        put_u32(out + (size_t)4 * i, sums[i]);
-    put_u32(out + 508, crc32c(sector, out, 508));
+    return crc32c(is_v1 ? sector : ~sector, bytes, 508);
 }
 
-bool snapshot_sums_get(const uint8_t in[SNAPSHOT_SECTOR], uint32_t sector,
-                       uint32_t sums[SNAPSHOT_SUMS_PER_SECTOR])
+void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,
+                       const uint32_t *written, uint32_t count)
 {
-    if (get_u32(in + 508) != crc32c(sector, in, 508))
+    ASSERT(count >= 1);
+    ASSERT(count <= (written ? SNAPSHOT_SUMS_PER_SECTOR : SNAPSHOT_SUMS_PER_SECTOR_V1));
+    memset(out, 0, SNAPSHOT_SECTOR);
+    for (size_t i = 0; i < count; i++)
+        put_u32(out + 4 * i, sums[i]);
+    for (size_t i = 0; written && i < count; i++)
+        put_u32(out + WRITTEN_AT + 4 * i, written[i]);
+    put_u32(out + 508, sector_crc(out, sector, !written));
+}
+
+bool snapshot_sums_get(const uint8_t in[SNAPSHOT_SECTOR], uint32_t sector, uint32_t *sums,
+                       uint32_t *written)
+{
+    const size_t count = written ? SNAPSHOT_SUMS_PER_SECTOR : SNAPSHOT_SUMS_PER_SECTOR_V1;
+
+    if (get_u32(in + 508) != sector_crc(in, sector, !written))
         return false;
-    for (uint32_t i = 0; i < SNAPSHOT_SUMS_PER_SECTOR; i++)
-        sums[i] = get_u32(in + (size_t)4 * i);
+    for (size_t i = 0; i < count; i++)
+        sums[i] = get_u32(in + 4 * i);
+    for (size_t i = 0; written && i < count; i++)
+        written[i] = get_u32(in + WRITTEN_AT + 4 * i);
     return true;
 }
 

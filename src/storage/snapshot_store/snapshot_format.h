@@ -7,7 +7,7 @@
  *   record.a, record.b   metadata of the page files; two copies with one number
  *   journal              redo journal of the current update
  *   GGGGGGGG.main  .keys  .load      pages, numbered as in SQLite; G: generation, in hex
- *   GGGGGGGG.main.sums  .keys.sums  .load.sums   their checksums
+ *   GGGGGGGG.main.sums  .keys.sums  .load.sums   their checksum tables
  *   incoming.main  .keys  .load      received pages at their offsets, with holes between them
  *
  * Head of a record and of the journal (one sector), followed by `state bytes` of the caller:
@@ -18,9 +18,12 @@
  *   56                       64                  72            76          80
  *   | main: page bytes count | keys: bytes count | state bytes | state crc |
  *     u32, u32                 u32, u32            u32           u32
- *   80          88      96           104                      112     512
- *   | main size | inode | changed ns | load: page bytes count | zeros |
- *     u64         u64     u64          u32, u32
+ *   80          88      96           104                      112            120      128     512
+ *   | main size | inode | changed ns | load: page bytes count | tracked from | parent | zeros |
+ *     u64         u64     u64          u32, u32                 u64            u64
+ *
+ *   tracked from: the tables show each page that an entry after this index has written.
+ *   parent: in the last chunk of an increment, the index of its parent; otherwise 0.
  *
  *   main size, inode, changed: attributes of the live main file when the record was written; zeros
  *   if it is not live.
@@ -41,20 +44,28 @@
  *   chain   crc32c seeded with the predecessor's chain (the first frame: with the head's crc), over
  *           bytes 0 … 20, so that remains of an earlier journal are never read as a continuation
  *
- * Checksum table: sectors with 127 checksums and a checksum of the sector.
+ * Checksum table: one sector for 63 pages.
  *
- *   0              508   512
- *   | u32 × 127    | crc |      crc: crc32c seeded with the sector's number, over bytes 0 … 508 */
+ *   0                     252                 504 508   512
+ *   | checksum: u32 × 63  | written: u32 × 63 | 0 | crc |
+ *
+ *   written  the low 32 bits of the index of the update that last wrote the page; any value if that
+ *            index is not above `tracked from`
+ *   crc      crc32c seeded with the complement of the sector's number, over bytes 0 … 508
+ *
+ * With a head of version 1, a sector has 127 checksums and a crc that is seeded with its number. The
+ * next update converts such tables. A transfer has no tables, and its head has version 1. */
 #ifndef RQ_SNAPSHOT_FORMAT_H
 #define RQ_SNAPSHOT_FORMAT_H
 
 #include <rq/snapshot_store.h>
 
 enum {
-    SNAPSHOT_VERSION = 1,
+    SNAPSHOT_VERSION = 2,
     SNAPSHOT_SECTOR = 512,
     SNAPSHOT_FRAME_HEAD = 24,
-    SNAPSHOT_SUMS_PER_SECTOR = 127,
+    SNAPSHOT_SUMS_PER_SECTOR = 63,
+    SNAPSHOT_SUMS_PER_SECTOR_V1 = 127,
     SNAPSHOT_HASH_BYTES = 8,
     SNAPSHOT_SUMMARY_PAGES = 4096, /* at most, in one summary */
 };
@@ -63,6 +74,8 @@ enum snapshot_head_kind { SNAPSHOT_HEAD_RECORD, SNAPSHOT_HEAD_JOURNAL };
 struct snapshot_head {
     uint64_t number, generation, nonce;
     struct snapshot_metadata metadata; /* .state: only its length is set */
+    uint64_t tracked_from, parent_index;
+    bool is_v1;
     uint32_t state_crc;
     struct env_file_facts main; /* attributes of the live file; only in records */
     uint32_t crc;               /* set by put and get */
@@ -112,13 +125,21 @@ enum { SNAPSHOT_HASH_INCOMING = 1 }; /* added to the hash of a page from an earl
  * client cannot prepare pages with equal hashes. */
 uint64_t snapshot_page_hash(uint64_t salt, const uint8_t *page, uint32_t bytes);
 
+/* One sector of a table. written NULL: it has version 1. The get fills in the pages of a whole
+ * sector, and returns false if it is damaged. */
 void snapshot_sums_put(uint8_t out[SNAPSHOT_SECTOR], uint32_t sector, const uint32_t *sums,
-                       uint32_t count);
-bool snapshot_sums_get(const uint8_t in[SNAPSHOT_SECTOR], uint32_t sector,
-                       uint32_t sums[SNAPSHOT_SUMS_PER_SECTOR]) MUST_USE;
-static inline uint32_t snapshot_sums_sectors(uint32_t page_count)
+                       const uint32_t *written, uint32_t count);
+bool snapshot_sums_get(const uint8_t in[SNAPSHOT_SECTOR], uint32_t sector, uint32_t *sums,
+                       uint32_t *written) MUST_USE;
+static inline uint32_t snapshot_sums_per_sector(const struct snapshot_head *h)
 {
-    return (page_count + SNAPSHOT_SUMS_PER_SECTOR - 1) / SNAPSHOT_SUMS_PER_SECTOR;
+    return h->is_v1 ? SNAPSHOT_SUMS_PER_SECTOR_V1 : SNAPSHOT_SUMS_PER_SECTOR;
+}
+static inline uint32_t snapshot_table_sectors(const struct snapshot_head *h, unsigned set)
+{
+    const uint64_t per_sector = snapshot_sums_per_sector(h);
+
+    return (uint32_t)((h->metadata.set[set].page_count + per_sector - 1) / per_sector);
 }
 
 /* Returns true if SQLite can have such files: page sizes are powers of two in its range, or page

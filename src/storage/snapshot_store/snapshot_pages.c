@@ -172,7 +172,7 @@ int snapshot_pages_finalize(struct snapshot_store *store, const struct snapshot_
             rc = env_file_truncate(store->set[i].pages, bytes);
         if (rc == 0)
             rc = env_file_truncate(store->set[i].table,
-                                   (uint64_t)snapshot_sums_sectors(m->set[i].page_count) *
+                                   (uint64_t)snapshot_table_sectors(&store->update.head, i) *
                                        SNAPSHOT_SECTOR);
     }
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)

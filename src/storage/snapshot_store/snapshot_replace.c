@@ -103,7 +103,8 @@ static void sums_move(struct snapshot_pages *to, struct snapshot_pages *from)
 {
     ASSERT(!to->sums);
     to->sums = from->sums;
-    from->sums = NULL;
+    to->written = from->written;
+    from->sums = from->written = NULL;
 }
 
 /* The new files are durable: write the record. */
@@ -162,6 +163,7 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
         r.generation++;
     r.head.number++;
     r.head.generation = r.generation;
+    r.head.tracked_from = m->index; /* the table of the load says nothing about the old main set */
     r.head.metadata.index = m->index;
     r.head.metadata.term = m->term;
     r.head.metadata.state = m->state;

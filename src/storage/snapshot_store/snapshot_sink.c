@@ -3,11 +3,50 @@
  * snapshot_sink_install.c. Chunks are untrusted and validated.
  *
  * These files outlast an interrupted transfer. They need no index and may contain anything: the
- * next transfer hashes each page in them, and the sender replaces those that differ from its own. */
+ * next transfer hashes each page in them, and the sender replaces those that differ from its own.
+ *
+ * A plain sink has no store. It writes the main set to a file of the caller. */
 #include "snapshot_store_int.h"
 #include <rq/util/endian.h>
 
 enum { PAGES_MAX = UINT32_MAX / 2 };
+
+/* ---- the file of a plain sink ---------------------------------------------------------------- */
+
+static int plain_flush(struct snapshot_sink *sink)
+{
+    const size_t len = sink->plain.run_bytes;
+
+    sink->plain.run_bytes = 0;
+    return len ? env_file_write(sink->plain.file, sink->plain.run, len, sink->plain.run_at) : 0;
+}
+
+static int plain_write(struct snapshot_sink *sink, unsigned set, uint64_t at, struct slice page)
+{
+    int rc = 0;
+
+    if (set != SNAPSHOT_MAIN || !sink->plain.file)
+        return 0;
+    if (at != sink->plain.run_at + sink->plain.run_bytes ||
+        sink->plain.run_bytes + page.len > SNAPSHOT_BUF_BYTES) {
+        rc = plain_flush(sink);
+        sink->plain.run_at = at;
+    }
+    memcpy(sink->plain.run + sink->plain.run_bytes, page.data, page.len);
+    sink->plain.run_bytes += page.len;
+    return rc;
+}
+
+static int plain_complete(struct snapshot_sink *sink, struct err_text *why)
+{
+    const struct snapshot_metadata *m = &sink->head.metadata;
+    const uint64_t page_bytes = m->set[SNAPSHOT_MAIN].page_bytes;
+    int rc = plain_flush(sink);
+
+    if (rc == 0)
+        rc = env_file_truncate(sink->plain.file, page_bytes * m->set[SNAPSHOT_MAIN].page_count);
+    return rc ? err_set(why, rc, "the database cannot be written: %s", err_text_of(rc)) : 0;
+}
 
 /* ---- the incoming files ---------------------------------------------------------------------- */
 
@@ -46,6 +85,8 @@ int snapshot_incoming_write(struct snapshot_sink *sink, unsigned set, uint32_t n
         sink->incoming_bytes += bytes;
     sink->got[set].have[number - 1] = SNAPSHOT_INCOMING;
     sink->got[set].unsynced = true;
+    if (!sink->store)
+        return plain_write(sink, set, (uint64_t)(number - 1) * bytes, slice_of(page, bytes));
     return env_file_write(sink->set[set].pages, page, bytes, (uint64_t)(number - 1) * bytes);
 }
 
@@ -112,18 +153,44 @@ int snapshot_sink_begin(struct snapshot_store *store, struct snapshot_sink **out
     return snapshot_sink_resume(store, 0, false, out);
 }
 
+struct snapshot_sink *snapshot_sink_begin_plain(struct env_file *file)
+{
+    struct snapshot_sink *sink = mem_must_zalloc(sizeof(*sink));
+
+    sink->plain.file = file;
+    sink->plain.run = file ? mem_must_alloc(SNAPSHOT_BUF_BYTES) : NULL;
+    return sink;
+}
+
+void snapshot_sink_continue(struct snapshot_sink *sink)
+{
+    ASSERT(sink->complete);
+    ASSERT(!sink->settled);
+    /* Pages beyond the end are not part of the parent, so the next transfer cannot rely on them. */
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        while (sink->got[i].high > sink->head.metadata.set[i].page_count)
+            sink->got[i].have[--sink->got[i].high] = SNAPSHOT_MISSING;
+    sink->previous_index = sink->head.metadata.index;
+    mem_free(sink->state);
+    sink->state = NULL;
+    sink->complete = false;
+}
+
 void snapshot_sink_suspend(struct snapshot_sink *sink)
 {
     if (!sink)
         return;
-    ASSERT(sink->store->sink == sink);
-    sink->store->sink = NULL;
+    if (sink->store) {
+        ASSERT(sink->store->sink == sink);
+        sink->store->sink = NULL;
+    }
     snapshot_generation_close(sink->set);
     if (sink->generation)
         snapshot_generation_remove(sink->store, sink->generation);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
         mem_free(sink->got[i].have);
     mem_free(sink->state);
+    mem_free(sink->plain.run);
     mem_free(sink);
 }
 
@@ -133,7 +200,8 @@ void snapshot_sink_end(struct snapshot_sink *sink)
         return;
     struct snapshot_store *store = sink->store;
     snapshot_sink_suspend(sink);
-    snapshot_incoming_remove(store);
+    if (store)
+        snapshot_incoming_remove(store);
 }
 
 /* ---- the pages that this node has ------------------------------------------------------------ */
@@ -268,7 +336,7 @@ static int plan_take(const struct snapshot_sink *sink, uint64_t added_bytes, uin
     uint64_t incoming = sink->incoming_bytes + added_bytes, free_bytes = 0;
     uint64_t peak = patches(sink, incoming, total_bytes) ? 2 * incoming : total_bytes;
 
-    if (peak <= sink->incoming_bytes ||
+    if (!sink->store || peak <= sink->incoming_bytes ||
         env_disk_free(sink->store->env, sink->store->dir, &free_bytes) != 0 ||
         free_bytes >= peak - sink->incoming_bytes)
         return 0;
@@ -359,6 +427,11 @@ static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame
         sink->head.metadata.state.len != f->length - SNAPSHOT_SECTOR ||
         crc32c(0, state, sink->head.metadata.state.len) != sink->head.state_crc)
         return err_set(why, ERR_PROTOCOL, "the end of the stored snapshot is malformed");
+    const uint64_t parent = sink->head.parent_index;
+    if (parent != 0 && sink->previous_index != 0 && parent != sink->previous_index)
+        return err_set(why, ERR_PROTOCOL,
+                       "the increment builds on index %llu, but follows index %llu",
+                       (unsigned long long)parent, (unsigned long long)sink->previous_index);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
         int rc = set_complete(sink, i, why);
         if (rc)
@@ -372,7 +445,7 @@ static int metadata_take(struct snapshot_sink *sink, const struct snapshot_frame
     memcpy(sink->state, state, sink->head.metadata.state.len);
     sink->head.metadata.state.data = sink->state;
     sink->complete = true;
-    return 0;
+    return sink->plain.file ? plain_complete(sink, why) : 0;
 }
 
 static int frame_take(struct snapshot_sink *sink, const struct snapshot_frame *f,
@@ -393,8 +466,8 @@ int snapshot_sink_chunk(struct snapshot_sink *sink, struct slice chunk, bool *co
 {
     uint32_t chain = 0;
 
-    ASSERT(sink->store->sink == sink);
-    if (sink->store->poisoned)
+    ASSERT(!sink->store || sink->store->sink == sink);
+    if (sink->store && sink->store->poisoned)
         return err_set(why, ERR_IO, "%s", err_text_of(ERR_IO));
     while (chunk.len > 0) {
         struct snapshot_frame f;

@@ -52,8 +52,9 @@ int snapshot_sink_seal(struct snapshot_sink *sink, struct err_text *why)
     struct snapshot_store *store = sink->store;
 
     ASSERT(snapshot_sink_is_patch(sink));
-    int rc = snapshot_can_be_patched(store) ? snapshot_update_begin(store, &sink->head.metadata)
-                                            : ERR_CANCELED;
+    int rc = snapshot_can_be_patched(store)
+                 ? snapshot_update_begin_patch(store, &sink->head.metadata)
+                 : ERR_CANCELED;
     if (rc)
         return failure(rc, why);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
@@ -156,17 +157,21 @@ int snapshot_sink_finalize(struct snapshot_sink *sink)
     ASSERT(sink->complete);
     ASSERT(!sink->settled);
     sink->generation = (store->now.number ? store->now.generation : 1) + 1;
+    sink->head.is_v1 = false;
+    sink->head.parent_index = 0;
+    sink->head.tracked_from = sink->head.metadata.index;
     int rc = snapshot_files_acquire(store);
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++) {
         uint64_t page_bytes = sink->head.metadata.set[i].page_bytes;
         uint32_t count = sink->head.metadata.set[i].page_count;
         ASSERT(count <= sink->got[i].high);
         ASSERT(sink->got[i].in_store == 0 || sink->got[i].filled == count);
+        sink->set[i].written = mem_must_zalloc(count * sizeof(uint32_t));
         rc = set_name_give(sink, i);
         if (rc == 0)
             rc = env_file_truncate(sink->set[i].pages, page_bytes * count);
         if (rc == 0)
-            rc = snapshot_table_write(&sink->set[i], count);
+            rc = snapshot_table_write(&sink->set[i], &sink->head, i);
     }
     for (unsigned i = 0; rc == 0 && i < SNAPSHOT_SET_COUNT; i++)
         rc = snapshot_set_sync(&sink->set[i]);

@@ -6,7 +6,8 @@
  *   | head of a frame: type 4, number: digest | head of a record | state |
  *
  * It is created when the current version of each page was sent. If an update changes a page, the
- * page is sent again. So at the end the receiver has all pages of one version.
+ * page is sent again. So at the end the receiver has all pages of one version. An increment has
+ * the same form, without the pages that the receiver has from its parent.
  *
  * A summary of the receiver consists of frames for consecutive pages. Hash 0: it lacks the page.
  *
@@ -34,6 +35,8 @@ struct snapshot_source {
     uint64_t sent;              /* pages sent, including repeated ones */
     unsigned set;               /* position of the search for the next page … */
     uint32_t number;            /* … and its page number, from 0 */
+    uint64_t parent_index;      /* of an increment; 0: a full transfer */
+    bool selects;               /* increment_select has still to run */
 };
 
 static void want(struct snapshot_source *s, unsigned set, uint32_t number)
@@ -103,6 +106,65 @@ static int source_check(const struct snapshot_source *s, struct err_text *why)
     if (!s->store)
         return err_set(why, ERR_CANCELED, "the stored snapshot was replaced while it was sent");
     return s->store->poisoned ? err_set(why, ERR_IO, "%s", err_text_of(ERR_IO)) : 0;
+}
+
+/* ---- increments ------------------------------------------------------------------------------ */
+
+/* Returns false only if no entry after parent_index has written page n, which counts from 0. The
+ * table has 32 bits of each index, so the computed age is at most the true one. */
+static bool may_have_changed(const struct snapshot_store *store, unsigned set, uint32_t n,
+                             uint64_t parent_index)
+{
+    const uint64_t index = store->now.metadata.index;
+
+    if (parent_index == 0 || parent_index > index || store->damaged)
+        return true;
+    if (parent_index < store->now.tracked_from)
+        return true;
+    if (parent_index == index) /* the only case that is left with a table of version 1 */
+        return false;
+    const uint32_t age = (uint32_t)index - store->set[set].written[n];
+    return age < index - parent_index;
+}
+
+uint64_t snapshot_bytes_since(const struct snapshot_store *store, uint64_t parent_index)
+{
+    const struct snapshot_metadata *m = &store->now.metadata;
+    uint64_t bytes = 0;
+
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        for (uint32_t n = 0; n < m->set[i].page_count; n++)
+            if (may_have_changed(store, i, n, parent_index))
+                bytes += m->set[i].page_bytes;
+    return bytes;
+}
+
+int snapshot_source_begin_since(struct snapshot_store *store, uint64_t parent_index,
+                                struct snapshot_source **out)
+{
+    const int rc = source_begin(store, 0, out);
+
+    if (rc)
+        return rc;
+    (*out)->parent_index = parent_index;
+    (*out)->selects = true;
+    return 0;
+}
+
+/* Stops wanting the pages that the parent has. That waits for the first chunk, because at the begin
+ * an update may have written pages that the table in memory does not show yet. */
+static void increment_select(struct snapshot_source *s)
+{
+    ASSERT(s->sent == 0);
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        for (uint32_t n = 0; n < s->count[i]; n++) {
+            if (s->wanted[i][n] && !may_have_changed(s->store, i, n, s->parent_index)) {
+                s->wanted[i][n] = 0;
+                s->left--;
+            }
+        }
+    }
+    s->selects = false;
 }
 
 /* ---- comparison ------------------------------------------------------------------------------ */
@@ -179,6 +241,8 @@ static int metadata_put(const struct snapshot_source *s, struct buf *out)
     uint8_t frame[SNAPSHOT_FRAME_HEAD], head[SNAPSHOT_SECTOR];
 
     ASSERT(s->count[SNAPSHOT_MAIN] == h.metadata.set[SNAPSHOT_MAIN].page_count);
+    h.is_v1 = true;
+    h.parent_index = s->parent_index;
     snapshot_head_put(head, SNAPSHOT_HEAD_RECORD, &h);
     uint32_t crc = crc32c(0, head, sizeof(head));
     struct snapshot_frame f = {.type = SNAPSHOT_FRAME_METADATA,
@@ -250,6 +314,8 @@ int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf
     buf_truncate(out, 0);
     if (rc || snapshot_is_applying(s->store))
         return rc;
+    if (s->selects)
+        increment_select(s);
     if (s->left > 0 && s->sent > ROUNDS_MAX * s->total + ROUNDS_SPARE)
         return err_set(
             why, ERR_TIMEOUT,

@@ -193,16 +193,16 @@ static int main_trust(struct snapshot_store *store, bool verified, struct err_te
  * if the file is invalid and the user restores it, the update can be applied once more. */
 static int redone_verify(struct snapshot_store *store, struct err_text *why)
 {
-    const struct snapshot_metadata before = store->now.metadata;
+    const struct snapshot_head before = store->now;
 
     ASSERT(store->update.frames_done);
-    store->now.metadata = store->update.head.metadata; /* the checks below use the new metadata */
+    store->now = store->update.head; /* the checks below use the new sizes and version */
     store->update.phase = SNAPSHOT_STORE_IDLE;
     int rc = snapshot_sums_load(store, SNAPSHOT_MAIN, why);
     if (rc == 0)
         rc = main_verify(store, why);
     store->update.phase = SNAPSHOT_SEALED;
-    store->now.metadata = before;
+    store->now = before;
     return rc;
 }
 

@@ -33,7 +33,8 @@ enum {
 struct snapshot_pages {
     /* Live: pages of SNAPSHOT_MAIN is NULL while the database has the file open. */
     struct env_file *pages, *table;
-    uint32_t *sums; /* checksums of the current pages */
+    uint32_t *sums;    /* checksums of the current pages */
+    uint32_t *written; /* for each page, as in snapshot_format.h; NULL with version 1 */
     /* SNAPSHOT_LOAD: the file has all pages of this load, also beyond the record's count. */
     uint64_t adopted_id;
 };
@@ -41,7 +42,7 @@ struct snapshot_pages {
 enum snapshot_store_phase { SNAPSHOT_STORE_IDLE, SNAPSHOT_UPDATING, SNAPSHOT_SEALED };
 
 struct snapshot_sector {
-    uint32_t sums[SNAPSHOT_SUMS_PER_SECTOR];
+    uint32_t sums[SNAPSHOT_SUMS_PER_SECTOR], written[SNAPSHOT_SUMS_PER_SECTOR];
     bool known[SNAPSHOT_SUMS_PER_SECTOR];
 };
 
@@ -83,8 +84,15 @@ struct snapshot_window {
 enum snapshot_have { SNAPSHOT_MISSING, SNAPSHOT_IN_STORE, SNAPSHOT_INCOMING };
 
 struct snapshot_sink {
-    struct snapshot_store *store;
-    uint64_t generation; /* 0: the files are still named incoming.* */
+    struct snapshot_store *store; /* NULL: a plain sink */
+    struct {
+        struct env_file *file; /* borrowed; may be NULL */
+        uint8_t *run;          /* adjacent pages that are not written yet */
+        uint64_t run_at;
+        size_t run_bytes;
+    } plain;
+    uint64_t previous_index; /* of the previous transfer of a chain; 0: none */
+    uint64_t generation;     /* 0: the files are still named incoming.* */
     struct snapshot_pages set[SNAPSHOT_SET_COUNT];
     struct {
         uint32_t page_bytes;
@@ -160,8 +168,9 @@ int snapshot_parent_sync(struct env *e, const char *path) MUST_USE;
 char *snapshot_path_of(const struct snapshot_store *store, const char *name);
 int snapshot_sums_load(struct snapshot_store *store, enum snapshot_set set,
                        struct err_text *why) MUST_USE;
-/* Writes the complete table, without a sync. */
-int snapshot_table_write(struct snapshot_pages *set, uint32_t count) MUST_USE;
+/* Writes the complete table of set i of h, without a sync. */
+int snapshot_table_write(struct snapshot_pages *set, const struct snapshot_head *h,
+                         unsigned i) MUST_USE;
 uint32_t snapshot_sum_of_zeros(uint32_t page_bytes);
 
 struct snapshot_records { /* the two copies on disk */
@@ -264,6 +273,9 @@ static inline bool snapshot_load_is_adopted(const struct snapshot_store *store)
 /* ---- snapshot_update.c --------------------------------------------------------------------------
  */
 
+/* snapshot_update_begin for a patch, which passes only the pages that differ. */
+int snapshot_update_begin_patch(struct snapshot_store *store,
+                                const struct snapshot_metadata *m) MUST_USE;
 /* Read the journal. If it is sealed, store->update is ready for snapshot_update_apply; otherwise it
  * is idle. Only reads. */
 int snapshot_update_find(struct snapshot_store *store) MUST_USE;

@@ -15,7 +15,7 @@ void snapshot_update_fini(struct snapshot_store *store)
 
     mem_free(update->state);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
-        const uint32_t count = snapshot_sums_sectors(update->head.metadata.set[i].page_count);
+        const uint32_t count = snapshot_table_sectors(&update->head, i);
         for (uint32_t s = 0; update->set[i].sectors && s < count; s++)
             if (update->set[i].sectors[s])
                 mem_free(update->set[i].sectors[s]);
@@ -51,6 +51,7 @@ static struct snapshot_sector *sector_change(struct snapshot_store *store, unsig
     sector = store->update.set[i].sectors[s] = mem_must_zalloc(sizeof(*sector));
     for (uint32_t n = 0; n < SNAPSHOT_SUMS_PER_SECTOR && first + n < kept; n++) {
         sector->sums[n] = store->set[i].sums[first + n];
+        sector->written[n] = store->now.is_v1 ? 0 : store->set[i].written[first + n];
         sector->known[n] = true;
     }
     return sector;
@@ -61,20 +62,24 @@ static void sum_set(struct snapshot_store *store, unsigned i, uint32_t number, u
     ASSERT(number - 1 < store->update.head.metadata.set[i].page_count);
     struct snapshot_sector *sector =
         sector_change(store, i, (number - 1) / SNAPSHOT_SUMS_PER_SECTOR);
-    sector->sums[(number - 1) % SNAPSHOT_SUMS_PER_SECTOR] = crc;
-    sector->known[(number - 1) % SNAPSHOT_SUMS_PER_SECTOR] = true;
+    const uint32_t n = (number - 1) % SNAPSHOT_SUMS_PER_SECTOR;
+    sector->written[n] = (uint32_t)store->update.head.metadata.index;
+    sector->sums[n] = crc;
+    sector->known[n] = true;
 }
 
 /* Initialise the new checksum table. Existing pages keep their checksums. If the number of pages
- * changes, all sectors from there on are new. */
+ * changes, all sectors from there on are new. A table of version 1 is replaced completely. */
 static void table_begin(struct snapshot_store *store, unsigned i)
 {
     uint32_t bytes = store->update.head.metadata.set[i].page_bytes;
     uint32_t count = store->update.head.metadata.set[i].page_count;
-    uint32_t kept = pages_kept(store, i), sectors = snapshot_sums_sectors(count);
+    uint32_t kept = pages_kept(store, i), sectors = snapshot_table_sectors(&store->update.head, i);
 
     ASSERT(!store->update.set[i].sectors);
     store->update.set[i].sectors = mem_must_zalloc(sectors * sizeof(struct snapshot_sector *));
+    for (uint32_t s = 0; store->now.is_v1 && s < sectors; s++)
+        (void)sector_change(store, i, s);
     if (kept != count || kept != store->now.metadata.set[i].page_count)
         for (uint32_t s = kept / SNAPSHOT_SUMS_PER_SECTOR; s < sectors; s++)
             (void)sector_change(store, i, s);
@@ -127,7 +132,8 @@ static int generation_begin(struct snapshot_store *store)
     return snapshot_parent_sync(store->env, store->main_path);
 }
 
-int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m)
+static int update_begin(struct snapshot_store *store, const struct snapshot_metadata *m,
+                        uint64_t tracked_from)
 {
     struct snapshot_update *update = &store->update;
 
@@ -148,6 +154,7 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
         .generation = store->now.number ? store->now.generation : 1,
         .nonce = env_random_u64(store->env),
         .metadata = *m,
+        .tracked_from = tracked_from,
         .state_crc = crc32c(0, m->state.data, m->state.len),
     };
     update->state = mem_must_alloc(m->state.len);
@@ -162,6 +169,18 @@ int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_me
     if (rc)
         snapshot_update_fini(store);
     return snapshot_store_poison(store, rc);
+}
+
+int snapshot_update_begin(struct snapshot_store *store, const struct snapshot_metadata *m)
+{
+    return update_begin(store, m, store->now.tracked_from);
+}
+
+/* A page that is equal before and after the patch may have been different in between, when another
+ * node sent the parent of an increment. */
+int snapshot_update_begin_patch(struct snapshot_store *store, const struct snapshot_metadata *m)
+{
+    return update_begin(store, m, m->index);
 }
 
 int snapshot_update_page(struct snapshot_store *store, enum snapshot_set set, uint32_t number,
@@ -192,7 +211,7 @@ static int table_put(struct snapshot_store *store, unsigned i)
 {
     uint32_t count = store->update.head.metadata.set[i].page_count;
 
-    for (uint32_t s = 0; s < snapshot_sums_sectors(count); s++) {
+    for (uint32_t s = 0; s < snapshot_table_sectors(&store->update.head, i); s++) {
         uint8_t sector[SNAPSHOT_SECTOR];
         uint32_t first = s * SNAPSHOT_SUMS_PER_SECTOR;
         struct snapshot_frame f = {.type = SNAPSHOT_FRAME_SUMS,
@@ -204,7 +223,7 @@ static int table_put(struct snapshot_store *store, unsigned i)
             continue;
         for (uint32_t n = 0; n < SNAPSHOT_SUMS_PER_SECTOR && first + n < count; n++)
             ASSERT(changed->known[n]);
-        snapshot_sums_put(sector, s, changed->sums,
+        snapshot_sums_put(sector, s, changed->sums, changed->written,
                           count - first < SNAPSHOT_SUMS_PER_SECTOR ? count - first
                                                                    : SNAPSHOT_SUMS_PER_SECTOR);
         int rc = frame_put(store, &f, sector);
@@ -287,7 +306,7 @@ static bool frame_is_sane(const struct snapshot_head *h, const struct snapshot_f
         return f->length == h->metadata.set[f->set].page_bytes && f->number >= 1 &&
                f->number <= count;
     case SNAPSHOT_FRAME_SUMS:
-        return f->length == SNAPSHOT_SECTOR && f->sector < snapshot_sums_sectors(count);
+        return f->length == SNAPSHOT_SECTOR && f->sector < snapshot_table_sectors(h, f->set);
     case SNAPSHOT_FRAME_END:
         return f->length == 0;
     case SNAPSHOT_FRAME_METADATA:
@@ -399,24 +418,38 @@ int snapshot_update_flush(struct snapshot_store *store)
     return snapshot_store_poison(store, rc);
 }
 
-/* Merges the changed sectors into the checksums of set i in memory. */
+/* Returns an array of `count` values that begins with `kept` values of the old one, if there is one.
+ * A sealed update cannot fail. */
+static uint32_t *values_resize(uint32_t *old, size_t kept, size_t count)
+{
+    uint32_t *values = mem_realloc(old, count * sizeof(*values));
+
+    if (values)
+        return values;
+    values = mem_must_alloc(count * sizeof(*values));
+    if (old)
+        memcpy(values, old, kept * sizeof(*values));
+    mem_free(old);
+    return values;
+}
+
+/* Merges the changed sectors into the table of set i in memory. */
 static void table_finish(struct snapshot_store *store, unsigned i)
 {
-    const uint32_t sectors = snapshot_sums_sectors(store->update.head.metadata.set[i].page_count);
-    const size_t sector_bytes = SNAPSHOT_SUMS_PER_SECTOR * sizeof(uint32_t);
-    uint32_t *sums = mem_realloc(store->set[i].sums, (sectors + 1) * sector_bytes);
+    struct snapshot_pages *set = &store->set[i];
+    const size_t sectors = snapshot_table_sectors(&store->update.head, i);
+    const size_t count = (sectors + 1) * SNAPSHOT_SUMS_PER_SECTOR;
 
-    if (!sums) { /* a sealed update cannot fail */
-        sums = mem_must_alloc((sectors + 1) * sector_bytes);
-        if (pages_kept(store, i))
-            memcpy(sums, store->set[i].sums, pages_kept(store, i) * sizeof(uint32_t));
-        mem_free(store->set[i].sums);
+    set->sums = values_resize(set->sums, pages_kept(store, i), count);
+    set->written = values_resize(set->written, pages_kept(store, i), count);
+    for (size_t s = 0; s < sectors; s++) {
+        const struct snapshot_sector *changed = store->update.set[i].sectors[s];
+        const size_t first = s * SNAPSHOT_SUMS_PER_SECTOR;
+        if (!changed)
+            continue;
+        memcpy(set->sums + first, changed->sums, sizeof(changed->sums));
+        memcpy(set->written + first, changed->written, sizeof(changed->written));
     }
-    store->set[i].sums = sums;
-    for (size_t s = 0; s < sectors; s++)
-        if (store->update.set[i].sectors[s])
-            memcpy(sums + s * SNAPSHOT_SUMS_PER_SECTOR, store->update.set[i].sectors[s]->sums,
-                   sector_bytes);
 }
 
 /* All pages are written: sync them and write the record. */

@@ -12,7 +12,7 @@ from common import BOTH_MODES
 from harness import wait_equal, wait_leader
 from harness.checksum import crc32c
 
-PAGE, SECTOR, SUMS = 4096, 512, 127
+PAGE, SECTOR, SUMS = 4096, 512, 63
 
 
 def snapshot_file(node, end):
@@ -46,13 +46,13 @@ def sums_make_right(node):
     with open(pages_file(node), "rb") as f:
         pages = f.read()
     sums = [crc32c(pages[at:at + PAGE]) for at in range(0, len(pages), PAGE)]
-    out = b""
-    for number in range(0, (len(sums) + SUMS - 1) // SUMS):
-        part = sums[number * SUMS:(number + 1) * SUMS]
-        sector = struct.pack("<127I", *(part + [0] * (SUMS - len(part))))
-        out += sector + struct.pack("<I", crc32c(sector, number))
     with open(snapshot_file(node, ".main.sums"), "r+b") as f:
-        old = f.read()
+        old, out = f.read(), b""
+        for number in range(0, (len(sums) + SUMS - 1) // SUMS):
+            part = sums[number * SUMS:(number + 1) * SUMS]
+            indexes = old[number * SECTOR + 4 * SUMS:(number + 1) * SECTOR - 4]
+            sector = struct.pack(f"<{SUMS}I", *(part + [0] * (SUMS - len(part)))) + indexes
+            out += sector + struct.pack("<I", crc32c(sector, number ^ 0xFFFFFFFF))
         assert len(old) == len(out), f"{len(old)} bytes of checksums, {len(out)} made"
         f.seek(0)
         f.write(out)

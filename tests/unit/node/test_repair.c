@@ -295,10 +295,10 @@ static void edit_run(struct env_job *job)
         assert_true(number < SNAPSHOT_SUMS_PER_SECTOR);
         assert_int_equal(env_file_read(sums, file_edit.sector, sizeof(file_edit.sector), 0, &got),
                          0);
-        uint32_t first[SNAPSHOT_SUMS_PER_SECTOR];
-        assert_true(snapshot_sums_get(file_edit.sector, 0, first));
+        uint32_t first[SNAPSHOT_SUMS_PER_SECTOR], written[SNAPSHOT_SUMS_PER_SECTOR];
+        assert_true(snapshot_sums_get(file_edit.sector, 0, first, written));
         first[number - 1] = crc32c(0, file_edit.page, sizeof(file_edit.page));
-        snapshot_sums_put(file_edit.sector, 0, first, SNAPSHOT_SUMS_PER_SECTOR);
+        snapshot_sums_put(file_edit.sector, 0, first, written, SNAPSHOT_SUMS_PER_SECTOR);
         assert_int_equal(env_file_write(sums, file_edit.sector, sizeof(file_edit.sector), 0), 0);
     }
     env_file_close(pages);

@@ -12,6 +12,22 @@ struct expectation {
     struct model old, new; /* durable; in progress */
 };
 
+/* The version of a page is the index that wrote it, so the model gives the size of each increment. */
+static void increments_check(struct crash_run *l, struct snapshot_store *store,
+                             const struct model *m)
+{
+    for (uint64_t parent = 0; parent <= m->index; parent++) {
+        uint64_t bytes = 0;
+        for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+            for (uint32_t n = 0; n < m->count[i]; n++)
+                if (parent < m->tracked_from || m->version[i][n] % OF_LOAD > parent)
+                    bytes += m->page_bytes[i];
+        if (snapshot_bytes_since(store, parent) != bytes)
+            crash_violation(l, "the increment from %llu to %llu has a wrong size",
+                            (unsigned long long)parent, (unsigned long long)m->index);
+    }
+}
+
 static void expectation_settle(struct crash_run *l, struct snapshot_store *store)
 {
     struct expectation *b = l->expectation;
@@ -27,6 +43,8 @@ static void expectation_settle(struct crash_run *l, struct snapshot_store *store
         b->old = b->new;
     else
         b->new = b->old;
+    if (!l->violation[0])
+        increments_check(l, store, &b->old);
 }
 
 /* The chunks of a complete snapshot. They are built in advance on a separate disk, because no other

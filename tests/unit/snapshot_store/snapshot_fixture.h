@@ -12,8 +12,11 @@
 #include <cmocka.h>
 
 #include "env/env_sim.h"
+#include "snapshot_format.h"
 #include <rq/env_impl.h>
 #include <rq/snapshot_store.h>
+#include <rq/util/crc.h>
+#include <rq/util/endian.h>
 #include <rq/util/mem.h>
 #include <rq/util/prng.h>
 #include <stdio.h>
@@ -24,13 +27,15 @@
 #define UNUSED __attribute__((unused))
 
 enum { PAGES_MAX = 600 };
-enum { OF_LOAD = 1 << 30 }; /* in a page's version: the set for which the page was generated */
+enum { OF_LOAD = 1 << 30 };  /* in a page's version: the set for which the page was generated */
+enum { SAME_CRC = 1 << 29 }; /* in a page's version: all such pages have one checksum */
 
 struct model { /* index 0: no snapshot */
     uint64_t index, term;
     uint32_t page_bytes[SNAPSHOT_SET_COUNT], count[SNAPSHOT_SET_COUNT];
     uint32_t version[SNAPSHOT_SET_COUNT][PAGES_MAX]; /* of each page; 0: never written */
     uint32_t state_bytes;
+    uint64_t tracked_from; /* index of the last receive or replacement */
 };
 
 static UNUSED void page_make(uint8_t *dst, unsigned set, uint32_t number, uint32_t version,
@@ -40,6 +45,8 @@ static UNUSED void page_make(uint8_t *dst, unsigned set, uint32_t number, uint32
     uint64_t made_as = version & OF_LOAD ? SNAPSHOT_LOAD : set;
     prng_init(&p, prng_mix(prng_mix(made_as, number), version));
     prng_fill(&p, dst, bytes);
+    if (version & SAME_CRC)
+        put_u32(dst + bytes - 4, crc32c(0, dst, bytes - 4));
 }
 
 static UNUSED void state_make(const struct model *m, uint8_t *dst)
@@ -149,6 +156,7 @@ static UNUSED void model_replace(struct model *m, uint64_t index)
 {
     m->index = index;
     m->term = 1 + index / 10;
+    m->tracked_from = index;
     memcpy(m->version[SNAPSHOT_MAIN], m->version[SNAPSHOT_LOAD], sizeof(m->version[SNAPSHOT_MAIN]));
     m->page_bytes[SNAPSHOT_MAIN] = m->page_bytes[SNAPSHOT_LOAD];
     m->count[SNAPSHOT_MAIN] = m->count[SNAPSHOT_LOAD];
@@ -162,6 +170,36 @@ static UNUSED int replace(struct snapshot_store *store, const struct model *to)
     struct snapshot_metadata m = metadata_of(to, state);
 
     return snapshot_replace(store, &m);
+}
+
+/* Makes a closed store look as if version 1 had written it. Its records must be equal. */
+static UNUSED void version_1_make(struct sim_disk *disk, const struct model *m)
+{
+    static const char *const sets[] = {"main", "keys", "load"};
+    static uint8_t record[SNAPSHOT_SECTOR + SNAPSHOT_STATE_MAX], page[SNAPSHOT_PAGE_MAX];
+    size_t got;
+
+    assert_int_equal(sim_disk_cache_read(disk, DIR "/record.a", record, sizeof(record), 0, &got),
+                     0);
+    put_u32(record + 8, 1);
+    memset(record + 112, 0, 16);
+    put_u32(record + 12, crc32c(crc32c(0, record, 12), record + 16, SNAPSHOT_SECTOR - 16));
+    sim_disk_file_put(disk, DIR "/record.a", record, got);
+    sim_disk_file_put(disk, DIR "/record.b", record, got);
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
+        uint8_t table[PAGES_MAX / 127 + 1][SNAPSHOT_SECTOR] = {{0}};
+        const uint32_t sectors = (m->count[i] + 126) / 127;
+        char path[64];
+        for (uint32_t n = 0; n < m->count[i]; n++) {
+            page_make(page, i, n + 1, m->version[i][n], m->page_bytes[i]);
+            put_u32(table[n / 127] + (size_t)4 * (n % 127), crc32c(0, page, m->page_bytes[i]));
+        }
+        for (uint32_t s = 0; s < sectors; s++)
+            put_u32(table[s] + 508, crc32c(s, table[s], 508));
+        (void)snprintf(path, sizeof(path), DIR "/%016llx.%s.sums",
+                       (unsigned long long)get_u64(record + 24), sets[i]);
+        sim_disk_file_put(disk, path, table, sectors * sizeof(table[0]));
+    }
 }
 
 #endif

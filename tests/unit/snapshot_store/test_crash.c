@@ -148,6 +148,7 @@ static int op_run(struct snapshot_store *store, const struct op *op, struct expe
     model_step_all(&b->new, b->new.index + 1, count, op->stride);
     if (op->kind == OP_RECEIVE) {
         doing = DOING_RECEIVE;
+        b->new.tracked_from = b->new.index;
         int rc = receive(store, &b->new);
         b->old = b->new;
         return rc;

@@ -8,7 +8,7 @@
 
 #define MAIN "n1/db.sqlite"
 
-enum op_kind { OP_END, OP_UPDATE, OP_RECEIVE, OP_OWN, OP_REPLACE };
+enum op_kind { OP_END, OP_UPDATE, OP_RECEIVE, OP_OWN, OP_REPLACE, OP_VERSION_1 };
 struct op {
     enum op_kind kind; /* OWN, first: this run keeps the pages in the stored snapshot's own file */
     uint32_t main, keys, stride, load;
@@ -27,6 +27,8 @@ static const struct crash_second scripts[] = {
     {"begin in the other mode",
      OPS({OP_OWN, 0, 0, 0, 0}, {OP_UPDATE, 2, 0, 1, 0}, {OP_UPDATE, 2, 1, 2, 0})},
     {"receive few pages", OPS({OP_UPDATE, 3, 0, 1, 0}, {OP_RECEIVE, 4, 0, 3, 0})},
+    {"convert version 1",
+     OPS({OP_UPDATE, 2, 1, 1, 0}, {OP_VERSION_1, 0, 0, 0, 0}, {OP_UPDATE, 2, 1, 2, 0})},
 };
 enum { SCRIPT_COUNT = sizeof(scripts) / sizeof(scripts[0]), SCRIPT_RECEIVE = 2, SCRIPT_OWN = 5 };
 static const struct crash_second seconds[] = {
@@ -178,6 +180,7 @@ static int receive(struct snapshot_store *store, struct expectation *b)
     bool complete = false;
 
     doing = DOING_RECEIVE;
+    b->new.tracked_from = b->new.index;
     buf_init(&summary, 4096);
     assert_int_equal(snapshot_sink_resume(store, 512, true, &r), 0);
     int rc = snapshot_sink_describe(r, SIZE_MAX, &summary);
@@ -240,6 +243,21 @@ static int cut(struct snapshot_store *store, struct expectation *b, bool live)
     return rc ? rc : update_apply(store, 600);
 }
 
+static int version_1_restart(struct crash_run *l, const struct snapshot_place *place,
+                             struct snapshot_store **store)
+{
+    struct expectation *b = l->expectation;
+    struct err_text why;
+
+    db_end(*store);
+    snapshot_store_close(*store);
+    version_1_make(l->disk, &b->old);
+    b->old.tracked_from = b->new.tracked_from = b->old.index;
+    doing = DOING_OPEN;
+    const int rc = snapshot_store_open_placed(l->env, DIR, place, store, &why);
+    return rc ? rc : db_begin(*store);
+}
+
 static bool lazy;
 
 static void process_run(struct crash_run *l)
@@ -269,6 +287,8 @@ static void process_run(struct crash_run *l)
          op++) {
         if (op->kind == OP_REPLACE) {
             rc = put_in_place(store, b);
+        } else if (op->kind == OP_VERSION_1) {
+            rc = version_1_restart(l, &place, &store);
         } else {
             const uint32_t count[SNAPSHOT_SET_COUNT] = {op->main, op->keys, op->load};
             model_step_all(&b->new, b->new.index + 1, count, op->stride);

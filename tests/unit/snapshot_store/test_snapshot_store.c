@@ -100,14 +100,14 @@ static void test_an_update_costs_only_the_changed_pages(void **state)
     field_init(&f, 4);
     update(&f, &m, 1, 500, 0, 1);
     struct model next = m;
-    model_step(&next, 2, 500, 0, 100); /* 5 pages, of 4 table sectors at most 4 */
+    model_step(&next, 2, 500, 0, 100); /* 5 pages, each in another table sector */
     struct sim_disk_stat before, after;
     sim_disk_stat(f.disk, &before);
     assert_int_equal(update_seal(f.stored, &m, &next), 0);
     sim_disk_stat(f.disk, &after);
     uint64_t journal = after.bytes_written - before.bytes_written;
     assert_true(journal > 5 * 512);
-    assert_true(journal <= 512 + 100 + 5 * (24 + 512) + 4 * (24 + 512) + 24);
+    assert_true(journal <= 512 + 100 + 5 * (24 + 512) + 5 * (24 + 512) + 24);
     assert_int_equal(update_apply(f.stored, 1), 0);
     assert_null(model_differs(f.stored, &next));
     field_fini(&f);
