@@ -1,5 +1,8 @@
 /* main.c — the program: parses the flags, and runs the node of the library with what only the owner
- * of a process may use: signals, limits, standard error and the service manager. */
+ * of a process may use: signals, limits, standard error and the service manager. Or it runs one of
+ * the tools that need no node. */
+#include "subcommand.h"
+
 #include <rq/platform.h>
 #include <rq/process.h>
 
@@ -115,9 +118,14 @@ static int run(const struct flags *f, const struct env_uv_log *log, const char *
 
 int main(int argc, char **argv)
 {
+    static const struct subcommand_family *const families[] = {NULL};
     struct flags flags;
     struct env_uv_log log;
     struct err_text why = {""};
+    int status;
+
+    if (subcommand_main(families, argc, (const char *const *)argv, &status))
+        return status;
     enum flags_outcome outcome =
         flags_parse(argc - 1, (const char *const *)argv + 1, runner_path_exists, &flags, &why);
     if (outcome != FLAGS_RUN)
