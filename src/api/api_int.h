@@ -692,6 +692,10 @@ static inline bool api_node_status(const struct api *a, struct node_status *out)
  * but never with AUTH_QUEUE_LATER, and not if the request is dropped. */
 void api_auth_check(struct api_request *r, uint32_t perms, bool or_read_only,
                     void (*done)(struct api_request *r, enum auth_queue_result answer));
+/* For a permission that only adds to the response of an authorized request: as api_auth_check, but
+ * a refusal is neither logged nor counted. */
+void api_auth_optional(struct api_request *r, uint32_t perms,
+                       void (*done)(struct api_request *r, enum auth_queue_result answer));
 /* For a permission that depends on the body. Returns true if the client is known to have it.
  * Otherwise it responds with a refusal, now or later, or calls again() once the password was
  * accepted. */

@@ -62,6 +62,7 @@ struct api_history_query {    /* borrowed for the call */
     uint32_t limit;           /* of rows, 1..API_HISTORY_ROWS_MAX; the last entry may exceed it */
     struct slice user, match; /* empty: any; at most API_HISTORY_TEXT_MAX bytes */
     char until[64];           /* the latest time, as the client wrote it; "": any */
+    bool with_catalog;        /* also the creations, renames and drops of all databases */
     bool pretty;
 };
 /* text: the body of the response, or the error if rc is not 0; borrowed. */

@@ -66,6 +66,9 @@ uint32_t catalog_seek_id(const struct catalog *c, uint64_t id);
  *            ERR_NO_DATABASE, ERR_INVALID (it concerns `default`), ERR_TOO_BIG (LIMIT_DATABASES) */
 int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
                   struct err_text *why);
+/* Returns what catalog_apply would return for this change. */
+int catalog_change_check(const struct catalog *c, const struct wire_catalog_change *change,
+                         struct err_text *why);
 
 enum { CATALOG_BYTES_MAX = 32 * 1024 * 1024 }; /* of an encoded catalog */
 /* Append the catalog to out, for a reader whose own catalog has at least the index `since`. Records

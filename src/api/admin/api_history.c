@@ -81,11 +81,12 @@ static bool search_begin(struct api_turn *t, bool may_wait)
     return true;
 }
 
-static void search(struct api_request *r, uint64_t database_id)
+static void search(struct api_request *r, uint64_t database_id, bool with_catalog)
 {
     struct api_history_query q = {.database_id = database_id,
                                   .limit = ROWS_DEFAULT,
                                   .before = UINT64_MAX,
+                                  .with_catalog = with_catalog,
                                   .pretty = api_params_has(&r->params, API_FLAG_PRETTY)};
     struct http_param params[PARAMS_MAX];
     struct err_text why;
@@ -119,15 +120,23 @@ static void search_named(struct api_request *r, const struct node_answer *a)
     if (a->rc)
         api_database_failed(r, a->rc, a->text);
     else
-        search(r, a->database_id);
+        search(r, a->database_id, false);
+}
+
+static void search_default(struct api_request *r, enum auth_queue_result manages_all)
+{
+    if (manages_all == AUTH_QUEUE_FULL)
+        api_reply_text(r, 503, "too many passwords are being checked, try again");
+    else
+        search(r, WIRE_DEFAULT_ID, manages_all == AUTH_QUEUE_YES);
 }
 
 void api_history(struct api_request *r)
 {
     if (r->database.len > 0)
         api_database_find(r, search_named);
-    else
-        search(r, 0);
+    else /* changes of the catalog show the names of all tenants */
+        api_auth_optional(r, AUTH_DATABASES | AUTH_LIMITS, search_default);
 }
 
 static void restore_begin(struct api_request *r, const struct node_answer *a)

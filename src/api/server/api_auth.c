@@ -103,6 +103,22 @@ void api_auth_check(struct api_request *r, uint32_t perms, bool or_read_only,
             default_database_choose(r, perms) ? ask(r, perms) : AUTH_QUEUE_FULL);
 }
 
+static void checked_optional(struct auth_queue_request *w, enum auth_queue_result answer)
+{
+    struct api_request *r = LIST_ENTRY(w, struct api_request, auth_queue_request);
+
+    if (answer != AUTH_QUEUE_LATER)
+        r->auth.done(r, answer);
+}
+
+void api_auth_optional(struct api_request *r, uint32_t perms,
+                       void (*done)(struct api_request *r, enum auth_queue_result answer))
+{
+    r->auth.done = done;
+    r->auth_queue_request.done = checked_optional;
+    checked_optional(&r->auth_queue_request, ask(r, perms));
+}
+
 static void checked_also(struct auth_queue_request *w, enum auth_queue_result answer)
 {
     struct api_request *r = LIST_ENTRY(w, struct api_request, auth_queue_request);

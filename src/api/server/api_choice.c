@@ -142,9 +142,11 @@ void api_database_change(struct api_request *r, const struct wire_catalog_change
                          api_catalog_fn *done)
 {
     struct buf *payload = &r->conn->payload;
+    struct wire_catalog_change with_user = *change;
 
+    with_user.user = api_auth_user(r);
     buf_reset(payload, 0);
-    const int rc = wire_cmd_catalog(payload, change);
+    const int rc = wire_cmd_catalog(payload, &with_user);
     struct node_request request = api_node_request(r, WIRE_EXECUTE, buf_slice(payload));
     request.redirect = api_params_has(&r->params, API_FLAG_REDIRECT);
     submit(r, rc, &request, done);

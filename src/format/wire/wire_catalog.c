@@ -1,11 +1,16 @@
 /* wire_catalog.c — changes and records of the catalog.
  *
- *   change:    u8 operation, text name, u64 id, text new name, settings
+ *   change:    u8 operation and REFUSED, text name, u64 id, text new name, settings; text user,
+ *              unless that is empty
  *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
  *              index, last index, stored index, bytes, written, delivered index, bytes of changes
  *   settings:  u8 with one bit for each setting that follows as u64 */
 #include "wire_int.h"
 #include <rq/wire/catalog.h>
+
+#include <stdio.h>
+
+enum { REFUSED = 0x80 };
 
 bool wire_database_name_is_valid(struct slice name)
 {
@@ -51,26 +56,65 @@ static uint8_t settings_take(struct wire_reader *r, uint8_t allowed, uint64_t *s
 
 void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
 {
-    wire_give_u8(b, (uint8_t)c->operation);
+    wire_give_u8(b, (uint8_t)(c->operation | (c->refused ? REFUSED : 0U)));
     wire_give_text(b, c->name, WIRE_DATABASE_MAX);
     wire_give_u64(b, c->id);
     wire_give_text(b, c->new_name, WIRE_DATABASE_MAX);
     settings_give(b, c->given, c->settings);
+    if (c->user.len > 0)
+        wire_give_text(b, c->user, WIRE_USER_MAX);
+}
+
+void wire_cmd_catalog_set_refused(uint8_t *payload, bool refused)
+{
+    uint8_t *first = payload + WIRE_CMD_HEAD;
+
+    *first = (uint8_t)(refused ? *first | REFUSED : *first & ~REFUSED);
 }
 
 int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
 {
     struct wire_reader r = wire_reader_of(body);
-    const uint8_t operation = wire_take_u8(&r);
+    const uint8_t first = wire_take_u8(&r), operation = first & (REFUSED - 1);
 
+    c->refused = (first & REFUSED) != 0;
     c->operation = (enum wire_catalog_operation)operation;
     c->name = wire_take_database(&r);
     c->id = wire_take_u64(&r);
     c->new_name = wire_take_database(&r);
     c->given = settings_take(&r, SETTING_FLAGS, c->settings);
+    c->user = slice_str("");
+    if (r.left > 0) {
+        c->user = wire_take_text(&r, WIRE_USER_MAX);
+        r.bad |= c->user.len == 0;
+    }
     r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_DROP || c->name.len == 0 ||
              (operation != WIRE_CATALOG_ALTER && c->new_name.len > 0);
     return wire_reader_end(&r);
+}
+
+bool wire_catalog_change_text(const struct wire_catalog_change *c, char out[WIRE_CATALOG_TEXT_MAX])
+{
+    const char *name = (const char *)c->name.data;
+    const int len = (int)c->name.len;
+
+    if (c->operation == WIRE_CATALOG_CREATE)
+        (void)snprintf(out, WIRE_CATALOG_TEXT_MAX, "create database %.*s", len, name);
+    else if (c->operation == WIRE_CATALOG_DROP)
+        (void)snprintf(out, WIRE_CATALOG_TEXT_MAX, "drop %sdatabase %.*s",
+                       c->settings[WIRE_DATABASE_INCOMPLETE] ? "incomplete " : "", len, name);
+    else if (c->new_name.len > 0)
+        (void)snprintf(out, WIRE_CATALOG_TEXT_MAX, "rename database %.*s to %.*s", len, name,
+                       (int)c->new_name.len, (const char *)c->new_name.data);
+    else
+        return false;
+    return true;
+}
+
+struct slice wire_catalog_change_user(const struct wire_catalog_change *c)
+{
+    /* See auth_bearer_parse. */
+    return slice_equal_str(c->user, ":") ? slice_str("(a token)") : c->user;
 }
 
 void wire_database_limits_inherit(uint64_t *settings, uint8_t given, const uint64_t *source)

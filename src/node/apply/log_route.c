@@ -6,6 +6,7 @@
  * Routing waits for no single database. A database sees nothing of the entries of others. Raft's own
  * entries advance each open one, because a new term ends what is unpublished. */
 #include "node_int.h"
+#include <rq/util/date.h>
 
 enum { STEP_ENTRIES = 4096, PAUSE_MAX_MS = 1000 };
 
@@ -44,6 +45,20 @@ static void rename_report(struct node *n, const struct wire_cmd *cmd)
         writer_holder_on_rename(d);
 }
 
+/* The line has the time of the entry, because a start or a catch-up applies it later. */
+static void change_log(struct node *n, const struct wire_cmd *cmd, uint64_t index)
+{
+    char text[WIRE_CATALOG_TEXT_MAX], date[DATE_TEXT_MAX];
+    struct wire_catalog_change change;
+
+    if (wire_catalog_change_get(cmd->body, &change) || !wire_catalog_change_text(&change, text))
+        return;
+    const struct slice user = wire_catalog_change_user(&change);
+    env_log(n->env, "store", "index %llu: %s, at %sZ%s%.*s", (unsigned long long)index, text,
+            date_text(date_of_seconds(cmd->wall_ns / (int64_t)ENV_S_NS), date),
+            user.len > 0 ? " by user " : "", (int)user.len, (const char *)user.data);
+}
+
 /* After a start or a transfer, the catalog can be ahead of the routing. */
 static void catalog_change(struct node *n, uint64_t index, const struct log_entry *e)
 {
@@ -55,6 +70,8 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
     /* The result of an entry that the catalog already has is lost, so its outcome is unknown. */
     const int rc = index > n->catalog.index ? catalog_apply(&n->catalog, &cmd, index, &why)
                                             : ERR_LEADERSHIP_LOST;
+    if (rc == 0)
+        change_log(n, &cmd, index);
     if (rc == 0 && n->view.role == RAFT_LEADER)
         rename_report(n, &cmd);
     n->route.changed = true;

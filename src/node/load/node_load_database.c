@@ -76,7 +76,8 @@ static void change(struct node_load *u, enum wire_catalog_operation operation, n
     struct wire_catalog_change c = {.operation = operation,
                                     .name = u->config.database,
                                     .id = u->config.database_id,
-                                    .given = 1U << WIRE_DATABASE_INCOMPLETE};
+                                    .given = 1U << WIRE_DATABASE_INCOMPLETE,
+                                    .user = u->config.user};
 
     if (operation == WIRE_CATALOG_CREATE) {
         memcpy(c.settings, u->config.settings, sizeof(c.settings));

@@ -199,6 +199,23 @@ void request_database_change(struct request_pending *req)
     }
 }
 
+/* Returns true if the catalog will refuse this change. That is known only while no earlier change
+ * is still to be applied. The change is proposed anyway, because only its commit shows that this
+ * node is still the leader. */
+static bool will_be_refused(const struct node *n, const struct log_entry *e)
+{
+    struct wire_catalog_change change;
+    struct err_text why;
+    struct wire_cmd cmd;
+
+    if (n->routed_index < max_u64(n->view.term_start_index, n->write.change_index))
+        return false;
+    if (wire_cmd_open(slice_of(e->payload, e->len), false, &cmd) ||
+        wire_catalog_change_get(cmd.body, &change))
+        return false;
+    return catalog_change_check(&n->catalog, &change, &why) != 0;
+}
+
 void request_database_on_appended(struct node *n)
 {
     struct request_pending *req = n->write.change;
@@ -207,6 +224,8 @@ void request_database_on_appended(struct node *n)
     n->write.change = NULL;
     list_remove(&req->link);
     wire_cmd_set_database(e->payload, 0);
+    wire_cmd_catalog_set_refused(e->payload, will_be_refused(n, e));
+    n->write.change_index = n->view.last_index;
     wire_cmd_seal(e->payload, e->len, env_wall_ns(n->env), n->replication.builds.own);
     request_write_proposed(req, n->view.last_index, &n->write.changes);
     request_write_cache(n, e);

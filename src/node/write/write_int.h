@@ -346,6 +346,7 @@ struct database_writes {
 
 struct write_module {
     struct list changes;     /* struct request_pending: proposed changes of the catalog */
+    uint64_t change_index;   /* of the last one that this node has proposed */
     uint32_t *propose_bytes; /* sizes of the entries of one proposal */
     /* During the Raft step of a proposal, one of these two is its origin. */
     struct database *proposer;

@@ -15,6 +15,7 @@
 #include <rq/node/export.h>
 #include <rq/util/assert.h>
 #include <rq/util/mem.h>
+#include <rq/wire/catalog.h>
 #include <rq/wire/delta.h>
 
 #include <strings.h>
@@ -40,7 +41,7 @@ struct history {
     uint64_t until_ms, end_ns, cluster_id;
     uint64_t database_id; /* also the index after which its entries begin */
     uint64_t before;      /* all entries from this index on were searched */
-    bool in_archive, exhausted;
+    bool with_catalog, in_archive, exhausted;
     struct err_text unreadable; /* why it is exhausted although the archive has more */
 
     uint64_t first, at; /* of the section; the next entry of a window */
@@ -77,6 +78,17 @@ static void command_take(struct history *h, uint64_t index, uint64_t ms, struct 
     memcpy(r->sql, sql.data, r->sql_len);
 }
 
+static void catalog_change_take(struct history *h, uint64_t index, uint64_t ms, struct slice body)
+{
+    char text[sizeof("-- ") + WIRE_CATALOG_TEXT_MAX] = "-- ";
+    struct wire_catalog_change change;
+
+    if (wire_catalog_change_get(body, &change) != 0 || change.refused)
+        return;
+    if (wire_catalog_change_text(&change, text + strlen(text)))
+        command_take(h, index, ms, wire_catalog_change_user(&change), slice_str(text));
+}
+
 static void entry_take(void *ctx, const struct db_entry *e, uint64_t ms)
 {
     struct history *h = ctx;
@@ -87,6 +99,8 @@ static void entry_take(void *ctx, const struct db_entry *e, uint64_t ms)
     if (e->index >= h->before || ms > h->until_ms || e->kind != RAFT_ENTRY_NORMAL ||
         wire_cmd_open(e->payload, true, &cmd) != 0)
         return;
+    if (cmd.kind == WIRE_CMD_CATALOG && h->with_catalog)
+        catalog_change_take(h, e->index, ms, cmd.body);
     if (!archive_entry_is_of(e, h->database_id))
         return;
     if (cmd.kind == WIRE_CMD_LOAD_INSTALL)
@@ -260,6 +274,7 @@ int history_find(struct history *h, const struct api_history_query *q, api_histo
     h->count = 0;
     h->cluster_id = position.cluster_id;
     h->database_id = q->database_id;
+    h->with_catalog = q->with_catalog;
     const uint64_t last = q->database_id ? position.routed_index : position.index;
     h->before = q->before > last ? last + 1 : q->before;
     h->end_ns = env_now_ns(h->env) + QUERY_MS * ENV_MS_NS;

@@ -140,8 +140,8 @@ static void record_drop(struct catalog *c, struct catalog_record *r)
     mem_free(r);
 }
 
-static int change_check(const struct catalog *c, const struct wire_catalog_change *change,
-                        struct err_text *why)
+int catalog_change_check(const struct catalog *c, const struct wire_catalog_change *change,
+                         struct err_text *why)
 {
     const bool creates = change->operation == WIRE_CATALOG_CREATE;
     const struct slice new_name = creates ? change->name : change->new_name;
@@ -173,7 +173,7 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     ASSERT(cmd->kind == WIRE_CMD_CATALOG && index > c->index);
     (void)wire_catalog_change_get(cmd->body, &change);
     c->index = index;
-    const int rc = change_check(c, &change, why);
+    const int rc = catalog_change_check(c, &change, why);
     if (rc)
         return rc;
     c->changed_index = index;

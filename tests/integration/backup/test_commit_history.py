@@ -1,6 +1,7 @@
 """GET /db/history and `.commits` (http-api.md §22.10), and the procedure "Bring back a dropped table" of docs/use/operations.md."""
 import os
 import pathlib
+import re
 import subprocess
 import urllib.parse
 
@@ -66,6 +67,25 @@ def test_pages_and_filters(cluster):
 def test_it_needs_the_permission_backup(cluster):
     node = cluster.start(flags=cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status", "query", "execute"]}))
     assert node.request("GET", "/db/history").status == 401
+
+
+def test_changes_of_the_catalog(cluster):
+    flags = cluster.credentials("users.json", {"username": "ann", "password": "x", "perms": ["all"]},
+                                {"username": "dan", "password": "x", "databases": {"d*": ["all", "databases"]}},
+                                {"username": "*", "perms": ["ready", "status", "backup", "join-read-only"]})
+    leader = cluster.start("1", flags=flags)
+    node = cluster.start("2", flags=[*flags, "-raft-non-voter", "-join", f"http://localhost:{leader.http}"])
+    for method, name, body, status in (("PUT", "a", None, 201), ("PUT", "a", None, 409), ("PUT", "b", {"from": "a"}, 201),
+                                       ("PATCH", "a", {"name": "b"}, 409), ("PATCH", "a", {"limits": {"requests": 9}}, 200),
+                                       ("PATCH", "a", {"name": "c"}, 200), ("DELETE", "a", None, 404), ("DELETE", "c", None, 200)):
+        assert node.request(method, f"/databases/{name}", body, user="ann:x").status == status
+    commands = leader.request("GET", "/db/history", user="ann:x").json()["commands"][::-1]
+    texts = ["create database a", "create database b", "rename database a to c", "drop database c"]
+    assert [(c["sql"], c["user"]) for c in commands] == [(f"-- {text}", "ann") for text in texts]
+    logged = [(str(c["index"]), text) for c, text in zip(commands, texts)]
+    eventually(lambda: all(re.findall(r"index (\d+): (.*), at 2\S+Z by user ann", n.log()) == logged for n in (leader, node)), node.tail)
+    for user in (None, "ann:wrong", "dan:x"):
+        assert leader.request("GET", "/db/history", user=user).json()["commands"] == [], user
 
 
 def test_a_drop_is_found_behind_many_statements(cluster):

@@ -40,12 +40,23 @@ struct wire_catalog_change {
     /* Bit i is set if settings[i] applies. A DROP with INCOMPLETE is refused for a complete database. */
     uint8_t given;
     uint64_t settings[WIRE_DATABASE_SETTINGS];
+    /* Only for the history and for log lines. */
+    struct slice user; /* of the request; empty: none */
+    bool refused;      /* the leader knew at the proposal that the catalog would refuse it */
 };
 /* Build a complete payload on an empty buffer, not yet sealed. Returns 0; ERR_INVALID: a name or a
  * setting is invalid; b->failed. */
 int wire_cmd_catalog(struct buf *b, const struct wire_catalog_change *c) MUST_USE;
 /* Decode wire_cmd.body. Returns 0, always after a successful wire_cmd_open; or ERR_PROTOCOL. */
 int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c);
+/* Set `refused` in a valid payload that is not sealed yet. */
+void wire_cmd_catalog_set_refused(uint8_t *payload, bool refused);
+enum { WIRE_CATALOG_TEXT_MAX = 2 * WIRE_DATABASE_MAX + 32 };
+/* Describe a creation, a rename or a drop, as in "drop database acme". Returns false for any other
+ * change. */
+bool wire_catalog_change_text(const struct wire_catalog_change *c, char out[WIRE_CATALOG_TEXT_MAX]);
+/* Returns c->user as it is shown to an operator. */
+struct slice wire_catalog_change_user(const struct wire_catalog_change *c);
 static inline bool wire_catalog_alters_limits(const struct wire_catalog_change *c)
 {
     return c->operation == WIRE_CATALOG_ALTER && (c->given & ~(1U << WIRE_DATABASE_INCOMPLETE));
