@@ -331,31 +331,34 @@ static bool is_allowed(const struct log_entry *e)
     return true;
 }
 
-/* Returns the size of the largest file that can replace a database in memory. Log entries and chunks
- * need memory beside it: OVERHEAD_BYTES, but between one and three quarters of the total. */
-static uint64_t load_bytes_max(uint64_t memory_bytes)
+/* Returns the size of the largest file that can replace d in memory: as much as writes can reach
+ * (db_memory.c), so that each backup can be loaded. The chunks wait on disk, and the old content is
+ * freed first. Other databases are closed to make room, except for `default`. */
+static uint64_t load_bytes_max(const struct database *d)
 {
-    enum { OVERHEAD_BYTES = 192 * 1024 * 1024 };
-    const uint64_t quarter = memory_bytes / 4;
+    const struct db_config *c = &d->node->config.db;
+    const uint64_t all =
+        min_u64(c->memory_bytes / 16 * 13, c->budget ? c->budget->total : UINT64_MAX);
 
-    if (OVERHEAD_BYTES <= quarter)
-        return 3 * quarter;
-    if (OVERHEAD_BYTES > 3 * quarter)
-        return quarter;
-    return memory_bytes - OVERHEAD_BYTES;
+    if (!d->is_pooled)
+        return all;
+    const uint64_t of_default = d->node->default_db->apply.state.page_count * WIRE_PAGE_BYTES;
+    const uint64_t left = min_u64(all - min_u64(all, of_default), c->memory_bytes / 4 * 3);
+    return max_u64(left, c->memory_bytes / 64); /* see mem_budget_is_small */
 }
 
 /* Returns true if this entry of a load shows that the file is too large for a database in
  * memory. */
-static bool load_exceeds_memory(const struct node *n, const struct log_entry *e)
+static bool load_exceeds_memory(const struct database *d, const struct log_entry *e)
 {
+    const struct node *n = d->node;
     struct wire_cmd c;
 
     if (n->config.db.on_disk || n->config.db.memory_bytes == 0)
         return false;
     if (wire_cmd_open(slice_of(e->payload, e->len), false, &c) != 0 || !wire_cmd_loads(&c))
         return false;
-    return c.load.at + wire_load_chunk_bytes(&c.load) > load_bytes_max(n->config.db.memory_bytes);
+    return c.load.at + wire_load_chunk_bytes(&c.load) > load_bytes_max(d);
 }
 
 /* Returns true if the disk is low, but the free pages of the request's database make up for it.
@@ -383,7 +386,7 @@ const char *disk_reserve_refusal(struct node *n, const struct request_pending *r
         if (!s->in_lane)
             check_start(n);
     }
-    if (req->args.f.kind == WIRE_LOAD && load_exceeds_memory(n, e))
+    if (req->args.f.kind == WIRE_LOAD && load_exceeds_memory(req->database, e))
         return "not enough memory for the loaded database: nothing was changed; -on-disk needs "
                "less";
     const bool lacks_memory = memory_is_low(req->database);

@@ -14,6 +14,7 @@ import pytest
 from common import begin_transaction, errors, failure_text, kill_and_start, series, wait_applied, with_memory
 from harness import eventually, sanitized, until
 from harness.websocket import WebSocket, frame
+from integration.databases.test_databases_backup import ARCHIVE, archived, backed_up, configure
 from integration.programs.test_pages_parts import commit_file, forge_free_pages
 
 
@@ -563,6 +564,35 @@ def test_pages_of_one_database_leave_memory(cluster):
         HOSTILE["results"](cluster, node)
         for _ in range(5):
             sql(node, "neighbour", insert).result()
+
+
+@pytest.mark.real_disk
+@pytest.mark.parametrize(("way", "names"), [("load", "default"), *(pytest.param(*each, marks=pytest.mark.slow) for each in (
+    ("load", "a"), ("backup", "default"), ("backup", "a b"), ("archive", "default")))])
+def test_an_empty_node_restores_what_a_full_one_has_accepted(cluster, way, names):
+    path = configure(cluster, **(ARCHIVE | {"interval": "1h"} if way == "archive" else {"interval": "3s"}))
+    full = small_node(cluster, "1", [] if way == "load" else ["-auto-backup", path])
+    counts = dict.fromkeys(names.split(), 0)
+    full.execute("CREATE TABLE t(v)")
+    create(full, *counts.keys() - {"default"})
+    for name in counts:
+        eventually(lambda: metric(full, "memory_pages_bytes") < 20 * MB, "the previous database is closed", 60)
+        while "memory" not in sql(full, name, f"INSERT INTO t VALUES(printf('%*s', {2 * MB}, ''))").text or counts[name] < 60:
+            counts[name] = sql(full, name, "SELECT count(*) FROM t").rows()[0][0]
+    if way == "load":
+        node = small_node(cluster, "2", [])
+        create(node, *counts.keys() - {"default"})
+        data = full.request("GET", f"/databases/{names}/db/backup", timeout_s=120).body
+        for _ in "into an empty database", "into a full one":
+            assert not failure_text(node, f"/databases/{names}/db/load", data)
+    else:
+        (archived if way == "archive" else backed_up)(full)
+        full.kill()
+        node = small_node(cluster, "2", ["-auto-restore", path, *(["-restore-to", "latest"] if way == "archive" else [])])
+    for name, count in counts.items():
+        assert sql(node, name, "SELECT count(*) FROM t").rows() == [[count]]
+    print(f"  {2 * sum(counts.values())} MB restored with a peak of {node.memory_kb('VmHWM') // 1024} MB")
+    assert node.memory_kb("VmHWM") // 1024 < MEMORY_MB
 
 
 @pytest.mark.real_disk
