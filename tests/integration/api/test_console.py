@@ -6,6 +6,7 @@ import os
 import pathlib
 import random
 import re
+import subprocess
 import tempfile
 import time
 
@@ -13,6 +14,9 @@ import pytest
 
 from harness import packages, until, wait_leader
 from harness.browser import Browser
+from integration.backup.test_manual_backup import everything
+from integration.databases.test_databases_backup import call, populate, write
+from integration.databases.test_databases_shell import shell
 
 pytestmark = pytest.mark.needs("chromium", "chromedriver")
 
@@ -736,6 +740,38 @@ def test_backup(stage):
             page.click("=Restore")
             page.wait_text(place, text)
     assert stage.leader.rows("SELECT 1 FROM order_items LIMIT 1", "strong"), "the rows were not restored"
+
+
+def test_backup_of_all_databases(stage, tmp_path):
+    """The download has all databases unless the user chooses one. The console and the shell restore it."""
+    def spoil():
+        call(node, "DELETE", "/a")
+        call(node, "PATCH", "/b", {"settings": {"maintenance": False}})
+        write(node, "c", "later")
+
+    page, node = stage.browser, stage.cluster.start("all")
+    populate(node)
+    call(node, "PATCH", "/c", {"limits": {"size": 1}})
+    expected = everything(node)
+    stage.open("cluster", node, ".members td")
+    page.run("URL.createObjectURL = (blob) => { window.saved = blob; return 'blob:none'; }; HTMLAnchorElement.prototype.click = () => {};")
+    page.click("=Download backup…")
+    page.click("=Download")
+    data = bytes(page.until(lambda: page.run("return window.saved?.arrayBuffer().then((all) => [...new Uint8Array(all)])"), "a download", 60))
+    spoil()
+    page.click("=Restore all…")
+    page.click("dialog input[type=checkbox]")
+    for size, place, text in ((20000, "dialog .error", "not a complete backup"), (len(data), "#toast", "5 databases were restored")):
+        (path := tmp_path / f"{size}.tar").write_bytes(data[:size])
+        page.fill("dialog input[type=file]", str(path))
+        page.click("=Restore")
+        page.wait_text(place, text, 60)
+    assert everything(node) == expected
+    spoil()
+    subprocess.run(["tar", "-xf", path, "--strip-components=1"], cwd=tmp_path, check=True)
+    shell(node, f".restore --all {tmp_path}")
+    assert everything(node) == expected
+    node.kill()
 
 
 @pytest.mark.slow

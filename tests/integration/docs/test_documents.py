@@ -90,6 +90,7 @@ def test_backup_and_load(shell):
     shell.run("sqlite3 app.db 'PRAGMA journal_mode=WAL; CREATE TABLE foo(x); INSERT INTO foo VALUES(7),(8),(9)'")
     shell.run(other)
     assert '"values":[[3]]' in shell.run(count), "the rows of the other program"
+    assert "ok\nsaved: 1 database restored" in shell.run(*examples_of("All databases at once"))
 
 
 @pytest.mark.needs("sqlite3", "openssl")

@@ -1,5 +1,6 @@
 // view_cluster — members, the state of the cluster in words, graphs, and what an operator does.
-import { database, located, request, session, signedIn, text } from './api.mjs';
+import { database, json, located, request, session, signedIn, text } from './api.mjs';
+import { isTar, restoreAll, saveAll } from './backup.mjs';
 import { lines } from './chart.mjs';
 import { bytes, count, dialog, download, duration, h, plural, seconds, select, tell, update } from './dom.mjs';
 import { monitor, onMonitor, refresh } from './monitor.mjs';
@@ -8,6 +9,15 @@ import { readSchema } from './schema.mjs';
 
 const ICONS = { good: '✓', warn: '!', bad: '✕' };
 const address = (url) => url?.replace(/^https?:\/\//, '');
+
+// A line in a dialog, and the function that writes it. Closing the dialog ends the work at its next step.
+function progressLine() {
+  const line = h('p', { class: 'muted', role: 'status' });
+  return [line, (words) => {
+    if (!line.isConnected) throw new Error('Canceled.');
+    line.textContent = words;
+  }];
+}
 
 export class ClusterView {
   constructor() {
@@ -146,16 +156,24 @@ export class ClusterView {
     return h('div', { class: 'upkeep' },
       may.backup && h('button', { onclick: () => this.backup() }, 'Download backup…'),
       may.load && h('button', { onclick: () => this.restore() }, 'Restore…'),
+      may.load && may.choose && h('button', { onclick: () => this.restoreAll() }, 'Restore all…'),
       may.snapshot && h('button', { onclick: () => this.snapshot() }, 'Take snapshot…'));
   }
 
   async backup() {
-    const choice = select('Format', [['', 'SQLite file'], ['?fmt=sql', 'SQL text']]);
-    const size = monitor.metrics && !database ? ` The database has ${bytes(monitor.metrics.get('db_bytes'))}.` : '';
-    if (!await dialog('Download a backup?', [h('p', {}, `The leader sends a consistent copy of the whole database. Reads and writes continue.${size}`),
-      h('label', {}, 'Format', choice)], [['', 'Cancel', ''], ['yes', 'Download', 'primary']])) return;
+    const several = await json('/databases?limit=1&level=none').then((page) => Boolean(page.next), () => true);
+    const only = several ? `Only ${database ?? 'the default database'}: ` : '';
+    const choice = select('Format', [...(several ? [['all', 'All databases: SQLite files in a tar file']] : []), ['', `${only}SQLite file`], ['?fmt=sql', `${only}SQL text`]],
+      { value: several && !database ? 'all' : '' });
+    const size = monitor.metrics && !database && !several ? ` The database has ${bytes(monitor.metrics.get('db_bytes'))}.` : '';
+    const stamp = new Date().toISOString().slice(0, 16).replace(/[:T]/g, '-');
+    const [line, progress] = progressLine();
+    if (!await dialog('Download a backup?', [h('p', {}, `The leader sends a consistent copy of ${several ? 'each' : 'the whole'} database. Reads and writes continue.${size}`),
+      h('label', {}, 'Format', choice), line], [['', 'Cancel', ''], ['yes', 'Download', 'primary']],
+    async () => choice.value === 'all' && download(`backup-${stamp}.tar`, await saveAll(`backup-${stamp}`, progress)))) return;
     const format = choice.value;
-    const name = `${database ?? 'backup'}-${new Date().toISOString().slice(0, 16).replace(/[:T]/g, '-')}.${format ? 'sql' : 'sqlite'}`;
+    if (format === 'all') return;
+    const name = `${database ?? 'backup'}-${stamp}.${format ? 'sql' : 'sqlite'}`;
     if (!signedIn()) { // straight to the disk
       h('a', { href: located(`/db/backup${format}`), download: name }).click();
       return;
@@ -178,6 +196,7 @@ export class ClusterView {
       file, h('label', { class: 'check' }, sure, ' Replace the database with this file'),
     ], [['', 'Cancel', ''], ['yes', 'Restore', 'danger']], async () => {
       if (!file.files.length) return 'Choose a file.';
+      if (await isTar(file.files[0])) return 'This is a tar file: use "Restore all…".';
       if (!sure.checked) return 'Confirm that the database may be replaced.';
       const answer = await text('POST', '/db/load', { body: file.files[0], type: 'application/octet-stream' });
       const { error, results } = JSON.parse(answer);
@@ -185,6 +204,22 @@ export class ClusterView {
     });
     if (!done) return;
     tell('The database was restored');
+    readSchema().catch(() => {});
+  }
+
+  async restoreAll() {
+    const file = h('input', { type: 'file', accept: '.tar', 'aria-label': 'File' });
+    const sure = h('input', { type: 'checkbox' });
+    const [line, progress] = progressLine();
+    await dialog('Restore all databases', [
+      h('p', {}, 'Each database in the tar file is created or replaced, with its settings and limits. Its present tables and rows are lost. Other databases stay as they are.'),
+      file, h('label', { class: 'check' }, sure, ' Replace the databases with those of this file'), line,
+    ], [['', 'Cancel', ''], ['yes', 'Restore', 'danger']], async () => {
+      if (!file.files.length) return 'Choose a file.';
+      if (!sure.checked) return 'Confirm that the databases may be replaced.';
+      tell(`${plural(await restoreAll(file.files[0], progress), 'database was', 'databases were')} restored`);
+      return '';
+    });
     readSchema().catch(() => {});
   }
 

@@ -42,8 +42,13 @@ command_fn command_commits;
 /* command_file.c */
 command_fn command_backup, command_boot, command_dump, command_restore;
 /* The work of .backup and .restore. They return false after printing an error. */
-bool command_file_save(struct session *s, const char *file);
+bool command_file_save(struct session *s, const char *file, const char *path);
 bool command_file_load(struct session *s, const char *file);
+/* Sends a SQLite file as a load ("POST") or a creation ("PUT"), and prints only errors. */
+bool command_file_send_database(struct session *s, const char *file, const char *method,
+                                const char *path);
+/* command_folder.c: .backup --all and .restore --all */
+command_fn command_folder_restore, command_folder_save;
 /* command_migrate.c */
 command_fn command_migrate;
 /* command_local.c */

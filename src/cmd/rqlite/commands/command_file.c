@@ -69,14 +69,35 @@ static bool download(struct session *s, const char *path, const char *file,
     return false;
 }
 
-bool command_file_save(struct session *s, const char *file)
+bool command_file_save(struct session *s, const char *file, const char *path)
 {
-    return download(s, "db/backup", file, database_is_complete);
+    return download(s, path, file, database_is_complete);
+}
+
+/* A user who has chosen no database may take the file for a backup of the whole cluster. Returns
+ * false after printing a message if that is wrong, or cannot be known. */
+static bool sole_database_check(struct session *s, const char *file)
+{
+    const struct client_request r = {.method = "GET", .path = "databases?limit=1&level=none"};
+
+    /* A server without idempotency keys is rqlite, which has one database. */
+    if (client_database(s->client)[0] || !s->supports_keys)
+        return true;
+    const struct client_reply *reply = session_send(s, &r);
+    if (reply && reply->status < 500 && !json_member(reply->json, "next"))
+        return true;
+    session_error(s,
+                  "%s was written, but it has only one database, and the cluster %s more: save all "
+                  "with .backup --all FOLDER, or choose one with -D NAME or .use NAME",
+                  file, reply && reply->status == 200 ? "has" : "may have");
+    return false;
 }
 
 void command_backup(struct session *s, const struct statement_words *w)
 {
-    if (command_file_save(s, w->all))
+    if (strcmp(w->words[0], "--all") == 0)
+        command_folder_save(s, w);
+    else if (command_file_save(s, w->all, "db/backup") && sole_database_check(s, w->all))
         (void)printf("backup file written successfully\n");
 }
 
@@ -257,10 +278,41 @@ bool command_file_load(struct session *s, const char *file)
     return file_load(s, file, "db/load");
 }
 
+bool command_file_send_database(struct session *s, const char *file, const char *method,
+                                const char *path)
+{
+    const unsigned failures = s->failures;
+    const struct client_reply *reply = NULL;
+    enum source kind = SOURCE_TEXT;
+    char digest[DIGEST_TEXT_MAX];
+
+    FILE *f = source_open(s, file, &kind);
+    if (!f)
+        return false;
+    const bool is_resumable = strcmp(method, "POST") == 0 && digest_make(f, kind, digest);
+    const struct client_request r = {.method = method,
+                                     .path = path,
+                                     .file = f,
+                                     .digest = is_resumable ? digest : NULL,
+                                     .content_type = "application/octet-stream",
+                                     .once = true,
+                                     .label = file};
+    if (kind == SOURCE_SQLITE)
+        reply = session_send(s, &r);
+    else
+        session_error(s, "%s is not a SQLite file", file);
+    if (reply && (reply->status / 100 != 2 || json_member(reply->json, "error")))
+        session_refused(s, "server responded with: ", ", ");
+    (void)fclose(f);
+    return s->failures == failures;
+}
+
 void command_restore(struct session *s, const struct statement_words *w)
 {
     if (strcmp(w->all, "--list") == 0)
         command_archive_list(s);
+    else if (strcmp(w->words[0], "--all") == 0)
+        command_folder_restore(s, w);
     else if (strcmp(w->words[0], "--no-integrity-check") != 0)
         (void)command_file_load(s, w->all);
     else if (w->count == 2)

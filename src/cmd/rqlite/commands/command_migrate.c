@@ -238,7 +238,7 @@ static void source_copy(struct session *s, struct client *source, const char *fi
     struct position p = position_of(s, source);
 
     client_select(s, source, source_needs);
-    bool ok = p.write[0] != '\0' && command_file_save(s, file);
+    bool ok = p.write[0] != '\0' && command_file_save(s, file, "db/backup");
     client_select(s, target, target_needs);
     if (!ok || !is_unchanged(s, source, &p, "so nothing was loaded: stop its clients first"))
         return;

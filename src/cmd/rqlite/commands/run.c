@@ -54,8 +54,8 @@ struct command {
 enum { COMMANDS_OF_RQLITE = 30 }; /* they are first */
 /* In the order of .help. */
 static const struct command commands[] = {
-    {".backup FILE", "Write a copy of the database to FILE", .run = command_backup,
-     .needs = "an output file for the backup"},
+    {".backup FILE", "Copy the database to FILE; --all FOLDER [PATTERN]: all databases",
+     .run = command_backup, .needs = "an output file for the backup"},
     {".blobarray [on|off]", "Show BLOBs as arrays of integers", TOGGLE(blobarray),
      .traits = CHANGES_FORM},
     {".boot FILE", "Replace the database of a single node by an SQLite file", .run = command_boot,
@@ -88,7 +88,8 @@ static const struct command commands[] = {
     {".reap", "Remove old snapshots of the node", .run = command_reap},
     {".remove NODEID", "Remove a node from the cluster", .run = command_remove,
      .needs = "a node ID to remove", .traits = DESTRUCTIVE},
-    {".restore FILE", "Load a database (--no-integrity-check) or SQL; --list: archive",
+    {".restore FILE",
+     "Load a database (--no-integrity-check) or SQL; --all FOLDER [PATTERN]; --list: archive",
      .run = command_restore, .needs = "an input file to restore from",
      .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
     {".schema", "Show the definitions of tables, indexes, views and triggers",
