@@ -20,8 +20,8 @@ struct age_keys {
     size_t count;
     uint8_t at[AGE_KEYS_MAX][AGE_KEY_BYTES];
 };
-/* Parse a text with one key on each line, and at least one key. Empty lines and lines that begin
- * with '#' are ignored. Returns 0, or ERR_INVALID with a reason that quotes nothing of the text. */
+/* Parse a text with one key on each line, and at least one key. Empty lines, comments ('#') and
+ * identities other than X25519 are ignored. Returns 0, or ERR_INVALID; `why` quotes no key. */
 int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *out,
                    struct err_text *why) MUST_USE;
 /* Returns a hash of the recipients that does not depend on their order; 0: there are none. It is

@@ -83,7 +83,7 @@ def test_a_backup_that_cannot_be_decrypted_changes_nothing(cluster):
         refused(restoring(cluster, age_identity_file=key.secret, continue_on_failure=True), message)
     stored.write_bytes(good)
     refused(restoring(cluster), "it is encrypted: set age_identity_file")
-    refused(restoring(cluster, age_identity_file=key.public), "line 1 is not a valid key that begins with AGE-SECRET-KEY-1")
+    refused(restoring(cluster, age_identity_file=key.public), "line 1 is not a valid X25519 key (AGE-SECRET-KEY-1")
 
 
 def test_an_archive_that_began_without_encryption(cluster):

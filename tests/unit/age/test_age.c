@@ -138,6 +138,24 @@ static void test_unusable_keys_are_refused(void **state)
     }
 }
 
+static void test_other_types_are_skipped_only_among_identities(void **state)
+{
+    static const char mixed[] = "AGE-SECRET-KEY-PQ-1QQQ\n" IDENTITY "\nAGE-PLUGIN-X-1QQQ\n";
+    struct age_keys keys;
+    (void)state;
+    assert_int_equal(age_keys_parse(slice_str(mixed), AGE_IDENTITIES, &keys, &why), 0);
+    assert_int_equal(keys.count, 1);
+    assert_memory_equal(keys.at[0], identities.at[0], AGE_KEY_BYTES);
+    assert_int_equal(
+        age_keys_parse(slice_str("AGE-SECRET-KEY-PQ-1QQQ"), AGE_IDENTITIES, &keys, &why),
+        ERR_INVALID);
+    assert_non_null(strstr(why.text, "line 1 is a post-quantum key"));
+    assert_int_equal(
+        age_keys_parse(slice_str(RECIPIENT "\nage1pq1qqq"), AGE_RECIPIENTS, &keys, &why),
+        ERR_INVALID);
+    assert_non_null(strstr(why.text, "line 2 is a post-quantum key"));
+}
+
 static int set_up(void **state)
 {
     (void)state;
@@ -155,6 +173,7 @@ int main(void)
         cmocka_unit_test(test_each_changed_bit_and_each_truncation_is_refused),
         cmocka_unit_test(test_missing_added_and_repeated_chunks_are_refused),
         cmocka_unit_test(test_unusable_keys_are_refused),
+        cmocka_unit_test(test_other_types_are_skipped_only_among_identities),
     };
     return cmocka_run_group_tests(tests, set_up, NULL);
 }

@@ -54,20 +54,54 @@ static bool key_parse(struct slice text, const struct form *form, uint8_t *key)
     return sum == 1 && bits == 0;
 }
 
+/* Returns the type of a key that age knows and this module cannot use; NULL: it is none of those.
+ * "1" is no digit of Bech32, so no X25519 key begins like one of these. */
+static const char *unsupported_type(struct slice line, enum age_key_kind kind)
+{
+    static const struct {
+        enum age_key_kind kind;
+        const char *prefix, *type;
+    } types[] = {
+        {AGE_RECIPIENTS, "age1pq1", "a post-quantum key"},
+        {AGE_RECIPIENTS, "ssh-", "an SSH key"},
+        {AGE_IDENTITIES, "AGE-SECRET-KEY-PQ-1", "a post-quantum key"},
+        {AGE_IDENTITIES, "AGE-PLUGIN-", "the key of a plugin"},
+    };
+
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++)
+        if (types[i].kind == kind && text_take(&line, types[i].prefix))
+            return types[i].type;
+    return NULL;
+}
+
 int age_keys_parse(struct slice text, enum age_key_kind kind, struct age_keys *out,
                    struct err_text *why)
 {
+    struct err_text unsupported = {""};
+
     out->count = 0;
     for (size_t number = 1; text.len > 0; number++) {
         const struct slice line = slice_trim(text_cut(&text, '\n'));
         if (line.len == 0 || line.data[0] == '#')
             continue;
+        const char *type = unsupported_type(line, kind);
+        if (type) {
+            (void)err_set(&unsupported, ERR_INVALID,
+                          "line %zu is %s, but only X25519 keys are supported: "
+                          "age-keygen -pq=false makes one",
+                          number, type);
+            continue;
+        }
         if (out->count == AGE_KEYS_MAX)
             return err_set(why, ERR_INVALID, "it has more than %d keys", AGE_KEYS_MAX);
         if (!key_parse(line, &forms[kind], out->at[out->count++]))
-            return err_set(why, ERR_INVALID, "line %zu is not a valid key that begins with %s",
-                           number, forms[kind].prefix);
+            return err_set(why, ERR_INVALID,
+                           "line %zu is not a valid X25519 key (%s and %d more characters)", number,
+                           forms[kind].prefix, KEY_DIGITS + CHECK_DIGITS);
     }
+    /* A recipient is never skipped, because its owner expects to be able to decrypt. */
+    if (unsupported.text[0] != '\0' && (kind == AGE_RECIPIENTS || out->count == 0))
+        return err_set(why, ERR_INVALID, "%s", unsupported.text);
     return out->count > 0 ? 0 : err_set(why, ERR_INVALID, "it has no key");
 }
 
