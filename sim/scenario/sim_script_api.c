@@ -141,6 +141,8 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
                        .archive_ms = 500,
                        .archive_snapshot_ms = 4000,
                        .retention_ms = 86400000}),
+    STAGE("clocks", 3, "wrong clocks are reported, and cause no lasting harm",
+          .flags = {"-auto-optimize-int=2s"}),
     STAGE("programs", 3, "what the leader accepts from librqlite, and what a program reads",
           .flags = {"-cdc-config=stream"}, .model = sim_program_model_run),
     NULL};

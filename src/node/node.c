@@ -182,6 +182,7 @@ int node_create(struct env *e, const struct node_config *config,
         mem_free(n);
         return rc;
     }
+    member_clock_start(n);
     (void)node_open_start(n);
     *out = n;
     return 0;

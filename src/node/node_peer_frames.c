@@ -90,8 +90,10 @@ static int on_handshake(void *ctx, peer_conn c, bool dialled, const struct wire_
     EACH_DATABASE (n, d)
         snapshot_receive_on_connect(d, c);
     raft_logging_peer(n, peer_conns_find(n, c), false);
-    if (dialled)
+    if (dialled) {
+        member_clock_ask(n, h->id);
         request_retry_now(n);
+    }
     if (n->view.role == RAFT_LEADER && peer_conns_to(n, h->id) == c)
         (void)raft_driver_step(n,
                                &(struct raft_in){.kind = RAFT_IN_CONNECTED, .u.connected = h->id});
@@ -394,10 +396,14 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         member_copy_notice(n, from, f->body);
         cluster_conflict_notice(n, from, f->body);
         return;
-    case WIRE_HELLO:
-    case WIRE_BYE:
-    case WIRE_PING: /* handled by src/node/peer */
+    case WIRE_PING:
+        member_clock_on_request(n, c, f->body);
+        return;
     case WIRE_PONG:
+        member_clock_on_reply(n, from, f->body);
+        return;
+    case WIRE_HELLO: /* handled by src/node/peer */
+    case WIRE_BYE:
     case WIRE_CHALLENGE:
     case WIRE_KIND_MAX_:
         return;

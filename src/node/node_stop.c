@@ -102,6 +102,7 @@ static void stop_now(struct node *n)
     node_load_stop(n);
     database_pool_stop(n);
     cluster_conflict_stop(n);
+    member_clock_stop(n);
     forwarded_request_cancel_all(n);
     env_timer_disarm(&n->request.retry_timer);
     address_check_cancel_all(n);

@@ -50,6 +50,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has another SQLite or other extensions than a member."
+      - alert: RqlitedClocksDiffer
+        expr: abs(rqlited_clock_difference_seconds) > 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of {{ $labels.instance }} and member {{ $labels.id }} differ. Check their time synchronization."
       - alert: RqlitedDatabaseDamaged
         expr: rqlited_db_damaged == 1
         for: 5m

@@ -341,7 +341,7 @@ enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not app
  *
  * A request with an idempotency key is executed once. A later one with the same key gets the first
  * result (note REPLAYED), or a request error if it is a different request. Keys are stored for
- * DB_KEY_AGE_NS of the leaders' clocks, at most LIMIT_KEYS_COUNT of them with LIMIT_KEYS_BYTES of
+ * DB_KEY_AGE_NS (see db_keys_time_set), at most LIMIT_KEYS_COUNT of them with LIMIT_KEYS_BYTES of
  * results. If the condition of a request is not met (note UNMET), or cannot be evaluated, it
  * changes nothing and returns a request error.
  *   returns  0: also after errors of SQL, which the sinks get.

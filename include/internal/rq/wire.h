@@ -36,7 +36,7 @@ enum wire_kind {
     WIRE_REMOVE_REQ, /* remove a member (struct wire_member_request) */
     WIRE_REMOVE_RES,
     WIRE_BYE,  /* the sender closes the connection intentionally: it did not crash */
-    WIRE_PING, /* keepalive of the peer module; reply: WIRE_PONG */
+    WIRE_PING, /* empty: keepalive; else it asks for the time (member_clock.c). Reply: WIRE_PONG */
     WIRE_PONG,
     /* Transfer leadership: struct wire_member_request; name empty: to any voter. */
     WIRE_STEPDOWN_REQ,

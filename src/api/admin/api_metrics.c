@@ -4,6 +4,7 @@
  * All values are copies of existing counters. So a response has about 20 kB, whatever the size of
  * the database, and never has to wait. */
 #include "api_int.h"
+#include <rq/node/clock.h>
 
 enum { METRICS_BYTES_MAX = 256 * 1024 };
 
@@ -247,6 +248,24 @@ static void metrics_members(const struct metrics *m)
     }
 }
 
+static void metrics_clocks(const struct metrics *m)
+{
+    family(m, "clock_difference_seconds", "gauge",
+           "How far the clock of a member is ahead of this node's; negative: behind.");
+    for (uint32_t i = 0; i < m->s.member_count; i++) {
+        const char *name = m->s.members[i].name;
+        int64_t ahead_ns = 0;
+        if (!m->s.members[i].self &&
+            !node_clock_difference(m->a->node, wire_member_id(slice_str(name)), &ahead_ns))
+            continue;
+        buf_append_str(m->text, "rqlited_clock_difference_seconds{");
+        label_put(m->text, "id", name);
+        buf_append_str(m->text, ahead_ns < 0 ? "} -" : "} ");
+        seconds(m->text, (uint64_t)(ahead_ns < 0 ? -ahead_ns : ahead_ns));
+        buf_append_byte(m->text, '\n');
+    }
+}
+
 static void metrics_disk(const struct metrics *m)
 {
     struct api_disk d = {.size_bytes = 0};
@@ -439,6 +458,7 @@ void api_metrics(struct api_request *r)
     metrics_http(m);
     metrics_raft(m);
     metrics_members(m);
+    metrics_clocks(m);
     metrics_disk(m);
     metrics_certificates(m);
     metrics_store(m);

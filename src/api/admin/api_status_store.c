@@ -3,6 +3,7 @@
  * have are omitted. */
 #include "api_imitation.h"
 
+#include <rq/node/clock.h>
 #include <stdio.h>
 
 /* ---- raft ------------------------------------------------------------------------------------ */
@@ -134,6 +135,24 @@ static void pragma_side(cJSON *pragmas, const char *side, const struct db_pragma
     api_json_tree_text(out, "journal_mode", p->journal_mode);
     api_json_tree_text(out, "synchronous", p->synchronous);
     api_json_tree_text(out, "wal_autocheckpoint", p->wal_autocheckpoint);
+}
+
+/* Members whose clocks differ from that of this node, by name; absent if there is none. */
+static void status_clocks(cJSON *store, const struct api *a, const struct node_status *s)
+{
+    const int64_t tolerance_ns = NODE_CLOCK_TOLERANCE_MS * (int64_t)ENV_MS_NS;
+    cJSON *all = NULL;
+
+    for (uint32_t i = 0; i < s->member_count; i++) {
+        const char *name = s->members[i].name;
+        int64_t ahead_ns;
+        if (!node_clock_difference(a->node, wire_member_id(slice_str(name)), &ahead_ns) ||
+            (ahead_ns <= tolerance_ns && ahead_ns >= -tolerance_ns))
+            continue;
+        if (!all)
+            all = api_json_tree_object(store, "clock_differences");
+        api_json_tree_duration(all, name, ahead_ns - ahead_ns % (int64_t)ENV_MS_NS);
+    }
 }
 
 /* Members with another version, by name; absent if there is none. */
@@ -330,6 +349,7 @@ static void store_second(cJSON *store, const struct api *a, const struct node_st
     status_snapshots(api_json_tree_object(store, "snapshot_store"), a, s);
     api_json_tree_u64(store, "snapshot_threshold", f->snapshot_threshold);
     status_sqlite(store, a, s);
+    status_clocks(store, a, s);
     api_json_tree_hex(store, "store_id", s->store_id);
     api_json_tree_u64(store, "strong_read_term", s->strong_read_term);
     api_json_tree_u64(store, "trailing_logs", node_snapshot_trailing(f->snapshot_threshold));

@@ -172,6 +172,33 @@ uint32_t member_lag_get(const struct node *n, struct wire_behind out[RAFT_NODES_
 /* Sets match_index and lag_ms of a member. */
 void member_lag_progress(const struct node *n, raft_id id, struct node_member_view *out);
 
+/* ---- member_clock.c -------------------------------------------------------------------------- */
+
+/* A wall clock minus the monotonic clock of this node. The duration of a reading makes it a range. */
+struct clock_offset {
+    int64_t min_ns, max_ns;
+};
+struct member_clock {
+    raft_id id;                  /* 0: unused, or the clock of this node */
+    struct clock_offset current; /* of the last reading */
+    struct clock_offset settled; /* the same, or that before a recent jump */
+    uint64_t read_ns, jumped_ns; /* monotonic times of the last reading and the last jump */
+    int64_t ahead_ns;            /* of this node's clock, at the last reading */
+    bool was_read;
+    bool has_warned; /* about a difference that still lasts */
+};
+struct member_clocks {
+    struct env_timer timer;
+    struct member_clock own, others[RAFT_NODES_MAX];
+};
+
+void member_clock_start(struct node *n);
+void member_clock_stop(struct node *n);
+void member_clock_ask(struct node *n, raft_id member); /* no effect without a connection to it */
+/* These two handle the bodies of WIRE_PING and WIRE_PONG, and ignore invalid ones. */
+void member_clock_on_request(struct node *n, peer_conn c, struct slice body);
+void member_clock_on_reply(struct node *n, const struct peer_conns_entry *from, struct slice body);
+
 /* ---- member_advice.c ------------------------------------------------------------------------- */
 
 struct member_advice {
@@ -352,6 +379,7 @@ struct membership_module {
     struct bootstrap_state bootstrap;
     struct member_reap reap;
     struct member_lag lag;
+    struct member_clocks clocks;
     struct member_advice advice;
     struct cluster_conflict conflict;
     struct former_cluster former;

@@ -73,8 +73,7 @@ static const enum wire_kind rpc_kinds[] = {
 };
 
 /* Returns a serial number that increases, also over restarts unless the wall clock went back. In
- * that case other nodes keep a reservation for this node until the clock has caught up, or until
- * they restart. */
+ * that case other nodes keep a reservation for this node until the reservation expires. */
 static uint64_t serial_next(struct node *n)
 {
     int64_t wall_ns = env_wall_ns(n->env);

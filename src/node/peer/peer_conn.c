@@ -261,15 +261,20 @@ static int frame_take(struct peer_conn_state *conn, const struct wire_frame *f)
     case WIRE_CHALLENGE:
         return ERR_PROTOCOL;
     case WIRE_PING:
+        if (f->body.len > 0) /* the owner replies, with its time */
+            break;
         if (peer_output_pending(conn) > s->config.output_bytes_max)
             return ERR_FULL; /* the peer sends PINGs, but does not read the replies */
         return peer_output_frame(conn, WIRE_PONG, 0, slice_of(NULL, 0));
     case WIRE_PONG:
+        if (f->body.len > 0)
+            break;
         return 0;
     default:
-        s->events->frame(s->ctx, conn->number, f);
-        return 0;
+        break;
     }
+    s->events->frame(s->ctx, conn->number, f);
+    return 0;
 }
 
 /* Returns true if the first four bytes are a length that no WIRE_HELLO has: the sender is not a

@@ -38,7 +38,10 @@ static bool is_due(const struct database *d, const struct db_maintenance_time *l
         return false;
     if (since_ns == 0 || s->changed_index <= last->index)
         return false;
-    return now_ns > since_ns && (uint64_t)(now_ns - since_ns) / ENV_MS_NS >= interval_ms;
+    /* A time in the future is from a wrong clock. Waiting for it could take months. */
+    if (since_ns > now_ns)
+        return ((uint64_t)since_ns - (uint64_t)now_ns) / ENV_MS_NS >= interval_ms;
+    return ((uint64_t)now_ns - (uint64_t)since_ns) / ENV_MS_NS >= interval_ms;
 }
 
 /* ---- submitting a write ---------------------------------------------------------------------- */

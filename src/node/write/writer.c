@@ -12,7 +12,9 @@
  * Writes are lost with the leadership unless their last entry was proposed. Their requests are then
  * dispatched again. The database takes them back when it applies an entry of a newer term. */
 #include "node_int.h"
+#include <rq/db/keys.h>
 #include <rq/db/space.h>
+#include <rq/node/clock.h>
 
 enum { ENTRY_KEEP_BYTES = 2 * LIMIT_DELTA_BYTES, MANY_TRANSACTIONS = 8 };
 
@@ -340,6 +342,8 @@ static void batch_submit(struct database *d, uint32_t count)
     writer->batch.reserve_bytes = d->node->space.reserve_bytes;
     writer->batch.pending_bytes = disk_reserve_pending(d->node) + 3 * writer->unpublished_bytes;
     db_space_estimate(d->db, d->node->space.free_bytes);
+    const struct node_time now = node_time(d->node);
+    db_keys_time_set(d->db, now.earliest_ns, now.latest_ns);
     job_submit(d, true);
 }
 

@@ -37,7 +37,7 @@ struct db_replicated {
     int64_t last_insert_rowid, changes, total_changes;
     struct db_keys_sum {
         uint64_t count, bytes; /* of idempotency keys; of their outcomes */
-        int64_t wall_ns;       /* latest time of one */
+        int64_t wall_ns;       /* no later key gets an earlier time */
     } keys;
     struct db_maintenance maintenance;
     uint64_t last_index; /* the entry that contains this state */

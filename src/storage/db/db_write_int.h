@@ -49,7 +49,8 @@ struct db_idempotency_keys {
         uint64_t count, bytes;
         int64_t age_ns;
     } limit;
-    uint64_t share_bytes; /* of the outcomes, within the working space of the database */
+    uint64_t share_bytes;           /* of the outcomes, within the working space of the database */
+    int64_t earliest_ns, latest_ns; /* of db_keys_time_set */
 };
 struct db_key {
     bool known;
@@ -63,16 +64,16 @@ int db_idempotency_keys_open(struct db_idempotency_keys *k, const struct db_conf
 void db_idempotency_keys_close(struct db_idempotency_keys *k);
 /* Run one of the statements that return no rows. */
 int db_idempotency_keys_run(struct db_idempotency_keys *k, enum db_keys_sql which);
-/* Find a key at the time wall_ns. outcome is filled if the key is known; it may be NULL. */
-int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
-                             struct db_key *found, struct buf *outcome);
+/* Find a key. outcome is filled if the key is known; it may be NULL. */
+int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, struct db_key *found,
+                             struct buf *outcome);
 /* Get the highest entry of a key that was removed; 0: none. */
 int db_idempotency_keys_dropped(struct db_idempotency_keys *k, uint64_t *index);
 /* Replace the commit number in the newest keys by the index of their entry. */
 int db_idempotency_keys_resolve(struct db_idempotency_keys *k, uint64_t number, uint64_t index);
 /* Store the key with its outcome, seen->index and seen->print. Old keys are removed to make room.
  * seen->row: the file may contain the expired key. */
-int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
+int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key,
                             const struct db_key *seen, struct slice outcome);
 
 /* Look up a key on the tip. If it is known, d->writer.record has its outcome. */

@@ -1,5 +1,6 @@
 /* api_fakes.inc — the bodies of api_fakes.h; included by the test programs that use it. */
 
+#include <rq/node/clock.h>
 #include <rq/node/identity.h>
 
 struct fake fake;
@@ -293,6 +294,13 @@ void node_status_get(const struct node *n, struct node_status *out)
 {
     (void)n;
     *out = fake.status;
+}
+bool node_clock_difference(const struct node *n, raft_id member, int64_t *ahead_ns)
+{
+    (void)n;
+    (void)member;
+    *ahead_ns = 0;
+    return false;
 }
 void node_counters_get(const struct node *n, struct node_counters *out)
 {

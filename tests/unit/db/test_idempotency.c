@@ -3,6 +3,7 @@
  * stored and for how long. */
 #include "db_fixture.h"
 #include "db_int.h"
+#include <rq/db/keys.h>
 
 enum { HOUR_S = 3600 };
 
@@ -30,6 +31,7 @@ static struct payload keyed(const char *key, int64_t wall_s, char kind, const ch
                             size_t count)
 {
     env_sim_wall_set(node.env, wall_s * 1000000000);
+    db_keys_time_set(node.db, wall_s * 1000000000, wall_s * 1000000000);
     return payload_make_keyed(kind, slice_str(key), sql, count);
 }
 
@@ -353,6 +355,27 @@ static void test_clock_that_goes_back_does_not_bring_keys_back(void **state)
     assert_true(replayed(once_at(INT64_MAX / 1000000000 - 100, "c", insert_null)) == false);
 }
 
+static const char *once_between(int64_t earliest_s, int64_t latest_s, const char *key)
+{
+    const char *sql = insert_null;
+    const struct payload payload = keyed(key, latest_s, 'e', &sql, 1);
+
+    db_keys_time_set(node.db, earliest_s * 1000000000, latest_s * 1000000000);
+    return apply_payload(&node, payload, false);
+}
+
+static void test_uncertain_time_affects_no_other_key(void **state)
+{
+    (void)state;
+    once_between(0, 1000, "before");
+    once_between(1000, 720 * HOUR_S, "during");
+    assert_true(replayed(once_between(1000, 720 * HOUR_S, "before")));
+    once_at(1000, "after", insert_null);
+    assert_true(replayed(once_at(1000 + 24 * HOUR_S, "before", insert_null)));
+    assert_false(replayed(once_at(1001 + 24 * HOUR_S, "after", insert_null)));
+    assert_true(replayed(once_at(744 * HOUR_S, "during", insert_null)));
+}
+
 static void test_few_keys_expire_at_a_time(void **state)
 {
     char key[20];
@@ -452,6 +475,7 @@ int main(void)
         TEST(test_second_files_wal_stays_bounded),
         TEST(test_key_expires_after_a_day),
         TEST(test_clock_that_goes_back_does_not_bring_keys_back),
+        TEST(test_uncertain_time_affects_no_other_key),
         TEST(test_few_keys_expire_at_a_time),
         TEST(test_oldest_keys_are_evicted),
         TEST(test_stored_outcomes_have_a_byte_limit),

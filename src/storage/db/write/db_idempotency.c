@@ -9,6 +9,7 @@
  * outcome are in db_writer.keys. The entry has no index yet, so the key gets the commit number. If
  * the index turns out to be higher, the next transaction that stores keys corrects it. */
 #include "db_int.h"
+#include <rq/db/keys.h>
 
 struct pending {
     struct db_key seen;
@@ -34,6 +35,12 @@ static uint64_t fingerprint_of(const struct db_write *req, const struct wire_cmd
                      c->body.len);
 }
 
+void db_keys_time_set(struct db *d, int64_t earliest_ns, int64_t latest_ns)
+{
+    d->keys.earliest_ns = earliest_ns;
+    d->keys.latest_ns = latest_ns;
+}
+
 int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
 {
     struct db_writer *writer = &d->writer;
@@ -41,7 +48,7 @@ int db_idempotency_find(struct db *d, struct slice key, struct db_key *found)
 
     ASSERT(writer->state.keys_index != DB_THIS_ENTRY);
     if (rc == 0)
-        rc = db_idempotency_keys_find(&d->keys, key, writer->wall_ns, found, &writer->record.bytes);
+        rc = db_idempotency_keys_find(&d->keys, key, found, &writer->record.bytes);
     if (rc == 0 && found->index == writer->state.keys_number)
         found->index = writer->state.keys_index;
     return rc;
@@ -154,7 +161,7 @@ int db_idempotency_store(struct db *d)
     d->keys.share_bytes = share_bytes(d);
     while (rc == 0 && pending_next(&rest, &seen, &key, &outcome)) {
         seen.index = state->keys_number;
-        rc = db_idempotency_keys_put(&d->keys, key, d->writer.wall_ns, &seen, outcome);
+        rc = db_idempotency_keys_put(&d->keys, key, &seen, outcome);
     }
     return rc ? rc : db_idempotency_keys_run(&d->keys, DB_KEYS_COMMIT);
 }

@@ -4,13 +4,13 @@
  *
  *   seen(row, entry, wall, key, print, outcome)
  *     entry: index in the log; in the rows of the last transaction, its commit number
- *     wall: the newest clock of any key so far
+ *     wall: the latest time at which the key may have been stored
  *   dropped(entry)
  *     one row: the highest entry of a key that was removed; 0: none
  *
- * Clocks of leaders can go back, but `wall` cannot, so the order of the rows is also the order of
- * expiry. A key expires when the clock is more than DB_KEY_AGE_NS later, or when the limit of count
- * or size is reached. */
+ * A key expires when the time is certainly more than DB_KEY_AGE_NS later, or when the limit of count
+ * or size is reached. Rows are removed in their order. So after a key whose `wall` is too late,
+ * expired keys stay in the file for longer, within those limits. */
 #include "db_int.h"
 
 enum { AGED_MAX = 8 };
@@ -90,30 +90,31 @@ void db_idempotency_keys_close(struct db_idempotency_keys *k)
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-static bool too_old(const struct db_idempotency_keys *k, int64_t wall_ns, int64_t now_ns)
+static bool too_old(const struct db_idempotency_keys *k, int64_t wall_ns)
 {
+    const int64_t now_ns = k->earliest_ns;
+
     return now_ns > wall_ns && (uint64_t)now_ns - (uint64_t)wall_ns > (uint64_t)k->limit.age_ns;
 }
 
-/* Returns the newest clock of the stored keys and of this one. */
+/* Returns wall_ns, or the time that had certainly come at an earlier key if that is later. */
 static int64_t clock_at(const struct db_idempotency_keys *k, int64_t wall_ns)
 {
     return k->sum->wall_ns > wall_ns ? k->sum->wall_ns : wall_ns;
 }
 
-static void take_found(struct db_idempotency_keys *k, sqlite3_stmt *s, int64_t now_ns,
-                       struct db_key *found)
+static void take_found(struct db_idempotency_keys *k, sqlite3_stmt *s, struct db_key *found)
 {
     ASSERT(k->sum->count > 0);
     found->row = (uint64_t)sqlite3_column_int64(s, 0);
     found->index = (uint64_t)sqlite3_column_int64(s, 4);
     found->print = (uint64_t)sqlite3_column_int64(s, 2);
     found->bytes = (uint64_t)sqlite3_column_bytes(s, 3);
-    found->known = !too_old(k, sqlite3_column_int64(s, 1), now_ns);
+    found->known = !too_old(k, sqlite3_column_int64(s, 1));
 }
 
-int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
-                             struct db_key *found, struct buf *outcome)
+int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, struct db_key *found,
+                             struct buf *outcome)
 {
     sqlite3_stmt *s = k->sql[DB_KEYS_FIND];
 
@@ -122,7 +123,7 @@ int db_idempotency_keys_find(struct db_idempotency_keys *k, struct slice key, in
     db_context_statement();
     (void)sqlite3_bind_blob(s, 1, key.data, (int)key.len, SQLITE_STATIC);
     if (sqlite3_step(s) == SQLITE_ROW) {
-        take_found(k, s, clock_at(k, wall_ns), found);
+        take_found(k, s, found);
         if (outcome)
             buf_reset(outcome, LIMIT_KEY_OUTCOME_BYTES);
         if (outcome && found->known && buf_append(outcome, sqlite3_column_blob(s, 3), found->bytes))
@@ -160,8 +161,7 @@ static int drop(struct db_idempotency_keys *k, uint64_t row, uint64_t bytes)
 }
 
 /* Drops the oldest key if it has expired or the limit is reached. */
-static int drop_oldest(struct db_idempotency_keys *k, int64_t now_ns, bool over_limit,
-                       bool *dropped)
+static int drop_oldest(struct db_idempotency_keys *k, bool over_limit, bool *dropped)
 {
     sqlite3_stmt *s = k->sql[DB_KEYS_OLDEST];
 
@@ -175,13 +175,13 @@ static int drop_oldest(struct db_idempotency_keys *k, int64_t now_ns, bool over_
     int rc = sqlite3_reset(s);
     if (step != SQLITE_ROW || db_exec_context()->machine_rc)
         return failed(rc);
-    *dropped = over_limit || too_old(k, wall_ns, now_ns);
+    *dropped = over_limit || too_old(k, wall_ns);
     return *dropped ? drop(k, row, bytes) : 0;
 }
 
 /* Drops keys until the new one fits. Drops only a few expired keys at a time, so that one entry
  * does not wait for the keys of a whole day. The same applies beyond the share, which can be lowered. */
-static int make_room(struct db_idempotency_keys *k, uint64_t bytes, int64_t now_ns)
+static int make_room(struct db_idempotency_keys *k, uint64_t bytes)
 {
     bool dropped = true;
     int rc = 0;
@@ -192,7 +192,7 @@ static int make_room(struct db_idempotency_keys *k, uint64_t bytes, int64_t now_
             return 0;
         const bool over_share =
             k->sum->count >= k->share_bytes / ROW_BYTES || k->sum->bytes + bytes > k->share_bytes;
-        rc = drop_oldest(k, now_ns, over_limit || over_share, &dropped);
+        rc = drop_oldest(k, over_limit || over_share, &dropped);
     }
     return rc;
 }
@@ -205,7 +205,7 @@ static int insert(struct db_idempotency_keys *k, struct slice key, const struct 
     ASSERT(!sqlite3_get_autocommit(k->conn));
     ASSERT(outcome.len <= LIMIT_KEY_OUTCOME_BYTES);
     (void)sqlite3_bind_int64(s, 1, (sqlite3_int64)seen->index);
-    (void)sqlite3_bind_int64(s, 2, k->sum->wall_ns);
+    (void)sqlite3_bind_int64(s, 2, clock_at(k, k->latest_ns));
     (void)sqlite3_bind_blob(s, 3, key.data, (int)key.len, SQLITE_STATIC);
     (void)sqlite3_bind_int64(s, 4, (sqlite3_int64)seen->print);
     (void)sqlite3_bind_blob(s, 5, outcome.data, (int)outcome.len, SQLITE_STATIC);
@@ -214,20 +214,19 @@ static int insert(struct db_idempotency_keys *k, struct slice key, const struct 
     return rc;
 }
 
-int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key, int64_t wall_ns,
+int db_idempotency_keys_put(struct db_idempotency_keys *k, struct slice key,
                             const struct db_key *seen, struct slice outcome)
 {
     struct db_key expired = {.row = 0};
 
     ASSERT(seen->index > 0);
     /* Another key of this entry may have removed it. */
-    int rc = seen->row ? db_idempotency_keys_find(k, key, wall_ns, &expired, NULL) : 0;
+    int rc = seen->row ? db_idempotency_keys_find(k, key, &expired, NULL) : 0;
     if (rc == 0 && expired.row)
         rc = drop(k, expired.row, expired.bytes);
-    int64_t now_ns = clock_at(k, wall_ns);
     if (rc == 0)
-        rc = make_room(k, outcome.len, now_ns);
-    k->sum->wall_ns = now_ns;
+        rc = make_room(k, outcome.len);
+    k->sum->wall_ns = clock_at(k, k->earliest_ns);
     k->sum->count++;
     k->sum->bytes += outcome.len;
     ASSERT(rc || (k->sum->count <= k->limit.count && k->sum->bytes <= k->limit.bytes));
