@@ -24,6 +24,12 @@ static void job_ended(struct database *d)
     snapshot_install_progress(d);
 }
 
+/* The pool is not woken, because its checks need an open database. */
+static void databases_changed(struct node *n)
+{
+    (void)n;
+}
+
 static void job_done(struct env_job *j)
 {
     (void)j;
@@ -54,7 +60,7 @@ static void boot(struct env *e, void *ctx)
     n->phase = NODE_OPEN;
     n->view.hard.term = 1;
     static const struct node_events events = {.database_job_ended = job_ended,
-                                              .databases_changed = database_pool_wake};
+                                              .databases_changed = databases_changed};
     n->events = &events;
     request_read_init(n);
     env_turn_init(&n->request.turn, e, turn_run, n);

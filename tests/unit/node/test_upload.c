@@ -430,10 +430,10 @@ static void test_a_load_is_written_twice_and_a_vacuum_needs_one_more_file(void *
     const struct slice file = file_make(4096, 3 * ROWS);
     upload_start(file, true);
     costs_measure();
+    /* The log may need one more segment while its compaction waits for the catalog. */
     for (int i = 0; i < 3; i++) {
-        assert_in_range(cost[i].written, file.len, file.len * 22 / 10);
-        assert_in_range(cost[i].used_most, file.len,
-                        file.len * 12 / 10 + 2 * 4096); /* the catalog */
+        assert_in_range(cost[i].written, file.len, file.len * 22 / 10 + t.segment_bytes);
+        assert_in_range(cost[i].used_most, file.len, file.len * 12 / 10 + t.segment_bytes);
     }
     execute("DELETE FROM t WHERE id=1");
     const uint32_t answered = t.answered;
@@ -819,7 +819,7 @@ static void test_a_suspended_load_continues_or_is_replaced_or_expires(void **sta
 
     (void)state;
     node_start(true);
-    for (uint64_t ns = 20000; ns < 200 * ENV_MS_NS; ns += ns / 16, turn++) {
+    for (uint64_t ns = 20000; ns < 200 * ENV_MS_NS; ns += ns / 24, turn++) {
         const uint64_t before = loads();
         if (!suspend_after(turn % 3 ? file_odd : slice_str("CREATE TABLE IF NOT EXISTS t(b);"), ns))
             continue;
