@@ -1,11 +1,17 @@
 #!/usr/bin/env python3
-"""auto_backup: memory and write rate of a node during one complete automatic backup of a large database.
+"""auto_backup: what automatic backups of a large database cost.
 
     tools/bench/auto_backup.py BUILD_DIRECTORY [--gigabytes 2] [--no-compress]          about ten minutes
 
 Two nodes have the same database on disk; one makes a backup to a directory. They take turns: one gets inserts of 16 connections,
 the other is stopped. Printed: the ratio of their rates for each phase and for the whole backup, and their highest memory that is
-not mapped from files. Exit status 1: the ratio is below 0.9, or the backup needs more than 64 MB."""
+not mapped from files. Exit status 1: the ratio is below 0.9, or the backup needs more than 64 MB.
+
+    tools/bench/auto_backup.py BUILD_DIRECTORY --before DIRECTORY --litestream PROGRAM [--gigabytes 2] [--row-bytes 200]
+
+Increments: 30 times, 0.1 % of the rows change at random, and a backup without the export follows. Its bytes and CPU time are compared
+with both kinds of backup of a build that has no increments, and the restore to a file with that of Litestream 0.5 after the same
+changes. Each changed row costs a page, so the results depend on --row-bytes. Exit status 1: a printed limit is missed."""
 import argparse
 import collections
 import concurrent.futures
@@ -16,6 +22,7 @@ import sqlite3
 import subprocess
 import sys
 
+import backup_increments
 from compare import INSERT, TABLE, url_of, wrk
 from harness import Cluster
 
@@ -64,7 +71,9 @@ def stopped_node(cluster, name, path, flags):
 
 def phase_of(node, target):
     files = glob.glob(os.path.join(node.folder, "rqlite-backup-temp-upload*"))
-    if os.path.isdir(target) and os.listdir(target):
+    if not files:
+        return "archive"
+    if any(entry.is_file() for entry in os.scandir(target)):
         return "upload"
     if len(files) == 2:
         return "compression"
@@ -93,7 +102,14 @@ def main():
     parser.add_argument("build")
     parser.add_argument("--gigabytes", type=float, default=2)
     parser.add_argument("--no-compress", action="store_true")
+    parser.add_argument("--before")
+    parser.add_argument("--litestream")
+    parser.add_argument("--row-bytes", type=int, default=200)
     given = parser.parse_args()
+    if bool(given.before) != bool(given.litestream):
+        parser.error("--before and --litestream need each other")
+    if given.before:
+        return 0 if backup_increments.measure(given) else 1
     with Cluster(os.path.join(given.build, "rqlited")) as cluster:
         path, config, target = (os.path.join(cluster.root, name) for name in ("big.db", "backup.json", "out"))
         with open(config, "w", encoding="utf-8") as f:
