@@ -408,6 +408,16 @@ static void memory_check(const struct daemon *d)
                  (unsigned long long)bytes >> 20, (unsigned long long)d->config.memory_bytes >> 20);
 }
 
+/* It precedes the reason of the failure, which scripts expect at the end of the log. */
+static void data_tools_mention(const struct daemon *d)
+{
+    env_error(
+        d->env, "rqlited",
+        "this node cannot start. `rqlited data verify %s` checks its files, and `rqlited data "
+        "export %s FOLDER` saves its databases; neither changes the directory",
+        d->dir, d->dir);
+}
+
 static void node_opened(void *ctx, int rc, const char *why)
 {
     struct daemon *d = ctx;
@@ -419,6 +429,8 @@ static void node_opened(void *ctx, int rc, const char *why)
         daemon_fail(d, message.text, "");
     } else if (rc != 0) {
         d->failure_rc = rc == ERR_BUSY ? ERR_BUSY : 0;
+        if (d->found.has_state && rc != ERR_BUSY && rc != ERR_VERSION)
+            data_tools_mention(d);
         daemon_fail(d, "failed to open store: ", text_or(why, err_text_of(rc)));
     } else {
         env_log(d->env, "cluster", "service listening on %s", d->flags->raft_adv_addr);

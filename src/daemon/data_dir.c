@@ -137,7 +137,8 @@ static int others_check(const struct claim *c)
     if (exists(c, "databases/catalog.a") || exists(c, "databases/catalog.b"))
         return err_set(c->why, ERR_EXISTS,
                        "failed to open store: %.200s/databases belongs to a log that is missing; "
-                       "nothing was changed. Put raft/ back, or use an empty directory",
+                       "nothing was changed. Put raft/ back, or use an empty directory. `rqlited "
+                       "data export` saves what is left",
                        c->dir);
     if (c->has_peers)
         return err_set(

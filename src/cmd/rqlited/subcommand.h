@@ -49,6 +49,8 @@ struct subcommand_family {
     size_t count;
 };
 
+extern const struct subcommand_family data_tools;
+
 /* Runs the tool that the arguments of main() name, and sets the exit status. Returns false if they
  * are those of a node: `rqlited data` starts one in the directory "data". families: ends with NULL. */
 bool subcommand_main(const struct subcommand_family *const *families, int argc,

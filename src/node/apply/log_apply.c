@@ -151,6 +151,10 @@ void log_apply_finished(struct database *d)
     }
     if (a->rc && a->rc != DB_PREPARE && !lacks_room) {
         env_error(d->env, "store", "apply failed: %s", a->why.text);
+        if (a->rc == ERR_CORRUPT)
+            env_error(d->env, "store",
+                      "if this happens again after a restart, `rqlited data export` saves what is "
+                      "intact");
         if (a->rc == ERR_VERSION)
             env_halt(d->env, "the log has a format that this program cannot read");
         env_halt(d->env, "an entry could not be applied because the machine failed");

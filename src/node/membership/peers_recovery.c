@@ -200,7 +200,7 @@ static int force(struct peers_recovery *r, struct log_store *log, struct wire_co
             why, ERR_INVALID,
             "failed to recover node: it was catching up: its databases contain entry %llu, "
             "which its log lacks. Recover the other nodes, and let this one join with an "
-            "empty directory; or restore a backup",
+            "empty directory; or restore a backup. `rqlited data export` saves what this node has",
             (unsigned long long)r->ahead_index);
     if (!done_before(r, requested)) {
         conf_complete(r, requested);

@@ -19,26 +19,8 @@
 #include "membership_int.h"
 #include "request_int.h"
 #include <rq/node/export.h>
+#include <rq/node/snapshot_state.h>
 #include <rq/snapshot_store.h>
-
-/* ---- snapshot_state.c ------------------------------------------------------------------------ */
-
-/* What a stored snapshot has beside its pages. */
-struct snapshot_state {
-    uint64_t database_id;
-    struct slice db_state;         /* opaque; borrowed */
-    uint64_t first_database_index; /* see struct node; for a restore from the log archive */
-    bool has_conf;                 /* the rest is valid; only in the previous formats */
-    uint64_t conf_index;           /* of the log entry with conf */
-    struct wire_conf conf;
-};
-
-/* Replaces the content of out. Returns 0, or the error of the buffer. */
-int snapshot_state_encode(const struct snapshot_state *state, struct buf *out);
-/* out->db_state points into bytes. Returns 0, ERR_CORRUPT, or ERR_VERSION: its format is unknown. */
-int snapshot_state_decode(struct slice bytes, struct snapshot_state *out);
-/* Returns first_database_index; 0 if the bytes are malformed. */
-uint64_t snapshot_state_first_database(struct slice bytes);
 
 /* ---- snapshot_tasks.c ---------------------------------------------------------------------------
  */

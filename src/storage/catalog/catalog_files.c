@@ -12,7 +12,7 @@
  * The copies follow rq/util/two_copies.h. A load writes nothing, and a store can be repeated after a
  * failure. So either copy can be the one that is not durable, and a store begins with that one. The
  * number of a version records it: the number is even if catalog.a got the version first. */
-#include <rq/catalog.h>
+#include <rq/catalog/read_only.h>
 #include <rq/util/assert.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
@@ -172,6 +172,33 @@ int catalog_files_load(struct catalog_files *f, struct catalog *c, struct catalo
         rc = copies_decode(f, copies, c, saved);
     if (rc == 0 && f->number != 0)
         rc = env_dir_sync(f->env, dir.text);
+    mem_free(copies[COPY_A].bytes);
+    mem_free(copies[COPY_B].bytes);
+    return rc ? err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir.text, err_text_of(rc)) : 0;
+}
+
+int catalog_files_read(struct catalog_files *f, struct catalog *c, struct catalog_position *saved,
+                       bool *has_bad_copy, struct err_text *why)
+{
+    const struct path dir = path_of(f, "");
+    struct copy copies[2] = {{0}};
+    int rc = 0;
+
+    ASSERT(c->index == 0);
+    *saved = (struct catalog_position){0};
+    *has_bad_copy = false;
+    for (unsigned i = 0; rc == 0 && i < 2; i++) {
+        struct env_file *file = NULL;
+        rc = copy_open(f, i, ENV_FILE_READONLY, &file);
+        if (rc == 0)
+            content_read(file, &copies[i]);
+        env_file_close(file);
+        copies[i].exists = rc != ERR_NOT_FOUND;
+        *has_bad_copy |= copies[i].exists && copies[i].number == 0;
+        rc = rc == ERR_NOT_FOUND || rc == ERR_IO ? 0 : rc;
+    }
+    if (rc == 0)
+        rc = copies_decode(f, copies, c, saved);
     mem_free(copies[COPY_A].bytes);
     mem_free(copies[COPY_B].bytes);
     return rc ? err_set(why, rc, "%.400s/catalog.a, catalog.b: %s", dir.text, err_text_of(rc)) : 0;

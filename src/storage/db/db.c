@@ -12,6 +12,8 @@
  * pages at the same index. */
 #include "db_int.h"
 
+#include <rq/db/salvage.h>
+
 /* ---- open ------------------------------------------------------------------------------------ */
 
 static int remove_file(const struct db_files *f, const char *suffix, struct err_text *why)
@@ -181,10 +183,18 @@ int db_connect(struct db *d, const struct db_source *source, struct err_text *wh
 int db_open(struct env *e, const struct db_config *config, const struct db_source *source,
             struct db **out, struct err_text *why)
 {
+    return db_open_to_salvage(e, config, source, NULL, out, why);
+}
+
+int db_open_to_salvage(struct env *e, const struct db_config *config,
+                       const struct db_source *source, struct db_salvage *salvage, struct db **out,
+                       struct err_text *why)
+{
     struct db *d = mem_zalloc(sizeof(*d));
 
     if (!d)
         return ERR_NOMEM;
+    d->salvage = salvage;
     uint64_t began_ns = env_now_ns(e);
     db_random_seed(e);
     db_context_query(0);

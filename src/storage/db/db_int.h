@@ -222,7 +222,8 @@ struct db {
     struct db_writer writer;
     struct db_capture *capture; /* NULL: config.capture is NULL */
     struct db_load_staging stage;
-    struct db_files staged; /* the pages of a load as a database, while it is checked */
+    struct db_salvage *salvage; /* rq/db/salvage.h; NULL in a node */
+    struct db_files staged;     /* the pages of a load as a database, while it is checked */
     struct db_counters counters;
     uint64_t batches, batches_redone;
     uint16_t build; /* db_build_id of this node */

@@ -20,6 +20,17 @@ static void log_store_destroy(struct log_store *l)
     mem_free(l);
 }
 
+static void found_fill(const struct log_store *l, struct log_store_recovered *found)
+{
+    found->identity.store_id = l->hard.store_id;
+    found->identity.cluster_id = l->hard.cluster_id;
+    found->hard = l->hard.hard;
+    found->compacted_index = log_store_base(l, &found->compacted_term);
+    found->first_index = found->compacted_index + 1;
+    found->last_index = l->last_index;
+    found->hinted_index = l->hint.commit_index;
+}
+
 int log_store_open(struct env *e, const struct log_store_config *config, uint64_t store_id_if_fresh,
                    int (*visit)(void *ctx, uint64_t index, const struct wire_entry *entry),
                    void *ctx, struct log_store_recovered *found, struct log_store **out,
@@ -42,14 +53,7 @@ int log_store_open(struct env *e, const struct log_store_config *config, uint64_
         return rc;
     }
 
-    found->identity.store_id = l->hard.store_id;
-    found->identity.cluster_id = l->hard.cluster_id;
-    found->hard = l->hard.hard;
-    found->compacted_index = log_store_base(l, &found->compacted_term);
-    found->first_index = found->compacted_index + 1;
-    found->last_index = l->last_index;
-    found->hinted_index = l->hint.commit_index;
-
+    found_fill(l, found);
     log_store_check(l);
     if (visit && found->last_index >= found->first_index)
         rc = log_store_read(l, found->first_index, UINT32_MAX, SIZE_MAX, visit, ctx);
@@ -63,10 +67,31 @@ int log_store_open(struct env *e, const struct log_store_config *config, uint64_
     return 0;
 }
 
+int log_store_open_read_only(struct env *e, const char *dir, struct log_store_recovered *found,
+                             struct log_store_damage *damage, struct log_store **out,
+                             struct err_text *why)
+{
+    struct log_store *l = mem_must_zalloc(sizeof(*l));
+
+    l->env = e;
+    l->dir = mem_must_strdup(dir);
+    l->read_only = true;
+    *found = (struct log_store_recovered){0};
+    *damage = (struct log_store_damage){.end_is_lost = false};
+    const int rc = log_store_salvage(l, found, damage, why);
+    if (rc) {
+        log_store_destroy(l);
+        return rc;
+    }
+    found_fill(l, found);
+    *out = l;
+    return 0;
+}
+
 void log_store_close(struct log_store *l)
 {
     /* With a current hint, the next open can tell a torn tail from damage. */
-    if (!l->poisoned && log_store_hint(l, 0))
+    if (!l->poisoned && !l->read_only && log_store_hint(l, 0))
         l->poisoned = true;
     log_store_destroy(l);
 }
@@ -81,6 +106,8 @@ static int entry_get(struct log_store *l, uint64_t index, struct wire_entry *e)
     const uint8_t *p;
     uint64_t offset;
     struct segment *s = log_store_index_find(l, index, &offset);
+    if (offset == LOG_STORE_LOST)
+        return ERR_CORRUPT;
     ASSERT(offset + LOG_STORE_HEAD_BYTES <= s->end);
     int rc = log_store_window_get(l, s, offset, LOG_STORE_HEAD_BYTES, &p);
 

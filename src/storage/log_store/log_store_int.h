@@ -11,7 +11,7 @@
 #define RQ_LOG_STORE_INT_H
 
 #include "log_store_format.h"
-#include <rq/log_store.h>
+#include <rq/log_store/read_only.h>
 #include <rq/util/probe.h>
 #include <rq/util/two_copies.h>
 
@@ -21,6 +21,7 @@ enum {
     LOG_STORE_DIRECT_BYTES = 16 * 1024, /* a payload this large is written without a copy */
     LOG_STORE_WINDOW_BYTES = 64 * 1024, /* read-ahead */
     LOG_STORE_NAME_MAX = 32,
+    LOG_STORE_LOST = 0, /* in place of the offset of an entry whose batch is damaged */
 };
 
 /* An open segment file. The log entries in it are consecutive: base_index + 1 … base_index +
@@ -48,6 +49,8 @@ struct log_store {
     uint32_t segment_bytes, spare_max;
     uint64_t keep_free_bytes;
     bool poisoned;
+    /* Of log_store_open_read_only. Any segment may be missing, and entries may be LOG_STORE_LOST. */
+    bool read_only;
 
     /* Ascending by number, without gaps. The last one is written to. Never empty while the log is
      * open. */
@@ -162,5 +165,8 @@ void log_store_hard_close(struct log_store *l);
  * `torn_tail_removed` of *found. */
 int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
                       struct log_store_recovered *found, struct err_text *why) MUST_USE;
+/* The same without any write, and for a damaged log too. */
+int log_store_salvage(struct log_store *l, struct log_store_recovered *found,
+                      struct log_store_damage *damage, struct err_text *why) MUST_USE;
 
 #endif

@@ -42,6 +42,9 @@ struct recovery {
     uint64_t last_offset; /* of the last batch that was read, in its segment */
     uint64_t bad_offset;  /* valid after VERDICT_BAD */
     bool torn;            /* remains of an unacknowledged batch follow the last valid batch */
+    bool salvages;        /* the log is damaged, and segments_salvage reads it */
+    bool chain_is_lost;   /* the batch before the next head is damaged */
+    bool file_is_short;   /* with salvages: the last opened segment has lost its end */
 };
 
 static int corrupt(struct recovery *r, uint64_t number, uint64_t offset, const char *what)
@@ -194,8 +197,11 @@ static enum verdict rec_read(struct recovery *r, struct segment *s, uint64_t off
     *rc = log_store_window_get(r->l, s, offset, LOG_STORE_HEAD_BYTES, &p);
     if (*rc)
         return VERDICT_STOP;
-    if (!log_store_rec_get(p, &s->head, out) || !log_store_rec_follows(out, chain))
+    if (!log_store_rec_get(p, &s->head, out))
         return verdict_bad(r, offset);
+    if (!r->chain_is_lost && !log_store_rec_follows(out, chain))
+        return verdict_bad(r, offset);
+    r->chain_is_lost = false;
     return VERDICT_WHOLE;
 }
 
@@ -281,6 +287,15 @@ static enum verdict batch_read(struct recovery *r, struct segment *s, int *rc)
 
 /* ---- segments -------------------------------------------------------------------------------- */
 
+/* Accepts a segment with the wrong size, and one whose hard state is lost. */
+static void head_salvage(struct recovery *r, struct segment *s, uint64_t size)
+{
+    r->file_is_short = size < s->head.file_bytes;
+    s->head.file_bytes = size;
+    if (r->l->hard.store_id == 0)
+        r->l->hard.store_id = s->head.store_id;
+}
+
 static int segment_open(struct recovery *r, uint64_t number)
 {
     struct log_store *l = r->l;
@@ -300,6 +315,8 @@ static int segment_open(struct recovery *r, uint64_t number)
         rc = log_store_window_get(l, s, 0, LOG_STORE_SECTOR, &p);
     if (rc == 0)
         rc = log_store_seg_head_get(p, &s->head);
+    if (rc == 0 && r->salvages)
+        head_salvage(r, s, size);
     if (rc == ERR_IO && s->file)
         rc = err_set(r->why, rc, "%s/%s: cannot be read", l->dir, name);
     else if (rc == ERR_VERSION)
@@ -565,6 +582,109 @@ int log_store_recover(struct log_store *l, uint64_t store_id_if_fresh,
         rc = rc ? rc : tail_check(&r);
         if (rc == 0)
             rc = directory_repair(&r, found);
+    }
+    mem_free(r.numbers);
+    mem_free(r.offsets);
+    mem_free(r.terms);
+    return rc;
+}
+
+/* ---- without writing ------------------------------------------------------------------------- */
+
+static bool is_damage(int rc)
+{
+    return rc == ERR_CORRUPT || rc == ERR_IO;
+}
+
+/* Continues the log with this batch, which follows the entry (index, term). Earlier batches are lost. */
+static void gap_skip(struct log_store *l, uint64_t batch, uint64_t index, uint64_t term)
+{
+    enum {
+        LOST_ENTRIES_MAX = 1000 * 1000
+    }; /* after more, as after a reset, the log begins again */
+
+    /* A lost batch may have replaced entries, so those that are left need not be the committed ones. */
+    l->hint.commit_index = 0;
+    if (index > 0 && index <= l->last_index && term != l->last_term)
+        log_store_index_truncate(l, index - 1, term);
+    while (l->last_index < index && index - l->last_index <= LOST_ENTRIES_MAX)
+        log_store_index_push(l, LOG_STORE_LOST, term);
+    log_store_index_truncate(l, index, term);
+    l->batch = batch - 1;
+}
+
+/* Moves s->end to the next valid head of a later batch. Returns false if there is none. */
+static bool batch_seek(struct recovery *r, struct segment *s)
+{
+    struct log_store_rec head;
+    const uint8_t *p;
+
+    for (uint64_t at = s->end + LOG_STORE_SECTOR; at < s->head.file_bytes; at += LOG_STORE_SECTOR) {
+        if (log_store_window_get(r->l, s, at, LOG_STORE_HEAD_BYTES, &p) != 0) {
+            at += LOG_STORE_WINDOW_BYTES; /* or the same bad sector would be read many times */
+        } else if (log_store_rec_get(p, &s->head, &head) && head.type == LOG_STORE_REC_BATCH &&
+                   head.batch > r->l->batch) {
+            gap_skip(r->l, head.batch, head.index, head.term);
+            s->end = at;
+            r->chain_is_lost = true;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Like segments_read, but skips what is damaged. */
+static int segments_salvage(struct recovery *r, bool *end_is_lost)
+{
+    struct log_store *l = r->l;
+
+    while (l->segment_count > 0)
+        log_store_segment_free(l->segments[--l->segment_count]);
+    l->window.of = NULL;
+    r->salvages = *end_is_lost = true;
+    for (size_t i = 0; i < r->number_count; i++) {
+        int rc = segment_open(r, r->numbers[i]);
+        *end_is_lost = rc != 0 || r->file_is_short;
+        if (is_damage(rc))
+            continue;
+        if (rc)
+            return rc;
+        struct segment *s = log_store_tail(l);
+        if (segment_enter(r, s, l->segment_count == 1) != 0) {
+            gap_skip(l, s->head.next_batch, s->head.base_index, s->head.base_term);
+            l->chain = s->head.seed;
+        }
+        for (bool more = true; more;)
+            more = batch_read(r, s, &rc) == VERDICT_WHOLE || batch_seek(r, s);
+    }
+    r->number_count = l->segment_count;
+    /* In a damaged log, an invalid last batch is more likely damaged too than torn. */
+    *end_is_lost = *end_is_lost || tail_check(r) != 0 || r->torn;
+    if (*end_is_lost)
+        l->hint.commit_index = 0;
+    return 0;
+}
+
+int log_store_salvage(struct log_store *l, struct log_store_recovered *found,
+                      struct log_store_damage *damage, struct err_text *why)
+{
+    struct recovery r = {.l = l, .why = why};
+
+    ASSERT(l->read_only);
+    int rc = env_dir_list(l->env, l->dir, name_seen, &r);
+    if (rc)
+        rc = err_set(why, rc, "%s: cannot be listed: %s", l->dir, err_text_of(rc));
+    rc = rc ? rc : log_store_hard_inspect(l, &r.hard, why);
+    if (rc == 0 && directory_is_fresh(&r))
+        rc = ERR_NOT_FOUND;
+    rc = rc ? rc : hard_choose(&r);
+    rc = rc ? rc : segments_read(&r);
+    rc = rc ? rc : tail_check(&r);
+    found->torn_tail_removed = r.torn;
+    found->hard_repaired = r.hard.good[COPY_A] != r.hard.good[COPY_B];
+    if (is_damage(rc)) {
+        damage->first = *why;
+        rc = segments_salvage(&r, &damage->end_is_lost);
     }
     mem_free(r.numbers);
     mem_free(r.offsets);

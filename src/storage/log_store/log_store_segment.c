@@ -35,7 +35,7 @@ int log_store_file_open(struct log_store *l, const char *name, unsigned flags,
     char *path = log_store_path(l, name);
 
     ASSERT(!*out);
-    int rc = env_file_open(l->env, path, flags, out);
+    int rc = env_file_open(l->env, path, l->read_only ? ENV_FILE_READONLY : flags, out);
     mem_free(path);
     return rc;
 }
@@ -235,7 +235,8 @@ void log_store_segment_push(struct log_store *l, struct segment *s)
         l->segments =
             log_store_grow(l->segments, sizeof(struct segment *), l->segment_count, l->segment_cap);
     }
-    ASSERT(l->segment_count == 0 || s->head.number == log_store_tail(l)->head.number + 1);
+    if (!l->read_only)
+        ASSERT(l->segment_count == 0 || s->head.number == log_store_tail(l)->head.number + 1);
     l->segments[l->segment_count++] = s;
 }
 
@@ -323,7 +324,8 @@ void log_store_index_push(struct log_store *l, uint64_t offset, uint64_t term)
     ASSERT(offset % 8 == 0);
     ASSERT(offset / 8 <= UINT32_MAX);
     ASSERT(offset < s->end);
-    ASSERT(s->count == 0 || offset / 8 > s->at[s->count - 1]);
+    if (!l->read_only)
+        ASSERT(s->count == 0 || offset / 8 > s->at[s->count - 1]);
     if (s->count == 0) {
         s->base_index = l->last_index;
         s->base_term = l->last_term;

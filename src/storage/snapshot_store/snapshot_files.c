@@ -247,8 +247,11 @@ static int record_inspect(struct snapshot_store *store, unsigned copy,
     uint8_t sector[SNAPSHOT_SECTOR];
     size_t got = 0;
     struct snapshot_head *h = &found->head[copy];
-    int rc = env_file_read(store->record[copy], sector, sizeof(sector), 0, &got);
 
+    found->empty[copy] = !store->record[copy]; /* snapshot_reader.c creates no missing file */
+    if (found->empty[copy])
+        return 0;
+    int rc = env_file_read(store->record[copy], sector, sizeof(sector), 0, &got);
     if (rc)
         return err_set(why, ERR_IO, "%s/%s: cannot be read", store->dir, record_name[copy]);
     static const uint8_t zeros[SNAPSHOT_SECTOR];

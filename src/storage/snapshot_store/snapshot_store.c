@@ -90,8 +90,8 @@ static struct two_copies copies_of(const struct snapshot_records *found)
 /* Select the newer valid copy. If none is valid and b was never written, the first record was
  * incomplete, and nothing depends on it: its update is applied again from the journal. Without any
  * file that a record could describe, a power failure has left garbage in the new record files. */
-static int record_choose(struct snapshot_store *store, struct snapshot_records *found,
-                         struct err_text *why)
+int snapshot_record_choose(struct snapshot_store *store, struct snapshot_records *found,
+                           struct err_text *why)
 {
     const struct snapshot_head *a = &found->head[0], *b = &found->head[1];
 
@@ -262,7 +262,7 @@ static int snapshot_store_recover(struct snapshot_store *store, struct snapshot_
 {
     bool verified = false;
 
-    int rc = record_choose(store, found, why);
+    int rc = snapshot_record_choose(store, found, why);
     if (rc == 0)
         rc = place_check(store, why);
     if (rc)

@@ -279,11 +279,20 @@ int snapshot_update_begin_patch(struct snapshot_store *store,
 /* Read the journal. If it is sealed, store->update is ready for snapshot_update_apply; otherwise it
  * is idle. Only reads. */
 int snapshot_update_find(struct snapshot_store *store) MUST_USE;
+/* Pass the next frame of a sealed journal without applying it. Returns 0, ERR_EOF, ERR_IO, ERR_CORRUPT. */
+int snapshot_update_skip_frame(struct snapshot_store *store, struct snapshot_frame *f,
+                               uint64_t *payload_offset) MUST_USE;
 void snapshot_update_fini(struct snapshot_store *store);
 static inline uint64_t snapshot_frames_begin(const struct snapshot_head *h)
 {
     return SNAPSHOT_SECTOR + h->metadata.state.len;
 }
+
+/* ---- snapshot_store.c ------------------------------------------------------------------------ */
+
+/* Set store->now from the records, and store->update from the journal. Only reads. */
+int snapshot_record_choose(struct snapshot_store *store, struct snapshot_records *found,
+                           struct err_text *why) MUST_USE;
 
 /* ---- snapshot_sink.c ------------------------------------------------------------------------- */
 

@@ -536,6 +536,8 @@ int snapshot_update_find(struct snapshot_store *store)
     bool there;
 
     ASSERT(update->phase == SNAPSHOT_STORE_IDLE);
+    if (!store->journal) /* snapshot_reader.c creates no missing file */
+        return 0;
     int rc = head_find(store, &there);
     if (rc || !there) {
         snapshot_update_fini(store);
@@ -554,5 +556,20 @@ int snapshot_update_find(struct snapshot_store *store)
         return rc;
     }
     apply_begin(store);
+    return 0;
+}
+
+int snapshot_update_skip_frame(struct snapshot_store *store, struct snapshot_frame *f,
+                               uint64_t *payload_offset)
+{
+    const uint8_t *payload;
+    const int rc = frame_next(store, f, &payload);
+
+    if (rc || !payload)
+        return rc ? rc : ERR_CORRUPT;
+    if (f->type == SNAPSHOT_FRAME_END)
+        return ERR_EOF;
+    *payload_offset = store->update.at + SNAPSHOT_FRAME_HEAD;
+    frame_pass(store, f);
     return 0;
 }

@@ -5,6 +5,7 @@
  * states, the database of this node is wrong. */
 #include "db_int.h"
 
+#include <rq/db/salvage.h>
 #include <rq/util/crc.h>
 
 void db_series_drop(struct db *d)
@@ -39,6 +40,20 @@ static bool lacks_space(struct db *d)
            free_bytes < pages * WAL_FRAME_BYTES;
 }
 
+static bool is_salvaged(const struct db *d, unsigned set)
+{
+    return d->salvage && d->salvage->is_damaged[set];
+}
+
+/* Keeps a page that lacks the checksum of its entry, because most of its rows may be right. */
+static int wrong_page_append(struct db *d, const struct wire_page *p, uint8_t *frame)
+{
+    if (p->file == DB_SET_MAIN)
+        d->salvage->page_is_wrong(d->salvage, p->number);
+    return db_wal_append(db_files_of(d, p->file), p->number, frame,
+                         crc32c(0, frame + WAL_FRAME_HEADER_BYTES, DB_PAGE_BYTES));
+}
+
 /* Builds the new content of a page, verifies it, appends it to the WAL, and updates the checksum of
  * the series. */
 static int page_apply(struct db *d, const struct wire_page *p)
@@ -69,7 +84,7 @@ static int page_apply(struct db *d, const struct wire_page *p)
         db_versions_note(d, &d->view.state, p->number, p->number <= base.page_count ? old : NULL);
     wire_page_apply(p, old, now);
     if (crc32c(0, now, DB_PAGE_BYTES) != p->crc)
-        return ERR_CORRUPT;
+        return is_salvaged(d, p->file) ? wrong_page_append(d, p, frame) : ERR_CORRUPT;
     s->sum += wire_page_share(p->number, p->crc);
     db_memory_await(f, p->number > base.page_count ? p->number : base.page_count,
                     wal_frame_offset((uint32_t)(db_wal_tip(f).frames - f->wal.dropped) + 2));
@@ -89,10 +104,12 @@ static int file_check(struct db *d, unsigned set, const struct db_replicated *st
     ASSERT(s->added <= s->last);
     if (base.page_count < DB_LOCK_PAGE && count >= DB_LOCK_PAGE)
         added--; /* no entry contains the lock page */
+    const bool has_all_pages = s->last <= count && s->added == added;
+    if (is_salvaged(d, set))
+        return has_all_pages ? 0 : ERR_CORRUPT;
     int rc = db_wal_share_after(f, base, d->view.state.files[set].sum, count, &lost);
     if (rc)
         return rc;
-    const bool has_all_pages = s->last <= count && s->added == added;
     const bool has_sum = s->sum - lost == state->files[set].sum;
     return has_all_pages && has_sum ? 0 : ERR_CORRUPT;
 }

@@ -12,6 +12,7 @@
  *   | load: id | bytes | chunk bytes | touched | digest | ended |
  *     u64        u64     u64           u64       u32      u32 */
 #include "db_int.h"
+#include <rq/db/salvage.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 
@@ -363,7 +364,10 @@ int db_source_fill(struct db *d, const struct db_source *source, struct err_text
         rc = rc ? rc : db_wal_open(f, m->page_count[i]);
         if (rc)
             return err_set(why, rc, "%s cannot be filled: %s", f->path, err_text_of(rc));
-        if (source && sum != v->state.files[i].sum)
+        const bool is_damaged = source && sum != v->state.files[i].sum;
+        if (d->salvage)
+            d->salvage->is_damaged[i] = is_damaged;
+        else if (is_damaged)
             return err_set(
                 why, ERR_CORRUPT,
                 "%s: the pages of the snapshot of index %llu do not have the checksum of the log",
