@@ -26,32 +26,6 @@ void catalog_save_position(const struct node *n, uint64_t index, struct catalog_
     }
 }
 
-void catalog_save_note(struct database *d)
-{
-    struct database_slot *s = d->slot;
-    const struct db_state *state = &d->apply.state;
-    const uint64_t stored = d->snapshot.stored.index;
-
-    if (!s->record || d->phase != NODE_OPEN)
-        return;
-    struct wire_database_local *local = &s->record->database.local;
-    /* Also for a damaged snapshot: the routing skips its entries, and this index tells a member that
-     * catches up which snapshot it needs. */
-    if (stored > local->stored_index) {
-        local->stored_index = stored;
-        d->node->route.changed = true;
-    }
-    if (d->snapshot.repair.exclusive)
-        return;
-    if (s->unsaved_index && stored >= s->unsaved_index)
-        s->unsaved_index = stored >= s->routed_index ? 0 : stored + 1;
-    const struct queued_entry *next = stored == d->applied_index ? database_slot_oldest(s) : NULL;
-    if (next && s->unsaved_index)
-        s->unsaved_index = next->index;
-    local->bytes = state->page_count * WIRE_PAGE_BYTES;
-    local->written_ns = state->entry_wall_ns;
-}
-
 void catalog_save_demand(struct node *n, uint64_t index)
 {
     n->snapshot.catalog.demanded_index = max_u64(n->snapshot.catalog.demanded_index, index);
