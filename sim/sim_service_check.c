@@ -20,23 +20,19 @@ enum { REMOVED_S = 60 }; /* in this last part of CATCH_UP_S, lost voters may be 
 static const char endpoint_name[] = "the endpoint of the changes";
 static const char tenant_endpoint_name[] = "the endpoint of a tenant";
 
-/* Returns true if the periodic backup has the other databases as of this index. */
-static bool backup_has_tenants(const struct sim_server *leader, uint64_t index)
+/* Returns true if the archive has all databases as of this index. */
+static bool backup_has_all(const struct sim_server *leader, uint64_t index)
 {
-    const uint64_t changed = node_catalog(leader->node)->changed_index;
-    const struct sim_range since = {.cluster = node_export_position(leader->node).cluster_id,
-                                    .first = changed < index ? changed : index,
-                                    .last = UINT64_MAX,
-                                    .last_ms = UINT64_MAX};
+    const uint64_t changed = catalog_last_change(node_catalog(leader->node), 0);
+    const uint64_t cluster = node_export_position(leader->node).cluster_id;
 
-    return changed == 0 ||
-           sim_store_has_manifest(&leader->sim->peers->store, ".backup-manifest", &since);
+    return sim_store_newest_index(&leader->sim->peers->store, cluster) >=
+           (changed < index ? changed : index);
 }
 
-/* A round in which some uploads have failed also writes a manifest. Only /status tells them apart. */
 static bool reports_complete_round(struct sim_server *leader, uint64_t index)
 {
-    const uint64_t changed = node_catalog(leader->node)->changed_index;
+    const uint64_t changed = catalog_last_change(node_catalog(leader->node), 0);
     const uint64_t needed = changed < index ? changed : index;
     int status = 0;
 
@@ -89,10 +85,9 @@ static const char *service_behind(struct sim *s, uint64_t row, uint64_t index)
     if (sim_store_is_remote(x) && x->stored != SIM_STORED_FOREIGN && !x->timestamp &&
         (x->refuses_conditions ? !store->has_backup : store->last_row != row))
         return "the backup";
-    if (sim_store_is_remote(x) && s->tenants &&
-        !(sim_leader(s) && backup_has_tenants(sim_leader(s), index) &&
-          reports_complete_round(sim_leader(s), index)))
-        return "the backup of the other databases";
+    if (sim_store_is_remote(x) && !(sim_leader(s) && backup_has_all(sim_leader(s), index) &&
+                                    reports_complete_round(sim_leader(s), index)))
+        return "the backup of all databases";
     if (x->store == SIM_STORE_FILE && !x->timestamp &&
         (!sim_leader(s) || sim_store_inspect_file(s, sim_leader(s)) != row))
         return "the backup file";
@@ -228,7 +223,9 @@ static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], ch
         oldest = count == 0 ? r : oldest;
         chosen = prng_below(rng, ++count) == 0 ? r : chosen;
     }
-    bool by_time = oldest.first_ms <= oldest.last_ms && prng_chance_ppm(rng, 200000);
+    /* The clocks of the hosts differ, and a time between two of them is refused. */
+    bool by_time = oldest.first_ms <= oldest.last_ms && prng_chance_ppm(rng, 400000) &&
+                   sim_store_has_one_clock(s, oldest.cluster);
     uint64_t index = by_time ? 0 : prng_range(rng, chosen.first, chosen.last);
     uint64_t ms = by_time ? prng_range(rng, oldest.first_ms, oldest.last_ms) : 0;
     if (s->tenants && !by_time && prng_chance_ppm(rng, 500000)) /* their model has no past */
@@ -251,7 +248,9 @@ static uint64_t target_draw(struct sim *s, struct prng *rng, char target[64], ch
  * if the next process must continue that download. */
 static bool download_interrupt(struct sim *s, struct sim_server *v, struct prng *rng)
 {
-    static const char path[] = "data/rqlite-restore-download";
+    static const char *const paths[] = {"data/rqlite-restore-download",
+                                        "data/rqlite-restore-download" ARCHIVE_DOWNLOAD_SUFFIX};
+    const char *path = paths[0];
     struct sim_store *store = &s->peers->store;
     enum { KILL, POWER, DAMAGE, KINDS };
     const uint64_t kind = prng_below(rng, KINDS);
@@ -260,6 +259,7 @@ static bool download_interrupt(struct sim *s, struct sim_server *v, struct prng 
     for (int i = 0; i < RESTORE_S * 100 && (store->broken_len == 0 || size <= store->broken_len);
          i++) {
         (void)sim_go(s, 10 * ENV_MS_NS, NULL);
+        path = paths[sim_disk_cache_size(host_disk(v->host), paths[1], &size) == 0];
         (void)!sim_disk_cache_size(host_disk(v->host), path, &size);
     }
     if (host_up(v->host))
@@ -280,16 +280,6 @@ static const struct catalog *catalog_of(const struct sim_server *leader, uint64_
                : NULL;
 }
 
-/* A range that began after the first of them has the other databases only from a manifest on. */
-static bool archive_has_tenants(struct sim *s, const struct sim_server *leader,
-                                const struct sim_range *before)
-{
-    const struct catalog *c = catalog_of(leader, before->cluster);
-
-    return (c && (c->first_index == 0 || c->first_index > before->first)) ||
-           sim_store_has_manifest(&s->peers->store, ".manifest", before);
-}
-
 /* before: zeros for the periodic backup. */
 static void check_restored_tenants(struct sim_server *v, const struct sim_server *leader,
                                    const struct sim_range *before)
@@ -298,18 +288,19 @@ static void check_restored_tenants(struct sim_server *v, const struct sim_server
 
     if (c &&
         (before->cluster
-             ? before->last_ms == UINT64_MAX && before->last >= c->changed_index &&
+             ? before->last_ms == UINT64_MAX &&
+                   before->last >= catalog_last_change(c, WIRE_DEFAULT_ID + 1) &&
                    before->last >= node_export_position(leader->node).term_start_index
-             : !v->sim->plan.services.refuses_conditions && backup_has_tenants(leader, UINT64_MAX)))
+             : !v->sim->plan.services.refuses_conditions && backup_has_all(leader, UINT64_MAX)))
         sim_tenants_check_restored(v, c);
 }
 
-static void check_restore(struct sim *s)
+static void check_restore(struct sim *s, uint64_t last_row)
 {
     const struct sim_services *x = &s->plan.services;
     struct sim_copy copy = {.oracle = SIM_B2, .source = "restored database", .version = 2};
     char target[64], cluster[64];
-    const char *flags[] = {target, cluster, NULL, NULL};
+    const char *flags[] = {target, cluster, NULL};
     const struct sim_server *leader = sim_leader(s);
     struct sim_range before = {0};
     struct prng rng;
@@ -323,9 +314,6 @@ static void check_restore(struct sim *s)
     bool of_archive = x->archive && prng_chance_ppm(&rng, 800000);
     if (of_archive) {
         copy.index = target_draw(s, &rng, target, cluster, &before);
-        if ((s->tenants || catalog_of(leader, before.cluster)) &&
-            !archive_has_tenants(s, leader, &before))
-            flags[2] = "-restore-database=default";
         (void)sim_skipped(s, SIM_SKIP_RESTORE_INDEX, copy.index == 0); /* api_history has one */
         copy.may_be_empty = true;
         v->more_flags = flags;
@@ -345,14 +333,14 @@ static void check_restore(struct sim *s)
     }
     uint64_t row =
         status == 200 ? sim_copy_take(s, &copy, slice_of(file, sim_single_request_len(s))) : 0;
-    if (status != 200 || (!of_archive && row != s->peers->store.last_row))
+    if (status != 200 || (!of_archive && row != last_row))
         sim_violate(s, SIM_B2,
                     "the restored node has row %" PRIu64 " (status %d), the backup row %" PRIu64,
-                    row, status, s->peers->store.last_row);
+                    row, status, last_row);
     if (continues && s->peers->store.continued_downloads == 0)
         sim_violate(s, SIM_B2, "%s has not continued its download after a restart", v->name);
     free(file);
-    if (!flags[2] && !s->result->violated)
+    if (!s->result->violated)
         check_restored_tenants(v, leader, &before);
     v->more_flags = NULL;
 }
@@ -375,5 +363,5 @@ void sim_service_check_final(struct sim *s, uint64_t last_row)
         return;
     check_caught_up(s, last_row);
     if (sim_store_is_remote(&s->plan.services) && !s->result->violated)
-        check_restore(s);
+        check_restore(s, last_row);
 }

@@ -312,8 +312,9 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
              x->backup_ms, bool_text(x->vacuum), bool_text(!x->compress), bool_text(x->timestamp));
     text_add(p,
              "\"archive\":%s,\"archive_interval\":\"%ums\",\"archive_snapshot_interval\":\"%ums\","
-             "\"archive_retention\":\"%ums\",",
-             bool_text(x->archive), x->archive_ms, x->archive_snapshot_ms, x->retention_ms);
+             "\"archive_retention\":\"%ums\",\"export\":%s,",
+             bool_text(x->archive), x->archive_ms, x->archive_snapshot_ms, x->retention_ms,
+             bool_text(!x->omits_export));
     if (x->store == SIM_STORE_S3) {
         text_add(p,
                  "\"type\":\"s3\",\"sub\":{\"endpoint\":\"" SIM_STORE_URL

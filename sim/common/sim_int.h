@@ -357,7 +357,7 @@ struct sim_server *sim_server_of(struct sim *s, const struct host *h);
 /* Returns the index up to which the server has applied the entries of `default`; 0: it has no node. */
 static inline uint64_t sim_applied_index(const struct sim_server *v)
 {
-    return v->node && node_raft(v->node) ? node_export_position(v->node).index : 0;
+    return v->node && node_raft(v->node) ? node_export_applied(v->node, 0) : 0;
 }
 struct sim_server *sim_leader(struct sim *s); /* the leader with the highest term; NULL: none */
 

@@ -23,6 +23,8 @@ static void draw_store(struct sim_services *x, struct prng *r)
     x->archive_ms = (uint32_t)PICK(r, 100, 500, 2000);
     x->archive_snapshot_ms = (uint32_t)PICK(r, 2000, 5000, 86400000);
     x->retention_ms = (uint32_t)PICK(r, 3000, 20000, 7200000);
+    if (!x->archive && x->retention_ms > 3000)
+        x->retention_ms = 0; /* only the newest snapshot stays */
     x->part_bytes = (uint32_t)PICK(r, 0, 0, 20000);
     struct prng copy = *r; /* keeps the other choices of a seed */
     x->refuses_conditions = x->store == SIM_STORE_S3 && prng_chance_ppm(r, 100000);

@@ -56,6 +56,7 @@ struct sim_services {
     enum sim_stored stored;
     bool refuses_conditions; /* S3 answers a conditional write with 501 */
     bool loses_metadata;     /* S3 returns none */
+    bool omits_export;       /* only for scripts whose database lacks the tables that B1 checks */
     bool vacuum, compress, timestamp, archive, encrypts;
     uint32_t backup_ms, archive_ms, archive_snapshot_ms, retention_ms;
     uint32_t part_bytes; /* of uploads to S3; 0: the default */

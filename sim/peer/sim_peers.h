@@ -12,6 +12,7 @@
 #define SIM_PEERS_H
 
 #include "sim_int.h"
+#include <rq/archive.h>
 
 /* What sim_operator.c configures. The name needs escapes in URLs and in XML. */
 #define SIM_STORE_URL "http://store:9000"
@@ -25,6 +26,8 @@ struct sim_object {
     uint64_t version; /* S3: a hash of the content; GCS: the generation */
     uint8_t *bytes;   /* malloc'ed */
     size_t len;
+    struct archive_object fields; /* of its name; cluster_id 0: it is not in the archive */
+    bool is_late; /* it has arrived after a manifest with its index or a higher one */
 };
 
 struct sim_upload { /* in parts; GCS appends all to the first one */
@@ -92,12 +95,13 @@ uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v);
 struct sim_range {
     uint64_t cluster, first, last, first_ms, last_ms;
 };
-/* Returns false unless that object is a snapshot. Else *out has it with the segments that follow.
+/* Returns false unless that object is a complete manifest. Else *out has it with the segments that follow.
  */
 bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range *out);
-/* Returns true if a manifest of the other databases is within these indexes, and up to last_ms. */
-bool sim_store_has_manifest(const struct sim_store *store, const char *extension,
-                            const struct sim_range *within);
+/* Returns the index up to which the archive has all databases; 0: it has no complete snapshot. */
+uint64_t sim_store_newest_index(const struct sim_store *store, uint64_t cluster);
+/* Returns true if all times in the archive are of one clock that has not jumped. */
+bool sim_store_has_one_clock(const struct sim *s, uint64_t cluster);
 
 /* sim_discovery.c */
 void sim_dns_serve(void *ctx, const struct sim_peer_request *r, struct sim_peer_response *out);

@@ -4,7 +4,9 @@
 #include "sim_peers.h"
 #include <inttypes.h>
 #include <rq/age.h>
+#include <rq/archive.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/endian.h>
 #include <rq/util/gzip.h>
 #include <rq/wire/sqlite_file.h>
@@ -29,6 +31,18 @@ struct sim_object *sim_store_find(struct sim_store *store, const char *name)
                                                                            : NULL;
 }
 
+static void fields_set(const struct sim_store *store, struct sim_object *o)
+{
+    const char *name = strstr(o->name, ".archive/");
+
+    if (!name || !archive_object_parse(slice_str(name + strlen(".archive/")), &o->fields))
+        o->fields = (struct archive_object){.cluster_id = 0};
+    o->is_late = false;
+    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++)
+        if (p->fields.cluster_id == o->fields.cluster_id && p->fields.kind == ARCHIVE_MANIFEST)
+            o->is_late |= p != o && p->fields.last >= o->fields.last;
+}
+
 static struct sim_object *object_write(struct sim *s, const struct sim_object *head,
                                        struct slice bytes)
 {
@@ -45,6 +59,7 @@ static struct sim_object *object_write(struct sim *s, const struct sim_object *h
         memmove(o + 1, o, (store->count++ - at) * sizeof(*o));
     }
     *o = *head;
+    fields_set(store, o);
     o->bytes = malloc(bytes.len + 1);
     ASSERT(o->bytes);
     o->len = bytes.len;
@@ -144,115 +159,142 @@ uint64_t sim_store_inspect_file(struct sim *s, const struct sim_server *v)
 
 /* ---- the archive ----------------------------------------------------------------------------- */
 
-static bool is_idle_marker(const struct sim_object *o)
+static bool is_kind(const struct sim_object *o, uint64_t cluster, enum archive_kind kind)
 {
-    return strstr(o->name, ".idle") != NULL;
+    return o->fields.cluster_id == cluster && o->fields.kind == kind;
 }
 
-/* For a snapshot and an idle marker, first and last are equal. */
-static bool fields_parse(const struct sim_object *o, struct sim_range *out)
+/* Returns the index up to which segments follow this one, if `without` did not exist. */
+static uint64_t reach_of(const struct sim_store *store, uint64_t cluster, uint64_t index,
+                         const struct sim_object *without)
 {
-    const char *name = strstr(o->name, ".archive/");
-
-    return name && sscanf(name, ".archive/%" SCNx64 "-%" SCNu64 "-%" SCNu64 "-%" SCNu64,
-                          &out->cluster, &out->first, &out->last, &out->first_ms) == 4;
-}
-
-/* Returns false for the copies of the databases other than `default`. */
-static bool name_parse(const struct sim_object *o, struct sim_range *out)
-{
-    return (strstr(o->name, ".log") || strstr(o->name, ".snapshot") || is_idle_marker(o)) &&
-           fields_parse(o, out);
-}
-
-/* A restore ends before the first entry that is too late, even if the clock was set back after it. */
-static bool has_late_segment(const struct sim_store *store, const struct sim_range *within,
-                             uint64_t last)
-{
-    struct sim_range r;
-
+    /* They are sorted by their last index. */
     for (const struct sim_object *o = store->objects; o < store->objects + store->count; o++)
-        if (strstr(o->name, ".log") && fields_parse(o, &r) && r.cluster == within->cluster &&
-            r.last > within->first && r.last <= last && r.first_ms > within->last_ms)
-            return true;
-    return false;
+        if (is_kind(o, cluster, ARCHIVE_SEGMENT) && o != without && o->fields.base <= index)
+            index = max_u64(index, o->fields.last);
+    return index;
 }
 
-bool sim_store_has_manifest(const struct sim_store *store, const char *extension,
-                            const struct sim_range *within)
+uint64_t sim_store_newest_index(const struct sim_store *store, uint64_t cluster)
 {
-    struct sim_range m;
+    uint64_t index = 0;
 
-    for (const struct sim_object *o = store->objects; o < store->objects + store->count; o++)
-        if (strstr(o->name, extension) && fields_parse(o, &m) && m.cluster == within->cluster &&
-            m.first >= within->first && m.last <= within->last && m.first_ms <= within->last_ms &&
-            !has_late_segment(store, within, m.last))
-            return true;
-    return false;
-}
-
-/* A manifest needs a later one; an image a later one of its database, or the marker of its drop. */
-static bool has_successor(const struct sim_store *store, const struct sim_object *o)
-{
-    const bool is_manifest = strstr(o->name, "manifest") != NULL;
-    struct sim_range old, later;
-
-    if (!fields_parse(o, &old))
-        return false;
-    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++)
-        if (p != o && !name_parse(p, &later) && fields_parse(p, &later) &&
-            later.cluster == old.cluster && !strstr(p->name, ".partial-") &&
-            !strstr(p->name, ".backup-") == !strstr(o->name, ".backup-") &&
-            (strstr(p->name, "manifest") != NULL) == is_manifest &&
-            (is_manifest ? later.first >= old.first
-                         : later.first == old.first && later.last >= old.last))
-            return true;
-    return strstr(o->name, "dropped") != NULL;
+    for (size_t i = 0; i < store->count; i++)
+        if (is_kind(&store->objects[i], cluster, ARCHIVE_MANIFEST) &&
+            !(store->objects[i].fields.flags & ARCHIVE_PARTIAL))
+            index = max_u64(index, store->objects[i].fields.base);
+    return index ? reach_of(store, cluster, index, NULL) : 0;
 }
 
 bool sim_store_range(const struct sim_store *store, size_t at, struct sim_range *out)
 {
-    struct sim_range segment;
+    const struct archive_object *m = &store->objects[at].fields;
 
-    if (!name_parse(&store->objects[at], out) || out->first != out->last ||
-        is_idle_marker(&store->objects[at]))
+    if (m->cluster_id == 0 || m->kind != ARCHIVE_MANIFEST || m->flags != 0)
         return false;
-    out->last_ms = 0;
-    for (size_t i = 0; i < store->count; i++) { /* sorted by cluster and first index */
-        if (name_parse(&store->objects[i], &segment) && segment.cluster == out->cluster &&
-            segment.first <= out->last &&
-            (segment.last > out->last ||
-             (segment.last == out->last && is_idle_marker(&store->objects[i])))) {
-            out->last = segment.last;
-            out->last_ms = segment.first_ms > out->last_ms ? segment.first_ms : out->last_ms;
-        }
+    *out = (struct sim_range){.cluster = m->cluster_id,
+                              .first = m->last,
+                              .last = reach_of(store, m->cluster_id, m->base, NULL),
+                              .first_ms = m->ms};
+    for (const struct sim_object *o = store->objects; o < store->objects + store->count; o++) {
+        const bool has_time =
+            is_kind(o, out->cluster, ARCHIVE_SEGMENT) || is_kind(o, out->cluster, ARCHIVE_END);
+        if (has_time && o->fields.last >= out->first && o->fields.last <= out->last)
+            out->last_ms = max_u64(out->last_ms, o->fields.ms);
     }
-    return true;
+    return out->first <= out->last;
 }
 
-/* An object has expired if a later snapshot is older than the retention period, by the clock of
- * the node that deletes it. An idle marker also expires with the next one. */
+bool sim_store_has_one_clock(const struct sim *s, uint64_t cluster)
+{
+    const struct sim_store *store = &s->peers->store;
+    uint64_t term = 0;
+
+    for (size_t i = 0; i < store->count; i++) {
+        const struct archive_object *o = &store->objects[i].fields;
+        if (o->cluster_id != cluster || o->kind == ARCHIVE_IMAGE)
+            continue;
+        if (term != 0 && o->term != term && s->plan.node_count > 1)
+            return false;
+        term = o->term;
+    }
+    return !s->plan.family[SIM_FAMILY_WALL_JUMP];
+}
+
+/* Returns true if a later manifest is older than the retention period, by the clock of the node that
+ * deletes. index: the base that this manifest must at least have. */
+static bool has_old_successor(struct sim *s, const struct sim_peer_request *r,
+                              const struct sim_object *o, uint64_t index)
+{
+    const struct sim_store *store = &s->peers->store;
+    const uint64_t since_ms =
+        (uint64_t)host_wall_ns(r->from) / ENV_MS_NS + 1 - s->plan.services.retention_ms;
+    const bool any_age = s->plan.family[SIM_FAMILY_WALL_JUMP] || s->plan.services.retention_ms == 0;
+
+    for (const struct sim_object *m = store->objects; m < store->objects + store->count; m++)
+        if (m != o && is_kind(m, o->fields.cluster_id, ARCHIVE_MANIFEST) &&
+            m->fields.base >= index && (any_age || m->fields.ms <= since_ms))
+            return true;
+    return false;
+}
+
+/* Returns true if another object of o's database has an index in first .. last. */
+static bool has_other(const struct sim_store *store, const struct sim_object *o,
+                      enum archive_kind kind, uint64_t first, uint64_t last)
+{
+    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++)
+        if (p != o && is_kind(p, o->fields.cluster_id, kind) &&
+            p->fields.database_id == o->fields.database_id && p->fields.last >= first &&
+            p->fields.last <= last)
+            return true;
+    return false;
+}
+
+/* Returns true if p, a child or a manifest, cannot be restored without the image o. */
+static bool needs_image(const struct sim_store *store, const struct sim_object *p,
+                        const struct sim_object *o)
+{
+    const struct archive_object *image = &o->fields;
+
+    if (is_kind(p, image->cluster_id, ARCHIVE_IMAGE) && p->fields.database_id == image->database_id)
+        return p->fields.base == image->last &&
+               !has_other(store, o, ARCHIVE_IMAGE, image->last, image->last);
+    if (!is_kind(p, image->cluster_id, ARCHIVE_MANIFEST) || p->fields.last < image->last)
+        return false;
+    return !has_other(store, o, ARCHIVE_IMAGE, image->last, p->fields.last) &&
+           !has_other(store, o, ARCHIVE_DROPPED, 0, p->fields.base);
+}
+
+/* The node that deletes may not know a late object, and has stored a newer one. */
+static bool image_is_needed(const struct sim_store *store, const struct sim_object *o)
+{
+    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++)
+        if (!p->is_late && needs_image(store, p, o))
+            return true;
+    return !has_other(store, o, ARCHIVE_IMAGE, o->fields.last, UINT64_MAX) &&
+           !has_other(store, o, ARCHIVE_DROPPED, 0, UINT64_MAX);
+}
+
 static bool has_expired(struct sim *s, const struct sim_peer_request *r, const struct sim_object *o)
 {
     const struct sim_store *store = &s->peers->store;
-    uint64_t since_ms =
-        (uint64_t)host_wall_ns(r->from) / ENV_MS_NS + 1 - s->plan.services.retention_ms;
-    bool clock_jumps = s->plan.family[SIM_FAMILY_WALL_JUMP];
-    struct sim_range old, later;
+    const struct archive_object *f = &o->fields;
 
-    if (!name_parse(o, &old))
-        return has_successor(store, o);
-    for (const struct sim_object *p = o + 1; is_idle_marker(o) && p < store->objects + store->count;
-         p++)
-        if (is_idle_marker(p) && name_parse(o, &old) && name_parse(p, &later) &&
-            later.cluster == old.cluster)
-            return true;
-    for (size_t i = 0; name_parse(o, &old) && i < store->count; i++)
-        if (sim_store_range(store, i, &later) && later.cluster == old.cluster &&
-            later.first > old.first && later.first >= old.last &&
-            (later.first_ms <= since_ms || clock_jumps))
-            return true;
-    return false;
+    if (f->cluster_id == 0)
+        return false;
+    switch (f->kind) {
+    case ARCHIVE_IMAGE:
+        return !image_is_needed(store, o);
+    case ARCHIVE_MANIFEST:
+        return has_old_successor(s, r, o, f->base);
+    case ARCHIVE_SEGMENT:
+        return has_old_successor(s, r, o, f->last) ||
+               reach_of(store, f->cluster_id, f->base, o) >= f->last;
+    case ARCHIVE_END:
+        return has_other(store, o, ARCHIVE_END, f->last, UINT64_MAX);
+    default:
+        return true;
+    }
 }
 
 void sim_store_remove(struct sim *s, const struct sim_peer_request *r, const char *name)

@@ -137,6 +137,7 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
           .flags = {"-auth=users", "-cdc-config=stream"}, .model = sim_history_model_run,
           .services = {.store = SIM_STORE_S3,
                        .archive = true,
+                       .omits_export = true,
                        .backup_ms = 86400000,
                        .archive_ms = 500,
                        .archive_snapshot_ms = 4000,

@@ -318,7 +318,7 @@ static void play_outage(struct sim_script *g, struct sim_server *leader)
     s->peers->all[0]->faults.refused_ppm = 0;
     (void)sim_go(s, 10 * ENV_S_NS, NULL);
     for (size_t i = 0; i < store->count; i++)
-        snapshots += strstr(store->objects[i].name, ".snapshot") != NULL;
+        snapshots += strstr(store->objects[i].name, ".manifest") != NULL;
     if (sim_leader(s) == leader || s->result->installs > 0) /* it may lack the entries then */
         return;
     sim_script_met(g);

@@ -782,6 +782,7 @@ void api_load_past(struct api_request *r, struct slice at, const struct node_ans
 void api_boot(struct api_request *r);
 void api_changes(struct api_request *r);
 void api_snapshot(struct api_request *r);
+void api_auto_backup(struct api_request *r);
 void api_history(struct api_request *r);
 void api_restore(struct api_request *r);
 void api_running(struct api_request *r);

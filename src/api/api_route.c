@@ -102,6 +102,7 @@ static const struct api_route route_table[] = {
     {"/boot", ONLY_DEFAULT, false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
     {"/snapshot", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
      api_snapshot},
+    {"/auto-backup", CLUSTER, false, true, POST, AUTH_BACKUP, API_COUNT_NONE, api_auto_backup},
     {"/reap", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_REAPS, api_reap},
     {"/remove", CLUSTER, true, true, DELETE, AUTH_REMOVE, API_COUNT_NONE, api_remove},
     {"/status", CLUSTER, true, true, GET, AUTH_STATUS, API_COUNT_NUM_STATUS, api_status},

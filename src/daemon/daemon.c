@@ -637,6 +637,15 @@ static void count_transfers(void *ctx, struct api_transfers *out)
         auto_restore_counters(d->restore, out);
 }
 
+static int backup_requested(void *ctx, api_backup_done_fn *done, void *done_ctx,
+                            struct err_text *why)
+{
+    const struct daemon *d = ctx;
+    if (!d->backup)
+        return err_set(why, ERR_NOT_READY, "store not open");
+    return auto_backup_now(d->backup, done, done_ctx, why);
+}
+
 static int past_requested(void *ctx, const struct api_past *past, struct err_text *why)
 {
     struct daemon *d = ctx;
@@ -692,7 +701,8 @@ static int daemon_open_api(struct daemon *d, struct err_text *why)
         .connection_max = d->config.http_max,
         .net = f->http_cert[0] != '\0' ? tls_net(d->secrets.tls) : NULL,
         .facts = d->config.facts,
-        .history = {history_requested, past_requested, past_canceled, d},
+        .history = {history_requested, past_requested, past_canceled,
+                    f->auto_backup[0] != '\0' ? backup_requested : NULL, d},
     };
     struct err_text reason = {""};
     d->monitor = monitor_open(d, &api.monitor);

@@ -108,14 +108,10 @@ static void watch_databases(struct node *n)
  * the former cluster, whichever member had it. */
 static void record_former(struct node *n)
 {
-    uint64_t index = n->catalog.changed_index;
-
     if (!node_former_is_pending(n) || n->phase != NODE_OPEN || n->view.role != RAFT_LEADER ||
         n->routed_index < n->view.term_start_index)
         return;
-    for (uint32_t i = 0; i < n->catalog.count; i++)
-        index = max_u64(index, n->catalog.by_id[i]->database.last_index);
-    former_cluster_record(n, index);
+    former_cluster_record(n, catalog_last_change(&n->catalog, 0));
 }
 
 static void tick(struct node *n)

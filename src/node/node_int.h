@@ -197,8 +197,8 @@ struct node {
     struct peer_set *peers;
     struct database *default_db; /* for requests that name none */
     struct catalog catalog;
-    struct catalog_position saved;         /* of the stored catalog, which is Raft's snapshot */
-    _Atomic uint64_t first_database_index; /* catalog.first_index, for jobs */
+    struct catalog_position saved; /* of the stored catalog, which is Raft's snapshot */
+    atomic_bool is_shared;         /* node_is_shared, for jobs */
     struct database_pool databases;
     struct node_counters counters;
 

@@ -170,7 +170,7 @@ static int open_catalog(struct node *n)
     if (n->catalog.first_index == 0)
         catalog_rewind(n);
     s->origin = s->files.origin;
-    atomic_store(&n->first_database_index, n->catalog.first_index);
+    atomic_store(&n->is_shared, node_is_shared(n));
     return 0;
 }
 

@@ -74,6 +74,8 @@ struct api_past {      /* borrowed for the call */
     uint8_t given_limits;
     struct node_load_args load; /* receives that content; of its functions, only done() is used */
 };
+/* POST /auto-backup. rc 0: the store has all changes up to index; ERR_NOT_LEADER; else why, borrowed. */
+typedef void api_backup_done_fn(void *ctx, int rc, uint64_t index, const char *why);
 struct api_history {
     /* Returns 0: done() is called once, in a later turn and before api_destroy. Or an error with
      * `why`. May be NULL. */
@@ -82,6 +84,8 @@ struct api_history {
     /* The same for load.done(), unless restore_cancel is called before. */
     int (*restore)(void *ctx, const struct api_past *past, struct err_text *why);
     void (*restore_cancel)(void *ctx);
+    /* Stores the present moment; results as for find. NULL: the node has no automatic backups. */
+    int (*back_up)(void *ctx, api_backup_done_fn *done, void *done_ctx, struct err_text *why);
     void *ctx;
 };
 

@@ -1,67 +1,223 @@
-/* archive.h — the log archive: copies committed log entries and snapshots to an object store, and
- * rebuilds the database of any index or time from them (docs/spec/operations.md §12).
+/* archive.h — the stored form of backups: the folder "<path>.archive" of an object store, its one
+ * uploader and its one restore (docs/spec/operations.md §12, docs/decisions/0076).
  *
- * auto_backup starts the writer, auto_restore calls the restore, and the history reads single
- * segments. Only applied entries are uploaded, so an object is correct even if a former leader
- * wrote it. The store is the only state: a new leader continues after the last object that it
- * lists. A restore compares the checksum of the database after each segment, and fails if the
- * target is in a gap. */
+ *   manifest ─► for each database an image ─► its parent ─► … ─► a full image
+ *   └─► with "archive": true, the segments of the log after it
+ *
+ * A manifest with its images is a snapshot. Only committed data is uploaded, so an object is correct
+ * even if a former leader wrote it. The names of the objects are the only state, because a leader may
+ * have no key to decrypt them. Times are Unix times in milliseconds. */
 #ifndef RQ_ARCHIVE_H
 #define RQ_ARCHIVE_H
 
 #include <rq/json.h>
 #include <rq/objstore.h>
 
-/* ---- writing: LOOP thread -------------------------------------------------------------------- */
+struct catalog;
+struct wire_database;
+
+/* ---- names: pure, except archive_listing_read ------------------------------------------------ */
+
+enum archive_kind {
+    /* The pages of a database at the index `last`: all if base is 0, else those that were written
+     * after its image at the index `base`. */
+    ARCHIVE_IMAGE,
+    ARCHIVE_DROPPED,  /* a database no longer exists at `last` */
+    ARCHIVE_MANIFEST, /* the catalog at `base`; its images have indexes up to `last` */
+    ARCHIVE_SEGMENT,  /* the entries base + 1 .. last */
+    /* The end marker: the archive has reached `last`, and no later entry has a time up to `ms`. It
+     * reveals the loss of the newest manifest or segment. */
+    ARCHIVE_END,
+    ARCHIVE_KINDS,
+};
+enum archive_manifest_flag {
+    ARCHIVE_PARTIAL = 1,    /* the image of some database is out of date */
+    ARCHIVE_STANDALONE = 2, /* no segments follow, so each database is as of its own image */
+};
+
+struct archive_object {
+    uint64_t cluster_id;
+    union {
+        uint64_t database_id;    /* IMAGE, DROPPED */
+        uint64_t database_count; /* MANIFEST */
+    };
+    uint64_t base, last; /* log indexes */
+    uint64_t ms;         /* SEGMENT: latest time of an entry, 0: none; else when it was made */
+    uint64_t term;       /* of the leader that wrote it, so that two nodes never write one name */
+    union {
+        uint64_t bytes;       /* IMAGE: before compression */
+        uint64_t flags;       /* MANIFEST */
+        uint64_t earliest_ms; /* SEGMENT: earliest time of an entry; 0: none */
+    };
+    uint32_t keys; /* age_keys_tag of that leader */
+    uint32_t crc;  /* CRC-32C of the stored bytes */
+    uint8_t kind;  /* enum archive_kind */
+    bool encrypted;
+    /* Not in the name: a listing sets them for an IMAGE. */
+    uint16_t chain_length;    /* it and its ancestors; 0: one of them is missing */
+    uint32_t parent_distance; /* in the listing; 0: it has no parent, or that is missing */
+};
+enum { ARCHIVE_NAME_MAX = 200, ARCHIVE_CHAIN_MAX = 64 };
+const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
+/* For a missing object, of which only cluster_id, kind, database_id and last are known: returns its
+ * name with "*" for the rest. */
+const char *archive_object_pattern(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
+/* Returns false if the name (untrusted) is not that of an object. */
+bool archive_object_parse(struct slice name, struct archive_object *out);
+/* image: in a listing. Returns NULL for a full image, and if the parent is missing. */
+static inline const struct archive_object *archive_image_parent(const struct archive_object *image)
+{
+    return image->parent_distance ? image - image->parent_distance : NULL;
+}
+
+/* Sorted by cluster, kind, database and index. Zeroed at first. */
+struct archive_listing {
+    struct archive_object *at; /* mem_free frees it */
+    size_t count, cap;
+    /* Objects of release 1.1, which are neither read nor removed; those of further databases. */
+    size_t old_count, old_manifest_count;
+    int failed; /* private */
+};
+#define ARCHIVE_OLD_FORMAT_TEXT                                                                    \
+    "the folder .archive has objects of rqlited 1.1, which this program does not read: restore "   \
+    "them with rqlited 1.1, then start this program on that data directory"
+/* Replace the content by the list of the store. After an error it is empty. run() */
+int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
+                         struct err_text *why) MUST_USE;
+
+struct archive_span { /* borrowed until the listing changes */
+    const struct archive_object *begin, *end;
+};
+struct archive_span archive_listing_span(const struct archive_listing *c, uint64_t cluster_id,
+                                         enum archive_kind kind);
+/* Returns the last object of that span; NULL: it is empty. */
+const struct archive_object *archive_listing_newest(const struct archive_listing *c,
+                                                    uint64_t cluster_id, enum archive_kind kind);
+/* Find the image for a record of a manifest. A restore needs it and its ancestors.
+ *   returns  0              *out is NULL if the record has no image
+ *            ERR_NOT_FOUND  why names the missing image */
+int archive_image_find(const struct archive_listing *c, const struct archive_object *manifest,
+                       const struct wire_database *record, const struct archive_object **out,
+                       struct err_text *why) MUST_USE;
+/* Without the content of a manifest: returns the newest image of a database that is not after it, has
+ * its keys and has all its ancestors; NULL: none. */
+const struct archive_object *archive_listing_image(const struct archive_listing *c,
+                                                   const struct archive_object *manifest,
+                                                   uint64_t database_id);
+/* Returns the index up to which segments follow `index` without a gap; at least `index`. */
+uint64_t archive_listing_reach(const struct archive_listing *c, uint64_t cluster_id,
+                               uint64_t index);
+
+/* Moments that can be restored if the images are there: a snapshot and the entries that follow it
+ * without a gap. */
+struct archive_range {
+    uint64_t cluster_id, first, last;
+    uint64_t first_ms, last_ms; /* last_ms < first_ms: it covers no time */
+    bool is_standalone;         /* a single moment: see ARCHIVE_STANDALONE */
+};
+/* Find the next range. *position: 0 at first. Returns false after the last one. */
+bool archive_listing_range(const struct archive_listing *c, size_t *position,
+                           struct archive_range *out);
+
+/* ---- reading objects: run() ------------------------------------------------------------------ */
+
+struct archive_access { /* all borrowed */
+    struct env *env;
+    struct objstore *store;
+    struct age_keys identities; /* for encrypted objects */
+    bool allow_plaintext;       /* else plain objects are refused if there are identities */
+    /* A temporary file for one image at a time. Other objects get ARCHIVE_DOWNLOAD_SUFFIX too. */
+    const char *download_path;
+    bool keeps_download; /* an incomplete download stays there, and a later call continues it */
+    int64_t timeout_ns;  /* as for objstore_get */
+    const atomic_bool *cancel;
+    /* Called whenever further stored bytes of an object were processed. It may sleep. May be NULL. */
+    void (*progress)(void *ctx, const struct archive_object *o, uint64_t bytes);
+    void *ctx;
+
+    bool store_failed; /* result: the last download has failed, but not for a missing object */
+    bool plaintext_reported; /* private */
+};
+#define ARCHIVE_DOWNLOAD_SUFFIX "-log"
+
+/* The next four functions return 0, or an error with a `why` that begins with the name of the object:
+ *   ERR_NOT_FOUND  it is missing
+ *   ERR_CORRUPT    it is damaged or truncated, or was written with another name
+ *   ERR_DENIED     its encryption does not match the identities
+ *   ERR_VERSION    it has the format of another program version
+ *   any error of the store, with store_failed; errors of files; the error of part() */
+
+/* Compare the stored bytes with the checksum in the name. It needs no key. */
+int archive_object_check(struct archive_access *a, const struct archive_object *o,
+                         struct err_text *why) MUST_USE;
+/* Verify the records of an object, and pass each to part(), which may be NULL. Those of a segment are
+ * for archive_entries_visit. */
+typedef int archive_part_fn(void *ctx, struct slice bytes, struct err_text *why);
+int archive_object_read(struct archive_access *a, const struct archive_object *o,
+                        archive_part_fn *part, void *ctx, struct err_text *why) MUST_USE;
+/* out: zeroed; call catalog_fini also after an error. */
+int archive_manifest_read(struct archive_access *a, const struct archive_object *manifest,
+                          struct catalog *out, struct err_text *why) MUST_USE;
+/* Read an image and its ancestors, and compare the pages after each with the checksum of the log.
+ *   image  in a listing, with a chain_length
+ *   file   empty; becomes a SQLite file. ERR_NOT_RESTORED: the database was unavailable. May be NULL
+ *   bad    receives the object that has failed; may be NULL */
+int archive_chain_read(struct archive_access *a, const struct archive_object *image,
+                       struct env_file *file, const struct archive_object **bad,
+                       struct err_text *why) MUST_USE;
+
+/* Call visit() once for each database that a cluster has at some moment of the archive. It reads all
+ * segments. d: its last record; borrowed. index: the last moment that has it. Errors as above. */
+typedef void archive_database_fn(void *ctx, const struct wire_database *d, uint64_t index,
+                                 bool is_dropped);
+int archive_databases_visit(struct archive_access *a, const struct archive_listing *c,
+                            uint64_t cluster_id, archive_database_fn *visit, void *ctx,
+                            struct err_text *why) MUST_USE;
+
+/* ---- uploading: LOOP thread ------------------------------------------------------------------ */
 
 struct archive;
 struct node;
 
-/* Archive the log of the open node n until archive_stop. Failures are logged and retried. Jobs run
- * in the READ lane, at most three at a time.
+/* Start the uploader of the open node n. With "archive": true it uploads by itself, and logs and
+ * retries failures; otherwise only for archive_update and archive_replace. Jobs run in the READ lane,
+ * at most two at a time.
  *   path, dir  configuration file and data directory; borrowed until archive_destroy
+ *   settings   of that file; copied
  *   returns    0, or ERR_NOMEM if nothing was started */
 int archive_start(struct env *e, struct node *n, const char *path, const char *dir,
-                  struct archive **out) MUST_USE;
+                  const struct objstore_config *settings, struct archive **out) MUST_USE;
 /* The node may stop after this call. stopped() is called once, in a later turn. */
 void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx);
 void archive_destroy(struct archive *a); /* after stopped(); a may be NULL */
 
+/* Bring the counters and any segments up to date. With `snapshot`, also store a snapshot unless the
+ * newest one has all changes. One call at a time. done() is called in a later turn, but not after
+ * archive_stop. rc: 0; ERR_NOT_LEADER; ERR_IO, and archive_error has the text. */
+void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, int rc), void *ctx);
+/* On the leader: make the newest moment independent of a damaged or missing object (copied), soon. A
+ * new snapshot is stored. For an IMAGE, it has a full image of database_id. The entries of a SEGMENT
+ * are also uploaded again if the log still has them. If very many objects are reported at once, some
+ * must be reported again. */
+void archive_replace(struct archive *a, const struct archive_object *bad);
+
 struct archive_counters {
     uint64_t index;      /* last archived entry */
-    uint64_t lag;        /* leader: applied entries after it, and 1 for missing copies; else 0 */
+    uint64_t lag;        /* leader: committed entries after it, and 1 for missing images; else 0 */
     uint64_t gaps;       /* in the archive of this cluster */
     uint64_t failures;   /* since the start */
-    uint64_t success_ms; /* Unix time of the last complete round as leader; 0: none */
+    uint64_t success_ms; /* of the last complete round as leader; 0: none */
+    /* The newest moment: all databases have their changes up to it. As of the last listing; 0: none. */
+    uint64_t newest_index, newest_ms;
+    uint64_t snapshot_index, snapshot_ms; /* `base` and time of the newest manifest; 0: none */
+    bool is_partial;                      /* that manifest is ARCHIVE_PARTIAL */
+    uint64_t snapshots, snapshot_bytes;   /* that this process has stored */
 };
 struct archive_counters archive_counters(const struct archive *a);
-/* Returns the error of the last round; "": none. Borrowed until the next turn. */
+/* Returns the error of the last round or snapshot; "": none. Borrowed until the next turn. */
 const char *archive_error(const struct archive *a);
 /* Writes the object `auto_backups.archive` of /status. */
 void archive_status(const struct archive *a, struct json_writer *w);
-
-/* ---- copies of the databases other than `default`: LOOP thread ------------------------------- */
-
-struct archive_databases;
-struct archive_databases_config { /* all borrowed */
-    struct env *env;
-    struct node *node;
-    const char *path, *dir; /* as for archive_start */
-    bool for_backup;        /* else for the log archive; a node allows one of each */
-    /* Ends a round, in a later turn. rc: 0; ERR_NOT_LEADER: the term is over; else why has a text.
-     * ERR_NOT_READY: the store has all databases but those that this node cannot read. */
-    void (*done)(void *ctx, int rc, const char *why);
-    void *ctx;
-};
-/* Opens nothing yet. Returns NULL without memory. */
-struct archive_databases *archive_databases_create(const struct archive_databases_config *config);
-/* On the leader of a cluster with a catalog: begin a round, after which the store has all these
- * databases as of `index` or later. One round at a time. Nothing is removed that a restore to retained_index or later needs, whatever its time is. */
-void archive_databases_begin(struct archive_databases *d, uint64_t index, uint64_t retained_index);
-struct env_task;
-/* Stop as a part of a stopping task. It also calls node_export_cancel. */
-void archive_databases_stop(struct archive_databases *d, struct env_task *owner);
-void archive_databases_destroy(struct archive_databases *d); /* d may be NULL */
 
 /* ---- reading entries ------------------------------------------------------------------------- */
 
@@ -106,13 +262,14 @@ bool archive_time_parse(const char *text, uint64_t *out);
 
 struct archive_target {
     enum {
-        ARCHIVE_TARGET_NONE,
+        ARCHIVE_TARGET_NONE, /* a restore takes it for LATEST */
         ARCHIVE_TARGET_INDEX,
         ARCHIVE_TARGET_TIME,
-        ARCHIVE_TARGET_LATEST
+        ARCHIVE_TARGET_LATEST,
+        ARCHIVE_TARGET_SNAPSHOT, /* the newest one up to `ms`, without segments */
     } kind;
     uint64_t index;      /* INDEX */
-    uint64_t ms;         /* TIME: Unix time */
+    uint64_t ms;         /* TIME, SNAPSHOT */
     uint64_t cluster_id; /* 0: the only cluster in the archive */
 };
 /* Parse the values of -restore-to, -restore-index and -restore-cluster; "": not given. Returns 0 or
@@ -120,50 +277,51 @@ struct archive_target {
 int archive_target_parse(const char *time, const char *index, const char *cluster,
                          struct archive_target *out, struct err_text *why) MUST_USE;
 
-struct catalog;
-struct archive_restore_config { /* all borrowed */
-    struct objstore *store;
-    struct age_keys identities; /* for encrypted objects */
-    bool allow_plaintext;       /* else plain objects are refused if there are identities */
-    struct archive_target target;
-    const char *dir;  /* for temporary files */
-    const char *path; /* the SQLite file to create; it must not exist, and is not synced */
-    /* For each object in turn. An incomplete snapshot remains there, for the next call. */
-    const char *download_path;
-    int64_t timeout_ns; /* as for objstore_get */
-    const atomic_bool *cancel;
-
-    /* The database for `path`, by its name at the target; empty: `default`. */
-    struct slice database;
-    uint64_t database_id; /* is used if no database had that name; 0: none */
-    uint64_t *settings;   /* receives its WIRE_DATABASE_SETTINGS at the target; may be NULL */
-    /* Not NULL, with `default`: an empty catalog, which receives the other databases. Each one that is
-     * complete and has a last_index gets a file (archive_restore_path). One whose image is damaged
-     * or missing is logged, and becomes WIRE_NOT_RESTORED. */
-    struct catalog *others;
-    /* With `others`; may be NULL. If `default` is damaged but there are others to restore, this
-     * receives the reason, and the restore succeeds without a file at `path`. */
-    struct err_text *default_damage;
-    uint64_t first_index; /* catalog.first_index of the cluster; 0: unknown */
-    bool is_online;       /* a node runs in dir, and keeps its reserve of disk space */
-    /* For the target NONE, which reads the periodic backup. `default` is then left to the caller. */
-    uint64_t backup_ms; /* of the backup; 0: the newest */
-    bool may_be_absent; /* it is no error if the store lists no other databases */
+/* What a target needs: the manifest, and the segments from its `base` to `index`. If `index` is below
+ * its `last`, some databases are newer than `index`. */
+struct archive_plan {
+    struct archive_object manifest;
+    uint64_t index;
 };
-/* Write the path of the file of a database in `others` to out. Pure. */
-void archive_restore_path(const char *dir, uint64_t id, char *out, size_t cap);
-/* Create the databases as they were at the target. run(). After an error there is no file at path.
+/* Only a TIME reads objects; for other targets `a` may be NULL. run()
  *   returns  0
- *            ERR_NOT_FOUND  the archive does not cover the target
- *            ERR_NO_DATABASE  the database did not exist at the target
- *            ERR_INVALID    the target must name a cluster
- *            ERR_CORRUPT    an object is damaged, or the replay has another result
- *            ERR_DENIED     the encryption of an object does not match the identities
- *            ERR_VERSION    an object has the format of another program version
- *            errors of the store and of files */
-int archive_restore(struct env *e, const struct archive_restore_config *config,
-                    struct err_text *why) MUST_USE;
-/* Removes the temporary files of a crashed restore, and those of `others`. run() */
+ *            ERR_NOT_FOUND  the archive does not cover the target; why names what is missing
+ *            ERR_INVALID    the target must name a cluster; or a clock was wrong, and why has indexes
+ *            the errors of archive_object_read */
+int archive_plan_make(struct archive_access *a, const struct archive_listing *c,
+                      struct archive_target target, struct archive_plan *out,
+                      struct err_text *why) MUST_USE;
+
+struct archive_restore_config { /* all borrowed */
+    struct archive_access access;
+    struct archive_target target;
+    const char *dir;           /* for temporary files */
+    bool is_online;            /* a node runs in dir, and keeps its reserve of disk space */
+    struct archive_plan *plan; /* receives what was restored; may be NULL */
+
+    /* One database, if `all` is NULL. */
+    struct slice database; /* its name at the target; empty: `default` */
+    uint64_t database_id;  /* is used if no database had that name; 0: none */
+    const char *path;      /* the SQLite file to create; it must not exist, and is not synced */
+    uint64_t *settings;    /* receives its WIRE_DATABASE_SETTINGS at the target; may be NULL */
+
+    /* Zeroed; receives the catalog at the target. Each database without WIRE_DATABASE_INCOMPLETE gets
+     * a file at archive_restore_path, unless skips() returns true. */
+    struct catalog *all;
+    bool (*skips)(void *ctx, const struct wire_database *d); /* may be NULL */
+    /* A database cannot be restored, and has become incomplete. NULL: that fails the restore. */
+    void (*omitted)(void *ctx, const struct wire_database *d, const char *why);
+    /* The leader could not read a database, so it is restored from an earlier image. NULL: such a
+     * database cannot be restored. */
+    void (*outdated)(void *ctx, const struct wire_database *d);
+    void *ctx;
+};
+void archive_restore_path(const char *dir, uint64_t id, char *out, size_t cap); /* pure */
+/* Create the databases as they were at the target. It needs db_library_init, but no node. After an
+ * error there are no files. Returns 0; ERR_NO_DATABASE: the database did not exist at the target; the
+ * errors of archive_plan_make. run() */
+int archive_restore(const struct archive_restore_config *config, struct err_text *why) MUST_USE;
+/* Removes the temporary files of a crashed restore, and the files of `all`. run() */
 void archive_restore_remove_leftovers(struct env *e, const char *dir);
 
 #endif

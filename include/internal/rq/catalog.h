@@ -36,11 +36,9 @@ struct catalog_record {
 
 /* Zeros are a catalog without any database. */
 struct catalog {
-    uint64_t index;       /* it contains the entries up to here; the owner advances it */
-    uint64_t first_index; /* of the first entry that has created a database; 0: none has */
-    /* Last entry that changed the catalog or, set by the owner, a database other than `default`.
-     * catalog_merge cannot tell the index of a drop. */
-    uint64_t changed_index;
+    uint64_t index;         /* it contains the entries up to here; the owner advances it */
+    uint64_t first_index;   /* of the first entry that has created a database; 0: none has */
+    uint64_t dropped_index; /* of the last drop by catalog_apply; it is not encoded */
     uint32_t count, cap;
     struct catalog_record **by_id, **by_name; /* both ascending */
     /* Called before the record of a dropped database is freed. It must not use the catalog. May be
@@ -60,6 +58,9 @@ struct catalog_record *catalog_find_id(const struct catalog *c, uint64_t id);
 /* Return the first position in by_name, or by_id, whose key is not lower; count if there is none. */
 uint32_t catalog_seek(const struct catalog *c, struct slice name);
 uint32_t catalog_seek_id(const struct catalog *c, uint64_t id);
+/* Returns the last known entry that has changed the catalog, or a database with at least this id; 0:
+ * none has. It visits all these records. */
+uint64_t catalog_last_change(const struct catalog *c, uint64_t least_id);
 
 /* Apply a committed entry of kind WIRE_CMD_CATALOG. index: above c->index, which becomes equal to it.
  *   returns  0; otherwise nothing else has changed, and why has a text for the client: ERR_EXISTS,

@@ -248,6 +248,10 @@ int db_open(struct env *e, const struct db_config *config, const struct db_sourc
  * the log. sums: page_count of them for each set. Returns 0, ERR_CORRUPT, ERR_VERSION. Any lane. */
 int db_snapshot_check(const struct db_snapshot_metadata *m,
                       const uint32_t *const sums[DB_SET_LOAD]) MUST_USE;
+/* Turn the first 100 bytes of the main file of a snapshot into those of a DB_BACKUP_DELETE. id: of the
+ * database. Returns 0, ERR_CORRUPT, ERR_VERSION; ERR_NOT_RESTORED: see db_state_is_not_restored. Pure. */
+int db_snapshot_backup_header(const struct db_snapshot_metadata *m, uint64_t id,
+                              uint8_t *header) MUST_USE;
 /* All readers must be closed before. run() of APPLY. */
 void db_close(struct db *d);
 

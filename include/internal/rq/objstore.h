@@ -22,14 +22,18 @@ enum objstore_use {
     OBJSTORE_READ_BACKUP, /* the file is that of a backup, but the store is only read */
 };
 
+enum { OBJSTORE_RETENTION_S = 7 * 24 * 3600 }; /* the default with archive */
+
 struct objstore_config {
-    int64_t interval_ns;                 /* backup: > 0 */
-    bool vacuum, no_compress, timestamp; /* backup */
+    int64_t interval_ns; /* backup: > 0 */
+    bool exports;        /* the single SQLite object of rqlite is written, or read */
+    bool vacuum, no_compress, timestamp; /* backup: of that object */
     uint64_t replace;         /* backup: fingerprint of an object that may be replaced; 0: none */
     int64_t timeout_ns;       /* restore: > 0 */
     bool continue_on_failure; /* restore */
     bool archive;             /* backup: also write the log archive (operations.md §12) */
-    int64_t archive_interval_ns, archive_snapshot_ns, archive_retention_ns; /* with archive: > 0 */
+    int64_t archive_interval_ns, archive_snapshot_ns; /* with archive: > 0 */
+    int64_t archive_retention_ns; /* 0, only without archive: just the newest snapshot stays */
     /* For the caller, which encrypts and decrypts (operations.md §1.7); count 0: it does not. The
      * identities are read only for the uses that download. */
     struct age_keys recipients, identities;

@@ -31,9 +31,9 @@ struct slice wire_take_database(struct wire_reader *r)
 }
 
 /* The byte before the settings has a bit for each setting that follows. In a record it also tells
- * whether the record ends with a fallback_index. */
-enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_FALLBACK = 0x80 };
-_Static_assert((SETTING_FLAGS & HAS_FALLBACK) == 0, "each flag has its own bit");
+ * whether the record ends with an image_index. */
+enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_IMAGE = 0x80 };
+_Static_assert((SETTING_FLAGS & HAS_IMAGE) == 0, "each flag has its own bit");
 
 static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings)
 {
@@ -126,7 +126,7 @@ void wire_database_limits_inherit(uint64_t *settings, uint8_t given, const uint6
 
 void wire_database_put(struct buf *out, const struct wire_database *d, bool whole)
 {
-    unsigned given = d->fallback_index ? HAS_FALLBACK : 0;
+    unsigned given = d->image_index ? HAS_IMAGE : 0;
 
     wire_give_u64(out, d->id);
     wire_give_text(out, slice_str(whole ? d->name : ""), WIRE_DATABASE_MAX);
@@ -143,8 +143,8 @@ void wire_database_put(struct buf *out, const struct wire_database *d, bool whol
     wire_give_u64(out, (uint64_t)d->local.written_ns);
     wire_give_u64(out, d->local.delivered_index);
     wire_give_u64(out, d->local.changes_bytes);
-    if (d->fallback_index)
-        wire_give_u64(out, d->fallback_index);
+    if (d->image_index)
+        wire_give_u64(out, d->image_index);
 }
 
 int wire_database_take(struct slice *rest, struct wire_database *d)
@@ -155,7 +155,7 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
     const struct slice name = wire_take_database(&r);
     if (name.len > 0) {
         memcpy(d->name, name.data, name.len);
-        const uint8_t given = settings_take(&r, SETTING_FLAGS | HAS_FALLBACK, d->settings);
+        const uint8_t given = settings_take(&r, SETTING_FLAGS | HAS_IMAGE, d->settings);
         d->created_ns = (int64_t)wire_take_u64(&r);
         d->altered_index = wire_take_u64(&r);
         d->last_index = wire_take_u64(&r);
@@ -164,8 +164,8 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
         d->local.written_ns = (int64_t)wire_take_u64(&r);
         d->local.delivered_index = wire_take_u64(&r);
         d->local.changes_bytes = wire_take_u64(&r);
-        if (given & HAS_FALLBACK)
-            d->fallback_index = wire_take_u64(&r);
+        if (given & HAS_IMAGE)
+            d->image_index = wire_take_u64(&r);
     }
     *rest = slice_of(r.at, r.left);
     if (name.len > 0 && slice_equal_str(name, WIRE_DEFAULT_DATABASE) != (d->id == WIRE_DEFAULT_ID))

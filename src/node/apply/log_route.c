@@ -91,8 +91,6 @@ static void change_push(struct node *n, uint64_t id, uint64_t index, struct log_
     if (!record)
         return;
     record->database.last_index = max_u64(record->database.last_index, index);
-    if (id != WIRE_DEFAULT_ID)
-        n->catalog.changed_index = max_u64(n->catalog.changed_index, index);
     const struct database *d = database_find_open(n, id);
     if (index <= n->saved.index || index <= record->database.local.stored_index)
         return;

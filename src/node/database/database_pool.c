@@ -479,7 +479,7 @@ void database_pool_wake(struct node *n)
 {
     struct database_pool *p = &n->databases;
 
-    atomic_store(&n->first_database_index, n->catalog.first_index);
+    atomic_store(&n->is_shared, node_is_shared(n));
     if (n->phase != NODE_OPEN)
         return;
     if (p->has_dropped) {

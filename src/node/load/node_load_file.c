@@ -69,7 +69,7 @@ void node_load_close_run(struct env_job *job)
 static int space_check(struct node_load *u, uint64_t bytes)
 {
     /* A load leaves a third of what it has taken to the other databases (catalog_share_allows). */
-    const bool shares = atomic_load(&u->node->first_database_index) != 0;
+    const bool shares = atomic_load(&u->node->is_shared);
     const uint64_t taken = u->written > u->hole_bytes ? u->written - u->hole_bytes : 0;
     const uint64_t for_others = shares ? taken / 3 : 0;
     const uint64_t need = (bytes > for_others ? bytes : for_others) + LIMIT_DISK_RESERVE_BYTES;

@@ -16,11 +16,11 @@
 #include "node_int.h"
 
 /* The token of a RAFT_IN_READ tells who waits for the result. With PEER_BIT it is a member: the low
- * bits are its slot in peer_requests, and the upper half is the `token` of that slot. IDLE_TOKEN is
- * for read_index_confirm_idle. Otherwise the upper half is the number of a confirmation, which the
+ * bits are its slot in peer_requests, and the upper half is the `token` of that slot. LEADER_TOKEN is
+ * for read_index_confirm_leader. Otherwise the upper half is the number of a confirmation, which the
  * reads of this node that arrive in one turn share. */
 #define PEER_BIT (UINT64_C(1) << 31)
-#define IDLE_TOKEN (UINT64_C(1) << 30)
+#define LEADER_TOKEN (UINT64_C(1) << 30)
 _Static_assert((RAFT_NODES_MAX & (RAFT_NODES_MAX - 1)) == 0, "a token holds a slot");
 
 void read_index_init(struct node *n)
@@ -383,28 +383,31 @@ static void rpc_confirmed(struct node *n, const struct raft_read *r)
     rpc_answer(n, q->conn, q->stream, &a);
 }
 
-void read_index_confirm_idle(struct node *n)
+void read_index_confirm_leader(struct node *n)
 {
-    struct node_idle *pending = &n->read.index.idle_unconfirmed;
-    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = IDLE_TOKEN};
+    struct raft_in in = {.kind = RAFT_IN_READ, .u.read_token = LEADER_TOKEN};
+    bool is_idle = n->routed_index == n->view.last_index;
 
-    /* One confirmation runs at a time, and a leader with unrouted entries is not idle. */
-    if (pending->index != 0 || n->routed_index != n->view.last_index)
+    if (n->read.index.leader_asked_ns != 0)
         return;
     EACH_DATABASE (n, d)
-        if (d->write.writer.state != WRITER_IDLE)
-            return;
-    *pending = (struct node_idle){n->routed_index, env_wall_ns(n->env)};
+        is_idle = is_idle && d->write.writer.state == WRITER_IDLE;
+    n->read.index.leader_asked_ns = env_now_ns(n->env);
+    n->read.index.idle_unconfirmed = n->read.index.idle;
+    if (is_idle)
+        n->read.index.idle_unconfirmed = (struct node_idle){n->routed_index, env_wall_ns(n->env)};
     if (raft_driver_step(n, &in) != 0)
-        pending->index = 0;
+        n->read.index.leader_asked_ns = 0;
 }
 
 void read_index_on_confirmed(struct node *n, const struct raft_read *r)
 {
-    if (r->token == IDLE_TOKEN) {
-        if (r->ok)
+    if (r->token == LEADER_TOKEN) {
+        if (r->ok) {
             n->read.index.idle = n->read.index.idle_unconfirmed;
-        n->read.index.idle_unconfirmed.index = 0;
+            n->read.index.leader_confirmed_ns = n->read.index.leader_asked_ns;
+        }
+        n->read.index.leader_asked_ns = 0;
         return;
     }
     if (r->token & PEER_BIT) {

@@ -89,7 +89,9 @@ void read_short_end_of_turn(struct database *d);
 /* ---- read_index.c ---------------------------------------------------------------------------- */
 
 struct read_index_state {
-    struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_idle; zeros: none */
+    struct node_idle idle, idle_unconfirmed; /* of read_index_confirm_leader; zeros: none */
+    /* When its pending and its last successful confirmation began; 0: none. */
+    uint64_t leader_asked_ns, leader_confirmed_ns;
     struct list unsent;   /* LEADER_INDEX: arrived after the request in flight was sent */
     struct list sent;     /* LEADER_INDEX: covered by it */
     struct list unrouted; /* INDEX, by the awaited index: those that wait for routing */
@@ -120,8 +122,8 @@ void read_index_init(struct node *n);
 void read_index_request(struct request_pending *req);
 /* Dispatches the request when the index is applied. */
 void read_index_wait(struct request_pending *req, uint64_t index);
-/* On a leader that has applied all its writes: updates `idle` once a quorum has confirmed it. */
-void read_index_confirm_idle(struct node *n);
+/* Asks a quorum to confirm the leader, for node_export_confirm. One confirmation runs at a time. */
+void read_index_confirm_leader(struct node *n);
 /* Starts one confirmation, or one request to the leader, for all reads that wait for one. */
 void read_index_end_of_turn(struct node *n);
 void read_index_on_applied(struct database *d);

@@ -29,7 +29,7 @@ uint64_t log_compact_default_index(const struct node *n, uint64_t stored_index)
  * The size of entries is estimated by the average. If it is far too low, nothing is kept. */
 static uint64_t files_limit(const struct node *n, uint64_t index)
 {
-    const struct node_export *x = &n->snapshot.exported;
+    const struct node_export *x = &n->snapshot.segment;
     const struct log_store_stat *s = &n->replication.log.stat;
 
     if (x->keep_index >= index || s->disk_bytes / 2 >= x->keep_bytes)

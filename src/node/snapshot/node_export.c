@@ -1,4 +1,4 @@
-/* node_export.c — passes applied log entries and the stored snapshot to the log archive, in parts.
+/* node_export.c — passes committed log entries and stored snapshots to the backup, in parts.
  * Neither delays the node: entries are read as for a follower that is behind, and the snapshot as
  * for a transfer to another member. */
 #include "node_int.h"
@@ -10,40 +10,63 @@ enum { PART_BYTES = 512 * 1024, PART_ENTRIES = 4096, KEEP_OPEN_MS = 5000 };
  * the other databases. */
 enum { WRITE_WAIT_MS = 5000 };
 
-/* A restore loads `default` last. */
-static bool is_only_restored(const struct node *n)
+bool node_export_is_current(const struct node *n, uint64_t database_id)
 {
-    const struct db_state *state = &n->default_db->apply.state;
+    const struct database *d = database_find_open(n, database_id);
 
-    return db_state_is_only_restored(state) && n->catalog.changed_index <= state->origin_index;
+    return d && !d->snapshot.repair.active && d->applied_index >= n->view.term_start_index;
+}
+
+uint64_t node_export_applied(const struct node *n, uint64_t database_id)
+{
+    const struct catalog_record *record = catalog_find_id(&n->catalog, database_id);
+    const struct database_slot *s = record ? record->ctx : NULL;
+
+    return s && s->database ? min_u64(database_current_index(s->database), n->routed_index) : 0;
+}
+
+/* Returns true if the cluster has nothing but a restored backup, or that is not known yet. A restore
+ * ends with the load of `default`, whose state records it. */
+static bool may_be_only_restored(const struct node *n)
+{
+    const struct database *d = n->default_db;
+    const bool is_stuck = d->snapshot.repair.active || catalog_save_obstacle(d->slot);
+
+    if (node_awaits_restore(n) || (d->applied_index < n->view.term_start_index && !is_stuck))
+        return true;
+    return db_state_is_only_restored(&d->apply.state) &&
+           catalog_last_change(&n->catalog, d->id + 1) <= d->apply.state.origin_index;
+}
+
+bool node_export_leads(const struct node *n, uint64_t term)
+{
+    if (n->phase != NODE_OPEN || n->view.role != RAFT_LEADER || n->view.hard.term != term)
+        return false;
+    return n->routed_index >= n->view.term_start_index && !node_former_is_pending(n) &&
+           !node_data_refusal(n) && !member_copy_is_unchecked(n);
 }
 
 struct node_export_position node_export_position(const struct node *n)
 {
     struct node_export_position p = {
-        .leads = n->phase == NODE_OPEN && n->view.role == RAFT_LEADER &&
-                 n->default_db->applied_index >= n->view.term_start_index &&
-                 !n->default_db->snapshot.repair.active && !node_former_is_pending(n) &&
-                 !node_awaits_restore(n) && !is_only_restored(n) && !node_data_refusal(n) &&
-                 !member_copy_is_unchecked(n),
-        .routed_index = n->routed_index,
+        .leads = node_export_leads(n, n->view.hard.term) && !may_be_only_restored(n),
+        .index = n->routed_index,
         .term_start_index = n->view.term_start_index,
         .proposed_bytes = n->space.archive.proposed_bytes,
         .cluster_id = n->cluster_id,
         .idle = n->read.index.idle,
         .term = n->view.hard.term,
-        .index = min_u64(database_current_index(n->default_db), n->routed_index),
-        .checksum = n->default_db->apply.state.checksum,
     };
     if (p.leads)
         memcpy(p.former, node_conf(n)->former, sizeof(p.former));
     return p;
 }
 
-void node_export_confirm_idle(struct node *n)
+bool node_export_confirm(struct node *n, uint64_t since_ns)
 {
-    if (node_export_position(n).leads)
-        read_index_confirm_idle(n);
+    if (n->read.index.leader_confirmed_ns < since_ns)
+        read_index_confirm_leader(n);
+    return n->read.index.leader_confirmed_ns >= since_ns;
 }
 
 static struct node_export *part_begin(struct node_export *x, node_export_fn *done, void *ctx)
@@ -92,8 +115,11 @@ static void entry_put(struct node_export *x, uint64_t index, const struct log_en
     (void)buf_append(&x->bytes, head, sizeof(head));
     (void)buf_append_slice(&x->bytes, payload);
     x->part.index = index;
-    if (e->kind == RAFT_ENTRY_NORMAL && wire_cmd_wall_ns(payload) > x->part.wall_ns)
-        x->part.wall_ns = wire_cmd_wall_ns(payload);
+    const int64_t wall_ns = e->kind == RAFT_ENTRY_NORMAL ? wire_cmd_wall_ns(payload) : 0;
+    if (wall_ns > x->part.latest_ns)
+        x->part.latest_ns = wall_ns;
+    if (wall_ns > 0 && (x->part.earliest_ns == 0 || wall_ns < x->part.earliest_ns))
+        x->part.earliest_ns = wall_ns;
 }
 
 static void entries_read(struct log_reader *l)
@@ -164,89 +190,96 @@ void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(voi
 
     ASSERT(archived_bytes <= pace->proposed_bytes);
     pace->archived_bytes = archived_bytes;
-    pace->keep_bytes = n->snapshot.exported.keep_bytes;
+    pace->keep_bytes = n->snapshot.segment.keep_bytes;
     pace->hurry = hurry;
     pace->hurry_ctx = ctx;
 }
 
 void node_export_keep(struct node *n, uint64_t index, uint64_t bytes_max)
 {
-    n->snapshot.exported.keep_index = index;
-    n->snapshot.exported.keep_bytes = bytes_max;
+    n->snapshot.segment.keep_index = index;
+    n->snapshot.segment.keep_bytes = bytes_max;
 }
 
 /* ---- the snapshot ---------------------------------------------------------------------------- */
 
-static void send_end(struct snapshot_source **send)
+void node_export_close(struct database *d)
 {
-    snapshot_source_end(*send);
-    *send = NULL;
+    snapshot_source_end(d->snapshot.export);
+    d->snapshot.export = NULL;
+}
+
+static uint64_t parent_choose(const struct snapshot_store *stored,
+                              const struct node_export_source *s)
+{
+    const uint64_t all_bytes = snapshot_bytes_since(stored, 0);
+
+    for (const struct node_export_parent *p = s->parents; p < s->parents + NODE_EXPORT_PARENTS;
+         p++) {
+        const uint64_t bytes = snapshot_bytes_since(stored, p->index);
+        if (bytes <= all_bytes / 2 && p->chain_bytes <= 2 * all_bytes - bytes)
+            return p->index;
+    }
+    return 0;
 }
 
 static void chunk_run(struct snapshot_task *t)
 {
     struct node_export *x = LIST_ENTRY(t, struct node_export, task);
-    struct snapshot_store *stored = t->database->snapshot.stored.store;
+    struct database_snapshots *s = &t->database->snapshot;
 
-    if (x->restart) {
-        send_end(x->send);
-        t->rc = snapshot_source_begin(stored, x->send);
-    } else if (!*x->send) { /* the database was closed meanwhile */
+    if (x->source.restart) {
+        node_export_close(t->database);
+        x->parent_index = parent_choose(s->stored.store, &x->source);
+        t->rc = snapshot_source_begin_since(s->stored.store, x->parent_index, &s->export);
+    } else if (!s->export) { /* the database was closed meanwhile */
         t->rc = ERR_CANCELED;
     }
     if (t->rc == 0)
-        t->rc = snapshot_source_next(*x->send, PART_BYTES, &x->bytes, &x->part.last, &t->why);
-    x->part.index = snapshot_store_now(stored)->index;
+        t->rc = snapshot_source_next(s->export, PART_BYTES, &x->bytes, &x->part.last, &t->why);
+    x->part.index = snapshot_store_now(s->stored.store)->index;
+    x->part.parent_index = x->parent_index;
     if (t->rc || x->part.last)
-        send_end(x->send);
+        node_export_close(t->database);
 }
 
 static void chunk_done(struct snapshot_task *t)
 {
     struct database *d = t->database;
     struct node_export *x = LIST_ENTRY(t, struct node_export, task);
-    int64_t now_ns = env_wall_ns(d->env), entry_ns = d->apply.state.entry_wall_ns;
 
-    ASSERT(!x->part.last || !*x->send);
-    if (!*x->send)
-        d->snapshot.export_until_ns[x->send - d->snapshot.exports] = 0;
+    if (t->rc || x->part.last)
+        d->snapshot.export_until_ns = 0;
     if (t->rc == ERR_CORRUPT && d->phase == NODE_OPEN)
         repair_on_damage(d, t->why.text);
-    x->part.wall_ns = now_ns > entry_ns ? now_ns : entry_ns;
     part_end(x, t->rc == 0 && buf_len(&x->bytes) == 0 ? ERR_BUSY : t->rc);
 }
 
-static void chunk_get(struct database *d, struct node_export *x, const struct node_export_source *s)
+/* Returns 0 if the stored snapshot can be read and includes the index. Otherwise works towards that. */
+static int snapshot_prepare(struct database *d, uint64_t index)
 {
-    if (d->applied_index < s->index) { /* the last entries may belong to other databases */
+    const uint64_t wait_ns = d->snapshot.stored.write_wait_ns;
+
+    if (d->snapshot.repair.active)
+        return ERR_CORRUPT;
+    if (wait_ns != 0)
+        return env_now_ns(d->env) - wait_ns < WRITE_WAIT_MS * ENV_MS_NS ? ERR_BUSY : ERR_TIMEOUT;
+    if (d->applied_index < index) /* the last entries may belong to other databases */
         log_route_skip(d);
-        part_end(x, ERR_BUSY);
-        return;
-    }
-    if (d->snapshot.stored.index < s->index) {
-        /* A snapshot that would have been recent enough has ended without being stored. */
-        bool failed = d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.take.index >= s->index;
-        snapshot_take_request(d);
-        part_end(x, failed ? ERR_NOT_READY : ERR_BUSY);
-        return;
-    }
-    x->restart = s->restart;
-    x->send = &d->snapshot.exports[s->reader];
-    snapshot_tasks_submit(d, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
-}
-
-void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
-                          void *ctx)
-{
-    const struct node_export_source source = {.index = index, .restart = restart};
-
-    chunk_get(n->default_db, part_begin(&n->snapshot.exported, done, ctx), &source);
+    if (d->apply.state.complete_index < index)
+        return d->apply.obstacle.text[0] ? ERR_NOT_READY : ERR_BUSY;
+    if (d->snapshot.stored.index >= index)
+        return 0;
+    /* A snapshot that would have been recent enough has ended without being stored. */
+    const bool failed = d->snapshot.take.step == SNAPSHOT_IDLE && d->snapshot.take.index >= index;
+    snapshot_take_request(d);
+    return failed ? ERR_NOT_READY : ERR_BUSY;
 }
 
 void node_export_database(struct node *n, const struct node_export_source *source,
                           node_export_fn *done, void *ctx)
 {
-    struct node_export *x = part_begin(&n->snapshot.named[source->reader], done, ctx);
+    struct node_export *x = part_begin(&n->snapshot.image, done, ctx);
     struct catalog_record *record = catalog_find_id(&n->catalog, source->database_id);
     const uint64_t now_ns = env_now_ns(n->env);
 
@@ -256,26 +289,17 @@ void node_export_database(struct node *n, const struct node_export_source *sourc
     }
     struct database_slot *s = database_slot_want(n, record);
     struct database *d = s->database;
+    int rc = now_ns < s->not_before_ns ? ERR_NOT_READY : ERR_BUSY;
     s->for_transfer = true;
     if (d)
-        d->snapshot.export_until_ns[source->reader] = now_ns + KEEP_OPEN_MS * ENV_MS_NS;
-    if (!d || d->phase != NODE_OPEN)
-        part_end(x, now_ns < s->not_before_ns ? ERR_NOT_READY : ERR_BUSY);
-    else if (d->snapshot.repair.active)
-        part_end(x, ERR_CORRUPT);
-    else if (d->snapshot.stored.write_wait_ns)
-        part_end(x, now_ns - d->snapshot.stored.write_wait_ns < WRITE_WAIT_MS * ENV_MS_NS
-                        ? ERR_BUSY
-                        : ERR_TIMEOUT);
-    else if (d->apply.state.complete_index < source->index)
-        part_end(x, ERR_BUSY);
+        d->snapshot.export_until_ns = now_ns + KEEP_OPEN_MS * ENV_MS_NS;
+    if (d && d->phase == NODE_OPEN)
+        rc = snapshot_prepare(d, source->index);
+    x->source = *source;
+    if (rc == 0)
+        snapshot_tasks_submit(d, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
     else
-        chunk_get(d, x, source);
-}
-
-uint64_t node_export_first_database(struct slice state)
-{
-    return snapshot_state_first_database(state);
+        part_end(x, rc);
 }
 
 int node_export_db_state(struct slice state, struct slice *db_state)
@@ -289,35 +313,23 @@ int node_export_db_state(struct slice state, struct slice *db_state)
 
 void node_export_cancel(struct node *n)
 {
-    n->snapshot.exported.done = n->snapshot.segment.done = NULL;
-    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++)
-        n->snapshot.named[i].done = NULL;
+    n->snapshot.image.done = n->snapshot.segment.done = NULL;
     node_export_pace(n, 0, NULL, NULL);
 }
 
 bool node_export_uses(const struct database *d)
 {
-    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++)
-        if (env_now_ns(d->env) < d->snapshot.export_until_ns[i])
-            return true;
-    return false;
+    return env_now_ns(d->env) < d->snapshot.export_until_ns;
 }
 
 /* A task that has not begun would never end. */
 void node_export_stop(struct database *d)
 {
-    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++) {
-        struct node_export *x = &d->node->snapshot.named[i];
-        if (!x->task.queued || x->task.database != d || d->snapshot.stored.running == &x->task)
-            continue;
-        list_remove(&x->task.link);
-        x->task.queued = false;
-        part_end(x, ERR_BUSY);
-    }
-}
+    struct node_export *x = &d->node->snapshot.image;
 
-void node_export_close(struct database *d)
-{
-    for (unsigned i = 0; i < NODE_EXPORT_READERS; i++)
-        send_end(&d->snapshot.exports[i]);
+    if (!x->task.queued || x->task.database != d || d->snapshot.stored.running == &x->task)
+        return;
+    list_remove(&x->task.link);
+    x->task.queued = false;
+    part_end(x, ERR_BUSY);
 }

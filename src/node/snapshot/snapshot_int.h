@@ -499,8 +499,8 @@ bool scrub_keeps_open(const struct database *d);
 struct node_export {
     struct log_reader reader;
     struct snapshot_task task;
-    struct snapshot_source **send; /* in the database of the task */
-    bool restart;                  /* the task starts with the first chunk */
+    struct node_export_source source; /* of the task */
+    uint64_t parent_index;            /* that its first chunk has chosen */
     struct node_export_part part;
     struct buf bytes;
     node_export_fn *done; /* NULL: no call is pending, or it was canceled */
@@ -605,8 +605,8 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
 /* ---- state of the module --------------------------------------------------------------------- */
 
 struct database_snapshots {
-    struct snapshot_source *exports[NODE_EXPORT_READERS]; /* NULL: it is not being read */
-    uint64_t export_until_ns[NODE_EXPORT_READERS];        /* it stays open for the next chunk */
+    struct snapshot_source *export; /* NULL: it is not being read */
+    uint64_t export_until_ns;       /* it stays open for the next chunk */
     struct snapshot_tasks stored;
     struct snapshot_take take;
     struct snapshot_policy policy;
@@ -629,9 +629,8 @@ struct snapshot_module {
     uint64_t yield_ns; /* of any database, see struct repair */
     struct catalog_save catalog;
     struct catalog_fetch fetch;
-    struct node_export exported; /* `default` for the archive, and what the log keeps */
-    struct node_export named[NODE_EXPORT_READERS]; /* snapshots of the other databases */
-    struct node_export segment, history; /* entries for the archive, and for the history */
+    struct node_export image, segment; /* for the backup; `segment` also has what the log keeps */
+    struct node_export history;
 };
 
 #endif

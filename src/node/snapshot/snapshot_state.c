@@ -1,9 +1,9 @@
 /* snapshot_state.c — encodes the state that a stored snapshot has beside its pages. Pure.
  *
- *   | 'RQS3' | database id | first database index | db state … |
+ *   | 'RQS3' | database id | unused | db state … |
  *     u32      u64           u64
  *
- * Data directories and archives can also have the previous layouts, which are only read:
+ * Data directories can also have the previous layouts, which are only read:
  *
  *   | 'RQS1' | conf index or database id | conf bytes | conf … | db state … |
  *   | 'RQS2' | conf index                | conf bytes | conf … | db state … | first database index | */
@@ -11,7 +11,7 @@
 #include <rq/util/endian.h>
 
 enum { MAGIC_1 = 0x31535152, MAGIC_2 = 0x32535152, MAGIC = 0x33535152 };
-enum { AT_DATABASE = 4, AT_FIRST = 12, HEAD_BYTES = 20 };
+enum { AT_DATABASE = 4, HEAD_BYTES = 20 };
 enum { PREVIOUS_AT_CONF_INDEX = 4, PREVIOUS_AT_CONF_BYTES = 12, PREVIOUS_HEAD_BYTES = 16 };
 
 int snapshot_state_encode(const struct snapshot_state *state, struct buf *out)
@@ -20,7 +20,6 @@ int snapshot_state_encode(const struct snapshot_state *state, struct buf *out)
 
     put_u32(head, MAGIC);
     put_u64(head + AT_DATABASE, state->database_id);
-    put_u64(head + AT_FIRST, state->first_database_index);
     buf_reset(out, SNAPSHOT_STATE_MAX);
     (void)buf_append(out, head, sizeof(head));
     return buf_append_slice(out, state->db_state);
@@ -71,14 +70,6 @@ int snapshot_state_decode(struct slice bytes, struct snapshot_state *out)
     if (bytes.len < HEAD_BYTES)
         return ERR_CORRUPT;
     out->database_id = get_u64(bytes.data + AT_DATABASE);
-    out->first_database_index = get_u64(bytes.data + AT_FIRST);
     out->db_state = slice_of(bytes.data + HEAD_BYTES, bytes.len - HEAD_BYTES);
     return 0;
-}
-
-uint64_t snapshot_state_first_database(struct slice bytes)
-{
-    struct snapshot_state state;
-
-    return snapshot_state_decode(bytes, &state) == 0 ? state.first_database_index : 0;
 }

@@ -175,10 +175,7 @@ void snapshot_tasks_fini(struct database *d)
 
 int snapshot_tasks_encode_state(struct database *d, struct slice db_state)
 {
-    const struct snapshot_state state = {.database_id = d->id,
-                                         .db_state = db_state,
-                                         .first_database_index =
-                                             atomic_load(&d->node->first_database_index)};
+    const struct snapshot_state state = {.database_id = d->id, .db_state = db_state};
 
     return snapshot_state_encode(&state, &d->snapshot.stored.state);
 }

@@ -16,6 +16,7 @@
 #include <rq/backup/auto_restore.h>
 #include <rq/util/text.h>
 
+#include "restore_source.h"
 #include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/http.h>
@@ -41,7 +42,7 @@ enum {
 
 enum outcome { DONE, CANNOT_DOWNLOAD, CANNOT_START }; /* result of fetch_run */
 
-/* The databases other than `default`. Limits are set last: a database can be above its limit. */
+/* The databases that must be created first. Limits are set last: a database can be above its limit. */
 struct others {
     struct catalog catalog;
     enum { OTHERS_DROP, OTHERS_CREATE, OTHERS_LOAD, OTHERS_LIMIT, OTHERS_DONE } step;
@@ -70,7 +71,9 @@ struct auto_restore {
     char load_path[PATH_BYTES]; /* of the current load */
     uint64_t load_bytes;
     struct others others;
-    struct objstore_mark mark; /* of the stored backup */
+    struct restore_source source;
+    struct archive_plan plan;
+    struct objstore_mark mark; /* of the export */
     uint64_t downloaded;
     struct err_text damage; /* why `default` cannot be restored; "": it can */
     bool has_lost_mark;     /* a cluster has written the backup, but its mark is gone */
@@ -90,23 +93,15 @@ static void part_read(void *ctx);
 static void fetched(void *ctx);
 static void release(void *ctx);
 
-static bool uses_archive(const struct auto_restore *r)
+static bool has_target(const struct auto_restore *r)
 {
     return r->config.target.kind != ARCHIVE_TARGET_NONE;
-}
-
-/* Returns the database of the backup that -restore-database makes `default`; empty: its `default`. */
-static struct slice chosen_name(const struct auto_restore *r)
-{
-    if (slice_equal_str(r->config.database, WIRE_DEFAULT_DATABASE))
-        return slice_str("");
-    return r->config.database;
 }
 
 /* Returns true if archive_restore() creates the file of `default`, false if it is downloaded. */
 static bool is_rebuilt(const struct auto_restore *r)
 {
-    return uses_archive(r) || chosen_name(r).len > 0;
+    return !r->source.uses_export;
 }
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -121,9 +116,12 @@ void auto_restore_remove_leftovers(struct env *e, const char *dir, bool keeps_do
 {
     char download_path[PATH_BYTES], path[PATH_BYTES];
     paths_make(dir, download_path, path);
-    if (!keeps_download)
-        (void)!env_file_remove(e, download_path);
     (void)!env_file_remove(e, path); /* usually the files do not exist */
+    if (!keeps_download) {
+        (void)!env_file_remove(e, download_path);
+        (void)snprintf(path, sizeof(path), "%.1000s" ARCHIVE_DOWNLOAD_SUFFIX, download_path);
+        (void)!env_file_remove(e, path);
+    }
     archive_restore_remove_leftovers(e, dir);
 }
 
@@ -314,65 +312,127 @@ static int default_omit(struct auto_restore *r)
     return rc;
 }
 
-/* Identifies the backup, which the restored cluster may replace. It is read before the download: if
- * the object changes in between, it is not replaced. */
-static int origin_read(struct auto_restore *r, struct objstore *store, struct err_text *why)
+static void progress_note(void *ctx, const struct archive_object *o, uint64_t bytes)
 {
-    struct objstore_found found;
-    uint64_t cluster = r->config.target.cluster_id;
-    int rc = objstore_stat(store, 0, r->settings.timeout_ns, &found, &r->task.cancel, why);
+    struct auto_restore *r = ctx;
+
+    (void)o;
+    r->downloaded += bytes;
+    objstore_progress(r->env, &r->progress_ns, "replayed", r->downloaded, 0);
+}
+
+static struct archive_access access_of(struct auto_restore *r, struct objstore *store)
+{
+    return (struct archive_access){.env = r->env,
+                                   .store = store,
+                                   .identities = r->settings.identities,
+                                   .allow_plaintext = r->settings.archive_allow_plaintext,
+                                   .download_path = r->download_path,
+                                   .keeps_download = true,
+                                   .timeout_ns = r->settings.timeout_ns,
+                                   .cancel = &r->task.cancel,
+                                   .progress = progress_note,
+                                   .ctx = r};
+}
+
+/* Also identifies the export, which the restored cluster may replace. It is read before the download:
+ * if the object changes in between, it is not replaced. */
+static int source_find(struct auto_restore *r, struct objstore *store, struct err_text *why)
+{
+    const struct archive_access access = access_of(r, store);
+    const uint64_t cluster = r->config.target.cluster_id;
+    struct objstore_found found = {.exists = false};
+    int rc = 0;
+
+    if (r->settings.exports)
+        rc = objstore_stat(store, 0, r->settings.timeout_ns, &found, &r->task.cancel, why);
     if (rc != 0)
         return rc;
     const uint64_t stored = strtoull(found.mark.cluster, NULL, 16);
     const bool is_of_target_cluster = stored != 0 && (cluster == 0 || cluster == stored);
-    const bool is_origin = found.exists && (!uses_archive(r) || is_of_target_cluster);
+    const bool is_origin = found.exists && (!has_target(r) || is_of_target_cluster);
     /* A cluster that restores only one of the databases must not replace the backup of all. */
     const bool restores_all = r->config.database.len == 0;
     r->mark = found.mark;
     r->origin = is_origin && restores_all ? found.fingerprint : DB_ORIGIN_UNKNOWN;
     why->text[0] = '\0';
-    return 0;
+    return restore_source_choose(&access, &r->config, r->settings.exports ? &found : NULL,
+                                 &r->source, why);
 }
 
-static int replay(struct auto_restore *r, struct objstore *store, struct err_text *why)
+/* Only a load ends the restore, so `default` needs a file even if it is empty. */
+static bool database_is_skipped(void *ctx, const struct wire_database *d)
 {
-    struct archive_restore_config config = {
-        .store = store,
-        .database = chosen_name(r),
-        .others = r->config.database.len > 0 ? NULL : &r->others.catalog,
-        .default_damage = &r->damage,
-        .identities = r->settings.identities,
-        .allow_plaintext = r->settings.archive_allow_plaintext,
-        .target = r->config.target,
-        .dir = r->config.dir,
-        .path = r->path,
-        .download_path = r->download_path,
-        .timeout_ns = r->settings.timeout_ns,
-        .cancel = &r->task.cancel};
-    if (!uses_archive(r)) {
-        const int64_t stamp_s = objstore_archive_unstamp(store);
-        config.backup_ms = stamp_s > 0 ? (uint64_t)(stamp_s + 1) * 1000 : 0;
-        if (config.target.cluster_id == 0)
-            config.target.cluster_id = strtoull(r->mark.cluster, NULL, 16);
-        config.may_be_absent = !strstr(r->mark.id, OBJSTORE_MARK_DATABASES);
-    }
-    return archive_restore(r->env, &config, why);
+    const struct auto_restore *r = ctx;
+
+    return d->id == WIRE_DEFAULT_ID ? r->source.uses_export : d->last_index == 0;
 }
 
-/* Rebuilds the other databases of a periodic backup, unless its mark says that it has none. */
+static void database_omitted(void *ctx, const struct wire_database *d, const char *why)
+{
+    struct auto_restore *r = ctx;
+
+    if (d->id == WIRE_DEFAULT_ID)
+        (void)err_set(&r->damage, 0, "%s", why);
+    else
+        env_error(r->env, "archive",
+                  "the database %s is not restored: %s; its objects have the cluster %016llx and "
+                  "the id %llu",
+                  d->name, why, (unsigned long long)r->plan.manifest.cluster_id,
+                  (unsigned long long)d->id);
+}
+
+static void database_outdated(void *ctx, const struct wire_database *d)
+{
+    const struct auto_restore *r = ctx;
+
+    env_error(r->env, "archive",
+              "the database %s is restored from an older copy, of index %llu: it could not be read "
+              "for this backup",
+              d->name, (unsigned long long)d->image_index);
+}
+
+/* Creates the files from the archive. Damage of `default` is an error only if there are no others. */
+static int rebuild(struct auto_restore *r, struct objstore *store, struct err_text *why)
+{
+    struct catalog *all = r->config.database.len > 0 ? NULL : &r->others.catalog;
+    const struct archive_restore_config config = {.access = access_of(r, store),
+                                                  .target = r->source.target,
+                                                  .dir = r->config.dir,
+                                                  .plan = &r->plan,
+                                                  .database = r->config.database,
+                                                  .path = r->path,
+                                                  .all = all,
+                                                  .skips = database_is_skipped,
+                                                  .omitted = database_omitted,
+                                                  .outdated =
+                                                      has_target(r) ? NULL : database_outdated,
+                                                  .ctx = r};
+    char path[PATH_BYTES];
+    const int rc = archive_restore(&config, why);
+
+    if (rc != 0 || !all)
+        return rc;
+    catalog_remove(all, catalog_find_id(all, WIRE_DEFAULT_ID));
+    if (r->damage.text[0] != '\0')
+        return all->count > 0 ? 0 : err_set(why, ERR_CORRUPT, "%s", r->damage.text);
+    archive_restore_path(r->config.dir, WIRE_DEFAULT_ID, path, sizeof(path));
+    return is_rebuilt(r) ? env_file_rename(r->env, path, r->path) : 0;
+}
+
+/* Rebuilds the databases that belong to an export. */
 static int others_fetch(struct auto_restore *r, struct objstore *store)
 {
     struct err_text reason = {""};
+    const int rc = r->source.uses_export && r->source.uses_archive ? rebuild(r, store, &reason) : 0;
 
-    if (uses_archive(r) || r->config.database.len > 0)
+    if (rc == 0)
         return 0;
-    if (r->mark.id[0] != '\0' && !strstr(r->mark.id, OBJSTORE_MARK_DATABASES))
-        return 0;
-    const int rc = replay(r, store, &reason);
-    if (rc != 0)
-        return err_set(&r->task.why, rc, "failed to restore the other databases: %.400s",
-                       reason.text);
-    return 0;
+    return err_set(&r->task.why, rc,
+                   "failed to restore the other databases: %.330s. If the backup has several "
+                   "databases, it needs its folder "
+                   ".archive; -restore-database default restores only that one",
+                   reason.text);
 }
 
 /* A damaged header of age looks like one for another key. A wrong key also fails the manifest. */
@@ -422,17 +482,22 @@ static int fetch_run(void *ctx)
     if (r->settings.unused.text[0] != '\0')
         env_warn(r->env, "rqlited", "-auto-restore: %s", r->settings.unused.text);
     if (rc == 0) {
-        r->outcome = is_rebuilt(r) ? CANNOT_START : CANNOT_DOWNLOAD;
-        rc = origin_read(r, store, &reason);
+        r->outcome = has_target(r) || r->config.database.len > 0 ? CANNOT_START : CANNOT_DOWNLOAD;
+        rc = source_find(r, store, &reason);
     }
-    if (rc == 0)
-        rc = is_rebuilt(r) ? replay(r, store, &reason)
-                           : objstore_get(store, r->download_path, r->settings.timeout_ns,
-                                          &r->task.cancel, &r->downloaded, &reason);
+    const bool rebuilds = rc == 0 && is_rebuilt(r);
+    if (rebuilds) {
+        r->outcome = CANNOT_START;
+        rc = rebuild(r, store, &reason);
+    } else if (rc == 0) {
+        rc = objstore_get(store, r->download_path, r->settings.timeout_ns, &r->task.cancel,
+                          &r->downloaded, &reason);
+    }
     if (rc != 0) {
         objstore_free(store);
         (void)err_set(&r->task.why, rc, "failed to %s: %.400s",
-                      uses_archive(r) ? "restore from the archive" : "download auto-restore file",
+                      rebuilds || has_target(r) ? "restore from the archive"
+                                                : "download auto-restore file",
                       text_or(reason.text, err_text_of(rc)));
         return rc;
     }
@@ -694,7 +759,7 @@ static void fetch(struct auto_restore *r)
 {
     env_log(r->env, "rqlited", "auto-restore requested, initiating download");
     r->began_ns = env_now_ns(r->env);
-    env_task_run(&r->task, uses_archive(r) ? ENV_LANE_APPLY : ENV_LANE_READ, fetch_run, fetched);
+    env_task_run(&r->task, ENV_LANE_READ, fetch_run, fetched);
 }
 
 static void transferred(void *ctx, int rc, const char *why)

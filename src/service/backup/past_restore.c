@@ -51,17 +51,17 @@ static int rebuild_run(void *ctx)
     struct objstore_config settings;
     struct err_text reason = {""};
 
-    int rc =
-        objstore_open(p->env, p->backup_path, OBJSTORE_READ_BACKUP, &settings, &c.store, &reason);
+    int rc = objstore_open(p->env, p->backup_path, OBJSTORE_READ_BACKUP, &settings, &c.access.store,
+                           &reason);
     if (rc == 0) {
-        c.identities = settings.identities;
-        c.allow_plaintext = settings.archive_allow_plaintext;
+        c.access.identities = settings.identities;
+        c.access.allow_plaintext = settings.archive_allow_plaintext;
         if (settings.archive)
-            rc = archive_restore(p->env, &c, &reason);
+            rc = archive_restore(&c, &reason);
         else
             rc = err_set(&reason, ERR_INVALID, "%s", no_archive_text);
     }
-    objstore_free(c.store);
+    objstore_free(c.access.store);
     if (rc == 0)
         rc = env_file_open(p->env, p->path, ENV_FILE_READONLY, &p->file);
     if (rc == 0)
@@ -97,8 +97,7 @@ static int clean_run(void *ctx)
     env_file_close(p->file);
     p->file = NULL;
     buf_reset(&p->part, 0);
-    (void)!env_file_remove(p->env, p->path); /* they may not exist */
-    (void)!env_file_remove(p->env, p->download_path);
+    (void)!env_file_remove(p->env, p->path); /* it may not exist */
     return 0;
 }
 
@@ -243,18 +242,18 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
     const struct catalog *catalog = node_catalog(p->node);
     const struct catalog_record *now = catalog_find(catalog, p->past.from);
     target.cluster_id = node_export_position(p->node).cluster_id;
-    p->rebuild = (struct archive_restore_config){.target = target,
-                                                 .dir = p->dir,
-                                                 .path = p->path,
-                                                 .download_path = p->download_path,
-                                                 .timeout_ns = DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS,
-                                                 .cancel = &p->over,
-                                                 .database = p->past.from,
-                                                 .database_id = now ? now->database.id : 0,
-                                                 .settings = p->settings,
-                                                 .first_index = catalog->first_index,
-                                                 .is_online = true};
-    memset(p->settings, 0, sizeof(p->settings)); /* `default` has none */
+    p->rebuild = (struct archive_restore_config){
+        .target = target,
+        .dir = p->dir,
+        .path = p->path,
+        .access = {.env = p->env,
+                   .download_path = p->download_path,
+                   .timeout_ns = DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS,
+                   .cancel = &p->over},
+        .database = p->past.from,
+        .database_id = now ? now->database.id : 0,
+        .settings = p->settings,
+        .is_online = true};
     ASSERT(p->past.load.done != NULL);
     p->busy = true;
     p->waits = 0;

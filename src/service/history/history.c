@@ -275,7 +275,7 @@ int history_find(struct history *h, const struct api_history_query *q, api_histo
     h->cluster_id = position.cluster_id;
     h->database_id = q->database_id;
     h->with_catalog = q->with_catalog;
-    const uint64_t last = q->database_id ? position.routed_index : position.index;
+    const uint64_t last = position.index;
     h->before = q->before > last ? last + 1 : q->before;
     h->end_ns = env_now_ns(h->env) + QUERY_MS * ENV_MS_NS;
     h->in_archive = h->exhausted = false;

@@ -176,7 +176,6 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     const int rc = catalog_change_check(c, &change, why);
     if (rc)
         return rc;
-    c->changed_index = index;
     struct catalog_record *r = catalog_find(c, change.name);
     if (!r) {
         r = mem_must_zalloc(sizeof(*r));
@@ -187,6 +186,7 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     } else if (change.operation == WIRE_CATALOG_DROP) {
         record_unlink(c, r);
         record_drop(c, r);
+        c->dropped_index = index;
         return 0;
     } else if (change.new_name.len > 0) {
         record_unlink(c, r);
@@ -270,11 +270,11 @@ static void records_adopt(struct catalog *c, struct catalog *next, bool own)
     c->count = 0;
 }
 
-static uint64_t changed_index_of(const struct catalog *c, uint64_t known)
+uint64_t catalog_last_change(const struct catalog *c, uint64_t least_id)
 {
-    uint64_t index = known > c->first_index ? known : c->first_index;
+    uint64_t index = c->dropped_index > c->first_index ? c->dropped_index : c->first_index;
 
-    for (uint32_t i = catalog_seek_id(c, WIRE_DEFAULT_ID + 1); i < c->count; i++) {
+    for (uint32_t i = catalog_seek_id(c, least_id); i < c->count; i++) {
         const struct wire_database *d = &c->by_id[i]->database;
         index = d->last_index > index ? d->last_index : index;
         index = d->altered_index > index ? d->altered_index : index;
@@ -300,7 +300,7 @@ int catalog_merge(struct catalog *c, struct slice encoded, bool own)
     }
     for (uint32_t i = 0; !own && i < next.count; i++)
         next.by_id[i]->database.local = (struct wire_database_local){0};
-    next.changed_index = changed_index_of(&next, c->changed_index);
+    next.dropped_index = c->dropped_index;
     if (catalog_find_id(c, WIRE_DEFAULT_ID) && !catalog_find_id(&next, WIRE_DEFAULT_ID))
         (void)catalog_add_default(&next);
     records_adopt(c, &next, own);

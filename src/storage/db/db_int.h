@@ -351,6 +351,8 @@ struct db_backup_pages { /* db_backup_pages.c: all pages of a pin, in order */
     bool delete_mode;    /* set journal mode DELETE in the header */
     uint32_t next;       /* next page to append */
 };
+/* Makes page 1 valid for a file of its own. */
+void db_backup_header_write(uint8_t *page, uint32_t page_count, bool delete_mode);
 /* Append pages until out contains `bytes` bytes. Returns DB_MORE; 0: complete; ERR_*. */
 int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t bytes);
 

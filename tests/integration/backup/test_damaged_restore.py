@@ -52,9 +52,9 @@ def flip(path):
         f.write(content)
 
 
-def image_of(cluster, node, name, suffix):
+def image_of(cluster, node, name):
     number = call(node, "GET", f"/{name}").json()["id"]
-    path, = (p for p in objects(cluster, "*." + suffix) if int(os.path.basename(p).split("-")[1]) == number)
+    path, = (p for p in objects(cluster, "*.image") if int(os.path.basename(p).split("-")[1]) == number)
     return path
 
 
@@ -133,11 +133,11 @@ def test_a_database_above_its_limit_is_restored(cluster):
     call(node, "PUT", "/other", {"from": "a", "limits": {"size": 20000}}, 413)
 
 
-@pytest.mark.parametrize("suffix, flags", [("backup-image", []), ("image", ["-restore-to", "latest"])])
-def test_a_database_without_an_intact_image_stays_unavailable(cluster, suffix, flags):
+@pytest.mark.parametrize("flags", [[], ["-restore-to", "latest"]])
+def test_a_database_without_an_intact_image_stays_unavailable(cluster, flags):
     node, path = with_images(cluster)
     expected, content = state(node), call(node, "GET", "/b/db/backup").body
-    flipped, missing = (image_of(cluster, node, name, suffix) for name in "ab")
+    flipped, missing = (image_of(cluster, node, name) for name in "ab")
     node.kill()
     flip(flipped)
     os.remove(missing)
@@ -165,7 +165,7 @@ def test_a_damaged_copy_of_default_leaves_the_others(cluster, flags):
     node, path = with_images(cluster)
     expected, content = state(node), call(node, "GET", "/default/db/backup").body
     node.kill()
-    for stored in [os.path.join(cluster.root, "store", "db"), *objects(cluster, "*.snap*")]:
+    for stored in [os.path.join(cluster.root, "store", "db"), *objects(cluster, "?" * 16 + "-0-*.image*")]:
         flip(stored)
     new = cluster.start("new", flags=["-auto-restore", path, "-auto-backup", path, *flags])
     new.kill()
@@ -186,7 +186,7 @@ def test_a_damaged_header_of_age_concerns_only_default(cluster):
     expected = {**state(node), "default": NOT_RESTORED}
     node.kill()
     for at, flags in (50, []), (51, ["-restore-to", "latest"]), (3, ["-restore-to", "latest"]):  # the key share; the magic
-        for stored in map(pathlib.Path, [os.path.join(cluster.root, "store", "db"), *objects(cluster, "*.snap*")]):
+        for stored in map(pathlib.Path, [os.path.join(cluster.root, "store", "db"), *objects(cluster, "?" * 16 + "-0-*.image*")]):
             content = stored.read_bytes()
             stored.write_bytes(content[:at] + (b"B" if content[at] == ord("A") else b"A") + content[at + 1:])
         assert state(cluster.start(f"new{at}", flags=["-auto-restore", path, *flags])) == expected
@@ -268,7 +268,7 @@ def test_a_stored_schema_that_sqlite_cannot_read_is_restored(cluster):
 def test_a_mount_does_not_wait_for_a_database_that_is_not_restored(cluster):
     node, path = with_images(cluster)
     content = call(node, "GET", "/a/db/backup").body
-    image = image_of(cluster, node, "a", "backup-image")
+    image = image_of(cluster, node, "a")
     node.kill()
     os.remove(image)
     new = cluster.start("new", flags=["-auto-restore", path])

@@ -95,7 +95,7 @@ def test_an_archive_that_began_without_encryption(cluster):
     refused(restoring(cluster, *latest, age_identity_file=key.secret), "it is not encrypted")
     node.flags = ["-auto-backup", config(cluster, age_recipients_file=key.public, **ARCHIVE)]
     node.start().wait_ready()
-    eventually(lambda: list(folder.glob("*.snapshot.age")), node.tail)
+    eventually(lambda: list(folder.glob("*.manifest.age")), node.tail)
     stores.fill(node, VALUE)
     archived(node)
     node.kill()
@@ -105,7 +105,7 @@ def test_an_archive_that_began_without_encryption(cluster):
     other = Key(cluster, "b")
     for path in folder.glob("*.age"):
         path.write_bytes(other.encrypt(key.decrypt(path)))
-    refused(restoring(cluster, *latest, age_identity_file=key.secret), ".snapshot.age: it is encrypted for another key")
+    refused(restoring(cluster, *latest, age_identity_file=key.secret), ".manifest.age: it is encrypted for another key")
     assert values(restoring(cluster, *latest, age_identity_file=other.secret)) == ["before", VALUE]
     for path in list(folder.glob("*.age")):
         path.with_suffix("").write_bytes(other.decrypt(path))
@@ -126,14 +126,14 @@ def test_each_index_can_be_restored_after_changes_of_the_key(cluster):
     for number, key in enumerate([None, a, b, None]):
         restarted(cluster, node, None, interval="1h")  # adds an entry that precedes the next snapshot
         restarted(cluster, node, key, **ARCHIVE)
-        eventually(lambda: len([*folder.glob("*.snapshot"), *folder.glob("*.snapshot.age")]) > number, node.tail)
+        eventually(lambda: len([*folder.glob("*.manifest"), *folder.glob("*.manifest.age")]) > number, node.tail)
         node.execute("INSERT INTO t VALUES(?)", number)
         written.append(node.status("store.db_applied_index"))
         archived(node)
     listed, = node.status("auto_backups.archive")["ranges"]
     node.kill()
     both = joined(a.secret, b.secret)
-    snapshots = sorted(int(path.name.split("-")[1]) for path in folder.glob("*.snapshot*"))
+    snapshots = sorted(int(path.name.split("-")[2]) for path in folder.glob("*.manifest*"))
     for index in range(listed["first_index"], listed["last_index"] + 1):
         past = restoring(cluster, f"-restore-index={index}", age_identity_file=both, archive_allow_plaintext=True)
         assert values(past) == [number for number, at in enumerate(written) if at <= index]

@@ -59,7 +59,7 @@ def test_restores(cluster, options, kind):
     def restored(rows, *flags):
         node = cluster.start(f"r{len(cluster.nodes)}", flags=["-auto-restore", path, *flags])
         assert node.rows(ROWS) == rows, f"{flags}: {node.rows(ROWS)} instead of {rows}"
-        assert not os.listdir(os.path.join(node.folder, "rqlite-restore-replay")), "temporary files remain"
+        assert not glob.glob(os.path.join(node.folder, "rqlite-restore-*")), "temporary files remain"
         return node
 
     def refused(message, *flags):
@@ -133,10 +133,10 @@ def test_restore_to_a_time_after_the_last_write(cluster, written):
     assert cluster.start("2", flags=["-auto-restore", path, "-restore-to", moment.isoformat()]).rows("SELECT v FROM t") == rows
 
 
-def test_an_idle_marker_that_cannot_be_removed_fails_no_round(cluster):
+def test_an_end_marker_that_cannot_be_removed_fails_no_round(cluster):
     path = stores.config(cluster, "b", interval="1h", archive=True, archive_interval="100ms", archive_retention="1h",
                          archive_snapshot_interval="1h", **store_of(cluster, "files"))
-    node, markers = cluster.start(flags=["-auto-backup", path]), f"{cluster.root}/store/db.archive/*.idle"
+    node, markers = cluster.start(flags=["-auto-backup", path]), f"{cluster.root}/store/db.archive/*.end"
     stores.fill(node, 1)
     eventually(lambda: glob.glob(markers), node.tail)
     node.pause()

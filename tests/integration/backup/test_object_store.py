@@ -93,7 +93,7 @@ def test_files_forms(cluster):
     eventually(lambda: len(os.listdir(folder)) >= 3 and
                rows_of(read(f"{folder}/{sorted(n for n in os.listdir(folder) if n.endswith('_db.gz'))[-1]}")) == [1, 2], "no second file")
     eventually(lambda: not any(".part-" in n for n in os.listdir(folder)), "a temporary file remains")
-    names = sorted(n for n in os.listdir(folder) if n != "METADATA.json" and ".part-" not in n)
+    names = sorted(n for n in os.listdir(folder) if n not in ("METADATA.json", "db.gz.archive") and ".part-" not in n)
     assert all(len(n) == len("20260131235959_db.gz") and n.endswith("_db.gz") for n in names), names
     data = read(f"{folder}/{names[0]}")
     assert data[:3] == b"\x1f\x8b\x08", "not a compressed database in DELETE mode"
@@ -299,7 +299,7 @@ def test_files_requests(cluster):
         node.wait_ready()
         fill(node, 1)
         wait_count(node, "num_uploads_ok", 1)
-        command, at, headers = next(r for r in Recorder.seen if r[0] == "PUT" and ".marks/" not in r[1])
+        command, at, headers = next(r for r in Recorder.seen if r[0] == "PUT" and ".marks/" not in r[1] and ".archive/" not in r[1])
         headers = {k.lower(): v for k, v in headers.items()}
         assert (command, at, headers["host"]) == ("PUT", path, host), f"{command} {at} {headers}"
         assert headers["x-amz-meta-x-rqlite-auto-backup-id"].isdigit(), headers
@@ -468,7 +468,7 @@ def test_backup_without_metadata_is_recognized_by_its_content(cluster, kind):
     eventually(lambda: "belongs to another cluster" in other.log(), other.tail)
     other.kill()
     back_up(restored, 3)
-    assert len(client.list_objects_v2(Bucket="nightly")["Contents"]) == 2, "old marks remain"
+    assert len(client.list_objects_v2(Bucket="nightly", Prefix="db.marks/")["Contents"]) == 1, "old marks remain"
     replace(foreign := stored()[:-4] + b"else")
     fill(restored, 4)
     eventually(lambda: "written by rqlite or another program" in restored.log(), restored.tail)
@@ -500,7 +500,7 @@ def test_gcs(cluster):
     fill(node, 1, 2)
     last = node.status("store.db_applied_index")
     eventually(lambda: node.status("auto_backups")["last_index"] == str(last), lambda: node.tail())
-    assert Tokens.given == 1, f"{Tokens.given} tokens, {Tokens.problems}"
+    assert Tokens.given == 3, f"{Tokens.given} tokens for the export, the rounds and the snapshots, {Tokens.problems}"
     assert not Tokens.problems, f"{Tokens.given} tokens, {Tokens.problems}"
     node.terminate()
     node.start().wait_ready()

@@ -252,7 +252,7 @@ def check_database(routes, seed, path):
         check_equal(expected, file_content(path), "the loaded file")
     for what, flags in (("automatic", []), ("archive", ["-restore-index", str(index)])):
         routes.auto_restore(config, *flags)
-        check_equal(file_content(routes.output), vacuumed(expected) if vacuum and not flags else expected, what)
+        check_equal(file_content(routes.output), expected, what)
     return check_dumps(routes, path or original, choices)
 
 

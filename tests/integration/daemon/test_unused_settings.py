@@ -37,7 +37,7 @@ def test_misspelled_password_key_is_refused(cluster):
 
 
 def test_keys_without_effect_are_named(cluster):
-    store = cluster.write_json("store.json", {"type": "file", "interval": "1h", "archiv": True, "archive_retention": "1h", "continue_on_failure": True,
+    store = cluster.write_json("store.json", {"type": "file", "interval": "1h", "archiv": True, "archive_interval": "1h", "continue_on_failure": True,
                                               "sub": {"dir": f"{cluster.root}/store", "name": "db", "bucket": "b"}})
     capture = cluster.write_json("cdc.json", {"Endpoint": "stream", "tables": ["t"], "tls": {"server_name": "n", "ca": "c"}})
     users = cluster.credentials("users.json", {"Username": "*", "perms": ["all", "Query"], "expires": 1})
@@ -46,7 +46,7 @@ def test_keys_without_effect_are_named(cluster):
     node.env = {"RQLITE_DISCO_DNS_HOSTS": f"localhost:{node.raft}"}
     node.start().wait_ready()
     eventually(lambda: "-auto-backup" in unused_keys(node), node.tail)
-    of_store = '"archiv", "archive_retention", "sub.bucket"'
+    of_store = '"archiv", "archive_interval", "sub.bucket"'
     assert unused_keys(node) == {"-auto-backup": of_store, "-auto-restore": of_store, "-cdc-config": '"tables", "tls.ca"',
                                  "-auth": '"perms.Query", "expires"', "-disco-config": '"service"'}
     node.terminate()

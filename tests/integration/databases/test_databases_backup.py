@@ -22,6 +22,10 @@ def objects(cluster, pattern):
     return set(glob.glob(os.path.join(cluster.root, "store", "db.archive", pattern)))
 
 
+def databases_of(images):
+    return {os.path.basename(path).split("-")[1] for path in images}
+
+
 def call(node, method, path, body=None, status=200):
     answer = node.request(method, "/databases" + path, body)
     assert answer.status == status, answer.body
@@ -72,9 +76,10 @@ def test_backup(cluster):
     call(node, "DELETE", "/c")
     call(node, "PATCH", "/b", {"name": "c"})
     backed_up(node)
-    assert len(before) == 3
-    assert len(before & objects(cluster, "*")) == 1
-    assert len(objects(cluster, "*")) == 3
+    assert len(databases_of(before)) == 3
+    assert len(databases_of(objects(cluster, "*image") - before)) == 1
+    assert len(databases_of(objects(cluster, "*image"))) == 2
+    assert len(objects(cluster, "*") - objects(cluster, "*image")) == 2, "a manifest and the end marker"
     expected = state(node)
     node.kill()
 
@@ -214,11 +219,14 @@ def test_a_restore_uses_the_successor_of_a_removed_image(cluster):
     backed_up(node)
     manifest, = objects(cluster, "*manifest")
     saved = shutil.copy(manifest, cluster.root)
-    write(node, "b", "later")
+    write(node, "b", "later" * 10000)  # too much for an increment
     backed_up(node)
-    os.remove(*objects(cluster, "*manifest"))
+    expected = state(node)
+    node.kill()
+    for name in objects(cluster, "*manifest") | objects(cluster, "*.end"):
+        os.remove(name)
     os.rename(saved, manifest)
-    assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)
+    assert state(cluster.start("new", flags=["-auto-restore", path])) == expected
 
 
 def test_backups_with_times(cluster):
@@ -230,7 +238,7 @@ def test_backups_with_times(cluster):
     write(node, "a", "later")
     backed_up(node)
     assert state(cluster.start("new", flags=["-auto-restore", configure(cluster, name)])) == expected
-    assert "completed auto upload of other databases: 1 of 4 copied" in node.log()
+    assert "1 of 5 databases had changed" in node.log()
 
     # What only the removed backups need is removed too.
     backed_up(node)
@@ -242,8 +250,7 @@ def test_backups_with_times(cluster):
         os.rename(path, path + "2")  # the backups of another name do not count
     write(node, "a", "last")
     backed_up(node)
-    assert len(objects(cluster, "*manifest")) == 2
-    assert len(objects(cluster, "*image")) == 4
+    assert len(objects(cluster, "*manifest")) in (2, 3), "the name of a backup has only seconds"
     assert state(cluster.start("kept", flags=["-auto-restore", configure(cluster, os.path.basename(kept))])) == expected
 
 
@@ -277,7 +284,7 @@ def test_an_encrypted_archive_of_an_existing_cluster(cluster):
     call(node, "DELETE", "/a")
     archived(node)
     backed_up(node)
-    assert len(objects(cluster, "*.image.age")) == 3
+    assert len(databases_of(objects(cluster, "*.image.age"))) == 3
     assert not objects(cluster, "*image") | objects(cluster, "*manifest")
     assert state(cluster.start("past", flags=["-auto-restore", path, "-restore-index", str(index)])) == expected
     assert state(cluster.start("new", flags=["-auto-restore", path])) == state(node)

@@ -91,6 +91,7 @@ static void tenants_begin(uint64_t seed, int64_t retention_s)
 static void tenants_end(void)
 {
     has_tenants = false;
+    has_segments = true;
     end();
 }
 
@@ -158,20 +159,21 @@ static void test_all_databases_equal_the_model_after_faults(void **state)
 
 static void clocks_jump(int64_t seconds)
 {
+    t.has_wrong_clock = true;
     for (int i = 0; i < NODES; i++)
         host_wall_jump(t.members[i].host, seconds * (int64_t)ENV_S_NS);
 }
 
-/* The time is the last field but one in a name. Its second digit counts about three years. */
-static void newest_backdate(const char *extension)
+static void newest_manifest_backdate(void)
 {
-    enum { TIME_DIGITS = 13 };
     struct object *o = &t.objects[t.object_count - 1];
 
-    assert_true(objects_count(extension, true) > 1);
-    while (!strstr(o->name, extension))
+    assert_true(objects_count(".manifest", true) > 1);
+    while (!strstr(o->name, ".manifest"))
         o--;
-    strrchr(o->name, '-')[1 - TIME_DIGITS]--;
+    struct archive_object fields = fields_of(o);
+    fields.ms /= 2;
+    (void)archive_object_name(&fields, o->name);
 }
 
 static void tenants_write_for(int seconds)
@@ -180,24 +182,39 @@ static void tenants_write_for(int seconds)
         tenant_write(0);
 }
 
-/* A snapshot or manifest from a clock that was behind looks older than the retention period. */
+/* A manifest from a clock that was behind looks older than the retention period. */
 static void test_a_wrong_clock_expires_nothing_early(void **state)
 {
-    static const char *const extensions[] = {".snapshot", ".manifest", ".log", ".image"};
+    static const char *const extensions[] = {".manifest", ".log", ".image"};
 
-    tenants_begin(1, 3600);
+    tenants_begin(1, 30);
     t.writes = false;
     tenants_write_for(8);
-    newest_backdate(".snapshot");
-    newest_backdate(".manifest");
-    tenants_write_for(20);
-    for (size_t i = 0; i < 4; i++)
+    newest_manifest_backdate();
+    tenants_write_for(14);
+    for (size_t i = 0; i < 3; i++)
         assert_int_equal(objects_count(extensions[i], false), 0);
-    clocks_jump(7200);
-    tenants_write_for(12);
-    for (size_t i = 0; i < 4; i++)
+    tenants_write_for(25);
+    for (size_t i = 0; i < 3; i++)
         assert_true(objects_count(extensions[i], false) > 0);
     tenants_end();
+}
+
+static bool is_image_of_tenant(const struct object *o)
+{
+    return o->visible && fields_of(o).kind == ARCHIVE_IMAGE && fields_of(o).database_id != 0;
+}
+
+/* Returns the number of full ones. */
+static unsigned tenant_images_lose(void)
+{
+    unsigned count = 0;
+    for (struct object *o = t.objects; o < t.objects + t.object_count; o++) {
+        count += is_image_of_tenant(o) && fields_of(o).base == 0;
+        o->visible &= !is_image_of_tenant(o);
+    }
+    t.may_omit = true;
+    return count;
 }
 
 static void test_only_changed_databases_are_copied(void **state)
@@ -209,21 +226,19 @@ static void test_only_changed_databases_are_copied(void **state)
     tenant_change(WIRE_CATALOG_DROP, 1, 1);
     run_ms(15000);
     assert_int_equal(leader()->node->counters.databases.opened, opened_count);
-    assert_int_equal(objects_count(".image", true), TENANTS - 1);
     assert_int_equal(objects_count(".dropped", true), 0);
     tenant_change(WIRE_CATALOG_ALTER, 0, 1);
     assert_true(settle(1).first > 100);
     check_tenants(&tenants);
-    for (size_t i = 0; i < t.object_count; i++)
-        t.objects[i].visible &= !strstr(t.objects[i].name, ".image");
+    assert_int_equal(tenant_images_lose(), TENANTS - 1);
     check_restore(at_index(tenants.index), tenants.index);
     assert_int_equal(t.records[0].settings[WIRE_DATABASE_INCOMPLETE], WIRE_NOT_RESTORED);
     t.database = slice_str("b");
-    check_refused(at_index(tenants.index), ERR_NOT_FOUND, "the database b: its image is missing");
+    check_refused(at_index(tenants.index), ERR_NOT_FOUND, ".image: the image is missing");
     t.database.len = 0;
     for (size_t i = 0; i < t.object_count; i++)
         t.objects[i].visible &= !strstr(t.objects[i].name, ".manifest");
-    check_refused(at_index(tenants.index), ERR_NOT_FOUND, "no copy of the databases");
+    check_refused(at_index(tenants.index), ERR_NOT_FOUND, "the manifest is missing");
     tenants_end();
 }
 
@@ -266,12 +281,12 @@ static void test_an_unreadable_database_is_restored_from_older_objects(void **st
     tenant_write(0);
     assert_non_null(strstr(archive_error(leader()->archive), "the database c: cannot read"));
     assert_true(settle(1).first > 100);
-    assert_in_range(objects_count(".partial", true), 2, 10);
+    assert_in_range(objects_count(".manifest", true), 3, 12);
     check_tenants(&tenants);
 
     /* Without the older objects, the others remain. */
     for (size_t i = 0; i < t.object_count; i++)
-        t.objects[i].visible &= !strstr(t.objects[i].name, ".manifest");
+        t.objects[i].visible &= !strstr(t.objects[i].name, ".manifest") || fields_of(&t.objects[i]).flags;
     t.database = slice_str("c");
     check_refused(at_index(tenants.index), ERR_NOT_FOUND, "could not read");
     t.database = slice_str("d");
@@ -280,25 +295,27 @@ static void test_an_unreadable_database_is_restored_from_older_objects(void **st
     tenants_end();
 }
 
-static struct archive_databases *backup;
+static int backup_rc; /* -1: it is running */
 
-static void backup_done(void *ctx, int rc, const char *why)
+static void backup_done(void *ctx, int rc)
 {
-    assert_int_equal(rc, 0);
+    backup_rc = rc != 0;
 }
 
-static void backup_begin(struct env *e, void *node)
+static void backup_begin(struct env *e, void *archive)
 {
-    const struct archive_databases_config config = {
-        .env = e, .node = node, .path = "", .dir = "data", .for_backup = true, .done = backup_done};
-    backup = backup ? backup : archive_databases_create(&config);
-    archive_databases_begin(backup, tenants.index, UINT64_MAX);
+    archive_update(archive, true, backup_done, NULL);
 }
 
 static void backup_run(void)
 {
-    assert_true(host_call(leader()->host, backup_begin, leader()->node));
-    run_ms(3000);
+    for (int attempt = 0; attempt == 0 || backup_rc != 0; attempt++) {
+        assert_true(attempt < (t.failure_percent ? 100 : 1));
+        backup_rc = -1;
+        assert_true(host_call(leader()->host, backup_begin, leader()->archive));
+        for (int i = 0; backup_rc < 0; i++, run_ms(20))
+            assert_true(i < 1000);
+    }
 }
 
 static void test_a_database_is_dropped_during_a_restore(void **state)
@@ -306,21 +323,22 @@ static void test_a_database_is_dropped_during_a_restore(void **state)
     enum { AT_IMAGE, AT_MANIFEST, IMAGES_LOST, CASES };
     char path[DB_PATH_MAX];
     for (int c = 0; c < CASES; c++) {
-        tenants_begin(1, 3600);
+        has_segments = false;
+        tenants_begin(1, 0);
+        t.may_omit = true;
         t.writes = false;
         run_ms(5000);
-        backup = NULL;
         backup_run();
         sim_disk_file_put(host_disk(t.restorer), "data/object", "", 0);
-        t.held = c == AT_MANIFEST ? ".backup-manifest" : ".backup-image";
+        t.held = c == AT_MANIFEST ? ".manifest" : ".image";
         t.restoring = true;
         host_start(t.restorer, restore_boot, NULL);
         while (!t.is_waiting)
             run_ms(10);
         tenant_change(WIRE_CATALOG_DROP, 1, 1);
         backup_run();
-        for (size_t i = 0; c == IMAGES_LOST && i < t.object_count; i++)
-            t.objects[i].visible &= !strstr(t.objects[i].name, ".backup-image");
+        if (c == IMAGES_LOST)
+            (void)tenant_images_lose();
         for (t.held = NULL; t.restoring;)
             run_ms(100);
         assert_int_equal(t.rc, 0);

@@ -3,13 +3,12 @@
  *
  * The model computes the value of table t after each committed entry, without SQLite.
  *
- *   archive_test_archive [RESTORES [FIRST_SEED]] */
+ *   archive_test_archive [RESTORES [FIRST_SEED [TESTS]]] */
 #include "archive_int.h"
 #include "node_int.h"
 
 #include <env/world.h>
 #include <rq/api.h>
-#include <rq/util/crc.h>
 #include <rq/wire/delta.h>
 #include <sqlite3.h>
 
@@ -24,7 +23,7 @@ enum {
     TENANTS = 4,
     STEPS = 70,
     ENTRIES_MAX = 8192,
-    OBJECTS_MAX = 2048,
+    OBJECTS_MAX = 4096,
     RESTORES_PER_SEED = 20,
     PRIME = 1000003,
     LOADED = 7
@@ -36,7 +35,8 @@ static const char *build; /* of the nodes; NULL: the real one */
 static enum { SNAPSHOTS_PASS, SNAPSHOTS_WAIT, SNAPSHOTS_FAIL } snapshots; /* at their upload */
 static uint64_t interval_ms = 200, chunk_bytes; /* of rounds; of loads, 0: default */
 static bool has_tenants;                        /* databases other than `default` */
-static bool listings_wait;                      /* those of a leader */
+static bool has_segments = true;
+static bool listings_wait; /* those of a leader */
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
 
@@ -50,7 +50,7 @@ static struct {
         struct env_timer timer;
         bool joined;
     } members[NODES];
-    bool writes;
+    bool writes, has_wrong_clock;
     unsigned next_id;
     uint64_t trailing;
 
@@ -62,8 +62,8 @@ static struct {
     } objects[OBJECTS_MAX];
     size_t object_count;
     unsigned failure_percent;
-    bool refuses_images;
-    const char *held; /* downloads of objects with this extension wait */
+    bool refuses_images; /* except those of `default` */
+    const char *held;    /* downloads of objects with this extension wait */
     bool is_waiting;
     uint64_t ns_per_byte; /* of uploads */
     unsigned loads;       /* that have succeeded */
@@ -80,7 +80,7 @@ static struct {
     struct slice database;
     struct catalog others;
     struct wire_database records[TENANTS];
-    bool restoring;
+    bool restoring, may_omit;
     int rc;
     struct err_text why;
 } t;
@@ -97,7 +97,8 @@ static bool chance(unsigned percent)
 int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out, struct err_text *why)
 {
-    *config = (struct objstore_config){.archive = true,
+    *config = (struct objstore_config){.archive = has_segments,
+                                       .interval_ns = (int64_t)ENV_S_NS,
                                        .archive_interval_ns = (int64_t)(interval_ms * ENV_MS_NS),
                                        .archive_snapshot_ns = t.snapshot_s * (int64_t)ENV_S_NS,
                                        .archive_retention_ns = t.retention_s * (int64_t)ENV_S_NS};
@@ -122,27 +123,29 @@ static struct object *object_find(const char *name)
     return NULL;
 }
 
-/* Three jobs upload at the same time, so each needs its own buffer. */
-static size_t upload_job_of(const char *name)
+static bool is_of_snapshot(const char *name)
 {
-    if (strstr(name, ".snapshot"))
-        return 1;
-    if (strstr(name, ".log") || strstr(name, ".idle"))
-        return 0;
-    return 2;
+    return !strstr(name, ".log") && !strstr(name, ".end");
+}
+
+static struct archive_object fields_of(const struct object *o)
+{
+    struct archive_object fields;
+    assert_true(archive_object_parse(slice_str(o->name), &fields));
+    return fields;
 }
 
 int objstore_archive_put(struct objstore *s, const char *name, struct env_file *from,
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why)
 {
-    static uint8_t copies[3][1 << 22];
-    uint8_t *copy = copies[upload_job_of(name)];
+    static uint8_t copies[2][1 << 22]; /* two jobs upload at the same time */
+    uint8_t *copy = copies[is_of_snapshot(name)];
     size_t len;
-    while (snapshots == SNAPSHOTS_WAIT && strstr(name, ".snapshot"))
+    while (snapshots == SNAPSHOTS_WAIT && is_of_snapshot(name))
         (void)env_job_sleep((struct env *)s, 50 * ENV_MS_NS, cancel);
-    if (snapshots == SNAPSHOTS_FAIL && strstr(name, ".snapshot"))
+    if (snapshots == SNAPSHOTS_FAIL && is_of_snapshot(name))
         return ERR_REFUSED;
-    if (t.refuses_images && strstr(name, ".image"))
+    if (t.refuses_images && strstr(name, ".image") && strncmp(name + 16, "-0-", 3) != 0)
         return ERR_REFUSED;
     if (t.ns_per_byte)
         (void)env_job_sleep((struct env *)s, bytes * t.ns_per_byte, cancel);
@@ -319,7 +322,11 @@ static void opened(void *ctx, int rc, const char *why)
 {
     struct member *m = ctx;
     assert_int_equal(rc, 0);
-    assert_int_equal(archive_start(host_env(m->host), m->node, "", "data", &m->archive), 0);
+    struct objstore_config settings;
+    struct objstore *store;
+    assert_int_equal(objstore_open(NULL, "", OBJSTORE_BACKUP, &settings, &store, NULL), 0);
+    assert_int_equal(archive_start(host_env(m->host), m->node, "", "data", &settings, &m->archive),
+                     0);
     env_timer_init(&m->timer, host_env(m->host), tick, m);
     env_timer_arm(&m->timer, 0);
 }
@@ -410,20 +417,21 @@ static struct archive_range settle(unsigned range_count)
         range_count--;
     mem_free(c.at);
     assert_int_equal(range_count, 0);
+    for (; has_tenants && t.last < leader()->node->view.commit_index; t.last++)
+        t.value[t.last + 1] = t.value[t.last];
     assert_int_equal(g.last, t.last);
     for (int i = 0; i < NODES; i++)
         host_crash(t.members[i].host, HOST_CRASH_POWER);
     return g;
 }
 
-/* Each idle marker must be true, including those of isolated leaders and those removed since. */
-static void check_idle_markers(void)
+/* Each end marker must be true, including those of isolated leaders and those removed since. */
+static void check_end_markers(void)
 {
     for (const struct object *o = t.objects; o < t.objects + t.object_count; o++) {
-        uint64_t index, ms;
-        if (!strstr(o->name, ".idle"))
+        if (!strstr(o->name, ".end") || t.has_wrong_clock)
             continue;
-        assert_int_equal(sscanf(o->name, "%*[^-]-%*[^-]-%" SCNu64 "-%" SCNu64, &index, &ms), 2);
+        uint64_t index = fields_of(o).last, ms = fields_of(o).ms;
         while (++index <= t.last)
             assert_true(t.ms[index] == 0 || t.ms[index] > ms);
     }
@@ -431,7 +439,7 @@ static void check_idle_markers(void)
 
 static void end(void)
 {
-    check_idle_markers();
+    check_end_markers();
     world_destroy(t.world);
     for (size_t i = 0; i < t.object_count; i++)
         free(t.objects[i].bytes);
@@ -439,18 +447,29 @@ static void end(void)
 
 /* ---- restores -------------------------------------------------------------------------------- */
 
+static void omitted(void *ctx, const struct wire_database *d, const char *why)
+{
+}
+
 static void restore_run(struct env_job *job)
 {
     static const atomic_bool cancel = false;
-    const struct archive_restore_config config = {.target = t.target,
-                                                  .database = t.database,
-                                                  .others = t.database.len ? NULL : &t.others,
-                                                  .dir = "data",
-                                                  .path = "data/out",
-                                                  .download_path = "data/object",
-                                                  .cancel = &cancel};
-    (void)!env_file_remove(host_env(t.restorer), config.path);
-    t.rc = archive_restore(host_env(t.restorer), &config, &t.why);
+    struct env *e = host_env(t.restorer);
+    const struct archive_restore_config config = {
+        .access = {.env = e, .download_path = "data/object", .cancel = &cancel},
+        .target = t.target,
+        .database = t.database,
+        .all = t.database.len ? NULL : &t.others,
+        .omitted = t.may_omit ? omitted : NULL,
+        .dir = "data",
+        .path = "data/out"};
+    char path[DB_PATH_MAX];
+    (void)!env_file_remove(e, config.path);
+    t.rc = archive_restore(&config, &t.why);
+    if (t.others.count > 0)
+        catalog_remove(&t.others, t.others.by_id[0]);
+    archive_restore_path("data", WIRE_DEFAULT_ID, path, sizeof(path));
+    (void)!env_file_rename(e, path, config.path);
 }
 
 static void restore_done(struct env_job *job)
@@ -679,7 +698,7 @@ static void load_large(uint64_t ns_per_byte, unsigned failure_percent, uint64_t 
     struct member *m = leader();
     (void)host_call(m->host, load_begin, m);
     for (uint64_t ms = 0; ms < 1000 * limit_s && t.loads == 0; ms++) {
-        m->node->snapshot.exported.keep_bytes = m->node->space.archive.keep_bytes = KEEP_BYTES;
+        m->node->snapshot.segment.keep_bytes = m->node->space.archive.keep_bytes = KEEP_BYTES;
         run_ms(1);
     }
     assert_int_equal(t.loads, 1);
@@ -756,7 +775,7 @@ static void test_a_time_after_the_last_write_is_restored(void **state)
                   ERR_NOT_FOUND, "ends before");
     unsigned markers = 0;
     for (size_t i = 0; i < t.object_count; i++)
-        markers += t.objects[i].visible && strstr(t.objects[i].name, ".idle");
+        markers += t.objects[i].visible && strstr(t.objects[i].name, ".end");
     assert_in_range(markers, 1, 2);
     end();
 }
@@ -778,15 +797,16 @@ static void test_damage_is_refused(void **state)
     check_refused(target, ERR_CORRUPT, segment->name);
     segment->len++;
 
-    /* Another checksum of the database, in a valid record. */
-    uint8_t *last = segment->bytes, *before = last;
-    for (uint8_t *at = last; at < segment->bytes + segment->len; at += 11 + get_u32(at + 4)) {
-        before = last;
-        last = at;
-    }
-    last[11] ^= 1;
-    put_u32(last, crc32c(get_u32(before), last + 4, 7 + get_u32(last + 4)));
-    check_refused(target, ERR_CORRUPT, "another database");
+    /* An intact object under another name, and none. */
+    const struct object intact = *segment, *other = segment + 1;
+    while (!strstr(other->name, ".log"))
+        other++;
+    segment->bytes = other->bytes;
+    segment->len = other->len;
+    check_refused(target, ERR_CORRUPT, segment->name);
+    *segment = intact;
+    segment->visible = false;
+    check_refused(target, ERR_NOT_FOUND, ".log is missing");
     end();
 }
 
@@ -838,6 +858,8 @@ static void test_targets(void **state)
 
 #include "archive_tenants.inc"
 
+#include "archive_increments.inc"
+
 static int group_set_up(void **state)
 {
     assert_int_equal(db_library_init(true), 0);
@@ -864,6 +886,10 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_an_unreadable_database_is_restored_from_older_objects),
         cmocka_unit_test(test_a_database_is_dropped_during_a_restore),
         cmocka_unit_test(test_damage_is_refused),
+        cmocka_unit_test(test_chains_are_bounded_and_continue_with_another_leader),
+        cmocka_unit_test(test_each_bad_object_is_named_and_can_be_replaced),
+        cmocka_unit_test(test_a_time_near_a_wrong_clock_is_refused),
+        cmocka_unit_test(test_nodes_that_start_with_a_wrong_clock_remove_nothing),
         cmocka_unit_test(test_entries_of_another_sqlite_are_restored),
         cmocka_unit_test(test_a_load_waits_for_a_slow_store_but_not_for_the_interval),
         cmocka_unit_test(test_a_load_does_not_wait_for_a_store_that_fails),
@@ -872,5 +898,7 @@ int main(int argc, char **argv)
         restores = strtoull(argv[1], NULL, 10);
     if (argc > 2)
         first_seed = strtoull(argv[2], NULL, 10);
+    if (argc > 3)
+        cmocka_set_test_filter(argv[3]);
     return cmocka_run_group_tests(tests, group_set_up, NULL);
 }

@@ -64,7 +64,6 @@ static void test_each_value_has_its_own_field(void **state)
 
     (void)state;
     s.database_id = 11;
-    s.first_database_index = 9;
     buf_init(&bytes, SNAPSHOT_STATE_MAX);
     assert_int_equal(snapshot_state_encode(&s, &bytes), 0);
     expect_decoded(&bytes, &s);

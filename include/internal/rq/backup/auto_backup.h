@@ -1,10 +1,10 @@
 /* auto_backup.h — automatic backups (-auto-backup; docs/spec/operations.md §1). LOOP thread.
  *
  * The daemon starts the service on every node once a restore is no longer pending, but only the
- * leader uploads. A backup is a consistent copy of committed data. It replaces a stored backup
- * that is newer, or that belongs to an unrelated cluster, only if the operator has allowed that.
+ * leader uploads. It updates the archive (rq/archive.h), and then the export of `default`. The export
+ * replaces one that is newer, or of an unrelated cluster, only if the operator has allowed that.
  * A failed upload is reported and repeated at the next interval; it does not stop the node.
- * auto_backup.c shows the steps of an upload. */
+ * auto_backup.c shows the schedule. */
 #ifndef RQ_BACKUP_AUTO_BACKUP_H
 #define RQ_BACKUP_AUTO_BACKUP_H
 
@@ -23,7 +23,7 @@ struct auto_backup_config {
 };
 
 /* Reads the configuration, then uploads backups of n until auto_backup_stop. n is borrowed until
- * then. Jobs run in the READ lane, one at a time. Returns 0, or ERR_NOMEM if nothing was
+ * then. Jobs run in the READ lane. Returns 0, or ERR_NOMEM if nothing was
  * started. */
 int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_config *config,
                       struct auto_backup **out) MUST_USE;
@@ -31,6 +31,10 @@ int auto_backup_start(struct env *e, struct node *n, const struct auto_backup_co
  * when no job is running; then call auto_backup_destroy. */
 void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *ctx);
 void auto_backup_destroy(struct auto_backup *b); /* may be NULL */
+
+/* As api_history.back_up. Errors: ERR_BUSY, ERR_NOT_READY. */
+int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
+                    struct err_text *why) MUST_USE;
 
 /* Writes the object `auto_backups` of /status. */
 void auto_backup_status(const struct auto_backup *b, struct buf *out);

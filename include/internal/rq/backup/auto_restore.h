@@ -21,7 +21,7 @@ struct auto_restore_config {
     const char *path;
     const char *dir;  /* data directory */
     bool state_found; /* the directory contains a log: download only if the log has no data */
-    struct archive_target target; /* unless NONE: restore the log archive, not the backup */
+    struct archive_target target; /* NONE: the newest moment, or the export */
     struct slice database;        /* borrowed; not empty: restore only this one, as `default` */
     /* The node can be created now. Called once, never within a call of this module, unless failed()
      * is called before. */

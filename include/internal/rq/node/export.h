@@ -1,5 +1,5 @@
-/* export.h — reads the applied log entries and the stored snapshot of an open node, for the
- * log archive and the history. Each function has one pending call. LOOP thread. */
+/* export.h — reads the committed log entries and the stored snapshots of an open node, for
+ * backups and the history. Each function has one pending call. LOOP thread. */
 #ifndef RQ_NODE_EXPORT_H
 #define RQ_NODE_EXPORT_H
 
@@ -19,52 +19,63 @@ struct node_idle {
 };
 
 struct node_export_position {
-    /* The node is leader, has applied an entry of its term, has an intact `default`, and does not wait
+    /* The node is leader, has committed an entry of its term, and does not wait
      * for a restore. After a restore, a client has changed data: until then the cluster may be a
      * test, and must leave the store to the cluster that wrote the backup. */
     bool leads;
     uint64_t cluster_id, term;
     struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
     uint64_t term_start_index;                  /* leader: the first entry of its term */
-    uint64_t index, checksum; /* `default` has its entries up to index; its db_state.checksum */
-    uint64_t routed_index;    /* last entry that was passed to its database */
-    uint64_t proposed_bytes;  /* of all entries of requests that this process has proposed */
+    uint64_t index;                             /* last entry that was passed to its database */
+    uint64_t proposed_bytes; /* of all entries of requests that this process has proposed */
     struct node_idle idle;
 };
 struct node_export_position node_export_position(const struct node *n);
-/* If this node is leader and no write is in progress, `idle` gets the time of this call after one
- * round of heartbeats, as for a linearizable read (thesis §6.4). */
-void node_export_confirm_idle(struct node *n);
+/* After a position with `leads` and this term: returns true if that still holds. It is cheaper. */
+bool node_export_leads(const struct node *n, uint64_t term);
+/* Returns true if a quorum has confirmed this leader after since_ns (env_now_ns), as for a linearizable
+ * read (thesis §6.4). Otherwise it asks for that: call it again later. If no write is in progress, the
+ * confirmation also renews `idle`. */
+bool node_export_confirm(struct node *n, uint64_t since_ns);
+/* Returns the index up to which an open database has applied its entries; 0: it is not open. */
+uint64_t node_export_applied(const struct node *n, uint64_t database_id);
+/* On the leader: returns true if the database is open and intact, and has the entries of earlier terms. */
+bool node_export_is_current(const struct node *n, uint64_t database_id);
 
 /* Entries are encoded as | index u64 | term u64 | kind u32 | length u32 | payload |. */
 enum { NODE_EXPORT_ENTRY_HEAD = 24, NODE_EXPORT_PART_MAX = LIMIT_ENTRY_BYTES + 1024 * 1024 };
 struct node_export_part {
-    int rc;            /* other than 0: the other fields are invalid */
-    struct buf *bytes; /* the callback may exchange it with a buffer of its own */
-    bool last;         /* snapshot: this is its last chunk */
-    uint64_t index;    /* last entry in this part, or in the complete snapshot */
-    int64_t wall_ns;   /* upper bound of the times of the entries; 0: they have none */
+    int rc;                         /* other than 0: the other fields are invalid */
+    struct buf *bytes;              /* the callback may exchange it with a buffer of its own */
+    bool last;                      /* snapshot: this is its last chunk */
+    uint64_t index;                 /* last entry in this part, or in the complete snapshot */
+    uint64_t parent_index;          /* snapshot: the parent that was chosen; 0: it has all pages */
+    int64_t earliest_ns, latest_ns; /* times of the entries; 0: they have none */
 };
-/* Called once for each of the next three calls, possibly within it. */
+/* Called once for each of the next two calls, possibly within it. */
 typedef void node_export_fn(void *ctx, const struct node_export_part *part);
 
 /* Read some entries, from `first` to at most `last`, which must be routed. rc: ERR_NOT_FOUND: the
  * log does not contain `first` any more; ERR_NOMEM. */
 void node_export_entries(struct node *n, uint64_t first, uint64_t last, node_export_fn *done,
                          void *ctx);
-/* Read the next chunk (snapshot_source_next) of a snapshot of `default` that includes the applied
- * entry `index`; with restart, the first one. rc: ERR_BUSY: repeat the call later; ERR_NOT_READY:
- * taking it has failed; the errors of snapshot_source_next. */
-void node_export_snapshot(struct node *n, uint64_t index, bool restart, node_export_fn *done,
-                          void *ctx);
-/* The same for a database other than `default`, which is opened for it. Each reader has one pending
- * call. rc also ERR_NO_DATABASE; ERR_TIMEOUT: its snapshot waits for a write. */
-enum node_export_reader { NODE_EXPORT_FOR_ARCHIVE, NODE_EXPORT_FOR_BACKUP, NODE_EXPORT_READERS };
-struct node_export_source {
-    enum node_export_reader reader;
-    uint64_t database_id, index;
-    bool restart;
+/* An earlier snapshot of the database, which the reader has. */
+struct node_export_parent {
+    uint64_t index;       /* 0: none; else below node_export_source.index */
+    uint64_t chain_bytes; /* of it and its ancestors */
 };
+enum { NODE_EXPORT_PARENTS = 2 };
+struct node_export_source {
+    uint64_t database_id;
+    uint64_t index; /* a routed entry that the snapshot must include */
+    bool restart;   /* begin with the first chunk */
+    /* The snapshot is an increment on the first of these for which it has at most half of all pages,
+     * and for which the chain stays within twice the size of the database. */
+    struct node_export_parent parents[NODE_EXPORT_PARENTS];
+};
+/* Read the next chunk (snapshot_source_next) of a snapshot of a database, which is opened for it. rc:
+ * ERR_BUSY: repeat the call later; ERR_NOT_READY: taking it has failed; ERR_TIMEOUT: it waits for a
+ * write; ERR_NO_DATABASE; the errors of snapshot_source_next. */
 void node_export_database(struct node *n, const struct node_export_source *source,
                           node_export_fn *done, void *ctx);
 /* Their callbacks do not run after this call, and no further call is allowed. Call it before
@@ -91,7 +102,5 @@ void node_export_pace(struct node *n, uint64_t archived_bytes, bool (*hurry)(voi
 /* Find the state of db in the state of an exported snapshot. Returns 0, ERR_CORRUPT or ERR_VERSION.
  * Any thread. */
 int node_export_db_state(struct slice state, struct slice *db_state);
-/* Returns catalog.first_index as of such a state of `default`, or of a later one. Any thread. */
-uint64_t node_export_first_database(struct slice state);
 
 #endif

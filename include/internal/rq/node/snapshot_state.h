@@ -8,8 +8,8 @@
 struct snapshot_state {
     uint64_t database_id;
     struct slice db_state;         /* opaque; borrowed */
-    uint64_t first_database_index; /* see struct node; for a restore from the log archive */
     bool has_conf;                 /* the rest is valid; only in the previous formats */
+    uint64_t first_database_index; /* catalog.first_index */
     uint64_t conf_index;           /* of the log entry with conf */
     struct wire_conf conf;
 };
@@ -18,7 +18,5 @@ struct snapshot_state {
 int snapshot_state_encode(const struct snapshot_state *state, struct buf *out);
 /* out->db_state points into bytes. Returns 0, ERR_CORRUPT, or ERR_VERSION: its format is unknown. */
 int snapshot_state_decode(struct slice bytes, struct snapshot_state *out);
-/* Returns first_database_index; 0 if the bytes are malformed. */
-uint64_t snapshot_state_first_database(struct slice bytes);
 
 #endif

@@ -81,9 +81,9 @@ struct wire_database {
         uint64_t delivered_index; /* the watermark of its captured changes (rq/cdc.h) */
         uint64_t changes_bytes;   /* of their files */
     } local;
-    /* Only in the manifest of a backup, if the leader could not read the database: the index of its
-     * older image in the store, or ARCHIVE_NO_IMAGE. Otherwise 0. */
-    uint64_t fallback_index;
+    /* Only in the manifest of a backup: the index of its image; 0: it has none. It is below last_index
+     * if the leader could not read the database. */
+    uint64_t image_index;
 };
 /* Append a record; unless `whole`, only its id. Errors are stored in out->failed. */
 void wire_database_put(struct buf *out, const struct wire_database *d, bool whole);

@@ -19,6 +19,8 @@ static int append(struct archive_file *f, struct slice bytes)
 {
     int rc = bytes.len > 0 ? env_file_write(f->file, bytes.data, bytes.len, f->offset) : 0;
     f->offset += bytes.len;
+    if (bytes.len > 0)
+        f->written_crc = crc32c(f->written_crc, bytes.data, bytes.len);
     return rc;
 }
 
@@ -132,6 +134,14 @@ int archive_file_get(struct archive_file *f, enum archive_record *kind, struct b
     *kind = (enum archive_record)head[9];
     mem_free(bytes);
     return rc;
+}
+
+bool archive_file_is_at_end(struct archive_file *f)
+{
+    struct err_text unused;
+    uint8_t byte;
+
+    return read_all(f, &byte, 1, &unused) != 0;
 }
 
 void archive_file_close(struct archive_file *f)

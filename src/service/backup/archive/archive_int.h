@@ -1,12 +1,11 @@
 /* archive_int.h — private functions of the archive module. A file calls only files below it:
  *
- *   archive_writer.c   archive_restore.c                 rounds; plan and replay of a restore
- *   archive_restore_others.c                             the same for the other databases
- *   archive_databases.c                                  copies of the databases other than `default`
- *   archive_upload.c                                     one object, from the node to the store
- *   archive_reader.c                                     single segments, for the history
- *   archive_listing.c  archive_file.c  archive_db.c      names; content; the replayed database
- *   archive_target.c                                     times and flags as text */
+ *   archive_writer.c     archive_restore.c    rounds of uploads; the databases of one moment
+ *   archive_snapshot.c   archive_plan.c       images and their manifest; the objects for a target
+ *   archive_retention.c  archive_reader.c     what is removed; single segments, for the history
+ *   archive_upload.c     archive_read.c       one object to the store, and from it
+ *   archive_listing.c    archive_db.c         chains and ranges; a database that entries change
+ *   archive_name.c  archive_file.c  archive_entry.c  archive_target.c    formats */
 #ifndef RQ_ARCHIVE_INT_H
 #define RQ_ARCHIVE_INT_H
 
@@ -17,89 +16,47 @@
 #include <rq/node/export.h>
 #include <rq/snapshot_store.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { ARCHIVE_NAME_MAX = 160 };
-
 /* ---- archive_target.c ------------------------------------------------------------------------ */
 
 uint64_t archive_ms(int64_t wall_ns); /* rounded up */
 
+/* ---- archive_name.c -------------------------------------------------------------------------- */
+
+/* The name in its last record. It does not depend on the encryption, so that the program age can
+ * convert objects. */
+const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
+bool archive_name_is_old(struct slice name); /* of release 1.1 */
+static inline bool archive_keys_equal(const struct archive_object *a,
+                                      const struct archive_object *b)
+{
+    return a->keys == b->keys && a->encrypted == b->encrypted;
+}
+
 /* ---- archive_listing.c ----------------------------------------------------------------------- */
 
-/* The folder has three independent sets of objects. */
-enum archive_set {
-    ARCHIVE_SET_LOG,       /* segments, idle markers, snapshots of `default` */
-    ARCHIVE_SET_DATABASES, /* the other databases, to which segments are applied */
-    ARCHIVE_SET_BACKUP,    /* the other databases, for the periodic backup */
-    ARCHIVE_SETS,
-};
-/* The objects of the last two sets. */
-enum archive_kind {
-    ARCHIVE_MANIFEST, /* the catalog of databases at base; their images have indexes up to last */
-    ARCHIVE_PARTIAL,  /* a manifest of the log archive that marks databases as unread */
-    ARCHIVE_IMAGE,    /* a snapshot of the database database_id at the index last */
-    ARCHIVE_DROPPED,  /* the database database_id does not exist at the index last */
-    ARCHIVE_KINDS,
-};
-
-/* The fields of an object's name. A segment has the entries base + 1 .. last. A snapshot has
- * base == last. So has an idle marker, which states that no later entry has a time up to ms. */
-struct archive_object {
-    uint64_t cluster_id;
-    uint64_t base, last;  /* log indexes; base is 0 if there is a database_id */
-    uint64_t database_id; /* of ARCHIVE_IMAGE and ARCHIVE_DROPPED; else 0 */
-    uint64_t ms;          /* upper bound of the times of its entries; 0: they have none */
-    uint64_t term;        /* of the leader that wrote it, so that two nodes never write one name */
-    uint32_t keys;        /* age_keys_tag of that leader */
-    bool idle, encrypted;
-    uint8_t set, kind; /* enum archive_set, enum archive_kind */
-};
-static inline bool archive_is_snapshot(const struct archive_object *o)
-{
-    return o->base == o->last && !o->idle;
-}
-/* Returns the number that follows the cluster in the name of an object. */
-static inline uint64_t archive_object_number(const struct archive_object *o)
-{
-    return o->database_id != 0 ? o->database_id : o->base;
-}
-const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
-/* The name in its last record. It has no keys and no ".age", so that the program age can convert
- * objects. */
-const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
-
-/* The objects of one set, sorted by cluster, archive_object_number() and last. Zeroed at first. */
-struct archive_listing {
-    enum archive_set set;
-    uint64_t keep_index;       /* archive_listing_prune keeps a snapshot up to it; 0: any */
-    struct archive_object *at; /* mem_free frees it */
-    size_t count, cap;
-    int failed; /* during a listing */
-};
-/* Replace the content by the list of the store. After an error it is empty. run() */
-int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
-                         struct err_text *why) MUST_USE;
-/* Does nothing if a listing has found the object already. */
+/* Adds a segment or an end marker, unless the listing has it. Returns 0, ERR_NOMEM or ERR_TOO_BIG. */
 int archive_listing_add(struct archive_listing *c, const struct archive_object *o) MUST_USE;
-/* Remove some objects of a cluster that no restore to since_ms or later needs, and all its idle
- * markers but the last. run() */
-int archive_listing_prune(struct archive_listing *c, struct objstore *s, uint64_t cluster_id,
-                          uint64_t since_ms, const atomic_bool *cancel,
-                          struct err_text *why) MUST_USE;
-
-/* Returns the newest image of a database that belongs to the manifest; NULL: none. */
-const struct archive_object *archive_listing_image(const struct archive_listing *c,
-                                                   const struct archive_object *manifest,
-                                                   uint64_t id);
-/* The same with any keys, for a database that could not be copied since the keys have changed. */
+/* Takes the objects whose cluster_id was set to 0 out of the listing. */
+void archive_listing_compact(struct archive_listing *c);
+/* kind: ARCHIVE_IMAGE or ARCHIVE_DROPPED. */
+struct archive_span archive_listing_of_database(const struct archive_listing *c,
+                                                uint64_t cluster_id, enum archive_kind kind,
+                                                uint64_t id);
+/* As archive_listing_image but with any keys, for a database that could not be read since the keys
+ * have changed. */
 const struct archive_object *archive_listing_former_image(const struct archive_listing *c,
                                                           const struct archive_object *manifest,
                                                           uint64_t id);
+/* Returns the highest `last` of these objects; 0: there are none. */
+uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_id,
+                              enum archive_kind kind);
 /* Before the first upload of a term: ERR_STALE if an object is not of this leader's history. run() */
 int archive_listing_check_history(const struct archive_listing *c, struct env *e, const char *dir,
                                   const struct node_export_position *at,
@@ -108,14 +65,43 @@ int archive_listing_check_history(const struct archive_listing *c, struct env *e
     "it has entries that this leader does not have; if the cluster was started from a copy of "    \
     "its directories, configure another path"
 
-/* A snapshot and the entries that follow it without a gap. */
-struct archive_range {
-    uint64_t cluster_id, first, last;
-    uint64_t first_ms, last_ms; /* last_ms < first_ms: it covers no time */
+/* ---- archive_retention.c --------------------------------------------------------------------- */
+
+/* What the leader knows about the ages of its snapshots. Zeroed at first. */
+struct archive_retention {
+    /* Set by the caller. */
+    uint64_t cluster_id;
+    uint64_t now_ms;   /* the true time is not earlier; 0: unknown */
+    uint64_t stamp_ms; /* with `timestamp`: of the oldest export; 0: unknown */
+    /* The manifests up to seen_index existed at seen_ns, by the monotonic clock. Those up to aged_index
+     * have existed for the retention period by that clock. */
+    uint64_t seen_index, seen_ns, aged_index;
 };
-/* Find the next range. *position: 0 at first. Returns false after the last one. */
-bool archive_listing_range(const struct archive_listing *c, size_t *position,
-                           struct archive_range *out);
+/* Remove some objects that no kept moment needs, also from the listing. Call it only if a quorum has
+ * confirmed the leader after the listing was read, and while no snapshot is uploaded: otherwise an
+ * upload may use a removed image as its parent. *more: further objects have expired. run() */
+int archive_retention_apply(struct archive_retention *r, const struct objstore_config *settings,
+                            const struct archive_access *a, struct archive_listing *c, bool *more,
+                            struct err_text *why) MUST_USE;
+
+/* ---- archive_read.c: run() ------------------------------------------------------------------- */
+
+/* Pass an image and its ancestors to a new sink, which is complete afterwards. Errors and `bad` as for
+ * archive_chain_read. */
+int archive_chain_receive(struct archive_access *a, const struct archive_object *image,
+                          struct snapshot_sink *sink, const struct archive_object **bad,
+                          struct err_text *why) MUST_USE;
+/* Pass the entries from + 1 .. to to take(), once each and in order, as slices for archive_entry_take.
+ * archive_listing_reach must include them. Errors as for archive_object_read. */
+struct archive_replay {
+    uint64_t cluster_id, from, to; /* `from` advances */
+    archive_part_fn *take;
+    void *ctx;
+};
+int archive_segments_read(struct archive_access *a, const struct archive_listing *c,
+                          struct archive_replay replay, struct err_text *why) MUST_USE;
+/* An archive_part_fn that applies the changes of the catalog which `catalog` does not have yet. */
+int archive_catalog_apply(void *catalog, struct slice entries, struct err_text *why);
 
 /* ---- archive_entry.c ------------------------------------------------------------------------- */
 
@@ -129,8 +115,9 @@ enum archive_record { ARCHIVE_RECORD_PART = 1, ARCHIVE_RECORD_END };
 /* The local copy of an object. Zeroed at first. */
 struct archive_file {
     struct env_file *file;
-    uint64_t offset; /* of the next write in the file, or of the next read in the plaintext */
-    uint32_t crc;    /* of the last record */
+    uint64_t offset;      /* of the next write in the file, or of the next read in the plaintext */
+    uint32_t crc;         /* of the last record */
+    uint32_t written_crc; /* of all bytes that were written to the file */
     struct age_writer *writer; /* both NULL: not encrypted */
     struct age_reader *reader;
 };
@@ -147,14 +134,16 @@ int archive_file_rewind(struct archive_file *f, const struct archive_object *o,
 /* Replace the content of out by the next record. ERR_CORRUPT: it is damaged or missing. */
 int archive_file_get(struct archive_file *f, enum archive_record *kind, struct buf *out,
                      struct err_text *why) MUST_USE;
+bool archive_file_is_at_end(struct archive_file *f);
 void archive_file_close(struct archive_file *f); /* also after errors; f is zeroed */
 
 /* ---- archive_upload.c: LOOP ------------------------------------------------------------------ */
 
 enum archive_outcome {
     ARCHIVE_STORED,
-    ARCHIVE_FAILED,    /* with `why`; the store may have the object */
-    ARCHIVE_COMPACTED, /* the log no longer has the entries of the segment */
+    ARCHIVE_FAILED,     /* with `why`; the store may have the object */
+    ARCHIVE_UNREADABLE, /* with `why`: the node cannot read the source */
+    ARCHIVE_COMPACTED,  /* the log no longer has the entries of the segment */
     ARCHIVE_TERM_OVER,
 };
 struct archive_upload_config { /* all borrowed */
@@ -162,17 +151,19 @@ struct archive_upload_config { /* all borrowed */
     struct node *node;
     const char *dir;
     const struct age_keys *recipients;
-    enum archive_set set;
-    bool of_snapshots;       /* else of segments and idle markers; a node allows one of each */
+    const char *name;        /* of its temporary file */
     void (*done)(void *ctx); /* once for each upload, in a later turn */
     void *ctx;
 };
 struct archive_upload {
     enum { ARCHIVE_UPLOAD_IDLE, ARCHIVE_UPLOAD_READING, ARCHIVE_UPLOAD_SENDING } step;
-    struct archive_object object; /* final from SENDING on */
+    /* Set by the caller before an upload. */
+    struct node_export_parent parents[NODE_EXPORT_PARENTS]; /* of an image */
+    struct slice content; /* of a manifest; borrowed until done() */
+    /* Results. */
+    struct archive_object object;
     enum archive_outcome outcome;
-    uint64_t bytes;     /* of the stored object */
-    bool is_unreadable; /* it has failed because the node cannot read its source */
+    uint64_t bytes; /* of the stored object */
     struct err_text why;
 
     /* Private. */
@@ -180,42 +171,56 @@ struct archive_upload {
     char path[DB_PATH_MAX];
     struct env_task task;
     struct objstore *store;
-    uint64_t index, checksum; /* of the position */
-    uint64_t part_ns;         /* start of the current part */
-    uint64_t busy_until_ns;   /* limit of the wait for a part of an image */
-    struct slice content;     /* of a manifest */
+    uint64_t index;         /* that the object must include */
+    uint64_t part_ns;       /* start of the current part */
+    uint64_t busy_since_ns; /* start of the wait for a part of an image */
     struct archive_file file;
     struct buf part;
     bool complete;
 };
 void archive_upload_init(struct archive_upload *u, const struct archive_upload_config *config);
-/* Begin an upload in ARCHIVE_SET_LOG. Nothing else may use the store until done(). The object is
- *   with config.of_snapshots  a snapshot that includes at->index; base and idle_ms are 0
- *   with idle_ms > 0          an idle marker for the index base
- *   otherwise                 a segment with the entries base + 1 .. at->index */
+/* Begin to upload o (copied). The upload sets its keys and checksum, the times of a segment, and the
+ * indexes and size of an image, which includes o->last. Nothing else may use the store until done().
+ * A node allows one segment and one image at a time. */
 void archive_upload_begin(struct archive_upload *u, struct objstore *store,
-                          const struct node_export_position *at, uint64_t base, uint64_t idle_ms);
-/* Likewise for the other sets. An image includes o->last. content: borrowed until done(). */
-void archive_upload_object(struct archive_upload *u, struct objstore *store,
-                           const struct archive_object *o, struct slice content);
+                          const struct archive_object *o);
 /* Stop as a part of a stopping task. Afterwards u has no resources. */
 void archive_upload_stop(struct archive_upload *u, struct env_task *owner);
-bool archive_still_leads(const struct node *n, uint64_t term);
 /* Free bytes above the reserve of the node; UINT64_MAX: unknown. run() */
 uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
-/* ---- archive_databases.c: LOOP --------------------------------------------------------------- */
+/* ---- archive_snapshot.c: LOOP ---------------------------------------------------------------- */
 
-/* A wire_database.fallback_index that no image can have: entry 1 is a configuration. */
-enum { ARCHIVE_NO_IMAGE = 1 };
-static inline bool archive_was_unreadable(const struct wire_database *record)
-{
-    return record->fallback_index != 0;
-}
-
-/* After a successful round: restores need the entries after this index. 0: they need all entries
- * since the first of these databases was created. */
-uint64_t archive_databases_oldest(const struct archive_databases *d);
+struct archive_snapshot;
+struct archive_snapshot_result {
+    int rc;          /* 0; ERR_NOT_LEADER: the term is over; else with why */
+    const char *why; /* borrowed */
+    uint64_t bytes;  /* that were stored; 0: none */
+};
+struct archive_snapshot_config { /* all borrowed */
+    struct env *env;
+    struct node *node;
+    const char *dir; /* as for archive_start */
+    const struct objstore_config *settings;
+    void (*done)(void *ctx, const struct archive_snapshot_result *result); /* in a later turn */
+    void *ctx;
+};
+/* Opens nothing yet. Returns NULL without memory. */
+struct archive_snapshot *archive_snapshot_create(const struct archive_snapshot_config *config);
+enum archive_snapshot_cause {
+    ARCHIVE_IF_CHANGED, /* nothing is stored if the newest snapshot is complete and has all changes */
+    ARCHIVE_ALWAYS,     /* at least a manifest is stored */
+    ARCHIVE_IF_READABLE, /* it ends if the database that has failed last time still fails */
+};
+/* On a leader that has checked the history: store a snapshot of the present catalog. One at a time.
+ * Nothing else may use the store until done(). */
+void archive_snapshot_begin(struct archive_snapshot *s, struct objstore *store,
+                            const struct node_export_position *at,
+                            enum archive_snapshot_cause cause);
+/* The next image of this database will be a full one, even if the database is unchanged. */
+void archive_snapshot_distrust(struct archive_snapshot *s, uint64_t database_id);
+void archive_snapshot_stop(struct archive_snapshot *s, struct env_task *owner); /* as a part */
+void archive_snapshot_destroy(struct archive_snapshot *s);
 
 /* ---- archive_db.c: run() of APPLY ------------------------------------------------------------ */
 

@@ -1,94 +1,189 @@
-/* archive_listing.c — the list of archived objects. Their names alone determine what can be
- * restored (docs/spec/operations.md §12.2). Segments may overlap: committed entries are equal on
- * all nodes of a cluster. */
+/* archive_listing.c — the list of stored objects. Their names alone determine the chains of images and
+ * the ranges that can be restored (docs/spec/operations.md §12.2). Segments may overlap, and a database
+ * may have several images of one index: committed data is equal on all nodes of a cluster. */
 #include "archive_int.h"
 
 #include <rq/util/prng.h>
 #include <rq/util/search.h>
+#include <rq/util/text.h>
 #include <stdlib.h>
 
-enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX, PRUNE_MAX = 100 };
+enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX };
 
-static const char extensions[ARCHIVE_SETS][ARCHIVE_KINDS][20] = {
-    [ARCHIVE_SET_DATABASES] = {"manifest", "partial-manifest", "image", "dropped"},
-    [ARCHIVE_SET_BACKUP] = {"backup-manifest", "", "backup-image", "backup-dropped"},
+/* ---- order ----------------------------------------------------------------------------------- */
+
+enum { KEY_OF_KIND = 2, KEY_OF_DATABASE = 3, KEY_FIELDS = 8 };
+struct key {
+    uint64_t at[KEY_FIELDS];
 };
 
-static const char *extension_of(const struct archive_object *o)
+/* Of two objects with the same content, the later one in this order is used. So a full image, or a
+ * later upload, takes the place of a damaged object. */
+static struct key key_of(const struct archive_object *o)
 {
-    if (o->set != ARCHIVE_SET_LOG)
-        return extensions[o->set][o->kind];
-    if (o->idle)
-        return "idle";
-    return archive_is_snapshot(o) ? "snapshot" : "log";
-}
-
-const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
-{
-    char keys[sizeof("-12345678")] = "";
-    if (o->keys != 0)
-        (void)snprintf(keys, sizeof(keys), "-%08" PRIx32, o->keys);
-    (void)snprintf(out, ARCHIVE_NAME_MAX,
-                   "%016" PRIx64 "-%020" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "%s.%s%s",
-                   o->cluster_id, archive_object_number(o), o->last, o->ms, o->term, keys,
-                   extension_of(o), o->encrypted ? ".age" : "");
-    return out;
-}
-
-const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX])
-{
-    o.keys = 0;
-    o.encrypted = false;
-    return archive_object_name(&o, out);
-}
-
-/* Returns false if the name is not that of an object in o->set. The syntax is checked by writing
- * the name again from the parsed fields. */
-static bool name_parse(struct slice name, struct archive_object *o)
-{
-    uint64_t number = 0;
-    uint64_t *const fields[] = {&number, &o->last, &o->ms, &o->term};
-    char text[ARCHIVE_NAME_MAX] = "", *at;
-    if (name.len >= sizeof(text))
-        return false;
-    memcpy(text, name.data, name.len);
-    o->cluster_id = strtoull(text, &at, 16);
-    for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
-        if (*at != '-')
-            return false;
-        *fields[i] = strtoull(at + 1, &at, 10);
-    }
-    o->keys = *at == '-' ? (uint32_t)strtoull(at + 1, &at, 16) : 0;
-    o->idle = number == o->last && strstr(at, ".idle") != NULL;
-    for (uint8_t kind = 0; o->set != ARCHIVE_SET_LOG && kind < ARCHIVE_KINDS; kind++)
-        if (extensions[o->set][kind][0] && strstr(at, extensions[o->set][kind]))
-            o->kind = kind;
-    o->encrypted = strstr(at, ".age") != NULL;
     if (o->kind == ARCHIVE_IMAGE || o->kind == ARCHIVE_DROPPED)
-        o->database_id = number;
-    else
-        o->base = number;
-    return o->cluster_id != 0 && number > 0 && number <= o->last &&
-           slice_equal_str(name, archive_object_name(o, text));
+        return (struct key){
+            {o->cluster_id, o->kind, o->database_id, o->last, ~o->base, o->term, o->ms, o->crc}};
+    return (struct key){{o->cluster_id, o->kind, 0, o->base, o->last, o->term, o->ms, o->crc}};
+}
+
+static int key_compare(const struct archive_object *o, const struct key *right)
+{
+    const struct key left = key_of(o);
+
+    for (size_t i = 0; i < KEY_FIELDS; i++)
+        if (left.at[i] != right->at[i])
+            return left.at[i] < right->at[i] ? -1 : 1;
+    return 0;
 }
 
 static int compare(const void *left, const void *right)
 {
-    const struct archive_object *a = left, *b = right;
-    if (a->cluster_id != b->cluster_id)
-        return a->cluster_id < b->cluster_id ? -1 : 1;
-    if (archive_object_number(a) != archive_object_number(b))
-        return archive_object_number(a) < archive_object_number(b) ? -1 : 1;
-    if (a->last != b->last)
-        return a->last < b->last ? -1 : 1;
-    if (a->idle != b->idle)
-        return a->idle ? 1 : -1;
-    if (a->ms != b->ms)
-        return a->ms < b->ms ? -1 : 1;
-    if (a->keys != b->keys)
-        return a->keys < b->keys ? -1 : 1;
-    return a->encrypted - b->encrypted;
+    const struct key key = key_of(right);
+    return key_compare(left, &key);
 }
+
+static bool is_below(const void *objects, size_t at, const void *key)
+{
+    return key_compare((const struct archive_object *)objects + at, key) < 0;
+}
+
+/* Returns the objects whose keys begin with the first `fields` of this one. */
+static struct archive_span span_of(const struct archive_listing *c, struct key key, size_t fields)
+{
+    static const struct archive_object none;
+
+    if (c->count == 0)
+        return (struct archive_span){&none, &none};
+    const size_t begin = search_lower_bound(c->at, c->count, &key, is_below);
+    key.at[fields] = UINT64_MAX;
+    return (struct archive_span){c->at + begin,
+                                 c->at + search_lower_bound(c->at, c->count, &key, is_below)};
+}
+
+struct archive_span archive_listing_span(const struct archive_listing *c, uint64_t cluster_id,
+                                         enum archive_kind kind)
+{
+    return span_of(c, (struct key){{cluster_id, kind}}, KEY_OF_KIND);
+}
+
+struct archive_span archive_listing_of_database(const struct archive_listing *c,
+                                                uint64_t cluster_id, enum archive_kind kind,
+                                                uint64_t id)
+{
+    return span_of(c, (struct key){{cluster_id, kind, id}}, KEY_OF_DATABASE);
+}
+
+const struct archive_object *archive_listing_newest(const struct archive_listing *c,
+                                                    uint64_t cluster_id, enum archive_kind kind)
+{
+    const struct archive_span all = archive_listing_span(c, cluster_id, kind);
+    return all.begin < all.end ? all.end - 1 : NULL;
+}
+
+uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_id,
+                              enum archive_kind kind)
+{
+    const struct archive_span all = archive_listing_span(c, cluster_id, kind);
+    uint64_t last = 0;
+
+    for (const struct archive_object *o = all.begin; o < all.end; o++)
+        last = max_u64(last, o->last);
+    return last;
+}
+
+/* ---- chains ---------------------------------------------------------------------------------- */
+
+/* The earlier images are linked already. */
+static void image_link(const struct archive_listing *c, struct archive_object *o)
+{
+    const struct key key = {{o->cluster_id, ARCHIVE_IMAGE, o->database_id, o->base}};
+    const struct archive_object *parent = NULL;
+
+    o->chain_length = o->base == 0;
+    o->parent_distance = 0;
+    if (o->base == 0)
+        return;
+    for (const struct archive_object *p =
+             c->at + search_lower_bound(c->at, c->count, &key, is_below);
+         p->last == o->base; p++)
+        if (archive_keys_equal(p, o) && (!parent || p->chain_length > 0))
+            parent = p;
+    if (!parent)
+        return;
+    o->parent_distance = (uint32_t)(o - parent);
+    if (parent->chain_length > 0 && parent->chain_length < UINT16_MAX)
+        o->chain_length = (uint16_t)(parent->chain_length + 1);
+}
+
+static void images_link(struct archive_listing *c)
+{
+    for (size_t i = 0; i < c->count; i++)
+        if (c->at[i].kind == ARCHIVE_IMAGE)
+            image_link(c, &c->at[i]);
+}
+
+enum { ANY_KEYS = 1, ANY_CHAIN = 2 };
+
+static const struct archive_object *image_search(const struct archive_listing *c,
+                                                 const struct archive_object *manifest, uint64_t id,
+                                                 unsigned flags)
+{
+    const struct archive_span all =
+        archive_listing_of_database(c, manifest->cluster_id, ARCHIVE_IMAGE, id);
+
+    for (const struct archive_object *o = all.end; o > all.begin;) {
+        o--;
+        const bool has_keys = (flags & ANY_KEYS) || archive_keys_equal(o, manifest);
+        const bool has_chain = (flags & ANY_CHAIN) || o->chain_length > 0;
+        if (o->last <= manifest->last && has_keys && has_chain)
+            return o;
+    }
+    return NULL;
+}
+
+const struct archive_object *archive_listing_image(const struct archive_listing *c,
+                                                   const struct archive_object *manifest,
+                                                   uint64_t database_id)
+{
+    return image_search(c, manifest, database_id, 0);
+}
+
+const struct archive_object *archive_listing_former_image(const struct archive_listing *c,
+                                                          const struct archive_object *manifest,
+                                                          uint64_t id)
+{
+    return image_search(c, manifest, id, ANY_KEYS);
+}
+
+int archive_image_find(const struct archive_listing *c, const struct archive_object *manifest,
+                       const struct wire_database *record, const struct archive_object **out,
+                       struct err_text *why)
+{
+    struct archive_object missing = {.cluster_id = manifest->cluster_id,
+                                     .kind = ARCHIVE_IMAGE,
+                                     .database_id = record->id,
+                                     .last = record->image_index};
+    char name[ARCHIVE_NAME_MAX];
+
+    *out = NULL;
+    if (record->image_index == 0)
+        return 0;
+    const struct archive_object *o = archive_listing_image(c, manifest, record->id);
+    if (!o && (manifest->flags & ARCHIVE_PARTIAL))
+        o = archive_listing_former_image(c, manifest, record->id);
+    if (o && o->last >= record->image_index) {
+        *out = o;
+        return 0;
+    }
+    o = image_search(c, manifest, record->id, ANY_CHAIN);
+    for (; o && o->last >= missing.last; o = archive_image_parent(o))
+        missing.last = o->base;
+    return err_set(why, ERR_NOT_FOUND, "%s: the image is missing",
+                   archive_object_pattern(&missing, name));
+}
+
+/* ---- content --------------------------------------------------------------------------------- */
 
 static int append(struct archive_listing *c, const struct archive_object *o)
 {
@@ -108,111 +203,118 @@ static int append(struct archive_listing *c, const struct archive_object *o)
 
 int archive_listing_add(struct archive_listing *c, const struct archive_object *o)
 {
-    ASSERT(o->set == c->set);
-    ASSERT(o->base <= o->last);
-    for (size_t i = c->count; i > 0 && compare(&c->at[i - 1], o) >= 0; i--)
-        if (compare(&c->at[i - 1], o) == 0 && c->at[i - 1].term == o->term)
-            return 0;
-    int rc = append(c, o);
-    for (size_t i = c->count - 1; rc == 0 && i > 0 && compare(&c->at[i - 1], o) > 0; i--) {
-        c->at[i] = c->at[i - 1];
-        c->at[i - 1] = *o;
-    }
-    return rc;
+    const struct key key = key_of(o);
+    const size_t at = search_lower_bound(c->at, c->count, &key, is_below);
+
+    ASSERT(o->kind != ARCHIVE_IMAGE);
+    if (at < c->count && compare(&c->at[at], o) == 0)
+        return 0;
+    const int rc = append(c, o);
+    if (rc != 0)
+        return rc;
+    memmove(c->at + at + 1, c->at + at, (c->count - 1 - at) * sizeof(*o));
+    c->at[at] = *o;
+    return 0;
+}
+
+void archive_listing_compact(struct archive_listing *c)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < c->count; i++)
+        if (c->at[i].cluster_id != 0)
+            c->at[kept++] = c->at[i];
+    c->count = kept;
+    images_link(c);
 }
 
 static void listed(void *ctx, struct slice name)
 {
     struct archive_listing *c = ctx;
-    struct archive_object o = {.set = (uint8_t)c->set};
-    if (c->failed == 0 && name_parse(name, &o))
+    struct archive_object o;
+
+    if (c->failed == 0 && archive_object_parse(name, &o)) {
         c->failed = append(c, &o);
+    } else if (archive_name_is_old(name)) {
+        c->old_count++;
+        (void)text_cut(&name, '.');
+        c->old_manifest_count += slice_begins_with(name, "backup-manifest");
+    }
 }
 
 int archive_listing_read(struct archive_listing *c, struct objstore *s, const atomic_bool *cancel,
                          struct err_text *why)
 {
-    c->count = 0;
-    c->failed = 0;
+    *c = (struct archive_listing){.at = c->at, .cap = c->cap};
     int rc = objstore_archive_list(s, (struct objstore_visitor){listed, c}, cancel, why);
-    if (rc == 0 && c->failed)
-        rc = err_set(why, c->failed,
-                     "the archive has too many objects: remove those of former clusters");
+    if (rc == 0 && c->failed == ERR_TOO_BIG)
+        (void)err_set(why, 0, "the archive has too many objects: remove those of former clusters");
+    if (rc == 0)
+        rc = c->failed;
     if (rc != 0)
         c->count = 0;
     if (c->count > 0)
         qsort(c->at, c->count, sizeof(*c->at), compare);
+    images_link(c);
     return rc;
 }
 
-/* The oldest objects are removed first, so that an interruption leaves no gap. */
-int archive_listing_prune(struct archive_listing *c, struct objstore *s, uint64_t cluster_id,
-                          uint64_t since_ms, const atomic_bool *cancel, struct err_text *why)
-{
-    char name[ARCHIVE_NAME_MAX];
-    uint64_t needed = 0; /* index of the oldest snapshot that stays */
-    size_t kept = 0, removed = 0, last_idle = 0;
-    bool locked = false; /* a store may protect its objects during the retention period */
-    int rc = 0;
+/* ---- ranges ---------------------------------------------------------------------------------- */
 
-    ASSERT(c->set == ARCHIVE_SET_LOG);
-    for (size_t i = 0; i < c->count; i++) {
-        const struct archive_object *o = &c->at[i];
-        if (o->cluster_id != cluster_id)
-            continue;
-        const bool is_old_enough =
-            o->ms <= since_ms && (c->keep_index == 0 || o->last <= c->keep_index);
-        if (archive_is_snapshot(o) && is_old_enough)
-            needed = o->last;
-        if (o->idle)
-            last_idle = i;
-    }
-    for (size_t i = 0; i < c->count; i++) {
-        const struct archive_object o = c->at[i];
-        const bool is_older_marker = o.idle && i < last_idle;
-        const bool precedes_snapshot = o.base < needed && o.last <= needed;
-        const bool expired = o.cluster_id == cluster_id && (is_older_marker || precedes_snapshot);
-        if (expired && rc == 0 && removed < PRUNE_MAX) {
-            rc = objstore_archive_remove(s, archive_object_name(&o, name), cancel, why);
-            if (rc == 0) {
-                removed++;
-                continue;
-            }
-            locked = o.idle && o.ms > since_ms;
-        }
-        c->at[kept++] = o;
-    }
-    c->count = kept;
-    return locked ? 0 : rc;
+uint64_t archive_listing_reach(const struct archive_listing *c, uint64_t cluster_id, uint64_t index)
+{
+    const struct archive_span all = archive_listing_span(c, cluster_id, ARCHIVE_SEGMENT);
+
+    for (const struct archive_object *o = all.begin; o < all.end && o->base <= index; o++)
+        index = max_u64(index, o->last);
+    return index;
+}
+
+/* Returns the latest time of the objects that end in the range. */
+static uint64_t latest_ms(const struct archive_listing *c, const struct archive_range *g,
+                          enum archive_kind kind)
+{
+    const struct archive_span all = archive_listing_span(c, g->cluster_id, kind);
+    uint64_t ms = 0;
+
+    for (const struct archive_object *o = all.begin; o < all.end && o->base < g->last; o++)
+        if (o->last >= g->first && o->last <= g->last)
+            ms = max_u64(ms, o->ms);
+    return ms;
+}
+
+static bool is_manifest_within(const struct archive_object *o, const struct archive_range *g)
+{
+    return o->kind == ARCHIVE_MANIFEST && o->cluster_id == g->cluster_id && o->last <= g->last &&
+           g->is_standalone == ((o->flags & ARCHIVE_STANDALONE) != 0);
 }
 
 bool archive_listing_range(const struct archive_listing *c, size_t *position,
                            struct archive_range *out)
 {
-    size_t i = *position, start = *position;
-    while (start < c->count && !archive_is_snapshot(&c->at[start]))
-        start++;
-    if (start == c->count)
-        return false;
-    const struct archive_object *s = &c->at[start];
-    *out = (struct archive_range){
-        .cluster_id = s->cluster_id, .first = s->last, .last = s->last, .first_ms = s->ms};
-    for (; i < c->count; i++) { /* a segment that begins before the snapshot may end after it */
-        const struct archive_object *o = &c->at[i];
-        if (i > start && (o->cluster_id != s->cluster_id || o->base > out->last))
-            break;
-        /* An idle marker extends the time of the range, and a segment also its indexes. */
-        const bool extends = o->idle ? i > start : o->last > out->last;
-        if (o->cluster_id != s->cluster_id || !extends)
+    while (*position < c->count) {
+        const struct archive_object *m = &c->at[(*position)++];
+        if (m->kind != ARCHIVE_MANIFEST)
             continue;
-        if (o->last > out->last)
-            out->last = o->last;
-        if (o->ms > out->last_ms)
-            out->last_ms = o->ms;
+        *out = (struct archive_range){.cluster_id = m->cluster_id,
+                                      .first = m->last,
+                                      .last = m->last,
+                                      .first_ms = m->ms,
+                                      .last_ms = m->ms,
+                                      .is_standalone = m->flags & ARCHIVE_STANDALONE};
+        if (!out->is_standalone) {
+            out->last = archive_listing_reach(c, m->cluster_id, m->base);
+            out->last_ms =
+                max_u64(latest_ms(c, out, ARCHIVE_SEGMENT), latest_ms(c, out, ARCHIVE_END));
+        }
+        if (out->last < out->first)
+            continue;
+        for (; *position < c->count && is_manifest_within(&c->at[*position], out); (*position)++)
+            if (!out->is_standalone) /* the clock may have been ahead for the first one */
+                out->first_ms = min_u64(out->first_ms, c->at[*position].ms);
+        return true;
     }
-    ASSERT(i > start); /* so the caller's loop ends */
-    *position = i;
-    return true;
+    return false;
 }
 
 /* Before the first upload of a term, the archive can only have entries of earlier terms. Later ones
@@ -225,7 +327,8 @@ int archive_listing_check_history(const struct archive_listing *c, struct env *e
     const struct archive_object *newest = NULL;
     for (size_t i = 0; i < c->count; i++) {
         const struct archive_object *o = &c->at[i];
-        if (o->cluster_id == at->cluster_id && !o->idle && (!newest || o->last > newest->last))
+        if (o->cluster_id == at->cluster_id && o->kind != ARCHIVE_END &&
+            (!newest || o->last > newest->last))
             newest = o;
     }
     if (!newest)
@@ -237,40 +340,4 @@ int archive_listing_check_history(const struct archive_listing *c, struct env *e
     if (newest->term <= at->term || newest->last <= at->index)
         objstore_conflict_record(e, dir, fingerprint);
     return err_set(why, ERR_STALE, ARCHIVE_AHEAD_TEXT);
-}
-
-static bool is_below(const void *objects, size_t at, const void *key)
-{
-    return compare((const struct archive_object *)objects + at, key) < 0;
-}
-
-const struct archive_object *archive_listing_former_image(const struct archive_listing *c,
-                                                          const struct archive_object *manifest,
-                                                          uint64_t id)
-{
-    for (size_t i = c->count; i > 0; i--) {
-        const struct archive_object *o = &c->at[i - 1];
-        if (o->cluster_id == manifest->cluster_id && o->kind == ARCHIVE_IMAGE &&
-            o->database_id == id && o->last <= manifest->last)
-            return o;
-    }
-    return NULL;
-}
-
-const struct archive_object *archive_listing_image(const struct archive_listing *c,
-                                                   const struct archive_object *manifest,
-                                                   uint64_t id)
-{
-    const struct archive_object first = {.cluster_id = manifest->cluster_id, .database_id = id};
-    const struct archive_object *found = NULL;
-    size_t low = search_lower_bound(c->at, c->count, &first, is_below);
-
-    for (; low < c->count && archive_object_number(&c->at[low]) == id; low++) {
-        const struct archive_object *o = &c->at[low];
-        if (o->cluster_id == manifest->cluster_id && o->kind == ARCHIVE_IMAGE &&
-            o->last <= manifest->last && o->keys == manifest->keys &&
-            o->encrypted == manifest->encrypted)
-            found = o;
-    }
-    return found;
 }

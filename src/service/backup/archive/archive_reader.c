@@ -2,8 +2,6 @@
  * reads many in a row, so the list of objects is kept for a while. */
 #include "archive_int.h"
 
-#include <rq/util/text.h>
-
 enum { LIST_KEEP_S = 60, DOWNLOAD_LIMIT_S = 60 };
 
 struct archive_reader {
@@ -43,10 +41,11 @@ void archive_reader_destroy(struct archive_reader *r)
 static const struct archive_object *segment_find(const struct archive_listing *c,
                                                  const struct archive_search *s)
 {
+    const struct archive_span all = archive_listing_span(c, s->cluster_id, ARCHIVE_SEGMENT);
     const struct archive_object *found = NULL;
 
-    for (const struct archive_object *o = c->at; o < c->at + c->count; o++) {
-        if (o->cluster_id != s->cluster_id || o->base == o->last || o->base + 1 >= s->before)
+    for (const struct archive_object *o = all.begin; o < all.end; o++) {
+        if (o->base + 1 >= s->before)
             continue;
         if (!found || (o->last > found->last && found->ms <= s->until_ms))
             found = o;
@@ -67,46 +66,18 @@ static int listing_refresh(struct archive_reader *r, const struct archive_search
     return rc;
 }
 
-/* Reports a segment that the keys cannot decrypt. Returns 0, so that the caller can use the entries
- * that it has already found. */
-static int unreadable(const struct archive_search *s, const struct archive_object *o,
-                      const char *reason)
+static int part_visit(void *ctx, struct slice entries, struct err_text *why)
 {
-    char name[ARCHIVE_NAME_MAX];
+    const struct archive_search *s = ctx;
 
-    return err_set(s->unreadable, 0, "%s: %s", archive_object_name(o, name), reason);
-}
-
-static int records_visit(struct archive_reader *r, const struct archive_object *o,
-                         struct archive_file *file, const struct archive_search *s,
-                         struct err_text *why)
-{
-    char name[ARCHIVE_NAME_MAX];
-    enum archive_record kind = ARCHIVE_RECORD_PART;
-    struct buf record;
-    struct err_text reason = {""};
-    int rc = archive_file_rewind(file, o, &r->settings.identities, &reason);
-
-    if (rc == ERR_DENIED)
-        return unreadable(s, o, reason.text);
-    buf_init(&record, NODE_EXPORT_PART_MAX);
-    while (rc == 0 && kind != ARCHIVE_RECORD_END) {
-        rc = archive_file_get(file, &kind, &record, &reason);
-        if (rc == 0 && kind == ARCHIVE_RECORD_PART)
-            rc = archive_entries_visit(buf_slice(&record), s->visit, s->ctx);
-    }
-    buf_fini(&record);
-    if (rc != 0)
-        return err_set(why, rc, "%s: %s", archive_object_name(o, name),
-                       text_or(reason.text, err_text_of(rc)));
-    return 0;
+    (void)why;
+    return archive_entries_visit(entries, s->visit, s->ctx);
 }
 
 int archive_reader_segment(struct archive_reader *r, const struct archive_search *s,
                            uint64_t *first, const atomic_bool *cancel, struct err_text *why)
 {
-    char name[ARCHIVE_NAME_MAX];
-    struct archive_file file = {.file = NULL};
+    struct archive_search search = *s;
     int rc = 0;
     if (!r->store)
         rc = objstore_open(r->env, r->config_path, OBJSTORE_READ_BACKUP, &r->settings, &r->store,
@@ -120,19 +91,21 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
     const struct archive_object *o = segment_find(&r->listing, s);
     if (rc != 0 || !o)
         return rc;
-    if (archive_file_check(o, &r->settings.identities, r->settings.archive_allow_plaintext, why) !=
-        0)
-        return unreadable(s, o, why->text);
-    rc = env_file_open(r->env, r->path, ENV_FILE_CREATE, &file.file);
-    if (rc == 0)
-        rc = objstore_archive_get(r->store, archive_object_name(o, name), file.file,
-                                  DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS, cancel, why);
-    if (rc == 0)
-        rc = records_visit(r, o, &file, s, why);
-    archive_file_close(&file);
-    (void)!env_file_remove(r->env, r->path);
+    struct archive_access access = {.env = r->env,
+                                    .store = r->store,
+                                    .identities = r->settings.identities,
+                                    .allow_plaintext = r->settings.archive_allow_plaintext,
+                                    .download_path = r->path,
+                                    .timeout_ns = DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS,
+                                    .cancel = cancel,
+                                    .plaintext_reported = true};
+    rc = archive_object_read(&access, o, part_visit, &search, why);
+    if (rc == ERR_DENIED && !access.store_failed) { /* the caller can use the entries that it has */
+        *s->unreadable = *why;
+        return 0;
+    }
     if (rc != 0) /* the leader may have pruned the segment */
         r->listed_until_ns = 0;
-    *first = s->unreadable->text[0] != '\0' ? 0 : o->base + 1;
+    *first = o->base + 1;
     return rc;
 }

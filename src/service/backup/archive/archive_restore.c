@@ -1,17 +1,349 @@
-/* archive_restore.c — rebuilds the database of an index or a time (docs/spec/operations.md §12.3).
+/* archive_restore.c — rebuilds one database or all of them as SQLite files (docs/spec/operations.md
+ * §12.3).
  *
- *   list ─► find the range of the target ─► open its newest snapshot before the target
- *        ─► apply segments up to the target ─► save the database ─► apply the rest of the segment
+ *   list ─► plan ─► manifest ─► segments ─► for each database: its chain of images, its entries
  *
- * A segment ends with the checksum of the original database. The rest of the last segment is
- * applied only to compare it. */
-#include "archive_restore_int.h"
+ * If a database has no entries after its image, the pages go straight into its file. Otherwise it is
+ * opened as in a node, and each entry verifies the checksum of the result. One database is open at a
+ * time: the first that has entries gets them at once, and those of the others wait in a file each. */
+#include "archive_int.h"
 
 #include <rq/util/text.h>
 
-enum { BATCH_MAX = 256, PATH_BYTES = DB_PATH_MAX + 256 };
+#define WORK_DIR "%s/rqlite-restore-replay"     /* of the open database */
+#define FILES_DIR "%s/rqlite-restore-databases" /* it exists only beside WORK_DIR */
 
-/* ---- plan ------------------------------------------------------------------------------------ */
+enum { BATCH_MAX = 256, PATH_BYTES = DB_PATH_MAX + 256 };
+enum { ATTEMPTS = 4 }; /* to read an object that a running cluster replaces */
+
+struct restore {
+    struct env *env;
+    const struct archive_restore_config *config;
+    struct archive_access access;
+    struct err_text *why;
+    char work_dir[DB_PATH_MAX], files_dir[DB_PATH_MAX];
+    struct archive_listing listing;
+    struct archive_plan plan;
+    /* At the target. A record has a ctx if its image is out of date and no segments make up for that. */
+    struct catalog *catalog;
+    uint64_t only_id;             /* without config->all */
+    struct archive_listing later; /* listed after an image was missing */
+
+    struct archive_db db;
+    uint64_t index; /* of its last entry that is applied or in a batch */
+    struct {        /* the database that is open while the segments are read */
+        bool exists, store_failed;
+        uint64_t id;
+        int rc;
+        struct err_text why;
+    } first;
+    struct { /* the file with the entries of another database */
+        struct env_file *file;
+        uint64_t id, bytes;
+    } waiting;
+};
+
+/* ---- files ----------------------------------------------------------------------------------- */
+
+void archive_restore_path(const char *dir, uint64_t id, char *out, size_t cap)
+{
+    (void)snprintf(out, cap, FILES_DIR "/%" PRIu64 ".sqlite", dir, id);
+}
+
+struct folder {
+    struct env *env;
+    const char *path;
+};
+
+static void file_remove(void *ctx, const char *name)
+{
+    const struct folder *f = ctx;
+    char path[PATH_BYTES];
+
+    (void)snprintf(path, sizeof(path), "%s/%s", f->path, name);
+    (void)!env_file_remove(f->env, path);
+}
+
+static int dir_clear(struct env *e, const char *path)
+{
+    return env_dir_list(e, path, file_remove, &(struct folder){e, path});
+}
+
+static int dir_prepare(const struct restore *r, const char *path)
+{
+    int rc = env_dir_create(r->env, path);
+
+    if (rc == 0)
+        rc = dir_clear(r->env, path);
+    return rc ? err_set(r->why, rc, "%s: %s", path, err_text_of(rc)) : 0;
+}
+
+void archive_restore_remove_leftovers(struct env *e, const char *dir)
+{
+    char work_dir[DB_PATH_MAX], files_dir[DB_PATH_MAX];
+
+    (void)snprintf(work_dir, sizeof(work_dir), WORK_DIR, dir);
+    (void)snprintf(files_dir, sizeof(files_dir), FILES_DIR, dir);
+    if (dir_clear(e, work_dir) != 0) /* usually it does not exist */
+        return;
+    if (dir_clear(e, files_dir) == 0)
+        (void)!env_dir_remove(e, files_dir);
+    (void)!env_dir_remove(e, work_dir);
+}
+
+static int space_check(const struct restore *r, uint64_t bytes)
+{
+    return r->config->is_online && archive_spare_bytes(r->env, r->config->dir) < bytes ? ERR_NOSPC
+                                                                                       : 0;
+}
+
+/* A restore needs two copies at a time: the download or the stored snapshot, and the database. */
+static int chain_space_check(const struct restore *r, const struct archive_object *image)
+{
+    uint64_t bytes = 0;
+
+    for (; image; image = archive_image_parent(image))
+        bytes += image->bytes;
+    return space_check(r, 2 * bytes);
+}
+
+/* Makes the file with the entries of this database the current one, and creates it if necessary. */
+static int waiting_open(struct restore *r, uint64_t id)
+{
+    char path[PATH_BYTES];
+
+    if (r->waiting.file && r->waiting.id == id)
+        return 0;
+    env_file_close(r->waiting.file);
+    r->waiting.file = NULL;
+    r->waiting.id = id;
+    (void)snprintf(path, sizeof(path), "%s/%" PRIu64 ".log", r->files_dir, id);
+    const int rc = env_file_open(r->env, path, ENV_FILE_CREATE, &r->waiting.file);
+    return rc ? rc : env_file_size(r->waiting.file, &r->waiting.bytes);
+}
+
+/* In a segment, the head of an entry precedes e->payload. */
+static int waiting_append(struct restore *r, uint64_t id, const struct db_entry *e)
+{
+    const size_t len = NODE_EXPORT_ENTRY_HEAD + e->payload.len;
+    int rc = waiting_open(r, id);
+
+    if (rc == 0)
+        rc = env_file_write(r->waiting.file, e->payload.data - NODE_EXPORT_ENTRY_HEAD, len,
+                            r->waiting.bytes);
+    r->waiting.bytes += len;
+    return rc;
+}
+
+/* Appends len bytes of that file to out, and advances *offset. */
+static int waiting_read(struct restore *r, size_t len, uint64_t *offset, struct buf *out)
+{
+    uint8_t *to = buf_reserve(out, len);
+    size_t got = 0;
+    const int rc = to ? env_file_read(r->waiting.file, to, len, *offset, &got) : out->failed;
+
+    if (rc != 0)
+        return rc;
+    buf_commit(out, got);
+    *offset += got;
+    return got == len ? 0 : ERR_IO;
+}
+
+/* ---- a database with entries ----------------------------------------------------------------- */
+
+static int chain_install(struct restore *r, const struct archive_object *image,
+                         struct err_text *why)
+{
+    struct snapshot_sink *sink = NULL;
+    int rc = snapshot_sink_begin(r->db.stored, &sink);
+
+    if (rc == 0)
+        rc = archive_chain_receive(&r->access, image, sink, NULL, why);
+    if (rc == 0)
+        rc = snapshot_sink_finalize(sink);
+    if (rc == 0)
+        return snapshot_sink_install(sink);
+    snapshot_sink_end(sink);
+    return rc;
+}
+
+/* Replaces r->db. A database without an image begins empty. */
+static int database_open(struct restore *r, const struct wire_database *d, struct err_text *why)
+{
+    const struct archive_object *image = NULL;
+
+    archive_db_close(&r->db);
+    r->db.id = d->id;
+    int rc = archive_image_find(&r->listing, &r->plan.manifest, d, &image, why);
+    if (rc == 0)
+        rc = dir_clear(r->env, r->work_dir);
+    if (rc == 0)
+        rc = chain_space_check(r, image);
+    if (rc == 0)
+        rc = snapshot_store_open(r->env, r->work_dir, &r->db.stored, why);
+    if (rc == 0 && image)
+        rc = chain_install(r, image, why);
+    r->index = image ? image->last : 0;
+    return rc ? rc : archive_db_open(&r->db, r->env, r->work_dir, why);
+}
+
+static bool changes_a_database(const struct db_entry *e)
+{
+    return e->kind == RAFT_ENTRY_NORMAL && wire_cmd_kind_of(e->payload) != WIRE_CMD_CATALOG &&
+           wire_cmd_kind_of(e->payload) != WIRE_CMD_QUERY;
+}
+
+/* Applies those of the entries that the open database lacks. */
+static int entries_apply(struct restore *r, struct slice rest, struct err_text *why)
+{
+    struct db_entry batch[BATCH_MAX];
+    uint32_t count = 0;
+    uint64_t ms;
+    int rc = atomic_load(r->access.cancel) ? ERR_CANCELED : space_check(r, 2 * rest.len);
+
+    while (rc == 0 && rest.len > 0) {
+        struct db_entry *e = &batch[count];
+        if (archive_entry_take(&rest, e, &ms) != 0)
+            return ERR_CORRUPT;
+        if (changes_a_database(e) && wire_cmd_database(e->payload) == r->db.id &&
+            e->index > r->index) {
+            r->index = e->index;
+            count++;
+        }
+        if (count == BATCH_MAX || rest.len == 0) {
+            rc = archive_db_apply(&r->db, batch, count, why);
+            count = 0;
+        }
+    }
+    return rc;
+}
+
+/* Applies the entries in the file of the open database, then frees their disk space. */
+static int waiting_apply(struct restore *r)
+{
+    enum { PAYLOAD_LEN_OFFSET = NODE_EXPORT_ENTRY_HEAD - 4 };
+    struct buf entry;
+    int rc = waiting_open(r, r->db.id);
+
+    buf_init(&entry, NODE_EXPORT_PART_MAX);
+    for (uint64_t offset = 0; rc == 0 && offset < r->waiting.bytes;) {
+        buf_truncate(&entry, 0);
+        rc = waiting_read(r, NODE_EXPORT_ENTRY_HEAD, &offset, &entry);
+        if (rc == 0)
+            rc = waiting_read(r, get_u32(buf_slice(&entry).data + PAYLOAD_LEN_OFFSET), &offset,
+                              &entry);
+        if (rc == 0)
+            rc = entries_apply(r, buf_slice(&entry), r->why);
+    }
+    buf_fini(&entry);
+    return rc ? rc : env_file_truncate(r->waiting.file, 0);
+}
+
+static bool is_first(const struct restore *r, uint64_t id)
+{
+    return r->first.exists && r->first.id == id;
+}
+
+static int database_replay(struct restore *r, const struct wire_database *d, const char *path)
+{
+    struct db_state state;
+    int rc;
+
+    if (is_first(r, d->id)) {
+        rc = r->first.rc;
+        *r->why = r->first.why;
+        r->access.store_failed = r->first.store_failed;
+    } else {
+        rc = database_open(r, d, r->why);
+        if (rc == 0)
+            rc = waiting_apply(r);
+    }
+    if (rc != 0)
+        return rc;
+    db_state(r->db.db, &state);
+    if (db_state_is_not_restored(&state))
+        return ERR_NOT_RESTORED;
+    if (r->index < d->last_index)
+        return err_set(r->why, ERR_NOT_FOUND, "its entries after index %" PRIu64 " are missing",
+                       r->index);
+    rc = space_check(r, state.page_count * WIRE_PAGE_BYTES);
+    return rc ? rc : archive_db_save(&r->db, r->env, path, r->access.cancel, r->why);
+}
+
+/* ---- a database without entries -------------------------------------------------------------- */
+
+static int image_copy(struct restore *r, const struct archive_object *image, const char *path)
+{
+    struct env_file *file = NULL;
+    int rc = chain_space_check(r, image);
+
+    if (rc == 0)
+        rc = env_file_open(r->env, path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &file);
+    if (rc != 0)
+        return err_set(r->why, rc == ERR_NOSPC ? rc : ERR_IO, "%s: %s", path, err_text_of(rc));
+    rc = archive_chain_read(&r->access, image, file, NULL, r->why);
+    env_file_close(file);
+    if (rc != 0)
+        (void)!env_file_remove(r->env, path);
+    return rc;
+}
+
+static bool wants_latest(const struct restore *r)
+{
+    return r->config->target.kind == ARCHIVE_TARGET_NONE ||
+           r->config->target.kind == ARCHIVE_TARGET_LATEST;
+}
+
+/* Returns true if a later manifest lacks the database. */
+static bool was_dropped(struct restore *r, uint64_t id)
+{
+    const struct archive_object *m =
+        archive_listing_newest(&r->later, r->plan.manifest.cluster_id, ARCHIVE_MANIFEST);
+    struct catalog newest = {.count = 0};
+    struct err_text unused;
+
+    if (!m || m->base <= r->plan.manifest.base)
+        return false;
+    const bool lacks = archive_manifest_read(&r->access, m, &newest, &unused) == 0 &&
+                       !catalog_find_id(&newest, id);
+    catalog_fini(&newest);
+    return lacks;
+}
+
+/* A cluster that still runs and keeps only its newest snapshot removes an image when it has stored a
+ * newer one. Returns ERR_NO_DATABASE if it has dropped the database. */
+static int successor_copy(struct restore *r, const struct wire_database *d, const char *path)
+{
+    struct archive_object newest = r->plan.manifest;
+    struct err_text unused; /* the missing image stays the reason */
+    int rc = ERR_NOT_FOUND;
+
+    newest.last = UINT64_MAX;
+    for (int i = 0; rc == ERR_NOT_FOUND && i < ATTEMPTS; i++) {
+        if (i > 0 && archive_listing_read(&r->later, r->access.store, r->access.cancel, &unused))
+            break;
+        const struct archive_object *image = archive_listing_image(&r->later, &newest, d->id);
+        if (image && image->last >= d->image_index)
+            rc = image_copy(r, image, path);
+        else if (was_dropped(r, d->id))
+            rc = err_set(r->why, ERR_NO_DATABASE, "it was dropped during the restore");
+    }
+    return rc;
+}
+
+static int database_copy(struct restore *r, const struct wire_database *d, const char *path)
+{
+    const struct archive_object *image = NULL;
+    int rc = archive_image_find(&r->listing, &r->plan.manifest, d, &image, r->why);
+
+    if (rc == 0)
+        rc = image_copy(r, image, path);
+    if (rc == ERR_NOT_FOUND && wants_latest(r) && (r->plan.manifest.flags & ARCHIVE_STANDALONE))
+        rc = successor_copy(r, d, path);
+    return rc;
+}
+
+/* ---- the manifest and the segments ----------------------------------------------------------- */
 
 static void ranges_log(const struct restore *r)
 {
@@ -27,381 +359,277 @@ static void ranges_log(const struct restore *r)
     }
 }
 
-/* Completes the target. *newest: last archived index of its cluster. */
-static int target_resolve(struct restore *r, uint64_t *newest)
-{
-    const struct archive_listing *c = &r->listing;
-    struct archive_target *t = &r->target;
-    if (t->cluster_id == 0 && c->count > 0) {
-        t->cluster_id = c->at[0].cluster_id;
-        if (t->cluster_id != c->at[c->count - 1].cluster_id)
-            return err_set(r->why, ERR_INVALID,
-                           "it contains several clusters: choose one with -restore-cluster");
-    }
-    for (size_t i = 0; i < c->count; i++)
-        if (c->at[i].cluster_id == t->cluster_id && c->at[i].last > *newest)
-            *newest = c->at[i].last;
-    if (t->kind == ARCHIVE_TARGET_LATEST) {
-        t->kind = ARCHIVE_TARGET_INDEX;
-        t->index = *newest;
-    }
-    return 0;
-}
-
-/* Sets r->range to the range that contains the target, or explains why there is none. */
-static int range_find(struct restore *r)
-{
-    struct archive_range *g = &r->range;
-    uint64_t newest = 0, before = 0; /* before: end of the last range before the target */
-    int rc = target_resolve(r, &newest);
-    if (rc != 0)
-        return rc;
-    bool by_time = r->target.kind == ARCHIVE_TARGET_TIME;
-    for (size_t at = 0; archive_listing_range(&r->listing, &at, g);) {
-        if (g->cluster_id != r->target.cluster_id ||
-            (by_time ? r->target.ms < g->first_ms : r->target.index < g->first))
-            continue;
-        if (by_time ? r->target.ms <= g->last_ms : r->target.index <= g->last)
-            return 0;
-        before = g->last;
-    }
-    if (newest == 0)
-        return err_set(r->why, ERR_NOT_FOUND, "%s has no archive%s",
-                       objstore_destination(r->config->store),
-                       r->target.cluster_id ? " of this cluster" : "");
-    if (before == 0)
-        return err_set(r->why, ERR_NOT_FOUND, "it has no snapshot before the target");
-    if (before < newest)
-        return err_set(r->why, ERR_NOT_FOUND,
-                       "it has a gap after index %" PRIu64 ": choose a target in a listed range",
-                       before);
-    return err_set(
-        r->why, ERR_NOT_FOUND,
-        "it ends before the target, at index %" PRIu64 ": %stry again after its archive_interval",
-        before,
-        r->config->is_online ? "" : "use -restore-to latest, or, if the cluster still runs, ");
-}
-
-static const struct archive_object *snapshot_find(const struct restore *r)
-{
-    const struct archive_object *found = NULL;
-    for (size_t i = 0; i < r->listing.count; i++) {
-        const struct archive_object *o = &r->listing.at[i];
-        const bool is_early_enough = r->target.kind == ARCHIVE_TARGET_TIME
-                                         ? o->ms <= r->target.ms
-                                         : o->last <= r->target.index;
-        if (o->cluster_id == r->range.cluster_id && archive_is_snapshot(o) &&
-            o->last <= r->range.last && is_early_enough)
-            found = o;
-    }
-    ASSERT(found != NULL); /* a range begins with a snapshot */
-    ASSERT(found->last >= r->range.first);
-    return found;
-}
-
-/* ---- objects --------------------------------------------------------------------------------- */
-
 /* Tells an operator who has lost a key where another one may be enough. */
-static int key_missing(struct restore *r, const struct archive_object *o)
+static void other_keys_mention(const struct restore *r)
 {
+    const struct archive_object *used = &r->plan.manifest;
+    const struct archive_span all =
+        archive_listing_span(&r->listing, used->cluster_id, ARCHIVE_MANIFEST);
     const struct err_text reason = *r->why;
-    for (const struct archive_object *s = o; s < r->listing.at + r->listing.count; s++)
-        if (s->cluster_id == o->cluster_id && archive_is_snapshot(s) && s->keys != o->keys)
-            return err_set(r->why, ERR_DENIED,
-                           "%s; the next snapshot with other keys is at index %" PRIu64,
-                           reason.text, s->last);
-    return ERR_DENIED;
-}
 
-static int object_download(struct restore *r, const struct archive_object *o)
-{
-    const struct archive_restore_config *c = r->config;
-    const char *name = archive_object_name(o, r->name);
-    r->download_failed = false;
-    int rc = archive_file_check(o, &c->identities, c->allow_plaintext, r->why);
-    if (rc != 0)
-        return rc;
-    if (!r->file.file)
-        rc = env_file_open(r->env, c->download_path, ENV_FILE_CREATE, &r->file.file);
-    if (rc == 0)
-        rc = objstore_archive_get(c->store, name, r->file.file, c->timeout_ns, c->cancel, r->why);
-    r->downloaded |= rc == 0;
-    r->download_failed = rc != 0;
-    if (rc != 0)
-        return rc;
-    const bool is_exception = !o->encrypted && c->identities.count > 0;
-    if (is_exception && !r->plaintext_reported)
-        env_warn(r->env, "archive",
-                 "%s is not encrypted, and is used because of archive_allow_plaintext", name);
-    r->plaintext_reported = is_exception;
-    r->why->text[0] = '\0'; /* an attempt may have failed */
-    rc = archive_file_rewind(&r->file, o, &c->identities, r->why);
-    return rc == ERR_DENIED && o->set == ARCHIVE_SET_LOG ? key_missing(r, o) : rc;
-}
-
-int archive_restore_read(struct restore *r, const struct archive_object *o,
-                         int (*part)(struct restore *r, struct slice bytes), uint64_t *checksum)
-{
-    const struct archive_restore_config *c = r->config;
-    enum archive_record kind = ARCHIVE_RECORD_PART;
-    char plain_name[ARCHIVE_NAME_MAX];
-    const uint64_t before = r->replayed_bytes;
-    int rc = object_download(r, o);
-    while (rc == 0 && kind != ARCHIVE_RECORD_END) {
-        if (atomic_load(c->cancel))
-            rc = ERR_CANCELED;
-        else
-            rc = archive_file_get(&r->file, &kind, &r->record, r->why);
-        const struct slice b = buf_slice(&r->record);
-        if (rc == 0 && kind == ARCHIVE_RECORD_PART)
-            rc = part(r, b);
-        r->replayed_bytes += b.len;
-        /* Opening and saving the database make two more copies. */
-        if (rc == 0 && c->is_online &&
-            archive_spare_bytes(r->env, c->dir) / 2 < r->replayed_bytes - before)
-            rc = ERR_NOSPC;
-        objstore_progress(r->env, &r->progress_ns, "replayed", r->replayed_bytes, 0);
+    for (const struct archive_object *m = all.begin; m < all.end; m++) {
+        if (m->base > used->base && m->keys != used->keys) {
+            (void)err_set(r->why, 0, "%s; the next snapshot with other keys is at index %" PRIu64,
+                          reason.text, m->last);
+            return;
+        }
     }
-    if (rc != 0)
-        return rc;
-    const struct slice end = buf_slice(&r->record);
-    if (end.len < 8 || !slice_equal_str(slice_of(end.data + 8, end.len - 8),
-                                        archive_object_plain_name(*o, plain_name)))
-        return err_set(r->why, ERR_CORRUPT, "it was written with another name");
-    *checksum = get_u64(end.data);
-    return 0;
 }
 
-static int snapshot_part(struct restore *r, struct slice bytes)
+static int manifest_load(struct restore *r)
 {
-    return r->received ? ERR_CORRUPT : snapshot_sink_chunk(r->receive, bytes, &r->received, r->why);
-}
+    int rc = ERR_NOT_FOUND;
 
-static int snapshot_open(struct restore *r, const struct archive_object *o)
-{
-    uint64_t unused;
-    int rc = snapshot_sink_begin(r->db.stored, &r->receive);
-    if (rc == 0)
-        rc = archive_restore_read(r, o, snapshot_part, &unused);
-    if (rc == 0 && (!r->received || snapshot_sink_metadata(r->receive)->index != o->last))
-        rc = ERR_CORRUPT;
-    if (rc == 0)
-        rc = env_file_truncate(r->file.file, 0);
-    if (rc == 0)
-        rc = snapshot_sink_finalize(r->receive);
-    if (rc != 0) {
-        snapshot_sink_end(r->receive);
-        return rc;
+    for (int i = 0; rc == ERR_NOT_FOUND && i < ATTEMPTS; i++) {
+        rc = archive_listing_read(&r->listing, r->access.store, r->access.cancel, r->why);
+        if (rc != 0)
+            return rc;
+        if (i == 0)
+            ranges_log(r);
+        rc = archive_plan_make(&r->access, &r->listing, r->config->target, &r->plan, r->why);
+        if (rc == 0)
+            rc = archive_manifest_read(&r->access, &r->plan.manifest, r->catalog, r->why);
+        else if (!wants_latest(r)) /* else the listing may have missed a new manifest */
+            break;
     }
-    r->index = o->last;
-    r->term = snapshot_sink_metadata(r->receive)->term;
-    rc = snapshot_sink_install(r->receive);
-    return rc ? rc : archive_db_open(&r->db, r->env, r->dir, r->why);
-}
-
-static void file_remove(void *ctx, const char *name)
-{
-    const struct restore *r = ctx;
-    char path[PATH_BYTES];
-    (void)snprintf(path, sizeof(path), "%s/%s", r->dir, name);
-    (void)!env_file_remove(r->env, path);
-}
-
-int archive_restore_open(struct restore *r, uint64_t id, const struct archive_object *o)
-{
-    const bool was_open = r->db.stored != NULL;
-
-    archive_db_close(&r->db);
-    r->db.id = id;
-    r->received = false;
-    r->receive = NULL;
-    r->index = r->term = 0;
-    int rc = was_open ? env_dir_list(r->env, r->dir, file_remove, r) : 0;
-    if (rc == 0)
-        rc = snapshot_store_open(r->env, r->dir, &r->db.stored, r->why);
-    if (rc != 0)
-        return rc;
-    return o ? snapshot_open(r, o) : archive_db_open(&r->db, r->env, r->dir, r->why);
-}
-
-int archive_restore_open_default(struct restore *r)
-{
-    const struct archive_object *snapshot = snapshot_find(r);
-    env_log(r->env, "archive", "restoring from the snapshot at index %" PRIu64, snapshot->last);
-    const int rc = archive_restore_open(r, 0, snapshot);
-    const uint64_t first =
-        rc ? 0 : node_export_first_database(snapshot_store_now(r->db.stored)->state);
-    r->empty_index = first != 0 && first <= r->index ? first - 1 : r->index;
+    if (rc == ERR_DENIED)
+        other_keys_mention(r);
     return rc;
 }
 
-/* ---- replay ---------------------------------------------------------------------------------- */
-
-bool archive_restore_is_after_target(const struct restore *r, uint64_t index, uint64_t ms)
+static bool is_wanted(const struct restore *r, const struct wire_database *d)
 {
-    return r->target.kind == ARCHIVE_TARGET_TIME ? ms > r->target.ms : index > r->target.index;
+    const struct archive_restore_config *c = r->config;
+
+    if (!c->all)
+        return d->id == r->only_id;
+    return !c->skips || !c->skips(c->ctx, d);
 }
 
-static int save(struct restore *r)
+static int segments_read(struct restore *r, uint64_t from, archive_part_fn *take, void *ctx)
 {
-    struct db_state state;
-
-    db_state(r->db.db, &state);
-    if (db_state_is_not_restored(&state))
-        return err_set(r->why, ERR_CORRUPT,
-                       "the database default was not restored in that cluster");
-    ASSERT(r->saved_index == 0);
-    r->saved_index = r->index;
-    return archive_db_save(&r->db, r->env, r->config->path, r->config->cancel, r->why);
+    const struct archive_replay replay = {r->plan.manifest.cluster_id, from, r->plan.index, take,
+                                          ctx};
+    return archive_segments_read(&r->access, &r->listing, replay, r->why);
 }
 
-static int segment_part(struct restore *r, struct slice rest)
+/* A name can move between databases, so finding its id needs a pass over the segments. */
+static int database_choose(struct restore *r)
 {
-    struct db_entry batch[BATCH_MAX], e;
-    uint32_t count = 0;
-    uint64_t ms;
-    while (rest.len > 0) {
-        int rc = archive_entry_take(&rest, &e, &ms);
-        if (rc == 0 && e.index <= r->index)
+    const struct archive_restore_config *c = r->config;
+
+    if (c->database.len == 0 || slice_equal_str(c->database, WIRE_DEFAULT_DATABASE))
+        return 0;
+    const int rc = segments_read(r, r->plan.manifest.base, archive_catalog_apply, r->catalog);
+    if (rc != 0)
+        return rc;
+    const struct catalog_record *found = catalog_find(r->catalog, c->database);
+    if (!found && c->database_id != 0)
+        found = catalog_find_id(r->catalog, c->database_id);
+    if (found && found->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED)
+        return err_set(r->why, ERR_NOT_FOUND,
+                       "the database \"%s\" was unavailable at that moment: choose an earlier one, "
+                       "or a former cluster with -restore-cluster",
+                       found->database.name);
+    if (!found || found->database.settings[WIRE_DATABASE_INCOMPLETE])
+        return err_set(r->why, ERR_NO_DATABASE, "there was no database \"%.*s\" at that moment",
+                       (int)c->database.len, (const char *)c->database.data);
+    r->only_id = found->database.id;
+    return 0;
+}
+
+/* Returns the index after which the segments are needed. A database that the leader could not read
+ * needs the entries since its image was last current. */
+static uint64_t replay_start(struct restore *r)
+{
+    const struct archive_object *used = &r->plan.manifest;
+    const struct archive_span all =
+        archive_listing_span(&r->listing, used->cluster_id, ARCHIVE_MANIFEST);
+    uint64_t start = used->base, complete_index = 0;
+
+    if (!(used->flags & ARCHIVE_PARTIAL))
+        return start;
+    for (const struct archive_object *m = all.begin; m < all.end && m->base <= used->base; m++)
+        if (m->flags == 0)
+            complete_index = m->base;
+    for (uint32_t i = 0; i < r->catalog->count; i++) {
+        const struct wire_database *d = &r->catalog->by_id[i]->database;
+        if (d->image_index >= d->last_index || !is_wanted(r, d))
             continue;
-        if (rc != 0 || e.index != r->index + 1 || e.term < r->term)
-            return ERR_CORRUPT;
-        bool saves = r->saved_index == 0 && archive_restore_is_after_target(r, e.index, ms);
-        if (saves || count == BATCH_MAX) {
-            rc = archive_db_apply(&r->db, batch, count, r->why);
-            count = 0;
-        }
-        if (rc == 0 && saves)
-            rc = save(r);
-        if (rc != 0)
-            return rc;
-        if (r->empty_index == r->index &&
-            (e.kind != RAFT_ENTRY_NORMAL || archive_entry_is_of(&e, 0)))
-            r->empty_index = e.index;
-        if (!archive_entry_is_of(&e, 0))
-            e = (struct db_entry){.index = e.index, .term = e.term, .kind = RAFT_ENTRY_NOOP};
-        batch[count++] = e;
-        r->index = e.index;
-        r->term = e.term;
+        /* The id is the index of its creation. */
+        const uint64_t index = max_u64(max_u64(d->image_index, d->id), complete_index);
+        if (archive_listing_reach(&r->listing, used->cluster_id, index) >= r->plan.index)
+            start = min_u64(start, index);
+        else
+            r->catalog->by_id[i]->ctx = r;
     }
-    return archive_db_apply(&r->db, batch, count, r->why);
+    return start;
 }
 
-static int segment_apply(struct restore *r, const struct archive_object *o)
+static int entry_route(struct restore *r, const struct db_entry *e)
 {
-    struct db_state state;
-    uint64_t checksum = 0;
-    int rc = archive_restore_read(r, o, segment_part, &checksum);
-    if (rc != 0)
-        return rc;
-    db_state(r->db.db, &state);
-    if (state.applied_index != o->last || state.checksum != checksum)
-        return err_set(r->why, ERR_CORRUPT,
-                       "its entries give another database than in the original cluster: use "
-                       "a target up to index %" PRIu64,
-                       o->base);
+    struct catalog_record *record = catalog_find_id(r->catalog, wire_cmd_database(e->payload));
+
+    if (!record || record->ctx || e->index <= record->database.image_index)
+        return 0;
+    struct wire_database *d = &record->database;
+    d->last_index = max_u64(d->last_index, e->index);
+    if (!is_wanted(r, d) || is_first(r, d->id))
+        return 0;
+    if (r->first.exists)
+        return waiting_append(r, d->id, e);
+    r->first.exists = true;
+    r->first.id = d->id;
+    r->first.rc = database_open(r, d, &r->first.why);
+    r->first.store_failed = r->access.store_failed;
     return 0;
 }
 
-static int replay(struct restore *r)
+/* A failure of the first database is reported later, because it need not end the restore. */
+static int entries_route(void *ctx, struct slice entries, struct err_text *why)
 {
-    int rc = archive_restore_open_default(r);
-    for (size_t i = 0; rc == 0 && i < r->listing.count; i++) {
-        const struct archive_object *o = &r->listing.at[i];
-        if (r->saved_index != 0 || archive_restore_is_after_target(r, r->index + 1, 0))
-            break;
-        if (o->cluster_id == r->range.cluster_id && o->base <= r->index && o->last > r->index)
-            rc = segment_apply(r, o);
+    struct restore *r = ctx;
+    struct db_entry e;
+    uint64_t ms;
+    int rc = archive_catalog_apply(r->catalog, entries, why);
+
+    for (struct slice rest = entries; rc == 0 && rest.len > 0;) {
+        rc = archive_entry_take(&rest, &e, &ms);
+        if (rc == 0 && changes_a_database(&e))
+            rc = entry_route(r, &e);
     }
-    return rc == 0 && r->saved_index == 0 ? save(r) : rc;
+    if (rc == 0 && r->first.exists && r->first.rc == 0)
+        r->first.rc = entries_apply(r, entries, &r->first.why);
+    return rc;
 }
 
-/* ---- start and end --------------------------------------------------------------------------- */
+/* ---- all databases --------------------------------------------------------------------------- */
 
-static void dir_make(const char *parent, char dir[DB_PATH_MAX])
-{
-    (void)snprintf(dir, DB_PATH_MAX, "%s/rqlite-restore-replay", parent);
-}
-
-void archive_restore_remove_leftovers(struct env *e, const char *dir)
-{
-    struct restore r = {.env = e};
-    dir_make(dir, r.dir);
-    if (env_dir_list(e, r.dir, file_remove, &r) != 0) /* usually it does not exist */
-        return;
-    (void)snprintf(r.dir, sizeof(r.dir), ARCHIVE_OTHERS_DIR, dir);
-    if (env_dir_list(e, r.dir, file_remove, &r) == 0)
-        (void)!env_dir_remove(e, r.dir);
-}
-
-/* `default` is damaged, with the reason in r->why. Succeeds if other databases can be restored. */
-static int without_default(struct restore *r)
+static int file_create(struct restore *r, const struct catalog_record *record, const char *path)
 {
     const struct archive_restore_config *c = r->config;
-    struct err_text damage;
+    const struct wire_database *d = &record->database;
 
-    (void)err_set(&damage, 0, "%s: %s", r->name, text_or(r->why->text, err_text_of(ERR_CORRUPT)));
-    (void)!env_file_remove(r->env, c->path); /* it may not exist */
-    const int rc = archive_restore_others(r);
-    if (rc != 0 || c->others->count == 0) {
-        r->name[0] = '\0';
-        *r->why = damage;
-        return ERR_CORRUPT;
+    if (!record->ctx) {
+        const bool has_only_image = d->image_index != 0 && d->image_index >= d->last_index;
+        return has_only_image ? database_copy(r, d, path) : database_replay(r, d, path);
     }
-    *c->default_damage = damage;
-    return 0;
-}
-
-static int from_archive(struct restore *r)
-{
-    const struct archive_restore_config *c = r->config;
-    int rc = archive_listing_read(&r->listing, c->store, c->cancel, r->why);
-    ranges_log(r);
+    if (!c->outdated || d->image_index == 0)
+        return err_set(
+            r->why, ERR_NOT_FOUND,
+            "the leader could not read it, and the archive lacks its changes after index %" PRIu64,
+            max_u64(d->image_index, d->id));
+    const int rc = database_copy(r, d, path);
     if (rc == 0)
-        rc = range_find(r);
-    if (rc != 0)
-        return rc;
-    if (c->database.len > 0)
-        return archive_restore_others(r);
-    rc = replay(r);
-    /* A damaged header of age looks like another format, or like one for another key. */
-    const bool is_damage = rc == ERR_CORRUPT || rc == ERR_INVALID || rc == ERR_DENIED;
-    if (is_damage && !r->download_failed && c->others && c->default_damage)
-        return without_default(r);
-    if (rc != 0 || !c->others || r->empty_index >= r->saved_index)
-        return rc;
-    r->target.kind = ARCHIVE_TARGET_INDEX;
-    r->target.index = r->saved_index;
-    return archive_restore_others(r);
+        c->outdated(c->ctx, d);
+    return rc;
 }
 
-int archive_restore(struct env *e, const struct archive_restore_config *config,
-                    struct err_text *why)
+/* Returns false for a failure of this machine or of the store. No database is omitted for it,
+ * because another attempt can restore them all. */
+static bool concerns_one_database(const struct restore *r, int rc)
+{
+    if (r->access.store_failed)
+        return false;
+    return rc == ERR_NOT_FOUND || rc == ERR_NO_DATABASE || rc == ERR_CORRUPT || rc == ERR_DENIED ||
+           rc == ERR_VERSION || rc == ERR_NOT_RESTORED;
+}
+
+static int database_restore(struct restore *r, struct catalog_record *record)
+{
+    const struct archive_restore_config *c = r->config;
+    struct wire_database *d = &record->database;
+    char path[DB_PATH_MAX];
+    struct err_text reason;
+
+    if (d->settings[WIRE_DATABASE_INCOMPLETE] == WIRE_NOT_RESTORED && is_wanted(r, d) &&
+        !c->omitted)
+        return err_set(r->why, ERR_NOT_RESTORED,
+                       "the database %s: it was not restored in that cluster", d->name);
+    if (d->settings[WIRE_DATABASE_INCOMPLETE] || !is_wanted(r, d))
+        return 0;
+    if (c->settings)
+        memcpy(c->settings, d->settings, sizeof(d->settings));
+    archive_restore_path(c->dir, d->id, path, sizeof(path));
+    r->why->text[0] = '\0';
+    r->access.store_failed = false;
+    const int rc = file_create(r, record, c->all ? path : c->path);
+    record->ctx = NULL;
+    if (rc == 0)
+        return 0;
+    if (rc == ERR_NOT_RESTORED)
+        (void)err_set(r->why, rc, "it was not restored in that cluster");
+    (void)err_set(&reason, rc, "%s", text_or(r->why->text, err_text_of(rc)));
+    if (!c->all || !c->omitted || !concerns_one_database(r, rc))
+        return err_set(r->why, rc, "the database %s: %s", d->name, reason.text);
+    (void)!env_file_remove(r->env, path); /* usually it does not exist */
+    d->settings[WIRE_DATABASE_INCOMPLETE] =
+        rc == ERR_NO_DATABASE ? WIRE_DROPPED_MEANWHILE : WIRE_NOT_RESTORED;
+    c->omitted(c->ctx, d, reason.text);
+    return 0;
+}
+
+static int restore_run(struct restore *r)
+{
+    int rc = dir_prepare(r, r->work_dir);
+
+    if (rc == 0)
+        rc = dir_prepare(r, r->files_dir);
+    if (rc == 0)
+        rc = manifest_load(r);
+    if (r->config->plan)
+        *r->config->plan = r->plan;
+    if (rc == 0 && !r->config->all)
+        rc = database_choose(r);
+    if (rc == 0)
+        rc = segments_read(r, replay_start(r), entries_route, r);
+    struct catalog_record *first = catalog_find_id(r->catalog, r->first.id);
+    if (rc == 0 && first)
+        rc = database_restore(r, first);
+    for (uint32_t i = 0; rc == 0 && i < r->catalog->count; i++)
+        if (r->catalog->by_id[i] != first)
+            rc = database_restore(r, r->catalog->by_id[i]);
+    return rc;
+}
+
+static void result_log(const struct restore *r)
+{
+    const struct archive_object *m = &r->plan.manifest;
+
+    env_log(r->env, "archive", "rebuilt the backup of cluster %016" PRIx64 " at index %" PRIu64,
+            m->cluster_id, max_u64(r->plan.index, m->last));
+    if (r->plan.index < m->last && m->database_count > 1)
+        env_log(r->env, "archive",
+                "each database is as of its own upload, between index %" PRIu64 " and %" PRIu64,
+                r->plan.index, m->last);
+}
+
+int archive_restore(const struct archive_restore_config *config, struct err_text *why)
 {
     struct err_text reason = {""};
-    struct restore r = {.env = e, .config = config, .target = config->target, .why = &reason};
-    const bool of_backup = config->target.kind == ARCHIVE_TARGET_NONE;
-    dir_make(config->dir, r.dir);
-    buf_init(&r.record, NODE_EXPORT_PART_MAX);
-    archive_restore_remove_leftovers(e, config->dir);
-    const int rc = of_backup ? archive_restore_others(&r) : from_archive(&r);
+    struct catalog own = {.count = 0};
+    struct restore r = {.env = config->access.env,
+                        .config = config,
+                        .access = config->access,
+                        .why = &reason,
+                        .catalog = config->all ? config->all : &own};
+
+    (void)snprintf(r.work_dir, sizeof(r.work_dir), WORK_DIR, config->dir);
+    (void)snprintf(r.files_dir, sizeof(r.files_dir), FILES_DIR, config->dir);
+    const int rc = restore_run(&r);
     archive_db_close(&r.db);
-    archive_file_close(&r.file);
-    if (r.downloaded)
-        (void)!env_file_remove(e, config->download_path);
-    buf_fini(&r.record);
+    env_file_close(r.waiting.file);
+    catalog_fini(&own);
     mem_free(r.listing.at);
-    if (rc == 0 && config->others)
-        (void)!env_dir_list(e, r.dir, file_remove, &r);
+    mem_free(r.later.at);
+    if (rc == 0 && config->all)
+        (void)dir_clear(r.env, r.work_dir);
     else
-        archive_restore_remove_leftovers(e, config->dir);
-    if (rc != 0) {
-        (void)!env_file_remove(e, config->path);
-        return err_set(why, rc, "%s%s%s", r.name, r.name[0] ? ": " : "",
-                       text_or(reason.text, err_text_of(rc)));
-    }
-    if (!of_backup)
-        env_log(e, "archive", "rebuilt the database of cluster %016" PRIx64 " at index %" PRIu64,
-                r.range.cluster_id, r.saved_index);
+        archive_restore_remove_leftovers(r.env, config->dir);
+    if (rc != 0 && !config->all)
+        (void)!env_file_remove(r.env, config->path);
+    if (rc != 0)
+        return err_set(why, rc, "%s", text_or(reason.text, err_text_of(rc)));
+    result_log(&r);
     return 0;
 }

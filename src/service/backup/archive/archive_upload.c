@@ -2,15 +2,15 @@
  *
  *   get a part from the node ⇄ append it to a local file ─► upload the file ─► remove it
  *
- * An object has only what the node has applied as the leader of the object's term. The local file
+ * An object has only what the node has seen committed as the leader of the object's term. The local file
  * never uses the reserve of the disk, and is removed whatever the outcome. */
 #include "archive_int.h"
 
 #include <rq/util/text.h>
 
-enum { BUSY_MS = 20, PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024 };
+enum { PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024 };
 /* Most images wait only for their database to open. */
-enum { IMAGE_BUSY_MS = 2, IMAGE_WAIT_S = 300 };
+enum { BUSY_MIN_MS = 2, BUSY_MAX_MS = 20, IMAGE_WAIT_S = 300 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
@@ -50,18 +50,6 @@ static int append_run(void *ctx)
     return rc ? err_set(&u->task.why, rc, "%s: %s", u->path, err_text_of(rc)) : 0;
 }
 
-/* The last record has the checksum of the database after a segment, and the name of the object. */
-static int end_record_put(struct archive_upload *u)
-{
-    enum { CHECKSUM_BYTES = 8 };
-    uint8_t record[CHECKSUM_BYTES + ARCHIVE_NAME_MAX];
-    const bool is_segment = u->object.set == ARCHIVE_SET_LOG && u->object.base != u->object.last;
-    const char *name = archive_object_plain_name(u->object, (char *)record + CHECKSUM_BYTES);
-
-    put_u64(record, is_segment ? u->checksum : 0);
-    return record_put(u, ARCHIVE_RECORD_END, slice_of(record, CHECKSUM_BYTES + strlen(name)));
-}
-
 static int send_run(void *ctx)
 {
     struct archive_upload *u = ctx;
@@ -73,7 +61,9 @@ static int send_run(void *ctx)
         rc = record_put(u, ARCHIVE_RECORD_PART, slice_of(u->content.data + at, len));
     }
     if (rc == 0)
-        rc = end_record_put(u);
+        rc = record_put(u, ARCHIVE_RECORD_END,
+                        slice_str(archive_object_plain_name(u->object, name)));
+    u->object.crc = u->file.written_crc;
     u->bytes = u->file.offset;
     if (rc != 0)
         return rc;
@@ -99,7 +89,7 @@ static void end(struct archive_upload *u, enum archive_outcome outcome)
     if (outcome == ARCHIVE_STORED)
         ASSERT(u->step == ARCHIVE_UPLOAD_SENDING);
     u->outcome = outcome;
-    u->is_unreadable = false;
+    u->content = slice_str("");
     env_task_run(&u->task, ENV_LANE_READ, drop_run, dropped);
 }
 
@@ -119,12 +109,12 @@ static void send_begin(struct archive_upload *u)
     env_task_run(&u->task, ENV_LANE_READ, send_run, end_after_job);
 }
 
-/* After a part of a snapshot, the upload pauses for as long as the part took, to leave time for
+/* After a part of an image, the upload pauses for as long as the part took, to leave time for
  * clients. Entries get no pause: they must be read as fast as they are written. */
 static void appended(void *ctx)
 {
     struct archive_upload *u = ctx;
-    uint64_t ns = u->config.of_snapshots ? env_now_ns(u->config.env) - u->part_ns : 0;
+    uint64_t ns = u->object.kind == ARCHIVE_IMAGE ? env_now_ns(u->config.env) - u->part_ns : 0;
     if (u->task.rc != 0)
         end_after_job(u);
     else if (u->complete)
@@ -134,42 +124,51 @@ static void appended(void *ctx)
                        part_request);
 }
 
-/* A round ends with its term. A snapshot that it uploaded later could have entries of the next
- * leader, which would take them for those of another history. */
-bool archive_still_leads(const struct node *n, uint64_t term)
+static void part_take(struct archive_upload *u, const struct node_export_part *p)
 {
-    const struct node_export_position now = node_export_position(n);
-    return now.leads && now.term == term;
+    struct archive_object *o = &u->object;
+    const struct buf empty = u->part;
+
+    u->part = *p->bytes;
+    *p->bytes = empty;
+    u->busy_since_ns = env_now_ns(u->config.env);
+    o->last = p->index;
+    if (o->kind == ARCHIVE_IMAGE) {
+        o->base = p->parent_index;
+        o->bytes += buf_len(&u->part);
+        u->complete = p->last;
+    } else {
+        const uint64_t earliest_ms = archive_ms(p->earliest_ns);
+        if (earliest_ms != 0 && (o->earliest_ms == 0 || earliest_ms < o->earliest_ms))
+            o->earliest_ms = earliest_ms;
+        o->ms = max_u64(o->ms, archive_ms(p->latest_ns));
+        u->complete = p->index == u->index;
+    }
+    env_task_run(&u->task, ENV_LANE_READ, append_run, appended);
 }
 
+/* An upload ends with its term. A later image could have entries of the next leader, which would take
+ * them for those of another history. */
 static void part_received(void *ctx, const struct node_export_part *p)
 {
     struct archive_upload *u = ctx;
-    const bool is_snapshot = u->config.of_snapshots, is_image = u->object.kind == ARCHIVE_IMAGE;
-    const uint64_t now_ns = env_now_ns(u->config.env);
-    if (!archive_still_leads(u->config.node, u->object.term)) {
+    const bool is_image = u->object.kind == ARCHIVE_IMAGE;
+    const uint64_t busy_ns = env_now_ns(u->config.env) - u->busy_since_ns;
+
+    if (!node_export_leads(u->config.node, u->object.term)) {
         end(u, ARCHIVE_TERM_OVER);
-    } else if (p->rc == ERR_BUSY && (!is_image || now_ns < u->busy_until_ns)) {
-        env_task_after(&u->task, (is_image ? IMAGE_BUSY_MS : BUSY_MS) * ENV_MS_NS, part_request);
-    } else if (p->rc == ERR_NOT_FOUND && !is_snapshot) {
+    } else if (p->rc == ERR_BUSY && busy_ns < IMAGE_WAIT_S * ENV_S_NS) {
+        env_task_after(&u->task,
+                       clamp_u64(busy_ns / 4, BUSY_MIN_MS * ENV_MS_NS, BUSY_MAX_MS * ENV_MS_NS),
+                       part_request);
+    } else if (p->rc == ERR_NOT_FOUND && !is_image) {
         end(u, ARCHIVE_COMPACTED);
     } else if (p->rc != 0) {
         (void)err_set(&u->why, p->rc, "cannot read the %s of this node: %s",
-                      is_snapshot ? "snapshot" : "log", err_text_of(p->rc));
-        end(u, ARCHIVE_FAILED);
-        u->is_unreadable = true;
+                      is_image ? "snapshot" : "log", err_text_of(p->rc));
+        end(u, ARCHIVE_UNREADABLE);
     } else {
-        const struct buf empty = u->part;
-        u->part = *p->bytes;
-        *p->bytes = empty;
-        u->object.last = p->index;
-        u->busy_until_ns = now_ns + IMAGE_WAIT_S * ENV_S_NS;
-        if (is_snapshot && !is_image)
-            u->object.base = p->index;
-        if (archive_ms(p->wall_ns) > u->object.ms)
-            u->object.ms = archive_ms(p->wall_ns);
-        u->complete = is_snapshot ? p->last : p->index == u->index;
-        env_task_run(&u->task, ENV_LANE_READ, append_run, appended);
+        part_take(u, p);
     }
 }
 
@@ -177,83 +176,47 @@ static void part_request(void *ctx)
 {
     struct archive_upload *u = ctx;
     struct node *n = u->config.node;
-    const bool for_backup = u->config.set == ARCHIVE_SET_BACKUP;
-    const struct node_export_source image = {.reader = for_backup ? NODE_EXPORT_FOR_BACKUP
-                                                                  : NODE_EXPORT_FOR_ARCHIVE,
-                                             .database_id = u->object.database_id,
-                                             .index = u->index,
-                                             .restart = !u->file.file};
+    struct node_export_source image = {
+        .database_id = u->object.database_id, .index = u->index, .restart = !u->file.file};
+
     ASSERT(u->step == ARCHIVE_UPLOAD_READING);
+    memcpy(image.parents, u->parents, sizeof(image.parents));
     u->part_ns = env_now_ns(u->config.env);
-    if (!archive_still_leads(n, u->object.term))
+    if (!node_export_leads(n, u->object.term))
         end(u, ARCHIVE_TERM_OVER);
     else if (u->object.kind == ARCHIVE_IMAGE)
         node_export_database(n, &image, part_received, u);
-    else if (u->config.of_snapshots)
-        node_export_snapshot(n, u->index, !u->file.file, part_received, u);
     else
         node_export_entries(n, u->object.last + 1, u->index, part_received, u);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
-/* Uploads of different kinds run at the same time, so each has its own temporary file. */
-static const char *path_suffix(const struct archive_upload_config *config)
-{
-    if (config->set == ARCHIVE_SET_BACKUP)
-        return "-backup";
-    if (config->set == ARCHIVE_SET_DATABASES)
-        return "-database";
-    return config->of_snapshots ? "-snapshot" : "";
-}
-
 void archive_upload_init(struct archive_upload *u, const struct archive_upload_config *config)
 {
     *u = (struct archive_upload){.config = *config};
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
-    (void)snprintf(u->path, sizeof(u->path), "%s/rqlite-backup-temp-archive%s", config->dir,
-                   path_suffix(config));
+    (void)snprintf(u->path, sizeof(u->path), "%s/rqlite-backup-temp-%s", config->dir, config->name);
     buf_init(&u->part, 0);
     env_task_init(&u->task, config->env, u);
 }
 
 void archive_upload_begin(struct archive_upload *u, struct objstore *store,
-                          const struct node_export_position *at, uint64_t base, uint64_t idle_ms)
+                          const struct archive_object *o)
 {
     ASSERT(u->step == ARCHIVE_UPLOAD_IDLE);
-    ASSERT(u->config.set == ARCHIVE_SET_LOG);
-    if (!u->config.of_snapshots && idle_ms == 0)
-        ASSERT(base < at->index); /* a segment is never empty */
-    u->step = ARCHIVE_UPLOAD_READING;
-    u->store = store;
-    u->index = at->index;
-    u->checksum = at->checksum;
-    u->object = (struct archive_object){.cluster_id = at->cluster_id,
-                                        .base = base,
-                                        .last = base,
-                                        .ms = idle_ms,
-                                        .term = at->term,
-                                        .keys = age_keys_tag(u->config.recipients),
-                                        .idle = idle_ms != 0,
-                                        .encrypted = u->config.recipients->count > 0};
-    if (u->object.idle)
-        send_begin(u);
-    else
-        env_task_after(&u->task, 0, part_request);
-}
-
-void archive_upload_object(struct archive_upload *u, struct objstore *store,
-                           const struct archive_object *o, struct slice content)
-{
-    ASSERT(u->step == ARCHIVE_UPLOAD_IDLE);
-    ASSERT(o->set == u->config.set);
     u->step = ARCHIVE_UPLOAD_READING;
     u->store = store;
     u->index = o->last;
     u->object = *o;
-    u->content = content;
-    u->busy_until_ns = env_now_ns(u->config.env) + IMAGE_WAIT_S * ENV_S_NS;
-    if (o->kind == ARCHIVE_IMAGE)
+    u->object.keys = age_keys_tag(u->config.recipients);
+    u->object.encrypted = u->config.recipients->count > 0;
+    u->busy_since_ns = env_now_ns(u->config.env);
+    if (o->kind == ARCHIVE_SEGMENT) {
+        ASSERT(o->base < o->last);
+        u->object.last = o->base;
+    }
+    if (o->kind == ARCHIVE_IMAGE || o->kind == ARCHIVE_SEGMENT)
         env_task_after(&u->task, 0, part_request);
     else
         send_begin(u);

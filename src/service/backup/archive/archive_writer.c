@@ -1,85 +1,101 @@
-/* archive_writer.c — uploads the log and snapshots while this node is leader
- * (docs/spec/operations.md §12.1). One round per interval:
+/* archive_writer.c — the uploader: decides what the leader stores and removes, in rounds
+ * (docs/spec/operations.md §12.1).
  *
- *   refresh the listing ─► segment, if entries are new ─► begin a snapshot, if one is due
- *                       ─► idle marker, if nothing was written lately ─► prune
+ *   list ─► a quorum confirms the leader ─► segment ─► end marker ─► retention ─► begin a snapshot
  *
- * A snapshot can take hours, so it is uploaded beside the following rounds. A load starts rounds
- * early, and waits for them unless they fail.
+ * With "archive": true there is a round in each archive_interval. Otherwise there are no segments, and
+ * rounds run only on request. A snapshot can take hours, so it is uploaded beside the following rounds,
+ * and its end starts another one. A load starts rounds early, and waits for them unless they fail.
  *
- * The store is the only durable state: a new leader continues after the last listed segment. Only
- * applied entries are read, so an upload of a former leader is still correct. Followers only list
+ * The store is the only durable state: a new leader continues after what it lists. Followers only list
  * the store, to keep the entries that they would have to upload as leader. */
 #include "archive_int.h"
 
 #include <rq/json/fields.h>
 #include <rq/node.h>
-#include <rq/util/clamp.h>
+#include <rq/node/clock.h>
 #include <rq/util/text.h>
 
 enum {
-    LIST_ROUNDS = 60, /* between two listings, unless a round fails or the node becomes leader */
+    LIST_ROUNDS = 60, /* between two listings, unless something unexpected may be in the store */
     RANGES_MAX = 64,
     BACKOFF_MAX = 6,    /* intervals */
+    CONFIRM_MS = 5,     /* between two checks for the confirmation */
     HURRY_MS = 100,     /* between rounds while a load waits */
     HURRY_FAILURES = 3, /* after so many in a row, it no longer waits */
+    BAD_SEGMENTS_MAX = 16,
     KEEP_BYTES_MAX = 512 * 1024 * 1024,
 };
 
 /* What the store contains. */
 struct summary {
-    uint64_t index; /* the next segment continues after it; 0: there is no object */
-    uint64_t restorable, restorable_ms; /* end of the last range */
+    uint64_t index;    /* the next segment continues after it; 0: it needs a snapshot first */
+    uint64_t entry_ms; /* time of the last segment that has one */
+    struct archive_object manifest, end; /* the newest; last 0: none */
+    uint64_t reach;                      /* of the segments after that manifest */
     uint64_t gaps;
-    /* Last index of the first object within the retention period; UINT64_MAX: none. Nothing from there on has
-     * expired, although a clock that was behind may have given it an older time. */
-    uint64_t retained_index;
-    uint64_t mismatched;            /* last index in an object whose keys are not as configured */
-    struct archive_object snapshot; /* the newest; last 0: none */
-    uint64_t ms;                    /* time of the last listing or upload */
+    bool needs_other_keys; /* to restore the newest moment */
+    uint64_t ms;           /* time of the last listing or upload */
     uint32_t range_count;
     struct archive_range ranges[RANGES_MAX]; /* the newest, of all clusters */
 };
 
-/* The databases other than `default` are copied after each snapshot. */
-struct others {
-    struct archive_databases *copier; /* NULL: not needed yet */
-    bool running;
-    uint64_t wanted_index, stored_index; /* of that snapshot: the last round, the last success */
-    uint64_t oldest_index;               /* see archive_databases_oldest */
-    uint64_t after_ns;                   /* the next round for the same snapshot */
+struct snapshots {
+    struct archive_snapshot *uploader;
+    enum {
+        SNAPSHOT_NONE,
+        SNAPSHOT_RUNNING,
+        SNAPSHOT_ENDED, /* and no round has begun since, so the listing may lack its objects */
+    } state;
+    uint64_t base;     /* of the running one */
+    bool has_uploaded; /* the ended one may have changed the store */
+    uint64_t reports, reports_taken,
+        reports_served; /* of bad objects: all; before its start; before a success */
+    uint64_t failures_in_row, after_ns; /* one that is merely due does not begin earlier */
+    uint64_t count, bytes;
     struct err_text error;
+};
+
+struct update { /* a call of archive_update */
+    enum { UPDATE_NONE, UPDATE_QUEUED, UPDATE_RUNNING } state;
+    bool needs_snapshot, awaits_snapshot; /* it has not begun; it has */
+    void (*done)(void *ctx, int rc);
+    void *ctx;
 };
 
 struct archive {
     struct env *env;
     struct node *node; /* NULL after archive_stop */
     const char *config_path, *dir;
-
-    struct env_task task; /* its job owns the fields from here to `added` while it runs */
-    struct objstore *store, *snapshot_store; /* the job only opens the second one */
     struct objstore_config settings;
+
+    struct env_task task; /* its job owns the fields from here to `replaced` while it runs */
+    struct objstore *store, *snapshot_store; /* the job only opens the second one */
     struct archive_listing listing;
     struct summary found;
-    struct node_export_position position; /* at the start of the round */
+    struct node_export_position position; /* of this round */
     uint32_t rounds_to_list;
-    uint64_t checked_term;       /* in which the history was checked */
-    uint64_t resume_index;       /* a snapshot after entries that the log no longer has */
-    uint64_t spare_bytes;        /* of the disk, above the reserve of the node */
-    struct archive_object added; /* stored, but not yet in the listing; last 0: none */
+    uint64_t checked_term; /* in which the history was checked */
+    uint64_t spare_bytes;  /* of the disk, above the reserve of the node */
+    struct archive_retention retention;
+    bool has_expired_objects;
+    struct archive_object replaced; /* the segment that is being uploaded again; last 0: none */
 
     void (*then)(struct archive *a); /* follows the job if it succeeds */
     struct summary summary;          /* copy of `found` for the LOOP thread */
-    bool between_rounds;             /* and hurry() has not shortened the pause */
-    uint64_t archived_bytes;         /* see node_export_pace */
+    enum { ROUND_PAUSED, ROUND_SOON, ROUND_RUNNING } round;
+    uint64_t listed_ns;
+    bool lacks_entries;      /* the log does not continue the archive */
+    uint64_t archived_bytes; /* see node_export_pace */
     uint64_t failures, failures_in_row, success_ms;
     struct err_text error; /* of the last round */
 
-    struct others others;
-    struct archive_upload segment, snapshot;
-    bool snapshot_ended; /* and no round has begun since */
-    uint64_t snapshot_failures_in_row;
-    uint64_t snapshot_after_ns; /* the next one does not begin earlier */
+    struct archive_upload upload; /* of segments and end markers */
+    struct archive_object bad_segments[BAD_SEGMENTS_MAX];
+    size_t bad_segment_count;
+    bool has_bad_end;
+    struct snapshots snapshot;
+    struct update update;
 };
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
@@ -98,39 +114,42 @@ static void range_keep(struct summary *s, const struct archive_range *g)
     s->ranges[i] = *g;
 }
 
+static bool has_other_keys(const struct archive *a, const struct archive_object *o)
+{
+    return o->keys != age_keys_tag(&a->settings.recipients) || o->encrypted != (o->keys != 0);
+}
+
 static void summarize(struct archive *a)
 {
+    const uint64_t id = a->position.cluster_id;
+    const struct archive_span segments = archive_listing_span(&a->listing, id, ARCHIVE_SEGMENT);
+    const struct archive_object *m = archive_listing_newest(&a->listing, id, ARCHIVE_MANIFEST);
+    const struct archive_object *end = archive_listing_newest(&a->listing, id, ARCHIVE_END);
     struct summary *s = &a->found;
     struct archive_range g;
-    const uint32_t keys = age_keys_tag(&a->settings.recipients);
-    const uint64_t retention_ms = (uint64_t)a->settings.archive_retention_ns / ENV_MS_NS;
-    *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env)), .retained_index = UINT64_MAX};
-    for (size_t i = 0; i < a->listing.count; i++) {
-        const struct archive_object *o = &a->listing.at[i];
-        if (o->cluster_id != a->position.cluster_id || o->idle)
-            continue;
-        /* A time far in the future must not keep the archive for ever. */
-        const bool is_retained = o->ms + retention_ms > s->ms && o->ms < s->ms + retention_ms;
-        if (is_retained && o->last < s->retained_index)
-            s->retained_index = o->last;
-        /* Segments continue after a snapshot only if it is the first one, or follows a gap. */
-        const bool is_continued =
-            !archive_is_snapshot(o) || s->snapshot.last == 0 || o->last == a->resume_index;
-        if (is_continued && o->last > s->index)
-            s->index = o->last;
-        if (archive_is_snapshot(o))
-            s->snapshot = *o;
-        const bool has_other_keys = o->keys != keys || o->encrypted != (keys != 0);
-        if (has_other_keys && o->last > s->mismatched)
-            s->mismatched = o->last;
+
+    *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env))};
+    if (end)
+        s->end = *end;
+    if (m) {
+        s->manifest = *m;
+        s->reach = m->flags & ARCHIVE_STANDALONE ? m->base
+                                                 : archive_listing_reach(&a->listing, id, m->base);
+        s->needs_other_keys = has_other_keys(a, m);
     }
+    for (const struct archive_object *o = segments.begin; o < segments.end; o++) {
+        s->index = max_u64(s->index, o->last);
+        if (o->ms != 0)
+            s->entry_ms = o->ms;
+        s->needs_other_keys |= o->last > s->manifest.base && has_other_keys(a, o);
+    }
+    if (s->index == 0 && !(s->manifest.flags & ARCHIVE_STANDALONE))
+        s->index = s->manifest.base;
     for (size_t at = 0; archive_listing_range(&a->listing, &at, &g);) {
+        const bool is_kept_for_export = a->settings.timestamp && g.first == g.last;
         range_keep(s, &g);
-        if (g.cluster_id != a->position.cluster_id)
-            continue;
-        s->gaps += g.last < s->index;
-        s->restorable = g.last;
-        s->restorable_ms = g.last_ms;
+        if (g.cluster_id == id && !g.is_standalone && !is_kept_for_export)
+            s->gaps += g.last < s->index;
     }
 }
 
@@ -143,15 +162,15 @@ static void recovery_check(struct archive *a)
     bool written = false; /* entries of elections and of changes of members have no time */
 
     for (size_t at = 0; archive_listing_range(&a->listing, &at, &g);) {
-        if (g.cluster_id != former->cluster_id)
+        if (g.cluster_id != former->cluster_id || g.is_standalone)
             continue;
         last = g.last;
         written = g.first > former->last_index;
     }
     for (size_t i = 0; i < a->listing.count; i++) {
         const struct archive_object *o = &a->listing.at[i];
-        written |= o->cluster_id == former->cluster_id && o->base < o->last && o->ms != 0 &&
-                   o->last > former->last_index;
+        written |= o->cluster_id == former->cluster_id && o->kind == ARCHIVE_SEGMENT &&
+                   o->ms != 0 && o->last > former->last_index;
     }
     if (written && last > former->last_index)
         env_warn(a->env, "archive",
@@ -162,21 +181,15 @@ static void recovery_check(struct archive *a)
                  last, former->last_index, former->cluster_id);
 }
 
-static int add_run(void *ctx)
-{
-    struct archive *a = ctx;
-    int rc = archive_listing_add(&a->listing, &a->added);
-    a->added.last = 0;
-    summarize(a);
-    return rc;
-}
-
+/* Opening creates the directory of a store. That must happen at the start: later, a missing directory
+ * may be a volume that is not mounted. */
 static int stores_open(struct archive *a)
 {
     struct objstore_config unused;
     int rc = 0;
+
     if (!a->store)
-        rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &a->settings, &a->store,
+        rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &unused, &a->store,
                            &a->task.why);
     if (rc == 0 && !a->snapshot_store)
         rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &unused, &a->snapshot_store,
@@ -187,17 +200,12 @@ static int stores_open(struct archive *a)
 static int refresh_run(void *ctx)
 {
     struct archive *a = ctx;
-    a->spare_bytes = archive_spare_bytes(a->env, a->dir);
-    int rc = stores_open(a);
-    /* After a failure the listing is empty, and must not be summarized. */
-    if (rc == 0 && a->added.last != 0 && a->rounds_to_list > 0)
-        rc = add_run(a);
-    a->added.last = 0;
-    if (rc == 0 && !a->settings.archive)
-        rc = err_set(&a->task.why, ERR_INVALID, "%s has changed: restart the node", a->config_path);
-    if (rc != 0)
-        return rc;
     const bool elected = a->position.leads && a->position.term != a->checked_term;
+    int rc = stores_open(a);
+
+    if (rc != 0 || (!a->position.leads && !a->settings.archive))
+        return rc;
+    a->spare_bytes = archive_spare_bytes(a->env, a->dir);
     if (!elected && a->rounds_to_list > 0) {
         a->rounds_to_list--;
         return 0;
@@ -207,6 +215,8 @@ static int refresh_run(void *ctx)
     if (rc != 0)
         return rc;
     summarize(a);
+    if (a->position.leads && a->settings.timestamp)
+        a->retention.stamp_ms = (uint64_t)objstore_oldest_stamp(a->store, &a->task.cancel) * 1000;
     if (!elected)
         return 0;
     recovery_check(a);
@@ -216,54 +226,72 @@ static int refresh_run(void *ctx)
     return rc;
 }
 
-static int prune_run(void *ctx)
+/* Returns true if the object that was just stored takes the place of o. */
+static bool is_replaced(const struct archive *a, const struct archive_object *o)
 {
+    const struct archive_object *stored = &a->upload.object;
+
+    if (o->cluster_id != stored->cluster_id || o->kind != stored->kind || o->term > stored->term)
+        return false;
+    if (o->crc == stored->crc)
+        return false;
+    if (o->kind == ARCHIVE_END)
+        return o->last <= stored->last;
+    return a->replaced.last != 0 && o->base == stored->base && o->last == stored->last;
+}
+
+/* A store may protect its objects for some time, so a failure to remove one is no error. */
+static int add_run(void *ctx)
+{
+    enum { REMOVALS_MAX = 100 };
     struct archive *a = ctx;
-    uint64_t since_ms = archive_ms(env_wall_ns(a->env) - a->settings.archive_retention_ns);
-    summarize(a);
-    if (a->listing.keep_index == 0 || a->listing.keep_index >= a->found.retained_index)
-        a->listing.keep_index = a->found.retained_index > 1 ? a->found.retained_index - 1 : 1;
-    int rc = archive_listing_prune(&a->listing, a->store, a->position.cluster_id, since_ms,
-                                   &a->task.cancel, &a->task.why);
+    char name[ARCHIVE_NAME_MAX];
+    struct err_text unused;
+    const int rc = archive_listing_add(&a->listing, &a->upload.object);
+
+    for (size_t i = 0, count = 0; i < a->listing.count && count < REMOVALS_MAX; i++) {
+        struct archive_object *o = &a->listing.at[i];
+        if (!is_replaced(a, o))
+            continue;
+        if (objstore_archive_remove(a->store, archive_object_name(o, name), &a->task.cancel,
+                                    &unused))
+            break;
+        o->cluster_id = 0;
+        count++;
+    }
+    archive_listing_compact(&a->listing);
     summarize(a);
     return rc;
 }
 
-/* ---- a round --------------------------------------------------------------------------------- */
-
-static void job_done(void *ctx);
-static void round_begin(void *ctx);
-
-static void submit(struct archive *a, env_task_work_fn *work, void (*then)(struct archive *))
-{
-    env_task_run(&a->task, ENV_LANE_READ, work, job_done);
-    a->then = then;
-}
-
-static uint64_t interval_ns(const struct archive *a)
-{
-    if (a->settings.archive_interval_ns > 0)
-        return (uint64_t)a->settings.archive_interval_ns;
-    return ENV_S_NS;
-}
-
-/* The other members have the last tenth of the pause to confirm that the cluster is idle. */
-static void round_prepare(void *ctx)
+static int retention_run(void *ctx)
 {
     struct archive *a = ctx;
-    env_task_after(&a->task, interval_ns(a) / 10, round_begin);
-    node_export_confirm_idle(a->node);
+    const struct archive_access access = {
+        .env = a->env, .store = a->store, .cancel = &a->task.cancel};
+    const int rc = archive_retention_apply(&a->retention, &a->settings, &access, &a->listing,
+                                           &a->has_expired_objects, &a->task.why);
+
+    summarize(a);
+    return rc;
 }
+
+/* ---- between rounds -------------------------------------------------------------------------- */
+
+static void round_begin(void *ctx);
 
 static uint64_t pause_ns(const struct archive *a, uint64_t failures_in_row)
 {
-    return interval_ns(a) * clamp_u64(failures_in_row, 1, BACKOFF_MAX) - interval_ns(a) / 10;
+    return (uint64_t)a->settings.archive_interval_ns * clamp_u64(failures_in_row, 1, BACKOFF_MAX);
 }
 
-/* A new snapshot enters the listing and the reports at once. */
-static bool round_is_urgent(const struct archive *a)
+/* During a round it does nothing: round_end finds out if another one is needed. */
+static void round_soon(struct archive *a, uint64_t ms)
 {
-    return a->snapshot_ended && a->snapshot.outcome == ARCHIVE_STORED;
+    if (a->round != ROUND_PAUSED)
+        return;
+    a->round = ROUND_SOON;
+    env_task_after(&a->task, ms * ENV_MS_NS, round_begin);
 }
 
 /* The node calls this while a load waits for the archive. Starts the next round early, and returns
@@ -271,287 +299,379 @@ static bool round_is_urgent(const struct archive *a)
 static bool hurry(void *ctx)
 {
     struct archive *a = ctx;
-    const bool needs_snapshot = a->summary.index == 0 || a->segment.outcome == ARCHIVE_COMPACTED;
+
     if (!node_export_position(a->node).leads || a->failures_in_row >= HURRY_FAILURES ||
-        (needs_snapshot && a->snapshot_failures_in_row > 0))
+        (a->lacks_entries && a->snapshot.failures_in_row > 0))
         return false;
-    if (a->between_rounds)
-        env_task_after(&a->task, HURRY_MS * ENV_MS_NS, round_begin);
-    a->between_rounds = false;
+    round_soon(a, HURRY_MS);
     return true;
 }
 
-static void round_schedule(struct archive *a)
+static void failure_report(struct archive *a, struct err_text *to, const char *why)
 {
-    a->between_rounds = true;
-    if (round_is_urgent(a))
-        env_task_after(&a->task, 0, round_begin);
-    else
-        env_task_after(&a->task, pause_ns(a, a->failures_in_row), round_prepare);
+    (void)text_copy(to->text, sizeof(to->text), slice_str(why));
+    if (a->settings.archive) /* else the caller of archive_update logs it */
+        env_error(a->env, "archive", "failed to update the archive: %s", why);
+    a->failures++;
 }
 
-static void failure_report(struct archive *a, const char *why)
+/* Returns true if the newest moment lacks entries that were committed before this round. */
+static bool is_behind(const struct archive *a)
 {
-    (void)text_copy(a->error.text, sizeof(a->error.text), slice_str(why));
-    env_error(a->env, "archive", "failed to update the archive: %s", why);
-    a->failures++;
+    return a->settings.archive && a->summary.reach < a->position.index;
+}
+
+/* rc: 0, ERR_NOT_LEADER, or ERR_IO with a->error. */
+static void round_end(struct archive *a, int rc)
+{
+    const struct snapshots *s = &a->snapshot;
+    struct update *u = &a->update;
+    const bool has_reports = s->state == SNAPSHOT_NONE && s->reports > s->reports_taken;
+    const bool has_work = has_reports || a->bad_segment_count > 0 || a->has_expired_objects;
+
+    a->round = ROUND_PAUSED;
+    if (u->state == UPDATE_QUEUED || s->state == SNAPSHOT_ENDED || (rc == 0 && has_work))
+        round_soon(a, 0);
+    else if (a->settings.archive)
+        env_task_after(&a->task, pause_ns(a, a->failures_in_row), round_begin);
+
+    const bool depends_on_snapshot =
+        u->needs_snapshot || u->awaits_snapshot || is_behind(a) || s->state == SNAPSHOT_ENDED;
+    const bool waits =
+        rc == 0 && depends_on_snapshot && (s->state != SNAPSHOT_NONE || a->has_expired_objects);
+    /* A snapshot that fails again and again must not keep the caller waiting. */
+    const bool has_failed = s->error.text[0] != '\0' && !u->needs_snapshot && !u->awaits_snapshot;
+    if (u->state != UPDATE_RUNNING || (waits && !has_failed))
+        return;
+    u->state = UPDATE_NONE;
+    u->done(u->ctx, rc == 0 && archive_error(a)[0] != '\0' ? ERR_IO : rc);
 }
 
 static void fail(struct archive *a, const char *why)
 {
-    failure_report(a, why);
+    failure_report(a, &a->error, why);
     a->failures_in_row++;
     a->rounds_to_list = 0; /* the store may have executed a request whose reply was lost */
-    round_schedule(a);
+    round_end(a, ERR_IO);
 }
 
-/* The error of a snapshot stays until one has succeeded, or none is needed. */
-static void succeed(struct archive *a)
+static void end_as_follower(struct archive *a)
 {
-    a->failures_in_row = 0;
-    if (!a->position.leads)
-        a->snapshot_failures_in_row = 0;
-    if (a->snapshot_failures_in_row == 0)
-        a->error.text[0] = '\0';
-    if (!a->position.leads)
-        a->others.error.text[0] = '\0';
-    if (a->position.leads && archive_error(a)[0] == '\0')
-        a->success_ms = archive_ms(env_wall_ns(a->env));
-    round_schedule(a);
+    a->failures_in_row = a->snapshot.failures_in_row = a->snapshot.after_ns = 0;
+    a->error.text[0] = a->snapshot.error.text[0] = '\0';
+    round_end(a, ERR_NOT_LEADER);
 }
 
-static void snapshot_begin(struct archive *a)
-{
-    if (a->snapshot.step == ARCHIVE_UPLOAD_IDLE && !a->snapshot_ended &&
-        env_now_ns(a->env) >= a->snapshot_after_ns)
-        archive_upload_begin(&a->snapshot, a->snapshot_store, &a->position, 0, 0);
-}
+/* ---- snapshots ------------------------------------------------------------------------------- */
 
-static void snapshot_done(void *ctx)
+static void snapshot_done(void *ctx, const struct archive_snapshot_result *result)
 {
     struct archive *a = ctx;
-    const struct archive_upload *u = &a->snapshot;
-    ASSERT(!a->snapshot_ended);
-    ASSERT(u->outcome != ARCHIVE_COMPACTED);
-    a->snapshot_ended = true;
-    a->snapshot_failures_in_row =
-        u->outcome == ARCHIVE_FAILED ? a->snapshot_failures_in_row + 1 : 0;
-    a->snapshot_after_ns = env_now_ns(a->env) + pause_ns(a, a->snapshot_failures_in_row);
-    if (u->outcome == ARCHIVE_FAILED)
-        failure_report(a, u->why.text);
-    if (u->outcome == ARCHIVE_STORED)
-        env_log(a->env, "archive", "archived a snapshot at index %" PRIu64, u->object.last);
-    if (a->between_rounds && round_is_urgent(a))
-        round_schedule(a);
+    struct snapshots *s = &a->snapshot;
+
+    ASSERT(s->state == SNAPSHOT_RUNNING);
+    s->state = SNAPSHOT_ENDED;
+    s->has_uploaded = result->rc != 0 || result->bytes > 0;
+    s->bytes += result->bytes;
+    if (result->rc == 0) {
+        s->count += result->bytes > 0;
+        s->reports_served = s->reports_taken;
+        s->failures_in_row = s->after_ns = 0;
+        s->error.text[0] = '\0';
+    } else if (result->rc == ERR_NOT_LEADER) {
+        a->update.needs_snapshot |= a->update.awaits_snapshot;
+    } else {
+        s->after_ns = env_now_ns(a->env) + pause_ns(a, ++s->failures_in_row);
+        failure_report(a, &s->error, result->why);
+    }
+    a->update.awaits_snapshot = false;
+    round_soon(a, 0);
 }
 
+/* With segments. A time in the future is from a wrong clock, and must not stop the snapshots. */
 static bool snapshot_is_due(const struct archive *a)
 {
-    const struct summary *s = &a->summary;
+    const struct archive_object *m = &a->summary.manifest;
+    const uint64_t now_ms = archive_ms(env_wall_ns(a->env));
+    const uint64_t distance_ms = max_u64(now_ms, m->ms) - min_u64(now_ms, m->ms);
 
-    if (a->position.index <= s->snapshot.last)
-        return false;
-    const bool ends_in_gap = s->restorable < s->index;
-    const bool needs_former_keys = s->mismatched >= s->snapshot.last;
-    if (ends_in_gap || needs_former_keys)
+    if (is_behind(a) || a->summary.needs_other_keys || (m->flags & ARCHIVE_STANDALONE))
         return true;
-    return s->snapshot.ms <= archive_ms(env_wall_ns(a->env) - a->settings.archive_snapshot_ns);
+    return a->position.index > m->last &&
+           distance_ms >= (uint64_t)a->settings.archive_snapshot_ns / ENV_MS_NS;
 }
 
-static void others_done(void *ctx, int rc, const char *why)
+static void snapshot_begin_if_needed(struct archive *a)
 {
-    struct archive *a = ctx;
-    struct others *o = &a->others;
+    struct snapshots *s = &a->snapshot;
+    const bool is_requested = a->update.state == UPDATE_RUNNING && a->update.needs_snapshot;
+    const bool is_due =
+        s->reports > s->reports_served || (a->settings.archive && snapshot_is_due(a));
+    const bool is_partial = a->summary.manifest.flags & ARCHIVE_PARTIAL;
+    const bool may_begin = a->settings.archive && env_now_ns(a->env) >= s->after_ns;
+    const bool is_needed = is_due || is_partial || s->failures_in_row > 0;
+    enum archive_snapshot_cause cause = is_requested ? ARCHIVE_IF_CHANGED : ARCHIVE_IF_READABLE;
 
-    ASSERT(o->running);
-    o->running = false;
-    o->after_ns = env_now_ns(a->env) +
-                  (rc ? pause_ns(a, BACKOFF_MAX) : (uint64_t)a->settings.archive_snapshot_ns);
-    if (rc == 0) {
-        o->stored_index = o->wanted_index;
-        o->oldest_index = archive_databases_oldest(o->copier);
-        o->error.text[0] = '\0';
-    } else if (rc != ERR_NOT_LEADER) {
-        failure_report(a, why);
-        o->error = a->error;
-    }
-}
-
-/* Databases that were created after the newest snapshot need no copies, because the segments after
- * it have all their entries. */
-static bool others_need_copies(const struct archive *a)
-{
-    const uint64_t first = node_catalog(a->node)->first_index;
-    return first != 0 && first <= a->summary.snapshot.last;
-}
-
-static void others_begin(struct archive *a)
-{
-    struct others *o = &a->others;
-    const struct archive_databases_config config = {.env = a->env,
-                                                    .node = a->node,
-                                                    .path = a->config_path,
-                                                    .dir = a->dir,
-                                                    .done = others_done,
-                                                    .ctx = a};
-
-    if (o->running || !others_need_copies(a) ||
-        (o->wanted_index == a->summary.snapshot.last && env_now_ns(a->env) < o->after_ns))
+    if (s->state != SNAPSHOT_NONE)
         return;
-    o->running = true;
-    o->wanted_index = a->summary.snapshot.last;
-    if (!o->copier)
-        o->copier = archive_databases_create(&config);
-    if (o->copier)
-        archive_databases_begin(o->copier, o->wanted_index, a->summary.retained_index);
-    else
-        others_done(a, ERR_NOMEM, err_text_of(ERR_NOMEM));
-}
-
-static void prune(struct archive *a)
-{
-    const uint64_t first = node_catalog(a->node)->first_index;
-
-    /* Without an old enough manifest, the other databases need all entries since their creation. */
-    a->listing.keep_index = first > a->others.oldest_index ? first - 1 : a->others.oldest_index;
-    submit(a, prune_run, succeed);
-}
-
-/* Without the marker, a restore could not tell an idle cluster from writes that were never
- * uploaded. Times of entries are rounded up, so the current millisecond is not covered. */
-static void idle_mark(struct archive *a)
-{
-    const struct node_idle *idle = &a->position.idle;
-    uint64_t ms = archive_ms(idle->wall_ns);
-    if (idle->index > a->summary.restorable || ms <= a->summary.restorable_ms + 1) {
-        prune(a);
+    if (!is_requested && s->reports == s->reports_taken && !(may_begin && is_needed))
         return;
+    if (is_due)
+        cause = ARCHIVE_ALWAYS;
+    if (is_requested) {
+        a->update.needs_snapshot = false;
+        a->update.awaits_snapshot = true;
     }
-    archive_upload_begin(&a->segment, a->store, &a->position, a->summary.restorable, ms - 1);
+    s->state = SNAPSHOT_RUNNING;
+    s->base = node_catalog(a->node)->index;
+    s->reports_taken = s->reports;
+    archive_snapshot_begin(s->uploader, a->snapshot_store, &a->position, cause);
 }
 
-static void gap_report(struct archive *a, uint64_t end)
-{
-    if (a->summary.index != 0)
-        env_error(a->env, "archive",
-                  "the archive has a gap between index %" PRIu64 " and %" PRIu64
-                  ": the log no longer contains these entries",
-                  a->summary.index, end);
-}
+/* ---- a round --------------------------------------------------------------------------------- */
 
-/* The archive can only continue at a snapshot after this index. The segments after that snapshot
- * do not wait for the end of its upload. */
-static void snapshot_await(struct archive *a, uint64_t index)
+static void summary_publish(struct archive *a)
 {
-    const uint64_t base = a->snapshot.step == ARCHIVE_UPLOAD_SENDING ? a->snapshot.object.last : 0;
-    if (base > index && base < a->position.index) {
-        gap_report(a, base);
-        archive_upload_begin(&a->segment, a->store, &a->position, base, 0);
-    } else {
-        snapshot_begin(a);
-        round_schedule(a);
-    }
-}
-
-static void next_object(struct archive *a)
-{
-    ASSERT(a->position.leads);
-    if (a->summary.index == 0) {
-        snapshot_await(a, 0);
-    } else if (a->summary.index < a->position.index) {
-        archive_upload_begin(&a->segment, a->store, &a->position, a->summary.index, 0);
-    } else {
-        if (snapshot_is_due(a))
-            snapshot_begin(a);
-        else
-            a->snapshot_failures_in_row = 0;
-        idle_mark(a);
-    }
-}
-
-/* The log does not have the entries after this index. */
-static void skip_gap(struct archive *a, uint64_t index)
-{
-    if (a->summary.snapshot.last <= index) {
-        snapshot_await(a, index);
+    a->summary = a->found;
+    if (!a->settings.archive)
         return;
-    }
-    gap_report(a, a->summary.snapshot.last);
-    a->summary.index = a->found.index = a->resume_index = a->summary.snapshot.last;
-    next_object(a);
-}
-
-static void segment_done(void *ctx)
-{
-    struct archive *a = ctx;
-    const struct archive_upload *u = &a->segment;
-    switch (u->outcome) {
-    case ARCHIVE_STORED:
-        a->added = u->object;
-        submit(a, add_run, u->object.idle ? prune : next_object);
-        break;
-    case ARCHIVE_FAILED:
-        fail(a, u->why.text);
-        break;
-    case ARCHIVE_COMPACTED:
-        skip_gap(a, u->object.base);
-        break;
-    case ARCHIVE_TERM_OVER:
-        round_schedule(a);
-        break;
-    }
-}
-
-static void refreshed(struct archive *a)
-{
-    const struct node_export_position now = node_export_position(a->node);
-    a->position.leads = a->position.leads && archive_still_leads(a->node, a->position.term);
-    if (!a->position.leads) {
-        succeed(a);
-    } else if (a->summary.index > now.index) {
-        a->checked_term = 0;
-        fail(a, ARCHIVE_AHEAD_TEXT);
-    } else {
-        others_begin(a);
-        next_object(a);
-    }
-}
-
-static void round_begin(void *ctx)
-{
-    struct archive *a = ctx;
-    const struct node_export_position now = node_export_position(a->node);
-    ASSERT(a->segment.step == ARCHIVE_UPLOAD_IDLE); /* it uses the same store as the job */
-    if (now.cluster_id != a->position.cluster_id)
-        a->rounds_to_list = 0;
-    if (a->snapshot_ended && a->snapshot.outcome == ARCHIVE_STORED)
-        a->added = a->snapshot.object;
-    else if (a->snapshot_ended)
-        a->rounds_to_list = 0;
-    a->snapshot_ended = a->between_rounds = false;
-    a->position = now;
-    submit(a, refresh_run, refreshed);
+    node_export_keep(a->node, a->summary.index, min_u64(a->spare_bytes / 4, KEEP_BYTES_MAX));
+    if (a->summary.index >= a->position.index)
+        a->archived_bytes = a->position.proposed_bytes;
+    node_export_pace(a->node, a->archived_bytes, hurry, a);
 }
 
 static void job_done(void *ctx)
 {
     struct archive *a = ctx;
-    a->summary = a->found;
-    node_export_keep(a->node, a->summary.index,
-                     a->spare_bytes / 4 < KEEP_BYTES_MAX ? a->spare_bytes / 4 : KEEP_BYTES_MAX);
-    if (a->summary.index >= a->position.index)
-        a->archived_bytes = a->position.proposed_bytes;
-    node_export_pace(a->node, a->archived_bytes, hurry, a);
+
+    summary_publish(a);
     if (a->task.rc != 0)
         fail(a, text_or(a->task.why.text, err_text_of(a->task.rc)));
     else
         a->then(a);
 }
 
+static void submit(struct archive *a, env_task_work_fn *work, void (*then)(struct archive *))
+{
+    env_task_run(&a->task, ENV_LANE_READ, work, job_done);
+    a->then = then;
+}
+
+/* A store that refuses removals is reported, but still gets its snapshots. */
+static void round_complete(void *ctx)
+{
+    struct archive *a = ctx;
+
+    summary_publish(a);
+    if (!node_export_leads(a->node, a->position.term)) {
+        end_as_follower(a);
+        return;
+    }
+    a->failures_in_row = 0;
+    a->error.text[0] = '\0';
+    if (a->task.rc != 0)
+        failure_report(a, &a->error, text_or(a->task.why.text, err_text_of(a->task.rc)));
+    if (archive_error(a)[0] == '\0' && !is_behind(a))
+        a->success_ms = archive_ms(env_wall_ns(a->env));
+    if (!a->has_expired_objects) /* else snapshots in a row would never let them be removed */
+        snapshot_begin_if_needed(a);
+    round_end(a, 0);
+}
+
+static void retention_begin(struct archive *a)
+{
+    a->retention.cluster_id = a->position.cluster_id;
+    a->retention.now_ms =
+        min_u64(archive_ms(env_wall_ns(a->env)), archive_ms(node_time(a->node).earliest_ns));
+    /* Until a bad object is replaced, an expired snapshot may be the only intact one. */
+    if (a->snapshot.state == SNAPSHOT_NONE && a->snapshot.reports == a->snapshot.reports_served)
+        env_task_run(&a->task, ENV_LANE_READ, retention_run, round_complete);
+    else
+        round_complete(a);
+}
+
+static void object_upload(struct archive *a, struct archive_object o)
+{
+    o.cluster_id = a->position.cluster_id;
+    o.term = a->position.term;
+    archive_upload_begin(&a->upload, a->store, &o);
+}
+
+/* Without the time in the marker, a restore could not tell an idle cluster from writes that were never
+ * uploaded. Times of entries are rounded up, so the current millisecond is not covered. */
+static void end_mark(struct archive *a)
+{
+    const struct summary *s = &a->summary;
+    const struct node_idle *idle = &a->position.idle;
+    struct archive_object end = {.kind = ARCHIVE_END, .last = max_u64(s->index, s->reach)};
+
+    if (a->settings.archive && idle->index == end.last && idle->wall_ns > 0)
+        end.ms = archive_ms(idle->wall_ns) - 1;
+    else if (a->settings.archive && s->end.ms >= s->entry_ms)
+        end.ms = s->end.ms;
+    const bool differs = end.last != s->end.last || end.ms != s->end.ms || a->has_bad_end ||
+                         has_other_keys(a, &s->end);
+    a->has_bad_end = false;
+    if (differs && end.last != 0 && end.last >= s->end.last)
+        object_upload(a, end);
+    else
+        retention_begin(a);
+}
+
+static void segment_upload(struct archive *a, uint64_t base, uint64_t last)
+{
+    object_upload(a, (struct archive_object){.kind = ARCHIVE_SEGMENT, .base = base, .last = last});
+}
+
+/* The log does not have the entries after this index, so the archive continues at a later snapshot. The
+ * segments after that snapshot do not wait for the end of its upload. */
+static void gap_skip(struct archive *a, uint64_t index)
+{
+    const struct archive_object *m = &a->summary.manifest;
+    uint64_t base = m->flags & ARCHIVE_STANDALONE ? 0 : m->base;
+
+    if (base <= index && a->snapshot.state == SNAPSHOT_RUNNING)
+        base = a->snapshot.base;
+    a->lacks_entries = base <= index;
+    if (a->lacks_entries || base >= a->position.index) {
+        end_mark(a);
+        return;
+    }
+    if (a->summary.index != 0)
+        env_error(a->env, "archive",
+                  "the archive has a gap between index %" PRIu64 " and %" PRIu64
+                  ": the log no longer contains these entries",
+                  a->summary.index, base);
+    segment_upload(a, base, a->position.index);
+}
+
+static void segment_next(struct archive *a)
+{
+    a->replaced.last = 0;
+    if (a->bad_segment_count > 0) {
+        a->replaced = a->bad_segments[--a->bad_segment_count];
+        segment_upload(a, a->replaced.base, a->replaced.last);
+    } else if (!a->settings.archive || a->summary.index >= a->position.index) {
+        a->lacks_entries = false;
+        end_mark(a);
+    } else if (a->summary.index == 0) {
+        gap_skip(a, 0);
+    } else {
+        segment_upload(a, a->summary.index, a->position.index);
+    }
+}
+
+static void upload_done(void *ctx)
+{
+    struct archive *a = ctx;
+    const struct archive_upload *u = &a->upload;
+
+    switch (u->outcome) {
+    case ARCHIVE_STORED:
+        submit(a, add_run, u->object.kind == ARCHIVE_END ? retention_begin : segment_next);
+        break;
+    case ARCHIVE_FAILED:
+    case ARCHIVE_UNREADABLE:
+        fail(a, u->why.text);
+        break;
+    case ARCHIVE_COMPACTED:
+        if (a->replaced.last != 0)
+            segment_next(a);
+        else
+            gap_skip(a, u->object.base);
+        break;
+    case ARCHIVE_TERM_OVER:
+        end_as_follower(a);
+        break;
+    }
+}
+
+/* After the confirmation, the position includes all writes that were acknowledged before the round, and
+ * every later leader will list what this one has listed. */
+static void confirmation_await(void *ctx)
+{
+    struct archive *a = ctx;
+
+    if (!a->position.leads || !node_export_leads(a->node, a->position.term)) {
+        end_as_follower(a);
+        return;
+    }
+    if (!node_export_confirm(a->node, a->listed_ns)) {
+        env_task_after(&a->task, CONFIRM_MS * ENV_MS_NS, confirmation_await);
+        return;
+    }
+    const struct node_export_position now = node_export_position(a->node);
+    a->position.index = now.index;
+    a->position.proposed_bytes = now.proposed_bytes;
+    a->position.idle = now.idle;
+    if (max_u64(a->summary.index, a->summary.manifest.last) > a->position.index) {
+        a->checked_term = 0;
+        fail(a, ARCHIVE_AHEAD_TEXT);
+        return;
+    }
+    segment_next(a);
+}
+
+static void refreshed(struct archive *a)
+{
+    a->listed_ns = env_now_ns(a->env);
+    confirmation_await(a);
+}
+
+static void round_begin(void *ctx)
+{
+    struct archive *a = ctx;
+    const struct node_export_position now = node_export_position(a->node);
+
+    ASSERT(a->upload.step == ARCHIVE_UPLOAD_IDLE); /* it uses the same store as the job */
+    if (now.cluster_id != a->position.cluster_id ||
+        (now.leads && a->snapshot.reports > a->snapshot.reports_taken))
+        a->rounds_to_list = 0;
+    if (a->snapshot.state == SNAPSHOT_ENDED) {
+        a->snapshot.state = SNAPSHOT_NONE;
+        if (a->snapshot.has_uploaded)
+            a->rounds_to_list = 0;
+    }
+    if (a->update.state == UPDATE_QUEUED)
+        a->update.state = UPDATE_RUNNING;
+    a->round = ROUND_RUNNING;
+    a->has_expired_objects = false;
+    a->position = now;
+    submit(a, refresh_run, refreshed);
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, int rc), void *ctx)
+{
+    ASSERT(a->update.state == UPDATE_NONE);
+    a->update = (struct update){
+        .state = UPDATE_QUEUED, .needs_snapshot = snapshot, .done = done, .ctx = ctx};
+    round_soon(a, 0);
+}
+
+void archive_replace(struct archive *a, const struct archive_object *bad)
+{
+    const struct node_export_position now = node_export_position(a->node);
+    const bool has_entries = bad->kind == ARCHIVE_SEGMENT && bad->base > 0 &&
+                             bad->base < bad->last && bad->last <= now.index;
+
+    if (!now.leads || bad->cluster_id != now.cluster_id)
+        return;
+    if (bad->kind == ARCHIVE_IMAGE)
+        archive_snapshot_distrust(a->snapshot.uploader, bad->database_id);
+    if (has_entries && a->bad_segment_count < BAD_SEGMENTS_MAX)
+        a->bad_segments[a->bad_segment_count++] = *bad;
+    a->has_bad_end |= bad->kind == ARCHIVE_END;
+    a->snapshot.reports++;
+    round_soon(a, 0);
+}
+
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 int archive_start(struct env *e, struct node *n, const char *path, const char *dir,
-                  struct archive **out)
+                  const struct objstore_config *settings, struct archive **out)
 {
     struct archive *a = mem_zalloc(sizeof(*a));
     if (!a)
@@ -560,20 +680,33 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     a->node = n;
     a->config_path = path;
     a->dir = dir;
-    struct archive_upload_config upload = {.env = e,
-                                           .node = n,
-                                           .dir = dir,
-                                           .recipients = &a->settings.recipients,
-                                           .done = segment_done,
-                                           .ctx = a};
-    archive_upload_init(&a->segment, &upload);
-    upload.of_snapshots = true;
-    upload.done = snapshot_done;
-    archive_upload_init(&a->snapshot, &upload);
+    a->settings = *settings;
+    const struct archive_snapshot_config snapshot = {.env = e,
+                                                     .node = n,
+
+                                                     .dir = dir,
+                                                     .settings = &a->settings,
+                                                     .done = snapshot_done,
+                                                     .ctx = a};
+    a->snapshot.uploader = archive_snapshot_create(&snapshot);
+    if (!a->snapshot.uploader) {
+        mem_free(a);
+        return ERR_NOMEM;
+    }
+    const struct archive_upload_config upload = {.env = e,
+                                                 .node = n,
+                                                 .dir = dir,
+                                                 .recipients = &a->settings.recipients,
+                                                 .name = "segment",
+                                                 .done = upload_done,
+                                                 .ctx = a};
+    archive_upload_init(&a->upload, &upload);
     env_task_init(&a->task, e, a);
-    env_task_after(&a->task, 0, round_begin);
-    node_export_keep(n, 0, KEEP_BYTES_MAX);
-    node_export_pace(n, 0, hurry, a);
+    round_soon(a, 0);
+    if (settings->archive) {
+        node_export_keep(n, 0, KEEP_BYTES_MAX);
+        node_export_pace(n, 0, hurry, a);
+    }
     *out = a;
     return 0;
 }
@@ -581,10 +714,8 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
 void archive_stop(struct archive *a, void (*stopped)(void *ctx), void *ctx)
 {
     env_task_stop(&a->task, NULL, stopped, ctx);
-    archive_upload_stop(&a->segment, &a->task);
-    archive_upload_stop(&a->snapshot, &a->task);
-    if (a->others.copier)
-        archive_databases_stop(a->others.copier, &a->task);
+    archive_upload_stop(&a->upload, &a->task);
+    archive_snapshot_stop(a->snapshot.uploader, &a->task);
     node_export_cancel(a->node);
     a->node = NULL;
 }
@@ -594,7 +725,7 @@ void archive_destroy(struct archive *a)
     if (!a)
         return;
     ASSERT(!env_task_is_running(&a->task));
-    archive_databases_destroy(a->others.copier);
+    archive_snapshot_destroy(a->snapshot.uploader);
     objstore_free(a->store);
     objstore_free(a->snapshot_store);
     mem_free(a->listing.at);
@@ -605,16 +736,26 @@ void archive_destroy(struct archive *a)
 
 struct archive_counters archive_counters(const struct archive *a)
 {
-    struct archive_counters c = {.index = a->summary.index,
-                                 .gaps = a->summary.gaps,
+    const struct summary *s = &a->summary;
+    struct archive_counters c = {.index = max_u64(s->index, s->reach),
+                                 .gaps = s->gaps,
                                  .failures = a->failures,
-                                 .success_ms = a->success_ms};
-    if (a->node) {
-        const struct node_export_position now = node_export_position(a->node);
-        c.lag = now.leads && now.index > c.index ? now.index - c.index : 0;
-        if (now.leads && others_need_copies(a) && a->others.stored_index < a->summary.snapshot.last)
-            c.lag++;
-    }
+                                 .success_ms = a->success_ms,
+                                 .newest_index = s->reach,
+                                 .newest_ms = s->manifest.ms,
+                                 .snapshot_index = s->manifest.base,
+                                 .snapshot_ms = s->manifest.ms,
+                                 .is_partial = s->manifest.flags & ARCHIVE_PARTIAL,
+                                 .snapshots = a->snapshot.count,
+                                 .snapshot_bytes = a->snapshot.bytes};
+
+    if (s->reach >= max_u64(s->index, s->end.last))
+        c.newest_ms = max_u64(c.newest_ms, max_u64(s->entry_ms, s->end.ms));
+    if (!a->node)
+        return c;
+    const struct node_export_position now = node_export_position(a->node);
+    if (now.leads)
+        c.lag = now.index - min_u64(c.index, now.index) + (c.is_partial || s->reach < s->index);
     return c;
 }
 
@@ -635,7 +776,7 @@ static void cluster_put(struct json_writer *w, uint64_t id)
 
 const char *archive_error(const struct archive *a)
 {
-    return text_or(a->error.text, a->others.error.text);
+    return text_or(a->error.text, a->snapshot.error.text);
 }
 
 void archive_status(const struct archive *a, struct json_writer *w)

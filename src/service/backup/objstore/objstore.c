@@ -45,7 +45,7 @@ static int archive_read(const struct json_value *root, struct objstore_config *c
         int64_t *to, default_s;
     } rows[] = {{"archive_interval", &c->archive_interval_ns, 10},
                 {"archive_snapshot_interval", &c->archive_snapshot_ns, DAY_S},
-                {"archive_retention", &c->archive_retention_ns, 7 * DAY_S}};
+                {"archive_retention", &c->archive_retention_ns, OBJSTORE_RETENTION_S}};
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         *rows[i].to = rows[i].default_s * (int64_t)ENV_S_NS;
         int rc = duration_get(root, rows[i].key, rows[i].to, why);
@@ -65,12 +65,31 @@ static int archive_read(const struct json_value *root, struct objstore_config *c
     return 0;
 }
 
+/* Without segments, each interval adds a manifest and at least one image. */
+static int retention_read(const struct json_value *root, struct objstore_config *c,
+                          struct err_text *why)
+{
+    const int rc = duration_get(root, "archive_retention", &c->archive_retention_ns, why);
+
+    if (rc != 0)
+        return rc;
+    if (c->archive_retention_ns < 0)
+        return err_set(why, ERR_INVALID, "archive_retention must not be negative");
+    if (c->archive_retention_ns / c->interval_ns > OBJSTORE_ARCHIVE_OBJECTS_MAX / 2)
+        return err_set(
+            why, ERR_INVALID,
+            "the archive could exceed %d objects: raise interval or lower archive_retention",
+            OBJSTORE_ARCHIVE_OBJECTS_MAX);
+    return 0;
+}
+
 static int config_read(struct json_fields *f, const struct json_value *root, enum objstore_use use,
                        struct objstore_config *c)
 {
     *c = (struct objstore_config){.timeout_ns = RESTORE_TIMEOUT_S * (int64_t)ENV_S_NS};
     c->vacuum = json_field_bool(f, root, "vacuum");
     c->no_compress = json_field_bool(f, root, "no_compress");
+    c->exports = !json_field(root, "export") || json_field_bool(f, root, "export");
     c->timestamp = json_field_bool(f, root, "timestamp");
     c->archive = json_field_bool(f, root, "archive");
     c->archive_allow_plaintext = json_field_bool(f, root, "archive_allow_plaintext");
@@ -89,7 +108,13 @@ static int config_read(struct json_fields *f, const struct json_value *root, enu
                                                      !hex_parse(replace, &c->replace))))
         return err_set(f->why, ERR_INVALID,
                        "replace must be the 16 digits that the refused upload names");
-    return f->rc == 0 && c->archive ? archive_read(root, c, f->why) : f->rc;
+    if (f->rc != 0)
+        return f->rc;
+    if (c->timestamp && !c->exports)
+        return err_set(
+            f->why, ERR_INVALID,
+            "timestamp needs the export: to keep earlier snapshots, set archive_retention");
+    return c->archive ? archive_read(root, c, f->why) : retention_read(root, c, f->why);
 }
 
 static int keys_read(struct env *e, struct json_fields *f, const struct json_value *root,
@@ -165,9 +190,8 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     (void)snprintf(known, sizeof(known),
                    "version type interval timeout vacuum no_compress timestamp replace "
                    "continue_on_failure age_recipients_file age_identity_file archive "
-                   "archive_allow_plaintext %s sub %s",
-                   config->archive ? "archive_interval archive_snapshot_interval archive_retention"
-                                   : "",
+                   "export archive_retention archive_allow_plaintext %s sub %s",
+                   config->archive ? "archive_interval archive_snapshot_interval" : "",
                    s->kind->keys);
     (void)json_keys_unused(text, known, false, &config->unused);
     rc = part_size_read(s, sub, why);

@@ -176,6 +176,8 @@ static int call_once(void *ctx)
     int rc = address_of(s, c->key, &a);
     if (rc == 0 && (keys.id[0] == '\0' || keys.secret[0] == '\0')) {
         rc = objstore_keys_find(&s->s3.keys, s->s3.region, c->l, c->why);
+        if (rc == ERR_NOT_FOUND) /* callers would take it for a missing object */
+            rc = ERR_DENIED;
         keys = s->s3.keys.keys;
     }
     if (rc == 0)

@@ -4,11 +4,11 @@
 
 /* SQLite uses the size in the header only if the two counters are equal; otherwise it uses the size
  * of the file. */
-static void header_write(const struct db_backup_pages *p, uint8_t *page)
+void db_backup_header_write(uint8_t *page, uint32_t page_count, bool delete_mode)
 {
-    page[FILE_WRITE_VERSION_AT] = page[FILE_READ_VERSION_AT] = p->delete_mode ? 1 : 2;
+    page[FILE_WRITE_VERSION_AT] = page[FILE_READ_VERSION_AT] = delete_mode ? 1 : 2;
     for (int i = 0; i < 4; i++)
-        page[FILE_PAGE_COUNT_AT + i] = (uint8_t)(p->pin->at.page_count >> (24 - 8 * i));
+        page[FILE_PAGE_COUNT_AT + i] = (uint8_t)(page_count >> (24 - 8 * i));
     memcpy(page + FILE_VALID_FOR_AT, page + FILE_CHANGE_COUNTER_AT, 4);
     /* SQLite sets schema format and text encoding with the first table. Without them, the backup of
      * an empty database would look like a file whose tables are all in its WAL (db_import.c). */
@@ -31,7 +31,7 @@ int db_backup_pages_step(struct db_backup_pages *p, struct buf *out, size_t byte
         if (rc)
             return rc;
         if (p->next == 1)
-            header_write(p, dst);
+            db_backup_header_write(dst, p->pin->at.page_count, p->delete_mode);
         buf_commit(out, DB_PAGE_BYTES);
         p->next++;
     }

@@ -99,6 +99,24 @@ int db_snapshot_check(const struct db_snapshot_metadata *m, const uint32_t *cons
     return rc;
 }
 
+int db_snapshot_backup_header(const struct db_snapshot_metadata *m, uint64_t id, uint8_t *header)
+{
+    const struct db_config config = {.id = id};
+    struct db_replicated r;
+    const int rc = replicated_of(m, &r, NULL);
+
+    if (rc)
+        return rc;
+    const uint8_t *tail = m->state.data + m->state.len - TAIL_BYTES;
+    const struct db_state state = {.changed_index = r.changed_index,
+                                   .origin = get_u64(tail),
+                                   .origin_index = get_u64(tail + 8)};
+    db_backup_header_write(header, m->page_count[DB_SET_MAIN], true);
+    put_be32(header + FILE_INDEX_BUILD_AT, (uint16_t)r.build);
+    put_be32(header + FILE_SETTINGS_AT, wire_settings_pack(db_settings_exported(&config, &r)));
+    return db_state_is_not_restored(&state) ? ERR_NOT_RESTORED : 0;
+}
+
 /* ---- creating a snapshot --------------------------------------------------------------------- */
 
 /* The record of changed pages comes from the WAL index, so that is verified first. */

@@ -1,0 +1,54 @@
+/* api_auto_backup.c — /auto-backup: makes the automatic backup now (operations.md §1.8). */
+#include "api_int.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+static void not_leader_reply(struct api_request *r)
+{
+    struct node_status status;
+
+    node_status_get(r->conn->api->node, &status);
+    if (!status.has_leader)
+        api_leader_not_found(r, 503);
+    else if (status.role != RAFT_LEADER)
+        api_redirect_leader(r);
+    else
+        api_reply_text(r, 503,
+                       "this leader makes no backups yet: it was just elected, or the cluster was "
+                       "restored and has not been written to");
+}
+
+static void backup_done(void *ctx, int rc, uint64_t index, const char *why)
+{
+    struct api_request *r = api_op_end(ctx);
+    char body[48];
+
+    mem_free(ctx);
+    if (!r)
+        return;
+    (void)snprintf(body, sizeof(body), "{\"index\":%" PRIu64 "}", index);
+    if (rc == 0)
+        api_reply_json(r, slice_str(body));
+    else if (rc == ERR_NOT_LEADER)
+        not_leader_reply(r);
+    else
+        api_reply_text(r, rc == ERR_IO ? 500 : 503, why);
+}
+
+void api_auto_backup(struct api_request *r)
+{
+    const struct api_history *history = &r->conn->api->history;
+    struct err_text why = {""};
+
+    if (!history->back_up) {
+        api_reply_text(r, 400, "this node has no automatic backups: start it with -auto-backup");
+        return;
+    }
+    struct api_op *op = api_op_begin(r, sizeof(*op));
+    if (!op)
+        return;
+    const int rc = history->back_up(history->ctx, backup_done, op, &why);
+    if (rc != 0)
+        backup_done(op, rc, 0, why.text);
+}

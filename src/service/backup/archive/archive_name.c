@@ -1,0 +1,81 @@
+/* archive_name.c — the names of objects (docs/spec/operations.md §12.2). Pure.
+ *
+ *   cluster-database-last-base-time-term-detail-keys-checksum.kind[.age] */
+#include "archive_int.h"
+
+#include <stdlib.h>
+
+static const char extensions[ARCHIVE_KINDS][12] = {[ARCHIVE_IMAGE] = "image",
+                                                   [ARCHIVE_DROPPED] = "dropped",
+                                                   [ARCHIVE_MANIFEST] = "manifest",
+                                                   [ARCHIVE_SEGMENT] = "log",
+                                                   [ARCHIVE_END] = "end"};
+
+const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
+{
+    ASSERT(o->kind < ARCHIVE_KINDS);
+    (void)snprintf(out, ARCHIVE_NAME_MAX,
+                   "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
+                   "-%" PRIu64 "-%" PRIx32 "-%08" PRIx32 ".%.11s%s",
+                   o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, o->bytes,
+                   o->keys, o->crc, extensions[o->kind], o->encrypted ? ".age" : "");
+    return out;
+}
+
+const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX])
+{
+    o.keys = o.crc = 0;
+    o.encrypted = false;
+    return archive_object_name(&o, out);
+}
+
+const char *archive_object_pattern(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
+{
+    ASSERT(o->kind < ARCHIVE_KINDS);
+    (void)snprintf(out, ARCHIVE_NAME_MAX, "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-*.%.11s",
+                   o->cluster_id, o->database_id, o->last, extensions[o->kind]);
+    return out;
+}
+
+static bool is_plausible(const struct archive_object *o)
+{
+    if (o->cluster_id == 0 || o->last == 0 || o->last > INT64_MAX || o->ms > INT64_MAX)
+        return false;
+    if (o->kind == ARCHIVE_MANIFEST)
+        return o->base > 0 && o->base <= o->last;
+    return o->base < o->last;
+}
+
+/* The syntax is checked by writing the name again from the parsed fields. */
+bool archive_object_parse(struct slice name, struct archive_object *out)
+{
+    enum { DECIMAL_FIELDS = 6 };
+    uint64_t keys = 0, crc = 0;
+    uint64_t *const fields[] = {&out->database_id, &out->last,  &out->base, &out->ms,
+                                &out->term,        &out->bytes, &keys,      &crc};
+    char text[ARCHIVE_NAME_MAX] = "", *at;
+
+    if (name.len == 0 || name.len >= sizeof(text))
+        return false;
+    memcpy(text, name.data, name.len);
+    *out = (struct archive_object){.cluster_id = strtoull(text, &at, 16)};
+    for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
+        if (*at != '-')
+            return false;
+        *fields[i] = strtoull(at + 1, &at, i < DECIMAL_FIELDS ? 10 : 16);
+    }
+    out->keys = (uint32_t)keys;
+    out->crc = (uint32_t)crc;
+    for (unsigned kind = 0; kind < ARCHIVE_KINDS; kind++)
+        if (strstr(at, extensions[kind]))
+            out->kind = (uint8_t)kind;
+    out->encrypted = strstr(at, ".age") != NULL;
+    return is_plausible(out) && slice_equal_str(name, archive_object_name(out, text));
+}
+
+/* Those names began with a cluster and two numbers of 20 digits. */
+bool archive_name_is_old(struct slice name)
+{
+    return name.len > 58 && name.data[16] == '-' && memcmp(name.data + 17, "00", 2) == 0 &&
+           name.data[37] == '-' && name.data[58] == '-';
+}

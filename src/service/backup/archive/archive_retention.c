@@ -1,0 +1,192 @@
+/* archive_retention.c — removes the objects that no kept moment needs (docs/spec/operations.md §12.6).
+ *
+ * One manifest is the oldest that stays. Everything else follows from it, and is removed in an order
+ * that leaves each remaining object usable, wherever the removal is interrupted:
+ *
+ *   older manifests ─► segments, oldest first ─► images, children first ─► markers of drops */
+#include "archive_int.h"
+
+enum { REMOVALS_MAX = 100 }; /* in one call, so that segments do not wait for long */
+
+struct removal {
+    const struct archive_access *access;
+    struct archive_listing *listing;
+    const struct archive_object *oldest; /* manifest that stays */
+    bool has_one_set_of_keys;            /* the configuration and all manifests that stay */
+    enum fate { UNDECIDED, NEEDED, REMOVED } * fates; /* by position in the listing */
+    size_t count;                                     /* of expired objects */
+    int rc;
+    struct err_text *why;
+};
+
+/* ---- the oldest manifest --------------------------------------------------------------------- */
+
+/* Returns the lowest index of an object whose time is within the retention period. Nothing after it is
+ * old, even if a clock that was behind says so. A time far in the future does not count, because it
+ * would keep the archive for ever. */
+static uint64_t first_recent_index(const struct archive_retention *r,
+                                   const struct archive_listing *c, uint64_t period_ms)
+{
+    uint64_t index = UINT64_MAX;
+
+    for (size_t i = 0; i < c->count; i++) {
+        const struct archive_object *o = &c->at[i];
+        const bool counts = o->kind == ARCHIVE_MANIFEST || o->kind == ARCHIVE_SEGMENT;
+        const bool is_recent = o->ms + period_ms > r->now_ms && o->ms < r->now_ms + period_ms;
+        if (o->cluster_id == r->cluster_id && counts && is_recent)
+            index = min_u64(index, o->last);
+    }
+    return index;
+}
+
+/* Returns the newest manifest that is older than the retention period; NULL: none. Wall clocks alone do
+ * not show that: the monotonic clock or the number of later snapshots must agree. */
+static const struct archive_object *oldest_by_age(const struct archive_retention *r,
+                                                  const struct objstore_config *s,
+                                                  const struct archive_listing *c,
+                                                  int64_t period_ns)
+{
+    const struct archive_span all = archive_listing_span(c, r->cluster_id, ARCHIVE_MANIFEST);
+    const uint64_t period_ms = (uint64_t)period_ns / ENV_MS_NS;
+    const int64_t interval_ns =
+        s->archive && !s->timestamp ? s->archive_snapshot_ns : s->interval_ns;
+    const struct archive_object *found = NULL;
+
+    if (period_ms == 0)
+        return all.end - 1;
+    const int64_t snapshots_in_period = (period_ns - 1) / interval_ns + 1;
+    const uint64_t recent_index = first_recent_index(r, c, period_ms);
+    for (const struct archive_object *m = all.begin; m < all.end; m++) {
+        const bool is_old = m->ms + period_ms <= r->now_ms && m->last < recent_index;
+        const bool is_confirmed = m->base <= r->aged_index || all.end - m > snapshots_in_period;
+        /* A database that the leader could not read needs the segments before such a manifest. */
+        const bool needs_earlier_segments = m->flags == ARCHIVE_PARTIAL;
+        if (is_old && is_confirmed && !needs_earlier_segments)
+            found = m;
+    }
+    return found;
+}
+
+/* Exports with a time in their name are removed by the operator, and each needs its manifest. */
+static const struct archive_object *oldest_by_stamp(const struct archive_retention *r,
+                                                    struct archive_span all,
+                                                    const struct archive_object *limit)
+{
+    const struct archive_object *m = all.begin;
+
+    while (m < limit && m[1].ms <= r->stamp_ms)
+        m++;
+    return m;
+}
+
+static void ages_update(struct archive_retention *r, uint64_t newest_index, uint64_t now_ns,
+                        uint64_t period_ns)
+{
+    if (now_ns - r->seen_ns >= period_ns)
+        r->aged_index = r->seen_index;
+    if (r->aged_index == r->seen_index) {
+        r->seen_index = newest_index;
+        r->seen_ns = now_ns;
+    }
+}
+
+/* ---- removing -------------------------------------------------------------------------------- */
+
+static enum fate *fate_of(const struct removal *x, const struct archive_object *o)
+{
+    return &x->fates[o - x->listing->at];
+}
+
+/* After a failure or the limit, nothing more is removed, which keeps the order. */
+static void object_remove(struct removal *x, const struct archive_object *o)
+{
+    char name[ARCHIVE_NAME_MAX];
+
+    if (x->rc != 0 || ++x->count > REMOVALS_MAX)
+        return;
+    x->rc = objstore_archive_remove(x->access->store, archive_object_name(o, name),
+                                    x->access->cancel, x->why);
+    if (x->rc == 0)
+        *fate_of(x, o) = REMOVED;
+}
+
+/* Returns true if a manifest that stays, or a future one, may use this image itself. */
+static bool image_is_used(const struct removal *x, const struct archive_object *o)
+{
+    if (o->last > x->oldest->last)
+        return true;
+    const struct archive_span drops =
+        archive_listing_of_database(x->listing, o->cluster_id, ARCHIVE_DROPPED, o->database_id);
+    if (drops.begin < drops.end && drops.begin->last <= x->oldest->base)
+        return false;
+    const struct archive_object *used =
+        archive_listing_image(x->listing, x->oldest, o->database_id);
+    if (!used || o->last > used->last)
+        return true;
+    if (archive_keys_equal(o, used))
+        return o == used;
+    /* Keys change only with the leader, so other keys in an earlier term are former keys. */
+    return o->term >= x->oldest->term || !x->has_one_set_of_keys;
+}
+
+static void images_remove(struct removal *x)
+{
+    const struct archive_span images =
+        archive_listing_span(x->listing, x->oldest->cluster_id, ARCHIVE_IMAGE);
+    const struct archive_span drops =
+        archive_listing_span(x->listing, x->oldest->cluster_id, ARCHIVE_DROPPED);
+
+    for (const struct archive_object *o = images.end; o > images.begin;) {
+        o--;
+        if (*fate_of(x, o) != NEEDED && !image_is_used(x, o))
+            object_remove(x, o);
+        else if (archive_image_parent(o))
+            *fate_of(x, archive_image_parent(o)) = NEEDED;
+    }
+    for (const struct archive_object *o = drops.begin; o < drops.end; o++)
+        if (o->last <= x->oldest->base)
+            object_remove(x, o);
+}
+
+int archive_retention_apply(struct archive_retention *r, const struct objstore_config *settings,
+                            const struct archive_access *a, struct archive_listing *c, bool *more,
+                            struct err_text *why)
+{
+    const struct archive_span manifests = archive_listing_span(c, r->cluster_id, ARCHIVE_MANIFEST);
+    const struct archive_span segments = archive_listing_span(c, r->cluster_id, ARCHIVE_SEGMENT);
+    struct removal x = {.access = a, .listing = c, .why = why};
+
+    *more = false;
+    if (manifests.begin == manifests.end)
+        return 0;
+    /* A node whose file lacks "archive" by mistake must not remove the history at once. */
+    int64_t period_ns = settings->archive_retention_ns;
+    if (period_ns == 0 && segments.begin < segments.end)
+        period_ns = OBJSTORE_RETENTION_S * (int64_t)ENV_S_NS;
+    ages_update(r, manifests.end[-1].base, env_now_ns(a->env), (uint64_t)period_ns);
+    const struct archive_object *aged = oldest_by_age(r, settings, c, period_ns);
+    if (!aged)
+        return 0;
+    x.oldest = settings->timestamp ? oldest_by_stamp(r, manifests, aged) : aged;
+    x.has_one_set_of_keys = x.oldest->keys == age_keys_tag(&settings->recipients);
+    for (const struct archive_object *m = x.oldest; m < manifests.end; m++)
+        x.has_one_set_of_keys &= archive_keys_equal(m, x.oldest);
+    x.fates = mem_zalloc(c->count * sizeof(*x.fates));
+    if (!x.fates)
+        return ERR_NOMEM;
+
+    for (const struct archive_object *m = manifests.begin; m < x.oldest; m++)
+        object_remove(&x, m);
+    for (const struct archive_object *o = segments.begin; o < segments.end; o++)
+        if (o->last <= aged->base)
+            object_remove(&x, o);
+    images_remove(&x);
+
+    for (size_t i = 0; i < c->count; i++)
+        if (x.fates[i] == REMOVED)
+            c->at[i].cluster_id = 0;
+    archive_listing_compact(c);
+    mem_free(x.fates);
+    *more = x.count > REMOVALS_MAX;
+    return x.rc;
+}

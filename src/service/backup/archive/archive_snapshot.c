@@ -1,0 +1,419 @@
+/* archive_snapshot.c — stores a snapshot of all databases (docs/spec/operations.md §12.5):
+ *
+ *   list ─► an image of each changed database ─► the manifest ─► markers of dropped databases
+ *
+ * A manifest is stored only after its images. So a failure leaves the previous snapshot intact, and the
+ * next attempt, of any leader, uses the images that have arrived. The catalog tells which stored images
+ * are current, so an unchanged database is not opened.
+ *
+ * A snapshot does not wait for a database that this node cannot read: its manifest is ARCHIVE_PARTIAL,
+ * and it ends with an error. */
+#include "archive_int.h"
+
+#include <rq/node.h>
+#include <rq/util/text.h>
+
+enum { STEP_RECORDS = 4096, FAILURES_IN_ROW_MAX = 3, DISTRUSTED_MAX = 256 };
+
+struct archive_snapshot {
+    struct archive_snapshot_config config;
+    struct archive_upload upload;
+
+    struct env_task task; /* its job owns the fields from here to `catalog` while it runs */
+    struct objstore *store;
+    struct archive_listing objects;
+    struct buf encoded;
+    struct catalog catalog; /* at the start */
+
+    enum archive_snapshot_cause cause;
+    struct archive_object manifest;   /* last: the highest index of its images so far */
+    uint64_t changed_index;           /* of the last change before the start */
+    size_t records_done, images_done; /* by image_next; by marker_next */
+    struct wire_database *record;     /* of the current image */
+    /* The next attempt begins with the database that has failed. Otherwise each would add images of
+     * those before it, which nothing removes. */
+    bool has_failed;
+    uint64_t failed_id;
+    uint32_t failures_in_row; /* of uploads in this attempt */
+    uint64_t images, bytes;   /* that this attempt has stored */
+    uint64_t skipped_id;      /* the first database that it has skipped, with this reason */
+    struct err_text skipped;
+    uint64_t distrusted[DISTRUSTED_MAX]; /* ids of databases with a bad image in the store */
+    size_t distrusted_count;
+};
+
+/* ---- in the lane ----------------------------------------------------------------------------- */
+
+static int list_run(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+    int rc = s->encoded.failed;
+
+    if (rc == 0)
+        rc = catalog_merge(&s->catalog, buf_slice(&s->encoded), true);
+    return rc ? rc : archive_listing_read(&s->objects, s->store, &s->task.cancel, &s->task.why);
+}
+
+static int encode_run(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+
+    buf_reset(&s->encoded, 0);
+    return catalog_encode(&s->catalog, 0, &s->encoded);
+}
+
+/* ---- bad images ------------------------------------------------------------------------------ */
+
+/* Returns distrusted_count if the database is not among them. */
+static size_t distrusted_find(const struct archive_snapshot *s, uint64_t id)
+{
+    size_t i = 0;
+
+    while (i < s->distrusted_count && s->distrusted[i] != id)
+        i++;
+    return i;
+}
+
+static void distrusted_remove(struct archive_snapshot *s, size_t i)
+{
+    if (i < s->distrusted_count)
+        s->distrusted[i] = s->distrusted[--s->distrusted_count];
+}
+
+void archive_snapshot_distrust(struct archive_snapshot *s, uint64_t database_id)
+{
+    for (size_t i = s->distrusted_count; i > 0; i--)
+        if (!catalog_find_id(node_catalog(s->config.node), s->distrusted[i - 1]))
+            distrusted_remove(s, i - 1);
+    if (distrusted_find(s, database_id) == s->distrusted_count &&
+        s->distrusted_count < DISTRUSTED_MAX)
+        s->distrusted[s->distrusted_count++] = database_id;
+}
+
+/* ---- steps ----------------------------------------------------------------------------------- */
+
+static void attempt_free(struct archive_snapshot *s)
+{
+    catalog_fini(&s->catalog);
+    s->catalog = (struct catalog){.count = 0};
+    mem_free(s->objects.at);
+    s->objects = (struct archive_listing){.count = 0};
+    buf_reset(&s->encoded, 0);
+}
+
+static void end(struct archive_snapshot *s, int rc, const char *why)
+{
+    const struct archive_snapshot_result result = {
+        .rc = node_export_leads(s->config.node, s->manifest.term) ? rc : ERR_NOT_LEADER,
+        .why = text_or(why, err_text_of(rc)),
+        .bytes = s->bytes};
+
+    attempt_free(s);
+    s->config.done(s->config.ctx, &result);
+}
+
+static struct archive_object object_of(const struct archive_snapshot *s, enum archive_kind kind,
+                                       uint64_t id, uint64_t index)
+{
+    return (struct archive_object){.cluster_id = s->manifest.cluster_id,
+                                   .kind = (uint8_t)kind,
+                                   .database_id = id,
+                                   .last = index,
+                                   .ms = archive_ms(env_wall_ns(s->config.env)),
+                                   .term = s->manifest.term};
+}
+
+/* Uploads the next marker, which lets the images of a dropped database expire. */
+static void marker_next(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+    const uint64_t cluster_id = s->manifest.cluster_id;
+    const struct archive_span all = archive_listing_span(&s->objects, cluster_id, ARCHIVE_IMAGE);
+
+    for (size_t count = 0; all.begin + s->images_done < all.end; count++) {
+        if (count == STEP_RECORDS) {
+            env_task_after(&s->task, 0, marker_next);
+            return;
+        }
+        const struct archive_object *o = all.begin + s->images_done++;
+        const bool is_last = o + 1 == all.end || o[1].database_id != o->database_id;
+        if (!is_last || o->last >= s->manifest.base || catalog_find_id(&s->catalog, o->database_id))
+            continue;
+        const struct archive_span drops =
+            archive_listing_of_database(&s->objects, cluster_id, ARCHIVE_DROPPED, o->database_id);
+        if (drops.begin == drops.end) {
+            const struct archive_object marker =
+                object_of(s, ARCHIVE_DROPPED, o->database_id, s->manifest.base);
+            archive_upload_begin(&s->upload, s->store, &marker);
+            return;
+        }
+    }
+    s->has_failed = s->manifest.flags & ARCHIVE_PARTIAL;
+    s->failed_id = s->skipped_id;
+    end(s, s->has_failed ? ERR_NOT_READY : 0, s->skipped.text);
+}
+
+static const struct archive_object *previous_manifest(const struct archive_snapshot *s)
+{
+    return archive_listing_newest(&s->objects, s->manifest.cluster_id, ARCHIVE_MANIFEST);
+}
+
+static bool needs_manifest(const struct archive_snapshot *s)
+{
+    const struct archive_object *m = previous_manifest(s);
+
+    if (!m || s->cause == ARCHIVE_ALWAYS || s->images > 0)
+        return true;
+    /* After a restart, only the count shows that a database was dropped. */
+    if (m->base < s->changed_index || m->database_count != s->manifest.database_count)
+        return true;
+    const bool has_lost_successor =
+        (m->flags & ARCHIVE_STANDALONE) &&
+        archive_listing_last(&s->objects, m->cluster_id, ARCHIVE_END) > m->base;
+    return has_lost_successor || m->last < s->manifest.last || m->flags != s->manifest.flags ||
+           !archive_keys_equal(m, &s->manifest);
+}
+
+static void manifest_upload(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+    const struct archive_object *previous = previous_manifest(s);
+    struct archive_object *m = &s->manifest;
+
+    if (s->task.rc != 0 || !node_export_leads(s->config.node, m->term)) {
+        end(s, s->task.rc, s->task.why.text);
+        return;
+    }
+    ASSERT(s->records_done == s->catalog.count); /* a manifest follows all its images */
+    m->last = max_u64(m->last, m->base);
+    m->ms = archive_ms(env_wall_ns(s->config.env));
+    if (previous && previous->base == m->base) /* it must sort after the one that it replaces */
+        m->ms = max_u64(m->ms, previous->ms + 1);
+    s->upload.content = buf_slice(&s->encoded);
+    archive_upload_begin(&s->upload, s->store, m);
+}
+
+static void record_set_image(struct archive_snapshot *s, struct wire_database *r,
+                             const struct archive_object *image)
+{
+    r->image_index = image ? image->last : 0;
+    s->manifest.last = max_u64(s->manifest.last, r->image_index);
+}
+
+/* For the search of the newest images. Those of a later leader are of no use to this one. */
+static struct archive_object manifest_of_now(const struct archive_snapshot *s)
+{
+    struct archive_object m = s->manifest;
+
+    m.last = node_catalog(s->config.node)->index;
+    return m;
+}
+
+/* Offers the newest image as the parent, and the full image of its chain as the second choice. */
+static void parents_offer(struct node_export_parent *parents, const struct archive_object *newest)
+{
+    uint64_t bytes = 0;
+
+    parents[0] = parents[1] = (struct node_export_parent){.index = 0};
+    for (const struct archive_object *o = newest; o; o = archive_image_parent(o)) {
+        bytes += o->bytes;
+        parents[1] = (struct node_export_parent){o->last, o->bytes};
+    }
+    if (newest && newest->chain_length < ARCHIVE_CHAIN_MAX)
+        parents[0] = (struct node_export_parent){newest->last, bytes};
+}
+
+/* Returns false if the database needs no new image. */
+static bool image_begin(struct archive_snapshot *s, struct wire_database *r)
+{
+    const struct archive_object now = manifest_of_now(s);
+    const struct archive_object *newest = archive_listing_image(&s->objects, &now, r->id);
+    const bool is_bad = newest && distrusted_find(s, r->id) < s->distrusted_count;
+
+    if ((now.flags & ARCHIVE_STANDALONE) && r->settings[WIRE_DATABASE_INCOMPLETE])
+        return false;
+    record_set_image(s, r, newest);
+    if (r->last_index <= r->image_index && !is_bad)
+        return false;
+    struct archive_object o =
+        object_of(s, ARCHIVE_IMAGE, r->id, max_u64(r->last_index, r->image_index));
+    if (is_bad) /* it must sort after the one that it replaces */
+        o.ms = max_u64(o.ms, newest->ms + 1);
+    parents_offer(s->upload.parents, is_bad ? NULL : newest);
+    s->record = r;
+    archive_upload_begin(&s->upload, s->store, &o);
+    return true;
+}
+
+/* Uploads the image of the next changed database. After the last one, it uploads the manifest. */
+static void image_next(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+    const size_t first = catalog_seek_id(&s->catalog, s->failed_id);
+
+    for (size_t count = 0; s->records_done < s->catalog.count && count < STEP_RECORDS; count++) {
+        const size_t position = (first + s->records_done++) % s->catalog.count;
+        if (image_begin(s, &s->catalog.by_id[position]->database))
+            return;
+    }
+    if (s->records_done < s->catalog.count) {
+        env_task_after(&s->task, 0, image_next);
+    } else if (needs_manifest(s)) {
+        env_task_run(&s->task, ENV_LANE_READ, encode_run, manifest_upload);
+    } else {
+        s->manifest.base = min_u64(s->manifest.base, previous_manifest(s)->base);
+        marker_next(s);
+    }
+}
+
+/* The first failure of an upload ends the attempt, because the store may be down. But a database can
+ * also be too large for the disk or the store, so the next attempt tries the others. */
+static bool may_skip(const struct archive_snapshot *s)
+{
+    if (s->cause == ARCHIVE_IF_READABLE || s->catalog.count == 1)
+        return false;
+    if (s->upload.outcome == ARCHIVE_UNREADABLE)
+        return true;
+    return s->has_failed && s->failures_in_row <= FAILURES_IN_ROW_MAX;
+}
+
+static void image_failed(struct archive_snapshot *s)
+{
+    const struct archive_object now = manifest_of_now(s);
+    struct wire_database *r = s->record;
+    struct err_text why;
+
+    (void)err_set(&why, 0, "the database %s: %.400s", r->name, s->upload.why.text);
+    if (!catalog_find_id(node_catalog(s->config.node), r->id)) {
+        /* A replay of the catalog still needs its record, but no moment before the drop is complete. */
+        r->settings[WIRE_DATABASE_INCOMPLETE] = WIRE_DROPPED_MEANWHILE;
+        s->manifest.last = now.last;
+    } else if (may_skip(s)) {
+        if (r->image_index == 0)
+            record_set_image(s, r, archive_listing_former_image(&s->objects, &now, r->id));
+        if (!(s->manifest.flags & ARCHIVE_PARTIAL)) {
+            s->skipped = why;
+            s->skipped_id = r->id;
+        }
+        s->manifest.flags |= ARCHIVE_PARTIAL;
+    } else {
+        s->has_failed = true;
+        s->failed_id = r->id;
+        end(s, ERR_IO, why.text);
+        return;
+    }
+    image_next(s);
+}
+
+static void object_stored(struct archive_snapshot *s)
+{
+    const struct archive_object *o = &s->upload.object;
+
+    s->failures_in_row = 0;
+    s->bytes += s->upload.bytes;
+    if (o->kind == ARCHIVE_IMAGE) {
+        s->images++;
+        if (o->base == 0)
+            distrusted_remove(s, distrusted_find(s, o->database_id));
+        record_set_image(s, s->record, o);
+        image_next(s);
+        return;
+    }
+    if (o->kind == ARCHIVE_MANIFEST)
+        env_log(s->config.env, "archive",
+                "archived a snapshot at index %" PRIu64 ": %" PRIu64
+                " of %u databases had changed, %" PRIu64 " bytes",
+                o->last, s->images, s->catalog.count, s->bytes);
+    marker_next(s);
+}
+
+static void upload_done(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+    const struct archive_upload *u = &s->upload;
+    struct err_text why;
+
+    s->failures_in_row += u->outcome == ARCHIVE_FAILED;
+    if (u->outcome == ARCHIVE_STORED) {
+        object_stored(s);
+    } else if (u->outcome == ARCHIVE_TERM_OVER) {
+        end(s, ERR_NOT_LEADER, NULL);
+    } else if (u->object.kind == ARCHIVE_IMAGE) {
+        image_failed(s);
+    } else {
+        s->has_failed = false;
+        (void)err_set(&why, 0, "the list of databases: %.400s", u->why.text);
+        end(s, ERR_IO, why.text);
+    }
+}
+
+static void listed(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+
+    if (s->task.rc != 0)
+        end(s, s->task.rc, s->task.why.text);
+    else
+        image_next(s);
+}
+
+void archive_snapshot_begin(struct archive_snapshot *s, struct objstore *store,
+                            const struct node_export_position *at,
+                            enum archive_snapshot_cause cause)
+{
+    const struct objstore_config *settings = s->config.settings;
+    const struct catalog *c = node_catalog(s->config.node);
+
+    ASSERT(s->upload.step == ARCHIVE_UPLOAD_IDLE);
+    ASSERT(s->catalog.count == 0);
+    s->store = store;
+    s->cause = cause;
+    s->manifest = (struct archive_object){.cluster_id = at->cluster_id,
+                                          .kind = ARCHIVE_MANIFEST,
+                                          .database_count = c->count,
+                                          .base = c->index,
+                                          .term = at->term,
+                                          .flags = settings->archive ? 0 : ARCHIVE_STANDALONE,
+                                          .keys = age_keys_tag(&settings->recipients),
+                                          .encrypted = settings->recipients.count > 0};
+    s->changed_index = catalog_last_change(c, 0);
+    s->records_done = s->images_done = 0;
+    s->images = s->bytes = s->skipped_id = 0;
+    s->failures_in_row = 0;
+    (void)!catalog_encode(c, 0, &s->encoded); /* list_run reports it */
+    env_task_run(&s->task, ENV_LANE_READ, list_run, listed);
+}
+
+/* ---- start and stop -------------------------------------------------------------------------- */
+
+struct archive_snapshot *archive_snapshot_create(const struct archive_snapshot_config *config)
+{
+    struct archive_snapshot *s = mem_zalloc(sizeof(*s));
+
+    if (!s)
+        return NULL;
+    s->config = *config;
+    const struct archive_upload_config upload = {.env = config->env,
+                                                 .node = config->node,
+                                                 .dir = config->dir,
+                                                 .recipients = &config->settings->recipients,
+                                                 .name = "image",
+                                                 .done = upload_done,
+                                                 .ctx = s};
+    archive_upload_init(&s->upload, &upload);
+    buf_init(&s->encoded, CATALOG_BYTES_MAX);
+    env_task_init(&s->task, config->env, s);
+    return s;
+}
+
+void archive_snapshot_stop(struct archive_snapshot *s, struct env_task *owner)
+{
+    env_task_stop(&s->task, NULL, env_task_part_stopped, env_task_part(owner));
+    archive_upload_stop(&s->upload, owner);
+}
+
+void archive_snapshot_destroy(struct archive_snapshot *s)
+{
+    attempt_free(s);
+    mem_free(s);
+}

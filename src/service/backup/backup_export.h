@@ -1,0 +1,46 @@
+/* backup_export.h — the export: `default` as the single SQLite object that rqlite's configuration files
+ * ask for (docs/spec/operations.md §1.4). auto_backup.c calls it after the archive. LOOP thread. */
+#ifndef RQ_BACKUP_EXPORT_H
+#define RQ_BACKUP_EXPORT_H
+
+#include <rq/node.h>
+#include <rq/objstore.h>
+
+enum backup_export_outcome {
+    BACKUP_EXPORT_STORED,
+    BACKUP_EXPORT_UNCHANGED, /* since the last upload of this leader */
+    BACKUP_EXPORT_SAME_ID,   /* the stored object has all changes */
+    BACKUP_EXPORT_NOT_LEADER,
+    BACKUP_EXPORT_NO_ID, /* the identifier of the stored object cannot be read */
+    BACKUP_EXPORT_FAILED,
+};
+struct backup_export_result {
+    enum backup_export_outcome outcome;
+    const char *why;                  /* NO_ID, FAILED: borrowed; else NULL */
+    uint64_t index, bytes, upload_ns; /* STORED */
+};
+
+struct backup_export;
+struct backup_export_config { /* all borrowed until backup_export_destroy */
+    struct env *env;
+    struct node *node;
+    const char *dir; /* contains the copy of the database during an upload */
+    struct objstore *store;
+    const struct objstore_config *settings;
+    void (*done)(void *ctx, const struct backup_export_result *result); /* in a later turn */
+    void *ctx;
+};
+/* Returns NULL without memory. */
+struct backup_export *backup_export_create(const struct backup_export_config *config);
+
+struct backup_export_folder { /* what the folder .archive has */
+    bool is_current;          /* all changes of all databases */
+    uint64_t snapshot_index;  /* as in struct archive_counters */
+};
+/* Upload the database if it has changed. One call at a time; it uses the store until done(). */
+void backup_export_begin(struct backup_export *b, struct backup_export_folder folder);
+/* The node may stop after this call. stopped() is called once, in a later turn; done() is not. */
+void backup_export_stop(struct backup_export *b, void (*stopped)(void *ctx), void *ctx);
+void backup_export_destroy(struct backup_export *b); /* after stopped(); b may be NULL */
+
+#endif

@@ -1,0 +1,20 @@
+/* restore_source.h — decides whether -auto-restore reads the archive, the export, or both
+ * (docs/spec/operations.md §2). run() */
+#ifndef RQ_RESTORE_SOURCE_H
+#define RQ_RESTORE_SOURCE_H
+
+#include <rq/backup/auto_restore.h>
+
+struct restore_source {
+    bool uses_export;             /* for `default` */
+    bool uses_archive;            /* for all the rest that is wanted */
+    struct archive_target target; /* in the archive */
+};
+
+/* export: the state of that object; NULL: the configuration has none. Returns 0, or an error with `why`
+ * if the store cannot be listed or has nothing. The backup may still turn out to be incomplete. */
+int restore_source_choose(const struct archive_access *a, const struct auto_restore_config *config,
+                          const struct objstore_found *export, struct restore_source *out,
+                          struct err_text *why) MUST_USE;
+
+#endif

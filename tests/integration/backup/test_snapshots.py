@@ -1,0 +1,95 @@
+"""Incremental snapshots, their schedule, and POST /auto-backup (docs/spec/operations.md §1.8, §12.5)."""
+import os
+import pathlib
+import time
+
+from common import BOTH_MODES
+from harness import eventually, wait_leader
+from integration.databases.test_databases_backup import configure, objects, populate, state, write
+
+FILL = "CREATE TABLE big AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000) SELECT randomblob(2000) AS v FROM n"
+
+
+def back_up(node):
+    answers = []
+    eventually(lambda: answers.append(node.request("POST", "/auto-backup", None, 60)) or answers[-1].status != 503, node.tail, 60)
+    assert answers[-1].status == 200, answers[-1].text
+    return answers[-1].json()["index"]
+
+
+@BOTH_MODES
+def test_a_snapshot_has_only_the_changed_pages_also_after_a_restart(cluster, flags):
+    path = configure(cluster, interval="1h", export=False, archive_retention="24h")
+    node = cluster.start("n", flags=["-auto-backup", path, *flags])
+    node.execute(FILL)
+    assert populate(node) <= back_up(node)
+    moments = {}
+    for value in range(3):
+        before = objects(cluster, "*")
+        write(node, "default", value)
+        if value == 1:
+            node.kill()
+            node.start().wait_ready()
+        index = back_up(node)
+        moments[index] = state(node)
+        assert sum(map(os.path.getsize, objects(cluster, "*") - before)) < 20000
+    assert back_up(node) == index, "nothing has changed"
+    assert os.listdir(f"{cluster.root}/store") == ["db.archive"]
+    new = cluster.start("new", flags=["-auto-restore", path])
+    assert state(new) == moments[index]
+    assert new.rows("PRAGMA integrity_check") == [["ok"]]
+    assert state(cluster.start("past", flags=["-auto-restore", path, f"-restore-index={min(moments)}"])) == moments[min(moments)]
+
+
+def test_only_the_leader_backs_up_now_and_a_failure_is_its_answer(cluster):
+    assert cluster.start("plain").request("POST", "/auto-backup").status == 400
+    nodes = cluster.three(flags=["-auto-backup", configure(cluster, interval="1h")])
+    leader = wait_leader(nodes)
+    follower = next(n for n in nodes if n is not leader)
+    assert write(leader, "default", "x") <= back_up(leader)
+    eventually(lambda: follower.request("POST", "/auto-backup").status == 301, follower.tail)
+    os.rename(f"{cluster.root}/store", f"{cluster.root}/moved")
+    write(leader, "default", "y")
+    assert leader.request("POST", "/auto-backup", None, 60).status == 500
+
+
+def test_schedule_and_age_follow_the_store(cluster):
+    node = cluster.start("n", flags=["-auto-backup", configure(cluster, interval="1h", export=False)])
+    write(node, "default", "x")
+    back_up(node)
+    write(node, "default", "y")
+
+    def restart_after(minutes):
+        node.kill()
+        manifest, = map(pathlib.Path, objects(cluster, "*.manifest"))
+        fields = manifest.name.split("-")
+        fields[4] = str(int(time.time() - minutes * 60) * 1000)
+        manifest.rename(manifest.with_name("-".join(fields)))
+        node.start().wait_ready()
+
+    def age():
+        return float((node.request("GET", "/metrics").text.partition("\nrqlited_auto_backup_age_seconds ")[2] or "0").split()[0])
+
+    restart_after(30)
+    eventually(lambda: age() >= 1800, node.tail, 60)
+    assert node.counter("uploader.num_uploads_ok") == 0
+    restart_after(61)
+    eventually(lambda: node.counter("uploader.num_uploads_ok") == 1, node.tail, 60)
+    assert age() < 1800
+
+
+def test_the_objects_of_release_1_1_are_refused_and_stay(cluster):
+    path = configure(cluster, interval="1h")
+    old = pathlib.Path(cluster.root, "store/db.archive", f"{1:016x}-{5:020}-{5:020}-1790000000000-2.backup-manifest")
+    old.parent.mkdir(parents=True)
+    old.touch()
+    cluster.node("a", flags=["-auto-restore", path, "-restore-to", "latest"]).start().exits_with(1, "restore them with rqlited 1.1")
+    export = pathlib.Path(cluster.root, "store/db")
+    export.write_text("CREATE TABLE t(v);")
+    cluster.node("b", flags=["-auto-restore", path]).start().exits_with(1, "restore them with rqlited 1.1")
+    export.unlink()
+    node = cluster.start("n", flags=["-auto-backup", path])
+    for value in "xy":
+        write(node, "default", value)
+        back_up(node)
+    assert old.exists()

@@ -1,0 +1,139 @@
+/* Part of test_archive.c: chains of images, bad objects and wrong clocks. */
+
+static const struct archive_target latest = {.kind = ARCHIVE_TARGET_LATEST};
+
+/* Gives the database a so many pages that a write changes few of them. */
+static void increments_begin(int64_t retention_s)
+{
+    has_segments = false;
+    tenants_begin(3, retention_s);
+    t.writes = false;
+    tenant_run((struct tenant_call){.database = "a", .sql = "UPDATE t SET other = 0"});
+    tenant_run((struct tenant_call){.database = "a", .sql = "CREATE TABLE large AS SELECT zeroblob(900000)"});
+    run_ms(4000); /* all nodes close it, with a snapshot of the same index */
+    t.database = slice_str("a");
+}
+
+static void increment_store(void)
+{
+    tenant_run((struct tenant_call){.database = "a", .sql = "UPDATE t SET v = v + 1"});
+    tenants.named[0].value++;
+    backup_run();
+}
+
+static void check_latest(void)
+{
+    if (restore(latest) != 0)
+        fail_msg("%s", t.why.text);
+    assert_int_equal(value_of("data/out"), tenants.named[0].value);
+}
+
+static bool is_image_of_a(const struct object *o)
+{
+    return fields_of(o).kind == ARCHIVE_IMAGE && fields_of(o).database_id == tenants.named[0].id;
+}
+
+static void test_chains_are_bounded_and_continue_with_another_leader(void **state)
+{
+    unsigned full = 0, kept = 0;
+
+    increments_begin(0);
+    for (int i = 0; i < ARCHIVE_CHAIN_MAX + 8; i++) {
+        t.failure_percent = i > 0 ? 5 : 0;
+        increment_store();
+        t.failure_percent = 0;
+        if (i % 22 == 21) {
+            isolate(leader());
+            run_ms(1500);
+            check_latest();
+        }
+    }
+    increment_store();
+    check_latest();
+    for (const struct object *o = t.objects; o < t.objects + t.object_count; o++) {
+        full += is_image_of_a(o) && fields_of(o).base == 0;
+        kept += is_image_of_a(o) && o->visible;
+    }
+    assert_int_equal(full, 1);
+    assert_in_range(kept, 2, 12);
+    assert_int_equal(objects_count(".manifest", true), 1);
+    tenants_end();
+}
+
+static void bad_report(struct env *e, void *object)
+{
+    const struct archive_object bad = fields_of(object);
+    archive_replace(leader()->archive, &bad);
+}
+
+static void test_each_bad_object_is_named_and_can_be_replaced(void **state)
+{
+    struct object *manifest = NULL, *full = NULL;
+    char name[ARCHIVE_NAME_MAX];
+
+    increments_begin(3600);
+    for (int i = 0; i < 3; i++)
+        increment_store();
+    for (struct object *o = t.objects; o < t.objects + t.object_count; o++) {
+        const struct archive_object fields = fields_of(o);
+        if (fields.kind == ARCHIVE_MANIFEST)
+            manifest = o;
+        if (!is_image_of_a(o))
+            continue;
+        if (fields.base == 0)
+            full = o;
+        o->visible = false;
+        check_refused(latest, ERR_NOT_FOUND, archive_object_pattern(&fields, name));
+        o->visible = true;
+        o->len--;
+        check_refused(latest, ERR_CORRUPT, o->name);
+        o->len++;
+    }
+    ASSERT(manifest != NULL);
+    ASSERT(full != NULL);
+    manifest->visible = false;
+    check_refused(latest, ERR_NOT_FOUND, "the newest manifest is missing");
+    backup_run();
+    check_latest();
+
+    full->bytes[full->len / 2] ^= 1;
+    assert_true(host_call(leader()->host, bad_report, full));
+    run_ms(3000);
+    check_latest();
+    tenants_end();
+}
+
+static void test_a_time_near_a_wrong_clock_is_refused(void **state)
+{
+    char words[64];
+
+    tenants_begin(1, 3600);
+    t.writes = false;
+    const struct tenants before = tenants;
+    run_ms(1000);
+    tenant_write(1);
+    clocks_jump(60);
+    tenant_run((struct tenant_call){.database = "a", .sql = "UPDATE t SET other = 1"});
+    clocks_jump(-60);
+    (void)snprintf(words, sizeof(words), "a clock was wrong: index %" PRIu64 " ", tenants.index);
+    tenants_write_for(5);
+    (void)settle(1);
+    check_refused((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .ms = tenants.ms + 500}, ERR_INVALID, words);
+    (void)snprintf(words, sizeof(words), "and index %" PRIu64, tenants.index);
+    assert_non_null(strstr(t.why.text, words));
+    check_tenants(&before);
+    tenants_end();
+}
+
+static void test_nodes_that_start_with_a_wrong_clock_remove_nothing(void **state)
+{
+    begin(1, 3600, 10);
+    run_ms(7000);
+    clocks_jump(30 * 24 * 3600);
+    (void)build_change(NULL);
+    run_ms(4000);
+    assert_true(objects_count(".manifest", true) > 3);
+    assert_int_equal(objects_count(".manifest", false), 0);
+    assert_int_equal(objects_count(".log", false), 0);
+    end();
+}
