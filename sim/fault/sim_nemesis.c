@@ -17,6 +17,7 @@ struct later { /* a planned event for one server; freed with the nemesis */
     struct later *next;
     struct sim *sim;
     struct sim_server *server;
+    int64_t jump_ns; /* for wall_jump_undo */
 };
 
 struct sim_nemesis {
@@ -423,20 +424,62 @@ static bool inject_transfer(struct sim *s)
     return v != NULL;
 }
 
-static bool inject_stop(struct sim *s)
+static bool stop_begin(struct sim *s, struct sim_server *v)
 {
-    struct sim_server *v = draw_server(s, true);
-
     if (!v || v->stopping || (v->plan->leaves && (sim_wipe_pending(s) || s->forming)))
         return false;
     sim_server_stop(v);
     return true;
 }
 
+static void stop_later(void *ctx)
+{
+    struct later *l = ctx;
+    if (!l->sim->nemesis->off && host_up(l->server->host))
+        (void)stop_begin(l->sim, l->server);
+}
+
+/* Sometimes all nodes then restart in turn, twice, as with frequent deployments. */
+static bool inject_stop(struct sim *s)
+{
+    struct sim_server *v = draw_server(s, true);
+    const uint32_t count = s->plan.node_count;
+
+    if (!stop_begin(s, v))
+        return false;
+    if (s->forming || !prng_chance_ppm(&s->nemesis->rng, 250000))
+        return true;
+    const uint64_t step_ns = draw_ms(s, 1500, 6000) / count;
+    for (uint32_t i = 1; i <= 2 * count; i++)
+        after(s, &s->servers[(v->at + i) % count], i * step_ns, stop_later);
+    return true;
+}
+
+static void wall_jump_undo(void *ctx)
+{
+    struct later *l = ctx;
+    host_wall_jump(l->server->host, -l->jump_ns);
+}
+
+/* One clock or all jump by seconds, up to an hour, or months. Half of the jumps are soon undone. */
 static bool inject_wall_jump(struct sim *s)
 {
-    struct sim_server *v = s->nemesis->target = &s->servers[s->nemesis->next.node];
-    host_wall_jump(v->host, (int64_t)draw_ms(s, 0, 7200000) - (int64_t)(3600 * ENV_S_NS));
+    struct sim_nemesis *n = s->nemesis;
+    const uint64_t max_ms = PICK(&n->rng, 5, 60, 3600, UINT64_C(180) * 86400) * 1000;
+    const int64_t jump_ns = (int64_t)draw_ms(s, 0, 2 * max_ms) - (int64_t)(max_ms * ENV_MS_NS);
+    const bool all = prng_chance_ppm(&n->rng, 200000), lasts = prng_chance_ppm(&n->rng, 500000);
+    struct sim_server *leader = prng_chance_ppm(&n->rng, 500000) ? sim_leader(s) : NULL;
+
+    n->target = leader ? leader : &s->servers[n->next.node];
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++) {
+        if (!all && v != n->target)
+            continue;
+        host_wall_jump(v->host, jump_ns);
+        if (lasts)
+            continue;
+        after(s, v, draw_ms(s, 10, 5000), wall_jump_undo);
+        n->laters->jump_ns = jump_ns;
+    }
     return true;
 }
 
