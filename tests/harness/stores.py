@@ -175,3 +175,10 @@ def fill(node, *values):
     node.execute("CREATE TABLE IF NOT EXISTS t(v)")
     for v in values:
         node.execute("INSERT INTO t VALUES(?)", v)
+
+
+def age_key(secret, public):
+    """Writes the files of an X25519 key. New versions of age need an option for that, which old ones refuse."""
+    if subprocess.run(["age-keygen", "-pq=false", "-o", secret], capture_output=True, check=False).returncode != 0:
+        subprocess.run(["age-keygen", "-o", secret], capture_output=True, check=True)
+    subprocess.run(["age-keygen", "-y", "-o", public, secret], check=True)

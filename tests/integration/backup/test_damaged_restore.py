@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from harness import eventually, librqlite
+from harness import eventually, librqlite, stores
 from harness import pages as page_protocol
 from harness.mount import Mount
 from harness.node import program
@@ -180,8 +180,7 @@ def test_a_damaged_copy_of_default_leaves_the_others(cluster, flags):
 
 def test_a_damaged_header_of_age_concerns_only_default(cluster):
     key = os.path.join(cluster.root, "key")
-    subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
-    subprocess.run(["age-keygen", "-y", "-o", key + ".pub", key], check=True)
+    stores.age_key(key, key + ".pub")
     node, path = with_images(cluster, age_recipients_file=key + ".pub", age_identity_file=key)
     expected = {**state(node), "default": NOT_RESTORED}
     node.kill()
@@ -211,8 +210,7 @@ def test_a_database_that_cannot_be_vacuumed_is_backed_up(cluster, tmp_path):
 
 def test_an_unreadable_database_does_not_stop_the_backup_after_a_change_of_keys(cluster):
     key = os.path.join(cluster.root, "key")
-    subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
-    subprocess.run(["age-keygen", "-y", "-o", key + ".pub", key], check=True)
+    stores.age_key(key, key + ".pub")
     node = cluster.start("n", flags=["-auto-backup", configure(cluster)])
     populate(node)
     backed_up(node)

@@ -15,8 +15,7 @@ ARCHIVE = {"interval": "1h", "archive": True, "archive_interval": "100ms", "arch
 class Key:
     def __init__(self, cluster, name):
         self.secret, self.public = f"{cluster.root}/{name}.key", f"{cluster.root}/{name}.pub"
-        subprocess.run(["age-keygen", "-o", self.secret], check=True)
-        subprocess.run(["age-keygen", "-y", "-o", self.public, self.secret], check=True)
+        stores.age_key(self.secret, self.public)
 
     def encrypt(self, data):
         return subprocess.check_output(["age", "-R", self.public], input=data)

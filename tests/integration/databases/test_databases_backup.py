@@ -3,7 +3,6 @@ import datetime
 import glob
 import os
 import shutil
-import subprocess
 
 import pytest
 
@@ -270,8 +269,7 @@ def test_an_interrupted_restore_is_repeated(cluster):
 
 def test_an_encrypted_archive_of_an_existing_cluster(cluster):
     key = os.path.join(cluster.root, "key")
-    subprocess.run(["age-keygen", "-o", key], capture_output=True, check=True)
-    subprocess.run(["age-keygen", "-y", "-o", key + ".pub", key], check=True)
+    stores.age_key(key, key + ".pub")
     path = configure(cluster, **ARCHIVE, age_recipients_file=key + ".pub", age_identity_file=key)
     node = cluster.start("n")
     populate(node)
