@@ -165,6 +165,17 @@ static void console_follow(struct sim_operator_client *c, const struct sim_answe
         "GET", c->target, c->header, .expected = {{again ? 304 : 200, again ? "" : "\x1f\x8b"}}};
 }
 
+/* The index of `default` can lag behind entries of other databases, which have none of its rows. */
+static bool has_rows_up_to(const struct sim_server *v, uint64_t index)
+{
+    const uint64_t applied = sim_applied_index(v);
+
+    if (applied >= index)
+        return true;
+    return node_export_position(v->node).index >= index &&
+           applied >= catalog_find_id(node_catalog(v->node), WIRE_DEFAULT_ID)->database.last_index;
+}
+
 /* A ready follower has synced and applied what its leader had committed before the request. */
 static void ready_check(struct sim_operator_client *c, const struct raft_view *now)
 {
@@ -173,7 +184,7 @@ static void ready_check(struct sim_operator_client *c, const struct raft_view *n
     if (leader->hard.term == 0 || c->before.hard.term != leader->hard.term ||
         c->before.role == RAFT_LEADER || now->hard.term != leader->hard.term)
         return;
-    require(c, sim_applied_index(c->actor.server) >= leader->commit_index,
+    require(c, has_rows_up_to(c->actor.server, leader->commit_index),
             "it is ready, but lacks rows");
     require(c, now->durable_index >= leader->commit_index, "it is ready, but lacks entries");
     if (now->conf_index == c->before.conf_index)
