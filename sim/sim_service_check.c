@@ -295,6 +295,17 @@ static void check_restored_tenants(struct sim_server *v, const struct sim_server
         sim_tenants_check_restored(v, c);
 }
 
+/* Without conditions, the export of a former cluster can remain. A restore then follows it, or asks for
+ * the cluster. */
+static bool export_is_of_former_cluster(struct sim *s, const struct sim_server *leader)
+{
+    const struct sim_object *export = sim_store_find(&s->peers->store, SIM_BACKUP_PATH);
+
+    if (!s->plan.services.refuses_conditions || !export)
+        return false;
+    return !catalog_of(leader, strtoull(export->cluster, NULL, 16));
+}
+
 static void check_restore(struct sim *s, uint64_t last_row)
 {
     const struct sim_services *x = &s->plan.services;
@@ -317,7 +328,9 @@ static void check_restore(struct sim *s, uint64_t last_row)
         (void)sim_skipped(s, SIM_SKIP_RESTORE_INDEX, copy.index == 0); /* api_history has one */
         copy.may_be_empty = true;
         v->more_flags = flags;
-    } else if (sim_skipped(s, SIM_SKIP_RESTORE, x->timestamp || x->stored == SIM_STORED_FOREIGN)) {
+    } else if (sim_skipped(s, SIM_SKIP_RESTORE,
+                           x->timestamp || x->stored == SIM_STORED_FOREIGN ||
+                               export_is_of_former_cluster(s, leader))) {
         return;
     }
     s->peers->store.broken_downloads = (uint32_t)(s->plan.seed % 3);

@@ -195,6 +195,8 @@ static void archived(void *ctx, int rc)
     else
         (void)err_set(&t->error, rc, "%s", archive_error(b->archive));
     if (b->export && rc != ERR_NOT_LEADER) {
+        if (t->request_count > 0)
+            backup_export_distrust(b->export);
         backup_export_begin(b->export, (struct backup_export_folder){rc == 0, c.snapshot_index});
         return;
     }

@@ -450,6 +450,19 @@ static int files_prepare(struct auto_restore *r, struct objstore *store)
 
     if (is_damage(rc)) /* the next download must not continue it */
         (void)!env_file_remove(r->env, r->download_path);
+    if (is_damage(rc) && r->source.has_fallback) {
+        env_error(r->env, "store",
+                  "the export is unusable, so \"default\" is restored from the archive, which may "
+                  "be older: %s",
+                  text_or(reason.text, err_text_of(rc)));
+        (void)!env_file_remove(r->env, r->path);
+        r->source.uses_export = false;
+        r->origin = DB_ORIGIN_UNKNOWN;
+        rc = rebuild(r, store, &reason);
+        if (rc != 0)
+            return err_set(&r->task.why, rc, "failed to preload auto-restore data: %.400s",
+                           reason.text);
+    }
     const int others_rc = rc == 0 || is_damage(rc) ? others_fetch(r, store) : 0;
     if (rc == 0 && others_rc != 0)
         return others_rc;
@@ -485,10 +498,16 @@ static int fetch_run(void *ctx)
         r->outcome = has_target(r) || r->config.database.len > 0 ? CANNOT_START : CANNOT_DOWNLOAD;
         rc = source_find(r, store, &reason);
     }
+    if (rc == ERR_EXISTS)
+        r->outcome = CANNOT_START;
     const bool rebuilds = rc == 0 && is_rebuilt(r);
     if (rebuilds) {
         r->outcome = CANNOT_START;
         rc = rebuild(r, store, &reason);
+        if ((rc != 0 || r->damage.text[0] != '\0') && r->mark.id[0] != '\0' && !has_target(r))
+            env_warn(r->env, "archive",
+                     "the export may have an intact \"default\": to use it, load that object, or "
+                     "restore a copy of it with another name");
     } else if (rc == 0) {
         rc = objstore_get(store, r->download_path, r->settings.timeout_ns, &r->task.cancel,
                           &r->downloaded, &reason);

@@ -477,12 +477,17 @@ static void check(void *ctx)
         end(b, BACKUP_EXPORT_UNCHANGED, NULL);
 }
 
+void backup_export_distrust(struct backup_export *b)
+{
+    b->last_term = 0;
+}
+
 void backup_export_begin(struct backup_export *b, struct backup_export_folder folder)
 {
     /* The time in the name of the last export may select an incomplete snapshot of the same index. */
     if (b->settings->timestamp && b->source.has_others && folder.is_current &&
         !b->folder.is_current)
-        b->last_term = 0;
+        backup_export_distrust(b);
     b->folder = folder;
     b->attempt = 0;
     env_task_after(&b->task, 0, check);

@@ -37,6 +37,8 @@ struct backup_export_folder { /* what the folder .archive has */
     bool is_current;          /* all changes of all databases */
     uint64_t snapshot_index;  /* as in struct archive_counters */
 };
+/* The next backup_export_begin looks at the stored object even if nothing has changed. */
+void backup_export_distrust(struct backup_export *b);
 /* Upload the database if it has changed. One call at a time; it uses the store until done(). */
 void backup_export_begin(struct backup_export *b, struct backup_export_folder folder);
 /* The node may stop after this call. stopped() is called once, in a later turn; done() is not. */

@@ -73,8 +73,30 @@ static void choose_with_export(struct env *e, const struct archive_listing *c,
                            strtoull(export->mark.id, NULL, 10) > archived_index(c, export_cluster);
     else /* the download will report what is wrong */
         out->uses_export = has_time || c->count + c->old_count == 0;
+    out->has_fallback = !has_time && (export_cluster != 0 || export->mark.id[0] == '\0') &&
+                        archive_listing_newest(c, out->target.cluster_id, ARCHIVE_MANIFEST);
     if (out->uses_export)
         out->uses_archive = database.len == 0 && may_have_others(e, c, &export->mark, &out->target);
+}
+
+/* A cluster that may not replace the export still writes its archive. If it also has a higher term, it
+ * was probably recovered from the export's cluster, and only the operator can choose between them. */
+static int successor_check(struct env *e, const struct archive_listing *c, uint64_t cluster_id,
+                           struct err_text *why)
+{
+    const struct archive_object *own = archive_listing_newest(c, cluster_id, ARCHIVE_MANIFEST);
+    const struct archive_object *newest = manifest_guess(c, &(struct archive_target){.ms = 0});
+
+    if (!newest || newest == own)
+        return 0;
+    (void)err_set(why, 0,
+                  "the export is of the cluster %016llx, but the newest snapshot is of %016llx: "
+                  "choose one with -restore-to latest -restore-cluster ID",
+                  (unsigned long long)cluster_id, (unsigned long long)newest->cluster_id);
+    if (own && newest->term > own->term)
+        return ERR_EXISTS;
+    env_warn(e, "archive", "%s", why->text);
+    return 0;
 }
 
 /* An account that was set up for rqlite may only have access to the export. */
@@ -108,6 +130,8 @@ int restore_source_choose(const struct archive_access *a, const struct auto_rest
         choose_with_export(a->env, &c, config->database, export, out);
     else if (rc == 0 && c.count + c.old_count == 0)
         rc = err_set(why, ERR_NOT_FOUND, "%s has no archive", objstore_destination(a->store));
+    if (rc == 0 && stamp_s == 0 && out->target.cluster_id != config->target.cluster_id)
+        rc = successor_check(a->env, &c, out->target.cluster_id, why);
     if (rc == 0)
         why->text[0] = '\0';
     mem_free(c.at);

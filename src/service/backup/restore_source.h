@@ -6,13 +6,15 @@
 #include <rq/backup/auto_restore.h>
 
 struct restore_source {
-    bool uses_export;             /* for `default` */
-    bool uses_archive;            /* for all the rest that is wanted */
+    bool uses_export;  /* for `default` */
+    bool uses_archive; /* for all the rest that is wanted */
+    bool has_fallback; /* the archive has a `default` that can replace a damaged export */
     struct archive_target target; /* in the archive */
 };
 
 /* export: the state of that object; NULL: the configuration has none. Returns 0, or an error with `why`
- * if the store cannot be listed or has nothing. The backup may still turn out to be incomplete. */
+ * if the store cannot be listed or has nothing; ERR_EXISTS: the operator must choose a cluster.
+ * The backup may still turn out to be incomplete. */
 int restore_source_choose(const struct archive_access *a, const struct auto_restore_config *config,
                           const struct objstore_found *export, struct restore_source *out,
                           struct err_text *why) MUST_USE;

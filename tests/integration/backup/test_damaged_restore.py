@@ -178,6 +178,16 @@ def test_a_damaged_copy_of_default_leaves_the_others(cluster, flags):
     eventually(lambda: "is not replaced" in new.log(), new.tail, 60)
 
 
+def test_the_archive_replaces_a_damaged_export(cluster):
+    node, path = with_images(cluster)
+    expected = state(node)
+    node.kill()
+    flip(os.path.join(cluster.root, "store", "db"))
+    new = cluster.start("new", flags=["-auto-restore", path])
+    assert state(new) == expected
+    assert "the export is unusable" in new.log()
+
+
 def test_a_damaged_header_of_age_concerns_only_default(cluster):
     key = os.path.join(cluster.root, "key")
     stores.age_key(key, key + ".pub")

@@ -48,6 +48,9 @@ def test_only_the_leader_backs_up_now_and_a_failure_is_its_answer(cluster):
     follower = next(n for n in nodes if n is not leader)
     assert write(leader, "default", "x") <= back_up(leader)
     eventually(lambda: follower.request("POST", "/auto-backup").status == 301, follower.tail)
+    os.remove(f"{cluster.root}/store/db")
+    back_up(leader)
+    assert os.path.exists(f"{cluster.root}/store/db")
     os.rename(f"{cluster.root}/store", f"{cluster.root}/moved")
     write(leader, "default", "y")
     assert leader.request("POST", "/auto-backup", None, 60).status == 500
@@ -76,6 +79,20 @@ def test_schedule_and_age_follow_the_store(cluster):
     restart_after(61)
     eventually(lambda: node.counter("uploader.num_uploads_ok") == 1, node.tail, 60)
     assert age() < 1800
+
+
+def test_an_export_with_a_time_is_not_restored_with_an_earlier_snapshot(cluster):
+    node = cluster.start("n", flags=["-auto-backup", configure(cluster, interval="1h", timestamp=True)])
+    populate(node)
+    back_up(node)
+    before = objects(cluster, "*.manifest")
+    time.sleep(1.6)  # the names of exports have only seconds
+    write(node, "a", "later")
+    back_up(node)
+    node.kill()
+    os.remove(*objects(cluster, "*.manifest") - before)
+    name = max(pathlib.Path(cluster.root, "store").glob("2*_db")).name
+    cluster.node("new", flags=["-auto-restore", configure(cluster, name)]).start().exits_with(1, ".image is missing, or a clock")
 
 
 def test_the_objects_of_release_1_1_are_refused_and_stay(cluster):

@@ -613,6 +613,9 @@ def test_recovered_cluster_replaces_the_backup_unless_it_has_lost_writes(cluster
         if node.folder == behind:
             assert "is newer" in refusal(node), "from a node that was behind"
             node.terminate()
+            new = cluster.node("new", flags=["-auto-restore", store.config()])
+            outcome(new)
+            assert "choose one with -restore-to latest -restore-cluster" in new.log()
     assert store.wait_rows(1, 2, 3, 4) == [1, 2, 3, 4], "from a node with all writes"
 
 

@@ -137,3 +137,37 @@ static void test_nodes_that_start_with_a_wrong_clock_remove_nothing(void **state
     assert_int_equal(objects_count(".log", false), 0);
     end();
 }
+
+static void snapshot_taken(void *ctx, int rc, const char *why)
+{
+}
+
+static void snapshot_request(struct env *e, void *node)
+{
+    (void)!node_snapshot(node, ENTRIES_MAX, snapshot_taken, NULL);
+}
+
+static void test_a_damaged_default_does_not_stop_the_backup_of_others(void **state)
+{
+    increments_begin(0); /* its seed has the databases on disk */
+    for (int i = 0; i < NODES; i++) {
+        assert_true(host_call(t.members[i].host, snapshot_request, t.members[i].node));
+        run_ms(1000);
+    }
+    for (struct member *m = t.members; m < t.members + NODES; m++) {
+        host_crash(m->host, HOST_CRASH_POWER); /* else it repairs the page from its memory */
+        assert_int_equal(sim_disk_flip(host_disk(m->host), "data/db.sqlite", 5000, 0), 0);
+        host_start(m->host, boot, m);
+    }
+    run_ms(3000);
+    for (int i = 0; i < 2; i++) {
+        tenant_write(0);
+        assert_true(host_call(leader()->host, backup_begin, leader()->archive));
+        run_ms(8000);
+        assert_int_equal(backup_rc, 1);
+    }
+    check_latest();
+    t.database.len = 0;
+    check_refused(latest, ERR_NOT_FOUND, "the database default: the leader could not read it");
+    tenants_end();
+}

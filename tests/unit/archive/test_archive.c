@@ -886,6 +886,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_an_unreadable_database_is_restored_from_older_objects),
         cmocka_unit_test(test_a_database_is_dropped_during_a_restore),
         cmocka_unit_test(test_damage_is_refused),
+        cmocka_unit_test(test_a_damaged_default_does_not_stop_the_backup_of_others),
         cmocka_unit_test(test_chains_are_bounded_and_continue_with_another_leader),
         cmocka_unit_test(test_each_bad_object_is_named_and_can_be_replaced),
         cmocka_unit_test(test_a_time_near_a_wrong_clock_is_refused),

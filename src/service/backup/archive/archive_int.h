@@ -33,6 +33,12 @@ uint64_t archive_ms(int64_t wall_ns); /* rounded up */
  * convert objects. */
 const char *archive_object_plain_name(struct archive_object o, char out[ARCHIVE_NAME_MAX]);
 bool archive_name_is_old(struct slice name); /* of release 1.1 */
+/* Returns the first index that a manifest can restore. Without segments, several databases are only
+ * known to have their changes up to its base. */
+static inline uint64_t archive_manifest_moment(const struct archive_object *m)
+{
+    return (m->flags & ARCHIVE_STANDALONE) && m->database_count > 1 ? m->base : m->last;
+}
 static inline bool archive_keys_equal(const struct archive_object *a,
                                       const struct archive_object *b)
 {
@@ -193,7 +199,7 @@ uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
 struct archive_snapshot;
 struct archive_snapshot_result {
-    int rc;          /* 0; ERR_NOT_LEADER: the term is over; else with why */
+    int rc;          /* 0; ERR_NOT_LEADER: the term is over; ERR_NOT_READY: it is partial */
     const char *why; /* borrowed */
     uint64_t bytes;  /* that were stored; 0: none */
 };

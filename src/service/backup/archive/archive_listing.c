@@ -297,8 +297,8 @@ bool archive_listing_range(const struct archive_listing *c, size_t *position,
         if (m->kind != ARCHIVE_MANIFEST)
             continue;
         *out = (struct archive_range){.cluster_id = m->cluster_id,
-                                      .first = m->last,
-                                      .last = m->last,
+                                      .first = archive_manifest_moment(m),
+                                      .last = archive_manifest_moment(m),
                                       .first_ms = m->ms,
                                       .last_ms = m->ms,
                                       .is_standalone = m->flags & ARCHIVE_STANDALONE};

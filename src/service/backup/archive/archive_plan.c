@@ -81,12 +81,31 @@ static int plan_latest(const struct planner *p)
     return m->flags & ARCHIVE_STANDALONE ? manifest_refuse(p) : refuse_after(p, p->plan->index);
 }
 
+/* An export follows its snapshot at once, or nothing has changed since that snapshot. So an image between
+ * the two shows that the right manifest is missing. */
 static int plan_snapshot(const struct planner *p)
 {
-    for (const struct archive_object *m = p->manifests.begin; m < p->manifests.end; m++)
-        if (m->ms <= p->target.ms)
-            *p->plan = (struct archive_plan){*m, m->base};
-    return p->plan->index ? 0 : refuse_after(p, 0);
+    enum { EXPORT_DELAY_MS = 1500 }; /* the target is rounded up to seconds */
+    const struct archive_span images =
+        archive_listing_span(p->listing, p->target.cluster_id, ARCHIVE_IMAGE);
+    const struct archive_object *found = NULL;
+    char name[ARCHIVE_NAME_MAX];
+
+    for (const struct archive_object *m = p->manifests.begin;
+         m < p->manifests.end && m->ms <= p->target.ms; m++)
+        found = m;
+    if (!found)
+        return refuse_after(p, 0);
+    *p->plan = (struct archive_plan){*found, found->base};
+    if (found->ms + EXPORT_DELAY_MS >= p->target.ms)
+        return 0;
+    for (const struct archive_object *o = images.begin; o < images.end; o++)
+        if (o->last > found->last && o->ms <= p->target.ms)
+            return err_set(
+                p->why, ERR_NOT_FOUND,
+                "the manifest after %s is missing, or a clock was wrong: choose a listed index",
+                archive_object_name(o, name));
+    return 0;
 }
 
 static int plan_index(const struct planner *p, uint64_t index)
@@ -94,7 +113,7 @@ static int plan_index(const struct planner *p, uint64_t index)
     const struct archive_object *with_log = NULL, *standalone = NULL;
 
     for (const struct archive_object *m = p->manifests.begin; m < p->manifests.end; m++) {
-        if (m->last > index)
+        if ((m->flags & ARCHIVE_STANDALONE ? m->base : m->last) > index)
             continue;
         if (m->flags & ARCHIVE_STANDALONE)
             standalone = m;
@@ -104,10 +123,12 @@ static int plan_index(const struct planner *p, uint64_t index)
     const uint64_t reach = with_log ? reach_of(p, with_log) : 0;
     if (with_log && reach >= index)
         *p->plan = (struct archive_plan){*with_log, index};
-    else if (standalone && standalone->last == index)
+    else if (standalone &&
+             (index == standalone->base || index == archive_manifest_moment(standalone)))
         *p->plan = (struct archive_plan){*standalone, standalone->base};
     else
-        return refuse_after(p, max_u64(reach, standalone ? standalone->last : 0));
+        return refuse_after(p,
+                            max_u64(reach, standalone ? archive_manifest_moment(standalone) : 0));
     return 0;
 }
 

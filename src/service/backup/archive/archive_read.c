@@ -367,7 +367,7 @@ int archive_databases_visit(struct archive_access *a, const struct archive_listi
         replay.to = archive_listing_reach(c, cluster_id, m->base);
         if (rc == 0)
             rc = archive_segments_read(a, c, replay, why);
-        s.index = max_u64(replay.to, m->last);
+        s.index = max_u64(replay.to, archive_manifest_moment(m));
     }
     for (uint32_t i = 0; rc == 0 && i < s.catalog.count; i++)
         survey_report(&s, &s.catalog.by_id[i]->database, s.index, false);

@@ -597,7 +597,7 @@ static void result_log(const struct restore *r)
     const struct archive_object *m = &r->plan.manifest;
 
     env_log(r->env, "archive", "rebuilt the backup of cluster %016" PRIx64 " at index %" PRIu64,
-            m->cluster_id, max_u64(r->plan.index, m->last));
+            m->cluster_id, m->database_count > 1 ? r->plan.index : max_u64(r->plan.index, m->last));
     if (r->plan.index < m->last && m->database_count > 1)
         env_log(r->env, "archive",
                 "each database is as of its own upload, between index %" PRIu64 " and %" PRIu64,

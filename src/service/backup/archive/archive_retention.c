@@ -167,7 +167,7 @@ int archive_retention_apply(struct archive_retention *r, const struct objstore_c
     const struct archive_object *aged = oldest_by_age(r, settings, c, period_ns);
     if (!aged)
         return 0;
-    x.oldest = settings->timestamp ? oldest_by_stamp(r, manifests, aged) : aged;
+    x.oldest = settings->timestamp || r->stamp_ms != 0 ? oldest_by_stamp(r, manifests, aged) : aged;
     x.has_one_set_of_keys = x.oldest->keys == age_keys_tag(&settings->recipients);
     for (const struct archive_object *m = x.oldest; m < manifests.end; m++)
         x.has_one_set_of_keys &= archive_keys_equal(m, x.oldest);

@@ -323,7 +323,7 @@ static void object_stored(struct archive_snapshot *s)
         env_log(s->config.env, "archive",
                 "archived a snapshot at index %" PRIu64 ": %" PRIu64
                 " of %u databases had changed, %" PRIu64 " bytes",
-                o->last, s->images, s->catalog.count, s->bytes);
+                archive_manifest_moment(o), s->images, s->catalog.count, s->bytes);
     marker_next(s);
 }
 

@@ -197,6 +197,18 @@ static int stores_open(struct archive *a)
     return rc;
 }
 
+/* Another leader may have written exports with times. The sign of that is more manifests than this one
+ * would keep; the folder of the exports can be too large to list it without a reason. */
+static bool may_have_stamps(const struct archive *a, bool elected)
+{
+    const struct archive_span all =
+        archive_listing_span(&a->listing, a->position.cluster_id, ARCHIVE_MANIFEST);
+
+    if (a->settings.timestamp || a->retention.stamp_ms != 0)
+        return true;
+    return elected && a->settings.archive_retention_ns == 0 && all.end - all.begin > 1;
+}
+
 static int refresh_run(void *ctx)
 {
     struct archive *a = ctx;
@@ -215,7 +227,7 @@ static int refresh_run(void *ctx)
     if (rc != 0)
         return rc;
     summarize(a);
-    if (a->position.leads && a->settings.timestamp)
+    if (a->position.leads && may_have_stamps(a, elected))
         a->retention.stamp_ms = (uint64_t)objstore_oldest_stamp(a->store, &a->task.cancel) * 1000;
     if (!elected)
         return 0;
@@ -373,9 +385,10 @@ static void snapshot_done(void *ctx, const struct archive_snapshot_result *resul
     s->state = SNAPSHOT_ENDED;
     s->has_uploaded = result->rc != 0 || result->bytes > 0;
     s->bytes += result->bytes;
+    if (result->rc == 0 || result->rc == ERR_NOT_READY)
+        s->reports_served = s->reports_taken;
     if (result->rc == 0) {
         s->count += result->bytes > 0;
-        s->reports_served = s->reports_taken;
         s->failures_in_row = s->after_ns = 0;
         s->error.text[0] = '\0';
     } else if (result->rc == ERR_NOT_LEADER) {
