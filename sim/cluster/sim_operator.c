@@ -300,7 +300,8 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
 {
     if (x->encrypts) {
         file(p, "/etc/age.pub", incarnation % 2 ? SIM_AGE_RECIPIENT : SIM_AGE_OTHER_RECIPIENT);
-        file(p, "/etc/age.key", SIM_AGE_IDENTITIES);
+        if (!x->lacks_identity)
+            file(p, "/etc/age.key", SIM_AGE_IDENTITIES);
     }
     file(p, "/etc/backup.json", "{\"version\":1,");
     if (x->encrypts)
@@ -315,6 +316,8 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
              "\"archive_retention\":\"%ums\",\"export\":%s,",
              bool_text(x->archive), x->archive_ms, x->archive_snapshot_ms, x->retention_ms,
              bool_text(!x->omits_export));
+    if (x->verify_ms != 0)
+        text_add(p, "\"verify_interval\":\"%ums\",", x->verify_ms);
     if (x->store == SIM_STORE_S3) {
         text_add(p,
                  "\"type\":\"s3\",\"sub\":{\"endpoint\":\"" SIM_STORE_URL

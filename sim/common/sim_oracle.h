@@ -31,6 +31,7 @@
     X(D1, "another process cannot write the database file, and reads one state of it")             \
     X(B1, "a backup is a committed state, and replaces neither a newer nor a foreign one")         \
     X(B2, "a restored node has the backup, or the state at the chosen index of the archive")       \
+    X(B3, "a moment that is reported as verified restores, and a loss is reported and repaired")   \
     X(A1, "no request exceeds its permissions, also when it is forwarded")                         \
     X(M1, "exactly one cluster forms")                                                             \
     X(C1, "per-key histories are linearizable")                                                    \

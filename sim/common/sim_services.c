@@ -33,6 +33,7 @@ static void draw_store(struct sim_services *x, struct prng *r)
     if (x->store != SIM_STORE_FILE) /* each node has its own directory */
         x->stored = stored_draw(r);
     x->encrypts = prng_mix(prng_below(&copy, UINT32_MAX), 0) % 2;
+    x->verify_ms = (uint32_t)PICK(&copy, 0, 0, 3000);
 }
 
 void sim_services_draw(struct sim_plan *p)

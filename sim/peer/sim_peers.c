@@ -74,7 +74,8 @@ void sim_peers_create(struct sim *s)
     const bool vacuum_may_fail = family[SIM_FAMILY_NO_MEMORY] || family[SIM_FAMILY_NOSPC] ||
                                  family[SIM_FAMILY_WRITE_EIO] || family[SIM_FAMILY_READ_EIO] ||
                                  s->plan.storage_case == SIM_STORAGE_CASE_FULL;
-    if (x->vacuum && vacuum_may_fail)
+    s->peers->store.vacuum_may_fail = x->vacuum && vacuum_may_fail;
+    if (s->peers->store.vacuum_may_fail || x->verify_ms != 0)
         world_on_log(s->world, sim_store_on_log, s);
     if (sim_store_is_remote(x))
         peer_add(s, "store:9000", x->store == SIM_STORE_S3 ? sim_s3_serve : sim_gcs_serve);

@@ -46,6 +46,7 @@ struct sim_store {
     uint64_t generation;
     uint64_t last_row; /* of the ledger, in the backup that was written last */
     bool has_backup;
+    bool vacuum_may_fail;      /* the seed has faults of memory or disk */
     bool vacuum_has_failed;    /* a node has reported that, so a backup may be a plain copy */
     bool delays_upload;        /* the next upload of a backup arrives late */
     bool is_read_only;         /* a request with a body gets status 403 */

@@ -102,8 +102,13 @@ void sim_store_on_log(void *sim, struct host *h, const char *component, const ch
 
     (void)h;
     (void)component;
-    if (strstr(line, "the database default is copied without vacuum"))
+    if (s->peers->store.vacuum_may_fail &&
+        strstr(line, "the database default is copied without vacuum"))
         s->peers->store.vacuum_has_failed = true;
+    /* Only a scenario loses objects. Entries can be missing anyway, if the log was compacted. */
+    if (!s->plan.scenario && strstr(line, "the backup has a problem") &&
+        strstr(line, "is missing") && sim_store_is_remote(&s->plan.services))
+        sim_violate(s, SIM_B3, "the store has lost nothing, but %s", line);
 }
 
 /* Without conditions a late upload can win (operations.md §1.6). With a time in their names,

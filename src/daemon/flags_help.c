@@ -156,6 +156,7 @@ static const char *const help_head[] = {
     "rqlited: SQLite replicated by Raft, with an HTTP API.",
     "",
     "Usage: rqlited [flags] <data directory>",
+    "       rqlited backup list|verify|restore ...     read an automatic backup",
     "       rqlited data inspect|verify|export ...     read the directory of a stopped node",
     "",
     "One node, on localhost:4001:",

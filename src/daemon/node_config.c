@@ -47,7 +47,7 @@ unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count)
 {
     unsigned transfers = 0, clients = 0;
 
-    /* The six: backup, segment, snapshot, other databases, history, restore of a past moment. */
+    /* The six: backup, segment, snapshot, verification, history, restore of a past moment. */
     if (f->auto_backup[0] != '\0')
         transfers = 6;
     else if (f->auto_restore[0] != '\0')

@@ -98,6 +98,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Uploads of {{ $labels.instance }} fail. See auto_backups.last_error in /status."
+      - alert: RqlitedBackupNotRestorable
+        expr: rqlited_backup_lacks_newest > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest backup cannot be restored. See auto_backups.verification in /status of {{ $labels.instance }}."
+      - alert: RqlitedBackupDamaged
+        expr: increase(rqlited_backup_verifications_total{result="damaged"}[6h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Objects of the backup were missing or damaged. The log of {{ $labels.instance }} names them."
+      - alert: RqlitedBackupNotVerified
+        expr: time() - max without (instance, pod) (rqlited_backup_verified_seconds) > 2 * max without (instance, pod) (rqlited_backup_verify_interval_seconds)
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "No node has verified the backup for two intervals. See auto_backups.verification in /status of the leader."
       - alert: RqlitedArchiveBehind
         expr: rqlited_archive_lag_entries > 0 and time() - rqlited_archive_last_success_seconds > 900
         for: 5m

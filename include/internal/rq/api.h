@@ -19,6 +19,16 @@ struct api_interface {
     char addrs[API_INTERFACE_ADDRS][64]; /* "10.0.0.1/24" */
 };
 
+/* What this process knows about the stored backup. Times are Unix times; 0: none. */
+struct api_verification {
+    uint64_t interval_ns;                     /* 0: it is not verified */
+    uint64_t restorable_index, restorable_ms; /* the newest moment that is not known to be lost */
+    /* Of the last verification: its newest intact moment, its end, and what it has found. */
+    uint64_t verified_index, verified_ms, problems;
+    bool lacks_newest;
+    uint64_t intact, damaged, failed; /* numbers of verifications */
+};
+
 /* Totals of automatic backups and restores since the start. */
 struct api_transfers {
     uint64_t uploads, uploads_failed, uploads_skipped, uploads_skipped_id, ids_failed;
@@ -31,6 +41,7 @@ struct api_transfers {
     uint64_t restores, restores_failed, restores_skipped;
     bool archives; /* the log archive is configured */
     uint64_t archive_index, archive_lag, archive_failures, archive_gaps, archive_success_s;
+    struct api_verification verification;
 };
 
 /* The last measurement of the data directory. */

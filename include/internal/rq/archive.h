@@ -49,9 +49,10 @@ struct archive_object {
         uint64_t flags;       /* MANIFEST */
         uint64_t earliest_ms; /* SEGMENT: earliest time of an entry; 0: none */
     };
-    uint32_t keys; /* age_keys_tag of that leader */
-    uint32_t crc;  /* CRC-32C of the stored bytes */
-    uint8_t kind;  /* enum archive_kind */
+    uint64_t image_sum; /* MANIFEST: of the indexes of its images; it shows a loss without a key */
+    uint32_t keys;      /* age_keys_tag of that leader */
+    uint32_t crc;       /* CRC-32C of the stored bytes */
+    uint8_t kind;       /* enum archive_kind */
     bool encrypted;
     /* Not in the name: a listing sets them for an IMAGE. */
     uint16_t chain_length;    /* it and its ancestors; 0: one of them is missing */

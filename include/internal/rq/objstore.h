@@ -20,6 +20,7 @@ enum objstore_use {
     OBJSTORE_BACKUP,
     OBJSTORE_RESTORE,
     OBJSTORE_READ_BACKUP, /* the file is that of a backup, but the store is only read */
+    OBJSTORE_INSPECT,     /* as RESTORE, but the file need not name an identity */
 };
 
 enum { OBJSTORE_RETENTION_S = 7 * 24 * 3600 }; /* the default with archive */
@@ -34,6 +35,8 @@ struct objstore_config {
     bool archive;             /* backup: also write the log archive (operations.md §12) */
     int64_t archive_interval_ns, archive_snapshot_ns; /* with archive: > 0 */
     int64_t archive_retention_ns; /* 0, only without archive: just the newest snapshot stays */
+    int64_t verify_interval_ns;   /* backup; 0: the cluster does not verify it */
+    uint64_t verify_bytes_per_s;
     /* For the caller, which encrypts and decrypts (operations.md §1.7); count 0: it does not. The
      * identities are read only for the uses that download. */
     struct age_keys recipients, identities;
@@ -133,6 +136,9 @@ bool objstore_conflict_is_recorded(struct env *e, const char *dir, uint64_t fing
  *   returns     0; else why, and there may be a part of the file. run() */
 int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,
                  const atomic_bool *cancel, uint64_t *bytes, struct err_text *why) MUST_USE;
+
+/* Limit the speed of all further downloads, which then log no progress. */
+void objstore_download_limit(struct objstore *s, uint64_t bytes_per_s);
 
 /* Log the progress of a restore every ten seconds: "VERB 3 of 9 MiB". *next_ns: 0 at first. total:
  * 0 if it is unknown. LOOP and run(). */

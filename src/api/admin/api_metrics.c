@@ -395,6 +395,34 @@ static void metrics_node(const struct metrics *m)
     value_of(m, "peer_bytes_total", "direction", "out", c->peers.bytes_out);
 }
 
+static void metrics_verification(const struct metrics *m, const struct api_verification *v)
+{
+    if (m->s.role == RAFT_LEADER) {
+        GAUGE("backup_restorable_index",
+              "Newest moment of the backup that is not known to be lost. Only on the leader.",
+              v->restorable_index);
+        GAUGE("backup_restorable_seconds", "Its Unix time. Only on the leader.",
+              v->restorable_ms / 1000);
+    }
+    if (v->interval_ns == 0)
+        return;
+    family(m, "backup_verifications_total", "counter", "Verifications of the backup by this node.");
+    value_of(m, "backup_verifications_total", "result", "intact", v->intact);
+    value_of(m, "backup_verifications_total", "result", "damaged", v->damaged);
+    value_of(m, "backup_verifications_total", "result", "failed", v->failed);
+    GAUGE("backup_verified_seconds", "Unix time of the last complete one; 0: none since the start.",
+          v->verified_ms / 1000);
+    GAUGE("backup_verified_index", "Newest moment that it has found intact.", v->verified_index);
+    duration_put(m, "backup_verify_interval_seconds", "Configured verify_interval.",
+                 v->interval_ns);
+    if (m->s.role != RAFT_LEADER)
+        return;
+    GAUGE("backup_problems", "Missing or damaged objects in the backup. Only on the leader.",
+          v->problems);
+    GAUGE("backup_lacks_newest", "1: the newest upload cannot be restored. Only on the leader.",
+          v->lacks_newest);
+}
+
 static void metrics_backups(const struct metrics *m)
 {
     struct api_transfers t = {.uploads = 0};
@@ -414,6 +442,8 @@ static void metrics_backups(const struct metrics *m)
         duration_put(m, "auto_backup_interval_seconds", "Configured interval. Only on the leader.",
                      t.upload_interval_ns);
     }
+    if (t.upload_interval_ns != 0)
+        metrics_verification(m, &t.verification);
     if (!t.archives)
         return;
     GAUGE("archive_index", "Last entry in the log archive.", t.archive_index);

@@ -1,5 +1,6 @@
 /* data_report.c — the output of `rqlited data` (data_report.h). */
 #include "data_report.h"
+#include "output_folder.h"
 
 #include <rq/http.h>
 #include <rq/util/date.h>
@@ -208,26 +209,6 @@ static void log_write(const struct data_report *r, struct json_writer *w)
     json_object_end(w);
 }
 
-/* As in GET /databases. */
-static void limits_write(const uint64_t *limits, struct json_writer *w)
-{
-    const int64_t statement_ns = (int64_t)(limits[WIRE_DATABASE_STATEMENT_MS] * ENV_MS_NS);
-    char text[32];
-
-    json_key_str(w, "limits");
-    json_object_begin(w);
-    if (limits[WIRE_DATABASE_MAX_BYTES])
-        json_put_u64(w, "size", limits[WIRE_DATABASE_MAX_BYTES]);
-    if (statement_ns)
-        json_put_slice(w, "statement_timeout",
-                       slice_of(text, http_duration_text(statement_ns, text)));
-    if (limits[WIRE_DATABASE_TRANSACTIONS])
-        json_put_u64(w, "transactions", limits[WIRE_DATABASE_TRANSACTIONS]);
-    if (limits[WIRE_DATABASE_REQUESTS])
-        json_put_u64(w, "requests", limits[WIRE_DATABASE_REQUESTS]);
-    json_object_end(w);
-}
-
 static void switch_write(struct json_writer *w, const char *key, uint8_t value)
 {
     if (value == WIRE_SWITCH_AUTO)
@@ -254,7 +235,7 @@ static void database_write(const struct data_report *r, const struct offline_dat
     if (r->has_files &&
         d->state != OFFLINE_COMPLETE) /* for the shell: NAME.sqlite does not exist */
         json_put_bool(w, "missing", true);
-    limits_write(d->record.settings, w);
+    output_folder_limits_write(d->record.settings, w);
     if (wire_settings_pack(d->settings) != 0) {
         json_key_str(w, "settings");
         json_object_begin(w);

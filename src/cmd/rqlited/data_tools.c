@@ -1,6 +1,7 @@
 /* data_tools.c — `rqlited data inspect`, `verify` and `export` (docs/use/data-directory.md). It keeps
  * nodes out of the directory, and places the exported files. rq/offline.h does the reading. */
 #include "data_report.h"
+#include "output_folder.h"
 
 #include <rq/util/text.h>
 
@@ -60,27 +61,12 @@ static bool is_inside(const char *path, const char *dir)
     return inside;
 }
 
-static void file_seen(void *has_files, const char *name)
-{
-    (void)name;
-    *(bool *)has_files = true;
-}
-
 static int output_create(struct env *e, const char *output, const char *dir, struct err_text *why)
 {
-    bool has_files = false;
-
     if (is_inside(output, dir))
         return err_set(why, ERR_INVALID, "%s is inside the data directory: choose another folder",
                        output);
-    if (mkdir(output, 0700) != 0 && errno != EEXIST)
-        return err_set(why, ERR_IO, "cannot create %s: %s", output, strerror(errno));
-    const int rc = env_dir_list(e, output, file_seen, &has_files);
-    if (rc)
-        return err_set(why, rc, "cannot use %s: %s", output, err_text_of(rc));
-    return has_files
-               ? err_set(why, ERR_EXISTS, "%s has files: choose a new or empty folder", output)
-               : 0;
+    return output_folder_create(e, output, why);
 }
 
 /* ---- the databases --------------------------------------------------------------------------- */
@@ -99,24 +85,10 @@ static int databases_choose(struct data_report *r, const char *name, struct err_
     return 0;
 }
 
-/* A file gets its name only when it is complete and durable. */
-static int file_publish(struct env *e, const char *part, const char *output, const char *name,
-                        struct err_text *why)
-{
-    char path[PATH_BYTES];
-
-    (void)snprintf(path, sizeof(path), "%s/%s", output, name);
-    int rc = env_file_rename(e, part, path);
-    rc = rc ? rc : env_dir_sync(e, output);
-    return rc ? err_set(why, rc, "cannot write %s: %s", path, err_text_of(rc)) : 0;
-}
-
 /* It is the last file, so it shows that the export has ended. */
 static int report_save(const struct data_report *r, const char *part, const char *output,
                        struct err_text *why)
 {
-    struct env *e = r->call->env;
-    struct env_file *file = NULL;
     struct json_writer w;
     struct buf text;
 
@@ -125,15 +97,9 @@ static int report_save(const struct data_report *r, const char *part, const char
     json_object_begin(&w);
     data_report_write(r, &w);
     json_object_end(&w);
-    int rc = buf_append_byte(&text, '\n');
-    rc = rc ? rc : env_file_open(e, part, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &file);
-    rc = rc ? rc : env_file_write(file, buf_slice(&text).data, buf_len(&text), 0);
-    rc = rc ? rc : env_file_sync(file);
-    env_file_close(file);
+    const int rc = output_folder_finish(r->call->env, part, output, &text, why);
     buf_fini(&text);
-    if (rc)
-        return err_set(why, rc, "cannot write %s/databases.json: %s", output, err_text_of(rc));
-    return file_publish(e, part, output, "databases.json", why);
+    return rc;
 }
 
 /* output: NULL to verify only. */
@@ -150,7 +116,7 @@ static int databases_replay(struct data_report *r, const char *output, struct er
         const struct offline_database *d = offline_database(r->offline, i);
         rc = offline_replay(r->offline, i, temp_dir, output ? part : NULL, why);
         if (rc == 0 && output && offline_has_content(d))
-            rc = file_publish(r->call->env, part, output, data_report_file_name(d, name), why);
+            rc = output_folder_add(r->call->env, part, output, data_report_file_name(d, name), why);
     }
     return rc == 0 && output ? report_save(r, part, output, why) : rc;
 }

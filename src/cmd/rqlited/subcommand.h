@@ -50,6 +50,7 @@ struct subcommand_family {
 };
 
 extern const struct subcommand_family data_tools;
+extern const struct subcommand_family backup_tools;
 
 /* Runs the tool that the arguments of main() name, and sets the exit status. Returns false if they
  * are those of a node: `rqlited data` starts one in the directory "data". families: ends with NULL. */

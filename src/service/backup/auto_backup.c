@@ -8,6 +8,7 @@
 #include <rq/backup/auto_backup.h>
 
 #include "backup_export.h"
+#include "backup_verify.h"
 #include <rq/archive.h>
 #include <rq/catalog.h>
 #include <rq/env_task.h>
@@ -49,6 +50,7 @@ struct auto_backup {
     struct auto_backup_config config;
     bool opened;
     struct archive *archive;
+    struct backup_verify *verify;
     struct backup_export *export; /* NULL: not configured */
 
     struct env_task task; /* its job owns the next two fields while it runs */
@@ -287,6 +289,19 @@ int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
+static int verify_start(struct auto_backup *b)
+{
+    const struct backup_verify_config config = {.env = b->env,
+                                                .node = b->node,
+                                                .archive = b->archive,
+                                                .path = b->config.path,
+                                                .dir = b->config.dir,
+                                                .settings = &b->settings};
+
+    b->verify = backup_verify_start(&config);
+    return b->verify ? 0 : ERR_NOMEM;
+}
+
 static void opened(void *ctx)
 {
     struct auto_backup *b = ctx;
@@ -306,6 +321,8 @@ static void opened(void *ctx)
     if (b->task.rc == 0)
         b->task.rc = archive_start(b->env, b->node, b->config.path, b->config.dir, &b->settings,
                                    &b->archive);
+    if (b->task.rc == 0)
+        b->task.rc = verify_start(b);
     if (b->task.rc != 0) {
         b->config.failed(b->config.ctx, text_or(b->task.why.text, err_text_of(b->task.rc)));
         return;
@@ -339,6 +356,8 @@ void auto_backup_stop(struct auto_backup *b, void (*stopped)(void *ctx), void *c
     env_task_stop(&b->task, NULL, stopped, ctx);
     if (b->export)
         backup_export_stop(b->export, env_task_part_stopped, env_task_part(&b->task));
+    if (b->verify)
+        backup_verify_stop(b->verify, env_task_part_stopped, env_task_part(&b->task));
     if (b->archive)
         archive_stop(b->archive, env_task_part_stopped, env_task_part(&b->task));
     b->node = NULL;
@@ -350,6 +369,7 @@ void auto_backup_destroy(struct auto_backup *b)
     if (!b)
         return;
     ASSERT(!env_task_is_running(&b->task));
+    backup_verify_destroy(b->verify);
     archive_destroy(b->archive);
     backup_export_destroy(b->export);
     objstore_free(b->store);
@@ -382,6 +402,7 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
     json_put_text(&w, "upload_destination", objstore_destination(b->store));
     json_put_slice(&w, "upload_interval",
                    slice_of(text, http_duration_text(b->settings.interval_ns, text)));
+    backup_verify_status(b->verify, &w);
     json_object_end(&w);
 }
 
@@ -395,12 +416,16 @@ void auto_backup_problem(const struct auto_backup *b, struct err_text *out)
         (void)err_set(out, 0, "The log archive fails: %.300s.", archive_error(b->archive));
     else if (b->archive && archive_counters(b->archive).gaps > 0)
         (void)err_set(out, 0, "The log archive has a gap, so some moments cannot be restored.");
+    else if (b->verify)
+        backup_verify_problem(b->verify, out);
 }
 
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out)
 {
     *out = b->counters;
     out->backup_age_ns = b->health.age_ns + (env_now_ns(b->env) - b->health.age_at_ns);
+    if (b->opened)
+        out->verification = backup_verify_counters(b->verify);
     if (!b->opened || !b->settings.archive)
         return;
     const struct archive_counters c = archive_counters(b->archive);

@@ -144,6 +144,8 @@ export class ClusterView {
       ['Log entry', count(store.raft.applied_index)], ['SQLite', store.sqlite3.version], ['Release', build.release], ['Compatible with', build.compatible_with],
       ['Backup up to date', backups ? uploaded(backups.last_current_time) : 'not configured'],
       ['Archive up to date', backups?.archive ? uploaded(backups.archive.last_success_time) : 'not configured'],
+      ['Newest restorable moment', backups && uploaded(backups.restorable_time)],
+      ['Backup verified', backups && (backups.verification ? uploaded(backups.verification.time) : 'turned off')],
       ['HTTP certificate', expiry('http')], ['Node certificate', expiry('node')],
     ];
     update(this.facts, h('h2', {}, `Node ${store.node_id}`), h('dl', { class: 'facts' }, facts.filter(([, value]) => value).map(([title, value]) => h('div', {}, h('dt', {}, title), h('dd', {}, value)))));

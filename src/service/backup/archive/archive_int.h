@@ -1,5 +1,6 @@
 /* archive_int.h — private functions of the archive module. A file calls only files below it:
  *
+ *   archive_verify.c                          what is intact, and the moments that it restores
  *   archive_writer.c     archive_restore.c    rounds of uploads; the databases of one moment
  *   archive_snapshot.c   archive_plan.c       images and their manifest; the objects for a target
  *   archive_retention.c  archive_reader.c     what is removed; single segments, for the history
@@ -49,6 +50,9 @@ static inline bool archive_keys_equal(const struct archive_object *a,
 
 /* Adds a segment or an end marker, unless the listing has it. Returns 0, ERR_NOMEM or ERR_TOO_BIG. */
 int archive_listing_add(struct archive_listing *c, const struct archive_object *o) MUST_USE;
+/* Returns the object with the name of o; NULL: none. */
+const struct archive_object *archive_listing_find(const struct archive_listing *c,
+                                                  const struct archive_object *o);
 /* Takes the objects whose cluster_id was set to 0 out of the listing. */
 void archive_listing_compact(struct archive_listing *c);
 /* kind: ARCHIVE_IMAGE or ARCHIVE_DROPPED. */

@@ -81,6 +81,15 @@ const struct archive_object *archive_listing_newest(const struct archive_listing
     return all.begin < all.end ? all.end - 1 : NULL;
 }
 
+const struct archive_object *archive_listing_find(const struct archive_listing *c,
+                                                  const struct archive_object *o)
+{
+    const struct key key = key_of(o);
+    const size_t at = search_lower_bound(c->at, c->count, &key, is_below);
+
+    return at < c->count && compare(&c->at[at], o) == 0 ? &c->at[at] : NULL;
+}
+
 uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_id,
                               enum archive_kind kind)
 {

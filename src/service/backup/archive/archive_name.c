@@ -11,13 +11,20 @@ static const char extensions[ARCHIVE_KINDS][12] = {[ARCHIVE_IMAGE] = "image",
                                                    [ARCHIVE_SEGMENT] = "log",
                                                    [ARCHIVE_END] = "end"};
 
+enum { FLAG_VALUES = 10 }; /* the flags of a manifest are the last digit of its detail */
+
+static uint64_t detail_of(const struct archive_object *o)
+{
+    return o->kind == ARCHIVE_MANIFEST ? o->image_sum * FLAG_VALUES + o->flags : o->bytes;
+}
+
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
     ASSERT(o->kind < ARCHIVE_KINDS);
     (void)snprintf(out, ARCHIVE_NAME_MAX,
                    "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
                    "-%" PRIu64 "-%" PRIx32 "-%08" PRIx32 ".%.11s%s",
-                   o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, o->bytes,
+                   o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, detail_of(o),
                    o->keys, o->crc, extensions[o->kind], o->encrypted ? ".age" : "");
     return out;
 }
@@ -69,6 +76,10 @@ bool archive_object_parse(struct slice name, struct archive_object *out)
     for (unsigned kind = 0; kind < ARCHIVE_KINDS; kind++)
         if (strstr(at, extensions[kind]))
             out->kind = (uint8_t)kind;
+    if (out->kind == ARCHIVE_MANIFEST) {
+        out->image_sum = out->flags / FLAG_VALUES;
+        out->flags %= FLAG_VALUES;
+    }
     out->encrypted = strstr(at, ".age") != NULL;
     return is_plausible(out) && slice_equal_str(name, archive_object_name(out, text));
 }

@@ -186,6 +186,8 @@ static void manifest_upload(void *ctx)
     }
     ASSERT(s->records_done == s->catalog.count); /* a manifest follows all its images */
     m->last = max_u64(m->last, m->base);
+    for (uint32_t i = 0; i < s->catalog.count; i++)
+        m->image_sum += s->catalog.by_id[i]->database.image_index;
     m->ms = archive_ms(env_wall_ns(s->config.env));
     if (previous && previous->base == m->base) /* it must sort after the one that it replaces */
         m->ms = max_u64(m->ms, previous->ms + 1);

@@ -83,6 +83,32 @@ static int retention_read(const struct json_value *root, struct objstore_config 
     return 0;
 }
 
+/* At a lower rate, the pause after one part of a response would count as a stalled connection. */
+static int verify_read(const struct json_value *root, struct objstore_config *c,
+                       struct err_text *why)
+{
+    enum {
+        INTERVAL_S = 24 * 3600,
+        INTERVAL_MIN_MS = 100,
+        RATE = 10 * 1000 * 1000,
+        RATE_MIN = 100 * 1000
+    };
+    const struct json_value *given = json_field(root, "verify_bytes_per_second");
+    int64_t rate = RATE;
+
+    if (given && (!json_value_i64(given, &rate) || rate < RATE_MIN))
+        return err_set(why, ERR_INVALID, "verify_bytes_per_second must be a number of at least %d",
+                       RATE_MIN);
+    c->verify_bytes_per_s = (uint64_t)rate;
+    c->verify_interval_ns = INTERVAL_S * (int64_t)ENV_S_NS;
+    const int rc = duration_get(root, "verify_interval", &c->verify_interval_ns, why);
+    if (rc == 0 && c->verify_interval_ns != 0 &&
+        c->verify_interval_ns < INTERVAL_MIN_MS * (int64_t)ENV_MS_NS)
+        return err_set(why, ERR_INVALID, "verify_interval must be 0, or at least %dms",
+                       INTERVAL_MIN_MS);
+    return rc;
+}
+
 static int config_read(struct json_fields *f, const struct json_value *root, enum objstore_use use,
                        struct objstore_config *c)
 {
@@ -97,9 +123,11 @@ static int config_read(struct json_fields *f, const struct json_value *root, enu
     int rc = f->rc ? f->rc : duration_get(root, "interval", &c->interval_ns, f->why);
     if (rc == 0)
         rc = duration_get(root, "timeout", &c->timeout_ns, f->why);
+    if (rc == 0)
+        rc = verify_read(root, c, f->why);
     if (rc != 0)
         return rc;
-    if (use == OBJSTORE_RESTORE)
+    if (use == OBJSTORE_RESTORE || use == OBJSTORE_INSPECT)
         return c->timeout_ns > 0 ? 0 : err_set(f->why, ERR_INVALID, "invalid timeout");
     if (c->interval_ns <= 0)
         return err_set(f->why, ERR_INVALID, "invalid interval");
@@ -142,9 +170,10 @@ static int encryption_read(struct env *e, struct json_fields *f, const struct js
                            enum objstore_use use, struct objstore_config *c)
 {
     const bool has_identities = json_field(root, key_files[AGE_IDENTITIES]) != NULL;
-    if (!has_identities && !json_field(root, key_files[AGE_RECIPIENTS]))
+    if (!has_identities &&
+        (use == OBJSTORE_INSPECT || !json_field(root, key_files[AGE_RECIPIENTS])))
         return 0;
-    if (use == OBJSTORE_RESTORE || (use == OBJSTORE_READ_BACKUP && has_identities))
+    if (use == OBJSTORE_RESTORE || (use != OBJSTORE_BACKUP && has_identities))
         return keys_read(e, f, root, AGE_IDENTITIES, &c->identities);
     return keys_read(e, f, root, AGE_RECIPIENTS, &c->recipients);
 }
@@ -190,6 +219,7 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     (void)snprintf(known, sizeof(known),
                    "version type interval timeout vacuum no_compress timestamp replace "
                    "continue_on_failure age_recipients_file age_identity_file archive "
+                   "verify_interval verify_bytes_per_second "
                    "export archive_retention archive_allow_plaintext %s sub %s",
                    config->archive ? "archive_interval archive_snapshot_interval" : "",
                    s->kind->keys);

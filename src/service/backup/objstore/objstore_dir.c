@@ -404,7 +404,7 @@ static int dir_get(struct objstore *s, const char *name, struct objstore_downloa
     uint8_t *step = mem_alloc(STEP_BYTES);
     int rc = step ? path_make(path, s->dir.dir, name, "") : ERR_NOMEM;
     if (rc == 0)
-        rc = env_file_open(s->env, path, ENV_FILE_READONLY, &from);
+        rc = env_file_open(s->env, path, ENV_FILE_READONLY | ENV_FILE_SHARED, &from);
     if (rc == 0)
         rc = env_file_size(from, &d->total);
     while (rc == 0 && d->bytes < d->total) {

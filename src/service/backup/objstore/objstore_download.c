@@ -13,6 +13,7 @@
 #include "objstore_int.h"
 
 #include <inttypes.h>
+#include <rq/util/clamp.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
@@ -113,6 +114,7 @@ int objstore_download_run(struct objstore *s, const char *name, struct objstore_
         return err_set(why, rc, "the file for the download: %s", err_text_of(rc));
     if (d->path && env_disk_free(s->env, d->path, &free_bytes) == 0)
         d->room = free_bytes + d->bytes;
+    d->pace = s->pace.bytes_per_s ? &s->pace : NULL;
     objstore_limits_renew(&d->limits);
     rc = s->kind->get(s, name, d, why);
     if (lacks_room(d))
@@ -122,10 +124,29 @@ int objstore_download_run(struct objstore *s, const char *name, struct objstore_
     return rc ? rc : env_file_truncate(d->file, d->bytes); /* removes the trailer */
 }
 
+void objstore_download_limit(struct objstore *s, uint64_t bytes_per_s)
+{
+    s->pace.bytes_per_s = bytes_per_s;
+}
+
+/* Short pauses are combined. Returns false if the download was canceled. */
+static bool pace_keep(const struct objstore_download *d, uint64_t bytes)
+{
+    enum { PAUSE_MIN_MS = 50 };
+    const uint64_t now_ns = env_now_ns(d->limits.env);
+    struct objstore_pace *p = d->pace;
+
+    p->due_ns = max_u64(p->due_ns, now_ns) + bytes * ENV_S_NS / p->bytes_per_s;
+    return p->due_ns - now_ns < PAUSE_MIN_MS * ENV_MS_NS ||
+           env_job_sleep(d->limits.env, p->due_ns - now_ns, d->limits.cancel);
+}
+
 int objstore_download_write(struct objstore_download *d, struct slice bytes)
 {
     if (lacks_room(d))
         return ERR_NOSPC;
+    if (d->pace && !pace_keep(d, bytes.len))
+        return ERR_CANCELED;
     int rc = bytes.len > 0 ? env_file_write(d->file, bytes.data, bytes.len, d->bytes) : 0;
     if (rc != 0)
         return rc;
@@ -136,7 +157,8 @@ int objstore_download_write(struct objstore_download *d, struct slice bytes)
         d->most = d->bytes;
         objstore_limits_renew(&d->limits);
     }
-    objstore_progress(d->limits.env, &d->progress_ns, "downloaded", d->bytes, d->total);
+    if (!d->pace)
+        objstore_progress(d->limits.env, &d->progress_ns, "downloaded", d->bytes, d->total);
     const bool passed_multiple = d->bytes % SAVE_BYTES < bytes.len;
     return passed_multiple ? objstore_download_save(d) : 0;
 }

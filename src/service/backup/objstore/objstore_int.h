@@ -93,6 +93,11 @@ static inline void objstore_limits_renew(struct objstore_limits *l)
         l->deadline_ns = env_now_ns(l->env) + l->timeout_ns;
 }
 
+struct objstore_pace {
+    uint64_t bytes_per_s; /* 0: no limit */
+    uint64_t due_ns;      /* when the bytes so far would have arrived at that speed */
+};
+
 struct objstore_download { /* zeroed at first, except for file, path and limits */
     struct env_file *file;
     const char *path; /* of the file; NULL: free space is not checked */
@@ -101,7 +106,8 @@ struct objstore_download { /* zeroed at first, except for file, path and limits 
     uint64_t most;         /* bytes after the best attempt; only more than that is progress */
     uint64_t room;         /* a larger object is refused with ERR_NOSPC; 0: unknown */
     uint64_t progress_ns;
-    uint32_t sum, name_sum; /* CRC32C of `bytes`; of store and name */
+    struct objstore_pace *pace; /* NULL: no limit */
+    uint32_t sum, name_sum;     /* CRC32C of `bytes`; of store and name */
     char etag[OBJSTORE_VERSION_MAX], range[32];
     bool accepted; /* the body of the current response goes to the file */
 };
@@ -256,7 +262,8 @@ struct objstore {
     struct arena arena; /* texts of the configuration */
     const char *name;   /* of the backup */
     char destination[OBJSTORE_DESTINATION_MAX];
-    uint64_t part_bytes; /* a larger object is sent to a server in parts */
+    uint64_t part_bytes;       /* a larger object is sent to a server in parts */
+    struct objstore_pace pace; /* of downloads */
     bool conditions_tested;
     bool unconditional; /* the server has refused a condition that was met */
     struct {            /* as configured */

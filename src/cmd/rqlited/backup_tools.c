@@ -1,0 +1,511 @@
+/* backup_tools.c — `rqlited backup list`, `verify` and `restore` (docs/use/backup-tools.md). They read
+ * the store with the functions that a node uses, and never write to it. */
+#include "output_folder.h"
+#include "subcommand.h"
+
+#include <rq/archive/verify.h>
+#include <rq/catalog.h>
+#include <rq/db.h>
+#include <rq/util/clamp.h>
+#include <rq/util/text.h>
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { KEY_FILE_BYTES_MAX = 1024 * 1024, MB = 1000 * 1000 };
+
+struct options {
+    const char *identity, *cluster, *time, *index, *database;
+};
+
+struct tool {
+    struct subcommand_call *call;
+    const struct options *options;
+    struct objstore_config settings;
+    struct archive_access access;
+    struct archive_target target;
+    struct archive_listing listing;
+    struct archive_verifier verifier;
+    const char *temp_dir;
+    char download_path[DB_PATH_MAX];
+    uint64_t bytes; /* that were read */
+
+    uint64_t problems;
+    struct err_text first_problem;
+    uint64_t dropped_index; /* the last moment of the database that options->database names */
+};
+
+/* ---- the store ------------------------------------------------------------------------------- */
+
+static void progress_show(void *ctx, const struct archive_object *o, uint64_t bytes)
+{
+    struct tool *t = ctx;
+    const struct archive_verifier *v = &t->verifier;
+    char step[96];
+
+    t->bytes += bytes;
+    (void)snprintf(step, sizeof(step), "%" PRIu64 " MB read, at index %" PRIu64, t->bytes / MB,
+                   o->last);
+    subcommand_progress(t->call, step, v->objects_done, v->only_manifests ? 0 : v->objects_total);
+}
+
+static int identities_load(struct tool *t, struct err_text *why)
+{
+    struct err_text reason = {""};
+    struct buf text;
+
+    if (strstr(t->options->identity, "AGE-SECRET-KEY-")) /* the error of the file would print it */
+        return err_set(why, ERR_INVALID, "-identity must be a path, not a key");
+    buf_init(&text, KEY_FILE_BYTES_MAX);
+    int rc = env_file_load(t->call->env, t->options->identity, &text, &reason);
+    if (rc == 0)
+        rc = age_keys_parse(buf_slice(&text), AGE_IDENTITIES, &t->settings.identities, &reason);
+    buf_wipe(&text);
+    return rc ? err_set(why, rc, "-identity: %s", reason.text) : 0;
+}
+
+/* Call tool_close also after an error. */
+static int tool_open(struct tool *t, struct subcommand_call *call, struct err_text *why)
+{
+    const struct options *o = call->options;
+    const char *folder = call->operands[1];
+    struct archive_access *a = &t->access;
+
+    *t = (struct tool){.call = call, .options = o};
+    *a = (struct archive_access){.env = call->env,
+                                 .download_path = t->download_path,
+                                 .cancel = call->cancel,
+                                 .progress = progress_show,
+                                 .ctx = t};
+    int rc = archive_target_parse(text_or(o->time, ""), text_or(o->index, ""),
+                                  text_or(o->cluster, ""), &t->target, why);
+    if (rc == 0)
+        rc = objstore_open(a->env, call->operands[0], OBJSTORE_INSPECT, &t->settings, &a->store,
+                           why);
+    if (rc == 0 && o->identity)
+        rc = identities_load(t, why);
+    if (rc == 0 && folder)
+        rc = output_folder_create(a->env, folder, why);
+    if (rc == 0)
+        rc = subcommand_temp_dir(call, folder, &t->temp_dir, why);
+    if (rc != 0)
+        return rc;
+    if (strlen(t->temp_dir) > DB_PATH_MAX / 2)
+        return err_set(why, ERR_NAME_TOO_LONG, "the path of the folder is too long");
+    (void)snprintf(t->download_path, sizeof(t->download_path), "%s/download", t->temp_dir);
+    a->identities = t->settings.identities;
+    a->allow_plaintext = t->settings.archive_allow_plaintext;
+    a->timeout_ns = t->settings.timeout_ns;
+    return 0;
+}
+
+static void problems_add(struct tool *t, uint64_t count, const char *text)
+{
+    if (t->problems == 0)
+        (void)err_set(&t->first_problem, 0, "%s", text);
+    t->problems += count;
+}
+
+/* Returns rc, or an error if there were problems. */
+static int tool_close(struct tool *t, int rc, struct err_text *why)
+{
+    objstore_free(t->access.store);
+    mem_free(t->listing.at);
+    if (rc != 0 || t->problems == 0)
+        return rc;
+    if (t->problems == 1)
+        return err_set(why, ERR_CORRUPT, "%s", t->first_problem.text);
+    return err_set(why, ERR_CORRUPT, "%" PRIu64 " problems; the first is %s", t->problems,
+                   t->first_problem.text);
+}
+
+static void cluster_write(struct json_writer *w, uint64_t id)
+{
+    char text[17];
+
+    (void)snprintf(text, sizeof(text), "%016" PRIx64, id);
+    json_put_text(w, "cluster", text);
+}
+
+/* ---- list and verify ------------------------------------------------------------------------- */
+
+static void range_print(struct subcommand_call *call, const struct archive_range *g)
+{
+    char text[ARCHIVE_TIME_MAX];
+
+    subcommand_print(call, "  index %" PRIu64, g->first);
+    if (g->last > g->first)
+        subcommand_print(call, " to %" PRIu64, g->last);
+    if (g->last_ms >= g->first_ms)
+        subcommand_print(call, ", time %s", archive_time_text(g->first_ms, text));
+    if (g->last_ms > g->first_ms)
+        subcommand_print(call, " to %s", archive_time_text(g->last_ms, text));
+    subcommand_print(call, "\n");
+}
+
+static void report_print(struct tool *t, const struct archive_report *r)
+{
+    subcommand_print(t->call, "Cluster %016" PRIx64 "\nMoments:%s\n", t->verifier.cluster_id,
+                     r->range_count ? "" : " none");
+    for (size_t i = 0; i < r->range_count; i++)
+        range_print(t->call, &r->ranges[i]);
+    for (size_t i = 0; i < r->finding_count; i++)
+        subcommand_print(t->call, "%s: %s\n", r->findings[i].is_warning ? "Warning" : "Problem",
+                         r->findings[i].text.text);
+    if (r->lacks_newest)
+        subcommand_print(t->call, "The newest moment that was uploaded cannot be restored.\n");
+    if (t->verifier.only_manifests)
+        return;
+    subcommand_print(t->call, "Objects: %" PRIu64 ". Problems: %" PRIu64 ".\n", r->objects,
+                     r->problems);
+    if (r->undecrypted > 0)
+        subcommand_print(t->call,
+                         "%" PRIu64
+                         " objects are stored as they were uploaded, but were not decrypted. Give "
+                         "-identity to check your key and their content.\n",
+                         r->undecrypted);
+}
+
+static void database_show(void *ctx, const struct wire_database *d, uint64_t index, bool is_dropped)
+{
+    struct tool *t = ctx;
+    struct json_writer *w = t->call->json;
+    const bool is_missing = d->settings[WIRE_DATABASE_INCOMPLETE] != 0;
+
+    subcommand_print(t->call, "  %s%s", d->name, is_missing ? ", without content" : "");
+    if (is_dropped)
+        subcommand_print(t->call, ", dropped after index %" PRIu64, index);
+    subcommand_print(t->call, "\n");
+    if (!w)
+        return;
+    json_object_begin(w);
+    json_put_text(w, "name", d->name);
+    json_put_u64(w, "id", d->id);
+    json_put_u64(w, "last_index", index);
+    json_put_bool(w, "dropped", is_dropped);
+    json_put_bool(w, "missing", is_missing);
+    output_folder_limits_write(d->settings, w);
+    json_object_end(w);
+}
+
+static void databases_show(struct tool *t)
+{
+    struct json_writer *w = t->call->json;
+    struct err_text why = {""};
+
+    subcommand_print(t->call, "Databases:\n");
+    if (w) {
+        json_key_str(w, "databases");
+        json_array_begin(w);
+    }
+    const int rc = archive_databases_visit(&t->access, &t->verifier.listing, t->verifier.cluster_id,
+                                           database_show, t, &why);
+    if (w)
+        json_array_end(w);
+    if (rc != 0)
+        problems_add(t, 1, text_or(why.text, err_text_of(rc)));
+}
+
+static void cluster_show(struct tool *t, const struct archive_report *r)
+{
+    struct json_writer *w = t->call->json;
+
+    report_print(t, r);
+    if (r->problems > 0)
+        problems_add(t, r->problems, r->findings[0].text.text);
+    if (w) {
+        json_object_begin(w);
+        cluster_write(w, t->verifier.cluster_id);
+        archive_report_write(r, SIZE_MAX, w);
+    }
+    if (t->verifier.only_manifests && r->undecrypted > 0)
+        subcommand_print(t->call, "The names of the databases are encrypted: give -identity.\n");
+    else if (t->verifier.only_manifests)
+        databases_show(t);
+    if (w)
+        json_object_end(w);
+}
+
+static int clusters_examine(struct tool *t, bool only_manifests, struct err_text *why)
+{
+    struct archive_verifier *v = &t->verifier;
+    struct archive_report report = {.ranges = NULL};
+    int rc = archive_listing_read(&t->listing, t->access.store, t->access.cancel, why);
+
+    *v = (struct archive_verifier){.access = &t->access,
+                                   .has_timestamps = t->settings.timestamp,
+                                   .requires_key = t->access.identities.count > 0,
+                                   .only_manifests = only_manifests};
+    for (size_t i = 0; rc == 0 && i < t->listing.count; i++) {
+        const uint64_t id = t->listing.at[i].cluster_id;
+        if (id == v->cluster_id || (t->target.cluster_id != 0 && id != t->target.cluster_id))
+            continue;
+        v->cluster_id = id;
+        rc = archive_verify(v, &report, why);
+        if (rc == 0)
+            cluster_show(t, &report);
+        archive_verifier_reset(v);
+    }
+    archive_report_fini(&report);
+    if (t->listing.old_count > 0)
+        env_warn(t->access.env, "archive", ARCHIVE_OLD_FORMAT_TEXT);
+    if (rc != 0 || v->cluster_id != 0)
+        return rc;
+    return err_set(why, ERR_NOT_FOUND, "%s has no backup%s in its folder .archive",
+                   objstore_destination(t->access.store),
+                   t->target.cluster_id ? " of this cluster" : "");
+}
+
+static int examine(struct subcommand_call *call, bool only_manifests, struct err_text *why)
+{
+    struct tool t;
+    int rc = tool_open(&t, call, why);
+
+    if (call->json) {
+        json_key_str(call->json, "clusters");
+        json_array_begin(call->json);
+    }
+    if (rc == 0)
+        rc = clusters_examine(&t, only_manifests, why);
+    if (call->json)
+        json_array_end(call->json);
+    return tool_close(&t, rc, why);
+}
+
+static int list_run(struct subcommand_call *call, struct err_text *why)
+{
+    return examine(call, true, why);
+}
+
+static int verify_run(struct subcommand_call *call, struct err_text *why)
+{
+    return examine(call, false, why);
+}
+
+/* ---- restore --------------------------------------------------------------------------------- */
+
+static void database_omitted(void *ctx, const struct wire_database *d, const char *why)
+{
+    struct tool *t = ctx;
+    struct err_text text;
+
+    (void)err_set(&text, 0, "the database %s is not restored: %s", d->name, why);
+    env_error(t->access.env, "archive", "%s", text.text);
+    problems_add(t, 1, text.text);
+}
+
+/* Moves the file of a database into the folder, and adds the database to the list. */
+static int database_save(struct tool *t, const struct wire_database *d, const char *path,
+                         struct json_writer *list, struct err_text *why)
+{
+    const char *folder = t->call->operands[1];
+    const bool is_missing = d->settings[WIRE_DATABASE_INCOMPLETE] != 0;
+    struct env_file_facts file = {.size = 0};
+    char name[sizeof(d->name) + sizeof(".sqlite")];
+
+    (void)snprintf(name, sizeof(name), "%s.sqlite", d->name);
+    if (is_missing) {
+        subcommand_print(t->call, "%s: not restored\n", d->name);
+        if (t->problems == 0)
+            database_omitted(t, d, "the backup has no content for it at that moment");
+    } else {
+        int rc = env_file_stat(t->access.env, path, &file);
+        if (rc == 0)
+            rc = output_folder_add(t->access.env, path, folder, name, why);
+        if (rc != 0)
+            return rc;
+        subcommand_print(t->call, "%s/%s: %" PRIu64 " bytes\n", folder, name, file.size);
+    }
+    json_object_begin(list);
+    json_put_text(list, "name", d->name);
+    if (is_missing)
+        json_put_bool(list, "missing", true);
+    else
+        json_put_u64(list, "size", file.size);
+    output_folder_limits_write(d->settings, list);
+    json_object_end(list);
+    return 0;
+}
+
+static int all_restore(struct tool *t, struct archive_restore_config config,
+                       struct json_writer *list, struct err_text *why)
+{
+    struct catalog all = {.count = 0};
+    char path[DB_PATH_MAX];
+
+    config.all = &all;
+    config.omitted = database_omitted;
+    config.ctx = t;
+    int rc = archive_restore(&config, why);
+    for (uint32_t i = 0; rc == 0 && i < all.count; i++) {
+        const struct wire_database *d = &all.by_name[i]->database;
+        const uint64_t state = d->settings[WIRE_DATABASE_INCOMPLETE];
+        archive_restore_path(t->temp_dir, d->id, path, sizeof(path));
+        if (state != WIRE_BEING_CREATED && state != WIRE_DROPPED_MEANWHILE)
+            rc = database_save(t, d, path, list, why);
+    }
+    catalog_fini(&all);
+    return rc;
+}
+
+static void dropped_match(void *ctx, const struct wire_database *d, uint64_t index, bool is_dropped)
+{
+    struct tool *t = ctx;
+
+    if (is_dropped && !d->settings[WIRE_DATABASE_INCOMPLETE] &&
+        strcmp(d->name, t->options->database) == 0)
+        t->dropped_index = max_u64(t->dropped_index, index);
+}
+
+/* Restores the last moment of the last database that was dropped with this name. */
+static int dropped_restore(struct tool *t, struct archive_restore_config config,
+                           struct err_text *why)
+{
+    int rc = archive_listing_read(&t->listing, t->access.store, t->access.cancel, why);
+
+    if (rc == 0)
+        rc = archive_databases_visit(&t->access, &t->listing, config.plan->manifest.cluster_id,
+                                     dropped_match, t, why);
+    if (rc != 0)
+        return rc;
+    if (t->dropped_index == 0)
+        return err_set(why, ERR_NO_DATABASE,
+                       "the backup has no database \"%s\": `rqlited backup list` shows the names",
+                       t->options->database);
+    subcommand_print(t->call, "The database %s was dropped after index %" PRIu64 ".\n",
+                     t->options->database, t->dropped_index);
+    config.target.kind = ARCHIVE_TARGET_INDEX;
+    config.target.index = t->dropped_index;
+    return archive_restore(&config, why);
+}
+
+static int one_restore(struct tool *t, struct archive_restore_config config,
+                       struct json_writer *list, struct err_text *why)
+{
+    struct wire_database d = {.id = 0};
+    char path[DB_PATH_MAX];
+
+    config.database = slice_str(t->options->database);
+    if (!wire_database_name_is_valid(config.database))
+        return err_set(why, ERR_INVALID, "-database is not a valid name");
+    (void)text_copy(d.name, sizeof(d.name), config.database);
+    (void)snprintf(path, sizeof(path), "%s/database", t->temp_dir);
+    config.path = path;
+    config.settings = d.settings;
+    int rc = archive_restore(&config, why);
+    if (rc == ERR_NO_DATABASE && config.target.kind == ARCHIVE_TARGET_NONE)
+        rc = dropped_restore(t, config, why);
+    return rc ? rc : database_save(t, &d, path, list, why);
+}
+
+static void result_write(const struct archive_plan *plan, struct slice list, struct json_writer *w)
+{
+    cluster_write(w, plan->manifest.cluster_id);
+    json_put_u64(w, "index", plan->index);
+    json_put_u64(w, "highest_index", max_u64(plan->index, plan->manifest.last));
+    json_key_str(w, "databases");
+    json_raw(w, list);
+}
+
+static int result_save(struct tool *t, const struct archive_plan *plan, struct slice list,
+                       struct err_text *why)
+{
+    struct json_writer w;
+    struct buf text;
+
+    subcommand_print(t->call, "Cluster %016" PRIx64 ", index %" PRIu64 "\n",
+                     plan->manifest.cluster_id, plan->index);
+    if (plan->index < plan->manifest.last)
+        subcommand_print(t->call,
+                         "Each database is as of its own upload, up to index %" PRIu64 ".\n",
+                         plan->manifest.last);
+    if (t->call->json)
+        result_write(plan, list, t->call->json);
+    buf_init(&text, SIZE_MAX / 2);
+    json_writer_init(&w, &text, true, 0);
+    json_object_begin(&w);
+    result_write(plan, list, &w);
+    json_object_end(&w);
+    const int rc =
+        output_folder_finish(t->access.env, t->download_path, t->call->operands[1], &text, why);
+    buf_fini(&text);
+    return rc;
+}
+
+static int databases_restore(struct tool *t, struct err_text *why)
+{
+    struct archive_plan plan = {.index = 0};
+    const struct archive_restore_config config = {
+        .access = t->access, .target = t->target, .dir = t->temp_dir, .plan = &plan};
+    struct json_writer w;
+    struct buf list;
+
+    buf_init(&list, SIZE_MAX / 2);
+    json_writer_init(&w, &list, true, 1);
+    json_array_begin(&w);
+    int rc =
+        t->options->database ? one_restore(t, config, &w, why) : all_restore(t, config, &w, why);
+    json_array_end(&w);
+    if (rc == 0)
+        rc = list.failed ? list.failed : result_save(t, &plan, buf_slice(&list), why);
+    buf_fini(&list);
+    return rc;
+}
+
+static int restore_run(struct subcommand_call *call, struct err_text *why)
+{
+    struct tool t;
+    const int rc = tool_open(&t, call, why);
+
+    return tool_close(&t, rc ? rc : databases_restore(&t, why), why);
+}
+
+/* ---- the tools ------------------------------------------------------------------------------- */
+
+#define OPTION(name, field, value, meaning)                                                        \
+    {{name, CLI_TEXT, offsetof(struct options, field)}, value, meaning}
+#define STORE_OPTIONS                                                                              \
+    OPTION("identity", identity, "PATH",                                                           \
+           "the private keys of age, if FILE has no age_identity_file"),                           \
+        OPTION("restore-cluster", cluster, "ID", "the cluster, if the store has several")
+#define FILE_DETAILS "FILE is the configuration of -auto-backup or -auto-restore.\n"
+
+static const struct subcommand tools[] = {
+    {
+        .name = "list",
+        .operands = {"FILE"},
+        .summary = "Show the moments and the databases that a backup has.",
+        .details =
+            FILE_DETAILS "It finds missing objects, but only `verify` finds all damaged ones.\n",
+        .options = {STORE_OPTIONS},
+        .options_bytes = sizeof(struct options),
+        .run = list_run,
+    },
+    {
+        .name = "verify",
+        .operands = {"FILE"},
+        .summary = "Read a whole backup, and name what is missing or damaged.",
+        .details = FILE_DETAILS "$TMPDIR, or /var/tmp, needs space for the largest object.\n",
+        .options = {STORE_OPTIONS},
+        .options_bytes = sizeof(struct options),
+        .run = verify_run,
+    },
+    {
+        .name = "restore",
+        .operands = {"FILE", "FOLDER"},
+        .summary = "Save the databases of a backup as SQLite files.",
+        .details = FILE_DETAILS
+        "FOLDER must be new or empty. It gets NAME.sqlite for each database, and databases.json.\n"
+        "If a database cannot be restored, the others are saved, and the exit status is 1.\n",
+        .options = {OPTION("database", database, "NAME",
+                           "only this database; without a moment, it may be a dropped one"),
+                    OPTION("restore-to", time, "TIME",
+                           "the moment, such as 2026-12-19T10:15:00Z; by default the newest"),
+                    OPTION("restore-index", index, "N", "the moment, as an index of the log"),
+                    STORE_OPTIONS},
+        .options_bytes = sizeof(struct options),
+        .run = restore_run,
+    },
+};
+
+const struct subcommand_family backup_tools = {"backup", tools, sizeof(tools) / sizeof(tools[0])};

@@ -1,0 +1,30 @@
+/* backup_verify.h — the leader verifies the stored backup in each verify_interval, and has the uploader
+ * replace what is missing or damaged (docs/use/backup-tools.md). LOOP thread. */
+#ifndef RQ_BACKUP_VERIFY_H
+#define RQ_BACKUP_VERIFY_H
+
+#include <rq/api.h>
+#include <rq/archive.h>
+
+struct backup_verify;
+struct backup_verify_config { /* all borrowed */
+    struct env *env;
+    struct node *node; /* until backup_verify_stop */
+    struct archive *archive;
+    const char *path, *dir; /* configuration file; data directory */
+    const struct objstore_config *settings;
+};
+
+/* A verification is one job in the READ lane. Returns NULL without memory. */
+struct backup_verify *backup_verify_start(const struct backup_verify_config *config);
+/* stopped() is called once, in a later turn. */
+void backup_verify_stop(struct backup_verify *v, void (*stopped)(void *ctx), void *ctx);
+void backup_verify_destroy(struct backup_verify *v); /* after stopped(); v may be NULL */
+
+/* Writes `restorable_index`, `restorable_time` and `verification` into the open object. */
+void backup_verify_status(const struct backup_verify *v, struct json_writer *w);
+/* Fills out with a sentence if there is a problem; else leaves it unchanged. */
+void backup_verify_problem(const struct backup_verify *v, struct err_text *out);
+struct api_verification backup_verify_counters(const struct backup_verify *v);
+
+#endif
