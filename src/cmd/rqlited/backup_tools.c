@@ -64,6 +64,20 @@ static int identities_load(struct tool *t, struct err_text *why)
     return rc ? err_set(why, rc, "-identity: %s", reason.text) : 0;
 }
 
+/* A file that names an export with a time selects the snapshot of that export, as for a node. */
+static void stamp_apply(struct tool *t)
+{
+    const int64_t stamp_s = objstore_archive_unstamp(t->access.store);
+
+    if (stamp_s <= 0)
+        return;
+    t->settings.timestamp = true;
+    if (t->target.kind == ARCHIVE_TARGET_NONE) {
+        t->target.kind = ARCHIVE_TARGET_SNAPSHOT;
+        t->target.ms = ((uint64_t)stamp_s + 1) * 1000;
+    }
+}
+
 /* Call tool_close also after an error. */
 static int tool_open(struct tool *t, struct subcommand_call *call, struct err_text *why)
 {
@@ -96,6 +110,7 @@ static int tool_open(struct tool *t, struct subcommand_call *call, struct err_te
     a->identities = t->settings.identities;
     a->allow_plaintext = t->settings.archive_allow_plaintext;
     a->timeout_ns = t->settings.timeout_ns;
+    stamp_apply(t);
     return 0;
 }
 

@@ -142,6 +142,19 @@ def test_list_and_restore(cluster):
     assert stored == {name: b.get(name) for name in b.names()}
 
 
+def test_an_export_with_a_time_selects_its_snapshot(cluster):
+    sub = {"dir": cluster.root, "name": "db"}
+    node = cluster.start(flags=["-auto-backup", stores.config(cluster, "b", type="file", sub=sub, interval="1h", timestamp=True)])
+    stores.fill(node, 1)
+    assert node.request("POST", "/auto-backup", b"", timeout_s=60).status == 200
+    sub["name"] = max(pathlib.Path(cluster.root).glob("2*_db")).name
+    time.sleep(1.1)
+    stores.fill(node, 2)
+    assert node.request("POST", "/auto-backup", b"", timeout_s=60).status == 200
+    subprocess.run([program("rqlited"), "backup", "restore", stores.config(cluster, "r", type="file", sub=sub), f"{cluster.root}/out"], check=True)
+    assert stores.rows_of(stores.read(f"{cluster.root}/out/default.sqlite")) == [1]
+
+
 def spoiled(content, how, other):
     at = random.randrange(len(content))
     return {"delete": None, "truncate": content[:at], "extend": content + b"\0", "exchange": other,

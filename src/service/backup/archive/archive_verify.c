@@ -400,8 +400,12 @@ static struct archive_range range_of(const struct round *r, const struct archive
 {
     const struct archive_object *end =
         archive_listing_newest(&r->v->listing, m->cluster_id, ARCHIVE_END);
-    struct archive_range g = {m->cluster_id, m->last, m->last,
-                              m->ms,         m->ms,   m->flags & ARCHIVE_STANDALONE};
+    struct archive_range g = {.cluster_id = m->cluster_id,
+                              .first = archive_manifest_moment(m),
+                              .last = archive_manifest_moment(m),
+                              .first_ms = m->ms,
+                              .last_ms = m->ms,
+                              .is_standalone = m->flags & ARCHIVE_STANDALONE};
     uint64_t limit = UINT64_MAX;
 
     if (g.is_standalone)
