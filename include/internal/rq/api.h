@@ -80,7 +80,7 @@ struct api_history_query {    /* borrowed for the call */
 typedef void api_history_done_fn(void *ctx, int rc, struct slice text);
 struct api_past {      /* borrowed for the call */
     struct slice from; /* the name of a database at that moment, or now; empty: `default` */
-    struct slice at;   /* the moment, as the client wrote it */
+    struct slice at;   /* the moment, as the client wrote it; empty: before its drop */
     /* As wire_catalog_change.given. A created database gets the other limits of that moment. */
     uint8_t given_limits;
     struct node_load_args load; /* receives that content; of its functions, only done() is used */

@@ -293,6 +293,21 @@ int archive_plan_make(struct archive_access *a, const struct archive_listing *c,
                       struct archive_target target, struct archive_plan *out,
                       struct err_text *why) MUST_USE;
 
+struct archive_dropped {
+    struct slice name; /* borrowed */
+    uint64_t cluster_id;
+    uint64_t absent_index; /* no database has the name at this committed index */
+    bool has_log;          /* segments are being uploaded */
+    uint64_t wait_ms;      /* for them to reach absent_index */
+    uint64_t index;        /* result */
+};
+/* Find the index before the last drop of a database with this name; among snapshots without segments,
+ * the newest one that has the name. run()
+ *   returns  0; ERR_NO_DATABASE; ERR_TIMEOUT; ERR_NOT_FOUND: segments before the drop are missing;
+ *            the errors of archive_object_read */
+int archive_dropped_find(struct archive_access *a, struct archive_dropped *d,
+                         struct err_text *why) MUST_USE;
+
 struct archive_restore_config { /* all borrowed */
     struct archive_access access;
     struct archive_target target;

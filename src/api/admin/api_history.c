@@ -147,18 +147,22 @@ static void restore_begin(struct api_request *r, const struct node_answer *a)
     const int rc = api_database_body(r, &v, &why);
     if (rc == ERR_NOMEM)
         api_reply_text(r, 503, why.text);
-    else if (rc || !v || v->next || !slice_equal_str(v->key, "at"))
+    else if (rc || (v && (v->next || !slice_equal_str(v->key, "at") || v->text.len == 0)))
         api_reply_text(r, 400, "the body must be {\"at\": TIME} or {\"at\": INDEX}");
     else if (a->rc != 0 && a->rc != ERR_NO_DATABASE)
         api_database_failed(r, a->rc, a->text);
+    else if (!v && a->rc == 0)
+        api_reply_text(
+            r, 400,
+            "the database exists, so a restore needs a moment: {\"at\": TIME} or {\"at\": INDEX}");
     else
-        api_load_past(r, v->text, a);
+        api_load_past(r, v ? v->text : slice_str(""), a);
 }
 
 void api_restore(struct api_request *r)
 {
     if (api_write_options_refused(r))
         api_reply_text(r, 400, "this endpoint supports neither an Idempotency-Key nor a condition");
-    else
-        api_database_find(r, restore_begin);
+    else /* a stale catalog could lack the last drop of this name */
+        api_database_find_at(r, WIRE_LEVEL_LINEARIZABLE, restore_begin);
 }

@@ -26,6 +26,7 @@ struct past_restore {
 
     struct env_task task; /* its job owns the fields from here to `given` while it runs */
     struct archive_restore_config rebuild;
+    struct archive_dropped dropped; /* if `rebuild` has no target */
     uint64_t settings[WIRE_DATABASE_SETTINGS];
     struct env_file *file;
     struct buf part;
@@ -44,6 +45,20 @@ struct past_restore {
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
+static int dropped_rebuild(struct archive_restore_config *c, struct archive_dropped *d,
+                           struct err_text *why)
+{
+    const int rc = archive_dropped_find(&c->access, d, why);
+
+    if (rc != 0)
+        return rc;
+    env_log(c->access.env, "store", "restoring the dropped database %.*s as of index %llu",
+            (int)d->name.len, (const char *)d->name.data, (unsigned long long)d->index);
+    c->target.kind = ARCHIVE_TARGET_INDEX;
+    c->target.index = d->index;
+    return archive_restore(c, why);
+}
+
 static int rebuild_run(void *ctx)
 {
     struct past_restore *p = ctx;
@@ -56,7 +71,10 @@ static int rebuild_run(void *ctx)
     if (rc == 0) {
         c.access.identities = settings.identities;
         c.access.allow_plaintext = settings.archive_allow_plaintext;
-        if (settings.archive)
+        p->dropped.has_log = settings.archive;
+        if (c.target.kind == ARCHIVE_TARGET_NONE)
+            rc = dropped_rebuild(&c, &p->dropped, &reason);
+        else if (settings.archive)
             rc = archive_restore(&c, &reason);
         else
             rc = err_set(&reason, ERR_INVALID, "%s", no_archive_text);
@@ -227,7 +245,7 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
 {
     struct archive_target target = {.kind = ARCHIVE_TARGET_NONE};
 
-    if (!target_parse(past->at, &target))
+    if (past->at.len > 0 && !target_parse(past->at, &target))
         return err_set(why, ERR_INVALID,
                        "\"at\" must be an index of the log, or a time with its zone such as "
                        "2026-12-19T10:15:00Z");
@@ -254,6 +272,10 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
         .database_id = now ? now->database.id : 0,
         .settings = p->settings,
         .is_online = true};
+    p->dropped = (struct archive_dropped){.name = p->past.from,
+                                          .cluster_id = target.cluster_id,
+                                          .absent_index = catalog->index,
+                                          .wait_ms = past->load.timeout_ms};
     ASSERT(p->past.load.done != NULL);
     p->busy = true;
     p->waits = 0;

@@ -15,7 +15,7 @@ import pytest
 from harness import packages, until, wait_leader
 from harness.browser import Browser
 from integration.backup.test_manual_backup import everything
-from integration.databases.test_databases_backup import call, populate, write
+from integration.databases.test_databases_backup import ARCHIVE, archived, call, configure, populate, write
 from integration.databases.test_databases_shell import shell
 
 pytestmark = pytest.mark.needs("chromium", "chromedriver")
@@ -749,7 +749,8 @@ def test_backup_of_all_databases(stage, tmp_path):
         call(node, "PATCH", "/b", {"settings": {"maintenance": False}})
         write(node, "c", "later")
 
-    page, node = stage.browser, stage.cluster.start("all")
+    page, node = stage.browser, stage.cluster.start("all", flags=["-auto-backup", configure(stage.cluster, interval="1h", **ARCHIVE)])
+    archived(node)
     populate(node)
     call(node, "PATCH", "/c", {"limits": {"size": 1}})
     expected = everything(node)
@@ -770,6 +771,17 @@ def test_backup_of_all_databases(stage, tmp_path):
     spoil()
     subprocess.run(["tar", "-xf", path, "--strip-components=1"], cwd=tmp_path, check=True)
     shell(node, f".restore --all {tmp_path}")
+    assert everything(node) == expected
+
+    page.click("=Back up now…")
+    page.click("=Back up")
+    page.wait_text("#toast", "up to index", 60)
+    call(node, "DELETE", "/a")
+    page.click("=Databases")
+    page.click("=Restore a dropped one…")
+    page.type("dialog input[name=name]", "a")
+    page.keys("Enter")
+    page.wait("[aria-label='Drop a']", 60)
     assert everything(node) == expected
     node.kill()
 

@@ -157,6 +157,7 @@ export class ClusterView {
     const { may } = session;
     return h('div', { class: 'upkeep' },
       may.backup && h('button', { onclick: () => this.backup() }, 'Download backup…'),
+      may.autoBackup && h('button', { onclick: () => this.backUpNow() }, 'Back up now…'),
       may.load && h('button', { onclick: () => this.restore() }, 'Restore…'),
       may.load && may.choose && h('button', { onclick: () => this.restoreAll() }, 'Restore all…'),
       may.snapshot && h('button', { onclick: () => this.snapshot() }, 'Take snapshot…'));
@@ -188,6 +189,18 @@ export class ClusterView {
     } catch (error) {
       tell(error.message);
     }
+  }
+
+  async backUpNow() {
+    await dialog('Back up now?', h('p', {}, 'The leader stores the changes of all databases in the automatic backup. Reads and writes continue.'),
+      [['', 'Cancel', ''], ['yes', 'Back up', 'primary']], async () => {
+        // A follower would redirect, and this page may connect only to its own node.
+        const { store, auto_backups: backups } = await json('/status');
+        if (backups && store.raft.state !== 'Leader') return 'Only the leader makes backups: open its console by its address in the table.';
+        tell(`The backup has all changes up to index ${JSON.parse(await text('POST', '/auto-backup')).index}`);
+        return '';
+      });
+    refresh();
   }
 
   async restore() {

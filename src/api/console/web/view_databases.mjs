@@ -19,7 +19,8 @@ export class DatabasesView {
     this.state = h('p', { class: 'muted', role: 'status' });
     this.more = h('button', { hidden: true, onclick: () => this.load() }, 'Show more');
     this.element = h('section', { class: 'cluster databases', 'aria-label': 'Databases' }, h('h1', { class: 'offscreen' }, 'Databases'),
-      h('div', { class: 'upkeep' }, this.search, session.may.databases && h('button', { class: 'primary', onclick: () => this.create() }, 'New database…')),
+      h('div', { class: 'upkeep' }, this.search, session.may.databases && h('button', { class: 'primary', onclick: () => this.create() }, 'New database…'),
+        session.may.databases && h('button', { onclick: () => this.restore() }, 'Restore a dropped one…')),
       h('div', { class: 'members' }, h('table', { class: 'plain' },
         h('thead', {}, h('tr', {}, ['Name', 'Size', 'Last write', h('span', { class: 'offscreen' }, 'Actions')].map((title) => h('th', { scope: 'col' }, title)))), this.rows)),
       this.state, h('div', {}, this.more));
@@ -55,9 +56,9 @@ export class DatabasesView {
   }
 
   // Asks for a new name, calls send(name), and shows that database in the list. Returns the name; '' if canceled.
-  async askName(title, verb, more, send) {
+  async askName(title, verb, more, send, label = 'New name') {
     const name = field('name');
-    if (!await dialog(title, [h('label', {}, 'New name', name), more], [['', 'Cancel', ''], ['yes', verb, 'primary']],
+    if (!await dialog(title, [h('label', {}, label, name), more], [['', 'Cancel', ''], ['yes', verb, 'primary']],
       () => (NAME.test(name.value) ? send(name.value) : 'A name has 1 to 63 lower case letters, digits, "-" and "_".'))) return '';
     this.search.value = name.value;
     this.show();
@@ -65,6 +66,12 @@ export class DatabasesView {
   }
 
   create() { this.askName('Create a database', 'Create', null, (name) => change('PUT', name)); }
+
+  restore() {
+    this.askName('Restore a dropped database', 'Restore',
+      h('p', {}, 'With the log archive it returns as it was at its drop; otherwise as in the last automatic backup that has it. The history of "default" lists the drops.'),
+      (name) => change('POST', `${name}/db/restore?timeout=2m`), 'Its name');
+  }
 
   fork(from) {
     const at = h('input', { type: 'datetime-local', step: 1 });

@@ -37,6 +37,9 @@ command_fn command_describe, command_explain, command_watch;
 command_fn command_import;
 /* command_archive.c */
 void command_archive_list(struct session *s); /* .restore --list */
+void command_archive_now(struct session *s);  /* .backup --now */
+void command_archive_restore(struct session *s,
+                             const char *name); /* .database restore; name: valid */
 /* command_commits.c */
 command_fn command_commits;
 /* command_file.c */

@@ -1,5 +1,5 @@
-/* command_archive.c — `.restore --list`: prints the ranges of the log archive that a new cluster
- * can restore (docs/spec/operations.md §12.4). */
+/* command_archive.c — commands for the automatic backup: list what it can restore
+ * (docs/spec/operations.md §12.4), make it now, and restore a dropped database from it. */
 #include "command.h"
 
 #include <rq/json/value.h>
@@ -42,4 +42,36 @@ void command_archive_list(struct session *s)
         member_put(&s->text, "\nLast error: ", archive, "error");
     (void)buf_append_byte(&s->text, '\n');
     session_say(s);
+}
+
+/* These requests last as long as the data needs, so they have no time limit. */
+static const struct client_reply *post_and_wait(struct session *s, const char *path)
+{
+    const struct client_request r = {.method = "POST", .path = path, .once = true};
+    const int64_t timeout_ms = client_settings_of(s->client)->timeout_ms;
+
+    client_set_timeout(s->client, 0);
+    const struct client_reply *reply = session_fetch(s, &r);
+    client_set_timeout(s->client, timeout_ms);
+    return reply;
+}
+
+void command_archive_now(struct session *s)
+{
+    const struct client_reply *reply = post_and_wait(s, "auto-backup");
+
+    if (reply)
+        (void)printf("The automatic backup has all databases up to index %llu.\n",
+                     (unsigned long long)json_member_u64(reply->json, "index"));
+}
+
+void command_archive_restore(struct session *s, const char *name)
+{
+    enum { WAIT_MS = 120 * 1000 }; /* for the archive to have the drop, unless .timeout is set */
+    char path[160];
+
+    (void)snprintf(path, sizeof(path), "databases/%s/db/restore?timeout=%lldms", name,
+                   (long long)(s->requests.timeout_ms ? s->requests.timeout_ms : WAIT_MS));
+    if (post_and_wait(s, path) && !s->batch)
+        (void)printf("The database %s was restored as the automatic backup last had it.\n", name);
 }

@@ -138,11 +138,14 @@ void command_database(struct session *s, const struct statement_words *w)
     } else if ((w->count == 2 || (w->count == 3 && strcmp(words[2], "--yes") == 0)) &&
                strcmp(words[0], "drop") == 0) {
         drop(s, words[1], w->count == 3);
+    } else if (w->count == 2 && strcmp(words[0], "restore") == 0) {
+        if (databases_name_check(s, words[1]))
+            command_archive_restore(s, words[1]);
     } else if (w->count >= 2 && strcmp(words[0], "settings") == 0) {
         if (databases_name_check(s, words[1]))
             settings_run(s, w);
     } else {
         session_error(s, "use .database create NAME, fork NAME NEW [TIME|INDEX], rename NAME NEW, "
-                         "drop NAME [--yes], or settings NAME [SETTING=VALUE]");
+                         "drop NAME [--yes], restore NAME, or settings NAME [SETTING=VALUE]");
     }
 }

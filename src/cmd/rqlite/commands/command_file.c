@@ -97,6 +97,8 @@ void command_backup(struct session *s, const struct statement_words *w)
 {
     if (strcmp(w->words[0], "--all") == 0)
         command_folder_save(s, w);
+    else if (strcmp(w->all, "--now") == 0)
+        command_archive_now(s);
     else if (command_file_save(s, w->all, "db/backup") && sole_database_check(s, w->all))
         (void)printf("backup file written successfully\n");
 }

@@ -54,7 +54,8 @@ struct command {
 enum { COMMANDS_OF_RQLITE = 30 }; /* they are first */
 /* In the order of .help. */
 static const struct command commands[] = {
-    {".backup FILE", "Copy the database to FILE; --all FOLDER [PATTERN]: all databases",
+    {".backup FILE",
+     "Copy the database to FILE; --all FOLDER [PATTERN]: all; --now: automatic backup",
      .run = command_backup, .needs = "an output file for the backup"},
     {".blobarray [on|off]", "Show BLOBs as arrays of integers", TOGGLE(blobarray),
      .traits = CHANGES_FORM},
@@ -123,7 +124,7 @@ static const struct command commands[] = {
      TOGGLE(input.confirm)},
     {".connect URL", "Continue with another node or cluster", .run = command_connect,
      .traits = NO_TRANSACTION},
-    {".database create|fork|rename|drop|settings DATABASE",
+    {".database create|fork|rename|drop|restore|settings DATABASE",
      "Manage databases; fork and rename need the new name, settings takes NAME=VALUE",
      .run = command_database, .traits = NO_TRANSACTION},
     {".databases [PATTERN]", "Show name, size and last write of the databases",
