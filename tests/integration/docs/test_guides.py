@@ -10,6 +10,7 @@ import pytest
 
 from harness import Writers, eventually, start_all, until, wait_leader
 from harness.documents import Shell, examples_of
+from integration.databases.test_databases_backup import call, state, write
 
 pytestmark = [pytest.mark.needs("curl"), pytest.mark.xdist_group("port_4001")]
 
@@ -214,3 +215,56 @@ def test_dropped_table(site):
     with Writers([one], count=2):
         site.shell.run(row_by_row)
     assert one.rows("SELECT id FROM orders", "strong") == [[7]]
+
+
+# ---- docs/use/disaster.md ----
+
+def before_the_disaster(site):
+    """Returns the state of the databases, whose last writes are only in the log."""
+    one, *_ = site.start_with_archive()
+    call(one, "PUT", "/shop", {"limits": {"requests": 99}}, 201)
+    one.execute("DROP TABLE t")
+    write(one, "shop", "first")
+    site.shell.run(*examples_of("Before a disaster"))
+    for name in ("default", "shop"):
+        write(one, name, "last")
+    return state(one)
+
+
+def test_disaster_of_a_drop(site):
+    expected, one = before_the_disaster(site), site.nodes[0]
+    find, restore = examples_of("A dropped table")
+    one.execute("CREATE TABLE orders AS SELECT 7 AS id; CREATE INDEX by_id ON orders(id)")
+    one.execute("DROP TABLE orders")
+    one.execute("INSERT INTO large VALUES('later')")
+    site.wait_ready()
+    site.shell.run(restore.replace("4710", str(int(site.shell.run(find).split()[1]) - 1)))
+    assert one.rows("SELECT id, v FROM orders INDEXED BY by_id, large", "strong") == [[7, "later"]]
+
+    by_name, by_file = examples_of("A dropped database")
+    call(one, "DELETE", "/shop")
+    call(one, "GET", "/shop", status=404)  # this node has applied the drop
+    assert "-- drop database shop" in site.shell.run(by_name)
+    assert state(one) == expected
+    call(one, "DELETE", "/shop")
+    site.wait_archived()
+    site.shell.run(by_file)
+    assert state(one) == expected
+
+
+@pytest.mark.parametrize(("heading", "lost"), [("A lost quorum", "node1 node3"), ("A lost site", "node1 node2 node3")], ids=["quorum", "site"])
+def test_disaster_of_lost_nodes(site, heading, lost):
+    expected, (one, two, _) = before_the_disaster(site), site.nodes
+    check, recover = examples_of(heading)
+    site.wait_archived()
+    two.rows("SELECT 1", "linearizable")
+    two.terminate()
+    for node in site.nodes[::2]:
+        node.kill()
+    print(site.shell.run(f"rm -r {lost}\n{check}"))
+    site.shell.start(recover)
+    until(lambda: all(node.ready() for node in site.nodes), "the new nodes are ready", 120)
+    assert state(one) == expected
+    write(one, "shop", "again")
+    (check_backup,) = examples_of("Before a disaster")
+    site.shell.run(f"{check_backup.strip()} -restore-cluster {one.status('store.cluster_id')}")
