@@ -249,7 +249,7 @@ static void chunk_done(struct snapshot_task *t)
     struct node_export *x = LIST_ENTRY(t, struct node_export, task);
 
     if (t->rc || x->part.last)
-        d->snapshot.export_until_ns = 0;
+        x->until_ns = 0;
     if (t->rc == ERR_CORRUPT && d->phase == NODE_OPEN)
         repair_on_damage(d, t->why.text);
     part_end(x, t->rc == 0 && buf_len(&x->bytes) == 0 ? ERR_BUSY : t->rc);
@@ -291,8 +291,8 @@ void node_export_database(struct node *n, const struct node_export_source *sourc
     struct database *d = s->database;
     int rc = now_ns < s->not_before_ns ? ERR_NOT_READY : ERR_BUSY;
     s->for_transfer = true;
-    if (d)
-        d->snapshot.export_until_ns = now_ns + KEEP_OPEN_MS * ENV_MS_NS;
+    /* Also if it is not open yet: it could be opened and closed again between two calls. */
+    x->until_ns = now_ns + KEEP_OPEN_MS * ENV_MS_NS;
     if (d && d->phase == NODE_OPEN)
         rc = snapshot_prepare(d, source->index);
     x->source = *source;
@@ -319,7 +319,9 @@ void node_export_cancel(struct node *n)
 
 bool node_export_uses(const struct database *d)
 {
-    return env_now_ns(d->env) < d->snapshot.export_until_ns;
+    const struct node_export *x = &d->node->snapshot.image;
+
+    return x->source.database_id == d->id && env_now_ns(d->env) < x->until_ns;
 }
 
 /* A task that has not begun would never end. */

@@ -501,6 +501,7 @@ struct node_export {
     struct snapshot_task task;
     struct node_export_source source; /* of the task */
     uint64_t parent_index;            /* that its first chunk has chosen */
+    uint64_t until_ns; /* its database stays open for the next chunk */
     struct node_export_part part;
     struct buf bytes;
     node_export_fn *done; /* NULL: no call is pending, or it was canceled */
@@ -606,7 +607,6 @@ void catalog_fetch_on_frame(struct node *n, const struct peer_conns_entry *from,
 
 struct database_snapshots {
     struct snapshot_source *export; /* NULL: it is not being read */
-    uint64_t export_until_ns;       /* it stays open for the next chunk */
     struct snapshot_tasks stored;
     struct snapshot_take take;
     struct snapshot_policy policy;
