@@ -172,6 +172,9 @@ static bool has_rows_up_to(const struct sim_server *v, uint64_t index)
 
     if (applied >= index)
         return true;
+    /* One of several databases that is stalled for lack of space does not count for /readyz. */
+    if (node_catalog(v->node)->count > 1 && sim_disk_was_full(v->sim))
+        return node_export_position(v->node).index >= index;
     return node_export_position(v->node).index >= index &&
            applied >= catalog_find_id(node_catalog(v->node), WIRE_DEFAULT_ID)->database.last_index;
 }

@@ -5,6 +5,7 @@
 #include "sim_int.h"
 
 /* ---- crashes --------------------------------------------------------------------------------- */
+#include <rq/catalog.h>
 
 static const struct {
     uint32_t percent;     /* of the faults that wait for this probe */
@@ -20,11 +21,28 @@ static const struct {
     [PROBE_CATALOG_FETCHED] = {50, 1, 1000},
 };
 
+/* A catch-up stores its catalog and then deletes the log. This aims between the two. */
+static void crash_before_log_reset(struct sim_server *v, enum probe_id p, struct prng *r)
+{
+    struct raft_view view = {.last_index = UINT64_MAX};
+
+    if (v->node && v->open)
+        raft_view_get(node_raft(v->node), &view);
+    if (v->node && node_catalog(v->node)->index > view.last_index)
+        host_crash_at_call(v->host, HOST_CRASH_PROCESS, prng_range(r, 6, 14));
+    else
+        sim_probe_await(v->sim, p, crash_before_log_reset, prng_u64(r));
+}
+
 static void crash(struct sim_server *v, enum probe_id p, struct prng *r)
 {
     enum host_crash kind = prng_chance_ppm(r, 750000) ? HOST_CRASH_POWER : HOST_CRASH_PROCESS;
 
     v->sim->result->families[SIM_FAMILY_CRASH_PROBE]++;
+    if (p == PROBE_CATALOG_FETCHED && prng_chance_ppm(r, 700000)) {
+        sim_probe_await(v->sim, PROBE_CATALOG_STORED, crash_before_log_reset, prng_u64(r));
+        return;
+    }
     host_crash_at_call(v->host, kind, prng_range(r, crashes[p].first, crashes[p].last));
     if (p == PROBE_LOG_BATCH && prng_chance_ppm(r, 600000)) /* most crashes do not tear it */
         sim_probe_await(v->sim, p, crash, prng_u64(r));

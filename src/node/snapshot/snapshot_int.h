@@ -501,7 +501,7 @@ struct node_export {
     struct snapshot_task task;
     struct node_export_source source; /* of the task */
     uint64_t parent_index;            /* that its first chunk has chosen */
-    uint64_t until_ns; /* its database stays open for the next chunk */
+    uint64_t until_ns;                /* its database stays open for the next chunk */
     struct node_export_part part;
     struct buf bytes;
     node_export_fn *done; /* NULL: no call is pending, or it was canceled */
