@@ -62,6 +62,11 @@ struct node_export_position node_export_position(const struct node *n)
     return p;
 }
 
+uint64_t node_export_term_at(const struct node *n, uint64_t index)
+{
+    return raft_term_at(n->replication.raft, index);
+}
+
 bool node_export_confirm(struct node *n, uint64_t since_ns)
 {
     if (n->read.index.leader_confirmed_ns < since_ns)

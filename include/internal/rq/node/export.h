@@ -33,6 +33,8 @@ struct node_export_position {
 struct node_export_position node_export_position(const struct node *n);
 /* After a position with `leads` and this term: returns true if that still holds. It is cheaper. */
 bool node_export_leads(const struct node *n, uint64_t term);
+/* Returns the term of an entry of the open node; 0: it is compacted, or not in the log yet. */
+uint64_t node_export_term_at(const struct node *n, uint64_t index);
 /* Returns true if a quorum has confirmed this leader after since_ns (env_now_ns), as for a linearizable
  * read (thesis §6.4). Otherwise it asks for that: call it again later. If no write is in progress, the
  * confirmation also renews `idle`. */

@@ -600,6 +600,24 @@ static void upload_done(void *ctx)
     }
 }
 
+/* A leader stores no entry of a later term than its own. So if this log has such an entry at the index of
+ * the object, the object is of another history. Compacted entries cannot be compared. */
+static bool contradicts_log(const struct archive *a, const struct archive_object *o)
+{
+    return o->last <= a->position.index && node_export_term_at(a->node, o->last) > o->term;
+}
+
+/* Records the conflict, so that the refusal outlasts the entry that has shown it. */
+static int conflict_run(void *ctx)
+{
+    struct archive *a = ctx;
+    struct node_export_position at = a->position;
+
+    a->checked_term = 0;
+    at.term_start_index = 0; /* no stored object counts as an earlier one of this history */
+    return archive_listing_check_history(&a->listing, a->env, a->dir, &at, &a->task.why);
+}
+
 /* After the confirmation, the position includes all writes that were acknowledged before the round, and
  * every later leader will list what this one has listed. */
 static void confirmation_await(void *ctx)
@@ -623,7 +641,10 @@ static void confirmation_await(void *ctx)
         fail(a, ARCHIVE_AHEAD_TEXT);
         return;
     }
-    segment_next(a);
+    if (contradicts_log(a, &a->summary.manifest) || contradicts_log(a, &a->summary.end))
+        submit(a, conflict_run, segment_next);
+    else
+        segment_next(a);
 }
 
 static void refreshed(struct archive *a)
