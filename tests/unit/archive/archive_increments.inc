@@ -171,3 +171,20 @@ static void test_a_damaged_default_does_not_stop_the_backup_of_others(void **sta
     check_refused(latest, ERR_NOT_FOUND, "the database default: the leader could not read it");
     tenants_end();
 }
+
+static void test_a_failed_restore_leaves_an_existing_file(void **state)
+{
+    char bytes[8];
+    size_t len;
+
+    increments_begin(0);
+    increment_store();
+    sim_disk_file_put(host_disk(t.restorer), "data/out", "mine", 4);
+    keeps_target = true;
+    const int rc = restore(latest);
+    keeps_target = false;
+    assert_int_not_equal(rc, 0);
+    assert_int_equal(sim_disk_cache_read(host_disk(t.restorer), "data/out", bytes, sizeof(bytes), 0, &len), 0);
+    assert_int_equal(len, 4);
+    tenants_end();
+}

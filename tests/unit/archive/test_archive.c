@@ -451,6 +451,8 @@ static void omitted(void *ctx, const struct wire_database *d, const char *why)
 {
 }
 
+static bool keeps_target; /* of the previous restore */
+
 static void restore_run(struct env_job *job)
 {
     static const atomic_bool cancel = false;
@@ -464,7 +466,8 @@ static void restore_run(struct env_job *job)
         .dir = "data",
         .path = "data/out"};
     char path[DB_PATH_MAX];
-    (void)!env_file_remove(e, config.path);
+    if (!keeps_target)
+        (void)!env_file_remove(e, config.path);
     t.rc = archive_restore(&config, &t.why);
     if (t.others.count > 0)
         catalog_remove(&t.others, t.others.by_id[0]);
@@ -886,6 +889,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_an_unreadable_database_is_restored_from_older_objects),
         cmocka_unit_test(test_a_database_is_dropped_during_a_restore),
         cmocka_unit_test(test_damage_is_refused),
+        cmocka_unit_test(test_a_failed_restore_leaves_an_existing_file),
         cmocka_unit_test(test_a_damaged_default_does_not_stop_the_backup_of_others),
         cmocka_unit_test(test_chains_are_bounded_and_continue_with_another_leader),
         cmocka_unit_test(test_each_bad_object_is_named_and_can_be_replaced),

@@ -131,7 +131,10 @@ int archive_db_save(struct archive_db *d, struct env *e, const char *path,
         if (rc == 0 && buf_len(&part) > 0)
             rc = env_file_write(file, buf_slice(&part).data, buf_len(&part), offset);
     }
+    const bool is_incomplete = rc != 0 && file;
     env_file_close(file);
+    if (is_incomplete)
+        (void)!env_file_remove(e, path);
     buf_fini(&part);
     db_backup_end(backup);
     return rc;

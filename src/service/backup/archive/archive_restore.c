@@ -626,8 +626,6 @@ int archive_restore(const struct archive_restore_config *config, struct err_text
         (void)dir_clear(r.env, r.work_dir);
     else
         archive_restore_remove_leftovers(r.env, config->dir);
-    if (rc != 0 && !config->all)
-        (void)!env_file_remove(r.env, config->path);
     if (rc != 0)
         return err_set(why, rc, "%s", text_or(reason.text, err_text_of(rc)));
     result_log(&r);
