@@ -6,7 +6,7 @@ import time
 
 from common import BOTH_MODES
 from harness import eventually, wait_leader
-from integration.databases.test_databases_backup import configure, objects, populate, state, write
+from integration.databases.test_databases_backup import ARCHIVE, archived, configure, objects, populate, state, write
 
 FILL = "CREATE TABLE big AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000) SELECT randomblob(2000) AS v FROM n"
 
@@ -135,3 +135,26 @@ def test_a_copy_that_has_passed_the_archive_in_a_later_term_does_not_continue_it
     eventually(lambda: "this leader does not have" in node.request("POST", "/auto-backup", None, 60).text, node.tail, 60)
     assert objects(cluster, "*") == stored
     assert list(pathlib.Path(copy).glob("backup-conflict-*"))
+
+
+def test_an_earlier_snapshot_and_the_log_replace_a_bad_image(cluster):
+    path = configure(cluster, interval="1h", export=False, **ARCHIVE)
+    node = cluster.start("n", flags=["-auto-backup", path])
+    node.execute(FILL)
+    populate(node)
+    back_up(node)
+    before = objects(cluster, "*.image")
+    for name in ("default", "a", "b"):
+        write(node, name, "in the image")
+    back_up(node)
+    for name in ("default", "a"):
+        write(node, name, "in the log")
+    archived(node)
+    expected = state(node)
+    node.kill()
+    for name, spoil in (("damaged", lambda image: os.truncate(image, 50)), ("lost", os.remove)):
+        for image in objects(cluster, "*.image") - before:
+            spoil(image)
+        new = cluster.start(name, flags=["-auto-restore", path])
+        assert state(new) == expected
+        assert "from an earlier snapshot" in new.log()

@@ -168,13 +168,14 @@ static int chain_install(struct restore *r, const struct archive_object *image,
 }
 
 /* Replaces r->db. A database without an image begins empty. */
-static int database_open(struct restore *r, const struct wire_database *d, struct err_text *why)
+static int database_open(struct restore *r, const struct archive_object *manifest,
+                         const struct wire_database *d, struct err_text *why)
 {
     const struct archive_object *image = NULL;
 
     archive_db_close(&r->db);
     r->db.id = d->id;
-    int rc = archive_image_find(&r->listing, &r->plan.manifest, d, &image, why);
+    int rc = archive_image_find(&r->listing, manifest, d, &image, why);
     if (rc == 0)
         rc = dir_clear(r->env, r->work_dir);
     if (rc == 0)
@@ -194,8 +195,9 @@ static bool changes_a_database(const struct db_entry *e)
 }
 
 /* Applies those of the entries that the open database lacks. */
-static int entries_apply(struct restore *r, struct slice rest, struct err_text *why)
+static int entries_apply(void *ctx, struct slice rest, struct err_text *why)
 {
+    struct restore *r = ctx;
     struct db_entry batch[BATCH_MAX];
     uint32_t count = 0;
     uint64_t ms;
@@ -244,9 +246,22 @@ static bool is_first(const struct restore *r, uint64_t id)
     return r->first.exists && r->first.id == id;
 }
 
-static int database_replay(struct restore *r, const struct wire_database *d, const char *path)
+static int database_save(struct restore *r, const struct wire_database *d, const char *path)
 {
     struct db_state state;
+
+    db_state(r->db.db, &state);
+    if (db_state_is_not_restored(&state))
+        return ERR_NOT_RESTORED;
+    if (r->index < d->last_index)
+        return err_set(r->why, ERR_NOT_FOUND, "its entries after index %" PRIu64 " are missing",
+                       r->index);
+    const int rc = space_check(r, state.page_count * WIRE_PAGE_BYTES);
+    return rc ? rc : archive_db_save(&r->db, r->env, path, r->access.cancel, r->why);
+}
+
+static int database_replay(struct restore *r, const struct wire_database *d, const char *path)
+{
     int rc;
 
     if (is_first(r, d->id)) {
@@ -254,20 +269,11 @@ static int database_replay(struct restore *r, const struct wire_database *d, con
         *r->why = r->first.why;
         r->access.store_failed = r->first.store_failed;
     } else {
-        rc = database_open(r, d, r->why);
+        rc = database_open(r, &r->plan.manifest, d, r->why);
         if (rc == 0)
             rc = waiting_apply(r);
     }
-    if (rc != 0)
-        return rc;
-    db_state(r->db.db, &state);
-    if (db_state_is_not_restored(&state))
-        return ERR_NOT_RESTORED;
-    if (r->index < d->last_index)
-        return err_set(r->why, ERR_NOT_FOUND, "its entries after index %" PRIu64 " are missing",
-                       r->index);
-    rc = space_check(r, state.page_count * WIRE_PAGE_BYTES);
-    return rc ? rc : archive_db_save(&r->db, r->env, path, r->access.cancel, r->why);
+    return rc ? rc : database_save(r, d, path);
 }
 
 /* ---- a database without entries -------------------------------------------------------------- */
@@ -480,7 +486,7 @@ static int entry_route(struct restore *r, const struct db_entry *e)
         return waiting_append(r, d->id, e);
     r->first.exists = true;
     r->first.id = d->id;
-    r->first.rc = database_open(r, d, &r->first.why);
+    r->first.rc = database_open(r, &r->plan.manifest, d, &r->first.why);
     r->first.store_failed = r->access.store_failed;
     return 0;
 }
@@ -535,6 +541,63 @@ static bool concerns_one_database(const struct restore *r, int rc)
            rc == ERR_VERSION || rc == ERR_NOT_RESTORED;
 }
 
+/* Opens the database as of an earlier manifest. *tried is the record whose image has failed last, and
+ * gets the index of this image. */
+static int earlier_open(struct restore *r, const struct archive_object *m,
+                        struct wire_database *tried)
+{
+    struct catalog catalog = {.count = 0};
+    const int rc = archive_manifest_read(&r->access, m, &catalog, r->why);
+    const struct catalog_record *record = rc ? NULL : catalog_find_id(&catalog, tried->id);
+    const uint64_t image_index = record ? record->database.image_index : 0;
+
+    catalog_fini(&catalog);
+    if (rc != 0)
+        return rc;
+    if (image_index == tried->image_index)
+        return ERR_NOT_FOUND;
+    tried->image_index = image_index;
+    return database_open(r, m, tried, r->why);
+}
+
+/* Rebuilds a database whose chain is lost or damaged from an earlier snapshot and the segments after it.
+ * If the archive does not have those either, `failure` and its reason stay the result. */
+static int earlier_replay(struct restore *r, const struct wire_database *d, const char *path,
+                          int failure)
+{
+    const struct archive_object *used = &r->plan.manifest;
+    const struct archive_span all =
+        archive_listing_span(&r->listing, used->cluster_id, ARCHIVE_MANIFEST);
+    const struct archive_object *m = all.end;
+    const struct err_text reason = *r->why;
+    struct wire_database tried = *d;
+    int rc = failure;
+
+    for (int count = 0;
+         m > all.begin && count < ARCHIVE_CHAIN_MAX && concerns_one_database(r, rc);) {
+        m--;
+        if (m->flags != 0 || m->base >= used->base || m->last > r->plan.index)
+            continue;
+        if (archive_listing_reach(&r->listing, m->cluster_id, m->base) < r->plan.index)
+            break;
+        r->why->text[0] = '\0';
+        rc = earlier_open(r, m, &tried);
+        count++;
+    }
+    if (rc == 0)
+        rc = segments_read(r, m->base, entries_apply, r);
+    if (rc == 0)
+        rc = database_save(r, d, path);
+    if (rc == 0)
+        env_warn(r->env, "archive",
+                 "the database %s is rebuilt in full from an earlier snapshot and the log: %s",
+                 d->name, reason.text);
+    if (!concerns_one_database(r, rc))
+        return rc;
+    *r->why = reason;
+    return failure;
+}
+
 static int database_restore(struct restore *r, struct catalog_record *record)
 {
     const struct archive_restore_config *c = r->config;
@@ -553,7 +616,9 @@ static int database_restore(struct restore *r, struct catalog_record *record)
     archive_restore_path(c->dir, d->id, path, sizeof(path));
     r->why->text[0] = '\0';
     r->access.store_failed = false;
-    const int rc = file_create(r, record, c->all ? path : c->path);
+    int rc = file_create(r, record, c->all ? path : c->path);
+    if ((rc == ERR_NOT_FOUND || rc == ERR_CORRUPT) && !record->ctx)
+        rc = earlier_replay(r, d, c->all ? path : c->path, rc);
     record->ctx = NULL;
     if (rc == 0)
         return 0;
