@@ -250,6 +250,9 @@ static void listed(void *ctx, int rc)
         b->term = 0;
     else if (rc != 0)
         (void)err_set(&b->health.error, rc, "%s", archive_error(b->archive));
+    /* No backup is known, so the age must not count from the start of this process. */
+    if (rc == ERR_IO && c.newest_ms == 0 && catalog_last_change(node_catalog(b->node), 0) != 0)
+        age_set(b, age_of(b, 0));
     check_later(b);
 }
 

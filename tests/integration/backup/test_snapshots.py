@@ -81,6 +81,17 @@ def test_schedule_and_age_follow_the_store(cluster):
     eventually(lambda: node.counter("uploader.num_uploads_ok") == 1, node.tail, 60)
     assert age() < 1800
 
+    node.kill()
+    folder = pathlib.Path(cluster.root, "store/db.archive")
+    moved = folder.rename(folder.with_name("moved"))
+    folder.touch()  # it cannot be listed
+    node.start().wait_ready()
+    eventually(lambda: age() > 1e9, node.tail, 60)
+    folder.unlink()
+    moved.rename(folder)
+    back_up(node)
+    assert age() < 1800
+
 
 def test_an_export_with_a_time_is_not_restored_with_an_earlier_snapshot(cluster):
     node = cluster.start("n", flags=["-auto-backup", configure(cluster, interval="1h", timestamp=True)])
