@@ -6,6 +6,7 @@
 #include "sim_operator_requests.h"
 #include "sim_refusal.h"
 #include <cjson/cJSON.h>
+#include <rq/node/access.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -173,7 +174,8 @@ static bool has_rows_up_to(const struct sim_server *v, uint64_t index)
     if (applied >= index)
         return true;
     /* One of several databases that is stalled for lack of space does not count for /readyz. */
-    if (node_catalog(v->node)->count > 1 && sim_disk_was_full(v->sim))
+    if (node_catalog(v->node)->count > 1 && sim_disk_was_full(v->sim) &&
+        node_default_is_stalled(v->node))
         return node_export_position(v->node).index >= index;
     return node_export_position(v->node).index >= index &&
            applied >= catalog_find_id(node_catalog(v->node), WIRE_DEFAULT_ID)->database.last_index;

@@ -1,6 +1,7 @@
 /* database_access.c — what the database of this node may be used for while it is replaced or
  * repaired. The module snapshot sets the state (access_state.c). */
 #include "node_int.h"
+#include <rq/node/access.h>
 
 static const struct {
     const char *name;
@@ -30,4 +31,9 @@ bool database_access_allows(const struct database *d, enum database_use use)
 const char *database_access_name(const struct database *d)
 {
     return states[d->access].name;
+}
+
+bool node_default_is_stalled(const struct node *n)
+{
+    return n->default_db->access == ACCESS_STALLED;
 }
