@@ -123,7 +123,9 @@ def test_each_index_can_be_restored_after_changes_of_the_key(cluster):
     node, written = cluster.start(), []
     stores.fill(node)
     for number, key in enumerate([None, a, b, None]):
-        restarted(cluster, node, None, interval="1h")  # adds an entry that precedes the next snapshot
+        node.terminate()
+        node.flags = []  # a periodic backup could add a snapshot of its own
+        node.start().wait_ready()  # adds an entry that precedes the next snapshot
         restarted(cluster, node, key, **ARCHIVE)
         eventually(lambda: len([*folder.glob("*.manifest"), *folder.glob("*.manifest.age")]) > number, node.tail)
         node.execute("INSERT INTO t VALUES(?)", number)
