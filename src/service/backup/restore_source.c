@@ -79,24 +79,19 @@ static void choose_with_export(struct env *e, const struct archive_listing *c,
         out->uses_archive = database.len == 0 && may_have_others(e, c, &export->mark, &out->target);
 }
 
-/* A cluster that may not replace the export still writes its archive. If it also has a higher term, it
- * was probably recovered from the export's cluster, and only the operator can choose between them. */
-static int successor_check(struct env *e, const struct archive_listing *c, uint64_t cluster_id,
-                           struct err_text *why)
+/* A cluster that may not replace the export still writes its archive. It can be a recovered one that
+ * has lost writes, or a drill. The store does not tell which, and a drill must not prevent a restore. */
+static void newer_cluster_report(struct env *e, const struct archive_listing *c,
+                                 uint64_t cluster_id)
 {
-    const struct archive_object *own = archive_listing_newest(c, cluster_id, ARCHIVE_MANIFEST);
     const struct archive_object *newest = manifest_guess(c, &(struct archive_target){.ms = 0});
 
-    if (!newest || newest == own)
-        return 0;
-    (void)err_set(why, 0,
-                  "the export is of the cluster %016llx, but the newest snapshot is of %016llx: "
-                  "choose one with -restore-to latest -restore-cluster ID",
-                  (unsigned long long)cluster_id, (unsigned long long)newest->cluster_id);
-    if (own && newest->term > own->term)
-        return ERR_EXISTS;
-    env_warn(e, "archive", "%s", why->text);
-    return 0;
+    if (newest && newest->cluster_id != cluster_id)
+        env_warn(
+            e, "archive",
+            "restoring the cluster %016llx of the export, but the newest snapshot is of %016llx: "
+            "choose one with -restore-to latest -restore-cluster ID",
+            (unsigned long long)cluster_id, (unsigned long long)newest->cluster_id);
 }
 
 /* An account that was set up for rqlite may only have access to the export. */
@@ -131,7 +126,7 @@ int restore_source_choose(const struct archive_access *a, const struct auto_rest
     else if (rc == 0 && c.count + c.old_count == 0)
         rc = err_set(why, ERR_NOT_FOUND, "%s has no archive", objstore_destination(a->store));
     if (rc == 0 && stamp_s == 0 && out->target.cluster_id != config->target.cluster_id)
-        rc = successor_check(a->env, &c, out->target.cluster_id, why);
+        newer_cluster_report(a->env, &c, out->target.cluster_id);
     if (rc == 0)
         why->text[0] = '\0';
     mem_free(c.at);

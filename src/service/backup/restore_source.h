@@ -13,7 +13,7 @@ struct restore_source {
 };
 
 /* export: the state of that object; NULL: the configuration has none. Returns 0, or an error with `why`
- * if the store cannot be listed or has nothing; ERR_EXISTS: the operator must choose a cluster.
+ * if the store cannot be listed or has nothing.
  * The backup may still turn out to be incomplete. */
 int restore_source_choose(const struct archive_access *a, const struct auto_restore_config *config,
                           const struct objstore_found *export, struct restore_source *out,
