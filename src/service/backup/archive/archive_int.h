@@ -4,6 +4,7 @@
  *   archive_writer.c     archive_restore.c    rounds of uploads; the databases of one moment
  *   archive_snapshot.c   archive_plan.c       images and their manifest; the objects for a target
  *   archive_retention.c  archive_reader.c     what is removed; single segments, for the history
+ *   archive_summary.c                         what the store has, for the uploader and /status
  *   archive_upload.c     archive_read.c       one object to the store, and from it
  *   archive_listing.c    archive_db.c         chains and ranges; a database that entries change
  *   archive_name.c  archive_file.c  archive_entry.c  archive_target.c    formats */
@@ -74,6 +75,32 @@ int archive_listing_check_history(const struct archive_listing *c, struct env *e
 #define ARCHIVE_AHEAD_TEXT                                                                         \
     "it has entries that this leader does not have; if the cluster was started from a copy of "    \
     "its directories, configure another path"
+
+/* ---- archive_summary.c ----------------------------------------------------------------------- */
+
+enum { ARCHIVE_RANGES_MAX = 64 };
+/* What the store contains. */
+struct archive_summary {
+    uint64_t index;    /* the next segment continues after it; 0: it needs a snapshot first */
+    uint64_t entry_ms; /* time of the last segment that has one */
+    struct archive_object manifest, end; /* the newest; last 0: none */
+    uint64_t reach;                      /* of the segments after that manifest */
+    uint64_t gaps;
+    bool needs_other_keys; /* to restore the newest moment */
+    uint64_t ms;           /* time of the last listing or upload */
+    uint32_t range_count;
+    struct archive_range ranges[ARCHIVE_RANGES_MAX]; /* the newest, of all clusters */
+};
+/* id: of the cluster. The caller sets s->ms afterwards. */
+void archive_summary_make(struct archive_summary *s, const struct archive_listing *c, uint64_t id,
+                          const struct objstore_config *settings);
+bool archive_has_other_keys(const struct objstore_config *settings, const struct archive_object *o);
+/* Logs a warning if a recovery from a node that was behind has lost writes that the archive has. */
+void archive_summary_warn_of_recovery(struct env *e, const struct archive_listing *c,
+                                      const struct wire_former *former);
+/* Writes the object of archive_status. error: "" for none. */
+void archive_summary_write(const struct archive_summary *s, const struct archive_counters *c,
+                           uint64_t cluster_id, const char *error, struct json_writer *w);
 
 /* ---- archive_retention.c --------------------------------------------------------------------- */
 

@@ -11,33 +11,18 @@
  * the store, to keep the entries that they would have to upload as leader. */
 #include "archive_int.h"
 
-#include <rq/json/fields.h>
 #include <rq/node.h>
 #include <rq/node/clock.h>
 #include <rq/util/text.h>
 
 enum {
-    LIST_ROUNDS = 60, /* between two listings, unless something unexpected may be in the store */
-    RANGES_MAX = 64,
+    LIST_ROUNDS = 60,   /* between two listings, unless something unexpected may be in the store */
     BACKOFF_MAX = 6,    /* intervals */
     CONFIRM_MS = 5,     /* between two checks for the confirmation */
     HURRY_MS = 100,     /* between rounds while a load waits */
     HURRY_FAILURES = 3, /* after so many in a row, it no longer waits */
     BAD_SEGMENTS_MAX = 16,
     KEEP_BYTES_MAX = 512 * 1024 * 1024,
-};
-
-/* What the store contains. */
-struct summary {
-    uint64_t index;    /* the next segment continues after it; 0: it needs a snapshot first */
-    uint64_t entry_ms; /* time of the last segment that has one */
-    struct archive_object manifest, end; /* the newest; last 0: none */
-    uint64_t reach;                      /* of the segments after that manifest */
-    uint64_t gaps;
-    bool needs_other_keys; /* to restore the newest moment */
-    uint64_t ms;           /* time of the last listing or upload */
-    uint32_t range_count;
-    struct archive_range ranges[RANGES_MAX]; /* the newest, of all clusters */
 };
 
 struct snapshots {
@@ -72,7 +57,7 @@ struct archive {
     struct env_task task; /* its job owns the fields from here to `replaced` while it runs */
     struct objstore *store, *snapshot_store; /* the job only opens the second one */
     struct archive_listing listing;
-    struct summary found;
+    struct archive_summary found;
     struct node_export_position position; /* of this round */
     uint32_t rounds_to_list;
     uint64_t checked_term; /* in which the history was checked */
@@ -82,7 +67,7 @@ struct archive {
     struct archive_object replaced; /* the segment that is being uploaded again; last 0: none */
 
     void (*then)(struct archive *a); /* follows the job if it succeeds */
-    struct summary summary;          /* copy of `found` for the LOOP thread */
+    struct archive_summary summary;  /* copy of `found` for the LOOP thread */
     enum { ROUND_PAUSED, ROUND_SOON, ROUND_RUNNING } round;
     uint64_t listed_ns;
     bool lacks_entries;      /* the log does not continue the archive */
@@ -100,85 +85,10 @@ struct archive {
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
-/* Inserts a range in the order of time. If there are too many, the oldest is left out. */
-static void range_keep(struct summary *s, const struct archive_range *g)
-{
-    if (s->range_count == RANGES_MAX) {
-        if (g->first_ms < s->ranges[0].first_ms)
-            return;
-        memmove(s->ranges, s->ranges + 1, --s->range_count * sizeof(*g));
-    }
-    uint32_t i = s->range_count++;
-    for (; i > 0 && s->ranges[i - 1].first_ms > g->first_ms; i--)
-        s->ranges[i] = s->ranges[i - 1];
-    s->ranges[i] = *g;
-}
-
-static bool has_other_keys(const struct archive *a, const struct archive_object *o)
-{
-    return o->keys != age_keys_tag(&a->settings.recipients) || o->encrypted != (o->keys != 0);
-}
-
 static void summarize(struct archive *a)
 {
-    const uint64_t id = a->position.cluster_id;
-    const struct archive_span segments = archive_listing_span(&a->listing, id, ARCHIVE_SEGMENT);
-    const struct archive_object *m = archive_listing_newest(&a->listing, id, ARCHIVE_MANIFEST);
-    const struct archive_object *end = archive_listing_newest(&a->listing, id, ARCHIVE_END);
-    struct summary *s = &a->found;
-    struct archive_range g;
-
-    *s = (struct summary){.ms = archive_ms(env_wall_ns(a->env))};
-    if (end)
-        s->end = *end;
-    if (m) {
-        s->manifest = *m;
-        s->reach = m->flags & ARCHIVE_STANDALONE ? m->base
-                                                 : archive_listing_reach(&a->listing, id, m->base);
-        s->needs_other_keys = has_other_keys(a, m);
-    }
-    for (const struct archive_object *o = segments.begin; o < segments.end; o++) {
-        s->index = max_u64(s->index, o->last);
-        if (o->ms != 0)
-            s->entry_ms = o->ms;
-        s->needs_other_keys |= o->last > s->manifest.base && has_other_keys(a, o);
-    }
-    if (s->index == 0 && !(s->manifest.flags & ARCHIVE_STANDALONE))
-        s->index = s->manifest.base;
-    for (size_t at = 0; archive_listing_range(&a->listing, &at, &g);) {
-        const bool is_kept_for_export = a->settings.timestamp && g.first == g.last;
-        range_keep(s, &g);
-        if (g.cluster_id == id && !g.is_standalone && !is_kept_for_export)
-            s->gaps += g.last < s->index;
-    }
-}
-
-/* A recovery from a node that was behind loses writes that the archive still has. */
-static void recovery_check(struct archive *a)
-{
-    const struct wire_former *former = &a->position.former[0];
-    struct archive_range g;
-    uint64_t last = 0;
-    bool written = false; /* entries of elections and of changes of members have no time */
-
-    for (size_t at = 0; archive_listing_range(&a->listing, &at, &g);) {
-        if (g.cluster_id != former->cluster_id || g.is_standalone)
-            continue;
-        last = g.last;
-        written = g.first > former->last_index;
-    }
-    for (size_t i = 0; i < a->listing.count; i++) {
-        const struct archive_object *o = &a->listing.at[i];
-        written |= o->cluster_id == former->cluster_id && o->kind == ARCHIVE_SEGMENT &&
-                   o->ms != 0 && o->last > former->last_index;
-    }
-    if (written && last > former->last_index)
-        env_warn(a->env, "archive",
-                 "the archive has entries up to index %" PRIu64
-                 ", but the recovery kept only those up to %" PRIu64
-                 ". To get the lost writes, start a node with an empty directory, "
-                 "-auto-restore and -restore-to latest -restore-cluster %016" PRIx64,
-                 last, former->last_index, former->cluster_id);
+    archive_summary_make(&a->found, &a->listing, a->position.cluster_id, &a->settings);
+    a->found.ms = archive_ms(env_wall_ns(a->env));
 }
 
 /* Opening creates the directory of a store. That must happen at the start: later, a missing directory
@@ -231,7 +141,7 @@ static int refresh_run(void *ctx)
         a->retention.stamp_ms = (uint64_t)objstore_oldest_stamp(a->store, &a->task.cancel) * 1000;
     if (!elected)
         return 0;
-    recovery_check(a);
+    archive_summary_warn_of_recovery(a->env, &a->listing, &a->position.former[0]);
     rc = archive_listing_check_history(&a->listing, a->env, a->dir, &a->position, &a->task.why);
     if (rc == 0)
         a->checked_term = a->position.term;
@@ -515,7 +425,7 @@ static void object_upload(struct archive *a, struct archive_object o)
  * uploaded. Times of entries are rounded up, so the current millisecond is not covered. */
 static void end_mark(struct archive *a)
 {
-    const struct summary *s = &a->summary;
+    const struct archive_summary *s = &a->summary;
     const struct node_idle *idle = &a->position.idle;
     struct archive_object end = {.kind = ARCHIVE_END, .last = max_u64(s->index, s->reach)};
 
@@ -524,7 +434,7 @@ static void end_mark(struct archive *a)
     else if (a->settings.archive && s->end.ms >= s->entry_ms)
         end.ms = s->end.ms;
     const bool differs = end.last != s->end.last || end.ms != s->end.ms || a->has_bad_end ||
-                         has_other_keys(a, &s->end);
+                         archive_has_other_keys(&a->settings, &s->end);
     a->has_bad_end = false;
     if (differs && end.last != 0 && end.last >= s->end.last)
         object_upload(a, end);
@@ -715,13 +625,8 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     a->config_path = path;
     a->dir = dir;
     a->settings = *settings;
-    const struct archive_snapshot_config snapshot = {.env = e,
-                                                     .node = n,
-
-                                                     .dir = dir,
-                                                     .settings = &a->settings,
-                                                     .done = snapshot_done,
-                                                     .ctx = a};
+    const struct archive_snapshot_config snapshot = {
+        .env = e, .node = n, .dir = dir, .settings = &a->settings, .done = snapshot_done, .ctx = a};
     a->snapshot.uploader = archive_snapshot_create(&snapshot);
     if (!a->snapshot.uploader) {
         mem_free(a);
@@ -770,7 +675,7 @@ void archive_destroy(struct archive *a)
 
 struct archive_counters archive_counters(const struct archive *a)
 {
-    const struct summary *s = &a->summary;
+    const struct archive_summary *s = &a->summary;
     struct archive_counters c = {.index = max_u64(s->index, s->reach),
                                  .gaps = s->gaps,
                                  .failures = a->failures,
@@ -793,21 +698,6 @@ struct archive_counters archive_counters(const struct archive *a)
     return c;
 }
 
-static void time_put(struct json_writer *w, const char *key, uint64_t ms)
-{
-    char text[ARCHIVE_TIME_MAX];
-    if (ms == 0)
-        return;
-    json_put_text(w, key, archive_time_text(ms, text));
-}
-
-static void cluster_put(struct json_writer *w, uint64_t id)
-{
-    char text[17];
-    (void)snprintf(text, sizeof(text), "%016" PRIx64, id);
-    json_put_text(w, "cluster", text);
-}
-
 const char *archive_error(const struct archive *a)
 {
     return text_or(a->error.text, a->snapshot.error.text);
@@ -816,30 +706,6 @@ const char *archive_error(const struct archive *a)
 void archive_status(const struct archive *a, struct json_writer *w)
 {
     const struct archive_counters c = archive_counters(a);
-    json_object_begin(w);
-    cluster_put(w, a->position.cluster_id);
-    if (archive_error(a)[0])
-        json_put_text(w, "error", archive_error(a));
-    json_put_u64(w, "failures", c.failures);
-    json_put_u64(w, "gaps", c.gaps);
-    json_put_u64(w, "lag_entries", c.lag);
-    json_put_u64(w, "last_index", c.index);
-    time_put(w, "last_success_time", c.success_ms);
-    json_key_str(w, "ranges");
-    json_array_begin(w);
-    for (uint32_t i = 0; i < a->summary.range_count; i++) {
-        const struct archive_range *g = &a->summary.ranges[i];
-        json_object_begin(w);
-        cluster_put(w, g->cluster_id);
-        json_put_u64(w, "first_index", g->first);
-        json_put_u64(w, "last_index", g->last);
-        if (g->first_ms <= g->last_ms) {
-            time_put(w, "first_time", g->first_ms);
-            time_put(w, "last_time", g->last_ms);
-        }
-        json_object_end(w);
-    }
-    json_array_end(w);
-    time_put(w, "ranges_time", a->summary.ms);
-    json_object_end(w);
+
+    archive_summary_write(&a->summary, &c, a->position.cluster_id, archive_error(a), w);
 }

@@ -1,0 +1,131 @@
+/* archive_summary.c — what a listing means for the uploader of one cluster, and its report to the
+ * operator (docs/spec/operations.md §12.4). It neither reads nor changes the store. */
+#include "archive_int.h"
+
+#include <rq/json/fields.h>
+
+/* Inserts a range in the order of time. If there are too many, the oldest is left out. */
+static void range_keep(struct archive_summary *s, const struct archive_range *g)
+{
+    if (s->range_count == ARCHIVE_RANGES_MAX) {
+        if (g->first_ms < s->ranges[0].first_ms)
+            return;
+        memmove(s->ranges, s->ranges + 1, --s->range_count * sizeof(*g));
+    }
+    uint32_t i = s->range_count++;
+    for (; i > 0 && s->ranges[i - 1].first_ms > g->first_ms; i--)
+        s->ranges[i] = s->ranges[i - 1];
+    s->ranges[i] = *g;
+}
+
+bool archive_has_other_keys(const struct objstore_config *settings, const struct archive_object *o)
+{
+    return o->keys != age_keys_tag(&settings->recipients) || o->encrypted != (o->keys != 0);
+}
+
+void archive_summary_make(struct archive_summary *s, const struct archive_listing *c, uint64_t id,
+                          const struct objstore_config *settings)
+{
+    const struct archive_span segments = archive_listing_span(c, id, ARCHIVE_SEGMENT);
+    const struct archive_object *m = archive_listing_newest(c, id, ARCHIVE_MANIFEST);
+    const struct archive_object *end = archive_listing_newest(c, id, ARCHIVE_END);
+    struct archive_range g;
+
+    *s = (struct archive_summary){.ms = 0};
+    if (end)
+        s->end = *end;
+    if (m) {
+        s->manifest = *m;
+        s->reach = m->flags & ARCHIVE_STANDALONE ? m->base : archive_listing_reach(c, id, m->base);
+        s->needs_other_keys = archive_has_other_keys(settings, m);
+    }
+    for (const struct archive_object *o = segments.begin; o < segments.end; o++) {
+        s->index = max_u64(s->index, o->last);
+        if (o->ms != 0)
+            s->entry_ms = o->ms;
+        s->needs_other_keys |= o->last > s->manifest.base && archive_has_other_keys(settings, o);
+    }
+    if (s->index == 0 && !(s->manifest.flags & ARCHIVE_STANDALONE))
+        s->index = s->manifest.base;
+    for (size_t at = 0; archive_listing_range(c, &at, &g);) {
+        const bool is_kept_for_export = settings->timestamp && g.first == g.last;
+        range_keep(s, &g);
+        if (g.cluster_id == id && !g.is_standalone && !is_kept_for_export)
+            s->gaps += g.last < s->index;
+    }
+}
+
+void archive_summary_warn_of_recovery(struct env *e, const struct archive_listing *c,
+                                      const struct wire_former *former)
+{
+    struct archive_range g;
+    uint64_t last = 0;
+    bool written = false; /* entries of elections and of changes of members have no time */
+
+    for (size_t at = 0; archive_listing_range(c, &at, &g);) {
+        if (g.cluster_id != former->cluster_id || g.is_standalone)
+            continue;
+        last = g.last;
+        written = g.first > former->last_index;
+    }
+    for (size_t i = 0; i < c->count; i++) {
+        const struct archive_object *o = &c->at[i];
+        written |= o->cluster_id == former->cluster_id && o->kind == ARCHIVE_SEGMENT &&
+                   o->ms != 0 && o->last > former->last_index;
+    }
+    if (written && last > former->last_index)
+        env_warn(e, "archive",
+                 "the archive has entries up to index %" PRIu64
+                 ", but the recovery kept only those up to %" PRIu64
+                 ". To get the lost writes, start a node with an empty directory, "
+                 "-auto-restore and -restore-to latest -restore-cluster %016" PRIx64,
+                 last, former->last_index, former->cluster_id);
+}
+
+/* ---- /status --------------------------------------------------------------------------------- */
+
+static void time_put(struct json_writer *w, const char *key, uint64_t ms)
+{
+    char text[ARCHIVE_TIME_MAX];
+    if (ms == 0)
+        return;
+    json_put_text(w, key, archive_time_text(ms, text));
+}
+
+static void cluster_put(struct json_writer *w, uint64_t id)
+{
+    char text[17];
+    (void)snprintf(text, sizeof(text), "%016" PRIx64, id);
+    json_put_text(w, "cluster", text);
+}
+
+void archive_summary_write(const struct archive_summary *s, const struct archive_counters *c,
+                           uint64_t cluster_id, const char *error, struct json_writer *w)
+{
+    json_object_begin(w);
+    cluster_put(w, cluster_id);
+    if (error[0])
+        json_put_text(w, "error", error);
+    json_put_u64(w, "failures", c->failures);
+    json_put_u64(w, "gaps", c->gaps);
+    json_put_u64(w, "lag_entries", c->lag);
+    json_put_u64(w, "last_index", c->index);
+    time_put(w, "last_success_time", c->success_ms);
+    json_key_str(w, "ranges");
+    json_array_begin(w);
+    for (uint32_t i = 0; i < s->range_count; i++) {
+        const struct archive_range *g = &s->ranges[i];
+        json_object_begin(w);
+        cluster_put(w, g->cluster_id);
+        json_put_u64(w, "first_index", g->first);
+        json_put_u64(w, "last_index", g->last);
+        if (g->first_ms <= g->last_ms) {
+            time_put(w, "first_time", g->first_ms);
+            time_put(w, "last_time", g->last_ms);
+        }
+        json_object_end(w);
+    }
+    json_array_end(w);
+    time_put(w, "ranges_time", s->ms);
+    json_object_end(w);
+}
