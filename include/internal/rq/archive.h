@@ -22,11 +22,12 @@ enum archive_kind {
     /* The pages of a database at the index `last`: all if base is 0, else those that were written
      * after its image at the index `base`. */
     ARCHIVE_IMAGE,
-    ARCHIVE_DROPPED,  /* a database no longer exists at `last` */
+    /* A database no longer exists at `last`. The manifest at `base` is the last with it; 0: none. */
+    ARCHIVE_DROPPED,
     ARCHIVE_MANIFEST, /* the catalog at `base`; its images have indexes up to `last` */
     ARCHIVE_SEGMENT,  /* the entries base + 1 .. last */
     /* The end marker: the archive has reached `last`, and no later entry has a time up to `ms`. It
-     * reveals the loss of the newest manifest or segment. */
+     * reveals the loss of a manifest or of the newest segment. */
     ARCHIVE_END,
     ARCHIVE_KINDS,
 };
@@ -50,15 +51,27 @@ struct archive_object {
         uint64_t earliest_ms; /* SEGMENT: earliest time of an entry; 0: none */
     };
     uint64_t image_sum; /* MANIFEST: of the indexes of its images; it shows a loss without a key */
-    uint32_t keys;      /* age_keys_tag of that leader */
-    uint32_t crc;       /* CRC-32C of the stored bytes */
-    uint8_t kind;       /* enum archive_kind */
+    union {
+        uint64_t extra[3];
+        struct {                    /* MANIFEST */
+            uint64_t previous_base; /* of the manifest before it; 0: none, or it is not kept */
+            uint64_t duration_ms;   /* of the upload of its snapshot */
+            uint64_t retention_s;   /* that its leader was configured with */
+        };
+        struct { /* END: the bases of manifests. Neither ever decreases. */
+            uint64_t newest_base;
+            uint64_t kept_base; /* the retention removes only manifests before it */
+        };
+    };
+    uint32_t keys; /* age_keys_tag of that leader */
+    uint32_t crc;  /* CRC-32C of the stored bytes */
+    uint8_t kind;  /* enum archive_kind */
     bool encrypted;
     /* Not in the name: a listing sets them for an IMAGE. */
     uint16_t chain_length;    /* it and its ancestors; 0: one of them is missing */
     uint32_t parent_distance; /* in the listing; 0: it has no parent, or that is missing */
 };
-enum { ARCHIVE_NAME_MAX = 200, ARCHIVE_CHAIN_MAX = 64 };
+enum { ARCHIVE_NAME_MAX = 280, ARCHIVE_CHAIN_MAX = 64 };
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
 /* For a missing object, of which only cluster_id, kind, database_id and last are known: returns its
  * name with "*" for the rest. */
@@ -212,7 +225,8 @@ struct archive_counters {
     uint64_t newest_index, newest_ms;
     uint64_t snapshot_index, snapshot_ms; /* `base` and time of the newest manifest; 0: none */
     bool is_partial;                      /* that manifest is ARCHIVE_PARTIAL */
-    uint64_t snapshots, snapshot_bytes;   /* that this process has stored */
+    bool has_end_marker;
+    uint64_t snapshots, snapshot_bytes; /* that this process has stored */
 };
 struct archive_counters archive_counters(const struct archive *a);
 /* Returns the error of the last round or snapshot; "": none. Borrowed until the next turn. */

@@ -171,7 +171,8 @@ static void watch(void *ctx)
             v->due_ns = now_ns + short_ns(v, DELAY_MAX_S);
         v->term = at.term;
     }
-    v->verifier.known_index = max_u64(v->verifier.known_index, stored.newest_index);
+    if (stored.has_end_marker) /* before that, the first backup is unfinished */
+        v->verifier.known_index = max_u64(v->verifier.known_index, stored.newest_index);
     const bool is_due = now_ns >= v->due_ns;
     const bool continues = (v->awaits_repair && stored.snapshots > v->snapshots) ||
                            (v->retry_ns != 0 && now_ns >= v->retry_ns);

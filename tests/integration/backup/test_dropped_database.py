@@ -46,7 +46,7 @@ def test_missing_writes_are_reported(cluster):
 
 
 def test_without_the_log_it_returns_as_of_the_last_backup(cluster):
-    node = start(cluster, archive_retention="24h")
+    node = start(cluster)
     expected = state(node)
     shell(node, ".database drop a --yes", ".backup --now", ".database restore a")
     assert state(node) == expected

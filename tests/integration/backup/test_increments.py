@@ -2,10 +2,11 @@
 import os
 import pathlib
 import shutil
+import subprocess
 import time
 
 from common import BOTH_MODES
-from harness import eventually, wait_leader
+from harness import eventually, program, wait_leader
 from integration.databases.test_databases_backup import ARCHIVE, archived, configure, objects, populate, state, write
 
 FILL = "CREATE TABLE big AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 1000) SELECT randomblob(2000) AS v FROM n"
@@ -105,6 +106,19 @@ def test_an_export_with_a_time_is_not_restored_with_an_earlier_snapshot(cluster)
     os.remove(*objects(cluster, "*.manifest") - before)
     name = max(pathlib.Path(cluster.root, "store").glob("2*_db")).name
     cluster.node("new", flags=["-auto-restore", configure(cluster, name)]).start().exits_with(1, ".image is missing, or a clock")
+
+
+def test_only_an_explicit_retention_shortens_the_history(cluster):
+    node = cluster.node("n", flags=["-auto-backup", configure(cluster)])
+    for keys, count in (({"archive_retention": "24h"}, 2), ({}, 4), ({"archive_retention": "0s"}, 1)):
+        configure(cluster, interval="1h", export=False, **keys)
+        node.start().wait_ready()
+        for value in "xy":
+            write(node, "default", value)
+            back_up(node)
+        assert len(objects(cluster, "*.manifest")) == count
+        node.kill()
+        subprocess.run([program("rqlited"), "backup", "verify", node.flags[1]], check=True)
 
 
 def test_the_objects_of_release_1_1_are_refused_and_stay(cluster):

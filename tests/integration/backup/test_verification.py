@@ -1,5 +1,4 @@
 """`rqlited backup list`, `verify` and `restore`, and the leader's own verification (docs/use/backup-tools.md)."""
-import collections
 import datetime
 import fnmatch
 import json
@@ -162,14 +161,11 @@ def spoiled(content, how, other):
 
 
 def trial(b, name, how):
-    """Returns how `verify` has reported the object."""
-    is_needed = how != "delete" or ".image" in name or ".log" in name
     reports = [b.tool("verify", *key)["clusters"][0] for key in ([b.key, []] if b.key else [[]])]
     for report in reports:
-        assert report["problems"] or (report["warnings"] and not is_needed), report
+        assert report["problems"], report
         assert report["ranges"] == reports[0]["ranges"]
-    if is_needed:
-        assert any(fnmatch.fnmatch(name, text.split(":")[0] + "*") for text in reports[0]["problems"]), reports[0]
+    assert any(fnmatch.fnmatch(name, text.split(":")[0] + "*") for text in reports[0]["problems"]), reports[0]
     moments = [i for r in reports[0]["ranges"] for i in range(r["first_index"], r["last_index"] + 1)]
     for index in (None, random.choice([int(name.split("-")[2]), random.choice(moments or [1])])):
         result, rows = b.restore(*(["-restore-index", index] if index else []))
@@ -177,7 +173,6 @@ def trial(b, name, how):
         assert all(rows[n] == expected[n] for n in rows), result
         assert result["ok"] == (rows.keys() == expected.keys()), result
         assert result["ok"] or (index not in moments if index else reports[0]["lacks_newest"]), result
-    return "problem" if reports[0]["problems"] else "warning"
 
 
 @pytest.mark.parametrize(("server", "encrypted", "keys", "trials"), [
@@ -192,18 +187,19 @@ def test_one_object_is_deleted_or_damaged(cluster, server, encrypted, keys, tria
         b.put(name, None)
     intact = b.tool("verify", *b.key)["clusters"][0]
     assert intact["problems"] == intact["warnings"] == []
-    stored, outcomes = {name: b.get(name) for name in b.names()}, collections.Counter()
+    stored = {name: b.get(name) for name in b.names()}
     manifests = sorted((name for name in stored if ".manifest" in name), key=lambda name: name.split("-")[2])
-    while outcomes.total() < trials:
+    for name in (manifests[0], manifests[1], manifests[-1], next(name for name in stored if ".end" in name)):
+        b.put(name, None)
+        assert not b.tool("verify")["ok"], name
+        b.put(name, stored[name])
+    for _ in range(trials):
         name, other = random.sample(sorted(stored), 2)
         how = random.choice(["delete", "delete", "delete", "flip", "flip", "truncate", "extend", "exchange"])
-        if how == "delete" and name == manifests[0] and not keys:
-            continue  # the retention leaves the same objects
         print(how, name)
         b.put(name, spoiled(stored[name], how, stored[other]))
-        outcomes[trial(b, name, how)] += 1
+        trial(b, name, how)
         b.put(name, stored[name])
-    print(outcomes)
 
 
 @pytest.mark.parametrize("server", [None, pytest.param("minio", marks=pytest.mark.slow)])

@@ -66,7 +66,7 @@ def archived(node):
 
 
 def test_backup(cluster):
-    path = configure(cluster)
+    path = configure(cluster, archive_grace_period="0s")
     node = cluster.start("n", flags=["-auto-backup", path])
     populate(node)  # `default` stays empty
     backed_up(node)

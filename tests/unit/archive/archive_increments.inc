@@ -188,3 +188,73 @@ static void test_a_failed_restore_leaves_an_existing_file(void **state)
     assert_int_equal(len, 4);
     tenants_end();
 }
+
+static void test_an_unreadable_database_delays_the_retention_by_the_grace_period(void **state)
+{
+    grace_s = 3;
+    unreadable_begin();
+    t.writes = false;
+    const uint64_t index = tenants.index;
+    assert_true(host_call(leader()->host, bad_report, &t.objects[0]));
+    run_ms(8000);
+    const unsigned count = objects_count(".manifest", true) + objects_count(".manifest", false);
+    run_ms(8000);
+    assert_int_equal(objects_count(".manifest", true) + objects_count(".manifest", false), count);
+    tenants_write_for(20);
+    assert_true(settle(1).first > index);
+    t.database = slice_str("c");
+    check_refused(latest, ERR_NOT_FOUND, "could not read");
+    t.database = slice_str("a");
+    check_latest();
+    tenants_end();
+}
+
+static void test_the_snapshot_before_a_drop_stays_for_the_grace_period(void **state)
+{
+    for (int is_meanwhile = 0; is_meanwhile < 2; is_meanwhile++) {
+        grace_s = 60;
+        increments_begin(0);
+        increment_store();
+        const struct tenants before = tenants;
+        tenant_write(0);
+        tenant_write(1);
+        snapshots = SNAPSHOTS_WAIT;
+        if (is_meanwhile)
+            assert_true(host_call(leader()->host, backup_begin, leader()->archive));
+        run_ms(500);
+        tenant_change(WIRE_CATALOG_DROP, 1, 1);
+        snapshots = SNAPSHOTS_PASS;
+        run_ms(3000);
+        for (int i = 0; i < 3; i++)
+            increment_store();
+        assert_int_equal(objects_count(".manifest", true), 2);
+        for (int i = 0; i < TENANTS; i++) {
+            t.database = slice_str(tenant_names[i]);
+            assert_int_equal(restore(at_index(before.index)), 0);
+            assert_int_equal(value_of("data/out"), before.named[i].value);
+        }
+        run_ms(65000);
+        backup_run();
+        assert_int_equal(objects_count(".manifest", true), 1);
+        assert_int_equal(objects_count(".dropped", true), 0);
+        tenants_end();
+    }
+}
+
+static void test_a_snapshot_has_the_time_of_its_start(void **state)
+{
+    increments_begin(0);
+    snapshots = SNAPSHOTS_WAIT;
+    assert_true(host_call(leader()->host, backup_begin, leader()->archive));
+    run_ms(1000);
+    tenant_write(1);
+    run_ms(1000);
+    snapshots = SNAPSHOTS_PASS;
+    run_ms(4000);
+    const struct archive_counters c = archive_counters(leader()->archive);
+    assert_in_range(c.newest_ms, tenants.ms - 2000, tenants.ms - 500);
+    assert_true(c.newest_index < tenants.index);
+    assert_int_equal(restore((struct archive_target){.kind = ARCHIVE_TARGET_TIME, .ms = c.newest_ms}), 0);
+    assert_int_equal(restore(at_index(c.newest_index)), 0);
+    tenants_end();
+}

@@ -91,6 +91,7 @@ static void tenants_begin(uint64_t seed, int64_t retention_s)
 static void tenants_end(void)
 {
     has_tenants = false;
+    grace_s = 0;
     has_segments = true;
     end();
 }
@@ -244,6 +245,7 @@ static void test_only_changed_databases_are_copied(void **state)
 
 static void test_entries_stay_while_images_fail(void **state)
 {
+    grace_s = 3600;
     tenants_begin(2, 6);
     run_ms(4000);
     t.refuses_images = true;
@@ -256,7 +258,7 @@ static void test_entries_stay_while_images_fail(void **state)
     tenants_end();
 }
 
-static void test_an_unreadable_database_is_restored_from_older_objects(void **state)
+static void unreadable_begin(void)
 {
     char dir[64], path[128];
     tenants_begin(2, 6);
@@ -277,6 +279,12 @@ static void test_an_unreadable_database_is_restored_from_older_objects(void **st
     tenant_write(3);
     t.refuses_images = false;
     snapshots = SNAPSHOTS_PASS;
+}
+
+static void test_an_unreadable_database_is_restored_from_older_objects(void **state)
+{
+    grace_s = 3600;
+    unreadable_begin();
     run_ms(20000);
     tenant_write(0);
     assert_non_null(strstr(archive_error(leader()->archive), "the database c: cannot read"));

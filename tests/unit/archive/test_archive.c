@@ -36,6 +36,7 @@ static enum { SNAPSHOTS_PASS, SNAPSHOTS_WAIT, SNAPSHOTS_FAIL } snapshots; /* at 
 static uint64_t interval_ms = 200, chunk_bytes; /* of rounds; of loads, 0: default */
 static bool has_tenants;                        /* databases other than `default` */
 static bool has_segments = true;
+static int64_t grace_s;
 static bool listings_wait; /* those of a leader */
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
@@ -98,6 +99,7 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out, struct err_text *why)
 {
     *config = (struct objstore_config){.archive = has_segments,
+                                       .archive_grace_ns = grace_s * (int64_t)ENV_S_NS,
                                        .interval_ns = (int64_t)ENV_S_NS,
                                        .archive_interval_ns = (int64_t)(interval_ms * ENV_MS_NS),
                                        .archive_snapshot_ns = t.snapshot_s * (int64_t)ENV_S_NS,
@@ -888,6 +890,9 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_entries_stay_while_images_fail),
         cmocka_unit_test(test_an_unreadable_database_is_restored_from_older_objects),
         cmocka_unit_test(test_a_database_is_dropped_during_a_restore),
+        cmocka_unit_test(test_an_unreadable_database_delays_the_retention_by_the_grace_period),
+        cmocka_unit_test(test_the_snapshot_before_a_drop_stays_for_the_grace_period),
+        cmocka_unit_test(test_a_snapshot_has_the_time_of_its_start),
         cmocka_unit_test(test_damage_is_refused),
         cmocka_unit_test(test_a_failed_restore_leaves_an_existing_file),
         cmocka_unit_test(test_a_damaged_default_does_not_stop_the_backup_of_others),

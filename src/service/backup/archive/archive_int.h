@@ -41,6 +41,16 @@ static inline uint64_t archive_manifest_moment(const struct archive_object *m)
 {
     return (m->flags & ARCHIVE_STANDALONE) && m->database_count > 1 ? m->base : m->last;
 }
+/* Returns the time when a snapshot began. It may lack any later write. */
+static inline uint64_t archive_manifest_start_ms(const struct archive_object *m)
+{
+    return m->ms - min_u64(m->ms, m->duration_ms);
+}
+/* Returns the time of its first moment. With segments, that follows the last image. */
+static inline uint64_t archive_manifest_moment_ms(const struct archive_object *m)
+{
+    return m->flags & ARCHIVE_STANDALONE ? archive_manifest_start_ms(m) : m->ms;
+}
 static inline bool archive_keys_equal(const struct archive_object *a,
                                       const struct archive_object *b)
 {
@@ -65,6 +75,11 @@ struct archive_span archive_listing_of_database(const struct archive_listing *c,
 const struct archive_object *archive_listing_former_image(const struct archive_listing *c,
                                                           const struct archive_object *manifest,
                                                           uint64_t id);
+/* Returns the last manifest with this base; NULL: none. */
+const struct archive_object *archive_listing_manifest(const struct archive_listing *c,
+                                                      uint64_t cluster_id, uint64_t base);
+/* Returns the newest end marker, with the highest newest_base and kept_base of all; last 0: none. */
+struct archive_object archive_listing_end(const struct archive_listing *c, uint64_t cluster_id);
 /* Returns the highest `last` of these objects; 0: there are none. */
 uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_id,
                               enum archive_kind kind);
@@ -85,6 +100,7 @@ struct archive_summary {
     uint64_t entry_ms; /* time of the last segment that has one */
     struct archive_object manifest, end; /* the newest; last 0: none */
     uint64_t reach;                      /* of the segments after that manifest */
+    uint64_t oldest_base;                /* of a manifest */
     uint64_t gaps;
     bool needs_other_keys; /* to restore the newest moment */
     uint64_t ms;           /* time of the last listing or upload */
@@ -104,15 +120,20 @@ void archive_summary_write(const struct archive_summary *s, const struct archive
 
 /* ---- archive_retention.c --------------------------------------------------------------------- */
 
+/* The objects up to seen_index existed at seen_ns, by the monotonic clock. Those up to aged_index have
+ * existed for some period by that clock. */
+struct archive_ages {
+    uint64_t seen_index, seen_ns, aged_index;
+};
 /* What the leader knows about the ages of its snapshots. Zeroed at first. */
 struct archive_retention {
     /* Set by the caller. */
     uint64_t cluster_id;
     uint64_t now_ms;   /* the true time is not earlier; 0: unknown */
     uint64_t stamp_ms; /* with `timestamp`: of the oldest export; 0: unknown */
-    /* The manifests up to seen_index existed at seen_ns, by the monotonic clock. Those up to aged_index
-     * have existed for the retention period by that clock. */
-    uint64_t seen_index, seen_ns, aged_index;
+    /* Result: some manifests are removed only after an end marker has this kept_base. */
+    uint64_t kept_base;
+    struct archive_ages manifests, drops; /* private */
 };
 /* Remove some objects that no kept moment needs, also from the listing. Call it only if a quorum has
  * confirmed the leader after the listing was read, and while no snapshot is uploaded: otherwise an

@@ -12,7 +12,7 @@ enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX };
 
 /* ---- order ----------------------------------------------------------------------------------- */
 
-enum { KEY_OF_KIND = 2, KEY_OF_DATABASE = 3, KEY_FIELDS = 8 };
+enum { KEY_OF_KIND = 2, KEY_OF_DATABASE = 3, KEY_OF_INDEX = 4, KEY_FIELDS = 8 };
 struct key {
     uint64_t at[KEY_FIELDS];
 };
@@ -88,6 +88,28 @@ const struct archive_object *archive_listing_find(const struct archive_listing *
     const size_t at = search_lower_bound(c->at, c->count, &key, is_below);
 
     return at < c->count && compare(&c->at[at], o) == 0 ? &c->at[at] : NULL;
+}
+
+const struct archive_object *archive_listing_manifest(const struct archive_listing *c,
+                                                      uint64_t cluster_id, uint64_t base)
+{
+    const struct archive_span all =
+        span_of(c, (struct key){{cluster_id, ARCHIVE_MANIFEST, 0, base}}, KEY_OF_INDEX);
+    return all.begin < all.end ? all.end - 1 : NULL;
+}
+
+struct archive_object archive_listing_end(const struct archive_listing *c, uint64_t cluster_id)
+{
+    const struct archive_span all = archive_listing_span(c, cluster_id, ARCHIVE_END);
+    struct archive_object end = {.last = 0};
+
+    if (all.begin < all.end)
+        end = all.end[-1];
+    for (const struct archive_object *o = all.begin; o < all.end; o++) {
+        end.newest_base = max_u64(end.newest_base, o->newest_base);
+        end.kept_base = max_u64(end.kept_base, o->kept_base);
+    }
+    return end;
 }
 
 uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_id,
@@ -308,8 +330,8 @@ bool archive_listing_range(const struct archive_listing *c, size_t *position,
         *out = (struct archive_range){.cluster_id = m->cluster_id,
                                       .first = archive_manifest_moment(m),
                                       .last = archive_manifest_moment(m),
-                                      .first_ms = m->ms,
-                                      .last_ms = m->ms,
+                                      .first_ms = archive_manifest_moment_ms(m),
+                                      .last_ms = archive_manifest_moment_ms(m),
                                       .is_standalone = m->flags & ARCHIVE_STANDALONE};
         if (!out->is_standalone) {
             out->last = archive_listing_reach(c, m->cluster_id, m->base);

@@ -1,6 +1,6 @@
 /* archive_name.c — the names of objects (docs/spec/operations.md §12.2). Pure.
  *
- *   cluster-database-last-base-time-term-detail-keys-checksum.kind[.age] */
+ *   cluster-database-last-base-time-term-detail-extra-extra-extra-keys-checksum.kind[.age] */
 #include "archive_int.h"
 
 #include <stdlib.h>
@@ -21,11 +21,12 @@ static uint64_t detail_of(const struct archive_object *o)
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
     ASSERT(o->kind < ARCHIVE_KINDS);
-    (void)snprintf(out, ARCHIVE_NAME_MAX,
-                   "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
-                   "-%" PRIu64 "-%" PRIx32 "-%08" PRIx32 ".%.11s%s",
-                   o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, detail_of(o),
-                   o->keys, o->crc, extensions[o->kind], o->encrypted ? ".age" : "");
+    (void)snprintf(
+        out, ARCHIVE_NAME_MAX,
+        "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
+        "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIx32 "-%08" PRIx32 ".%.11s%s",
+        o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, detail_of(o), o->extra[0],
+        o->extra[1], o->extra[2], o->keys, o->crc, extensions[o->kind], o->encrypted ? ".age" : "");
     return out;
 }
 
@@ -49,17 +50,18 @@ static bool is_plausible(const struct archive_object *o)
     if (o->cluster_id == 0 || o->last == 0 || o->last > INT64_MAX || o->ms > INT64_MAX)
         return false;
     if (o->kind == ARCHIVE_MANIFEST)
-        return o->base > 0 && o->base <= o->last;
+        return o->previous_base < o->base && o->base <= o->last;
     return o->base < o->last;
 }
 
 /* The syntax is checked by writing the name again from the parsed fields. */
 bool archive_object_parse(struct slice name, struct archive_object *out)
 {
-    enum { DECIMAL_FIELDS = 6 };
+    enum { DECIMAL_FIELDS = 9 };
     uint64_t keys = 0, crc = 0;
-    uint64_t *const fields[] = {&out->database_id, &out->last,  &out->base, &out->ms,
-                                &out->term,        &out->bytes, &keys,      &crc};
+    uint64_t *const fields[] = {
+        &out->database_id, &out->last,     &out->base,     &out->ms, &out->term, &out->bytes,
+        &out->extra[0],    &out->extra[1], &out->extra[2], &keys,    &crc};
     char text[ARCHIVE_NAME_MAX] = "", *at;
 
     if (name.len == 0 || name.len >= sizeof(text))

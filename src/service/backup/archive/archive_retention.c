@@ -3,10 +3,14 @@
  * One manifest is the oldest that stays. Everything else follows from it, and is removed in an order
  * that leaves each remaining object usable, wherever the removal is interrupted:
  *
- *   older manifests ─► segments, oldest first ─► images, children first ─► markers of drops */
+ *   older manifests ─► segments, oldest first ─► images, children first ─► markers of drops
+ *
+ * There is one exception: without segments, the last snapshot before the drop of a database stays whole
+ * for the grace period, however old it is. */
 #include "archive_int.h"
 
-enum { REMOVALS_MAX = 100 }; /* in one call, so that segments do not wait for long */
+enum { REMOVALS_MAX = 100 };  /* in one call, so that segments do not wait for long */
+enum { DROP_KNOWN_S = 3600 }; /* so that a start with a wrong clock ends no grace period */
 
 struct removal {
     const struct archive_access *access;
@@ -40,11 +44,13 @@ static uint64_t first_recent_index(const struct archive_retention *r,
 }
 
 /* Returns the newest manifest that is older than the retention period; NULL: none. Wall clocks alone do
- * not show that: the monotonic clock or the number of later snapshots must agree. */
+ * not show that: the monotonic clock or the number of later snapshots must agree.
+ *   grace_ns  further time for which the segments before a partial manifest stay. A database that the
+ *             leader could not read needs them, but they also have the entries of all others. */
 static const struct archive_object *oldest_by_age(const struct archive_retention *r,
                                                   const struct objstore_config *s,
                                                   const struct archive_listing *c,
-                                                  int64_t period_ns)
+                                                  int64_t period_ns, int64_t grace_ns)
 {
     const struct archive_span all = archive_listing_span(c, r->cluster_id, ARCHIVE_MANIFEST);
     const uint64_t period_ms = (uint64_t)period_ns / ENV_MS_NS;
@@ -55,12 +61,15 @@ static const struct archive_object *oldest_by_age(const struct archive_retention
     if (period_ms == 0)
         return all.end - 1;
     const int64_t snapshots_in_period = (period_ns - 1) / interval_ns + 1;
+    const uint64_t grace_ms = (uint64_t)grace_ns / ENV_MS_NS;
     const uint64_t recent_index = first_recent_index(r, c, period_ms);
     for (const struct archive_object *m = all.begin; m < all.end; m++) {
         const bool is_old = m->ms + period_ms <= r->now_ms && m->last < recent_index;
-        const bool is_confirmed = m->base <= r->aged_index || all.end - m > snapshots_in_period;
-        /* A database that the leader could not read needs the segments before such a manifest. */
-        const bool needs_earlier_segments = m->flags == ARCHIVE_PARTIAL;
+        const bool is_confirmed =
+            m->base <= r->manifests.aged_index || all.end - m > snapshots_in_period;
+        const bool is_in_grace =
+            m->ms + period_ms + grace_ms > r->now_ms || all.end - m <= grace_ns / interval_ns;
+        const bool needs_earlier_segments = m->flags == ARCHIVE_PARTIAL && is_in_grace;
         if (is_old && is_confirmed && !needs_earlier_segments)
             found = m;
     }
@@ -79,7 +88,7 @@ static const struct archive_object *oldest_by_stamp(const struct archive_retenti
     return m;
 }
 
-static void ages_update(struct archive_retention *r, uint64_t newest_index, uint64_t now_ns,
+static void ages_update(struct archive_ages *r, uint64_t newest_index, uint64_t now_ns,
                         uint64_t period_ns)
 {
     if (now_ns - r->seen_ns >= period_ns)
@@ -88,6 +97,33 @@ static void ages_update(struct archive_retention *r, uint64_t newest_index, uint
         r->seen_index = newest_index;
         r->seen_ns = now_ns;
     }
+}
+
+/* A node whose file lacks a key by mistake must not remove the history at once. */
+static int64_t period_of(const struct objstore_config *s, struct archive_span manifests,
+                         bool has_segments)
+{
+    uint64_t ns = (uint64_t)s->archive_retention_ns;
+
+    if (ns == 0 && has_segments)
+        ns = OBJSTORE_RETENTION_S * ENV_S_NS;
+    for (const struct archive_object *m = manifests.begin; s->omits_retention && m < manifests.end;
+         m++)
+        ns = max_u64(ns, min_u64(m->retention_s, UINT32_MAX) * ENV_S_NS);
+    return (int64_t)ns;
+}
+
+/* Returns true if a verification would miss one of the manifests before `oldest`, because the end
+ * marker does not allow their removal yet. */
+static bool needs_end_marker(const struct archive_listing *c, struct archive_span all,
+                             const struct archive_object *oldest)
+{
+    const uint64_t kept_base = max_u64(archive_listing_end(c, oldest->cluster_id).kept_base, 1);
+
+    for (const struct archive_object *m = all.begin; oldest > all.begin && m < all.end; m++)
+        if (m->previous_base >= kept_base && m->previous_base < oldest->base)
+            return true;
+    return false;
 }
 
 /* ---- removing -------------------------------------------------------------------------------- */
@@ -102,7 +138,7 @@ static void object_remove(struct removal *x, const struct archive_object *o)
 {
     char name[ARCHIVE_NAME_MAX];
 
-    if (x->rc != 0 || ++x->count > REMOVALS_MAX)
+    if (*fate_of(x, o) == NEEDED || x->rc != 0 || ++x->count > REMOVALS_MAX)
         return;
     x->rc = objstore_archive_remove(x->access->store, archive_object_name(o, name),
                                     x->access->cancel, x->why);
@@ -110,14 +146,70 @@ static void object_remove(struct removal *x, const struct archive_object *o)
         *fate_of(x, o) = REMOVED;
 }
 
+static bool is_dropped_at(const struct removal *x, uint64_t id, const struct archive_object *m)
+{
+    const struct archive_span drops =
+        archive_listing_of_database(x->listing, m->cluster_id, ARCHIVE_DROPPED, id);
+
+    return drops.begin < drops.end && drops.begin->last <= m->base;
+}
+
+static void snapshot_keep(struct removal *x, const struct archive_object *m)
+{
+    const struct archive_span all = archive_listing_span(x->listing, m->cluster_id, ARCHIVE_IMAGE);
+
+    *fate_of(x, m) = NEEDED;
+    for (const struct archive_object *o = all.begin; o < all.end;) {
+        const uint64_t id = o->database_id;
+        const struct archive_object *image = archive_listing_image(x->listing, m, id);
+        if (!image)
+            image = archive_listing_former_image(x->listing, m, id);
+        if (image && !is_dropped_at(x, id, m))
+            *fate_of(x, image) = NEEDED;
+        o = archive_listing_of_database(x->listing, m->cluster_id, ARCHIVE_IMAGE, id).end;
+    }
+}
+
+/* Keeps the snapshots before recent drops. */
+static void drops_keep(struct removal *x, struct archive_retention *r, uint64_t grace_ns)
+{
+    const struct archive_span drops =
+        archive_listing_span(x->listing, r->cluster_id, ARCHIVE_DROPPED);
+    const uint64_t grace_ms = grace_ns / ENV_MS_NS;
+
+    ages_update(&r->drops, archive_listing_last(x->listing, r->cluster_id, ARCHIVE_DROPPED),
+                env_now_ns(x->access->env), min_u64(grace_ns, DROP_KNOWN_S * ENV_S_NS));
+    for (const struct archive_object *o = drops.begin; grace_ns > 0 && o < drops.end; o++) {
+        const struct archive_object *m =
+            archive_listing_manifest(x->listing, r->cluster_id, o->base);
+        if (!m || m >= x->oldest || !(m->flags & ARCHIVE_STANDALONE))
+            continue;
+        const uint64_t ms = max_u64(o->ms, m->ms); /* one of the clocks may have been behind */
+        if (ms + grace_ms <= r->now_ms && o->last <= r->drops.aged_index)
+            continue;
+        *fate_of(x, o) = NEEDED;
+        if (*fate_of(x, m) != NEEDED)
+            snapshot_keep(x, m);
+    }
+}
+
+static bool has_images(const struct removal *x, const struct archive_object *drop)
+{
+    const struct archive_span all =
+        archive_listing_of_database(x->listing, drop->cluster_id, ARCHIVE_IMAGE, drop->database_id);
+
+    for (const struct archive_object *o = all.begin; o < all.end; o++)
+        if (*fate_of(x, o) != REMOVED)
+            return true;
+    return false;
+}
+
 /* Returns true if a manifest that stays, or a future one, may use this image itself. */
 static bool image_is_used(const struct removal *x, const struct archive_object *o)
 {
     if (o->last > x->oldest->last)
         return true;
-    const struct archive_span drops =
-        archive_listing_of_database(x->listing, o->cluster_id, ARCHIVE_DROPPED, o->database_id);
-    if (drops.begin < drops.end && drops.begin->last <= x->oldest->base)
+    if (is_dropped_at(x, o->database_id, x->oldest))
         return false;
     const struct archive_object *used =
         archive_listing_image(x->listing, x->oldest, o->database_id);
@@ -144,7 +236,7 @@ static void images_remove(struct removal *x)
             *fate_of(x, archive_image_parent(o)) = NEEDED;
     }
     for (const struct archive_object *o = drops.begin; o < drops.end; o++)
-        if (o->last <= x->oldest->base)
+        if (o->last <= x->oldest->base && !has_images(x, o))
             object_remove(x, o);
 }
 
@@ -159,21 +251,27 @@ int archive_retention_apply(struct archive_retention *r, const struct objstore_c
     *more = false;
     if (manifests.begin == manifests.end)
         return 0;
-    /* A node whose file lacks "archive" by mistake must not remove the history at once. */
-    int64_t period_ns = settings->archive_retention_ns;
-    if (period_ns == 0 && segments.begin < segments.end)
-        period_ns = OBJSTORE_RETENTION_S * (int64_t)ENV_S_NS;
-    ages_update(r, manifests.end[-1].base, env_now_ns(a->env), (uint64_t)period_ns);
-    const struct archive_object *aged = oldest_by_age(r, settings, c, period_ns);
+    const int64_t period_ns = period_of(settings, manifests, segments.begin < segments.end);
+    /* A listing that is too long would end all backups. */
+    const int64_t grace_ns =
+        c->count > OBJSTORE_ARCHIVE_OBJECTS_MAX ? 0 : settings->archive_grace_ns;
+    ages_update(&r->manifests, manifests.end[-1].base, env_now_ns(a->env), (uint64_t)period_ns);
+    const struct archive_object *aged = oldest_by_age(r, settings, c, period_ns, grace_ns);
     if (!aged)
         return 0;
     x.oldest = settings->timestamp || r->stamp_ms != 0 ? oldest_by_stamp(r, manifests, aged) : aged;
+    if (needs_end_marker(c, manifests, x.oldest)) {
+        *more = r->kept_base != x.oldest->base;
+        r->kept_base = x.oldest->base;
+        return 0;
+    }
     x.has_one_set_of_keys = x.oldest->keys == age_keys_tag(&settings->recipients);
     for (const struct archive_object *m = x.oldest; m < manifests.end; m++)
         x.has_one_set_of_keys &= archive_keys_equal(m, x.oldest);
     x.fates = mem_zalloc(c->count * sizeof(*x.fates));
     if (!x.fates)
         return ERR_NOMEM;
+    drops_keep(&x, r, (uint64_t)grace_ns);
 
     for (const struct archive_object *m = manifests.begin; m < x.oldest; m++)
         object_remove(&x, m);

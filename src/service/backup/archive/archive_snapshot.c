@@ -1,6 +1,6 @@
 /* archive_snapshot.c — stores a snapshot of all databases (docs/spec/operations.md §12.5):
  *
- *   list ─► an image of each changed database ─► the manifest ─► markers of dropped databases
+ *   list ─► an image of each changed database ─► markers of dropped databases ─► the manifest
  *
  * A manifest is stored only after its images. So a failure leaves the previous snapshot intact, and the
  * next attempt, of any leader, uses the images that have arrived. The catalog tells which stored images
@@ -26,8 +26,9 @@ struct archive_snapshot {
     struct catalog catalog; /* at the start */
 
     enum archive_snapshot_cause cause;
-    struct archive_object manifest;   /* last: the highest index of its images so far */
-    uint64_t changed_index;           /* of the last change before the start */
+    struct archive_object manifest; /* last: the highest index of its images so far */
+    uint64_t changed_index;         /* of the last change before the start */
+    uint64_t began_ns;
     size_t records_done, images_done; /* by image_next; by marker_next */
     struct wire_database *record;     /* of the current image */
     /* The next attempt begins with the database that has failed. Otherwise each would add images of
@@ -123,31 +124,8 @@ static struct archive_object object_of(const struct archive_snapshot *s, enum ar
                                    .term = s->manifest.term};
 }
 
-/* Uploads the next marker, which lets the images of a dropped database expire. */
-static void marker_next(void *ctx)
+static void complete(struct archive_snapshot *s)
 {
-    struct archive_snapshot *s = ctx;
-    const uint64_t cluster_id = s->manifest.cluster_id;
-    const struct archive_span all = archive_listing_span(&s->objects, cluster_id, ARCHIVE_IMAGE);
-
-    for (size_t count = 0; all.begin + s->images_done < all.end; count++) {
-        if (count == STEP_RECORDS) {
-            env_task_after(&s->task, 0, marker_next);
-            return;
-        }
-        const struct archive_object *o = all.begin + s->images_done++;
-        const bool is_last = o + 1 == all.end || o[1].database_id != o->database_id;
-        if (!is_last || o->last >= s->manifest.base || catalog_find_id(&s->catalog, o->database_id))
-            continue;
-        const struct archive_span drops =
-            archive_listing_of_database(&s->objects, cluster_id, ARCHIVE_DROPPED, o->database_id);
-        if (drops.begin == drops.end) {
-            const struct archive_object marker =
-                object_of(s, ARCHIVE_DROPPED, o->database_id, s->manifest.base);
-            archive_upload_begin(&s->upload, s->store, &marker);
-            return;
-        }
-    }
     s->has_failed = s->manifest.flags & ARCHIVE_PARTIAL;
     s->failed_id = s->skipped_id;
     end(s, s->has_failed ? ERR_NOT_READY : 0, s->skipped.text);
@@ -174,6 +152,18 @@ static bool needs_manifest(const struct archive_snapshot *s)
            !archive_keys_equal(m, &s->manifest);
 }
 
+/* The end marker also knows of a manifest that the store has lost. */
+static uint64_t previous_base(const struct archive_snapshot *s)
+{
+    const struct archive_object *listed = previous_manifest(s);
+    const uint64_t marked = archive_listing_end(&s->objects, s->manifest.cluster_id).newest_base;
+    const uint64_t base = marked < s->manifest.base ? marked : 0;
+
+    if (!listed || listed->base > s->manifest.base)
+        return base;
+    return max_u64(base, listed->base < s->manifest.base ? listed->base : listed->previous_base);
+}
+
 static void manifest_upload(void *ctx)
 {
     struct archive_snapshot *s = ctx;
@@ -189,10 +179,61 @@ static void manifest_upload(void *ctx)
     for (uint32_t i = 0; i < s->catalog.count; i++)
         m->image_sum += s->catalog.by_id[i]->database.image_index;
     m->ms = archive_ms(env_wall_ns(s->config.env));
+    m->duration_ms = archive_ms((int64_t)(env_now_ns(s->config.env) - s->began_ns));
+    m->retention_s = ((uint64_t)s->config.settings->archive_retention_ns + ENV_S_NS - 1) / ENV_S_NS;
+    if (m->retention_s != 0 || s->config.settings->timestamp)
+        m->previous_base = previous_base(s);
     if (previous && previous->base == m->base) /* it must sort after the one that it replaces */
         m->ms = max_u64(m->ms, previous->ms + 1);
     s->upload.content = buf_slice(&s->encoded);
     archive_upload_begin(&s->upload, s->store, m);
+}
+
+/* Returns false if the database of this image, which is its last, needs no marker. */
+static bool marker_begin(struct archive_snapshot *s, const struct archive_object *image)
+{
+    const uint64_t id = image->database_id;
+    const struct catalog_record *r = catalog_find_id(&s->catalog, id);
+
+    if (r && r->database.settings[WIRE_DATABASE_INCOMPLETE] != WIRE_DROPPED_MEANWHILE)
+        return false;
+    const struct archive_object *previous = previous_manifest(s);
+    const struct archive_span drops =
+        archive_listing_of_database(&s->objects, image->cluster_id, ARCHIVE_DROPPED, id);
+    struct archive_object marker =
+        object_of(s, ARCHIVE_DROPPED, id, r ? s->manifest.last : s->manifest.base);
+    if (!needs_manifest(s))
+        marker.last = min_u64(marker.last, previous->base);
+    if (drops.begin < drops.end || image->last >= marker.last)
+        return false;
+    if (previous && previous->base >= id && previous->base < marker.last)
+        marker.base = previous->base;
+    archive_upload_begin(&s->upload, s->store, &marker);
+    return true;
+}
+
+/* Uploads the next marker of a dropped database. The markers precede the manifest, because without them
+ * the retention would remove the last snapshot that has such a database. */
+static void marker_next(void *ctx)
+{
+    struct archive_snapshot *s = ctx;
+    const struct archive_span all =
+        archive_listing_span(&s->objects, s->manifest.cluster_id, ARCHIVE_IMAGE);
+
+    for (size_t count = 0; all.begin + s->images_done < all.end; count++) {
+        if (count == STEP_RECORDS) {
+            env_task_after(&s->task, 0, marker_next);
+            return;
+        }
+        const struct archive_object *o = all.begin + s->images_done++;
+        const bool is_last = o + 1 == all.end || o[1].database_id != o->database_id;
+        if (is_last && marker_begin(s, o))
+            return;
+    }
+    if (needs_manifest(s))
+        env_task_run(&s->task, ENV_LANE_READ, encode_run, manifest_upload);
+    else
+        complete(s);
 }
 
 static void record_set_image(struct archive_snapshot *s, struct wire_database *r,
@@ -247,7 +288,7 @@ static bool image_begin(struct archive_snapshot *s, struct wire_database *r)
     return true;
 }
 
-/* Uploads the image of the next changed database. After the last one, it uploads the manifest. */
+/* Uploads the image of the next changed database. */
 static void image_next(void *ctx)
 {
     struct archive_snapshot *s = ctx;
@@ -258,14 +299,10 @@ static void image_next(void *ctx)
         if (image_begin(s, &s->catalog.by_id[position]->database))
             return;
     }
-    if (s->records_done < s->catalog.count) {
+    if (s->records_done < s->catalog.count)
         env_task_after(&s->task, 0, image_next);
-    } else if (needs_manifest(s)) {
-        env_task_run(&s->task, ENV_LANE_READ, encode_run, manifest_upload);
-    } else {
-        s->manifest.base = min_u64(s->manifest.base, previous_manifest(s)->base);
+    else
         marker_next(s);
-    }
 }
 
 /* The first failure of an upload ends the attempt, because the store may be down. But a database can
@@ -321,12 +358,15 @@ static void object_stored(struct archive_snapshot *s)
         image_next(s);
         return;
     }
-    if (o->kind == ARCHIVE_MANIFEST)
-        env_log(s->config.env, "archive",
-                "archived a snapshot at index %" PRIu64 ": %" PRIu64
-                " of %u databases had changed, %" PRIu64 " bytes",
-                archive_manifest_moment(o), s->images, s->catalog.count, s->bytes);
-    marker_next(s);
+    if (o->kind == ARCHIVE_DROPPED) {
+        marker_next(s);
+        return;
+    }
+    env_log(s->config.env, "archive",
+            "archived a snapshot at index %" PRIu64 ": %" PRIu64
+            " of %u databases had changed, %" PRIu64 " bytes",
+            archive_manifest_moment(o), s->images, s->catalog.count, s->bytes);
+    complete(s);
 }
 
 static void upload_done(void *ctx)
@@ -369,6 +409,7 @@ void archive_snapshot_begin(struct archive_snapshot *s, struct objstore *store,
     ASSERT(s->upload.step == ARCHIVE_UPLOAD_IDLE);
     ASSERT(s->catalog.count == 0);
     s->store = store;
+    s->began_ns = env_now_ns(s->config.env);
     s->cause = cause;
     s->manifest = (struct archive_object){.cluster_id = at->cluster_id,
                                           .kind = ARCHIVE_MANIFEST,

@@ -28,14 +28,12 @@ void archive_summary_make(struct archive_summary *s, const struct archive_listin
 {
     const struct archive_span segments = archive_listing_span(c, id, ARCHIVE_SEGMENT);
     const struct archive_object *m = archive_listing_newest(c, id, ARCHIVE_MANIFEST);
-    const struct archive_object *end = archive_listing_newest(c, id, ARCHIVE_END);
     struct archive_range g;
 
-    *s = (struct archive_summary){.ms = 0};
-    if (end)
-        s->end = *end;
+    *s = (struct archive_summary){.end = archive_listing_end(c, id)};
     if (m) {
         s->manifest = *m;
+        s->oldest_base = archive_listing_span(c, id, ARCHIVE_MANIFEST).begin->base;
         s->reach = m->flags & ARCHIVE_STANDALONE ? m->base : archive_listing_reach(c, id, m->base);
         s->needs_other_keys = archive_has_other_keys(settings, m);
     }

@@ -300,27 +300,41 @@ static void newest_manifest_missing(struct round *r)
     r->report->lacks_newest = true;
 }
 
-/* No object refers to a manifest or to the end marker, so only what is left over shows their loss. */
-static void leftovers_find(struct round *r)
+static void manifest_require(struct round *r, const struct archive_object *end, uint64_t base)
 {
-    const struct archive_object *oldest = r->manifests.begin, *m = oldest;
+    struct archive_finding f = {.object = {.cluster_id = end->cluster_id, .kind = ARCHIVE_MANIFEST},
+                                .concerns_newest = base > r->manifests.end[-1].base};
 
-    if (!archive_listing_newest(&r->v->listing, r->v->cluster_id, ARCHIVE_END))
-        warning_add(r, r->manifests.end - 1,
-                    "no end marker follows it, so the loss of later objects cannot be detected");
-    if (r->segments.begin < r->segments.end && r->segments.begin->last <= oldest->base)
-        warning_add(r, r->segments.begin,
-                    "no manifest precedes it: one is missing, or a removal is unfinished");
-    for (const struct archive_object *o = r->images.begin; o < r->images.end; o++) {
-        const bool has_next = o + 1 < r->images.end && o[1].database_id == o->database_id;
-        while (m < r->manifests.end && m->last < o->last)
-            m++;
-        const bool is_used = m < r->manifests.end && !(has_next && o[1].last <= m->last);
-        if (!is_used && m != oldest && !is_replaced(o, r->images))
-            warning_add(r, o, "no manifest uses it: one is missing, or a snapshot is unfinished");
-        if (!has_next)
-            m = oldest;
+    if (base == 0 || base < end->kept_base ||
+        archive_listing_manifest(&r->v->listing, end->cluster_id, base))
+        return;
+    (void)err_set(&f.text, 0, "%016" PRIx64 "-*-%" PRIu64 "-*.manifest: the manifest is missing",
+                  end->cluster_id, base);
+    missing_add(r, &f);
+}
+
+/* The end marker names the newest manifest, and each manifest the one before it. */
+static void references_check(struct round *r)
+{
+    const struct archive_object end = archive_listing_end(&r->v->listing, r->v->cluster_id);
+    struct archive_finding f = {.object = {.cluster_id = r->v->cluster_id, .kind = ARCHIVE_END}};
+
+    if (end.last == 0) {
+        (void)err_set(
+            &f.text, 0,
+            "%016" PRIx64
+            "-*.end: the end marker is missing, so the loss of other objects may go unnoticed",
+            r->v->cluster_id);
+        missing_add(r, &f);
+        return;
     }
+    if (end.newest_base > r->manifests.end[-1].base)
+        manifest_require(r, &end, end.newest_base);
+    for (const struct archive_object *m = r->manifests.begin; m < r->manifests.end; m++)
+        manifest_require(r, &end, m->previous_base);
+    for (const struct archive_object *o = r->images.begin; o < r->images.end; o++)
+        if (o->last > r->manifests.end[-1].last)
+            warning_add(r, o, "no manifest uses it: a snapshot is unfinished");
 }
 
 /* ---- manifests ------------------------------------------------------------------------------- */
@@ -403,8 +417,8 @@ static struct archive_range range_of(const struct round *r, const struct archive
     struct archive_range g = {.cluster_id = m->cluster_id,
                               .first = archive_manifest_moment(m),
                               .last = archive_manifest_moment(m),
-                              .first_ms = m->ms,
-                              .last_ms = m->ms,
+                              .first_ms = archive_manifest_moment_ms(m),
+                              .last_ms = archive_manifest_moment_ms(m),
                               .is_standalone = m->flags & ARCHIVE_STANDALONE};
     uint64_t limit = UINT64_MAX;
 
@@ -538,7 +552,7 @@ static void round_run(struct round *r, bool is_repeated)
     } else {
         gaps_find(r);
         moments_find(r);
-        leftovers_find(r);
+        references_check(r);
     }
     r->report->objects = v->objects_total;
     for (size_t i = 0; i < v->listing.count; i++)

@@ -404,7 +404,9 @@ static void round_complete(void *ctx)
 
 static void retention_begin(struct archive *a)
 {
-    a->retention.cluster_id = a->position.cluster_id;
+    if (a->retention.cluster_id != a->position.cluster_id)
+        a->retention = (struct archive_retention){.cluster_id = a->position.cluster_id,
+                                                  .stamp_ms = a->retention.stamp_ms};
     a->retention.now_ms =
         min_u64(archive_ms(env_wall_ns(a->env)), archive_ms(node_time(a->node).earliest_ns));
     /* Until a bad object is replaced, an expired snapshot may be the only intact one. */
@@ -433,8 +435,14 @@ static void end_mark(struct archive *a)
         end.ms = archive_ms(idle->wall_ns) - 1;
     else if (a->settings.archive && s->end.ms >= s->entry_ms)
         end.ms = s->end.ms;
-    const bool differs = end.last != s->end.last || end.ms != s->end.ms || a->has_bad_end ||
-                         archive_has_other_keys(&a->settings, &s->end);
+    end.newest_base = max_u64(s->end.newest_base, s->manifest.base);
+    end.kept_base = s->end.last != 0 ? s->end.kept_base : s->oldest_base;
+    if (a->retention.cluster_id == a->position.cluster_id)
+        end.kept_base = max_u64(end.kept_base, a->retention.kept_base);
+    const bool has_other_bases =
+        end.newest_base != s->end.newest_base || end.kept_base != s->end.kept_base;
+    const bool differs = has_other_bases || end.last != s->end.last || end.ms != s->end.ms ||
+                         a->has_bad_end || archive_has_other_keys(&a->settings, &s->end);
     a->has_bad_end = false;
     if (differs && end.last != 0 && end.last >= s->end.last)
         object_upload(a, end);
@@ -681,7 +689,8 @@ struct archive_counters archive_counters(const struct archive *a)
                                  .failures = a->failures,
                                  .success_ms = a->success_ms,
                                  .newest_index = s->reach,
-                                 .newest_ms = s->manifest.ms,
+                                 .newest_ms = archive_manifest_start_ms(&s->manifest),
+                                 .has_end_marker = s->end.last != 0,
                                  .snapshot_index = s->manifest.base,
                                  .snapshot_ms = s->manifest.ms,
                                  .is_partial = s->manifest.flags & ARCHIVE_PARTIAL,

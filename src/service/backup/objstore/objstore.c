@@ -83,6 +83,21 @@ static int retention_read(const struct json_value *root, struct objstore_config 
     return 0;
 }
 
+static int snapshots_read(const struct json_value *root, struct objstore_config *c,
+                          struct err_text *why)
+{
+    enum { GRACE_S = 72 * 3600 };
+
+    c->omits_retention = !json_field(root, "archive_retention");
+    c->archive_grace_ns = GRACE_S * (int64_t)ENV_S_NS;
+    const int rc = duration_get(root, "archive_grace_period", &c->archive_grace_ns, why);
+    if (rc != 0)
+        return rc;
+    if (c->archive_grace_ns < 0)
+        return err_set(why, ERR_INVALID, "archive_grace_period must not be negative");
+    return c->archive ? archive_read(root, c, why) : retention_read(root, c, why);
+}
+
 /* At a lower rate, the pause after one part of a response would count as a stalled connection. */
 static int verify_read(const struct json_value *root, struct objstore_config *c,
                        struct err_text *why)
@@ -142,7 +157,7 @@ static int config_read(struct json_fields *f, const struct json_value *root, enu
         return err_set(
             f->why, ERR_INVALID,
             "timestamp needs the export: to keep earlier snapshots, set archive_retention");
-    return c->archive ? archive_read(root, c, f->why) : retention_read(root, c, f->why);
+    return snapshots_read(root, c, f->why);
 }
 
 static int keys_read(struct env *e, struct json_fields *f, const struct json_value *root,
@@ -219,7 +234,7 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     (void)snprintf(known, sizeof(known),
                    "version type interval timeout vacuum no_compress timestamp replace "
                    "continue_on_failure age_recipients_file age_identity_file archive "
-                   "verify_interval verify_bytes_per_second "
+                   "verify_interval verify_bytes_per_second archive_grace_period "
                    "export archive_retention archive_allow_plaintext %s sub %s",
                    config->archive ? "archive_interval archive_snapshot_interval" : "",
                    s->kind->keys);
