@@ -154,6 +154,7 @@ static void catalog_rewind(struct node *n)
 
     ASSERT(n->catalog.count == 1);
     n->catalog.index = n->saved.index;
+    catalog_lineage_rewind(&n->catalog.lineage, n->saved.index);
     d->last_index = min_u64(d->last_index, min_u64(d->local.stored_index, n->saved.index));
     n->snapshot.catalog.files.origin = (struct catalog_origin){0};
 }

@@ -13,6 +13,7 @@
 #include <rq/json.h>
 #include <rq/objstore.h>
 
+struct archive_lineage;
 struct catalog;
 struct wire_database;
 
@@ -29,6 +30,9 @@ enum archive_kind {
     /* The end marker: the archive has reached `last`, and no later entry has a time up to `ms`. It
      * reveals the loss of a manifest or of the newest segment. */
     ARCHIVE_END,
+    /* This branch takes the place of another one (rq/archive/lineage.h). `base` is the index which that
+     * one had reached; 0: the data does not come from it. Only the name is read. */
+    ARCHIVE_SUCCESSOR,
     ARCHIVE_KINDS,
 };
 enum archive_manifest_flag {
@@ -41,14 +45,16 @@ struct archive_object {
     union {
         uint64_t database_id;    /* IMAGE, DROPPED */
         uint64_t database_count; /* MANIFEST */
+        uint64_t predecessor_id; /* SUCCESSOR */
     };
     uint64_t base, last; /* log indexes */
     uint64_t ms;         /* SEGMENT: latest time of an entry, 0: none; else when it was made */
     uint64_t term;       /* of the leader that wrote it, so that two nodes never write one name */
     union {
-        uint64_t bytes;       /* IMAGE: before compression */
-        uint64_t flags;       /* MANIFEST */
-        uint64_t earliest_ms; /* SEGMENT: earliest time of an entry; 0: none */
+        uint64_t bytes;          /* IMAGE: before compression */
+        uint64_t flags;          /* MANIFEST */
+        uint64_t earliest_ms;    /* SEGMENT: earliest time of an entry; 0: none */
+        uint64_t predecessor_ms; /* SUCCESSOR: the latest time in the names of the predecessor */
     };
     uint64_t image_sum; /* MANIFEST: of the indexes of its images; it shows a loss without a key */
     union {
@@ -63,15 +69,16 @@ struct archive_object {
             uint64_t kept_base; /* the retention removes only manifests before it */
         };
     };
-    uint32_t keys; /* age_keys_tag of that leader */
-    uint32_t crc;  /* CRC-32C of the stored bytes */
-    uint8_t kind;  /* enum archive_kind */
+    uint64_t stretch_id; /* of the entry `last` (rq/catalog/lineage.h); 0: unknown */
+    uint32_t keys;       /* age_keys_tag of that leader */
+    uint32_t crc;        /* CRC-32C of the stored bytes */
+    uint8_t kind;        /* enum archive_kind */
     bool encrypted;
     /* Not in the name: a listing sets them for an IMAGE. */
     uint16_t chain_length;    /* it and its ancestors; 0: one of them is missing */
     uint32_t parent_distance; /* in the listing; 0: it has no parent, or that is missing */
 };
-enum { ARCHIVE_NAME_MAX = 280, ARCHIVE_CHAIN_MAX = 64 };
+enum { ARCHIVE_NAME_MAX = 300, ARCHIVE_CHAIN_MAX = 64 };
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
 /* For a missing object, of which only cluster_id, kind, database_id and last are known: returns its
  * name with "*" for the rest. */
@@ -216,6 +223,7 @@ void archive_update(struct archive *a, bool snapshot, void (*done)(void *ctx, in
 void archive_replace(struct archive *a, const struct archive_object *bad);
 
 struct archive_counters {
+    uint64_t branch_id;  /* the cluster_id of its objects; 0: the store was not listed yet */
     uint64_t index;      /* last archived entry */
     uint64_t lag;        /* leader: committed entries after it, and 1 for missing images; else 0 */
     uint64_t gaps;       /* in the archive of this cluster */
@@ -251,7 +259,7 @@ struct archive_reader;
 struct archive_reader *archive_reader_create(struct env *e, const char *path, const char *dir);
 void archive_reader_destroy(struct archive_reader *r); /* r may be NULL */
 struct archive_search {
-    uint64_t cluster_id;
+    const struct archive_lineage *lineage; /* borrowed */
     uint64_t before, until_ms; /* only entries before that index and up to that time are needed */
     archive_entry_fn *visit;
     void *ctx;
@@ -285,7 +293,7 @@ struct archive_target {
     } kind;
     uint64_t index;      /* INDEX */
     uint64_t ms;         /* TIME, SNAPSHOT */
-    uint64_t cluster_id; /* 0: the only cluster in the archive */
+    uint64_t cluster_id; /* 0: see archive_lineage_choose */
 };
 /* Parse the values of -restore-to, -restore-index and -restore-cluster; "": not given. Returns 0 or
  * ERR_INVALID. */

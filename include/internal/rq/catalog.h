@@ -10,6 +10,7 @@
 #ifndef RQ_CATALOG_H
 #define RQ_CATALOG_H
 
+#include <rq/catalog/lineage.h>
 #include <rq/env.h>
 #include <rq/wire/catalog.h>
 
@@ -44,6 +45,7 @@ struct catalog {
     /* Called before the record of a dropped database is freed. It must not use the catalog. May be
      * NULL. */
     void (*dropped)(struct catalog *c, struct catalog_record *r);
+    struct catalog_lineage lineage; /* the owner notes the entries */
 };
 
 /* Add the record with which every cluster begins, and return it. c must not have it yet. */

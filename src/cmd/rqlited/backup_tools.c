@@ -391,6 +391,7 @@ static int dropped_restore(struct tool *t, struct archive_restore_config config,
                      t->options->database, t->dropped_index);
     config.target.kind = ARCHIVE_TARGET_INDEX;
     config.target.index = t->dropped_index;
+    config.target.cluster_id = config.plan->manifest.cluster_id;
     return archive_restore(&config, why);
 }
 

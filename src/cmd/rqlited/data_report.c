@@ -57,7 +57,8 @@ static int entry_visit(void *ctx, uint64_t index, const struct wire_entry *e)
 {
     static const char *const operations[] = {[WIRE_CATALOG_CREATE] = "(create the database)",
                                              [WIRE_CATALOG_ALTER] = "(alter the database)",
-                                             [WIRE_CATALOG_DROP] = "(drop the database)"};
+                                             [WIRE_CATALOG_DROP] = "(drop the database)",
+                                             [WIRE_CATALOG_SOURCE] = "(part of a restore)"};
     struct entry_summary *s = ctx;
     struct wire_catalog_change change;
     struct wire_cmd cmd;

@@ -1,7 +1,7 @@
 /* wire_catalog.c — changes and records of the catalog.
  *
- *   change:    u8 operation and REFUSED, text name, u64 id, text new name, settings; text user,
- *              unless that is empty
+ *   change:    u8 operation and REFUSED, text name, u64 id, text new name, settings; for SOURCE
+ *              three u64; text user, unless that is empty
  *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
  *              index, last index, stored index, bytes, written, delivered index, bytes of changes
  *   settings:  u8 with one bit for each setting that follows as u64 */
@@ -61,6 +61,11 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
     wire_give_u64(b, c->id);
     wire_give_text(b, c->new_name, WIRE_DATABASE_MAX);
     settings_give(b, c->given, c->settings);
+    if (c->operation == WIRE_CATALOG_SOURCE) {
+        wire_give_u64(b, c->source.cluster_id);
+        wire_give_u64(b, c->source.backup_id);
+        wire_give_u64(b, c->source.index);
+    }
     if (c->user.len > 0)
         wire_give_text(b, c->user, WIRE_USER_MAX);
 }
@@ -83,13 +88,19 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     c->id = wire_take_u64(&r);
     c->new_name = wire_take_database(&r);
     c->given = settings_take(&r, SETTING_FLAGS, c->settings);
+    c->source = (struct wire_restore_source){.index = 0};
+    if (operation == WIRE_CATALOG_SOURCE) {
+        c->source.cluster_id = wire_take_u64(&r);
+        c->source.backup_id = wire_take_u64(&r);
+        c->source.index = wire_take_u64(&r);
+    }
     c->user = slice_str("");
     if (r.left > 0) {
         c->user = wire_take_text(&r, WIRE_USER_MAX);
         r.bad |= c->user.len == 0;
     }
-    r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_DROP || c->name.len == 0 ||
-             (operation != WIRE_CATALOG_ALTER && c->new_name.len > 0);
+    r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_SOURCE ||
+             c->name.len == 0 || (operation != WIRE_CATALOG_ALTER && c->new_name.len > 0);
     return wire_reader_end(&r);
 }
 

@@ -166,6 +166,9 @@ static void route(struct node *n, bool may_reply)
         }
         if (node_is_shared(n)) /* the snapshots of a sole database keep the log short */
             r->bytes += e->len;
+        if (n->routed_index >= n->catalog.index)
+            catalog_lineage_note(&n->catalog.lineage, n->routed_index + 1, e->term, e->kind,
+                                 slice_of(e->payload, e->len));
         if (of_catalog)
             catalog_change(n, n->routed_index + 1, e);
         else

@@ -263,6 +263,8 @@ static int forward_question(const struct wire_forward *f, struct auth_request *q
         return 0;
     if (wire_cmd_open(f->payload, false, &cmd) || wire_catalog_change_get(cmd.body, &change))
         return ERR_PROTOCOL;
+    if (change.operation == WIRE_CATALOG_SOURCE) /* a restore runs on the leader */
+        return ERR_PROTOCOL;
     q->database = change.name;
     q->new_name = change.new_name;
     q->perms = wire_catalog_alters_limits(&change) ? AUTH_DATABASES | AUTH_LIMITS : AUTH_DATABASES;

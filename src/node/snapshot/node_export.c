@@ -25,15 +25,20 @@ uint64_t node_export_applied(const struct node *n, uint64_t database_id)
     return s && s->database ? min_u64(database_current_index(s->database), n->routed_index) : 0;
 }
 
-/* Returns true if the cluster has nothing but a restored backup, or that is not known yet. A restore
- * ends with the load of `default`, whose state records it. */
-static bool may_be_only_restored(const struct node *n)
+/* Returns true if a restore is pending, or that is not known yet. A restore ends with the load of
+ * `default`, whose state records it. */
+static bool may_await_restore(const struct node *n)
 {
     const struct database *d = n->default_db;
     const bool is_stuck = d->snapshot.repair.active || catalog_save_obstacle(d->slot);
 
-    if (node_awaits_restore(n) || (d->applied_index < n->view.term_start_index && !is_stuck))
-        return true;
+    return node_awaits_restore(n) || (d->applied_index < n->view.term_start_index && !is_stuck);
+}
+
+static bool is_only_restored(const struct node *n)
+{
+    const struct database *d = n->default_db;
+
     return db_state_is_only_restored(&d->apply.state) &&
            catalog_last_change(&n->catalog, d->id + 1) <= d->apply.state.origin_index;
 }
@@ -49,7 +54,7 @@ bool node_export_leads(const struct node *n, uint64_t term)
 struct node_export_position node_export_position(const struct node *n)
 {
     struct node_export_position p = {
-        .leads = node_export_leads(n, n->view.hard.term) && !may_be_only_restored(n),
+        .leads = node_export_leads(n, n->view.hard.term) && !may_await_restore(n),
         .index = n->routed_index,
         .term_start_index = n->view.term_start_index,
         .proposed_bytes = n->space.archive.proposed_bytes,
@@ -57,14 +62,18 @@ struct node_export_position node_export_position(const struct node *n)
         .idle = n->read.index.idle,
         .term = n->view.hard.term,
     };
+    if (p.leads && !n->snapshot.exports_restored && is_only_restored(n)) {
+        p.leads = false;
+        p.is_only_restored = true;
+    }
     if (p.leads)
         memcpy(p.former, node_conf(n)->former, sizeof(p.former));
     return p;
 }
 
-uint64_t node_export_term_at(const struct node *n, uint64_t index)
+void node_export_allow_restored(struct node *n)
 {
-    return raft_term_at(n->replication.raft, index);
+    n->snapshot.exports_restored = true;
 }
 
 bool node_export_confirm(struct node *n, uint64_t since_ns)

@@ -9,7 +9,7 @@
 
 #include "backup_export.h"
 #include "backup_verify.h"
-#include <rq/archive.h>
+#include <rq/archive/lineage.h>
 #include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/http.h>
@@ -22,6 +22,7 @@
 #include <rq/util/text.h>
 
 #include <stdio.h>
+#include <stdlib.h>
 
 enum {
     INTERVAL_MIN_MS = 10,
@@ -31,6 +32,7 @@ enum {
 
 /* For /status and /metrics. */
 struct backup_health {
+    bool needs_backup;          /* this leader began with data that it must store */
     uint64_t age_ns, age_at_ns; /* the age of the stored backup, at that monotonic time */
     int64_t current_wall_ns;    /* when the stored backup last had all changes; 0: unknown */
     struct err_text error;      /* of the last backup since then; "": none */
@@ -44,6 +46,14 @@ struct backup_attempt {
     struct err_text error; /* of the archive; "": none */
 };
 
+/* What a cluster that has only restored data finds in the store. */
+struct backup_place {
+    uint64_t term, cluster_id; /* of the last look */
+    uint64_t source_id,
+        origin; /* the restored branch, and the fingerprint of the restored export */
+    enum { PLACE_FREE, PLACE_OF_SOURCE, PLACE_FOREIGN } use;
+};
+
 struct auto_backup {
     struct env *env;
     struct node *node; /* NULL after auto_backup_stop: the node may have stopped */
@@ -53,9 +63,10 @@ struct auto_backup {
     struct backup_verify *verify;
     struct backup_export *export; /* NULL: not configured */
 
-    struct env_task task; /* its job owns the next two fields while it runs */
+    struct env_task task; /* its job owns the next three fields while it runs */
     struct objstore *store;
     struct objstore_config settings;
+    struct backup_place place;
 
     bool is_waiting;
     uint64_t term, due_ns; /* of the schedule; 0: none */
@@ -91,6 +102,31 @@ static int conditions_run(void *ctx)
     if (b->settings.exports && !b->settings.timestamp)
         objstore_conditions_test(b->store, &b->task.cancel);
     return 0;
+}
+
+static int place_run(void *ctx)
+{
+    struct auto_backup *b = ctx;
+    struct backup_place *p = &b->place;
+    struct archive_listing c = {.count = 0};
+    struct objstore_found export = {.exists = false};
+    int rc = archive_listing_read(&c, b->store, &b->task.cancel, &b->task.why);
+
+    if (rc == 0 && b->settings.exports)
+        rc = objstore_stat(b->store, 0, 0, &export, &b->task.cancel, &b->task.why);
+    const bool is_own = archive_lineage_stored_index(&c, p->cluster_id) != 0 ||
+                        strtoull(export.mark.cluster, NULL, 16) == p->cluster_id;
+    bool is_used = c.count + c.old_count > 0 || export.exists;
+    if (rc == 0 && !is_used && b->settings.timestamp)
+        is_used = objstore_oldest_stamp(b->store, &b->task.cancel) != 0;
+    if (is_own || !is_used)
+        p->use = PLACE_FREE;
+    else if (export.fingerprint == p->origin || archive_lineage_stored_index(&c, p->source_id) != 0)
+        p->use = PLACE_OF_SOURCE;
+    else
+        p->use = PLACE_FOREIGN;
+    mem_free(c.at);
+    return rc;
 }
 
 /* ---- a backup -------------------------------------------------------------------------------- */
@@ -199,7 +235,8 @@ static void archived(void *ctx, int rc)
     if (b->export && rc != ERR_NOT_LEADER) {
         if (t->request_count > 0)
             backup_export_distrust(b->export);
-        backup_export_begin(b->export, (struct backup_export_folder){rc == 0, c.snapshot_index});
+        backup_export_begin(b->export,
+                            (struct backup_export_folder){rc == 0, c.snapshot_index, c.branch_id});
         return;
     }
     if (rc == 0 && (c.snapshots > t->before.snapshots ||
@@ -217,6 +254,7 @@ static void attempt_begin(struct auto_backup *b)
     const bool has_data = catalog_last_change(node_catalog(b->node), 0) != 0;
     const bool needs_snapshot = has_data && (!b->settings.archive || b->settings.timestamp);
 
+    b->health.needs_backup = has_data;
     b->attempt = (struct backup_attempt){.began_ns = env_now_ns(b->env),
                                          .before = archive_counters(b->archive),
                                          .request_count = b->request_count};
@@ -250,10 +288,46 @@ static void listed(void *ctx, int rc)
         b->term = 0;
     else if (rc != 0)
         (void)err_set(&b->health.error, rc, "%s", archive_error(b->archive));
-    /* No backup is known, so the age must not count from the start of this process. */
-    if (rc == ERR_IO && c.newest_ms == 0 && catalog_last_change(node_catalog(b->node), 0) != 0)
-        age_set(b, age_of(b, 0));
+
     check_later(b);
+}
+
+static void place_examined(void *ctx)
+{
+    struct auto_backup *b = ctx;
+
+    b->health.needs_backup = b->task.rc != 0 || b->place.use != PLACE_OF_SOURCE;
+    b->due_ns = env_now_ns(b->env) + interval_ns(b);
+    if (b->task.rc != 0) {
+        b->attempt.request_count = b->request_count;
+        attempt_end(b, ERR_IO, text_or(b->task.why.text, err_text_of(b->task.rc)));
+        return;
+    }
+    b->health.error.text[0] = '\0';
+    if (b->place.use == PLACE_FREE)
+        node_export_allow_restored(b->node);
+    else if (!is_leader(b))
+        requests_answer(b, b->request_count, ERR_NOT_LEADER, NULL);
+    check_later(b);
+}
+
+/* Until its first write, a restored cluster may be a drill. So it uploads only to a place that no other
+ * cluster uses. */
+static void place_check(struct auto_backup *b, const struct node_export_position *now)
+{
+    struct node_status status;
+
+    age_set(b, 0);
+    if (b->place.term == now->term && b->request_count == 0 && env_now_ns(b->env) < b->due_ns) {
+        check_later(b);
+        return;
+    }
+    node_status_get(b->node, &status);
+    b->place = (struct backup_place){.term = now->term,
+                                     .cluster_id = now->cluster_id,
+                                     .source_id = node_catalog(b->node)->lineage.source.backup_id,
+                                     .origin = status.db.origin};
+    env_task_run(&b->task, ENV_LANE_READ, place_run, place_examined);
 }
 
 static void check(void *ctx)
@@ -262,13 +336,17 @@ static void check(void *ctx)
     const struct node_export_position now = node_export_position(b->node);
 
     b->is_waiting = false;
-    if (!now.leads) {
+    if (now.is_only_restored) {
+        place_check(b, &now);
+    } else if (!now.leads) {
         b->term = 0;
+        b->health.needs_backup = false;
         age_set(b, 0);
         requests_answer(b, b->request_count, ERR_NOT_LEADER, NULL);
         check_later(b);
     } else if (b->term != now.term) {
         b->term = now.term;
+        b->health.needs_backup = catalog_last_change(node_catalog(b->node), 0) != 0;
         archive_update(b->archive, false, listed, b);
     } else if (b->request_count > 0 || env_now_ns(b->env) >= b->due_ns) {
         attempt_begin(b);
@@ -427,6 +505,9 @@ void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out
 {
     *out = b->counters;
     out->backup_age_ns = b->health.age_ns + (env_now_ns(b->env) - b->health.age_at_ns);
+    /* No backup is known, so the age must not count from the start of this process. */
+    if (b->health.needs_backup && archive_counters(b->archive).snapshot_ms == 0)
+        out->backup_age_ns = age_of(b, 0);
     if (b->opened)
         out->verification = backup_verify_counters(b->verify);
     if (!b->opened || !b->settings.archive)

@@ -19,6 +19,7 @@
  * the step took. */
 #include "backup_export.h"
 
+#include <rq/archive/lineage.h>
 #include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/limits.h>
@@ -50,7 +51,7 @@ static const char copy_name[] = "rqlite-backup-temp-upload";
 struct backup_source {
     struct objstore_mark mark;
     uint64_t index; /* the index in mark */
-    uint64_t term, term_start_index;
+    uint64_t cluster_id, term, term_start_index;
     uint64_t origin; /* see struct db_state */
     struct wire_former former[WIRE_FORMER_MAX];
     bool vacuum;     /* as configured, unless it has failed */
@@ -136,7 +137,7 @@ static bool is_newer(struct backup_export *b, uint64_t index)
 static const struct wire_former *former_find(const struct backup_source *s, uint64_t cluster_id)
 {
     for (size_t i = 0; i < WIRE_FORMER_MAX; i++)
-        if (s->former[i].cluster_id == cluster_id)
+        if (archive_is_branch_of(cluster_id, s->former[i].cluster_id))
             return &s->former[i];
     return NULL;
 }
@@ -152,7 +153,7 @@ static int replacement_check(struct backup_export *b)
         return 0;
     if (cluster == 0)
         return refuse(b, "the stored backup was written by rqlite or another program");
-    bool own = strcmp(o->mark.cluster, s->mark.cluster) == 0;
+    bool own = archive_is_branch_of(cluster, s->cluster_id);
     const struct wire_former *former = former_find(s, cluster);
     if (!own && !former)
         (void)err_set(&reason, ERR_EXISTS, "the stored backup belongs to another cluster, %016llx",
@@ -186,6 +187,10 @@ static int compare_run(void *ctx)
     b->accepted_term = b->source.term;
     const bool is_of_former_cluster =
         b->stored.exists && strcmp(b->stored.mark.cluster, b->source.mark.cluster) != 0;
+    /* Without a listing, the mark would name a branch that this cluster has left. */
+    if (is_of_former_cluster && b->folder.branch_id == 0 &&
+        archive_is_branch_of(strtoull(b->stored.mark.cluster, NULL, 16), b->source.cluster_id))
+        return err_set(&b->task.why, ERR_EXISTS, "the folder .archive cannot be listed");
     if (is_of_former_cluster && b->source.has_others && !b->folder.is_current)
         return err_set(&b->task.why, ERR_EXISTS,
                        "the backup of the former cluster stays until all databases are uploaded");
@@ -439,6 +444,7 @@ static void source_note(struct backup_export *b)
     const struct node_export_position position = node_export_position(b->node);
     node_status_get(b->node, &status);
     *s = (struct backup_source){.index = status.db.changed_index,
+                                .cluster_id = status.cluster_id,
                                 .term = status.term,
                                 .term_start_index = position.term_start_index,
                                 .origin = status.db.origin,
@@ -455,7 +461,8 @@ static void source_note(struct backup_export *b)
     const uint64_t others = b->settings->timestamp ? b->folder.snapshot_index : first_index;
     if (s->has_others && others > s->index)
         s->index = others;
-    s->mark = objstore_mark_of(status.cluster_id, s->index, age_keys_tag(&b->settings->recipients));
+    s->mark = objstore_mark_of(b->folder.branch_id ? b->folder.branch_id : status.cluster_id,
+                               s->index, age_keys_tag(&b->settings->recipients));
     if (s->has_others)
         objstore_mark_add_databases(&s->mark);
 }
@@ -487,6 +494,8 @@ void backup_export_begin(struct backup_export *b, struct backup_export_folder fo
     /* The time in the name of the last export may select an incomplete snapshot of the same index. */
     if (b->settings->timestamp && b->source.has_others && folder.is_current &&
         !b->folder.is_current)
+        backup_export_distrust(b);
+    if (folder.branch_id != b->folder.branch_id)
         backup_export_distrust(b);
     b->folder = folder;
     b->attempt = 0;

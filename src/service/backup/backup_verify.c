@@ -171,6 +171,9 @@ static void watch(void *ctx)
             v->due_ns = now_ns + short_ns(v, DELAY_MAX_S);
         v->term = at.term;
     }
+    if (v->verifier.cluster_id != stored.branch_id)
+        v->verifier.known_index = 0;
+    v->verifier.cluster_id = stored.branch_id;
     if (stored.has_end_marker) /* before that, the first backup is unfinished */
         v->verifier.known_index = max_u64(v->verifier.known_index, stored.newest_index);
     const bool is_due = now_ns >= v->due_ns;
@@ -188,7 +191,6 @@ static void watch(void *ctx)
     }
     v->awaits_repair = false;
     v->retry_ns = 0;
-    v->verifier.cluster_id = at.cluster_id;
     env_task_run(&v->task, ENV_LANE_READ, verify_run, verified);
 }
 

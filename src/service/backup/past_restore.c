@@ -3,7 +3,7 @@
  *   rebuild it as a file ─► read a part ⇄ pass it to node_load ─► remove the file ─► reply */
 #include <rq/backup/past_restore.h>
 
-#include <rq/archive.h>
+#include <rq/archive/lineage.h>
 #include <rq/catalog.h>
 #include <rq/env_task.h>
 #include <rq/node/export.h>
@@ -26,6 +26,7 @@ struct past_restore {
 
     struct env_task task; /* its job owns the fields from here to `given` while it runs */
     struct archive_restore_config rebuild;
+    struct archive_lineage lineage;
     struct archive_dropped dropped; /* if `rebuild` has no target */
     uint64_t settings[WIRE_DATABASE_SETTINGS];
     struct env_file *file;
@@ -59,6 +60,17 @@ static int dropped_rebuild(struct archive_restore_config *c, struct archive_drop
     return archive_restore(c, why);
 }
 
+static int branch_find(struct past_restore *p, struct archive_restore_config *c,
+                       struct err_text *why)
+{
+    struct archive_listing listing = {.count = 0};
+    const int rc = archive_listing_read(&listing, c->access.store, c->access.cancel, why);
+
+    c->target.cluster_id = p->dropped.cluster_id = archive_lineage_branch(&listing, &p->lineage);
+    mem_free(listing.at);
+    return rc;
+}
+
 static int rebuild_run(void *ctx)
 {
     struct past_restore *p = ctx;
@@ -68,6 +80,8 @@ static int rebuild_run(void *ctx)
 
     int rc = objstore_open(p->env, p->backup_path, OBJSTORE_READ_BACKUP, &settings, &c.access.store,
                            &reason);
+    if (rc == 0)
+        rc = branch_find(p, &c, &reason);
     if (rc == 0) {
         c.access.identities = settings.identities;
         c.access.allow_plaintext = settings.archive_allow_plaintext;
@@ -259,7 +273,7 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
         return err_set(why, ERR_NOMEM, "out of memory");
     const struct catalog *catalog = node_catalog(p->node);
     const struct catalog_record *now = catalog_find(catalog, p->past.from);
-    target.cluster_id = node_export_position(p->node).cluster_id;
+    archive_lineage_get(p->node, &p->lineage);
     p->rebuild = (struct archive_restore_config){
         .target = target,
         .dir = p->dir,
@@ -272,10 +286,8 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
         .database_id = now ? now->database.id : 0,
         .settings = p->settings,
         .is_online = true};
-    p->dropped = (struct archive_dropped){.name = p->past.from,
-                                          .cluster_id = target.cluster_id,
-                                          .absent_index = catalog->index,
-                                          .wait_ms = past->load.timeout_ms};
+    p->dropped = (struct archive_dropped){
+        .name = p->past.from, .absent_index = catalog->index, .wait_ms = past->load.timeout_ms};
     ASSERT(p->past.load.done != NULL);
     p->busy = true;
     p->waits = 0;

@@ -3,6 +3,7 @@
  * no archive, as with a backup of rqlite. */
 #include "restore_source.h"
 
+#include <rq/archive/lineage.h>
 #include <rq/util/clamp.h>
 #include <rq/util/mem.h>
 #include <rq/wire/catalog.h>
@@ -54,6 +55,14 @@ static bool may_have_others(struct env *e, const struct archive_listing *c,
     return c->old_manifest_count > 0;
 }
 
+static bool has_successor(const struct archive_listing *c)
+{
+    for (size_t i = 0; i < c->count; i++)
+        if (c->at[i].kind == ARCHIVE_SUCCESSOR)
+            return true;
+    return false;
+}
+
 static void choose_with_export(struct env *e, const struct archive_listing *c,
                                struct slice database, const struct objstore_found *export,
                                struct restore_source *out)
@@ -61,16 +70,28 @@ static void choose_with_export(struct env *e, const struct archive_listing *c,
     const uint64_t export_cluster = export->exists ? strtoull(export->mark.cluster, NULL, 16) : 0;
     const struct archive_object *guess = manifest_guess(c, &out->target);
     const bool has_time = out->target.kind == ARCHIVE_TARGET_SNAPSHOT;
+    struct err_text unused;
 
-    if (out->target.cluster_id == 0)
-        out->target.cluster_id = export_cluster;
-    if (out->target.cluster_id == 0 && guess && export->exists)
-        out->target.cluster_id = guess->cluster_id;
+    if (archive_lineage_choose(c, export_cluster, &out->target, &unused) != 0) {
+        if (!export->exists || export_cluster != 0 || (has_successor(c) && !has_time))
+            return; /* the restore from the archive lists the choices */
+        out->target.cluster_id = guess ? guess->cluster_id : 0;
+    }
+    const bool is_outdated =
+        export_cluster ? export_cluster != out->target.cluster_id : has_successor(c);
+    if (export->exists && is_outdated && !has_time) {
+        env_warn(e, "archive",
+                 "the export is not used, because it does not name the cluster %016llx",
+                 (unsigned long long)out->target.cluster_id);
+        return;
+    }
+    if (export_cluster != 0)
+        out->export_index = strtoull(export->mark.id, NULL, 10);
     if (database.len > 0 && !slice_equal_str(database, WIRE_DEFAULT_DATABASE))
         return;
     if (export->exists)
         out->uses_export = has_time || export_cluster == 0 ||
-                           strtoull(export->mark.id, NULL, 10) > archived_index(c, export_cluster);
+                           out->export_index > archived_index(c, export_cluster);
     else /* the download will report what is wrong */
         out->uses_export = has_time || c->count + c->old_count == 0;
     out->has_fallback = !has_time && (export_cluster != 0 || export->mark.id[0] == '\0') &&
@@ -79,19 +100,17 @@ static void choose_with_export(struct env *e, const struct archive_listing *c,
         out->uses_archive = database.len == 0 && may_have_others(e, c, &export->mark, &out->target);
 }
 
-/* A cluster that may not replace the export still writes its archive. It can be a recovered one that
- * has lost writes, or a drill. The store does not tell which, and a drill must not prevent a restore. */
+/* An unrelated cluster that may not replace the export still writes its archive. */
 static void newer_cluster_report(struct env *e, const struct archive_listing *c,
                                  uint64_t cluster_id)
 {
     const struct archive_object *newest = manifest_guess(c, &(struct archive_target){.ms = 0});
 
     if (newest && newest->cluster_id != cluster_id)
-        env_warn(
-            e, "archive",
-            "restoring the cluster %016llx of the export, but the newest snapshot is of %016llx: "
-            "choose one with -restore-to latest -restore-cluster ID",
-            (unsigned long long)cluster_id, (unsigned long long)newest->cluster_id);
+        env_warn(e, "archive",
+                 "restoring the cluster %016llx, but the newest snapshot is of %016llx: "
+                 "choose one with -restore-to latest -restore-cluster ID",
+                 (unsigned long long)cluster_id, (unsigned long long)newest->cluster_id);
 }
 
 /* An account that was set up for rqlite may only have access to the export. */
@@ -106,12 +125,13 @@ int restore_source_choose(const struct archive_access *a, const struct auto_rest
                           const struct objstore_found *export, struct restore_source *out,
                           struct err_text *why)
 {
+    const bool has_target = config->target.kind != ARCHIVE_TARGET_NONE;
     struct archive_listing c = {.count = 0};
 
     *out = (struct restore_source){.uses_archive = true, .target = config->target};
-    if (config->target.kind != ARCHIVE_TARGET_NONE)
-        return 0;
-    const int64_t stamp_s = objstore_archive_unstamp(a->store);
+    if (has_target)
+        export = NULL;
+    const int64_t stamp_s = has_target ? 0 : objstore_archive_unstamp(a->store);
     if (stamp_s > 0) {
         out->target.kind = ARCHIVE_TARGET_SNAPSHOT;
         out->target.ms = (uint64_t)(stamp_s + 1) * 1000;
@@ -123,8 +143,11 @@ int restore_source_choose(const struct archive_access *a, const struct auto_rest
     }
     if (rc == 0 && export)
         choose_with_export(a->env, &c, config->database, export, out);
-    else if (rc == 0 && c.count + c.old_count == 0)
+    else if (rc == 0 && c.count + c.old_count == 0 && !has_target)
         rc = err_set(why, ERR_NOT_FOUND, "%s has no archive", objstore_destination(a->store));
+    else if (rc == 0) /* the restore from the archive repeats a refusal */
+        (void)!archive_lineage_choose(&c, 0, &out->target, why);
+    out->stored_index = archive_lineage_stored_index(&c, out->target.cluster_id);
     if (rc == 0 && stamp_s == 0 && out->target.cluster_id != config->target.cluster_id)
         newer_cluster_report(a->env, &c, out->target.cluster_id);
     if (rc == 0)

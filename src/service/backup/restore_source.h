@@ -10,6 +10,9 @@ struct restore_source {
     bool uses_archive; /* for all the rest that is wanted */
     bool has_fallback; /* the archive has a `default` that can replace a damaged export */
     struct archive_target target; /* in the archive */
+    uint64_t stored_index;        /* the highest of that cluster */
+    uint64_t
+        export_index; /* up to which the export can replace a damaged `default`; 0: it cannot */
 };
 
 /* export: the state of that object; NULL: the configuration has none. Returns 0, or an error with `why`

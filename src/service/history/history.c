@@ -9,7 +9,7 @@
 #include <rq/json/fields.h>
 #include <rq/util/text.h>
 
-#include <rq/archive.h>
+#include <rq/archive/lineage.h>
 #include <rq/db.h>
 #include <rq/env_task.h>
 #include <rq/node/export.h>
@@ -38,7 +38,8 @@ struct history {
     void *ctx;
     uint32_t limit, count;
     struct buf user, match;
-    uint64_t until_ms, end_ns, cluster_id;
+    uint64_t until_ms, end_ns;
+    struct archive_lineage lineage;
     uint64_t database_id; /* also the index after which its entries begin */
     uint64_t before;      /* all entries from this index on were searched */
     bool with_catalog, in_archive, exhausted;
@@ -205,7 +206,7 @@ static void window_read(void *ctx)
 static int segment_run(void *ctx)
 {
     struct history *h = ctx;
-    const struct archive_search search = {.cluster_id = h->cluster_id,
+    const struct archive_search search = {.lineage = &h->lineage,
                                           .before = h->before,
                                           .until_ms = h->until_ms,
                                           .visit = entry_take,
@@ -272,7 +273,7 @@ int history_find(struct history *h, const struct api_history_query *q, api_histo
     h->ctx = ctx;
     h->limit = q->limit;
     h->count = 0;
-    h->cluster_id = position.cluster_id;
+    archive_lineage_get(h->node, &h->lineage);
     h->database_id = q->database_id;
     h->with_catalog = q->with_catalog;
     const uint64_t last = position.index;

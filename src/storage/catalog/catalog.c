@@ -1,6 +1,7 @@
 /* catalog.c — the catalog in memory: two sorted arrays of the same records.
  *
- *   encoded:  u64 index, u64 first index, u32 count, records by ascending id (rq/wire/catalog.h)
+ *   encoded:  u64 index, u64 first index, u32 count, records by ascending id (rq/wire/catalog.h),
+ *             lineage (catalog_lineage.c)
  *   position: u64 index, u64 term, u64 conf index, u32 length of the configuration, configuration */
 #include <rq/catalog.h>
 #include <rq/limits.h>
@@ -147,6 +148,8 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
     const struct slice new_name = creates ? change->name : change->new_name;
     const struct catalog_record *r = catalog_find(c, change->name);
 
+    if (change->operation == WIRE_CATALOG_SOURCE)
+        return 0;
     if (!creates && slice_equal_str(change->name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_INVALID,
                        "the database \"default\" cannot be dropped, renamed or given limits");
@@ -176,6 +179,10 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     const int rc = catalog_change_check(c, &change, why);
     if (rc)
         return rc;
+    if (change.operation == WIRE_CATALOG_SOURCE) {
+        c->lineage.source = change.source;
+        return 0;
+    }
     struct catalog_record *r = catalog_find(c, change.name);
     if (!r) {
         r = mem_must_zalloc(sizeof(*r));
@@ -213,6 +220,7 @@ int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out)
         const struct wire_database *d = &c->by_id[i]->database;
         wire_database_put(out, d, since == 0 || d->altered_index > since || d->last_index > since);
     }
+    catalog_lineage_put(out, &c->lineage);
     return out->failed;
 }
 
@@ -223,10 +231,11 @@ static int name_compare(const void *a, const void *b)
     return strcmp((*x)->database.name, (*y)->database.name);
 }
 
-/* Fills `next` with new records. Those that have only an id are copied from c. */
-static int records_decode(const struct catalog *c, struct slice rest, struct catalog *next)
+/* Fills `next` with new records and the lineage. Records that have only an id are copied from c. */
+static int records_decode(const struct catalog *c, struct slice rest, uint32_t count,
+                          struct catalog *next)
 {
-    for (uint64_t least_id = 0; rest.len > 0;) {
+    for (uint64_t least_id = 0; next->count < count;) {
         struct wire_database d;
         if (created_count(next) == LIMIT_DATABASES || wire_database_take(&rest, &d) ||
             d.id < least_id || d.id == UINT64_MAX || d.id > next->index ||
@@ -248,7 +257,7 @@ static int records_decode(const struct catalog *c, struct slice rest, struct cat
     for (uint32_t i = 1; i < next->count; i++)
         if (name_compare(&next->by_name[i - 1], &next->by_name[i]) == 0)
             return ERR_PROTOCOL;
-    return 0;
+    return catalog_lineage_get(rest, next->index, &next->lineage);
 }
 
 /* The owner has pointers to the records of c, so these take the places of their copies. */
@@ -292,8 +301,8 @@ int catalog_merge(struct catalog *c, struct slice encoded, bool own)
     if (next.index <= c->index)
         return 0;
     if (next.first_index > next.index ||
-        records_decode(c, slice_of(encoded.data + HEAD_BYTES, encoded.len - HEAD_BYTES), &next) ||
-        next.count != get_u32(encoded.data + 16) ||
+        records_decode(c, slice_of(encoded.data + HEAD_BYTES, encoded.len - HEAD_BYTES),
+                       get_u32(encoded.data + 16), &next) ||
         (next.first_index == 0 && created_count(&next) > 0)) {
         catalog_fini(&next);
         return ERR_PROTOCOL;

@@ -1,7 +1,6 @@
 """Incremental snapshots, their schedule, and POST /auto-backup (docs/spec/operations.md §1.8, §12.5)."""
 import os
 import pathlib
-import shutil
 import subprocess
 import time
 
@@ -99,8 +98,7 @@ def test_an_export_with_a_time_is_not_restored_with_an_earlier_snapshot(cluster)
     populate(node)
     back_up(node)
     before = objects(cluster, "*.manifest")
-    time.sleep(1.6)  # the names of exports have only seconds
-    write(node, "a", "later")
+    write(node, "a", "later")  # often in the same second
     back_up(node)
     node.kill()
     os.remove(*objects(cluster, "*.manifest") - before)
@@ -136,30 +134,6 @@ def test_the_objects_of_release_1_1_are_refused_and_stay(cluster):
         write(node, "default", value)
         back_up(node)
     assert old.exists()
-
-
-def test_a_copy_that_has_passed_the_archive_in_a_later_term_does_not_continue_it(cluster):
-    flags = ["-auto-backup", configure(cluster, interval="1h", export=False)]
-    node = cluster.start("n", flags=flags)
-    write(node, "default", "shared")
-    back_up(node)
-    node.pause()
-    copy = shutil.copytree(node.folder, f"{cluster.root}/copy")
-    node.resume()
-    write(node, "default", "abandoned")
-    index = back_up(node)
-    node.kill()
-    stored = objects(cluster, "*")
-    node.folder, node.flags = copy, []
-    node.start().wait_ready()
-    while write(node, "default", "real") <= index:
-        pass
-    node.kill()
-    node.flags = flags
-    node.start().wait_ready()
-    eventually(lambda: "this leader does not have" in node.request("POST", "/auto-backup", None, 60).text, node.tail, 60)
-    assert objects(cluster, "*") == stored
-    assert list(pathlib.Path(copy).glob("backup-conflict-*"))
 
 
 def test_an_earlier_snapshot_and_the_log_replace_a_bad_image(cluster):

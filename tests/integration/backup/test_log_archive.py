@@ -102,7 +102,7 @@ def test_restores(cluster, options, kind):
     eventually(lambda: status(second)["ranges"][-1]["first_index"] > before, second.tail, 60)
     assert status(second)["failures"] == 0, second.tail()
     second.terminate()
-    node = refused("-restore-cluster", "-auto-restore", path, "-restore-to", "latest")
+    node = refused("-restore-cluster", "-auto-restore", path, "-restore-index", str(before))
     assert f"cluster {last['cluster']}: index {last['ranges'][0]['first_index']} to" in node.log(), node.tail()
 
     ports = free_ports(6)

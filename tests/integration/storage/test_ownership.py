@@ -579,7 +579,7 @@ def copy_and_continue(node, store):
     return node.folder + ".copy"
 
 
-def test_node_from_an_older_copy_changes_neither_backup_nor_archive(cluster):
+def test_node_from_an_older_copy_leaves_the_export_and_the_objects_of_the_archive(cluster):
     store = Directory(cluster)
     node = cluster.node("1", flags=["-auto-backup", store.config(
         archive=True, archive_interval="50ms", archive_retention="1h", archive_snapshot_interval="1h")])
@@ -589,17 +589,15 @@ def test_node_from_an_older_copy_changes_neither_backup_nor_archive(cluster):
         return node.status("auto_backups")["archive"]
     eventually(lambda: archive()["lag_entries"] == 0, node.tail)
     node.terminate()
-    before = tree(f"{store.folder}/db.archive")
+    before = {path: stores.read(path) for path in glob.glob(f"{store.folder}/db.archive/????????????????-0-*") if not path.endswith(".part")}
     node.folder = copy
     for start in ("first", "second"):
         stores.fill(running(node), *range(10, 20))
         assert "is newer" in refusal(node), f"{start} start"
-        failures = archive()["failures"]
-        eventually(lambda: archive()["failures"] > failures or archive()["lag_entries"] == 0, node.tail)
-        assert "copy of its directories" in archive().get("error", ""), "archive"
+        eventually(lambda: archive()["lag_entries"] == 0, node.tail)
         node.terminate()
     assert stores.rows_of(store.get()) == [1, 2, 3], "backup"
-    assert tree(f"{store.folder}/db.archive") == before, "objects of the archive"
+    assert {path: stores.read(path) for path in before} == before, "objects of the archive"
 
 
 def test_recovered_cluster_replaces_the_backup_unless_it_has_lost_writes(cluster):
@@ -614,8 +612,7 @@ def test_recovered_cluster_replaces_the_backup_unless_it_has_lost_writes(cluster
             assert "is newer" in refusal(node), "from a node that was behind"
             node.terminate()
             new = cluster.node("new", flags=["-auto-restore", store.config()])
-            outcome(new)
-            assert "choose one with -restore-to latest -restore-cluster" in new.log()
+            assert running(new).rows("SELECT v FROM t") == [[1], [4]], "a restore takes the recovered cluster"
     assert store.wait_rows(1, 2, 3, 4) == [1, 2, 3, 4], "from a node with all writes"
 
 

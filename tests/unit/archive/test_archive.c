@@ -865,6 +865,8 @@ static void test_targets(void **state)
 
 #include "archive_increments.inc"
 
+#include "archive_lineage.inc"
+
 static int group_set_up(void **state)
 {
     assert_int_equal(db_library_init(true), 0);
@@ -876,6 +878,8 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_targets),
+        cmocka_unit_test(test_a_cluster_from_older_copies_begins_a_branch),
+        cmocka_unit_test(test_the_newest_stretches_survive_encoding),
         cmocka_unit_test(test_restores_equal_the_model_after_faults),
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),

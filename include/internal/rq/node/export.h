@@ -23,6 +23,7 @@ struct node_export_position {
      * for a restore. After a restore, a client has changed data: until then the cluster may be a
      * test, and must leave the store to the cluster that wrote the backup. */
     bool leads;
+    bool is_only_restored; /* `leads` is false only because no client has changed data */
     uint64_t cluster_id, term;
     struct wire_former former[WIRE_FORMER_MAX]; /* with `leads`: as in the configuration */
     uint64_t term_start_index;                  /* leader: the first entry of its term */
@@ -33,8 +34,8 @@ struct node_export_position {
 struct node_export_position node_export_position(const struct node *n);
 /* After a position with `leads` and this term: returns true if that still holds. It is cheaper. */
 bool node_export_leads(const struct node *n, uint64_t term);
-/* Returns the term of an entry of the open node; 0: it is compacted, or not in the log yet. */
-uint64_t node_export_term_at(const struct node *n, uint64_t index);
+/* The store has no backup of another cluster, so `leads` need not wait for a change after a restore. */
+void node_export_allow_restored(struct node *n);
 /* Returns true if a quorum has confirmed this leader after since_ns (env_now_ns), as for a linearizable
  * read (thesis §6.4). Otherwise it asks for that: call it again later. If no write is in progress, the
  * confirmation also renews `idle`. */

@@ -29,7 +29,19 @@ enum wire_incomplete {
     WIRE_DROPPED_MEANWHILE, /* only in a backup or a restore, during which it was dropped */
 };
 
-enum wire_catalog_operation { WIRE_CATALOG_CREATE = 1, WIRE_CATALOG_ALTER, WIRE_CATALOG_DROP };
+enum wire_catalog_operation {
+    WIRE_CATALOG_CREATE = 1,
+    WIRE_CATALOG_ALTER,
+    WIRE_CATALOG_DROP,
+    WIRE_CATALOG_SOURCE, /* records what a restore has read; its name is `default` */
+};
+
+/* The backup that a cluster was restored from; zeros: none. */
+struct wire_restore_source {
+    uint64_t cluster_id; /* of the restored cluster */
+    uint64_t backup_id;  /* the cluster in the names of the objects */
+    uint64_t index;      /* the highest that those objects had then */
+};
 
 /* The body of a WIRE_CMD_CATALOG. Names are borrowed. */
 struct wire_catalog_change {
@@ -40,6 +52,7 @@ struct wire_catalog_change {
     /* Bit i is set if settings[i] applies. A DROP with INCOMPLETE is refused for a complete database. */
     uint8_t given;
     uint64_t settings[WIRE_DATABASE_SETTINGS];
+    struct wire_restore_source source; /* SOURCE */
     /* Only for the history and for log lines. */
     struct slice user; /* of the request; empty: none */
     bool refused;      /* the leader knew at the proposal that the catalog would refuse it */

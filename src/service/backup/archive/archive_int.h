@@ -5,13 +5,14 @@
  *   archive_snapshot.c   archive_plan.c       images and their manifest; the objects for a target
  *   archive_retention.c  archive_reader.c     what is removed; single segments, for the history
  *   archive_summary.c                         what the store has, for the uploader and /status
+ *   archive_lineage.c                         the branch of a node, and of a restore
  *   archive_upload.c     archive_read.c       one object to the store, and from it
  *   archive_listing.c    archive_db.c         chains and ranges; a database that entries change
  *   archive_name.c  archive_file.c  archive_entry.c  archive_target.c    formats */
 #ifndef RQ_ARCHIVE_INT_H
 #define RQ_ARCHIVE_INT_H
 
-#include <rq/archive.h>
+#include <rq/archive/lineage.h>
 #include <rq/catalog.h>
 #include <rq/db.h>
 #include <rq/env_task.h>
@@ -83,19 +84,15 @@ struct archive_object archive_listing_end(const struct archive_listing *c, uint6
 /* Returns the highest `last` of these objects; 0: there are none. */
 uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_id,
                               enum archive_kind kind);
-/* Before the first upload of a term: ERR_STALE if an object is not of this leader's history. run() */
-int archive_listing_check_history(const struct archive_listing *c, struct env *e, const char *dir,
-                                  const struct node_export_position *at,
-                                  struct err_text *why) MUST_USE;
-#define ARCHIVE_AHEAD_TEXT                                                                         \
-    "it has entries that this leader does not have; if the cluster was started from a copy of "    \
-    "its directories, configure another path"
+struct archive_span archive_listing_of_cluster(const struct archive_listing *c,
+                                               uint64_t cluster_id);
 
 /* ---- archive_summary.c ----------------------------------------------------------------------- */
 
 enum { ARCHIVE_RANGES_MAX = 64 };
 /* What the store contains. */
 struct archive_summary {
+    uint64_t branch_id;
     uint64_t index;    /* the next segment continues after it; 0: it needs a snapshot first */
     uint64_t entry_ms; /* time of the last segment that has one */
     struct archive_object manifest, end; /* the newest; last 0: none */
@@ -251,7 +248,7 @@ uint64_t archive_spare_bytes(struct env *e, const char *dir);
 
 struct archive_snapshot;
 struct archive_snapshot_result {
-    int rc;          /* 0; ERR_NOT_LEADER: the term is over; ERR_NOT_READY: it is partial */
+    int rc; /* 0; ERR_NOT_LEADER: its term or branch has ended; ERR_NOT_READY: it is partial */
     const char *why; /* borrowed */
     uint64_t bytes;  /* that were stored; 0: none */
 };
@@ -270,7 +267,7 @@ enum archive_snapshot_cause {
     ARCHIVE_ALWAYS,     /* at least a manifest is stored */
     ARCHIVE_IF_READABLE, /* it ends if the database that has failed last time still fails */
 };
-/* On a leader that has checked the history: store a snapshot of the present catalog. One at a time.
+/* With the id of the branch in `at`: store a snapshot of the present catalog. One at a time.
  * Nothing else may use the store until done(). */
 void archive_snapshot_begin(struct archive_snapshot *s, struct objstore *store,
                             const struct node_export_position *at,

@@ -3,7 +3,6 @@
  * may have several images of one index: committed data is equal on all nodes of a cluster. */
 #include "archive_int.h"
 
-#include <rq/util/prng.h>
 #include <rq/util/search.h>
 #include <rq/util/text.h>
 #include <stdlib.h>
@@ -12,7 +11,7 @@ enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX };
 
 /* ---- order ----------------------------------------------------------------------------------- */
 
-enum { KEY_OF_KIND = 2, KEY_OF_DATABASE = 3, KEY_OF_INDEX = 4, KEY_FIELDS = 8 };
+enum { KEY_OF_CLUSTER = 1, KEY_OF_KIND = 2, KEY_OF_DATABASE = 3, KEY_OF_INDEX = 4, KEY_FIELDS = 8 };
 struct key {
     uint64_t at[KEY_FIELDS];
 };
@@ -59,6 +58,11 @@ static struct archive_span span_of(const struct archive_listing *c, struct key k
     key.at[fields] = UINT64_MAX;
     return (struct archive_span){c->at + begin,
                                  c->at + search_lower_bound(c->at, c->count, &key, is_below)};
+}
+
+struct archive_span archive_listing_of_cluster(const struct archive_listing *c, uint64_t cluster_id)
+{
+    return span_of(c, (struct key){{cluster_id}}, KEY_OF_CLUSTER);
 }
 
 struct archive_span archive_listing_span(const struct archive_listing *c, uint64_t cluster_id,
@@ -346,29 +350,4 @@ bool archive_listing_range(const struct archive_listing *c, size_t *position,
         return true;
     }
     return false;
-}
-
-/* Before the first upload of a term, the archive can only have entries of earlier terms. Later ones
- * are of a newer leader, or this cluster was started from a copy of its directories. In that case a
- * restore would mix the entries of two histories. */
-int archive_listing_check_history(const struct archive_listing *c, struct env *e, const char *dir,
-                                  const struct node_export_position *at, struct err_text *why)
-{
-    char name[ARCHIVE_NAME_MAX];
-    const struct archive_object *newest = NULL;
-    for (size_t i = 0; i < c->count; i++) {
-        const struct archive_object *o = &c->at[i];
-        if (o->cluster_id == at->cluster_id && o->kind != ARCHIVE_END &&
-            (!newest || o->last > newest->last))
-            newest = o;
-    }
-    if (!newest)
-        return 0;
-    uint64_t fingerprint = prng_hash(0, name, strlen(archive_object_name(newest, name)));
-    if (newest->last < at->term_start_index && !objstore_conflict_is_recorded(e, dir, fingerprint))
-        return 0;
-    /* A newer leader would have a higher term, and entries that this node has not applied. */
-    if (newest->term <= at->term || newest->last <= at->index)
-        objstore_conflict_record(e, dir, fingerprint);
-    return err_set(why, ERR_STALE, ARCHIVE_AHEAD_TEXT);
 }

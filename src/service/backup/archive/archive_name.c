@@ -1,15 +1,13 @@
 /* archive_name.c — the names of objects (docs/spec/operations.md §12.2). Pure.
  *
- *   cluster-database-last-base-time-term-detail-extra-extra-extra-keys-checksum.kind[.age] */
+ *   cluster-database-last-base-time-term-detail-extra-extra-extra-stretch-keys-checksum.kind[.age] */
 #include "archive_int.h"
 
 #include <stdlib.h>
 
-static const char extensions[ARCHIVE_KINDS][12] = {[ARCHIVE_IMAGE] = "image",
-                                                   [ARCHIVE_DROPPED] = "dropped",
-                                                   [ARCHIVE_MANIFEST] = "manifest",
-                                                   [ARCHIVE_SEGMENT] = "log",
-                                                   [ARCHIVE_END] = "end"};
+static const char extensions[ARCHIVE_KINDS][12] = {
+    [ARCHIVE_IMAGE] = "image", [ARCHIVE_DROPPED] = "dropped", [ARCHIVE_MANIFEST] = "manifest",
+    [ARCHIVE_SEGMENT] = "log", [ARCHIVE_END] = "end",         [ARCHIVE_SUCCESSOR] = "successor"};
 
 enum { FLAG_VALUES = 10 }; /* the flags of a manifest are the last digit of its detail */
 
@@ -21,12 +19,13 @@ static uint64_t detail_of(const struct archive_object *o)
 const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE_NAME_MAX])
 {
     ASSERT(o->kind < ARCHIVE_KINDS);
-    (void)snprintf(
-        out, ARCHIVE_NAME_MAX,
-        "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
-        "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIx32 "-%08" PRIx32 ".%.11s%s",
-        o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, detail_of(o), o->extra[0],
-        o->extra[1], o->extra[2], o->keys, o->crc, extensions[o->kind], o->encrypted ? ".age" : "");
+    (void)snprintf(out, ARCHIVE_NAME_MAX,
+                   "%016" PRIx64 "-%" PRIu64 "-%020" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64
+                   "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIx64 "-%" PRIx32
+                   "-%08" PRIx32 ".%.11s%s",
+                   o->cluster_id, o->database_id, o->last, o->base, o->ms, o->term, detail_of(o),
+                   o->extra[0], o->extra[1], o->extra[2], o->stretch_id, o->keys, o->crc,
+                   extensions[o->kind], o->encrypted ? ".age" : "");
     return out;
 }
 
@@ -51,6 +50,8 @@ static bool is_plausible(const struct archive_object *o)
         return false;
     if (o->kind == ARCHIVE_MANIFEST)
         return o->previous_base < o->base && o->base <= o->last;
+    if (o->kind == ARCHIVE_SUCCESSOR)
+        return o->predecessor_id != o->cluster_id;
     return o->base < o->last;
 }
 
@@ -59,9 +60,9 @@ bool archive_object_parse(struct slice name, struct archive_object *out)
 {
     enum { DECIMAL_FIELDS = 9 };
     uint64_t keys = 0, crc = 0;
-    uint64_t *const fields[] = {
-        &out->database_id, &out->last,     &out->base,     &out->ms, &out->term, &out->bytes,
-        &out->extra[0],    &out->extra[1], &out->extra[2], &keys,    &crc};
+    uint64_t *const fields[] = {&out->database_id, &out->last,       &out->base,     &out->ms,
+                                &out->term,        &out->bytes,      &out->extra[0], &out->extra[1],
+                                &out->extra[2],    &out->stretch_id, &keys,          &crc};
     char text[ARCHIVE_NAME_MAX] = "", *at;
 
     if (name.len == 0 || name.len >= sizeof(text))

@@ -97,7 +97,12 @@ static int plan_snapshot(const struct planner *p)
     if (!found)
         return refuse_after(p, 0);
     *p->plan = (struct archive_plan){*found, found->base};
-    if (found->ms + EXPORT_DELAY_MS >= p->target.ms)
+    const uint64_t named_base =
+        found + 1 < p->manifests.end
+            ? found[1].previous_base
+            : archive_listing_end(p->listing, found->cluster_id).newest_base;
+    const bool lacks_next = named_base > found->base;
+    if (found->ms + EXPORT_DELAY_MS >= p->target.ms && !lacks_next)
         return 0;
     for (const struct archive_object *o = images.begin; o < images.end; o++)
         if (o->last > found->last && o->ms <= p->target.ms)
@@ -295,12 +300,9 @@ int archive_plan_make(struct archive_access *a, const struct archive_listing *c,
                       struct archive_target target, struct archive_plan *out, struct err_text *why)
 {
     *out = (struct archive_plan){.index = 0};
-    if (target.cluster_id == 0 && c->count > 0) {
-        target.cluster_id = c->at[0].cluster_id;
-        if (target.cluster_id != c->at[c->count - 1].cluster_id)
-            return err_set(why, ERR_INVALID,
-                           "it contains several clusters: choose one with -restore-cluster");
-    }
+    const int rc = archive_lineage_choose(c, 0, &target, why);
+    if (rc != 0)
+        return rc;
     const struct planner p = {
         .access = a,
         .listing = c,

@@ -11,7 +11,7 @@ struct archive_reader {
     struct objstore *store;
     struct objstore_config settings;
     struct archive_listing listing;
-    uint64_t listed_until_ns;
+    uint64_t branch_id, listed_until_ns;
 };
 
 struct archive_reader *archive_reader_create(struct env *e, const char *path, const char *dir)
@@ -38,10 +38,11 @@ void archive_reader_destroy(struct archive_reader *r)
 
 /* Returns the newest segment with an entry before the index, but none after the first one that
  * reaches beyond the time. */
-static const struct archive_object *segment_find(const struct archive_listing *c,
+static const struct archive_object *segment_find(const struct archive_reader *r,
                                                  const struct archive_search *s)
 {
-    const struct archive_span all = archive_listing_span(c, s->cluster_id, ARCHIVE_SEGMENT);
+    const struct archive_span all =
+        archive_listing_span(&r->listing, r->branch_id, ARCHIVE_SEGMENT);
     const struct archive_object *found = NULL;
 
     for (const struct archive_object *o = all.begin; o < all.end; o++) {
@@ -56,12 +57,13 @@ static const struct archive_object *segment_find(const struct archive_listing *c
 static int listing_refresh(struct archive_reader *r, const struct archive_search *s,
                            const atomic_bool *cancel, struct err_text *why)
 {
-    const struct archive_object *o = segment_find(&r->listing, s);
+    const struct archive_object *o = segment_find(r, s);
     bool covers = o && (o->last + 1 >= s->before || o->ms > s->until_ms);
 
     if (covers && env_now_ns(r->env) < r->listed_until_ns)
         return 0;
     int rc = archive_listing_read(&r->listing, r->store, cancel, why);
+    r->branch_id = archive_lineage_branch(&r->listing, s->lineage);
     r->listed_until_ns = env_now_ns(r->env) + LIST_KEEP_S * ENV_S_NS;
     return rc;
 }
@@ -88,7 +90,7 @@ int archive_reader_segment(struct archive_reader *r, const struct archive_search
     if (rc != 0 || !r->settings.archive)
         return rc;
     rc = listing_refresh(r, s, cancel, why);
-    const struct archive_object *o = segment_find(&r->listing, s);
+    const struct archive_object *o = segment_find(r, s);
     if (rc != 0 || !o)
         return rc;
     struct archive_access access = {.env = r->env,

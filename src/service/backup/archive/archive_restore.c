@@ -382,6 +382,16 @@ static void other_keys_mention(const struct restore *r)
     }
 }
 
+static void other_clusters_mention(const struct restore *r)
+{
+    const struct archive_listing *c = &r->listing;
+    const struct err_text reason = *r->why;
+
+    if (c->at[0].cluster_id != c->at[c->count - 1].cluster_id)
+        (void)err_set(r->why, 0, "%s; -restore-cluster selects another of its clusters",
+                      reason.text);
+}
+
 static int manifest_load(struct restore *r)
 {
     int rc = ERR_NOT_FOUND;
@@ -400,6 +410,8 @@ static int manifest_load(struct restore *r)
     }
     if (rc == ERR_DENIED)
         other_keys_mention(r);
+    if (rc == ERR_NOT_FOUND && r->listing.count > 0)
+        other_clusters_mention(r);
     return rc;
 }
 

@@ -23,6 +23,8 @@ struct archive_snapshot {
     struct objstore *store;
     struct archive_listing objects;
     struct buf encoded;
+    struct archive_lineage lineage;
+    bool lineage_needs_manifest;
     struct catalog catalog; /* at the start */
 
     enum archive_snapshot_cause cause;
@@ -52,7 +54,16 @@ static int list_run(void *ctx)
 
     if (rc == 0)
         rc = catalog_merge(&s->catalog, buf_slice(&s->encoded), true);
-    return rc ? rc : archive_listing_read(&s->objects, s->store, &s->task.cancel, &s->task.why);
+    s->catalog.lineage = (struct catalog_lineage){.count = 0}; /* a manifest does not need it */
+    if (rc == 0)
+        rc = archive_listing_read(&s->objects, s->store, &s->task.cancel, &s->task.why);
+    if (rc != 0)
+        return rc;
+    /* A running copy of this cluster may have stored images. The next round then begins a branch. */
+    if (archive_lineage_branch(&s->objects, &s->lineage) != s->lineage.branch_id)
+        return ERR_NOT_LEADER;
+    s->lineage_needs_manifest = archive_lineage_needs_manifest(&s->objects, &s->lineage);
+    return 0;
 }
 
 static int encode_run(void *ctx)
@@ -140,7 +151,7 @@ static bool needs_manifest(const struct archive_snapshot *s)
 {
     const struct archive_object *m = previous_manifest(s);
 
-    if (!m || s->cause == ARCHIVE_ALWAYS || s->images > 0)
+    if (!m || s->cause == ARCHIVE_ALWAYS || s->lineage_needs_manifest || s->images > 0)
         return true;
     /* After a restart, only the count shows that a database was dropped. */
     if (m->base < s->changed_index || m->database_count != s->manifest.database_count)
@@ -411,6 +422,9 @@ void archive_snapshot_begin(struct archive_snapshot *s, struct objstore *store,
     s->store = store;
     s->began_ns = env_now_ns(s->config.env);
     s->cause = cause;
+    archive_lineage_get(s->config.node, &s->lineage);
+    s->lineage.term = at->term;
+    s->lineage.branch_id = at->cluster_id;
     s->manifest = (struct archive_object){.cluster_id = at->cluster_id,
                                           .kind = ARCHIVE_MANIFEST,
                                           .database_count = c->count,

@@ -30,7 +30,7 @@ void archive_summary_make(struct archive_summary *s, const struct archive_listin
     const struct archive_object *m = archive_listing_newest(c, id, ARCHIVE_MANIFEST);
     struct archive_range g;
 
-    *s = (struct archive_summary){.end = archive_listing_end(c, id)};
+    *s = (struct archive_summary){.branch_id = id, .end = archive_listing_end(c, id)};
     if (m) {
         s->manifest = *m;
         s->oldest_base = archive_listing_span(c, id, ARCHIVE_MANIFEST).begin->base;

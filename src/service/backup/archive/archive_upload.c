@@ -6,6 +6,7 @@
  * never uses the reserve of the disk, and is removed whatever the outcome. */
 #include "archive_int.h"
 
+#include <rq/node.h>
 #include <rq/util/text.h>
 
 enum { PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024 };
@@ -106,6 +107,8 @@ static void send_begin(struct archive_upload *u)
 {
     ASSERT(u->step == ARCHIVE_UPLOAD_READING);
     u->step = ARCHIVE_UPLOAD_SENDING;
+    u->object.stretch_id =
+        catalog_lineage_at(&node_catalog(u->config.node)->lineage, u->object.last);
     env_task_run(&u->task, ENV_LANE_READ, send_run, end_after_job);
 }
 

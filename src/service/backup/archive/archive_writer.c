@@ -58,9 +58,11 @@ struct archive {
     struct objstore *store, *snapshot_store; /* the job only opens the second one */
     struct archive_listing listing;
     struct archive_summary found;
-    struct node_export_position position; /* of this round */
+    struct node_export_position position; /* of this round, with the id of the branch */
+    struct archive_lineage lineage;
+    struct archive_object marker; /* of succession, to be stored next; last 0: none */
     uint32_t rounds_to_list;
-    uint64_t checked_term; /* in which the history was checked */
+    uint64_t checked_term; /* in which this leader has chosen the branch */
     uint64_t spare_bytes;  /* of the disk, above the reserve of the node */
     struct archive_retention retention;
     bool has_expired_objects;
@@ -119,6 +121,19 @@ static bool may_have_stamps(const struct archive *a, bool elected)
     return elected && a->settings.archive_retention_ns == 0 && all.end - all.begin > 1;
 }
 
+/* A later leader's objects also look like those of another log. So the choice has an effect only after
+ * a quorum has confirmed this leader. */
+static void branch_choose(struct archive *a, bool elected)
+{
+    struct archive_lineage *l = &a->lineage;
+
+    l->term = a->position.leads ? a->position.term : 0;
+    l->branch_id = elected ? 0 : a->found.branch_id;
+    l->branch_id = archive_lineage_branch(&a->listing, l);
+    a->position.cluster_id = l->branch_id;
+    a->marker = archive_lineage_next_marker(&a->listing, l, false);
+}
+
 static int refresh_run(void *ctx)
 {
     struct archive *a = ctx;
@@ -136,16 +151,15 @@ static int refresh_run(void *ctx)
     rc = archive_listing_read(&a->listing, a->store, &a->task.cancel, &a->task.why);
     if (rc != 0)
         return rc;
+    branch_choose(a, elected);
     summarize(a);
     if (a->position.leads && may_have_stamps(a, elected))
         a->retention.stamp_ms = (uint64_t)objstore_oldest_stamp(a->store, &a->task.cancel) * 1000;
     if (!elected)
         return 0;
     archive_summary_warn_of_recovery(a->env, &a->listing, &a->position.former[0]);
-    rc = archive_listing_check_history(&a->listing, a->env, a->dir, &a->position, &a->task.why);
-    if (rc == 0)
-        a->checked_term = a->position.term;
-    return rc;
+    a->checked_term = a->position.term;
+    return 0;
 }
 
 /* Returns true if the object that was just stored takes the place of o. */
@@ -182,6 +196,8 @@ static int add_run(void *ctx)
         count++;
     }
     archive_listing_compact(&a->listing);
+    if (a->upload.object.kind == ARCHIVE_SUCCESSOR)
+        a->marker = archive_lineage_next_marker(&a->listing, &a->lineage, true);
     summarize(a);
     return rc;
 }
@@ -477,10 +493,24 @@ static void gap_skip(struct archive *a, uint64_t index)
     segment_upload(a, base, a->position.index);
 }
 
+static void marker_upload(struct archive *a)
+{
+    if (archive_is_branch_of(a->marker.predecessor_id, a->lineage.cluster_id))
+        env_warn(a->env, "archive",
+                 "the backup %016" PRIx64
+                 " does not match the log of this cluster, as after a start from copies of its "
+                 "directories: it stays in the store, and backups continue in full as %016" PRIx64,
+                 a->marker.predecessor_id, a->position.cluster_id);
+    a->marker.ms = archive_ms(env_wall_ns(a->env));
+    object_upload(a, a->marker);
+}
+
 static void segment_next(struct archive *a)
 {
     a->replaced.last = 0;
-    if (a->bad_segment_count > 0) {
+    if (a->marker.last != 0) {
+        marker_upload(a);
+    } else if (a->bad_segment_count > 0) {
         a->replaced = a->bad_segments[--a->bad_segment_count];
         segment_upload(a, a->replaced.base, a->replaced.last);
     } else if (!a->settings.archive || a->summary.index >= a->position.index) {
@@ -518,24 +548,6 @@ static void upload_done(void *ctx)
     }
 }
 
-/* A leader stores no entry of a later term than its own. So if this log has such an entry at the index of
- * the object, the object is of another history. Compacted entries cannot be compared. */
-static bool contradicts_log(const struct archive *a, const struct archive_object *o)
-{
-    return o->last <= a->position.index && node_export_term_at(a->node, o->last) > o->term;
-}
-
-/* Records the conflict, so that the refusal outlasts the entry that has shown it. */
-static int conflict_run(void *ctx)
-{
-    struct archive *a = ctx;
-    struct node_export_position at = a->position;
-
-    a->checked_term = 0;
-    at.term_start_index = 0; /* no stored object counts as an earlier one of this history */
-    return archive_listing_check_history(&a->listing, a->env, a->dir, &at, &a->task.why);
-}
-
 /* After the confirmation, the position includes all writes that were acknowledged before the round, and
  * every later leader will list what this one has listed. */
 static void confirmation_await(void *ctx)
@@ -556,13 +568,11 @@ static void confirmation_await(void *ctx)
     a->position.idle = now.idle;
     if (max_u64(a->summary.index, a->summary.manifest.last) > a->position.index) {
         a->checked_term = 0;
-        fail(a, ARCHIVE_AHEAD_TEXT);
+        fail(a, "a running copy of this cluster uploads to the same place");
         return;
     }
-    if (contradicts_log(a, &a->summary.manifest) || contradicts_log(a, &a->summary.end))
-        submit(a, conflict_run, segment_next);
-    else
-        segment_next(a);
+
+    segment_next(a);
 }
 
 static void refreshed(struct archive *a)
@@ -577,7 +587,7 @@ static void round_begin(void *ctx)
     const struct node_export_position now = node_export_position(a->node);
 
     ASSERT(a->upload.step == ARCHIVE_UPLOAD_IDLE); /* it uses the same store as the job */
-    if (now.cluster_id != a->position.cluster_id ||
+    if (now.cluster_id != a->lineage.cluster_id ||
         (now.leads && a->snapshot.reports > a->snapshot.reports_taken))
         a->rounds_to_list = 0;
     if (a->snapshot.state == SNAPSHOT_ENDED) {
@@ -590,6 +600,10 @@ static void round_begin(void *ctx)
     a->round = ROUND_RUNNING;
     a->has_expired_objects = false;
     a->position = now;
+    if (a->summary.branch_id != 0)
+        a->position.cluster_id = a->summary.branch_id;
+    archive_lineage_get(a->node, &a->lineage);
+    a->lineage.branch_id = a->position.cluster_id;
     submit(a, refresh_run, refreshed);
 }
 
@@ -609,7 +623,7 @@ void archive_replace(struct archive *a, const struct archive_object *bad)
     const bool has_entries = bad->kind == ARCHIVE_SEGMENT && bad->base > 0 &&
                              bad->base < bad->last && bad->last <= now.index;
 
-    if (!now.leads || bad->cluster_id != now.cluster_id)
+    if (!now.leads || bad->cluster_id != a->summary.branch_id)
         return;
     if (bad->kind == ARCHIVE_IMAGE)
         archive_snapshot_distrust(a->snapshot.uploader, bad->database_id);
@@ -684,7 +698,8 @@ void archive_destroy(struct archive *a)
 struct archive_counters archive_counters(const struct archive *a)
 {
     const struct archive_summary *s = &a->summary;
-    struct archive_counters c = {.index = max_u64(s->index, s->reach),
+    struct archive_counters c = {.branch_id = s->branch_id,
+                                 .index = max_u64(s->index, s->reach),
                                  .gaps = s->gaps,
                                  .failures = a->failures,
                                  .success_ms = a->success_ms,
@@ -716,5 +731,6 @@ void archive_status(const struct archive *a, struct json_writer *w)
 {
     const struct archive_counters c = archive_counters(a);
 
-    archive_summary_write(&a->summary, &c, a->position.cluster_id, archive_error(a), w);
+    archive_summary_write(&a->summary, &c, c.branch_id ? c.branch_id : a->lineage.cluster_id,
+                          archive_error(a), w);
 }
