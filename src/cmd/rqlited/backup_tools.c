@@ -32,7 +32,6 @@ struct tool {
 
     uint64_t problems;
     struct err_text first_problem;
-    uint64_t dropped_index; /* the last moment of the database that options->database names */
 };
 
 /* ---- the store ------------------------------------------------------------------------------- */
@@ -363,34 +362,25 @@ static int all_restore(struct tool *t, struct archive_restore_config config,
     return rc;
 }
 
-static void dropped_match(void *ctx, const struct wire_database *d, uint64_t index, bool is_dropped)
-{
-    struct tool *t = ctx;
-
-    if (is_dropped && !d->settings[WIRE_DATABASE_INCOMPLETE] &&
-        strcmp(d->name, t->options->database) == 0)
-        t->dropped_index = max_u64(t->dropped_index, index);
-}
-
 /* Restores the last moment of the last database that was dropped with this name. */
 static int dropped_restore(struct tool *t, struct archive_restore_config config,
                            struct err_text *why)
 {
-    int rc = archive_listing_read(&t->listing, t->access.store, t->access.cancel, why);
+    struct archive_dropped d = {.name = config.database,
+                                .cluster_id = config.plan->manifest.cluster_id,
+                                .absent_index = config.plan->index};
+    const int rc = archive_dropped_find(&t->access, &d, why);
 
-    if (rc == 0)
-        rc = archive_databases_visit(&t->access, &t->listing, config.plan->manifest.cluster_id,
-                                     dropped_match, t, why);
-    if (rc != 0)
-        return rc;
-    if (t->dropped_index == 0)
+    if (rc == ERR_NO_DATABASE)
         return err_set(why, ERR_NO_DATABASE,
                        "the backup has no database \"%s\": `rqlited backup list` shows the names",
                        t->options->database);
+    if (rc != 0)
+        return rc;
     subcommand_print(t->call, "The database %s was dropped after index %" PRIu64 ".\n",
-                     t->options->database, t->dropped_index);
+                     t->options->database, d.index);
     config.target.kind = ARCHIVE_TARGET_INDEX;
-    config.target.index = t->dropped_index;
+    config.target.index = d.index;
     config.target.cluster_id = config.plan->manifest.cluster_id;
     return archive_restore(&config, why);
 }

@@ -41,6 +41,9 @@ def test_missing_writes_are_reported(cluster):
         os.remove(path)
     refusal = call(node, "POST", "/a/db/restore", status=400).text
     assert "gap before the drop" in refusal
+    status, _, error = cluster.run("backup", "restore", "-database", "a", node.flags[node.flags.index("-auto-backup") + 1], f"{cluster.root}/out")
+    assert status == 1
+    assert "gap before the drop" in error
     call(node, "POST", "/a/db/restore", {"at": int(refusal.split()[-1])})
     assert state(node)["a"][0] == ["of a"]
 

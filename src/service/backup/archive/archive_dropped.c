@@ -49,7 +49,7 @@ static int section_search(struct archive_access *a, const struct archive_listing
         return rc;
     return err_set(why, ERR_NOT_FOUND,
                    "it has a gap before the drop, so the last writes may be missing; to accept "
-                   "that, restore the index %llu",
+                   "that, give `.database fork`, \"at\" or -restore-index the index %llu",
                    (unsigned long long)d->index);
 }
 
