@@ -60,6 +60,27 @@ static void test_chains_are_bounded_and_continue_with_another_leader(void **stat
     tenants_end();
 }
 
+static void test_a_restore_reports_the_index_of_a_later_image(void **state)
+{
+    increments_begin(0);
+    increment_store();
+    sim_disk_file_put(host_disk(t.restorer), "data/object", "", 0);
+    t.held = ".image";
+    t.restoring = true;
+    host_start(t.restorer, restore_boot, NULL);
+    run_ms(2000);
+    assert_true(t.is_waiting);
+    const uint64_t planned = t.plan.manifest.last;
+    tenant_run((struct tenant_call){.database = "a", .sql = "CREATE TABLE more AS SELECT zeroblob(1500000)"});
+    increment_store(); /* a full image, which replaces the chain */
+    t.held = NULL;
+    run_ms(5000);
+    assert_false(t.restoring);
+    assert_int_equal(value_of("data/out"), tenants.named[0].value);
+    assert_true(t.plan.manifest.last > planned);
+    tenants_end();
+}
+
 static void bad_report(struct env *e, void *object)
 {
     const struct archive_object bad = fields_of(object);

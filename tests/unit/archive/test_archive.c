@@ -78,6 +78,7 @@ static struct {
     struct host *restorer;
     struct env_job job;
     struct archive_target target;
+    struct archive_plan plan;
     struct slice database;
     struct catalog others;
     struct wire_database records[TENANTS];
@@ -462,6 +463,7 @@ static void restore_run(struct env_job *job)
     const struct archive_restore_config config = {
         .access = {.env = e, .download_path = "data/object", .cancel = &cancel},
         .target = t.target,
+        .plan = &t.plan,
         .database = t.database,
         .all = t.database.len ? NULL : &t.others,
         .omitted = t.may_omit ? omitted : NULL,
@@ -878,6 +880,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_targets),
+        cmocka_unit_test(test_a_restore_reports_the_index_of_a_later_image),
         cmocka_unit_test(test_a_cluster_from_older_copies_begins_a_branch),
         cmocka_unit_test(test_the_newest_stretches_survive_encoding),
         cmocka_unit_test(test_restores_equal_the_model_after_faults),

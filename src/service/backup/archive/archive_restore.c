@@ -28,6 +28,7 @@ struct restore {
     struct catalog *catalog;
     uint64_t only_id;             /* without config->all */
     struct archive_listing later; /* listed after an image was missing */
+    uint64_t later_index;         /* the highest of the images that were taken from it */
 
     struct archive_db db;
     uint64_t index; /* of its last entry that is applied or in a batch */
@@ -333,6 +334,13 @@ static int successor_copy(struct restore *r, const struct wire_database *d, cons
             rc = image_copy(r, image, path);
         else if (was_dropped(r, d->id))
             rc = err_set(r->why, ERR_NO_DATABASE, "it was dropped during the restore");
+        if (image && rc == 0 && image->last > r->plan.manifest.last) {
+            r->later_index = max_u64(r->later_index, image->last);
+            env_warn(r->env, "archive",
+                     "the database %s is restored from a later snapshot, at index %" PRIu64
+                     ", because the cluster has replaced its image meanwhile",
+                     d->name, image->last);
+        }
     }
     return rc;
 }
@@ -654,7 +662,7 @@ static int restore_run(struct restore *r)
         rc = dir_prepare(r, r->files_dir);
     if (rc == 0)
         rc = manifest_load(r);
-    if (r->config->plan)
+    if (r->config->plan) /* the callbacks need it already */
         *r->config->plan = r->plan;
     if (rc == 0 && !r->config->all)
         rc = database_choose(r);
@@ -694,6 +702,9 @@ int archive_restore(const struct archive_restore_config *config, struct err_text
     (void)snprintf(r.work_dir, sizeof(r.work_dir), WORK_DIR, config->dir);
     (void)snprintf(r.files_dir, sizeof(r.files_dir), FILES_DIR, config->dir);
     const int rc = restore_run(&r);
+    r.plan.manifest.last = max_u64(r.plan.manifest.last, r.later_index);
+    if (config->plan)
+        *config->plan = r.plan;
     archive_db_close(&r.db);
     env_file_close(r.waiting.file);
     catalog_fini(&own);
