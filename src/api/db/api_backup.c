@@ -4,6 +4,7 @@
  * body. */
 #include "api_int.h"
 
+#include <rq/catalog.h>
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
 
@@ -66,12 +67,29 @@ static uint64_t file_bytes(struct slice start)
     return get_be32(start.data + PAGE_COUNT_AT) * ((uint64_t)start.data[PAGE_SIZE_AT] << 8);
 }
 
+/* A client that has chosen nothing may take the response for a backup of the whole cluster. Status and
+ * body must stay as in rqlite, so a header and the log tell it. Returns that header; empty: none. */
+static struct slice omission_report(const struct api_request *r)
+{
+    const struct api *a = r->conn->api;
+    const bool has_chosen = r->names_database || r->database.len > 0 || r->params.tables.len > 0;
+
+    if (has_chosen || !a->node || node_catalog(a->node)->count <= 1)
+        return slice_of(NULL, 0);
+    env_warn(a->env, "http",
+             "GET /db/backup saves only the database default, but the cluster has more: use the "
+             "shell's .backup --all, or /databases/NAME/db/backup");
+    return slice_str("X-Rqlite-Warning: this backup has only the database default, but the cluster "
+                     "has more\r\n");
+}
+
 static void backup_first(struct api_request *r, const struct node_answer *answer)
 {
     const struct api_reply reply = {
         .status = 200,
         .content_type = format_of(&r->params) == WIRE_BACKUP_SQL ? "application/sql"
                                                                  : "application/octet-stream",
+        .headers = omission_report(r),
         .total_bytes = file_bytes(answer->body),
         .parts = {answer->body},
     };

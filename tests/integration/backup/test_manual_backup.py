@@ -23,7 +23,13 @@ def everything(node):
 def test_round_trip(cluster):
     old = cluster.start("old")
     assert "successfully" in shell(old, ".backup one")
+    assert "X-Rqlite-Warning" not in old.request("GET", "/db/backup").headers
     populate(old)
+    for path in "/db/backup", "/db/backup?fmt=sql":
+        assert "only the database default" in old.request("GET", path).headers["X-Rqlite-Warning"]
+        assert "X-Rqlite-Warning" not in old.request("GET", f"/databases/default{path}").headers
+    assert ".backup --all" in shell(old, ".dump one", status=1)
+    assert "successfully" in shell(old, ".dump one", flags=["-D", "default"])
     assert ".backup --all" in shell(old, ".backup one", status=1)
     assert "successfully" in shell(old, ".backup one", flags=["-D", "default"])
     call(old, "PATCH", "/a", {"limits": {"size": 1, "statement_timeout": "1m30s"}})

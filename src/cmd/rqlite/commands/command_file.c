@@ -129,12 +129,14 @@ static void put_tables(struct buf *path, const struct statement_words *w)
 
 void command_dump(struct session *s, const struct statement_words *w)
 {
+    const bool names_tables = w->count > 1;
     struct buf path;
 
     buf_init(&path, 1 << 20);
     (void)buf_append_str(&path, "db/backup?fmt=sql");
     put_tables(&path, w);
-    if (download(s, text_terminate(&path), w->words[0], dump_is_complete))
+    if (download(s, text_terminate(&path), w->words[0], dump_is_complete) &&
+        (names_tables || sole_database_check(s, w->words[0])))
         (void)printf("SQL text file written successfully\n");
     buf_fini(&path);
 }
