@@ -1,9 +1,20 @@
 /* api_auto_backup.c — /auto-backup: makes the automatic backup now (operations.md §1.8). */
 #include "api_int.h"
 
+#include <rq/node/leader.h>
+
 #include <inttypes.h>
 #include <stdio.h>
 
+static void relay_failed(struct api_request *r, int rc)
+{
+    api_reply_text(r, 503,
+                   rc == ERR_RESET
+                       ? "the leader has not responded, and may still make the backup: try again"
+                       : "the leader cannot be reached: try again");
+}
+
+/* A relayed request cannot circle: a former leader passes it on only to the leader of a later term. */
 static void not_leader_reply(struct api_request *r)
 {
     struct node_status status;
@@ -11,8 +22,10 @@ static void not_leader_reply(struct api_request *r)
     node_status_get(r->conn->api->node, &status);
     if (!status.has_leader)
         api_leader_not_found(r, 503);
-    else if (status.role != RAFT_LEADER)
+    else if (status.role != RAFT_LEADER && api_params_has(&r->params, API_FLAG_REDIRECT))
         api_redirect_leader(r);
+    else if (status.role != RAFT_LEADER)
+        api_relay(r, node_leader_http_address(r->conn->api->node), relay_failed);
     else
         api_reply_text(r, 503,
                        "this leader makes no backups yet: it was just elected, or the cluster was "
@@ -36,13 +49,29 @@ static void backup_done(void *ctx, int rc, uint64_t index, const char *why)
         api_reply_text(r, rc == ERR_IO ? 500 : 503, why);
 }
 
+static bool follows_leader(struct node *n)
+{
+    struct node_status status;
+
+    if (!n)
+        return false;
+    node_status_get(n, &status);
+    return status.has_leader && status.role != RAFT_LEADER;
+}
+
 void api_auto_backup(struct api_request *r)
 {
     const struct api_history *history = &r->conn->api->history;
     struct err_text why = {""};
 
+    /* A replica never uploads, so it usually lacks -auto-backup. */
+    if (!history->back_up && follows_leader(r->conn->api->node)) {
+        not_leader_reply(r);
+        return;
+    }
     if (!history->back_up) {
-        api_reply_text(r, 400, "this node has no automatic backups: start it with -auto-backup");
+        api_reply_text(r, 400,
+                       "there are no automatic backups: start the voters with -auto-backup");
         return;
     }
     struct api_op *op = api_op_begin(r, sizeof(*op));

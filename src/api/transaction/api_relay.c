@@ -1,5 +1,5 @@
-/* api_relay.c — forwards an HTTP request to the node that has its stream or transaction, and passes
- * that node's response to the client. The other node processes it like the request of a client, and
+/* api_relay.c — forwards an HTTP request to the node that has its stream or transaction, or to the
+ * leader, and passes the response to the client. The other node processes it like the request of a client, and
  * checks the credentials itself (WIRE_HTTP in rq/node.h). LOOP. */
 #include "api_choice.h"
 

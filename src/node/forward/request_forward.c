@@ -10,6 +10,8 @@
  * FORWARD_PULL when the client has read the one before. */
 #include "node_int.h"
 
+#include <rq/node/leader.h>
+
 /* The stream number contains slot and generation of the request, so a late reply does not match
  * another request. */
 static uint32_t forward_stream(const struct request_pending *req)
@@ -121,6 +123,11 @@ static uint32_t address_of(raft_id id)
 uint32_t node_http_address(const struct node *n)
 {
     return address_of(n->id);
+}
+
+uint32_t node_leader_http_address(const struct node *n)
+{
+    return address_of(n->view.leader);
 }
 
 void request_forward_http(struct request_pending *req)

@@ -749,7 +749,7 @@ def test_backup_of_all_databases(stage, tmp_path):
         call(node, "PATCH", "/b", {"settings": {"maintenance": False}})
         write(node, "c", "later")
 
-    page, node = stage.browser, stage.cluster.start("all", flags=["-auto-backup", configure(stage.cluster, interval="1h", **ARCHIVE)])
+    page, node = stage.browser, stage.cluster.start("all", flags=["-auto-backup", configure(stage.cluster, interval="1h", verify_interval="5s", **ARCHIVE)])
     archived(node)
     populate(node)
     call(node, "PATCH", "/c", {"limits": {"size": 1}})
@@ -773,9 +773,15 @@ def test_backup_of_all_databases(stage, tmp_path):
     shell(node, f".restore --all {tmp_path}")
     assert everything(node) == expected
 
+    replica = stage.cluster.start("of-all", flags=["-raft-non-voter", "-join", f"127.0.0.1:{node.raft}"])
+    stage.open("cluster", replica, ".members td")
     page.click("=Back up now…")
     page.click("=Back up")
     page.wait_text("#toast", "up to index", 60)
+    stage.open("cluster", node, ".members td")
+    replica.kill()
+    page.wait_text(".facts", "Backup verified")
+    page.until(lambda: "never" not in page.text(".facts").split("Newest restorable moment")[1], "a verification", 60)
     call(node, "DELETE", "/a")
     page.click("=Databases")
     page.click("=Restore a dropped one…")

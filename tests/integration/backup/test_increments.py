@@ -42,19 +42,21 @@ def test_a_snapshot_has_only_the_changed_pages_also_after_a_restart(cluster, fla
     assert state(cluster.start("past", flags=["-auto-restore", path, f"-restore-index={min(moments)}"])) == moments[min(moments)]
 
 
-def test_only_the_leader_backs_up_now_and_a_failure_is_its_answer(cluster):
+def test_any_node_backs_up_now_and_a_failure_is_its_answer(cluster):
     assert cluster.start("plain").request("POST", "/auto-backup").status == 400
     nodes = cluster.three(flags=["-auto-backup", configure(cluster, interval="1h")])
     leader = wait_leader(nodes)
     follower = next(n for n in nodes if n is not leader)
     assert write(leader, "default", "x") <= back_up(leader)
-    eventually(lambda: follower.request("POST", "/auto-backup").status == 301, follower.tail)
+    eventually(lambda: follower.request("POST", "/auto-backup?redirect").status == 301, follower.tail)
+    assert write(leader, "default", "relayed") <= back_up(follower)
     os.remove(f"{cluster.root}/store/db")
     back_up(leader)
     assert os.path.exists(f"{cluster.root}/store/db")
     os.rename(f"{cluster.root}/store", f"{cluster.root}/moved")
     write(leader, "default", "y")
-    assert leader.request("POST", "/auto-backup", None, 60).status == 500
+    for node in leader, follower:
+        assert node.request("POST", "/auto-backup", None, 60).status == 500
 
 
 def test_schedule_and_age_follow_the_store(cluster):

@@ -1,5 +1,6 @@
 /* api_fakes.inc — the bodies of api_fakes.h; included by the test programs that use it. */
 
+#include <rq/node/leader.h>
 #include <rq/node/clock.h>
 #include <rq/node/identity.h>
 
@@ -229,6 +230,11 @@ uint32_t node_http_address(const struct node *n)
     (void)n;
     return FAKE_ADDRESS;
 }
+uint32_t node_leader_http_address(const struct node *n)
+{
+    return node_http_address(n) + 1;
+}
+
 void node_http_listen(struct node *n, void (*accepted)(void *ctx, struct env_stream *s), void *ctx)
 {
     (void)n;

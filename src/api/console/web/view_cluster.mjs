@@ -194,9 +194,6 @@ export class ClusterView {
   async backUpNow() {
     await dialog('Back up now?', h('p', {}, 'The leader stores the changes of all databases in the automatic backup. Reads and writes continue.'),
       [['', 'Cancel', ''], ['yes', 'Back up', 'primary']], async () => {
-        // A follower would redirect, and this page may connect only to its own node.
-        const { store, auto_backups: backups } = await json('/status');
-        if (backups && store.raft.state !== 'Leader') return 'Only the leader makes backups: open its console by its address in the table.';
         tell(`The backup has all changes up to index ${JSON.parse(await text('POST', '/auto-backup')).index}`);
         return '';
       });
