@@ -99,16 +99,16 @@ groups:
         annotations:
           summary: "Uploads of {{ $labels.instance }} fail. See auto_backups.last_error in /status."
       - alert: RqlitedBackupNotRestorable
-        expr: rqlited_backup_lacks_newest > 0
+        expr: max without (instance, pod) (rqlited_backup_lacks_newest) > 0
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "The newest backup cannot be restored. See auto_backups.verification in /status of {{ $labels.instance }}."
+          summary: "The newest backup cannot be restored. See auto_backups.verification in /status of the leader."
       - alert: RqlitedBackupDamaged
-        expr: increase(rqlited_backup_verifications_total{result="damaged"}[6h]) > 0
+        expr: increase(rqlited_backup_verifications_total{result="damaged"}[6h]) > 0 or ignoring (result) rqlited_backup_problems > 0
         labels: {severity: warning}
         annotations:
-          summary: "Objects of the backup were missing or damaged. The log of {{ $labels.instance }} names them."
+          summary: "Objects of the backup were missing or damaged. The log or /status of {{ $labels.instance }} names them."
       - alert: RqlitedBackupNotVerified
         expr: time() - max without (instance, pod) (rqlited_backup_verified_seconds) > 2 * max without (instance, pod) (rqlited_backup_verify_interval_seconds)
         for: 12h
