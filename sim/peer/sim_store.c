@@ -133,6 +133,8 @@ static void backup_check(struct sim *s, const struct sim_object *o, struct slice
 const struct sim_object *sim_store_put(struct sim *s, const struct sim_object *o,
                                        struct slice bytes)
 {
+    if (strstr(o->name, ".note")) /* it has only checksums, names and times, and is not encrypted */
+        return object_write(s, o, bytes);
     if (strstr(o->name, ".archive/"))
         (void)content_check(s, NULL, bytes);
     else if (!strstr(o->name, ".marks/"))

@@ -1,4 +1,4 @@
-/* sim_script_backup.c — a scenario in which the store loses or damages objects; oracle B3. Each lost
+/* sim_script_backup.c — scenarios for the verification of backups; oracle B3. Each lost
  * object is put back after its round, so that the checks at the end of the run apply as usual. */
 #include "sim_copy.h"
 #include "sim_peers.h"
@@ -6,7 +6,10 @@
 #include <inttypes.h>
 #include <rq/archive.h>
 #include <rq/json/fields.h>
+#include <rq/node/export.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
+#include <sqlite3.h>
 #include <stdlib.h>
 
 enum { LOSSES = 3, PERIOD_MS = 3000, WAIT_S = 60, RANGES_MAX = 16 };
@@ -82,6 +85,141 @@ static bool report_has(const struct report *r, uint64_t index)
     return false;
 }
 
+/* ---- named databases ------------------------------------------------------------------------- */
+
+/* Only the script writes to them. Row n of database d has the values (n, d). */
+enum { NAMED_COUNT = 2, NAMED_ROWS_MAX = 2 * LOSSES };
+static const char *const named_names[NAMED_COUNT] = {"shop", "blog"};
+static struct named {
+    struct {
+        uint64_t first, last; /* its entry has one of these indexes */
+    } rows[NAMED_ROWS_MAX];
+    uint32_t count;
+} named[NAMED_COUNT];
+
+struct request {
+    const char *method, *target, *body;
+    const char *expected; /* a part of the response */
+};
+
+/* Returns the number after the expected text. */
+static uint64_t request_require(struct sim_server *v, struct request q)
+{
+    int status = 0;
+    char *text =
+        sim_single_request(v->sim, v, q.method, q.target, q.body, WAIT_S * ENV_S_NS, &status);
+    const char *found = text && status < 300 ? strstr(text, q.expected) : NULL;
+    const uint64_t number = found ? strtoull(found + strlen(q.expected), NULL, 10) : 0;
+
+    if (!found)
+        sim_violate(v->sim, SIM_B3, "%s %s: status %d: %s", q.method, q.target, status,
+                    text ? text : "");
+    free(text);
+    return number;
+}
+
+static void named_write(struct sim_server *leader)
+{
+    char target[96], body[160];
+
+    for (uint32_t d = 0; d < NAMED_COUNT; d++) {
+        struct named *n = &named[d];
+        ASSERT(n->count < NAMED_ROWS_MAX);
+        (void)snprintf(target, sizeof(target), "/databases/%s", named_names[d]);
+        if (n->count == 0)
+            (void)request_require(leader, (struct request){"PUT", target, "", ""});
+        (void)snprintf(target, sizeof(target), "/databases/%s/db/execute?transaction&raft_index",
+                       named_names[d]);
+        /* After a large first row, the later images are increments. */
+        (void)snprintf(body, sizeof(body),
+                       "[\"CREATE TABLE IF NOT EXISTS t(n,d,b)\",\"INSERT INTO t "
+                       "VALUES(%u,%u,zeroblob(%d))\"]",
+                       n->count + 1, d, n->count == 0 ? 40000 : 1);
+        n->rows[n->count].first = node_export_position(leader->node).index + 1;
+        n->rows[n->count++].last =
+            request_require(leader, (struct request){"POST", target, body, "\"raft_index\":"});
+    }
+}
+
+/* Returns the number of rows of database d in the file, which is changed; -1: a row is wrong. */
+static int named_rows_count(uint32_t d, uint8_t *file, size_t len)
+{
+    sqlite3 *conn = NULL;
+    sqlite3_stmt *rows = NULL;
+    int rc = sqlite3_open(":memory:", &conn), count = 0;
+
+    ASSERT(rc == SQLITE_OK);
+    if (len > 19)
+        file[18] = file[19] = 1; /* sqlite3_deserialize does not support the WAL format */
+    rc = sqlite3_deserialize(conn, "main", file, (sqlite3_int64)len, (sqlite3_int64)len, 0);
+    ASSERT(rc == SQLITE_OK);
+    rc = sqlite3_prepare_v2(conn, "SELECT n, d FROM t", -1, &rows, NULL);
+    const bool lacks_table = rc == SQLITE_ERROR;
+    while (rows && (rc = sqlite3_step(rows)) == SQLITE_ROW &&
+           sqlite3_column_int(rows, 0) == count + 1 && sqlite3_column_int(rows, 1) == (int)d)
+        count++;
+    (void)sqlite3_finalize(rows);
+    (void)sqlite3_close(conn);
+    return lacks_table || rc == SQLITE_DONE ? count : -1;
+}
+
+/* Returns the restored file of a database, which the caller frees; NULL: there is none. */
+static uint8_t *restored_read(struct sim_server *v, uint64_t id, size_t *len)
+{
+    char path[DB_PATH_MAX];
+    uint64_t size = 0;
+
+    archive_restore_path("restored", id, path, sizeof(path));
+    if (sim_disk_cache_size(host_disk(v->host), path, &size) != 0)
+        return NULL;
+    uint8_t *bytes = malloc(size + 1);
+    ASSERT(bytes);
+    (void)!sim_disk_cache_read(host_disk(v->host), path, bytes, size, 0, len);
+    return bytes;
+}
+
+/* id: in the restored catalog; 0: it lacks the name. */
+static void named_check(struct sim_server *v, uint32_t d, const struct archive_plan *plan,
+                        uint64_t id)
+{
+    size_t len = 0;
+    uint8_t *file = id ? restored_read(v, id, &len) : NULL;
+    const int count = file ? named_rows_count(d, file, len) : 0;
+    int least = 0, most = 0;
+
+    for (uint32_t i = 0; i < named[d].count; i++) {
+        least += named[d].rows[i].last <= plan->index;
+        most += named[d].rows[i].first <= max_u64(plan->index, plan->manifest.last);
+    }
+    if (count < least || count > most)
+        sim_violate(v->sim, SIM_B3,
+                    "%s is restored to index %" PRIu64 " with %d rows, not %d to %d",
+                    named_names[d], plan->index, count, least, most);
+    free(file);
+}
+
+/* Any node restores a dropped database by its name. The log makes a backup before the drop needless. */
+static void dropped_play(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim_server *v =
+        prng_chance_ppm(&g->rng, 500000) ? leader : sim_script_other(g, leader, 0);
+    const struct request back_up = {"POST", "/auto-backup", "", "index"};
+
+    if (!g->sim->plan.services.archive)
+        (void)request_require(v, back_up);
+    (void)request_require(leader, (struct request){"DELETE", "/databases/shop", "", ""});
+    if (prng_chance_ppm(&g->rng, 500000))
+        (void)request_require(v, back_up);
+    (void)request_require(
+        v, (struct request){"POST", "/databases/shop/db/restore?timeout=50s", "", ""});
+    const uint64_t count = request_require(
+        leader, (struct request){"POST", "/databases/shop/db/query",
+                                 "[\"SELECT count(*) FROM t WHERE n=rowid AND d=0\"]", "[["});
+    if (count != named[0].count)
+        sim_violate(g->sim, SIM_B3, "the dropped database returns with %" PRIu64 " of %u rows",
+                    count, named[0].count);
+}
+
 /* ---- a restore of all databases, as `rqlited backup restore` makes it -------------------------- */
 
 struct restore {
@@ -89,6 +227,7 @@ struct restore {
     struct env *env;
     uint64_t index;
     struct archive_plan plan;
+    uint64_t named_ids[NAMED_COUNT]; /* 0: absent */
     atomic_bool cancel;
     bool is_running;
     int rc;
@@ -116,6 +255,10 @@ static void restore_run(struct env_job *j)
                                &r->why);
     if (r->rc == 0)
         r->rc = archive_restore(&c, &r->why);
+    for (uint32_t d = 0; r->rc == 0 && d < NAMED_COUNT; d++) {
+        const struct catalog_record *record = catalog_find(&all, slice_str(named_names[d]));
+        r->named_ids[d] = record ? record->database.id : 0;
+    }
     catalog_fini(&all);
     objstore_free(c.access.store);
 }
@@ -141,8 +284,6 @@ static void restore_check(struct sim_server *v, uint64_t index)
     struct sim *s = v->sim;
     struct sim_copy copy = {
         .oracle = SIM_B3, .source = "verified moment", .version = 1, .may_be_empty = true};
-    char path[DB_PATH_MAX];
-    uint64_t size = 0;
     size_t got = 0;
 
     if (s->result->violated)
@@ -152,15 +293,16 @@ static void restore_check(struct sim_server *v, uint64_t index)
     for (int i = 0; r.is_running && i < 20 * WAIT_S; i++)
         (void)sim_go(s, 50 * ENV_MS_NS, NULL);
     sim_evaluated(s, SIM_B3);
-    archive_restore_path("restored", WIRE_DEFAULT_ID, path, sizeof(path));
-    if (r.is_running || r.rc != 0 || sim_disk_cache_size(host_disk(v->host), path, &size) != 0) {
+    uint8_t *bytes = r.is_running || r.rc != 0 ? NULL : restored_read(v, WIRE_DEFAULT_ID, &got);
+    if (!bytes) {
         sim_violate(s, SIM_B3, "index %" PRIu64 " is reported as restorable, but: %s", index,
                     r.why.text);
         return;
     }
-    uint8_t *bytes = malloc(size + 1);
-    (void)!sim_disk_cache_read(host_disk(v->host), path, bytes, size, 0, &got);
-    copy.index = r.plan.index == index ? index : 0; /* else each database has its own index */
+    for (uint32_t d = 0; d < NAMED_COUNT; d++)
+        named_check(v, d, &r.plan, r.named_ids[d]);
+    /* Without segments, each database has its own index. */
+    copy.index = r.plan.index == index && index >= r.plan.manifest.last ? index : 0;
     (void)sim_copy_take(s, &copy, slice_of(bytes, got));
     free(bytes);
 }
@@ -252,7 +394,9 @@ static void loss_play(struct sim_script *g, struct sim_server *leader)
 {
     struct archive_object lost = {.last = 0};
 
+    named_write(leader);
     (void)report_await(leader); /* it may have begun before the last object was put back */
+    named_write(leader);
     const struct report before = report_await(leader);
     if (before.problems > 0 && sim_leader(g->sim) == leader)
         sim_violate(g->sim, SIM_B3, "an intact backup is reported to have problems");
@@ -274,6 +418,7 @@ static void plan_losses(struct sim_plan *p)
     p->think_ns = ENV_S_NS;
     p->transaction_client_count = 0;
     p->heartbeat_timeout_ms = 1000;
+    p->family[SIM_FAMILY_WALL_JUMP] = true; /* the script makes them */
     p->services = (struct sim_services){.store = p->seed % 5 ? SIM_STORE_S3 : SIM_STORE_GCS,
                                         .archive = p->seed % 4 != 0,
                                         .encrypts = p->seed % 3 != 0,
@@ -285,16 +430,38 @@ static void plan_losses(struct sim_plan *p)
                                         .verify_ms = PERIOD_MS};
 }
 
+static int64_t jump_draw(struct sim_script *g)
+{
+    const int64_t ns = (int64_t)(PICK(&g->rng, 0, 0, 5, UINT64_C(90) * 86400) * ENV_S_NS);
+
+    return prng_chance_ppm(&g->rng, 500000) ? ns : -ns;
+}
+
+static void server_restart(struct sim_script *g, struct sim_server *v)
+{
+    sim_script_kill(g, v);
+    sim_script_restart(g, v);
+}
+
 static void play_losses(struct sim_script *g, struct sim_server *leader)
 {
+    memset(named, 0, sizeof(named));
     for (int i = 0; i < LOSSES && leader && !g->sim->result->violated; i++) {
+        const int64_t jump_ns = jump_draw(g);
+        host_wall_jump(leader->host, jump_ns);
         loss_play(g, leader);
-        if (prng_chance_ppm(&g->rng, 300000)) {
+        host_wall_jump(leader->host, -jump_ns);
+        const uint64_t change = prng_below(&g->rng, 3);
+        if (change == 1)
             sim_server_transfer(leader);
-            sim_script_pass_ms(g, 1000);
-        }
+        else if (change == 2)
+            server_restart(g, leader);
+        if (change != 0)
+            sim_script_pass_ms(g, 4000);
         leader = sim_script_leader(g);
     }
+    if (leader && !g->sim->plan.services.lacks_identity && !g->sim->result->violated)
+        dropped_play(g, leader);
     g->sim->plan.services.lacks_identity = false; /* for the node that is restored at the end */
 }
 
@@ -306,4 +473,60 @@ static const struct sim_scenario losses = {
     .play = play_losses,
 };
 
-const struct sim_scenario *const sim_scripts_of_backups[] = {&losses, NULL};
+/* ---- restarts -------------------------------------------------------------------------------- */
+
+/* No process leads for a tenth of the period, which is the delay of the first verification. */
+enum { LONG_PERIOD_S = 50, LEADING_MS = 4000, RESTARTS_S = 90 };
+
+static void plan_restarts(struct sim_plan *p)
+{
+    plan_losses(p);
+    p->think_ns = 5 * ENV_S_NS;
+    p->services.lacks_identity = p->services.archive = false;
+    p->services.retention_ms = 0;
+    p->services.verify_ms = LONG_PERIOD_S * 1000;
+}
+
+/* In odd seeds, all clocks are months ahead until the first verification. */
+static void play_restarts(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    const uint64_t end_ns = world_now_ns(s->world) + RESTARTS_S * ENV_S_NS;
+    const int64_t ahead_ns = (int64_t)(s->plan.seed % 2 * 90 * 86400 * ENV_S_NS);
+    uint32_t verifiers = 0;
+
+    for (uint32_t i = 0; i < s->plan.node_count; i++) /* the hosts begin with different clocks */
+        host_wall_jump(s->servers[i].host,
+                       host_wall_ns(leader->host) - host_wall_ns(s->servers[i].host));
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        host_wall_jump(s->servers[i].host, ahead_ns);
+    while (leader && !s->result->violated && world_now_ns(s->world) < end_ns) {
+        sim_script_pass_ms(g, LEADING_MS);
+        const struct report r = report_get(leader);
+        if (verifiers > 0 && r.index == 0 && ahead_ns == 0 && sim_leader(s) == leader)
+            sim_violate(s, SIM_B3, "the new leader does not report the last verification");
+        if (r.runs > 0)
+            sim_script_pass_ms(g, LEADING_MS); /* it stores the result, and finishes any repair */
+        for (uint32_t i = 0; r.runs > 0 && verifiers == 0 && i < s->plan.node_count; i++)
+            host_wall_jump(s->servers[i].host, -ahead_ns);
+        verifiers += r.runs > 0;
+        server_restart(g, leader);
+        leader = sim_script_leader(g);
+    }
+    sim_evaluated(s, SIM_B3);
+    sim_script_met(g);
+    if (verifiers < 2 || verifiers > 4)
+        sim_violate(s, SIM_B3, "%u leaders have verified the backup in %d s, with a period of %d s",
+                    verifiers, RESTARTS_S, LONG_PERIOD_S);
+}
+
+static const struct sim_scenario restarts = {
+    .name = "verifier_restarts",
+    .text =
+        "each leader is restarted after seconds, and the backup is still verified once in a period",
+    .nodes = 3,
+    .plan = plan_restarts,
+    .play = play_restarts,
+};
+
+const struct sim_scenario *const sim_scripts_of_backups[] = {&losses, &restarts, NULL};

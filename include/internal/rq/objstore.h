@@ -19,7 +19,7 @@
 enum objstore_use {
     OBJSTORE_BACKUP,
     OBJSTORE_RESTORE,
-    OBJSTORE_READ_BACKUP, /* the file is that of a backup, but the store is only read */
+    OBJSTORE_READ_BACKUP, /* the file is that of a backup, and its identities are read */
     OBJSTORE_INSPECT,     /* as RESTORE, but the file need not name an identity */
 };
 
@@ -133,10 +133,11 @@ bool objstore_conflict_is_recorded(struct env *e, const char *dir, uint64_t fing
 
 /* Copy the object into the file at path, which is not synced. If an interrupted call has left an
  * intact part of the same version there, a server sends only the rest. Other content is replaced.
+ *   wall_ns     as for objstore_stat
  *   timeout_ns  limit for a time without progress; a broken download continues until then
  *   bytes       size of the object
  *   returns     0; else why, and there may be a part of the file. run() */
-int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,
+int objstore_get(struct objstore *s, int64_t wall_ns, const char *path, int64_t timeout_ns,
                  const atomic_bool *cancel, uint64_t *bytes, struct err_text *why) MUST_USE;
 
 /* Limit the speed of all further downloads, which then log no progress. */

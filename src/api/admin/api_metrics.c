@@ -410,7 +410,7 @@ static void metrics_verification(const struct metrics *m, const struct api_verif
     value_of(m, "backup_verifications_total", "result", "intact", v->intact);
     value_of(m, "backup_verifications_total", "result", "damaged", v->damaged);
     value_of(m, "backup_verifications_total", "result", "failed", v->failed);
-    GAUGE("backup_verified_seconds", "Unix time of the last complete one; 0: none since the start.",
+    GAUGE("backup_verified_seconds", "Unix time of the last complete one; 0: none is known.",
           v->verified_ms / 1000);
     GAUGE("backup_verified_index", "Newest moment that it has found intact.", v->verified_index);
     duration_put(m, "backup_verify_interval_seconds", "Configured verify_interval.",

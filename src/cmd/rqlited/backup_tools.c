@@ -4,6 +4,7 @@
 #include "subcommand.h"
 
 #include <rq/archive/verify.h>
+#include <rq/backup/export_check.h>
 #include <rq/catalog.h>
 #include <rq/db.h>
 #include <rq/util/clamp.h>
@@ -16,6 +17,7 @@ enum { KEY_FILE_BYTES_MAX = 1024 * 1024, MB = 1000 * 1000 };
 
 struct options {
     const char *identity, *cluster, *time, *index, *database;
+    bool no_restore;
 };
 
 struct tool {
@@ -28,7 +30,9 @@ struct tool {
     struct archive_verifier verifier;
     const char *temp_dir;
     char download_path[DB_PATH_MAX];
-    uint64_t bytes; /* that were read */
+    uint64_t bytes;          /* that were read */
+    int64_t stamp_s;         /* in the name of the export that the file names; 0: none */
+    uint64_t restored_index; /* by the verification of the current cluster; 0: none */
 
     uint64_t problems;
     struct err_text first_problem;
@@ -70,6 +74,7 @@ static void stamp_apply(struct tool *t)
 
     if (stamp_s <= 0)
         return;
+    t->stamp_s = stamp_s;
     t->settings.timestamp = true;
     if (t->target.kind == ARCHIVE_TARGET_NONE) {
         t->target.kind = ARCHIVE_TARGET_SNAPSHOT;
@@ -125,6 +130,10 @@ static int tool_close(struct tool *t, int rc, struct err_text *why)
 {
     objstore_free(t->access.store);
     mem_free(t->listing.at);
+    if (rc == ERR_NOSPC && t->temp_dir) { /* the error of a download names only the store */
+        const struct err_text reason = *why;
+        return err_set(why, rc, "the local disk of %s is full: %s", t->temp_dir, reason.text);
+    }
     if (rc != 0 || t->problems == 0)
         return rc;
     if (t->problems == 1)
@@ -170,13 +179,18 @@ static void report_print(struct tool *t, const struct archive_report *r)
         subcommand_print(t->call, "The newest moment that was uploaded cannot be restored.\n");
     if (t->verifier.only_manifests)
         return;
+    if (t->restored_index != 0)
+        subcommand_print(t->call,
+                         "All databases were restored to index %" PRIu64
+                         ", and match the log's checksums.\n",
+                         t->restored_index);
     subcommand_print(t->call, "Objects: %" PRIu64 ". Problems: %" PRIu64 ".\n", r->objects,
                      r->problems);
     if (r->undecrypted > 0)
         subcommand_print(t->call,
                          "%" PRIu64
                          " objects are stored as they were uploaded, but were not decrypted. Give "
-                         "-identity to check your key and their content.\n",
+                         "-identity to check your key, their content and a restore.\n",
                          r->undecrypted);
 }
 
@@ -231,6 +245,8 @@ static void cluster_show(struct tool *t, const struct archive_report *r)
         json_object_begin(w);
         cluster_write(w, t->verifier.cluster_id);
         archive_report_write(r, SIZE_MAX, w);
+        if (t->restored_index != 0)
+            json_put_u64(w, "restored_index", t->restored_index);
     }
     if (t->verifier.only_manifests && r->undecrypted > 0)
         subcommand_print(t->call, "The names of the databases are encrypted: give -identity.\n");
@@ -238,6 +254,74 @@ static void cluster_show(struct tool *t, const struct archive_report *r)
         databases_show(t);
     if (w)
         json_object_end(w);
+}
+
+/* Restores the newest moment into the temporary folder. Intact objects can still have entries that do
+ * not fit the pages before them, which only applying them shows. */
+static int newest_restore(struct tool *t, struct archive_report *r, struct err_text *why)
+{
+    struct archive_finding f = {.object.kind = ARCHIVE_KINDS};
+    struct archive_plan plan = {.index = 0};
+    struct catalog all = {.count = 0};
+    struct err_text reason = {""};
+    const struct archive_restore_config config = {
+        .access = t->access,
+        .target = {.kind = ARCHIVE_TARGET_LATEST, .cluster_id = t->verifier.cluster_id},
+        .dir = t->temp_dir,
+        .plan = &plan,
+        .all = &all};
+
+    t->restored_index = 0;
+    if (t->options->no_restore || r->lacks_newest || r->undecrypted > 0)
+        return 0;
+    const int rc = archive_restore(&config, &reason);
+    catalog_fini(&all);
+    archive_restore_remove_leftovers(t->access.env, t->temp_dir);
+    if (rc == 0) {
+        t->restored_index = plan.index;
+        return 0;
+    }
+    (void)err_set(&f.text, 0, "the restore of index %" PRIu64 " fails: %s", plan.index,
+                  reason.text);
+    if (rc == ERR_NOSPC)
+        return err_set(why, rc, "%s: set TMPDIR, or give -no-restore", f.text.text);
+    if (rc != ERR_CORRUPT && rc != ERR_NOT_RESTORED && rc != ERR_VERSION)
+        return err_set(why, rc, "%s", f.text.text); /* the backup need not be the cause */
+    r->lacks_newest = true;
+    r->range_count -= r->range_count > 0; /* it is not known which of its moments are intact */
+    return archive_report_add(r, &f);
+}
+
+static int export_examine(struct tool *t, struct err_text *why)
+{
+    struct export_check c = {.access = &t->access,
+                             .has_timestamps = t->settings.timestamp,
+                             .named_stamp_s = t->stamp_s,
+                             .requires_key = t->access.identities.count > 0};
+    struct json_writer *w = t->call->json;
+    const char *text = c.finding.text.text;
+
+    subcommand_progress(t->call, "reading the export", 0, 0);
+    const int rc = export_check_run(&c, why);
+    if (rc != 0)
+        return rc;
+    if (text[0] == '\0')
+        subcommand_print(t->call, "The export is intact%s.\n",
+                         c.is_undecrypted ? ", but was not decrypted" : "");
+    else
+        subcommand_print(t->call, "%s: %s\n", c.finding.is_warning ? "Warning" : "Problem", text);
+    if (text[0] != '\0' && !c.finding.is_warning)
+        problems_add(t, 1, text);
+    if (!w)
+        return 0;
+    json_key_str(w, "export");
+    json_object_begin(w);
+    json_put_bool(w, "intact", text[0] == '\0');
+    json_put_bool(w, "not_decrypted", c.is_undecrypted);
+    if (text[0] != '\0')
+        json_put_text(w, c.finding.is_warning ? "warning" : "problem", text);
+    json_object_end(w);
+    return 0;
 }
 
 static int clusters_examine(struct tool *t, bool only_manifests, struct err_text *why)
@@ -256,6 +340,8 @@ static int clusters_examine(struct tool *t, bool only_manifests, struct err_text
             continue;
         v->cluster_id = id;
         rc = archive_verify(v, &report, why);
+        if (rc == 0 && !only_manifests)
+            rc = newest_restore(t, &report, why);
         if (rc == 0)
             cluster_show(t, &report);
         archive_verifier_reset(v);
@@ -283,6 +369,8 @@ static int examine(struct subcommand_call *call, bool only_manifests, struct err
         rc = clusters_examine(&t, only_manifests, why);
     if (call->json)
         json_array_end(call->json);
+    if (rc == 0 && !only_manifests && t.settings.exports)
+        rc = export_examine(&t, why);
     return tool_close(&t, rc, why);
 }
 
@@ -491,8 +579,13 @@ static const struct subcommand tools[] = {
         .name = "verify",
         .operands = {"FILE"},
         .summary = "Read a whole backup, and name what is missing or damaged.",
-        .details = FILE_DETAILS "$TMPDIR, or /var/tmp, needs space for the largest object.\n",
-        .options = {STORE_OPTIONS},
+        .details = FILE_DETAILS
+        "It also restores the newest moment in $TMPDIR, or /var/tmp, which needs space for all\n"
+        "databases and two more copies of the largest.\n",
+        .options = {{{"no-restore", CLI_BOOL, offsetof(struct options, no_restore)},
+                     NULL,
+                     "only read the objects, which needs space for the largest one"},
+                    STORE_OPTIONS},
         .options_bytes = sizeof(struct options),
         .run = verify_run,
     },
@@ -502,7 +595,7 @@ static const struct subcommand tools[] = {
         .summary = "Save the databases of a backup as SQLite files.",
         .details = FILE_DETAILS
         "FOLDER must be new or empty. It gets NAME.sqlite for each database, and databases.json.\n"
-        "If a database cannot be restored, the others are saved, and the exit status is 1.\n",
+        "If a database is damaged or missing, the others are saved, and the exit status is 1.\n",
         .options = {OPTION("database", database, "NAME",
                            "only this database; without a moment, it may be a dropped one"),
                     OPTION("restore-to", time, "TIME",

@@ -69,6 +69,7 @@ struct auto_backup {
     struct backup_place place;
 
     bool is_waiting;
+    bool repairs_export;   /* the next backup begins at once */
     uint64_t term, due_ns; /* of the schedule; 0: none */
     struct backup_attempt attempt;
     struct backup_request {
@@ -210,6 +211,8 @@ static void exported(void *ctx, const struct backup_export_result *r)
 
     if (r->outcome == BACKUP_EXPORT_STORED)
         upload_count(b, r->index, r->bytes, r->upload_ns);
+    if (r->outcome == BACKUP_EXPORT_STORED || r->outcome == BACKUP_EXPORT_SAME_ID)
+        backup_verify_on_export(b->verify);
     if (why[0] == '\0') {
         b->counters.uploads_skipped += r->outcome == BACKUP_EXPORT_UNCHANGED;
         b->counters.uploads_skipped_id += r->outcome == BACKUP_EXPORT_SAME_ID;
@@ -255,6 +258,7 @@ static void attempt_begin(struct auto_backup *b)
     const bool needs_snapshot = has_data && (!b->settings.archive || b->settings.timestamp);
 
     b->health.needs_backup = has_data;
+    b->repairs_export = false;
     b->attempt = (struct backup_attempt){.began_ns = env_now_ns(b->env),
                                          .before = archive_counters(b->archive),
                                          .request_count = b->request_count};
@@ -288,7 +292,8 @@ static void listed(void *ctx, int rc)
         b->term = 0;
     else if (rc != 0)
         (void)err_set(&b->health.error, rc, "%s", archive_error(b->archive));
-
+    else
+        backup_verify_on_listing(b->verify);
     check_later(b);
 }
 
@@ -348,7 +353,7 @@ static void check(void *ctx)
         b->term = now.term;
         b->health.needs_backup = catalog_last_change(node_catalog(b->node), 0) != 0;
         archive_update(b->archive, false, listed, b);
-    } else if (b->request_count > 0 || env_now_ns(b->env) >= b->due_ns) {
+    } else if (b->request_count > 0 || b->repairs_export || env_now_ns(b->env) >= b->due_ns) {
         attempt_begin(b);
     } else {
         check_later(b);
@@ -370,6 +375,14 @@ int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
+static void export_replace(void *ctx, const struct export_defect *defect)
+{
+    struct auto_backup *b = ctx;
+
+    backup_export_replace(b->export, defect);
+    b->repairs_export = true;
+}
+
 static int verify_start(struct auto_backup *b)
 {
     const struct backup_verify_config config = {.env = b->env,
@@ -377,7 +390,9 @@ static int verify_start(struct auto_backup *b)
                                                 .archive = b->archive,
                                                 .path = b->config.path,
                                                 .dir = b->config.dir,
-                                                .settings = &b->settings};
+                                                .settings = &b->settings,
+                                                .export_replace = export_replace,
+                                                .ctx = b};
 
     b->verify = backup_verify_start(&config);
     return b->verify ? 0 : ERR_NOMEM;

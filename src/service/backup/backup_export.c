@@ -1,6 +1,6 @@
 /* backup_export.c — uploads `default` as one SQLite file, which is what rqlite calls its backup.
  *
- *   compare ─► get a part of the copy ⇄ write it ─► compress ─► upload
+ *   compare ─► get a part of the copy ⇄ write it ─► compress ─► upload ─► store its checksums
  *
  * The comparison reads the state of the stored object and decides if it may be replaced
  * (docs/spec/operations.md §1.6). The upload succeeds only if the object still has that state.
@@ -26,6 +26,7 @@
 #include <rq/node/export.h>
 #include <rq/objstore.h>
 #include <rq/util/assert.h>
+#include <rq/util/crc.h>
 #include <rq/util/gzip.h>
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
@@ -58,6 +59,7 @@ struct backup_source {
     bool has_others; /* the cluster has had further databases */
     bool alone;      /* the cluster has no other member */
     int64_t wall_ns; /* for the name of the object; 0: none */
+    struct export_defect defect;
 };
 
 struct backup_export {
@@ -68,6 +70,7 @@ struct backup_export {
     const struct objstore_config *settings;
     uint64_t step_began_ns;
     struct backup_export_folder folder;
+    struct export_defect defect; /* that is not repaired yet */
 
     struct env_task task; /* its job owns the fields from here to accepted_term while it runs */
     struct objstore *store;
@@ -78,6 +81,7 @@ struct backup_export {
     uint64_t copied, compressed; /* bytes of the copy; bytes of it that are compressed */
     uint64_t packed_bytes, upload_bytes;
     uint64_t written, checked; /* bytes in both files; the same at the last check of free space */
+    uint32_t crc, content_crc; /* as in struct export_note */
     struct objstore_found stored;
     uint64_t accepted_term; /* in which the stored object was found to be replaceable */
 
@@ -142,13 +146,25 @@ static const struct wire_former *former_find(const struct backup_source *s, uint
     return NULL;
 }
 
+/* A store can keep the version of an object although its bytes have changed, so the mark counts too. */
+static bool has_defect(const struct backup_export *b)
+{
+    const struct export_defect *d = &b->source.defect;
+
+    return d->exists && (!b->stored.exists || b->stored.fingerprint == d->fingerprint ||
+                         (d->fingerprint != 0 && objstore_mark_equal(&b->stored.mark, &d->mark)));
+}
+
 /* Returns 0 if the stored object may be replaced, else ERR_EXISTS. */
 static int replacement_check(struct backup_export *b)
 {
     const struct backup_source *s = &b->source;
     const struct objstore_found *o = &b->stored;
-    uint64_t index = strtoull(o->mark.id, NULL, 10), cluster = strtoull(o->mark.cluster, NULL, 16);
+    const struct objstore_mark *mark = has_defect(b) ? &s->defect.mark : &o->mark;
+    uint64_t index = strtoull(mark->id, NULL, 10), cluster = strtoull(mark->cluster, NULL, 16);
     struct err_text reason;
+    if (objstore_mark_equal(mark, &s->mark))
+        return 0;
     if (!o->exists || o->fingerprint == s->origin || o->fingerprint == b->settings->replace)
         return 0;
     if (cluster == 0)
@@ -170,7 +186,7 @@ static int replacement_check(struct backup_export *b)
 
 static bool is_stored(const struct backup_export *b)
 {
-    return objstore_mark_equal(&b->source.mark, &b->stored.mark);
+    return objstore_mark_equal(&b->source.mark, &b->stored.mark) && !has_defect(b);
 }
 
 /* Reads the state of the stored backup. Returns 0 if it is current or may be replaced. */
@@ -227,12 +243,20 @@ static int append(struct backup_export *b, struct env_file *f, struct slice part
     return rc;
 }
 
+static void crc_add(uint32_t *crc, struct slice bytes)
+{
+    if (bytes.len > 0)
+        *crc = crc32c(*crc, bytes.data, bytes.len);
+}
+
 /* Appends to the file that will be uploaded. */
 static int object_append(struct backup_export *b, struct env_file *f, struct slice part, bool last,
                          uint64_t *size)
 {
-    if (b->settings->recipients.count == 0)
+    if (b->settings->recipients.count == 0) {
+        crc_add(&b->crc, part);
         return append(b, f, part, size);
+    }
     buf_truncate(&b->encrypted_part, 0);
     int rc = 0;
     if (!b->age)
@@ -242,6 +266,7 @@ static int object_append(struct backup_export *b, struct env_file *f, struct sli
         rc = age_write(b->age, part, last, &b->encrypted_part);
     if (rc != 0)
         return err_set(&b->task.why, rc, "cannot encrypt: %s", err_text_of(rc));
+    crc_add(&b->crc, buf_slice(&b->encrypted_part));
     return append(b, f, buf_slice(&b->encrypted_part), size);
 }
 
@@ -249,6 +274,7 @@ static int write_run(void *ctx)
 {
     struct backup_export *b = ctx;
     int rc = 0;
+    crc_add(&b->content_crc, buf_slice(&b->part));
     if (!b->file)
         rc = env_file_open(b->env, b->copy_path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &b->file);
     if (rc == 0 && b->settings->no_compress)
@@ -312,6 +338,24 @@ static int drop_run(void *ctx)
     return 0;
 }
 
+/* The export is usable without its note. The next verification then has it uploaded again. */
+static void note_store(struct backup_export *b)
+{
+    const struct archive_access access = {
+        .env = b->env, .store = b->store, .download_path = b->copy_path, .cancel = &b->task.cancel};
+    const struct export_note note = {.mark = b->source.mark,
+                                     .stamp_s = b->source.wall_ns / (int64_t)ENV_S_NS,
+                                     .bytes = b->upload_bytes,
+                                     .crc = b->crc,
+                                     .content_crc = b->content_crc};
+    struct err_text why = {""};
+    const int rc = export_note_store(&access, &note, &why);
+
+    if (rc != 0 && rc != ERR_CANCELED)
+        env_warn(b->env, "uploader", "cannot store the checksum of the export: %s",
+                 text_or(why.text, err_text_of(rc)));
+}
+
 static int upload_run(void *ctx)
 {
     struct backup_export *b = ctx;
@@ -328,6 +372,8 @@ static int upload_run(void *ctx)
         objstore_conditions_test(b->store, &b->task.cancel);
     int rc = objstore_put(b->store, &upload, &b->task.cancel, &b->task.why);
     (void)drop_run(b);
+    if (rc == 0)
+        note_store(b);
     return rc;
 }
 
@@ -341,6 +387,9 @@ static void end(struct backup_export *b, enum backup_export_outcome outcome, con
                                                 .bytes = b->upload_bytes,
                                                 .upload_ns = env_now_ns(b->env) - b->began_ns};
 
+    if (outcome == BACKUP_EXPORT_STORED ||
+        (outcome == BACKUP_EXPORT_SAME_ID && b->source.defect.exists))
+        b->defect.exists = false;
     b->config.done(b->config.ctx, &result);
 }
 
@@ -420,6 +469,7 @@ static void copy_begin(void *ctx)
     b->copied = b->compressed = b->packed_bytes = b->written = b->checked = 0;
     b->step_began_ns = env_now_ns(b->env);
     b->copy_rc = 0;
+    b->crc = b->content_crc = 0;
     buf_init(&payload, PATH_BYTES);
     int rc = wire_backup_put(&payload, &want);
     const struct node_request r = {.f = {.kind = WIRE_BACKUP,
@@ -450,6 +500,7 @@ static void source_note(struct backup_export *b)
                                 .origin = status.db.origin,
                                 .alone = status.member_count == 1,
                                 .vacuum = b->settings->vacuum,
+                                .defect = b->defect,
                                 .wall_ns = b->settings->timestamp ? env_wall_ns(b->env) : 0};
     memcpy(s->former, position.former, sizeof(s->former));
     const uint64_t first_index = node_catalog(b->node)->first_index;
@@ -478,7 +529,8 @@ static void check(void *ctx)
         end(b, BACKUP_EXPORT_NOT_LEADER, NULL);
     else if (!node_export_is_current(b->node, WIRE_DEFAULT_ID))
         end(b, BACKUP_EXPORT_FAILED, "the database default: cannot read it on this node");
-    else if (b->source.index > b->last_index || reelected)
+    else if (b->source.index > b->last_index || reelected ||
+             (b->defect.exists && b->source.index > 0))
         submit(b, compare_run, compared);
     else
         end(b, BACKUP_EXPORT_UNCHANGED, NULL);
@@ -487,6 +539,11 @@ static void check(void *ctx)
 void backup_export_distrust(struct backup_export *b)
 {
     b->last_term = 0;
+}
+
+void backup_export_replace(struct backup_export *b, const struct export_defect *defect)
+{
+    b->defect = *defect;
 }
 
 void backup_export_begin(struct backup_export *b, struct backup_export_folder folder)

@@ -3,6 +3,7 @@
 #ifndef RQ_BACKUP_EXPORT_H
 #define RQ_BACKUP_EXPORT_H
 
+#include <rq/backup/export_check.h>
 #include <rq/node.h>
 #include <rq/objstore.h>
 
@@ -39,6 +40,8 @@ struct backup_export_folder {           /* what the folder .archive has */
 };
 /* The next backup_export_begin looks at the stored object even if nothing has changed. */
 void backup_export_distrust(struct backup_export *b);
+/* The next backup_export_begin uploads the database if the store still has this defect (copied). */
+void backup_export_replace(struct backup_export *b, const struct export_defect *defect);
 /* Upload the database if it has changed. One call at a time; it uses the store until done(). */
 void backup_export_begin(struct backup_export *b, struct backup_export_folder folder);
 /* The node may stop after this call. stopped() is called once, in a later turn; done() is not. */

@@ -2,10 +2,11 @@
  *
  *   wait ─► read all objects ─► request repairs ─► the uploader stores a snapshot ─► read what is new
  *
- * Nothing about a verification is stored, so a process makes its first one soon after it has become
- * leader (docs/decisions/0078). */
+ * The result and the time of the next verification are kept in a note in the store, which each new
+ * leader loads. So restarts and elections neither postpone nor repeat one (docs/decisions/0078). */
 #include "backup_verify.h"
 
+#include "backup_note.h"
 #include <rq/archive/verify.h>
 #include <rq/env_task.h>
 #include <rq/json/fields.h>
@@ -19,30 +20,42 @@
 
 enum {
     WATCH_MAX_S = 10,
-    DELAY_MAX_S = 300, /* after an election, and after the first failure */
+    DELAY_MAX_S = 300,          /* before the first verification, and after the first failure */
+    CLOCK_SLACK_MS = 60 * 1000, /* by which a time may be in the future without counting as wrong */
     DOWNLOAD_LIMIT_S = 60,
     REPAIRS_MAX = 3, /* in one interval, because a store may damage every upload */
     SHOWN_MAX = 16,
+};
+
+/* The times of a note, as Unix times; 0: none. */
+struct note_times {
+    uint64_t verified_ms, due_ms;
 };
 
 struct backup_verify {
     struct backup_verify_config config;
     char download_path[DB_PATH_MAX];
 
-    struct env_task task; /* its job owns the next two fields while it runs */
+    struct env_task task; /* its job owns the fields up to `note` while it runs */
     struct archive_verifier verifier;
+    struct export_check export;
+    bool export_is_intact; /* so a continuation does not read it again */
     struct archive_report found;
+    struct note_times loaded;
+    struct buf note; /* to be stored */
 
-    uint64_t term;     /* in which this node was last seen as leader */
-    uint64_t due_ns;   /* of the next verification of all objects */
+    uint64_t term;     /* of the schedule */
+    uint64_t due_ns;   /* of the next verification of all objects; 0: none yet */
     uint64_t retry_ns; /* of the continuation after a failure; 0: none */
     uint64_t pause_ns; /* before that continuation; doubled with each failure */
     uint32_t repairs;  /* in this interval */
-    bool awaits_repair;
+    bool awaits_repair, awaits_export;
+    uint64_t exports, exports_before; /* calls of backup_verify_on_export; before the last job */
     uint64_t snapshots; /* that the uploader had stored when the repair was requested */
 
     struct archive_report report; /* of the last complete verification */
     uint64_t report_ms;           /* its end; 0: there was none */
+    uint64_t report_known_ns;     /* monotonic time since which this process has the report */
     uint64_t intact, damaged, failed;
     struct err_text error; /* of a later one; "": none */
 };
@@ -51,10 +64,61 @@ static void watch(void *ctx);
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
-/* The identity file may be named for restores, but be absent from the nodes. */
-static int verify_run(void *ctx)
+static const char *note_name(const struct backup_verify *v, char out[ARCHIVE_NAME_MAX])
+{
+    (void)snprintf(out, ARCHIVE_NAME_MAX, "%016" PRIx64 "-verification.note",
+                   v->verifier.cluster_id);
+    return out;
+}
+
+static int note_take(void *ctx, const struct json_value *note)
 {
     struct backup_verify *v = ctx;
+
+    v->loaded.verified_ms = json_member_u64(note, "verified_ms");
+    v->loaded.due_ms = json_member_u64(note, "due_ms");
+    return archive_report_read(&v->found, note);
+}
+
+static int note_load(struct backup_verify *v, struct archive_access *a)
+{
+    char name[ARCHIVE_NAME_MAX];
+
+    return backup_note_load(a, note_name(v, name), note_take, v, &v->task.why);
+}
+
+static int note_store(struct backup_verify *v, struct archive_access *a)
+{
+    char name[ARCHIVE_NAME_MAX];
+
+    return backup_note_store(a, note_name(v, name), &v->note, &v->task.why);
+}
+
+static int objects_verify(struct backup_verify *v, struct archive_access *a)
+{
+    v->verifier.access = a;
+    int rc = archive_verify(&v->verifier, &v->found, &v->task.why);
+    v->verifier.access = NULL;
+    if (rc != 0 || !v->config.settings->exports)
+        return rc;
+    if (!v->export_is_intact) {
+        v->export = (struct export_check){.access = a,
+                                          .cluster_id = v->verifier.cluster_id,
+                                          .has_timestamps = v->verifier.has_timestamps,
+                                          .node_dir = v->config.dir};
+        rc = export_check_run(&v->export, &v->task.why);
+        v->export.access = NULL;
+        v->export_is_intact = rc == 0 && v->export.finding.text.text[0] == '\0';
+    }
+    v->found.objects += v->export.was_read;
+    v->found.undecrypted += v->export.is_undecrypted;
+    return rc != 0 || v->export_is_intact ? rc : archive_report_add(&v->found, &v->export.finding);
+}
+
+/* The identity file may be named for restores, but be absent from the nodes. */
+static int with_store(struct backup_verify *v,
+                      int (*work)(struct backup_verify *v, struct archive_access *a))
+{
     struct archive_access access = {.env = v->config.env,
                                     .download_path = v->download_path,
                                     .timeout_ns = DOWNLOAD_LIMIT_S * (int64_t)ENV_S_NS,
@@ -72,11 +136,24 @@ static int verify_run(void *ctx)
     access.identities = settings.identities;
     access.allow_plaintext = settings.archive_allow_plaintext;
     objstore_download_limit(access.store, v->config.settings->verify_bytes_per_s);
-    v->verifier.access = &access;
-    rc = archive_verify(&v->verifier, &v->found, &v->task.why);
-    v->verifier.access = NULL;
+    rc = work(v, &access);
     objstore_free(access.store);
     return rc;
+}
+
+static int verify_run(void *ctx)
+{
+    return with_store(ctx, objects_verify);
+}
+
+static int load_run(void *ctx)
+{
+    return with_store(ctx, note_load);
+}
+
+static int store_run(void *ctx)
+{
+    return with_store(ctx, note_store);
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
@@ -89,7 +166,10 @@ static uint64_t short_ns(const struct backup_verify *v, uint64_t max_s)
 
 static void watch_later(struct backup_verify *v)
 {
-    env_task_after(&v->task, short_ns(v, WATCH_MAX_S), watch);
+    const uint64_t now_ns = env_now_ns(v->config.env);
+    const uint64_t left_ns = v->due_ns > now_ns ? v->due_ns - now_ns : UINT64_MAX;
+
+    env_task_after(&v->task, min_u64(left_ns, short_ns(v, WATCH_MAX_S)), watch);
 }
 
 /* The node has only the present state of each database, and the end of the log. */
@@ -120,16 +200,104 @@ static bool repairs_request(struct backup_verify *v)
     return has_requested;
 }
 
+static uint64_t now_ms(const struct backup_verify *v)
+{
+    return (uint64_t)env_wall_ns(v->config.env) / ENV_MS_NS;
+}
+
+/* If the clock was ahead at a verification, its time would hide that later ones are overdue. */
+static uint64_t verified_ms(const struct backup_verify *v)
+{
+    const uint64_t age_ms = (env_now_ns(v->config.env) - v->report_known_ns) / ENV_MS_NS;
+    const uint64_t latest_ms = max_u64(now_ms(v), age_ms) - age_ms;
+
+    return v->report_ms > latest_ms + CLOCK_SLACK_MS ? latest_ms : v->report_ms;
+}
+
+static void note_stored(void *ctx)
+{
+    struct backup_verify *v = ctx;
+
+    if (v->task.rc != 0)
+        env_warn(v->config.env, "archive", "cannot store the schedule of verifications: %s",
+                 text_or(v->task.why.text, err_text_of(v->task.rc)));
+    watch_later(v);
+}
+
+/* The next leader does not know which repairs are unfinished, so it must verify at once. */
+static void note_save(struct backup_verify *v)
+{
+    const bool is_unfinished = v->awaits_repair || v->awaits_export || v->report.lacks_newest;
+    const uint64_t left_ns = v->due_ns - min_u64(v->due_ns, env_now_ns(v->config.env));
+    struct json_writer w;
+
+    buf_reset(&v->note, BACKUP_NOTE_BYTES_MAX);
+    json_writer_init(&w, &v->note, false, 0);
+    json_object_begin(&w);
+    json_put_u64(&w, "verified_ms", verified_ms(v));
+    json_put_u64(&w, "due_ms", now_ms(v) + (is_unfinished ? 0 : left_ns / ENV_MS_NS));
+    archive_report_write(&v->report, SHOWN_MAX, &w);
+    json_object_end(&w);
+    env_task_run(&v->task, ENV_LANE_READ, store_run, note_stored);
+}
+
+static void report_replace(struct backup_verify *v, uint64_t ms)
+{
+    archive_report_fini(&v->report);
+    v->report = v->found;
+    v->found = (struct archive_report){.ranges = NULL};
+    v->report_ms = ms;
+    v->report_known_ns = env_now_ns(v->config.env);
+    v->error.text[0] = '\0';
+}
+
+static void schedule_first(struct backup_verify *v)
+{
+    if (v->due_ns == 0)
+        v->due_ns = env_now_ns(v->config.env) + short_ns(v, DELAY_MAX_S);
+}
+
+/* A time that is too far in the future is from a wrong clock, or from a longer interval. */
+static void schedule_adopt(struct backup_verify *v, struct note_times t)
+{
+    const uint64_t interval_ms = (uint64_t)v->config.settings->verify_interval_ns / ENV_MS_NS;
+    const uint64_t left_ms = t.due_ms - min_u64(t.due_ms, now_ms(v));
+
+    v->due_ns = env_now_ns(v->config.env);
+    if (t.verified_ms > now_ms(v) + CLOCK_SLACK_MS)
+        return;
+    if (left_ms <= interval_ms + min_u64(interval_ms / 10, CLOCK_SLACK_MS))
+        v->due_ns += min_u64(left_ms, interval_ms) * ENV_MS_NS;
+    if (t.verified_ms > verified_ms(v))
+        report_replace(v, t.verified_ms);
+    else if (t.verified_ms < verified_ms(v)) /* it is not known which report is the later one */
+        v->due_ns = env_now_ns(v->config.env);
+}
+
+static void note_loaded(void *ctx)
+{
+    struct backup_verify *v = ctx;
+
+    if (v->task.rc == 0 && v->loaded.due_ms != 0) {
+        schedule_adopt(v, v->loaded);
+        watch(v);
+        return;
+    }
+    schedule_first(v);
+    if (v->report.problems > 0) /* another leader may have repaired them */
+        v->due_ns = env_now_ns(v->config.env);
+    if (v->task.rc == 0 && archive_error(v->config.archive)[0] == '\0')
+        note_save(v); /* so that a restart does not begin the delay again */
+    else
+        watch_later(v);
+}
+
 static void report_take(struct backup_verify *v)
 {
     struct env *e = v->config.env;
-    struct archive_report *r = &v->report;
+    const struct archive_report *r = &v->report;
 
-    archive_report_fini(r);
-    *r = v->found;
-    v->found = (struct archive_report){.ranges = NULL};
-    v->report_ms = (uint64_t)env_wall_ns(e) / ENV_MS_NS;
-    v->error.text[0] = '\0';
+    report_replace(v, now_ms(v));
     v->intact += r->problems == 0;
     v->damaged += r->problems > 0;
     for (size_t i = 0; i < r->finding_count; i++)
@@ -143,20 +311,25 @@ static void verified(void *ctx)
 {
     struct backup_verify *v = ctx;
 
-    watch_later(v);
     if (v->task.rc != 0) {
         v->failed++;
         (void)err_set(&v->error, 0, "%s", text_or(v->task.why.text, err_text_of(v->task.rc)));
         env_warn(v->config.env, "archive", "failed to verify the backup: %s", v->error.text);
         v->retry_ns = env_now_ns(v->config.env) + v->pause_ns;
         v->pause_ns *= 2;
+        watch_later(v);
         return;
     }
     report_take(v);
     v->snapshots = archive_counters(v->config.archive).snapshots;
-    v->awaits_repair = v->repairs++ < REPAIRS_MAX && repairs_request(v);
-    if (!v->awaits_repair)
+    const bool may_repair = v->repairs++ < REPAIRS_MAX;
+    v->awaits_repair = may_repair && repairs_request(v);
+    v->awaits_export = may_repair && v->export.defect.exists;
+    if (v->awaits_export)
+        v->config.export_replace(v->config.ctx, &v->export.defect);
+    if (!v->awaits_repair && !v->awaits_export)
         archive_verifier_reset(&v->verifier);
+    note_save(v);
 }
 
 static void watch(void *ctx)
@@ -166,18 +339,21 @@ static void watch(void *ctx)
     const struct archive_counters stored = archive_counters(v->config.archive);
     const uint64_t now_ns = env_now_ns(v->config.env);
 
-    if (at.leads && at.term != v->term) {
-        if (v->term == 0 || v->report.problems > 0) /* another leader may have repaired them */
-            v->due_ns = now_ns + short_ns(v, DELAY_MAX_S);
-        v->term = at.term;
-    }
     if (v->verifier.cluster_id != stored.branch_id)
         v->verifier.known_index = 0;
     v->verifier.cluster_id = stored.branch_id;
     if (stored.has_end_marker) /* before that, the first backup is unfinished */
         v->verifier.known_index = max_u64(v->verifier.known_index, stored.newest_index);
+    if (at.leads && at.term != v->term && v->verifier.known_index != 0) {
+        v->term = at.term;
+        v->loaded = (struct note_times){0};
+        archive_report_fini(&v->found);
+        env_task_run(&v->task, ENV_LANE_READ, load_run, note_loaded);
+        return;
+    }
     const bool is_due = now_ns >= v->due_ns;
     const bool continues = (v->awaits_repair && stored.snapshots > v->snapshots) ||
+                           (v->awaits_export && v->exports > v->exports_before) ||
                            (v->retry_ns != 0 && now_ns >= v->retry_ns);
     if (!at.leads || v->verifier.known_index == 0 || !(is_due || continues)) {
         watch_later(v);
@@ -188,10 +364,28 @@ static void watch(void *ctx)
         v->due_ns = now_ns + (uint64_t)v->config.settings->verify_interval_ns;
         v->pause_ns = short_ns(v, DELAY_MAX_S);
         v->repairs = 0;
+        v->export_is_intact = false;
     }
-    v->awaits_repair = false;
+    v->awaits_repair = v->awaits_export = false;
+    v->exports_before = v->exports;
     v->retry_ns = 0;
     env_task_run(&v->task, ENV_LANE_READ, verify_run, verified);
+}
+
+void backup_verify_on_listing(struct backup_verify *v)
+{
+    if (v->config.settings->verify_interval_ns == 0 || env_task_is_running(&v->task))
+        return;
+    if (archive_counters(v->config.archive).newest_index == 0) { /* so there is no note either */
+        v->term = node_export_position(v->config.node).term;
+        schedule_first(v);
+    }
+    env_task_after(&v->task, 0, watch);
+}
+
+void backup_verify_on_export(struct backup_verify *v)
+{
+    v->exports++;
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -208,6 +402,7 @@ struct backup_verify *backup_verify_start(const struct backup_verify_config *con
     /* The node removes files of this kind when it opens its directory (request_backup.c). */
     (void)snprintf(v->download_path, sizeof(v->download_path), "%s/rqlite-backup-temp-verify",
                    config->dir);
+    buf_init(&v->note, BACKUP_NOTE_BYTES_MAX);
     env_task_init(&v->task, config->env, v);
     if (config->settings->verify_interval_ns > 0)
         watch_later(v);
@@ -226,6 +421,7 @@ void backup_verify_destroy(struct backup_verify *v)
     archive_verifier_reset(&v->verifier);
     archive_report_fini(&v->found);
     archive_report_fini(&v->report);
+    buf_fini(&v->note);
     mem_free(v);
 }
 
@@ -245,7 +441,7 @@ struct api_verification backup_verify_counters(const struct backup_verify *v)
         .restorable_index = is_in_doubt ? newest.last : stored.newest_index,
         .restorable_ms = is_in_doubt ? max_u64(newest.first_ms, newest.last_ms) : stored.newest_ms,
         .verified_index = newest.last,
-        .verified_ms = v->report_ms,
+        .verified_ms = verified_ms(v),
         .problems = r->problems,
         .lacks_newest = r->lacks_newest,
         .intact = v->intact,
@@ -283,7 +479,7 @@ void backup_verify_problem(const struct backup_verify *v, struct err_text *out)
         (void)err_set(out, 0, "The newest backup cannot be restored: %.300s.",
                       v->report.findings[0].text.text);
     else if (v->report.problems > 0)
-        (void)err_set(out, 0, "An older part of the backup is lost: %.300s.",
+        (void)err_set(out, 0, "A part of the backup is lost: %.300s.",
                       v->report.findings[0].text.text);
     else if (v->error.text[0] != '\0')
         (void)err_set(out, 0, "The backup cannot be verified: %.300s.", v->error.text);

@@ -4,7 +4,7 @@
 #define RQ_BACKUP_VERIFY_H
 
 #include <rq/api.h>
-#include <rq/archive.h>
+#include <rq/backup/export_check.h>
 
 struct backup_verify;
 struct backup_verify_config { /* all borrowed */
@@ -13,6 +13,9 @@ struct backup_verify_config { /* all borrowed */
     struct archive *archive;
     const char *path, *dir; /* configuration file; data directory */
     const struct objstore_config *settings;
+    /* Upload the export again, soon. Only called if the settings have one. */
+    void (*export_replace)(void *ctx, const struct export_defect *defect);
+    void *ctx;
 };
 
 /* A verification is one job in the READ lane. Returns NULL without memory. */
@@ -20,6 +23,11 @@ struct backup_verify *backup_verify_start(const struct backup_verify_config *con
 /* stopped() is called once, in a later turn. */
 void backup_verify_stop(struct backup_verify *v, void (*stopped)(void *ctx), void *ctx);
 void backup_verify_destroy(struct backup_verify *v); /* after stopped(); v may be NULL */
+
+/* The uploader has listed the store in a new term; it has brought the export up to date. Neither may be
+ * called after backup_verify_stop. */
+void backup_verify_on_listing(struct backup_verify *v);
+void backup_verify_on_export(struct backup_verify *v);
 
 /* Writes `restorable_index`, `restorable_time` and `verification` into the open object. */
 void backup_verify_status(const struct backup_verify *v, struct json_writer *w);

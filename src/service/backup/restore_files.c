@@ -5,15 +5,13 @@
  * The export and the archive both have `default`, so each can replace a damaged copy in the other. */
 #include "restore_files.h"
 
-#include <rq/util/gzip.h>
+#include "export_file.h"
 #include <rq/util/mem.h>
 #include <rq/util/text.h>
 #include <rq/wire/sqlite_file.h>
 
 #include <stdio.h>
 #include <stdlib.h>
-
-enum { STEP_BYTES = 1024 * 1024 };
 
 static bool has_target(const struct restore_files *r)
 {
@@ -46,103 +44,21 @@ void auto_restore_remove_leftovers(struct env *e, const char *dir, bool keeps_do
     archive_restore_remove_leftovers(e, dir);
 }
 
-struct download {
-    struct env_file *file;
-    struct age_reader *age; /* NULL: not encrypted */
-    struct gunzip *gunzip;  /* NULL: not compressed */
-    struct err_text *why;
-};
-
-static int download_read(struct download *d, void *dst, size_t len, uint64_t offset, size_t *got)
-{
-    if (d->age)
-        return age_read(d->age, dst, len, offset, got, d->why);
-    return env_file_read(d->file, dst, len, offset, got);
-}
-
-/* The configuration decides about decryption, so plaintext in its place is an error. */
-static int download_open(struct restore_files *r, struct download *d)
-{
-    uint8_t bytes[sizeof(AGE_MAGIC)];
-    struct slice first = {bytes, 0};
-    int rc = env_file_open(r->env, r->download_path, ENV_FILE_READONLY, &d->file);
-    if (rc == 0 && r->settings.identities.count > 0)
-        rc = age_reader_open((struct age_source){.file = d->file}, &r->settings.identities, &d->age,
-                             d->why);
-    if (rc == 0)
-        rc = download_read(d, bytes, sizeof(bytes), 0, &first.len);
-    if (rc != 0)
-        return rc;
-    if (text_take(&first, AGE_MAGIC))
-        return err_set(d->why, ERR_DENIED, "it is encrypted: set age_identity_file");
-    if (!text_take(&first, "\x1f\x8b\x08")) /* the start of gzip (RFC 1952 §2.3) */
-        return 0;
-    d->gunzip = gunzip_new();
-    return d->gunzip ? 0 : ERR_NOMEM;
-}
-
-/* Moves bytes from *rest to the empty buffer out. */
-static int unpack_step(struct download *d, struct slice *rest, struct buf *out)
-{
-    if (d->gunzip)
-        return gunzip_step(d->gunzip, rest, STEP_BYTES, out);
-    int rc = buf_append_slice(out, *rest);
-    rest->len = 0;
-    return rc;
-}
-
-static int unpack_all(struct restore_files *r, struct download *d, struct env_file *to)
-{
-    uint8_t *input = mem_alloc(STEP_BYTES);
-    struct slice rest = {NULL, 0};
-    uint64_t at = 0, written = 0, progress_ns = 0;
-    int rc = input ? 0 : ERR_NOMEM;
-    struct buf part;
-
-    buf_init(&part, 2 * STEP_BYTES);
-    for (bool more = true; rc == 0 && more; written += buf_len(&part)) {
-        if (rest.len == 0) {
-            rest.data = input;
-            rc = download_read(d, input, STEP_BYTES, at, &rest.len);
-            at += rest.len;
-        }
-        const bool has_input = rest.len > 0;
-        buf_truncate(&part, 0);
-        if (rc == 0)
-            rc = atomic_load(r->cancel) ? ERR_CANCELED : unpack_step(d, &rest, &part);
-        if (rc == 0 && buf_len(&part) > 0)
-            rc = env_file_write(to, buf_slice(&part).data, buf_len(&part), written);
-        objstore_progress(r->env, &progress_ns, "unpacked", written, 0);
-        more = has_input || buf_len(&part) > 0;
-    }
-    mem_free(input);
-    buf_fini(&part);
-    if (rc == ERR_INVALID || (rc == 0 && d->gunzip && !gunzip_is_complete(d->gunzip)))
-        return err_set(d->why, ERR_INVALID, "the compressed data is damaged");
-    return rc;
-}
-
 /* Decrypts and decompresses the download to r->path, or renames it if neither is needed. */
 static int unpack(struct restore_files *r, struct err_text *why)
 {
-    struct download d = {.why = why};
-    struct env_file *to = NULL;
-    int rc = download_open(r, &d);
-    const bool packed = d.age || d.gunzip;
-    r->has_checksum = packed;
-    if (rc == 0 && packed) {
-        rc = env_file_open(r->env, r->path, ENV_FILE_CREATE | ENV_FILE_EXCLUSIVE, &to);
-        if (rc == 0)
-            rc = unpack_all(r, &d, to);
-    }
-    gunzip_free(d.gunzip);
-    age_reader_close(d.age);
-    env_file_close(d.file);
-    env_file_close(to);
-    if (rc == 0)
-        rc = packed ? env_file_remove(r->env, r->download_path)
-                    : env_file_rename(r->env, r->download_path, r->path);
-    return rc;
+    const struct archive_access access = {.env = r->env,
+                                          .identities = r->settings.identities,
+                                          .download_path = r->download_path,
+                                          .cancel = r->cancel};
+    struct export_content content;
+    const int rc = export_file_unpack(&access, r->path, &content, why);
+
+    r->has_checksum = content.is_packed;
+    if (rc != 0)
+        return rc;
+    return content.is_packed ? env_file_remove(r->env, r->download_path)
+                             : env_file_rename(r->env, r->download_path, r->path);
 }
 
 /* Returns the number of bytes that were read from the start of `default`. */
@@ -462,7 +378,7 @@ int restore_files_fetch(struct restore_files *r, struct err_text *why)
                      "restore a copy of it with another name");
     }
     if (rc == 0 && !is_rebuilt(r)) {
-        rc = objstore_get(store, r->download_path, r->settings.timeout_ns, r->cancel,
+        rc = objstore_get(store, 0, r->download_path, r->settings.timeout_ns, r->cancel,
                           &r->downloaded, &reason);
     }
     if (rc != 0) {

@@ -18,7 +18,7 @@ from harness import eventually, program, stores
 class Backup:
     """A node, its store, and a model of its databases after each index."""
 
-    def __init__(self, cluster, server=None, encrypted=False, **keys):
+    def __init__(self, cluster, server=None, encrypted=False, export=False, **keys):
         self.root = pathlib.Path(cluster.root)
         self.folder, self.output, self.s3, self.key = self.root / "store/db.archive", self.root / "out", None, []
         store = {"type": "file", "sub": {"dir": str(self.folder.parent), "name": "db"}}
@@ -30,7 +30,7 @@ class Backup:
                                            "path": "db", "access_key_id": stores.KEY, "secret_access_key": stores.SECRET}}
         if encrypted:
             self.key, keys["age_recipients_file"] = ["-identity", self.new_key("key")], str(self.root / "key.pub")
-        self.config = stores.config(cluster, "backup", interval="1h", export=False, archive_retention="1h", **store, **keys)
+        self.config = stores.config(cluster, "backup", interval="1h", export=export, archive_retention="1h", **store, **keys)
         self.node = cluster.start(flags=["-auto-backup", self.config])
         self.model = {1: {"default": None}}
         if "archive" in keys:
@@ -71,7 +71,8 @@ class Backup:
 
     def names(self):
         if self.s3:
-            return [o["Key"].split("/")[1] for o in self.s3.list_objects_v2(Bucket="nightly", Prefix="db.archive/")["Contents"]]
+            return [o["Key"].split("/")[1] for o in self.s3.list_objects_v2(Bucket="nightly", Prefix="db.archive/")["Contents"]
+                    if not o["Key"].endswith(".note")]
         return sorted(name for name in os.listdir(self.folder) if re.fullmatch(r"[-0-9a-f]+\.[a-z]+(\.age)?", name))
 
     def get(self, name):

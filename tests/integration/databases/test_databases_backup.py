@@ -18,7 +18,7 @@ def configure(cluster, name="db", **keys):
 
 
 def objects(cluster, pattern):
-    return set(glob.glob(os.path.join(cluster.root, "store", "db.archive", pattern)))
+    return {path for path in glob.glob(os.path.join(cluster.root, "store", "db.archive", pattern)) if ".note" not in path}
 
 
 def databases_of(images):

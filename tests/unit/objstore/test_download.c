@@ -77,7 +77,7 @@ static size_t get(const char *name, const char *etag, size_t total, size_t stop_
     t.stop_at = stop_at;
     for (size_t i = 0; i < total; i++)
         t.object[i] = (uint8_t)(i % 251 + (uint8_t)etag[0]);
-    assert_int_equal(objstore_get(&s, "/to", 60 * ENV_S_NS, &cancel, &bytes, &why),
+    assert_int_equal(objstore_get(&s, 0, "/to", 60 * ENV_S_NS, &cancel, &bytes, &why),
                      stop_at < total ? t.stop_rc : 0);
     if (stop_at == total) {
         assert_int_equal(sim_disk_cache_read(t.disk, "/to", t.file, sizeof(t.file), 0, &got), 0);

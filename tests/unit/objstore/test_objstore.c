@@ -378,7 +378,7 @@ static void test_a_directory_keeps_the_object_and_its_identifier(void **state)
     struct objstore *s = opened(OBJSTORE_BACKUP, json, &c);
     const struct objstore_found none = found_at(s, 0);
     assert_false(none.exists);
-    assert_int_equal(objstore_get(s, to, INT64_C(1000000000), &cancel, &bytes, &why),
+    assert_int_equal(objstore_get(s, 0, to, INT64_C(1000000000), &cancel, &bytes, &why),
                      ERR_NOT_FOUND);
     assert_int_equal(remove(to), 0);
     file_make(from, "first");
@@ -395,7 +395,7 @@ static void test_a_directory_keeps_the_object_and_its_identifier(void **state)
     assert_string_equal(second.mark.cluster, "c1");
     assert_true(first.fingerprint > 1);
     assert_true(second.fingerprint != first.fingerprint);
-    assert_int_equal(objstore_get(s, to, INT64_C(1000000000), &cancel, &bytes, &why), 0);
+    assert_int_equal(objstore_get(s, 0, to, INT64_C(1000000000), &cancel, &bytes, &why), 0);
     assert_int_equal(bytes, 3);
     expect_file(to, "2nd");
     file_make(from, "third");

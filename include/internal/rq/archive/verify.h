@@ -28,6 +28,12 @@ struct archive_report {
 void archive_report_fini(struct archive_report *r);
 /* Writes members of an open object, with at most `max` ranges, problems and warnings each. Pure. */
 void archive_report_write(const struct archive_report *r, size_t max, struct json_writer *w);
+/* The reverse, for the zeroed report r. Its findings have only their texts. json: untrusted. Returns 0 or
+ * ERR_NOMEM; call archive_report_fini in both cases. */
+struct json_value;
+int archive_report_read(struct archive_report *r, const struct json_value *json) MUST_USE;
+/* Adds and counts a finding of the caller. Problems stay before warnings. Returns 0 or ERR_NOMEM. */
+int archive_report_add(struct archive_report *r, const struct archive_finding *f) MUST_USE;
 
 struct archive_verifier {
     /* Set by the caller; all borrowed. */

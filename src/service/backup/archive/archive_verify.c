@@ -9,6 +9,7 @@
 #include <rq/archive/verify.h>
 #include <rq/json/fields.h>
 #include <rq/util/prng.h>
+#include <rq/util/text.h>
 
 enum { ROUNDS_MAX = 8 };
 
@@ -632,4 +633,64 @@ void archive_report_write(const struct archive_report *r, size_t max, struct jso
     }
     json_array_end(w);
     findings_write(r, true, max, w);
+}
+
+int archive_report_add(struct archive_report *r, const struct archive_finding *f)
+{
+    struct archive_finding *all = mem_realloc(r->findings, (r->finding_count + 1) * sizeof(*f));
+
+    if (!all)
+        return ERR_NOMEM;
+    size_t at = r->finding_count++;
+    for (; at > 0 && !f->is_warning && all[at - 1].is_warning; at--)
+        all[at] = all[at - 1];
+    all[at] = *f;
+    r->findings = all;
+    r->warnings += f->is_warning;
+    r->problems += !f->is_warning;
+    return 0;
+}
+
+static int findings_read(struct archive_report *r, const struct json_value *json, bool warnings)
+{
+    const struct json_value *v = json_first(json_member(json, warnings ? "warnings" : "problems"));
+    int rc = 0;
+
+    for (; rc == 0 && v && v->kind == JSON_VALUE_STRING && r->finding_count < ARCHIVE_PROBLEMS_MAX;
+         v = v->next) {
+        struct archive_finding f = {.is_warning = warnings, .object.kind = ARCHIVE_KINDS};
+        (void)text_copy(f.text.text, sizeof(f.text.text), v->text);
+        rc = archive_report_add(r, &f);
+    }
+    return rc;
+}
+
+static uint64_t time_read(const struct json_value *json, const char *key, uint64_t otherwise)
+{
+    char text[ARCHIVE_TIME_MAX] = "";
+    uint64_t ms = 0;
+
+    (void)text_copy(text, sizeof(text), json_member_text(json, key));
+    return archive_time_parse(text, &ms) ? ms : otherwise;
+}
+
+int archive_report_read(struct archive_report *r, const struct json_value *json)
+{
+    r->lacks_newest = json_member_is_true(json, "lacks_newest");
+    r->objects = json_member_u64(json, "objects");
+    r->undecrypted = json_member_u64(json, "objects_not_decrypted");
+    for (const struct json_value *g = json_first(json_member(json, "ranges")); g; g = g->next) {
+        struct archive_range *all = mem_realloc(r->ranges, (r->range_count + 1) * sizeof(*all));
+        if (!all)
+            return ERR_NOMEM;
+        r->ranges = all;
+        all[r->range_count++] = (struct archive_range){.first = json_member_u64(g, "first_index"),
+                                                       .last = json_member_u64(g, "last_index"),
+                                                       .first_ms = time_read(g, "first_time", 1),
+                                                       .last_ms = time_read(g, "last_time", 0)};
+    }
+    const int rc = findings_read(r, json, false);
+    if (r->problems > 0) /* a report with problems has the text of at least one */
+        r->problems = max_u64(r->problems, json_member_u64(json, "problem_count"));
+    return rc ? rc : findings_read(r, json, true);
 }

@@ -450,7 +450,7 @@ int objstore_put(struct objstore *s, const struct objstore_upload *upload,
     return rc;
 }
 
-int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,
+int objstore_get(struct objstore *s, int64_t wall_ns, const char *path, int64_t timeout_ns,
                  const atomic_bool *cancel, uint64_t *bytes, struct err_text *why)
 {
     struct objstore_download d = {
@@ -459,7 +459,10 @@ int objstore_get(struct objstore *s, const char *path, int64_t timeout_ns,
     int rc = env_file_open(s->env, path, ENV_FILE_CREATE, &d.file);
     if (rc != 0)
         return err_set(why, rc, "%s: %s", path, err_text_of(rc));
-    rc = objstore_download_run(s, s->name, &d, why);
+    struct buf b;
+    const char *name = name_make(s, wall_ns, &b);
+    rc = b.failed ? b.failed : objstore_download_run(s, name, &d, why);
+    buf_fini(&b);
     *bytes = d.bytes;
     env_file_close(d.file);
     return rc;
