@@ -268,6 +268,7 @@ void snapshot_incoming_remove(struct snapshot_store *store);
  * for each page the index of the update that last wrote it (docs/decisions/0077). It does not know
  * what happened before a received snapshot or a snapshot_replace, so an increment on a parent from
  * before those has all pages. So has one on index 0, or on an index above the stored one.
+ * But the last patch hides only the indexes that it has skipped.
  *
  * A chain is a full transfer and any number of increments, each on the one before it:
  *

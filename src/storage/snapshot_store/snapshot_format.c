@@ -49,6 +49,8 @@ void snapshot_head_put(uint8_t out[SNAPSHOT_SECTOR], enum snapshot_head_kind kin
     }
     put_u64(out + 112, h->is_v1 ? 0 : h->tracked_from);
     put_u64(out + 120, h->parent_index);
+    put_u64(out + 128, h->is_v1 ? 0 : h->earlier_from);
+    put_u64(out + 136, h->is_v1 ? 0 : h->earlier_to);
     h->crc = head_crc(out);
     put_u32(out + 12, h->crc);
 }
@@ -80,6 +82,8 @@ int snapshot_head_get(const uint8_t in[SNAPSHOT_SECTOR], enum snapshot_head_kind
     }
     h->metadata.state = slice_of(NULL, get_u32(in + 72));
     h->tracked_from = h->is_v1 ? h->metadata.index : get_u64(in + 112);
+    h->earlier_from = h->is_v1 ? 0 : get_u64(in + 128);
+    h->earlier_to = h->is_v1 ? 0 : get_u64(in + 136);
     bool sane = h->number != 0 && h->generation != 0 && h->metadata.state.len <= SNAPSHOT_STATE_MAX;
     return sane && snapshot_metadata_is_sane(&h->metadata) ? 0 : ERR_CORRUPT;
 }

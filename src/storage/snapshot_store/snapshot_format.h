@@ -18,11 +18,16 @@
  *   56                       64                  72            76          80
  *   | main: page bytes count | keys: bytes count | state bytes | state crc |
  *     u32, u32                 u32, u32            u32           u32
- *   80          88      96           104                      112            120      128     512
- *   | main size | inode | changed ns | load: page bytes count | tracked from | parent | zeros |
+ *   80          88      96           104                      112            120      128
+ *   | main size | inode | changed ns | load: page bytes count | tracked from | parent |
  *     u64         u64     u64          u32, u32                 u64            u64
+ *   128            136          144     512
+ *   | earlier from | earlier to | zeros |
+ *     u64            u64
  *
  *   tracked from: the tables show each page that an entry after this index has written.
+ *   earlier: the indexes that were tracked before the last patch, or zeros. The tables show each page
+ *   that differs from the database at such an index.
  *   parent: in the last chunk of an increment, the index of its parent; otherwise 0.
  *
  *   main size, inode, changed: attributes of the live main file when the record was written; zeros
@@ -50,7 +55,7 @@
  *   | checksum: u32 × 63  | written: u32 × 63 | 0 | crc |
  *
  *   written  the low 32 bits of the index of the update that last wrote the page; any value if that
- *            index is not above `tracked from`
+ *            index is not above any tracked one
  *   crc      crc32c seeded with the complement of the sector's number, over bytes 0 … 508
  *
  * With a head of version 1, a sector has 127 checksums and a crc that is seeded with its number. The
@@ -75,6 +80,7 @@ struct snapshot_head {
     uint64_t number, generation, nonce;
     struct snapshot_metadata metadata; /* .state: only its length is set */
     uint64_t tracked_from, parent_index;
+    uint64_t earlier_from, earlier_to;
     bool is_v1;
     uint32_t state_crc;
     struct env_file_facts main; /* attributes of the live file; only in records */

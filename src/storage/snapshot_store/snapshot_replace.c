@@ -167,6 +167,7 @@ int snapshot_replace(struct snapshot_store *store, const struct snapshot_metadat
     r.head.metadata.index = m->index;
     r.head.metadata.term = m->term;
     r.head.metadata.state = m->state;
+    r.head.earlier_from = r.head.earlier_to = 0;
     r.head.state_crc = crc32c(0, m->state.data, m->state.len);
     r.state = mem_must_alloc(m->state.len);
     if (m->state.len)

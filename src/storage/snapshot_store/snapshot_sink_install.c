@@ -156,6 +156,7 @@ int snapshot_sink_finalize(struct snapshot_sink *sink)
         return ERR_IO;
     ASSERT(sink->complete);
     ASSERT(!sink->settled);
+    sink->head.earlier_from = sink->head.earlier_to = 0;
     sink->generation = (store->now.number ? store->now.generation : 1) + 1;
     sink->head.is_v1 = false;
     sink->head.parent_index = 0;

@@ -110,7 +110,7 @@ static int source_check(const struct snapshot_source *s, struct err_text *why)
 
 /* ---- increments ------------------------------------------------------------------------------ */
 
-/* Returns false only if no entry after parent_index has written page n, which counts from 0. The
+/* Returns false only if page n, which counts from 0, had the same content at parent_index. The
  * table has 32 bits of each index, so the computed age is at most the true one. */
 static bool may_have_changed(const struct snapshot_store *store, unsigned set, uint32_t n,
                              uint64_t parent_index)
@@ -119,7 +119,8 @@ static bool may_have_changed(const struct snapshot_store *store, unsigned set, u
 
     if (parent_index == 0 || parent_index > index || store->damaged)
         return true;
-    if (parent_index < store->now.tracked_from)
+    if (parent_index < store->now.tracked_from &&
+        (parent_index < store->now.earlier_from || parent_index > store->now.earlier_to))
         return true;
     if (parent_index == index) /* the only case that is left with a table of version 1 */
         return false;

@@ -157,6 +157,12 @@ static int update_begin(struct snapshot_store *store, const struct snapshot_meta
         .tracked_from = tracked_from,
         .state_crc = crc32c(0, m->state.data, m->state.len),
     };
+    /* A catch-up can be several patches in a row, with nothing tracked between them. */
+    const struct snapshot_head *now = &store->now;
+    const bool ends_range = tracked_from != now->tracked_from &&
+                            (now->tracked_from < now->metadata.index || now->earlier_to == 0);
+    update->head.earlier_from = ends_range ? now->tracked_from : now->earlier_from;
+    update->head.earlier_to = ends_range ? now->metadata.index : now->earlier_to;
     update->state = mem_must_alloc(m->state.len);
     if (m->state.len)
         memcpy(update->state, m->state.data, m->state.len);

@@ -20,7 +20,7 @@ static void increments_check(struct crash_run *l, struct snapshot_store *store,
         uint64_t bytes = 0;
         for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
             for (uint32_t n = 0; n < m->count[i]; n++)
-                if (parent < m->tracked_from || m->version[i][n] % OF_LOAD > parent)
+                if (!model_tracks(m, parent) || m->version[i][n] % OF_LOAD > parent)
                     bytes += m->page_bytes[i];
         if (snapshot_bytes_since(store, parent) != bytes)
             crash_violation(l, "the increment from %llu to %llu has a wrong size",

@@ -36,7 +36,26 @@ struct model { /* index 0: no snapshot */
     uint32_t version[SNAPSHOT_SET_COUNT][PAGES_MAX]; /* of each page; 0: never written */
     uint32_t state_bytes;
     uint64_t tracked_from; /* index of the last receive or replacement */
+    uint64_t earlier_from, earlier_to;
 };
+
+/* m: received in place of old. */
+static UNUSED void model_receive(struct model *m, const struct model *old, bool is_patch)
+{
+    const bool ends_range =
+        m->index != old->tracked_from && (old->tracked_from < old->index || old->earlier_to == 0);
+
+    m->tracked_from = m->index;
+    m->earlier_from = ends_range ? old->tracked_from : old->earlier_from;
+    m->earlier_to = ends_range ? old->index : old->earlier_to;
+    if (!is_patch)
+        m->earlier_to = 0;
+}
+
+static UNUSED bool model_tracks(const struct model *m, uint64_t index)
+{
+    return index >= m->tracked_from || (index >= m->earlier_from && index <= m->earlier_to);
+}
 
 static UNUSED void page_make(uint8_t *dst, unsigned set, uint32_t number, uint32_t version,
                              uint32_t bytes)
@@ -157,6 +176,7 @@ static UNUSED void model_replace(struct model *m, uint64_t index)
     m->index = index;
     m->term = 1 + index / 10;
     m->tracked_from = index;
+    m->earlier_to = 0;
     memcpy(m->version[SNAPSHOT_MAIN], m->version[SNAPSHOT_LOAD], sizeof(m->version[SNAPSHOT_MAIN]));
     m->page_bytes[SNAPSHOT_MAIN] = m->page_bytes[SNAPSHOT_LOAD];
     m->count[SNAPSHOT_MAIN] = m->count[SNAPSHOT_LOAD];

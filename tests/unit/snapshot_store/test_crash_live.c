@@ -180,7 +180,7 @@ static int receive(struct snapshot_store *store, struct expectation *b)
     bool complete = false;
 
     doing = DOING_RECEIVE;
-    b->new.tracked_from = b->new.index;
+    model_receive(&b->new, &b->old, b->new.count[SNAPSHOT_MAIN] == 4);
     buf_init(&summary, 4096);
     assert_int_equal(snapshot_sink_resume(store, 512, true, &r), 0);
     int rc = snapshot_sink_describe(r, SIZE_MAX, &summary);
@@ -253,6 +253,7 @@ static int version_1_restart(struct crash_run *l, const struct snapshot_place *p
     snapshot_store_close(*store);
     version_1_make(l->disk, &b->old);
     b->old.tracked_from = b->new.tracked_from = b->old.index;
+    b->old.earlier_to = b->new.earlier_to = 0;
     doing = DOING_OPEN;
     const int rc = snapshot_store_open_placed(l->env, DIR, place, store, &why);
     return rc ? rc : db_begin(*store);

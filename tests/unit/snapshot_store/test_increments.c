@@ -95,6 +95,8 @@ static void snapshot_seal(struct member *m)
     assert_int_equal(update_seal(m->store, &from, &t.now), 0);
     m->stored = t.now;
     m->stored.tracked_from = from.tracked_from;
+    m->stored.earlier_from = from.earlier_from;
+    m->stored.earlier_to = from.earlier_to;
 }
 
 static void snapshot_take(struct member *m)
@@ -116,6 +118,7 @@ static void version_1_restart(struct member *m)
     snapshot_store_close(m->store);
     version_1_make(m->disk, &m->stored);
     m->stored.tracked_from = m->stored.index;
+    m->stored.earlier_to = 0;
     member_open(m);
 }
 
@@ -153,11 +156,16 @@ static void catch_up(struct member *to, struct member *from)
         assert_int_equal(snapshot_source_next(source, SIZE_MAX, &chunk, &last, &t.why), 0);
         assert_int_equal(snapshot_sink_chunk(sink, buf_slice(&chunk), &complete, &t.why), 0);
     }
+    const struct model old = to->stored;
     if (reverts)
         assert_true(snapshot_sink_revert(sink));
     else
         to->stored = from->stored;
-    to->stored.tracked_from = to->stored.index;
+    model_receive(&to->stored, &old, snapshot_sink_is_patch(sink));
+    for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
+        for (uint32_t n = 0; n < to->stored.count[i]; n++)
+            if (n >= old.count[i] || old.version[i][n] != to->stored.version[i][n])
+                to->written[i][n] = to->stored.index;
     if (snapshot_sink_is_patch(sink)) {
         assert_int_equal(snapshot_sink_seal(sink, &t.why), 0);
         assert_int_equal(snapshot_patch_apply(to->store), 0);
@@ -262,7 +270,7 @@ static void restores_check(const struct transfer *x, const struct model *expecte
 
 static uint64_t bytes_expected(const struct member *m, uint64_t parent_index)
 {
-    const bool all = parent_index < m->stored.tracked_from || parent_index > m->stored.index;
+    const bool all = !model_tracks(&m->stored, parent_index) || parent_index > m->stored.index;
     uint64_t bytes = 0;
 
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++)
