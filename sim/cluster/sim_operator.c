@@ -316,6 +316,8 @@ static void store_files(const struct sim_services *x, uint64_t incarnation, stru
              "\"archive_retention\":\"%ums\",\"export\":%s,",
              bool_text(x->archive), x->archive_ms, x->archive_snapshot_ms, x->retention_ms,
              bool_text(!x->omits_export));
+    if (x->part_bytes != 0)
+        text_add(p, "\"archive_piece_size\":%u,", 2 * x->part_bytes);
     if (x->verify_ms != 0)
         text_add(p, "\"verify_interval\":\"%ums\",", x->verify_ms);
     if (x->store == SIM_STORE_S3) {

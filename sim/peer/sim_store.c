@@ -250,7 +250,7 @@ static bool has_other(const struct sim_store *store, const struct sim_object *o,
                       enum archive_kind kind, uint64_t first, uint64_t last)
 {
     for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++)
-        if (p != o && is_kind(p, o->fields.cluster_id, kind) &&
+        if (p != o && is_kind(p, o->fields.cluster_id, kind) && !archive_is_piece(&p->fields) &&
             p->fields.database_id == o->fields.database_id && p->fields.last >= first &&
             p->fields.last <= last)
             return true;
@@ -264,7 +264,7 @@ static bool needs_image(const struct sim_store *store, const struct sim_object *
     const struct archive_object *image = &o->fields;
 
     if (is_kind(p, image->cluster_id, ARCHIVE_IMAGE) && p->fields.database_id == image->database_id)
-        return p->fields.base == image->last &&
+        return p->fields.base == image->last && p->fields.begin_page == 0 &&
                !has_other(store, o, ARCHIVE_IMAGE, image->last, image->last);
     if (!is_kind(p, image->cluster_id, ARCHIVE_MANIFEST) || p->fields.last < image->last)
         return false;
@@ -282,6 +282,30 @@ static bool image_is_needed(const struct sim_store *store, const struct sim_obje
            !has_other(store, o, ARCHIVE_DROPPED, 0, UINT64_MAX);
 }
 
+static bool continues(const struct archive_object *o, const struct archive_object *piece)
+{
+    if (o->cluster_id != piece->cluster_id || o->kind != ARCHIVE_IMAGE || !archive_is_piece(piece))
+        return false;
+    if (o->database_id != piece->database_id || o->keys != piece->keys || o->base != piece->base)
+        return false;
+    return o->start_index == piece->start_index && o->begin_page == piece->end_page &&
+           o->last >= piece->last;
+}
+
+static bool piece_is_needed(const struct sim_store *store, const struct sim_object *o)
+{
+    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++) {
+        size_t parents = 0;
+        if (p->is_late || !continues(&p->fields, &o->fields))
+            continue;
+        for (size_t i = 0; i < store->count; i++)
+            parents += continues(&p->fields, &store->objects[i].fields);
+        if (parents == 1)
+            return true;
+    }
+    return false;
+}
+
 static bool has_expired(struct sim *s, const struct sim_peer_request *r, const struct sim_object *o)
 {
     const struct sim_store *store = &s->peers->store;
@@ -291,7 +315,7 @@ static bool has_expired(struct sim *s, const struct sim_peer_request *r, const s
         return false;
     switch (f->kind) {
     case ARCHIVE_IMAGE:
-        return !image_is_needed(store, o);
+        return archive_is_piece(f) ? !piece_is_needed(store, o) : !image_is_needed(store, o);
     case ARCHIVE_MANIFEST:
         return has_old_successor(s, r, o, f->base);
     case ARCHIVE_SEGMENT:

@@ -21,7 +21,7 @@ struct wire_database;
 
 enum archive_kind {
     /* The pages of a database at the index `last`: all if base is 0, else those that were written
-     * after its image at the index `base`. */
+     * after its image at the index `base`. A large one begins with pieces, which are objects for ranges of pages. Each is the parent of the next object, and the last object also has the pages that have changed since start_index. */
     ARCHIVE_IMAGE,
     /* A database no longer exists at `last`. The manifest at `base` is the last with it; 0: none. */
     ARCHIVE_DROPPED,
@@ -59,6 +59,11 @@ struct archive_object {
     uint64_t image_sum; /* MANIFEST: of the indexes of its images; it shows a loss without a key */
     union {
         uint64_t extra[3];
+        struct {                  /* IMAGE */
+            uint64_t start_index; /* at which its first object began */
+            uint64_t begin_page;  /* the end_page of the previous piece; 0: none */
+            uint64_t end_page;    /* 0: it completes the image */
+        };
         struct {                    /* MANIFEST */
             uint64_t previous_base; /* of the manifest before it; 0: none, or it is not kept */
             uint64_t duration_ms;   /* of the upload of its snapshot */
@@ -85,7 +90,11 @@ const char *archive_object_name(const struct archive_object *o, char out[ARCHIVE
 const char *archive_object_pattern(const struct archive_object *o, char out[ARCHIVE_NAME_MAX]);
 /* Returns false if the name (untrusted) is not that of an object. */
 bool archive_object_parse(struct slice name, struct archive_object *out);
-/* image: in a listing. Returns NULL for a full image, and if the parent is missing. */
+static inline bool archive_is_piece(const struct archive_object *o)
+{
+    return o->kind == ARCHIVE_IMAGE && o->end_page != 0;
+}
+/* image: in a listing. Returns NULL at the start of a chain, and if the parent is missing. */
 static inline const struct archive_object *archive_image_parent(const struct archive_object *image)
 {
     return image->parent_distance ? image - image->parent_distance : NULL;

@@ -279,6 +279,13 @@ void snapshot_incoming_remove(struct snapshot_store *store);
 /* Like snapshot_source_begin, for an increment. It takes no summary. */
 int snapshot_source_begin_since(struct snapshot_store *store, uint64_t parent_index,
                                 struct snapshot_source **out) MUST_USE;
+/* Before the first chunk: continue interrupted transfers on the same parent, of any nodes. They have
+ * passed page_count pages of SNAPSHOT_MAIN, at indexes from start_index to the stored one. The sink takes
+ * the chunks of all as one transfer. Returns false if the changes since start_index are unknown. */
+bool snapshot_source_resume(struct snapshot_source *s, uint64_t start_index,
+                            uint32_t page_count) MUST_USE;
+/* After a chunk with pages: returns that page_count; 0: it is past the end of SNAPSHOT_MAIN. */
+uint32_t snapshot_source_passed(const struct snapshot_source *s);
 /* Returns the bytes of the pages that such an increment has now, without a running update. It reads
  * no file. parent_index 0 gives the size of a full transfer. */
 uint64_t snapshot_bytes_since(const struct snapshot_store *store, uint64_t parent_index);

@@ -237,22 +237,47 @@ static uint64_t parent_choose(const struct snapshot_store *stored,
     return 0;
 }
 
+static int source_begin(struct node_export *x, struct database *d)
+{
+    const struct node_export_passed *p = &x->source.passed;
+    struct snapshot_store *stored = d->snapshot.stored.store;
+
+    node_export_close(d);
+    x->read_bytes = 0;
+    x->all_bytes = snapshot_bytes_since(stored, 0);
+    if (p->page_count != 0 &&
+        (p->is_required || snapshot_bytes_since(stored, p->start_index) <= x->all_bytes / 2)) {
+        x->parent_index = p->parent_index;
+        x->is_resumed = true;
+        const int rc = snapshot_source_begin_since(stored, p->parent_index, &d->snapshot.export);
+        if (rc != 0 || snapshot_source_resume(d->snapshot.export, p->start_index, p->page_count))
+            return rc;
+        node_export_close(d);
+    }
+    if (p->is_required)
+        return ERR_CANCELED;
+    x->parent_index = parent_choose(stored, &x->source);
+    x->is_resumed = false;
+    return snapshot_source_begin_since(stored, x->parent_index, &d->snapshot.export);
+}
+
 static void chunk_run(struct snapshot_task *t)
 {
     struct node_export *x = LIST_ENTRY(t, struct node_export, task);
     struct database_snapshots *s = &t->database->snapshot;
 
-    if (x->source.restart) {
-        node_export_close(t->database);
-        x->parent_index = parent_choose(s->stored.store, &x->source);
-        t->rc = snapshot_source_begin_since(s->stored.store, x->parent_index, &s->export);
-    } else if (!s->export) { /* the database was closed meanwhile */
+    if (x->source.restart)
+        t->rc = source_begin(x, t->database);
+    else if (!s->export) /* the database was closed meanwhile */
         t->rc = ERR_CANCELED;
-    }
     if (t->rc == 0)
-        t->rc = snapshot_source_next(s->export, PART_BYTES, &x->bytes, &x->part.last, &t->why);
+        t->rc = snapshot_source_next(s->export, min_u64(PART_BYTES, x->source.chunk_bytes_max),
+                                     &x->bytes, &x->part.last, &t->why);
     x->part.index = snapshot_store_now(s->stored.store)->index;
     x->part.parent_index = x->parent_index;
+    x->part.is_resumed = x->is_resumed;
+    x->part.page_count = t->rc ? 0 : snapshot_source_passed(s->export);
+    x->read_bytes += buf_len(&x->bytes);
     if (t->rc || x->part.last)
         node_export_close(t->database);
 }
@@ -262,6 +287,7 @@ static void chunk_done(struct snapshot_task *t)
     struct database *d = t->database;
     struct node_export *x = LIST_ENTRY(t, struct node_export, task);
 
+    x->rounds = x->read_bytes / (x->all_bytes + PART_BYTES);
     if (t->rc || x->part.last)
         x->until_ns = 0;
     if (t->rc == ERR_CORRUPT && d->phase == NODE_OPEN)
@@ -309,6 +335,8 @@ void node_export_database(struct node *n, const struct node_export_source *sourc
     x->until_ns = now_ns + KEEP_OPEN_MS * ENV_MS_NS;
     if (d && d->phase == NODE_OPEN)
         rc = snapshot_prepare(d, source->index);
+    if (source->restart)
+        x->rounds = 0;
     x->source = *source;
     if (rc == 0)
         snapshot_tasks_submit(d, &x->task, ENV_LANE_READ, chunk_run, chunk_done);
@@ -336,6 +364,11 @@ bool node_export_uses(const struct database *d)
     const struct node_export *x = &d->node->snapshot.image;
 
     return x->source.database_id == d->id && env_now_ns(d->env) < x->until_ns;
+}
+
+uint64_t node_export_rounds(const struct database *d)
+{
+    return node_export_uses(d) ? d->node->snapshot.image.rounds : 0;
 }
 
 /* A task that has not begun would never end. */

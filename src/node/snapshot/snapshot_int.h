@@ -501,6 +501,9 @@ struct node_export {
     struct snapshot_task task;
     struct node_export_source source; /* of the task */
     uint64_t parent_index;            /* that its first chunk has chosen */
+    bool is_resumed;                  /* by that chunk */
+    uint64_t read_bytes, all_bytes;   /* since that chunk; of the database at that chunk */
+    uint64_t rounds;                  /* LOOP: see node_export_rounds */
     uint64_t until_ns;                /* its database stays open for the next chunk */
     struct node_export_part part;
     struct buf bytes;
@@ -511,6 +514,9 @@ struct node_export {
 
 /* Returns true if d must stay open for the next chunk of an export. */
 bool node_export_uses(const struct database *d);
+/* Returns how many times a running export of d has read as many bytes as d has. It reads the pages that
+ * a snapshot changes again, so it ends only if there is a pause between snapshots. */
+uint64_t node_export_rounds(const struct database *d);
 /* Ends the calls of node_export_database for d whose task has not begun, with ERR_BUSY. */
 void node_export_stop(struct database *d);
 void node_export_close(struct database *d); /* APPLY */

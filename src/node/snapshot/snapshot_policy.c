@@ -5,6 +5,7 @@
 #include "node_int.h"
 
 enum { RECLAIM_READERS_MS = 1000, RECLAIM_RETRY_MS = 5000, FAILURE_PAUSE_MS = 1000 };
+enum { EXPORT_POLL_MS = 20 };
 
 static bool has_just_failed(const struct database *d)
 {
@@ -54,6 +55,23 @@ static bool may_begin(const struct database *d)
     return snapshot_take_possible(d) && d->apply.state.complete_index > d->snapshot.stored.index;
 }
 
+/* A backup that snapshots keep from ending gets a time without them: at first only while that costs
+ * little, and then even if writes have to wait. That time is at most that of one local copy. */
+static bool waits_for_export(struct database *d)
+{
+    const uint64_t rounds = node_export_rounds(d);
+
+    if (rounds == 0)
+        return false;
+    const bool is_urgent =
+        wal_pace_is_exceeded(d) || due_by_load(d) ||
+        d->apply.state.bytes_since_snapshot >= d->node->config.limits.snapshot_postponed_bytes;
+    if (rounds == 1 && is_urgent)
+        return false;
+    env_timer_arm(&d->snapshot.policy.timer, EXPORT_POLL_MS * ENV_MS_NS);
+    return true;
+}
+
 /* Each snapshot changes pages that a transfer must send again, and deletes entries that its
  * receiver needs next. A member that this keeps from catching up gets a limited time without
  * snapshots, if the disk has room for the longer log. */
@@ -87,7 +105,7 @@ static void check_now(struct database *d)
     bool due = wal_pace_is_exceeded(d) || due_by_load(d) ||
                ((due_by_bytes(d) || due_by_entries(d, d->apply.state.complete_index)) &&
                 !waits_for_receiver(d));
-    if (!due)
+    if (!due || waits_for_export(d))
         return;
     d->snapshot.policy.log_bytes_max = 0;
     d->node->counters.snapshots_wal += due_by_bytes(d);

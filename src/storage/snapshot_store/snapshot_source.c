@@ -37,6 +37,9 @@ struct snapshot_source {
     uint32_t number;            /* … and its page number, from 0 */
     uint64_t parent_index;      /* of an increment; 0: a full transfer */
     bool selects;               /* increment_select has still to run */
+    uint64_t start_index;       /* of the transfers that this one continues */
+    uint32_t resumed_count;     /* pages of SNAPSHOT_MAIN that they have passed */
+    bool has_left_main;         /* the search has reached its end */
 };
 
 static void want(struct snapshot_source *s, unsigned set, uint32_t number)
@@ -152,6 +155,21 @@ int snapshot_source_begin_since(struct snapshot_store *store, uint64_t parent_in
     return 0;
 }
 
+bool snapshot_source_resume(struct snapshot_source *s, uint64_t start_index, uint32_t page_count)
+{
+    ASSERT(s->selects);
+    if (start_index < s->store->now.tracked_from || start_index > s->store->now.metadata.index)
+        return false;
+    s->start_index = start_index;
+    s->number = s->resumed_count = page_count;
+    return true;
+}
+
+uint32_t snapshot_source_passed(const struct snapshot_source *s)
+{
+    return s->has_left_main || s->left == 0 ? 0 : s->number + 1;
+}
+
 /* Stops wanting the pages that the parent has. That waits for the first chunk, because at the begin
  * an update may have written pages that the table in memory does not show yet. */
 static void increment_select(struct snapshot_source *s)
@@ -159,7 +177,9 @@ static void increment_select(struct snapshot_source *s)
     ASSERT(s->sent == 0);
     for (unsigned i = 0; i < SNAPSHOT_SET_COUNT; i++) {
         for (uint32_t n = 0; n < s->count[i]; n++) {
-            if (s->wanted[i][n] && !may_have_changed(s->store, i, n, s->parent_index)) {
+            const bool is_passed = i == SNAPSHOT_MAIN && n < s->resumed_count;
+            const uint64_t index = is_passed ? s->start_index : s->parent_index;
+            if (s->wanted[i][n] && !may_have_changed(s->store, i, n, index)) {
                 s->wanted[i][n] = 0;
                 s->left--;
             }
@@ -264,6 +284,7 @@ static void search(struct snapshot_source *s)
         if (s->number >= s->count[s->set]) {
             s->set = (s->set + 1) % SNAPSHOT_SET_COUNT;
             s->number = 0;
+            s->has_left_main = true;
         } else if (s->wanted[s->set][s->number]) {
             return;
         } else {

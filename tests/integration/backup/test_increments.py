@@ -2,7 +2,10 @@
 import os
 import pathlib
 import subprocess
+import threading
 import time
+
+import pytest
 
 from common import BOTH_MODES
 from harness import eventually, program, wait_leader
@@ -106,6 +109,30 @@ def test_an_export_with_a_time_is_not_restored_with_an_earlier_snapshot(cluster)
     os.remove(*objects(cluster, "*.manifest") - before)
     name = max(pathlib.Path(cluster.root, "store").glob("2*_db")).name
     cluster.node("new", flags=["-auto-restore", configure(cluster, name)]).start().exits_with(1, ".image is missing, or a clock")
+
+
+@BOTH_MODES
+@pytest.mark.slow
+def test_an_image_ends_although_all_pages_change_all_the_time(cluster, flags):
+    path = configure(cluster, interval="1h", export=False, archive_piece_size=32768)
+    node = cluster.start("n", flags=["-auto-backup", path, "-raft-snap=1", "-raft-snap-int=5ms", *flags])
+    node.execute(FILL)
+    is_over = threading.Event()
+
+    def update():
+        while not is_over.wait(0.01):
+            node.execute("UPDATE big SET v = randomblob(2000) WHERE rowid % 2")
+
+    writer = threading.Thread(target=update)
+    writer.start()
+    try:
+        back_up(node)
+    finally:
+        is_over.set()
+        writer.join()
+    assert max(map(os.path.getsize, objects(cluster, "*.image"))) < 8_000_000
+    node.kill()
+    assert cluster.start("new", flags=["-auto-restore", path]).rows("SELECT count(*) FROM big") == [[1000]]
 
 
 def test_only_an_explicit_retention_shortens_the_history(cluster):

@@ -180,7 +180,7 @@ def trial(b, name, how):
     (None, True, ARCHIVE, 5), *(pytest.param("minio", encrypted, keys, 50, marks=pytest.mark.slow)
                                 for encrypted in (False, True) for keys in ({}, ARCHIVE))])
 def test_one_object_is_deleted_or_damaged(cluster, server, encrypted, keys, trials):
-    b = Backup(cluster, server, encrypted, **keys)
+    b = Backup(cluster, server, encrypted, archive_piece_size=100_000, **keys)
     for names in (["shop"], ["default", "shop"], ["default"], ["shop", "default"]):
         b.snapshot(*names)
     b.node.terminate()

@@ -279,3 +279,47 @@ static void test_a_snapshot_has_the_time_of_its_start(void **state)
     assert_int_equal(restore(at_index(c.newest_index)), 0);
     tenants_end();
 }
+
+static void test_an_image_that_takes_longer_than_any_term_is_completed(void **state)
+{
+    struct object *piece = NULL;
+    uint64_t bytes = 0;
+    int terms = 0;
+
+    piece_bytes = 100000;
+    increments_begin(0);
+    tenant_run((struct tenant_call){.database = "a", .sql = "CREATE TABLE noise AS SELECT randomblob(900000)"});
+    t.ns_per_byte = 10000; /* 9 s for the image */
+    for (; objects_count(".manifest", true) == 0; terms++) {
+        struct member *m = leader();
+        assert_true(terms < 10);
+        tenant_run((struct tenant_call){.database = "a", .sql = "UPDATE t SET v = v + 1"});
+        tenants.named[0].value++;
+        assert_true(host_call(m->host, backup_begin, m->archive));
+        run_ms(3000);
+        host_crash(m->host, HOST_CRASH_POWER);
+        host_start(m->host, boot, m);
+        run_ms(2000);
+    }
+    t.ns_per_byte = 0;
+    assert_true(terms >= 3);
+    check_latest();
+    for (struct object *o = t.objects; o < t.objects + t.object_count; o++) {
+        bytes += o->len;
+        if (is_image_of_a(o) && fields_of(o).end_page != 0 && fields_of(o).end_page < 100)
+            piece = o;
+    }
+    assert_true(bytes < 1100000);
+    ASSERT(piece != NULL);
+    piece->visible = false;
+    check_refused(latest, ERR_NOT_FOUND, "the piece is missing");
+    piece->visible = true;
+    piece->len--;
+    check_refused(latest, ERR_CORRUPT, piece->name);
+    assert_true(host_call(leader()->host, bad_report, piece));
+    run_ms(5000);
+    increment_store();
+    check_latest();
+    assert_false(piece->visible);
+    tenants_end();
+}

@@ -193,6 +193,7 @@ static struct transfer *transfer_make(struct member *m, const struct transfer *p
     assert_int_equal(snapshot_source_begin_since(m->store, parent ? parent->index : 0, &source), 0);
     if (disturbs)
         assert_int_equal(update_apply(m->store, UINT64_MAX), 0);
+    const uint64_t start_index = m->stored.index;
     for (bool last = false; !last;) {
         assert_true(x->chunk_count < CHUNKS_MAX);
         struct buf *chunk = &x->chunks[x->chunk_count++];
@@ -200,8 +201,15 @@ static struct transfer *transfer_make(struct member *m, const struct transfer *p
         assert_int_equal(snapshot_source_next(source, 5000, chunk, &last, &t.why), 0);
         x->page_bytes += last ? 0 : buf_len(chunk) / (SNAPSHOT_FRAME_HEAD + PAGE) * PAGE;
         if (disturbs && !last && x->chunk_count < 4) {
+            const uint32_t passed = snapshot_source_passed(source);
             entry_apply();
             snapshot_take(m);
+            if (passed != 0 && below(2)) {
+                snapshot_source_end(source);
+                assert_int_equal(
+                    snapshot_source_begin_since(m->store, parent ? parent->index : 0, &source), 0);
+                assert_true(snapshot_source_resume(source, start_index, passed));
+            }
         }
     }
     snapshot_source_end(source);

@@ -53,6 +53,8 @@ struct node_export_part {
     bool last;                      /* snapshot: this is its last chunk */
     uint64_t index;                 /* last entry in this part, or in the complete snapshot */
     uint64_t parent_index;          /* snapshot: the parent that was chosen; 0: it has all pages */
+    bool is_resumed;                /* snapshot: it continues node_export_source.passed */
+    uint32_t page_count;            /* snapshot: see snapshot_source_passed */
     int64_t earliest_ns, latest_ns; /* times of the entries; 0: they have none */
 };
 /* Called once for each of the next two calls, possibly within it. */
@@ -68,6 +70,12 @@ struct node_export_parent {
     uint64_t chain_bytes; /* of it and its ancestors */
 };
 enum { NODE_EXPORT_PARENTS = 2 };
+/* The beginning of a snapshot, which the reader has: see snapshot_source_resume. */
+struct node_export_passed {
+    uint64_t parent_index, start_index;
+    uint32_t page_count; /* 0: none */
+    bool is_required;    /* else it is not continued if most pages have changed since */
+};
 struct node_export_source {
     uint64_t database_id;
     uint64_t index; /* a routed entry that the snapshot must include */
@@ -75,6 +83,8 @@ struct node_export_source {
     /* The snapshot is an increment on the first of these for which it has at most half of all pages,
      * and for which the chain stays within twice the size of the database. */
     struct node_export_parent parents[NODE_EXPORT_PARENTS];
+    struct node_export_passed passed; /* if it is continued, `parents` are not used */
+    uint64_t chunk_bytes_max;
 };
 /* Read the next chunk (snapshot_source_next) of a snapshot of a database, which is opened for it. rc:
  * ERR_BUSY: repeat the call later; ERR_NOT_READY: taking it has failed; ERR_TIMEOUT: it waits for a

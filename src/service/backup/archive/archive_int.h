@@ -76,6 +76,10 @@ struct archive_span archive_listing_of_database(const struct archive_listing *c,
 const struct archive_object *archive_listing_former_image(const struct archive_listing *c,
                                                           const struct archive_object *manifest,
                                                           uint64_t id);
+/* As archive_listing_image, for a piece. */
+const struct archive_object *archive_listing_piece(const struct archive_listing *c,
+                                                   const struct archive_object *manifest,
+                                                   uint64_t id);
 /* Returns the last manifest with this base; NULL: none. */
 const struct archive_object *archive_listing_manifest(const struct archive_listing *c,
                                                       uint64_t cluster_id, uint64_t base);
@@ -214,6 +218,8 @@ struct archive_upload {
     enum { ARCHIVE_UPLOAD_IDLE, ARCHIVE_UPLOAD_READING, ARCHIVE_UPLOAD_SENDING } step;
     /* Set by the caller before an upload. */
     struct node_export_parent parents[NODE_EXPORT_PARENTS]; /* of an image */
+    struct node_export_passed passed;                       /* by its earlier pieces */
+    uint64_t piece_bytes; /* after so many, the object ends as a piece */
     struct slice content; /* of a manifest; borrowed until done() */
     /* Results. */
     struct archive_object object;

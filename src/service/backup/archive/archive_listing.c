@@ -11,18 +11,18 @@ enum { OBJECTS_MAX = 2 * OBJSTORE_ARCHIVE_OBJECTS_MAX };
 
 /* ---- order ----------------------------------------------------------------------------------- */
 
-enum { KEY_OF_CLUSTER = 1, KEY_OF_KIND = 2, KEY_OF_DATABASE = 3, KEY_OF_INDEX = 4, KEY_FIELDS = 8 };
+enum { KEY_OF_CLUSTER = 1, KEY_OF_KIND = 2, KEY_OF_DATABASE = 3, KEY_OF_INDEX = 4, KEY_FIELDS = 9 };
 struct key {
     uint64_t at[KEY_FIELDS];
 };
 
 /* Of two objects with the same content, the later one in this order is used. So a full image, or a
- * later upload, takes the place of a damaged object. */
+ * later upload, takes the place of a damaged object. An end_page of 0 sorts last. */
 static struct key key_of(const struct archive_object *o)
 {
     if (o->kind == ARCHIVE_IMAGE || o->kind == ARCHIVE_DROPPED)
-        return (struct key){
-            {o->cluster_id, o->kind, o->database_id, o->last, ~o->base, o->term, o->ms, o->crc}};
+        return (struct key){{o->cluster_id, o->kind, o->database_id, o->last, ~o->base,
+                             o->end_page - 1, o->term, o->ms, o->crc}};
     return (struct key){{o->cluster_id, o->kind, 0, o->base, o->last, o->term, o->ms, o->crc}};
 }
 
@@ -129,20 +129,29 @@ uint64_t archive_listing_last(const struct archive_listing *c, uint64_t cluster_
 
 /* ---- chains ---------------------------------------------------------------------------------- */
 
+static bool is_parent(const struct archive_object *p, const struct archive_object *o)
+{
+    if (!archive_keys_equal(p, o) || p->end_page != o->begin_page)
+        return false;
+    return o->begin_page == 0 || (p->base == o->base && p->start_index == o->start_index);
+}
+
 /* The earlier images are linked already. */
 static void image_link(const struct archive_listing *c, struct archive_object *o)
 {
-    const struct key key = {{o->cluster_id, ARCHIVE_IMAGE, o->database_id, o->base}};
+    const uint64_t first = o->begin_page ? o->start_index : o->base,
+                   last = o->begin_page ? o->last : o->base;
+    const struct key key = {{o->cluster_id, ARCHIVE_IMAGE, o->database_id, first}};
     const struct archive_object *parent = NULL;
 
-    o->chain_length = o->base == 0;
+    o->chain_length = o->base == 0 && o->begin_page == 0;
     o->parent_distance = 0;
-    if (o->base == 0)
+    if (o->chain_length == 1)
         return;
     for (const struct archive_object *p =
              c->at + search_lower_bound(c->at, c->count, &key, is_below);
-         p->last == o->base; p++)
-        if (archive_keys_equal(p, o) && (!parent || p->chain_length > 0))
+         p < o && p->last <= last; p++)
+        if (is_parent(p, o) && (!parent || p->chain_length > 0))
             parent = p;
     if (!parent)
         return;
@@ -158,7 +167,7 @@ static void images_link(struct archive_listing *c)
             image_link(c, &c->at[i]);
 }
 
-enum { ANY_KEYS = 1, ANY_CHAIN = 2 };
+enum { ANY_KEYS = 1, ANY_CHAIN = 2, PIECE = 4 };
 
 static const struct archive_object *image_search(const struct archive_listing *c,
                                                  const struct archive_object *manifest, uint64_t id,
@@ -171,7 +180,8 @@ static const struct archive_object *image_search(const struct archive_listing *c
         o--;
         const bool has_keys = (flags & ANY_KEYS) || archive_keys_equal(o, manifest);
         const bool has_chain = (flags & ANY_CHAIN) || o->chain_length > 0;
-        if (o->last <= manifest->last && has_keys && has_chain)
+        const bool has_form = archive_is_piece(o) == ((flags & PIECE) != 0);
+        if (o->last <= manifest->last && has_keys && has_chain && has_form)
             return o;
     }
     return NULL;
@@ -189,6 +199,13 @@ const struct archive_object *archive_listing_former_image(const struct archive_l
                                                           uint64_t id)
 {
     return image_search(c, manifest, id, ANY_KEYS);
+}
+
+const struct archive_object *archive_listing_piece(const struct archive_listing *c,
+                                                   const struct archive_object *manifest,
+                                                   uint64_t id)
+{
+    return image_search(c, manifest, id, PIECE);
 }
 
 int archive_image_find(const struct archive_listing *c, const struct archive_object *manifest,
@@ -212,8 +229,14 @@ int archive_image_find(const struct archive_listing *c, const struct archive_obj
         return 0;
     }
     o = image_search(c, manifest, record->id, ANY_CHAIN);
-    for (; o && o->last >= missing.last; o = archive_image_parent(o))
+    for (; o && o->last >= missing.last; o = archive_image_parent(o)) {
         missing.last = o->base;
+        if (o->begin_page != 0 && !archive_image_parent(o))
+            return err_set(why, ERR_NOT_FOUND,
+                           "%016" PRIx64 "-%" PRIu64 "-*-%" PRIu64 "-*-%" PRIu64
+                           "-*.image: the piece is missing",
+                           o->cluster_id, o->database_id, o->start_index, o->begin_page);
+    }
     return err_set(why, ERR_NOT_FOUND, "%s: the image is missing",
                    archive_object_pattern(&missing, name));
 }

@@ -52,6 +52,8 @@ static bool is_plausible(const struct archive_object *o)
         return o->previous_base < o->base && o->base <= o->last;
     if (o->kind == ARCHIVE_SUCCESSOR)
         return o->predecessor_id != o->cluster_id;
+    if (archive_is_piece(o) && (o->end_page <= o->begin_page || o->end_page > UINT32_MAX))
+        return false;
     return o->base < o->last;
 }
 

@@ -196,6 +196,9 @@ static int image_receive(struct archive_access *a, const struct archive_object *
 
     if (rc != 0)
         return rc;
+    if (archive_is_piece(o))
+        return r.complete ? content_refuse(o, ERR_CORRUPT, "it is not a piece of an image", why)
+                          : 0;
     if (!r.complete || snapshot_sink_metadata(sink)->index != o->last)
         return content_refuse(o, ERR_CORRUPT, "it is not a complete image of its index", why);
     const uint32_t *const sums[] = {snapshot_sink_sums(sink, SNAPSHOT_MAIN),
@@ -219,7 +222,7 @@ int archive_chain_receive(struct archive_access *a, const struct archive_object 
         const struct archive_object *o = image;
         while (o->chain_length > length)
             o -= o->parent_distance;
-        if (length > 1)
+        if (length > 1 && o->begin_page == 0)
             snapshot_sink_continue(sink);
         rc = image_receive(a, o, sink, why);
         if (rc != 0 && bad)

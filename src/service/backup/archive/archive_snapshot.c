@@ -3,7 +3,7 @@
  *   list ─► an image of each changed database ─► markers of dropped databases ─► the manifest
  *
  * A manifest is stored only after its images. So a failure leaves the previous snapshot intact, and the
- * next attempt, of any leader, uses the images that have arrived. The catalog tells which stored images
+ * next attempt, of any leader, uses the images and pieces that have arrived. The catalog tells which stored images
  * are current, so an unchanged database is not opened.
  *
  * A snapshot does not wait for a database that this node cannot read: its manifest is ARCHIVE_PARTIAL,
@@ -266,15 +266,25 @@ static struct archive_object manifest_of_now(const struct archive_snapshot *s)
 /* Offers the newest image as the parent, and the full image of its chain as the second choice. */
 static void parents_offer(struct node_export_parent *parents, const struct archive_object *newest)
 {
-    uint64_t bytes = 0;
+    uint64_t bytes = 0, count = 0;
 
     parents[0] = parents[1] = (struct node_export_parent){.index = 0};
     for (const struct archive_object *o = newest; o; o = archive_image_parent(o)) {
         bytes += o->bytes;
-        parents[1] = (struct node_export_parent){o->last, o->bytes};
+        if (!archive_is_piece(o)) {
+            count++;
+            parents[1] = (struct node_export_parent){.index = o->last};
+        }
+        parents[1].chain_bytes += o->bytes;
     }
-    if (newest && newest->chain_length < ARCHIVE_CHAIN_MAX)
+    if (newest && count < ARCHIVE_CHAIN_MAX)
         parents[0] = (struct node_export_parent){newest->last, bytes};
+}
+
+static struct node_export_passed passed_by(const struct archive_object *piece, bool is_required)
+{
+    return (struct node_export_passed){piece->base, piece->start_index, (uint32_t)piece->end_page,
+                                       is_required};
 }
 
 /* Returns false if the database needs no new image. */
@@ -282,7 +292,9 @@ static bool image_begin(struct archive_snapshot *s, struct wire_database *r)
 {
     const struct archive_object now = manifest_of_now(s);
     const struct archive_object *newest = archive_listing_image(&s->objects, &now, r->id);
-    const bool is_bad = newest && distrusted_find(s, r->id) < s->distrusted_count;
+    const struct archive_object *piece = archive_listing_piece(&s->objects, &now, r->id);
+    const bool is_distrusted = distrusted_find(s, r->id) < s->distrusted_count;
+    const bool is_bad = newest && is_distrusted;
 
     if ((now.flags & ARCHIVE_STANDALONE) && r->settings[WIRE_DATABASE_INCOMPLETE])
         return false;
@@ -293,6 +305,14 @@ static bool image_begin(struct archive_snapshot *s, struct wire_database *r)
         object_of(s, ARCHIVE_IMAGE, r->id, max_u64(r->last_index, r->image_index));
     if (is_bad) /* it must sort after the one that it replaces */
         o.ms = max_u64(o.ms, newest->ms + 1);
+    s->upload.passed = (struct node_export_passed){.page_count = 0};
+    if (piece) {
+        o.last = max_u64(o.last, piece->last);
+        if (is_distrusted)
+            o.ms = max_u64(o.ms, piece->ms + 1);
+        else if (piece->start_index > r->image_index)
+            s->upload.passed = passed_by(piece, false);
+    }
     parents_offer(s->upload.parents, is_bad ? NULL : newest);
     s->record = r;
     archive_upload_begin(&s->upload, s->store, &o);
@@ -361,6 +381,13 @@ static void object_stored(struct archive_snapshot *s)
 
     s->failures_in_row = 0;
     s->bytes += s->upload.bytes;
+    if (archive_is_piece(o)) {
+        struct archive_object next = object_of(s, ARCHIVE_IMAGE, o->database_id, o->last);
+        next.ms = max_u64(next.ms, o->ms);
+        s->upload.passed = passed_by(o, true);
+        archive_upload_begin(&s->upload, s->store, &next);
+        return;
+    }
     if (o->kind == ARCHIVE_IMAGE) {
         s->images++;
         if (o->base == 0)
@@ -458,6 +485,7 @@ struct archive_snapshot *archive_snapshot_create(const struct archive_snapshot_c
                                                  .done = upload_done,
                                                  .ctx = s};
     archive_upload_init(&s->upload, &upload);
+    s->upload.piece_bytes = config->settings->archive_piece_bytes;
     buf_init(&s->encoded, CATALOG_BYTES_MAX);
     env_task_init(&s->task, config->env, s);
     return s;

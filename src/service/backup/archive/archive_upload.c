@@ -9,7 +9,7 @@
 #include <rq/node.h>
 #include <rq/util/text.h>
 
-enum { PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024 };
+enum { PAUSE_MAX_MS = 200, CONTENT_PART_BYTES = 512 * 1024, PIECES_OF_ONE_SIZE = 32 };
 /* Most images wait only for their database to open. */
 enum { BUSY_MIN_MS = 2, BUSY_MAX_MS = 20, IMAGE_WAIT_S = 300 };
 
@@ -127,6 +127,22 @@ static void appended(void *ctx)
                        part_request);
 }
 
+static void image_extend(struct archive_upload *u, const struct node_export_part *p)
+{
+    struct archive_object *o = &u->object;
+
+    if (o->bytes == 0) {
+        o->base = p->parent_index;
+        o->start_index = p->is_resumed ? u->passed.start_index : p->index;
+        o->begin_page = p->is_resumed ? u->passed.page_count : 0;
+    }
+    o->bytes += buf_len(&u->part);
+    /* Later pieces are larger, so that an image of any size has less than a thousand. */
+    if (o->bytes >= max_u64(u->piece_bytes, o->begin_page * WIRE_PAGE_BYTES / PIECES_OF_ONE_SIZE))
+        o->end_page = p->page_count;
+    u->complete = p->last || o->end_page != 0;
+}
+
 static void part_take(struct archive_upload *u, const struct node_export_part *p)
 {
     struct archive_object *o = &u->object;
@@ -137,9 +153,7 @@ static void part_take(struct archive_upload *u, const struct node_export_part *p
     u->busy_since_ns = env_now_ns(u->config.env);
     o->last = p->index;
     if (o->kind == ARCHIVE_IMAGE) {
-        o->base = p->parent_index;
-        o->bytes += buf_len(&u->part);
-        u->complete = p->last;
+        image_extend(u, p);
     } else {
         const uint64_t earliest_ms = archive_ms(p->earliest_ns);
         if (earliest_ms != 0 && (o->earliest_ms == 0 || earliest_ms < o->earliest_ms))
@@ -179,8 +193,11 @@ static void part_request(void *ctx)
 {
     struct archive_upload *u = ctx;
     struct node *n = u->config.node;
-    struct node_export_source image = {
-        .database_id = u->object.database_id, .index = u->index, .restart = !u->file.file};
+    struct node_export_source image = {.database_id = u->object.database_id,
+                                       .index = u->index,
+                                       .restart = !u->file.file,
+                                       .passed = u->passed,
+                                       .chunk_bytes_max = u->piece_bytes};
 
     ASSERT(u->step == ARCHIVE_UPLOAD_READING);
     memcpy(image.parents, u->parents, sizeof(image.parents));

@@ -197,8 +197,14 @@ static bool is_replaced(const struct archive_object *o, struct archive_span all)
         return o[1].base == o->base;
     if (o->kind == ARCHIVE_MANIFEST)
         return o[1].flags == o->flags;
-    return o[1].database_id == o->database_id && o[1].chain_length > 0 &&
-           archive_keys_equal(o, o + 1);
+    for (const struct archive_object *p = o + 1;
+         p < all.end && p->database_id == o->database_id && p->last == o->last; p++) {
+        const bool has_same_start = p->base == o->base && p->start_index == o->start_index;
+        if (p->chain_length > 0 && archive_keys_equal(o, p) && p->end_page == o->end_page &&
+            (has_same_start || !archive_is_piece(o)))
+            return true;
+    }
+    return false;
 }
 
 static void objects_read(struct round *r, struct archive_span all)

@@ -86,8 +86,14 @@ static int retention_read(const struct json_value *root, struct objstore_config 
 static int snapshots_read(const struct json_value *root, struct objstore_config *c,
                           struct err_text *why)
 {
-    enum { GRACE_S = 72 * 3600 };
+    enum { GRACE_S = 72 * 3600, PIECE_BYTES = 64 * 1024 * 1024, PIECE_BYTES_MIN = 4096 };
+    const struct json_value *given = json_field(root, "archive_piece_size");
+    int64_t bytes = PIECE_BYTES;
 
+    if (given && (!json_value_i64(given, &bytes) || bytes < PIECE_BYTES_MIN))
+        return err_set(why, ERR_INVALID, "archive_piece_size must be a number of at least %d",
+                       PIECE_BYTES_MIN);
+    c->archive_piece_bytes = (uint64_t)bytes;
     c->omits_retention = !json_field(root, "archive_retention");
     c->archive_grace_ns = GRACE_S * (int64_t)ENV_S_NS;
     const int rc = duration_get(root, "archive_grace_period", &c->archive_grace_ns, why);
@@ -231,13 +237,13 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
     if (!sub || sub->kind != JSON_VALUE_OBJECT)
         return err_set(why, ERR_INVALID, "sub is missing");
     /* One file may serve backup and restore, so the keys of both are known. */
-    (void)snprintf(known, sizeof(known),
-                   "version type interval timeout vacuum no_compress timestamp replace "
-                   "continue_on_failure age_recipients_file age_identity_file archive "
-                   "verify_interval verify_bytes_per_second archive_grace_period "
-                   "export archive_retention archive_allow_plaintext %s sub %s",
-                   config->archive ? "archive_interval archive_snapshot_interval" : "",
-                   s->kind->keys);
+    (void)snprintf(
+        known, sizeof(known),
+        "version type interval timeout vacuum no_compress timestamp replace "
+        "continue_on_failure age_recipients_file age_identity_file archive "
+        "verify_interval verify_bytes_per_second archive_grace_period archive_piece_size "
+        "export archive_retention archive_allow_plaintext %s sub %s",
+        config->archive ? "archive_interval archive_snapshot_interval" : "", s->kind->keys);
     (void)json_keys_unused(text, known, false, &config->unused);
     rc = part_size_read(s, sub, why);
     return rc ? rc : s->kind->open(s, sub, use, why);
