@@ -234,7 +234,7 @@ void archive_replace(struct archive *a, const struct archive_object *bad);
 struct archive_counters {
     uint64_t branch_id;  /* the cluster_id of its objects; 0: the store was not listed yet */
     uint64_t index;      /* last archived entry */
-    uint64_t lag;        /* leader: committed entries after it, and 1 for missing images; else 0 */
+    uint64_t lag;        /* leader: entries after newest_index, and 1 for missing images; else 0 */
     uint64_t gaps;       /* in the archive of this cluster */
     uint64_t failures;   /* since the start */
     uint64_t success_ms; /* of the last complete round as leader; 0: none */

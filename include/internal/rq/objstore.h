@@ -34,11 +34,12 @@ struct objstore_config {
     bool continue_on_failure; /* restore */
     bool archive;             /* backup: also write the log archive (operations.md §12) */
     int64_t archive_interval_ns, archive_snapshot_ns; /* with archive: > 0 */
-    int64_t archive_retention_ns; /* 0, only without archive: just the newest snapshot stays */
-    bool omits_retention;         /* that value is the default */
-    int64_t archive_grace_ns;     /* keeps the objects of a dropped or unreadable database */
-    uint64_t archive_piece_bytes; /* backup: a larger image has several objects */
-    int64_t verify_interval_ns;   /* backup; 0: the cluster does not verify it */
+    int64_t archive_retention_ns;   /* 0, only without archive: just the newest snapshot stays */
+    bool omits_retention;           /* that value is the default */
+    int64_t archive_grace_ns;       /* keeps the objects of a dropped or unreadable database */
+    uint64_t archive_piece_bytes;   /* backup: a larger image or segment has several objects */
+    uint64_t archive_backlog_bytes; /* backup: of log entries that wait for their upload */
+    int64_t verify_interval_ns;     /* backup; 0: the cluster does not verify it */
     uint64_t verify_bytes_per_s;
     /* For the caller, which encrypts and decrypts (operations.md §1.7); count 0: it does not. The
      * identities are read only for the uses that download. */

@@ -303,6 +303,7 @@ static void test_an_image_that_takes_longer_than_any_term_is_completed(void **st
     }
     t.ns_per_byte = 0;
     assert_true(terms >= 3);
+    backup_run();
     check_latest();
     for (struct object *o = t.objects; o < t.objects + t.object_count; o++) {
         bytes += o->len;
@@ -322,4 +323,39 @@ static void test_an_image_that_takes_longer_than_any_term_is_completed(void **st
     check_latest();
     assert_false(piece->visible);
     tenants_end();
+}
+
+static void test_entries_after_a_gap_count_as_lag_until_a_snapshot(void **state)
+{
+    backlog_bytes = 4096;
+    begin(2, 3600, 10);
+    backlog_bytes = UINT32_MAX;
+    run_ms(1500);
+    const struct archive_counters before = archive_counters(leader()->archive);
+    t.failure_percent = 100;
+    run_ms(6000);
+    t.failure_percent = 0;
+    snapshots = SNAPSHOTS_WAIT;
+    run_ms(4000);
+    const struct archive_counters c = archive_counters(leader()->archive);
+    snapshots = SNAPSHOTS_PASS;
+    assert_true(c.index > c.newest_index + 100);
+    assert_true(c.lag > 100);
+    assert_true(c.newest_ms + interval_ms >= before.newest_ms); /* the idle time of the end marker is gone */
+    end();
+}
+
+static void test_a_backlog_is_stored_in_several_segments(void **state)
+{
+    piece_bytes = 4096;
+    begin(2, 3600, 10);
+    piece_bytes = UINT64_MAX;
+    t.failure_percent = 100;
+    t.writes = false;
+    for (int i = 0; i < 10; i++)
+        tenant_run((struct tenant_call){.database = "", .sql = "UPDATE t SET other = randomblob(250000)"});
+    check_restore(latest, settle(1).last);
+    for (size_t i = 0; i < t.object_count; i++)
+        assert_true(t.objects[i].len < 2000000);
+    end();
 }

@@ -37,7 +37,7 @@ static uint64_t interval_ms = 200, chunk_bytes; /* of rounds; of loads, 0: defau
 static bool has_tenants;                        /* databases other than `default` */
 static bool has_segments = true;
 static int64_t grace_s;
-static uint64_t piece_bytes = UINT64_MAX;
+static uint64_t piece_bytes = UINT64_MAX, backlog_bytes = UINT32_MAX;
 static bool listings_wait; /* those of a leader */
 static unsigned char *load_bytes;
 static sqlite3_int64 load_size;
@@ -101,6 +101,7 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out, struct err_text *why)
 {
     *config = (struct objstore_config){.archive = has_segments,
+                                       .archive_backlog_bytes = backlog_bytes,
                                        .archive_piece_bytes = piece_bytes,
                                        .archive_grace_ns = grace_s * (int64_t)ENV_S_NS,
                                        .interval_ns = (int64_t)ENV_S_NS,
@@ -903,6 +904,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_the_snapshot_before_a_drop_stays_for_the_grace_period),
         cmocka_unit_test(test_a_snapshot_has_the_time_of_its_start),
         cmocka_unit_test(test_an_image_that_takes_longer_than_any_term_is_completed),
+        cmocka_unit_test(test_entries_after_a_gap_count_as_lag_until_a_snapshot),
+        cmocka_unit_test(test_a_backlog_is_stored_in_several_segments),
         cmocka_unit_test(test_damage_is_refused),
         cmocka_unit_test(test_a_failed_restore_leaves_an_existing_file),
         cmocka_unit_test(test_a_damaged_default_does_not_stop_the_backup_of_others),

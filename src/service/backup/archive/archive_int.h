@@ -100,7 +100,7 @@ struct archive_summary {
     uint64_t index;    /* the next segment continues after it; 0: it needs a snapshot first */
     uint64_t entry_ms; /* time of the last segment that has one */
     struct archive_object manifest, end; /* the newest; last 0: none */
-    uint64_t reach;                      /* of the segments after that manifest */
+    uint64_t reach, reach_ms;            /* of the segments after that manifest */
     uint64_t oldest_base;                /* of a manifest */
     uint64_t gaps;
     bool needs_other_keys; /* to restore the newest moment */
@@ -219,7 +219,7 @@ struct archive_upload {
     /* Set by the caller before an upload. */
     struct node_export_parent parents[NODE_EXPORT_PARENTS]; /* of an image */
     struct node_export_passed passed;                       /* by its earlier pieces */
-    uint64_t piece_bytes; /* after so many, the object ends as a piece */
+    uint64_t piece_bytes; /* after so many, an image ends as a piece, and a segment early */
     struct slice content; /* of a manifest; borrowed until done() */
     /* Results. */
     struct archive_object object;

@@ -41,6 +41,8 @@ void archive_summary_make(struct archive_summary *s, const struct archive_listin
         s->index = max_u64(s->index, o->last);
         if (o->ms != 0)
             s->entry_ms = o->ms;
+        if (o->ms != 0 && o->last <= s->reach)
+            s->reach_ms = o->ms;
         s->needs_other_keys |= o->last > s->manifest.base && archive_has_other_keys(settings, o);
     }
     if (s->index == 0 && !(s->manifest.flags & ARCHIVE_STANDALONE))

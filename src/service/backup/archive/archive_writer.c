@@ -22,7 +22,6 @@ enum {
     HURRY_MS = 100,     /* between rounds while a load waits */
     HURRY_FAILURES = 3, /* after so many in a row, it no longer waits */
     BAD_SEGMENTS_MAX = 16,
-    KEEP_BYTES_MAX = 512 * 1024 * 1024,
 };
 
 struct snapshots {
@@ -374,7 +373,8 @@ static void summary_publish(struct archive *a)
     a->summary = a->found;
     if (!a->settings.archive)
         return;
-    node_export_keep(a->node, a->summary.index, min_u64(a->spare_bytes / 4, KEEP_BYTES_MAX));
+    node_export_keep(a->node, a->summary.index,
+                     min_u64(a->spare_bytes / 4, a->settings.archive_backlog_bytes));
     if (a->summary.index >= a->position.index)
         a->archived_bytes = a->position.proposed_bytes;
     node_export_pace(a->node, a->archived_bytes, hurry, a);
@@ -468,6 +468,8 @@ static void end_mark(struct archive *a)
 
 static void segment_upload(struct archive *a, uint64_t base, uint64_t last)
 {
+    /* A replacement must have the same entries. */
+    a->upload.piece_bytes = a->replaced.last != 0 ? UINT64_MAX : a->settings.archive_piece_bytes;
     object_upload(a, (struct archive_object){.kind = ARCHIVE_SEGMENT, .base = base, .last = last});
 }
 
@@ -665,7 +667,7 @@ int archive_start(struct env *e, struct node *n, const char *path, const char *d
     env_task_init(&a->task, e, a);
     round_soon(a, 0);
     if (settings->archive) {
-        node_export_keep(n, 0, KEEP_BYTES_MAX);
+        node_export_keep(n, 0, a->settings.archive_backlog_bytes);
         node_export_pace(n, 0, hurry, a);
     }
     *out = a;
@@ -704,7 +706,8 @@ struct archive_counters archive_counters(const struct archive *a)
                                  .failures = a->failures,
                                  .success_ms = a->success_ms,
                                  .newest_index = s->reach,
-                                 .newest_ms = archive_manifest_start_ms(&s->manifest),
+                                 .newest_ms =
+                                     max_u64(archive_manifest_start_ms(&s->manifest), s->reach_ms),
                                  .has_end_marker = s->end.last != 0,
                                  .snapshot_index = s->manifest.base,
                                  .snapshot_ms = s->manifest.ms,
@@ -713,12 +716,12 @@ struct archive_counters archive_counters(const struct archive *a)
                                  .snapshot_bytes = a->snapshot.bytes};
 
     if (s->reach >= max_u64(s->index, s->end.last))
-        c.newest_ms = max_u64(c.newest_ms, max_u64(s->entry_ms, s->end.ms));
+        c.newest_ms = max_u64(c.newest_ms, s->end.ms);
     if (!a->node)
         return c;
     const struct node_export_position now = node_export_position(a->node);
     if (now.leads)
-        c.lag = now.index - min_u64(c.index, now.index) + (c.is_partial || s->reach < s->index);
+        c.lag = now.index - min_u64(s->reach, now.index) + c.is_partial;
     return c;
 }
 

@@ -83,20 +83,33 @@ static int retention_read(const struct json_value *root, struct objstore_config 
     return 0;
 }
 
+static int size_get(const struct json_value *root, const char *key, uint64_t *out,
+                    struct err_text *why)
+{
+    enum { BYTES_MIN = 4096 };
+    const struct json_value *given = json_field(root, key);
+    int64_t bytes = (int64_t)*out;
+
+    if (given && (!json_value_i64(given, &bytes) || bytes < BYTES_MIN))
+        return err_set(why, ERR_INVALID, "%s must be a number of at least %d", key, BYTES_MIN);
+    *out = (uint64_t)bytes;
+    return 0;
+}
+
 static int snapshots_read(const struct json_value *root, struct objstore_config *c,
                           struct err_text *why)
 {
-    enum { GRACE_S = 72 * 3600, PIECE_BYTES = 64 * 1024 * 1024, PIECE_BYTES_MIN = 4096 };
-    const struct json_value *given = json_field(root, "archive_piece_size");
-    int64_t bytes = PIECE_BYTES;
+    enum { GRACE_S = 72 * 3600, PIECE_MIB = 64, BACKLOG_MIB = 2048 };
 
-    if (given && (!json_value_i64(given, &bytes) || bytes < PIECE_BYTES_MIN))
-        return err_set(why, ERR_INVALID, "archive_piece_size must be a number of at least %d",
-                       PIECE_BYTES_MIN);
-    c->archive_piece_bytes = (uint64_t)bytes;
+    c->archive_piece_bytes = (uint64_t)PIECE_MIB << 20;
+    c->archive_backlog_bytes = (uint64_t)BACKLOG_MIB << 20;
     c->omits_retention = !json_field(root, "archive_retention");
     c->archive_grace_ns = GRACE_S * (int64_t)ENV_S_NS;
-    const int rc = duration_get(root, "archive_grace_period", &c->archive_grace_ns, why);
+    int rc = duration_get(root, "archive_grace_period", &c->archive_grace_ns, why);
+    if (rc == 0)
+        rc = size_get(root, "archive_piece_size", &c->archive_piece_bytes, why);
+    if (rc == 0)
+        rc = size_get(root, "archive_backlog_size", &c->archive_backlog_bytes, why);
     if (rc != 0)
         return rc;
     if (c->archive_grace_ns < 0)
@@ -243,7 +256,8 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
         "continue_on_failure age_recipients_file age_identity_file archive "
         "verify_interval verify_bytes_per_second archive_grace_period archive_piece_size "
         "export archive_retention archive_allow_plaintext %s sub %s",
-        config->archive ? "archive_interval archive_snapshot_interval" : "", s->kind->keys);
+        config->archive ? "archive_interval archive_snapshot_interval archive_backlog_size" : "",
+        s->kind->keys);
     (void)json_keys_unused(text, known, false, &config->unused);
     rc = part_size_read(s, sub, why);
     return rc ? rc : s->kind->open(s, sub, use, why);
