@@ -242,6 +242,7 @@ struct archive_counters {
     uint64_t newest_index, newest_ms;
     uint64_t snapshot_index, snapshot_ms; /* `base` and time of the newest manifest; 0: none */
     bool is_partial;                      /* that manifest is ARCHIVE_PARTIAL */
+    uint64_t complete_index, complete_ms; /* of the newest snapshot that is not; 0: none */
     bool has_end_marker;
     uint64_t snapshots, snapshot_bytes; /* that this process has stored */
 };

@@ -434,12 +434,15 @@ struct api_verification backup_verify_counters(const struct backup_verify *v)
     const struct archive_report *r = &v->report;
     const struct archive_range newest =
         r->range_count > 0 ? r->ranges[r->range_count - 1] : (struct archive_range){.last = 0};
-    const bool is_in_doubt = r->lacks_newest || stored.is_partial;
+    const bool is_in_doubt =
+        r->lacks_newest || (stored.is_partial && newest.last >= stored.complete_index);
+    const uint64_t index = stored.is_partial ? stored.complete_index : stored.newest_index;
+    const uint64_t ms = stored.is_partial ? stored.complete_ms : stored.newest_ms;
 
     return (struct api_verification){
         .interval_ns = (uint64_t)v->config.settings->verify_interval_ns,
-        .restorable_index = is_in_doubt ? newest.last : stored.newest_index,
-        .restorable_ms = is_in_doubt ? max_u64(newest.first_ms, newest.last_ms) : stored.newest_ms,
+        .restorable_index = is_in_doubt ? newest.last : index,
+        .restorable_ms = is_in_doubt ? max_u64(newest.first_ms, newest.last_ms) : ms,
         .verified_index = newest.last,
         .verified_ms = verified_ms(v),
         .problems = r->problems,

@@ -359,3 +359,22 @@ static void test_a_backlog_is_stored_in_several_segments(void **state)
         assert_true(t.objects[i].len < 2000000);
     end();
 }
+
+static void test_the_last_complete_snapshot_stays_while_images_are_refused(void **state)
+{
+    increments_begin(0);
+    increment_store();
+    const struct tenants before = tenants;
+    t.refuses_images = true;
+    for (int i = 0; i < 4; i++) {
+        tenant_write(0);
+        assert_true(host_call(leader()->host, backup_begin, leader()->archive));
+        run_ms(3000);
+    }
+    assert_int_equal(objects_count(".manifest", true), 2);
+    assert_int_equal(archive_counters(leader()->archive).complete_index, before.index);
+    check_refused(latest, ERR_NOT_FOUND, "choose an earlier listed moment");
+    assert_int_equal(restore(at_index(before.index)), 0);
+    assert_int_equal(value_of("data/out"), before.named[0].value);
+    tenants_end();
+}

@@ -906,6 +906,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_an_image_that_takes_longer_than_any_term_is_completed),
         cmocka_unit_test(test_entries_after_a_gap_count_as_lag_until_a_snapshot),
         cmocka_unit_test(test_a_backlog_is_stored_in_several_segments),
+        cmocka_unit_test(test_the_last_complete_snapshot_stays_while_images_are_refused),
         cmocka_unit_test(test_damage_is_refused),
         cmocka_unit_test(test_a_failed_restore_leaves_an_existing_file),
         cmocka_unit_test(test_a_damaged_default_does_not_stop_the_backup_of_others),

@@ -80,6 +80,9 @@ const struct archive_object *archive_listing_former_image(const struct archive_l
 const struct archive_object *archive_listing_piece(const struct archive_listing *c,
                                                    const struct archive_object *manifest,
                                                    uint64_t id);
+/* Returns the newest manifest that is not partial; NULL: none. */
+const struct archive_object *archive_listing_complete(const struct archive_listing *c,
+                                                      uint64_t cluster_id);
 /* Returns the last manifest with this base; NULL: none. */
 const struct archive_object *archive_listing_manifest(const struct archive_listing *c,
                                                       uint64_t cluster_id, uint64_t base);
@@ -102,6 +105,7 @@ struct archive_summary {
     struct archive_object manifest, end; /* the newest; last 0: none */
     uint64_t reach, reach_ms;            /* of the segments after that manifest */
     uint64_t oldest_base;                /* of a manifest */
+    struct archive_object complete;      /* see archive_listing_complete; last 0: none */
     uint64_t gaps;
     bool needs_other_keys; /* to restore the newest moment */
     uint64_t ms;           /* time of the last listing or upload */

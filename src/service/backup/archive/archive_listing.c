@@ -102,6 +102,17 @@ const struct archive_object *archive_listing_manifest(const struct archive_listi
     return all.begin < all.end ? all.end - 1 : NULL;
 }
 
+const struct archive_object *archive_listing_complete(const struct archive_listing *c,
+                                                      uint64_t cluster_id)
+{
+    const struct archive_span all = archive_listing_span(c, cluster_id, ARCHIVE_MANIFEST);
+
+    for (const struct archive_object *m = all.end; m > all.begin; m--)
+        if (!(m[-1].flags & ARCHIVE_PARTIAL))
+            return m - 1;
+    return NULL;
+}
+
 struct archive_object archive_listing_end(const struct archive_listing *c, uint64_t cluster_id)
 {
     const struct archive_span all = archive_listing_span(c, cluster_id, ARCHIVE_END);

@@ -541,10 +541,10 @@ static int file_create(struct restore *r, const struct catalog_record *record, c
         return has_only_image ? database_copy(r, d, path) : database_replay(r, d, path);
     }
     if (!c->outdated || d->image_index == 0)
-        return err_set(
-            r->why, ERR_NOT_FOUND,
-            "the leader could not read it, and the archive lacks its changes after index %" PRIu64,
-            max_u64(d->image_index, d->id));
+        return err_set(r->why, ERR_NOT_FOUND,
+                       "the leader could not read it or store it, and the archive lacks its "
+                       "changes after index %" PRIu64 ": choose an earlier listed moment",
+                       max_u64(d->image_index, d->id));
     const int rc = database_copy(r, d, path);
     if (rc == 0)
         c->outdated(c->ctx, d);

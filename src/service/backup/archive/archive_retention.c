@@ -5,8 +5,8 @@
  *
  *   older manifests ─► segments, oldest first ─► images, children first ─► markers of drops
  *
- * There is one exception: without segments, the last snapshot before the drop of a database stays whole
- * for the grace period, however old it is. */
+ * Without segments, some older snapshots stay whole: the newest that is not partial, and for the grace
+ * period the last one before the drop of a database. */
 #include "archive_int.h"
 
 enum { REMOVALS_MAX = 100 };  /* in one call, so that segments do not wait for long */
@@ -272,6 +272,9 @@ int archive_retention_apply(struct archive_retention *r, const struct objstore_c
     if (!x.fates)
         return ERR_NOMEM;
     drops_keep(&x, r, (uint64_t)grace_ns);
+    const struct archive_object *complete = archive_listing_complete(c, r->cluster_id);
+    if (complete && complete < x.oldest && (complete->flags & ARCHIVE_STANDALONE))
+        snapshot_keep(&x, complete);
 
     for (const struct archive_object *m = manifests.begin; m < x.oldest; m++)
         object_remove(&x, m);

@@ -31,6 +31,9 @@ void archive_summary_make(struct archive_summary *s, const struct archive_listin
     struct archive_range g;
 
     *s = (struct archive_summary){.branch_id = id, .end = archive_listing_end(c, id)};
+    const struct archive_object *complete = archive_listing_complete(c, id);
+    if (complete)
+        s->complete = *complete;
     if (m) {
         s->manifest = *m;
         s->oldest_base = archive_listing_span(c, id, ARCHIVE_MANIFEST).begin->base;

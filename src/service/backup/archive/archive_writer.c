@@ -708,6 +708,8 @@ struct archive_counters archive_counters(const struct archive *a)
                                  .newest_index = s->reach,
                                  .newest_ms =
                                      max_u64(archive_manifest_start_ms(&s->manifest), s->reach_ms),
+                                 .complete_index = archive_manifest_moment(&s->complete),
+                                 .complete_ms = archive_manifest_start_ms(&s->complete),
                                  .has_end_marker = s->end.last != 0,
                                  .snapshot_index = s->manifest.base,
                                  .snapshot_ms = s->manifest.ms,
