@@ -196,8 +196,9 @@ int snapshot_source_compare(struct snapshot_source *s, struct slice summary, str
  * change faster than they are sent, see why; ERR_CANCELED: the stored snapshot was replaced. */
 int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf *out, bool *last,
                          struct err_text *why) MUST_USE;
-/* Returns true if each page was sent more than twice on average, because updates changed pages. */
-bool snapshot_source_repeats(const struct snapshot_source *s);
+/* Returns true if updates have changed or added so many pages that more than twice the snapshot was
+ * sent, by its size at the beginning or now. */
+bool snapshot_source_is_outrun(const struct snapshot_source *s);
 /* s may be NULL. Call it before snapshot_store_close. */
 void snapshot_source_end(struct snapshot_source *s);
 /* Append a chunk to out, compressed as one zstd frame. ERR_TOO_BIG: it would not become smaller; or

@@ -212,7 +212,7 @@ struct catch_up {
         raft_id id;                                /* 0: none */
         uint64_t match, commit_index, progress_ms; /* at its last progress */
         uint64_t trial_ms, trial_lag;              /* it must get closer from here; 0: not yet */
-        bool outrun;                               /* since then its transfer has repeated pages */
+        bool outrun;                               /* since then writes have outrun its transfer */
         bool given_up;
     } learner;
 };

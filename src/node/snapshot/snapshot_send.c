@@ -28,7 +28,7 @@ struct snapshot_sender {
     uint32_t acked, sent, made; /* numbers of chunks: acknowledged; sent; created */
     uint32_t window;
     bool zstd, last, over; /* last: the newest chunk is the last one */
-    bool repeats;          /* the pages were sent twice on average */
+    bool outrun;           /* see snapshot_source_is_outrun */
     bool nothing;          /* the last job created no chunk */
     bool omits_damage;
     enum { AWAITS_SUMMARY, HAS_SUMMARY, SENDS_PAGES } phase;
@@ -163,7 +163,7 @@ static void make_run(struct snapshot_task *t)
         t->rc = snapshot_source_next(sender->send, t->database->node->config.snapshot_chunk_bytes,
                                      &sender->raw, &sender->last, &t->why);
     sender->nothing = buf_len(&sender->raw) == 0;
-    sender->repeats = t->rc == 0 && snapshot_source_repeats(sender->send);
+    sender->outrun = t->rc == 0 && snapshot_source_is_outrun(sender->send);
     if (t->rc || sender->nothing)
         return;
     struct snapshot_sent_chunk *c = chunk_of(sender, sender->made);
@@ -193,8 +193,8 @@ static void made(struct snapshot_task *t)
     } else {
         catch_up_on_chunk(d);
         d->node->snapshot.catch_up.learner.outrun |=
-            sender->repeats && sender->to == d->node->snapshot.catch_up.learner.id;
-        if (sender->repeats)
+            sender->outrun && sender->to == d->node->snapshot.catch_up.learner.id;
+        if (sender->outrun)
             d->snapshot.policy.late_receiver = sender->to;
         ASSERT(sender->made - sender->acked < sender->window);
         sender->made++;

@@ -30,6 +30,7 @@ struct snapshot_source {
     uint8_t *wanted[SNAPSHOT_SET_COUNT]; /* by page, from 0; 1: it still has to be sent */
     uint32_t count[SNAPSHOT_SET_COUNT];  /* pages of each set */
     uint64_t left, total;                /* wanted pages; all pages */
+    uint64_t first_total;                /* all pages when the transfer began */
     uint64_t overwritten_bytes; /* of wanted pages for which the receiver has allocated space */
     uint32_t may_omit;          /* further damaged pages */
     uint64_t sent;              /* pages sent, including repeated ones */
@@ -90,6 +91,7 @@ static int source_begin(struct snapshot_store *store, uint32_t may_omit,
     s->may_omit = may_omit;
     list_push_back(&store->sends, &s->link);
     resize(s);
+    s->first_total = s->total;
     *out = s;
     return 0;
 }
@@ -354,9 +356,10 @@ int snapshot_source_next(struct snapshot_source *s, size_t bytes_max, struct buf
     return rc;
 }
 
-bool snapshot_source_repeats(const struct snapshot_source *s)
+bool snapshot_source_is_outrun(const struct snapshot_source *s)
 {
-    return s->sent > 2 * s->total;
+    /* A snapshot that grows as fast as it is sent is always larger than what was sent. */
+    return s->sent > 2 * s->total || s->sent > 2 * s->first_total;
 }
 
 void snapshot_source_end(struct snapshot_source *s)

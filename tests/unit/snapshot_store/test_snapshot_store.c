@@ -526,6 +526,30 @@ static void test_a_transfer_slower_than_the_updates_times_out(void **state)
     field_fini(&a);
 }
 
+static void test_a_growing_snapshot_outruns_its_transfer(void **state)
+{
+    (void)state;
+    enum { FIRST_PAGES = 20 };
+    struct field a;
+    struct model m = {.state_bytes = 1};
+    struct snapshot_source *s;
+    struct buf chunk;
+    bool last;
+    field_init(&a, 1);
+    update(&a, &m, 10, FIRST_PAGES, 0, 1);
+    buf_init(&chunk, 1 << 20);
+    assert_int_equal(snapshot_source_begin(a.stored, &s), 0);
+    for (uint32_t sent = 1; sent <= 3 * FIRST_PAGES; sent++) {
+        assert_int_equal(snapshot_source_next(s, 1, &chunk, &last, &a.why), 0); /* one page */
+        assert_false(last);
+        assert_int_equal(snapshot_source_is_outrun(s), sent > 2 * FIRST_PAGES);
+        update(&a, &m, 10 + sent, FIRST_PAGES + sent, 0, 1000);
+    }
+    snapshot_source_end(s);
+    buf_fini(&chunk);
+    field_fini(&a);
+}
+
 static void test_packed_chunks_unpack_to_what_they_were(void **state)
 {
     (void)state;
@@ -920,6 +944,7 @@ int main(void)
         cmocka_unit_test(test_a_transfer_gives_the_same_snapshot),
         cmocka_unit_test(test_an_abandoned_receive_leaves_no_files),
         cmocka_unit_test(test_a_transfer_slower_than_the_updates_times_out),
+        cmocka_unit_test(test_a_growing_snapshot_outruns_its_transfer),
         cmocka_unit_test(test_packed_chunks_unpack_to_what_they_were),
         cmocka_unit_test(test_a_full_disk_at_the_end_of_a_receive_changes_nothing),
         cmocka_unit_test(test_a_damaged_chunk_is_refused),
