@@ -10,6 +10,26 @@
 
 enum { SOURCE_BYTES = 24, STRETCH_BYTES = 16, HAS_COMMAND = 1, NOT_ZERO = 2 };
 
+/* The high half of the id depends on the entry, and the low half on the previous stretch. The low half is
+ * only NOT_ZERO until the node has noted a command: after an upgrade from 1.1, each node begins to note
+ * entries at its own snapshot. */
+static bool lacks_previous(uint64_t id)
+{
+    return (uint32_t)id <= NOT_ZERO;
+}
+
+static uint64_t term_id(uint64_t index, uint64_t term, uint64_t previous)
+{
+    const uint32_t low = lacks_previous(previous) ? 0 : (uint32_t)prng_mix(previous, index);
+
+    return prng_mix(index, term) << 32 | (low & ~(uint32_t)HAS_COMMAND);
+}
+
+bool catalog_lineage_ids_match(uint64_t a, uint64_t b)
+{
+    return lacks_previous(a) || lacks_previous(b) ? a >> 32 == b >> 32 : a == b;
+}
+
 /* One process writes all entries of a term, and its first command identifies that process: a command
  * has the leader's time in nanoseconds. Before that command, the data is that of the previous stretch. */
 void catalog_lineage_note(struct catalog_lineage *l, uint64_t index, uint64_t term,
@@ -19,7 +39,7 @@ void catalog_lineage_note(struct catalog_lineage *l, uint64_t index, uint64_t te
     uint64_t id;
 
     if (kind == RAFT_ENTRY_NOOP && payload.len == 0)
-        id = prng_mix(prng_mix(index, term), previous) & ~(uint64_t)HAS_COMMAND;
+        id = term_id(index, term, previous);
     else if (kind == RAFT_ENTRY_NORMAL && previous != 0 && !(previous & HAS_COMMAND))
         id = prng_hash(prng_mix(index, term), payload.data, payload.len) | HAS_COMMAND;
     else

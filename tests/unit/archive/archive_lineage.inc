@@ -79,3 +79,31 @@ static void test_the_newest_stretches_survive_encoding(void **state)
     o.last = LAST;
     assert_false(archive_lineage_needs_manifest(&c, &l));
 }
+
+/* command: of the previous term; NULL: it is in a snapshot of 1.1. */
+static uint64_t branch_after_election(const char *command, struct archive_object *o)
+{
+    struct archive_lineage l = {.cluster_id = 7, .index = 4, .term = 4};
+
+    if (command) {
+        catalog_lineage_note(&l.log, 1, 2, RAFT_ENTRY_NOOP, slice_str(""));
+        catalog_lineage_note(&l.log, 2, 2, RAFT_ENTRY_NORMAL, slice_str(command));
+    }
+    for (uint64_t i = 3; i <= l.index; i++)
+        catalog_lineage_note(&l.log, i, i, RAFT_ENTRY_NOOP, slice_str(""));
+    if (o->stretch_id == 0) /* the first caller uploads it */
+        o->stretch_id = catalog_lineage_at(&l.log, o->last);
+    return archive_lineage_branch(&(struct archive_listing){.at = o, .count = 1}, &l);
+}
+
+static void test_upgraded_nodes_with_different_snapshots_share_a_branch(void **state)
+{
+    struct archive_object o = {.cluster_id = 7, .kind = ARCHIVE_MANIFEST, .last = 4};
+
+    assert_int_equal(branch_after_election("write", &o), 7);
+    assert_int_equal(branch_after_election(NULL, &o), 7);
+    assert_int_equal(branch_after_election("write of a copy", &o), 8);
+    o.stretch_id = 0;
+    assert_int_equal(branch_after_election(NULL, &o), 7);
+    assert_int_equal(branch_after_election("write", &o), 7);
+}

@@ -886,6 +886,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_restore_reports_the_index_of_a_later_image),
         cmocka_unit_test(test_a_cluster_from_older_copies_begins_a_branch),
         cmocka_unit_test(test_the_newest_stretches_survive_encoding),
+        cmocka_unit_test(test_upgraded_nodes_with_different_snapshots_share_a_branch),
         cmocka_unit_test(test_restores_equal_the_model_after_faults),
         cmocka_unit_test(test_followers_keep_entries_while_the_store_fails),
         cmocka_unit_test(test_archive_continues_after_a_gap),

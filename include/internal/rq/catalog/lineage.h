@@ -27,6 +27,8 @@ void catalog_lineage_note(struct catalog_lineage *l, uint64_t index, uint64_t te
 void catalog_lineage_rewind(struct catalog_lineage *l, uint64_t index);
 /* Returns the id of the stretch of a noted entry; 0: it is too old. */
 uint64_t catalog_lineage_at(const struct catalog_lineage *l, uint64_t index);
+/* Returns true if two ids, which may be from different nodes, are of the same stretch. */
+bool catalog_lineage_ids_match(uint64_t a, uint64_t b);
 
 /* Append l to out; nothing if it is zeroed. Errors are stored in out->failed. */
 void catalog_lineage_put(struct buf *out, const struct catalog_lineage *l);

@@ -72,7 +72,7 @@ static bool is_own(const struct archive_listing *c, const struct archive_lineage
         const uint64_t stretch_id = catalog_lineage_at(&l->log, o->last);
         if (stretch_id == 0 || o->stretch_id == 0)
             continue;
-        if (stretch_id != o->stretch_id)
+        if (!catalog_lineage_ids_match(stretch_id, o->stretch_id))
             return false;
         is_proven = true;
     }
