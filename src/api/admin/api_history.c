@@ -2,6 +2,7 @@
  * POST /db/restore, which takes a database back to a past moment (docs/use/databases.md). */
 #include "api_databases.h"
 
+#include <rq/catalog.h>
 #include <rq/util/text.h>
 #include <stdio.h>
 
@@ -139,6 +140,14 @@ void api_history(struct api_request *r)
         api_auth_optional(r, AUTH_DATABASES | AUTH_LIMITS, search_default);
 }
 
+static bool is_being_created(const struct api_request *r)
+{
+    const struct node *n = r->conn->api->node;
+    const struct catalog_record *record = n ? catalog_find(node_catalog(n), r->database) : NULL;
+
+    return record && record->database.settings[WIRE_DATABASE_INCOMPLETE] == WIRE_BEING_CREATED;
+}
+
 static void restore_begin(struct api_request *r, const struct node_answer *a)
 {
     const struct json_value *v;
@@ -151,6 +160,10 @@ static void restore_begin(struct api_request *r, const struct node_answer *a)
         api_reply_text(r, 400, "the body must be {\"at\": TIME} or {\"at\": INDEX}");
     else if (a->rc != 0 && a->rc != ERR_NO_DATABASE)
         api_database_failed(r, a->rc, a->text);
+    else if (!v && is_being_created(r))
+        api_reply_text(r, 503,
+                       "the database is still being created by an unfinished restore, fork or "
+                       "load: wait, or drop it");
     else if (!v && a->rc == 0)
         api_reply_text(
             r, 400,

@@ -9,6 +9,7 @@ from common import BOTH_MODES, post_file
 from harness import until
 from integration.backup.test_load import follower_of, leftovers, make_file
 from integration.backup.test_resumed_load import drain
+from integration.databases.test_databases_shell import shell
 
 SUMMARY = "SELECT count(*), min(marker), max(marker) FROM t"
 
@@ -110,8 +111,9 @@ def test_an_interrupted_creation_frees_its_name(cluster, tmp_path):
     body = make_file(tmp_path / "f", 100).read_bytes()
     with begin(node, "PUT /databases/a", body):
         until(lambda: node.request("GET", "/databases/a").status == 200, "the incomplete database")
-        for path, content in ("query", ["SELECT 1"]), ("load", b"CREATE TABLE t(x);"), ("load", body):
+        for path, content in ("query", ["SELECT 1"]), ("load", b"CREATE TABLE t(x);"), ("load", body), ("restore", None):
             assert "still being created" in node.request("POST", f"/databases/a/db/{path}", content).text
+        assert "being created" in shell(node, ".databases")
     until(lambda: node.request("GET", "/databases/a").status == 404, "its removal")
 
 

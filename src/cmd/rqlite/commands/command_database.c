@@ -20,7 +20,11 @@ static void row_put(struct buf *json, const struct json_value *database)
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
         const struct json_value *value = json_member(database, keys[i]);
         (void)buf_append_byte(json, i ? ',' : '[');
-        print_json_value(json, value ? value : &(struct json_value){.kind = JSON_VALUE_NULL});
+        const bool is_size = strcmp(keys[i], "size") == 0;
+        if (is_size && json_member_is_true(database, "incomplete"))
+            (void)buf_append_str(json, "\"being created\"");
+        else
+            print_json_value(json, value ? value : &(struct json_value){.kind = JSON_VALUE_NULL});
     }
     (void)buf_append_byte(json, ']');
 }
