@@ -134,8 +134,9 @@ struct archive_ages {
 struct archive_retention {
     /* Set by the caller. */
     uint64_t cluster_id;
-    uint64_t now_ms;   /* the true time is not earlier; 0: unknown */
-    uint64_t stamp_ms; /* with `timestamp`: of the oldest export; 0: unknown */
+    uint64_t now_ms;    /* the true time is not earlier; 0: unknown */
+    bool is_store_full; /* so neither segments nor an end marker can be stored first */
+    uint64_t stamp_ms;  /* with `timestamp`: of the oldest export; 0: unknown */
     /* Result: some manifests are removed only after an end marker has this kept_base. */
     uint64_t kept_base;
     struct archive_ages manifests, drops; /* private */
@@ -228,7 +229,8 @@ struct archive_upload {
     /* Results. */
     struct archive_object object;
     enum archive_outcome outcome;
-    uint64_t bytes; /* of the stored object */
+    bool is_store_full; /* the cause of ARCHIVE_FAILED */
+    uint64_t bytes;     /* of the stored object */
     struct err_text why;
 
     /* Private. */

@@ -63,7 +63,10 @@ static const struct archive_object *oldest_by_age(const struct archive_retention
     const int64_t snapshots_in_period = (period_ns - 1) / interval_ns + 1;
     const uint64_t grace_ms = (uint64_t)grace_ns / ENV_MS_NS;
     const uint64_t recent_index = first_recent_index(r, c, period_ms);
+    const uint64_t log_index = archive_listing_last(c, r->cluster_id, ARCHIVE_SEGMENT);
     for (const struct archive_object *m = all.begin; m < all.end; m++) {
+        if (r->is_store_full && s->archive && m->last > max_u64(m->base, log_index))
+            continue; /* its first moment needs entries that are not stored */
         const bool is_old = m->ms + period_ms <= r->now_ms && m->last < recent_index;
         const bool is_confirmed =
             m->base <= r->manifests.aged_index || all.end - m > snapshots_in_period;
@@ -263,7 +266,8 @@ int archive_retention_apply(struct archive_retention *r, const struct objstore_c
     if (needs_end_marker(c, manifests, x.oldest)) {
         *more = r->kept_base != x.oldest->base;
         r->kept_base = x.oldest->base;
-        return 0;
+        if (!r->is_store_full)
+            return 0;
     }
     x.has_one_set_of_keys = x.oldest->keys == age_keys_tag(&settings->recipients);
     for (const struct archive_object *m = x.oldest; m < manifests.end; m++)

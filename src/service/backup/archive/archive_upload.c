@@ -100,6 +100,7 @@ static void end_after_job(void *ctx)
     if (u->task.rc != 0)
         (void)err_set(&u->why, u->task.rc, "%s",
                       text_or(u->task.why.text, err_text_of(u->task.rc)));
+    u->is_store_full = u->task.rc == ERR_NOSPC && u->step == ARCHIVE_UPLOAD_SENDING;
     end(u, u->task.rc ? ARCHIVE_FAILED : ARCHIVE_STORED);
 }
 
@@ -227,6 +228,7 @@ void archive_upload_begin(struct archive_upload *u, struct objstore *store,
     ASSERT(u->step == ARCHIVE_UPLOAD_IDLE);
     u->step = ARCHIVE_UPLOAD_READING;
     u->store = store;
+    u->is_store_full = false;
     u->index = o->last;
     u->object = *o;
     u->object.keys = age_keys_tag(u->config.recipients);

@@ -418,18 +418,32 @@ static void round_complete(void *ctx)
     round_end(a, 0);
 }
 
-static void retention_begin(struct archive *a)
+static void retention_submit(struct archive *a, bool is_store_full, env_task_step_fn *then)
 {
     if (a->retention.cluster_id != a->position.cluster_id)
         a->retention = (struct archive_retention){.cluster_id = a->position.cluster_id,
                                                   .stamp_ms = a->retention.stamp_ms};
+    a->retention.is_store_full = is_store_full;
     a->retention.now_ms =
         min_u64(archive_ms(env_wall_ns(a->env)), archive_ms(node_time(a->node).earliest_ns));
     /* Until a bad object is replaced, an expired snapshot may be the only intact one. */
     if (a->snapshot.state == SNAPSHOT_NONE && a->snapshot.reports == a->snapshot.reports_served)
-        env_task_run(&a->task, ENV_LANE_READ, retention_run, round_complete);
+        env_task_run(&a->task, ENV_LANE_READ, retention_run, then);
     else
-        round_complete(a);
+        then(a);
+}
+
+static void retention_begin(struct archive *a)
+{
+    retention_submit(a, false, round_complete);
+}
+
+static void upload_failed(void *ctx)
+{
+    struct archive *a = ctx;
+
+    summary_publish(a);
+    fail(a, a->upload.why.text);
 }
 
 static void object_upload(struct archive *a, struct archive_object o)
@@ -536,7 +550,10 @@ static void upload_done(void *ctx)
         break;
     case ARCHIVE_FAILED:
     case ARCHIVE_UNREADABLE:
-        fail(a, u->why.text);
+        if (u->is_store_full) /* only the retention can make room */
+            retention_submit(a, true, upload_failed);
+        else
+            fail(a, u->why.text);
         break;
     case ARCHIVE_COMPACTED:
         if (a->replaced.last != 0)
