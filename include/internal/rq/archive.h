@@ -359,6 +359,7 @@ struct archive_restore_config { /* all borrowed */
     bool (*skips)(void *ctx, const struct wire_database *d); /* may be NULL */
     /* A database cannot be restored, and has become incomplete. NULL: that fails the restore. */
     void (*omitted)(void *ctx, const struct wire_database *d, const char *why);
+    bool omits_without_space; /* that includes a database for which `dir` has no room */
     /* The leader could not read a database, so it is restored from an earlier image. NULL: such a
      * database cannot be restored. */
     void (*outdated)(void *ctx, const struct wire_database *d);

@@ -234,11 +234,61 @@ static void databases_show(struct tool *t)
         problems_add(t, 1, text_or(why.text, err_text_of(rc)));
 }
 
+struct damage {
+    struct subcommand_call *call;
+    const struct archive_report *report;
+};
+
+static bool is_of_bad_image(const struct archive_finding *f)
+{
+    return !f->is_warning && f->object.kind == ARCHIVE_IMAGE;
+}
+
+static void affected_print(void *ctx, const struct wire_database *d, uint64_t index,
+                           bool is_dropped)
+{
+    const struct damage *x = ctx;
+
+    (void)index;
+    for (size_t i = 0; i < x->report->finding_count; i++) {
+        const struct archive_finding *f = &x->report->findings[i];
+        if (is_of_bad_image(f) && f->object.database_id == d->id) {
+            subcommand_print(x->call, "Affected database: %s%s, id %" PRIu64 "\n", d->name,
+                             is_dropped ? " (dropped)" : "", d->id);
+            return;
+        }
+    }
+}
+
+/* The findings have no names of databases, because a leader stores its findings without encryption. */
+static void advice_print(struct tool *t, const struct archive_report *r)
+{
+    struct err_text unused;
+    bool has_bad_image = false;
+
+    for (size_t i = 0; i < r->finding_count; i++)
+        has_bad_image |= is_of_bad_image(&r->findings[i]);
+    if (!has_bad_image || t->call->json)
+        return;
+    if (archive_databases_visit(&t->access, &t->verifier.listing, t->verifier.cluster_id,
+                                affected_print, &(struct damage){t->call, r}, &unused) != 0)
+        subcommand_print(t->call,
+                         "The second field in the name of an image is the id of its database.\n");
+    subcommand_print(
+        t->call,
+        "A moment is listed only if it has all databases: `restore` still saves the others.\n");
+    if (r->lacks_newest)
+        subcommand_print(
+            t->call, "A running cluster repairs this at its next verification. To repair it now,\n"
+                     "move damaged images out of the folder .archive, and run `.backup --now`.\n");
+}
+
 static void cluster_show(struct tool *t, const struct archive_report *r)
 {
     struct json_writer *w = t->call->json;
 
     report_print(t, r);
+    advice_print(t, r);
     if (r->problems > 0)
         problems_add(t, r->problems, r->findings[0].text.text);
     if (w) {
@@ -396,6 +446,19 @@ static void database_omitted(void *ctx, const struct wire_database *d, const cha
     problems_add(t, 1, text.text);
 }
 
+static void database_outdated(void *ctx, const struct wire_database *d)
+{
+    struct tool *t = ctx;
+    struct err_text text;
+
+    (void)err_set(&text, 0,
+                  "the database %s is restored from an older copy, of index %" PRIu64
+                  ": the leader could not upload its later changes",
+                  d->name, d->image_index);
+    env_error(t->access.env, "archive", "%s", text.text);
+    problems_add(t, 1, text.text);
+}
+
 /* Moves the file of a database into the folder, and adds the database to the list. */
 static int database_save(struct tool *t, const struct wire_database *d, const char *path,
                          struct json_writer *list, struct err_text *why)
@@ -437,7 +500,7 @@ static int all_restore(struct tool *t, struct archive_restore_config config,
 
     config.all = &all;
     config.omitted = database_omitted;
-    config.ctx = t;
+    config.omits_without_space = true;
     int rc = archive_restore(&config, why);
     for (uint32_t i = 0; rc == 0 && i < all.count; i++) {
         const struct wire_database *d = &all.by_name[i]->database;
@@ -530,7 +593,12 @@ static int databases_restore(struct tool *t, struct err_text *why)
 {
     struct archive_plan plan = {.index = 0};
     const struct archive_restore_config config = {
-        .access = t->access, .target = t->target, .dir = t->temp_dir, .plan = &plan};
+        .access = t->access,
+        .target = t->target,
+        .dir = t->temp_dir,
+        .plan = &plan,
+        .outdated = t->target.kind == ARCHIVE_TARGET_NONE ? database_outdated : NULL,
+        .ctx = t};
     struct json_writer w;
     struct buf list;
 
@@ -595,7 +663,8 @@ static const struct subcommand tools[] = {
         .summary = "Save the databases of a backup as SQLite files.",
         .details = FILE_DETAILS
         "FOLDER must be new or empty. It gets NAME.sqlite for each database, and databases.json.\n"
-        "If a database is damaged or missing, the others are saved, and the exit status is 1.\n",
+        "If one is damaged, missing or too large, the others are saved, and the exit status is "
+        "1.\n",
         .options = {OPTION("database", database, "NAME",
                            "only this database; without a moment, it may be a dropped one"),
                     OPTION("restore-to", time, "TIME",

@@ -46,6 +46,14 @@ struct past_restore {
 
 /* ---- in the lane ----------------------------------------------------------------------------- */
 
+static void database_outdated(void *env, const struct wire_database *d)
+{
+    env_warn(env, "store",
+             "the database %s is restored from an older copy, of index %llu: the leader could not "
+             "upload its later changes",
+             d->name, (unsigned long long)d->image_index);
+}
+
 static int dropped_rebuild(struct archive_restore_config *c, struct archive_dropped *d,
                            struct err_text *why)
 {
@@ -57,6 +65,10 @@ static int dropped_rebuild(struct archive_restore_config *c, struct archive_drop
             (int)d->name.len, (const char *)d->name.data, (unsigned long long)d->index);
     c->target.kind = ARCHIVE_TARGET_INDEX;
     c->target.index = d->index;
+    if (!d->has_log) { /* then only its last upload is promised */
+        c->outdated = database_outdated;
+        c->ctx = c->access.env;
+    }
     return archive_restore(c, why);
 }
 

@@ -235,3 +235,16 @@ def test_the_traffic_is_limited(cluster, server):
     eventually(lambda: b.node.status("auto_backups.verification").get("index") == index, b.node.tail, 60)
     assert time.monotonic() - began > 1.9  # each database has 100,000 random bytes
     b.node.terminate()
+
+
+def test_verify_names_the_database_of_a_damaged_image_and_the_repair(cluster):
+    backup = Backup(cluster)
+    backup.snapshot("a")
+    image = max(name for name in backup.names() if name.endswith(".image"))
+    for content in (backup.get(image)[:-1], None):
+        backup.put(image, content)
+        output = backup.run("verify").stdout
+        assert re.findall(r"Affected database: (\w+)", output) == ["a"]
+        assert ".backup --now" in output
+    backup.snapshot()
+    assert "All databases were restored" in backup.run("verify").stdout

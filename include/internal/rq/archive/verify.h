@@ -10,7 +10,7 @@ struct archive_finding {
     /* A warning is about a state that an interrupted upload or removal can also leave. */
     bool is_warning;
     bool concerns_newest;         /* an image that the newest manifest needs */
-    struct archive_object object; /* of a missing one, only the cluster, kind and indexes */
+    struct archive_object object; /* of a missing one, only the ids, kind and indexes */
     struct err_text text;         /* it begins with the name of the object */
 };
 

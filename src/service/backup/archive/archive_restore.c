@@ -168,17 +168,23 @@ static int chain_install(struct restore *r, const struct archive_object *image,
     return rc;
 }
 
+/* Frees the disk space of r->db. */
+static int database_close(struct restore *r)
+{
+    archive_db_close(&r->db);
+    return dir_clear(r->env, r->work_dir);
+}
+
 /* Replaces r->db. A database without an image begins empty. */
 static int database_open(struct restore *r, const struct archive_object *manifest,
                          const struct wire_database *d, struct err_text *why)
 {
     const struct archive_object *image = NULL;
+    int rc = database_close(r);
 
-    archive_db_close(&r->db);
     r->db.id = d->id;
-    int rc = archive_image_find(&r->listing, manifest, d, &image, why);
     if (rc == 0)
-        rc = dir_clear(r->env, r->work_dir);
+        rc = archive_image_find(&r->listing, manifest, d, &image, why);
     if (rc == 0)
         rc = chain_space_check(r, image);
     if (rc == 0)
@@ -508,7 +514,7 @@ static int entry_route(struct restore *r, const struct db_entry *e)
     r->first.id = d->id;
     r->first.rc = database_open(r, &r->plan.manifest, d, &r->first.why);
     r->first.store_failed = r->access.store_failed;
-    return 0;
+    return r->first.rc == ERR_NOSPC ? database_close(r) : 0;
 }
 
 /* A failure of the first database is reported later, because it need not end the restore. */
@@ -524,9 +530,10 @@ static int entries_route(void *ctx, struct slice entries, struct err_text *why)
         if (rc == 0 && changes_a_database(&e))
             rc = entry_route(r, &e);
     }
-    if (rc == 0 && r->first.exists && r->first.rc == 0)
-        r->first.rc = entries_apply(r, entries, &r->first.why);
-    return rc;
+    if (rc != 0 || !r->first.exists || r->first.rc != 0)
+        return rc;
+    r->first.rc = entries_apply(r, entries, &r->first.why);
+    return r->first.rc == ERR_NOSPC ? database_close(r) : 0;
 }
 
 /* ---- all databases --------------------------------------------------------------------------- */
@@ -645,7 +652,10 @@ static int database_restore(struct restore *r, struct catalog_record *record)
     if (rc == ERR_NOT_RESTORED)
         (void)err_set(r->why, rc, "it was not restored in that cluster");
     (void)err_set(&reason, rc, "%s", text_or(r->why->text, err_text_of(rc)));
-    if (!c->all || !c->omitted || !concerns_one_database(r, rc))
+    const bool lacks_space = rc == ERR_NOSPC && c->omits_without_space && database_close(r) == 0;
+    if (lacks_space)
+        (void)err_set(&reason, rc, "the local disk of %s has no room for it", c->dir);
+    else if (!c->all || !c->omitted || !concerns_one_database(r, rc))
         return err_set(r->why, rc, "the database %s: %s", d->name, reason.text);
     (void)!env_file_remove(r->env, path); /* usually it does not exist */
     d->settings[WIRE_DATABASE_INCOMPLETE] =

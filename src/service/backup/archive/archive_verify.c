@@ -358,7 +358,9 @@ static bool records_check(struct round *r, const struct archive_object *m, const
     bool is_complete = true;
 
     for (uint32_t i = 0; i < c->count; i++) {
-        struct archive_finding f = {.object = {.cluster_id = m->cluster_id, .kind = ARCHIVE_IMAGE}};
+        struct archive_finding f = {.object = {.cluster_id = m->cluster_id,
+                                               .kind = ARCHIVE_IMAGE,
+                                               .database_id = c->by_id[i]->database.id}};
         const struct archive_object *image;
         const int rc =
             archive_image_find(&r->v->listing, m, &c->by_id[i]->database, &image, &f.text);
