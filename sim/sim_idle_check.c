@@ -232,12 +232,15 @@ static uint64_t pause_ns(const struct sim *s)
 }
 
 /* Within WAIT_S, abandoned streams and results expire (LIMIT_PARTS_STALL_MS), and a snapshot that is
- * due is taken. */
+ * due is taken. The scrub may have a database open just then, so the verdict is that of the last check
+ * without a stale database, if there was one within RECENT_S. */
 void sim_bounds_check_idle(struct sim *s)
 {
-    enum { WAIT_S = 90, LONG_WAIT_S = WAIT_S + LIMIT_TRANSACTION_MS / 1000 };
+    enum { WAIT_S = 90, RECENT_S = 3, LONG_WAIT_S = WAIT_S + LIMIT_TRANSACTION_MS / 1000 };
     const uint64_t began_ns = world_now_ns(s->world);
     unsigned wait_s = WAIT_S;
+    struct idle_check judged = {.server = NULL};
+    uint64_t judged_until_ns = 0;
 
     for (uint32_t i = 0; i < s->plan.node_count && !s->result->violated;) {
         struct idle_check c = {.server = &s->servers[i]};
@@ -245,14 +248,19 @@ void sim_bounds_check_idle(struct sim *s)
             (void)host_call(c.server->host, idle_inspect, &c);
         sim_evaluated(s, SIM_N3);
         (void)sim_skipped(s, SIM_SKIP_LOG_LENGTH, c.log_excused && !c.excess.text[0]);
+        const uint64_t now_ns = world_now_ns(s->world);
+        if (!c.has_stale_database || c.server != judged.server || now_ns > judged_until_ns) {
+            judged = c;
+            judged_until_ns = now_ns + RECENT_S * ENV_S_NS;
+        }
         if (!c.excess.text[0])
             i++;
-        else if (world_now_ns(s->world) - began_ns < wait_s * ENV_S_NS)
+        else if (now_ns - began_ns < wait_s * ENV_S_NS)
             (void)sim_go(s, pause_ns(s), NULL);
-        else if (wait_s == WAIT_S && expiry_is_awaited(s, &c))
+        else if (wait_s == WAIT_S && expiry_is_awaited(s, &judged))
             wait_s = LONG_WAIT_S;
         else
-            sim_violate(s, c.oracle, "%s, %u s after the last request: %s", c.server->name, wait_s,
-                        c.excess.text);
+            sim_violate(s, judged.oracle, "%s, %u s after the last request: %s", c.server->name,
+                        wait_s, judged.excess.text);
     }
 }
