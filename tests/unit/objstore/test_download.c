@@ -1,4 +1,4 @@
-/* Downloads that a later process continues. */
+/* Downloads that a later process continues, and the time limit of listings. */
 #include "objstore_int.h"
 
 #include "env/env_sim.h"
@@ -20,6 +20,7 @@ static struct {
     const char *etag;            /* its first character determines the content */
     size_t total, stop_at, from; /* from: start of the last response */
     int stop_rc;
+    uint64_t now_ns;
     uint8_t object[18 * MIB], file[18 * MIB];
 } t;
 
@@ -127,6 +128,56 @@ static void test_progress_is_saved_during_a_response(void **state)
     assert_int_equal(get("db", "a", 17 * MIB + 1, 17 * MIB + 1), 16 * MIB);
 }
 
+static uint64_t now_ns(struct env *e)
+{
+    (void)e;
+    return t.now_ns;
+}
+
+/* Sends three pages in 4 s each, and is silent from then on. */
+static int fetch_page(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
+                      struct err_text *why)
+{
+    (void)e;
+    (void)cancel;
+    if (t.now_ns >= 12 * ENV_S_NS) {
+        t.now_ns += (f->timeout_ms ? f->timeout_ms : f->stall_ms) * ENV_MS_NS;
+        return err_set(why, ERR_TIMEOUT, "silent");
+    }
+    t.now_ns += 4 * ENV_S_NS;
+    f->status = 200;
+    return buf_printf(f->answer,
+                      "<R><IsTruncated>true</IsTruncated>"
+                      "<NextContinuationToken>%u</NextContinuationToken></R>",
+                      (unsigned)(t.now_ns / ENV_S_NS));
+}
+
+static void test_the_timeout_applies_to_each_page_of_a_listing(void **state)
+{
+    static const char text[] =
+        "{\"type\":\"s3\",\"timeout\":\"5s\",\"sub\":{\"access_key_id\":\"k\","
+        "\"secret_access_key\":\"s\",\"region\":\"r\",\"bucket\":\"b\",\"path\":\"db\"}}";
+    static const enum objstore_use uses[] = {OBJSTORE_RESTORE, OBJSTORE_INSPECT};
+    static const atomic_bool cancel = false;
+    const struct env_ops before = t.ops;
+    struct objstore_config config;
+    struct objstore *s;
+    struct err_text why;
+
+    (void)state;
+    t.ops.fetch = fetch_page;
+    t.ops.now_ns = now_ns;
+    for (size_t i = 0; i < sizeof(uses) / sizeof(uses[0]); i++) {
+        t.now_ns = 0;
+        assert_int_equal(objstore_parse(t.env, slice_str(text), uses[i], &config, &s, &why), 0);
+        assert_int_equal(objstore_archive_list(s, (struct objstore_visitor){0}, &cancel, &why),
+                         ERR_TIMEOUT);
+        assert_int_equal(t.now_ns / ENV_S_NS, 12 + 5);
+        objstore_free(s);
+    }
+    t.ops = before;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -134,6 +185,7 @@ int main(void)
         cmocka_unit_test(test_a_part_of_another_object_is_not_used),
         cmocka_unit_test(test_a_damaged_part_is_not_used),
         cmocka_unit_test(test_progress_is_saved_during_a_response),
+        cmocka_unit_test(test_the_timeout_applies_to_each_page_of_a_listing),
     };
     struct sim_disk_config config;
 

@@ -210,6 +210,30 @@ static void test_s3_joins_no_parts_without_a_comparison(void **state)
     assert_int_equal(upload(&objstore_s3, (struct server){.lost_heads = 6}), 0);
 }
 
+static void test_a_full_store_is_reported_at_once(void **state)
+{
+    static const struct {
+        int status, rc;
+        const char *body;
+    } rows[] = {
+        {507, ERR_NOSPC, NULL},
+        {507, ERR_NOSPC, "<Error><Code>XMinioStorageFull</Code></Error>"},
+        {400, ERR_NOSPC, "<Error><Code>XMinioAdminBucketQuotaExceeded</Code></Error>"},
+        {403, ERR_NOSPC, "<Error><Code>QuotaExceeded</Code></Error>"},
+        {403, ERR_DENIED, "<Error><Code>AccessDenied</Code></Error>"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        const struct server server = {
+            .failures = 1, .status = rows[i].status, .body = rows[i].body};
+        assert_int_equal(upload(&objstore_s3, server), rows[i].rc);
+        assert_true(t.aborted);
+    }
+    assert_int_equal(upload(&objstore_gcs, (struct server){.failures = 1, .status = 507}),
+                     ERR_NOSPC);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -218,6 +242,7 @@ int main(void)
         cmocka_unit_test(test_s3_keeps_an_object_that_was_written_during_the_upload),
         cmocka_unit_test(test_an_upload_without_progress_ends),
         cmocka_unit_test(test_s3_joins_no_parts_without_a_comparison),
+        cmocka_unit_test(test_a_full_store_is_reported_at_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -259,6 +259,8 @@ static int root_read(struct objstore *s, struct slice text, enum objstore_use us
         config->archive ? "archive_interval archive_snapshot_interval archive_backlog_size" : "",
         s->kind->keys);
     (void)json_keys_unused(text, known, false, &config->unused);
+    if (use == OBJSTORE_RESTORE || use == OBJSTORE_INSPECT)
+        s->list_timeout_ns = (uint64_t)config->timeout_ns;
     rc = part_size_read(s, sub, why);
     return rc ? rc : s->kind->open(s, sub, use, why);
 }

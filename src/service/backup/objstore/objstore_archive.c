@@ -96,14 +96,16 @@ static void visit_last_element(void *ctx, struct slice name)
 static int folder_list(struct objstore *s, const char *folder, struct objstore_visitor v,
                        const atomic_bool *cancel, struct err_text *why)
 {
-    const struct objstore_limits l = {.env = s->env, .cancel = cancel};
+    struct objstore_limits l = {.env = s->env, .cancel = cancel, .timeout_ns = s->list_timeout_ns};
     const struct objstore_visitor outer = {visit_last_element, &v};
     struct buf token;
     buf_init(&token, TOKEN_MAX);
     int rc = 0;
-    for (uint32_t page = 0; rc == 0 && (page == 0 || buf_len(&token) > 0); page++)
+    for (uint32_t page = 0; rc == 0 && (page == 0 || buf_len(&token) > 0); page++) {
+        objstore_limits_renew(&l);
         rc = page < PAGES_MAX ? s->kind->list(s, folder, &token, outer, &l, why)
                               : err_set(why, ERR_TOO_BIG, "the list of objects is too long");
+    }
     buf_fini(&token);
     return rc;
 }

@@ -142,6 +142,8 @@ static int refused(const struct objstore_exchange *x, struct err_text *why)
         rc = ERR_STALE;
     else if (x->status == STATUS_UNAUTHORIZED)
         rc = ERR_DENIED;
+    else if (x->status == STATUS_INSUFFICIENT_STORAGE && strcmp(x->method, "GET") != 0)
+        rc = ERR_NOSPC;
     return err_set(why, rc, "%s %.*s: status %ld: %.*s", x->method, (int)strcspn(x->url, "?"),
                    x->url, x->status, (int)(text.len < 200 ? text.len : 200),
                    text.len ? (const char *)text.data : "");

@@ -110,7 +110,8 @@ bool objstore_http_is_passing(int rc, long status)
     if (rc != 0)
         return rc == ERR_TIMEOUT || rc == ERR_REFUSED || rc == ERR_UNREACHABLE;
     return status == STATUS_REQUEST_TIMEOUT || status == STATUS_TOO_MANY ||
-           (status >= STATUS_SERVER_ERROR && status != STATUS_NOT_IMPLEMENTED);
+           (status >= STATUS_SERVER_ERROR && status != STATUS_NOT_IMPLEMENTED &&
+            status != STATUS_INSUFFICIENT_STORAGE);
 }
 
 bool objstore_pause(uint64_t ms, const struct objstore_limits *l)

@@ -37,6 +37,7 @@ enum {
     STATUS_TOO_MANY = 429,
     STATUS_SERVER_ERROR = 500,
     STATUS_NOT_IMPLEMENTED = 501,
+    STATUS_INSUFFICIENT_STORAGE = 507, /* RFC 4918 §11.5 */
 };
 
 /* Call visit() with the text of each element `name` that has no child elements. Entities are
@@ -264,6 +265,7 @@ struct objstore {
     char destination[OBJSTORE_DESTINATION_MAX];
     uint64_t part_bytes;       /* a larger object is sent to a server in parts */
     struct objstore_pace pace; /* of downloads */
+    uint64_t list_timeout_ns;  /* for each page; 0: only the limits of each request */
     bool conditions_tested;
     bool unconditional; /* the server has refused a condition that was met */
     struct {            /* as configured */

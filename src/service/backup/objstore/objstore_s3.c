@@ -191,6 +191,21 @@ static int call_once(void *ctx)
     return rc;
 }
 
+/* AWS has no quotas, so other servers have their own codes: Ceph, NooBaa, and two of MinIO. */
+static bool is_store_full(const struct objstore_exchange *x, const char *code)
+{
+    static const char *const codes[] = {"QuotaExceeded", "ObjectQuotaExceeded",
+                                        "XMinioAdminBucketQuotaExceeded", "XMinioStorageFull"};
+
+    /* After a download, ERR_NOSPC means that the local disk is full. */
+    if (strcmp(x->method, "PUT") != 0 && strcmp(x->method, "POST") != 0)
+        return false;
+    for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++)
+        if (strcmp(code, codes[i]) == 0)
+            return true;
+    return x->status == STATUS_INSUFFICIENT_STORAGE;
+}
+
 /* `code` is the element Code of the response, or "". */
 static int error_of_refusal(const struct call *c, const char *code)
 {
@@ -201,6 +216,8 @@ static int error_of_refusal(const struct call *c, const char *code)
     if (c->expected &&
         (status == STATUS_PRECONDITION_FAILED || strcmp(code, "PreconditionFailed") == 0))
         return ERR_STALE;
+    if (is_store_full(&c->x, code))
+        return ERR_NOSPC;
     if (objstore_http_is_passing(0, status))
         return ERR_BUSY;
     if (status == STATUS_NOT_FOUND)
