@@ -85,6 +85,14 @@ static bool script_is_alone(const struct sim *s)
     return s->plan.scenario && s->plan.scenario->prepare;
 }
 
+static bool has_any_member(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        if (s->servers[i].open && s->servers[i].clustered)
+            return true;
+    return sim_leader(s) != NULL;
+}
+
 static void phase_form(struct sim *s)
 {
     if (script_is_alone(s))
@@ -94,7 +102,9 @@ static void phase_form(struct sim *s)
         sim_server_start(&s->servers[i]);
     if (s->plan.services.faults_at_start)
         sim_nemesis_disturb_start(s);
-    if (s->plan.family[SIM_FAMILY_REAP] && !sim_go(s, 20 * ENV_S_NS, formed))
+    /* While the first node still restores, a restart with -join would leave none to bootstrap. */
+    if (s->plan.family[SIM_FAMILY_REAP] && !sim_go(s, 20 * ENV_S_NS, formed) &&
+        sim_go(s, 10 * ENV_S_NS, has_any_member))
         sim_members_rejoin_missing(s); /* the leader has reaped a node that was away */
     if (!sim_go(s, 120 * ENV_S_NS, formed))
         sim_violate(s, SIM_L1, "no cluster of %u nodes within 120 s", s->plan.node_count);
