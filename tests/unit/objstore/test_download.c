@@ -3,6 +3,7 @@
 
 #include "env/env_sim.h"
 #include <rq/env_impl.h>
+#include <rq/util/clamp.h>
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -20,7 +21,7 @@ static struct {
     const char *etag;            /* its first character determines the content */
     size_t total, stop_at, from; /* from: start of the last response */
     int stop_rc;
-    uint64_t now_ns;
+    uint64_t now_ns, silent_requests;
     uint8_t object[18 * MIB], file[18 * MIB];
 } t;
 
@@ -134,17 +135,18 @@ static uint64_t now_ns(struct env *e)
     return t.now_ns;
 }
 
-/* Sends three pages in 4 s each, and is silent from then on. */
+/* Sends three pages in 2 s each, and is silent from then on. */
 static int fetch_page(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
                       struct err_text *why)
 {
     (void)e;
     (void)cancel;
-    if (t.now_ns >= 12 * ENV_S_NS) {
-        t.now_ns += (f->timeout_ms ? f->timeout_ms : f->stall_ms) * ENV_MS_NS;
+    if (t.now_ns >= 6 * ENV_S_NS) {
+        t.silent_requests++;
+        t.now_ns += min_u64(f->timeout_ms ? f->timeout_ms : UINT64_MAX, f->stall_ms) * ENV_MS_NS;
         return err_set(why, ERR_TIMEOUT, "silent");
     }
-    t.now_ns += 4 * ENV_S_NS;
+    t.now_ns += 2 * ENV_S_NS;
     f->status = 200;
     return buf_printf(f->answer,
                       "<R><IsTruncated>true</IsTruncated>"
@@ -168,11 +170,12 @@ static void test_the_timeout_applies_to_each_page_of_a_listing(void **state)
     t.ops.fetch = fetch_page;
     t.ops.now_ns = now_ns;
     for (size_t i = 0; i < sizeof(uses) / sizeof(uses[0]); i++) {
-        t.now_ns = 0;
+        t.now_ns = t.silent_requests = 0;
         assert_int_equal(objstore_parse(t.env, slice_str(text), uses[i], &config, &s, &why), 0);
         assert_int_equal(objstore_archive_list(s, (struct objstore_visitor){0}, &cancel, &why),
                          ERR_TIMEOUT);
-        assert_int_equal(t.now_ns / ENV_S_NS, 12 + 5);
+        assert_int_equal(t.now_ns / ENV_S_NS, 6 + 5);
+        assert_int_equal(t.silent_requests, 2);
         objstore_free(s);
     }
     t.ops = before;

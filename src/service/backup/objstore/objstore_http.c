@@ -49,11 +49,10 @@ static void on_header(void *ctx, struct slice name, struct slice value)
         value_keep(value, x->mark.cluster, sizeof(x->mark.cluster));
 }
 
-/* A download takes any time. A silent connection ends early enough for another attempt. */
-static void download_limit(struct env_fetch *f, const struct objstore_limits *l)
+/* A silent connection ends early enough for another attempt. */
+static void silence_limit(struct env_fetch *f, const struct objstore_limits *l)
 {
     const uint64_t ms = l->timeout_ns / ENV_MS_NS / 2 + 1;
-    f->timeout_ms = 0;
     f->stall_ms = ms < STALL_MS ? ms : STALL_MS;
     f->connect_ms = ms < CONNECT_MS ? ms : CONNECT_MS;
 }
@@ -79,8 +78,10 @@ int objstore_http(struct objstore_exchange *x, const struct objstore_limits *l,
         .answer = &x->answer,
         .on_body = x->download ? objstore_download_receive : NULL,
     };
-    if (x->download)
-        download_limit(&f, l);
+    if (x->download) /* it takes any time */
+        f.timeout_ms = 0;
+    if (x->download || l->timeout_ns != 0)
+        silence_limit(&f, l);
     x->content_range[0] = x->range[0] = x->etag[0] = x->length[0] = '\0';
     memset(&x->mark, 0, sizeof(x->mark));
     buf_reset(&x->answer, OBJSTORE_ANSWER_MAX);
