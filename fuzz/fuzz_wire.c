@@ -182,8 +182,8 @@ static void fuzz_cmd(struct slice in, struct buf *out)
         return;
     }
     wire_cmd_begin(out, c.kind, (uint16_t)(c.flags & given), c.idempotency_key);
-    if (c.flags & WIRE_CMD_RESULTS)
-        wire_cmd_results(out, &c.results);
+    if (c.flags & WIRE_CMD_RECORD)
+        wire_cmd_record(out, c.record);
     if (c.flags & WIRE_CMD_IF_INDEX)
         wire_cmd_if_index(out, c.if_index);
     if (c.flags & WIRE_CMD_IF) {

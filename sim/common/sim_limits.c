@@ -21,8 +21,8 @@ static void limits_draw(struct limits *l, struct prng *r)
     l->http_refusals = small(r, 1, 2);
     l->streams = small(r, 2, 6);
     l->stream_texts = small(r, 2, 3);
-    l->repeated_read_bytes = small(r, 200, 2000);
-    l->all_repeated_read_bytes = small(r, 200, 2000);
+    l->record_bytes = small(r, 200, 2000);
+    l->all_record_bytes = small(r, 200, 2000);
     l->hrana_answer_bytes = small(r, 1000, 8000);
     l->queue_bytes = small(r, 1, 1000);
     l->queue_batch_bytes = small(r, 1, 500);

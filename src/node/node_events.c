@@ -32,6 +32,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         request_write_on_step_down(n, &n->write.changes);
         member_change_on_step_down(n);
     }
+    concurrent_on_view_updated(n, was->term);
     leader_transfer_progress(n);
     if (out->role_changed) {
         read_index_on_leader_changed(n);
@@ -119,6 +120,7 @@ static void tick(struct node *n)
     watch_log(n);
     watch_databases(n);
     record_former(n);
+    concurrent_tick(n);
     member_change_progress(n);
     member_change_resume(n);
     member_reap_check(n);

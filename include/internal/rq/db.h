@@ -304,6 +304,9 @@ struct db_write {
     struct wire_session session;
     enum wire_step step;  /* at most WIRE_STEP_ROLLBACK */
     uint64_t transaction; /* with a step: identifies its COMMIT for an idempotency key */
+    /* rq/db/replay.h. If the payload has a record and no transaction is open, the step begins one and
+     * replays the record first. NULL: the write is no step with SQL, or has neither record nor receipt. */
+    struct db_step *of_transaction;
     /* Results. */
     struct wire_session session_after;
     bool failed; /* a statement has failed */
@@ -327,6 +330,7 @@ struct db_batch {
     /* A write that extends the file beyond this fails with ERR_SQL; one that deletes may exceed it a
      * little. 0: no limit. */
     uint32_t pages_max;
+    const struct wire_reservations *reserved; /* generated rowids are higher; NULL: none */
     /* Results. */
     uint32_t done;       /* the first writes were executed; reset the sinks of the others */
     bool in_transaction; /* a transaction is open: only CONTINUE, COMMIT or ROLLBACK may follow */
@@ -351,7 +355,7 @@ enum { DB_UNPUBLISHED_MAX = 256 }; /* entries of db_write_entry that are not app
  *   returns  0: also after errors of SQL, which the sinks get.
  *            ERR_TIMEOUT, ERR_CANCELED (limit), ERR_TOO_BIG (the limit of memory for one write),
  *            ERR_NOMEM, ERR_NOSPC, ERR_SQL (the schema cannot be read), ERR_ABORTED
- *            (WIRE_CMD_RESULTS differ): the first write has changed nothing, and its transaction
+ *            (a conflict in a replay): the first write has changed nothing, and its transaction
  *            was rolled back. *why: the reason, for the client.
  *            ERR_CORRUPT: a page is damaged. ERR_IO: the node must stop.
  *   lane     APPLY */
@@ -683,12 +687,12 @@ struct db_query {
     bool on_first_reader;
     struct wire_session session;
     /* Not NULL: PRAGMAs may change the settings of the session. Receives it when the query has
-     * ended. Must be NULL with `seen`. */
+     * ended. Must be NULL with `step`. */
     struct wire_session *session_after;
-    /* Not NULL: the query belongs to a transaction whose earlier reads had these results, and adds
-     * its own. All such queries see one snapshot, until db_query_end. ERR_ABORTED: it was lost.
-     * Borrowed until the query has ended; `pause` must be NULL. */
-    struct wire_results *seen;
+    /* Not NULL: the query is a step of a transaction (rq/db/replay.h). All such queries see one
+     * snapshot, until db_query_end. ERR_ABORTED: it was lost. Borrowed until the query has ended;
+     * `pause` must be NULL. */
+    struct db_recording *step;
     /* Time of env_now_ns at which the running statement is interrupted; 0: none. Pauses of the
      * query extend it. */
     uint64_t deadline_ns;
@@ -721,7 +725,7 @@ int db_query(struct db_reader *r, const struct db_query *q, struct err_text *why
  * has ended, and the connection has its initial state. */
 int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_text *why) MUST_USE;
 int db_query_resume(struct db_reader *r, struct err_text *why) MUST_USE; /* only after DB_MORE */
-/* End a paused query, whose sink is not called any more, or the snapshot of db_query.seen. The
+/* End a paused query, whose sink is not called any more, or the snapshot of db_query.step. The
  * connection has its initial state. No effect if there is neither. */
 void db_query_end(struct db_reader *r);
 /* Returns the totals of this connection since it was opened. READ. */

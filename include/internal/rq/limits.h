@@ -135,16 +135,16 @@ enum {
      * limit to a holder of the writer that sends no request. */
     LIMIT_TRANSACTION_IDLE_MS = 60 * 1000,
     LIMIT_TRANSACTION_MS = 5 * 60 * 1000,
-    /* While other writes wait, a transaction that holds the writer is rolled back after this time
-     * without a request (-tx-lock-idle), or after the second one in total (-tx-lock-timeout). */
+    /* While other writes wait, a transaction that holds the writer is suspended after this time
+     * without a request (-tx-lock-idle), and rolled back after the second one in total (-tx-lock-timeout). */
     LIMIT_HOLDER_IDLE_MS = 2 * 1000,
     LIMIT_HOLDER_MS = 30 * 1000,
     /* Maximum time that a write waits behind transactions (-tx-busy-timeout); then SQLITE_BUSY. */
     LIMIT_WRITER_WAIT_MS = 60 * 1000,
-    /* The reads of a deferred transaction, which are repeated before its first write; at most
-     * LIMIT_STATEMENTS. Beyond, it can still read, but a write rolls it back. */
-    LIMIT_REPEATED_READ_BYTES = 16 * 1024 * 1024,
-    LIMIT_ALL_REPEATED_READ_BYTES = 256 * 1024 * 1024, /* of all open ones */
+    /* The record of a transaction, from which it is replayed. Beyond: one that has the writer keeps
+     * it. A deferred one can still read, but its first write rolls it back. */
+    LIMIT_RECORD_BYTES = 16 * 1024 * 1024,
+    LIMIT_ALL_RECORD_BYTES = 256 * 1024 * 1024, /* of all open ones */
     /* One response to a libSQL client, which is created in memory. Beyond: 500
      * "RESPONSE_TOO_LARGE". */
     LIMIT_HRANA_ANSWER_BYTES = 64 * 1024 * 1024,
@@ -250,8 +250,8 @@ enum {
     X(streams, LIMIT_STREAMS)                                                                      \
     X(stream_idle_ms, LIMIT_STREAM_IDLE_MS)                                                        \
     X(stream_texts, LIMIT_STREAM_TEXTS)                                                            \
-    X(repeated_read_bytes, LIMIT_REPEATED_READ_BYTES)                                              \
-    X(all_repeated_read_bytes, LIMIT_ALL_REPEATED_READ_BYTES)                                      \
+    X(record_bytes, LIMIT_RECORD_BYTES)                                                            \
+    X(all_record_bytes, LIMIT_ALL_RECORD_BYTES)                                                    \
     X(hrana_answer_bytes, LIMIT_HRANA_ANSWER_BYTES)                                                \
     X(queue_bytes, LIMIT_QUEUE_BYTES)                                                              \
     X(queue_batch_bytes, LIMIT_QUEUE_BATCH_BYTES)                                                  \

@@ -221,9 +221,7 @@ struct node_request {
      * leader of this term, and the log says that the restore is pending. 0: another request. */
     uint64_t restore_term;
     bool health; /* QUERY of a health check, level none: it does not wait for other reads */
-    /* f.step SNAPSHOT and READ: the results of the earlier reads, as the last reply returned them.
-     * SNAPSHOT: count and digest are 0. */
-    struct wire_results seen;
+    int64_t snapshot_wall_ns; /* f.step SNAPSHOT and READ: the clock of SQL functions */
 };
 struct node_answer {
     /* Rc is 0, body is a part: call node_request_next_part, then reply runs again. Only with
@@ -250,9 +248,11 @@ struct node_answer {
     uint64_t forward_ns;
     struct wire_session session; /* rc is 0, not `more`: f.session after the request */
     bool in_transaction;         /* rc is 0: the transaction of the request is still open */
-    /* Steps SNAPSHOT and READ, rc is 0. */
-    bool writes;              /* a statement may write: none was executed, and body is empty */
-    struct wire_results seen; /* of all reads so far */
+    /* Steps SNAPSHOT and READ, rc is 0: a statement may write, so none was executed, and body is empty. */
+    bool writes;
+    /* With f.replay.records: so many bytes at the end of body are the receipt of the step
+     * (rq/wire/replay.h). 0: the step cannot be replayed. */
+    uint32_t receipt_bytes;
 };
 typedef void node_reply_fn(void *ctx, const struct node_answer *a);
 
@@ -265,16 +265,18 @@ typedef void node_reply_fn(void *ctx, const struct node_answer *a);
  */
 int node_submit(struct node *n, const struct node_request *r, node_reply_fn *reply, void *ctx,
                 uint64_t *ticket) MUST_USE;
-/* Transactions over several requests (docs/decisions/0027). One request of a transaction may be
+/* Transactions over several requests (docs/decisions/0027, 0083). One request of a transaction may be
  * pending at a time, except ROLLBACK. Replies have no parts. BEGIN, COMMIT and ROLLBACK as SQL text
  * fail as a statement; savepoints work. Replies by f.step:
  *
  *   BEGIN, CONTINUE  At once, without a log entry. in_transaction is false if a statement has
  *                    rolled the transaction back (OR ROLLBACK, RAISE(ROLLBACK)); later statements
  *                    of the request were not executed. After any rc other than 0 the transaction
- *                    cannot continue and has changed nothing; send ROLLBACK to free the writer.
+ *                    has changed nothing. Send ROLLBACK, or the step again with the record.
+ *                    ERR_STALE (also for COMMIT): the transaction is suspended, so the step needs
+ *                    the record.
  *                    ERR_BUSY: BEGIN waited too long. ERR_ABORTED: the text has the reason (idle,
- *                    too long, another leader; "conflict: …" after WIRE_CMD_RESULTS).
+ *                    too long, another leader; "conflict: …" after a replay).
  *   COMMIT           When Raft has committed it; the body has no results. With a request error
  *                    and in_transaction: a deferred foreign key is violated, and the transaction
  *                    continues. ERR_ABORTED: nothing was changed. Other errors: as for a write.
@@ -282,12 +284,10 @@ int node_submit(struct node *n, const struct node_request *r, node_reply_fn *rep
  *                    that of a replayed request, or rc is ERR_ABORTED. ERR_NOT_FOUND: keys after
  *                    f.begin_index were removed, so the outcome cannot be known any more.
  *   ROLLBACK         At once, also for an unknown transaction.
- *   SNAPSHOT, READ   Executed on this node; the level of SNAPSHOT is linearizable or none. All
- *                    statements count in `seen`, also those that fail. After any rc other than 0
- *                    the snapshot has ended; ERR_ABORTED: this node had to end it earlier.
- *                    Otherwise it stays open, also with `writes`, until node_snapshot_release. To
- *                    write, send BEGIN with WIRE_CMD_RESULTS, the session of the first read, all
- *                    earlier reads, and the new statements; the body has only their results. */
+ *   SNAPSHOT, READ   Executed on this node; the level of SNAPSHOT is linearizable or none. After
+ *                    any rc other than 0 the snapshot has ended; ERR_ABORTED: this node had to end
+ *                    it earlier. Otherwise it stays open, also with `writes`, until
+ *                    node_snapshot_release. To write, send BEGIN with the record of the reads. */
 
 /* End the read transaction of WIRE_STEP_SNAPSHOT. No effect if it has ended, or if one of its
  * requests is pending: abandon that one instead. LOOP; may be called inside of reply. */
@@ -660,8 +660,12 @@ struct node_counters {
     uint64_t asks_timed_out; /* requests of this node that timed out */
     /* Requests that got an entry, which several can share; bytes of those entries. */
     uint64_t commands_proposed, command_bytes_proposed;
-    uint64_t executions_refused;   /* writes that failed in the writer without an entry */
-    uint64_t transactions_aborted; /* rolled back because they made others wait */
+    uint64_t executions_refused;       /* writes that failed in the writer without an entry */
+    struct node_transaction_counters { /* on the leader */
+        uint64_t aborted;              /* rolled back because they made others wait */
+        uint64_t suspensions, replays, replay_ns, conflicts;
+        uint64_t waits; /* steps that were blocked by the claim of another transaction */
+    } transactions;
     uint64_t joins, joins_ignored, removed_before_joins;
     uint64_t reads_confirmed, reads_unconfirmed; /* linearizable */
     uint64_t confirm_last_ns;                    /* duration of the last confirmation */

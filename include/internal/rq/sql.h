@@ -86,7 +86,13 @@ enum sql_class sql_classify_all(struct slice sql);
 /* Returns true if the first statement is BEGIN, COMMIT, END, or ROLLBACK without TO. */
 bool sql_controls_transaction(struct slice statement);
 
-enum sql_transaction_mode { SQL_TRANSACTION_WRITE, SQL_TRANSACTION_DEFERRED, SQL_TRANSACTION_READ };
+enum sql_transaction_mode {
+    SQL_TRANSACTION_WRITE,
+    SQL_TRANSACTION_CONCURRENT,
+    SQL_TRANSACTION_EXCLUSIVE,
+    SQL_TRANSACTION_DEFERRED,
+    SQL_TRANSACTION_READ,
+};
 const char *sql_transaction_mode_name(enum sql_transaction_mode mode); /* "write", …; static */
 
 struct sql_control {

@@ -62,6 +62,7 @@ enum wire_kind {
     WIRE_PAGE_RES,    /* that page; empty: the member does not have it */
     WIRE_CATALOG_REQ, /* catalog_fetch.c describes these two */
     WIRE_CATALOG_RES,
+    WIRE_HANDOVER, /* a concurrent transaction, for the next leader (rq/wire/replay.h) */
     WIRE_KIND_MAX_
 };
 
@@ -307,6 +308,22 @@ enum wire_step {
     WIRE_STEP_SNAPSHOT, /* begin, and execute the statements */
     WIRE_STEP_READ,     /* execute the statements */
 };
+enum { WIRE_SEED_WORDS = 4 };
+struct wire_seed { /* secret */
+    uint64_t words[WIRE_SEED_WORDS];
+};
+/* The part of a step with SQL that lets its transaction be suspended and resumed (rq/wire/replay.h).
+ * Zeros for other requests. */
+struct wire_replay {
+    uint32_t serial; /* counts the attempts to send a step of the transaction, from 1 */
+    /* Serial of the last attempt whose reply the client has got; 0: none. The writer continues only
+     * from that attempt: another one may have had other results. */
+    uint32_t after;
+    bool resumable; /* the client's node has the record of all earlier steps */
+    bool records;   /* it also has room for this step, and wants the receipt */
+    bool concurrent;
+    struct wire_seed seed; /* of the random numbers and the digests */
+};
 struct wire_forward {
     enum wire_request_kind kind;
     struct slice database; /* a valid name (rq/wire/catalog.h); empty: `default` */
@@ -330,7 +347,9 @@ struct wire_forward {
     enum wire_step step;  /* other than NONE: the kind is REQUEST or PAGES; session.own is set */
     uint64_t transaction; /* with a step: a random number, not 0, that the client's node chose */
     bool repeated;        /* COMMIT with a key: an earlier attempt may have committed */
-    uint64_t begin_index; /* repeated: an entry that was committed before the transaction began */
+    /* COMMIT with a key: an entry that was committed before the transaction began. */
+    uint64_t begin_index;
+    struct wire_replay replay;
 };
 int wire_forward_put(struct buf *out, const struct wire_forward *f);
 int wire_forward_get(struct slice body, struct wire_forward *f) MUST_USE;
@@ -365,6 +384,7 @@ struct wire_forward_answer {
     struct wire_phases phases;
     struct wire_session session; /* after the request */
     bool in_transaction;         /* the transaction of the request is still open */
+    uint32_t receipt_bytes;      /* see node_answer */
     struct slice text;           /* node_answer.reason */
     struct slice body;           /* results, as encoded by the api module of the leader */
 };
@@ -441,7 +461,7 @@ int wire_snapshot_res_get(struct slice body, struct wire_snapshot_res *r) MUST_U
  *   32
  *   | key … condition … statements … crc32c |
  *
- *   condition:  flag RESULTS: u32 count, u64 digest, i64 wall ns; flag SEED: 4 u64;
+ *   condition:  flag RECORD: u32 bytes, a record (rq/wire/replay.h);
  *               flag IF_INDEX: u64 index;
  *               flag IF: u32 n, n statements: the query and, with flag IS, the expected
  *               rows, each as a statement without text. Its parameters are the values of the row.
@@ -482,29 +502,14 @@ enum { /* flags */
         * With TRANSACTION: its statements begin and end that transaction, and the first error ends
         * the entry. */
        WIRE_CMD_LOAD_TEXT = 64,
-       /* REQUEST: its first statements repeat the reads of a transaction. If their results differ
-        * from those that the client has received, nothing is changed. Set by the builder. */
-       WIRE_CMD_RESULTS = 128,
+       /* REQUEST: it has the record of the earlier steps of its transaction. Set by the builder. */
+       WIRE_CMD_RECORD = 128,
        WIRE_CMD_RESTORE = 256, /* LOAD_INSTALL with an origin. Set by the builder. */
        /* LOAD_CHUNK with u64 zero_pages before its bytes. Set by the builder. */
        WIRE_CMD_SPARSE = 512,
-       WIRE_CMD_SEED = 1024, /* the reads of RESULTS use random numbers. Set by the builder. */
        WIRE_CMD_SETTINGS =
            2048, /* LOAD_INSTALL ends with u32 settings, u16 index_build. Set by the builder. */
        WIRE_CMD_STORED = 0x4000, /* see wire_load.was_stored. Set by the builder. */
-};
-enum { WIRE_SEED_WORDS = 4 };
-struct wire_seed { /* secret */
-    uint64_t words[WIRE_SEED_WORDS];
-};
-/* The results that a client has received from the snapshot of a transaction. */
-struct wire_results {
-    uint32_t count;        /* of statements, from the first one */
-    uint64_t digest;       /* of their results (src/storage/db/sql/db_results.c) */
-    int64_t wall_ns;       /* the clock for the SQL functions of these statements */
-    struct wire_seed seed; /* the same for random() */
-    bool uses_seed;        /* a statement has used the seed; otherwise it is not encoded */
-    bool timed_out; /* a statement has timed out, so the reads cannot be repeated; not encoded */
 };
 enum wire_param_type { WIRE_NULL = 0, WIRE_INTEGER, WIRE_REAL, WIRE_TEXT, WIRE_BLOB };
 
@@ -525,7 +530,7 @@ void wire_cmd_begin(struct buf *b, enum wire_cmd_kind kind, uint16_t flags,
 void wire_cmd_statement(struct buf *b, struct slice sql);
 void wire_cmd_param(struct buf *b, const struct wire_param *p);
 /* Call it directly after wire_cmd_begin. No other condition is possible in addition. */
-void wire_cmd_results(struct buf *b, const struct wire_results *r);
+void wire_cmd_record(struct buf *b, struct slice record);
 /* Condition: an index; or, between begin and end, the query and its expected rows as statements
  * without text. */
 void wire_cmd_if_index(struct buf *b, uint64_t index);
@@ -584,11 +589,11 @@ struct wire_cmd { /* reader; slices are borrowed from the payload */
     uint16_t build; /* SQLite build of the leader that proposed it; 0: unknown */
     int64_t wall_ns;
     struct slice idempotency_key;
-    struct slice body;           /* all bytes between key and checksum */
-    struct wire_results results; /* flag RESULTS; else zeros */
-    uint64_t if_index;           /* flag IF_INDEX; else 0 */
-    uint32_t if_count;           /* flag IF: number of statements, query and rows */
-    struct slice if_body;        /* private */
+    struct slice body;    /* all bytes between key and checksum */
+    struct slice record;  /* flag RECORD: not empty, and not validated; else empty */
+    uint64_t if_index;    /* flag IF_INDEX; else 0 */
+    uint32_t if_count;    /* flag IF: number of statements, query and rows */
+    struct slice if_body; /* private */
     uint32_t statement_count;
     struct slice rest;     /* private: unread statements */
     uint32_t params_left;  /* private: unread parameters of the current statement */
@@ -607,6 +612,7 @@ void wire_cmd_if_open(const struct wire_cmd *c, struct wire_cmd *condition);
 /* Returns true if the command needs the writer even if it only reads (key or condition). Reads only
  * the head. */
 bool wire_cmd_must_log(struct slice payload);
+bool wire_cmd_has_record(struct slice payload); /* reads only the head */
 /* Read the next statement: SQL text and number of parameters. Unread parameters of the previous one
  * are skipped. Returns 0, or ERR_EOF at the end. */
 int wire_cmd_next(struct wire_cmd *c, struct slice *sql, uint32_t *param_count) MUST_USE;

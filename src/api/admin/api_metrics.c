@@ -370,7 +370,7 @@ static void metrics_node(const struct metrics *m)
           c->writers.waiting);
     COUNTER("transactions_aborted_total",
             "Transactions that were rolled back because they made other writes wait.",
-            c->transactions_aborted);
+            c->transactions.aborted);
     family(m, "read_connections", "gauge", "Connections to the database for reads.");
     value_of(m, "read_connections", "state", "busy", s->readers.busy);
     value_of(m, "read_connections", "state", "idle",

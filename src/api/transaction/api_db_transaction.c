@@ -212,7 +212,7 @@ static void begin(struct api_request *r, const struct node_answer *found)
         return;
     }
     if (r->params.mode.len > 0 && !mode_parse(r->params.mode, &mode)) {
-        api_reply_text(r, 400, "mode must be write, deferred or read");
+        api_reply_text(r, 400, "mode must be write, concurrent, exclusive, deferred or read");
         return;
     }
     /* A body such as {} or [] is accepted. One with a string probably has statements. */
@@ -237,6 +237,7 @@ static void begin(struct api_request *r, const struct node_answer *found)
                                       : err_text_of(ERR_NOMEM));
         return;
     }
+    s->transaction->begin_index = api_baton_begin_index(slice_str(s->baton));
     api_stream_keep(s);
     (void)snprintf(text, sizeof(text), "{\"transaction\":\"%s\"}", s->baton);
     api_reply_json(r, slice_str(text));

@@ -254,15 +254,15 @@ static bool exceeds_share(const struct api_streams *all, uint64_t database_id,
     return !catalog_share_allows(own, total, more, max);
 }
 
-static size_t read_bytes_of(const struct api_stream *s)
+static size_t record_bytes_of(const struct api_stream *s)
 {
-    return s->transaction ? buf_len(&s->transaction->reads) : 0;
+    return s->transaction ? s->transaction->record.counted_bytes : 0;
 }
 
-bool api_streams_reads_exceed_share(const struct api *a, uint64_t database_id, size_t more)
+bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id, size_t more)
 {
-    return exceeds_share(a->streams, database_id, read_bytes_of, a->bytes.transactions, more,
-                         a->limits.all_repeated_read_bytes);
+    return exceeds_share(a->streams, database_id, record_bytes_of, a->bytes.transactions, more,
+                         a->limits.all_record_bytes);
 }
 
 int api_stream_open(const struct api_request *r, bool fixed, struct api_stream **out)
@@ -521,7 +521,7 @@ void api_stream_savepoints_follow(struct api_stream *s, const struct sql_control
 void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
 {
     const struct api_streams *all = a->streams;
-    uint64_t count = 0, text_bytes = 0, transactions = 0, read_bytes = 0;
+    uint64_t count = 0, text_bytes = 0, transactions = 0, record_bytes = 0;
 
     for (uint32_t i = 0; i < all->cap; i++) {
         const struct api_stream *s = all->slots[i];
@@ -534,9 +534,9 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
         if (!s->transaction)
             continue;
         transactions++;
-        read_bytes += buf_len(&s->transaction->reads);
-        visit(ctx, "bytes of the reads of a transaction", buf_len(&s->transaction->reads),
-              a->limits.repeated_read_bytes);
+        record_bytes += s->transaction->record.counted_bytes;
+        visit(ctx, "bytes of the record of a transaction", s->transaction->record.counted_bytes,
+              a->limits.record_bytes);
     }
     visit(ctx, "streams", count, a->limits.streams);
     visit(ctx, "counted streams", all->count, count);
@@ -544,8 +544,8 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx)
     visit(ctx, "counted bytes of stored texts", all->text_bytes, text_bytes);
     visit(ctx, "open transactions", transactions, a->transactions.open_max);
     visit(ctx, "counted transactions", a->transaction_count, transactions);
-    visit(ctx, "bytes of the reads of transactions", read_bytes, a->limits.all_repeated_read_bytes);
-    visit(ctx, "counted bytes of reads", a->bytes.transactions, read_bytes);
+    visit(ctx, "bytes of the records of transactions", record_bytes, a->limits.all_record_bytes);
+    visit(ctx, "counted bytes of records", a->bytes.transactions, record_bytes);
 }
 
 /* ---- /status --------------------------------------------------------------------------------- */

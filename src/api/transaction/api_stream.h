@@ -37,8 +37,8 @@ struct api_stream {
 int api_stream_open(const struct api_request *r, bool fixed, struct api_stream **out) MUST_USE;
 /* Returns false if the node or its database has reached its limit, or its share, of open transactions. */
 bool api_stream_may_begin(const struct api_stream *s);
-/* Returns true if the deferred transactions of a database may not keep `more` bytes of reads. */
-bool api_streams_reads_exceed_share(const struct api *a, uint64_t database_id, size_t more);
+/* Returns true if the transactions of a database may not keep `more` bytes of records. */
+bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id, size_t more);
 /* Makes the stream idle. It gets a new baton unless it is fixed. */
 void api_stream_keep(struct api_stream *s);
 /* Returns the idle stream with this baton, which is in use from now on; NULL: there is none, other

@@ -2,8 +2,17 @@
 #include "api_transaction.h"
 #include "api_stream.h"
 
+#include <rq/util/clamp.h>
 #include <rq/util/text.h>
 #include <stdio.h>
+
+enum {
+    /* A concurrent transaction is usually suspended. Up to this size, it sends its record without
+     * being asked. */
+    EAGER_RECORD_BYTES = 64 * 1024,
+    REPEAT_PAUSE_MS = 25,
+    REPEAT_MS = 10 * 1000, /* for an election */
+};
 
 static const struct slice no_key = {NULL, 0};
 
@@ -105,54 +114,10 @@ static void writer_release(const struct api_transaction *t)
     rollback_submit(t->api, request, t->number);
 }
 
-/* ---- the reads of a deferred transaction ----------------------------------------------------- */
-
-static void reads_drop(struct api_transaction *t)
-{
-    t->api->bytes.transactions -= buf_len(&t->reads);
-    buf_reset(&t->reads, 0);
-}
-
-static void reads_append(struct api_transaction *t, struct slice payload)
-{
-    size_t before = buf_len(&t->reads);
-
-    if (t->mode != SQL_TRANSACTION_DEFERRED || t->reads.failed)
-        return;
-    const bool exceeds = api_streams_reads_exceed_share(t->api, t->database_id, payload.len);
-    if (before == 0)
-        wire_cmd_begin(&t->reads, WIRE_CMD_REQUEST, 0, no_key);
-    const struct mem_scope outer = mem_enter(
-        node_memory_account(t->api->node, t->database_id, NODE_MEMORY_INPUT), MEM_LIMITED);
-    wire_cmd_join(&t->reads, payload);
-    (void)mem_leave(outer);
-    t->api->bytes.transactions += buf_len(&t->reads) - before;
-    if (exceeds || t->reads.failed || t->seen.timed_out ||
-        t->api->bytes.transactions > t->api->limits.all_repeated_read_bytes) {
-        reads_drop(t);
-        t->reads.failed = ERR_TOO_BIG;
-    }
-}
-
-/* Builds the payload that repeats the reads before the new statements. No read can follow. */
-static int reads_repeat(struct api_transaction *t, struct slice statements, struct buf *out)
-{
-    size_t before = buf_len(&t->reads);
-    int rc = wire_cmd_finish(&t->reads);
-
-    t->api->bytes.transactions += buf_len(&t->reads) - before;
-    if (rc)
-        return rc;
-    wire_cmd_begin(out, WIRE_CMD_REQUEST, cmd_of(statements).flags, no_key);
-    wire_cmd_results(out, &t->seen);
-    wire_cmd_join(out, buf_slice(&t->reads));
-    wire_cmd_join(out, statements);
-    return wire_cmd_finish(out);
-}
-
 /* ---- states ---------------------------------------------------------------------------------- */
 
 static node_reply_fn read_replied, write_replied, commit_replied;
+static void pause_ended(struct env_timer *timer);
 
 #define TO(state) (1U << API_TRANSACTION_##state)
 /* The states of an open transaction. All others are final. */
@@ -190,11 +155,12 @@ static void move(struct api_transaction *t, enum api_transaction_state next)
     if (t->state == API_TRANSACTION_READING) {
         if (t->api->node)
             node_snapshot_release(t->api->node, t->number);
-        reads_drop(t);
     } else if (t->state != API_TRANSACTION_NEW && next > API_TRANSACTION_COMMITTED) {
         writer_release(t);
     }
     t->state = next;
+    if (!api_transaction_is_open(t))
+        api_transaction_record_drop(t);
 }
 
 const char *api_transaction_state_name(const struct api_transaction *t)
@@ -227,15 +193,19 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
         return NULL;
     t->api = a;
     t->mode = mode;
+    t->is_concurrent = mode == SQL_TRANSACTION_CONCURRENT;
     t->number = number;
     (void)text_copy(t->database, sizeof(t->database), r->database);
     t->database_id = r->database_id;
     t->began_ns = env_now_ns(a->env);
     t->session = session;
-    t->first_session = *session;
     t->user = copy_to(t->credentials, user);
     t->password = copy_to(t->credentials + user.len, password);
-    buf_init(&t->reads, a->limits.repeated_read_bytes);
+    buf_init(&t->record.steps, LIMIT_ENTRY_BYTES);
+    t->record.is_complete = mode != SQL_TRANSACTION_READ && mode != SQL_TRANSACTION_EXCLUSIVE;
+    for (size_t i = 0; i < WIRE_SEED_WORDS; i++)
+        t->record.seed.words[i] = env_random_u64(a->env);
+    env_timer_init(&t->step.pause, a->env, pause_ended, t);
     a->transaction_count++;
     return t;
 }
@@ -247,7 +217,8 @@ void api_transaction_end(struct api_transaction *t)
     if (api_transaction_is_open(t))
         move(t, t->state == API_TRANSACTION_COMMITTING ? API_TRANSACTION_UNKNOWN
                                                        : API_TRANSACTION_ABORTED);
-    ASSERT(buf_len(&t->reads) == 0);
+    env_timer_disarm(&t->step.pause);
+    ASSERT(buf_len(&t->record.steps) == 0);
     ASSERT(t->api->transaction_count > 0);
     t->api->transaction_count--;
     mem_wipe(t->credentials, t->user.len + t->password.len);
@@ -297,60 +268,167 @@ static bool refuses(struct api_transaction *t, struct node_answer *now)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
-/* Returns as api_transaction_execute. If it returns false, nothing was done. */
-static bool step_submit(struct api_transaction *t, const struct api_transaction_request *ask,
-                        enum wire_step step, struct slice payload, struct node_answer *now)
+/* Sends an attempt of t->step. Returns as node_submit. */
+static int attempt_submit(struct api_transaction *t, const struct api_transaction_request *ask,
+                          bool with_record)
 {
-    struct node_request request = request_of(ask, t->number, step, payload);
-    const enum api_transaction_state next = state_of_step[step];
+    const struct slice payload = buf_slice(&ask->request->conn->payload);
+    struct node_request request = request_of(ask, t->number, t->step.kind, payload);
+    struct buf joined;
+    int rc = 0;
 
-    request.f.session = step == WIRE_STEP_BEGIN ? t->first_session : *t->session;
-    if (step == WIRE_STEP_SNAPSHOT) {
-        t->seen = (struct wire_results){.wall_ns = env_wall_ns(t->api->env)};
-        for (size_t i = 0; i < WIRE_SEED_WORDS; i++)
-            t->seen.seed.words[i] = env_random_u64(t->api->env);
+    buf_init(&joined, LIMIT_ENTRY_BYTES);
+    t->step.has_record = with_record && buf_len(&t->record.steps) > 0;
+    if (t->step.has_record) {
+        rc = api_transaction_record_attach(t, payload, &joined);
+        request.f.payload = buf_slice(&joined);
     }
-    if (step == WIRE_STEP_READ)
+    request.f.session = *t->session;
+    request.f.begin_index = t->begin_index;
+    request.f.replay = (struct wire_replay){.serial = ++t->record.serial,
+                                            .after = t->record.after,
+                                            .resumable = t->record.is_complete,
+                                            .records = t->step.records,
+                                            .concurrent = t->is_concurrent,
+                                            .seed = t->record.seed};
+    if (t->step.kind == WIRE_STEP_READ)
         request.f.level = WIRE_LEVEL_NONE;
-    request.seen = t->seen;
+    request.snapshot_wall_ns = t->snapshot_wall_ns;
     ASSERT(request.f.database_id == t->database_id);
-    *now = (struct node_answer){
-        .rc = api_submit(t->api, &request, states[next].reply, t, &ask->request->ticket)};
+    if (rc == 0)
+        rc = api_submit(t->api, &request, states[state_of_step[t->step.kind]].reply, t,
+                        &ask->request->ticket);
+    buf_fini(&joined);
+    return rc;
+}
+
+/* Sends the payload of the request's connection. Returns as api_transaction_execute. If it returns
+ * false, nothing was done. */
+static bool step_submit(struct api_transaction *t, const struct api_transaction_request *ask,
+                        enum wire_step step, struct node_answer *now)
+{
+    const size_t payload_bytes = buf_len(&ask->request->conn->payload);
+    const bool on_writer = step < WIRE_STEP_SNAPSHOT;
+    const bool is_eager = on_writer && t->is_concurrent &&
+                          buf_len(&t->record.steps) + payload_bytes <= EAGER_RECORD_BYTES;
+
+    t->step.kind = step;
+    t->step.records =
+        step != WIRE_STEP_COMMIT && api_transaction_record_reserve(t, payload_bytes, on_writer);
+    t->step.was_lost = false;
+    t->step.until_ns = 0;
+    if (step == WIRE_STEP_SNAPSHOT)
+        t->snapshot_wall_ns = env_wall_ns(t->api->env);
+    *now = (struct node_answer){.rc = attempt_submit(t, ask, step == WIRE_STEP_BEGIN || is_eager)};
     if (now->rc)
         return false;
     t->pending = *ask;
-    move(t, next);
+    move(t, state_of_step[step]);
     return true;
+}
+
+/* Returns true if a leader can execute the next step without any earlier state. */
+static bool can_resume(const struct api_transaction *t)
+{
+    return t->record.is_complete || t->record.after == 0;
 }
 
 /* Executes the first statements that need the writer. Returns as api_transaction_execute. */
 static bool writer_acquire(struct api_transaction *t, const struct api_transaction_request *ask,
                            struct node_answer *now)
 {
-    const struct slice statements = buf_slice(&ask->request->conn->payload);
-    struct buf payload;
-
     if (t->mode == SQL_TRANSACTION_READ) {
         *now = (struct node_answer){.rc = ERR_READ_ONLY,
                                     .text = "attempt to write in a read-only transaction"};
         return false;
     }
-    if (t->seen.count == 0)
-        return step_submit(t, ask, WIRE_STEP_BEGIN, statements, now);
-    buf_init(&payload, LIMIT_ENTRY_BYTES);
+    if (can_resume(t))
+        return step_submit(t, ask, WIRE_STEP_BEGIN, now);
     *now = (struct node_answer){
         .rc = ERR_SQL,
         .reason = "its reads are too many or too slow to repeat them before its first "
                   "write; begin it in mode write (BEGIN IMMEDIATE)"};
-    bool sent = reads_repeat(t, statements, &payload) == 0 &&
-                step_submit(t, ask, WIRE_STEP_BEGIN, buf_slice(&payload), now);
-    buf_fini(&payload);
-    if (!sent)
-        fail_by(t, now);
-    return sent;
+    fail_by(t, now);
+    return false;
+}
+
+/* ---- further attempts of a step -------------------------------------------------------------- */
+
+static bool is_loss_of_leader(const struct node_answer *a)
+{
+    switch (a->rc) {
+    case ERR_NO_LEADER:
+    case ERR_NOT_LEADER:
+    case ERR_NOT_OPEN:
+    case ERR_REFUSED:
+    case ERR_RESET:
+        return true;
+    case ERR_CANCELED: /* by a leader that stops, not by the client */
+        return a->outcome == WIRE_OUTCOME_NOT_EXECUTED;
+    default:
+        return false;
+    }
+}
+
+/* Returns true if the pending step is sent again, with the record. Otherwise *a is final. */
+static bool step_repeat(struct api_transaction *t, struct node_answer *a)
+{
+    struct api_transaction_step *step = &t->step;
+
+    if (a->rc == 0 || !api_transaction_is_open(t) || !can_resume(t))
+        return false;
+    if (!wire_changed_nothing(a->outcome)) {
+        /* A COMMIT may have been applied. Other steps get one more attempt, because the step itself
+         * may be the cause. */
+        if (step->kind == WIRE_STEP_COMMIT || step->was_lost)
+            return false;
+        step->was_lost = true;
+    }
+    t->pending.request->ticket = 0;
+    if (a->rc == ERR_STALE && !step->has_record && buf_len(&t->record.steps) > 0) {
+        *a = (struct node_answer){.rc = attempt_submit(t, &t->pending, true),
+                                  .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+        return a->rc == 0;
+    }
+    const uint64_t now_ns = env_now_ns(t->api->env);
+    if (step->until_ns == 0) {
+        const uint64_t timeout_ms = request_of(&t->pending, 0, step->kind, no_key).f.timeout_ms;
+        step->until_ns = now_ns + min_u64(timeout_ms, REPEAT_MS) * ENV_MS_NS;
+    }
+    if (!is_loss_of_leader(a) || now_ns >= step->until_ns || t->api->stopping)
+        return false;
+    env_timer_arm(&step->pause, REPEAT_PAUSE_MS * ENV_MS_NS);
+    return true;
+}
+
+static void pause_ended(struct env_timer *timer)
+{
+    struct api_transaction *t = timer->ctx;
+    struct node_answer a = {.rc = ERR_ABORTED, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+
+    /* A large record is not copied until a leader asks for it. */
+    if (api_transaction_is_open(t))
+        a.rc = attempt_submit(t, &t->pending, t->step.kind == WIRE_STEP_BEGIN);
+    if (a.rc)
+        states[state_of_step[t->step.kind]].reply(t, &a);
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
+
+/* The client gets the results in *a. Moves their receipt to the record. */
+static void step_executed(struct api_transaction *t, struct node_answer *a)
+{
+    struct slice receipt = slice_of(NULL, 0);
+
+    if (a->receipt_bytes > 0) {
+        a->body.len -= a->receipt_bytes;
+        receipt = slice_of(a->body.data + a->body.len, a->receipt_bytes);
+    }
+    if (t->step.kind != WIRE_STEP_COMMIT && api_transaction_is_open(t))
+        api_transaction_record_append(t, buf_slice(&t->pending.request->conn->payload), receipt);
+    t->record.after = t->record.serial;
+    *t->session = a->session;
+}
 
 /* Returns the request that *a answers. If api_transaction_abort has ended the transaction
  * meanwhile, *a gets that reason. */
@@ -358,10 +436,10 @@ static struct api_transaction_request pending_end(struct api_transaction *t, str
 {
     const struct api_transaction_request ask = t->pending;
 
+    if (a->rc == 0 && !a->writes)
+        step_executed(t, a);
     t->pending.request = NULL;
     ask.request->ticket = 0;
-    if (a->rc == 0 && !a->writes)
-        *t->session = a->session;
     if (t->state == API_TRANSACTION_ABORTED)
         *a = (struct node_answer){
             .rc = ERR_ABORTED, .outcome = WIRE_OUTCOME_ROLLED_BACK, .text = t->why.text};
@@ -378,10 +456,7 @@ static void read_replied(void *ctx, const struct node_answer *answer)
         node_snapshot_release(t->api->node, t->number); /* the abort could not, during the read */
     } else if (a.rc) {
         fail_by(t, &a);
-    } else if (!a.writes) {
-        t->seen = a.seen;
-        reads_append(t, buf_slice(&ask.request->conn->payload));
-    } else if (writer_acquire(t, &ask, &a)) {
+    } else if (a.writes && writer_acquire(t, &ask, &a)) {
         return;
     }
     ask.reply(ask.request->conn, &a);
@@ -391,8 +466,10 @@ static void write_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_transaction *t = ctx;
     struct node_answer a = *answer;
-    const struct api_transaction_request ask = pending_end(t, &a);
 
+    if (step_repeat(t, &a))
+        return;
+    const struct api_transaction_request ask = pending_end(t, &a);
     if (t->state == API_TRANSACTION_ABORTED)
         writer_release(t); /* a BEGIN may have reached the leader after the first ROLLBACK */
     else if (a.rc)
@@ -411,8 +488,10 @@ static void commit_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_transaction *t = ctx;
     struct node_answer a = *answer;
-    const struct api_transaction_request ask = pending_end(t, &a);
 
+    if (step_repeat(t, &a))
+        return;
+    const struct api_transaction_request ask = pending_end(t, &a);
     ASSERT(t->state == API_TRANSACTION_COMMITTING);
     if (a.rc == 0) {
         move(t, a.in_transaction ? API_TRANSACTION_WRITING : API_TRANSACTION_COMMITTED);
@@ -442,20 +521,21 @@ bool api_transaction_execute(struct api_transaction *t, const struct api_transac
                              const struct api_transaction_statements *statements,
                              struct node_answer *now)
 {
-    const struct slice payload = buf_slice(&ask->request->conn->payload);
+    const bool has_snapshot =
+        t->mode == SQL_TRANSACTION_DEFERRED || t->mode == SQL_TRANSACTION_READ;
 
     if (refuses(t, now))
         return false;
+    t->step.statement_count = statements->count;
     /* For /status. */
     t->statement_count += statements->count;
     (void)text_copy(t->last_statement, sizeof(t->last_statement), statements->last);
     if (t->state == API_TRANSACTION_WRITING)
-        return step_submit(t, ask, WIRE_STEP_CONTINUE, payload, now);
-    if (statements->writes || t->mode == SQL_TRANSACTION_WRITE)
+        return step_submit(t, ask, WIRE_STEP_CONTINUE, now);
+    if (statements->writes || !has_snapshot)
         return writer_acquire(t, ask, now);
     return step_submit(t, ask,
-                       t->state == API_TRANSACTION_NEW ? WIRE_STEP_SNAPSHOT : WIRE_STEP_READ,
-                       payload, now);
+                       t->state == API_TRANSACTION_NEW ? WIRE_STEP_SNAPSHOT : WIRE_STEP_READ, now);
 }
 
 bool api_transaction_commit(struct api_transaction *t, const struct api_transaction_request *ask,
@@ -471,5 +551,5 @@ bool api_transaction_commit(struct api_transaction *t, const struct api_transact
         return false;
     }
     now->rc = payload_empty(payload, key);
-    return now->rc == 0 && step_submit(t, ask, WIRE_STEP_COMMIT, buf_slice(payload), now);
+    return now->rc == 0 && step_submit(t, ask, WIRE_STEP_COMMIT, now);
 }

@@ -1,11 +1,12 @@
 /* api_transaction.h — a transaction over several requests (docs/decisions/0027). This module owns its
  * state, on the node where it began, and chooses the step of each request to src/node. The lower
  * layers only have what it holds: a read connection (request_read.c), or the lock of the leader's
- * writer (writer_holder.c). They may take that away; the next step then fails with ERR_ABORTED.
+ * writer (writer_holder.c). They may take that away. The next step then resumes the transaction
+ * from its record (docs/decisions/0083), or fails with ERR_ABORTED.
  *
  *   NEW ──► READING ──► WAITING ──► WRITING ⇄ COMMITTING ──► COMMITTED, or UNKNOWN
  *    │                     ▲
- *    └─────────────────────┘ mode write, or the first statement writes
+ *    └─────────────────────┘ it is not deferred, or its first statement writes
  *
  * NEW and READING commit without a request. Each of the first five states can change to ABORTED.
  * The table in api_transaction.c has all transitions.
@@ -23,7 +24,7 @@ enum api_transaction_state {
     API_TRANSACTION_NEW,        /* src/node has not seen it */
     API_TRANSACTION_READING,    /* it has a snapshot of this node */
     API_TRANSACTION_WAITING,    /* its first request for the leader's writer has no reply yet */
-    API_TRANSACTION_WRITING,    /* it holds the writer */
+    API_TRANSACTION_WRITING,    /* it holds the writer, or the leader has suspended it */
     API_TRANSACTION_COMMITTING, /* its COMMIT waits for the writer's job, then for a quorum */
     API_TRANSACTION_COMMITTED,
     API_TRANSACTION_ROLLED_BACK, /* by one of its statements, following the rules of SQLite */
@@ -41,17 +42,31 @@ struct api_transaction_request {
 struct api_transaction {
     struct api *api;
     enum sql_transaction_mode mode;
+    bool is_concurrent; /* by its mode, or by the setting of its database */
     enum api_transaction_state state;
     uint64_t number;                      /* wire_forward.transaction */
     char database[WIRE_DATABASE_MAX + 1]; /* "": `default` */
     uint64_t database_id;
     uint64_t began_ns;
-    struct wire_session *session;      /* borrowed until api_transaction_end */
-    struct wire_session first_session; /* its value before the first statement */
-    /* Mode deferred: an unfinished payload with the statements that were executed on the snapshot.
-     * It has failed if they exceed a limit; then the transaction cannot write. */
-    struct buf reads;
-    struct wire_results seen;
+    struct wire_session *session; /* borrowed until api_transaction_end */
+    uint64_t begin_index;         /* see wire_forward; set by the caller if COMMIT can have a key */
+    int64_t snapshot_wall_ns;
+    struct api_transaction_record {
+        struct buf steps;       /* rq/wire/replay.h */
+        bool is_complete;       /* otherwise `steps` is empty, and stays so */
+        size_t counted_bytes;   /* its part of api.bytes.transactions */
+        uint32_t serial, after; /* see struct wire_replay */
+        struct wire_seed seed;
+    } record;
+    struct api_transaction_step { /* of the pending request */
+        enum wire_step kind;
+        uint32_t statement_count;
+        bool records;           /* the record has room for it */
+        bool has_record;        /* it was sent with the record */
+        bool was_lost;          /* an attempt has reached a leader, and got no reply */
+        uint64_t until_ns;      /* end of the attempts to reach a leader; 0: none has failed */
+        struct env_timer pause; /* before the next attempt */
+    } step;
     struct api_transaction_request pending; /* request NULL: none */
     struct err_text why;                    /* for the client, in the states after COMMITTED */
     uint64_t statement_count;
@@ -105,6 +120,18 @@ int api_transaction_submit(const struct api_transaction_request *ask, uint64_t n
 void api_writer_release(const struct api_request *r, uint64_t number);
 /* api_pages_hold.c: handles a valid HOLD with this transaction. */
 void api_pages_hold(struct api_request *r, uint64_t number);
+
+/* api_transaction_record.c: makes room for the next step. Returns false if there is none; the record
+ * is unchanged. is_optional: the transaction could commit without a record. */
+bool api_transaction_record_reserve(struct api_transaction *t, size_t payload_bytes,
+                                    bool is_optional);
+/* Adds the step, before t->session changes. Without room or a receipt, the record is dropped. */
+void api_transaction_record_append(struct api_transaction *t, struct slice payload,
+                                   struct slice receipt);
+void api_transaction_record_drop(struct api_transaction *t);
+/* Builds the payload with the record in the empty buffer out. Returns 0, ERR_TOO_BIG, ERR_NOMEM. */
+int api_transaction_record_attach(const struct api_transaction *t, struct slice payload,
+                                  struct buf *out);
 
 const char *api_transaction_state_name(const struct api_transaction *t); /* if open; static */
 

@@ -50,8 +50,12 @@ static enum sql_transaction_mode take_mode(struct parser *p)
 {
     enum sql_transaction_mode mode = SQL_TRANSACTION_DEFERRED;
 
-    if (take_word(p, "IMMEDIATE") || take_word(p, "EXCLUSIVE"))
+    if (take_word(p, "IMMEDIATE"))
         mode = SQL_TRANSACTION_WRITE;
+    else if (take_word(p, "EXCLUSIVE"))
+        mode = SQL_TRANSACTION_EXCLUSIVE;
+    else if (take_word(p, "CONCURRENT"))
+        mode = SQL_TRANSACTION_CONCURRENT;
     else if (take_word(p, "READONLY"))
         mode = SQL_TRANSACTION_READ;
     else
@@ -92,6 +96,8 @@ struct sql_control sql_control_parse(struct slice sql)
 const char *sql_transaction_mode_name(enum sql_transaction_mode mode)
 {
     static const char *const names[] = {[SQL_TRANSACTION_WRITE] = "write",
+                                        [SQL_TRANSACTION_CONCURRENT] = "concurrent",
+                                        [SQL_TRANSACTION_EXCLUSIVE] = "exclusive",
                                         [SQL_TRANSACTION_DEFERRED] = "deferred",
                                         [SQL_TRANSACTION_READ] = "read"};
     return names[mode];

@@ -14,7 +14,7 @@
 enum {
     CMD_VERSION = 2,
     CMD_CRC = 4,
-    CMD_CONDITION = WIRE_CMD_IF_INDEX | WIRE_CMD_IF | WIRE_CMD_IS | WIRE_CMD_RESULTS,
+    CMD_CONDITION = WIRE_CMD_IF_INDEX | WIRE_CMD_IF | WIRE_CMD_IS | WIRE_CMD_RECORD,
     CMD_FLAGS_GIVEN =
         WIRE_CMD_TRANSACTION | WIRE_CMD_QUEUED | WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT,
     CMD_FLAGS = CMD_FLAGS_GIVEN | CMD_CONDITION
@@ -106,18 +106,15 @@ static void flag_set(struct buf *b, uint16_t flags)
     put_u16(at, get_u16(at) | flags);
 }
 
-void wire_cmd_results(struct buf *b, const struct wire_results *r)
+void wire_cmd_record(struct buf *b, struct slice record)
 {
-    wire_give_u32(b, r->count);
-    wire_give_u64(b, r->digest);
-    wire_give_u64(b, (uint64_t)r->wall_ns);
-    for (size_t i = 0; r->uses_seed && i < WIRE_SEED_WORDS; i++)
-        wire_give_u64(b, r->seed.words[i]);
+    wire_give_u32(b, (uint32_t)record.len);
+    (void)buf_append_slice(b, record);
     if (b->failed)
         return;
     ASSERT((get_u16(head_of(b) + AT_FLAGS) & CMD_CONDITION) == 0);
     ASSERT(get_u32(head_of(b) + AT_COUNT) == 0);
-    flag_set(b, WIRE_CMD_RESULTS | (r->uses_seed ? WIRE_CMD_SEED : 0));
+    flag_set(b, WIRE_CMD_RECORD);
 }
 
 void wire_cmd_if_index(struct buf *b, uint64_t index)
@@ -444,16 +441,10 @@ static void condition_take(struct wire_reader *r, struct wire_cmd *c)
 {
     c->if_index = 0;
     c->if_count = 0;
-    c->results = (struct wire_results){0};
-    if (c->flags & WIRE_CMD_RESULTS) {
-        c->results.count = wire_take_u32(r);
-        c->results.digest = wire_take_u64(r);
-        c->results.wall_ns = (int64_t)wire_take_u64(r);
-        c->results.uses_seed = (c->flags & WIRE_CMD_SEED) != 0;
-        for (size_t i = 0; c->results.uses_seed && i < WIRE_SEED_WORDS; i++)
-            c->results.seed.words[i] = wire_take_u64(r);
-        if (c->results.count > c->statement_count)
-            r->bad = true;
+    c->record = slice_of(NULL, 0);
+    if (c->flags & WIRE_CMD_RECORD) {
+        c->record = wire_take_slice(r, wire_take_u32(r));
+        r->bad |= c->record.len == 0;
     }
     if (c->flags & WIRE_CMD_IF_INDEX)
         c->if_index = wire_take_u64(r);
@@ -484,14 +475,14 @@ static int head_check(const uint8_t *head, bool sealed)
     if (head[AT_KIND] >= WIRE_CMD_LOAD_CHUNK &&
         (flags || get_u16(head + AT_KEY_LEN) || get_u32(head + AT_COUNT)))
         return ERR_PROTOCOL;
-    if (flags & ~(CMD_FLAGS | (flags & WIRE_CMD_RESULTS ? WIRE_CMD_SEED : 0)))
+    if (flags & ~CMD_FLAGS)
         return ERR_PROTOCOL;
     if ((flags & (WIRE_CMD_MAINTENANCE | WIRE_CMD_LOAD_TEXT)) && head[AT_KIND] != WIRE_CMD_EXECUTE)
         return ERR_PROTOCOL;
     if ((flags & WIRE_CMD_IS) && !(flags & WIRE_CMD_IF))
         return ERR_PROTOCOL;
-    if ((flags & WIRE_CMD_RESULTS) &&
-        (head[AT_KIND] != WIRE_CMD_REQUEST || (flags & CMD_CONDITION) != WIRE_CMD_RESULTS))
+    if ((flags & WIRE_CMD_RECORD) &&
+        (head[AT_KIND] != WIRE_CMD_REQUEST || (flags & CMD_CONDITION) != WIRE_CMD_RECORD))
         return ERR_PROTOCOL;
     if (head[AT_KIND] == WIRE_CMD_QUERY && get_u16(head + AT_KEY_LEN) > 0)
         return ERR_PROTOCOL; /* a read needs no idempotency key */
@@ -561,7 +552,7 @@ FLATTEN int wire_cmd_open(struct slice payload, bool sealed, struct wire_cmd *c)
     c->body = slice_of(head + WIRE_CMD_HEAD + key_len, body_len - WIRE_CMD_HEAD - key_len);
     c->load = (struct wire_load){0};
     if (c->kind > WIRE_CMD_QUERY) {
-        c->results = (struct wire_results){0};
+        c->record = slice_of(NULL, 0);
         c->if_index = 0;
         c->if_count = 0;
         c->rest = slice_of(NULL, 0);
@@ -594,6 +585,11 @@ bool wire_cmd_must_log(struct slice payload)
         return false;
     return get_u16(payload.data + AT_KEY_LEN) > 0 ||
            (get_u16(payload.data + AT_FLAGS) & CMD_CONDITION) != 0;
+}
+
+bool wire_cmd_has_record(struct slice payload)
+{
+    return payload.len >= WIRE_CMD_HEAD && (get_u16(payload.data + AT_FLAGS) & WIRE_CMD_RECORD);
 }
 
 static void keep_rest(struct wire_cmd *c, const struct wire_reader *r)

@@ -149,6 +149,9 @@ static inline void wire_give_text(struct buf *b, struct slice s, size_t max)
     (void)buf_append_slice(b, s);
 }
 
+/* wire_msg.c */
+void wire_give_session(struct buf *out, const struct wire_session *s);
+void wire_take_session(struct wire_reader *r, struct wire_session *s);
 /* wire_cmd.c: starts a payload on an empty buffer. */
 void wire_cmd_head(struct buf *b, enum wire_cmd_kind kind, uint16_t flags, size_t key_len);
 /* wire_catalog.c: reads a text that is empty or a valid name of a database. */

@@ -18,12 +18,15 @@
  *   index    u16 rc, u64 term, u64 index
  *   session  u8 flags (1 own, 2 has settings); if own: u32 settings, i64 rowid, i64 changes, i64
  *            total changes
- *   forward  u8 kind, u8 level, u8 flags (1 further, 2 in parts), u8 step, u32 encode options,
- *            u64 timeout ms, u64 linearizable timeout ms, u64 db timeout ns, u64 wait index, u64
- *            transaction, session, T user, T password, B command
+ *   replay   u32 serial, u32 after, u8 flags (1 resumable, 2 records, 4 concurrent), 4 u64 seed
+ *   forward  u8 kind, u8 level, u8 flags (1 further, 2 in parts, 4 repeated, 8 replay), u8 step, u32
+ *            encode options, u64 timeout ms, u64 linearizable timeout ms, u64 db timeout ns, u64 wait
+ *            index, u64 transaction, with flag 4 or 8 u64 begin index, with flag 8 replay, session,
+ *            T user, T password, B command
  *   forward reply
- *            u16 rc, u8 flags (1 more, 2 in transaction), session, u64 raft index, u64 queue, u64
- *            sync, u64 quorum, u64 apply, u64 wait, u64 run ns, B error text, B encoded results
+ *            u16 rc, u8 flags (1 more, 2 in transaction, 4 receipt), u8 outcome, session, u64 raft
+ *            index, u64 queue, u64 sync, u64 quorum, u64 apply, u64 wait, u64 run ns, B error text, B
+ *            encoded results, with flag 4 u32 receipt bytes
  *   forward pull
  *            u8 flags (1 stop, 2 cancel) */
 #include "wire_int.h"
@@ -40,8 +43,9 @@ enum {
     FLAG_SPARE = 16,
     FLAG_READING = 32
 };
-enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4 };
-enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2 };
+enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4, FLAG_REPLAY = 8 };
+enum { FLAG_RESUMABLE = 1, FLAG_RECORDS = 2, FLAG_CONCURRENT = 4 };
+enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2, FLAG_RECEIPT = 4 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
 enum { FLAG_ZSTD = 1, FLAG_LAST_RESORT = 2 };
@@ -329,7 +333,7 @@ int wire_index_get(struct slice body, struct wire_index *a)
     return wire_reader_end(&r);
 }
 
-static void give_session(struct buf *out, const struct wire_session *s)
+void wire_give_session(struct buf *out, const struct wire_session *s)
 {
     wire_give_u8(out, (uint8_t)((s->own ? FLAG_OWN : 0) | (s->has_settings ? FLAG_SETTINGS : 0) |
                                 (s->transaction ? FLAG_TRANSACTION : 0)));
@@ -341,7 +345,7 @@ static void give_session(struct buf *out, const struct wire_session *s)
     wire_give_u64(out, (uint64_t)s->total_changes);
 }
 
-static void take_session(struct wire_reader *r, struct wire_session *s)
+void wire_take_session(struct wire_reader *r, struct wire_session *s)
 {
     uint8_t flags = wire_take_flags(r, FLAG_OWN | FLAG_SETTINGS | FLAG_TRANSACTION);
 
@@ -358,6 +362,30 @@ static void take_session(struct wire_reader *r, struct wire_session *s)
     s->total_changes = (int64_t)wire_take_u64(r);
 }
 
+static void give_replay(struct buf *out, const struct wire_replay *p)
+{
+    wire_give_u32(out, p->serial);
+    wire_give_u32(out, p->after);
+    wire_give_u8(out,
+                 (uint8_t)((p->resumable ? FLAG_RESUMABLE : 0) | (p->records ? FLAG_RECORDS : 0) |
+                           (p->concurrent ? FLAG_CONCURRENT : 0)));
+    for (size_t i = 0; i < WIRE_SEED_WORDS; i++)
+        wire_give_u64(out, p->seed.words[i]);
+}
+
+static void take_replay(struct wire_reader *r, struct wire_replay *p)
+{
+    p->serial = wire_take_u32(r);
+    p->after = wire_take_u32(r);
+    const uint8_t flags = wire_take_flags(r, FLAG_RESUMABLE | FLAG_RECORDS | FLAG_CONCURRENT);
+    p->resumable = (flags & FLAG_RESUMABLE) != 0;
+    p->records = (flags & FLAG_RECORDS) != 0;
+    p->concurrent = (flags & FLAG_CONCURRENT) != 0;
+    for (size_t i = 0; i < WIRE_SEED_WORDS; i++)
+        p->seed.words[i] = wire_take_u64(r);
+    r->bad |= p->serial <= p->after;
+}
+
 int wire_forward_put(struct buf *out, const struct wire_forward *f)
 {
     ASSERT(f->kind >= WIRE_EXECUTE && f->kind <= WIRE_HTTP);
@@ -366,7 +394,8 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_u8(out, (uint8_t)f->level);
     wire_give_u8(
         out, (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
-                       (f->repeated ? FLAG_REPEATED : 0) | (f->database.len ? FLAG_DATABASE : 0)));
+                       (f->repeated ? FLAG_REPEATED : 0) | (f->replay.serial ? FLAG_REPLAY : 0) |
+                       (f->database.len ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)f->step);
     wire_give_u32(out, f->encode_options);
     wire_give_u64(out, f->timeout_ms);
@@ -374,9 +403,11 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_u64(out, f->db_timeout_ns);
     wire_give_u64(out, f->wait_index);
     wire_give_u64(out, f->transaction);
-    if (f->repeated)
+    if (f->repeated || f->replay.serial)
         wire_give_u64(out, f->begin_index);
-    give_session(out, &f->session);
+    if (f->replay.serial)
+        give_replay(out, &f->replay);
+    wire_give_session(out, &f->session);
     wire_give_text(out, f->user, WIRE_USER_MAX);
     wire_give_text(out, f->password, WIRE_PASSWORD_MAX);
     give_bytes(out, f->payload);
@@ -393,8 +424,8 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     uint8_t kind = wire_take_u8(&r);
     uint8_t level = wire_take_u8(&r);
 
-    uint8_t flags =
-        wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED | FLAG_DATABASE);
+    uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED | FLAG_REPLAY |
+                                            FLAG_DATABASE);
     f->repeated = (flags & FLAG_REPEATED) != 0;
     f->further = (flags & FLAG_FURTHER) != 0;
     f->in_parts = (flags & FLAG_IN_PARTS) != 0;
@@ -405,8 +436,11 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     f->db_timeout_ns = wire_take_u64(&r);
     f->wait_index = wire_take_u64(&r);
     f->transaction = wire_take_u64(&r);
-    f->begin_index = f->repeated ? wire_take_u64(&r) : 0;
-    take_session(&r, &f->session);
+    f->begin_index = flags & (FLAG_REPEATED | FLAG_REPLAY) ? wire_take_u64(&r) : 0;
+    f->replay = (struct wire_replay){0};
+    if (flags & FLAG_REPLAY)
+        take_replay(&r, &f->replay);
+    wire_take_session(&r, &f->session);
     f->user = wire_take_text(&r, WIRE_USER_MAX);
     f->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
     f->payload = take_bytes(&r);
@@ -437,11 +471,12 @@ int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a
 {
     ASSERT(a->rc == 0 || !a->more);
     wire_give_u16(out, wire_rc_put(a->rc));
-    wire_give_u8(out, (uint8_t)((a->more ? FLAG_MORE : 0) |
-                                (a->in_transaction ? FLAG_IN_TRANSACTION : 0) |
-                                (a->database_id ? FLAG_DATABASE : 0)));
+    wire_give_u8(
+        out,
+        (uint8_t)((a->more ? FLAG_MORE : 0) | (a->in_transaction ? FLAG_IN_TRANSACTION : 0) |
+                  (a->receipt_bytes ? FLAG_RECEIPT : 0) | (a->database_id ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)a->outcome);
-    give_session(out, &a->session);
+    wire_give_session(out, &a->session);
     wire_give_u64(out, a->raft_index);
     wire_give_u64(out, a->phases.queue_ns);
     wire_give_u64(out, a->phases.sync_ns);
@@ -451,6 +486,8 @@ int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a
     wire_give_u64(out, a->phases.run_ns);
     give_bytes(out, a->text);
     give_bytes(out, a->body);
+    if (a->receipt_bytes)
+        wire_give_u32(out, a->receipt_bytes);
     if (a->database_id)
         wire_give_u64(out, a->database_id);
     return out->failed;
@@ -461,11 +498,12 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     struct wire_reader r = wire_reader_of(body);
 
     a->rc = take_rc(&r);
-    uint8_t flags = wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION | FLAG_DATABASE);
+    uint8_t flags =
+        wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION | FLAG_RECEIPT | FLAG_DATABASE);
     a->more = (flags & FLAG_MORE) != 0;
     a->in_transaction = (flags & FLAG_IN_TRANSACTION) != 0;
     a->outcome = (enum wire_outcome)wire_take_u8(&r);
-    take_session(&r, &a->session);
+    wire_take_session(&r, &a->session);
     a->raft_index = wire_take_u64(&r);
     a->phases.queue_ns = wire_take_u64(&r);
     a->phases.sync_ns = wire_take_u64(&r);
@@ -475,6 +513,8 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     a->phases.run_ns = wire_take_u64(&r);
     a->text = take_bytes(&r);
     a->body = take_bytes(&r);
+    a->receipt_bytes = flags & FLAG_RECEIPT ? wire_take_u32(&r) : 0;
+    r.bad |= (flags & FLAG_RECEIPT) && a->receipt_bytes == 0;
     a->database_id = take_database_id(&r, flags);
     if ((a->rc != 0 && a->more) || a->outcome > WIRE_OUTCOME_COMMITTED)
         r.bad = true;

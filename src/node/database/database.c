@@ -194,6 +194,7 @@ void database_stop(struct database *d)
                                    &d->read.blocked,
                                    &d->write.entry_queue,
                                    &d->write.holder.waiting,
+                                   &d->write.holder.blocked,
                                    &d->read.indexed};
 
     if (d->phase > NODE_OPEN)

@@ -290,8 +290,13 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         .phases = got.phases,
         .session = got.session,
         .in_transaction = got.in_transaction,
+        .receipt_bytes = got.receipt_bytes,
         .forward_ns = env_now_ns(n->env) - req->forward.sent_ns,
     };
+    if (a.receipt_bytes > a.body.len) {
+        answer_malformed(req);
+        return;
+    }
     if (a.more) {
         part_pass_to_client(req, &a);
         return;

@@ -102,6 +102,9 @@ static void read_query(struct request_pending *req)
         req->rc = ERR_NOMEM;
         return;
     }
+    struct db_recording step = {.replay = req->args.f.replay,
+                                .snapshot_wall_ns = req->args.snapshot_wall_ns};
+    buf_init(&step.receipt, LIMIT_RECORD_BYTES);
     struct db_query q = {
         .payload = req->args.f.payload,
         .user = req->args.f.user,
@@ -111,7 +114,7 @@ static void read_query(struct request_pending *req)
         .on_first_reader = req->reader == &req->database->read.readers[0],
         .session = req->args.f.session,
         .session_after = has_own_settings(req) ? &req->args.f.session : NULL,
-        .seen = req->args.f.step ? &req->args.seen : NULL,
+        .step = req->args.f.step ? &step : NULL,
         .deadline_ns = req->read.deadline_ns,
         .timeout_text = timeout_text(req),
         .sink = req->sink,
@@ -122,6 +125,8 @@ static void read_query(struct request_pending *req)
     };
     req->rc = db_query_begin(req->reader->reader, &q, &req->why);
     read_stepped(req);
+    req->read.receipt_bytes = request_pending_append_receipt(req, &step.receipt);
+    buf_fini(&step.receipt);
 }
 
 static void job_statistics_update(struct request_pending *req, uint64_t began_ns)
@@ -257,7 +262,7 @@ void request_read_reply(struct request_pending *req)
     }
     a.in_transaction = true;
     a.writes = req->class == CLASS_WRITES;
-    a.seen = req->args.seen;
+    a.receipt_bytes = req->read.receipt_bytes;
     request_pending_reply_and_keep(req, &a);
 }
 

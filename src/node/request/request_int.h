@@ -88,6 +88,7 @@ struct request_read {
     struct wire_version version; /* WIRE_PAGES: of this node when the read was started */
     uint64_t deadline_ns;        /* of the statements; 0: none */
     uint64_t queued_ns;          /* waits for a read connection since; 0: it does not */
+    uint32_t receipt_bytes;      /* see node_answer */
     uint32_t short_statements;   /* result of db_short_query */
     uint32_t uncached_page;      /* the short read has failed for lack of this page; 0: none */
     uint32_t prefetches;         /* pages that jobs have read for it */
@@ -106,7 +107,7 @@ struct request_pending {
     enum request_state state;
     enum request_class class;
     /* A copy of the argument of node_submit, whose slices point to `payload` and `credentials`. The
-     * execution updates f.session and seen. */
+     * execution updates f.session. */
     struct node_request args;
     uint8_t *credentials;     /* user, then password; NULL: none */
     struct log_entry *marker; /* large strong read: its entry, without the statements; or NULL */
@@ -210,6 +211,9 @@ void request_table_fini(struct request_table *t); /* when no request is pending 
 /* Replies with a part. Returns true: continue when the client waits, maybe already now.
  * Returns false: the request was abandoned, and has ended. */
 bool request_pending_part(struct request_pending *req, const struct node_answer *a);
+/* In a job, after the sink has finished: appends a receipt to the reply if it is complete and fits.
+ * Returns node_answer.receipt_bytes. */
+uint32_t request_pending_append_receipt(struct request_pending *req, const struct buf *receipt);
 /* Makes the running job end soon. rc, text: for cancel_rc and cancel_text. */
 void request_pending_interrupt(struct request_pending *req, int rc, const char *text);
 /* Only notes that the client waits again, and renews the timeout; the caller produces the part. */

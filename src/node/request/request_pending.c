@@ -100,7 +100,8 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
     const struct writer_holder *holder = &d->write.holder;
     uint64_t now_ns = env_now_ns(d->env),
              limit_ns = d->node->config.transaction.wait_ms * ENV_MS_NS;
-    bool transactions = holder->transaction != 0 || !list_empty((struct list *)&holder->waiting);
+    bool transactions =
+        holder->transaction != 0 || !list_empty(&holder->waiting) || !list_empty(&holder->blocked);
     const bool works = transactions || writer_makes_progress(d);
     /* Plain writes take turns with transactions, so only the present holder delays them. */
     const bool holder_is_old = holder->transaction != 0 && now_ns - holder->began_ns >= limit_ns;
@@ -543,6 +544,16 @@ void request_pending_reply_and_keep(struct request_pending *req, const struct no
     buf_reset(&req->out, 0);
     if (req->client == CLIENT_GONE)
         release(req);
+}
+
+uint32_t request_pending_append_receipt(struct request_pending *req, const struct buf *receipt)
+{
+    if (receipt->failed || req->out.failed || buf_len(receipt) == 0)
+        return 0;
+    if (buf_append_slice(&req->out, buf_slice(receipt)) == 0)
+        return (uint32_t)buf_len(receipt);
+    buf_truncate(&req->out, buf_len(&req->out)); /* clears the error */
+    return 0;
 }
 
 void request_pending_interrupt(struct request_pending *req, int rc, const char *text)

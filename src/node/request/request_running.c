@@ -56,13 +56,8 @@ static bool statements_get(const struct request_pending *req, struct node_runnin
         wire_cmd_open(req->args.f.payload, false, &c) != 0 || wire_cmd_loads(&c) ||
         (c.flags & WIRE_CMD_MAINTENANCE))
         return false;
-    /* The first write of a transaction begins with its earlier reads. */
-    uint32_t earlier = c.results.count < c.statement_count ? c.results.count : 0;
-    for (uint32_t i = 0; i <= earlier; i++)
-        if (wire_cmd_next(&c, &out->sql, &params) != 0)
-            return false;
-    out->statement_count = c.statement_count - earlier;
-    return true;
+    out->statement_count = c.statement_count;
+    return wire_cmd_next(&c, &out->sql, &params) == 0;
 }
 
 void request_running_log_slow(const struct request_pending *req, const char *kind, uint64_t run_ns)

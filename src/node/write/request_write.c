@@ -118,8 +118,8 @@ void request_write_again(struct request_pending *req)
 
 void request_write_refuse_all(struct database *d, int rc, const char *text)
 {
-    struct list *const queues[] = {&d->write.entry_queue, &d->write.queue,
-                                   &d->write.holder.waiting};
+    struct list *const queues[] = {&d->write.entry_queue, &d->write.queue, &d->write.holder.waiting,
+                                   &d->write.holder.blocked};
     struct list refused;
 
     list_init(&refused);
@@ -149,8 +149,8 @@ bool request_write_is_due(const struct database *d)
 void request_write_resume(struct database *d)
 {
     const struct database_writes *w = &d->write;
-    const bool has_requests =
-        first_of(&w->queue) || first_of(&w->holder.waiting) || first_of(&w->holder.steps);
+    const bool has_requests = first_of(&w->queue) || first_of(&w->holder.waiting) ||
+                              first_of(&w->holder.steps) || first_of(&w->holder.blocked);
     const bool holder_needs_check =
         w->holder.ending || (w->holder.transaction && !env_timer_armed(&w->holder.timer));
     const bool writer_has_work = has_requests || holder_needs_check ||

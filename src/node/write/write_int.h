@@ -4,6 +4,9 @@
 #define RQ_NODE_WRITE_INT_H
 
 #include "request_int.h"
+#include <rq/db/replay.h>
+#include <rq/util/clamp.h>
+#include <rq/util/prng.h>
 
 /* ---- write_admission.c ----------------------------------------------------------------------- */
 
@@ -122,6 +125,15 @@ struct writer_vacuum {
     struct member_survey survey;
 };
 
+/* Of a batch whose write has of_transaction. */
+struct writer_step {
+    struct db_step db;
+    bool may_suspend; /* the job suspends the transaction if a replay is cheap */
+    bool is_suspended;
+    uint64_t cost_ns;       /* writer_holder.cost_ns, to which the job adds its own */
+    uint32_t receipt_bytes; /* see node_answer */
+};
+
 enum { WRITER_BATCH_MAX = 256, WRITER_LARGE_ENTRY_BYTES = 1024 * 1024 };
 enum writer_state {
     WRITER_IDLE,
@@ -156,6 +168,8 @@ struct writer {
     struct db *db;
     struct db_batch batch;
     struct writer_vacuum vacuum;
+    struct writer_step step;
+    struct wire_reservations reserved;
     struct db_write writes[WRITER_BATCH_MAX];
     struct buf entry;
     uint64_t sum; /* checksum of the database after the entry */
@@ -174,6 +188,54 @@ void writer_on_step_down(struct database *d); /* also at a stop, and for a repai
 /* Before the shutdown: interrupts the running job; no other write starts. */
 void writer_stop(struct database *d);
 
+/* ---- writer_step.c --------------------------------------------------------------------------- */
+
+/* Before the job. concurrent_count: the result of concurrent_reservations. */
+void writer_step_begin(struct database *d, uint32_t concurrent_count);
+/* In the job: executes the step, and finishes its reply. Returns as db_write. */
+int writer_step_run(struct writer *writer, struct env *env);
+/* After the job, unless leadership was lost. A request that is blocked leaves the batch. */
+void writer_step_end(struct database *d);
+
+/* ---- concurrent.c ---------------------------------------------------------------------------- */
+
+enum { CONCURRENT_LISTS = 64, CONTENTIONS_MAX = 32 };
+/* The node keeps the transactions, because their database need not be open. */
+struct concurrent_table {
+    struct list lists[CONCURRENT_LISTS]; /* by a hash of the database */
+    uint32_t count;
+    bool is_handed_over; /* for the running leadership transfer */
+    uint64_t checked_ns; /* for abandoned transactions */
+};
+/* A query that has caused conflicts lately, and what that means for the transactions with it. */
+struct contention {
+    uint64_t claim;
+    enum contention_level {
+        CONTENTION_NONE,
+        CONTENTION_TAKES_TURNS,
+        CONTENTION_KEEPS_WRITER,
+    } level;
+    uint64_t since_ns, until_ns; /* of this level */
+};
+
+void concurrent_init(struct node *n);
+void concurrent_fini(struct node *n);
+void concurrent_tick(struct node *n);
+void concurrent_on_view_updated(struct node *n, uint64_t former_term);
+void concurrent_on_handover(struct node *n, struct slice body);
+void concurrent_review_timer_fired(struct env_timer *timer); /* its context is the database */
+/* Gets the reserved rowids of the database. Returns the number of its concurrent transactions. */
+uint32_t concurrent_reservations(struct database *d, struct wire_reservations *out);
+/* Sets step->reserved. Returns false if there is no room for another transaction. */
+bool concurrent_step_begin(const struct request_pending *req, struct db_step *step);
+/* Returns true if an executed step must wait for one of its claims. The request is then in
+ * holder.blocked, without its results, and the caller must suspend the transaction. */
+bool concurrent_block(struct request_pending *req, const struct wire_claims *claims);
+/* Keeps the rowids and claims of the step. Returns true if its transaction should keep the writer. */
+bool concurrent_step_end(const struct request_pending *req, const struct db_step *step);
+/* No effect for an unknown transaction. conflict_claim: see struct db_step. */
+void concurrent_end(struct database *d, uint64_t transaction, uint64_t conflict_claim);
+
 /* ---- writer_holder.c ------------------------------------------------------------------------ */
 
 struct writer_holder {
@@ -188,8 +250,21 @@ struct writer_holder {
     uint64_t reserved_by;
     const char *ending;  /* not NULL: it must be rolled back, for this reason */
     struct list steps;   /* its requests that wait */
-    struct list waiting; /* first requests of other transactions, in order of arrival */
+    struct list waiting; /* requests that begin or resume other transactions, in order of arrival */
     struct env_timer timer;
+
+    /* For suspending the holder (writer_step.c). */
+    uint32_t serial;        /* wire_replay.serial of its last step */
+    bool is_resumable;      /* its node has the record of all its steps */
+    bool keeps_writer;      /* it is not concurrent, or a replay would probably fail */
+    uint64_t cost_ns;       /* of a replay */
+    uint64_t idle_limit_ns; /* while others wait */
+
+    /* concurrent.c */
+    struct list blocked; /* requests that wait for a claim */
+    struct env_timer review_timer;
+    struct contention contentions[CONTENTIONS_MAX];
+    uint64_t contended_until_ns; /* one of them may have the level KEEPS_WRITER */
 };
 
 /* The last transactions that reached a limit. The node keeps them, because their database may be
@@ -206,7 +281,11 @@ struct ended_holders {
 void writer_holder_init(struct database *d);
 /* On the leader: queues or answers a request with a step up to WIRE_STEP_ROLLBACK. */
 void writer_holder_dispatch(struct request_pending *req);
-void writer_holder_begin(struct database *d, const struct db_write *first);
+/* Makes the transaction of a request from `waiting` the holder, unless it only asks for an outcome. */
+void writer_holder_begin(const struct request_pending *req);
+/* Makes the writer roll the holder back. Its node can resume it. */
+void writer_holder_suspend(struct database *d);
+bool writer_holder_has_waiters(const struct database *d);
 void writer_holder_end(struct database *d); /* frees the lock */
 /* Call it while no transaction holds the writer. Returns true if a program has reserved the writer.
  * *arrived: the BEGIN of that program is queued, and has been moved to the front of `waiting`. */
@@ -352,6 +431,7 @@ struct write_module {
     struct database *proposer;
     struct request_pending *change;
     struct ended_holders ended_holders;
+    struct concurrent_table concurrent;
     uint32_t pause_ms;         /* least time between the starts of two batches; set by catch_up.c */
     uint64_t strong_read_term; /* of the last strong read */
 };

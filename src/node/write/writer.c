@@ -49,14 +49,26 @@ static bool vacuum_continues(struct writer *writer)
     return writer->rc == 0;
 }
 
-static int batch_execute(const struct database *d, struct writer *writer)
+static bool executes_sql_step(const struct writer *writer)
 {
-    const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
+    return writer->executes && writer->count > 0 && writer->writes[0].of_transaction;
+}
+
+static int writes_run(const struct database *d, struct writer *writer)
+{
     const int rc = db_write(writer->db, &writer->batch, &writer->why);
 
     for (uint32_t i = 0; rc == 0 && i < writer->batch.done && i < writer->count; i++)
         if (writer->writes[i].sink)
             d->node->config.codec->sink_finish(writer->writes[i].sink);
+    return rc;
+}
+
+static int batch_execute(const struct database *d, struct writer *writer)
+{
+    const struct mem_scope outer = mem_enter(d->memory, MEM_COUNTED);
+    const int rc =
+        executes_sql_step(writer) ? writer_step_run(writer, d->env) : writes_run(d, writer);
     const bool budget_refused = mem_leave(outer);
     if (budget_refused && rc == ERR_NOMEM && writer->count > 0)
         (void)node_memory_refusal(d->node, writer->requests[0]->args.f.database, &writer->why);
@@ -116,6 +128,8 @@ void writer_on_appended(struct database *d)
             req->rc = ERR_ABORTED;
         else
             req->rc = 0;
+        if (req->args.f.replay.concurrent)
+            concurrent_end(d, req->args.f.transaction, 0);
         if (writer->writes[i].of_program)
             request_pages_result(req, &writer->writes[i], writer->proposed_index, writer->sum);
         if (req->client == CLIENT_GONE)
@@ -269,6 +283,10 @@ static void step_reply(struct writer *writer)
         .in_transaction = writer->batch.in_transaction};
 
     ASSERT(writer->count == 0 && req->state == REQUEST_EXECUTE);
+    if (writer->writes[0].of_transaction) {
+        a.in_transaction |= writer->step.is_suspended;
+        a.receipt_bytes = writer->step.receipt_bytes;
+    }
     a.phases.wait_ns = writer->started_ns - req->submitted_ns;
     a.phases.run_ns = env_now_ns(req->node->env) - writer->started_ns;
     req->in_lane = false;
@@ -292,6 +310,8 @@ static void job_done(struct env_job *job)
                                  holder->idle_ns - writer->started_ns);
     if (writer->count > 0 && writer->rc != ERR_NOSPC) /* a repeated write has had enough space */
         repeats_set(d, false);
+    if (executes_sql_step(writer) && !writer->lost)
+        writer_step_end(d);
     if (!ok)
         job_failed(d);
     else
@@ -344,6 +364,10 @@ static void batch_submit(struct database *d, uint32_t count)
     db_space_estimate(d->db, d->node->space.free_bytes);
     const struct node_time now = node_time(d->node);
     db_keys_time_set(d->db, now.earliest_ns, now.latest_ns);
+    const uint32_t concurrent_count = concurrent_reservations(d, &writer->reserved);
+    writer->batch.reserved = &writer->reserved;
+    if (writer->count > 0 && writer->writes[0].of_transaction)
+        writer_step_begin(d, concurrent_count);
     job_submit(d, true);
 }
 
@@ -379,7 +403,8 @@ static void batch_add(struct database *d, struct list *queue)
         .limit = {request_quota_deadline(req, d->node->config.write_timeout_ns), &req->canceled},
         .session = req->args.f.session,
         .step = req->args.f.step,
-        .transaction = req->args.f.transaction};
+        .transaction = req->args.f.transaction,
+        .of_transaction = req->args.f.step && !of_program ? &writer->step.db : NULL};
     writer->requests[writer->count++] = req;
 }
 
@@ -428,8 +453,7 @@ static void transaction_start(struct database *d)
     batch_add(d, &d->write.holder.waiting);
     if (writer->count == 0)
         return;
-    if (writer->writes[0].step == WIRE_STEP_BEGIN)
-        writer_holder_begin(d, writer->writes);
+    writer_holder_begin(writer->requests[0]);
     batch_submit(d, 1);
 }
 
@@ -525,7 +549,7 @@ static void job_interrupt(struct writer *writer)
 }
 
 /* Ends the open transaction. Requests without a proposed entry have changed nothing, and are
- * dispatched again; the next leader does not know the transaction, and so refuses its steps. */
+ * dispatched again; the next leader needs the record of the transaction. */
 void writer_on_step_down(struct database *d)
 {
     struct writer *writer = &d->write.writer;
@@ -534,6 +558,7 @@ void writer_on_step_down(struct database *d)
            !database_access_allows(d, USE_PROPOSE));
     job_interrupt(writer);
     env_timer_disarm(&writer->pause);
+    env_timer_disarm(&d->write.holder.review_timer);
     d->write.writer_delay = d->write.load_delay = DELAY_NONE;
     writer->lost = true;
     repeats_set(d, false);
@@ -558,6 +583,7 @@ void writer_init(struct database *d)
     struct writer *writer = &d->write.writer;
 
     buf_init(&writer->entry, LIMIT_ENTRY_BYTES);
+    buf_init(&writer->step.db.recording.receipt, LIMIT_RECORD_BYTES);
     env_timer_init(&writer->pause, d->env, pause_ended, d);
     writer->job.run = job_run;
     writer->job.done = job_done;
@@ -567,4 +593,5 @@ void writer_fini(struct database *d)
 {
     ASSERT(d->write.writer.state == WRITER_IDLE);
     buf_fini(&d->write.writer.entry);
+    buf_fini(&d->write.writer.step.db.recording.receipt);
 }

@@ -3,8 +3,9 @@
  * transaction is on its client's node (api_transaction.h).
  *
  * A holder may be idle or slow as long as no other write waits, until it counts as abandoned: its
- * node may have failed, or its ROLLBACK may have been lost. If others wait, it is rolled back after
- * config.transaction.idle_ms without a request, or after hold_ms in total. For a program that is
+ * node may have failed, or its ROLLBACK may have been lost. If others wait, it loses the writer after
+ * config.transaction.idle_ms without a request, or earlier if it is concurrent (writer_step.c). Its
+ * node resumes it if it has the record. After hold_ms in total it is rolled back for good. For a program that is
  * connected, its node sends such requests (api_pages_hold.c). Sending its pages has the time limit
  * of a single write instead, and hold_ms then limits each pause.
  *
@@ -49,7 +50,27 @@ static void ending_set(struct database *d, const char *reason)
     database_schedule(d);
 }
 
+void writer_holder_suspend(struct database *d)
+{
+    if (d->write.holder.ending)
+        return;
+    d->node->counters.transactions.suspensions++;
+    ending_set(d, unknown_text);
+}
+
 /* ---- requests -------------------------------------------------------------------------------- */
+
+static void queued_step_abort(struct list *queue, uint64_t transaction)
+{
+    for (struct list *l = queue->next; l != queue; l = l->next) {
+        struct request_pending *req = LIST_ENTRY(l, struct request_pending, link);
+        /* A COMMIT that waits here may ask for the outcome of an earlier one. */
+        if (req->args.f.transaction == transaction && req->args.f.step != WIRE_STEP_COMMIT) {
+            request_pending_abort(req, ERR_ABORTED, unknown_text);
+            return;
+        }
+    }
+}
 
 /* Handles a ROLLBACK. Its transaction may hold the writer, have reserved it, or still wait for
  * it. */
@@ -65,15 +86,9 @@ static void roll_back(struct request_pending *req)
         holder->reserved_by = 0;
         database_schedule(d);
     }
-    for (struct list *l = holder->waiting.next; l != &holder->waiting; l = l->next) {
-        struct request_pending *first = LIST_ENTRY(l, struct request_pending, link);
-        /* A COMMIT that waits here asks for the outcome of an earlier one. */
-        if (first->args.f.transaction == req->args.f.transaction &&
-            first->args.f.step == WIRE_STEP_BEGIN) {
-            request_pending_abort(first, ERR_ABORTED, unknown_text);
-            break;
-        }
-    }
+    queued_step_abort(&holder->waiting, req->args.f.transaction);
+    queued_step_abort(&holder->blocked, req->args.f.transaction);
+    concurrent_end(d, req->args.f.transaction, 0);
     request_pending_reply(req, &a);
 }
 
@@ -117,8 +132,38 @@ static bool is_malformed_step(const struct writer_holder *holder, const struct r
         return true;
     if (holder->transaction != f->transaction || f->step == WIRE_STEP_ROLLBACK)
         return false;
-    /* The holder can neither begin again, nor change between SQL and pages. */
-    return f->step == WIRE_STEP_BEGIN || of_program != holder->of_program;
+    /* The holder cannot change between SQL and pages, and only another attempt can begin again. */
+    return of_program != holder->of_program ||
+           (f->step == WIRE_STEP_BEGIN && f->replay.serial == 0);
+}
+
+static bool has_record(const struct request_pending *req)
+{
+    return req->args.f.kind != WIRE_PAGES && wire_cmd_has_record(req->args.f.payload);
+}
+
+/* Handles a CONTINUE or a COMMIT whose earlier steps are not in the writer. */
+static void dispatch_without_writer(struct request_pending *req)
+{
+    const struct wire_forward *f = &req->args.f;
+    struct list *waiting = &req->database->write.holder.waiting;
+    const char *reason = end_reason(req->node, f->transaction);
+
+    if (f->replay.resumable || has_record(req)) {
+        if (reason != unknown_text)
+            request_pending_abort(req, ERR_ABORTED, reason);
+        else if (has_record(req))
+            request_write_queue(req, waiting);
+        else
+            request_pending_fail(req, ERR_STALE, "the transaction is suspended");
+    } else if (f->step == WIRE_STEP_COMMIT &&
+               (f->kind == WIRE_PAGES || wire_cmd_must_log(f->payload))) {
+        /* An earlier attempt may have committed it. The writer looks up the key. */
+        req->cancel_text = reason;
+        request_write_queue(req, waiting);
+    } else {
+        request_pending_abort(req, ERR_ABORTED, reason);
+    }
 }
 
 void writer_holder_dispatch(struct request_pending *req)
@@ -126,43 +171,56 @@ void writer_holder_dispatch(struct request_pending *req)
     struct database *d = req->database;
     struct writer_holder *holder = &d->write.holder;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
-    enum wire_step step = req->args.f.step;
-    bool holds = holder->transaction == req->args.f.transaction;
+    const struct wire_forward *f = &req->args.f;
+    const bool holds = holder->transaction == f->transaction && !holder->ending;
 
-    ASSERT(d->node->view.role == RAFT_LEADER && step != WIRE_STEP_NONE);
+    ASSERT(d->node->view.role == RAFT_LEADER && f->step != WIRE_STEP_NONE);
     if (is_program_report(req)) {
         program_report(req);
     } else if (is_malformed_step(holder, req)) {
         request_pending_fail(req, ERR_PROTOCOL, NULL);
-    } else if (step == WIRE_STEP_ROLLBACK) {
+    } else if (f->step == WIRE_STEP_ROLLBACK) {
         roll_back(req);
-    } else if (step == WIRE_STEP_BEGIN) {
-        request_write_queue(req, &holder->waiting);
-    } else if (holds && !holder->ending) {
+    } else if (holds && f->step != WIRE_STEP_BEGIN && f->replay.after == holder->serial) {
         if (of_program && holder->sending_until_ns == 0) {
             const uint64_t ns = request_quota_deadline(req, d->node->config.write_timeout_ns);
             holder->sending_until_ns = ns ? ns : UINT64_MAX;
         }
+        holder->serial = f->replay.serial;
         request_write_queue(req, &holder->steps);
-    } else if (step == WIRE_STEP_COMMIT && (of_program || wire_cmd_must_log(req->args.f.payload))) {
-        /* An earlier attempt may have committed it. The writer looks up the key. */
-        req->cancel_text = end_reason(req->node, req->args.f.transaction);
-        request_write_queue(req, &holder->waiting);
     } else {
-        request_pending_abort(req, ERR_ABORTED, end_reason(req->node, req->args.f.transaction));
+        if (holds && f->replay.serial > holder->serial) /* the reply to the last step was lost */
+            writer_holder_suspend(d);
+        if (f->step == WIRE_STEP_BEGIN)
+            request_write_queue(req, &holder->waiting);
+        else
+            dispatch_without_writer(req);
     }
 }
 
 /* ---- the holder ------------------------------------------------------------------------------ */
 
-void writer_holder_begin(struct database *d, const struct db_write *first)
+bool writer_holder_has_waiters(const struct database *d)
 {
-    struct writer_holder *holder = &d->write.holder;
+    return !list_empty(&d->write.holder.waiting) || !list_empty(&d->write.queue);
+}
 
-    ASSERT(first->transaction != 0 && d->node->view.role == RAFT_LEADER);
+void writer_holder_begin(const struct request_pending *req)
+{
+    struct database *d = req->database;
+    struct writer_holder *holder = &d->write.holder;
+    const struct wire_forward *f = &req->args.f;
+
+    ASSERT(f->transaction != 0 && d->node->view.role == RAFT_LEADER);
     ASSERT(holder->transaction == 0 && !holder->ending && list_empty(&holder->steps));
-    holder->transaction = first->transaction;
-    holder->of_program = first->of_program;
+    if (f->step != WIRE_STEP_BEGIN && !has_record(req))
+        return;
+    holder->transaction = f->transaction;
+    holder->of_program = f->kind == WIRE_PAGES;
+    holder->serial = f->replay.serial;
+    holder->is_resumable = holder->keeps_writer = false;
+    holder->cost_ns = 0;
+    holder->idle_limit_ns = d->node->config.transaction.idle_ms * ENV_MS_NS;
     holder->sending_until_ns = 0;
     holder->began_ns = holder->idle_ns = env_now_ns(d->env);
 }
@@ -274,14 +332,13 @@ void writer_holder_check(struct database *d)
         return;
     bool idle = d->write.writer.state == WRITER_IDLE && list_empty(&holder->steps);
     uint64_t seen_ns = holder->alive_ns > holder->idle_ns ? holder->alive_ns : holder->idle_ns;
-    if (list_empty(&holder->waiting) && list_empty(&d->write.queue)) {
+    if (!writer_holder_has_waiters(d)) {
         if (idle)
             abandoned_check(d, seen_ns);
         return;
     }
     uint64_t long_ns = hold_end_ns(d, idle);
-    uint64_t idle_ns =
-        idle ? seen_ns + d->node->config.transaction.idle_ms * ENV_MS_NS : UINT64_MAX;
+    uint64_t idle_ns = idle ? seen_ns + holder->idle_limit_ns : UINT64_MAX;
     uint64_t end_ns = idle_ns < long_ns ? idle_ns : long_ns, now_ns = env_now_ns(d->env);
     if (end_ns == UINT64_MAX)
         return;
@@ -289,7 +346,13 @@ void writer_holder_check(struct database *d)
         env_timer_arm_at(&holder->timer, end_ns);
         return;
     }
-    d->node->counters.transactions_aborted++;
+    if (holder->is_resumable && now_ns >= idle_ns) {
+        writer_holder_suspend(d);
+        if (holder->keeps_writer)
+            unreachable_waiters_fail(d);
+        return;
+    }
+    d->node->counters.transactions.aborted++;
     env_warn(d->env, "store",
              "rolling back a transaction after %llu ms: %s while other writes waited",
              (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
@@ -336,5 +399,7 @@ void writer_holder_init(struct database *d)
 {
     list_init(&d->write.holder.steps);
     list_init(&d->write.holder.waiting);
+    list_init(&d->write.holder.blocked);
+    env_timer_init(&d->write.holder.review_timer, d->env, concurrent_review_timer_fired, d);
     env_timer_init(&d->write.holder.timer, d->env, timer_fired, d);
 }

@@ -270,7 +270,7 @@ struct db_reader {
     struct db_stmts stmts;
     struct db_params params;
     unsigned plans; /* of the database, when conn was opened */
-    bool holds;     /* the snapshot of db_query.seen is open */
+    bool holds;     /* the snapshot of db_query.step is open */
     /* the current query */
     struct db_query query;
     struct wire_cmd cmd;

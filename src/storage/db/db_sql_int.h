@@ -10,7 +10,9 @@
 #define RQ_DB_SQL_INT_H
 
 #include "db_files_int.h"
+#include <openssl/sha.h>
 #include <rq/db.h>
+#include <rq/db/replay.h>
 #include <rq/limits.h>
 #include <rq/sql.h>
 #include <rq/util/assert.h>
@@ -38,10 +40,9 @@ struct db_progress {
 struct db_exec_context {
     bool writer;
     int64_t wall_ns; /* the clock of SQL functions */
-    /* The transaction whose reads the leader must be able to repeat, or NULL; and the number of
-     * random blocks that its current text has used (db_random.c). */
-    struct wire_results *repeatable;
-    uint64_t random_blocks;
+    /* The random numbers of a text that may be replayed (db_random.c). */
+    const struct wire_seed *seed; /* NULL: another text */
+    uint64_t random_stream, random_blocks;
     int machine_rc; /* first ERR_* of the VFS or the allocator since the statement started */
     bool over_memory_limit; /* the job has exceeded its limit, not the memory of the machine */
     const char *refused;    /* reason for a denial by the authorizer; static text */
@@ -64,9 +65,9 @@ struct db_exec_context {
 struct db_exec_context *db_exec_context(void);
 void db_context_query(int64_t wall_ns); /* before a job uses SQLite */
 void db_context_write(int64_t wall_ns); /* the same for the writer */
-/* Call it before each text of a read that must be repeatable; sets the clock and the seed of
- * *seen. */
-void db_context_repeatable(struct wire_results *seen);
+/* Sets the clock and the random numbers of the next text. seed: borrowed; NULL: it is never replayed.
+ * stream: differs for each text with that seed. */
+void db_context_repeatable(int64_t wall_ns, const struct wire_seed *seed, uint64_t stream);
 void db_context_statement(void); /* before each statement */
 /* After a job has used SQLite: clears its errors, its limits of pages, and `temp`. */
 void db_context_idle(void);
@@ -437,20 +438,31 @@ int db_run_resume(struct db_run *r, uint64_t paused_ns, bool *ok);
 void db_run_end(struct db_run *r);        /* abandons a paused run */
 bool db_run_late(const struct db_run *r); /* the deadline has passed, or env_halted */
 
-/* ---- results of the reads of a transaction (db_results.c) ----------------------------------- */
+/* ---- results of a step of a transaction (db_results.c) -------------------------------------- */
 
 struct db_results {
-    struct db_sink sink;    /* must be the first field */
-    struct db_sink *client; /* also receives the results; may be NULL */
-    struct wire_results *seen;
-    bool counts;      /* the results of this text do not depend on the node */
-    bool client_full; /* the client accepts no more rows of this statement */
+    struct db_sink sink;         /* must be the first field */
+    struct db_sink *client;      /* also receives the results; NULL in a replay */
+    struct buf *out;             /* the new receipt; NULL in a replay */
+    struct wire_receipt receipt; /* in a replay, with the digests that are not compared yet */
+    const struct wire_seed *seed;
+    uint32_t text_count;
+    /* The current text. */
+    const struct db_run *run;
+    SHA256_CTX hash;
+    bool shows_content; /* its rows do not depend on the node */
+    bool is_query;
 };
-/* Returns a sink that adds results to *seen, which is borrowed while the sink is used. */
-struct db_sink *db_results_begin(struct db_results *r, struct wire_results *seen,
-                                 struct db_sink *client);
+/* These two return the sink for one step, and borrow their arguments while it is used. The first
+ * begins a receipt, which the caller ends with wire_receipt_end. The second is for a replay. */
+struct db_sink *db_results_record(struct db_results *r, struct db_recording *recording,
+                                  struct wire_receipt how, struct db_sink *client);
+struct db_sink *db_results_compare(struct db_results *r, const struct wire_seed *seed,
+                                   const struct wire_receipt *receipt);
 /* Call it before each text. Sets the clock and the random numbers of the thread. */
-void db_results_next(struct db_results *r, struct slice sql);
+void db_results_text_begin(struct db_results *r, const struct db_run *run);
+bool db_results_text_end(struct db_results *r); /* returns false if a replay has another result */
+void db_results_unrepeatable(struct db_results *r); /* the step gets no receipt */
 
 /* ---- captured rows (db_capture.c) ----------------------------------------------------------- */
 

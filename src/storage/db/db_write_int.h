@@ -89,9 +89,48 @@ int db_idempotency_begin(struct db *d, const struct db_write *req, const struct 
 int db_idempotency_end(struct db *d, struct slice key, const struct db_key *found);
 /* A COMMIT with an unknown key cannot succeed: sets req->aborted and req->keys_lost_index. */
 int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key *found);
+/* A client is told that this transaction has not committed, although its node may still have its
+ * record. db_idempotency_forbid makes that answer final, by a key of the next entry.
+ * db_idempotency_may_commit returns ERR_ABORTED with why if such a key exists or may have existed. */
+int db_idempotency_forbid(struct db *d, const struct db_write *req);
+int db_idempotency_may_commit(struct db *d, const struct db_write *req, struct err_text *why);
 /* Returns true if the key is kept for the next entry. */
 bool db_idempotency_is_pending(const struct db *d, struct slice key);
 int db_idempotency_store(struct db *d); /* all pending ones */
+
+/* ---- steps that can be replayed (db_rowids.c, db_replay.c) ----------------------------------- */
+
+struct db_rowids {
+    /* SQLite calls it, so it must be the first field. NULL: this SQLite has no hook. */
+    sqlite3_int64 (*choose)(void *hook, unsigned root, sqlite3_int64 next, int is_autoincrement);
+    const struct wire_reservations *reserved; /* db_batch.reserved during db_write; else NULL */
+    struct db_step *step;                     /* the running step, if it is concurrent; else NULL */
+    struct buf listed;                        /* the rowids that it has got */
+    struct slice replayed;                    /* those of its first execution */
+    struct db_rowids_position {
+        uint32_t root, next; /* where the search in `replayed` continues for this table */
+    } positions[WIRE_RESERVATIONS_MAX];
+    uint32_t position_count;
+};
+int db_rowids_install(struct db_rowids *r, sqlite3 *conn); /* returns 0 or ERR_NOMEM */
+void db_rowids_begin(struct db_rowids *r, struct db_step *step, struct slice replayed);
+void db_rowids_end(struct db_rowids *r, struct buf *receipt); /* ends the receipt, unless NULL */
+
+struct db_replay {
+    struct db_step *step; /* between db_replay_step_begin and db_replay_step_end; else NULL */
+    struct db_results results;
+    struct db_rowids rowids;
+    uint64_t progress_calls; /* in this step */
+    uint32_t text_count;     /* since the replay began */
+    struct slice last_text;
+};
+/* Returns the sink for the statements of req. receipt: they are replayed; NULL: they are new. */
+struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
+                                     const struct wire_receipt *receipt);
+/* Call it after each text. Returns 0, or ERR_ABORTED: a conflict. */
+int db_replay_text_end(struct db *d, struct slice sql);
+/* rc: of db_request_run. Returns it, or ERR_ABORTED with why: a conflict. */
+int db_replay_step_end(struct db *d, const struct wire_cmd *cmd, int rc, struct err_text *why);
 
 /* ---- the writer (db_writer.c) --------------------------------------------------------------- */
 
@@ -170,6 +209,7 @@ struct db_writer {
     int limit_rc;       /* ERR_TIMEOUT or ERR_CANCELED: the limit was reached */
     atomic_int pause;   /* enum db_pause; shared with the LOOP thread */
     struct db_outcome_record record;
+    struct db_replay replay;
     /* For the next entry. */
     int64_t wall_ns;
     bool of_program;        /* its pages are from db_page_commit */

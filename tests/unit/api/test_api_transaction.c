@@ -131,10 +131,10 @@ static void test_too_many_reads_prevent_only_a_write(void **state)
 {
     (void)state;
     begin("?mode=deferred");
-    api->bytes.transactions += LIMIT_ALL_REPEATED_READ_BYTES;
+    api->bytes.transactions += LIMIT_ALL_RECORD_BYTES;
     post("", "", "[\"SELECT 1\"]");
     expect_starts(answer(WIRE_STEP_SNAPSHOT, (struct node_answer){.seen.count = 1}), 200, "a read");
-    api->bytes.transactions -= LIMIT_ALL_REPEATED_READ_BYTES;
+    api->bytes.transactions -= LIMIT_ALL_RECORD_BYTES;
     post("", "", "[\"SELECT 2\"]");
     expect_starts(answer(WIRE_STEP_READ, (struct node_answer){.seen.count = 2}), 200, "a read");
     const char *refusal = post("", "", "[\"DELETE FROM t\"]");

@@ -326,9 +326,9 @@ static void test_a_read_transaction_keeps_no_large_cache(void **state)
 {
     const char *sql = "SELECT sum(length(hex(y))) FROM t";
     struct payload p = payload_make('q', &sql, 1);
-    struct wire_results seen = {0};
+    struct db_recording step = {.snapshot_wall_ns = 0};
     struct db_query q = {
-        .payload = slice_of(p.bytes, p.len), .seen = &seen, .sink = &node.last.sink};
+        .payload = slice_of(p.bytes, p.len), .step = &step, .sink = &node.last.sink};
     struct db_reader *r;
     int bytes, most;
 

@@ -4,6 +4,7 @@
 
 static struct node_db node;
 static struct db_write last;
+static const struct wire_seed seed = {{3, 4, 5, 6}};
 
 static int set_up(void **state)
 {
@@ -27,7 +28,11 @@ static int tear_down(void **state)
 
 static int step_try(enum wire_step step, struct payload p, uint64_t deadline_ns)
 {
+    static struct db_step of_transaction;
+
+    of_transaction = (struct db_step){.recording.replay.seed = seed};
     last = (struct db_write){.step = step,
+                             .of_transaction = &of_transaction,
                              .transaction = 5,
                              .limit.deadline_ns = deadline_ns,
                              .session = step == WIRE_STEP_BEGIN ? (struct wire_session){.own = true}
@@ -170,20 +175,26 @@ static void test_a_commit_with_a_key_can_be_repeated(void **state)
 /* Reads from one snapshot while another client writes, and then begins to write. */
 static int upgrade(const char *read, const char *other)
 {
-    struct wire_results seen = {.wall_ns = 1650000000000000000, .seed = {{3, 4, 5, 6}}};
     const char *sql[] = {"",  " -- nothing", read, "EXPLAIN SELECT 1", "SELECT * FROM nowhere",
                          read};
     struct db_reader *r;
-    struct buf b;
+    struct buf b, record;
 
+    buf_init(&record, 1 << 20);
     assert_int_equal(db_reader_open(node.db, &r, &node.why), 0);
     for (size_t i = 0; i < 6; i++) {
-        struct payload p = payload_make('q', &sql[i], 1);
+        struct payload p = payload_make('r', &sql[i], 1);
+        struct db_recording recording = {
+            .replay = {.serial = (uint32_t)i + 1, .records = true, .seed = seed},
+            .snapshot_wall_ns = 1650000000000000000};
+        buf_init(&recording.receipt, 1024);
         const struct db_query q = {.payload = slice_of(p.bytes, p.len),
                                    .session.own = true,
-                                   .seen = &seen,
+                                   .step = &recording,
                                    .sink = &node.last.sink};
         assert_int_equal(db_query(r, &q, &node.why), 0);
+        wire_record_append(&record, &q.session, q.payload, buf_slice(&recording.receipt));
+        buf_fini(&recording.receipt);
         free(p.bytes);
         if (i == 0)
             (void)apply(&node, 'e', other);
@@ -191,9 +202,8 @@ static int upgrade(const char *read, const char *other)
     db_reader_close(r);
     buf_init(&b, 1 << 20);
     wire_cmd_begin(&b, WIRE_CMD_REQUEST, 0, slice_of(NULL, 0));
-    wire_cmd_results(&b, &seen);
-    for (size_t i = 0; i < 6; i++)
-        add_statement(&b, sql[i]);
+    wire_cmd_record(&b, buf_slice(&record));
+    buf_fini(&record);
     add_statement(&b, "UPDATE t SET n=n+10 WHERE id=7");
     assert_int_equal(wire_cmd_finish(&b), 0);
     return step_try(WIRE_STEP_BEGIN, payload_take(&b), 0);

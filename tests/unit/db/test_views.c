@@ -289,8 +289,8 @@ static void test_no_restart_if_moved_frames_would_overlap(void **state)
 static void test_a_reader_keeps_its_view_across_a_restart(void **state)
 {
     struct payload p = payload_make('q', ARRAY("SELECT count(*), sum(length(hex(v))) FROM t"));
-    struct wire_results seen = {0};
-    struct db_query q = {.payload = slice_of(p.bytes, p.len), .seen = &seen, .sink = &c.last.sink};
+    struct db_recording step = {.snapshot_wall_ns = 0};
+    struct db_query q = {.payload = slice_of(p.bytes, p.len), .step = &step, .sink = &c.last.sink};
     struct db_reader *r;
 
     (void)state;

@@ -205,7 +205,7 @@ static void test_an_idle_holder_is_rolled_back_for_a_write_or_a_transaction(void
     assert_in_range(ms_since(idle_ns), IDLE_MS - 50, IDLE_MS + 50);
     expect_aborted(&holder, "-tx-lock-idle");
     expect_aborted(&next, "-tx-lock-idle");
-    assert_int_equal(t.a.node->counters.transactions_aborted, 2);
+    assert_int_equal(t.a.node->counters.transactions.aborted, 2);
     expect_everywhere(SUM, 10);
 }
 

@@ -8,7 +8,7 @@
  * The clock of a statement is thread-local (db_exec_context.c). It is saved at a
  * pause and restored in the thread that resumes. Deadline and timings do not count the pause.
  *
- * The queries of a transaction (db_query.seen) leave their read transaction open. */
+ * The queries of a transaction (db_query.step) leave their read transaction open. */
 #include "db_int.h"
 #include <rq/sql/message.h>
 
@@ -154,18 +154,37 @@ static int virtual_tables_renew(struct db_reader *r, struct slice sql)
 
 static int text_run(struct db_reader *r, struct slice sql, bool *ok)
 {
-    ASSERT(r->holds == (r->query.seen != NULL));
+    ASSERT(r->holds == (r->query.step != NULL));
     if (r->query.describe)
         return db_run_describe(&r->run, sql, ok);
-    if (!r->query.seen)
+    if (!r->query.step)
         return db_run_text(&r->run, sql, ok);
     const char *refusal = db_run_refusal_in_transaction(sql);
-    db_results_next(&r->results, sql);
-    if (!refusal)
-        return db_run_text(&r->run, sql, ok);
-    db_run_refuse(&r->run, refusal);
+    int rc = 0;
+    db_results_text_begin(&r->results, &r->run);
     *ok = false;
-    return 0;
+    if (refusal)
+        db_run_refuse(&r->run, refusal);
+    else
+        rc = db_run_text(&r->run, sql, ok);
+    (void)db_results_text_end(&r->results);
+    return rc;
+}
+
+static struct db_sink *step_begin(struct db_reader *r, const struct db_query *q)
+{
+    const struct wire_receipt how = {.on_snapshot = true,
+                                     .qualify_columns = q->qualify_columns,
+                                     .wall_ns = q->step->snapshot_wall_ns};
+
+    return db_results_record(&r->results, q->step, how, q->sink);
+}
+
+static void step_end(struct db_reader *r)
+{
+    if (db_run_late(&r->run) || r->query.describe)
+        db_results_unrepeatable(&r->results);
+    wire_receipt_end(&r->query.step->receipt, slice_of(NULL, 0));
 }
 
 /* Runs the statements from the current position. */
@@ -197,8 +216,8 @@ static int run_on(struct db_reader *r, uint64_t paused_ns)
     }
     if (r->interrupted && rc == 0)
         return ERR_CANCELED;
-    if (q->seen) {
-        q->seen->timed_out |= db_run_late(&r->run);
+    if (q->step) {
+        step_end(r);
         return rc == 0 && sqlite3_get_autocommit(r->conn) ? ERR_ABORTED : rc;
     }
     if (rc == 0 && q->session_after)
@@ -294,7 +313,7 @@ static int query_left(struct db_reader *r, int rc, struct err_text *why)
     query_over(r);
     if (r->conn && !r->holds && schema_must_be_freed(r))
         reader_disconnect(r); /* each connection has its own copy of the schema */
-    if (expired && r->query.seen)
+    if (expired && r->query.step)
         return err_set(why, rc,
                        "the snapshot of the transaction has ended: it was open for too long while "
                        "others wrote");
@@ -319,7 +338,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     int rc = wire_cmd_open(q->payload, false, &r->cmd);
     if (rc)
         return err_set(why, rc, "the request is malformed");
-    if (q->deadline_ns && !q->seen && env_now_ns(e) >= q->deadline_ns) {
+    if (q->deadline_ns && !q->step && env_now_ns(e) >= q->deadline_ns) {
         if (q->sink->ops->note)
             q->sink->ops->note(q->sink, DB_NOTE_EXPIRED, 0);
         q->sink->ops->request_error(q->sink, slice_str("context deadline exceeded"));
@@ -327,7 +346,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     }
     db_context_query(env_wall_ns(e));
     db_exec_context()->disk_waits = q->disk_waits;
-    ASSERT(q->seen ? !q->pause : !r->holds);
+    ASSERT(q->step ? !q->pause : !r->holds);
     if (r->conn && !r->holds && r->plans != atomic_load(&r->db->plans))
         /* ANALYZE does not change the schema version, so SQLite would keep using the old
          * statistics. */
@@ -336,9 +355,9 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         rc = reader_connect(r, why);
     if (rc == 0)
         rc = session_enter(r, &q->session);
-    if (rc == 0 && !r->holds && (q->transaction || q->seen))
-        rc = db_exec(r->conn, q->seen ? "BEGIN;SELECT 1 FROM sqlite_schema LIMIT 1" : "BEGIN", why);
-    r->holds = q->seen != NULL;
+    if (rc == 0 && !r->holds && (q->transaction || q->step))
+        rc = db_exec(r->conn, q->step ? "BEGIN;SELECT 1 FROM sqlite_schema LIMIT 1" : "BEGIN", why);
+    r->holds = q->step != NULL;
 
     ASSERT(!r->in_text);
     ASSERT(r->authorizer.mode == DB_AUTHORIZER_READER);
@@ -351,7 +370,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         .env = r->db->env,
         .mode = DB_RUN_QUERY,
         .qualify = q->qualify_columns,
-        .sink = q->seen && !q->describe ? db_results_begin(&r->results, q->seen, q->sink) : q->sink,
+        .sink = q->step ? step_begin(r, q) : q->sink,
         .session = &r->session,
         .deadline_ns = q->deadline_ns,
         .timeout_text = q->timeout_text ? q->timeout_text : "query timeout",

@@ -10,10 +10,11 @@ struct db_exec_context *db_exec_context(void)
     return &now_of_thread;
 }
 
-void db_context_repeatable(struct wire_results *seen)
+void db_context_repeatable(int64_t wall_ns, const struct wire_seed *seed, uint64_t stream)
 {
-    now_of_thread.wall_ns = seen->wall_ns;
-    now_of_thread.repeatable = seen;
+    now_of_thread.wall_ns = wall_ns;
+    now_of_thread.seed = seed;
+    now_of_thread.random_stream = stream;
     now_of_thread.random_blocks = 0;
 }
 
@@ -22,7 +23,7 @@ void db_context_query(int64_t wall_ns)
     now_of_thread.writer = now_of_thread.over_memory_limit = false;
     now_of_thread.sql_error = NULL;
     now_of_thread.wall_ns = wall_ns;
-    now_of_thread.repeatable = NULL;
+    now_of_thread.seed = NULL;
     now_of_thread.progress.steps = now_of_thread.progress.pages = 0;
     now_of_thread.stack_top = (uintptr_t)__builtin_frame_address(0);
     db_context_statement();

@@ -2,7 +2,7 @@
  *
  * They come from SQLite's own generator (ChaCha20), which extensions use too. Its seed is from env.
  *
- * The exception is a read from the snapshot of a transaction, which the leader must repeat with the
+ * The exception is a transaction over several requests, which a leader may replay with the
  * same results (db_results.c). Each transaction has a secret seed of 256 bits, which is expanded
  * with SHA-256 in counter mode. */
 #define OPENSSL_API_COMPAT 10101 /* SHA256_CTX: a digest that allocates nothing and cannot fail */
@@ -18,7 +18,7 @@ static struct {
     uint64_t blocks;
 } entropy;
 
-static void seed_expand(const struct wire_seed *seed, uint32_t stream, uint64_t *blocks,
+static void seed_expand(const struct wire_seed *seed, uint64_t stream, uint64_t *blocks,
                         uint8_t *out, size_t len)
 {
     uint8_t block[SHA256_DIGEST_LENGTH];
@@ -59,9 +59,8 @@ static void random_fill(void *out, size_t len)
 {
     struct db_exec_context *now = db_exec_context();
 
-    if (now->repeatable) {
-        now->repeatable->uses_seed = true;
-        seed_expand(&now->repeatable->seed, now->repeatable->count, &now->random_blocks, out, len);
+    if (now->seed) {
+        seed_expand(now->seed, now->random_stream, &now->random_blocks, out, len);
         return;
     }
     for (size_t at = 0; at < len; at += PIECE_BYTES)

@@ -143,11 +143,9 @@ static void commands_note(struct db_writer *writer, const struct db_write *req, 
     struct slice sql;
     uint32_t params;
 
-    for (uint32_t i = 0; (complete || schema_changed) && wire_cmd_next(&cmd, &sql, &params) == 0;
-         i++) {
+    while ((complete || schema_changed) && wire_cmd_next(&cmd, &sql, &params) == 0) {
         bool has_room = writer->command_count < COMMANDS_MAX;
-        if (i < cmd.results.count ||
-            (req->failed && cmd.statement_count == 1 && is_one_schema_change(sql)))
+        if (req->failed && cmd.statement_count == 1 && is_one_schema_change(sql))
             continue;
         if (has_room)
             command_note(writer, req->user, sql);
@@ -395,6 +393,42 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
     }
 }
 
+/* ---- the size limit -------------------------------------------------------------------------- */
+
+static bool only_deletes(const struct db_write *req)
+{
+    struct slice sql, statement;
+    struct wire_cmd cmd;
+    uint32_t params;
+
+    if (req->of_program)
+        return false;
+    cmd_open(req, &cmd);
+    while (wire_cmd_next(&cmd, &sql, &params) == 0)
+        while (sql_split_next(&sql, &statement))
+            if (!sql_begins_with(statement, "DELETE") && !sql_begins_with(statement, "DROP") &&
+                sql_effect_of(statement) != SQL_EFFECT_READS &&
+                sql_control_parse(statement).kind == SQL_CONTROL_NONE)
+                return false;
+    return true;
+}
+
+/* A deletion may exceed the size limit a little, because it can need new pages, as in a full-text
+ * index. It still has a limit, because a trigger can insert rows. A transaction keeps the lowest
+ * limit of its steps. */
+static void size_limit_set(struct db *d, const struct db_batch *b, const struct db_write *req)
+{
+    struct db_wal_room *r = &d->files.wal.room;
+    uint64_t max = b->pages_max;
+
+    if (max == 0)
+        return;
+    if (only_deletes(req))
+        max += max / 4 + DELETE_EXTRA_PAGES;
+    if (max < (r->pages_max ? r->pages_max : UINT32_MAX))
+        r->pages_max = (uint32_t)max;
+}
+
 /* ---- transactions of clients ----------------------------------------------------------------- */
 
 static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
@@ -411,27 +445,99 @@ static int pages_run(struct db *d, struct db_batch *b, struct err_text *why)
     return rc;
 }
 
-static int statements_run(struct db *d, struct db_batch *b, struct err_text *why)
+/* Executes statements in the open transaction. receipt: they are replayed; NULL: they are new. */
+static int statements_run(struct db *d, struct db_write *req, const struct wire_receipt *receipt,
+                          struct err_text *why)
 {
-    struct db_write *req = b->writes;
-    bool open = db_writer_in_transaction(&d->writer), stopped = false;
+    struct db_sink *client = req->sink;
+    const bool is_followed =
+        receipt || (req->of_transaction && req->of_transaction->recording.replay.records);
+    bool stopped = false;
     struct wire_cmd cmd;
 
+    ASSERT(db_writer_in_transaction(&d->writer));
     cmd_open(req, &cmd);
-    if (req->step == WIRE_STEP_COMMIT) {
-        int rc = db_request_commit(d, req, &cmd, &open);
-        b->has_entry = !open;
-        return rc;
-    }
-    ASSERT(open);
     int rc = effect_of(d, &cmd) == EFFECT_ROWS ? 0 : schema_change_begin(d, cmd, why);
     if (rc)
         return rc;
+    if (is_followed)
+        req->sink = db_replay_step_begin(d, req, receipt);
     db_limit_set(d, &req->limit);
     rc = db_request_run(d, req, &cmd, DB_IN_HELD, &stopped);
     db_limit_set(d, NULL);
-    commands_note(&d->writer, req, cmd);
+    req->sink = client;
+    if (is_followed)
+        rc = db_replay_step_end(d, &cmd, rc, why);
+    if (!receipt || !receipt->on_snapshot)
+        commands_note(&d->writer, req, cmd);
     return rc ? rc : schema_growth_check(d, cmd, why);
+}
+
+/* Executes the earlier steps of a transaction again, within the limits of its new step. */
+static int record_replay(struct db *d, struct db_batch *b, struct slice record,
+                         struct err_text *why)
+{
+    struct db_write earlier = *b->writes;
+    struct db_step_result *result = &earlier.of_transaction->result;
+    const uint64_t began_ns = env_now_ns(d->env);
+    struct wire_receipt receipt;
+    int rc = wire_record_open(&record, &earlier.session);
+
+    d->writer.replay.text_count = 0;
+    d->writer.replay.last_text = slice_of(NULL, 0);
+    while (rc == 0 && record.len > 0 &&
+           (rc = wire_record_next(&record, &earlier.payload, &receipt)) == 0) {
+        earlier.qualify_columns = receipt.qualify_columns;
+        earlier.describe = receipt.describe;
+        size_limit_set(d, b, &earlier);
+        rc = statements_run(d, &earlier, &receipt, why);
+        earlier.session = earlier.session_after;
+    }
+    b->writes->session = earlier.session;
+    result->replayed = true;
+    result->replay_ns = env_now_ns(d->env) - began_ns;
+    return rc;
+}
+
+static int commit_run(struct db *d, struct db_batch *b, struct err_text *why)
+{
+    struct db_write *req = b->writes;
+    bool open = db_writer_in_transaction(&d->writer);
+    struct wire_cmd cmd;
+    int rc = 0;
+
+    cmd_open(req, &cmd);
+    if (open && cmd.idempotency_key.len > 0 && req->of_transaction)
+        rc = db_idempotency_may_commit(d, req, why);
+    if (rc == 0)
+        rc = db_request_commit(d, req, &cmd, &open);
+    b->has_entry = !open;
+    return rc;
+}
+
+/* Begins or resumes the transaction of a step. A COMMIT without a record only looks up its key. */
+static int transaction_open(struct db *d, struct db_batch *b, struct err_text *why)
+{
+    const struct db_write *req = b->writes;
+    const bool resumes = req->of_transaction && wire_cmd_has_record(req->payload);
+    struct wire_cmd cmd;
+
+    ASSERT(resumes || req->step == WIRE_STEP_BEGIN || req->step == WIRE_STEP_COMMIT);
+    db_undo_save(d, &d->writer.held);
+    const int rc = resumes || req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
+    if (rc || !resumes)
+        return rc;
+    cmd_open(req, &cmd);
+    return record_replay(d, b, cmd.record, why);
+}
+
+static int step_execute(struct db *d, struct db_batch *b, struct err_text *why)
+{
+    if (b->writes->of_program)
+        return pages_run(d, b, why);
+    if (b->writes->step == WIRE_STEP_COMMIT)
+        return commit_run(d, b, why);
+    return statements_run(d, b->writes, NULL, why);
 }
 
 static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
@@ -442,12 +548,10 @@ static int step_run(struct db *d, struct db_batch *b, struct err_text *why)
 
     ASSERT(b->count == 1);
     ASSERT(req->step <= WIRE_STEP_ROLLBACK);
-    ASSERT(req->step == WIRE_STEP_COMMIT || held == (req->step != WIRE_STEP_BEGIN));
-    if (!held)
-        db_undo_save(d, &writer->held);
-    int rc = req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
+    ASSERT(!held || req->step != WIRE_STEP_BEGIN);
+    int rc = held ? 0 : transaction_open(d, b, why);
     if (rc == 0 && req->step != WIRE_STEP_ROLLBACK)
-        rc = req->of_program ? pages_run(d, b, why) : statements_run(d, b, why);
+        rc = step_execute(d, b, why);
     b->pages_exceed = rc == ERR_SQL && req->of_program && d->files.wal.room.exceeded;
     if (rc == 0 && req->step != WIRE_STEP_ROLLBACK && d->capture)
         rc = db_capture_room_check(d, db_limit_wal_end(d));
@@ -492,24 +596,6 @@ static int indexes_renew(struct db *d, struct err_text *why)
     return rc;
 }
 
-static bool only_deletes(const struct db_write *req)
-{
-    struct slice sql, statement;
-    struct wire_cmd cmd;
-    uint32_t params;
-
-    if (req->of_program)
-        return false;
-    cmd_open(req, &cmd);
-    while (wire_cmd_next(&cmd, &sql, &params) == 0)
-        while (sql_split_next(&sql, &statement))
-            if (!sql_begins_with(statement, "DELETE") && !sql_begins_with(statement, "DROP") &&
-                sql_effect_of(statement) != SQL_EFFECT_READS &&
-                sql_control_parse(statement).kind == SQL_CONTROL_NONE)
-                return false;
-    return true;
-}
-
 /* Opening reads the schema. A deletion must be possible also when the memory budget is used up. */
 static int writer_open_for(struct db *d, const struct db_batch *b, struct err_text *why)
 {
@@ -546,20 +632,6 @@ static int batch_begin(struct db *d, const struct db_batch *b, struct err_text *
     return indexes_renew(d, why);
 }
 
-/* A deletion may exceed the size limit a little, because it can need new pages, as in a full-text
- * index. It still has a limit, because a trigger can insert rows. A transaction keeps the lowest
- * limit of its steps. */
-static void size_limit_set(struct db *d, const struct db_batch *b)
-{
-    struct db_wal_room *r = &d->files.wal.room;
-    uint64_t max = b->pages_max;
-
-    if (only_deletes(b->writes))
-        max += max / 4 + DELETE_EXTRA_PAGES;
-    if (max < (r->pages_max ? r->pages_max : UINT32_MAX))
-        r->pages_max = (uint32_t)max;
-}
-
 static int refusal_explain(int rc, struct err_text *why)
 {
     switch (rc) {
@@ -576,6 +648,8 @@ static int refusal_explain(int rc, struct err_text *why)
                        "WAL, the log and the snapshot, and captured rows in the log and in cdc/ "
                        "(delete rows, in several steps if that is refused too)");
     case ERR_ABORTED:
+        if (why->text[0])
+            return rc;
         return err_set(why, rc,
                        "conflict: another client has changed data that this transaction has used");
     case ERR_IO:
@@ -606,10 +680,12 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     db_context_write(writer->wall_ns);
     db_exec_context()->temp = &d->temp;
     int rc = db_writer_in_transaction(writer) ? 0 : batch_begin(d, b, why);
-    if (rc == 0 && b->count > 0 && b->pages_max && b->writes->step != WIRE_STEP_ROLLBACK)
-        size_limit_set(d, b);
+    if (rc == 0 && b->count > 0 && b->writes->step != WIRE_STEP_ROLLBACK)
+        size_limit_set(d, b, b->writes);
+    writer->replay.rowids.reserved = b->reserved;
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
+    writer->replay.rowids.reserved = NULL;
     if (rc == ERR_NOMEM && (db_exec_context()->over_memory_limit || mem_refusal_is_final()))
         rc = ERR_TOO_BIG;
     if (rc)

@@ -31,6 +31,8 @@ static uint64_t share_bytes(const struct db *d)
 
 static uint64_t fingerprint_of(const struct db_write *req, const struct wire_cmd *c)
 {
+    if (req->step == WIRE_STEP_COMMIT) /* the same with and without a record */
+        return prng_hash(prng_mix(prng_mix(c->kind, 0), req->transaction), "", 0);
     return prng_hash(prng_mix(prng_mix(c->kind, c->flags), req->transaction), c->body.data,
                      c->body.len);
 }
@@ -112,6 +114,45 @@ int db_idempotency_abort(struct db *d, struct db_write *req, const struct db_key
     ASSERT(req->step == WIRE_STEP_COMMIT);
     req->aborted = true;
     req->keys_lost_index = found->index > dropped ? found->index : dropped;
+    return rc;
+}
+
+enum { FORBIDDEN_KEY_BYTES = 2 + 8 };
+
+static struct slice forbidden_key(const struct db_write *req, uint8_t key[FORBIDDEN_KEY_BYTES])
+{
+    key[0] = WIRE_KEY_OF_NODE;
+    key[1] = 'f';
+    put_u64(key + 2, req->transaction);
+    return slice_of(key, FORBIDDEN_KEY_BYTES);
+}
+
+int db_idempotency_forbid(struct db *d, const struct db_write *req)
+{
+    uint8_t bytes[FORBIDDEN_KEY_BYTES];
+    const struct slice key = forbidden_key(req, bytes);
+    struct db_key found = {.known = false};
+    const int rc = db_idempotency_find(d, key, &found);
+
+    return rc || found.known ? rc : db_idempotency_keep(d, key, &found, slice_str("-"));
+}
+
+int db_idempotency_may_commit(struct db *d, const struct db_write *req, struct err_text *why)
+{
+    uint8_t bytes[FORBIDDEN_KEY_BYTES];
+    struct db_key found = {.known = false};
+    uint64_t dropped = 0;
+    int rc = db_idempotency_find(d, forbidden_key(req, bytes), &found);
+
+    if (rc == 0 && (found.known || found.row))
+        return err_set(why, ERR_ABORTED,
+                       "the transaction has ended: a repeated commit has rolled it back");
+    /* The question for the outcome has rolled the transaction back, so a replay would have followed. */
+    if (rc == 0 && req->of_transaction->result.replayed)
+        rc = db_idempotency_keys_dropped(&d->keys, &dropped);
+    if (rc == 0 && dropped > req->of_transaction->begin_index)
+        return err_set(why, ERR_ABORTED,
+                       "the transaction has ended: it is older than all stored idempotency keys");
     return rc;
 }
 

@@ -96,6 +96,7 @@ int db_limit_on_progress(void *ctx)
 {
     struct db *d = ctx;
 
+    d->writer.replay.progress_calls++;
     if (!db_progress_is_due(d->env))
         return 0;
     pause_if_wanted(d);

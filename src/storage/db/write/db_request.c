@@ -1,6 +1,6 @@
 /* db_request.c — executes one write on the writer's connection. Called by db_batch.c.
  *
- *   its key ─► its session ─► the reads that it repeats ─► its condition ─► its statements */
+ *   its key ─► its session ─► its condition ─► its statements */
 #include "db_int.h"
 
 struct request {
@@ -158,13 +158,17 @@ static int text_run(struct request *exec, struct slice sql, uint32_t param_count
 
     *ok = false;
     exec->run.params = writer->params; /* the array may have been reallocated */
+    if (writer->replay.step)
+        db_results_text_begin(&writer->replay.results, &exec->run);
     if (rc == 0 && refusal)
         db_run_refuse(&exec->run, refusal);
     else if (rc == 0 && exec->req->describe && exec->run.mode != DB_RUN_QUERY)
         rc = db_run_describe(&exec->run, sql, ok);
     else if (rc == 0)
         rc = db_run_text(&exec->run, sql, ok);
-    return rc == 0 && db_limit_reached(exec->d) ? writer->limit_rc : rc;
+    if (rc == 0 && db_limit_reached(exec->d))
+        rc = writer->limit_rc;
+    return rc == 0 && writer->replay.step ? db_replay_text_end(exec->d, sql) : rc;
 }
 
 static bool enforces_foreign_keys(sqlite3 *conn)
@@ -204,33 +208,20 @@ static int statements_run(struct request *exec, bool stop_at_failure)
     return 0;
 }
 
-/* Repeats the reads whose results the client has received from its snapshot. */
-static int reads_repeat(struct request *exec)
+/* Replays a step that has read the snapshot of its transaction, by the rules of a read connection. */
+static int reads_replay(struct request *exec)
 {
-    const struct wire_results *expected = &exec->cmd.results;
-    struct wire_results seen = {.wall_ns = expected->wall_ns, .seed = expected->seed};
-    const struct db_exec_context context = *db_exec_context();
-    const struct db_run run = exec->run;
-    struct db_results results;
     struct slice sql;
     uint32_t params;
+    bool ok;
     int rc = 0;
 
     exec->run.mode = DB_RUN_QUERY;
-    exec->run.sink = db_results_begin(&results, &seen, NULL);
     exec->run.authorizer->mode = DB_AUTHORIZER_READER;
-    while (rc == 0 && !exec->run.stopped && seen.count < expected->count &&
-           wire_cmd_next(&exec->cmd, &sql, &params) == 0) {
-        bool ok;
-        db_results_next(&results, sql);
+    while (rc == 0 && !exec->run.stopped && wire_cmd_next(&exec->cmd, &sql, &params) == 0)
         rc = text_run(exec, sql, params, &ok);
-    }
     exec->run.authorizer->mode = DB_AUTHORIZER_WRITER;
-    bool same = !exec->run.stopped && seen.digest == expected->digest;
-    exec->run = run;
-    if (rc == 0) /* otherwise the present context has the reason for the error */
-        *db_exec_context() = context;
-    return rc || same ? rc : ERR_ABORTED;
+    return rc;
 }
 
 /* ---- transactions within the request --------------------------------------------------------- */
@@ -393,14 +384,14 @@ static int execute(struct request *exec, struct db_sink *sink)
     };
     db_exec_context()->running = (struct db_running){.user = exec->req->user};
     int rc = session_enter(d, exec->req, exec->cmd.flags);
-    if (rc == 0 && (exec->cmd.flags & WIRE_CMD_RESULTS))
-        rc = reads_repeat(exec);
     if (rc == 0 && (exec->cmd.flags & (WIRE_CMD_IF | WIRE_CMD_IF_INDEX)))
         rc = db_cond_evaluate(d, &exec->cmd, &exec->run, &met);
     if (rc == 0 && met &&
         (exec->cmd.flags & WIRE_CMD_MAINTENANCE)) /* it may have waited for a program */
         rc = db_settings_allow_maintenance(d, &met);
-    if (rc == 0 && met && !exec->run.stopped)
+    if (rc == 0 && writer->replay.step && writer->replay.results.receipt.on_snapshot)
+        rc = reads_replay(exec);
+    else if (rc == 0 && met && !exec->run.stopped)
         rc = body_run(exec);
     if (writer->schema_touched)
         writer->deferred_keys = DB_DEFERRED_UNKNOWN;
@@ -448,6 +439,9 @@ int db_request_commit(struct db *d, struct db_write *req, const struct wire_cmd 
     req->aborted = !*open && !found.known;
     if (rc == 0 && keyed && req->aborted)
         rc = db_idempotency_abort(d, req, &found);
+    if (rc == 0 && keyed && req->aborted && req->of_transaction &&
+        req->of_transaction->asks_outcome)
+        rc = db_idempotency_forbid(d, req);
     if (rc || found.known || req->aborted)
         return rc;
     rc = db_control(d, DB_COMMIT, &refused);

@@ -94,6 +94,8 @@ static int connect(struct db *d, struct err_text *why)
     if (rc == 0)
         rc = auto_vacuum_set(writer);
     if (rc == 0)
+        rc = db_rowids_install(&writer->replay.rowids, writer->conn);
+    if (rc == 0)
         rc = db_stmts_init(&writer->stmts, d->config.statement_cache);
     if (rc)
         return rc;

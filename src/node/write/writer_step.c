@@ -1,0 +1,117 @@
+/* writer_step.c — what the writer does around a step of a transaction with SQL, so that the
+ * transaction can give up the writer afterwards (docs/decisions/0083).
+ *
+ * To suspend a transaction is to roll it back: the node of its client has the record. While other
+ * writes wait, that happens
+ *
+ *   at once                       to a concurrent transaction that is cheap to replay
+ *   after twice that cost idle    to any other concurrent transaction
+ *   after -tx-lock-idle           if it is not concurrent, or has a reason to keep the writer
+ *
+ * So replays take at most about half as long as the pauses that they make available to others. */
+#include "node_int.h"
+
+enum {
+    CHEAP_NS = 1000 * 1000,
+    /* A step that takes longer is really slow, whatever its estimate says. A shorter one may only
+     * have waited for a processor. */
+    SLOW_NS = 50 * 1000 * 1000,
+    RECEIPT_KEEP_BYTES = 1024,
+};
+
+void writer_step_begin(struct database *d, uint32_t concurrent_count)
+{
+    struct writer *writer = &d->write.writer;
+    struct writer_holder *holder = &d->write.holder;
+    struct writer_step *s = &writer->step;
+    const struct request_pending *req = writer->requests[0];
+    const struct wire_forward *f = &req->args.f;
+
+    s->db.recording.replay = f->replay;
+    s->db.asks_outcome = f->repeated;
+    s->db.begin_index = f->begin_index;
+    s->db.reserved.count = s->db.claims.count = 0;
+    s->db.result = (struct db_step_result){0};
+    s->receipt_bytes = 0;
+    s->is_suspended = false;
+    s->cost_ns = holder->cost_ns;
+    if (!f->replay.concurrent || !concurrent_step_begin(req, &s->db))
+        holder->keeps_writer = true;
+    /* A rollback within this job saves another job. */
+    const uint32_t own_count = f->step != WIRE_STEP_BEGIN;
+    const bool others_write = concurrent_count > own_count || writer_holder_has_waiters(d);
+    s->may_suspend =
+        others_write && !holder->keeps_writer && env_now_ns(d->env) >= holder->contended_until_ns;
+}
+
+int writer_step_run(struct writer *writer, struct env *env)
+{
+    struct writer_step *s = &writer->step;
+    struct request_pending *req = writer->requests[0];
+    const uint64_t began_ns = env_now_ns(env);
+    const int rc = db_write(writer->db, &writer->batch, &writer->why);
+    const uint64_t elapsed_ns = env_now_ns(env) - began_ns;
+
+    if (rc == 0)
+        req->node->config.codec->sink_finish(req->sink);
+    if (writer->batch.in_transaction)
+        s->receipt_bytes = request_pending_append_receipt(req, &s->db.recording.receipt);
+    buf_reset(&s->db.recording.receipt, RECEIPT_KEEP_BYTES);
+    s->cost_ns += elapsed_ns > SLOW_NS ? elapsed_ns : s->db.result.cost_ns;
+    s->is_suspended = s->may_suspend && s->receipt_bytes > 0 && !s->db.result.keeps_writer &&
+                      s->cost_ns <= CHEAP_NS;
+    if (!s->is_suspended)
+        return rc;
+    struct db_write rollback = {.step = WIRE_STEP_ROLLBACK};
+    struct db_batch batch = {.term = writer->batch.term, .writes = &rollback, .count = 1};
+    writer->batch.in_transaction = false;
+    return db_write(writer->db, &batch, &writer->why);
+}
+
+static void counters_update(struct node_transaction_counters *c, const struct writer_step *s)
+{
+    c->suspensions += s->is_suspended;
+    c->replays += s->db.result.replayed;
+    c->replay_ns += s->db.result.replay_ns;
+    c->conflicts += s->db.result.conflicts;
+}
+
+/* Returns how long the holder may be idle while others wait. */
+static uint64_t idle_limit_ns(const struct database *d)
+{
+    const struct writer_holder *holder = &d->write.holder;
+    const uint64_t limit_ns = d->node->config.transaction.idle_ms * ENV_MS_NS;
+
+    if (!holder->is_resumable || holder->keeps_writer)
+        return limit_ns;
+    return holder->cost_ns <= CHEAP_NS ? 0 : min_u64(2 * holder->cost_ns, limit_ns);
+}
+
+void writer_step_end(struct database *d)
+{
+    struct writer *writer = &d->write.writer;
+    struct writer_holder *holder = &d->write.holder;
+    const struct writer_step *s = &writer->step;
+    struct request_pending *req = writer->requests[0];
+    const struct wire_forward *f = &req->args.f;
+
+    counters_update(&d->node->counters.transactions, s);
+    if (s->db.result.conflicts)
+        concurrent_end(d, f->transaction, s->db.result.conflict_claim);
+    /* A COMMIT ends when it is proposed. After any other end, the client's node sends ROLLBACK. */
+    if (!writer->batch.in_transaction && !s->is_suspended)
+        return;
+    if (f->replay.concurrent && s->receipt_bytes > 0 && concurrent_block(req, &s->db.claims)) {
+        d->node->counters.transactions.waits++;
+        writer->count = 0;
+        if (!s->is_suspended)
+            writer_holder_suspend(d);
+        return;
+    }
+    holder->is_resumable = f->step == WIRE_STEP_COMMIT ? f->replay.resumable : s->receipt_bytes > 0;
+    holder->cost_ns = s->cost_ns;
+    holder->keeps_writer |= s->db.result.keeps_writer;
+    if (f->replay.concurrent)
+        holder->keeps_writer |= concurrent_step_end(req, &s->db);
+    holder->idle_limit_ns = idle_limit_ns(d);
+}
