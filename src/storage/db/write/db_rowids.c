@@ -42,6 +42,24 @@ static int64_t above(const struct wire_reservations *all, uint32_t root, int64_t
     return highest >= next && highest < INT64_MAX ? highest + 1 : next;
 }
 
+/* AUTOINCREMENT never repeats a rowid. If a reservation was lost with a leader, another row may have
+ * had the listed rowid, and been deleted since. The replay then gets the unused one.
+ *
+ * Reserving that one would also cover the lost ones below it. So a second entry of the reservations,
+ * with the complement of the root page, holds the rowid up to which they are lost. */
+static int64_t autoincrement_choose(struct db_step *step, int64_t listed, struct wire_rowid unused)
+{
+    const int64_t highest = wire_reservations_highest(&step->reserved, unused.root);
+    const int64_t lost = wire_reservations_highest(&step->reserved, ~unused.root);
+
+    if (listed >= unused.rowid || (listed > lost && listed <= highest))
+        return listed;
+    if (listed > highest || lost >= highest) /* otherwise a later step has valid reservations */
+        (void)wire_reservations_add(&step->reserved,
+                                    (struct wire_rowid){~unused.root, unused.rowid});
+    return unused.rowid;
+}
+
 static sqlite3_int64 choose(void *hook, unsigned root, sqlite3_int64 next, int is_autoincrement)
 {
     struct db_rowids *r = hook;
@@ -51,11 +69,9 @@ static sqlite3_int64 choose(void *hook, unsigned root, sqlite3_int64 next, int i
     if (!r->step)
         return chosen.rowid;
     if (listed_next(r, root, &listed)) {
-        /* AUTOINCREMENT never repeats a rowid. If the reservation was lost with a leader, another
-         * row may have had this one, and been deleted since. */
-        const bool is_reserved = listed <= wire_reservations_highest(&r->step->reserved, root);
-        if (is_reserved || listed >= next || !is_autoincrement)
-            chosen.rowid = listed;
+        chosen.rowid = is_autoincrement ? autoincrement_choose(r->step, listed, chosen) : listed;
+    } else if (r->replayed.len / WIRE_ROWID_BYTES == LISTED_MAX) {
+        chosen.rowid = next; /* the list is incomplete: do not skip the step's own reservation */
     }
     wire_rowid_put(&r->listed, chosen);
     if (!wire_reservations_add(&r->step->reserved, chosen) || r->listed.failed)
