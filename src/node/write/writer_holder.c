@@ -5,7 +5,7 @@
  * A holder may be idle or slow as long as no other write waits, until it counts as abandoned: its
  * node may have failed, or its ROLLBACK may have been lost. If others wait, it loses the writer after
  * config.transaction.idle_ms without a request, or earlier if it is concurrent (writer_step.c). Its
- * node resumes it if it has the record. After hold_ms in total it is rolled back for good. For a program that is
+ * node resumes it if it has the record. After hold_ms in total it loses the writer too, and a step that is running then fails. For a program that is
  * connected, its node sends such requests (api_pages_hold.c). Sending its pages has the time limit
  * of a single write instead, and hold_ms then limits each pause.
  *
@@ -346,7 +346,7 @@ void writer_holder_check(struct database *d)
         env_timer_arm_at(&holder->timer, end_ns);
         return;
     }
-    if (holder->is_resumable && now_ns >= idle_ns) {
+    if (holder->is_resumable && idle) {
         writer_holder_suspend(d);
         if (holder->keeps_writer)
             unreachable_waiters_fail(d);
