@@ -269,6 +269,10 @@ static void step_replied(enum wire_step step, struct node_answer a)
     assert_non_null(pending);
     assert_int_equal(fake.last.f.step, step);
     fake.reply = NULL;
+    if (a.rc == 0 && step >= WIRE_STEP_SNAPSHOT) { /* only a leader reads a receipt */
+        assert_int_equal(buf_append_byte(&records, 0), 0);
+        a.receipt_bytes = 1;
+    }
     a.body = buf_slice(&records);
     a.session.own = true;
     pending(fake.reply_ctx, &a);
@@ -313,7 +317,7 @@ static void test_after_an_abort_nothing_runs_until_rollback(void **state)
     (void)state;
     PIPELINE(EXECUTE("BEGIN IMMEDIATE") "," EXECUTE("SELECT 1") "," EXECUTE(
         "DELETE FROM t") "," EXECUTE("COMMIT") "," AUTOCOMMIT);
-    step_failed_with(WIRE_STEP_BEGIN, ERR_NO_LEADER);
+    step_failed_with(WIRE_STEP_BEGIN, ERR_TIMEOUT);
     const char *answer = fake_written(&conn);
     expect_has(answer, "the reason\",\"code\":\"SQLITE_BUSY\"}},{\"type\":\"ok\"");
     expect_has(answer, "\"is_autocommit\":false");

@@ -3,6 +3,8 @@
  * real nodes. */
 #include "api_fixture.h"
 
+#include <rq/wire/replay.h>
+
 #define KEY "Idempotency-Key: k\r\n"
 
 static char id[64];
@@ -95,35 +97,123 @@ static void test_each_statement_is_sent_once(void **state)
     assert_int_equal(fake.rollbacks, 0);
 }
 
+/* A result, and a receipt of zeros. */
+static const uint8_t recorded_body[5 + 17] = "R[{}]";
+static const struct node_answer recorded = {
+    .in_transaction = true, .body = {recorded_body, sizeof(recorded_body)}, .receipt_bytes = 17};
+static const struct node_answer suspended = {.rc = ERR_STALE, .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+
+/* Returns the number of steps in the record of the last request. */
+static unsigned recorded_steps(void)
+{
+    struct slice record = asked().record, payload;
+    struct wire_session first;
+    struct wire_receipt receipt;
+    unsigned count = 0;
+
+    assert_true(record.len == 0 || wire_record_open(&record, &first) == 0);
+    for (; record.len > 0; count++)
+        assert_int_equal(wire_record_next(&record, &payload, &receipt), 0);
+    return count;
+}
+
+static void begin_recorded(const char *query)
+{
+    begin(query);
+    post("", "", "[\"DELETE FROM t\"]");
+    assert_string_equal(body_of(answer(WIRE_STEP_BEGIN, recorded)), "{\"results\":[{}]}");
+}
+
+static void test_the_record_is_sent_when_the_leader_needs_it(void **state)
+{
+    (void)state;
+    begin_recorded("");
+    post("/commit", KEY, "");
+    assert_int_equal(recorded_steps(), 0);
+    assert_string_equal(answer(WIRE_STEP_COMMIT, suspended), "");
+    assert_int_equal(recorded_steps(), 1);
+    assert_true(slice_equal_str(asked().idempotency_key, "k"));
+    expect_starts(answer(WIRE_STEP_COMMIT, done), 200, "the second attempt");
+    assert_int_equal(api->bytes.transactions, 0);
+
+    begin_recorded("?mode=concurrent");
+    post("/commit", "", "");
+    assert_int_equal(recorded_steps(), 1);
+    expect_starts(answer(WIRE_STEP_COMMIT, suspended), 409, "the leader had the record");
+
+    begin_recorded("?mode=exclusive");
+    post("/commit", "", "");
+    assert_false(fake.last.f.replay.resumable);
+    expect_starts(answer(WIRE_STEP_COMMIT, suspended), 409, "it has no record");
+}
+
+static void test_a_lost_step_is_repeated_once_and_a_lost_commit_never(void **state)
+{
+    static const struct node_answer lost = {.rc = ERR_RESET, .outcome = WIRE_OUTCOME_UNKNOWN};
+    (void)state;
+    begin_recorded("");
+    post("", "", "[\"DELETE FROM t\"]");
+    assert_string_equal(answer(WIRE_STEP_CONTINUE, lost), "");
+    fake_pass(100);
+    assert_int_equal(fake.last.f.replay.serial, 3);
+    assert_int_equal(fake.last.f.replay.after, 1);
+    expect_starts(answer(WIRE_STEP_CONTINUE, lost), 409, "the second loss");
+
+    begin_recorded("");
+    post("/commit", KEY, "");
+    expect_starts(answer(WIRE_STEP_COMMIT, lost), 503, "an unknown outcome");
+    fake_pass(100);
+    assert_null(fake.reply);
+}
+
+static void test_the_wait_for_a_leader_ends(void **state)
+{
+    static const struct node_answer none = {.rc = ERR_NO_LEADER,
+                                            .outcome = WIRE_OUTCOME_NOT_EXECUTED};
+    (void)state;
+    begin_recorded("");
+    post("/commit", "", "");
+    for (int second = 0; second < 10; second++) {
+        assert_string_equal(answer(WIRE_STEP_COMMIT, none), "");
+        fake_pass(1000);
+    }
+    expect_starts(answer(WIRE_STEP_COMMIT, none), 409, "after 10 s");
+
+    begin_recorded("");
+    post("/commit", "", "");
+    (void)answer(WIRE_STEP_COMMIT, none);
+    reconnect();
+    fake_pass(100);
+    assert_null(fake.reply);
+    assert_int_equal(api->transaction_count, 0);
+}
+
 static void test_a_deferred_transaction_repeats_its_reads_once(void **state)
 {
     (void)state;
     begin("?mode=deferred");
     post("", "", "[\"SELECT 1\"]");
     assert_int_equal(fake.last.f.level, WIRE_LEVEL_LINEARIZABLE);
-    (void)answer(WIRE_STEP_SNAPSHOT,
-                 (struct node_answer){.seen = {1, 11, 3, {{4, 5, 6, 7}}, true}});
+    const struct wire_seed seed = fake.last.f.replay.seed;
+    (void)answer(WIRE_STEP_SNAPSHOT, recorded);
     post("", "", "[\"SELECT 2\",\"SELECT x\"]");
     assert_int_equal(asked().statement_count, 2);
-    assert_int_equal(fake.last.seen.digest, 11);
-    (void)answer(WIRE_STEP_READ, (struct node_answer){.seen = {3, 22, 3, {{4, 5, 6, 7}}, true}});
+    (void)answer(WIRE_STEP_READ, recorded);
     post("", "", "[\"WITH a AS (SELECT 1) DELETE FROM t\"]");
     assert_string_equal(answer(WIRE_STEP_READ, (struct node_answer){.writes = true}), "");
     assert_int_equal(fake.releases, 1);
-    assert_int_equal(asked().statement_count, 4);
-    assert_int_equal(asked().results.count, 3);
-    assert_int_equal(asked().results.digest, 22);
-    assert_memory_equal(asked().results.seed.words, ((uint64_t[]){4, 5, 6, 7}),
-                        sizeof(struct wire_seed));
+    assert_int_equal(asked().statement_count, 1);
+    assert_int_equal(recorded_steps(), 2);
+    assert_memory_equal(&fake.last.f.replay.seed, &seed, sizeof(seed));
     expect_starts(answer(WIRE_STEP_BEGIN, open_still), 200, "the write");
-    assert_int_equal(api->bytes.transactions, 0);
+    assert_int_equal(api->bytes.transactions, 0); /* that step had no receipt */
     post("", "", "[\"SELECT 3\"]");
     assert_int_equal(asked().statement_count, 1);
     (void)answer(WIRE_STEP_CONTINUE, open_still);
 
     begin("?mode=deferred");
     post("", "", "[\"SELECT 1\",\"INSERT INTO t VALUES(1)\"]"); /* needs no snapshot */
-    assert_false(asked().flags & WIRE_CMD_RESULTS);
+    assert_false(asked().flags & WIRE_CMD_RECORD);
     (void)answer(WIRE_STEP_BEGIN, open_still);
 }
 
@@ -133,10 +223,10 @@ static void test_too_many_reads_prevent_only_a_write(void **state)
     begin("?mode=deferred");
     api->bytes.transactions += LIMIT_ALL_RECORD_BYTES;
     post("", "", "[\"SELECT 1\"]");
-    expect_starts(answer(WIRE_STEP_SNAPSHOT, (struct node_answer){.seen.count = 1}), 200, "a read");
+    expect_starts(answer(WIRE_STEP_SNAPSHOT, recorded), 200, "a read");
     api->bytes.transactions -= LIMIT_ALL_RECORD_BYTES;
     post("", "", "[\"SELECT 2\"]");
-    expect_starts(answer(WIRE_STEP_READ, (struct node_answer){.seen.count = 2}), 200, "a read");
+    expect_starts(answer(WIRE_STEP_READ, recorded), 200, "a read");
     const char *refusal = post("", "", "[\"DELETE FROM t\"]");
     expect_starts(refusal, 409, "a write");
     expect_has(refusal, "reads are too many");
@@ -152,7 +242,7 @@ static void test_mode_read_refuses_writes_and_commits_without_an_entry(void **st
     post("", "", "[\"ANALYZE\"]");
     expect_has(answer(WIRE_STEP_SNAPSHOT, (struct node_answer){.writes = true}), "read-only");
     post("", "", "[\"SELECT 1\"]");
-    (void)answer(WIRE_STEP_READ, (struct node_answer){.seen.count = 1});
+    (void)answer(WIRE_STEP_READ, recorded);
     assert_int_equal(api->bytes.transactions, 0);
     expect_starts(post("/commit", KEY, ""), 200, "commit");
     assert_int_equal(fake.submitted, 2);
@@ -389,6 +479,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(test_each_statement_is_sent_once),
         TEST(test_a_deferred_transaction_repeats_its_reads_once),
+        TEST(test_the_record_is_sent_when_the_leader_needs_it),
+        TEST(test_a_lost_step_is_repeated_once_and_a_lost_commit_never),
+        TEST(test_the_wait_for_a_leader_ends),
         TEST(test_too_many_reads_prevent_only_a_write),
         TEST(test_mode_read_refuses_writes_and_commits_without_an_entry),
         TEST(test_after_an_error_all_requests_get_the_reason),

@@ -2,6 +2,8 @@
  * snapshot and repeats these reads before its first write. */
 #include "db_fixture.h"
 
+#include <rq/db/replay.h>
+
 static struct node_db node;
 static struct db_write last;
 static const struct wire_seed seed = {{3, 4, 5, 6}};

@@ -46,7 +46,8 @@ static void test_modes(void **state)
     assert_int_equal(PARSE("BEGIN").mode, SQL_TRANSACTION_DEFERRED);
     assert_int_equal(PARSE("SAVEPOINT a").mode, SQL_TRANSACTION_DEFERRED);
     assert_int_equal(PARSE("begin immediate").mode, SQL_TRANSACTION_WRITE);
-    assert_int_equal(PARSE("BEGIN EXCLUSIVE TRANSACTION").mode, SQL_TRANSACTION_WRITE);
+    assert_int_equal(PARSE("BEGIN EXCLUSIVE TRANSACTION").mode, SQL_TRANSACTION_EXCLUSIVE);
+    assert_int_equal(PARSE("BEGIN CONCURRENT").mode, SQL_TRANSACTION_CONCURRENT);
     assert_int_equal(PARSE("BEGIN TRANSACTION READONLY").mode, SQL_TRANSACTION_READ);
 }
 
