@@ -121,10 +121,11 @@ static const struct help help_table[] = {
     {"write-queue-tx", "each batch is one transaction"},
 
     {NULL, "Transactions over several requests"},
+    {"tx-concurrent", "transactions are concurrent, unless a database has its own setting"},
     {"tx-idle-timeout", "a transaction is rolled back after so long without a request"},
     {"tx-timeout", "a transaction is rolled back so long after its beginning"},
     {"tx-max-open", "transactions that clients of this node may have open"},
-    {"tx-lock-idle", "while other writes wait, a writing transaction may be idle for so long"},
+    {"tx-lock-idle", "while other writes wait, an idle transaction loses the writer after so long"},
     {"tx-lock-timeout", "while other writes wait, a transaction may hold the writer for so long"},
     {"tx-busy-timeout", "a write waits for transactions at most so long"},
 

@@ -122,6 +122,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
                .on_disk = f->on_disk,
                .shared = true, /* only if the database is at the default path */
                .foreign_keys = f->fk,
+               .concurrent_transactions = f->tx_concurrent,
                .rebuild_prefix = f->fk_rebuild_prefix[0] ? f->fk_rebuild_prefix : NULL,
                .statement_cache = STATEMENT_CACHE,
                .cache_pages = cache_pages(c->memory_bytes),

@@ -85,6 +85,7 @@ struct db_config {
      * (src/storage/db/sql/db_session.c). */
     bool foreign_keys;
     const _Atomic uint64_t *start_index; /* borrowed until db_close; NULL: 0 */
+    bool concurrent_transactions;        /* -tx-concurrent */
     const char *rebuild_prefix; /* -fk-rebuild-prefix; borrowed until db_close; NULL: none */
     uint32_t statement_cache;   /* prepared statements cached per connection; 0: none */
     uint32_t delta_bytes;       /* of the pages in one entry; 0: LIMIT_DELTA_BYTES */

@@ -69,21 +69,21 @@ static const struct json_value *result_of(struct api_request *r, const struct no
 
 static void settings_write(struct json_writer *w, const struct json_value *result)
 {
-    const struct json_value *row = json_first(json_member(result, "values"));
-    int64_t foreign_keys, digits, maintenance;
+    const struct json_value *name = json_first(json_member(result, "columns"));
+    const struct json_value *v = json_first(json_first(json_member(result, "values")));
+    int64_t value;
 
-    if (!row || !json_value_i64(row->child, &foreign_keys) ||
-        !json_value_i64(row->child->next, &digits) ||
-        !json_value_i64(row->child->next->next, &maintenance))
+    if (!v)
         return;
     json_key_str(w, "settings");
     json_object_begin(w);
-    json_key_str(w, "foreign_keys");
-    json_bool(w, foreign_keys != 0);
-    json_key_str(w, "real_digits");
-    json_u64(w, (uint64_t)digits);
-    json_key_str(w, "maintenance");
-    json_bool(w, maintenance != 0);
+    for (; name && v && json_value_i64(v, &value); name = name->next, v = v->next) {
+        json_key(w, name->text);
+        if (slice_equal_str(name->text, "real_digits"))
+            json_u64(w, (uint64_t)value);
+        else
+            json_bool(w, value != 0);
+    }
     json_object_end(w);
 }
 

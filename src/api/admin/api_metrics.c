@@ -85,6 +85,25 @@ static void histogram_put(const struct metrics *m, const char *name, const char 
 #define GAUGE(name, help, v) (family(m, name, "gauge", help), value(m, name, (uint64_t)(v)))
 #define COUNTER(name, help, v) (family(m, name, "counter", help), value(m, name, (uint64_t)(v)))
 
+static void metrics_transactions(const struct metrics *m, const struct node_transaction_counters *c)
+{
+    COUNTER("transactions_aborted_total",
+            "Transactions that were rolled back because they made other writes wait.", c->aborted);
+    COUNTER("transaction_suspensions_total", "Times that an open transaction gave up the writer.",
+            c->suspensions);
+    COUNTER("transaction_replays_total",
+            "Times that the earlier statements of a transaction were executed again.", c->replays);
+    COUNTER("transaction_conflicts_total",
+            "Transactions that failed because a replay had another result.", c->conflicts);
+    COUNTER("transaction_waits_total",
+            "Times that a concurrent transaction waited for another one to avoid a conflict.",
+            c->waits);
+    family(m, "transaction_replay_seconds_total", "counter", "Time that writers spent on replays.");
+    buf_append_str(m->text, "rqlited_transaction_replay_seconds_total ");
+    seconds(m->text, c->replay_ns);
+    buf_append_byte(m->text, '\n');
+}
+
 static void metrics_usage(const struct metrics *m)
 {
     struct api_process_usage u = {.cpu_ns = 0};
@@ -368,9 +387,7 @@ static void metrics_node(const struct metrics *m)
     GAUGE("pending_reads", "Reads waiting for a connection to the database.", s->pending_reads);
     GAUGE("writers_waiting", "Writes and transactions waiting for the leader's writer.",
           c->writers.waiting);
-    COUNTER("transactions_aborted_total",
-            "Transactions that were rolled back because they made other writes wait.",
-            c->transactions.aborted);
+    metrics_transactions(m, &c->transactions);
     family(m, "read_connections", "gauge", "Connections to the database for reads.");
     value_of(m, "read_connections", "state", "busy", s->readers.busy);
     value_of(m, "read_connections", "state", "idle",

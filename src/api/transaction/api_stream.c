@@ -561,7 +561,9 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
     api_json_tree_duration(item, "idle", s->idle_ns ? (int64_t)(now - s->idle_ns) : 0);
     if (with_sql)
         api_json_tree_text(item, "last_statement", t->last_statement);
-    api_json_tree_text(item, "mode", sql_transaction_mode_name(t->mode));
+    api_json_tree_text(
+        item, "mode",
+        sql_transaction_mode_name(t->is_concurrent ? SQL_TRANSACTION_CONCURRENT : t->mode));
     api_json_tree_text(item, "state", api_transaction_state_name(t));
     api_json_tree_u64(item, "statements", t->statement_count);
     api_json_tree_add(list, NULL, item);

@@ -4,6 +4,7 @@
 
 #include <rq/util/clamp.h>
 #include <rq/util/text.h>
+#include <rq/wire/replay.h>
 #include <stdio.h>
 
 enum {
@@ -419,10 +420,12 @@ static void pause_ended(struct env_timer *timer)
 static void step_executed(struct api_transaction *t, struct node_answer *a)
 {
     struct slice receipt = slice_of(NULL, 0);
+    struct wire_receipt how;
 
     if (a->receipt_bytes > 0) {
         a->body.len -= a->receipt_bytes;
         receipt = slice_of(a->body.data + a->body.len, a->receipt_bytes);
+        t->is_concurrent |= wire_receipt_get(receipt, &how) == 0 && how.concurrent;
     }
     if (t->step.kind != WIRE_STEP_COMMIT && api_transaction_is_open(t))
         api_transaction_record_append(t, buf_slice(&t->pending.request->conn->payload), receipt);

@@ -42,7 +42,7 @@ struct api_transaction_request {
 struct api_transaction {
     struct api *api;
     enum sql_transaction_mode mode;
-    bool is_concurrent; /* by its mode, or by the setting of its database */
+    bool is_concurrent; /* by its mode; or by the setting of its database, as a receipt has shown */
     enum api_transaction_state state;
     uint64_t number;                      /* wire_forward.transaction */
     char database[WIRE_DATABASE_MAX + 1]; /* "": `default` */

@@ -212,7 +212,7 @@ static void log_write(const struct data_report *r, struct json_writer *w)
 
 static void switch_write(struct json_writer *w, const char *key, uint8_t value)
 {
-    if (value == WIRE_SWITCH_AUTO)
+    if (value == 0 || value == WIRE_SWITCH_AUTO)
         json_put_text(w, key, "auto");
     else
         json_put_bool(w, key, value == WIRE_SWITCH_ON);
@@ -243,6 +243,7 @@ static void database_write(const struct data_report *r, const struct offline_dat
         switch_write(w, "foreign_keys", d->settings.foreign_keys);
         json_put_u64(w, "real_digits", d->settings.real_digits);
         switch_write(w, "maintenance", d->settings.maintenance);
+        switch_write(w, "concurrent_transactions", d->settings.concurrent_transactions);
         json_object_end(w);
     }
     json_object_end(w);

@@ -3,7 +3,13 @@
 #include "wire_int.h"
 #include <rq/wire/replay.h>
 
-enum { FLAG_SNAPSHOT = 1, FLAG_QUALIFY = 2, FLAG_DESCRIBE = 4, FLAG_OUTCOMES = 8 };
+enum {
+    FLAG_SNAPSHOT = 1,
+    FLAG_QUALIFY = 2,
+    FLAG_DESCRIBE = 4,
+    FLAG_OUTCOMES = 8,
+    FLAG_CONCURRENT = 16,
+};
 
 void wire_rowid_put(struct buf *rowids, struct wire_rowid r)
 {
@@ -25,7 +31,8 @@ void wire_receipt_begin(struct buf *receipt, const struct wire_receipt *r)
     wire_give_u8(
         receipt,
         (uint8_t)((r->on_snapshot ? FLAG_SNAPSHOT : 0) | (r->qualify_columns ? FLAG_QUALIFY : 0) |
-                  (r->describe ? FLAG_DESCRIBE : 0) | (r->has_outcomes ? FLAG_OUTCOMES : 0)));
+                  (r->describe ? FLAG_DESCRIBE : 0) | (r->has_outcomes ? FLAG_OUTCOMES : 0) |
+                  (r->concurrent ? FLAG_CONCURRENT : 0)));
     wire_give_u32(receipt, r->serial);
     wire_give_u64(receipt, (uint64_t)r->wall_ns);
 }
@@ -36,16 +43,17 @@ void wire_receipt_end(struct buf *receipt, struct slice rowids)
     wire_give_u32(receipt, (uint32_t)(rowids.len / WIRE_ROWID_BYTES));
 }
 
-static int receipt_get(struct slice bytes, struct wire_receipt *out)
+int wire_receipt_get(struct slice bytes, struct wire_receipt *out)
 {
     if (bytes.len < 4)
         return ERR_PROTOCOL;
     struct wire_reader r = wire_reader_of(slice_of(bytes.data, bytes.len - 4));
     const uint64_t rowid_bytes = (uint64_t)get_u32(bytes.data + bytes.len - 4) * WIRE_ROWID_BYTES;
-    const uint8_t flags =
-        wire_take_flags(&r, FLAG_SNAPSHOT | FLAG_QUALIFY | FLAG_DESCRIBE | FLAG_OUTCOMES);
+    const uint8_t flags = wire_take_flags(&r, FLAG_SNAPSHOT | FLAG_QUALIFY | FLAG_DESCRIBE |
+                                                  FLAG_OUTCOMES | FLAG_CONCURRENT);
 
     out->on_snapshot = (flags & FLAG_SNAPSHOT) != 0;
+    out->concurrent = (flags & FLAG_CONCURRENT) != 0;
     out->qualify_columns = (flags & FLAG_QUALIFY) != 0;
     out->describe = (flags & FLAG_DESCRIBE) != 0;
     out->has_outcomes = (flags & FLAG_OUTCOMES) != 0;
@@ -99,7 +107,7 @@ int wire_record_next(struct slice *record, struct slice *payload, struct wire_re
         wire_cmd_must_log(*payload))
         return ERR_PROTOCOL;
     *record = slice_of(reader.at, reader.left);
-    return receipt_get(receipt, r);
+    return wire_receipt_get(receipt, r);
 }
 
 /* ---- reservations and claims ----------------------------------------------------------------- */

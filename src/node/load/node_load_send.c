@@ -111,6 +111,8 @@ static struct wire_settings settings_of(const struct node_load *u)
         s.foreign_keys = 0;
     if (!is_copy && s.maintenance == WIRE_SWITCH_AUTO)
         s.maintenance = 0;
+    if (is_copy && !s.concurrent_transactions)
+        s.concurrent_transactions = WIRE_SWITCH_AUTO;
     return s;
 }
 

@@ -128,7 +128,7 @@ void writer_on_appended(struct database *d)
             req->rc = ERR_ABORTED;
         else
             req->rc = 0;
-        if (req->args.f.replay.concurrent)
+        if (writer->writes[i].of_transaction)
             concurrent_end(d, req->args.f.transaction, 0);
         if (writer->writes[i].of_program)
             request_pages_result(req, &writer->writes[i], writer->proposed_index, writer->sum);

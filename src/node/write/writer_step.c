@@ -19,14 +19,23 @@ enum {
     RECEIPT_KEEP_BYTES = 1024,
 };
 
+/* The setting of the database applies from the first step on the writer, because only the leader
+ * certainly has the database open. The receipt tells the client's node, which keeps the choice. */
+static bool becomes_concurrent(const struct database *d, const struct wire_forward *f)
+{
+    return f->step == WIRE_STEP_BEGIN && f->replay.records &&
+           d->apply.state.settings.concurrent_transactions == WIRE_SWITCH_ON;
+}
+
 void writer_step_begin(struct database *d, uint32_t concurrent_count)
 {
     struct writer *writer = &d->write.writer;
     struct writer_holder *holder = &d->write.holder;
     struct writer_step *s = &writer->step;
-    const struct request_pending *req = writer->requests[0];
-    const struct wire_forward *f = &req->args.f;
+    struct request_pending *req = writer->requests[0];
+    struct wire_forward *f = &req->args.f;
 
+    f->replay.concurrent |= becomes_concurrent(d, f);
     s->db.recording.replay = f->replay;
     s->db.asks_outcome = f->repeated;
     s->db.begin_index = f->begin_index;

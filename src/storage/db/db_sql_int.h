@@ -143,6 +143,10 @@ uint64_t db_schema_bytes(sqlite3 *conn);
 int db_schema_size_check(uint64_t bytes, struct err_text *why) MUST_USE;
 /* Load the extensions into a new connection, and forbid further ones (db_extensions.c). */
 int db_extensions_install(struct env *e, sqlite3 *conn, struct err_text *why) MUST_USE;
+/* A *volatile* function is one of an extension that is not declared as deterministic. Returns true if
+ * r->at.stmt may call one. It overwrites the error of the connection. */
+bool db_extensions_volatile_in(const struct db_run *r);
+bool db_extensions_have_volatile(struct env *e);
 /* Execute internal SQL. Returns 0, or as db_machine_code. */
 int db_exec(sqlite3 *conn, const char *sql, struct err_text *why);
 /* Returns the name of a token without its quotes; free it with sqlite3_free. NULL: the token is no
@@ -290,6 +294,8 @@ struct db_stmt {
     bool statistics; /* changes rows of sqlite_stat1 */
     bool defines;    /* may create or rename a view or a virtual table */
     bool triggers, calls_changes;
+    bool calls_volatile;        /* cached result of db_extensions_volatile_in */
+    unsigned examined_prepares; /* how often SQLite had prepared it then; 0: there is no result */
     int param_count, column_count;
     bool cached;
     size_t bytes; /* cached: its memory when it was prepared */
@@ -399,16 +405,17 @@ struct db_run {
     struct db_sink *sink; /* NULL: results are discarded */
     uint64_t deadline_ns;
     const char *timeout_text;
-    const char *rebuild_prefix; /* see db_config */
-    struct db_session *session; /* NULL: SQLite's own counters are used */
-    struct db_capture *capture; /* NULL: a read, or changes are not captured */
-    bool *schema_touched;       /* set after a statement that is not plain; may be NULL */
-    bool *plans_changed;        /* set after a change of anything but rows of users; may be NULL */
-    bool in_transaction;        /* stop if the enclosing transaction ends */
-    bool stopped;               /* the run has stopped because of in_transaction or as_autocommit */
-    bool as_autocommit;         /* also stop if a failed statement may not have been undone */
-    bool dump;                  /* statements that only dumps contain are accepted */
-    struct err_text *failure;   /* receives the first error, if it is empty; may be NULL */
+    const char *rebuild_prefix;  /* see db_config */
+    struct db_session *session;  /* NULL: SQLite's own counters are used */
+    struct db_capture *capture;  /* NULL: a read, or changes are not captured */
+    bool *schema_touched;        /* set after a statement that is not plain; may be NULL */
+    bool *plans_changed;         /* set after a change of anything but rows of users; may be NULL */
+    struct db_results *recorded; /* made unrepeatable by a volatile function; may be NULL */
+    bool in_transaction;         /* stop if the enclosing transaction ends */
+    bool stopped;             /* the run has stopped because of in_transaction or as_autocommit */
+    bool as_autocommit;       /* also stop if a failed statement may not have been undone */
+    bool dump;                /* statements that only dumps contain are accepted */
+    struct err_text *failure; /* receives the first error, if it is empty; may be NULL */
     struct db_params params;
     bool (*pause)(void *ctx); /* reads only: see struct db_query */
     void *pause_ctx;

@@ -14,8 +14,8 @@ from harness import eventually, librqlite, program, stores, wait_leader
 from harness.mount import Mount, Program
 from integration.databases.test_databases_backup import backed_up, configure
 
-NEW = {"foreign_keys": True, "real_digits": 17, "maintenance": True}
-CHANGED = {"foreign_keys": False, "real_digits": 15, "maintenance": False}
+NEW = {"foreign_keys": True, "real_digits": 17, "maintenance": True, "concurrent_transactions": False}
+CHANGED = {"foreign_keys": False, "real_digits": 15, "maintenance": False, "concurrent_transactions": True}
 CARDS = ("CREATE TABLE user(id INTEGER PRIMARY KEY); CREATE TABLE card(user REFERENCES user ON DELETE CASCADE);"
          "INSERT INTO user VALUES(1); INSERT INTO card VALUES(1)")
 EXACT = "0.30000000000000004"

@@ -59,6 +59,7 @@
     X("tx-lock-idle", TIME, "2s")                                                                  \
     X("tx-lock-timeout", TIME, "30s")                                                              \
     X("tx-busy-timeout", TIME, "1m")                                                               \
+    X("tx-concurrent", BOOL, "false")                                                              \
     X("auto-vacuum-int", TIME, "0s")                                                               \
     X("auto-optimize-int", TIME, "24h")                                                            \
     X("raft-log-level", TEXT, "WARN")                                                              \

@@ -88,6 +88,7 @@
     X(TIME, tx_lock_idle, "tx-lock-idle", (LIMIT_HOLDER_IDLE_MS * FLAGS_MS))                       \
     X(TIME, tx_lock_timeout, "tx-lock-timeout", (LIMIT_HOLDER_MS * FLAGS_MS))                      \
     X(TIME, tx_busy_timeout, "tx-busy-timeout", (LIMIT_WRITER_WAIT_MS * FLAGS_MS))                 \
+    X(BOOL, tx_concurrent, "tx-concurrent", false)                                                 \
     X(TEXT, restore_to, "restore-to", "")                                                          \
     X(TEXT, restore_index, "restore-index", "")                                                    \
     X(TEXT, restore_database, "restore-database", "")                                              \

@@ -28,6 +28,7 @@ struct wire_rowid wire_rowid_at(struct slice rowids, size_t i); /* i: below thei
 /* How a step was executed, and what its client has seen. */
 struct wire_receipt {
     bool on_snapshot; /* by a read connection, not by the writer */
+    bool concurrent;  /* by the mode of the transaction, or by the setting of its database */
     bool qualify_columns, describe;
     bool has_outcomes; /* the client gets result codes and counters with every statement */
     uint32_t serial;   /* selects the random numbers */
@@ -37,6 +38,7 @@ struct wire_receipt {
 /* Begins a receipt on an empty buffer, without the slices of r. The caller appends the digests. */
 void wire_receipt_begin(struct buf *receipt, const struct wire_receipt *r);
 void wire_receipt_end(struct buf *receipt, struct slice rowids);
+int wire_receipt_get(struct slice bytes, struct wire_receipt *out) MUST_USE; /* 0, ERR_PROTOCOL */
 
 /* Returns an upper limit for what a step adds to a record, apart from its rowids. */
 size_t wire_record_step_bytes(size_t payload_bytes, uint32_t statement_count);

@@ -15,6 +15,8 @@ struct wire_settings {    /* a field that is 0 is not given */
     uint8_t real_digits;  /* FILE_DIGITS_SHORT or FILE_DIGITS_EXACT (rq/wire/sqlite_file.h) */
     uint8_t maintenance;  /* enum wire_switch. AUTO: on until a program writes pages */
     bool digits_decided;  /* by a client or the first program: no program changes them any more */
+    /* enum wire_switch. AUTO, which is stored as 0: as the flag -tx-concurrent. */
+    uint8_t concurrent_transactions;
 };
 
 /* Returns the stored form; 0 if no field is given. */

@@ -7,6 +7,7 @@ const PAGE_ROWS = 100;
 const NAME = /^[a-z0-9_-]{1,63}$/;
 const SWITCH = [['true', 'on'], ['false', 'off']];
 const SETTINGS = [['foreign_keys', 'Enforce foreign keys', SWITCH], ['maintenance', 'Automatic ANALYZE and VACUUM', SWITCH],
+  ['concurrent_transactions', 'Concurrent transactions (ids are then not in the order of commits)', SWITCH],
   ['real_digits', 'Digits of a real number as text (a change rebuilds the indexes that depend on them)', [['17', '17, as SQLite since 3.52'], ['15', '15, as older versions']]]];
 
 const field = (name) => h('input', { name, autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' });

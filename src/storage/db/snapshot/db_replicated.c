@@ -117,6 +117,9 @@ struct wire_settings db_settings_effective(const struct db_config *config,
         s.foreign_keys = automatic_foreign_keys(config, r) ? WIRE_SWITCH_ON : WIRE_SWITCH_OFF;
     if (s.maintenance == WIRE_SWITCH_AUTO)
         s.maintenance = WIRE_SWITCH_ON;
+    if (!s.concurrent_transactions)
+        s.concurrent_transactions =
+            config->concurrent_transactions ? WIRE_SWITCH_ON : WIRE_SWITCH_OFF;
     s.real_digits = db_digits_possible(s.real_digits);
     return s;
 }

@@ -316,6 +316,12 @@ static bool as_query(const struct db_run *r, const struct db_stmt *s)
     return r->mode != DB_RUN_EXECUTE && s->read_only;
 }
 
+static void volatile_check(const struct db_run *r)
+{
+    if (r->recorded && db_extensions_volatile_in(r))
+        db_results_unrepeatable(r->recorded);
+}
+
 /* Checks if r->at.stmt may be executed, and binds its parameters. Returns false if it failed. */
 static bool statement_begin(struct db_run *r)
 {
@@ -336,6 +342,7 @@ static bool statement_begin(struct db_run *r)
     /* A statement can be too short for a call of the progress handler. */
     if (may_not_begin(r))
         return fail(r, as_query(r, at->stmt), SQLITE_INTERRUPT, r->timeout_text);
+    volatile_check(r);
     if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
         return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);
     int rc = r->session && at->stmt->triggers && at->stmt->calls_changes
@@ -424,11 +431,13 @@ static int prepare_settings(const struct db_run *r, struct db_stmt **out)
 {
     const struct wire_settings s = r->authorizer->database;
     struct slice ignored;
-    char sql[100];
+    char sql[160];
 
-    (void)snprintf(
-        sql, sizeof(sql), "SELECT %d AS foreign_keys, %d AS real_digits, %d AS maintenance",
-        s.foreign_keys == WIRE_SWITCH_ON, s.real_digits, s.maintenance == WIRE_SWITCH_ON);
+    (void)snprintf(sql, sizeof(sql),
+                   "SELECT %d AS foreign_keys, %d AS real_digits, %d AS maintenance, "
+                   "%d AS concurrent_transactions",
+                   s.foreign_keys == WIRE_SWITCH_ON, s.real_digits, s.maintenance == WIRE_SWITCH_ON,
+                   s.concurrent_transactions == WIRE_SWITCH_ON);
     return prepare_plain(r, slice_str(sql), out, &ignored);
 }
 
@@ -453,7 +462,15 @@ static int prepare_pragma(const struct db_run *r, struct slice sql, struct db_st
     return prepare_plain(r, slice_str("SELECT 'wal' AS journal_mode"), out, &ignored);
 }
 
-/* Like prepare_plain, but also accepts a vector index. why: an error that is not SQLite's. */
+static bool is_begin_concurrent(struct slice sql)
+{
+    const struct sql_control c = sql_control_parse(sql);
+
+    return c.kind == SQL_CONTROL_BEGIN && c.mode == SQL_TRANSACTION_CONCURRENT;
+}
+
+/* Like prepare_plain, but also accepts a vector index, and BEGIN CONCURRENT: within one request that
+ * is a plain BEGIN. why: an error that is not SQLite's. */
 static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **out,
                    struct slice *tail, struct err_text *why)
 {
@@ -461,6 +478,10 @@ static int prepare(const struct db_run *r, struct slice sql, struct db_stmt **ou
 
     if (sql_begins_with(sql, "PRAGMA"))
         return prepare_pragma(r, sql, out, tail);
+    if (is_begin_concurrent(sql) && sql_split_next(&rest, &statement)) {
+        *tail = rest;
+        return prepare_plain(r, slice_str("BEGIN"), out, &ignored);
+    }
     if (!db_vector_index_is(sql) || !sql_split_next(&rest, &statement))
         return prepare_plain(r, sql, out, tail);
     char *index = db_vector_index_translate(r->conn, statement, why);
@@ -682,6 +703,7 @@ static bool run_on(struct db_run *r)
     r->at.half_done = !ok && !failure_is_undone(r);
     if (r->capture)
         db_capture_statement_end(r->capture, r->at.stmt, ok);
+    volatile_check(r); /* SQLite may have prepared it again, with other triggers */
     int refused = ok && r->at.stmt->defines ? schemas_check(r) : 0;
     if (refused) { /* the whole write is taken back */
         (void)db_context_failed(refused);

@@ -160,6 +160,9 @@ static int text_run(struct request *exec, struct slice sql, uint32_t param_count
     exec->run.params = writer->params; /* the array may have been reallocated */
     if (writer->replay.step)
         db_results_text_begin(&writer->replay.results, &exec->run);
+    if (writer->replay.step && writer->replay.results.out &&
+        db_extensions_have_volatile(exec->d->env))
+        exec->run.recorded = &writer->replay.results;
     if (rc == 0 && refusal)
         db_run_refuse(&exec->run, refusal);
     else if (rc == 0 && exec->req->describe && exec->run.mode != DB_RUN_QUERY)
