@@ -63,6 +63,20 @@ int check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], st
     return rc;
 }
 
+int check_integer(const struct http_client_reply *reply, int64_t *out, struct err_text *why)
+{
+    struct arena a;
+    int rc = check_reply(reply, false, why);
+
+    arena_init(&a, SIZE_MAX / 4);
+    const struct json_value *results = json_member(json_value_parse(reply->body, &a), "results");
+    const struct json_value *row = json_first(json_member(json_first(results), "values"));
+    if (rc == 0 && !json_value_i64(json_first(row), out))
+        rc = err_set(why, ERR_PROTOCOL, "the statement returned no integer for :result");
+    arena_fini(&a);
+    return rc;
+}
+
 int check_committed(const struct http_client_reply *reply, struct err_text *why)
 {
     /* A successful commit has no results, so the body is parsed only for the text of an error. */

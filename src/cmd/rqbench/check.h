@@ -12,6 +12,8 @@ enum { CHECK_ID_MAX = 512 }; /* bytes of the ID of a transaction, with its NUL *
 int check_reply(const struct http_client_reply *reply, bool status_only, struct err_text *why);
 /* The same for the response that begins a transaction; id receives its ID. */
 int check_begun(const struct http_client_reply *reply, char id[CHECK_ID_MAX], struct err_text *why);
+/* The same for a statement whose first row must begin with an integer; *out receives it. */
+int check_integer(const struct http_client_reply *reply, int64_t *out, struct err_text *why);
 /* The same for the response to the commit of a transaction. */
 int check_committed(const struct http_client_reply *reply, struct err_text *why);
 

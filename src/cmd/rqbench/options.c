@@ -13,32 +13,20 @@ enum { V10_FLAGS = 9, CONNECTIONS_MAX = 10000, BATCH_MAX = 100000, ROUNDS_MAX = 
 #define FIELD(name) offsetof(struct bench_options, name)
 /* The options of rqlite v10 are first. */
 static const struct cli_flag table[] = {
-    {"a", CLI_TEXT, FIELD(address)},
-    {"b", CLI_INT, FIELD(batch)},
-    {"m", CLI_INT, FIELD(progress)},
-    {"n", CLI_INT, FIELD(requests)},
-    {"o", CLI_TEXT, FIELD(one_shot)},
-    {"p", CLI_TEXT, FIELD(path)},
-    {"q", CLI_BOOL, FIELD(queued)},
-    {"t", CLI_TEXT, FIELD(transport)},
-    {"x", CLI_BOOL, FIELD(transaction)},
-    {"against", CLI_TEXT, FIELD(against)},
-    {"c", CLI_INT, FIELD(connections)},
-    {"ca", CLI_TEXT, FIELD(ca)},
-    {"cert", CLI_TEXT, FIELD(cert)},
-    {"d", CLI_TIME, FIELD(duration_ns)},
-    {"database", CLI_TEXT, FIELD(database)},
-    {"databases", CLI_INT, FIELD(databases)},
-    {"insecure", CLI_BOOL, FIELD(insecure)},
-    {"json", CLI_BOOL, FIELD(json)},
-    {"k", CLI_BOOL, FIELD(keep_going)},
-    {"key", CLI_TEXT, FIELD(key)},
-    {"r", CLI_INT, FIELD(rate)},
-    {"rounds", CLI_INT, FIELD(rounds)},
-    {"timeout", CLI_TIME, FIELD(timeout_ns)},
-    {"user", CLI_TEXT, FIELD(user)},
-    {"w", CLI_TIME, FIELD(warm_up_ns)},
-    {"workload", CLI_TEXT, FIELD(workload)},
+    {"a", CLI_TEXT, FIELD(address)},          {"b", CLI_INT, FIELD(batch)},
+    {"m", CLI_INT, FIELD(progress)},          {"n", CLI_INT, FIELD(requests)},
+    {"o", CLI_TEXT, FIELD(one_shot)},         {"p", CLI_TEXT, FIELD(path)},
+    {"q", CLI_BOOL, FIELD(queued)},           {"t", CLI_TEXT, FIELD(transport)},
+    {"x", CLI_BOOL, FIELD(transaction)},      {"against", CLI_TEXT, FIELD(against)},
+    {"c", CLI_INT, FIELD(connections)},       {"ca", CLI_TEXT, FIELD(ca)},
+    {"cert", CLI_TEXT, FIELD(cert)},          {"d", CLI_TIME, FIELD(duration_ns)},
+    {"database", CLI_TEXT, FIELD(database)},  {"databases", CLI_INT, FIELD(databases)},
+    {"insecure", CLI_BOOL, FIELD(insecure)},  {"json", CLI_BOOL, FIELD(json)},
+    {"k", CLI_BOOL, FIELD(keep_going)},       {"key", CLI_TEXT, FIELD(key)},
+    {"pause", CLI_TIME, FIELD(pause_ns)},     {"r", CLI_INT, FIELD(rate)},
+    {"retries", CLI_INT, FIELD(retries)},     {"rounds", CLI_INT, FIELD(rounds)},
+    {"timeout", CLI_TIME, FIELD(timeout_ns)}, {"user", CLI_TEXT, FIELD(user)},
+    {"w", CLI_TIME, FIELD(warm_up_ns)},       {"workload", CLI_TEXT, FIELD(workload)},
 };
 static const struct cli_flags flags = {table, sizeof(table) / sizeof(table[0])};
 
@@ -67,9 +55,11 @@ static const char usage[] =
     "  -n int\n    \tNumber of requests (default 100)\n"
     "  -o string\n    \tStatement to execute once before the test, such as CREATE TABLE\n"
     "  -p string\n    \tEndpoint, with its query string if any (default \"/db/execute\")\n"
+    "  -pause duration\n    \tWait before each request, also within a transaction\n"
     "  -q\tUse queued writes\n"
     "  -r int\n    \tRequests per second. Latency counts from the planned time, so that a server\n"
     "    \tthat stops for a moment cannot hide the requests that had to wait\n"
+    "  -retries int\n    \tHow often to repeat a transaction that gets status 409\n"
     "  -rounds int\n    \tRuns of each server with -against (default 5)\n"
     "  -t string\n    \tTransport: http or https (default \"http\")\n"
     "  -timeout duration\n    \tLimit for one request (default 30s)\n"
@@ -89,6 +79,8 @@ static const char *invalid_reason(const struct bench_options *o)
         return "-c must be between 1 and 10000";
     if (o->requests < 0 || o->progress < 0 || o->rate < 0)
         return "-n, -m and -r must not be negative";
+    if (o->pause_ns < 0 || o->retries < 0)
+        return "-pause and -retries must not be negative";
     if (o->rounds < 1 || o->rounds > ROUNDS_MAX)
         return "-rounds must be between 1 and 1000";
     if (o->duration_ns < 0 || o->warm_up_ns < 0 || o->timeout_ns <= 0)

@@ -14,8 +14,8 @@ struct bench_options { /* texts: borrowed from argv or static */
     bool queued, transaction;
     /* Not in rqlite: */
     const char *workload, *against, *user, *ca, *cert, *key, *database;
-    int64_t databases, connections, rate, rounds;
-    int64_t duration_ns, warm_up_ns, timeout_ns;
+    int64_t databases, connections, rate, retries, rounds;
+    int64_t duration_ns, warm_up_ns, pause_ns, timeout_ns;
     bool keep_going, json, insecure;
     bool detailed; /* one of these was given: latencies are printed */
 };

@@ -57,6 +57,9 @@ static void print_details(const struct run_result *r)
     (void)printf("Requests: %" PRIu64 " succeeded, %" PRIu64 " failed\n", l->count, r->failed);
     for (uint32_t i = 0; i < r->reason_count; i++)
         (void)printf("  %" PRIu64 " failed: %s\n", r->reasons[i].count, r->reasons[i].text);
+    if (r->retries > 0)
+        (void)printf("Retries: %" PRIu64 ", at most %" PRIu64 " of one transaction\n", r->retries,
+                     r->retries_max);
     (void)printf("Latency: min %s", rounded(l->min_ns, text));
     (void)printf(", mean %s", rounded(mean_ns(l), text));
     for (size_t i = 0; i < QUANTILES; i++)
@@ -139,6 +142,9 @@ static void json_server(struct json_writer *w, const struct report *r)
     for (uint32_t i = 0; i < r->result->reason_count; i++)
         json_put_u64(w, r->result->reasons[i].text, r->result->reasons[i].count);
     json_object_end(w);
+    json_put_u64(w, "retries", r->result->retries);
+    json_put_u64(w, "retries_max", r->result->retries_max);
+    json_put_u64(w, "connection_requests_min", r->result->connection_requests_min);
     json_number(w, "seconds", (double)r->total_ns / 1e9);
     json_number(w, "requests_per_second", per_second(r->result->latency.count, r->total_ns));
     json_number(w, "statements_per_second", per_second(r->result->statements, r->total_ns));

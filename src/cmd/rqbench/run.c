@@ -5,6 +5,7 @@
 
 #include <rq/env_uv.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/text.h>
 
 #include <stdio.h>
@@ -14,18 +15,26 @@ enum { REQUEST_MAX = 1 << 30, TICK_NS = 200000 };
 /* What the request of a connection does. A transaction counts as one request in the results:
  *
  *   BEGIN ─► STATEMENT … ─► COMMIT
- *               └─ failure ─► ROLLBACK */
+ *               └─ failure ─► ROLLBACK
+ *
+ * After status 409 it can begin again, with the same random values. */
 enum step { STEP_WHOLE, STEP_BEGIN, STEP_STATEMENT, STEP_COMMIT, STEP_ROLLBACK };
 
 struct sender { /* a connection and its request */
     struct run *run;
     struct sender *next_idle;
     struct http_client *client;
-    struct buf request, body, path;
-    uint64_t turns; /* entries that it has sent */
+    struct buf request, body, path, line;
+    struct env_timer pause; /* sends `request` */
+    uint64_t successes;     /* counted ones */
+    uint64_t turns;         /* entries that it has sent */
     uint32_t database;
     uint64_t planned_ns;
-    uint32_t statements;
+    const struct workload_entry *entry;
+    uint64_t retries;  /* of this transaction */
+    bool may_repeat;   /* the last response before the rollback had status 409 */
+    uint32_t answered; /* statements of this attempt */
+    int64_t results[WORKLOAD_STATEMENTS_MAX]; /* for :result */
     enum step step;
     struct slice unsent;    /* lines of body that the transaction has not sent yet */
     char id[CHECK_ID_MAX];  /* of the transaction */
@@ -65,15 +74,18 @@ static void failure_count(struct run_result *r, const char *text)
 }
 
 /* Returns false if the run ends now. */
-static bool result_add(const struct run *run, const struct sender *s, bool good)
+static bool result_add(const struct run *run, struct sender *s, bool good)
 {
     const struct run_config *c = run->config;
     struct run_result *r = run->result;
     uint64_t now = env_now_ns(run->env);
     const bool is_warm_up = s->planned_ns < run->warm_up_end_ns;
 
-    if (!is_warm_up)
+    if (!is_warm_up) {
+        r->retries += s->retries;
+        r->retries_max = max_u64(r->retries_max, s->retries);
         r->elapsed_ns = run->elapsed_before_ns + now - run->warm_up_end_ns;
+    }
     if (!good) {
         if (!is_warm_up || !c->keep_going) /* a failure that ends the run is always reported */
             failure_count(r, s->reason.text);
@@ -82,7 +94,8 @@ static bool result_add(const struct run *run, const struct sender *s, bool good)
     if (is_warm_up)
         return true;
     latency_add(&r->latency, now - s->planned_ns);
-    r->statements += s->statements;
+    r->statements += (uint64_t)s->entry->batch * s->entry->statement_count;
+    s->successes++;
     uint64_t before = r->latency.count - 1;
     if (c->progress > 0 && before > 0 && before % c->progress == 0)
         c->progressed(before, now - s->planned_ns);
@@ -118,7 +131,23 @@ static void request_send(struct sender *s, enum step step, struct slice path, st
     http_put_end(&s->request);
     (void)buf_append_slice(&s->request, body);
     ASSERT(!s->request.failed);
+    if (c->pause_ns > 0 && step != STEP_ROLLBACK)
+        env_timer_arm(&s->pause, c->pause_ns);
+    else
+        http_client_send(s->client, buf_slice(&s->request));
+}
+
+static void on_pause_over(struct env_timer *t)
+{
+    struct sender *s = t->ctx;
     http_client_send(s->client, buf_slice(&s->request));
+}
+
+static void transaction_begin(struct sender *s)
+{
+    s->unsent = buf_slice(&s->body);
+    s->answered = 0;
+    request_send(s, STEP_BEGIN, s->entry->path, slice_str(""));
 }
 
 static void entry_send(struct sender *s)
@@ -136,12 +165,12 @@ static void entry_send(struct sender *s)
     buf_reset(&s->body, SIZE_MAX);
     const struct workload_entry *e = workload_next(s->run->config->workload, &s->body);
     ASSERT(!s->body.failed);
-    s->statements = e->batch * e->statement_count;
-    s->unsent = buf_slice(&s->body);
+    s->entry = e;
+    s->retries = 0;
     if (e->interactive)
-        request_send(s, STEP_BEGIN, e->path, slice_str(""));
+        transaction_begin(s);
     else
-        request_send(s, STEP_WHOLE, e->path, s->unsent);
+        request_send(s, STEP_WHOLE, e->path, buf_slice(&s->body));
 }
 
 /* Sends the next request of a transaction. good: the previous one succeeded. */
@@ -159,10 +188,22 @@ static void transaction_continue(struct sender *s, bool good)
         step = STEP_COMMIT;
         path_suffix = "/commit";
     } else {
-        body = text_cut(&s->unsent, '\n');
+        buf_reset(&s->line, SIZE_MAX);
+        workload_line_complete(text_cut(&s->unsent, '\n'), s->results, &s->line);
+        ASSERT(!s->line.failed);
+        body = buf_slice(&s->line);
     }
     (void)snprintf(path, sizeof(path), "/db/transaction/%s%s", s->id, path_suffix);
     request_send(s, step, slice_str(path), body);
+}
+
+static bool statement_succeeded(struct sender *s, const struct http_client_reply *reply)
+{
+    const uint32_t number = s->answered++ % s->entry->statement_count;
+
+    if (s->entry->statements[number].result_is_used)
+        return check_integer(reply, &s->results[number], &s->reason) == 0;
+    return check_reply(reply, false, &s->reason) == 0;
 }
 
 static bool step_succeeded(struct sender *s, const struct http_client_reply *reply)
@@ -171,8 +212,9 @@ static bool step_succeeded(struct sender *s, const struct http_client_reply *rep
         return true;
     switch (s->step) {
     case STEP_WHOLE:
-    case STEP_STATEMENT:
         return check_reply(reply, s->run->config->status_only, &s->reason) == 0;
+    case STEP_STATEMENT:
+        return statement_succeeded(s, reply);
     case STEP_BEGIN:
         return check_begun(reply, s->id, &s->reason) == 0;
     case STEP_COMMIT:
@@ -205,8 +247,10 @@ static void finish(struct run *run)
     run->finished = true;
     env_timer_disarm(&run->tick);
     env_timer_disarm(&run->second);
-    for (uint32_t i = 0; i < run->config->connections; i++)
+    for (uint32_t i = 0; i < run->config->connections; i++) {
+        env_timer_disarm(&run->senders[i].pause);
         http_client_close(run->senders[i].client, on_stopped);
+    }
 }
 
 /* Sends the requests that are due, as long as connections are free. */
@@ -236,8 +280,15 @@ static void on_replied(void *ctx, const struct http_client_reply *reply)
     struct sender *s = ctx;
     struct run *run = s->run;
     const bool good = step_succeeded(s, reply);
+    if (s->step != STEP_ROLLBACK)
+        s->may_repeat = s->entry->interactive && reply->rc == 0 && reply->status == 409;
     if (s->step == STEP_STATEMENT || (s->step == STEP_BEGIN && good)) {
         transaction_continue(s, good);
+        return;
+    }
+    if (s->may_repeat && s->retries < run->config->retries) {
+        s->retries++;
+        transaction_begin(s);
         return;
     }
     run->busy--;
@@ -254,7 +305,8 @@ static void on_replied(void *ctx, const struct http_client_reply *reply)
 static void on_tick(struct env_timer *t)
 {
     struct run *run = t->ctx;
-    env_timer_arm(t, TICK_NS);
+    if (run->config->rate > 0) /* otherwise each response causes the next request */
+        env_timer_arm(t, TICK_NS);
     send_due(run);
 }
 
@@ -286,6 +338,8 @@ void run_execute(const struct run_config *config, struct run_result *out)
         buf_init(&s->request, REQUEST_MAX);
         buf_init(&s->body, REQUEST_MAX);
         buf_init(&s->path, REQUEST_MAX);
+        buf_init(&s->line, REQUEST_MAX);
+        env_timer_init(&s->pause, e, on_pause_over, s);
         s->client = http_client_create(config->target, on_replied, s);
         if (!s->client)
             env_halt(e, "out of memory");
@@ -298,10 +352,14 @@ void run_execute(const struct run_config *config, struct run_result *out)
     if (config->second)
         env_timer_arm(&run.second, ENV_S_NS);
     env_uv_run(e);
+    uint64_t fewest = UINT64_MAX;
     for (uint32_t i = 0; i < config->connections; i++) {
         buf_fini(&run.senders[i].request);
         buf_fini(&run.senders[i].body);
         buf_fini(&run.senders[i].path);
+        buf_fini(&run.senders[i].line);
+        fewest = min_u64(fewest, run.senders[i].successes);
     }
+    out->connection_requests_min += fewest;
     mem_free(run.senders);
 }

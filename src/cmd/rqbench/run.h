@@ -18,10 +18,13 @@ struct run_reason { /* a text of failures */
     uint64_t count;
 };
 struct run_result {
-    uint64_t statements;    /* in requests that succeeded */
-    uint64_t failed;        /* requests */
-    uint64_t elapsed_ns;    /* from the end of the warm-up to the last response */
-    struct latency latency; /* of requests that succeeded */
+    uint64_t statements;              /* in requests that succeeded */
+    uint64_t failed;                  /* requests */
+    uint64_t elapsed_ns;              /* from the end of the warm-up to the last response */
+    struct latency latency;           /* of requests that succeeded */
+    uint64_t retries;                 /* repetitions of transactions */
+    uint64_t retries_max;             /* the most of one transaction */
+    uint64_t connection_requests_min; /* successes of the connection that had the fewest */
     uint32_t reason_count;
     struct run_reason reasons[RUN_REASONS_MAX]; /* the last element counts all further texts */
 };
@@ -42,6 +45,8 @@ struct run_config { /* pointers: borrowed during run_execute */
     uint64_t duration_ns;
     uint64_t warm_up_ns; /* requests with a planned time before its end are not counted */
     uint64_t rate;       /* requests per second over all connections; 0: closed loop */
+    uint64_t pause_ns;   /* before each request except a rollback; part of the latency */
+    uint64_t retries;    /* how often a transaction is repeated after status 409 */
     bool keep_going;     /* continue after a failure */
     bool status_only;    /* ignore the body of responses: queued writes */
     /* Calls progressed() each time after that many successful requests; 0: never. */

@@ -226,6 +226,8 @@ static bool measure(struct session *s, struct server *v)
         .duration_ns = (uint64_t)o->duration_ns,
         .warm_up_ns = (uint64_t)o->warm_up_ns,
         .rate = (uint64_t)o->rate,
+        .pause_ns = (uint64_t)o->pause_ns,
+        .retries = (uint64_t)o->retries,
         .keep_going = o->keep_going,
         .status_only = o->queued,
         .progress = (uint64_t)o->progress,

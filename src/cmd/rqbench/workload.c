@@ -9,7 +9,9 @@ enum {
     TEXT_MAX = 16 * 1024 * 1024,
     STR_MAX = 1024 * 1024,
     WEIGHT_MAX = 1000000,
-    BATCH_MAX = 100000
+    BATCH_MAX = 100000,
+    /* Until its value is known, :result(N) is this byte, which JSON cannot contain, and '0' + N. */
+    RESULT_MARK = 1,
 };
 
 void workload_init(struct workload *w, uint64_t seed, int64_t seq)
@@ -52,6 +54,11 @@ static void put_value(struct workload *w, struct json_writer *json, const struct
     case WORKLOAD_HEX:
         put_text(json, &w->prng, v->high, "0123456789ABCDEF");
         return;
+    case WORKLOAD_RESULT: {
+        const uint8_t mark[] = {RESULT_MARK, (uint8_t)('0' + v->high)};
+        json_raw(json, slice_of(mark, sizeof(mark)));
+        return;
+    }
     case WORKLOAD_SEQ:
         integers[at] = w->seq++;
         break;
@@ -109,6 +116,18 @@ const struct workload_entry *workload_next(struct workload *w, struct buf *body)
     return e;
 }
 
+void workload_line_complete(struct slice line, const int64_t *results, struct buf *out)
+{
+    (void)buf_append_slice(out, text_cut(&line, RESULT_MARK));
+    while (line.len > 0) {
+        struct json_writer json;
+        json_writer_init(&json, out, false, 0);
+        json_i64(&json, results[line.data[0] - '1']);
+        line = slice_of(line.data + 1, line.len - 1);
+        (void)buf_append_slice(out, text_cut(&line, RESULT_MARK));
+    }
+}
+
 /* ---- text form ------------------------------------------------------------------------------- */
 
 static bool take_number(struct slice *from, int64_t max, int64_t *out)
@@ -158,6 +177,9 @@ static bool take_value(struct slice *text, struct workload_value *v)
     } else if (text_take(&s, ":same(")) {
         v->kind = WORKLOAD_SAME;
         ok = take_count(&s, &v->high);
+    } else if (text_take(&s, ":result(")) {
+        v->kind = WORKLOAD_RESULT;
+        ok = take_count(&s, &v->high);
     }
     if (ok)
         *text = s;
@@ -166,8 +188,15 @@ static bool take_value(struct slice *text, struct workload_value *v)
 
 static bool is_earlier_integer(const struct workload_entry *e, int64_t number)
 {
-    return number >= 1 && number <= e->value_count && e->values[number - 1].kind != WORKLOAD_STR &&
-           e->values[number - 1].kind != WORKLOAD_HEX;
+    if (number < 1 || number > e->value_count)
+        return false;
+    const enum workload_kind kind = e->values[number - 1].kind;
+    return kind == WORKLOAD_SEQ || kind == WORKLOAD_RAND || kind == WORKLOAD_SAME;
+}
+
+static bool is_earlier_request(const struct workload_entry *e, int64_t number)
+{
+    return e->interactive && number >= 1 && number <= e->statement_count;
 }
 
 /* Adds sql to the entry, with a ? in place of each value; text in quotes is not changed. */
@@ -192,7 +221,12 @@ static int sql_store(struct workload *w, struct workload_entry *e, struct slice 
             rc = err_set(why, ERR_INVALID, "more than %d values in an entry", WORKLOAD_VALUES_MAX);
         } else if (v.kind == WORKLOAD_SAME && !is_earlier_integer(e, v.high)) {
             rc = err_set(why, ERR_INVALID, ":same needs the number of an earlier integer value");
+        } else if (v.kind == WORKLOAD_RESULT && !is_earlier_request(e, v.high)) {
+            rc = err_set(why, ERR_INVALID,
+                         ":result needs the number of an earlier statement of a transaction");
         } else {
+            if (v.kind == WORKLOAD_RESULT)
+                e->statements[v.high - 1].result_is_used = true;
             e->values[e->value_count++] = v;
             (void)buf_append_byte(&out, '?');
         }
@@ -200,8 +234,8 @@ static int sql_store(struct workload *w, struct workload_entry *e, struct slice 
     const char *copy = arena_dup(&w->arena, buf_slice(&out).data, buf_len(&out));
     if (rc == 0 && (out.failed || !copy))
         rc = err_set(why, ERR_NOMEM, "the workload is too large");
-    e->statements[e->statement_count++] =
-        (struct workload_statement){slice_of(copy, buf_len(&out)), e->value_count};
+    e->statements[e->statement_count++] = (struct workload_statement){
+        .sql = slice_of(copy, buf_len(&out)), .values_end = e->value_count};
     buf_fini(&out);
     return rc;
 }

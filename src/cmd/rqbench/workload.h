@@ -6,7 +6,8 @@
  *   WEIGHT[*BATCH] PATH SQL  sent with this weight to this endpoint, BATCH times per request
  *   + SQL                    a further statement of the entry above
  * In SQL, :seq is an integer that was not used before, :rand(A,B) a random integer, :str(N) a text
- * of N letters, :hex(N) one of N hexadecimal digits, :same(N) the Nth value of the entry again.
+ * of N letters, :hex(N) one of N hexadecimal digits, :same(N) the Nth value of the entry again,
+ * :result(N) the first value that the Nth statement of the transaction has returned.
  * They are sent as parameters, so the server always receives the same text. No side effects. */
 #ifndef BENCH_WORKLOAD_H
 #define BENCH_WORKLOAD_H
@@ -17,21 +18,29 @@
 
 enum {
     WORKLOAD_ENTRIES_MAX = 64,
-    WORKLOAD_STATEMENTS_MAX = 16, /* of an entry */
-    WORKLOAD_VALUES_MAX = 32,     /* of an entry */
+    WORKLOAD_STATEMENTS_MAX = 64, /* of an entry */
+    WORKLOAD_VALUES_MAX = 256,    /* of an entry */
     WORKLOAD_SETUP_MAX = 64
 };
 
-enum workload_kind { WORKLOAD_SEQ, WORKLOAD_RAND, WORKLOAD_STR, WORKLOAD_HEX, WORKLOAD_SAME };
+enum workload_kind {
+    WORKLOAD_SEQ,
+    WORKLOAD_RAND,
+    WORKLOAD_STR,
+    WORKLOAD_HEX,
+    WORKLOAD_SAME,
+    WORKLOAD_RESULT
+};
 struct workload_value {
     enum workload_kind kind;
     /* RAND: limits. STR, HEX: high is the length. SAME: high is the number of an earlier integer,
-     * from 1. */
+     * from 1. RESULT: high is the number of an earlier statement, from 1. */
     int64_t low, high;
 };
 struct workload_statement {
     struct slice sql;    /* with a ? for each value */
     uint32_t values_end; /* its values end here in the entry's, and follow those of the previous */
+    bool result_is_used; /* by a :result of a later statement */
 };
 struct workload_entry {
     struct slice path;
@@ -66,5 +75,8 @@ const char *workload_named(const char *name);
  * interactive entry it appends one line with such an array for each statement. An error is stored
  * in body->failed. */
 const struct workload_entry *workload_next(struct workload *w, struct buf *body);
+/* Appends one such line to out, with the values of :result. results: one for each statement of the
+ * entry. An error is stored in out->failed. */
+void workload_line_complete(struct slice line, const int64_t *results, struct buf *out);
 
 #endif

@@ -118,6 +118,27 @@ def test_transactions():
         assert server["failures"] == {"received error: a": 1, "received error: b": 1, "the response has no ID of a transaction": 1}, done
 
 
+def test_retries_results_and_pauses():
+    """The first transaction commits at its third attempt. The second has no attempt left, and the third gets no row."""
+    def row(value):
+        return Reply(body={"results": [{"values": [[value, 0]]}]})
+
+    conflict, path = Reply(status=409), "/db/transaction"
+    steps, commits = iter([row(7), conflict, row(-8), GOOD, row(9), GOOD, *[conflict] * 3, GOOD]), iter([conflict, GOOD])
+    with FakeNode({f"POST {path}": Reply(body={"transaction": "x"}), f"POST {path}/x": lambda _: next(steps),
+                   f"POST {path}/x/commit": lambda _: next(commits), f"POST {path}/x/rollback": GOOD}) as node:
+        done = run_workload(node.port, f"1 {path} SELECT 1\n+ SELECT :result(1), :seq, :result(1)",
+                            "-n", "3", "-k", "-json", "-retries", "2", "-pause", "20ms")
+        sent = [json.loads(r.body)[0][1:] for r in node.asked() if b"?" in r.body]
+        assert sent == [[value, sent[0][1], value] for value in (7, -8, 9)]
+        server = json.loads(done.stdout)["servers"][0]
+        assert [server[key] for key in ("requests", "retries", "retries_max", "connection_requests_min")] == [1, 4, 2, 1]
+        assert server["failures"] == {"received 409 Conflict": 1, "the statement returned no integer for :result": 1}
+        assert server["latency_ns"]["min"] >= 11 * 19e6
+        for wrong in (f"1 {path} SELECT :result(1)", f"1 {path} SELECT 1\n+ SELECT :result(0)", "1 /db/query SELECT 1\n+ SELECT :result(1)"):
+            assert ":result needs" in run_workload(node.port, wrong).stderr
+
+
 @pytest.mark.timed
 def test_waiting_requests_count_as_slow():
     """A server that stops for 0.5 s in a run of 1 s: with planned times a third of all latencies and more shows it."""
