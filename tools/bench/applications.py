@@ -65,19 +65,25 @@ def peak_mb(node, reset=False):
     return node.memory_kb("VmHWM") / 1024
 
 
+def delay_relay(stack, build, delay_ms, target):
+    """Returns a port that leads to the port `target`, with this round-trip time."""
+    port, = free_ports(1)
+    command = [os.path.join(build, "delay_relay"), str(round(delay_ms * 1000)), str(port), str(target)]
+    relay = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
+    stack.callback(relay.kill)
+    assert relay.stdout.readline(), "delay_relay did not start"
+    return port
+
+
 class Servers:
     def __init__(self, stack, given, server, delay_ms):
         program, *flags = server.split(",")
         self.given, self.cluster, self.nodes = given, stack.enter_context(Cluster(program)), []
         for name in "123":
-            *ports, relayed = free_ports(3)
+            ports = free_ports(2)
             own = ["-join", f"localhost:{self.nodes[0].raft}"] if self.nodes else []
             if delay_ms:
-                command = [os.path.join(given.build, "delay_relay"), str(delay_ms * 1000), str(relayed), str(ports[1])]
-                relay = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
-                stack.callback(relay.kill)
-                assert relay.stdout.readline(), "delay_relay did not start"
-                own += ["-raft-adv-addr", f"127.0.0.1:{relayed}"]
+                own += ["-raft-adv-addr", f"127.0.0.1:{delay_relay(stack, given.build, delay_ms, ports[1])}"]
             self.nodes.append(self.cluster.node(name, ports, flags + own).start())
             self.nodes[-1].wait_ready()
 
@@ -88,10 +94,10 @@ class Servers:
         until(lambda: all(raft(n)["applied_index"] >= index for n in self.nodes), lambda: "the followers apply the log", LIMIT_S)
         return leader, [n for n in self.nodes if n is not leader]
 
-    def rqbench(self, workload, *flags):
+    def rqbench(self, workload, *flags, text=None):
         path = os.path.join(self.cluster.root, workload)
         with open(path, "w", encoding="ascii") as f:
-            f.write(WORKLOADS[workload])
+            f.write(text or WORKLOADS[workload])
         done = subprocess.run([os.path.join(self.given.build, "rqbench"), "-a", f"127.0.0.1:{self.settle()[0].http}", "-json", "-k",
                                "-timeout", f"{LIMIT_S}s", "-workload", path, *flags], capture_output=True, text=True, check=False)
         assert done.stdout.startswith("{"), f"rqbench, {workload}: {done.stdout}{done.stderr}"

@@ -1,4 +1,4 @@
-"""PostgreSQL as a reference for applications.py: a primary and two standbys; each commit is synced on two of the three."""
+"""PostgreSQL as a reference for the benchmarks: a primary and two standbys; each commit is synced on two of the three."""
 import contextlib
 import glob
 import math
@@ -38,7 +38,8 @@ COMMIT;""",
 
 
 class Postgres(contextlib.ExitStack):
-    def start(self):
+    def start(self, schema=SCHEMA, relay=lambda port: port):
+        """relay: returns the port at which the standbys reach the given one."""
         folders = glob.glob("/usr/lib/postgresql/*/bin")
         assert folders, "PostgreSQL is not installed (Debian: package postgresql)"
         self.programs, self.ports = max(folders), free_ports(3)
@@ -52,10 +53,10 @@ class Postgres(contextlib.ExitStack):
         until(lambda: self.run("pg_isready", check=False).returncode == 0, lambda: "PostgreSQL starts")
         for number in (1, 2):
             self.run("pg_basebackup", "--checkpoint=fast", "--write-recovery-conf", "-D", str(number))
-            self.serve(number)
+            self.serve(number, "-c", f"primary_conninfo=host=127.0.0.1 port={relay(self.ports[0])}")
         standbys = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
         until(lambda: self.run("psql", "-Atc", standbys).stdout == "2\n", lambda: "two standbys connect")
-        self.run("psql", "-c", SCHEMA)
+        self.run("psql", "-c", schema)
         return self
 
     def run(self, program, *arguments, check=True, **more):
