@@ -319,6 +319,17 @@ bool api_socket_channels_run(struct api_socket *s)
     return unfinished;
 }
 
+bool api_socket_channels_await_input(const struct api_socket *s)
+{
+    for (struct list *at = s->channels.next; at != &s->channels; at = at->next) {
+        const struct channel *c = LIST_ENTRY(at, struct channel, link);
+        const struct api_transaction *t = c->stream ? c->stream->transaction : NULL;
+        if (t && t->state == API_TRANSACTION_WRITING && list_empty(&c->queue))
+            return true;
+    }
+    return false;
+}
+
 void api_socket_channels_expire(struct api_socket *s)
 {
     const struct api_transaction_config *limits = &s->api->transactions;
@@ -355,10 +366,20 @@ static struct channel *channel_find(struct api_socket *s, const struct hrana_mes
     return NULL;
 }
 
+static struct api_hrana_error beyond_stream_limit(void)
+{
+    _Static_assert(LIMIT_SOCKET_STREAMS == 256, "the text has this number");
+    return api_hrana_error_of("TOO_MANY_STREAMS",
+                              "a WebSocket can have at most 256 open streams: "
+                              "lower the concurrency of the client, or use more connections");
+}
+
 static struct api_hrana_error channel_open(struct api_socket *s, int32_t stream_id)
 {
-    if (s->channel_count >= LIMIT_SOCKET_STREAMS)
-        return no_stream(ERR_FULL);
+    if (s->channel_count >= LIMIT_SOCKET_STREAMS) {
+        s->refused_count++;
+        return beyond_stream_limit();
+    }
     const struct mem_scope outer = api_conn_input_enter(s->conn);
     struct channel *c = mem_zalloc(sizeof(*c));
 
@@ -452,7 +473,12 @@ void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m)
     } else if (c) {
         channel_add(c, m);
     } else if (q->kind == HRANA_CLOSE_STREAM || q->kind == HRANA_CLOSE_CURSOR) {
+        if (q->kind == HRANA_CLOSE_STREAM && s->refused_count > 0)
+            s->refused_count--;
         respond(s, m, no_error); /* a client also closes what has failed to open */
+    } else if (s->refused_count > 0) {
+        /* Clients do not wait for the response to OPEN_STREAM, so they report this error. */
+        respond(s, m, beyond_stream_limit());
     } else {
         respond(s, m, api_hrana_error_of("STREAM_NOT_OPEN", "this stream or cursor is not open"));
     }

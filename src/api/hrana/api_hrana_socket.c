@@ -5,7 +5,7 @@
 #include <rq/util/text.h>
 
 enum {
-    FEED_BYTES = 4096,       /* so much input can arrive beyond LIMIT_SOCKET_PENDING_BYTES */
+    FEED_BYTES = 4096,       /* so much input can arrive beyond the limit of has_room */
     MESSAGE_OVERHEAD = 1024, /* the first chunk of an arena */
     ARENA_MAX = 256 * 1024 * 1024,
     OUT_MAX = 1 << 30,
@@ -187,11 +187,29 @@ static bool takes_input(const struct api_socket *s)
            buf_len(&s->out) < s->api->limits.http_output_bytes;
 }
 
+/* Returns true if the socket is read while its messages take so many bytes. They may all wait for a
+ * transaction whose COMMIT is behind further messages. Then the limit is higher, but stays far below
+ * those that close the socket. Beyond it, -tx-lock-idle ends the wait. */
+static bool has_room(const struct api_socket *s, size_t bytes)
+{
+    const struct api *a = s->api;
+
+    if (bytes < LIMIT_SOCKET_PENDING_BYTES)
+        return true;
+    if (!api_socket_channels_await_input(s))
+        return false;
+    const struct mem_budget *budget = node_memory_budget(a->node);
+    if (budget && (bytes >= budget->limit / 16 || mem_budget_is_short(budget)))
+        return false;
+    return bytes < a->limits.http_input_bytes / 4 &&
+           a->bytes.input < a->limits.http_input_bytes / 2;
+}
+
 static void input_take(struct api_socket *s)
 {
     struct buf *in = &s->op.conn->in;
 
-    while (takes_input(s) && !s->checking && s->copied_bytes < LIMIT_SOCKET_PENDING_BYTES) {
+    while (takes_input(s) && !s->checking && has_room(s, s->copied_bytes)) {
         if (!list_empty(&s->inbox)) {
             struct parsing p = {.message = inbox_first(s)};
             s->checking = true;
@@ -200,7 +218,7 @@ static void input_take(struct api_socket *s)
                 mem_enter(api_conn_account(s->conn, NODE_MEMORY_INPUT), MEM_COUNTED);
             api_job_run(&s->conn->request, p.message->text.len, parse, parsed, &p, sizeof(p));
             (void)mem_leave(outer);
-        } else if (buf_len(in) > 0 && s->pending_bytes < LIMIT_SOCKET_PENDING_BYTES) {
+        } else if (buf_len(in) > 0 && has_room(s, s->pending_bytes)) {
             const size_t len = buf_len(in) < FEED_BYTES ? buf_len(in) : FEED_BYTES;
             const struct mem_scope outer = api_conn_input_enter(s->conn);
             websocket_feed(s->websocket, slice_of(buf_slice(in).data, len));

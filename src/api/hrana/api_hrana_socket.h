@@ -31,6 +31,7 @@ struct api_socket {
     struct buf out;
     struct list inbox, channels;
     uint32_t channel_count;
+    uint64_t refused_count;   /* streams beyond the limit that the client has not closed yet */
     size_t pending_bytes;     /* of all messages */
     size_t copied_bytes;      /* of all messages */
     size_t cursor_bytes;      /* of the entries of all cursors */
@@ -55,6 +56,8 @@ void api_socket_message_destroy(void *message);
 void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m);
 /* Starts the next messages of all channels. Returns true if a channel has unfinished messages. */
 bool api_socket_channels_run(struct api_socket *s);
+/* Returns true if a transaction that other writes may wait for needs its next message. */
+bool api_socket_channels_await_input(const struct api_socket *s);
 /* Rolls back the transactions that were idle for too long. */
 void api_socket_channels_expire(struct api_socket *s);
 /* Frees all channels, abandons their requests, and ends their transactions. A write or COMMIT that

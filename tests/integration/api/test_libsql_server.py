@@ -202,6 +202,32 @@ def test_streams_of_a_socket_are_independent(cluster):
     assert nodes[2].rows("SELECT count(*) FROM t", "linearizable") == [[3]]
 
 
+@pytest.mark.parametrize("mode", ["IMMEDIATE", "CONCURRENT"])
+def test_a_commit_behind_many_waiting_requests_is_read(cluster, mode):
+    node = cluster.start(flags=["-tx-lock-idle=5m", "-tx-lock-timeout=5m"])
+    node.execute("CREATE TABLE t(n); INSERT INTO t VALUES(0)")
+    socket, streams = connect(cluster, node), range(3, 43)
+    update = {"sql": "UPDATE t SET n = n + length(?) RETURNING n", "args": [{"type": "text", "value": "x" * 400000}]}
+    updates = []
+    for stream in streams:
+        socket.send("open_stream", stream_id=stream)
+        socket.send("execute", stream_id=stream, stmt={"sql": f"BEGIN {mode}"})
+        updates.append(socket.send("execute", stream_id=stream, stmt=update))
+    commits = [socket.send("execute", stream_id=stream, stmt={"sql": "COMMIT"}) for stream in streams]
+    assert {socket.response(request).get("message") for request in updates + commits} == {None}
+    assert node.rows("SELECT n FROM t") == [[40 * 400000]]
+
+
+def test_requests_beyond_the_limit_of_streams_name_it(cluster):
+    socket = connect(cluster, cluster.start())
+    for stream in range(3, 258):
+        socket.send("open_stream", stream_id=stream)
+    assert socket.run("SELECT 1", stream=256) == [["1"]]
+    assert socket.run("SELECT 1", stream=257) == "TOO_MANY_STREAMS"
+    socket.send("close_stream", stream_id=257)
+    assert socket.run("SELECT 1", stream=257) == "STREAM_NOT_OPEN"
+
+
 def test_cursor(cluster):
     socket = connect(cluster, cluster.start())
     socket.send("open_cursor", stream_id=1, cursor_id=4, batch={"steps": [{"stmt": {"sql": "VALUES('a' || char(10)), (2)"}}, {"stmt": {"sql": "x"}}]})
