@@ -135,6 +135,40 @@ def test_apply_is_atomic_and_reports_failures(cluster, setting):
     assert "1 to 64" in shell(node, apply + " --jobs 0", status=1)
 
 
+def rebuild(table, columns):
+    return f"CREATE TABLE new({columns}); INSERT INTO new SELECT * FROM {table}; DROP TABLE {table}; ALTER TABLE new RENAME TO {table};"
+
+
+@pytest.mark.parametrize("layout", ["m/{}/migration.sql", "m/{}.sql"])
+def test_apply_takes_the_folders_of_prisma_and_drizzle(cluster, layout):
+    def add(name, text):
+        file = pathlib.Path(layout.format(name))
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        return file
+
+    node, off, on, parent = cluster.start(), "PRAGMA foreign_keys=OFF;", "PRAGMA foreign_keys=ON;--> statement-breakpoint\n", rebuild("p", "n PRIMARY KEY")
+    create(node, "ab")
+    pathlib.Path("m/meta").mkdir(parents=True)
+    pathlib.Path("m/migration_lock.toml").touch()
+    assert "has no NAME.sql" in shell(node, ".apply m ?", status=1)
+    first = add("8_init", "CREATE TABLE p(n PRIMARY KEY); CREATE TABLE c(n REFERENCES p ON DELETE CASCADE); INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)")
+    add("9_prisma", f"CREATE TABLE u(n); PRAGMA defer_foreign_keys=ON; {off} {parent} {on} PRAGMA defer_foreign_keys=OFF; CREATE INDEX i ON u(n)")
+    add("10_drizzle", f"{off} {rebuild('u', 'n')} {on} CREATE INDEX i ON u(n); {parent}")
+    add("11_empty", "-- nothing")
+    shell(node, f".cd {first.parent}", f".apply {first.name} a")
+    assert "2 applied" in shell(node, ".apply m/ ?")
+    assert rows(node, "a", "SELECT * FROM c") == rows(node, "b", "SELECT * FROM c") == [[1]]
+    rows(node, "a", f"UPDATE rqlite_migrations SET name = '{first.name}' WHERE name GLOB '8*'")  # as earlier versions have recorded it
+    assert "2 had it already" in shell(node, ".apply m ?")
+    orphan = add("12_orphan", f"INSERT INTO c VALUES(2); {off} {parent}")
+    add("13_last", "DROP TABLE c")
+    assert f"a: {orphan.relative_to('m')}: CHECK constraint failed: rows would violate a foreign key" in shell(node, ".apply m a", status=1)
+    assert rows(node, "a", "SELECT * FROM c") == [[1]]
+    add("13_last.down.", "DROP TABLE p")
+    assert "seems to undo" in shell(node, ".apply m a", status=1)
+
+
 def test_apply_repeats_after_a_lost_leader():
     lost = {"error": "leadership lost while committing log"}
     writes = iter([{"results": [lost], **lost}, {"results": [{}]}])

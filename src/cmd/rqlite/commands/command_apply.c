@@ -1,4 +1,4 @@
-/* command_apply.c — .apply: applies a migration to many databases, with one thread and one client
+/* command_apply.c — .apply: applies migrations to many databases, with one thread and one client
  * for each request in flight. The shell stores nothing, so the same command resumes it. */
 #include "command.h"
 
@@ -8,14 +8,21 @@
 #include "migration.h"
 #include "progress.h"
 
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
 #include <pthread.h>
+#include <rq/util/mem.h>
 #include <rq/util/text.h>
 #include <rq/wire.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 enum { JOBS_DEFAULT = 8, JOBS_MAX = 64, NAME_BYTES = WIRE_DATABASE_MAX + 1, NAMES_MAX = 1 << 28 };
 
 struct run {
-    struct migration migration;
+    struct migration *migrations; /* in their order */
+    size_t migration_count;
     struct buf names; /* NAME_BYTES each */
     size_t count;
 
@@ -32,6 +39,54 @@ struct job {
     pthread_t thread;
 };
 
+/* ---- the files ------------------------------------------------------------------------------- */
+
+/* Orders by the number at the start of the name, so that 10 follows 9. */
+static int entries_compare(const struct dirent **a, const struct dirent **b)
+{
+    const unsigned long long x = strtoull((*a)->d_name, NULL, 10),
+                             y = strtoull((*b)->d_name, NULL, 10);
+
+    if (x != y)
+        return x < y ? -1 : 1;
+    return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+/* Adds NAME.sql or NAME/migration.sql, and ignores other entries. Returns false after a message. */
+static bool entry_read(struct run *r, const char *folder, const char *name)
+{
+    const bool is_sql = strcmp(text_or(strrchr(name, '.'), ""), ".sql") == 0;
+    char file[2 * PATH_MAX];
+
+    (void)snprintf(file, sizeof(file), "%s/%s%s", folder, name, is_sql ? "" : "/" MIGRATION_FILE);
+    if (name[0] == '.' ||
+        (!is_sql && access(file, F_OK) != 0 && (errno == ENOENT || errno == ENOTDIR)))
+        return true;
+    return migration_read(r->session, file, true, &r->migrations[r->migration_count++]);
+}
+
+/* path: a file or a folder. Returns false after a message. */
+static bool migrations_read(struct run *r, const char *path)
+{
+    struct dirent **entries = NULL;
+    const int count = scandir(path, &entries, NULL, entries_compare);
+    bool ok = true;
+
+    r->migrations = mem_must_zalloc((count > 0 ? (size_t)count : 1) * sizeof(*r->migrations));
+    if (count < 0)
+        return migration_read(r->session, path, false, &r->migrations[r->migration_count++]);
+    for (int i = 0; i < count; i++) {
+        ok = ok && entry_read(r, path, entries[i]->d_name);
+        free(entries[i]);
+    }
+    free((void *)entries);
+    if (r->migration_count == 0)
+        session_error(r->session, "%s has no NAME.sql and no NAME/" MIGRATION_FILE, path);
+    return ok && r->migration_count > 0;
+}
+
+/* ---- the databases --------------------------------------------------------------------------- */
+
 static void name_put(struct buf *names, const struct json_value *database)
 {
     char name[NAME_BYTES] = "";
@@ -40,7 +95,7 @@ static void name_put(struct buf *names, const struct json_value *database)
     (void)buf_append(names, name, sizeof(name));
 }
 
-/* Counts and shows the result of migration_apply for one database. The caller holds the mutex. */
+/* Counts and shows the result of database_migrate for one database. The caller holds the mutex. */
 static void outcome_note(struct run *r, const char *name, int rc, const struct err_text *why)
 {
     r->applied += rc == 0;
@@ -55,6 +110,28 @@ static void outcome_note(struct run *r, const char *name, int rc, const struct e
     progress_at(&r->progress, r->progress.rows);
 }
 
+/* Applies the migrations that the chosen database lacks, up to the first failure. Returns as
+ * migration_apply. *warns: one has run without foreign keys, and has not asked for that. */
+static int database_migrate(const struct run *r, struct client *c, bool *warns,
+                            struct err_text *why)
+{
+    int result = ERR_EXISTS;
+    struct err_text cause = {""};
+
+    for (const struct migration *m = r->migrations; m < r->migrations + r->migration_count; m++) {
+        const int rc = migration_apply(m, c, &cause);
+        if (rc == ERR_EXISTS)
+            continue;
+        if (rc && r->migration_count > 1)
+            return err_set(why, rc, "%s: %s", m->name, cause.text);
+        if (rc)
+            return err_set(why, rc, "%s", cause.text);
+        *warns = *warns || (!m->is_text && foreign_keys_are_ignored(c));
+        result = 0;
+    }
+    return result;
+}
+
 /* The thread of a job: takes one database after another. It releases the mutex for its requests. */
 static void *job_run(void *ctx)
 {
@@ -67,9 +144,8 @@ static void *job_run(void *ctx)
         const char *name = (const char *)buf_slice(&r->names).data + r->taken++ * NAME_BYTES;
         (void)pthread_mutex_unlock(&r->mutex);
         client_set_database(j->client, name);
-        const int rc = migration_apply(&r->migration, j->client, &why);
-        /* A migration that is sent as text sets foreign_keys itself, so it needs no warning. */
-        const bool warns = rc == 0 && !r->migration.is_text && foreign_keys_are_ignored(j->client);
+        bool warns = false;
+        const int rc = database_migrate(r, j->client, &warns, &why);
         (void)pthread_mutex_lock(&r->mutex);
         if (warns) {
             progress_end(&r->progress);
@@ -134,15 +210,16 @@ void command_apply(struct session *s, const struct statement_words *w)
         return;
     }
     buf_init(&r.names, NAMES_MAX);
-    if (migration_read(s, w->words[0], &r.migration) &&
-        databases_list(s, w->words[1], name_put, &r.names)) {
+    if (migrations_read(&r, w->words[0]) && databases_list(s, w->words[1], name_put, &r.names)) {
         r.count = buf_len(&r.names) / NAME_BYTES;
         if (r.count > 0)
             apply_all(&r, w->words[0], (size_t)jobs);
         else
             session_error(s, "no database matches '%s': .databases lists them", w->words[1]);
     }
-    migration_fini(&r.migration);
+    for (size_t i = 0; i < r.migration_count; i++)
+        migration_fini(&r.migrations[i]);
+    mem_free(r.migrations);
     buf_fini(&r.names);
     (void)pthread_mutex_destroy(&r.mutex);
 }

@@ -111,7 +111,7 @@ static const struct command commands[] = {
     {".align [on|off]", "Align numbers to the right in modes with a frame",
      TOGGLE(style.layout.align)},
     {".apply FILE PATTERN [--jobs N]",
-     "Apply the SQL of FILE once to each database that matches PATTERN", .run = command_apply,
+     "Apply a file or folder once to each database that matches PATTERN", .run = command_apply,
      .traits = DESTRUCTIVE | NO_TRANSACTION | NO_SETTINGS},
     {".bail [on|off]", "Stop a script at its first error; on by default", TOGGLE(bail)},
     {".begin", "Begin a transaction, as BEGIN does; also .commit and .rollback", .sql = "BEGIN"},

@@ -5,24 +5,89 @@
 #include "repeat.h"
 #include "submit.h"
 
+#include <limits.h>
 #include <openssl/evp.h>
 #include <rq/shell_text/statement.h>
 #include <rq/sql.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
 #include <rq/util/utf8.h>
+#include <stdlib.h>
 
 enum { REPEAT_MS = 20 * 1000, PAUSE_MS = 500, REFUSALS_MAX = 3 };
 
 /* ---- the request ----------------------------------------------------------------------------- */
 
-/* Appends the statements for the inside of the transaction. *setting: the PRAGMA foreign_keys that
- * precedes them. Returns why the file is refused, or NULL. */
-static const char *statements_put(struct slice rest, struct buf *out, struct slice *setting)
+/* PRAGMA foreign_keys has no effect inside a transaction, so a whole file gets one value. Prisma and
+ * Drizzle switch foreign keys off only for a part of a file. Such a file runs without them, unless
+ * that could change the result of its other parts. */
+struct foreign_keys {
+    struct slice pragma;       /* the last one so far; empty: none */
+    bool is_off;               /* by that PRAGMA */
+    bool has_statement;        /* other than a PRAGMA */
+    struct slice first_pragma; /* in effect for the first such statement */
+    struct slice off_pragma;   /* has switched them off for such a statement; empty: none has */
+    bool varies;               /* a PRAGMA is between two such statements */
+    bool deletes, changes;     /* rows, by a statement for which they were not switched off */
+};
+
+static bool deletes_rows(struct slice statement)
 {
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, statement);
+    for (struct sql_token t = sql_tokens_next(&tokens), next; t.kind != SQL_TOKEN_END; t = next) {
+        next = sql_tokens_next(&tokens);
+        if (sql_token_is(t, "DELETE") ||
+            (sql_token_is(t, "REPLACE") && !slice_equal_str(next.text, "(")))
+            return true;
+    }
+    return false;
+}
+
+static void foreign_keys_follow(struct foreign_keys *k, struct slice statement)
+{
+    if (!k->has_statement)
+        k->first_pragma = k->pragma;
+    k->has_statement = true;
+    k->varies |= k->pragma.data != k->first_pragma.data;
+    if (k->is_off) {
+        k->off_pragma = k->pragma;
+    } else if (sql_begins_with(statement, "DROP")) {
+        k->changes |= sql_has_word(statement, "TABLE");
+    } else if (statement_changes_rows(statement)) {
+        k->changes = true;
+        k->deletes |= deletes_rows(statement);
+    }
+}
+
+/* Chooses the PRAGMA for the whole file, and may append a check. Returns why the file is refused, or
+ * NULL. */
+static const char *foreign_keys_end(const struct foreign_keys *k, struct buf *out,
+                                    struct slice *setting)
+{
+    *setting = k->varies ? k->off_pragma : k->first_pragma;
+    if (k->varies && (k->deletes || k->off_pragma.len == 0))
+        return "it runs as one transaction, and a part of it needs foreign keys: divide it, so "
+               "that "
+               "PRAGMA foreign_keys is at the start or end of a file";
+    /* A check or an action that was skipped has left a row without its parent. */
+    if (k->varies && k->changes)
+        (void)buf_append_str(
+            out, "CREATE TEMP TABLE rqlite_check(n CONSTRAINT \"rows would violate a foreign key, "
+                 "which is not enforced "
+                 "during this file\" CHECK(0));\n"
+                 "INSERT INTO temp.rqlite_check SELECT 1 FROM pragma_foreign_key_check;\n");
+    return NULL;
+}
+
+/* Appends the statements for the inside of the transaction. *setting: the PRAGMA foreign_keys that
+ * must precede it. Returns why the file is refused, or NULL. */
+static const char *statements_put(struct slice rest, bool may_be_empty, struct buf *out,
+                                  struct slice *setting)
+{
+    struct foreign_keys keys = {.is_off = false};
     bool has_statement = false;
-    bool has_non_pragma = false;
-    bool has_final_setting = false; /* a PRAGMA foreign_keys has followed such a statement */
     bool awaits_commit = false;
     struct slice sql;
 
@@ -41,24 +106,21 @@ static const char *statements_put(struct slice rest, struct buf *out, struct sli
             return "it has a ROLLBACK, or an invalid BEGIN or COMMIT";
         } else if (is_pragma && pragma.has_value &&
                    slice_equal_str_nocase(pragma.name, "foreign_keys")) {
-            if (has_non_pragma)
-                has_final_setting = true;
-            else
-                *setting = sql;
-        } else if (has_final_setting && !is_pragma) {
-            return "it runs as one transaction, so PRAGMA foreign_keys must be at its start or end";
+            keys.pragma = sql;
+            keys.is_off = text_is_one_of(pragma.value, "OFF FALSE NO 0");
         } else {
             has_statement = true;
-            has_non_pragma = has_non_pragma || !is_pragma;
+            if (!is_pragma)
+                foreign_keys_follow(&keys, sql);
             (void)buf_append_slice(out, sql);
             (void)buf_append_str(out, statement_is_terminated(sql) ? "\n" : "\n;\n");
         }
     }
     if (awaits_commit)
         return "it has a BEGIN without a COMMIT";
-    if (!has_statement)
+    if (!has_statement && !may_be_empty)
         return "it has no statement";
-    return NULL;
+    return foreign_keys_end(&keys, out, setting);
 }
 
 /* Writes the body as SQL text if there is a PRAGMA foreign_keys (`setting`), which has no effect
@@ -82,10 +144,11 @@ static void body_put(struct migration *m, struct slice setting, struct slice sta
     (void)buf_append_byte(&m->body, ']');
 }
 
-/* Fills m, except for its path, from the name and content of the file. Returns why the file is
- * refused, or NULL. */
-static const char *requests_make(struct migration *m, struct slice name, struct slice content)
+/* Fills the requests of m, except for the path, from its name and the content of the file. Returns
+ * why the file is refused, or NULL. */
+static const char *requests_make(struct migration *m, struct slice content, bool may_be_empty)
 {
+    const struct slice name = slice_str(m->name);
     struct slice setting = {0};
     uint8_t digest[32];
     struct buf sql;
@@ -96,13 +159,23 @@ static const char *requests_make(struct migration *m, struct slice name, struct 
     buf_init(&sql, SIZE_MAX / 4);
     (void)buf_append_str(&sql,
                          "CREATE TABLE IF NOT EXISTS rqlite_migrations(name TEXT PRIMARY KEY, "
-                         "sha256 TEXT, applied TEXT) WITHOUT ROWID;\n"
-                         "INSERT INTO rqlite_migrations VALUES(");
+                         "sha256 TEXT, applied TEXT) WITHOUT ROWID;\n");
+    /* Earlier versions have recorded such a file without its folder. The INSERT must fail then too. */
+    char former[160] = "0";
+    if (strchr(m->name, '/')) {
+        (void)snprintf(former, sizeof(former), "name = '" MIGRATION_FILE "' AND sha256 = '%s'",
+                       m->sha256);
+        (void)buf_printf(
+            &sql, "INSERT INTO rqlite_migrations SELECT * FROM rqlite_migrations WHERE %s;\n",
+            former);
+    }
+    (void)buf_append_str(&sql, "INSERT INTO rqlite_migrations VALUES(");
     text_quote(&sql, name, '\'');
     (void)buf_printf(&sql, ", '%s', datetime());\n", m->sha256);
-    const char *refusal = statements_put(content, &sql, &setting);
+    const char *refusal = statements_put(content, may_be_empty, &sql, &setting);
     body_put(m, setting, buf_slice(&sql));
-    (void)buf_append_str(&m->lookup, "[[\"SELECT sha256 FROM rqlite_migrations WHERE name = ?\",");
+    (void)buf_printf(&m->lookup, "[[\"SELECT sha256 FROM rqlite_migrations WHERE name = ? OR %s\",",
+                     former);
     print_json_string(&m->lookup, name);
     if (buf_append_str(&m->lookup, "]]") || m->body.failed || sql.failed)
         refusal = "out of memory";
@@ -110,9 +183,46 @@ static const char *requests_make(struct migration *m, struct slice name, struct 
     return refusal;
 }
 
-bool migration_read(struct session *s, const char *file, struct migration *m)
+/* Returns true for the name of a folder of Prisma or Drizzle: "0_init", or a time with an optional
+ * "_name". Any other folder may have another name at the next call. */
+static bool is_numbered(const char *folder)
 {
-    const char *slash = strrchr(file, '/');
+    const size_t digits = strspn(folder, "0123456789");
+
+    return (digits > 0 && folder[digits] == '_') || digits == strlen("YYYYMMDDhhmmss");
+}
+
+/* Returns false if the name of the folder is needed and unknown. */
+static bool name_set(struct migration *m, const char *file)
+{
+    const char *slash = strrchr(file, '/'), *base = slash ? slash + 1 : file;
+    char given[PATH_MAX], resolved[PATH_MAX];
+
+    (void)text_copy(m->name, sizeof(m->name), slice_str(base));
+    if (strcmp(base, MIGRATION_FILE) != 0)
+        return true;
+    (void)snprintf(given, sizeof(given), "%.*s.", (int)(base - file), file);
+    slash = realpath(given, resolved) ? strrchr(resolved, '/') : NULL;
+    if (slash && is_numbered(slash + 1))
+        (void)snprintf(m->name, sizeof(m->name), "%.255s/" MIGRATION_FILE, slash + 1);
+    return slash != NULL;
+}
+
+/* Returns why the file is refused, or NULL. */
+static const char *file_take(struct migration *m, const char *file, struct slice content,
+                             bool is_of_folder)
+{
+    if (!name_set(m, file))
+        return "the name of its folder cannot be determined";
+    if (is_of_folder && strcmp(m->name, MIGRATION_FILE) == 0)
+        return "the name of its folder must begin with a number, as in 0_init";
+    if (is_of_folder && strstr(m->name, ".down."))
+        return "it seems to undo a migration: apply the other files one by one";
+    return requests_make(m, content, is_of_folder); /* the tools also generate empty files */
+}
+
+bool migration_read(struct session *s, const char *file, bool is_of_folder, struct migration *m)
+{
     struct buf content;
 
     *m = (struct migration){.is_text = false};
@@ -120,8 +230,7 @@ bool migration_read(struct session *s, const char *file, struct migration *m)
     buf_init(&m->lookup, SIZE_MAX / 4);
     buf_init(&content, SUBMIT_FILE_BYTES_MAX);
     const bool loaded = submit_load(s, file, &content);
-    const struct slice name = slice_str(slash ? slash + 1 : file);
-    const char *refusal = loaded ? requests_make(m, name, buf_slice(&content)) : NULL;
+    const char *refusal = loaded ? file_take(m, file, buf_slice(&content), is_of_folder) : NULL;
     buf_fini(&content);
     if (refusal)
         session_error(s, "%s was not applied: %s", file, refusal);

@@ -7,7 +7,11 @@
 
 #include "session.h"
 
+/* Prisma and Drizzle give each migration a folder with this file. */
+#define MIGRATION_FILE "migration.sql"
+
 struct migration {
+    char name[280];    /* of its row: that of the file, for MIGRATION_FILE with its folder */
     char path[80];     /* of the request that applies it */
     struct buf body;   /* … and its body */
     bool is_text;      /* SQL for /db/load, the only way to set foreign_keys for one request */
@@ -15,8 +19,8 @@ struct migration {
     char sha256[65];   /* of the file */
 };
 
-/* Returns false after printing a message. Call migration_fini in both cases. */
-bool migration_read(struct session *s, const char *file, struct migration *m);
+/* is_of_folder: the user has named a folder of migrations, not this file. Returns false after printing a message. Call migration_fini in both cases. */
+bool migration_read(struct session *s, const char *file, bool is_of_folder, struct migration *m);
 void migration_fini(struct migration *m);
 /* Applies the migration to the chosen database of c, and retries during a change of leader. Several
  * threads may call this at once, each with its own client.
