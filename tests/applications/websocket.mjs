@@ -23,6 +23,16 @@ await connected(async (db) => {
   await assert.rejects(db.batch(['UPDATE total SET n = 7', 'SELECT * FROM missing'], 'write'), /no such table/)
 })
 assert.equal(await value('SELECT n FROM total'), 0)
+if (serverless) { // The second transaction commits while the first is open, and both keep their ids.
+  const db = (await import('@tursodatabase/serverless')).connect({ url })
+  await db.batch(['CREATE TABLE orders(id INTEGER PRIMARY KEY)'], 'concurrent')
+  const order = db.transactionAsync(async (tx, meanwhile) => {
+    const { id } = await (await tx.prepare('INSERT INTO orders DEFAULT VALUES RETURNING id')).get()
+    return [id, ...await meanwhile()]
+  }).concurrent
+  assert.deepEqual(await order(() => order(() => [])), [1, 2])
+  assert.equal(await value('SELECT count(*) FROM orders'), 2)
+}
 await concurrently(8, 10, (n) => connected(async (db) => {
   const tx = await db.transaction('write')
   if ((await tx.execute({ sql: 'INSERT OR IGNORE INTO moves VALUES(?)', args: [n] })).rowsAffected === 1) await tx.execute('UPDATE total SET n = n + 1')

@@ -1,7 +1,10 @@
 """The ways to choose the mode of a transaction: the flag, the setting of a database, and SQL (docs/use/transactions.md)."""
 import re
 
-from harness import wait_leader
+from harness import program, wait_leader
+from harness.terminal import Terminal
+from integration.api.test_libsql_server import connect
+from integration.databases.test_databases_shell import shell
 from integration.sql.test_extensions import compiled
 
 PATIENT = ["-tx-lock-idle=1m"]  # a transaction that wrongly keeps the writer makes the next write time out
@@ -61,6 +64,43 @@ def test_within_one_request_each_begin_is_a_plain_one(cluster):
             assert "error" not in node.request("POST", f"/db/{endpoint}", texts).text
     assert "syntax error" in node.request("POST", "/db/execute", ["BEGIN CONCURRENT DELETE FROM t"]).text
     assert node.rows("SELECT count(*) FROM t") == [[4]]
+
+
+def test_each_request_of_libsql_accepts_the_modes(cluster):
+    node, baton = cluster.start(), None
+    node.execute("CREATE TABLE t(v)")
+    socket, insert = connect(cluster, node), "INSERT INTO t VALUES(1)"
+
+    def over_http(kind, **members):
+        nonlocal baton
+        body = node.request("POST", "/v3/pipeline", {"baton": baton, "requests": [{"type": kind, **members}]}).json()
+        baton = body["baton"]
+        return body["results"][0]["response"]
+
+    for call in over_http, lambda kind, **members: socket.call(kind, stream_id=1, **members):
+        for mode in "concurrent", "exclusive":
+            sql = f"BEGIN {mode}"
+            assert call("describe", sql=sql)["result"]["cols"] == []
+            steps = [{"stmt": {"sql": text}, "condition": {"type": "ok", "step": i - 1} if i else None} for i, text in enumerate([sql, insert, "COMMIT"])]
+            steps.append({"stmt": {"sql": "ROLLBACK"}, "condition": {"type": "not", "cond": {"type": "ok", "step": 2}}})
+            assert not any(call("batch", batch={"steps": steps})["result"]["step_errors"])
+            for kind, members in ("execute", {"stmt": {"sql": sql}}), ("sequence", {"sql": f"{sql}; {insert}"}), ("batch", {"batch": {"steps": steps[:2]}}):
+                call(kind, **members)
+                assert listed(node) == [mode]
+                call("sequence", sql=f"{insert}; COMMIT")
+    assert node.rows("SELECT count(*) FROM t") == [[24]]
+
+
+def test_the_shell_passes_the_mode_on(cluster):
+    node = cluster.start()
+    shell(node, "BEGIN CONCURRENT; CREATE TABLE t(v); COMMIT", "SELECT * FROM t")
+    t = Terminal([program("rqlite"), "-p", str(node.http), "--no-history"], {"HOME": cluster.root})
+    t.shows(">")
+    for word, mode in ("CONCURRENT", "concurrent"), ("EXCLUSIVE", "exclusive"), ("IMMEDIATE", "write"), ("", "deferred"):
+        t.type(f"BEGIN {word}\r").shows("*>")
+        assert listed(node) == [mode]
+        t.type("COMMIT\r").shows(f"{node.http}>")
+    assert t.type(".quit\r").end() == 0
 
 
 def test_a_volatile_function_of_an_extension_is_never_replayed(cluster):

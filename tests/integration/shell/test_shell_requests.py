@@ -557,7 +557,7 @@ def test_commit_is_repeated_with_its_key():
 
 
 def test_transaction_follows_sqlite():
-    for begin, path in (("BEGIN", "/db/transaction?mode=deferred"), ("BEGIN IMMEDIATE", "/db/transaction")):
+    for begin, path in (("BEGIN", "/db/transaction?mode=deferred"), ("BEGIN IMMEDIATE", "/db/transaction?mode=write")):
         with transaction_node(commits=[Reply(body={"error": "FOREIGN KEY constraint failed"}), Reply(body={"results": []})]) as node:
             assert b"ERR! FOREIGN KEY" in type_in(node, begin, "COMMIT", "DELETE FROM t", "COMMIT").out
             assert node.asked()[0].path == path

@@ -71,6 +71,8 @@ const tests = {
       CREATE TRIGGER g AFTER DELETE ON a BEGIN DELETE FROM b; END`), [false, false, false, false]);
     assert.deepEqual(of('control', 'begin immediate transaction; END; ROLLBACK; ROLLBACK TO a; ROLLBACK TRANSACTION TO a; BEGIN DELETE FROM a'),
       ['BEGIN', 'COMMIT', 'ROLLBACK', undefined, undefined, undefined]);
+    assert.deepEqual(of('mode', 'BEGIN TRANSACTION; begin immediate; BEGIN EXCLUSIVE; begin concurrent transaction; END'),
+      ['deferred', 'write', 'exclusive', 'concurrent', undefined]);
     assert.deepEqual(of('setting', 'PRAGMA main."foreign_keys"(0); PRAGMA foreign_keys; PRAGMA user_version = 1'), ['foreign_keys', undefined, undefined]);
     assert.deepEqual(of('setting', 'PRAGMA reverse_unordered_selects = 1'), ['reverse_unordered_selects']);
     assert.deepEqual(of('changesRows', 'REPLACE INTO a VALUES(1); DROP TABLE a; WITH x AS (SELECT 1) SELECT replace(1, 2, 3)'), [true, false, false]);

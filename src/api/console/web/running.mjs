@@ -12,7 +12,8 @@ const request = (each) => ({
   effect: 'The request is interrupted and changes nothing. Its client gets an error.',
 });
 const transaction = (each) => ({
-  ...each, kind: 'transaction', state: 'Transaction', verb: 'Roll back', path: `/db/transaction/${each.id}`, sql: each.last_statement,
+  ...each, kind: 'transaction', state: each.mode === 'concurrent' ? 'Concurrent transaction' : 'Transaction',
+  verb: 'Roll back', path: `/db/transaction/${each.id}`, sql: each.last_statement,
   can_end: duration(each.idle) > 0, // otherwise a request uses it, which has its own row
   effect: 'All changes of the transaction are discarded. Its client gets an error with its next request.',
 });

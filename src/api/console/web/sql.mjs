@@ -44,7 +44,8 @@ export function tokens(text) {
 
 const WRITES = new Set(['INSERT', 'UPDATE', 'DELETE', 'REPLACE']);
 const TRIGGER = /^(EXPLAIN (QUERY PLAN )?)?CREATE (TEMP |TEMPORARY )?TRIGGER /;
-const CONTROL = /^(?:(BEGIN)(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|(COMMIT|END)|(ROLLBACK))(?: TRANSACTION(?: \w+)?)?$/;
+const CONTROL = /^(?:(BEGIN)(?: DEFERRED| IMMEDIATE| EXCLUSIVE| CONCURRENT)?|(COMMIT|END)|(ROLLBACK))(?: TRANSACTION(?: \w+)?)?$/;
+const MODES = { IMMEDIATE: 'write', EXCLUSIVE: 'exclusive', CONCURRENT: 'concurrent' };
 // PRAGMAs that affect later statements. The cluster keeps foreign_keys for all clients, and the others for one request.
 const SETTING = /^(?:EXPLAIN (?:QUERY PLAN )?)?PRAGMA (?:\w+ \. )?((?:DEFER_)?FOREIGN_KEYS|IGNORE_CHECK_CONSTRAINTS|LEGACY_ALTER_TABLE|RECURSIVE_TRIGGERS|REVERSE_UNORDERED_SELECTS|WRITABLE_SCHEMA) [=(]/;
 
@@ -64,7 +65,7 @@ function meaning(words) {
     changesRows: WRITES.has(verb),
     unfiltered: (verb === 'UPDATE' || verb === 'DELETE') && !words.includes('WHERE'),
     control: begins ?? (commits && 'COMMIT') ?? rollsBack,
-    immediate: Boolean(begins) && ['IMMEDIATE', 'EXCLUSIVE'].includes(words[1]),
+    mode: begins && (MODES[words[1]] ?? 'deferred'),
     savepoint: ['SAVEPOINT', 'RELEASE', 'ROLLBACK'].includes(first) && !rollsBack ? unquoted(words.at(-1)) : undefined,
   };
 }
@@ -73,7 +74,7 @@ function meaning(words) {
 //   first        its first word
 //   reads        it certainly changes nothing
 //   changesRows  it is an INSERT, REPLACE, UPDATE or DELETE; unfiltered: one of the last two, without WHERE
-//   control      'BEGIN', 'COMMIT' or 'ROLLBACK' if it begins or ends a transaction; immediate: a BEGIN that takes the writer
+//   control      'BEGIN', 'COMMIT' or 'ROLLBACK' if it begins or ends a transaction; mode: of a BEGIN, for /db/transaction
 //   savepoint    the name in SAVEPOINT, RELEASE and ROLLBACK TO
 //   setting      the name of such a PRAGMA that it would set
 export function statements(text) {

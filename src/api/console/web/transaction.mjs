@@ -25,8 +25,8 @@ export function refuseInTransaction() {
   if (current) throw new Error('A transaction is open, and this change would not be part of it. Commit or roll back first.');
 }
 
-export async function begin({ immediate }) {
-  change({}, { id: parse(await text('POST', `/db/transaction?mode=${immediate ? 'write' : 'deferred'}`)).transaction, state: 'open' });
+export async function begin({ mode }) {
+  change({}, { id: parse(await text('POST', `/db/transaction?mode=${mode}`)).transaction, state: 'open' });
 }
 
 // If this request is lost, the node ends the transaction at its idle timeout.

@@ -307,6 +307,10 @@ static void run_now(struct session *s, struct slice sql, enum statement_kind kin
  * semicolon is missing. Returns true if there is none. */
 static bool syntax_check(struct session *s, struct slice sql)
 {
+    const struct sql_control control = sql_control_parse(sql);
+
+    if (control.kind == SQL_CONTROL_BEGIN && control.mode == SQL_TRANSACTION_CONCURRENT)
+        return true; /* SQLite does not know it */
     sqlite3_stmt *prepared = NULL;
     int len = sql.len < INT32_MAX ? (int)sql.len : INT32_MAX;
     int rc = sqlite3_prepare_v2(s->parser, (const char *)sql.data, len, &prepared, NULL);

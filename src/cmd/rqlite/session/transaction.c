@@ -24,13 +24,11 @@ void transaction_refused(struct session *s)
 
 void transaction_begin(struct session *s, enum sql_transaction_mode mode)
 {
-    const struct client_request r = {
-        .method = "POST",
-        .path = mode == SQL_TRANSACTION_WRITE ? "db/transaction" : "db/transaction?mode=deferred"};
-
     struct session_transaction *t = &s->transaction;
-    char id[TEXT_MAX];
+    char path[TEXT_MAX], id[TEXT_MAX];
+    const struct client_request r = {.method = "POST", .path = path};
 
+    (void)snprintf(path, sizeof(path), "db/transaction?mode=%s", sql_transaction_mode_name(mode));
     t->state = SESSION_TRANSACTION_FAILED;
     const struct client_reply *reply = session_send(s, &r);
     if (!reply)
