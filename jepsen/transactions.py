@@ -13,6 +13,8 @@ import checkers
 from mounts import Connection
 from workloads import Refused, Unknown, Workload
 
+WRITING_MODES = ("concurrent", "concurrent", "write", "exclusive", "deferred")
+
 
 class Transaction:
     def __init__(self, rng, requesters):
@@ -59,6 +61,7 @@ class Transactions(Workload):
         named = {"process": process, "f": fields["f"]}
         if isinstance(requesters[0], Connection):
             transaction, fields["mount"] = requesters[0], requesters[0].name
+            mode = {"concurrent": "deferred", "exclusive": "write"}.get(mode, mode)  # a program has only SQLite's locks
         else:
             transaction, fields["node"] = Transaction(rng, requesters if rng.random() < 0.5 else requesters[:1]), requesters[0].node.number
         self.history.write(type="invoke", process=process, mode=mode, **fields)
@@ -72,7 +75,7 @@ class Transactions(Workload):
             transaction.commit()
         except (Refused, Unknown) as e:
             ended, named["words"] = "info" if committing and isinstance(e, Unknown) else "fail", str(e)[:120]
-            if mode != "deferred" and "conflict" in str(e):
+            if mode in ("exclusive", "read") and "conflict" in str(e):  # all others can be replayed
                 self.strange.append(f"a conflict in mode {mode}: {e}")
             transaction.rollback()
         self.history.write(type=ended, **named)
@@ -92,7 +95,7 @@ class Bank(Transactions):
 
     def step(self, rng, process, requesters):
         if rng.random() < 0.25:
-            return self.transact(rng, process, requesters, rng.choice(("write", "deferred", "read")),
+            return self.transact(rng, process, requesters, rng.choice((*WRITING_MODES, "read")),
                                  lambda t: {"balances": [self.balance(t, a) for a in self.ACCOUNTS]}, f="audit")
         number, accounts, amount = self.number(), rng.sample(self.ACCOUNTS, 2), rng.randrange(1, 20)
 
@@ -103,7 +106,7 @@ class Bank(Transactions):
             transaction.rows("INSERT INTO transfers VALUES(?)", number)
             return {}
 
-        return self.transact(rng, process, requesters, rng.choice(("write", "deferred")), transfer,
+        return self.transact(rng, process, requesters, rng.choice(WRITING_MODES), transfer,
                              f="transfer", number=number, accounts=accounts, amount=amount)
 
     def finish(self, node):
@@ -131,7 +134,7 @@ class Lists(Transactions):
                     transaction.rows(self.APPEND, key, number)
             return {"reads": reads}
 
-        return self.transact(rng, process, requesters, rng.choice(("write", "deferred")), run, f="steps", steps=steps)
+        return self.transact(rng, process, requesters, rng.choice(WRITING_MODES), run, f="steps", steps=steps)
 
     def finish(self, node):
         self.read_final(node, "SELECT k, v FROM lists")
