@@ -17,7 +17,7 @@ The names below are the core, which needs only the standard library. A failed ch
     metrics       a strict parser of /metrics        terminal     a program at a terminal
     checksum      CRC-32C                            librqlite    connections through the VFS
     proxy         a load balancer                    websocket    a client for libSQL's WebSocket
-    mount         `rqlite mount`, and programs in it
+    mount         `rqlite mount`, and programs in it transactions those over several requests
     applications  Gitea and other finished programs  increments   three languages count on mounts
 """
 from .client import NETWORK_ERRORS, Client, Response

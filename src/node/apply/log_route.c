@@ -43,6 +43,8 @@ static void rename_report(struct node *n, const struct wire_cmd *cmd)
     struct database *d = record ? database_find_open(n, record->database.id) : NULL;
     if (d && d->phase == NODE_OPEN)
         writer_holder_on_rename(d);
+    if (record)
+        concurrent_on_rename(n, record->database.id);
 }
 
 /* The line has the time of the entry, because a start or a catch-up applies it later. */

@@ -141,6 +141,17 @@ void concurrent_tick(struct node *n)
     forget_before(n, n->view.hard.term);
 }
 
+void concurrent_on_rename(struct node *n, uint64_t database_id)
+{
+    struct list *all = list_of(n, database_id);
+
+    for (struct list *l = all->next, *next; l != all; l = next) {
+        next = l->next;
+        if (TRANSACTION_OF(l)->state.database_id == database_id)
+            forget(n, TRANSACTION_OF(l));
+    }
+}
+
 uint32_t concurrent_reservations(struct database *d, struct wire_reservations *out)
 {
     struct list *all = list_of(d->node, d->id);
@@ -335,6 +346,11 @@ static void blocked_review(struct database *d, uint64_t ended)
         next = l->next;
         if (t->state.database_id != d->id || !t->wait.ticket || (ended && t->wait.blocker != ended))
             continue;
+        /* The blocker cannot continue before the next turn, and this request keeps the database open. */
+        if (d->turn.state != TURN_RUNNING) {
+            wait_end(d->node, t);
+            continue;
+        }
         const struct request_pending *req = blocked_request(d->node, t);
         t->wait.blocker = req ? blocker_of(req, t, t->wait.claim) : 0;
         if (t->wait.blocker)
@@ -410,8 +426,13 @@ bool concurrent_step_end(const struct request_pending *req, const struct db_step
     t->seen_ns = env_now_ns(d->env);
     t->state.reserved = step->reserved;
     for (uint32_t i = 0; i < step->claims.count; i++) {
-        wire_claims_add(&t->state.claims, step->claims.at[i]);
-        keeps_writer |= contention_of(d, step->claims.at[i]) == CONTENTION_KEEPS_WRITER;
+        const uint64_t claim = step->claims.at[i];
+        const enum contention_level level = contention_of(d, claim);
+        /* Statements without conflicts must leave room for rows. */
+        if (wire_claim_kind(claim) != WIRE_CLAIM_QUERY || level != CONTENTION_NONE ||
+            t->state.claims.count < WIRE_CLAIMS_MAX / 2)
+            wire_claims_add(&t->state.claims, claim);
+        keeps_writer |= level == CONTENTION_KEEPS_WRITER;
     }
     handover_send(d->node, &t->state);
     return keeps_writer;

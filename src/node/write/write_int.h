@@ -223,6 +223,8 @@ void concurrent_fini(struct node *n);
 void concurrent_tick(struct node *n);
 void concurrent_on_view_updated(struct node *n, uint64_t former_term);
 void concurrent_on_handover(struct node *n, struct slice body);
+/* Forgets the transactions of the database: under the old name, not even a ROLLBACK reaches it. */
+void concurrent_on_rename(struct node *n, uint64_t database_id);
 void concurrent_review_timer_fired(struct env_timer *timer); /* its context is the database */
 /* Gets the reserved rowids of the database. Returns the number of its concurrent transactions. */
 uint32_t concurrent_reservations(struct database *d, struct wire_reservations *out);

@@ -458,7 +458,6 @@ struct db_results {
     const struct db_run *run;
     SHA256_CTX hash;
     bool shows_content; /* its rows do not depend on the node */
-    bool is_query;
 };
 /* These two return the sink for one step, and borrow their arguments while it is used. The first
  * begins a receipt, which the caller ends with wire_receipt_end. The second is for a replay. */

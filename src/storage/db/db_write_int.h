@@ -129,6 +129,8 @@ struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
                                      const struct wire_receipt *receipt);
 /* Call it after each text. Returns 0, or ERR_ABORTED: a conflict. */
 int db_replay_text_end(struct db *d, struct slice sql);
+/* Replays a COMMIT that violated a deferred foreign key. Returns 0, or ERR_ABORTED with why. */
+int db_replay_refused_commit(struct db *d, struct db_step *step, struct err_text *why);
 /* rc: of db_request_run. Returns it, or ERR_ABORTED with why: a conflict. */
 int db_replay_step_end(struct db *d, const struct wire_cmd *cmd, int rc, struct err_text *why);
 

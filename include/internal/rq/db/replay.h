@@ -28,7 +28,7 @@ struct db_step {
          * the schema, or has generated rowids that are not reserved. */
         bool keeps_writer;
         bool conflicts;          /* the cause of ERR_ABORTED */
-        uint64_t conflict_claim; /* of the query whose result differs; 0: another statement */
+        uint64_t conflict_claim; /* of the statement whose result differs; 0: none */
     } result;
     struct wire_claims claims; /* result: of the new statements of a concurrent transaction */
 };

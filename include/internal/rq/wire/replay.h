@@ -31,7 +31,7 @@ struct wire_receipt {
     bool concurrent;  /* by the mode of the transaction, or by the setting of its database */
     bool qualify_columns, describe;
     bool has_outcomes; /* the client gets result codes and counters with every statement */
-    uint32_t serial;   /* selects the random numbers */
+    uint32_t serial;   /* selects the random numbers; 0: the step is a refused COMMIT */
     int64_t wall_ns;   /* the clock of its SQL functions */
     struct slice digests, rowids; /* borrowed */
 };
@@ -69,7 +69,7 @@ bool wire_reservations_add(struct wire_reservations *all, struct wire_rowid r);
 enum wire_claim_kind {
     WIRE_CLAIM_CHANGED = 1, /* a row that it has updated or deleted */
     WIRE_CLAIM_RETURNED,    /* the same with RETURNING: its client has seen the row */
-    WIRE_CLAIM_QUERY,       /* a query with its parameters */
+    WIRE_CLAIM_QUERY,       /* any statement, with its parameters */
 };
 static inline uint64_t wire_claim_of(uint64_t hash, enum wire_claim_kind kind)
 {

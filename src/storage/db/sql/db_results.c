@@ -110,7 +110,6 @@ static void on_columns(struct db_sink *s, const struct db_columns *c)
     struct db_results *r = results_of(s);
 
     r->shows_content = shows_content(r->run);
-    r->is_query = r->run->at.stmt->read_only;
     if (r->shows_content)
         fold_columns(r, c);
     if (r->client)
@@ -206,7 +205,6 @@ void db_results_text_begin(struct db_results *r, const struct db_run *run)
     uint8_t key[sizeof(*r->seed)];
 
     r->run = run;
-    r->is_query = false;
     for (size_t i = 0; i < WIRE_SEED_WORDS; i++)
         put_u64(key + 8 * i, ~r->seed->words[i]); /* not the prefix of the random numbers */
     (void)SHA256_Init(&r->hash);

@@ -487,6 +487,10 @@ static int record_replay(struct db *d, struct db_batch *b, struct slice record,
     d->writer.replay.last_text = slice_of(NULL, 0);
     while (rc == 0 && record.len > 0 &&
            (rc = wire_record_next(&record, &earlier.payload, &receipt)) == 0) {
+        if (receipt.serial == 0) {
+            rc = db_replay_refused_commit(d, earlier.of_transaction, why);
+            continue;
+        }
         earlier.qualify_columns = receipt.qualify_columns;
         earlier.describe = receipt.describe;
         size_limit_set(d, b, &earlier);

@@ -84,7 +84,7 @@ int db_replay_text_end(struct db *d, struct slice sql)
 {
     struct db_replay *r = &d->writer.replay;
     const bool is_same = db_results_text_end(&r->results);
-    const bool has_claim = r->results.is_query && r->step->recording.replay.concurrent;
+    const bool has_claim = r->step->recording.replay.concurrent;
 
     r->last_text = sql;
     r->text_count++;
@@ -106,6 +106,18 @@ static int conflict_explain(const struct db_replay *r, struct err_text *why)
                    "conflict: another client has changed data that this transaction has used, so "
                    "its statement %u now has another result (%s%s)",
                    r->text_count, sql, r->last_text.len < sizeof(sql) ? "" : "...");
+}
+
+int db_replay_refused_commit(struct db *d, struct db_step *step, struct err_text *why)
+{
+    struct db_replay *r = &d->writer.replay;
+    int is_violated = 0, unused;
+
+    (void)sqlite3_db_status(d->writer.conn, SQLITE_DBSTATUS_DEFERRED_FKS, &is_violated, &unused, 0);
+    r->last_text = slice_str("COMMIT");
+    r->text_count++;
+    step->result.conflicts = !is_violated;
+    return is_violated ? 0 : conflict_explain(r, why);
 }
 
 int db_replay_step_end(struct db *d, const struct wire_cmd *cmd, int rc, struct err_text *why)
