@@ -96,7 +96,7 @@ def test_entries_with_several_statements():
         assert re.fullmatch("[0-9A-F]{8}", sent[0][1]), sent
         assert sent[0][1:] != sent[3][1:], sent
         assert [sent[2][1], sent[5][1]] == [sent[0][2], sent[3][2]], sent
-    for text in ("+ SELECT 1", "1 / SELECT :same(1)", "1 / SELECT :str(1), :same(1)", "1 / SELECT 1" + "\n+ SELECT 1" * 16):
+    for text in ("+ SELECT 1", "1 / SELECT :same(1)", "1 / SELECT :str(1), :same(1)", "1 / SELECT 1" + "\n+ SELECT 1" * 64):
         done = run_workload(None, text)
         assert done.returncode == 1, done
         assert done.stderr.startswith("line "), done
