@@ -315,6 +315,9 @@ static void node_request_end(struct hrana *h, const struct api_hrana_error *e)
     if (s->transaction && (s->transaction->state == API_TRANSACTION_COMMITTED ||
                            s->transaction->state == API_TRANSACTION_ROLLED_BACK))
         api_stream_transaction_end(s);
+    else if (s->transaction && h->commits)
+        s->commit_failed = s->transaction->state == API_TRANSACTION_ABORTED ||
+                           s->transaction->state == API_TRANSACTION_UNKNOWN;
     h->waits = h->node_request_failed = h->commits = false;
     h->control.kind = SQL_CONTROL_NONE;
 }
@@ -514,6 +517,10 @@ static void statement_run(struct hrana *h)
 {
     const struct sql_control c = h->plan.control;
 
+    /* After a failed COMMIT, Go's database/sql returns the connection to its pool without a
+     * ROLLBACK. Any statement but BEGIN could be meant as a part of the old transaction. */
+    if (c.kind == SQL_CONTROL_BEGIN && h->stream->commit_failed)
+        api_stream_transaction_end(h->stream);
     if (h->stream->transaction) {
         statement_in_transaction(h, &c);
     } else if (c.kind == SQL_CONTROL_BEGIN || c.kind == SQL_CONTROL_SAVEPOINT) {

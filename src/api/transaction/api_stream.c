@@ -479,6 +479,7 @@ void api_stream_transaction_end(struct api_stream *s)
 {
     api_transaction_end(s->transaction);
     s->transaction = NULL;
+    s->commit_failed = false;
     buf_reset(&s->savepoints, 0);
 }
 

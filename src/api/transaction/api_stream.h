@@ -29,7 +29,8 @@ struct api_stream {
     /* If a SAVEPOINT has begun the transaction: the names of its savepoints, each a uint64_t as in
      * struct sql_control. */
     struct buf savepoints;
-    bool fixed; /* its baton stays the same: api_db_transaction.c */
+    bool commit_failed; /* the client was told so, and the transaction cannot continue */
+    bool fixed;         /* its baton stays the same: api_db_transaction.c */
 };
 
 /* Creates a stream, which is in use. To make room, it may close an idle stream without a

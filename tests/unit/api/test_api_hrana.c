@@ -353,6 +353,27 @@ static void test_a_commit_that_fails_on_a_deferred_key_can_be_repeated(void **st
     assert_int_equal(fake.rollbacks, 0);
 }
 
+static void test_begin_replaces_a_transaction_only_after_its_commit_has_failed(void **state)
+{
+    char baton[80];
+
+    (void)state;
+    PIPELINE(EXECUTE("BEGIN IMMEDIATE") "," EXECUTE("SELECT 1") "," EXECUTE("BEGIN") "," EXECUTE(
+        "COMMIT"));
+    step_failed_with(WIRE_STEP_BEGIN, ERR_TIMEOUT);
+    const char *answer = fake_written(&conn);
+    expect_has(answer, "within a transaction");
+    baton_find(answer, baton);
+    answer = with_baton(baton, EXECUTE("DELETE FROM t"));
+    expect_has(answer, "SQLITE_BUSY");
+    baton_find(answer, baton);
+    answer = with_baton(baton, EXECUTE("BEGIN"));
+    expect_lacks(answer, "error");
+    baton_find(answer, baton);
+    expect_has(with_baton(baton, EXECUTE("BEGIN")), "within a transaction");
+    assert_int_equal(fake.submitted, 1);
+}
+
 static void test_a_client_is_not_told_to_repeat_after_an_unknown_outcome(void **state)
 {
     (void)state;
@@ -458,6 +479,7 @@ int main(void)
         TEST(test_an_invalid_request_is_refused),
         TEST(test_a_stream_has_its_own_session),
         TEST(test_after_an_abort_nothing_runs_until_rollback),
+        TEST(test_begin_replaces_a_transaction_only_after_its_commit_has_failed),
         TEST(test_a_statement_that_rolls_back_restores_autocommit),
         TEST(test_a_commit_that_fails_on_a_deferred_key_can_be_repeated),
         TEST(test_a_client_is_not_told_to_repeat_after_an_unknown_outcome),
