@@ -331,17 +331,16 @@ def test_the_leader_is_killed(cluster):
 def test_not_committed_is_final_although_the_record_exists(cluster):
     leader, origin, _ = leader_first(cluster)
     db, key = Database(leader, *TABLES), {"Idempotency-Key": "k"}
-    late, *others = (db.begin("concurrent", INSERT, node=origin) for _ in range(4))
-    unasked = others.pop()
+    late, resumed, without_key, unasked = (db.begin("concurrent", INSERT, node=origin) for _ in range(4))
     origin.pause()
-    for t in (late, *others):  # the first request waits in the socket of the paused node
+    for t in (late, resumed, without_key):  # the first request waits in the socket of the paused node
         until(lambda t=t: leader.request("POST", t.path + "/commit", None, 60, headers=key).status == 409, "the outcome is known", 60)
     origin.resume()
     until(lambda: origin.request("POST", "/db/query?level=strong", ["SELECT 1"]).text.count("values"), "the node has a leader")
-    others[0](OTHER)  # resumes it, so that its commit needs no replay
-    for t in (*others, late):
+    resumed(OTHER)  # so that its commit needs no replay
+    for t in (resumed, late, without_key):
         with pytest.raises(RolledBack):
-            t.commit(headers=key)
+            t.commit(headers={} if t is without_key else key)
     unasked.commit(headers={"Idempotency-Key": "other"})
     assert db("SELECT id FROM t") == [[4]]
 

@@ -511,7 +511,7 @@ static int commit_run(struct db *d, struct db_batch *b, struct err_text *why)
     int rc = 0;
 
     cmd_open(req, &cmd);
-    if (open && cmd.idempotency_key.len > 0 && req->of_transaction)
+    if (open && req->of_transaction)
         rc = db_idempotency_may_commit(d, req, why);
     if (rc == 0)
         rc = db_request_commit(d, req, &cmd, &open);

@@ -141,16 +141,23 @@ int db_idempotency_may_commit(struct db *d, const struct db_write *req, struct e
 {
     uint8_t bytes[FORBIDDEN_KEY_BYTES];
     struct db_key found = {.known = false};
+    const uint64_t begin_index = req->of_transaction->begin_index; /* 0: no client can ask */
     uint64_t dropped = 0;
-    int rc = db_idempotency_find(d, forbidden_key(req, bytes), &found);
+    struct wire_cmd cmd;
 
+    if (wire_cmd_open(req->payload, false, &cmd))
+        UNREACHABLE(); /* the caller has opened it */
+    const bool has_key = cmd.idempotency_key.len > 0;
+    if (!has_key && (begin_index == 0 || d->writer.state.keys_index <= begin_index))
+        return 0;
+    int rc = db_idempotency_find(d, forbidden_key(req, bytes), &found);
     if (rc == 0 && (found.known || found.row))
         return err_set(why, ERR_ABORTED,
                        "the transaction has ended: a repeated commit has rolled it back");
     /* The question for the outcome has rolled the transaction back, so a replay would have followed. */
-    if (rc == 0 && req->of_transaction->result.replayed)
+    if (rc == 0 && has_key && req->of_transaction->result.replayed)
         rc = db_idempotency_keys_dropped(&d->keys, &dropped);
-    if (rc == 0 && dropped > req->of_transaction->begin_index)
+    if (rc == 0 && dropped > begin_index)
         return err_set(why, ERR_ABORTED,
                        "the transaction has ended: it is older than all stored idempotency keys");
     return rc;
