@@ -6,6 +6,7 @@
 #include <rq/catalog.h>
 #include <rq/util/assert.h>
 #include <rq/wire.h>
+#include <rq/wire/replay.h>
 
 enum { OUT_MAX = 1 << 20 };
 
@@ -228,12 +229,47 @@ FUZZ_BODY(index)
 FUZZ_BODY(forward)
 FUZZ_BODY(forward_answer)
 FUZZ_BODY(member_request)
+FUZZ_BODY(handover)
+
+static void receipt_copy(const struct wire_receipt *r, struct buf *out)
+{
+    struct buf rowids;
+
+    ASSERT(r->digests.len % WIRE_DIGEST_BYTES == 0);
+    buf_init(&rowids, OUT_MAX);
+    for (size_t i = 0; i < r->rowids.len / WIRE_ROWID_BYTES; i++)
+        wire_rowid_put(&rowids, wire_rowid_at(r->rowids, i));
+    wire_receipt_begin(out, r);
+    (void)buf_append_slice(out, r->digests);
+    wire_receipt_end(out, buf_slice(&rowids));
+    buf_fini(&rowids);
+}
+
+/* A replay executes each step before it decodes the next one, so each valid prefix counts. */
+static void fuzz_record(struct slice in, struct buf *out)
+{
+    struct slice rest = in, payload;
+    struct wire_session first;
+    struct wire_receipt r;
+
+    if (wire_record_open(&rest, &first))
+        return;
+    while (rest.len > 0 && wire_record_next(&rest, &payload, &r) == 0) {
+        struct buf receipt;
+        ASSERT(!wire_cmd_has_record(payload));
+        buf_init(&receipt, OUT_MAX);
+        receipt_copy(&r, &receipt);
+        wire_record_append(out, &first, payload, buf_slice(&receipt));
+        buf_fini(&receipt);
+        same(out, slice_of(in.data, in.len - rest.len));
+    }
+}
 
 static void (*const targets[])(struct slice, struct buf *) = {
     fuzz_frame,          fuzz_raft,    fuzz_conf,           fuzz_cmd,
     fuzz_hello,          fuzz_join,    fuzz_meta,           fuzz_forward,
     fuzz_forward_answer, fuzz_answer,  fuzz_member_request, fuzz_index,
-    fuzz_catalog_change, fuzz_catalog,
+    fuzz_catalog_change, fuzz_catalog, fuzz_handover,       fuzz_record,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -3,6 +3,7 @@
  * same data (S2, S4), and the histories are linearizable (C1). */
 #include "sim_epoch.h"
 #include "sim_int.h"
+#include "sim_text.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -132,7 +133,7 @@ void sim_final_check_half_partitioned(struct sim *s)
  * repeated. */
 static char *dump(struct sim *s, struct sim_server *v, const char *query)
 {
-    char target[256];
+    char target[1024];
 
     (void)snprintf(target, sizeof(target), "/db/query?level=none&q=%s", query);
     /* The result for a client that is gone keeps its memory for a while. */
@@ -339,6 +340,20 @@ static void check_histories(struct sim *s)
     }
 }
 
+static void check_sign_ups(struct sim *s)
+{
+    struct sim_text query = {0};
+
+    sim_text_add_url(&query, slice_str("SELECT " SIM_SQL_SIGN_UP_DEFECTS " AS defects"));
+    char *answer = check_equal(s, query.data);
+    sim_evaluated(s, SIM_C13);
+    if (answer && !strstr(answer, "[[0]]"))
+        sim_violate(s, SIM_C13,
+                    "the sign-ups do not have the ids or counts that their clients saw");
+    free(answer);
+    sim_text_free(&query);
+}
+
 /* ---- N1 -------------------------------------------------------------------------------------- */
 
 static bool all_down(struct sim *s)
@@ -373,6 +388,8 @@ void sim_final_check_final(struct sim *s)
     free(check_equal(s, "SELECT+*+FROM+kv+ORDER+BY+k"));
     /* Without rootpage and rowid, which an automatic VACUUM between two of the reads changes. */
     free(check_equal(s, "SELECT+type,name,tbl_name,sql+FROM+sqlite_master+ORDER+BY+name"));
+    if (s->plan.transaction_client_count > 0)
+        check_sign_ups(s);
     char *ledger =
         s->result->violated ? NULL : check_equal(s, "SELECT+n,op+FROM+ledger+ORDER+BY+n");
     if (ledger)

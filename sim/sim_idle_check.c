@@ -224,6 +224,22 @@ static bool expiry_is_awaited(struct sim *s, const struct idle_check *c)
                        may_be_only_holders && rollback_may_be_lost(c->server));
 }
 
+/* A node also keeps a concurrent transaction until it expires if it has got it by a handover, or if
+ * its database was dropped. Waiting for that would take too long. */
+static void concurrent_check(void *ctx, const char *what, uint64_t used, uint64_t max)
+{
+    struct idle_check *c = ctx;
+    struct sim *s = c->server->sim;
+
+    (void)max;
+    if (used == 0 || strcmp(what, "concurrent transactions") != 0)
+        return;
+    if (!sim_skipped(s, SIM_SKIP_CONCURRENT,
+                     rollback_may_be_lost(c->server) || s->result->elections > 1 ||
+                         (s->plan.all_concurrent && s->plan.tenant_count > 0)))
+        idle_require(c, SIM_N2, what, used, 0);
+}
+
 /* The scrub opens one database after the other at a fixed period. Checks at a fixed period could
  * all miss the moments in which none is open. */
 static uint64_t pause_ns(const struct sim *s)
@@ -246,6 +262,8 @@ void sim_bounds_check_idle(struct sim *s)
         struct idle_check c = {.server = &s->servers[i]};
         if (c.server->open)
             (void)host_call(c.server->host, idle_inspect, &c);
+        if (c.server->open && !c.excess.text[0])
+            node_usage(c.server->node, concurrent_check, &c);
         sim_evaluated(s, SIM_N3);
         (void)sim_skipped(s, SIM_SKIP_LOG_LENGTH, c.log_excused && !c.excess.text[0]);
         const uint64_t now_ns = world_now_ns(s->world);

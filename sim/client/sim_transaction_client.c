@@ -10,6 +10,9 @@
  * before COMMIT is sent, so that is its time of invocation. One that only reads is a SNAPSHOT. The
  * holder of the writer may read what is not committed, so its reads count only after its COMMIT.
  *
+ * Most transactions see their position in the ledger, so they conflict with any write that passes
+ * them. A sign-up does not, so it can commit after a replay on other data. Without a read it is a WRITE.
+ *
  * Some clients are idle or slow while they hold the writer, some never end their transaction, and
  * some send COMMIT although they were told that it is rolled back. */
 #include "sim_transaction_protocol.h"
@@ -33,6 +36,10 @@ enum step {
     STEP_SCRATCH, /* creates a temporary table, which STEP_ROW then reads */
     STEP_ROW,     /* adds the row to the ledger */
     STEP_READ_OWN,
+    STEP_ACCOUNT, /* these four are a sign-up; each may need the results of the earlier ones */
+    STEP_COUNT,
+    STEP_LOGIN,
+    STEP_LINK,
     STEP_BULK_DELETE,
     STEP_BULK_INSERT,
     STEP_SAVEPOINT,
@@ -53,11 +60,24 @@ struct transaction {
     bool reads_end;    /* STEP_READ includes the end of the ledger, which each write changes */
     bool foreign_keys; /* of its stream */
     int64_t rowid;     /* last_insert_rowid() of its stream */
-    bool has_writer, has_read;
+    bool is_concurrent;
+    bool has_writer; /* the leader executes its steps, although it may be suspended between them */
+    bool has_read, has_written;
     bool read_snapshot; /* it has read data before it had the writer: a conflict is possible */
     bool ended;         /* a response has said that it is rolled back */
     bool in_doubt;      /* a COMMIT may have taken effect */
     int64_t read[3];    /* first results of STEP_READ: value, rows, last write */
+    struct sign_up {
+        bool is_drawn, returns_count;
+        int64_t account, count, login; /* as returned; 0: not yet */
+    } sign_up;
+    struct suspension_causes {
+        uint64_t terms, lost_steps; /* of the cluster, when it began */
+        uint64_t earlier_sent_ns;   /* of the request before the current one */
+        uint64_t began_ns;
+        bool may_exceed_limit; /* -tx-lock-idle or -tx-lock-timeout */
+    } causes;
+    uint64_t elections; /* of the cluster, after its first write */
     struct sim_client_op op;
     size_t history_at;
 };
@@ -78,6 +98,29 @@ struct sim_transaction_client {
 static bool percent(struct sim_transaction_client *c, uint32_t share)
 {
     return prng_below(&c->rng, 100) < share;
+}
+
+/* For what may make a transaction fail without a fault. */
+static bool misbehaves(struct sim_transaction_client *c, uint32_t share)
+{
+    return !c->sim->plan.only_sign_ups && percent(c, share);
+}
+
+static bool begins_on_writer(enum sim_mode mode)
+{
+    return mode != SIM_MODE_DEFERRED && mode != SIM_MODE_READ;
+}
+
+/* Changes when any node starts, stops, or learns of another term. */
+static uint64_t terms_hash(const struct sim *s)
+{
+    uint64_t hash = s->result->elections, term;
+
+    for (uint32_t i = 0; i < s->plan.node_count; i++) {
+        (void)sim_server_states(&s->servers[i], &term);
+        hash = prng_mix(hash, term);
+    }
+    return hash;
 }
 
 /* ---- the steps of a transaction -------------------------------------------------------------- */
@@ -122,16 +165,34 @@ static void writes_draw(struct sim_transaction_client *c, struct transaction *t)
     add(t, STEP_READ_OWN);
 }
 
+static void sign_up_draw(struct sim_transaction_client *c, struct transaction *t)
+{
+    t->reads_end = false;
+    t->op.is_blind = true;
+    t->sign_up.returns_count = percent(c, 40);
+    if (misbehaves(c, 40))
+        add(t, STEP_READ);
+    else
+        t->op.kind = SIM_CLIENT_OP_WRITE;
+    add(t, STEP_ACCOUNT);
+    add(t, STEP_COUNT);
+    add(t, STEP_LOGIN);
+    add(t, STEP_LINK);
+    add(t, STEP_SET);
+}
+
 static void steps_draw(struct sim_transaction_client *c, struct transaction *t)
 {
-    if (t->session.stream && percent(c, 60))
+    if (t->session.stream && misbehaves(c, 60))
         add(t, percent(c, 30) ? STEP_KEYS_ON : STEP_KEYS_OFF);
-    if (t->session.stream && percent(c, 40))
+    if (t->session.stream && misbehaves(c, 40))
         add(t, STEP_ROWID);
     add(t, STEP_BEGIN);
     if (percent(c, 15))
         add(t, STEP_NOISE);
-    if (t->writes) {
+    if (t->sign_up.is_drawn) {
+        sign_up_draw(c, t);
+    } else if (t->writes) {
         writes_draw(c, t);
     } else {
         add(t, STEP_READ);
@@ -140,8 +201,33 @@ static void steps_draw(struct sim_transaction_client *c, struct transaction *t)
         for (int i = t->slow ? SLOW_STEPS : percent(c, 50); i > 0; i--)
             add(t, STEP_READ);
     }
-    if (percent(c, 95))
-        add(t, percent(c, 90) ? STEP_COMMIT : STEP_ROLLBACK);
+    if (!misbehaves(c, 5))
+        add(t, misbehaves(c, 10) ? STEP_ROLLBACK : STEP_COMMIT);
+}
+
+static void mode_draw(struct sim_transaction_client *c, struct transaction *t)
+{
+    static const struct {
+        uint32_t percent, writes_percent;
+    } modes[] = {
+        [SIM_MODE_WRITE] = {25, 60},     [SIM_MODE_DEFERRED] = {28, 85},
+        [SIM_MODE_READ] = {10, 0},       [SIM_MODE_CONCURRENT] = {25, 90},
+        [SIM_MODE_EXCLUSIVE] = {12, 60},
+    };
+    const struct sim_plan *p = &c->sim->plan;
+    uint64_t dice = prng_below(&c->rng, 100);
+
+    if (p->only_sign_ups) {
+        t->mode = SIM_MODE_CONCURRENT;
+        t->is_concurrent = t->writes = t->sign_up.is_drawn = true;
+        return;
+    }
+    for (t->mode = SIM_MODE_WRITE; dice >= modes[t->mode].percent; t->mode++)
+        dice -= modes[t->mode].percent;
+    t->is_concurrent =
+        t->mode == SIM_MODE_CONCURRENT || (p->all_concurrent && t->mode <= SIM_MODE_DEFERRED);
+    t->writes = percent(c, modes[t->mode].writes_percent);
+    t->sign_up.is_drawn = t->writes && percent(c, t->is_concurrent ? 75 : 25);
 }
 
 static void transaction_draw(struct sim_transaction_client *c)
@@ -154,13 +240,11 @@ static void transaction_draw(struct sim_transaction_client *c)
     t->session.stream = percent(c, 50);
     t->session.socket = t->session.stream && percent(c, 40);
     t->foreign_keys = t->session.stream;
-    if (percent(c, 50))
-        t->mode = SIM_MODE_WRITE;
-    else if (percent(c, 75))
-        t->mode = SIM_MODE_DEFERRED;
-    else
-        t->mode = SIM_MODE_READ;
-    t->writes = t->mode != SIM_MODE_READ && percent(c, t->mode == SIM_MODE_WRITE ? 60 : 85);
+    t->causes = (struct suspension_causes){.terms = terms_hash(s),
+                                           .lost_steps = s->result->probes[SIM_PROBE_STEP_LOST],
+                                           .began_ns = world_now_ns(s->world),
+                                           .earlier_sent_ns = world_now_ns(s->world)};
+    mode_draw(c, t);
     t->slow = !t->writes && percent(c, 4);
     t->keyed = !t->session.stream && percent(c, 60);
     t->reads_end = !t->writes || percent(c, 30);
@@ -182,6 +266,34 @@ static int64_t own_rowid(const struct sim_transaction_client *c)
 
 #define SQL(...) (void)snprintf(sql, SIM_SQL_MAX, __VA_ARGS__)
 
+static void row_sql(const struct transaction *t, enum step step, char *sql)
+{
+    char number[24];
+    const char *op = t->scratch ? "(SELECT op FROM scratch)" : number;
+
+    (void)snprintf(number, sizeof(number), "%llu", (ULL)t->op.number);
+    SQL(t->is_concurrent ? SIM_SQL_ADD_NEXT_ROW("%s") : SIM_SQL_ADD_ROW("%s"),
+        step == STEP_WRONG_ROW ? "-1" : op);
+}
+
+static void sign_up_sql(const struct transaction *t, enum step step, char *sql)
+{
+    const struct sign_up *u = &t->sign_up;
+
+    if (step == STEP_ACCOUNT)
+        SQL("INSERT INTO account DEFAULT VALUES RETURNING id");
+    else if (step == STEP_COUNT)
+        SQL(SIM_SQL_COUNT_SIGN_UP "%s", u->returns_count ? " RETURNING mark" : "");
+    else if (step == STEP_LOGIN)
+        SQL("INSERT INTO login VALUES(NULL,%lld,%llu,%s-%lld) RETURNING id", (long long)u->account,
+            (ULL)t->op.number, u->returns_count ? SIM_SQL_SIGN_UPS : "0", (long long)u->count);
+    else if (step == STEP_LINK)
+        SQL("UPDATE account SET login=%lld WHERE id=%lld", (long long)u->login,
+            (long long)u->account);
+    else /* unlike an upsert, it has the same result whether or not the key exists */
+        SQL("REPLACE INTO kv VALUES(%u,%lld)", t->op.key, (long long)t->op.value);
+}
+
 static void step_sql(const struct sim_transaction_client *c, enum step step, char *sql)
 {
     static const char *const constant[] = {
@@ -190,7 +302,6 @@ static void step_sql(const struct sim_transaction_client *c, enum step step, cha
         [STEP_NOISE] = "SELECT random()%1000,CAST(julianday('now')*86400000 AS INTEGER)",
         [STEP_BULK_DELETE] = "DELETE FROM bulk",
         [STEP_SAVEPOINT] = "SAVEPOINT s",
-        [STEP_WRONG_ROW] = SIM_SQL_ADD_ROW("-1"),
         [STEP_WRONG_VALUES] = "UPDATE kv SET v=-1",
         [STEP_ROLLBACK_TO] = "ROLLBACK TO s",
         [STEP_ORPHAN] = SIM_SQL_ORPHAN,
@@ -204,19 +315,82 @@ static void step_sql(const struct sim_transaction_client *c, enum step step, cha
             t->reads_end || step == STEP_READ_OWN ? SIM_SQL_END : "0,0",
             t->op.number % 4 ? "0" : SIM_SQL_DEFECTS,
             t->session.stream ? "last_insert_rowid()" : "0");
+    else if (t->sign_up.is_drawn && step >= STEP_SET)
+        sign_up_sql(t, step, sql);
     else if (step == STEP_SET)
         SQL("INSERT INTO kv VALUES(%u,%lld) ON CONFLICT DO UPDATE SET v=excluded.v", t->op.key,
             (long long)t->op.value);
     else if (step == STEP_SCRATCH)
         SQL("CREATE TEMP TABLE scratch AS SELECT %llu AS op", (ULL)t->op.number);
-    else if (step == STEP_ROW && t->scratch)
-        SQL(SIM_SQL_ADD_ROW("(SELECT op FROM scratch)"));
-    else if (step == STEP_ROW)
-        SQL(SIM_SQL_ADD_ROW("%llu"), (ULL)t->op.number);
+    else if (step == STEP_ROW || step == STEP_WRONG_ROW)
+        row_sql(t, step, sql);
     else if (step == STEP_BULK_INSERT)
         sim_sql_bulk(sql, t->op.number, c->sim->plan.bulk_rows_max);
     else
         SQL("%s", constant[step]);
+}
+
+/* ---- conflicts ------------------------------------------------------------------------------- */
+
+static void require(struct sim_transaction_client *c, enum sim_oracle oracle, bool holds,
+                    const char *fault)
+{
+    sim_evaluated(c->sim, oracle);
+    if (!holds)
+        sim_violate(c->sim, oracle, "transaction %llu, step %u: %s", (ULL)c->t.op.number, c->t.at,
+                    fault);
+}
+
+/* Returns true if the leader may have rolled the transaction back and forgotten its rowids. A
+ * repeated COMMIT does that when it asks for the outcome. */
+static bool may_be_forgotten(const struct sim_transaction_client *c)
+{
+    return c->t.causes.terms != terms_hash(c->sim) || c->t.op.attempts > 1;
+}
+
+/* After a response. The times of the leader lie within those of the client, but its clock may be fast. */
+static void time_limits_note(struct sim_transaction_client *c)
+{
+    const struct sim_plan *p = &c->sim->plan;
+    const uint64_t now_ns = world_now_ns(c->sim->world), fast_ms_ns = ENV_MS_NS * 8 / 10;
+    struct suspension_causes *causes = &c->t.causes;
+
+    causes->may_exceed_limit |=
+        now_ns - causes->earlier_sent_ns >= p->holder_idle_ms * fast_ms_ns ||
+        now_ns - causes->began_ns >= p->holder_ms * fast_ms_ns;
+    causes->earlier_sent_ns = c->sent_ns;
+}
+
+static bool may_be_replayed(const struct sim_transaction_client *c)
+{
+    const struct transaction *t = &c->t;
+
+    if (t->mode == SIM_MODE_READ || t->mode == SIM_MODE_EXCLUSIVE)
+        return false;
+    return !t->has_writer || t->is_concurrent || t->causes.may_exceed_limit ||
+           may_be_forgotten(c) ||
+           t->causes.lost_steps != c->sim->result->probes[SIM_PROBE_STEP_LOST];
+}
+
+static bool results_may_change(const struct sim_transaction_client *c)
+{
+    const struct transaction *t = &c->t;
+    /* The tables of a loaded file have other root pages, until a VACUUM moves them back. */
+    const bool keeps_ids = !c->sim->plan.loads && t->sign_up.is_drawn && t->is_concurrent &&
+                           !may_be_forgotten(c) && !sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
+
+    return t->has_read || t->sign_up.count > 0 || (t->has_written && !keeps_ids);
+}
+
+/* Returns true if the error is a conflict. */
+static bool conflict_check(struct sim_transaction_client *c, const char *error)
+{
+    if (!strstr(error, "conflict"))
+        return false;
+    sim_probe(c->sim, SIM_PROBE_CONFLICT, true);
+    require(c, SIM_C13, may_be_replayed(c), "it has a conflict, but had to keep the writer");
+    require(c, SIM_C13, results_may_change(c), "it has a conflict, but no result can have changed");
+    return true;
 }
 
 /* ---- the end of a transaction ---------------------------------------------------------------- */
@@ -251,6 +425,9 @@ static void transaction_end(struct sim_transaction_client *c, enum sim_op_end en
     if (t->writes && end == SIM_END_OK) {
         sim_probe(c->sim, SIM_PROBE_COMMIT_REPEATED, t->op.attempts > 1);
         sim_probe(c->sim, SIM_PROBE_DEFERRED_COMMIT, t->read_snapshot);
+        sim_probe(c->sim, SIM_PROBE_CONCURRENT_COMMIT, t->is_concurrent);
+        sim_probe(c->sim, SIM_PROBE_RESUMED_COMMIT,
+                  t->op.attempts == 1 && t->elections != s->result->elections);
         sim_probe(c->sim, SIM_PROBE_STREAM_COMMIT, t->session.stream);
         sim_probe(c->sim, SIM_PROBE_SOCKET_COMMIT, t->session.socket);
     }
@@ -270,8 +447,15 @@ static void commit_end(struct sim_transaction_client *c, enum sim_op_end end, bo
     if (t->ended && end == SIM_END_OK && t->has_writer)
         sim_violate(c->sim, SIM_C13, "transaction %llu was rolled back, and then committed",
                     (ULL)t->op.number);
-    if (t->ended)
+    if (t->ended) {
         end = SIM_END_FAIL;
+    } else if (end == SIM_END_FAIL && t->op.attempts > 1 && percent(c, 50)) {
+        /* That outcome must be final, also for a node that still has the record. */
+        t->ended = true;
+        t->in_doubt = false;
+        c->server = NULL;
+        return;
+    }
     if (end != SIM_END_INFO) {
         transaction_end(c, end);
         return;
@@ -288,6 +472,7 @@ static void commit_answered(struct sim_transaction_client *c, int status,
     enum sim_promise promise =
         r->failed ? sim_refusal_check(&c->http, status, r->error) : SIM_NO_REFUSAL;
 
+    (void)conflict_check(c, r->error);
     c->t.op.raft_index = r->raft_index;
     sim_probe(c->sim, SIM_PROBE_KEY_DISPLACED, status == 410);
     if (status == 410)
@@ -310,15 +495,6 @@ static void steps_abandon(struct sim_transaction_client *c, bool ended)
 }
 
 /* ---- results --------------------------------------------------------------------------------- */
-
-static void require(struct sim_transaction_client *c, enum sim_oracle oracle, bool holds,
-                    const char *fault)
-{
-    sim_evaluated(c->sim, oracle);
-    if (!holds)
-        sim_violate(c->sim, oracle, "transaction %llu, step %u: %s", (ULL)c->t.op.number, c->t.at,
-                    fault);
-}
 
 /* row: value, rows of the ledger, its last write, defects, last_insert_rowid(). */
 static void read_check(struct sim_transaction_client *c, enum step step, const int64_t *row)
@@ -374,15 +550,23 @@ static void step_done(struct sim_transaction_client *c, const int64_t *row)
         t->rowid = own_rowid(c);
     else if (step_writes(step))
         t->rowid = step == STEP_ROW ? ROWID_OF_LEDGER : ROWID_UNKNOWN;
-    t->has_writer =
-        t->has_writer || step_writes(step) || (step == STEP_BEGIN && t->mode == SIM_MODE_WRITE);
+    if (step == STEP_ACCOUNT)
+        t->sign_up.account = row[0];
+    if (step == STEP_COUNT)
+        t->sign_up.count = row[0];
+    if (step == STEP_LOGIN)
+        t->sign_up.login = row[0];
+    if (!t->has_written)
+        t->elections = c->sim->result->elections;
+    t->has_written |= step_writes(step);
+    t->has_writer |= t->has_written || (step == STEP_BEGIN && begins_on_writer(t->mode));
     t->at++;
 }
 
 static void step_failed(struct sim_transaction_client *c, int status, const struct sim_results *r)
 {
     struct transaction *t = &c->t;
-    bool conflict = strstr(r->error, "conflict") != NULL;
+    const bool conflict = conflict_check(c, r->error);
 
     if (t->steps[t->at] == STEP_ORPHAN && t->foreign_keys && strstr(r->error, "FOREIGN KEY")) {
         sim_evaluated(c->sim, SIM_C14);
@@ -399,11 +583,7 @@ static void step_failed(struct sim_transaction_client *c, int status, const stru
         return;
     }
     bool ended = sim_refusal_check(&c->http, status, r->error) == SIM_ROLLED_BACK;
-    sim_probe(c->sim, SIM_PROBE_CONFLICT, conflict);
     sim_probe(c->sim, SIM_PROBE_HOLDER_ENDED, ended && !conflict && t->has_writer);
-    require(c, SIM_C13,
-            !conflict || (t->mode == SIM_MODE_DEFERRED && !t->has_writer && t->has_read),
-            "it has a conflict, but no result can have changed");
     steps_abandon(c, ended);
 }
 
@@ -415,7 +595,7 @@ static void pause_begin(struct sim_transaction_client *c)
     uint64_t idle_ns = p->holder_idle_ms * ENV_MS_NS;
 
     env_timer_disarm(&c->timeout);
-    if (c->t.mode == SIM_MODE_WRITE) /* a snapshot waits for its follower, not for the writer */
+    if (begins_on_writer(c->t.mode)) /* a snapshot waits for its follower, not for the writer */
         sim_clients_check_wait(c->sim, c->sent_ns);
     if (c->t.count && c->t.at == c->t.count)
         transaction_end(c, SIM_END_FAIL);
@@ -426,9 +606,9 @@ static void pause_begin(struct sim_transaction_client *c)
         pause_ns = prng_range(&c->rng, 1, 4 * p->think_ns);
     else if (c->t.slow)
         pause_ns = idle_ns / 2;
-    else if (percent(c, 2))
+    else if (misbehaves(c, 2))
         pause_ns = prng_range(&c->rng, idle_ns, 4 * idle_ns);
-    else if (percent(c, 5))
+    else if (misbehaves(c, 5))
         pause_ns = prng_below(&c->rng, idle_ns);
     env_timer_arm(&c->pause, pause_ns);
 }
@@ -444,6 +624,9 @@ static void on_answered(void *ctx, const struct sim_answer *a)
         world_trace(c->sim->world, "answer t%u transaction %llu step %u: %d %.400s", c->number,
                     (ULL)t->op.number, t->at, a->status, a->body);
     sim_session_read(&t->session, a, &r);
+    time_limits_note(c);
+    if (c->sim->plan.only_sign_ups)
+        require(c, SIM_C13, !r.failed, r.error);
     if (step == STEP_COMMIT) {
         commit_answered(c, a->status, &r);
     } else if (step == STEP_ROLLBACK) {
@@ -498,7 +681,7 @@ static void commit_put(struct sim_transaction_client *c)
     sim_session_commit(&t->session, t->keyed ? t->op.number : 0, &c->request);
 }
 
-/* A statement that may fail is the last one of its request. */
+/* A statement that may fail is the last one of its request. One that needs a result is the first. */
 static void statements_put(struct sim_transaction_client *c)
 {
     struct transaction *t = &c->t;
@@ -510,7 +693,8 @@ static void statements_put(struct sim_transaction_client *c)
     do {
         step_sql(c, steps[t->sent], sql[t->sent]);
     } while (steps[t->sent++] != STEP_ORPHAN && t->sent < most && t->at + t->sent < t->count &&
-             steps[t->sent] < STEP_COMMIT);
+             steps[t->sent] < STEP_COMMIT && steps[t->sent] != STEP_LOGIN &&
+             steps[t->sent] != STEP_LINK);
     sim_session_execute(&t->session, sql, t->sent, &c->request);
 }
 
@@ -544,7 +728,7 @@ static void on_pause_over(struct env_timer *timer)
         sim_session_rollback(&t->session, &c->request);
     } else if (t->steps[t->at] == STEP_COMMIT) {
         commit_put(c);
-        if (t->op.attempts == 1 && percent(c, t->keyed ? 25 : 3)) /* the response is lost */
+        if (t->op.attempts == 1 && misbehaves(c, t->keyed ? 25 : 3)) /* the response is lost */
             timeout_ns = prng_range(&c->rng, 1, 5 * ENV_MS_NS);
     } else {
         statements_put(c);

@@ -58,8 +58,10 @@ static void transaction_put(const struct sim_session *x, const char *action, con
 void sim_session_begin(const struct sim_session *x, enum sim_mode mode, struct sim_text *q)
 {
     static const char *const statements[] = {"BEGIN IMMEDIATE", "BEGIN",
-                                             "BEGIN TRANSACTION READONLY"};
-    static const char *const parameters[] = {"", "?mode=deferred", "?mode=read"};
+                                             "BEGIN TRANSACTION READONLY", "BEGIN CONCURRENT",
+                                             "BEGIN EXCLUSIVE"};
+    static const char *const parameters[] = {"", "?mode=deferred", "?mode=read", "?mode=concurrent",
+                                             "?mode=exclusive"};
 
     if (x->stream)
         stream_put(x, statements[mode], false, q);

@@ -6,7 +6,13 @@
 #include "sim_workload_int.h"
 
 enum { SIM_STATEMENTS_MAX = 3, SIM_COLUMNS_MAX = 6, SIM_HANDLE_MAX = 256 };
-enum sim_mode { SIM_MODE_WRITE, SIM_MODE_DEFERRED, SIM_MODE_READ };
+enum sim_mode {
+    SIM_MODE_WRITE,
+    SIM_MODE_DEFERRED,
+    SIM_MODE_READ,
+    SIM_MODE_CONCURRENT,
+    SIM_MODE_EXCLUSIVE
+};
 
 struct sim_session {
     const struct sim_http_client *http;

@@ -87,6 +87,7 @@ static void node_flags(const struct sim_server *v, struct sim_process *p)
     flag(p, "-db-write-timeout=20s");
     flag(p, "-auto-vacuum-int=%llums", (ULL)n->vacuum_interval_ms);
     flag(p, "-auto-optimize-int=%llums", (ULL)n->optimize_interval_ms);
+    flag(p, "-tx-concurrent=%s", bool_text(plan->all_concurrent));
     flag(p, "-tx-lock-idle=%llums", (ULL)plan->holder_idle_ms);
     flag(p, "-tx-lock-timeout=%llums", (ULL)plan->holder_ms);
     flag(p, "-tx-busy-timeout=%llums", (ULL)plan->writer_wait_ms);

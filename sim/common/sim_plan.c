@@ -298,6 +298,8 @@ static void draw_clients(struct sim_plan *p)
         return;
     p->generates_sql = !p->loads && prng_chance_ppm(&r, 450000);
     p->operates = prng_chance_ppm(&r, 350000);
+    /* The model of generated SQL cannot predict the gaps between reserved rowids. */
+    p->all_concurrent = !p->generates_sql && prng_chance_ppm(&r, 350000);
     /* Statistics change the plans of statements, and so which row violates a constraint first. */
     for (uint32_t i = 0; p->generates_sql && i < p->node_count; i++)
         p->nodes[i].optimize_interval_ms = 0;

@@ -137,6 +137,8 @@ struct sim_plan {
     uint64_t think_ns;       /* mean pause of a client between operations */
     uint64_t client_timeout_ns;
     uint32_t transaction_client_count;
+    bool all_concurrent;        /* -tx-concurrent */
+    bool only_sign_ups;         /* those clients run only concurrent sign-ups, and complete each */
     uint32_t tenant_count;      /* clients of databases other than `default` */
     uint32_t mount_count;       /* hosts with a mount of `default` */
     uint32_t application_count; /* the first nodes have an application in their process */

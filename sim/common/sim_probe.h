@@ -17,6 +17,8 @@
     X(COMMIT_REPEATED, "client: a repeated COMMIT succeeds")                                       \
     X(KEY_DISPLACED, "client: the key of a repeated commit may have been displaced")               \
     X(DEFERRED_COMMIT, "client: a deferred transaction commits")                                   \
+    X(CONCURRENT_COMMIT, "client: a concurrent transaction commits")                               \
+    X(RESUMED_COMMIT, "client: a transaction commits although its leader has changed")             \
     X(SOCKET_COMMIT, "client: a stream on a WebSocket commits")                                    \
     X(PAGES_COMMIT, "client: librqlite commits")                                                   \
     X(PAGES_REPEATED, "client: a repeated commit of librqlite succeeds")                           \

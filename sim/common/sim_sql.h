@@ -1,6 +1,9 @@
 /* sim_sql — the schema of the simulated database, and the SQL that several clients share. The
  * texts contain no double quotes, because they are embedded in JSON.
  *
+ *   account, login   one row each for a sign-up, with generated ids that refer to each other. A
+ *           trigger adds the row of the ledger, so the client does not see its position. They are
+ *           first, so that VACUUM does not move their root pages, for which rowids are reserved
  *   kv      the keys and their values
  *   ledger  one row for each write (sim_order.h)
  *   bulk    the rows of the last large write
@@ -20,6 +23,8 @@
 
 #define SIM_SQL_BULK_TABLE "CREATE TABLE bulk(op, total, node, payload);"
 #define SIM_SQL_SCHEMA                                                                             \
+    "CREATE TABLE account(id INTEGER PRIMARY KEY AUTOINCREMENT, login);"                           \
+    "CREATE TABLE login(id INTEGER PRIMARY KEY, account, op, miscount);"                           \
     "CREATE TABLE kv(k INTEGER PRIMARY KEY, v INTEGER);"                                           \
     "CREATE TABLE ledger(n INTEGER PRIMARY KEY, op INTEGER, r INTEGER, t "                         \
     "TEXT);" SIM_SQL_BULK_TABLE                                                                    \
@@ -30,6 +35,8 @@
     "WHERE i<60) SELECT i%2, i%6, i, -i FROM n;"                                                   \
     "UPDATE pick SET mark=" SIM_SQL_MARKER " WHERE id=2;"                                          \
     "CREATE INDEX pick_b ON pick(b,y);CREATE INDEX pick_a ON pick(a,x);ANALYZE;"                   \
+    "CREATE TRIGGER signed_up AFTER INSERT ON login BEGIN "                                        \
+    "INSERT INTO ledger VALUES(" SIM_SQL_ROWS "+1,new.op,random(),'');END;"                        \
     "CREATE TRIGGER pick_one AFTER INSERT ON ledger BEGIN "                                        \
     "UPDATE pick SET mark=new.n WHERE id=(SELECT id FROM pick WHERE a=1 AND b=3 LIMIT 1);END;"
 /* After it all readers open new connections. As a part of a trigger it would have that effect for
@@ -41,6 +48,10 @@
 /* Each node would compute other values for this row. */
 #define SIM_SQL_ADD_ROW(op)                                                                        \
     "INSERT INTO ledger(op,r,t) VALUES(" op ",random()&node_value(),julianday('now'))"
+/* For a concurrent transaction, whose generated rowids would leave gaps. */
+#define SIM_SQL_ADD_NEXT_ROW(op)                                                                   \
+    "INSERT INTO ledger VALUES(" SIM_SQL_ROWS "+1," op ",random()&node_value(),julianday('now'))"
+#define SIM_SQL_COUNT_SIGN_UP "UPDATE pick SET mark=coalesce(mark,0)+1 WHERE id=4"
 /* Fails exactly if foreign keys are enforced. */
 #define SIM_SQL_ORPHAN "REPLACE INTO child VALUES(1,-1,NULL)"
 
@@ -54,6 +65,12 @@
     "(SELECT count(*)>0 AND (count(*)!=min(total) OR min(op)!=max(op)) FROM bulk) OR "             \
     "(SELECT note FROM child WHERE id=0) IS NOT " SIM_SQL_MARKER " OR "                            \
     "(SELECT mark FROM pick WHERE id=2) IS NOT " SIM_SQL_MARKER
+#define SIM_SQL_SIGN_UPS "(SELECT coalesce(mark,0) FROM pick WHERE id=4)"
+/* 0 if each sign-up is complete, is counted once, and has the ids and the count that its client saw. */
+#define SIM_SQL_SIGN_UP_DEFECTS                                                                    \
+    "(SELECT count(*)!=" SIM_SQL_SIGN_UPS " OR count(*)!=(SELECT count(*) FROM account) OR "       \
+    "count(*)!=count(a.id) FROM login l LEFT JOIN account a "                                      \
+    "ON a.id=l.account AND a.login=l.id AND miscount=0)"
 
 enum { SIM_SQL_MAX = 640 };
 

@@ -165,6 +165,12 @@ static void server_reconnect(struct sim_player *p, const char *role)
     world_link_set(p->sim->world, leader, h, true);
 }
 
+static void connections_reset(struct sim_player *p, const char *role)
+{
+    world_reset_all(p->sim->world, sim_player_server(p, "leader")->host,
+                    sim_player_server(p, role)->host);
+}
+
 static void latency_set(struct sim_player *p, const char *text)
 {
     struct host *to = sim_player_server(p, text)->host;
@@ -488,6 +494,7 @@ bool sim_player_command(struct sim_player *p, const char *line)
         {"stop", server_stop, false},
         {"isolate", server_isolate, false},
         {"reconnect", server_reconnect, false},
+        {"reset", connections_reset, false},
         {"latency", latency_set, false},
         {"syncs", sync_time_set, false},
         {"elect", elect, false},

@@ -43,6 +43,7 @@ static const struct field plan_fields[] = {
     SIMPLEST(services.stored, SIM_STORED_NOTHING, SIM_STORED_FOREIGN),
     SIMPLEST(services.store, SIM_STORE_NONE, SIM_STORE_FILE),
     SIMPLEST(generates_sql, 0, 1),
+    SIMPLEST(all_concurrent, 0, 1),
     SIMPLEST(operates, 0, 1),
     SIMPLEST(unusual_http, 0, 1),
     SIMPLEST(transaction_client_count, 0, SIM_TRANSACTION_CLIENTS_MAX),

@@ -97,10 +97,8 @@ static void stall(struct sim_server *v, uint64_t timeouts)
 }
 
 static const uint32_t cut_percents[PROBE_COUNT] = {
-    [PROBE_PROPOSED] = 50,
-    [PROBE_CONF_APPENDED] = 100,
-    [PROBE_CHUNK_STORED] = 70,
-    [PROBE_INSTALL_BEGUN] = 70,
+    [PROBE_PROPOSED] = 50,      [PROBE_CONF_APPENDED] = 100,  [PROBE_CHUNK_STORED] = 70,
+    [PROBE_INSTALL_BEGUN] = 70, [PROBE_STEP_FORWARDED] = 100,
 };
 
 static void cut(struct sim_server *v, enum probe_id p, struct prng *r)
@@ -112,6 +110,13 @@ static void cut(struct sim_server *v, enum probe_id p, struct prng *r)
         world_after(w, 0, connections_reset, v);
     } else if (p == PROBE_INSTALL_BEGUN) { /* the leader repeats its offer meanwhile */
         stall(v, prng_range(r, 1, 2));
+    } else if (p == PROBE_STEP_FORWARDED) { /* the transaction must resume */
+        if (prng_chance_ppm(r, 350000))
+            world_after(w, 0, connections_reset, v);
+        else
+            sim_server_transfer(v);
+        if (prng_chance_ppm(r, 650000))
+            sim_probe_await(v->sim, p, cut, prng_u64(r));
     } else { /* the next leader replaces the new entry, perhaps while it is still being written */
         links_set(v, false);
         sim_probe_await(v->sim, PROBE_ELECTED, elected, 0);

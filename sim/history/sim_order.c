@@ -175,7 +175,7 @@ static bool check_write(struct sight *s, const struct sim_client_op *d)
     enum sim_oracle of = oracle_of_write(d);
     /* A queue only guarantees a write while its node runs. */
     bool must = ok && adds_row(d) && (d->kind != SIM_CLIENT_OP_QUEUED || d->survived) &&
-                !(s->o->forgets && sim_client_op_queues(d->kind));
+                !(s->o->forgets && (sim_client_op_queues(d->kind) || d->is_blind));
     bool may = d->end != SIM_END_FAIL && (!ok || adds_row(d));
 
     evaluated(s, of);

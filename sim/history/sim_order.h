@@ -67,6 +67,7 @@ struct sim_client_op {
     uint32_t read_key;       /* TRANSACTION: it has read `expected` there */
     bool forwarded;          /* another node has executed it */
     bool as_pages;           /* a program has executed it, so no row changes are captured */
+    bool is_blind;           /* a write that does not ask for its position */
     bool swapped;            /* SWAP, CONDITION, UNCHANGED that are OK: it took effect */
     /* From the response; 0: not reported. */
     uint64_t position, raft_index, sequence;

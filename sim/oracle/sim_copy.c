@@ -155,7 +155,8 @@ static bool check_content(struct reading *v, const uint8_t *bytes, size_t len)
     if (good && !(v->copy->may_be_empty && is_empty(conn)))
         good = rows_take(v, conn, "SELECT n, op FROM ledger ORDER BY n", ledger_take) &&
                rows_take(v, conn, "SELECT k, v FROM kv", value_take) &&
-               rows_take(v, conn, "SELECT " SIM_SQL_DEFECTS, is_zero);
+               rows_take(v, conn, "SELECT " SIM_SQL_DEFECTS, is_zero) &&
+               rows_take(v, conn, "SELECT " SIM_SQL_SIGN_UP_DEFECTS, is_zero);
     (void)sqlite3_close(conn);
     return good;
 }

@@ -1,6 +1,7 @@
 /* sim_script_transaction.c — many transaction clients (sim_transaction_client.c) compete for few
  * keys: first without faults, then while the leader fails in several ways and the other nodes take
- * snapshots. At the end the transactions that they have abandoned must expire. */
+ * snapshots. At the end the transactions that they have abandoned must expire. A second
+ * scenario has only concurrent sign-ups, none of which may fail. */
 #include "sim_scenario.h"
 #include <stdlib.h>
 #include <string.h>
@@ -131,4 +132,42 @@ static const struct sim_scenario transactions = {
     .play = play,
 };
 
-const struct sim_scenario *const sim_scripts_of_transactions[] = {&transactions, NULL};
+static void sign_ups_plan(struct sim_plan *p)
+{
+    p->only_sign_ups = true;
+    p->transaction_client_count = SIM_TRANSACTION_CLIENTS_MAX;
+    p->think_ns = 10 * ENV_MS_NS;
+    p->heartbeat_timeout_ms = 500;
+    p->client_timeout_ns = 30 * ENV_S_NS;
+    p->holder_idle_ms = 2000;
+    p->holder_ms = p->writer_wait_ms = 30000;
+    p->world.net.latency = SIM_LATENCY_UNIFORM;
+    p->world.net.latency_min_ns = ENV_MS_NS;
+    p->world.net.latency_max_ns = 3 * ENV_MS_NS;
+}
+
+static void sign_ups_play(struct sim_script *g, struct sim_server *leader)
+{
+    enum { TRANSFERS = 8 };
+    const uint64_t *probes = g->sim->result->probes;
+
+    for (int i = 0; i < TRANSFERS && (leader = sim_script_leader(g)); i++) {
+        sim_server_transfer(leader);
+        (void)sim_go(g->sim, 300 * ENV_MS_NS, NULL);
+    }
+    g->sim->stop_clients = true;
+    if (probes[SIM_PROBE_HANDOVER_USED] && probes[SIM_PROBE_RESUMED_COMMIT] &&
+        probes[SIM_PROBE_STEP_BLOCKED])
+        sim_script_met(g);
+}
+
+static const struct sim_scenario sign_ups = {
+    .name = "sign_ups_across_transfers",
+    .text = "concurrent transactions with generated ids and one counter have no conflict, also "
+            "while leadership is transferred",
+    .nodes = 3,
+    .plan = sign_ups_plan,
+    .play = sign_ups_play,
+};
+
+const struct sim_scenario *const sim_scripts_of_transactions[] = {&transactions, &sign_ups, NULL};

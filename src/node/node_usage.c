@@ -126,6 +126,7 @@ void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
         return;
     requests_usage(n, visit, ctx);
     cache_usage(n, visit, ctx);
+    concurrent_usage(n, visit, ctx);
     EACH_DATABASE (n, d) {
         writer_usage(d, visit, ctx);
         wal_usage(d, visit, ctx);

@@ -3,6 +3,7 @@
 #include "api_stream.h"
 
 #include <rq/util/clamp.h>
+#include <rq/util/probe.h>
 #include <rq/util/text.h>
 #include <rq/wire/replay.h>
 #include <stdio.h>
@@ -384,6 +385,7 @@ static bool step_repeat(struct api_transaction *t, struct node_answer *a)
         if (step->kind == WIRE_STEP_COMMIT || step->was_lost)
             return false;
         step->was_lost = true;
+        PROBE(STEP_LOST, true);
     }
     t->pending.request->ticket = 0;
     if (a->rc == ERR_STALE && !step->has_record && buf_len(&t->record.steps) > 0) {

@@ -169,6 +169,29 @@ uint32_t concurrent_reservations(struct database *d, struct wire_reservations *o
     return count;
 }
 
+void concurrent_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
+{
+    const struct concurrent_table *table = &n->write.concurrent;
+    uint64_t count = 0, waiting = 0, blocked = 0;
+
+    for (const struct list *all = table->lists; all < table->lists + CONCURRENT_LISTS; all++) {
+        for (struct list *l = all->next; l != all; l = l->next) {
+            count++;
+            waiting += TRANSACTION_OF(l)->wait.ticket != 0;
+        }
+    }
+    EACH_DATABASE (n, d) {
+        const struct writer_holder *holder = &d->write.holder;
+        for (const struct list *l = holder->blocked.next; l != &holder->blocked; l = l->next)
+            blocked++;
+        if (!list_empty(&holder->blocked))
+            visit(ctx, "blocked steps without a timer", !env_timer_armed(&holder->review_timer), 0);
+    }
+    visit(ctx, "concurrent transactions", count, TRANSACTIONS_MAX);
+    visit(ctx, "counted concurrent transactions", table->count, count);
+    visit(ctx, "blocked steps", blocked, waiting);
+}
+
 /* ---- the handover ---------------------------------------------------------------------------- */
 
 /* The successor is not known yet, so each voter gets it. */
@@ -200,6 +223,8 @@ void concurrent_on_view_updated(struct node *n, uint64_t former_term)
     table->is_handed_over = n->view.transferring;
     if (n->view.hard.term != former_term)
         forget_before(n, n->view.hard.term);
+    PROBE(HANDOVER_USED,
+          table->count > 0 && n->view.role == RAFT_LEADER && !n->view.committed_in_term);
     if (!transfer_begins)
         return;
     handover_send(n, &(struct wire_handover){.transaction = 0}); /* after a transfer that failed */
@@ -388,6 +413,7 @@ bool concurrent_block(struct request_pending *req, const struct wire_claims *cla
     }
     if (!wait.blocker)
         return false;
+    PROBE(STEP_BLOCKED, true);
     t->wait = wait;
     list_remove(&t->link);
     list_push_back(list_of(d->node, d->id), &t->link);

@@ -221,6 +221,7 @@ struct contention {
 void concurrent_init(struct node *n);
 void concurrent_fini(struct node *n);
 void concurrent_tick(struct node *n);
+void concurrent_usage(const struct node *n, limit_usage_fn *visit, void *ctx); /* for node_usage */
 void concurrent_on_view_updated(struct node *n, uint64_t former_term);
 void concurrent_on_handover(struct node *n, struct slice body);
 /* Forgets the transactions of the database: under the old name, not even a ROLLBACK reaches it. */

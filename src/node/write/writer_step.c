@@ -117,6 +117,7 @@ void writer_step_end(struct database *d)
             writer_holder_suspend(d);
         return;
     }
+    PROBE(STEP_FORWARDED, req->args.origin != 0);
     holder->is_resumable = f->step == WIRE_STEP_COMMIT ? f->replay.resumable : s->receipt_bytes > 0;
     holder->cost_ns = s->cost_ns;
     holder->keeps_writer |= s->db.result.keeps_writer;

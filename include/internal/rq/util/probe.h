@@ -62,7 +62,12 @@
     X(KEY_REPLAYED, "db: a repeated write gets its stored outcome")                                \
     X(BACKUP_RENAMED, "backup: a file gets its name in the backup directory")                      \
     X(CATALOG_STORED, "node: the catalog is written")                                              \
-    X(CATALOG_FETCHED, "node: the catalog of another member is received")
+    X(CATALOG_FETCHED, "node: the catalog of another member is received")                          \
+    X(STEP_FORWARDED, "transaction: the leader executes a step for another node")                  \
+    X(STEP_LOST, "transaction: the reply to a step is lost, and it may be sent again")             \
+    X(STEP_BLOCKED, "transaction: a step waits for a claim")                                       \
+    X(HANDOVER_USED, "transaction: a new leader has the reservations of its predecessor")          \
+    X(COMMIT_FORBIDDEN, "transaction: a question for its outcome forbids a later commit")
 
 enum probe_id {
 #define PROBE_ENUM_(name, text) PROBE_##name,

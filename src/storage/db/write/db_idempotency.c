@@ -134,6 +134,7 @@ int db_idempotency_forbid(struct db *d, const struct db_write *req)
     struct db_key found = {.known = false};
     const int rc = db_idempotency_find(d, key, &found);
 
+    PROBE(COMMIT_FORBIDDEN, rc == 0 && !found.known);
     return rc || found.known ? rc : db_idempotency_keep(d, key, &found, slice_str("-"));
 }
 
