@@ -257,6 +257,25 @@ static bool has_other(const struct sim_store *store, const struct sim_object *o,
     return false;
 }
 
+/* Returns true if the manifest has other keys than the image, and a later leader has stored that
+ * database again with them. Its image can have a lower index, if the database has not changed. */
+static bool has_image_with_new_keys(const struct sim_store *store,
+                                    const struct archive_object *manifest,
+                                    const struct archive_object *image)
+{
+    if (manifest->keys == image->keys)
+        return false;
+    for (const struct sim_object *p = store->objects; p < store->objects + store->count; p++) {
+        const struct archive_object *f = &p->fields;
+        if (!is_kind(p, image->cluster_id, ARCHIVE_IMAGE) || archive_is_piece(f) ||
+            f->database_id != image->database_id)
+            continue;
+        if (f->keys == manifest->keys && f->term > image->term && f->last <= manifest->last)
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if p, a child or a manifest, cannot be restored without the image o. */
 static bool needs_image(const struct sim_store *store, const struct sim_object *p,
                         const struct sim_object *o)
@@ -269,6 +288,7 @@ static bool needs_image(const struct sim_store *store, const struct sim_object *
     if (!is_kind(p, image->cluster_id, ARCHIVE_MANIFEST) || p->fields.last < image->last)
         return false;
     return !has_other(store, o, ARCHIVE_IMAGE, image->last, p->fields.last) &&
+           !has_image_with_new_keys(store, &p->fields, image) &&
            !has_other(store, o, ARCHIVE_DROPPED, 0, p->fields.base);
 }
 
