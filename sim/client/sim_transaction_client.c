@@ -272,8 +272,14 @@ static void row_sql(const struct transaction *t, enum step step, char *sql)
     const char *op = t->scratch ? "(SELECT op FROM scratch)" : number;
 
     (void)snprintf(number, sizeof(number), "%llu", (ULL)t->op.number);
-    SQL(t->is_concurrent ? SIM_SQL_ADD_NEXT_ROW("%s") : SIM_SQL_ADD_ROW("%s"),
-        step == STEP_WRONG_ROW ? "-1" : op);
+    if (step == STEP_WRONG_ROW)
+        op = "-1";
+    if (t->is_concurrent) /* reserved rowids would leave gaps in the ledger */
+        SQL(SIM_SQL_ADD_REPEATABLE_ROW(SIM_SQL_ROWS "+1", "%s"), op);
+    else if (t->op.number % 3)
+        SQL(SIM_SQL_ADD_REPEATABLE_ROW("NULL", "%s"), op);
+    else
+        SQL(SIM_SQL_ADD_ROW("%s"), op);
 }
 
 static void sign_up_sql(const struct transaction *t, enum step step, char *sql)

@@ -48,9 +48,9 @@
 /* Each node would compute other values for this row. */
 #define SIM_SQL_ADD_ROW(op)                                                                        \
     "INSERT INTO ledger(op,r,t) VALUES(" op ",random()&node_value(),julianday('now'))"
-/* For a concurrent transaction, whose generated rowids would leave gaps. */
-#define SIM_SQL_ADD_NEXT_ROW(op)                                                                   \
-    "INSERT INTO ledger VALUES(" SIM_SQL_ROWS "+1," op ",random()&node_value(),julianday('now'))"
+/* The same without the function of an extension, which would prevent a replay. */
+#define SIM_SQL_ADD_REPEATABLE_ROW(n, op)                                                          \
+    "INSERT INTO ledger VALUES(" n "," op ",random(),julianday('now'))"
 #define SIM_SQL_COUNT_SIGN_UP "UPDATE pick SET mark=coalesce(mark,0)+1 WHERE id=4"
 /* Fails exactly if foreign keys are enforced. */
 #define SIM_SQL_ORPHAN "REPLACE INTO child VALUES(1,-1,NULL)"
