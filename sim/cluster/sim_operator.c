@@ -85,6 +85,7 @@ static void node_flags(const struct sim_server *v, struct sim_process *p)
         flag(p, "-raft-reap-read-only-node-timeout=%llums", (ULL)n->reap_replica_ms);
     flag(p, "-db-max-ro-conns=%u", n->reader_count);
     flag(p, "-db-write-timeout=20s");
+    flag(p, "-shutdown-timeout=%llums", 2 * (ULL)plan->heartbeat_timeout_ms);
     flag(p, "-auto-vacuum-int=%llums", (ULL)n->vacuum_interval_ms);
     flag(p, "-auto-optimize-int=%llums", (ULL)n->optimize_interval_ms);
     flag(p, "-tx-concurrent=%s", bool_text(plan->all_concurrent));

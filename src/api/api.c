@@ -97,7 +97,7 @@ static void api_stopped_run(struct env_turn *t)
     struct api *a = t->ctx;
     ASSERT(a->conn_count == 0);
     ASSERT(a->stopped_reported);
-    a->stopped(a->stopped_ctx);
+    a->stopped.done(a->stopped.ctx);
 }
 
 /* A connection was freed, a job has ended, or queued writes were completed. Calls stopped() if this
@@ -110,7 +110,7 @@ static void api_conn_removed(struct api *a)
     a->stopped_reported = true;
     api_streams_close_all(a); /* frees the leader's writer while the node still runs */
     env_timer_disarm(&a->grace);
-    env_turn_schedule(&a->stopped_turn);
+    env_turn_schedule(&a->stopped.turn);
 }
 
 static void api_grace_over(struct env_timer *t)
@@ -156,7 +156,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     list_init(&a->jobs[1].waiting);
     list_init(&a->spare.stores);
     env_timer_init(&a->grace, e, api_grace_over, a);
-    env_turn_init(&a->stopped_turn, e, api_stopped_run, a);
+    env_turn_init(&a->stopped.turn, e, api_stopped_run, a);
     int rc = api_queue_create(a, &config->queue);
     if (rc == 0)
         rc = api_streams_create(a);
@@ -196,8 +196,8 @@ void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void
     ASSERT(!a->stopping);
     ASSERT(stopped != NULL);
     a->stopping = true;
-    a->stopped = stopped;
-    a->stopped_ctx = ctx;
+    a->stopped.done = stopped;
+    a->stopped.ctx = ctx;
     if (a->listener)
         env_listener_close(a->listener);
     a->listener = NULL;
@@ -219,7 +219,7 @@ void api_destroy(struct api *a)
     if (a->listener)
         env_listener_close(a->listener);
     env_timer_disarm(&a->grace);
-    env_turn_cancel(&a->stopped_turn);
+    env_turn_cancel(&a->stopped.turn);
     a->node = NULL; /* it may have been destroyed */
     api_free(a);
 }

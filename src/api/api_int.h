@@ -300,6 +300,31 @@ struct api_request { /* part of its connection; valid until the response */
 
 enum { API_STATUS_FIRST = 200, API_STATUS_END = 600 };
 
+enum { API_CHECKERS_MAX = 32 };
+struct api_drain { /* api_drain.c */
+    enum {
+        API_DRAIN_NONE,
+        API_DRAIN_BALANCERS,   /* until their health checks have failed */
+        API_DRAIN_STREAMS,     /* until transactions have ended and WebSockets are closed */
+        API_DRAIN_CONNECTIONS, /* the same; the port is closed, and connections get a last request */
+        API_DRAIN_ENDED,
+    } phase;
+    bool has_balancer;
+    uint64_t since_ns, limit_ns; /* of the present wait */
+    struct env_timer timer;
+    void (*done)(void *ctx);
+    void *ctx;
+    struct api_checker { /* a client of /readyz */
+        uint64_t id;
+        uint64_t last_ns, gap_ns; /* its last check, and the time before that one */
+        uint64_t interval_ns;     /* 0: its checks are not regular */
+        uint32_t refusals;        /* checks since the start of the drain */
+    } checkers[API_CHECKERS_MAX];
+};
+void api_checkers_note(const struct api_request *r); /* r is a health check */
+/* Returns true if a balancer may still take this node for ready. */
+bool api_checkers_send_requests(const struct api_drain *d, uint64_t now_ns);
+
 struct api {
     struct env *env;
     struct node *node; /* NULL: none yet */
@@ -369,11 +394,14 @@ struct api {
     } latency;
 
     int64_t backup_wall_ns; /* end of the last backup through this node; 0: none */
+    struct api_drain drain;
     bool stopping, stopped_reported;
     struct env_timer grace;
-    struct env_turn stopped_turn;
-    void (*stopped)(void *ctx);
-    void *stopped_ctx;
+    struct {
+        struct env_turn turn;
+        void (*done)(void *ctx);
+        void *ctx;
+    } stopped;
 };
 
 enum api_conn_state { API_CONN_OPEN, API_CONN_FINISHING, API_CONN_CLOSED };
@@ -383,16 +411,17 @@ struct api_conn { /* api_conn.c */
     struct api *api;
     struct env_stream *stream;
     enum api_conn_state state;
-    bool reading;        /* the stream delivers input */
-    bool saw_eof;        /* the client has closed its side */
-    bool busy;           /* `request` is in progress */
-    bool pumping;        /* conn_pump is running, and must not be entered again */
-    bool output_blocked; /* too much output is pending, so no input is parsed */
-    bool close_after;    /* the current response is the last one */
-    bool retiring;       /* shutdown: accept one more request if it arrives soon */
-    bool over_share;     /* api_conn_admit has refused it */
-    bool in_reserve;     /* it is beyond conn_max, and serves no database */
-    uint32_t source;     /* in_reserve: auth_queue_source of its client */
+    bool reading;         /* the stream delivers input */
+    bool saw_eof;         /* the client has closed its side */
+    bool busy;            /* `request` is in progress */
+    bool pumping;         /* conn_pump is running, and must not be entered again */
+    bool output_blocked;  /* too much output is pending, so no input is parsed */
+    bool close_after;     /* the current response is the last one */
+    bool retiring;        /* shutdown: accept one more request if it arrives soon */
+    bool ends_keep_alive; /* shutdown: the next response is the last one */
+    bool over_share;      /* api_conn_admit has refused it */
+    bool in_reserve;      /* it is beyond conn_max, and serves no database */
+    uint32_t source;      /* in_reserve: auth_queue_source of its client */
     bool has_owner;
     uint64_t owner;                 /* id of the database for which it was last admitted */
     uint64_t unused_ns;             /* time of the accept or of the last response */
@@ -736,6 +765,8 @@ void api_hrana_unauthorized(struct api_request *r);
 bool api_hrana_socket(struct api_request *r);
 int api_streams_create(struct api *a) MUST_USE; /* api_stream.c: a->streams */
 void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx);
+/* Returns true if a stream has an open transaction, or its client is likely to continue it soon. */
+bool api_streams_are_active(const struct api *a);
 void api_streams_close_all(struct api *a); /* no request may use one */
 void api_streams_destroy(struct api *a);
 void api_transaction_defaults(struct api_transaction_config *c); /* replaces zeros */

@@ -2,7 +2,7 @@
  *
  *   HTTP port open ─► check for state (job) ─► node opens ─► join, create or continue ─► ready
  *                                                └◄── again, with the first configuration ──┘
- *      └────────────┴─────────────────────┴───────────────┴──► stop: HTTP ─► node ─► finished()
+ *      └────────────┴─────────────────────┴───────────────┴──► drain ─► HTTP ─► node ─► finished()
  *
  * With -auto-restore, a new directory waits for the download before its node opens, and the node
  * accepts writes after the backup was loaded. Automatic backups start after that.
@@ -26,6 +26,7 @@
 #include <rq/extensions.h>
 #include <rq/history.h>
 #include <rq/monitor.h>
+#include <rq/node/leader.h>
 
 #include <rq/limits.h>
 #include <rq/util/assert.h>
@@ -68,6 +69,7 @@ struct daemon {
     bool node_stopping; /* the node is being stopped, in order to be created again */
     bool open;          /* daemon_parts.open */
     bool stopping;
+    uint64_t stop_wait_ms;   /* -shutdown-timeout; 0 after a failure or a second signal */
     struct err_text failure; /* "": none */
     int failure_rc;          /* as in struct daemon_parts */
     struct err_text problem; /* the last result of problem_of */
@@ -227,13 +229,21 @@ static void api_stopped(void *ctx)
         daemon_stop_node(d);
 }
 
+static void api_drained(void *ctx)
+{
+    struct daemon *d = ctx;
+    api_changes_set(d->api, NULL);
+    api_stop(d->api, max_u64(STOP_GRACE_MS, d->stop_wait_ms), api_stopped, d);
+}
+
 static void daemon_stop_run(struct env_turn *t)
 {
     struct daemon *d = t->ctx;
-    api_changes_set(d->api, NULL);
+    if (has_failed(d) || !d->open || d->stop_wait_ms == 0)
+        daemon_stop_skip_waits(d);
     /* Otherwise state_done or bootstrap_node_stopped schedules this function again. */
     if (!d->state_job_runs && !d->node_stopping)
-        api_stop(d->api, STOP_GRACE_MS, api_stopped, d);
+        api_drain(d->api, d->stop_wait_ms, api_drained, d);
 }
 
 static void daemon_stop_begin(struct daemon *d)
@@ -242,6 +252,7 @@ static void daemon_stop_begin(struct daemon *d)
     if (d->stopping)
         return;
     d->stopping = true;
+    d->stop_wait_ms = flags_ms(d->flags->shutdown_timeout);
     start_watch_cancel(&d->start_watch);
     observer_notify(d);
     if (d->cluster)
@@ -253,6 +264,15 @@ void daemon_reload(struct daemon *d)
 {
     if (!d->stopping)
         secrets_reload(&d->secrets);
+}
+
+void daemon_stop_skip_waits(struct daemon *d)
+{
+    d->stop_wait_ms = 0;
+    if (d->api)
+        api_drain_skip(d->api);
+    if (d->node)
+        node_stop_skip_waits(d->node);
 }
 
 void daemon_stop(struct daemon *d)

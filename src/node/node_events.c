@@ -32,6 +32,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         request_write_on_step_down(n, &n->write.changes);
         member_change_on_step_down(n);
     }
+    request_retry_on_view_updated(n, was->leader, was->term);
     concurrent_on_view_updated(n, was->term);
     leader_transfer_progress(n);
     if (out->role_changed) {
@@ -191,6 +192,14 @@ static void appended(struct node *n, uint64_t first, uint32_t count)
         request_write_on_appended(d, first, count);
 }
 
+static bool holders_need_leader(const struct node *n)
+{
+    EACH_DATABASE (n, d)
+        if (writer_holder_needs_leader(d))
+            return true;
+    return false;
+}
+
 const struct node_events node_events_table = {
     .job_ended = job_ended,
     .database_job_ended = database_job_ended,
@@ -212,4 +221,6 @@ const struct node_events node_events_table = {
     .database_disk_bytes = node_database_disk_bytes,
     .applied_index = database_applied_index,
     .is_ready = node_is_ready,
+    .holders_need_leader = holders_need_leader,
+    .transfer_ended = writes_resume,
 };

@@ -95,6 +95,9 @@ struct node_events {
     uint64_t (*applied_index)(const struct node *n); /* of node_status */
     /* Returns node_status.ready. */
     bool (*is_ready)(const struct node *n);
+    /* Returns true if writer_holder_needs_leader is true for any database. */
+    bool (*holders_need_leader)(const struct node *n);
+    void (*transfer_ended)(struct node *n); /* that of node_transfer, successfully or not */
 };
 
 /* node_open.c */
@@ -119,9 +122,12 @@ struct node_start {
 struct node_stop {
     struct env_job job;
     struct env_timer timer; /* starts the next step */
-    bool peers_done;        /* all connections are closed */
-    bool saving;            /* waits for the snapshots and the stored catalog */
-    bool closing;           /* the jobs that close `default` and the log have started */
+    uint64_t follows_ns;    /* since when it waits for the requests of other nodes */
+    uint64_t quiet_ns;      /* from then on, no further request of another node is expected */
+    bool skips_waits;
+    bool peers_done; /* all connections are closed */
+    bool saving;     /* waits for the snapshots and the stored catalog */
+    bool closing;    /* the jobs that close `default` and the log have started */
     void (*done)(void *ctx);
     void *ctx;
 };

@@ -1,11 +1,14 @@
 /* node_stop.c — stops a node in a fixed order.
  *
- *   transfer leadership (limited time) ─► snapshots, catalog (limited time) ─► fail pending requests
+ *   transfer leadership ─► answer forwarded requests ─► snapshots, catalog (each for a limited time)
+ *   ─► fail pending requests
  *   ─► peers get BYE and the connections close ─► jobs of all lanes end
  *   ─► `default` and the log are closed in their lanes ─► stopped() */
 #include "node_int.h"
 
-enum { STOP_SNAPSHOT_MS = 20 * 1000 };
+#include <rq/node/leader.h>
+
+enum { STOP_SNAPSHOT_MS = 20 * 1000, FORWARDED_MS = 5000, POLL_MS = 5 };
 
 static bool lanes_idle(const struct node *n)
 {
@@ -136,10 +139,8 @@ static void stop_timer_fired(struct env_timer *t)
 
 /* Takes snapshots, so that the next start has no entries to apply again. A full or slow disk does
  * not delay the shutdown. */
-static void stop_snapshot(struct env_timer *t)
+static void stop_snapshot(struct node *n)
 {
-    struct node *n = t->ctx;
-
     env_timer_init(&n->stop.timer, n->env, stop_timer_fired, n);
     env_timer_arm(&n->stop.timer, STOP_SNAPSHOT_MS * ENV_MS_NS);
     EACH_DATABASE (n, d) {
@@ -152,15 +153,39 @@ static void stop_snapshot(struct env_timer *t)
     node_stop_progress(n);
 }
 
-/* The timer starts the next step, because this function may run inside a Raft step. */
-static void stop_transferred(void *ctx, int rc, const char *why)
+/* A former leader stays until the others know its successor. Its vote may be needed, and a write that
+ * they forward to a closing connection would have an unknown outcome. */
+static bool others_need_node(struct node *n)
 {
-    struct node *n = ctx;
+    const uint64_t now_ns = env_now_ns(n->env);
 
-    (void)rc;
-    (void)why;
-    ASSERT(n->phase == NODE_OPEN);
-    env_timer_arm(&n->stop.timer, 0);
+    if (leader_transfer_is_active(n) || node_awaits_successor(n))
+        n->stop.quiet_ns = now_ns + n->config.heartbeat_timeout_ms * ENV_MS_NS / 20;
+    if (n->view.role == RAFT_LEADER) {
+        n->stop.follows_ns = now_ns;
+        return leader_transfer_is_active(n);
+    }
+    if (n->stop.skips_waits || now_ns - n->stop.follows_ns >= FORWARDED_MS * ENV_MS_NS)
+        return false;
+    return now_ns < n->stop.quiet_ns || !list_empty(&n->dispatch.forwarded_replies) ||
+           !list_empty(&n->dispatch.authorizing);
+}
+
+static void stop_when_unused(struct env_timer *t)
+{
+    struct node *n = t->ctx;
+
+    if (n->stop.skips_waits)
+        leader_transfer_skip_wait(n);
+    if (n->phase == NODE_OPEN && others_need_node(n))
+        env_timer_arm(t, POLL_MS * ENV_MS_NS);
+    else
+        stop_snapshot(n);
+}
+
+void node_stop_skip_waits(struct node *n)
+{
+    n->stop.skips_waits = true;
 }
 
 void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)
@@ -169,12 +194,10 @@ void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)
     ASSERT(!n->stop.done);
     n->stop.done = stopped;
     n->stop.ctx = ctx;
-    env_timer_init(&n->stop.timer, n->env, stop_snapshot, n);
-    bool leads = !n->config.no_shutdown_transfer && n->replication.raft &&
-                 n->view.role == RAFT_LEADER && n->view.conf->count > 1;
-    if (leads && n->phase == NODE_OPEN &&
-        node_transfer(n, slice_of(NULL, 0), stop_transferred, n) == 0)
-        return;
+    n->stop.follows_ns = env_now_ns(n->env);
+    env_timer_init(&n->stop.timer, n->env, stop_when_unused, n);
+    if (n->phase == NODE_OPEN && !n->config.no_shutdown_transfer)
+        (void)!node_transfer(n, slice_of(NULL, 0), NULL, NULL); /* fails on a follower */
     /* open_ended() continues when the jobs of the start have ended. */
     if (n->phase == NODE_OPENING)
         n->phase = NODE_STOPPING;

@@ -9,6 +9,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -130,6 +131,31 @@ def test_a_database_for_each_tenant(cluster, library, program):
     for name in "abcd":
         assert leader.request("POST", f"/databases/{name}/db/query", ["SELECT v FROM t"]).rows() == [[name], [name.upper()]]
     assert leader.rows("SELECT name FROM sqlite_schema") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["default", "concurrent"])
+def test_a_shop_survives_rolling_restarts(cluster, mode):
+    _, environment = command("libsql_orm")
+    nodes = cluster.three(["-on-disk", *(["-tx-concurrent"] if mode == "concurrent" else [])])
+    url = f"http://127.0.0.1:{proxy.with_health_checks(cluster, nodes, '300ms')}"
+    shop = subprocess.Popen(["node", f"{HERE}/shop.mjs", url, mode], env={**os.environ, **environment},
+                            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    cluster.callback(shop.kill)
+    assert shop.stdout.readline() == "open\n"
+    leaders, seconds = 0, []
+    for node in nodes * 10:
+        time.sleep(1)  # until the balancer uses the previous node again
+        leaders += wait_leader(nodes) is node
+        seconds.append(node.terminate())
+        assert node.process.returncode == 0
+        node.start().wait_ready()
+    result = json.loads(shop.communicate(timeout=CLIENT_LIMIT_S)[0])
+    print(f"{mode}: {result}; {leaders} of {len(seconds)} stops were of the leader; the longest took {max(seconds):.1f} s")
+    assert result["failures"] == []
+    assert min(result["Drizzle"], result["Prisma"]) >= len(seconds)
+    for total in ("count(*) FROM Purchase", "sum(100000 - stock) FROM Product", "count(*) FROM Payment JOIN Purchase ON purchase = id AND shipped = 1"):
+        assert nodes[0].rows("SELECT " + total, "strong") == [[result["Drizzle"] + result["Prisma"]]]
 
 
 def test_pyrqlite_raises_if_the_leader_is_lost(cluster, monkeypatch):

@@ -43,7 +43,7 @@ spec:
     metadata:
       labels: {app: rqlite}
     spec:
-      terminationGracePeriodSeconds: 60 # running requests get 10 s, the last snapshot 20 s
+      terminationGracePeriodSeconds: 90 # more than all waits of a planned stop together
       affinity:
         podAntiAffinity: # two pods on one machine would lose the quorum together
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -72,7 +72,7 @@ spec:
             - {name: raft, containerPort: 4002}
           readinessProbe:
             httpGet: {path: /readyz, port: 4001}
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 2
             initialDelaySeconds: 2
           livenessProbe:

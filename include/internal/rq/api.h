@@ -184,6 +184,11 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
 void api_node_set(struct api *a, struct node *n);
 /* Set the captured changes of that node; NULL: none. Ends the running change streams. */
 void api_changes_set(struct api *a, struct cdc *c);
+/* Before api_stop: report "not ready", but serve until balancers have noticed that, and then until
+ * the transactions have ended. Each wait lasts at most limit_ms. done() is called once, possibly
+ * before this returns. */
+void api_drain(struct api *a, uint64_t limit_ms, void (*done)(void *ctx), void *ctx);
+void api_drain_skip(struct api *a); /* ends these waits soon */
 /* Stop accepting connections, complete running requests and queued writes for at most grace_ms,
  * then close all connections. stopped() is called once; then call api_destroy. The node must exist
  * until then. */

@@ -69,6 +69,8 @@ int daemon_start(struct env *e, const struct daemon_config *config,
 void daemon_reload(struct daemon *d);
 /* Starts a graceful shutdown after a signal. Further calls are ignored. */
 void daemon_stop(struct daemon *d);
+/* After daemon_stop: it does not wait for health checks and transactions any longer. */
+void daemon_stop_skip_waits(struct daemon *d);
 void daemon_destroy(struct daemon *d);
 
 #endif

@@ -16,6 +16,7 @@ int log_options_of(const struct flags *f, struct env_uv_log *out, struct err_tex
 /* The receiver of signals; both pointers are borrowed until the environment is destroyed. */
 struct signals {
     struct env *env; /* of env_uv */
+    bool stops;      /* a signal has begun the stop */
     struct daemon *daemon;
 };
 

@@ -202,6 +202,11 @@ void api_ready(struct api_request *r)
         ready_now(r, 200, NULL, NULL);
         return;
     }
+    api_checkers_note(r);
+    if (a->drain.phase != API_DRAIN_NONE) {
+        ready_now(r, 503, "this node is stopping", "store not ready");
+        return;
+    }
     api_node_status(a, &status);
     if (!status.has_leader || status.leader_name[0] == '\0') {
         ready_now(r, 503, "leader does not exist", status.conflict_text);

@@ -330,6 +330,16 @@ bool api_socket_channels_await_input(const struct api_socket *s)
     return false;
 }
 
+bool api_socket_channels_have_state(const struct api_socket *s)
+{
+    for (const struct list *at = s->channels.next; at != &s->channels; at = at->next) {
+        const struct channel *c = LIST_ENTRY(at, struct channel, link);
+        if (c->has_cursor || (c->stream && c->stream->transaction))
+            return true;
+    }
+    return false;
+}
+
 void api_socket_channels_expire(struct api_socket *s)
 {
     const struct api_transaction_config *limits = &s->api->transactions;

@@ -10,6 +10,7 @@ enum {
     ARENA_MAX = 256 * 1024 * 1024,
     OUT_MAX = 1 << 30,
     CHECK_MS = 5000,
+    PAUSE_MS = 100,
     CHECKS_PER_PING = 6, /* proxies close a connection that is silent for a minute */
 };
 
@@ -234,6 +235,16 @@ static void input_take(struct api_socket *s)
     }
 }
 
+/* The protocol cannot announce the end of a socket. So a node that will stop closes it during a pause
+ * of its client, when a request is least likely to be on its way. */
+static bool closes_for_stop(const struct api_socket *s)
+{
+    if (s->api->stopping)
+        return true;
+    return s->api->drain.phase >= API_DRAIN_STREAMS && !api_socket_channels_have_state(s) &&
+           env_now_ns(s->api->env) - s->used_ns >= PAUSE_MS * ENV_MS_NS;
+}
+
 static void turn_run(struct env_turn *t)
 {
     struct api_socket *s = t->ctx;
@@ -241,7 +252,9 @@ static void turn_run(struct env_turn *t)
 
     input_take(s);
     const size_t pending_before = s->pending_bytes;
-    if (!api_socket_channels_run(s) && s->api->stopping)
+    if (pending_before > 0 || buf_len(&s->out) > 0 || websocket_held(s->websocket) > 0)
+        s->used_ns = env_now_ns(s->api->env);
+    if (!api_socket_channels_run(s) && closes_for_stop(s))
         websocket_close(s->websocket, WEBSOCKET_GOING_AWAY, "the node is stopping");
     if (!api_conn_buffers_count(c,
                                 s->pending_bytes + s->cursor_bytes + websocket_held(s->websocket)))

@@ -42,6 +42,7 @@ struct api_socket {
     bool checking; /* the first message of the inbox is being parsed, or its credentials checked */
     struct env_timer timer;
     uint64_t progress_ns; /* when the client last did what the node waits for */
+    uint64_t used_ns;     /* when a message last arrived or was answered */
     size_t unsent;        /* output at the last check */
     uint32_t checks;      /* times that the timer has fired */
 };
@@ -58,6 +59,7 @@ void api_socket_channels_add(struct api_socket *s, struct api_socket_message *m)
 bool api_socket_channels_run(struct api_socket *s);
 /* Returns true if a transaction that other writes may wait for needs its next message. */
 bool api_socket_channels_await_input(const struct api_socket *s);
+bool api_socket_channels_have_state(const struct api_socket *s); /* a transaction or a cursor */
 /* Rolls back the transactions that were idle for too long. */
 void api_socket_channels_expire(struct api_socket *s);
 /* Frees all channels, abandons their requests, and ends their transactions. A write or COMMIT that

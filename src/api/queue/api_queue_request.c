@@ -7,6 +7,7 @@
 
 #include <rq/json/fields.h>
 #include <rq/node/identity.h>
+#include <rq/node/leader.h>
 #include <rq/util/text.h>
 
 struct queue_wait {   /* a request without a response */
@@ -268,7 +269,7 @@ static bool leader_known(const struct api *a)
 {
     struct node_status status;
     api_node_status(a, &status);
-    return status.has_leader;
+    return status.has_leader || (a->node && node_awaits_successor(a->node));
 }
 
 struct decoding {

@@ -166,7 +166,8 @@ static void conn_finish(struct api_conn *c)
     env_stream_finish(c->stream);
     /* Clients with a connection pool notice the end of the connection only when they send the next
      * request. A stop cannot wait for that. */
-    bool parting = c->api->stopping && env_stream_pending(c->stream) == 0;
+    const bool stops = c->api->stopping || c->api->drain.phase != API_DRAIN_NONE;
+    bool parting = stops && env_stream_pending(c->stream) == 0;
     c->unsent_then = 0;
     if (parting)
         conn_deadline_set(c, SHUTDOWN_FIN_MS);

@@ -47,7 +47,7 @@ static bool reply_keeps(const struct api_request *r)
 {
     const struct api_conn *c = r->conn;
     return r->message->keep_alive && !r->body_open && !c->api->stopping && !c->close_after &&
-           !c->saw_eof && !c->in_reserve;
+           !c->saw_eof && !c->in_reserve && !c->ends_keep_alive;
 }
 
 static void reply_head_end(struct buf *out, const struct api_request *r, bool keep)

@@ -25,6 +25,9 @@
 enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_INDEX = 30, AT_DATABASE = 40 };
 _Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot");
 
+/* After the end of a transaction, clients still send ROLLBACK or `close`, or use stored texts. */
+enum { ACTIVE_MS = 1000 };
+
 struct api_streams {
     struct api *api;
     uint16_t start;            /* random; only selects the text of an error */
@@ -93,6 +96,20 @@ int api_streams_create(struct api *a)
     list_init(&a->streams->idle);
     env_timer_init(&a->streams->timer, a->env, idle_check, a->streams);
     return 0;
+}
+
+bool api_streams_are_active(const struct api *a)
+{
+    const uint64_t now_ns = env_now_ns(a->env);
+
+    for (uint32_t i = 0; i < a->streams->cap; i++) {
+        const struct api_stream *s = a->streams->slots[i];
+        if (s && (s->idle_ns == 0 || now_ns - s->idle_ns < ACTIVE_MS * ENV_MS_NS))
+            return true;
+        if (s && s->transaction && api_transaction_is_open(s->transaction))
+            return true;
+    }
+    return false;
 }
 
 void api_streams_close_all(struct api *a)

@@ -42,8 +42,13 @@ static void received(void *ctx, int number)
             watched[i].effect ? watched[i].effect : "");
     if (number == SIGHUP)
         daemon_reload(s->daemon);
-    else if (!watched[i].effect)
+    if (watched[i].effect)
+        return;
+    if (s->stops)
+        daemon_stop_skip_waits(s->daemon);
+    else
         daemon_stop(s->daemon);
+    s->stops = true;
 }
 
 /* Writes the start of a client's text, which must not begin a new line of the log. */

@@ -18,6 +18,7 @@
  * idempotency key or a condition is treated like EXECUTE, because the writer evaluates both. */
 #include "node_int.h"
 #include <rq/node/identity.h>
+#include <rq/node/leader.h>
 
 void node_abandon(struct node *n, uint64_t ticket)
 {
@@ -111,6 +112,15 @@ static bool answered_here(const struct request_pending *req, bool leader)
     UNREACHABLE();
 }
 
+/* The first message of the next leader makes the data fresh again. */
+static void dispatch_stale(struct request_pending *req)
+{
+    if (node_awaits_successor(req->node))
+        request_retry_until_timeout(req, ERR_STALE, NULL);
+    else
+        request_pending_fail(req, ERR_STALE, NULL);
+}
+
 static void dispatch_reads(struct request_pending *req, bool leader)
 {
     bool classify = req->args.f.kind == WIRE_REQUEST && req->class == CLASS_UNKNOWN;
@@ -126,7 +136,7 @@ static void dispatch_reads(struct request_pending *req, bool leader)
     else if (index > database_current_index(req->database))
         read_index_wait(req, index);
     else if (req->args.f.level == WIRE_LEVEL_NONE && !read_freshness_check(req->node, req))
-        request_pending_fail(req, ERR_STALE, NULL);
+        dispatch_stale(req);
     else if (classify)
         request_read_start(req, true);
     else if (req->args.f.level != WIRE_LEVEL_LINEARIZABLE)

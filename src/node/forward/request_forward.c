@@ -308,8 +308,16 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
     /* The request was not executed. The former leader is not asked for its successor, because this
      * node learns of the new leader just as soon. */
     if (got.rc == ERR_NOT_LEADER) {
+        const bool knows_successor = n->view.leader != 0 && n->view.leader != from->id;
         list_remove(&req->link);
-        request_retry_leaderless(req);
+        if (n->view.leader == from->id)
+            request_retry_on_resigned(n);
+        if (knows_successor && req->args.f.kind != WIRE_LOAD) {
+            request_retry(req, ERR_NO_LEADER, NULL);
+            request_retry_now(n);
+        } else {
+            request_retry_leaderless(req);
+        }
         return;
     }
     request_pending_reply(req, &a);

@@ -46,7 +46,7 @@ void address_change_check(struct node *n)
     const struct wire_member *self = conf_member_by_id(conf, n->id);
 
     old_address_probe(n);
-    if (n->phase != NODE_OPEN || n->view.role != RAFT_LEADER || n->membership.transfer.active ||
+    if (n->phase != NODE_OPEN || n->view.role != RAFT_LEADER || leader_transfer_is_active(n) ||
         !self || strcmp(self->addr, n->raft_addr) == 0)
         return;
     for (uint32_t i = 0; i < conf->count; i++) {

@@ -73,7 +73,9 @@ void member_change_on_request(struct node *n, peer_conn c, const struct wire_fra
 /* ---- leader_transfer.c ----------------------------------------------------------------------- */
 
 struct leader_transfer {
-    bool active;
+    enum { TRANSFER_NONE, TRANSFER_AWAITS_HOLDERS, TRANSFER_IN_RAFT } state;
+    raft_id to;        /* 0: any voter */
+    uint64_t until_ns; /* end of the wait for the holders */
     node_done_fn *done;
     void *ctx;
     struct env_timer timer;
@@ -82,6 +84,8 @@ struct leader_transfer {
 /* Schedules done() if Raft has ended the transfer. */
 void leader_transfer_progress(struct node *n);
 void leader_transfer_cancel(struct node *n);
+bool leader_transfer_is_active(const struct node *n);
+void leader_transfer_skip_wait(struct node *n); /* for the holders */
 
 /* ---- peer_rpc.c ------------------------------------------------------------------------------ */
 

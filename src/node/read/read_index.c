@@ -293,6 +293,8 @@ void read_index_on_reply(struct node *n, peer_conn c, const struct wire_frame *f
     }
     reads->in_flight = false;
     env_turn_schedule(&n->request.turn);
+    if (a.rc == ERR_NOT_LEADER)
+        request_retry_on_resigned(n);
     if (a.rc) {
         retry_all(&reads->sent, a.rc,
                   a.rc == ERR_IDENTITY ? "this node is not a member of the cluster" : NULL);

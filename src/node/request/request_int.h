@@ -268,7 +268,11 @@ void request_retry_init(struct node *n);
 void request_retry(struct request_pending *req, int rc, const char *text);
 /* The same for an obstacle on this node. It uses none of the attempts. */
 void request_retry_until_timeout(struct request_pending *req, int rc, const char *text);
-/* Retries only if the client has asked for retries and not for a redirect; else ERR_NO_LEADER. */
+void request_retry_on_view_updated(struct node *n, raft_id former_leader, uint64_t former_term);
+/* The node that this one takes for the leader has replied with ERR_NOT_LEADER. */
+void request_retry_on_resigned(struct node *n);
+/* Retries only during node_awaits_successor, or if the client has asked for retries and not for a
+ * redirect; else ERR_NO_LEADER. */
 void request_retry_leaderless(struct request_pending *req);
 /* Makes all retries due in this turn: there is a new connection, or another leader. */
 void request_retry_now(struct node *n);
@@ -306,7 +310,9 @@ struct request_module {
     struct env_turn turn;            /* request_route_end_of_turn */
     struct list due;                 /* the databases that have work at the end of this turn */
     struct env_timer retry_timer;
-    bool retry_now; /* all of `retrying` are due at the end of this turn */
+    bool retry_now;              /* all of `retrying` are due at the end of this turn */
+    uint64_t resigned_term;      /* the last one whose leader is known to have given up */
+    uint64_t successor_until_ns; /* requests wait for the next leader until then */
     struct env_log_limit slow_log;
 };
 

@@ -111,7 +111,9 @@ static int writer_wait(struct request_pending *req, struct err_text *t)
         return err_set(t, ERR_BUSY,
                        "database is locked: other transactions have used the writer for "
                        "too long (-tx-busy-timeout)");
-    if (d->node->view.role != RAFT_LEADER || d->node->view.transferring || !works ||
+    /* A transfer that was not requested is a sign of a stalled or full disk. */
+    const bool gives_up = d->node->view.transferring && !leader_transfer_is_active(d->node);
+    if (d->node->view.role != RAFT_LEADER || gives_up || !works ||
         now_ns - req->submitted_ns >= LIMIT_WRITE_QUEUED_MS * ENV_MS_NS)
         return idle_writer_wait(req, t);
     request_pending_wait_for_writer(req);

@@ -3,8 +3,13 @@
  * another leader, or after a pause. Without a leader a request fails at once, unless its client
  * requested retries, because this node detects a lost leader within milliseconds. Only requests
  * that certainly had no effect are repeated: reads, and writes of which nothing has left this
- * node. */
+ * node.
+ *
+ * After a leader has given up its leadership, its successor is expected at once. For one election
+ * timeout, requests then wait without using up their attempts (docs/decisions/0084). */
 #include "node_int.h"
+
+#include <rq/node/leader.h>
 
 enum { RETRY_PAUSE_MS = 100 };
 
@@ -33,12 +38,53 @@ static void pause_begin(struct request_pending *req)
     list_push_back(&n->request.retrying, &req->link);
 }
 
+static void successor_expect(struct node *n, uint64_t resigned_term)
+{
+    const uint64_t ms = max_u64(n->config.election_timeout_ms, n->config.heartbeat_timeout_ms);
+
+    if (resigned_term <= n->request.resigned_term)
+        return;
+    n->request.resigned_term = resigned_term;
+    n->request.successor_until_ns = env_now_ns(n->env) + ms * ENV_MS_NS;
+}
+
+void request_retry_on_resigned(struct node *n)
+{
+    successor_expect(n, n->view.hard.term);
+}
+
+/* After a failure, a node usually loses its leader first, and the term changes after the pre-vote. A
+ * transfer does both in one step. */
+void request_retry_on_view_updated(struct node *n, raft_id former_leader, uint64_t former_term)
+{
+    if (former_leader != 0 && n->view.hard.term > former_term)
+        successor_expect(n, former_term);
+    if (n->view.leader != 0 && n->view.hard.term > n->request.resigned_term)
+        n->request.successor_until_ns = 0;
+}
+
+bool node_awaits_successor(const struct node *n)
+{
+    return env_now_ns(n->env) < n->request.successor_until_ns;
+}
+
+/* A load repeats its chunks itself, in their order. */
+static bool awaits_successor(const struct request_pending *req)
+{
+    return node_awaits_successor(req->node) && req->args.f.kind != WIRE_LOAD;
+}
+
 void request_retry(struct request_pending *req, int rc, const char *text)
 {
     struct node *n = req->node;
 
     ASSERT(!req->in_lane && req->parts_end_ns == 0);
     ASSERT(req->state != REQUEST_FORWARD || !req->forward.conn || !request_may_write(req));
+    if (awaits_successor(req)) {
+        buf_reset(&req->out, 0);
+        pause_begin(req);
+        return;
+    }
     if (req->forward.attempts_left == 0) {
         request_pending_fail(req, rc, text);
         return;
@@ -66,7 +112,7 @@ void request_retry_until_timeout(struct request_pending *req, int rc, const char
  * attempt. */
 void request_retry_leaderless(struct request_pending *req)
 {
-    if (req->forward.attempts_left > 1 && !req->args.redirect)
+    if (awaits_successor(req) || (req->forward.attempts_left > 1 && !req->args.redirect))
         request_retry(req, ERR_NO_LEADER, NULL);
     else
         request_pending_fail(req, ERR_NO_LEADER, NULL);

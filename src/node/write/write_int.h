@@ -282,6 +282,8 @@ struct ended_holders {
 };
 
 void writer_holder_init(struct database *d);
+/* Returns true if a change of leader now would fail a transaction, or expose it to a conflict. */
+bool writer_holder_needs_leader(const struct database *d);
 /* On the leader: queues or answers a request with a step up to WIRE_STEP_ROLLBACK. */
 void writer_holder_dispatch(struct request_pending *req);
 /* Makes the transaction of a request from `waiting` the holder, unless it only asks for an outcome. */

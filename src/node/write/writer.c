@@ -486,7 +486,8 @@ static void waiting_start(struct database *d)
     bool arrived;
     const bool reserved = writer_holder_is_reserved(d, &arrived);
     const bool requests = !reserved && !list_empty(&d->write.queue);
-    const bool transactions = reserved ? arrived : !list_empty(&d->write.holder.waiting);
+    const bool admits = !leader_transfer_is_active(d->node); /* it waits for the holders */
+    const bool transactions = reserved ? arrived : admits && !list_empty(&d->write.holder.waiting);
 
     if (transactions && (d->write.writer.had_requests || !requests))
         transaction_start(d);

@@ -366,6 +366,20 @@ void writer_holder_check(struct database *d)
     unreachable_waiters_fail(d);
 }
 
+bool writer_holder_needs_leader(const struct database *d)
+{
+    const struct writer_holder *holder = &d->write.holder;
+    const struct writer *writer = &d->write.writer;
+    const uint64_t idle_ns = env_now_ns(d->env) - holder->idle_ns;
+
+    if (writer->count > 0 && writer->writes[0].step != WIRE_STEP_NONE)
+        return true; /* a step runs, or a COMMIT is not completely proposed */
+    if (holder->transaction == 0)
+        return holder->reserved_by != 0 && idle_ns < holder->idle_limit_ns;
+    /* After its idle limit, any write could suspend it too. */
+    return !holder->is_resumable || idle_ns < holder->idle_limit_ns;
+}
+
 void writer_holder_on_rename(struct database *d)
 {
     struct writer_holder *holder = &d->write.holder;

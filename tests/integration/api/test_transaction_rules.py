@@ -14,7 +14,7 @@ USERS = [{"username": "ann", "password": "a", "perms": ["all"]},
          {"username": "bob", "token": BOB, "perms": ["query", "execute"]},
          {"username": "eve", "token": EVE, "perms": ["query", "execute"]},
          {"username": "*", "perms": ["ready", "status", "join", "query", "backup"]}]
-LIMITS = ["-tx-max-open", "8", "-tx-lock-idle", "1m"]
+LIMITS = ["-tx-max-open", "8", "-shutdown-timeout", "200ms", "-tx-lock-idle", "1m"]
 NODES = []
 ENDLESS = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i FROM c) SELECT count(*) FROM c"
 

@@ -78,6 +78,6 @@ def test_others(folder):
 def test_files():
     with open(os.path.join(ROOT, "docs", "use", "deploy", "kubernetes.yaml"), encoding="utf-8") as f:
         manifest = f.read()
-    for line in ("publishNotReadyAddresses: true", "podManagementPolicy: Parallel", "terminationGracePeriodSeconds: 60",
+    for line in ("publishNotReadyAddresses: true", "podManagementPolicy: Parallel", "terminationGracePeriodSeconds: 90",
                  "-bootstrap-expect=3"):
         assert line in manifest, f"the manifest lacks {line}"

@@ -1,8 +1,8 @@
 /* api_fakes.inc — the bodies of api_fakes.h; included by the test programs that use it. */
 
-#include <rq/node/leader.h>
 #include <rq/node/clock.h>
 #include <rq/node/identity.h>
+#include <rq/node/leader.h>
 
 struct fake fake;
 static struct fake_stream *streams[16];
@@ -230,6 +230,12 @@ uint32_t node_http_address(const struct node *n)
     (void)n;
     return FAKE_ADDRESS;
 }
+bool node_awaits_successor(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
 uint32_t node_leader_http_address(const struct node *n)
 {
     return node_http_address(n) + 1;

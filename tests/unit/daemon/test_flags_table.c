@@ -75,6 +75,7 @@
     X("raft-apply-timeout", TIME, "10s")                                                           \
     X("raft-remove-shutdown", BOOL, "false")                                                       \
     X("raft-cluster-remove-shutdown", BOOL, "false")                                               \
+    X("shutdown-timeout", TIME, "10s")                                                             \
     X("raft-shutdown-stepdown", BOOL, "true")                                                      \
     X("raft-reap-node-timeout", TIME, "0h")                                                        \
     X("raft-reap-read-only-node-timeout", TIME, "0h")                                              \

@@ -75,6 +75,7 @@
     X(TIME, raft_apply_timeout, "raft-apply-timeout", 10 * FLAGS_S)                                \
     X(BOOL, raft_remove_shutdown, "raft-remove-shutdown", false)                                   \
     X(BOOL, raft_cluster_remove_shutdown, "raft-cluster-remove-shutdown", false)                   \
+    X(TIME, shutdown_timeout, "shutdown-timeout", (10000 * FLAGS_MS))                              \
     X(BOOL, raft_shutdown_stepdown, "raft-shutdown-stepdown", true)                                \
     X(TIME, raft_reap_node_timeout, "raft-reap-node-timeout", 0)                                   \
     X(TIME, raft_reap_read_only_node_timeout, "raft-reap-read-only-node-timeout", 0)               \

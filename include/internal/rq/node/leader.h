@@ -1,4 +1,4 @@
-/* leader.h — the destination of a request of kind WIRE_HTTP that only the leader can execute. LOOP. */
+/* leader.h — the present leader, and its planned replacement (docs/decisions/0084). LOOP. */
 #ifndef RQ_NODE_LEADER_H
 #define RQ_NODE_LEADER_H
 
@@ -6,5 +6,9 @@
 
 /* Returns the node_http_address of the leader; 0: this node knows none. */
 uint32_t node_leader_http_address(const struct node *n);
+/* Returns true if the leader has just given up its leadership. Requests wait for the next one. */
+bool node_awaits_successor(const struct node *n);
+/* Before or during node_stop: it waits neither for transactions nor for requests of other nodes. */
+void node_stop_skip_waits(struct node *n);
 
 #endif
