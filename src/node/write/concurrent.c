@@ -321,8 +321,11 @@ static bool claims_exclude(const struct wire_claims *claims, uint64_t claim)
 static bool is_active(struct node *n, const struct concurrent_transaction *t)
 {
     const uint64_t idle_ns = CLAIM_IDLE_FACTOR * n->config.transaction.idle_ms * ENV_MS_NS;
+    /* A new leader may not have a reply of the client's node yet. */
+    const bool is_recent =
+        env_now_ns(n->env) - t->seen_ns < n->config.heartbeat_timeout_ms * ENV_MS_NS;
 
-    if (t->state.origin != n->id && !member_has_recent_contact(n, t->state.origin))
+    if (!is_recent && t->state.origin != n->id && !member_has_recent_contact(n, t->state.origin))
         return false;
     return t->wait.ticket != 0 || env_now_ns(n->env) - t->seen_ns < idle_ns;
 }
