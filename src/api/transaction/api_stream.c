@@ -65,7 +65,9 @@ static uint64_t deadline_ns(const struct api_stream *s)
 
     if (s->transaction && from_ns - s->transaction->began_ns > c->age_ms * ENV_MS_NS)
         from_ns = s->transaction->began_ns + c->age_ms * ENV_MS_NS;
-    return from_ns + (s->fixed ? c->idle_ms : s->all->api->limits.stream_idle_ms) * ENV_MS_NS;
+    /* A concurrent transaction may wait for another service, and delays nobody meanwhile. */
+    const bool has_flag = s->fixed || (s->transaction && s->transaction->is_concurrent);
+    return from_ns + (has_flag ? c->idle_ms : s->all->api->limits.stream_idle_ms) * ENV_MS_NS;
 }
 
 static void idle_check(struct env_timer *t)

@@ -311,6 +311,16 @@ static void test_a_stream_has_its_own_session(void **state)
     assert_int_equal(fake.last.f.session.settings, WIRE_SETTING_FOREIGN_KEYS);
 }
 
+static void test_a_concurrent_transaction_may_pause_longer(void **state)
+{
+    (void)state;
+    PIPELINE(EXECUTE("BEGIN CONCURRENT"));
+    fake_pass(LIMIT_TRANSACTION_IDLE_MS - 1);
+    assert_int_equal(api->transaction_count, 1);
+    fake_pass(1);
+    assert_int_equal(api->transaction_count, 0);
+}
+
 static void test_after_an_abort_nothing_runs_until_rollback(void **state)
 {
     char baton[80];
@@ -479,6 +489,7 @@ int main(void)
         TEST(test_an_invalid_request_is_refused),
         TEST(test_a_stream_has_its_own_session),
         TEST(test_after_an_abort_nothing_runs_until_rollback),
+        TEST(test_a_concurrent_transaction_may_pause_longer),
         TEST(test_begin_replaces_a_transaction_only_after_its_commit_has_failed),
         TEST(test_a_statement_that_rolls_back_restores_autocommit),
         TEST(test_a_commit_that_fails_on_a_deferred_key_can_be_repeated),
