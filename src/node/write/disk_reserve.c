@@ -309,15 +309,47 @@ static bool adds_nothing(struct slice sql)
     return true;
 }
 
+/* *bytes: the SQL that was read so far. */
+static bool statements_add_nothing(struct wire_cmd c, size_t *bytes)
+{
+    enum { SQL_BYTES_MAX = 1024 * 1024 }; /* it is read on the LOOP */
+    struct slice sql;
+    uint32_t params;
+
+    while (wire_cmd_next(&c, &sql, &params) == 0) {
+        *bytes += sql.len;
+        if (*bytes > SQL_BYTES_MAX || !adds_nothing(sql))
+            return false;
+    }
+    return true;
+}
+
+/* A suspended transaction occupies no space, so each replay of its record is a new write. */
+static bool record_adds_nothing(struct slice record, size_t *bytes)
+{
+    struct wire_session first;
+    struct wire_receipt receipt;
+    struct slice payload;
+    struct wire_cmd c;
+
+    if (record.len > 0 && wire_record_open(&record, &first))
+        return false;
+    while (record.len > 0) {
+        if (wire_record_next(&record, &payload, &receipt) || wire_cmd_open(payload, false, &c))
+            return false;
+        if (!receipt.on_snapshot && !statements_add_nothing(c, bytes))
+            return false;
+    }
+    return true;
+}
+
 /* Returns true if the command is accepted although space is low, because it adds no data. Loads and
  * the automatic VACUUM are accepted too: they check the disk space themselves. */
 static bool is_allowed(const struct log_entry *e)
 {
-    enum { SQL_BYTES_MAX = 1024 * 1024 }; /* it is read on the LOOP */
     struct wire_cmd c;
     struct wire_catalog_change change;
-    struct slice sql;
-    uint32_t params;
+    size_t bytes = 0;
 
     if (wire_cmd_open(slice_of(e->payload, e->len), false, &c) != 0 || wire_cmd_loads(&c) ||
         c.kind == WIRE_CMD_QUERY || (c.flags & WIRE_CMD_MAINTENANCE))
@@ -325,10 +357,7 @@ static bool is_allowed(const struct log_entry *e)
     if (c.kind == WIRE_CMD_CATALOG)
         return wire_catalog_change_get(c.body, &change) != 0 ||
                change.operation != WIRE_CATALOG_CREATE;
-    for (size_t bytes = 0; wire_cmd_next(&c, &sql, &params) == 0; bytes += sql.len)
-        if (bytes + sql.len > SQL_BYTES_MAX || !adds_nothing(sql))
-            return false;
-    return true;
+    return statements_add_nothing(c, &bytes) && record_adds_nothing(c.record, &bytes);
 }
 
 /* Returns the size of the largest file that can replace d in memory: as much as writes can reach

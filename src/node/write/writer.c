@@ -380,7 +380,9 @@ static void batch_add(struct database *d, struct list *queue)
 
     ASSERT(req->state == REQUEST_WRITE_QUEUED && !req->in_lane);
     ASSERT(writer->count < WRITER_BATCH_MAX);
-    const char *refusal = d->node->space.low ? disk_reserve_refusal(d->node, req) : NULL;
+    /* Space may have become short while it waited. Many suspended transactions can commit at once. */
+    const bool asks_again = d->node->space.low || req->args.f.replay.concurrent;
+    const char *refusal = asks_again ? disk_reserve_refusal(d->node, req) : NULL;
     const bool of_program = req->args.f.kind == WIRE_PAGES;
     req->sink = NULL;
     if (!refusal && !of_program) /* the pages of a program have no SQL results */
