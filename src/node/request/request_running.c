@@ -56,6 +56,11 @@ static bool statements_get(const struct request_pending *req, struct node_runnin
         wire_cmd_open(req->args.f.payload, false, &c) != 0 || wire_cmd_loads(&c) ||
         (c.flags & WIRE_CMD_MAINTENANCE))
         return false;
+    if (c.statement_count == 0 && c.record.len > 0) { /* its replay can take long */
+        out->sql = slice_str("COMMIT");
+        out->statement_count = 1;
+        return true;
+    }
     out->statement_count = c.statement_count;
     return wire_cmd_next(&c, &out->sql, &params) == 0;
 }

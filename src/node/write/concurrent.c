@@ -22,9 +22,10 @@ struct concurrent_transaction {
     struct wire_handover state;
     uint64_t began_ns, seen_ns;
     struct concurrent_wait {
-        uint64_t ticket;  /* of its request in holder.blocked; 0: none */
-        uint64_t claim;   /* which that request needs */
-        uint64_t blocker; /* the transaction that prevents it */
+        uint64_t ticket;    /* of its request in holder.blocked; 0: none */
+        uint64_t claim;     /* which that request needs */
+        uint64_t blocker;   /* the transaction that prevents it */
+        uint64_t review_ns; /* the timer leaves it alone until then */
     } wait;
 };
 
@@ -367,6 +368,9 @@ static uint64_t blocker_of(const struct request_pending *req,
  * later one can pass it. ended: only those that wait for this transaction; 0: all. */
 static void blocked_review(struct database *d, uint64_t ended)
 {
+    /* Each review of a wait reads all transactions, so it is less frequent if there are many. */
+    const uint64_t pause_ns = d->node->write.concurrent.count * ENV_MS_NS;
+    const uint64_t now_ns = env_now_ns(d->env);
     struct list *all = list_of(d->node, d->id);
 
     for (struct list *l = all->next, *next; l != all; l = next) {
@@ -379,6 +383,9 @@ static void blocked_review(struct database *d, uint64_t ended)
             wait_end(d->node, t);
             continue;
         }
+        if (!ended && now_ns < t->wait.review_ns)
+            continue;
+        t->wait.review_ns = now_ns + pause_ns;
         const struct request_pending *req = blocked_request(d->node, t);
         t->wait.blocker = req ? blocker_of(req, t, t->wait.claim) : 0;
         if (t->wait.blocker)
