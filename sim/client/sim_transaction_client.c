@@ -381,9 +381,8 @@ static bool may_be_replayed(const struct sim_transaction_client *c)
 static bool results_may_change(const struct sim_transaction_client *c)
 {
     const struct transaction *t = &c->t;
-    /* Rowids are reserved by root page. Loads and the operator's auto_vacuum move those pages. */
-    const bool roots_move = c->sim->plan.loads || c->sim->plan.operates;
-    const bool keeps_ids = !roots_move && t->sign_up.is_drawn && t->is_concurrent &&
+    /* A load can bring rows with the reserved ids. */
+    const bool keeps_ids = !c->sim->plan.loads && t->sign_up.is_drawn && t->is_concurrent &&
                            !may_be_forgotten(c) && !sim_was_injected(c->sim, SIM_FAMILY_NO_MEMORY);
 
     return t->has_read || t->sign_up.count > 0 || (t->has_written && !keeps_ids);

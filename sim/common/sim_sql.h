@@ -2,8 +2,7 @@
  * texts contain no double quotes, because they are embedded in JSON.
  *
  *   account, login   one row each for a sign-up, with generated ids that refer to each other. A
- *           trigger adds the row of the ledger, so the client does not see its position. They are
- *           first, so that VACUUM does not move their root pages, for which rowids are reserved
+ *           trigger adds the row of the ledger, so the client does not see its position.
  *   kv      the keys and their values
  *   ledger  one row for each write (sim_order.h)
  *   bulk    the rows of the last large write

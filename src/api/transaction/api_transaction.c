@@ -419,20 +419,16 @@ static void pause_ended(struct env_timer *timer)
 /* ---- replies --------------------------------------------------------------------------------- */
 
 /* The client learns from a refused COMMIT that a foreign key is violated, so a replay must check that. */
-static void refused_commit_record(struct api_transaction *t)
+static void refused_commit_record(struct api_transaction *t, struct slice receipt)
 {
-    struct buf payload, receipt;
+    struct buf payload; /* without the key */
 
     buf_init(&payload, 256);
-    buf_init(&receipt, 256);
-    wire_receipt_begin(&receipt, &(struct wire_receipt){.serial = 0});
-    wire_receipt_end(&receipt, slice_of(NULL, 0));
     t->step.statement_count = 0;
-    t->step.records = payload_empty(&payload, no_key) == 0 && !receipt.failed &&
+    t->step.records = payload_empty(&payload, no_key) == 0 &&
                       api_transaction_record_reserve(t, buf_len(&payload), true);
-    api_transaction_record_append(t, buf_slice(&payload), buf_slice(&receipt));
+    api_transaction_record_append(t, buf_slice(&payload), receipt);
     buf_fini(&payload);
-    buf_fini(&receipt);
 }
 
 /* The client gets the results in *a. Moves their receipt to the record. */
@@ -448,8 +444,8 @@ static void step_executed(struct api_transaction *t, struct node_answer *a)
     }
     if (t->step.kind != WIRE_STEP_COMMIT && api_transaction_is_open(t))
         api_transaction_record_append(t, buf_slice(&t->pending.request->conn->payload), receipt);
-    if (t->step.kind == WIRE_STEP_COMMIT && a->in_transaction)
-        refused_commit_record(t);
+    if (t->step.kind == WIRE_STEP_COMMIT && receipt.len > 0)
+        refused_commit_record(t, receipt);
     t->record.after = t->record.serial;
     *t->session = a->session;
 }

@@ -13,7 +13,7 @@ enum {
 
 void wire_rowid_put(struct buf *rowids, struct wire_rowid r)
 {
-    wire_give_u32(rowids, r.root);
+    wire_give_u32(rowids, r.table);
     wire_give_u64(rowids, (uint64_t)r.rowid);
 }
 
@@ -112,25 +112,25 @@ int wire_record_next(struct slice *record, struct slice *payload, struct wire_re
 
 /* ---- reservations and claims ----------------------------------------------------------------- */
 
-static uint32_t table_position(const struct wire_reservations *all, uint32_t root)
+static uint32_t table_position(const struct wire_reservations *all, uint32_t table)
 {
     uint32_t i = 0;
 
-    while (i < all->count && all->highest[i].root != root)
+    while (i < all->count && all->highest[i].table != table)
         i++;
     return i;
 }
 
-int64_t wire_reservations_highest(const struct wire_reservations *all, uint32_t root)
+int64_t wire_reservations_highest(const struct wire_reservations *all, uint32_t table)
 {
-    const uint32_t i = table_position(all, root);
+    const uint32_t i = table_position(all, table);
 
     return i < all->count ? all->highest[i].rowid : INT64_MIN;
 }
 
 bool wire_reservations_add(struct wire_reservations *all, struct wire_rowid r)
 {
-    const uint32_t i = table_position(all, r.root);
+    const uint32_t i = table_position(all, r.table);
 
     if (i == WIRE_RESERVATIONS_MAX)
         return false;

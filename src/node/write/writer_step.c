@@ -49,14 +49,15 @@ void writer_step_begin(struct database *d, uint32_t concurrent_count)
     /* A rollback within this job saves another job. */
     const uint32_t own_count = f->step != WIRE_STEP_BEGIN;
     const bool others_write = concurrent_count > own_count || writer_holder_has_waiters(d);
-    s->may_suspend =
-        others_write && !holder->keeps_writer && env_now_ns(d->env) >= holder->contended_until_ns;
+    s->may_suspend = f->replay.records && others_write && !holder->keeps_writer &&
+                     env_now_ns(d->env) >= holder->contended_until_ns;
 }
 
 int writer_step_run(struct writer *writer, struct env *env)
 {
     struct writer_step *s = &writer->step;
     struct request_pending *req = writer->requests[0];
+    struct buf *receipt = &s->db.recording.receipt;
     const uint64_t began_ns = env_now_ns(env);
     const int rc = db_write(writer->db, &writer->batch, &writer->why);
     const uint64_t elapsed_ns = env_now_ns(env) - began_ns;
@@ -64,8 +65,12 @@ int writer_step_run(struct writer *writer, struct env *env)
     if (rc == 0)
         req->node->config.codec->sink_finish(req->sink);
     if (writer->batch.in_transaction)
-        s->receipt_bytes = request_pending_append_receipt(req, &s->db.recording.receipt);
-    buf_reset(&s->db.recording.receipt, RECEIPT_KEEP_BYTES);
+        s->receipt_bytes = request_pending_append_receipt(req, receipt);
+    /* A record must not lack the receipt of a refused COMMIT, so the transaction fails instead. */
+    if (req->args.f.step == WIRE_STEP_COMMIT && s->receipt_bytes == 0 &&
+        (receipt->failed || buf_len(receipt) > 0))
+        req->out.failed = ERR_NOMEM;
+    buf_reset(receipt, RECEIPT_KEEP_BYTES);
     s->cost_ns += elapsed_ns > SLOW_NS ? elapsed_ns : s->db.result.cost_ns;
     s->is_suspended = s->may_suspend && s->receipt_bytes > 0 && !s->db.result.keeps_writer &&
                       s->cost_ns <= CHEAP_NS;

@@ -226,9 +226,10 @@ struct db_authorizer {
     bool temporary; /* created a temporary object */
     bool settings;  /* set a PRAGMA of struct db_session */
     /* Properties of the statement being prepared, including triggers and foreign key actions: */
-    bool statistics; /* it changes sqlite_stat1 */
-    bool triggers;   /* it uses triggers or views */
-    bool changes;    /* it calls changes() */
+    bool statistics;      /* it changes sqlite_stat1 */
+    bool triggers;        /* it uses triggers or views */
+    bool trigger_selects; /* one of those has a query */
+    bool changes;         /* it calls changes() */
 };
 void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
 /* Like db_exec, on the connection of this authorizer, which does not check the statements. */
@@ -293,7 +294,11 @@ struct db_stmt {
     bool plain; /* only reads or changes rows: no effect on schema, settings or other statements */
     bool statistics; /* changes rows of sqlite_stat1 */
     bool defines;    /* may create or rename a view or a virtual table */
-    bool triggers, calls_changes;
+    bool triggers, trigger_selects, calls_changes;
+    struct db_stmt_write { /* read from its text when it is first needed */
+        bool is_known, selects;
+        uint64_t table; /* a hash of the name */
+    } write;
     bool calls_volatile;        /* cached result of db_extensions_volatile_in */
     unsigned examined_prepares; /* how often SQLite had prepared it then; 0: there is no result */
     int param_count, column_count;
@@ -322,6 +327,10 @@ void db_stmts_used(struct db_stmts *c, struct db_stmt *s); /* marks s as most re
  * Returns a SQLite code. */
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail);
+/* For an INSERT, UPDATE or DELETE. The first returns true if it has a query, FROM or LIMIT of its own.
+ * The second returns true for its table, and not for those of triggers or of a virtual table's module. */
+bool db_stmt_selects(struct db_stmt *s);
+bool db_stmt_writes_to(struct db_stmt *s, const char *table);
 void db_stmt_release(struct db_stmt *s); /* reset and unbind; finalised unless cached */
 
 /* ---- parameters (db_bind.c) ------------------------------------------------------------------ */
@@ -376,6 +385,34 @@ int db_alter_column(struct db_authorizer *g, struct slice statement, struct err_
 int db_rebuild_drop(sqlite3 *conn, const char *prefix, struct slice sql, struct err_text *why);
 
 /* ---- one SQL text (db_run.c) ----------------------------------------------------------------- */
+
+/* v->bytes: borrowed from the value. */
+static inline void db_value_read(sqlite3_value *value, struct db_value *v)
+{
+    *v = (struct db_value){.type = DB_NULL};
+    switch (sqlite3_value_type(value)) {
+    case SQLITE_INTEGER:
+        v->type = DB_INTEGER;
+        v->integer = sqlite3_value_int64(value);
+        return;
+    case SQLITE_FLOAT:
+        v->type = DB_REAL;
+        v->real = sqlite3_value_double(value);
+        return;
+    case SQLITE_TEXT:
+        v->type = DB_TEXT;
+        v->bytes.data = sqlite3_value_text(value);
+        v->bytes.len = (size_t)sqlite3_value_bytes(value);
+        return;
+    case SQLITE_BLOB:
+        v->type = DB_BLOB;
+        v->bytes.data = sqlite3_value_blob(value);
+        v->bytes.len = (size_t)sqlite3_value_bytes(value);
+        return;
+    default:
+        return;
+    }
+}
 
 enum db_run_mode { DB_RUN_EXECUTE, DB_RUN_REQUEST, DB_RUN_QUERY };
 struct db_run_at { /* position in the text */
@@ -468,6 +505,8 @@ struct db_sink *db_results_compare(struct db_results *r, const struct wire_seed 
 /* Call it before each text. Sets the clock and the random numbers of the thread. */
 void db_results_text_begin(struct db_results *r, const struct db_run *run);
 bool db_results_text_end(struct db_results *r); /* returns false if a replay has another result */
+void db_results_add_rowid(struct db_results *r, int64_t rowid); /* to the digest of the text */
+void db_results_add_value(struct db_results *r, sqlite3_value *value);
 void db_results_unrepeatable(struct db_results *r); /* the step gets no receipt */
 
 /* ---- captured rows (db_capture.c) ----------------------------------------------------------- */
@@ -475,6 +514,9 @@ void db_results_unrepeatable(struct db_results *r); /* the step gets no receipt 
 struct db_capture *db_capture_create(struct db *d); /* NULL: out of memory */
 void db_capture_destroy(struct db_capture *c);
 void db_capture_install(struct db_capture *c); /* on a new connection of the writer */
+/* The preupdate hook that db_capture_install sets. ctx: the struct db_capture. */
+void db_capture_row(void *ctx, sqlite3 *conn, int op, const char *schema, const char *table,
+                    sqlite3_int64 old_rowid, sqlite3_int64 new_rowid);
 /* Returns the events since the last entry, each followed by a comma; borrowed until the next call
  * of this file. *failed: memory was short, so some are missing. */
 struct slice db_capture_events(const struct db_capture *c, bool *failed);

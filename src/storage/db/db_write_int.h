@@ -101,18 +101,24 @@ int db_idempotency_store(struct db *d); /* all pending ones */
 /* ---- steps that can be replayed (db_rowids.c, db_replay.c) ----------------------------------- */
 
 struct db_rowids {
-    /* SQLite calls it, so it must be the first field. NULL: this SQLite has no hook. */
-    sqlite3_int64 (*choose)(void *hook, unsigned root, sqlite3_int64 next, int is_autoincrement);
+    /* SQLite calls these two, so they must be the first fields. choose NULL: it calls neither. */
+    sqlite3_int64 (*choose)(void *hook, const char *table, sqlite3_int64 next,
+                            int is_autoincrement);
+    void (*report)(void *hook, sqlite3_int64 rowid);
     const struct wire_reservations *reserved; /* db_batch.reserved during db_write; else NULL */
     struct db_step *step;                     /* the running step, if it is concurrent; else NULL */
     struct buf listed;                        /* the rowids that it has got */
     struct slice replayed;                    /* those of its first execution */
     struct db_rowids_position {
-        uint32_t root, next; /* where the search in `replayed` continues for this table */
+        uint32_t table, next; /* where the search in `replayed` continues for this table */
     } positions[WIRE_RESERVATIONS_MAX];
     uint32_t position_count;
+    uint32_t last_table; /* for which the step has got a rowid */
+    bool has_generated;  /* a statement of the open transaction has got one, outside of triggers */
 };
 int db_rowids_install(struct db_rowids *r, sqlite3 *conn); /* returns 0 or ERR_NOMEM */
+void db_rowids_watch(struct db *d, bool on); /* the changed rows of a concurrent step */
+void db_rowids_reserve(struct db_rowids *r, const struct wire_reservations *reserved);
 void db_rowids_begin(struct db_rowids *r, struct db_step *step, struct slice replayed);
 void db_rowids_end(struct db_rowids *r, struct buf *receipt); /* ends the receipt, unless NULL */
 
@@ -123,6 +129,8 @@ struct db_replay {
     uint64_t progress_calls; /* in this step */
     uint32_t text_count;     /* since the replay began */
     struct slice last_text;
+    uint64_t changed_rows;   /* that the current text has updated or deleted */
+    uint64_t returned_claim; /* of the first row that the replayed text has returned; 0: none */
 };
 /* Returns the sink for the statements of req. receipt: they are replayed; NULL: they are new. */
 struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,

@@ -14,7 +14,8 @@ from common import leader_first, series, with_memory
 from harness import sanitized, until, wait_leader
 from harness.librqlite import run_command, urls
 from harness.mount import Mount
-from harness.transactions import Database, RolledBack
+from harness.transactions import Database, RolledBack, Transaction
+from integration.backup.test_backup_without_space import small_disk
 
 TABLES = ("CREATE TABLE t(id INTEGER PRIMARY KEY, v)", "CREATE TABLE other(v)", "CREATE TABLE counters(id INTEGER PRIMARY KEY, n)",
           "INSERT INTO counters VALUES(1, 0), (2, 0)")
@@ -179,6 +180,38 @@ def test_too_large_for_the_memory(cluster, pool):
     commit_megabytes([node], Database(node, *TABLES), pool, 80)
 
 
+@pytest.mark.root
+def test_suspended_transactions_cannot_use_the_disk_reserve(cluster):
+    node = cluster.node("1", flags=["-on-disk"])
+    disk = small_disk(cluster, "disk", "32m")
+    node.folder = str(disk / "data")
+    node.start().wait_ready()
+    db = Database(node, *TABLES)
+    transactions = [db.begin("concurrent", "INSERT INTO t(v) VALUES(randomblob(200000))") for _ in range(200)]
+    with pytest.raises(RolledBack, match="below the reserve"):
+        list(map(Transaction.commit, transactions))
+
+
+def test_an_operator_ends_a_long_replay_of_a_commit(short_idle, pool):
+    db, running = short_idle, short_idle.prefix + "/db/running"
+    t = db.begin("concurrent", f"SELECT count(*) >= 0 FROM {series(f'({READ})')}")
+    db("UPDATE counters SET n=1000000000000")
+    commit = pool.submit(t.commit)
+    until(lambda: db.node.request("GET", running).json()["requests"], "the commit is listed")
+    request, = db.node.request("GET", running).json()["requests"]
+    assert db.node.request("DELETE", f"{running}/{request['id']}").status == 200
+    assert isinstance(commit.exception(), RolledBack)
+
+
+def test_a_commit_with_a_used_key_causes_no_conflict(db):
+    key = {"Idempotency-Key": "used"}
+    db.begin("concurrent", OTHER).commit(headers=key)
+    t = db.begin("concurrent", INSERT)
+    assert t.post(suffix="/commit", headers=key).status == 422
+    db(OTHER)
+    t.commit()
+
+
 @pytest.mark.parametrize("at_commit", [False, True])
 def test_a_replay_counts_against_the_statement_timeout(db, at_commit):
     t = db.begin("concurrent", INSERT, f"SELECT count(*) >= 0 FROM {series(f'({READ})')}")
@@ -284,7 +317,7 @@ def test_the_database_is_closed(cluster, pool):
     assert db("SELECT id FROM t") == [[1], [2], [3]]
 
 
-@pytest.mark.parametrize("sql", [READ, CLAIM, "DELETE FROM other"], ids=["query", "returning", "rows_affected"])
+@pytest.mark.parametrize("sql", [READ, CLAIM, "DELETE FROM other", CLAIM + " -- TIME"], ids=["query", "returning", "rows_affected", "with_time"])
 def test_plain_writes_do_not_starve_a_transaction(db, pool, sql):
     done = threading.Event()
 
@@ -294,7 +327,7 @@ def test_plain_writes_do_not_starve_a_transaction(db, pool, sql):
 
     def attempt():
         with contextlib.suppress(RolledBack):
-            t = db.begin("concurrent", sql)
+            t = db.begin("concurrent", sql.replace("TIME", str(time.time())))
             time.sleep(0.1)
             t(INSERT)
             t.commit()

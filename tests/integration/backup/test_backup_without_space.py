@@ -13,10 +13,10 @@ from integration.databases.test_databases_backup import ARCHIVE, archived, call,
 pytestmark = pytest.mark.root
 
 
-def small_disk(cluster, name):
+def small_disk(cluster, name, size="1m"):
     path = pathlib.Path(cluster.root, name)
     path.mkdir()
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "none", path], check=False).returncode:
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "none", path], check=False).returncode:
         pytest.skip("this user cannot mount a file system")
     cluster.callback(subprocess.run, ["umount", "-l", path], check=True)
     return path

@@ -372,18 +372,32 @@ static void test_autoincrement_repeats_no_rowid_after_a_lost_reservation(void **
     expect_conflict(&ann, "('b'), ('c')");
 }
 
-static void test_a_new_reservation_does_not_renew_a_lost_one(void **state)
+static void test_sql_that_relies_on_the_order_of_rowids_conflicts(void **state)
 {
+    static const char *const statements[] = {
+        "INSERT INTO a(n) VALUES((SELECT max(id) FROM t))",
+        "UPDATE OR FAIL main.\"T\" SET n=id WHERE id=(SELECT max(id) FROM t)",
+        "WITH m(i) AS (SELECT max(id) FROM t) DELETE FROM [t] WHERE id IN (SELECT i FROM m)",
+        "DELETE FROM t ORDER BY id DESC LIMIT 1",
+        "INSERT INTO chained VALUES(1)",
+    };
+
     (void)state;
     needs_hook();
-    (void)step(&ann, "INSERT INTO a(n) VALUES('a') RETURNING n");
-    ann.step.reserved.count = 0;
-    (void)other("INSERT INTO a(n) VALUES('o'); DELETE FROM a");
-    (void)step(&ann, "INSERT INTO a(n) VALUES('b')");
-    (void)other("INSERT INTO a(n) VALUES('p')");
-    (void)step(&ann, "SELECT 1");
-    commit(&ann);
-    assert_string_equal(row_of(&node, "SELECT count(*), min(id) FROM a"), "3|3");
+    (void)other("CREATE TABLE chained(x); CREATE TRIGGER link AFTER INSERT ON chained BEGIN"
+                " INSERT INTO a(n) SELECT max(id) FROM t; END");
+    for (size_t i = 0; i < sizeof(statements) / sizeof(statements[0]); i++) {
+        for (int overtaken = 0; overtaken <= 1; overtaken++) {
+            (void)step(&ann, "INSERT INTO t(n) VALUES(random())");
+            (void)step(&ann, statements[i]);
+            if (overtaken) {
+                (void)other("INSERT INTO t(n) VALUES(random())");
+                expect_conflict(&ann, statements[i]);
+            } else {
+                commit(&ann);
+            }
+        }
+    }
 }
 
 static void test_a_lost_autoincrement_rowid_belongs_to_its_new_owner(void **state)
@@ -481,6 +495,35 @@ static void test_an_rtree_splits_other_nodes_in_a_replay(void **state)
 }
 
 /* After the VACUUM, the second table has the root page for which the receipt lists rowid 1. */
+static void test_a_reservation_stays_with_its_table(void **state)
+{
+    (void)state;
+    needs_hook();
+    (void)other("INSERT INTO t VALUES(500, 'o')");
+    (void)step(&ann, "INSERT INTO t(n) VALUES('a')");
+    (void)other("DROP TABLE first; VACUUM");
+    (void)other("INSERT INTO a(n) VALUES('p'); INSERT INTO t(n) VALUES('p')");
+    commit(&ann);
+    assert_string_equal(rows("a"), "1p");
+    assert_string_equal(rows("t"), "500o 501a 502p");
+}
+
+static void test_each_rowid_of_a_statement_counts_as_seen(void **state)
+{
+    (void)state;
+    (void)step(&ann, "INSERT INTO t(n) VALUES('a'), ('b')");
+    (void)other("INSERT INTO t VALUES(1, 'o'), (3, 'p')");
+    expect_conflict(&ann, "INSERT INTO t");
+}
+
+static void test_random_names_of_columns_are_no_conflict(void **state)
+{
+    (void)state;
+    (void)step(&ann, "SELECT * FROM (SELECT 1 x, 2 x, 3 x, 4 x, 5 x, 6 x, 7 x)");
+    (void)other("CREATE TABLE prepares_again(x)");
+    commit(&ann);
+}
+
 static void test_root_pages_can_move(void **state)
 {
     (void)state;
@@ -619,13 +662,16 @@ int main(void)
         TEST(test_a_reserved_rowid_never_overwrites_a_row),
         TEST(test_explicit_ids_meet_reserved_ones),
         TEST(test_autoincrement_repeats_no_rowid_after_a_lost_reservation),
-        TEST(test_a_new_reservation_does_not_renew_a_lost_one),
+        TEST(test_sql_that_relies_on_the_order_of_rowids_conflicts),
         TEST(test_a_lost_autoincrement_rowid_belongs_to_its_new_owner),
         TEST(test_upserts_and_savepoints),
         TEST(test_selected_rows_are_inserted_between_others),
         TEST(test_a_step_with_too_many_rowids_keeps_the_writer),
         TEST(test_a_full_text_index_has_only_committed_terms),
         TEST(test_an_rtree_splits_other_nodes_in_a_replay),
+        TEST(test_a_reservation_stays_with_its_table),
+        TEST(test_each_rowid_of_a_statement_counts_as_seen),
+        TEST(test_random_names_of_columns_are_no_conflict),
         TEST(test_root_pages_can_move),
         TEST(test_only_the_execution_that_commits_leaves_a_trace),
         TEST(test_a_malformed_record_changes_nothing),

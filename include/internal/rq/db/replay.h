@@ -27,8 +27,9 @@ struct db_step {
         /* A replay would probably conflict, or slow other writes down: the transaction has changed
          * the schema, or has generated rowids that are not reserved. */
         bool keeps_writer;
-        bool conflicts;          /* the cause of ERR_ABORTED */
-        uint64_t conflict_claim; /* of the statement whose result differs; 0: none */
+        bool conflicts; /* the cause of ERR_ABORTED */
+        uint64_t
+            conflict_claim; /* concurrent: of the statement whose result differs, or of its row */
     } result;
     struct wire_claims claims; /* result: of the new statements of a concurrent transaction */
 };

@@ -6,7 +6,7 @@
  *             receipt
  *   receipt   u8 flags, u32 serial, i64 wall ns, a digest for each text that was executed, rowids,
  *             u32 number of the rowids
- *   rowid     u32 root page of its table, i64 rowid
+ *   rowid     u32 table, i64 rowid
  *   handover  u64 term, u64 database, u64 transaction, u64 origin, u8 number of rowids, rowids,
  *             u8 number of claims, u64 claims
  *
@@ -19,7 +19,7 @@
 enum { WIRE_DIGEST_BYTES = 16, WIRE_ROWID_BYTES = 12 };
 
 struct wire_rowid {
-    uint32_t root;
+    uint32_t table; /* a hash of its name, because root pages move */
     int64_t rowid;
 };
 void wire_rowid_put(struct buf *rowids, struct wire_rowid r);
@@ -60,7 +60,7 @@ struct wire_reservations {
     struct wire_rowid highest[WIRE_RESERVATIONS_MAX];
 };
 /* Returns INT64_MIN if no rowid of this table is reserved. */
-int64_t wire_reservations_highest(const struct wire_reservations *all, uint32_t root);
+int64_t wire_reservations_highest(const struct wire_reservations *all, uint32_t table);
 /* Returns false, and changes nothing, if there is no room for another table. */
 bool wire_reservations_add(struct wire_reservations *all, struct wire_rowid r);
 

@@ -34,6 +34,7 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     if (g->mode == DB_AUTHORIZER_OFF)
         return SQLITE_OK;
     g->triggers |= trigger != NULL;
+    g->trigger_selects |= trigger && action == SQLITE_SELECT;
     /* Every new object is a row that is inserted into its schema table. */
     g->temporary |= (action == SQLITE_INSERT || (action == SQLITE_PRAGMA && b)) && schema &&
                     same_word(schema, "temp");

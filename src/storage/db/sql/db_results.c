@@ -7,7 +7,15 @@
 #include "db_int.h"
 
 /* The first byte of each item of the digest. Those of values are their types. */
-enum item { ITEM_NUMBER = 16, ITEM_COLUMNS, ITEM_NAME, ITEM_OUTCOME, ITEM_WRITE, ITEM_ERROR };
+enum item {
+    ITEM_NUMBER = 16,
+    ITEM_COLUMNS,
+    ITEM_NAME,
+    ITEM_OUTCOME,
+    ITEM_WRITE,
+    ITEM_ERROR,
+    ITEM_ROWID
+};
 
 static struct db_results *results_of(struct db_sink *s)
 {
@@ -41,11 +49,22 @@ static void fold_value(struct db_results *r, const struct db_value *v)
         fold(r, v->type, bits);
 }
 
+/* SQLite makes equal names in a subquery unique by a colon and a number, which is random from the
+ * sixth name on. */
+static struct slice without_counter(struct slice name)
+{
+    size_t len = name.len;
+
+    while (len > 0 && name.data[len - 1] >= '0' && name.data[len - 1] <= '9')
+        len--;
+    return len > 0 && name.data[len - 1] == ':' ? slice_of(name.data, len) : name;
+}
+
 static void fold_columns(struct db_results *r, const struct db_columns *c)
 {
     fold(r, ITEM_COLUMNS, c->count);
     for (uint32_t i = 0; i < c->count; i++) {
-        fold_bytes(r, ITEM_NAME, c->names[i]);
+        fold_bytes(r, ITEM_NAME, without_counter(c->names[i]));
         fold_bytes(r, ITEM_NAME, c->decltypes[i]);
     }
 }
@@ -192,6 +211,19 @@ struct db_sink *db_results_compare(struct db_results *r, const struct wire_seed 
 {
     *r = (struct db_results){.sink = {&ops, true}, .seed = seed, .receipt = *receipt};
     return &r->sink;
+}
+
+void db_results_add_rowid(struct db_results *r, int64_t rowid)
+{
+    fold(r, ITEM_ROWID, (uint64_t)rowid);
+}
+
+void db_results_add_value(struct db_results *r, sqlite3_value *value)
+{
+    struct db_value v;
+
+    db_value_read(value, &v);
+    fold_value(r, &v);
 }
 
 void db_results_unrepeatable(struct db_results *r)

@@ -29,31 +29,7 @@ static void read_value(sqlite3_stmt *s, int i, struct db_value *v)
 {
     /* One lookup instead of three. Allowed because the connection has no mutex
      * (sqlite.org/c3ref/value.html). */
-    sqlite3_value *value = sqlite3_column_value(s, i);
-
-    *v = (struct db_value){.type = DB_NULL};
-    switch (sqlite3_value_type(value)) {
-    case SQLITE_INTEGER:
-        v->type = DB_INTEGER;
-        v->integer = sqlite3_value_int64(value);
-        return;
-    case SQLITE_FLOAT:
-        v->type = DB_REAL;
-        v->real = sqlite3_value_double(value);
-        return;
-    case SQLITE_TEXT:
-        v->type = DB_TEXT;
-        v->bytes.data = sqlite3_value_text(value);
-        v->bytes.len = (size_t)sqlite3_value_bytes(value);
-        return;
-    case SQLITE_BLOB:
-        v->type = DB_BLOB;
-        v->bytes.data = sqlite3_value_blob(value);
-        v->bytes.len = (size_t)sqlite3_value_bytes(value);
-        return;
-    default:
-        return;
-    }
+    db_value_read(sqlite3_column_value(s, i), v);
 }
 
 bool db_column_qualify(struct slice table, struct slice *name, struct arena *a)
@@ -415,13 +391,14 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
     struct db_authorizer *g = r->authorizer;
 
     ASSERT(g->conn == r->conn);
-    g->statistics = g->triggers = g->changes = false;
+    g->statistics = g->triggers = g->trigger_selects = g->changes = false;
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_CORRUPT && schema_read_again(g))
         rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_OK && *out) {
         (*out)->statistics = g->statistics;
         (*out)->triggers = g->triggers && (*out)->is_dml;
+        (*out)->trigger_selects = g->trigger_selects;
         (*out)->calls_changes = g->changes;
     }
     return rc;

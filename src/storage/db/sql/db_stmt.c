@@ -232,3 +232,50 @@ void db_stmt_release(struct db_stmt *s)
     if (s->param_count)
         (void)sqlite3_clear_bindings(s->stmt);
 }
+
+/* ---- what a statement writes ----------------------------------------------------------------- */
+
+/* Quotes do not count, so a token has the same hash as the name that it stands for. */
+static uint64_t name_hash(struct slice name)
+{
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < name.len; i++)
+        if (!strchr("\"'`[]", name.data[i]))
+            hash = prng_mix(hash, slice_byte_lower(name.data[i]));
+    return hash;
+}
+
+/* The table follows the first of three keywords, none of which can occur in a WITH clause. */
+static const struct db_stmt_write *write_of(struct db_stmt *s)
+{
+    struct sql_tokens tokens;
+
+    if (s->write.is_known)
+        return &s->write;
+    s->write.is_known = true;
+    sql_tokens_init(&tokens, slice_str(sqlite3_sql(s->stmt)));
+    struct sql_token t = sql_tokens_first(&tokens);
+    while (t.kind != SQL_TOKEN_END && !text_is_one_of(t.text, "INTO UPDATE DELETE"))
+        t = sql_tokens_next(&tokens);
+    (void)sql_tokens_take(&tokens, "FROM");
+    if (sql_tokens_take(&tokens, "OR"))
+        (void)sql_tokens_next(&tokens);
+    do { /* the name of a schema may come first */
+        s->write.table = name_hash(sql_tokens_next(&tokens).text);
+        t = sql_tokens_next(&tokens);
+    } while (slice_equal_str(t.text, "."));
+    for (; t.kind != SQL_TOKEN_END && !s->write.selects; t = sql_tokens_next(&tokens))
+        s->write.selects = text_is_one_of(t.text, "SELECT FROM LIMIT");
+    return &s->write;
+}
+
+bool db_stmt_selects(struct db_stmt *s)
+{
+    return write_of(s)->selects;
+}
+
+bool db_stmt_writes_to(struct db_stmt *s, const char *table)
+{
+    return write_of(s)->table == name_hash(slice_str(table));
+}

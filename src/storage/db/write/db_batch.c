@@ -528,6 +528,7 @@ static int transaction_open(struct db *d, struct db_batch *b, struct err_text *w
 
     ASSERT(resumes || req->step == WIRE_STEP_BEGIN || req->step == WIRE_STEP_COMMIT);
     db_undo_save(d, &d->writer.held);
+    d->writer.replay.rowids.has_generated = false;
     const int rc = resumes || req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
     if (rc || !resumes)
         return rc;
@@ -686,10 +687,10 @@ int db_write(struct db *d, struct db_batch *b, struct err_text *why)
     int rc = db_writer_in_transaction(writer) ? 0 : batch_begin(d, b, why);
     if (rc == 0 && b->count > 0 && b->writes->step != WIRE_STEP_ROLLBACK)
         size_limit_set(d, b, b->writes);
-    writer->replay.rowids.reserved = b->reserved;
+    db_rowids_reserve(&writer->replay.rowids, b->reserved);
     if (rc == 0 && b->count > 0)
         rc = steps ? step_run(d, b, why) : requests_run(d, b, why);
-    writer->replay.rowids.reserved = NULL;
+    db_rowids_reserve(&writer->replay.rowids, NULL);
     if (rc == ERR_NOMEM && (db_exec_context()->over_memory_limit || mem_refusal_is_final()))
         rc = ERR_TOO_BIG;
     if (rc)

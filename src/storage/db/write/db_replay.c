@@ -8,23 +8,10 @@ enum { NS_PER_PAYLOAD_BYTE = 24, NS_PER_PROGRESS_CALL = 500 };
 
 /* ---- claims ---------------------------------------------------------------------------------- */
 
-static bool text_has_name(struct slice text, struct slice name)
+/* Returns true if the client gets the rows that the running statement changes in this table. */
+static bool returns_rows_of(const struct db_run *run, const char *table)
 {
-    for (size_t at = 0; at + name.len <= text.len; at++)
-        if (sqlite3_strnicmp((const char *)text.data + at, (const char *)name.data,
-                             (int)name.len) == 0)
-            return true;
-    return false;
-}
-
-/* Returns true if the client probably gets the row that the running statement changes. SQLite does
- * not tell whether a trigger changes it, so the start of the statement must name the table. */
-static bool returns_rows_of(const struct db_run *run, struct slice table)
-{
-    if (!run || !run->at.stmt || !run->at.report)
-        return false;
-    const char *sql = sqlite3_sql(run->at.stmt->stmt);
-    return text_has_name(slice_of(sql, strnlen(sql, DB_SHORT_TEXT_BYTES)), table);
+    return run && run->at.stmt && run->at.report && db_stmt_writes_to(run->at.stmt, table);
 }
 
 static void on_row_changed(void *ctx, int operation, const char *schema, const char *table_name,
@@ -33,15 +20,18 @@ static void on_row_changed(void *ctx, int operation, const char *schema, const c
     struct db_replay *r = ctx;
 
     (void)schema;
-    if (operation == SQLITE_INSERT && !r->rowids.choose)
+    if (operation == SQLITE_INSERT && !RQ_SQLITE_HAS_ROWID_HOOK)
         r->step->result.keeps_writer = true;
-    if (operation == SQLITE_INSERT || !r->results.out || r->step->claims.count == WIRE_CLAIMS_MAX)
+    if (operation == SQLITE_INSERT || r->changed_rows++ >= WIRE_CLAIMS_MAX)
         return;
     const struct slice table = slice_str(table_name);
     const enum wire_claim_kind kind =
-        returns_rows_of(r->results.run, table) ? WIRE_CLAIM_RETURNED : WIRE_CLAIM_CHANGED;
+        returns_rows_of(r->results.run, table_name) ? WIRE_CLAIM_RETURNED : WIRE_CLAIM_CHANGED;
     const uint64_t hash = prng_mix(prng_hash(0, table.data, table.len), (uint64_t)rowid);
-    wire_claims_add(&r->step->claims, wire_claim_of(hash, kind));
+    if (r->results.out)
+        wire_claims_add(&r->step->claims, wire_claim_of(hash, kind));
+    else if (kind == WIRE_CLAIM_RETURNED && r->returned_claim == 0)
+        r->returned_claim = wire_claim_of(hash, kind);
 }
 
 static uint64_t query_claim(struct slice sql, const struct db_params *params)
@@ -67,11 +57,13 @@ struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
     const bool concurrent = recording->replay.concurrent;
 
     r->step = req->of_transaction;
-    r->progress_calls = 0;
+    r->progress_calls = r->changed_rows = r->returned_claim = 0;
     db_rowids_begin(&r->rowids, concurrent ? r->step : NULL,
                     receipt ? receipt->rowids : slice_of(NULL, 0));
-    if (concurrent)
+    if (concurrent) {
         (void)sqlite3_update_hook(d->writer.conn, on_row_changed, r);
+        db_rowids_watch(d, true);
+    }
     if (receipt)
         return db_results_compare(&r->results, &recording->replay.seed, receipt);
     const struct wire_receipt how = {.qualify_columns = req->qualify_columns,
@@ -85,7 +77,9 @@ int db_replay_text_end(struct db *d, struct slice sql)
     struct db_replay *r = &d->writer.replay;
     const bool is_same = db_results_text_end(&r->results);
     const bool has_claim = r->step->recording.replay.concurrent;
+    const uint64_t returned_claim = r->returned_claim;
 
+    r->changed_rows = r->returned_claim = 0;
     r->last_text = sql;
     r->text_count++;
     if (has_claim && r->results.out)
@@ -93,7 +87,10 @@ int db_replay_text_end(struct db *d, struct slice sql)
     if (is_same)
         return 0;
     r->step->result.conflicts = true;
-    r->step->result.conflict_claim = has_claim ? query_claim(sql, &d->writer.params) : 0;
+    /* The next attempt has the same row, but may have other parameters, such as the time. */
+    if (has_claim)
+        r->step->result.conflict_claim =
+            returned_claim ? returned_claim : query_claim(sql, &d->writer.params);
     return ERR_ABORTED;
 }
 
@@ -126,8 +123,10 @@ int db_replay_step_end(struct db *d, const struct wire_cmd *cmd, int rc, struct 
     struct db_replay *r = &writer->replay;
     struct db_step_result *result = &r->step->result;
 
-    if (r->step->recording.replay.concurrent)
+    if (r->step->recording.replay.concurrent) {
         (void)sqlite3_update_hook(writer->conn, NULL, NULL);
+        db_rowids_watch(d, false);
+    }
     db_rowids_end(&r->rowids, r->results.out);
     db_context_repeatable(writer->wall_ns, NULL, 0);
     r->step = NULL;

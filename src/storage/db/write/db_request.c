@@ -451,6 +451,11 @@ int db_request_commit(struct db *d, struct db_write *req, const struct wire_cmd 
     *open = !sqlite3_get_autocommit(d->writer.conn);
     if (rc == 0 && refused)
         commit_refused(d, req->sink, refused);
+    if (rc == 0 && refused && *open && req->of_transaction) { /* see db_replay_refused_commit */
+        wire_receipt_begin(&req->of_transaction->recording.receipt,
+                           &(struct wire_receipt){.serial = 0});
+        wire_receipt_end(&req->of_transaction->recording.receipt, slice_of(NULL, 0));
+    }
     if (rc == 0 && refused && !*open) /* SQLite has rolled back */
         db_undo_restore(d, &d->writer.held);
     if (rc || refused)

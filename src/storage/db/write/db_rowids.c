@@ -5,7 +5,9 @@
  *   a concurrent transaction      also reserves that rowid, and lists it in its receipt
  *   the replay of such a step     gets the listed rowids again, unless a row has them now
  *
- * Correctness does not depend on this: if the client has seen another rowid, the replay conflicts. */
+ * A replay can so insert a row below the highest rowid, which SQLite itself never does. SQL such as
+ * (SELECT max(id) FROM t) would then find the row of another client. So the digest also covers the
+ * rowids, and the rows that may depend on their order. If those differ, the replay conflicts. */
 #include "db_int.h"
 
 enum { LISTED_MAX = 1024 }; /* in one receipt */
@@ -14,20 +16,20 @@ enum { LISTED_MAX = 1024 }; /* in one receipt */
 
 /* Finds the next rowid that the replayed step had for this table. Each table has its own position,
  * because a trigger or a virtual table may now insert more or fewer rows into another one. */
-static bool listed_next(struct db_rowids *r, uint32_t root, int64_t *rowid)
+static bool listed_next(struct db_rowids *r, uint32_t table, int64_t *rowid)
 {
     const size_t count = r->replayed.len / WIRE_ROWID_BYTES;
-    uint32_t table = 0;
+    uint32_t i = 0;
 
-    while (table < r->position_count && r->positions[table].root != root)
-        table++;
-    if (table == WIRE_RESERVATIONS_MAX)
+    while (i < r->position_count && r->positions[i].table != table)
+        i++;
+    if (i == WIRE_RESERVATIONS_MAX)
         return false;
-    if (table == r->position_count)
-        r->positions[r->position_count++] = (struct db_rowids_position){.root = root};
-    while (r->positions[table].next < count) {
-        const struct wire_rowid listed = wire_rowid_at(r->replayed, r->positions[table].next++);
-        if (listed.root == root) {
+    if (i == r->position_count)
+        r->positions[r->position_count++] = (struct db_rowids_position){.table = table};
+    while (r->positions[i].next < count) {
+        const struct wire_rowid listed = wire_rowid_at(r->replayed, r->positions[i].next++);
+        if (listed.table == table) {
             *rowid = listed.rowid;
             return true;
         }
@@ -35,57 +37,127 @@ static bool listed_next(struct db_rowids *r, uint32_t root, int64_t *rowid)
     return false;
 }
 
-static int64_t above(const struct wire_reservations *all, uint32_t root, int64_t next)
+static int64_t above(const struct wire_reservations *all, uint32_t table, int64_t next)
 {
-    const int64_t highest = all ? wire_reservations_highest(all, root) : INT64_MIN;
+    const int64_t highest = all ? wire_reservations_highest(all, table) : INT64_MIN;
 
     return highest >= next && highest < INT64_MAX ? highest + 1 : next;
 }
 
-/* AUTOINCREMENT never repeats a rowid. If a reservation was lost with a leader, another row may have
- * had the listed rowid, and been deleted since. The replay then gets the unused one.
- *
- * Reserving that one would also cover the lost ones below it. So a second entry of the reservations,
- * with the complement of the root page, holds the rowid up to which they are lost. */
-static int64_t autoincrement_choose(struct db_step *step, int64_t listed, struct wire_rowid unused)
+static struct db_results *results_of(struct db_rowids *r)
 {
-    const int64_t highest = wire_reservations_highest(&step->reserved, unused.root);
-    const int64_t lost = wire_reservations_highest(&step->reserved, ~unused.root);
-
-    if (listed >= unused.rowid || (listed > lost && listed <= highest))
-        return listed;
-    if (listed > highest || lost >= highest) /* otherwise a later step has valid reservations */
-        (void)wire_reservations_add(&step->reserved,
-                                    (struct wire_rowid){~unused.root, unused.rowid});
-    return unused.rowid;
+    return &LIST_ENTRY(r, struct db_replay, rowids)->results;
 }
 
-static sqlite3_int64 choose(void *hook, unsigned root, sqlite3_int64 next, int is_autoincrement)
+static uint32_t table_of(const char *name)
+{
+    return (uint32_t)prng_hash(0, name, strlen(name));
+}
+
+static sqlite3_int64 choose(void *hook, const char *name, sqlite3_int64 next, int is_autoincrement)
 {
     struct db_rowids *r = hook;
-    struct wire_rowid chosen = {root, above(r->reserved, root, next)};
-    int64_t listed;
+    const uint32_t table = table_of(name);
+    const int64_t unused = above(r->reserved, table, next);
+    struct wire_rowid chosen = {table, unused};
 
     if (!r->step)
         return chosen.rowid;
-    if (listed_next(r, root, &listed)) {
-        chosen.rowid = is_autoincrement ? autoincrement_choose(r->step, listed, chosen) : listed;
+    if (listed_next(r, table, &chosen.rowid)) {
+        /* AUTOINCREMENT never repeats a rowid. If the reservation was lost with a leader, another row
+         * may have had this one, and been deleted since. The digest must differ then. */
+        const bool is_reserved =
+            chosen.rowid <= wire_reservations_highest(&r->step->reserved, table);
+        if (is_autoincrement && chosen.rowid < unused && !is_reserved)
+            db_results_add_rowid(results_of(r), unused);
     } else if (r->replayed.len / WIRE_ROWID_BYTES == LISTED_MAX) {
         chosen.rowid = next; /* the list is incomplete: do not skip the step's own reservation */
     }
     wire_rowid_put(&r->listed, chosen);
     if (!wire_reservations_add(&r->step->reserved, chosen) || r->listed.failed)
         r->step->result.keeps_writer = true;
+    r->last_table = table;
     return chosen.rowid;
+}
+
+/* Clients compute the rowids of a statement from the last one and from the number of rows. So they
+ * have seen all of them. */
+static void report(void *hook, sqlite3_int64 rowid)
+{
+    struct db_rowids *r = hook;
+
+    if (!r->step)
+        return;
+    r->has_generated = true;
+    db_results_add_rowid(results_of(r), rowid);
+}
+
+/* Returns true if a query has selected this row or computed its values, and may have relied on the
+ * order of generated rowids. A plain UPDATE of a counter has not. */
+static bool may_depend_on_order(struct db_rowids *r, sqlite3 *conn, int operation,
+                                const char *table)
+{
+    const struct db_run *run = results_of(r)->run;
+    struct db_stmt *s = run ? run->at.stmt : NULL;
+
+    if (!s || !s->is_dml)
+        return false;
+    if (sqlite3_preupdate_depth(conn) > 0)
+        return s->trigger_selects && operation == SQLITE_INSERT && table_of(table) == r->last_table;
+    return r->has_generated && db_stmt_selects(s) && db_stmt_writes_to(s, table);
+}
+
+static void on_row(void *ctx, sqlite3 *conn, int operation, const char *schema, const char *table,
+                   sqlite3_int64 old_rowid, sqlite3_int64 new_rowid)
+{
+    struct db *d = ctx;
+    struct db_replay *replay = &d->writer.replay;
+    sqlite3_value *value;
+
+    if (may_depend_on_order(&replay->rowids, conn, operation, table)) {
+        db_results_add_rowid(&replay->results, operation == SQLITE_INSERT ? new_rowid : old_rowid);
+        for (int i = 0; operation != SQLITE_DELETE && i < sqlite3_preupdate_count(conn); i++)
+            if (sqlite3_preupdate_new(conn, i, &value) == SQLITE_OK)
+                db_results_add_value(&replay->results, value);
+    }
+    if (d->capture)
+        db_capture_row(d->capture, conn, operation, schema, table, old_rowid, new_rowid);
+}
+
+/* A connection has only one such hook, so it passes the rows on to change capture. */
+void db_rowids_watch(struct db *d, bool on)
+{
+    if (on)
+        (void)sqlite3_preupdate_hook(d->writer.conn, on_row, d);
+    else
+        (void)sqlite3_preupdate_hook(d->writer.conn, d->capture ? db_capture_row : NULL,
+                                     d->capture);
+}
+
+/* While no rowid is reserved, SQLite need not look up the name of a table. */
+static void hook_update(struct db_rowids *r)
+{
+    r->choose = r->step || (r->reserved && r->reserved->count > 0) ? choose : NULL;
 }
 
 int db_rowids_install(struct db_rowids *r, sqlite3 *conn)
 {
-    r->choose = choose;
+    r->report = report;
     return sqlite3_set_clientdata(conn, "rqlited rowid hook", r, NULL) ? ERR_NOMEM : 0;
 }
 
 #else
+
+void db_rowids_watch(struct db *d, bool on)
+{
+    (void)d;
+    (void)on;
+}
+
+static void hook_update(struct db_rowids *r)
+{
+    (void)r;
+}
 
 int db_rowids_install(struct db_rowids *r, sqlite3 *conn)
 {
@@ -96,11 +168,18 @@ int db_rowids_install(struct db_rowids *r, sqlite3 *conn)
 
 #endif
 
+void db_rowids_reserve(struct db_rowids *r, const struct wire_reservations *reserved)
+{
+    r->reserved = reserved;
+    hook_update(r);
+}
+
 void db_rowids_begin(struct db_rowids *r, struct db_step *step, struct slice replayed)
 {
     r->step = step;
     r->replayed = replayed;
-    r->position_count = 0;
+    r->position_count = r->last_table = 0;
+    hook_update(r);
     buf_init(&r->listed, LISTED_MAX * WIRE_ROWID_BYTES);
 }
 
