@@ -42,7 +42,7 @@ static void conns_retire(struct api *a)
     for (struct list *l = a->conns.next, *next; l != &a->conns; l = next) {
         struct api_conn *c = LIST_ENTRY(l, struct api_conn, link);
         next = l->next;
-        if (!c->busy)
+        if (!c->busy && !c->retiring)
             api_conn_retire(c);
     }
 }
@@ -78,9 +78,8 @@ static bool drain_continues(struct api *a)
     if (sockets_wake(a) || api_streams_are_active(a))
         return true;
     /* Not earlier, because the client of a transaction may know only this node. A last request
-     * can still begin a transaction, which then continues through other nodes. */
-    if (d->phase == API_DRAIN_STREAMS)
-        conns_retire(a);
+     * can still begin a transaction, whose connection then stays open and is retired again. */
+    conns_retire(a);
     d->phase = API_DRAIN_CONNECTIONS;
     return conns_await_request(a);
 }

@@ -38,6 +38,7 @@
 
 enum {
     STOP_GRACE_MS = 10 * 1000,
+    TRANSFER_MS = 7 * 1000, /* the wait for the holders of writers, and an election */
     PATH_BYTES = 4096 + FLAGS_DIR_MAX,
 };
 
@@ -74,6 +75,7 @@ struct daemon {
     int failure_rc;          /* as in struct daemon_parts */
     struct err_text problem; /* the last result of problem_of */
     struct env_turn stop_turn;
+    struct env_timer transfer_timer; /* armed only during the drain */
     void (*finished)(void *ctx, int status);
     void *ctx;
     char api_url[300]; /* "": no HTTP */
@@ -207,6 +209,15 @@ static bool has_other_members(const struct node *n)
     return node_status_self(&status) && status.member_count > 1;
 }
 
+/* Without credentials, a node can remove itself only while it is the leader. */
+static bool may_transfer_early(const struct daemon *d)
+{
+    const struct flags *f = d->flags;
+    if (f->raft_cluster_remove_shutdown && f->auth[0] != '\0' && !d->secrets.join_user)
+        return false;
+    return f->raft_shutdown_stepdown && d->stop_wait_ms > 0;
+}
+
 /* Removes this node from the cluster before the shutdown (-raft-cluster-remove-shutdown). Not if it
  * is the only member, or after a failed start. Returns true if daemon_left will be called. */
 static bool daemon_leave_begin(struct daemon *d)
@@ -216,8 +227,8 @@ static bool daemon_leave_begin(struct daemon *d)
         return false;
     env_log(d->env, "cluster-remove",
             "initiating removal of this node from cluster before shutdown");
-    return leave_start(d->env, d->node, d->secrets.join_user, d->secrets.join_password, daemon_left,
-                       d) == 0;
+    return leave_start(d->env, d->node, d->secrets.join_user, d->secrets.join_password,
+                       may_transfer_early(d), daemon_left, d) == 0;
 }
 
 static void api_stopped(void *ctx)
@@ -232,8 +243,18 @@ static void api_stopped(void *ctx)
 static void api_drained(void *ctx)
 {
     struct daemon *d = ctx;
+    env_timer_disarm(&d->transfer_timer);
     api_changes_set(d->api, NULL);
     api_stop(d->api, max_u64(STOP_GRACE_MS, d->stop_wait_ms), api_stopped, d);
+}
+
+/* A supervisor may kill a node whose drain takes long, so its leadership ends within
+ * -shutdown-timeout. Not at once, because a transfer gives exclusive transactions less time. */
+static void transfer_timer_fired(struct env_timer *t)
+{
+    struct daemon *d = t->ctx;
+    if (may_transfer_early(d))
+        (void)!node_transfer(d->node, slice_of(NULL, 0), NULL, NULL); /* fails on a follower */
 }
 
 static void daemon_stop_run(struct env_turn *t)
@@ -241,9 +262,12 @@ static void daemon_stop_run(struct env_turn *t)
     struct daemon *d = t->ctx;
     if (has_failed(d) || !d->open || d->stop_wait_ms == 0)
         daemon_stop_skip_waits(d);
-    /* Otherwise state_done or bootstrap_node_stopped schedules this function again. */
-    if (!d->state_job_runs && !d->node_stopping)
-        api_drain(d->api, d->stop_wait_ms, api_drained, d);
+    if (d->state_job_runs || d->node_stopping)
+        return; /* state_done or bootstrap_node_stopped schedules this function again */
+    const uint64_t delay_ms = d->stop_wait_ms - min_u64(d->stop_wait_ms, TRANSFER_MS);
+    env_timer_init(&d->transfer_timer, d->env, transfer_timer_fired, d);
+    env_timer_arm(&d->transfer_timer, delay_ms * ENV_MS_NS);
+    api_drain(d->api, d->stop_wait_ms, api_drained, d);
 }
 
 static void daemon_stop_begin(struct daemon *d)

@@ -186,6 +186,7 @@ static void stop_when_unused(struct env_timer *t)
 void node_stop_skip_waits(struct node *n)
 {
     n->stop.skips_waits = true;
+    leader_transfer_skip_wait(n);
 }
 
 void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)

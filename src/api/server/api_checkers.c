@@ -6,6 +6,7 @@
 
 enum {
     REFUSALS = 3,          /* the default of HAProxy and of Kubernetes */
+    REFUSALS_MIN = 2,      /* no usual balancer reacts to fewer */
     REACTION_MS = 250,     /* for requests that a balancer has routed before its last check */
     INTERVAL_MIN_MS = 100, /* a faster client is a script that waits for the node */
 };
@@ -55,11 +56,21 @@ void api_checkers_note(const struct api_request *r)
     c->last_ns = now_ns;
 }
 
+/* Waiting for a slow monitor would only delay the stop. */
+static bool notices_in_time(const struct api_drain *d, const struct api_checker *c)
+{
+    if (c->refusals >= REFUSALS_MIN)
+        return true;
+    return c->last_ns + (REFUSALS_MIN - c->refusals) * c->interval_ns <= d->since_ns + d->limit_ns;
+}
+
 bool api_checkers_send_requests(const struct api_drain *d, uint64_t now_ns)
 {
     for (const struct api_checker *c = d->checkers; c < d->checkers + API_CHECKERS_MAX; c++) {
+        if (c->interval_ns == 0 || !notices_in_time(d, c))
+            continue;
         const uint64_t next_check_ns = c->refusals < REFUSALS ? 2 * c->interval_ns : 0;
-        if (c->interval_ns && now_ns - c->last_ns < next_check_ns + REACTION_MS * ENV_MS_NS)
+        if (now_ns - c->last_ns < next_check_ns + REACTION_MS * ENV_MS_NS)
             return true;
     }
     return false;

@@ -407,6 +407,7 @@ static void conn_dispatch(struct api_conn *c, const struct http_message *message
     c->request.body_open = !whole;
     c->request.started_ns = env_now_ns(c->api->env);
     c->busy = true;
+    c->retiring = false;
     conn_deadline_clear(c);
     c->api->dispatch(&c->request);
 }

@@ -46,8 +46,13 @@ FLATTEN static void reply_head(struct buf *head, struct api *a, const struct api
 static bool reply_keeps(const struct api_request *r)
 {
     const struct api_conn *c = r->conn;
+    /* The port is closed, so the client of a transaction could not connect again. */
+    const bool is_needed =
+        c->api->drain.phase == API_DRAIN_CONNECTIONS && c->api->transaction_count > 0;
+    if (c->ends_keep_alive && !is_needed)
+        return false;
     return r->message->keep_alive && !r->body_open && !c->api->stopping && !c->close_after &&
-           !c->saw_eof && !c->in_reserve && !c->ends_keep_alive;
+           !c->saw_eof && !c->in_reserve;
 }
 
 static void reply_head_end(struct buf *out, const struct api_request *r, bool keep)

@@ -1,5 +1,6 @@
 /* leave.c — removes this node from its cluster: up to five attempts, a quarter of a second apart,
- * ten seconds in total.
+ * ten seconds in total. A leader transfers its leadership before that, because requests would fail
+ * during the election that follows its removal.
  *
  *   leader known? ─► request the removal ─► (follower: until its configuration shows it) ─► done
  *       └─ wait        └─ failed: again
@@ -21,6 +22,7 @@ struct leave {
     const char *user, *password;
     struct env_timer timer;
     uint32_t tries;
+    bool transfers; /* false after the only attempt */
     bool removed;
     /* Limit for all attempts; after the removal: for waiting until the configuration shows it. */
     uint64_t end_ns;
@@ -62,6 +64,29 @@ static void leave_ask(struct leave *l, const struct node_status *status)
         leave_answered(l, rc, err_text_of(rc));
 }
 
+/* After a failed transfer the leader removes itself. The pause lets a former leader learn the outcome
+ * of its last writes while it is still a member. */
+static void transfer_ended(void *ctx, int rc, const char *why)
+{
+    struct leave *l = ctx;
+    (void)rc;
+    (void)why;
+    l->transfers = false;
+    l->end_ns = env_now_ns(l->env) + LIMIT_MS * ENV_MS_NS;
+    env_timer_arm(&l->timer, PAUSE_MS * ENV_MS_NS);
+}
+
+static void transfer_begin(struct leave *l)
+{
+    const int rc = node_transfer(l->node, slice_of(NULL, 0), transfer_ended, l);
+    if (rc == ERR_BUSY) { /* another transfer, whose time is limited too */
+        l->end_ns += PAUSE_MS * ENV_MS_NS;
+        env_timer_arm(&l->timer, PAUSE_MS * ENV_MS_NS);
+    } else if (rc != 0) {
+        transfer_ended(l, rc, "");
+    }
+}
+
 static void leave_step(struct env_timer *t)
 {
     struct leave *l = t->ctx;
@@ -74,13 +99,15 @@ static void leave_step(struct env_timer *t)
         leave_end(l, ERR_TIMEOUT, "timed out");
     } else if (l->removed || (!status.has_leader && status.role != RAFT_LEADER)) {
         env_timer_arm(&l->timer, CHECK_MS * ENV_MS_NS);
+    } else if (l->transfers && status.role == RAFT_LEADER) {
+        transfer_begin(l);
     } else {
         leave_ask(l, &status);
     }
 }
 
 int leave_start(struct env *e, struct node *n, const char *user, const char *password,
-                void (*done)(void *ctx, int rc, const char *why), void *ctx)
+                bool transfers, void (*done)(void *ctx, int rc, const char *why), void *ctx)
 {
     struct leave *l = mem_zalloc(sizeof(*l));
     if (!l)
@@ -89,6 +116,7 @@ int leave_start(struct env *e, struct node *n, const char *user, const char *pas
     l->node = n;
     l->user = user;
     l->password = password;
+    l->transfers = transfers;
     l->done = done;
     l->ctx = ctx;
     l->end_ns = env_now_ns(e) + LIMIT_MS * ENV_MS_NS;

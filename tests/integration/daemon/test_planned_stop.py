@@ -1,6 +1,9 @@
 """A planned stop fails no request (docs/decisions/0084)."""
 import concurrent.futures
 import contextlib
+import http.client
+import json
+import socket
 import threading
 import time
 
@@ -48,14 +51,14 @@ def test_a_transaction_finishes_through_other_nodes(cluster):
     assert other.rows(COUNT, "strong") == [[3]]
 
 
-@pytest.mark.parametrize("how", ["signal", "request"])
+@pytest.mark.parametrize("how", ["signal", "removal", "request"])
 def test_a_leader_waits_for_the_holder_of_any_database_and_admits_no_other(cluster, how):
-    leader, follower, other = leader_first(cluster, PATIENT)
+    leader, follower, other = leader_first(cluster, [*PATIENT, f"-raft-cluster-remove-shutdown={int(how == 'removal')}"])
     assert leader.request("PUT", "/databases/a").status == 201
     for prefix in ("", "/databases/a"):
         leader.request("POST", prefix + "/db/execute", [TABLE]).result()
     first = begin(follower, "exclusive", "/databases/a")
-    if how == "signal":
+    if how != "request":
         begin_stop(leader)
     else:
         assert leader.request("POST", "/leader").status == 200
@@ -67,6 +70,54 @@ def test_a_leader_waits_for_the_holder_of_any_database_and_admits_no_other(clust
         commit(follower, first)
         commit(other, second.result())
     assert other.status("store.leader.node_id") != leader.name
+    if how == "removal":
+        leader.exits_with(0, "removed this node successfully")
+
+
+def test_a_leader_transfers_during_a_long_drain(cluster):
+    leader, follower, _ = leader_first(cluster, [*PATIENT[1:], "-shutdown-timeout=7500ms"])
+    leader.execute(TABLE)
+    path = begin(leader, "concurrent")
+    begin_stop(leader)
+    until(lambda: follower.status("store.leader.node_id") != leader.name, "the leadership has ended")
+    commit(leader, path)
+    leader.exits_with(0, "server stopped")
+
+
+def test_a_slow_monitor_delays_no_stop(cluster):
+    node = cluster.start(flags=["-shutdown-timeout=200ms"])
+    for _ in range(3):
+        time.sleep(0.8)
+        node.request("GET", "/health")
+    node.terminate()
+    assert "until health checks have noticed" not in node.log()
+
+
+def test_a_transaction_that_begins_after_the_port_has_closed_keeps_its_connection(cluster):
+    node = cluster.start(flags=PATIENT)
+    address = ("127.0.0.1", node.http)
+    kept = cluster.enter_context(contextlib.closing(http.client.HTTPConnection(*address, timeout=30)))
+
+    def post(path, *statements):
+        kept.request("POST", path, json.dumps(statements) if statements else None)
+        answer = kept.getresponse().read()
+        assert b"error" not in answer
+        return json.loads(answer)
+
+    post("/db/execute", TABLE)
+    node.process.terminate()
+    with contextlib.suppress(ConnectionError):
+        for _ in range(5000):
+            socket.create_connection(address).close()
+            time.sleep(0.005)
+    try:
+        path = "/db/transaction/" + post("/db/transaction")["transaction"]
+    except ConnectionError:
+        pytest.skip("the machine was too slow for a last request")
+    time.sleep(0.5)
+    post(path, INSERT)
+    post(path + "/commit")
+    node.exits_with(0, "server stopped")
 
 
 def test_writes_behind_a_long_statement_go_to_the_next_leader(cluster):

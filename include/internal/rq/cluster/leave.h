@@ -6,8 +6,9 @@
 
 /* user, password: of -join-as; user NULL: none; borrowed until done(). done() is called exactly
  * once, in a later turn. rc is 0 if the leader has removed this node, or if the node is the only
- * member. */
+ * member. transfers: a leader first tries to transfer its leadership. */
 int leave_start(struct env *e, struct node *n, const char *user, const char *password,
-                void (*done)(void *ctx, int rc, const char *why), void *ctx) MUST_USE;
+                bool transfers, void (*done)(void *ctx, int rc, const char *why),
+                void *ctx) MUST_USE;
 
 #endif
