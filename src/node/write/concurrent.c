@@ -102,7 +102,7 @@ static void forget(struct node *n, struct concurrent_transaction *t)
     mem_free(t);
 }
 
-/* Forgets the transactions of terms before `term`, and those that are abandoned. */
+/* Forgets the transactions of terms before `term`, those that are abandoned, and those of dropped databases. */
 static void forget_before(struct node *n, uint64_t term)
 {
     const uint64_t limit_ns = n->config.transaction.abandoned_ms * ENV_MS_NS;
@@ -112,7 +112,12 @@ static void forget_before(struct node *n, uint64_t term)
         for (struct list *l = all->next, *next; l != all; l = next) {
             struct concurrent_transaction *t = TRANSACTION_OF(l);
             next = l->next;
-            if (t->state.term < term || env_now_ns(n->env) - t->seen_ns > limit_ns)
+            /* The catalog of a later leader may still lack a new database. */
+            const bool is_dropped = t->state.database_id != WIRE_DEFAULT_ID &&
+                                    n->view.role == RAFT_LEADER &&
+                                    n->routed_index >= n->view.term_start_index &&
+                                    !catalog_find_id(&n->catalog, t->state.database_id);
+            if (is_dropped || t->state.term < term || env_now_ns(n->env) - t->seen_ns > limit_ns)
                 forget(n, t);
         }
     }

@@ -261,6 +261,7 @@ struct writer_holder {
     bool is_resumable;      /* its node has the record of all its steps */
     bool keeps_writer;      /* it is not concurrent, or a replay would probably fail */
     uint64_t cost_ns;       /* of a replay */
+    uint64_t paused_ns;     /* its pauses that have ended while others waited */
     uint64_t idle_limit_ns; /* while others wait */
 
     /* concurrent.c */

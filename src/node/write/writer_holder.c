@@ -219,7 +219,7 @@ void writer_holder_begin(const struct request_pending *req)
     holder->of_program = f->kind == WIRE_PAGES;
     holder->serial = f->replay.serial;
     holder->is_resumable = holder->keeps_writer = false;
-    holder->cost_ns = 0;
+    holder->cost_ns = holder->paused_ns = 0;
     holder->idle_limit_ns = d->node->config.transaction.idle_ms * ENV_MS_NS;
     holder->sending_until_ns = 0;
     holder->began_ns = holder->idle_ns = env_now_ns(d->env);

@@ -5,7 +5,8 @@
  * writes wait, that happens
  *
  *   at once                       to a concurrent transaction that is cheap to replay
- *   after twice that cost idle    to any other concurrent transaction
+ *   after pauses that add up to   to any other concurrent transaction
+ *   twice the cost of its replay
  *   after -tx-lock-idle           if it is not concurrent, or has a reason to keep the writer
  *
  * So replays take at most about half as long as the pauses that they make available to others. */
@@ -44,6 +45,8 @@ void writer_step_begin(struct database *d, uint32_t concurrent_count)
     s->receipt_bytes = 0;
     s->is_suspended = false;
     s->cost_ns = holder->cost_ns;
+    if (writer_holder_has_waiters(d))
+        holder->paused_ns += env_now_ns(d->env) - holder->idle_ns;
     if (!f->replay.concurrent || !concurrent_step_begin(req, &s->db))
         holder->keeps_writer = true;
     /* A rollback within this job saves another job. */
@@ -98,7 +101,9 @@ static uint64_t idle_limit_ns(const struct database *d)
 
     if (!holder->is_resumable || holder->keeps_writer)
         return limit_ns;
-    return holder->cost_ns <= CHEAP_NS ? 0 : min_u64(2 * holder->cost_ns, limit_ns);
+    if (holder->cost_ns <= CHEAP_NS || holder->paused_ns >= 2 * holder->cost_ns)
+        return 0;
+    return min_u64(2 * holder->cost_ns - holder->paused_ns, limit_ns);
 }
 
 void writer_step_end(struct database *d)
