@@ -28,6 +28,8 @@ _Static_assert(LIMIT_STREAMS <= 1 << 16, "a baton has four digits for the slot")
 /* After the end of a transaction, clients still send ROLLBACK or `close`, or use stored texts. */
 enum { ACTIVE_MS = 1000 };
 
+enum { CONFLICTS_MAX = 64, CONFLICT_MS = 10 * 1000 };
+
 struct api_streams {
     struct api *api;
     uint16_t start;            /* random; only selects the text of an error */
@@ -36,6 +38,10 @@ struct api_streams {
     size_t text_bytes; /* size of the stored texts of all streams */
     struct list idle;  /* ordered by idle time, longest first */
     struct env_timer timer;
+    struct conflict {
+        uint64_t first_request, until_ns;
+    } conflicts[CONFLICTS_MAX]; /* a ring */
+    uint32_t next_conflict;
 };
 
 void api_stream_close(struct api_stream *s)
@@ -282,6 +288,24 @@ bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id,
 {
     return exceeds_share(a->streams, database_id, record_bytes_of, a->bytes.transactions, more,
                          a->limits.all_record_bytes);
+}
+
+void api_streams_conflict_note(struct api *a, uint64_t first_request)
+{
+    struct api_streams *all = a->streams;
+
+    all->conflicts[all->next_conflict++ % CONFLICTS_MAX] =
+        (struct conflict){first_request, env_now_ns(a->env) + CONFLICT_MS * ENV_MS_NS};
+}
+
+bool api_streams_had_conflict(const struct api *a, uint64_t first_request)
+{
+    const struct conflict *all = a->streams->conflicts;
+
+    for (const struct conflict *c = all; c < all + CONFLICTS_MAX; c++)
+        if (c->first_request == first_request && env_now_ns(a->env) < c->until_ns)
+            return true;
+    return false;
 }
 
 int api_stream_open(const struct api_request *r, bool fixed, struct api_stream **out)

@@ -40,6 +40,9 @@ int api_stream_open(const struct api_request *r, bool fixed, struct api_stream *
 bool api_stream_may_begin(const struct api_stream *s);
 /* Returns true if the transactions of a database may not keep `more` bytes of records. */
 bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id, size_t more);
+/* The node remembers for some seconds with which first requests deferred transactions had conflicts. */
+void api_streams_conflict_note(struct api *a, uint64_t first_request);
+bool api_streams_had_conflict(const struct api *a, uint64_t first_request);
 /* Makes the stream idle. It gets a new baton unless it is fixed. */
 void api_stream_keep(struct api_stream *s);
 /* Returns the idle stream with this baton, which is in use from now on; NULL: there is none, other

@@ -3,6 +3,7 @@
 #include "api_stream.h"
 
 #include <rq/util/clamp.h>
+#include <rq/util/prng.h>
 #include <rq/util/probe.h>
 #include <rq/util/text.h>
 #include <rq/wire/replay.h>
@@ -237,6 +238,8 @@ static void fail(struct api_transaction *t, enum api_transaction_state state, co
 /* The request has ended the transaction with the error in *a. Adapts *a for the client. */
 static void fail_by(struct api_transaction *t, struct node_answer *a)
 {
+    if (a->rc == ERR_ABORTED && t->may_skip_snapshot && t->state != API_TRANSACTION_READING)
+        api_streams_conflict_note(t->api, t->first_request);
     fail(t, API_TRANSACTION_ABORTED, a->reason ? a->reason : err_text_of(a->rc));
     if (a->rc == ERR_ABORTED && a->text)
         (void)err_set(&t->why, 0, "%s", a->text); /* it states the consequence already */
@@ -440,7 +443,10 @@ static void step_executed(struct api_transaction *t, struct node_answer *a)
     if (a->receipt_bytes > 0) {
         a->body.len -= a->receipt_bytes;
         receipt = slice_of(a->body.data + a->body.len, a->receipt_bytes);
-        t->is_concurrent |= wire_receipt_get(receipt, &how) == 0 && how.concurrent;
+    }
+    if (wire_receipt_get(receipt, &how) == 0 && how.concurrent) {
+        t->may_skip_snapshot |= how.on_snapshot;
+        t->is_concurrent |= !how.on_snapshot;
     }
     if (t->step.kind != WIRE_STEP_COMMIT && api_transaction_is_open(t))
         api_transaction_record_append(t, buf_slice(&t->pending.request->conn->payload), receipt);
@@ -470,8 +476,10 @@ static void read_replied(void *ctx, const struct node_answer *answer)
 {
     struct api_transaction *t = ctx;
     struct node_answer a = *answer;
-    const struct api_transaction_request ask = pending_end(t, &a);
 
+    if (t->step.kind == WIRE_STEP_SNAPSHOT && step_repeat(t, &a)) /* it needs the leader's index */
+        return;
+    const struct api_transaction_request ask = pending_end(t, &a);
     if (t->state == API_TRANSACTION_ABORTED) {
         node_snapshot_release(t->api->node, t->number); /* the abort could not, during the read */
     } else if (a.rc) {
@@ -537,13 +545,26 @@ struct api_transaction_statements api_transaction_statements_of(struct slice pay
     return s;
 }
 
+/* Only the leader can let concurrent transactions take turns, and it does not see the reads of a
+ * snapshot. So after a conflict, deferred transactions with the same first request begin on the writer. */
+static bool reads_snapshot(struct api_transaction *t, struct slice payload)
+{
+    enum { HASHED_BYTES = 4096 };
+
+    if (t->mode != SQL_TRANSACTION_DEFERRED)
+        return t->mode == SQL_TRANSACTION_READ;
+    if (t->state != API_TRANSACTION_NEW)
+        return true;
+    t->first_request =
+        prng_hash(prng_mix(t->database_id, 0), payload.data, min_u64(payload.len, HASHED_BYTES));
+    t->may_skip_snapshot = api_streams_had_conflict(t->api, t->first_request);
+    return !t->may_skip_snapshot;
+}
+
 bool api_transaction_execute(struct api_transaction *t, const struct api_transaction_request *ask,
                              const struct api_transaction_statements *statements,
                              struct node_answer *now)
 {
-    const bool has_snapshot =
-        t->mode == SQL_TRANSACTION_DEFERRED || t->mode == SQL_TRANSACTION_READ;
-
     if (refuses(t, now))
         return false;
     t->step.statement_count = statements->count;
@@ -552,7 +573,7 @@ bool api_transaction_execute(struct api_transaction *t, const struct api_transac
     (void)text_copy(t->last_statement, sizeof(t->last_statement), statements->last);
     if (t->state == API_TRANSACTION_WRITING)
         return step_submit(t, ask, WIRE_STEP_CONTINUE, now);
-    if (statements->writes || !has_snapshot)
+    if (statements->writes || !reads_snapshot(t, buf_slice(&ask->request->conn->payload)))
         return writer_acquire(t, ask, now);
     return step_submit(t, ask,
                        t->state == API_TRANSACTION_NEW ? WIRE_STEP_SNAPSHOT : WIRE_STEP_READ, now);

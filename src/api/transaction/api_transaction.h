@@ -51,6 +51,8 @@ struct api_transaction {
     struct wire_session *session; /* borrowed until api_transaction_end */
     uint64_t begin_index;         /* see wire_forward; set by the caller if COMMIT can have a key */
     int64_t snapshot_wall_ns;
+    uint64_t first_request; /* mode deferred: a hash of it and of the database */
+    bool may_skip_snapshot; /* its database has concurrent transactions, as a read has shown */
     struct api_transaction_record {
         struct buf steps;       /* rq/wire/replay.h */
         bool is_complete;       /* otherwise `steps` is empty, and stays so */

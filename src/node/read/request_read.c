@@ -318,8 +318,9 @@ static bool read_keep(struct request_pending *req)
                !request_quota_has_share(d->node, d->read.parts_count, d->node->read.parts_count,
                                         parts_max(d->node))) {
         request_pending_fail(req, ERR_FULL,
-                             req->args.f.step ? "too many transactions are reading, try again"
-                                              : "too many large results are being read, try again");
+                             req->args.f.step
+                                 ? "too many transactions are reading (-db-max-ro-conns), try again"
+                                 : "too many large results are being read, try again");
     } else {
         if (!req->read.keeps_connection) {
             d->read.parts_count++;

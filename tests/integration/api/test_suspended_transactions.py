@@ -342,6 +342,24 @@ def test_plain_writes_do_not_starve_a_transaction(db, pool, sql):
     writer.result()
 
 
+def test_deferred_transactions_take_turns_too(db):
+    def attempts(_):
+        for count in range(1, 20):
+            with contextlib.suppress(RolledBack):
+                t = db.begin("deferred")
+                [[n]] = t(READ)
+                time.sleep(0.1)
+                t("UPDATE counters SET n=? WHERE id=1", n + 1)
+                t.commit()
+                return count
+        return 20
+
+    db.change(settings={"concurrent_transactions": True})
+    with concurrent.futures.ThreadPoolExecutor(12) as pool:
+        assert max(pool.map(attempts, range(12))) <= 6
+    assert db(READ) == [[12]]
+
+
 # ---- failures of nodes ----
 
 def test_the_leader_is_killed(cluster):

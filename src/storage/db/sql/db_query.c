@@ -173,9 +173,12 @@ static int text_run(struct db_reader *r, struct slice sql, bool *ok)
 
 static struct db_sink *step_begin(struct db_reader *r, const struct db_query *q)
 {
-    const struct wire_receipt how = {.on_snapshot = true,
-                                     .qualify_columns = q->qualify_columns,
-                                     .wall_ns = q->step->snapshot_wall_ns};
+    const struct wire_receipt how = {
+        .on_snapshot = true,
+        .concurrent =
+            db_settings_published(&r->db->files).concurrent_transactions == WIRE_SWITCH_ON,
+        .qualify_columns = q->qualify_columns,
+        .wall_ns = q->step->snapshot_wall_ns};
 
     return db_results_record(&r->results, q->step, how, q->sink);
 }

@@ -191,7 +191,6 @@ struct db_sink *db_results_record(struct db_results *r, struct db_recording *rec
                                   struct wire_receipt how, struct db_sink *client)
 {
     how.serial = recording->replay.serial;
-    how.concurrent = recording->replay.concurrent;
     how.has_outcomes = client->ops->outcome != NULL;
     *r = (struct db_results){.sink = {&ops, client->untimed},
                              .client = client,

@@ -68,6 +68,7 @@ struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
         return db_results_compare(&r->results, &recording->replay.seed, receipt);
     const struct wire_receipt how = {.qualify_columns = req->qualify_columns,
                                      .describe = req->describe,
+                                     .concurrent = concurrent,
                                      .wall_ns = d->writer.wall_ns};
     return db_results_record(&r->results, recording, how, req->sink);
 }
