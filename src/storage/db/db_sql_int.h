@@ -285,6 +285,9 @@ int db_settings_apply(sqlite3 *conn, uint32_t from, uint32_t to);
 /* Up to this length, a text with several statements is prepared and looked up as a whole. */
 enum { DB_SHORT_TEXT_BYTES = 1024 };
 
+/* What the subqueries, joins and LIMIT of a write decide: which rows change, or also their values. */
+enum db_queried { DB_QUERIED_NOTHING, DB_QUERIED_ROWS, DB_QUERIED_VALUES };
+
 struct db_stmt {
     struct list link; /* LRU: newest last */
     struct db_stmt *bucket_next;
@@ -296,7 +299,8 @@ struct db_stmt {
     bool defines;    /* may create or rename a view or a virtual table */
     bool triggers, trigger_selects, calls_changes;
     struct db_stmt_write { /* read from its text when it is first needed */
-        bool is_known, selects;
+        bool is_known;
+        enum db_queried queried;
         uint64_t table; /* a hash of the name */
     } write;
     bool calls_volatile;        /* cached result of db_extensions_volatile_in */
@@ -327,9 +331,9 @@ void db_stmts_used(struct db_stmts *c, struct db_stmt *s); /* marks s as most re
  * Returns a SQLite code. */
 int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct db_stmt **out,
                      struct slice *tail);
-/* For an INSERT, UPDATE or DELETE. The first returns true if it has a query, FROM or LIMIT of its own.
- * The second returns true for its table, and not for those of triggers or of a virtual table's module. */
-bool db_stmt_selects(struct db_stmt *s);
+/* These two are for an INSERT, UPDATE or DELETE, without its triggers. The second returns true for its
+ * table, and for the one in which a full-text table keeps its content. */
+enum db_queried db_stmt_queried(struct db_stmt *s);
 bool db_stmt_writes_to(struct db_stmt *s, const char *table);
 void db_stmt_release(struct db_stmt *s); /* reset and unbind; finalised unless cached */
 

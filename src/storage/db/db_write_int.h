@@ -114,7 +114,6 @@ struct db_rowids {
     } positions[WIRE_RESERVATIONS_MAX];
     uint32_t position_count;
     uint32_t last_table; /* for which the step has got a rowid */
-    bool has_generated;  /* a statement of the open transaction has got one, outside of triggers */
 };
 int db_rowids_install(struct db_rowids *r, sqlite3 *conn); /* returns 0 or ERR_NOMEM */
 void db_rowids_watch(struct db *d, bool on); /* the changed rows of a concurrent step */

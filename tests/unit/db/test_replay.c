@@ -380,12 +380,18 @@ static void test_sql_that_relies_on_the_order_of_rowids_conflicts(void **state)
         "WITH m(i) AS (SELECT max(id) FROM t) DELETE FROM [t] WHERE id IN (SELECT i FROM m)",
         "DELETE FROM t ORDER BY id DESC LIMIT 1",
         "INSERT INTO chained VALUES(1)",
+        "WITH m AS (SELECT max(id) FROM t) UPDATE t SET n=id WHERE id IN m",
+        "INSERT INTO words SELECT max(id) FROM t",
+        "INSERT INTO front SELECT max(id) FROM t",
     };
 
     (void)state;
     needs_hook();
     (void)other("CREATE TABLE chained(x); CREATE TRIGGER link AFTER INSERT ON chained BEGIN"
-                " INSERT INTO a(n) SELECT max(id) FROM t; END");
+                " INSERT INTO a(n) SELECT max(id) FROM t; END;"
+                "CREATE VIRTUAL TABLE words USING fts5(x); CREATE VIEW front AS SELECT 1 x;"
+                "CREATE TRIGGER behind INSTEAD OF INSERT ON front BEGIN"
+                " INSERT INTO a(n) VALUES(-new.x); END");
     for (size_t i = 0; i < sizeof(statements) / sizeof(statements[0]); i++) {
         for (int overtaken = 0; overtaken <= 1; overtaken++) {
             (void)step(&ann, "INSERT INTO t(n) VALUES(random())");
@@ -522,6 +528,16 @@ static void test_random_names_of_columns_are_no_conflict(void **state)
     (void)step(&ann, "SELECT * FROM (SELECT 1 x, 2 x, 3 x, 4 x, 5 x, 6 x, 7 x)");
     (void)other("CREATE TABLE prepares_again(x)");
     commit(&ann);
+}
+
+static void test_a_counter_may_be_found_by_a_query(void **state)
+{
+    (void)state;
+    (void)other("INSERT INTO t VALUES(1, 5)");
+    (void)step(&ann, "UPDATE t SET n=n+1 WHERE id=(SELECT min(id) FROM t)");
+    (void)other("UPDATE t SET n=n+1");
+    commit(&ann);
+    assert_string_equal(rows("t"), "17");
 }
 
 static void test_root_pages_can_move(void **state)
@@ -672,6 +688,7 @@ int main(void)
         TEST(test_a_reservation_stays_with_its_table),
         TEST(test_each_rowid_of_a_statement_counts_as_seen),
         TEST(test_random_names_of_columns_are_no_conflict),
+        TEST(test_a_counter_may_be_found_by_a_query),
         TEST(test_root_pages_can_move),
         TEST(test_only_the_execution_that_commits_leaves_a_trace),
         TEST(test_a_malformed_record_changes_nothing),

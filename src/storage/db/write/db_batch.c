@@ -528,7 +528,6 @@ static int transaction_open(struct db *d, struct db_batch *b, struct err_text *w
 
     ASSERT(resumes || req->step == WIRE_STEP_BEGIN || req->step == WIRE_STEP_COMMIT);
     db_undo_save(d, &d->writer.held);
-    d->writer.replay.rowids.has_generated = false;
     const int rc = resumes || req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
     if (rc || !resumes)
         return rc;

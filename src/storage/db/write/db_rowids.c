@@ -86,25 +86,37 @@ static void report(void *hook, sqlite3_int64 rowid)
 {
     struct db_rowids *r = hook;
 
-    if (!r->step)
-        return;
-    r->has_generated = true;
-    db_results_add_rowid(results_of(r), rowid);
+    if (r->step)
+        db_results_add_rowid(results_of(r), rowid);
 }
 
-/* Returns true if a query has selected this row or computed its values, and may have relied on the
- * order of generated rowids. A plain UPDATE of a counter has not. */
-static bool may_depend_on_order(struct db_rowids *r, sqlite3 *conn, int operation,
-                                const char *table)
+/* Returns what a query has decided about this row. It may have relied on the order of rowids or of
+ * times. A plain UPDATE of a counter has no query. */
+static enum db_queried queried_of(struct db_rowids *r, sqlite3 *conn, int operation,
+                                  const char *table)
 {
     const struct db_run *run = results_of(r)->run;
     struct db_stmt *s = run ? run->at.stmt : NULL;
 
     if (!s || !s->is_dml)
-        return false;
-    if (sqlite3_preupdate_depth(conn) > 0)
-        return s->trigger_selects && operation == SQLITE_INSERT && table_of(table) == r->last_table;
-    return r->has_generated && db_stmt_selects(s) && db_stmt_writes_to(s, table);
+        return DB_QUERIED_NOTHING;
+    if (sqlite3_preupdate_depth(conn) == 0)
+        return db_stmt_writes_to(s, table) ? db_stmt_queried(s) : DB_QUERIED_NOTHING;
+    /* The updates of triggers are mostly counters. The statement may write to a view. */
+    const bool is_computed = db_stmt_queried(s) == DB_QUERIED_VALUES ||
+                             (s->trigger_selects && table_of(table) == r->last_table);
+    return operation == SQLITE_INSERT && is_computed ? DB_QUERIED_VALUES : DB_QUERIED_NOTHING;
+}
+
+static void values_add(struct db_results *results, sqlite3 *conn, int operation)
+{
+    for (int i = 0; i < sqlite3_preupdate_count(conn); i++) {
+        sqlite3_value *value;
+        const int rc = operation == SQLITE_DELETE ? sqlite3_preupdate_old(conn, i, &value)
+                                                  : sqlite3_preupdate_new(conn, i, &value);
+        if (rc == SQLITE_OK)
+            db_results_add_value(results, value);
+    }
 }
 
 static void on_row(void *ctx, sqlite3 *conn, int operation, const char *schema, const char *table,
@@ -112,14 +124,13 @@ static void on_row(void *ctx, sqlite3 *conn, int operation, const char *schema, 
 {
     struct db *d = ctx;
     struct db_replay *replay = &d->writer.replay;
-    sqlite3_value *value;
+    const enum db_queried queried = queried_of(&replay->rowids, conn, operation, table);
+    const int64_t rowid = operation == SQLITE_INSERT ? new_rowid : old_rowid; /* 0: it has none */
 
-    if (may_depend_on_order(&replay->rowids, conn, operation, table)) {
-        db_results_add_rowid(&replay->results, operation == SQLITE_INSERT ? new_rowid : old_rowid);
-        for (int i = 0; operation != SQLITE_DELETE && i < sqlite3_preupdate_count(conn); i++)
-            if (sqlite3_preupdate_new(conn, i, &value) == SQLITE_OK)
-                db_results_add_value(&replay->results, value);
-    }
+    if (queried != DB_QUERIED_NOTHING)
+        db_results_add_rowid(&replay->results, rowid);
+    if (queried == DB_QUERIED_VALUES || (queried == DB_QUERIED_ROWS && rowid == 0))
+        values_add(&replay->results, conn, operation);
     if (d->capture)
         db_capture_row(d->capture, conn, operation, schema, table, old_rowid, new_rowid);
 }
