@@ -77,7 +77,7 @@ static void test_a_record_returns_its_steps(void **state)
         assert_int_equal(r.wall_ns, -5);
         assert_true(slice_equal_str(r.digests, digest));
         assert_int_equal(r.rowids.len, WIRE_ROWID_BYTES);
-        assert_int_equal(wire_rowid_at(r.rowids, 0).root, UINT32_MAX);
+        assert_int_equal(wire_rowid_at(r.rowids, 0).table, UINT32_MAX);
         assert_int_equal(wire_rowid_at(r.rowids, 0).rowid, INT64_MIN + 1);
     }
     assert_int_equal(record.len, 0);
