@@ -131,8 +131,9 @@ void node_counters_get(const struct node *n, struct node_counters *out)
         return; /* the job that opens the node is writing the rest */
     EACH_DATABASE (n, d) {
         node_counters_add(d, out);
-        out->writers.waiting +=
-            list_length(&d->write.queue) + list_length(&d->write.holder.waiting);
+        out->writers.waiting += list_length(&d->write.queue) +
+                                list_length(&d->write.holder.waiting) +
+                                list_length(&d->write.holder.blocked);
         out->writers.held += d->write.holder.transaction != 0;
     }
     out->databases.count = n->catalog.count - 1; /* /status has `default` elsewhere */

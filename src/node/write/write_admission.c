@@ -224,7 +224,7 @@ static enum write_delay present_delay(const struct database *d)
 
     if ((has_queued || has_begun) && w->writer_delay != DELAY_NONE)
         return w->writer_delay;
-    if (has_queued && w->holder.transaction)
+    if ((has_queued && w->holder.transaction) || !list_empty(&w->holder.blocked))
         return DELAY_TRANSACTION;
     if (has_queued)
         return DELAY_WRITER;
