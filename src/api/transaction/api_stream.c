@@ -298,6 +298,15 @@ void api_streams_conflict_note(struct api *a, uint64_t first_request)
         (struct conflict){first_request, env_now_ns(a->env) + CONFLICT_MS * ENV_MS_NS};
 }
 
+void api_streams_conflict_forget(struct api *a, uint64_t first_request)
+{
+    struct conflict *all = a->streams->conflicts;
+
+    for (struct conflict *c = all; c < all + CONFLICTS_MAX; c++)
+        if (c->first_request == first_request)
+            c->until_ns = 0;
+}
+
 bool api_streams_had_conflict(const struct api *a, uint64_t first_request)
 {
     const struct conflict *all = a->streams->conflicts;

@@ -42,6 +42,7 @@ bool api_stream_may_begin(const struct api_stream *s);
 bool api_streams_records_exceed_share(const struct api *a, uint64_t database_id, size_t more);
 /* The node remembers for some seconds with which first requests deferred transactions had conflicts. */
 void api_streams_conflict_note(struct api *a, uint64_t first_request);
+void api_streams_conflict_forget(struct api *a, uint64_t first_request);
 bool api_streams_had_conflict(const struct api *a, uint64_t first_request);
 /* Makes the stream idle. It gets a new baton unless it is fixed. */
 void api_stream_keep(struct api_stream *s);

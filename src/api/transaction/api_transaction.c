@@ -220,6 +220,9 @@ void api_transaction_end(struct api_transaction *t)
     if (api_transaction_is_open(t))
         move(t, t->state == API_TRANSACTION_COMMITTING ? API_TRANSACTION_UNKNOWN
                                                        : API_TRANSACTION_ABORTED);
+    /* Transactions that only read begin with this request too, and a snapshot spares them conflicts. */
+    if (t->may_skip_snapshot && !t->has_written)
+        api_streams_conflict_forget(t->api, t->first_request);
     env_timer_disarm(&t->step.pause);
     ASSERT(buf_len(&t->record.steps) == 0);
     ASSERT(t->api->transaction_count > 0);
@@ -238,7 +241,7 @@ static void fail(struct api_transaction *t, enum api_transaction_state state, co
 /* The request has ended the transaction with the error in *a. Adapts *a for the client. */
 static void fail_by(struct api_transaction *t, struct node_answer *a)
 {
-    if (a->rc == ERR_ABORTED && t->may_skip_snapshot && t->state != API_TRANSACTION_READING)
+    if (a->rc == ERR_ABORTED && t->may_skip_snapshot && t->has_written)
         api_streams_conflict_note(t->api, t->first_request);
     fail(t, API_TRANSACTION_ABORTED, a->reason ? a->reason : err_text_of(a->rc));
     if (a->rc == ERR_ABORTED && a->text)
@@ -568,6 +571,7 @@ bool api_transaction_execute(struct api_transaction *t, const struct api_transac
     if (refuses(t, now))
         return false;
     t->step.statement_count = statements->count;
+    t->has_written |= statements->writes;
     /* For /status. */
     t->statement_count += statements->count;
     (void)text_copy(t->last_statement, sizeof(t->last_statement), statements->last);

@@ -53,6 +53,7 @@ struct api_transaction {
     int64_t snapshot_wall_ns;
     uint64_t first_request; /* mode deferred: a hash of it and of the database */
     bool may_skip_snapshot; /* its database has concurrent transactions, as a read has shown */
+    bool has_written;       /* it has sent a statement that writes */
     struct api_transaction_record {
         struct buf steps;       /* rq/wire/replay.h */
         bool is_complete;       /* otherwise `steps` is empty, and stays so */

@@ -358,6 +358,10 @@ def test_deferred_transactions_take_turns_too(db):
     with concurrent.futures.ThreadPoolExecutor(12) as pool:
         assert max(pool.map(attempts, range(12))) <= 6
     assert db(READ) == [[12]]
+    db.begin("deferred", READ).commit()
+    reader = db.begin("deferred", READ)  # has its snapshot again
+    db(INCREMENT)
+    reader.commit()
 
 
 # ---- failures of nodes ----
