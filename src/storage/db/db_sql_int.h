@@ -288,6 +288,13 @@ enum { DB_SHORT_TEXT_BYTES = 1024 };
 /* What the subqueries, joins and LIMIT of a write decide: which rows change, or also their values. */
 enum db_queried { DB_QUERIED_NOTHING, DB_QUERIED_ROWS, DB_QUERIED_VALUES };
 
+enum { DB_TABLE_SET_MAX = 16 };
+struct db_table_set {
+    uint32_t tables[DB_TABLE_SET_MAX]; /* db_table_hash */
+    uint32_t count;
+    bool has_all; /* there are more, or they are unknown */
+};
+
 struct db_stmt {
     struct list link; /* LRU: newest last */
     struct db_stmt *bucket_next;
@@ -305,6 +312,8 @@ struct db_stmt {
     } write;
     bool calls_volatile;        /* cached result of db_extensions_volatile_in */
     unsigned examined_prepares; /* how often SQLite had prepared it then; 0: there is no result */
+    bool has_ordered;
+    struct db_table_set ordered; /* cached by db_rowid_order_find */
     int param_count, column_count;
     bool cached;
     size_t bytes; /* cached: its memory when it was prepared */
@@ -335,6 +344,8 @@ int db_stmts_prepare(struct db_stmts *c, sqlite3 *conn, struct slice sql, struct
  * table, and for the one in which a full-text table keeps its content. */
 enum db_queried db_stmt_queried(struct db_stmt *s);
 bool db_stmt_writes_to(struct db_stmt *s, const char *table);
+/* Prepares EXPLAIN for a statement that is neither EXPLAIN nor PRAGMA. Returns a SQLite code. */
+int db_stmt_explain(const struct db_stmt *s, sqlite3_stmt **program);
 void db_stmt_release(struct db_stmt *s); /* reset and unbind; finalised unless cached */
 
 /* ---- parameters (db_bind.c) ------------------------------------------------------------------ */
@@ -446,13 +457,14 @@ struct db_run {
     struct db_sink *sink; /* NULL: results are discarded */
     uint64_t deadline_ns;
     const char *timeout_text;
-    const char *rebuild_prefix;  /* see db_config */
-    struct db_session *session;  /* NULL: SQLite's own counters are used */
-    struct db_capture *capture;  /* NULL: a read, or changes are not captured */
-    bool *schema_touched;        /* set after a statement that is not plain; may be NULL */
-    bool *plans_changed;         /* set after a change of anything but rows of users; may be NULL */
-    struct db_results *recorded; /* made unrepeatable by a volatile function; may be NULL */
-    bool in_transaction;         /* stop if the enclosing transaction ends */
+    const char *rebuild_prefix; /* see db_config */
+    struct db_session *session; /* NULL: SQLite's own counters are used */
+    struct db_capture *capture; /* NULL: a read, or changes are not captured */
+    bool *schema_touched;       /* set after a statement that is not plain; may be NULL */
+    bool *plans_changed;        /* set after a change of anything but rows of users; may be NULL */
+    struct db_table_set *ordered; /* see db_rowid_order_find; may be NULL */
+    struct db_results *recorded;  /* made unrepeatable by a volatile function; may be NULL */
+    bool in_transaction;          /* stop if the enclosing transaction ends */
     bool stopped;             /* the run has stopped because of in_transaction or as_autocommit */
     bool as_autocommit;       /* also stop if a failed statement may not have been undone */
     bool dump;                /* statements that only dumps contain are accepted */
@@ -485,6 +497,14 @@ void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, b
 int db_run_resume(struct db_run *r, uint64_t paused_ns, bool *ok);
 void db_run_end(struct db_run *r);        /* abandons a paused run */
 bool db_run_late(const struct db_run *r); /* the deadline has passed, or env_halted */
+
+/* ---- SQL that relies on the order of rowids (db_rowid_order.c) ------------------------------- */
+
+uint32_t db_table_hash(const char *name);
+bool db_table_set_has(const struct db_table_set *set, uint32_t table);
+void db_table_set_add(struct db_table_set *set, uint32_t table);
+/* Adds the tables whose rowids r->at.stmt compares by order to *r->ordered. */
+void db_rowid_order_find(const struct db_run *r);
 
 /* ---- results of a step of a transaction (db_results.c) -------------------------------------- */
 

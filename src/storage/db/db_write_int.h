@@ -113,10 +113,17 @@ struct db_rowids {
         uint32_t table, next; /* where the search in `replayed` continues for this table */
     } positions[WIRE_RESERVATIONS_MAX];
     uint32_t position_count;
+    struct db_rowids_order {           /* tables of the open transaction */
+        struct db_table_set compared;  /* it compares their rowids by order */
+        struct db_table_set overtaken; /* a replay has inserted below their highest rowid */
+    } order;
     uint32_t last_table; /* for which the step has got a rowid */
 };
 int db_rowids_install(struct db_rowids *r, sqlite3 *conn); /* returns 0 or ERR_NOMEM */
 void db_rowids_watch(struct db *d, bool on); /* the changed rows of a concurrent step */
+/* Call it after each text. Returns false if the transaction relies on an order of rowids that does not
+ * hold. If it relies on one that still holds, it keeps the writer. */
+bool db_rowids_order_check(struct db_rowids *r);
 void db_rowids_reserve(struct db_rowids *r, const struct wire_reservations *reserved);
 void db_rowids_begin(struct db_rowids *r, struct db_step *step, struct slice replayed);
 void db_rowids_end(struct db_rowids *r, struct buf *receipt); /* ends the receipt, unless NULL */

@@ -540,6 +540,45 @@ static void test_a_counter_may_be_found_by_a_query(void **state)
     assert_string_equal(rows("t"), "17");
 }
 
+/* All these statements have the same result after the other client's insert. */
+static void test_a_comparison_of_rowids_needs_their_order(void **state)
+{
+    static const struct {
+        const char *sql;
+        bool needs_order;
+    } cases[] = {
+        {"SELECT count(*) FROM ledger NOT INDEXED WHERE id <= last_insert_rowid()", true},
+        {"SELECT id FROM ledger WHERE id < last_insert_rowid() ORDER BY id DESC LIMIT 1", true},
+        {"SELECT count(*) FROM ledger WHERE x=1 AND id BETWEEN 0 AND last_insert_rowid()", true},
+        {"SELECT count(*) FROM ledger WHERE y=1 AND id <= last_insert_rowid()", true},
+        {"SELECT * FROM earlier", true},
+        {"UPDATE ledger SET x=1 WHERE id=last_insert_rowid()", true}, /* its trigger */
+        {"SELECT id FROM ledger WHERE x > 5 OR y < 0", false},
+        {"SELECT id FROM ledger WHERE y=7 AND x > 0", false},
+        {"UPDATE ledger SET y=y+1 WHERE id=last_insert_rowid() AND y >= 0", false},
+        {"SELECT * FROM t WHERE id < 5", false},
+    };
+
+    (void)state;
+    needs_hook();
+    (void)other("CREATE TABLE ledger(id INTEGER PRIMARY KEY AUTOINCREMENT, x, y);"
+                "CREATE INDEX by_x ON ledger(x); CREATE INDEX by_y ON ledger(y, id);"
+                "CREATE VIEW earlier AS SELECT x FROM ledger WHERE id < 0;"
+                "CREATE TRIGGER balance AFTER UPDATE OF x ON ledger BEGIN UPDATE ledger"
+                " SET y=(SELECT sum(x) FROM ledger WHERE id <= new.id) WHERE id=new.id; END");
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        (void)step(&ann, "INSERT INTO ledger(x, y) VALUES(1, 1)");
+        (void)step(&ann, cases[i].sql);
+        if (ann.step.result.keeps_writer != cases[i].needs_order)
+            fail_msg("%s", cases[i].sql);
+        (void)other("INSERT INTO ledger(x, y) VALUES(1, 1)");
+        if (cases[i].needs_order)
+            expect_conflict(&ann, cases[i].sql);
+        else
+            commit(&ann);
+    }
+}
+
 static void test_root_pages_can_move(void **state)
 {
     (void)state;
@@ -689,6 +728,7 @@ int main(void)
         TEST(test_each_rowid_of_a_statement_counts_as_seen),
         TEST(test_random_names_of_columns_are_no_conflict),
         TEST(test_a_counter_may_be_found_by_a_query),
+        TEST(test_a_comparison_of_rowids_needs_their_order),
         TEST(test_root_pages_can_move),
         TEST(test_only_the_execution_that_commits_leaves_a_trace),
         TEST(test_a_malformed_record_changes_nothing),

@@ -128,7 +128,6 @@ bool db_extensions_volatile_in(const struct db_run *r)
     struct db_stmt *s = r->at.stmt;
     const unsigned prepares =
         (unsigned)sqlite3_stmt_status(s->stmt, SQLITE_STMTSTATUS_REPREPARE, 0) + 1;
-    struct sql_tokens tokens;
     sqlite3_stmt *program = NULL;
 
     ASSERT(db_extensions_have_volatile(r->env));
@@ -136,15 +135,12 @@ bool db_extensions_volatile_in(const struct db_run *r)
         return false;
     if (s->examined_prepares == prepares)
         return s->calls_volatile;
-    sql_tokens_init(&tokens, slice_str(sqlite3_sql(s->stmt)));
-    char *sql = sqlite3_mprintf("EXPLAIN %s", sql_tokens_first(&tokens).text.data);
-    int rc = sql ? sqlite3_prepare_v2(r->conn, sql, -1, &program, NULL) : SQLITE_NOMEM;
+    int rc = db_stmt_explain(s, &program);
     if (rc == SQLITE_OK)
         rc = sqlite3_step(program);
     while (rc == SQLITE_ROW && !is_volatile_call(*env_loaded_code(r->env), program))
         rc = sqlite3_step(program);
     (void)sqlite3_finalize(program);
-    sqlite3_free(sql);
     s->examined_prepares = rc == SQLITE_ROW || rc == SQLITE_DONE ? prepares : 0;
     s->calls_volatile = rc != SQLITE_DONE;
     return s->calls_volatile;

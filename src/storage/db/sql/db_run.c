@@ -319,6 +319,8 @@ static bool statement_begin(struct db_run *r)
     if (may_not_begin(r))
         return fail(r, as_query(r, at->stmt), SQLITE_INTERRUPT, r->timeout_text);
     volatile_check(r);
+    if (r->ordered)
+        db_rowid_order_find(r);
     if (!db_bind(at->stmt, &r->params, at->from, text, sizeof(text)))
         return fail(r, as_query(r, at->stmt), SQLITE_RANGE, text);
     int rc = r->session && at->stmt->triggers && at->stmt->calls_changes

@@ -233,6 +233,18 @@ void db_stmt_release(struct db_stmt *s)
         (void)sqlite3_clear_bindings(s->stmt);
 }
 
+int db_stmt_explain(const struct db_stmt *s, sqlite3_stmt **program)
+{
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, slice_str(sqlite3_sql(s->stmt)));
+    char *sql = sqlite3_mprintf("EXPLAIN %s", sql_tokens_first(&tokens).text.data);
+    const int rc =
+        sql ? sqlite3_prepare_v2(sqlite3_db_handle(s->stmt), sql, -1, program, NULL) : SQLITE_NOMEM;
+    sqlite3_free(sql);
+    return rc;
+}
+
 /* ---- what a statement writes ----------------------------------------------------------------- */
 
 /* Quotes do not count, so a token has the same hash as the name that it stands for. */

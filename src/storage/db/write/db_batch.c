@@ -528,6 +528,7 @@ static int transaction_open(struct db *d, struct db_batch *b, struct err_text *w
 
     ASSERT(resumes || req->step == WIRE_STEP_BEGIN || req->step == WIRE_STEP_COMMIT);
     db_undo_save(d, &d->writer.held);
+    memset(&d->writer.replay.rowids.order, 0, sizeof(d->writer.replay.rowids.order));
     const int rc = resumes || req->step == WIRE_STEP_BEGIN ? db_control(d, DB_BEGIN, NULL) : 0;
     if (rc || !resumes)
         return rc;

@@ -76,7 +76,7 @@ struct db_sink *db_replay_step_begin(struct db *d, const struct db_write *req,
 int db_replay_text_end(struct db *d, struct slice sql)
 {
     struct db_replay *r = &d->writer.replay;
-    const bool is_same = db_results_text_end(&r->results);
+    const bool is_same = db_results_text_end(&r->results) && db_rowids_order_check(&r->rowids);
     const bool has_claim = r->step->recording.replay.concurrent;
     const uint64_t returned_claim = r->returned_claim;
 

@@ -49,15 +49,10 @@ static struct db_results *results_of(struct db_rowids *r)
     return &LIST_ENTRY(r, struct db_replay, rowids)->results;
 }
 
-static uint32_t table_of(const char *name)
-{
-    return (uint32_t)prng_hash(0, name, strlen(name));
-}
-
 static sqlite3_int64 choose(void *hook, const char *name, sqlite3_int64 next, int is_autoincrement)
 {
     struct db_rowids *r = hook;
-    const uint32_t table = table_of(name);
+    const uint32_t table = db_table_hash(name);
     const int64_t unused = above(r->reserved, table, next);
     struct wire_rowid chosen = {table, unused};
 
@@ -73,6 +68,8 @@ static sqlite3_int64 choose(void *hook, const char *name, sqlite3_int64 next, in
     } else if (r->replayed.len / WIRE_ROWID_BYTES == LISTED_MAX) {
         chosen.rowid = next; /* the list is incomplete: do not skip the step's own reservation */
     }
+    if (chosen.rowid < next)
+        db_table_set_add(&r->order.overtaken, table);
     wire_rowid_put(&r->listed, chosen);
     if (!wire_reservations_add(&r->step->reserved, chosen) || r->listed.failed)
         r->step->result.keeps_writer = true;
@@ -104,7 +101,7 @@ static enum db_queried queried_of(struct db_rowids *r, sqlite3 *conn, int operat
         return db_stmt_writes_to(s, table) ? db_stmt_queried(s) : DB_QUERIED_NOTHING;
     /* The updates of triggers are mostly counters. The statement may write to a view. */
     const bool is_computed = db_stmt_queried(s) == DB_QUERIED_VALUES ||
-                             (s->trigger_selects && table_of(table) == r->last_table);
+                             (s->trigger_selects && db_table_hash(table) == r->last_table);
     return operation == SQLITE_INSERT && is_computed ? DB_QUERIED_VALUES : DB_QUERIED_NOTHING;
 }
 
@@ -178,6 +175,19 @@ int db_rowids_install(struct db_rowids *r, sqlite3 *conn)
 }
 
 #endif
+
+bool db_rowids_order_check(struct db_rowids *r)
+{
+    for (uint32_t i = 0; r->step && i < r->step->reserved.count; i++) {
+        const uint32_t table = r->step->reserved.highest[i].table;
+        if (!db_table_set_has(&r->order.compared, table))
+            continue;
+        if (db_table_set_has(&r->order.overtaken, table))
+            return false;
+        r->step->result.keeps_writer = true;
+    }
+    return true;
+}
 
 void db_rowids_reserve(struct db_rowids *r, const struct wire_reservations *reserved)
 {

@@ -1,0 +1,136 @@
+/* db_rowid_order.c — finds the tables whose rowids a statement compares by order, as in
+ * `id <= new.id`. A running balance or a rank of that kind is only right if rows are committed in the
+ * order of their rowids (docs/decisions/0083).
+ *
+ * It reads the program of the statement, which includes its views and triggers
+ * (https://sqlite.org/opcode.html). */
+#include "db_int.h"
+
+enum { OPCODE = 1, P1, P2, P3, P4 }; /* columns of EXPLAIN */
+enum { CURSORS_MAX = 256, LOADS_MAX = 2, LOAD_DISTANCE = 8 };
+
+struct scan {
+    sqlite3 *conn;
+    int roots[CURSORS_MAX]; /* of the table or index of each cursor */
+    int position;           /* number of instructions so far */
+    struct rowid_load {
+        int position, to_register, root;
+    } loads[LOADS_MAX]; /* the latest first */
+    sqlite3_stmt *lookup;
+    struct db_table_set *found;
+};
+
+uint32_t db_table_hash(const char *name)
+{
+    return (uint32_t)prng_hash(0, name, strlen(name));
+}
+
+bool db_table_set_has(const struct db_table_set *set, uint32_t table)
+{
+    for (uint32_t i = 0; i < set->count; i++)
+        if (set->tables[i] == table)
+            return true;
+    return set->has_all;
+}
+
+void db_table_set_add(struct db_table_set *set, uint32_t table)
+{
+    if (db_table_set_has(set, table))
+        return;
+    if (set->count < DB_TABLE_SET_MAX)
+        set->tables[set->count++] = table;
+    else
+        set->has_all = true;
+}
+
+/* Adds the table of a b-tree. key_columns: for an index, only if the last of so many columns is the
+ * rowid; 0: always. */
+static void table_add(struct scan *scan, int root, int key_columns)
+{
+    static const char sql[] =
+        "SELECT tbl_name FROM main.sqlite_schema s WHERE rootpage=?1 AND (?2=0 OR type='table' OR"
+        " (SELECT cid FROM pragma_index_xinfo(s.name) WHERE seqno=?2-1) IN (-1,"
+        " (SELECT max(cid) FROM pragma_table_xinfo(s.tbl_name) c WHERE pk"
+        " HAVING count(*)=1 AND upper(c.type)='INTEGER')))";
+
+    if (root == 0) /* the cursor is of a temporary table */
+        return;
+    int rc =
+        scan->lookup ? SQLITE_OK : sqlite3_prepare_v2(scan->conn, sql, -1, &scan->lookup, NULL);
+    if (rc == SQLITE_OK) {
+        (void)sqlite3_bind_int(scan->lookup, 1, root);
+        (void)sqlite3_bind_int(scan->lookup, 2, key_columns);
+        rc = sqlite3_step(scan->lookup);
+    }
+    if (rc == SQLITE_ROW)
+        db_table_set_add(scan->found, db_table_hash(text_or(
+                                          (const char *)sqlite3_column_text(scan->lookup, 0), "")));
+    else if (rc != SQLITE_DONE)
+        scan->found->has_all = true;
+    (void)sqlite3_reset(scan->lookup);
+}
+
+static void comparison_read(struct scan *scan, int left, int right)
+{
+    for (const struct rowid_load *l = scan->loads; l < scan->loads + LOADS_MAX; l++)
+        if (scan->position - l->position <= LOAD_DISTANCE &&
+            (l->to_register == left || l->to_register == right))
+            table_add(scan, l->root, 0);
+}
+
+static void instruction_read(struct scan *scan, sqlite3_stmt *row)
+{
+    const struct slice opcode =
+        slice_str(text_or((const char *)sqlite3_column_text(row, OPCODE), ""));
+    const int p1 = sqlite3_column_int(row, P1), p2 = sqlite3_column_int(row, P2);
+    const int p3 = sqlite3_column_int(row, P3);
+    int *root = &scan->roots[(unsigned)p1 % CURSORS_MAX];
+
+    scan->position++;
+    if (text_is_one_of(opcode, "OpenRead OpenWrite ReopenIdx")) {
+        *root = p3 == 0 ? p2 : 0;
+    } else if (text_is_one_of(opcode, "OpenEphemeral OpenAutoindex OpenDup VOpen")) {
+        *root = 0;
+    } else if (text_is_one_of(opcode, "SeekLT SeekLE SeekGE SeekGT IdxLT IdxLE IdxGE IdxGT")) {
+        table_add(scan, *root, sqlite3_column_int(row, P4));
+    } else if (text_is_one_of(opcode, "Rowid IdxRowid")) {
+        scan->loads[1] = scan->loads[0];
+        scan->loads[0] = (struct rowid_load){scan->position, p2, *root};
+    } else if (text_is_one_of(opcode, "Lt Le Ge Gt")) {
+        comparison_read(scan, p1, p3);
+    }
+}
+
+static void program_read(sqlite3 *conn, struct db_stmt *s)
+{
+    struct scan scan = {.conn = conn, .found = &s->ordered};
+    sqlite3_stmt *program = NULL;
+    int rc = db_stmt_explain(s, &program);
+
+    if (rc == SQLITE_OK)
+        while ((rc = sqlite3_step(program)) == SQLITE_ROW)
+            instruction_read(&scan, program);
+    s->ordered.has_all |= rc != SQLITE_DONE;
+    (void)sqlite3_finalize(scan.lookup);
+    (void)sqlite3_finalize(program);
+}
+
+/* A change of the schema empties the writer's cache, so the result stays valid with its statement. */
+void db_rowid_order_find(const struct db_run *r)
+{
+    struct db_stmt *s = r->at.stmt;
+
+    if (!s->plain || s->is_explain)
+        return;
+    if (!s->has_ordered) {
+        const char *sql = sqlite3_sql(s->stmt);
+        s->ordered = (struct db_table_set){0};
+        if (s->triggers || s->trigger_selects || strpbrk(sql, "<>") ||
+            db_text_contains(slice_str(sql), "between"))
+            program_read(r->conn, s);
+        s->has_ordered = !s->ordered.has_all; /* it may have been interrupted */
+    }
+    r->ordered->has_all |= s->ordered.has_all;
+    for (uint32_t i = 0; i < s->ordered.count; i++)
+        db_table_set_add(r->ordered, s->ordered.tables[i]);
+}
