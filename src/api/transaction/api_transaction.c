@@ -276,6 +276,12 @@ static bool refuses(struct api_transaction *t, struct node_answer *now)
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
+static bool record_reserve(struct api_transaction *t, size_t payload_bytes, bool is_optional)
+{
+    return !api_streams_records_exceed_share(t->api, t->database_id, payload_bytes) &&
+           api_transaction_record_reserve(t, payload_bytes, is_optional);
+}
+
 /* Sends an attempt of t->step. Returns as node_submit. */
 static int attempt_submit(struct api_transaction *t, const struct api_transaction_request *ask,
                           bool with_record)
@@ -321,8 +327,7 @@ static bool step_submit(struct api_transaction *t, const struct api_transaction_
                           buf_len(&t->record.steps) + payload_bytes <= EAGER_RECORD_BYTES;
 
     t->step.kind = step;
-    t->step.records =
-        step != WIRE_STEP_COMMIT && api_transaction_record_reserve(t, payload_bytes, on_writer);
+    t->step.records = step != WIRE_STEP_COMMIT && record_reserve(t, payload_bytes, on_writer);
     t->step.was_lost = false;
     t->step.until_ns = 0;
     if (step == WIRE_STEP_SNAPSHOT)
@@ -431,8 +436,8 @@ static void refused_commit_record(struct api_transaction *t, struct slice receip
 
     buf_init(&payload, 256);
     t->step.statement_count = 0;
-    t->step.records = payload_empty(&payload, no_key) == 0 &&
-                      api_transaction_record_reserve(t, buf_len(&payload), true);
+    t->step.records =
+        payload_empty(&payload, no_key) == 0 && record_reserve(t, buf_len(&payload), true);
     api_transaction_record_append(t, buf_slice(&payload), receipt);
     buf_fini(&payload);
 }

@@ -3,7 +3,7 @@
  *
  * Room for a step is reserved before it is sent. If there is none, the leader makes no receipt, and
  * so knows that it must not suspend the transaction any more. */
-#include "api_stream.h"
+#include "api_transaction.h"
 
 #include <rq/wire/replay.h>
 
@@ -39,8 +39,7 @@ static bool has_room(const struct api_transaction *t, size_t bytes, bool is_opti
     if (is_optional && account && bytes > account->budget->limit / BUDGET_SHARE)
         return false;
     return bytes <= a->limits.record_bytes &&
-           a->bytes.transactions + more <= a->limits.all_record_bytes &&
-           !api_streams_records_exceed_share(a, t->database_id, more);
+           a->bytes.transactions + more <= a->limits.all_record_bytes;
 }
 
 bool api_transaction_record_reserve(struct api_transaction *t, size_t payload_bytes,

@@ -410,7 +410,7 @@ static void test_the_release_of_the_first_savepoint_commits(void **state)
     step_succeeded(WIRE_STEP_COMMIT);
     expect_has(fake_written(&conn), "\"is_autocommit\":true");
     PIPELINE(EXECUTE("SAVEPOINT a") "," AUTOCOMMIT);
-    step_failed_with(WIRE_STEP_SNAPSHOT, ERR_NO_LEADER);
+    step_failed_with(WIRE_STEP_SNAPSHOT, ERR_TIMEOUT);
     expect_has(fake_written(&conn), "\"is_autocommit\":true");
 }
 
