@@ -154,8 +154,15 @@ const cases = {
     assert.ok(await stored(row))
   },
   rollback: (l) => expectNoEffect(l, () => { throw new Error('on purpose') }, /on purpose/),
-  // The other write waits until the node rolls the idle transaction back.
-  'idle writer': (l) => expectNoEffect(l, () => observer.execute(`INSERT INTO Account(id, balance) VALUES(${newRow().id}, 0)`), /rolled back/),
+  // The other write waits until the node suspends the idle transaction.
+  async 'idle writer' (l) {
+    const [row, other] = [newRow(), newRow()]
+    await l.transaction(async (tx) => {
+      await l.insert(tx, row)
+      await observer.execute(`INSERT INTO Account(id, balance) VALUES(${other.id}, 0)`)
+    })
+    assert.ok(await stored(row) && await stored(other))
+  },
   'dropped connection': (l) => expectNoEffect(l, (tx) => l.insert(tx, newRow({ owner: 'drop_connection' })), /fetch failed|socket hang up|closed/),
   expiry: (l) => expectNoEffect(l, () => sleep(12000), /expired/),
 }

@@ -116,12 +116,12 @@ def batch(db):
 
 
 def idle_writer(db):
-    """The second write waits until the node rolls the idle transaction back."""
+    """The second write waits until the node suspends the idle transaction, and then deletes its rows."""
     other = connect(PORTS[2])
     for connection in (db, other):
         run(connection, "DELETE FROM many")
     other.commit()
-    fails(db.commit, "rolled back")
+    fails(db.commit, "conflict")
 
 
 def dropped_connection(db):

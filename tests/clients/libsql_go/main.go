@@ -86,12 +86,12 @@ func rollback(db *sql.DB) {
 	wantRows(db, 0)
 }
 
-// The second write waits until the node rolls the idle transaction back.
+// The second write waits until the node suspends the idle transaction, and then takes its rowid.
 func idleWriter(db *sql.DB) {
 	tx := begin(db)
 	must(db.Exec("INSERT INTO t(i) VALUES(2)"))
 	err := tx.Commit()
-	want(err != nil && strings.Contains(err.Error(), "rolled back"), err)
+	want(err != nil && strings.Contains(err.Error(), "conflict"), err)
 	wantRows(db, 1)
 	check(must(db.Begin()).Rollback()) // the connection is back in the pool, without a ROLLBACK
 }

@@ -201,13 +201,13 @@ def test_a_late_commit_has_no_effect_after_begin_immediate(cluster, client):
     assert node.rows(ROWS) == [[1]]
 
 
-def test_a_late_commit_of_sql_has_no_effect_after_begin_immediate(cluster):
+def test_a_late_commit_of_exclusive_sql_has_no_effect_after_begin_immediate(cluster):
     node = with_table(cluster.start(flags=["-tx-lock-idle", "200ms"]))
 
     def stream(baton, *statements):
         return node.request("POST", "/v2/pipeline", {"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": s}} for s in statements]}).json()
 
-    baton = stream(None, "BEGIN", "UPDATE t SET n=2")["baton"]
+    baton = stream(None, "BEGIN EXCLUSIVE", "UPDATE t SET n=2")["baton"]
     stream(stream(None, "BEGIN IMMEDIATE", ROWS)["baton"], "ROLLBACK")
     stream(baton, "COMMIT")
     assert node.rows(ROWS) == [[1]]

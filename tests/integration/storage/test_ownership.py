@@ -496,7 +496,8 @@ def test_own_backup_is_replaced_in_old_formats_and_limited_stores(cluster):
     node.execute("CREATE TABLE t AS SELECT 1 AS v")
     assert store.wait_rows(1) == [1], "the account cannot read: a new object"
     stores.fill(node, 2)
-    assert "may not read" in refusal(node), "the account cannot read: an existing object"
+    # The first attempt counts twice, because its export succeeds and its archive fails.
+    eventually(lambda: "may not read" in refusal(node), "the account cannot read: an existing object")
 
 
 def leader_with_others(cluster, store, **keys):
