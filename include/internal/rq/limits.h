@@ -136,7 +136,7 @@ enum {
     LIMIT_TRANSACTION_IDLE_MS = 60 * 1000,
     LIMIT_TRANSACTION_MS = 5 * 60 * 1000,
     /* While other writes wait, a transaction that holds the writer is suspended after this time
-     * without a request (-tx-lock-idle), and rolled back after the second one in total (-tx-lock-timeout). */
+     * without a request (-tx-lock-idle), or after the second one in total (-tx-lock-timeout). */
     LIMIT_HOLDER_IDLE_MS = 2 * 1000,
     LIMIT_HOLDER_MS = 30 * 1000,
     /* Maximum time that a write waits behind transactions (-tx-busy-timeout); then SQLITE_BUSY. */

@@ -121,7 +121,7 @@ struct node_config {
     uint64_t read_timeout_ns; /* limit for the execution of a read without db_timeout; 0: none */
     /* Limit for the execution of a write without db_timeout; 0: none. */
     uint64_t write_timeout_ns;
-    /* The leader rolls back a transaction that holds the writer after these times; the first two
+    /* The leader suspends or rolls back the holder of the writer after these times; the first two
      * apply only while other writes wait. */
     struct node_transaction_config {
         uint64_t idle_ms;      /* without a request; 0: LIMIT_HOLDER_IDLE_MS */

@@ -278,7 +278,9 @@ static bool refuses(struct api_transaction *t, struct node_answer *now)
 
 static bool record_reserve(struct api_transaction *t, size_t payload_bytes, bool is_optional)
 {
-    return !api_streams_records_exceed_share(t->api, t->database_id, payload_bytes) &&
+    const size_t more = wire_record_step_bytes(payload_bytes, t->step.statement_count);
+
+    return !api_streams_records_exceed_share(t->api, t->database_id, more) &&
            api_transaction_record_reserve(t, payload_bytes, is_optional);
 }
 

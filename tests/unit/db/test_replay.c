@@ -535,9 +535,10 @@ static void test_a_counter_may_be_found_by_a_query(void **state)
     (void)state;
     (void)other("INSERT INTO t VALUES(1, 5)");
     (void)step(&ann, "UPDATE t SET n=n+1 WHERE id=(SELECT min(id) FROM t)");
+    (void)step(&ann, "UPDATE t SET n=n+(n IS DISTINCT FROM 0)");
     (void)other("UPDATE t SET n=n+1");
     commit(&ann);
-    assert_string_equal(rows("t"), "17");
+    assert_string_equal(rows("t"), "18");
 }
 
 /* All these statements have the same result after the other client's insert. */
@@ -552,6 +553,10 @@ static void test_a_comparison_of_rowids_needs_their_order(void **state)
         {"SELECT count(*) FROM ledger WHERE x=1 AND id BETWEEN 0 AND last_insert_rowid()", true},
         {"SELECT count(*) FROM ledger WHERE y=1 AND id <= last_insert_rowid()", true},
         {"SELECT * FROM earlier", true},
+        {"SELECT id FROM ledger ORDER BY id LIMIT 1", true},
+        {"SELECT min(id) FROM ledger", true},
+        {"SELECT sum(x) OVER (ORDER BY id) FROM ledger WHERE x=9", true},
+        {"SELECT id FROM ledger NOT INDEXED WHERE id <> 99 AND x > 5", false},
         {"UPDATE ledger SET x=1 WHERE id=last_insert_rowid()", true}, /* its trigger */
         {"SELECT id FROM ledger WHERE x > 5 OR y < 0", false},
         {"SELECT id FROM ledger WHERE y=7 AND x > 0", false},

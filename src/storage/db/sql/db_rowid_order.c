@@ -1,5 +1,5 @@
 /* db_rowid_order.c — finds the tables whose rowids a statement compares by order, as in
- * `id <= new.id`. A running balance or a rank of that kind is only right if rows are committed in the
+ * `id <= new.id`, in a window function, or by taking the first row of a table. A running balance or a rank of that kind is only right if rows are committed in the
  * order of their rowids (docs/decisions/0083).
  *
  * It reads the program of the statement, which includes its views and triggers
@@ -16,6 +16,8 @@ struct scan {
     struct rowid_load {
         int position, to_register, root;
     } loads[LOADS_MAX]; /* the latest first */
+    int scanned_root;   /* of the last scan from the first row */
+    bool has_order_by;
     sqlite3_stmt *lookup;
     struct db_table_set *found;
 };
@@ -78,6 +80,21 @@ static void comparison_read(struct scan *scan, int left, int right)
             table_add(scan, l->root, 0);
 }
 
+static void register_overwritten(struct scan *scan, int number)
+{
+    for (struct rowid_load *l = scan->loads; l < scan->loads + LOADS_MAX; l++)
+        if (l->to_register == number)
+            l->root = 0;
+}
+
+/* Returns true for min(), and for the LIMIT of a statement with ORDER BY. */
+static bool takes_first(const struct scan *scan, struct slice opcode, sqlite3_stmt *row)
+{
+    if (slice_equal_str(opcode, "AggStep"))
+        return strcmp(text_or((const char *)sqlite3_column_text(row, P4), ""), "min(1)") == 0;
+    return scan->has_order_by && slice_equal_str(opcode, "DecrJumpZero");
+}
+
 static void instruction_read(struct scan *scan, sqlite3_stmt *row)
 {
     const struct slice opcode =
@@ -98,12 +115,25 @@ static void instruction_read(struct scan *scan, sqlite3_stmt *row)
         scan->loads[0] = (struct rowid_load){scan->position, p2, *root};
     } else if (text_is_one_of(opcode, "Lt Le Ge Gt")) {
         comparison_read(scan, p1, p3);
+    } else if (text_is_one_of(opcode, "Column Function")) {
+        register_overwritten(scan, p3);
+    } else if (text_is_one_of(opcode, "Param Variable")) {
+        register_overwritten(scan, p2);
+    } else if (slice_equal_str(opcode, "Rewind")) {
+        scan->scanned_root = *root;
+    } else if (takes_first(scan, opcode, row)) {
+        table_add(scan, scan->scanned_root, 1);
+    } else if (text_is_one_of(opcode, "AggValue AggInverse")) { /* a window function */
+        for (size_t i = 0; i < CURSORS_MAX; i++)
+            table_add(scan, scan->roots[i], 0);
     }
 }
 
 static void program_read(sqlite3 *conn, struct db_stmt *s)
 {
-    struct scan scan = {.conn = conn, .found = &s->ordered};
+    struct scan scan = {.conn = conn,
+                        .found = &s->ordered,
+                        .has_order_by = sql_has_word(slice_str(sqlite3_sql(s->stmt)), "ORDER")};
     sqlite3_stmt *program = NULL;
     int rc = db_stmt_explain(s, &program);
 
@@ -115,6 +145,17 @@ static void program_read(sqlite3 *conn, struct db_stmt *s)
     (void)sqlite3_finalize(program);
 }
 
+static bool may_use_order(const char *sql)
+{
+    struct sql_tokens tokens;
+
+    sql_tokens_init(&tokens, slice_str(sql));
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;)
+        if (text_is_one_of(t.text, "BETWEEN MIN ORDER OVER"))
+            return true;
+    return strpbrk(sql, "<>") != NULL;
+}
+
 /* A change of the schema empties the writer's cache, so the result stays valid with its statement. */
 void db_rowid_order_find(const struct db_run *r)
 {
@@ -123,10 +164,8 @@ void db_rowid_order_find(const struct db_run *r)
     if (!s->plain || s->is_explain)
         return;
     if (!s->has_ordered) {
-        const char *sql = sqlite3_sql(s->stmt);
         s->ordered = (struct db_table_set){0};
-        if (s->triggers || s->trigger_selects || strpbrk(sql, "<>") ||
-            db_text_contains(slice_str(sql), "between"))
+        if (s->triggers || s->trigger_selects || may_use_order(sqlite3_sql(s->stmt)))
             program_read(r->conn, s);
         s->has_ordered = !s->ordered.has_all; /* it may have been interrupted */
     }

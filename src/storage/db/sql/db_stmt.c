@@ -266,6 +266,8 @@ static enum db_queried queried_find(struct sql_tokens *tokens, struct sql_token 
     for (; t.kind != SQL_TOKEN_END; t = sql_tokens_next(tokens)) {
         if (sql_token_is(t, "WHERE") && !inserts)
             queried = DB_QUERIED_ROWS;
+        if (sql_token_is(t, "DISTINCT")) /* the operator IS DISTINCT FROM */
+            (void)sql_tokens_take(tokens, "FROM");
         const bool is_in_table =
             sql_token_is(t, "IN") && !slice_equal_str(sql_tokens_next(tokens).text, "(");
         if (is_in_table || text_is_one_of(t.text, "SELECT FROM LIMIT"))
