@@ -101,7 +101,6 @@ def test_a_new_leader_does_not_create_a_missing_backup_directory(cluster):
     nodes = cluster.three(flags=["-auto-backup", archive_config(cluster)])
     wait_archived(leader := wait_leader(nodes))
     os.rename(store := os.path.join(cluster.root, "store"), store + ".away")  # like a volume that is not mounted
-    assert node.request("GET", "/db/query?level=strong&q=SELECT+1").status == 200  # an entry to upload, without a command
     leader.terminate()
     leader = wait_leader([n for n in nodes if n is not leader])
     eventually(lambda: os.path.exists(store) or "failed to update the archive" in leader.log(), "an upload is tried")
@@ -119,6 +118,7 @@ def test_it_continues_in_the_archive(cluster):
     node.start().wait_ready()
     wait_archived(node)
     os.rename(store := os.path.join(cluster.root, "store"), store + ".away")  # like a volume that is not mounted
+    assert node.request("GET", "/db/query?level=strong&q=SELECT+1").status == 200  # an entry to upload, without a command
     eventually(lambda: "failed to update the archive" in node.log_since_start(), "an upload fails")
     assert page(node, before=9)["commands"] == []
     assert not os.path.exists(store)
