@@ -153,7 +153,7 @@ static bool may_use_order(const char *sql)
     for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;)
         if (text_is_one_of(t.text, "BETWEEN MIN ORDER OVER"))
             return true;
-    return strpbrk(sql, "<>") != NULL;
+    return strchr(sql, '<') || strchr(sql, '>');
 }
 
 /* A change of the schema empties the writer's cache, so the result stays valid with its statement. */
