@@ -113,6 +113,7 @@ struct db_rowids {
         uint32_t table, next; /* where the search in `replayed` continues for this table */
     } positions[WIRE_RESERVATIONS_MAX];
     uint32_t position_count;
+    const uint8_t *wrote_own_table;    /* the end of the last statement that has done so */
     struct db_rowids_order {           /* tables of the open transaction */
         struct db_table_set compared;  /* it compares their rowids by order */
         struct db_table_set overtaken; /* a replay has inserted below their highest rowid */

@@ -97,10 +97,15 @@ static enum db_queried queried_of(struct db_rowids *r, sqlite3 *conn, int operat
 
     if (!s || !s->is_dml)
         return DB_QUERIED_NOTHING;
-    if (sqlite3_preupdate_depth(conn) == 0)
-        return db_stmt_writes_to(s, table) ? db_stmt_queried(s) : DB_QUERIED_NOTHING;
-    /* The updates of triggers are mostly counters. The statement may write to a view. */
-    const bool is_computed = db_stmt_queried(s) == DB_QUERIED_VALUES ||
+    if (sqlite3_preupdate_depth(conn) == 0) {
+        if (!db_stmt_writes_to(s, table))
+            return DB_QUERIED_NOTHING;
+        r->wrote_own_table = run->at.rest.data;
+        return db_stmt_queried(s);
+    }
+    /* The updates of triggers are mostly counters. Only triggers store what is written to a view. */
+    const bool may_be_view = r->wrote_own_table != run->at.rest.data;
+    const bool is_computed = (may_be_view && db_stmt_queried(s) == DB_QUERIED_VALUES) ||
                              (s->trigger_selects && db_table_hash(table) == r->last_table);
     return operation == SQLITE_INSERT && is_computed ? DB_QUERIED_VALUES : DB_QUERIED_NOTHING;
 }
@@ -199,6 +204,7 @@ void db_rowids_begin(struct db_rowids *r, struct db_step *step, struct slice rep
 {
     r->step = step;
     r->replayed = replayed;
+    r->wrote_own_table = NULL;
     r->position_count = r->last_table = 0;
     hook_update(r);
     buf_init(&r->listed, LISTED_MAX * WIRE_ROWID_BYTES);
