@@ -7,7 +7,7 @@
 #include "db_int.h"
 
 enum { OPCODE = 1, P1, P2, P3, P4 }; /* columns of EXPLAIN */
-enum { CURSORS_MAX = 256, LOADS_MAX = 2, LOAD_DISTANCE = 8 };
+enum { CURSORS_MAX = 256, LOADS_MAX = 2, LOAD_DISTANCE = 8, TREES_MAX = 128 };
 
 struct scan {
     sqlite3 *conn;
@@ -18,6 +18,11 @@ struct scan {
     } loads[LOADS_MAX]; /* the latest first */
     int scanned_root;   /* of the last scan from the first row */
     bool has_order_by;
+    /* Their tables are looked up after the scan, because no other SQL may run during an EXPLAIN. */
+    struct tree {
+        int root, key_columns;
+    } trees[TREES_MAX];
+    size_t tree_count;
     sqlite3_stmt *lookup;
     struct db_table_set *found;
 };
@@ -55,8 +60,6 @@ static void table_add(struct scan *scan, int root, int key_columns)
         " (SELECT max(cid) FROM pragma_table_xinfo(s.tbl_name) c WHERE pk"
         " HAVING count(*)=1 AND upper(c.type)='INTEGER')))";
 
-    if (root == 0) /* the cursor is of a temporary table */
-        return;
     int rc =
         scan->lookup ? SQLITE_OK : sqlite3_prepare_v2(scan->conn, sql, -1, &scan->lookup, NULL);
     if (rc == SQLITE_OK) {
@@ -72,12 +75,25 @@ static void table_add(struct scan *scan, int root, int key_columns)
     (void)sqlite3_reset(scan->lookup);
 }
 
+static void tree_note(struct scan *scan, int root, int key_columns)
+{
+    if (root == 0) /* the cursor is of a temporary table */
+        return;
+    for (size_t i = 0; i < scan->tree_count; i++)
+        if (scan->trees[i].root == root && scan->trees[i].key_columns == key_columns)
+            return;
+    if (scan->tree_count < TREES_MAX)
+        scan->trees[scan->tree_count++] = (struct tree){root, key_columns};
+    else
+        scan->found->has_all = true;
+}
+
 static void comparison_read(struct scan *scan, int left, int right)
 {
     for (const struct rowid_load *l = scan->loads; l < scan->loads + LOADS_MAX; l++)
         if (scan->position - l->position <= LOAD_DISTANCE &&
             (l->to_register == left || l->to_register == right))
-            table_add(scan, l->root, 0);
+            tree_note(scan, l->root, 0);
 }
 
 static void register_overwritten(struct scan *scan, int number)
@@ -109,7 +125,7 @@ static void instruction_read(struct scan *scan, sqlite3_stmt *row)
     } else if (text_is_one_of(opcode, "OpenEphemeral OpenAutoindex OpenDup VOpen")) {
         *root = 0;
     } else if (text_is_one_of(opcode, "SeekLT SeekLE SeekGE SeekGT IdxLT IdxLE IdxGE IdxGT")) {
-        table_add(scan, *root, sqlite3_column_int(row, P4));
+        tree_note(scan, *root, sqlite3_column_int(row, P4));
     } else if (text_is_one_of(opcode, "Rowid IdxRowid")) {
         scan->loads[1] = scan->loads[0];
         scan->loads[0] = (struct rowid_load){scan->position, p2, *root};
@@ -122,10 +138,10 @@ static void instruction_read(struct scan *scan, sqlite3_stmt *row)
     } else if (slice_equal_str(opcode, "Rewind")) {
         scan->scanned_root = *root;
     } else if (takes_first(scan, opcode, row)) {
-        table_add(scan, scan->scanned_root, 1);
+        tree_note(scan, scan->scanned_root, 1);
     } else if (text_is_one_of(opcode, "AggValue AggInverse")) { /* a window function */
         for (size_t i = 0; i < CURSORS_MAX; i++)
-            table_add(scan, scan->roots[i], 0);
+            tree_note(scan, scan->roots[i], 0);
     }
 }
 
@@ -141,8 +157,10 @@ static void program_read(sqlite3 *conn, struct db_stmt *s)
         while ((rc = sqlite3_step(program)) == SQLITE_ROW)
             instruction_read(&scan, program);
     s->ordered.has_all |= rc != SQLITE_DONE;
-    (void)sqlite3_finalize(scan.lookup);
     (void)sqlite3_finalize(program);
+    for (size_t i = 0; i < scan.tree_count; i++)
+        table_add(&scan, scan.trees[i].root, scan.trees[i].key_columns);
+    (void)sqlite3_finalize(scan.lookup);
 }
 
 static bool may_use_order(const char *sql)
