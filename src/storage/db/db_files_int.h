@@ -139,6 +139,7 @@ struct db_page_sums {
     } *frames;
     uint32_t page_cap, frame_cap;
     uint32_t frame_count; /* including those of an open transaction of the writer */
+    bool is_damaged;      /* the page of a frame is unknown, so any page may lack a version */
 };
 
 static inline uint32_t db_page_sums_page(const struct db_page_sums *s, uint32_t frame)

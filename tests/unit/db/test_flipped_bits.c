@@ -203,6 +203,23 @@ static void test_the_checksum_of_a_removed_page_is_verified(void **state)
     }
 }
 
+/* Otherwise the tables would lead to an older version, and a repair could even fetch that one. */
+static void test_a_frame_with_a_damaged_page_number_is_not_forgotten(void **state)
+{
+    (void)state;
+    for (uint32_t dropped = 1; dropped <= 2; dropped++) {
+        struct db_page_sums s = {0};
+        uint32_t frame, crc;
+        assert_int_equal(db_page_sums_append(&s, 9, 0x111), 0);
+        assert_int_equal(db_page_sums_append(&s, 9, 0x222), 0);
+        s.frames[2].page ^= 4;
+        db_page_sums_drop(&s, dropped);
+        assert_false(db_page_sums_find(&s, s.frame_count, 9, &frame, &crc));
+        mem_free(s.pages);
+        mem_free(s.frames);
+    }
+}
+
 /* ---- random cases ---------------------------------------------------------------------------- */
 
 static bool step_run(struct prng *r, bool *open)
@@ -334,6 +351,7 @@ int main(void)
         cmocka_unit_test(test_a_header_that_is_damaged_before_the_first_frame),
         cmocka_unit_test(test_a_rollback_across_regions_is_no_damage),
         cmocka_unit_test(test_the_checksum_of_a_removed_page_is_verified),
+        cmocka_unit_test(test_a_frame_with_a_damaged_page_number_is_not_forgotten),
         cmocka_unit_test(test_no_flipped_bit_changes_a_result_or_an_entry),
         cmocka_unit_test(test_a_former_version_is_right_or_unavailable),
     };

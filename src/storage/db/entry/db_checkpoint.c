@@ -14,7 +14,7 @@ static int frame_copy(struct db_files *f, uint32_t frame, uint32_t last)
     uint8_t page[DB_PAGE_BYTES];
     uint32_t newest, crc;
 
-    if (!db_page_sums_find(&f->wal.sums, last, number, &newest, &crc))
+    if (!db_page_sums_find(&f->wal.sums, last, number, &newest, &crc) || newest < frame)
         return db_page_sums_damaged(f);
     if (newest != frame || number > db_wal_published(f).page_count)
         return 0;

@@ -58,12 +58,15 @@ int db_page_sums_set(struct db_page_sums *s, uint32_t number, uint32_t crc)
 }
 
 /* A damaged page number leads to element 0, which no page uses. */
-static struct db_page_sum *page_of(const struct db_page_sums *s, uint32_t frame)
+static struct db_page_sum *page_of(struct db_page_sums *s, uint32_t frame)
 {
     ASSERT(frame > 0);
     ASSERT(frame < s->frame_cap);
     const uint32_t number = db_page_sums_page(s, frame);
-    return &s->pages[number < s->page_cap ? number : 0];
+    if (number < s->page_cap)
+        return &s->pages[number];
+    s->is_damaged = true;
+    return &s->pages[0];
 }
 
 static void frame_link(struct db_page_sums *s, struct db_frame_sum sum)
@@ -130,7 +133,7 @@ bool db_page_sums_find(const struct db_page_sums *s, uint32_t last, uint32_t num
     }
     *frame = at;
     *crc = at ? s->frames[at].crc : page.crc;
-    return true;
+    return !s->is_damaged;
 }
 
 int db_page_sums_damaged(const struct db_files *f)
