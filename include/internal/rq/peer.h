@@ -109,14 +109,14 @@ void peer_set_destroy(struct peer_set *s);
 
 /* Set the members to which this node keeps connections. Replaces the previous list; this node is
  * ignored. Dials immediately, then repeatedly with back-off. A changed address or store id leads to
- * a new connection. At most RAFT_NODES_MAX. Strings are copied. Returns 0, or ERR_NOMEM: the
- * previous list stays. */
+ * a new connection. At most RAFT_NODES_MAX. Strings are copied. It allocates no
+ * memory, so it cannot fail. */
 struct peer_member {
     raft_id id;
     uint64_t store_id; /* expected; 0: any */
     const char *addr;
 };
-int peer_members_set(struct peer_set *s, const struct peer_member *members, uint32_t count);
+void peer_members_set(struct peer_set *s, const struct peer_member *members, uint32_t count);
 
 /* Returns the open connection that this node dialled to a member; 0: none. */
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member);

@@ -108,5 +108,5 @@ void member_reap_check_own_removal(struct node *n)
     n->view.role = RAFT_FOLLOWER;
     n->view.leader = 0;
     env_warn(n->env, "store", "this node was removed from the cluster: its Raft part is shut down");
-    (void)peer_members_set(n->peers, NULL, 0);
+    peer_members_set(n->peers, NULL, 0);
 }

@@ -159,8 +159,8 @@ static int handshake_deny(struct peer_conn_state *conn)
 /* A member that has connected is running again. Requests may already need the other direction. */
 static void redial_delay_end(struct peer_set *s, raft_id member)
 {
-    for (uint32_t i = 0; i < s->target_count; i++) {
-        struct peer_target *target = s->targets[i];
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
+        struct peer_target *target = &s->targets[i];
         if (target->id == member && target->unreachable && !target->conn)
             env_timer_arm(&target->timer, 0);
     }

@@ -64,7 +64,6 @@ void peer_conn_table_finish(struct peer_set *s)
 {
     if (!s->stopping || !s->stopped || s->conn_count > 0 || s->turned_away > 0)
         return;
-    ASSERT(s->target_count == 0);
     ASSERT(!s->listener);
     void (*stopped)(void *) = s->stopped;
     s->stopped = NULL; /* call it only once */

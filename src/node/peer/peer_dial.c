@@ -9,7 +9,7 @@
  * ends when that member connects to this node (peer_conn.c). */
 #include "peer_int.h"
 #include <rq/util/assert.h>
-#include <rq/util/mem.h>
+#include <stdio.h>
 
 static void target_dial_later(struct peer_target *target, uint64_t after_ns)
 {
@@ -121,92 +121,54 @@ static void target_release(struct peer_target *target)
         target->conn->target = NULL;
         peer_conn_send_bye(target->conn);
     }
-    mem_free(target->addr);
-    mem_free(target);
+    *target = (struct peer_target){0};
 }
 
-static struct peer_target *target_new(struct peer_set *s, const struct peer_member *m)
+static bool target_is(const struct peer_target *target, const struct peer_member *m)
 {
-    struct peer_target *target = mem_zalloc(sizeof(*target));
+    return target->id == m->id && target->store_id == m->store_id &&
+           strcmp(target->addr, m->addr) == 0;
+}
 
-    if (!target)
-        return NULL;
-    target->addr = mem_strdup(m->addr);
-    if (!target->addr) {
-        mem_free(target);
-        return NULL;
+/* No effect if the member has a target. */
+static void target_add(struct peer_set *s, const struct peer_member *m)
+{
+    struct peer_target *unused = NULL;
+
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
+        if (target_is(&s->targets[i], m))
+            return;
+        if (!unused && s->targets[i].id == 0)
+            unused = &s->targets[i];
     }
-    target->set = s;
-    target->id = m->id;
-    target->store_id = m->store_id;
-    env_timer_init(&target->timer, s->env, target_timer_fired, target);
-    return target;
+    ASSERT(unused);
+    *unused = (struct peer_target){.set = s, .id = m->id, .store_id = m->store_id};
+    (void)snprintf(unused->addr, sizeof(unused->addr), "%s", m->addr);
+    env_timer_init(&unused->timer, s->env, target_timer_fired, unused);
+    target_dial_later(unused, 0);
 }
 
-/* Returns the list entry with the same id, store and address; NULL: none. */
-static struct peer_target **target_find(struct peer_set *s, const struct peer_member *m)
+void peer_members_set(struct peer_set *s, const struct peer_member *members, uint32_t count)
 {
-    for (uint32_t i = 0; i < s->target_count; i++) {
-        struct peer_target *target = s->targets[i];
-        if (target && target->id == m->id && target->store_id == m->store_id &&
-            strcmp(target->addr, m->addr) == 0)
-            return &s->targets[i];
-    }
-    return NULL;
-}
-
-/* Create a target for each new member, in made[i]. ERR_NOMEM: no target was created. */
-static int targets_make(struct peer_set *s, const struct peer_member *members, uint32_t count,
-                        struct peer_target **made)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (members[i].id == s->self.id || target_find(s, &members[i]))
-            continue;
-        made[i] = target_new(s, &members[i]);
-        if (made[i])
-            continue;
-        for (uint32_t j = 0; j < i; j++)
-            if (made[j])
-                target_release(made[j]);
-        return ERR_NOMEM;
-    }
-    return 0;
-}
-
-int peer_members_set(struct peer_set *s, const struct peer_member *members, uint32_t count)
-{
-    struct peer_target *next[RAFT_NODES_MAX] = {NULL};
-    uint32_t next_count = 0;
-
     ASSERT(count <= RAFT_NODES_MAX);
     ASSERT(!s->stopping);
-    int rc = targets_make(s, members, count, next);
-    if (rc)
-        return rc;
-    for (uint32_t i = 0; i < count; i++) { /* fill the gaps in place: next_count <= i */
-        struct peer_target *made = next[i];
-        struct peer_target **kept = made ? NULL : target_find(s, &members[i]);
-        next[i] = NULL;
-        if (made)
-            target_dial_later(made, 0);
-        if (made || kept)
-            next[next_count++] = made ? made : *kept;
-        if (kept)
-            *kept = NULL; /* removed from the old list */
+    for (struct peer_target *target = s->targets; target < s->targets + RAFT_NODES_MAX; target++) {
+        bool stays = false;
+        for (uint32_t i = 0; i < count; i++)
+            stays |= target_is(target, &members[i]);
+        if (target->id && !stays)
+            target_release(target);
     }
-    for (uint32_t i = 0; i < s->target_count; i++)
-        if (s->targets[i])
-            target_release(s->targets[i]);
-    memcpy(s->targets, next, sizeof(next));
-    s->target_count = next_count;
-    return 0;
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].id != s->self.id)
+            target_add(s, &members[i]);
 }
 
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member)
 {
-    for (uint32_t i = 0; i < s->target_count; i++) {
-        const struct peer_conn_state *conn = s->targets[i]->conn;
-        if (s->targets[i]->id == member)
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
+        const struct peer_conn_state *conn = s->targets[i].conn;
+        if (s->targets[i].id == member)
             return conn && conn->state == PEER_OPEN ? conn->number : 0;
     }
     return 0;
@@ -214,9 +176,9 @@ peer_conn peer_conn_of(const struct peer_set *s, raft_id member)
 
 void peer_dial_stop(struct peer_set *s)
 {
-    for (uint32_t i = 0; i < s->target_count; i++)
-        target_release(s->targets[i]);
-    s->target_count = 0;
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++)
+        if (s->targets[i].id)
+            target_release(&s->targets[i]);
 }
 
 /* ---- connections to other addresses ---------------------------------------------------------- */

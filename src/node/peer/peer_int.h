@@ -78,9 +78,9 @@ struct peer_conn_state {
 /* A member to which this node keeps a connection. */
 struct peer_target {
     struct peer_set *set;
-    raft_id id;
+    raft_id id; /* 0: the element is unused */
     uint64_t store_id;
-    char *addr;
+    char addr[WIRE_ADDR_MAX + 1];
     uint32_t failures; /* consecutive failures */
     /* An open connection was lost without BYE; the next dial shows if the process runs. */
     bool fresh_loss;
@@ -107,8 +107,7 @@ struct peer_set {
     uint32_t last_stream;
     uint64_t foreign_ns; /* last log line about an unsupported protocol; 0: none */
     struct env_log_limit denied_limit;
-    struct peer_target *targets[RAFT_NODES_MAX];
-    uint32_t target_count;
+    struct peer_target targets[RAFT_NODES_MAX];
     size_t largest_frame; /* bytes, of those that were sent */
     bool stopping;
     void (*stopped)(void *ctx);
