@@ -33,6 +33,8 @@ struct catalog_record {
     bool clean; /* for the owner: this process has closed its files, and left nothing to recover */
     uint64_t fetch_index;           /* for the owner: the snapshot that its catch-up needs */
     struct catalog_pending pending; /* for the owner; zeros in a new record */
+    /* For the owner; NULL in a new record. */
+    struct statement_table *statements;
 };
 
 /* Zeros are a catalog without any database. */

@@ -308,6 +308,7 @@ struct db_write {
     /* rq/db/replay.h. If the payload has a record and no transaction is open, the step begins one and
      * replays the record first. NULL: the write is no step with SQL, or has neither record nor receipt. */
     struct db_step *of_transaction;
+    struct db_calls *calls; /* rq/db/calls.h: empty; receives its statements. May be NULL */
     /* Results. */
     struct wire_session session_after;
     bool failed; /* a statement has failed */
@@ -711,6 +712,8 @@ struct db_query {
     /* Incremented before and after each read of a page that the operating system has not cached, so
      * it is odd while the query waits for the disk. May be NULL. Borrowed until the query has ended. */
     atomic_uint *disk_waits;
+    /* rq/db/calls.h: receives its statements. May be NULL. Borrowed until the query has ended. */
+    struct db_calls *calls;
 };
 /* Execute read-only statements. Afterwards the connection has its initial state: autocommit mode,
  * nothing attached, no PRAGMA set. If a rollback is not sufficient, it is opened again. Returns 0,
@@ -757,7 +760,7 @@ void db_short_close(struct db_short *s); /* s may be NULL. run() of READ */
  * changed. LOOP or READ. */
 bool db_short_is_current(const struct db_short *s);
 /* Try a query. Of q only these are used: payload (at most LIMIT_SHORT_REQUEST_BYTES), sink,
- * qualify_columns, and pause, which ends the attempt. Returns the number of SQL texts if all have
+ * calls, qualify_columns, and pause, which ends the attempt. Returns the number of SQL texts if all have
  * succeeded; the sink then has the results of db_query. Returns 0 after any error or limit: discard
  * the output of the sink, and use db_query; or, if *uncached is not 0, pass that page to
  * db_short_prefetch and try again. READ. */
