@@ -7,6 +7,7 @@
 #include <rq/util/assert.h>
 #include <rq/wire.h>
 #include <rq/wire/replay.h>
+#include <rq/wire/speed.h>
 
 enum { OUT_MAX = 1 << 20 };
 
@@ -265,11 +266,20 @@ static void fuzz_record(struct slice in, struct buf *out)
     }
 }
 
+static void fuzz_speed(struct slice in, struct buf *out)
+{
+    struct wire_speed_message m;
+
+    if (wire_speed_get(in, &m) == 0 && wire_speed_put(out, &m) == 0)
+        same(out, in);
+}
+
 static void (*const targets[])(struct slice, struct buf *) = {
     fuzz_frame,          fuzz_raft,    fuzz_conf,           fuzz_cmd,
     fuzz_hello,          fuzz_join,    fuzz_meta,           fuzz_forward,
     fuzz_forward_answer, fuzz_answer,  fuzz_member_request, fuzz_index,
     fuzz_catalog_change, fuzz_catalog, fuzz_handover,       fuzz_record,
+    fuzz_speed,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

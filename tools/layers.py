@@ -45,10 +45,11 @@ NODE_STATE = {
     "snapshot": "snapshot apply capture databases opening read replication route space write",
     "load": "loads apply replication space",
     "database": "databases capture opening apply cpu read replication request route snapshot space start write",
+    "speed": "speed databases loads membership replication space",
 }
 
 # Public headers whose name is not the one of their module.
-HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_task": "env"}
+HEADER_MODULE = {"limits": "util", "env_impl": "env", "env_fetch": "env", "env_meter": "env", "env_task": "env"}
 # raft.h also has the plain types of terms, messages and members, for modules that transport or store them.
 TYPES_ONLY = {("wire", "raft"), ("log_store", "raft")}
 # Public headers for certain modules only.

@@ -46,6 +46,14 @@ static uint64_t op_random_u64(struct env *e)
     return x;
 }
 
+static uint64_t op_cpu_probe(struct env *e, uint64_t ns)
+{
+    struct host *h = host_note(e, "cpu_probe", ns, 0);
+
+    host_job_wait(h, ns);
+    return h->config.cpu_percent > 100 ? ns * 100 / h->config.cpu_percent : ns;
+}
+
 /* ---- timers ---------------------------------------------------------------------------------- */
 
 static void run_timer(struct world *w, const struct event *ev)
@@ -222,6 +230,7 @@ static const struct env_ops host_env_ops = {
     .turn_cancel = op_turn_cancel,
     .job_submit = host_job_submit,
     .job_computed = host_job_computed,
+    .cpu_probe = op_cpu_probe,
     ENV_FILES_OPS,
     .stream_connect = net_connect,
     .stream_read_start = net_read_start,

@@ -392,4 +392,5 @@ void host_jobs_drop(struct host *h)
         free(r);
     }
     memset(h->lanes, 0, sizeof(h->lanes));
+    memset(&h->sim.base.meter, 0, sizeof(h->sim.base.meter)); /* it counts their file operations */
 }

@@ -9,6 +9,7 @@
  *
  * A failure leads to the same shutdown, with exit status 1. */
 #include <rq/daemon.h>
+#include <rq/node/speed.h>
 #include <rq/util/text.h>
 
 #include "data_dir.h"
@@ -264,6 +265,8 @@ static void daemon_stop_run(struct env_turn *t)
         daemon_stop_skip_waits(d);
     if (d->state_job_runs || d->node_stopping)
         return; /* state_done or bootstrap_node_stopped schedules this function again */
+    if (d->node)
+        node_decline_leadership(d->node);
     const uint64_t delay_ms = d->stop_wait_ms - min_u64(d->stop_wait_ms, TRANSFER_MS);
     env_timer_init(&d->transfer_timer, d->env, transfer_timer_fired, d);
     env_timer_arm(&d->transfer_timer, delay_ms * ENV_MS_NS);

@@ -189,6 +189,10 @@ static int check_join(const struct flags *f, struct err_text *why)
 
 static int check_cluster(struct flags *f, struct err_text *why)
 {
+    enum { PRIORITY_MAX = 1000 };
+
+    if (f->raft_priority > PRIORITY_MAX)
+        REFUSE(why, "-raft-priority must be between 0 and %d", PRIORITY_MAX);
     if (f->bootstrap_expect > 0 && f->raft_non_voter) /* 19 */
         REFUSE(why, "bootstrapping only applicable to voting nodes");
     int rc = join_split(f, why);

@@ -97,6 +97,7 @@ static const struct help help_table[] = {
     {"raft-snap-wal-size", "size of SQLite's WAL that causes a snapshot, bytes; 0: off"},
     {"raft-snap-int", "how often both are looked at"},
     {"scrub-interval", "verify all stored pages within this time; 0: never"},
+    {"raft-priority", "the healthy voter with the highest priority becomes the leader; 0 to 1000"},
     {"raft-leader-lease-timeout",
      "a leader without quorum contact steps down after this; 0: 500ms"},
     {"raft-heartbeat-timeout",

@@ -77,7 +77,7 @@ static void combinations_log(struct env *e, const struct flags *f)
         {"raft-snap-wal-size", f->raft_snap_int == 0,
          "has no effect on snapshots with -raft-snap-int 0"},
         {"auto-vacuum-int auto-optimize-int raft-reap-node-timeout "
-         "raft-reap-read-only-node-timeout "
+         "raft-reap-read-only-node-timeout raft-priority "
          "raft-shutdown-stepdown raft-leader-lease-timeout tx-lock-idle tx-lock-timeout",
          f->raft_non_voter, "has no effect on a read replica: set it on the voters"},
         {"auto-backup", f->raft_non_voter,

@@ -133,6 +133,7 @@ struct node_config node_config_of_flags(const struct flags *f, const struct daem
         .election_timeout_ms = flags_ms(timing->election),
         .lease_timeout_ms = flags_ms(timing->lease),
         .replication.delay_ms = replication_delay_ms(timing),
+        .replication.priority = (uint32_t)f->raft_priority,
         .apply_timeout_ms = flags_ms(timing->apply),
         .limits = {.open_databases = open_databases(f->db_max_open, c),
                    .database_idle_ms = f->db_idle_timeout > 0 ? flags_ms(f->db_idle_timeout)

@@ -184,6 +184,7 @@ int node_create(struct env *e, const struct node_config *config,
         return rc;
     }
     member_clock_start(n);
+    speed_start(n);
     (void)node_open_start(n);
     *out = n;
     return 0;

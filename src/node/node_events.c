@@ -31,6 +31,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         }
         request_write_on_step_down(n, &n->write.changes);
         member_change_on_step_down(n);
+        leader_placement_on_step_down(n);
     }
     request_retry_on_view_updated(n, was->leader, was->term);
     concurrent_on_view_updated(n, was->term);
@@ -64,32 +65,13 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         n->read.observer->leader_changed(n->read.observer->ctx);
 }
 
-/* Returns how long the current file operation of the database's writer has lasted; 0: none is
- * running. The duration of a statement does not matter: another leader would need as long. */
-static uint64_t file_operation_ns(struct database *d, uint64_t now_ns)
-{
-    struct log_apply *a = &d->apply;
-    unsigned operation = atomic_load_explicit(&a->file_operations, memory_order_relaxed);
-
-    if (operation != a->operation || operation % 2 == 0)
-        a->operation_ns = now_ns;
-    a->operation = operation;
-    return a->busy || d->write.writer.state == WRITER_RUNNING ? now_ns - a->operation_ns : 0;
-}
-
-/* These two transfer leadership if a disk does not respond for an election timeout while there is
- * work. */
+/* These two transfer leadership if this node lacks the space or memory for its work. */
 static void watch_log(struct node *n)
 {
-    const struct log_writer *log = &n->replication.log;
-    const uint64_t limit_ns = n->config.heartbeat_timeout_ms * ENV_MS_NS;
-    const bool is_stuck =
-        log->full || (log->busy && env_now_ns(n->env) - log->started_ns > limit_ns);
-
-    if (n->view.role != RAFT_LEADER || !is_stuck || n->view.transferring)
+    if (n->view.role != RAFT_LEADER || !n->replication.log.full || n->view.transferring)
         return;
     if (raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
-        env_warn(n->env, "store", "transferring leadership: the log's disk makes no progress");
+        env_warn(n->env, "store", "transferring leadership: the log's disk is full");
 }
 
 static void watch_databases(struct node *n)
@@ -101,8 +83,7 @@ static void watch_databases(struct node *n)
         return;
     n->databases.watch.lanes_ns = now_ns;
     EACH_DATABASE (n, d)
-        if (d->phase == NODE_OPEN &&
-            (file_operation_ns(d, now_ns) > limit_ns || d->apply.obstacle.text[0]))
+        if (d->phase == NODE_OPEN && d->apply.obstacle.text[0])
             repair_yield_leadership(d);
 }
 
@@ -118,6 +99,7 @@ static void record_former(struct node *n)
 
 static void tick(struct node *n)
 {
+    speed_tick(n);
     watch_log(n);
     watch_databases(n);
     record_former(n);

@@ -11,6 +11,7 @@
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
  *   node_status.c       status and counters
+ *   speed/              measures the members, and moves leadership to the right one
  *   database/           opens and closes databases, and decides which are open
  *   load/               loads a database file that a client sends
  *   snapshot/           snapshots taken, sent, received and installed; repair of a database
@@ -40,6 +41,7 @@
 #include "replication_int.h"
 #include "request_int.h"
 #include "snapshot_int.h"
+#include "speed_int.h"
 #include "write_int.h"
 #include <rq/auth_queue.h>
 #include <rq/cdc.h>
@@ -210,6 +212,7 @@ struct node {
 
     struct replication_module replication;
     struct membership_module membership;
+    struct speed_module speed;
     struct cpu_share cpu;
     struct request_module request;
     struct forward_module forward;

@@ -400,6 +400,9 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         member_copy_notice(n, from, f->body);
         cluster_conflict_notice(n, from, f->body);
         return;
+    case WIRE_SPEED:
+        speed_links_on_frame(n, from, f->body);
+        return;
     case WIRE_PING:
         member_clock_on_request(n, c, f->body);
         return;

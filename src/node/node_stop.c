@@ -12,9 +12,9 @@ enum { STOP_SNAPSHOT_MS = 20 * 1000, FORWARDED_MS = 5000, POLL_MS = 5 };
 
 static bool lanes_idle(const struct node *n)
 {
-    if (n->start.busy || n->replication.log.busy || n->route.reader.busy ||
-        n->snapshot.catalog.busy || n->membership.adopt_id || n->space.in_lane || n->loads.count ||
-        n->membership.address_check_count)
+    if (n->start.busy || n->replication.log.busy || n->speed.machine.is_probing ||
+        n->route.reader.busy || n->snapshot.catalog.busy || n->membership.adopt_id ||
+        n->space.in_lane || n->loads.count || n->membership.address_check_count)
         return false;
     if (n->snapshot.segment.reader.busy || n->snapshot.history.reader.busy)
         return false;
@@ -106,6 +106,7 @@ static void stop_now(struct node *n)
     database_pool_stop(n);
     cluster_conflict_stop(n);
     member_clock_stop(n);
+    speed_stop(n);
     forwarded_request_cancel_all(n);
     env_timer_disarm(&n->request.retry_timer);
     address_check_cancel_all(n);
@@ -193,6 +194,7 @@ void node_stop(struct node *n, void (*stopped)(void *ctx), void *ctx)
 {
     ASSERT(n->phase == NODE_OPENING || n->phase == NODE_OPEN);
     ASSERT(!n->stop.done);
+    node_decline_leadership(n);
     n->stop.done = stopped;
     n->stop.ctx = ctx;
     n->stop.follows_ns = env_now_ns(n->env);

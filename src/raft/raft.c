@@ -325,7 +325,10 @@ static int step_input(struct raft *r, const struct raft_in *in)
             leader_snapshot_sent(r, in->u.snapshot_sent.to, in->u.snapshot_sent.ok);
         return 0;
     case RAFT_IN_CAMPAIGN:
-        election_prevote(r);
+        election_prevote(r, false);
+        return 0;
+    case RAFT_IN_TAKE_OVER:
+        election_prevote(r, true);
         return 0;
     }
     UNREACHABLE();

@@ -25,6 +25,13 @@ void election_rearm(struct raft *r)
     r->deadline_ms = r->now_ms + timeout_ms + prng_below(&r->prng, timeout_ms);
 }
 
+static void vote_cast(struct raft *r, uint64_t term, raft_id candidate)
+{
+    hard_set(r, term, candidate);
+    r->voted_ms = r->now_ms;
+    r->syncs_vote = true;
+}
+
 bool election_has_leader_contact(const struct raft *r)
 {
     if (r->role == RAFT_LEADER)
@@ -38,6 +45,7 @@ void election_follow(struct raft *r, uint64_t term, raft_id leader)
     PROBE(CANDIDATE_LOSES, r->role == RAFT_CANDIDATE);
     if (r->role == RAFT_LEADER) {
         leader_end(r);
+        r->patience_ms = 0;
         election_rearm(r);
     }
     if (term > r->hard.term) {
@@ -48,8 +56,10 @@ void election_follow(struct raft *r, uint64_t term, raft_id leader)
     r->role = RAFT_FOLLOWER;
     r->leader = leader;
     r->vote_count = 0;
-    if (leader != 0)
+    if (leader != 0) {
         r->suspect_tries = 0;
+        r->patience_ms = 0;
+    }
 }
 
 /* Only voters campaign. This includes a node if its removal is in the log but not known to be
@@ -103,7 +113,7 @@ static void check_won(struct raft *r)
 static void campaign(struct raft *r, bool transfer)
 {
     ASSERT(r->role != RAFT_LEADER && may_campaign(r));
-    hard_set(r, r->hard.term + 1, r->config.id);
+    vote_cast(r, r->hard.term + 1, r->config.id);
     r->role = RAFT_CANDIDATE;
     r->leader = 0;
     r->match_index = 0;
@@ -123,11 +133,12 @@ static void suspect_rearm(struct raft *r)
         r->deadline_ms, r->now_ms + prng_range(&r->prng, SUSPECT_JITTER_MS, 2 * SUSPECT_JITTER_MS));
 }
 
-void election_prevote(struct raft *r)
+void election_prevote(struct raft *r, bool takes_over)
 {
     if (r->role == RAFT_LEADER || !may_campaign(r))
         return;
     r->role = RAFT_PRECANDIDATE;
+    r->takes_over = takes_over;
     r->leader = 0;
     r->vote_count = 0;
     election_rearm(r);
@@ -136,7 +147,7 @@ void election_prevote(struct raft *r)
     if (commit_quorum_of_votes(r))
         campaign(r, false); /* this node is the only voter */
     else
-        ask_voters(r, RAFT_MSG_PREVOTE_REQ, false);
+        ask_voters(r, RAFT_MSG_PREVOTE_REQ, takes_over);
 }
 
 void election_tick(struct raft *r)
@@ -144,16 +155,37 @@ void election_tick(struct raft *r)
     ASSERT(r->role != RAFT_LEADER);
     if (r->now_ms < r->deadline_ms)
         return;
+    if (r->syncs_vote && r->leader == 0) {
+        election_rearm(r);
+        return;
+    }
     if (may_campaign(r)) {
-        election_prevote(r);
+        election_prevote(r, false);
         return;
     }
     election_follow(r, r->hard.term, 0);
     election_rearm(r);
 }
 
+static void patience_raise(struct raft *r)
+{
+    r->patience_ms = min_u64(max_u64(r->patience_ms, r->now_ms - r->voted_ms),
+                             PATIENCE_TIMEOUTS_MAX * r->config.campaign_ms);
+}
+
+/* A vote is synced before it is sent, so with slow disks an election lasts longer than its timeout.
+ * The timeout therefore does not expire during this node's own sync, and then allows as much time
+ * for the syncs of the others. */
 void election_stored(struct raft *r)
 {
+    if (r->syncs_vote && hard_is_durable(r)) {
+        r->syncs_vote = false;
+        if (r->leader == 0) {
+            patience_raise(r);
+            r->deadline_ms =
+                max_u64(r->deadline_ms, r->now_ms + r->config.election_ms) + r->patience_ms;
+        }
+    }
     check_won(r);
 }
 
@@ -180,7 +212,8 @@ void election_prevote_req(struct raft *r, const struct raft_msg *m)
 {
     struct raft_msg reply = msg_to(r, m->from, RAFT_MSG_PREVOTE_RES);
 
-    reply.granted = m->term > r->hard.term && is_up_to_date(r, m) &&
+    /* The election in which this node has just voted can still succeed. */
+    reply.granted = m->term > r->hard.term && !r->syncs_vote && is_up_to_date(r, m) &&
                     (m->transfer || !election_has_leader_contact(r));
     PROBE(CANDIDATE_BEHIND, !is_up_to_date(r, m));
     if (reply.granted)
@@ -205,7 +238,7 @@ void election_prevote_res(struct raft *r, const struct raft_msg *m)
     if (r->role != RAFT_PRECANDIDATE || !m->granted || m->term != r->hard.term + 1)
         return;
     if (vote_add(r, m->from) && commit_quorum_of_votes(r) && may_campaign(r))
-        campaign(r, false);
+        campaign(r, r->takes_over);
 }
 
 void election_vote_req(struct raft *r, const struct raft_msg *m)
@@ -221,7 +254,7 @@ void election_vote_req(struct raft *r, const struct raft_msg *m)
         return;
     }
     if (r->hard.vote == 0)
-        hard_set(r, r->hard.term, m->from);
+        vote_cast(r, r->hard.term, m->from);
     election_follow(r, r->hard.term, 0);
     election_rearm(r); /* §3.4: granting a vote restarts the election timeout */
     output_send_stored(r, &reply);
@@ -230,6 +263,8 @@ void election_vote_req(struct raft *r, const struct raft_msg *m)
 void election_vote_res(struct raft *r, const struct raft_msg *m)
 {
     ASSERT(m->term == r->hard.term);
+    if (r->role == RAFT_PRECANDIDATE && m->granted && r->voted_ms) /* it comes too late */
+        patience_raise(r);
     if (r->role == RAFT_CANDIDATE && m->granted && vote_add(r, m->from))
         check_won(r);
 }

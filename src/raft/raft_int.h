@@ -32,6 +32,7 @@ enum {
     SUSPECT_JITTER_MS = 50,
     SUSPECT_TRIES = 5,    /* pre-votes with the short delay after RAFT_IN_SUSPECT */
     RETRY_HEARTBEATS = 3, /* heartbeat intervals before a probe or a stalled window is retried */
+    PATIENCE_TIMEOUTS_MAX = 10, /* limit of raft.patience_ms, in units of campaign_ms */
     WINDOW_MSGS_MAX = 4096,
 };
 
@@ -207,6 +208,10 @@ struct raft {
     /* (pre-)candidate: members that granted the vote, without this node. */
     raft_id votes[RAFT_NODES_MAX];
     uint32_t vote_count;
+    bool takes_over;      /* PRECANDIDATE: after RAFT_IN_TAKE_OVER */
+    uint64_t voted_ms;    /* when this node last cast a vote, for itself or another */
+    bool syncs_vote;      /* that vote is not durable yet */
+    uint64_t patience_ms; /* how long votes have lately taken: it is added to their timeouts */
 
     struct raft_terms terms;
     struct disk disk;
@@ -312,7 +317,7 @@ uint64_t leader_wake_ms(const struct raft *r);
 void election_rearm(struct raft *r);
 void election_follow(struct raft *r, uint64_t term, raft_id leader);
 bool election_has_leader_contact(const struct raft *r);
-void election_prevote(struct raft *r);
+void election_prevote(struct raft *r, bool takes_over);
 void election_tick(struct raft *r);
 void election_stored(struct raft *r);
 void election_suspect(struct raft *r, raft_id id);

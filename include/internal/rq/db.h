@@ -103,9 +103,6 @@ struct db_config {
     const struct db_replacer *replacer; /* borrowed until db_close; NULL: loads are not possible */
     /* Borrowed until db_close; NULL: changes are not captured. */
     const struct db_capture_sink *capture;
-    /* Counts the file operations of the writer: odd while one is running. NULL: not counted.
-     * Borrowed until db_close. */
-    atomic_uint *file_operations;
     /* Replaces db_library_identity(), for tests of upgrades; borrowed; NULL: none. */
     const char *build;
 };

@@ -4,6 +4,7 @@
 #define RQ_ENV_IMPL_H
 
 #include <rq/env_fetch.h>
+#include <rq/env_meter.h>
 #include <stdarg.h>
 
 /* First member of each environment. src/env/env.c checks the arguments, then calls the driver
@@ -21,6 +22,11 @@ struct env {
     const struct env_ops *ops;
     void *loaded_code; /* see env_loaded_code; NULL at first */
     atomic_uint tick;  /* see env_job_tick; the driver increments it */
+    struct {           /* of env_meter.c; zeros at first */
+        atomic_uint period, running[2];
+        uint64_t period_ns; /* when the current period began */
+        _Atomic uint64_t ended_count, ended_ns;
+    } meter;
 };
 
 /* First members of the driver's objects, so that src/env finds their environment. */
@@ -52,6 +58,8 @@ struct env_ops {
     void (*job_computed)(struct env *, uint64_t steps); /* may be NULL */
     void (*job_confine)(struct env_job *);              /* may be NULL */
     bool (*job_sleep)(struct env *, uint64_t ns, const atomic_bool *cancel);
+    void (*process_totals)(struct env *, struct env_meter_totals *); /* may be NULL */
+    uint64_t (*cpu_probe)(struct env *, uint64_t ns);                /* may be NULL */
     int (*file_open)(struct env *, const char *, unsigned, struct env_file **);
     void (*file_close)(struct env_file *);
     int (*file_read)(struct env_file *, void *, size_t, uint64_t, size_t *);

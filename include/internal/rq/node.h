@@ -109,6 +109,7 @@ struct node_config {
         uint32_t append_count_max, append_bytes_max, window_msgs, window_bytes; /* 0: defaults */
         /* raft_config.commit_delay_ms; also scales the waits for larger batches. 0: no delays. */
         uint32_t delay_ms;
+        uint32_t priority; /* -raft-priority: the healthy voter with the highest one leads */
     } replication;
     /* Read connections. Idle ones (at least one) keep large results for clients. */
     uint32_t reader_count;

@@ -118,6 +118,13 @@ struct peer_member {
 };
 void peer_members_set(struct peer_set *s, const struct peer_member *members, uint32_t count);
 
+/* Adds the bytes of a connection since its start to *sum; nothing if it is not open. Sent bytes
+ * include those that still wait, and received bytes those of an incomplete frame. */
+struct peer_traffic {
+    uint64_t sent_bytes, received_bytes;
+};
+void peer_traffic_add(const struct peer_set *s, peer_conn c, struct peer_traffic *sum);
+
 /* Returns the open connection that this node dialled to a member; 0: none. */
 peer_conn peer_conn_of(const struct peer_set *s, raft_id member);
 /* Returns the negotiated protocol version; 0: no such connection, or the handshake is

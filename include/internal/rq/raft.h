@@ -104,7 +104,7 @@ struct raft_msg {
     uint64_t log_term;
 
     bool granted; /* VOTE_RES, PREVOTE_RES; APPEND_RES and SNAPSHOT_RES: accepted */
-    /* VOTE_REQ, PREVOTE_REQ: the leader requested this election, so leader stickiness does not
+    /* VOTE_REQ, PREVOTE_REQ: the election replaces a live leader, so leader stickiness does not
      * apply. */
     bool transfer;
     bool missing; /* APPEND_RES rejected: the follower lost entries that it had acknowledged */
@@ -158,6 +158,9 @@ enum raft_in_kind {
     /* More bytes of an incomplete message have arrived from the member `receiving`. If that is the
      * leader, its heartbeats wait behind the message, so this counts as contact on both nodes. */
     RAFT_IN_RECEIVING,
+    /* The leader is alive, but too slow: start a pre-vote and an election to which leader stickiness
+     * does not apply. The next message of the leader ends the pre-vote. */
+    RAFT_IN_TAKE_OVER,
 };
 
 enum { RAFT_DEFER_MS = 2 };

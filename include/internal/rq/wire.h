@@ -63,6 +63,7 @@ enum wire_kind {
     WIRE_CATALOG_REQ, /* catalog_fetch.c describes these two */
     WIRE_CATALOG_RES,
     WIRE_HANDOVER, /* a concurrent transaction, for the next leader (rq/wire/replay.h) */
+    WIRE_SPEED,    /* what a member has measured about itself (rq/wire/speed.h) */
     WIRE_KIND_MAX_
 };
 

@@ -56,6 +56,37 @@ static uint64_t random_u64(struct env *e)
     return word;
 }
 
+/* ---- use of the machine ---------------------------------------------------------------------- */
+
+static uint64_t process_cpu_ns(void)
+{
+    struct timespec t = {0};
+
+    (void)clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &t);
+    return (uint64_t)t.tv_sec * ENV_S_NS + (uint64_t)t.tv_nsec;
+}
+
+static void process_totals(struct env *e, struct env_meter_totals *out)
+{
+    enum { BLOCK_BYTES = 512 }; /* the unit of getrusage(2) */
+    uv_rusage_t used = {0};
+
+    (void)e;
+    (void)uv_getrusage(&used);
+    out->cpu_ns = process_cpu_ns();
+    out->read_bytes = used.ru_inblock * BLOCK_BYTES;
+    out->written_bytes = used.ru_oublock * BLOCK_BYTES;
+}
+
+static uint64_t cpu_probe(struct env *e, uint64_t ns)
+{
+    const uint64_t end_ns = now_ns(e) + ns, before_ns = process_cpu_ns();
+
+    while (now_ns(e) < end_ns)
+        continue;
+    return process_cpu_ns() - before_ns;
+}
+
 /* ---- outbound requests ----------------------------------------------------------------------- */
 
 static int fetch(struct env *e, struct env_fetch *f, const atomic_bool *cancel,
@@ -84,6 +115,8 @@ static const struct env_ops uv_ops = {
     .job_computed = uv_env_job_computed,
     .job_confine = uv_env_job_confine,
     .job_sleep = uv_env_job_sleep,
+    .process_totals = process_totals,
+    .cpu_probe = cpu_probe,
     .file_open = uv_env_file_open,
     .file_close = uv_env_file_close,
     .file_read = uv_env_file_read,

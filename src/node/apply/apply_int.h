@@ -43,14 +43,11 @@ struct log_apply {
     bool paused;           /* by a snapshot that restarts SQLite's WAL */
     uint64_t former_index; /* applied before a repair; reads must not see an older state */
     uint64_t started_ns;
-    struct env_timer retry;      /* armed: the next batch waits */
-    struct err_text obstacle;    /* memory or disk space is short; "": no */
-    int64_t wall_ns;             /* end of the last batch; 0: none */
-    struct db_state state;       /* after the last batch */
-    struct log_reader load;      /* entries that are no longer in the cache */
-    atomic_uint file_operations; /* db_config.file_operations */
-    unsigned operation;          /* its value at the last check */
-    uint64_t operation_ns;       /* first check with that value */
+    struct env_timer retry;   /* armed: the next batch waits */
+    struct err_text obstacle; /* memory or disk space is short; "": no */
+    int64_t wall_ns;          /* end of the last batch; 0: none */
+    struct db_state state;    /* after the last batch */
+    struct log_reader load;   /* entries that are no longer in the cache */
 
     /* Passes captured rows to their store, after entries were applied without a job. */
     struct env_job capture_job;

@@ -47,7 +47,7 @@ struct database_watch {
     bool refuses_entries;    /* wal_pace_refuses_entries of any */
     struct err_text trouble; /* for /status; "": none */
     uint64_t logged_ns;      /* of the last line about a log that cannot be compacted */
-    uint64_t lanes_ns; /* when the leader last looked for databases whose disk does not respond */
+    uint64_t lanes_ns; /* when the leader last looked for databases that cannot apply entries */
 };
 
 /* database_memory.c */

@@ -198,6 +198,16 @@ size_t peer_pending(const struct peer_set *s, peer_conn c)
     return conn ? peer_output_pending(conn) : 0;
 }
 
+void peer_traffic_add(const struct peer_set *s, peer_conn c, struct peer_traffic *sum)
+{
+    const struct peer_conn_state *conn = open_conn(s, c);
+
+    if (!conn)
+        return;
+    sum->sent_bytes += conn->traffic.sent_bytes;
+    sum->received_bytes += conn->traffic.received_bytes;
+}
+
 void peer_conn_close(struct peer_set *s, peer_conn c)
 {
     struct peer_conn_state *conn = peer_conn_table_find(s, c);

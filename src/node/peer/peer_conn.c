@@ -375,6 +375,7 @@ static void conn_data(void *ctx, struct slice bytes)
     ASSERT(conn->state != PEER_CONNECTING);
     conn->last_contact_ns = env_now_ns(conn->set->env);
     conn->data_received = true;
+    conn->traffic.received_bytes += bytes.len;
     while (rc == 0 && bytes.len > 0 && takes_input(conn)) {
         if (buf_len(&conn->in) > 0) {
             rc = frame_complete(conn, bytes, &used);

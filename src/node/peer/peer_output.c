@@ -30,6 +30,7 @@ int peer_output_commit(struct peer_conn_state *conn)
     ASSERT(len >= WIRE_FRAME_HEADER);
     if (len > conn->set->largest_frame)
         conn->set->largest_frame = len;
+    conn->traffic.sent_bytes += len;
     conn->set->counters.bytes_out += len;
     conn->set->counters.frames_out++;
     conn->out_ready = buf_len(&conn->out);

@@ -54,3 +54,12 @@ void conf_insert_member(struct wire_conf *conf, const struct wire_member *m)
     conf->members[at] = *m;
     conf->count++;
 }
+
+uint32_t conf_quorum(const struct wire_conf *conf)
+{
+    uint32_t voters = 0;
+
+    for (uint32_t i = 0; i < conf->count; i++)
+        voters += conf->members[i].voter;
+    return voters / 2 + 1;
+}

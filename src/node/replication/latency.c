@@ -39,6 +39,16 @@ void latency_on_sync(struct node *n, uint64_t first, uint32_t count, uint64_t ns
     c->syncs[c->sync_next].end = first + count;
     c->syncs[c->sync_next].ns = ns;
     c->sync_next = (c->sync_next + 1) % NODE_SYNC_SAMPLES;
+    if (c->fastest_sync_ns == 0 || ns < c->fastest_sync_ns)
+        c->fastest_sync_ns = max_u64(ns, 1);
+}
+
+uint64_t latency_take_fastest_sync(struct node *n)
+{
+    const uint64_t ns = n->replication.latency.fastest_sync_ns;
+
+    n->replication.latency.fastest_sync_ns = 0;
+    return ns;
 }
 
 uint64_t latency_sync_ns(const struct node *n, uint64_t index)

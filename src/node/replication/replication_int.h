@@ -115,6 +115,7 @@ void conf_list_push(struct conf_list *c, uint64_t index, const struct wire_conf 
 void conf_list_truncate(struct conf_list *c, uint64_t index);
 /* conf must have fewer than RAFT_NODES_MAX members. */
 void conf_insert_member(struct wire_conf *conf, const struct wire_member *m);
+uint32_t conf_quorum(const struct wire_conf *conf); /* the smallest majority of its voters */
 /* These three return NULL if there is none. */
 const struct wire_conf *conf_list_latest(const struct conf_list *c);
 const struct wire_member *conf_member_by_id(const struct wire_conf *c, raft_id id);
@@ -293,12 +294,15 @@ struct latency_samples {
         uint64_t first, end, ns;
     } syncs[NODE_SYNC_SAMPLES];
     uint32_t sync_next;
+    uint64_t fastest_sync_ns; /* for latency_take_fastest_sync */
 };
 
 void latency_on_commit(struct node *n, uint64_t index);
 /* Returns when the entry was committed; 0: unknown. Discards the times of older entries. */
 uint64_t latency_commit_ns(struct node *n, uint64_t index);
 void latency_on_sync(struct node *n, uint64_t first, uint32_t count, uint64_t ns);
+/* Returns the shortest of those times since the last call; 0: there was no sync. */
+uint64_t latency_take_fastest_sync(struct node *n);
 /* Returns the duration of the job that synced the entry on this node; 0: not ended, or long ago. */
 uint64_t latency_sync_ns(const struct node *n, uint64_t index);
 

@@ -355,7 +355,6 @@ static int open_from(struct database *d, struct err_text *why)
     if (!config.repairer.fetch)
         config.repairer = (struct db_repairer){.fetch = page_repair_fetch, .ctx = d};
 
-    config.file_operations = &d->apply.file_operations;
     if (snapshot_store_now(d->snapshot.stored.store)->index == 0)
         return db_open(d->env, &config, NULL, &d->db, why);
     int rc = source_fill(d, &source, why);

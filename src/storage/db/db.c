@@ -54,7 +54,6 @@ static int files_init(struct db_files *f, const struct db *d, const char *suffix
     f->shows_path = d->config.id == 0;
     f->repairer = d->config.repairer;
     f->on_disk = d->config.on_disk;
-    f->operations = d->config.on_disk ? d->config.file_operations : NULL;
     f->lazy = d->config.lazy;
     f->dirty.all = true;
     f->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
@@ -133,7 +132,6 @@ static int db_init(struct db *d, struct env *e, const struct db_config *config,
     d->config.temp_dir = d->temp.dir;
     d->temp.memory_bytes = d->config.limits.temp_memory_bytes;
     d->temp.space = config->space;
-    d->temp.operations = d->config.file_operations;
     int rc = files_init(&d->files, d, "", why);
     if (rc == 0)
         rc = files_init(&d->keys.files, d, "-keys", why);

@@ -57,8 +57,7 @@ struct db_temp { /* of one database; any lane */
     char dir[DB_PATH_MAX]; /* "": all files stay in memory */
     size_t memory_bytes;   /* a larger file is moved to dir */
     atomic_uint serial, file_count;
-    struct db_space *space;  /* db_config.space */
-    atomic_uint *operations; /* db_config.file_operations */
+    struct db_space *space; /* db_config.space */
 };
 struct db_temp_file { /* used by one thread at a time */
     struct db_backing store;
@@ -255,11 +254,10 @@ struct db_files {
     struct env *env;
     struct db_memory memory;
     bool on_disk;
-    bool lazy;               /* see db_config.lazy */
-    bool live;               /* see db_config.live */
-    atomic_uint *operations; /* db_config.file_operations */
-    unsigned set;            /* of a replicated file */
-    atomic_uint settings;    /* see db_settings_published */
+    bool lazy;            /* see db_config.lazy */
+    bool live;            /* see db_config.live */
+    unsigned set;         /* of a replicated file */
+    atomic_uint settings; /* see db_settings_published */
     struct db_repairer repairer;
     struct db_shared shared;
     char path[DB_PATH_MAX];
@@ -486,15 +484,6 @@ int db_wal_sqlite_write(struct db_files *f, const uint8_t *src, size_t len, uint
 /* The next two take the arguments of xShmLock. The first is for the writer. */
 int db_wal_writer_lock(struct db_files *f, int offset, int n, int flags);
 int db_wal_reader_lock(struct db_file *reader, int offset, int flags); /* also returns ERR_BUSY */
-
-/* The counter is odd during a file operation of lane APPLY, which alone writes it. Another thread
- * can so detect a disk that does not respond. count: may be NULL. */
-static inline void db_files_count_operation(atomic_uint *count)
-{
-    if (count)
-        atomic_store_explicit(count, atomic_load_explicit(count, memory_order_relaxed) + 1,
-                              memory_order_relaxed);
-}
 
 /* Before and after sqlite3_initialize. Both return a SQLite code. */
 int db_vfs_configure(void);

@@ -73,6 +73,7 @@
     X("raft-election-timeout", TIME, "1s")                                                         \
     X("raft-commit-timeout", TIME, "50ms")                                                         \
     X("raft-apply-timeout", TIME, "10s")                                                           \
+    X("raft-priority", UINT, "0")                                                                  \
     X("raft-remove-shutdown", BOOL, "false")                                                       \
     X("raft-cluster-remove-shutdown", BOOL, "false")                                               \
     X("shutdown-timeout", TIME, "10s")                                                             \

@@ -64,6 +64,7 @@
     X(TIME, auto_optimize_int, "auto-optimize-int", 24 * 3600 * FLAGS_S)                           \
     X(TEXT, raft_log_level, "raft-log-level", "WARN")                                              \
     X(BOOL, raft_non_voter, "raft-non-voter", false)                                               \
+    X(UINT, raft_priority, "raft-priority", 0)                                                     \
     X(UINT, raft_snap, "raft-snap", 8192)                                                          \
     X(UINT, raft_snap_wal_size, "raft-snap-wal-size", 4194304)                                     \
     X(TIME, scrub_interval, "scrub-interval", 86400 * FLAGS_S)                                     \

@@ -18,11 +18,9 @@ static int frame_copy(struct db_files *f, uint32_t frame, uint32_t last)
         return db_page_sums_damaged(f);
     if (newest != frame || number > db_wal_published(f).page_count)
         return 0;
-    db_files_count_operation(f->operations);
     int rc = db_page_read(f, last, number, frame, page, NULL);
     if (rc == 0)
         rc = db_files_write(f, DB_SLOT_MAIN, page, DB_PAGE_BYTES, db_page_offset(number, 0));
-    db_files_count_operation(f->operations);
     return rc;
 }
 

@@ -5,6 +5,7 @@
  * db_config.tag is stored in reserved bytes of the header, which SQLite ignores. Only other
  * processes see it: reads return the bytes that were written. */
 #include "db_int.h"
+#include <rq/env_meter.h>
 #include <rq/util/crc.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem_region.h>
@@ -27,7 +28,7 @@ static int tagged_write(struct db_backing *s, const void *src, size_t len)
     memcpy(copy, src, len);
     s->untagged = get_u64(copy + TAG_AT);
     put_u64(copy + TAG_AT, tag_of(copy, s->tag));
-    int rc = env_file_write(s->file, copy, len, 0);
+    int rc = env_meter_write(s->file, copy, len, 0);
     mem_free(copy);
     return rc;
 }
@@ -127,11 +128,11 @@ static int file_read(struct env_file *file, void *dst, size_t len, uint64_t offs
         return rc;
     if (rc == ERR_NOT_SUPPORTED) {
         c->disk_waits = NULL;
-        return env_file_read(file, dst, len, offset, got);
+        return env_meter_read(file, dst, len, offset, got);
     }
     atomic_uint *waits = c->disk_waits;
     atomic_fetch_add(waits, 1);
-    rc = env_file_read(file, dst, len, offset, got);
+    rc = env_meter_read(file, dst, len, offset, got);
     atomic_fetch_add(waits, 1);
     return rc;
 }
@@ -167,7 +168,7 @@ int db_backing_write(struct db_backing *s, const void *src, size_t len, uint64_t
     if (s->file && s->tag && offset == 0 && len >= TAG_END)
         rc = tagged_write(s, src, len);
     else if (s->file)
-        rc = env_file_write(s->file, src, len, offset);
+        rc = env_meter_write(s->file, src, len, offset);
     else
         rc = s->sparse ? 0 : store_reserve(s, offset + len);
     if (rc)
@@ -183,7 +184,7 @@ int db_backing_truncate(struct db_backing *s, uint64_t size)
 {
     ASSERT(!s->read);
     if (s->file) {
-        int rc = env_file_truncate(s->file, size);
+        int rc = env_meter_truncate(s->file, size);
         if (rc == 0)
             s->size = size;
         return rc;
@@ -294,7 +295,7 @@ static int move_to_disk(struct db_files *f, enum db_slot slot)
         rc = db_backing_read(s, bytes, STORE_CHUNK_BYTES, size, &got);
         sqlite3_mutex_leave(f->mutex);
         if (rc == 0 && got > 0)
-            rc = env_file_write(file, bytes, got, size);
+            rc = env_meter_write(file, bytes, got, size);
     }
     mem_free(bytes);
     if (rc) {

@@ -36,16 +36,6 @@ static int io_error(int rc, int sqlite_rc)
     return sqlite_rc;
 }
 
-static void count_operation(const struct db_file *f)
-{
-    if (!db_exec_context()->writer)
-        return;
-    if (f->files)
-        db_files_count_operation(f->files->operations);
-    else if (f->own.temp)
-        db_files_count_operation(f->own.temp->operations);
-}
-
 static enum db_slot slot_of(const struct db_file *f)
 {
     return (enum db_slot)(f->store - f->files->stores);
@@ -104,9 +94,7 @@ static int file_read(sqlite3_file *file, void *dst, int len, sqlite3_int64 offse
 
     if (now->page_reads_max && ++now->page_reads > now->page_reads_max)
         return io_error(ERR_CANCELED, SQLITE_IOERR_READ);
-    count_operation(f);
     int rc = bytes_read(f, dst, (size_t)len, (uint64_t)offset, &got);
-    count_operation(f);
     if (rc)
         return io_error(rc, SQLITE_IOERR_READ);
     if (got == (size_t)len)
@@ -181,9 +169,7 @@ static int file_write(sqlite3_file *file, const void *src, int len, sqlite3_int6
 {
     struct db_file *f = self(file);
 
-    count_operation(f);
     int rc = bytes_write(f, src, (size_t)len, (uint64_t)offset);
-    count_operation(f);
     return rc ? io_error(rc, SQLITE_IOERR_WRITE) : SQLITE_OK;
 }
 
@@ -191,10 +177,8 @@ static int file_truncate(sqlite3_file *file, sqlite3_int64 size)
 {
     struct db_file *f = self(file);
 
-    count_operation(f);
     int rc = f->files ? db_files_truncate(f->files, slot_of(f), (uint64_t)size)
                       : db_temp_truncate(&f->own, (uint64_t)size);
-    count_operation(f);
     return rc ? io_error(rc, SQLITE_IOERR_TRUNCATE) : SQLITE_OK;
 }
 

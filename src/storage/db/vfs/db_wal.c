@@ -231,9 +231,7 @@ int db_wal_read(struct db_files *f, struct db_position at, uint32_t number, uint
     const bool is_last = last > 0 && db_wal_page_of(f, last) == number;
     const uint32_t frame = is_last ? last : frame_find(f, last, number);
 
-    db_files_count_operation(f->operations);
     int rc = db_page_read(f, last, number, frame, page, crc);
-    db_files_count_operation(f->operations);
     return rc;
 }
 
@@ -301,9 +299,7 @@ static int frame_write(struct db_files *f, uint32_t frame, uint32_t number, uint
     ASSERT(frame > 0);
     memset(bytes, 0, WAL_FRAME_HEADER_BYTES);
     put_be32(bytes, number);
-    db_files_count_operation(f->operations);
     int rc = db_files_write(f, DB_SLOT_WAL, bytes, WAL_FRAME_BYTES, wal_frame_offset(frame));
-    db_files_count_operation(f->operations);
     return rc;
 }
 

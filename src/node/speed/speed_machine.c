@@ -1,0 +1,152 @@
+/* speed_machine.c — measures the disk and the processor of this node.
+ *
+ * A leader does more work than its followers, and its successor would do the same work. So the
+ * results must not depend on it: the disk gets an allowance for the traffic of this process, and the
+ * processor is judged by how much time the process can get, not by how long its work takes. */
+#include "node_int.h"
+
+enum {
+    /* An ordinary disk: 32 MB/s of writes, and 500 random reads of a page per second. */
+    WRITTEN_BYTE_NS = 30,
+    READ_BYTE_NS = 500,
+    LIGHT_WORK_MS = 500, /* less own work than this delays nothing */
+    OWN_WORK_MAX_MS = 30 * 1000,
+    LATE_MS = 20,
+    PROBE_MS = 400, /* several periods of a CPU quota */
+};
+
+/* ---- disk ------------------------------------------------------------------------------------ */
+
+static uint64_t allowance_ns(const struct speed_machine *m)
+{
+    return m->own_work_ns - min_u64(m->own_work_ns, LIGHT_WORK_MS * ENV_MS_NS);
+}
+
+/* The operating system writes long after the process has, so work is forgotten only gradually. */
+static void own_work_update(struct speed_machine *m, const struct env_meter_totals *now)
+{
+    m->own_work_ns -= min_u64(m->own_work_ns / 8, 2 * ENV_MS_NS * SPEED_INTERVAL_MS);
+    m->own_work_ns += (now->written_bytes - m->totals.written_bytes) * WRITTEN_BYTE_NS +
+                      (now->read_bytes - m->totals.read_bytes) * READ_BYTE_NS;
+    m->own_work_ns = min_u64(m->own_work_ns, OWN_WORK_MAX_MS * ENV_MS_NS);
+}
+
+/* A thread that waits for a processor makes its file operation look slow. */
+static uint64_t explained_ns(const struct node *n)
+{
+    return allowance_ns(&n->speed.machine) + n->speed.report.late_ms * ENV_MS_NS;
+}
+
+static void disk_end_interval(struct node *n, const struct env_meter_totals *now)
+{
+    struct speed_machine *m = &n->speed.machine;
+    const uint64_t now_ms = node_now_ms(n), sync_ns = latency_take_fastest_sync(n);
+    const uint64_t count = now->operation_count - m->totals.operation_count;
+
+    own_work_update(m, now);
+    if (sync_ns > 0)
+        speed_samples_add(&m->log, now_ms, sync_ns, explained_ns(n));
+    if (count > 0)
+        speed_samples_add(&m->files, now_ms, (now->operation_ns - m->totals.operation_ns) / count,
+                          explained_ns(n));
+    speed_samples_expire(&m->log, now_ms);
+    speed_samples_expire(&m->files, now_ms);
+}
+
+/* One operation proves that the disk is slow only if it outlasts the heartbeat timeout. */
+static struct wire_duration disk_duration(const struct node *n, const struct speed_samples *s,
+                                          uint64_t running_ns)
+{
+    struct wire_duration d = speed_samples_range(s);
+    const uint32_t unexplained_ms = speed_ms(running_ns - min_u64(running_ns, explained_ns(n)));
+
+    if (running_ns > 0)
+        d.most_ms = (uint32_t)max_u64(d.most_ms, speed_ms(running_ns));
+    if (unexplained_ms > n->config.heartbeat_timeout_ms)
+        d.least_ms = (uint32_t)max_u64(d.least_ms, unexplained_ms);
+    return d;
+}
+
+void speed_machine_report_disk(struct node *n)
+{
+    const struct log_writer *log = &n->replication.log;
+    const uint64_t log_ns = log->busy ? env_now_ns(n->env) - log->started_ns : 0;
+
+    n->speed.report.log = disk_duration(n, &n->speed.machine.log, log_ns);
+    n->speed.report.files = disk_duration(n, &n->speed.machine.files, env_meter_running_ns(n->env));
+}
+
+/* ---- processor ------------------------------------------------------------------------------- */
+
+static uint32_t permille(uint64_t cpu_ns, uint64_t real_ns)
+{
+    return (uint32_t)min_u64(1 + cpu_ns / (1 + real_ns / 1000), 1000);
+}
+
+static void probe_run(struct env_job *job)
+{
+    struct node *n = LIST_ENTRY(job, struct node, speed.machine.probe);
+
+    n->speed.machine.probe_cpu_ns = env_meter_cpu_probe(n->env, PROBE_MS * ENV_MS_NS);
+}
+
+static void probe_done(struct env_job *job)
+{
+    struct node *n = LIST_ENTRY(job, struct node, speed.machine.probe);
+    struct speed_machine *m = &n->speed.machine;
+
+    m->is_probing = false;
+    m->cpu_valid_until_ms = node_now_ms(n) + SPEED_SAMPLE_LIFE_MS;
+    n->speed.report.cpu_permille = permille(m->probe_cpu_ns, PROBE_MS * ENV_MS_NS);
+    n->events->job_ended(n);
+}
+
+static void lateness_add(struct node *n, uint64_t late_ns)
+{
+    struct speed_samples *s = &n->speed.machine.lateness;
+    uint32_t late_count = 0;
+
+    speed_samples_add(s, node_now_ms(n), late_ns, 0);
+    for (uint32_t i = 0; i < s->count; i++)
+        late_count += s->newest_first[i].took.most_ms >= LATE_MS;
+    n->speed.report.late_ms = speed_samples_range(s).most_ms;
+    n->speed.report.is_often_late = late_count >= SPEED_SAMPLES / 2;
+}
+
+/* A probe wastes processor time, so it runs only if this node or its leader seems to lack that. */
+static void cpu_end_interval(struct node *n, uint32_t used_permille)
+{
+    struct speed_machine *m = &n->speed.machine;
+    struct wire_speed *own = &n->speed.report;
+    const struct wire_speed *leader = node_speed(n, n->view.leader);
+
+    if (m->is_probing)
+        return;
+    if (node_now_ms(n) < m->cpu_valid_until_ms) {
+        own->cpu_permille = (uint32_t)max_u64(own->cpu_permille, used_permille);
+        return;
+    }
+    m->is_probing = (own->is_often_late && used_permille < NODE_SLOW_CPU_PERMILLE) ||
+                    (n->view.am_voter && leader && node_speed_lacks_cpu(leader));
+    if (!m->is_probing) {
+        own->cpu_permille = 0;
+        return;
+    }
+    m->probe.run = probe_run;
+    m->probe.done = probe_done;
+    env_job_submit(n->env, ENV_LANE_DATABASES, &m->probe);
+}
+
+void speed_machine_end_interval(struct node *n, uint64_t late_ns)
+{
+    struct speed_machine *m = &n->speed.machine;
+    const struct env_meter_totals now = env_meter_totals(n->env);
+    const uint64_t now_ns = env_now_ns(n->env);
+
+    lateness_add(n, late_ns);
+    disk_end_interval(n, &now);
+    cpu_end_interval(n, permille(now.cpu_ns - m->totals.cpu_ns, now_ns - m->totals_ns));
+    m->totals = now;
+    m->totals_ns = now_ns;
+    speed_machine_report_disk(n);
+}
