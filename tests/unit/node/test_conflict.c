@@ -163,6 +163,7 @@ static void test_cluster_without_leader_stops_no_writes(void **state)
     begin();
     host_crash(t.a.host, HOST_CRASH_POWER);
     host_crash(t.b.host, HOST_CRASH_POWER);
+    run_ms(3000); /* until c has noticed that it has no leader */
     sim_disk_wipe(host_disk(t.a.host));
     host_start(t.a.host, boot, &t.a);
     run_ms(10 * 1000);
