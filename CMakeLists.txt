@@ -129,8 +129,9 @@ rq_module(snapshot_store DIR src/storage/snapshot_store DEPS rq_env rq_util PkgC
 rq_module(db DIR src/storage/db SUBDIRS vfs sql snapshot entry write DEPS rq_json rq_env rq_wire rq_sql rq_util rq_sqlite PkgConfig::OPENSSL PkgConfig::PCRE2 m)
 rq_module(catalog DIR src/storage/catalog DEPS rq_env rq_wire rq_util)
 rq_module(cdc DIR src/storage/cdc DEPS rq_env rq_json rq_util)
+rq_module(health DIR src/node/health DEPS rq_env rq_util)
 rq_module(peer DIR src/node/peer DEPS rq_env rq_wire rq_util PkgConfig::OPENSSL)
-rq_module(node SUBDIRS replication membership slot request forward read write apply dispatch snapshot load database speed DEPS rq_catalog rq_cdc rq_json rq_raft rq_log_store rq_snapshot_store rq_db rq_peer rq_auth_queue rq_auth rq_wire rq_env rq_util PkgConfig::OPENSSL)
+rq_module(node SUBDIRS replication membership slot request forward read write apply dispatch snapshot load database speed DEPS rq_catalog rq_cdc rq_json rq_raft rq_log_store rq_snapshot_store rq_db rq_health rq_peer rq_auth_queue rq_auth rq_wire rq_env rq_util PkgConfig::OPENSSL)
 
 # The HTTP API.
 rq_module(console DIR src/api/console DEPS rq_util)

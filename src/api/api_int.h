@@ -57,6 +57,8 @@
     X(QUEUE, "queue")                                                                              \
     X(WAIT, "wait")                                                                                \
     X(NOLEADER, "noleader")                                                                        \
+    X(READS, "reads")                                                                              \
+    X(LOCAL, "local")                                                                              \
     X(NONVOTERS, "nonvoters")                                                                      \
     X(PROGRESS, "progress")                                                                        \
     X(SYNC, "sync")                                                                                \

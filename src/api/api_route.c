@@ -1,6 +1,7 @@
 /* api_route — the order of checks for every request, and the table of endpoints (http-api.md §1.2,
  * §1.5). Called through struct api's dispatch pointer. */
 #include "api_databases.h"
+#include "api_health.h"
 #include <rq/node/identity.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
@@ -95,7 +96,7 @@ static const struct api_route route_table[] = {
     {"/info", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
     {"/export/", NEUTRAL, true, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
     {"/pull-updates", NEUTRAL, false, false, ANY, 0, API_COUNT_NONE, api_hrana_no_replica},
-    {"/health", NEUTRAL, false, false, GET, 0, API_COUNT_NUM_READYZ, api_ready},
+    {"/health", NEUTRAL, false, false, GET, 0, API_COUNT_NUM_READYZ, api_health},
     {"/version", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
     {"/dump", DATABASE, false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
     {"/databases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_databases},

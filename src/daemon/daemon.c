@@ -74,7 +74,6 @@ struct daemon {
     uint64_t stop_wait_ms;   /* -shutdown-timeout; 0 after a failure or a second signal */
     struct err_text failure; /* "": none */
     int failure_rc;          /* as in struct daemon_parts */
-    struct err_text problem; /* the last result of problem_of */
     struct env_turn stop_turn;
     struct env_timer transfer_timer; /* armed only during the drain */
     void (*finished)(void *ctx, int status);
@@ -495,17 +494,13 @@ static void node_opened(void *ctx, int rc, const char *why)
     }
 }
 
-/* Returns what the backups and the monitor report as wrong; "": nothing. Valid until the next
- * call. */
-static const char *problem_of(void *ctx)
+static void services_measure(void *ctx, struct health *h)
 {
-    struct daemon *d = ctx;
-    d->problem.text[0] = '\0';
+    const struct daemon *d = ctx;
+
     if (d->backup)
-        auto_backup_problem(d->backup, &d->problem);
-    if (!d->stopping)
-        monitor_problem(d->monitor, &d->problem);
-    return d->problem.text;
+        auto_backup_health(d->backup, h);
+    monitor_health(d->monitor, d->node, h);
 }
 
 static struct node_config node_config_of(struct daemon *d, const struct raft_timeouts *timing)
@@ -522,8 +517,9 @@ static struct node_config node_config_of(struct daemon *d, const struct raft_tim
     c.bootstrap = d->bootstrapping || d->found.creates_cluster;
     c.initial_members = d->initial_members.count > 0 ? &d->initial_members : NULL;
     c.awaits_restore = !auto_restore_is_finished(d->restore);
-    c.report.problem = problem_of;
-    c.report.problem_ctx = d;
+    c.report.health = services_measure;
+    c.report.health_ctx = d;
+    c.report.release = d->config.facts.release;
     c.db.tag = d->found.tag;
     return c;
 }

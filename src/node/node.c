@@ -172,9 +172,13 @@ int node_create(struct env *e, const struct node_config *config,
     n->write.propose_bytes = mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->write.propose_bytes));
     n->replication.incoming.confs =
         mem_alloc(RAFT_ENTRIES_PER_STEP * sizeof(*n->replication.incoming.confs));
-    rc = n->default_db && n->write.propose_bytes && n->replication.incoming.confs ? create_peers(n)
-                                                                                  : ERR_NOMEM;
+    rc = n->default_db && n->write.propose_bytes && n->replication.incoming.confs
+             ? node_health_create(n)
+             : ERR_NOMEM;
+    if (rc == 0)
+        rc = create_peers(n);
     if (rc) {
+        node_health_destroy(n);
         if (n->default_db)
             database_free(n->default_db);
         database_pool_fini(n);
@@ -197,6 +201,7 @@ void node_destroy(struct node *n)
     ASSERT(n->membership.rpc_count == 0);
     ASSERT(n->membership.address_check_count == 0);
     ASSERT(!env_timer_armed(&n->replication.tick));
+    node_health_destroy(n);
     message_send_fini(n);
     forwarded_reply_fini(n);
     database_free(n->default_db);

@@ -10,6 +10,7 @@
  *   node_stop.c         shutdown in a fixed order
  *   node_events.c       reactions to events of the modules
  *   node_peer_frames.c  dispatches frames of other nodes by kind
+ *   node_health.c       exchanges the conditions that node_health_measure.c finds
  *   node_status.c       status and counters
  *   speed/              measures the members, and moves leadership to the right one
  *   database/           opens and closes databases, and decides which are open
@@ -228,6 +229,7 @@ struct node {
     struct node_start start;
     struct node_stop stop;
     struct node_loads loads;
+    struct node_health *health;
     node_applied_fn *on_applied;
     void *on_applied_ctx;
 };
@@ -307,6 +309,12 @@ extern const struct node_events node_events_table;
 extern const struct peer_events node_peer_events;
 
 bool node_is_ready(const struct node *n);
+/* Returns true, and the reason, if the node would not be ready even with a leader. */
+bool node_lacks_data(const struct node *n, struct err_text *why);
+int node_health_create(struct node *n) MUST_USE; /* starts the checks; 0 or ERR_NOMEM */
+void node_health_stop(struct node *n);
+void node_health_destroy(struct node *n); /* also if it was not created */
+void node_health_on_report(struct node *n, raft_id from, struct slice body);
 /* Submits the first job of the start, and returns 0. start.done gets the result. */
 int node_open_start(struct node *n);
 /* Takes the next step of a shutdown if nothing delays it; no effect without a shutdown. */

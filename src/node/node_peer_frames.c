@@ -357,6 +357,10 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
             concurrent_on_handover(n, f->body);
         return;
+    case WIRE_HEALTH:
+        if (node_member(n, from->id) && !peer_conns_is_another(n, from) && !from->original)
+            node_health_on_report(n, from->id, f->body);
+        return;
     case WIRE_CDC:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
             node_capture_on_message(n, from->id, f->body);

@@ -59,7 +59,7 @@ static int database_obstacle(const struct database *d, struct err_text *why)
 }
 
 /* Returns 0 if the node is ready, apart from a pending restore. */
-static int obstacle_of(const struct node *n, struct err_text *why)
+static int obstacle_of(const struct node *n, bool needs_leader, struct err_text *why)
 {
     const struct wire_member *self = n->view.am_member ? node_member(n, n->id) : NULL;
 
@@ -70,7 +70,7 @@ static int obstacle_of(const struct node *n, struct err_text *why)
     const int rc = database_obstacle(n->default_db, why);
     if (rc)
         return rc;
-    if (n->view.leader == 0)
+    if (needs_leader && n->view.leader == 0)
         return err_set(why, ERR_NO_LEADER, "no leader is known");
     if (n->snapshot.fetch.step != FETCH_IDLE)
         return err_set(why, ERR_NOT_READY, "this node is behind, and receives a snapshot");
@@ -92,7 +92,14 @@ bool node_is_ready(const struct node *n)
 {
     struct err_text why;
 
-    return obstacle_of(n, &why) == 0 && !node_awaits_restore(n);
+    return obstacle_of(n, true, &why) == 0 && !node_awaits_restore(n);
+}
+
+bool node_lacks_data(const struct node *n, struct err_text *why)
+{
+    if (obstacle_of(n, false, why) != 0)
+        return true;
+    return node_awaits_restore(n) && err_set(why, ERR_NOT_READY, NODE_AWAITS_RESTORE_TEXT) != 0;
 }
 
 static void status_leader(const struct node *n, struct node_status *out)
@@ -213,7 +220,7 @@ void node_status_get(const struct node *n, struct node_status *out)
     out->leader_contact_ns = status_contact_ns(n);
     out->conflict = n->membership.conflict.kind;
     out->conflict_text = n->membership.conflict.kind ? n->membership.conflict.text.text : NULL;
-    if (obstacle_of(n, &out->not_ready) == 0) {
+    if (obstacle_of(n, true, &out->not_ready) == 0) {
         out->awaits_restore = node_awaits_restore(n);
         out->ready = !out->awaits_restore;
         if (out->awaits_restore)

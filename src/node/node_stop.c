@@ -104,6 +104,7 @@ static void stop_now(struct node *n)
     n->stop.saving = false;
     node_load_stop(n);
     database_pool_stop(n);
+    node_health_stop(n);
     cluster_conflict_stop(n);
     member_clock_stop(n);
     speed_stop(n);

@@ -1,6 +1,7 @@
 """One rqlited process, and the ports for it."""
 import contextlib
 import fcntl
+import json
 import os
 import signal
 import socket
@@ -172,6 +173,10 @@ class Node:
         """A value of /debug/vars, such as "store.num_joins"."""
         module, key = name.rsplit(".", 1)
         return self.request("GET", f"/debug/vars?key={module}").json()[module][key]
+
+    def conditions(self, query="?noleader"):
+        """{(name, node at fault): condition} of GET /health"""
+        return {(each["name"], each["node"]): each for each in json.loads(self.request("GET", "/health" + query).body)["conditions"]}
 
     def members(self, query="?nonvoters"):
         return self.request("GET", "/nodes" + query, timeout_s=30).json()

@@ -23,8 +23,8 @@ struct monitor *monitor_create(struct env *e, const struct monitor_config *confi
                                struct api_monitor *out) MUST_USE;
 /* The data directory exists: measure it from now on. Further calls are allowed. */
 void monitor_start(struct monitor *m);
-/* Appends a sentence to out for each certificate that has expired, or will within 14 days. */
-void monitor_problem(const struct monitor *m, struct err_text *out);
+/* Raises the conditions of disk space and certificates, from the last measurement. */
+void monitor_health(const struct monitor *m, const struct node *n, struct health *h);
 /* Starts OTLP if it has an endpoint. a: borrowed until monitor_export_end. */
 void monitor_export_begin(struct monitor *m, const struct api *a);
 /* Reads the counters for the last time. Call it once, while the API still has its node. */

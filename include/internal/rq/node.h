@@ -15,6 +15,7 @@
 
 struct node;
 struct auth_queue;
+struct health;
 
 /* Converts results to bytes. The api module implements it; it runs in the lane that reads the rows.
  * Its options are part of a forwarded request, so the leader encodes the result as the client
@@ -73,10 +74,10 @@ struct node_config {
      * node_destroy. */
     struct auth_queue *auth_queue;
     struct node_report_config { /* what other nodes show about this one */
-        /* Returns the text for wire_meta.problem, of at most WIRE_TEXT_MAX bytes, borrowed until
-         * the next call. NULL: there is none. LOOP; must not block. */
-        const char *(*problem)(void *ctx);
-        void *problem_ctx;
+        /* Raises the conditions of higher modules at each check. May be NULL. LOOP. */
+        void (*health)(void *ctx, struct health *h);
+        void *health_ctx;
+        const char *release; /* of this program; may be NULL. Borrowed until node_destroy. */
         /* Returns the memory of the process in bytes. NULL: unknown. LOOP; must not block. */
         void (*memory)(uint64_t *resident, uint64_t *mapped);
     } report;
@@ -648,6 +649,10 @@ struct node_counters {
         uint64_t executions, queries, requests, loads;
         uint64_t last_attempts; /* retries that used a request's last attempt, for any cause */
     } retried;
+    struct node_failed_counters { /* requests of this node that failed because of the cluster */
+        uint64_t count;
+        int last_rc;
+    } failed;
     struct node_served_counters { /* requests of other nodes */
         uint64_t executions, queries, requests, loads, backups, removals, stepdowns;
         uint64_t joins, notifies, metas, meta_replies;

@@ -64,6 +64,7 @@ enum wire_kind {
     WIRE_CATALOG_RES,
     WIRE_HANDOVER, /* a concurrent transaction, for the next leader (rq/wire/replay.h) */
     WIRE_SPEED,    /* what a member has measured about itself (rq/wire/speed.h) */
+    WIRE_HEALTH,   /* the conditions that the sender has found (rq/health.h) */
     WIRE_KIND_MAX_
 };
 
@@ -245,7 +246,7 @@ struct wire_meta {
     struct wire_usage usage;
     uint64_t
         spare_bytes; /* free disk space beyond the reserve, at least 1; 0: not measured lately */
-    struct slice problem; /* what an operator should look at, as sentences; empty: nothing */
+    struct slice release; /* of the program, whereas `version` is that of rqlite; may be empty */
     /* Only from a leader. */
     uint32_t behind_count;
     struct wire_behind behind[RAFT_NODES_MAX];

@@ -5,6 +5,7 @@
  * the database, and never has to wait. */
 #include "api_int.h"
 #include <rq/node/clock.h>
+#include <rq/node/health.h>
 
 enum { METRICS_BYTES_MAX = 256 * 1024 };
 
@@ -267,6 +268,37 @@ static void metrics_members(const struct metrics *m)
     }
 }
 
+static void condition_put(struct buf *text, enum health_kind kind, const char *node, int number)
+{
+    buf_printf(text, "rqlited_condition{name=\"%s\",severity=\"%s\",", health_rule(kind)->name,
+               health_severity(kind));
+    label_put(text, "id", node);
+    buf_printf(text, "} %d\n", number);
+}
+
+static void metrics_health(const struct metrics *m)
+{
+    struct health_list list = {.count = 0};
+
+    if (m->a->node)
+        node_health(m->a->node, true, &list);
+    COUNTER("requests_failed_total",
+            "Requests that failed because of the cluster, also with status 200.",
+            m->c.failed.count);
+    family(m, "condition", "gauge", "1 while this node finds a condition; id: the node at fault.");
+    for (enum health_kind kind = 0; kind < HEALTH_KINDS; kind++) {
+        bool is_found = false;
+        for (uint32_t i = 0; i < list.count; i++) {
+            if (list.items[i].kind == kind) {
+                condition_put(m->text, kind, list.items[i].node, 1);
+                is_found = true;
+            }
+        }
+        if (!is_found)
+            condition_put(m->text, kind, "", 0);
+    }
+}
+
 static void metrics_clocks(const struct metrics *m)
 {
     family(m, "clock_difference_seconds", "gauge",
@@ -505,6 +537,7 @@ void api_metrics(struct api_request *r)
     metrics_http(m);
     metrics_raft(m);
     metrics_members(m);
+    metrics_health(m);
     metrics_clocks(m);
     metrics_disk(m);
     metrics_certificates(m);

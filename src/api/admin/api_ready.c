@@ -1,22 +1,27 @@
 /* api_ready.c — GET /readyz: can this node replace another one (http-api.md §14.6)?
  *
- *   node ok ─► leader known? ─► leader replies? ─► store ready? ─► caught up? ─► SELECT 1
+ *   node ok ─► leader known? ─► conditions? ─► leader replies? ─► ready, caught up? ─► SELECT 1
  *
- * The first step that fails ends the text, with status 503. Failures also start with "[+]", as in
- * rqlite. */
-#include "api_int.h"
+ * With ?reads, the steps that need a leader are left out. The first step that fails ends the text,
+ * with status 503. Failures also start with "[+]", as in rqlite. GET /health has the same status. */
+#include "api_health.h"
 
+#include <rq/node/health.h>
 #include <rq/util/text.h>
 
 enum {
     /* Under writes a follower always lacks the newest entries, so it gets this time for them. */
     CATCH_UP_MS = 1000,
     POLL_MS = 10,
+    QUERY_MS = 4000, /* only a disk that hangs delays SELECT 1 for so long */
     TEXT_MAX = 4096,
 };
 
+typedef void ready_reply_fn(struct api_request *r, int status, struct slice text);
+
 struct ready_op {
     struct api_op op; /* must be the first field */
+    ready_reply_fn *reply;
     struct buf text;
     struct api_meta leader;
     struct env_timer timer;
@@ -32,14 +37,10 @@ static void ready_line(struct buf *text, const char *line)
     buf_append_str(text, line);
 }
 
-static void ready_reply(struct api_request *r, int status, const struct buf *text)
+static void text_reply(struct api_request *r, int status, struct slice text)
 {
-    const struct api_reply reply = {
-        .status = status, .content_type = API_TYPE_TEXT, .parts = {buf_slice(text)}};
-    if (text->failed)
-        api_reply_text(r, 503, err_text_of(text->failed));
-    else
-        api_reply(r, &reply);
+    api_reply(
+        r, &(struct api_reply){.status = status, .content_type = API_TYPE_TEXT, .parts = {text}});
 }
 
 static void ready_free(struct ready_op *op)
@@ -49,13 +50,16 @@ static void ready_free(struct ready_op *op)
     mem_free(op);
 }
 
-/* Writes the last line and sends the response, unless the client has disconnected. */
+/* Writes the last line, if any, and sends the response, unless the client has disconnected. */
 static void ready_end(struct ready_op *op, int status, const char *line)
 {
     struct api_request *r = api_op_end(&op->op);
-    ready_line(&op->text, line);
-    if (r)
-        ready_reply(r, status, &op->text);
+    if (line)
+        ready_line(&op->text, line);
+    if (r && op->text.failed)
+        api_reply_text(r, 503, err_text_of(op->text.failed));
+    else if (r)
+        op->reply(r, status, buf_slice(&op->text));
     ready_free(op);
 }
 
@@ -82,6 +86,15 @@ static void ready_db_done(void *ctx, const struct node_answer *answer)
     ready_end(op, ok ? 200 : 503, ok ? "db ok" : line.text);
 }
 
+static void ready_db_late(struct env_timer *t)
+{
+    struct ready_op *op = t->ctx;
+    const struct api_conn *c = op->op.conn;
+
+    node_abandon(c->api->node, c->request.ticket);
+    ready_db_done(op, &(struct node_answer){.rc = ERR_TIMEOUT});
+}
+
 static void ready_db(struct ready_op *op, struct api *a)
 {
     struct buf payload;
@@ -93,8 +106,10 @@ static void ready_db(struct ready_op *op, struct api *a)
                                                .timeout_ms = 1000,
                                                .payload = buf_slice(&payload)},
                                          .health = true};
+    env_timer_init(&op->timer, a->env, ready_db_late, op);
+    env_timer_arm(&op->timer, QUERY_MS * ENV_MS_NS);
     if (rc == 0)
-        rc = api_submit(a, &request, ready_db_done, op, NULL);
+        rc = api_submit(a, &request, ready_db_done, op, &op->op.conn->request.ticket);
     buf_fini(&payload);
     if (rc == 0)
         return;
@@ -169,7 +184,8 @@ static void ready_leader_done(void *ctx, int rc, const struct wire_meta *meta, c
     ready_store(op, a);
 }
 
-/* The client has disconnected: ends a wait for a timer. A pending request ends by itself. */
+/* The client has disconnected: its connection abandons the query, and a request to the leader ends
+ * by itself. */
 static void ready_disconnected(struct api_op *base)
 {
     struct ready_op *op = (struct ready_op *)base;
@@ -179,48 +195,74 @@ static void ready_disconnected(struct api_op *base)
         api_member_meta_give_up(&op->leader);
 }
 
-/* Sends a response without further checks. line, reason: may be NULL. */
-static void ready_now(struct api_request *r, int status, const char *line, const char *reason)
+static void ready_for_reads(struct ready_op *op, struct api *a, const struct node_status *status)
 {
-    struct buf text;
-    buf_init(&text, TEXT_MAX);
-    ready_line(&text, "node ok");
-    if (line)
-        ready_line(&text, line);
-    if (reason)
-        ready_line(&text, reason);
-    ready_reply(r, status, &text);
-    buf_fini(&text);
+    struct err_text why = {""};
+
+    if (!status->open || node_health_cannot_read(a->node, &why)) {
+        ready_refuse(op, why.text);
+        return;
+    }
+    ready_line(&op->text, "store ok");
+    ready_db(op, a);
 }
 
-void api_ready(struct api_request *r)
+static void ready_begin(struct api_request *r, ready_reply_fn *reply)
 {
     struct api *a = r->conn->api;
-    uint64_t timeout_ms = api_params_timeout_ms(&r->params);
     struct node_status status;
-    if (api_params_has(&r->params, API_FLAG_NOLEADER)) {
-        ready_now(r, 200, NULL, NULL);
+    struct err_text why;
+
+    if (api_params_has(&r->params, API_FLAG_NOLEADER) ||
+        (reply == api_health_reply && api_params_has(&r->params, API_FLAG_LOCAL))) {
+        reply(r, 200, slice_str("[+]node ok"));
         return;
     }
     api_checkers_note(r);
-    if (a->drain.phase != API_DRAIN_NONE) {
-        ready_now(r, 503, "this node is stopping", "store not ready");
-        return;
-    }
-    api_node_status(a, &status);
-    if (!status.has_leader || status.leader_name[0] == '\0') {
-        ready_now(r, 503, "leader does not exist", status.conflict_text);
-        return;
-    }
     struct ready_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
         return;
+    op->reply = reply;
     buf_init(&op->text, TEXT_MAX);
     env_timer_init(&op->timer, a->env, ready_store_again, op);
-    op->deadline_ns = env_now_ns(a->env) + timeout_ms * ENV_MS_NS;
+    op->deadline_ns = env_now_ns(a->env) + api_params_timeout_ms(&r->params) * ENV_MS_NS;
     ready_line(&op->text, "node ok");
     op->op.disconnected = ready_disconnected;
     op->leader.done = ready_leader_done;
     op->leader.ctx = op;
-    api_member_meta_ask(&op->leader, a, status.leader_name, &r->params);
+
+    api_node_status(a, &status);
+    if (a->drain.phase != API_DRAIN_NONE) {
+        ready_refuse(op, "this node is stopping");
+    } else if (api_params_has(&r->params, API_FLAG_READS)) {
+        ready_for_reads(op, a, &status);
+    } else if (!status.has_leader || status.leader_name[0] == '\0') {
+        ready_line(&op->text, "leader does not exist");
+        ready_end(op, 503, status.conflict_text);
+    } else if (node_health_is_unready(a->node, &why)) {
+        ready_refuse(op, why.text);
+    } else {
+        api_member_meta_ask(&op->leader, a, status.leader_name, &r->params);
+    }
+}
+
+void api_ready(struct api_request *r)
+{
+    ready_begin(r, text_reply);
+}
+
+static void health_authorized(struct api_request *r, enum auth_queue_result answer)
+{
+    ready_begin(r, answer == AUTH_QUEUE_YES ? api_health_reply : text_reply);
+}
+
+/* Balancers and clients of libSQL need only the status, so a lack of permission is no error. */
+void api_health(struct api_request *r)
+{
+    if (r->has_prefix)
+        api_ready(r);
+    else if (r->basic) /* a wrong password is logged, as everywhere */
+        api_auth_check(r, AUTH_STATUS, false, health_authorized);
+    else
+        api_auth_optional(r, AUTH_STATUS, health_authorized);
 }

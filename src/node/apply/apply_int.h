@@ -45,6 +45,7 @@ struct log_apply {
     uint64_t started_ns;
     struct env_timer retry;   /* armed: the next batch waits */
     struct err_text obstacle; /* memory or disk space is short; "": no */
+    int obstacle_rc;          /* then ERR_NOMEM or ERR_NOSPC */
     int64_t wall_ns;          /* end of the last batch; 0: none */
     struct db_state state;    /* after the last batch */
     struct log_reader load;   /* entries that are no longer in the cache */

@@ -118,13 +118,10 @@ static void applied_notify(struct database *d)
 static void obstacle_met(struct database *d)
 {
     struct log_apply *a = &d->apply;
-    bool known = a->obstacle.text[0] != '\0';
 
     ASSERT(a->rc == ERR_NOMEM || a->rc == ERR_NOSPC);
-    (void)err_set(&a->obstacle, a->rc, "entries of the log cannot be applied now: %.400s",
-                  a->why.text);
-    if (!known)
-        env_error(d->env, "store", "%s", a->obstacle.text);
+    a->obstacle_rc = err_set(&a->obstacle, a->rc,
+                             "entries of the log cannot be applied now: %.400s", a->why.text);
     batch_drop(a, a->count);
     if (d->phase == NODE_OPEN)
         env_timer_arm(&a->retry, OBSTACLE_RETRY_MS * ENV_MS_NS);

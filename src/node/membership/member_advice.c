@@ -1,22 +1,16 @@
 /* member_advice.c — logs what an operator should know about the configuration of the cluster: flags
- * that it overrides, a size that tolerates no failure, and a lost quorum. */
+ * that it overrides, and a size that tolerates no failure. */
 #include "node_int.h"
 
-enum {
-    LASTING_TIMEOUTS =
-        5, /* longer than an election, or the time between two joins, usually takes */
-    REPEAT_MS = 60 * 1000,
-};
+enum { LASTING_TIMEOUTS = 5 }; /* longer than the usual time between two joins */
 
-static uint32_t voter_count(const struct node *n, bool only_connected)
+static uint32_t voter_count(const struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
     uint32_t count = 0;
 
-    for (uint32_t i = 0; conf && i < conf->count; i++) {
-        const struct wire_member *m = &conf->members[i];
-        count += m->voter && (!only_connected || m->id == n->id || peer_conn_of(n->peers, m->id));
-    }
+    for (uint32_t i = 0; conf && i < conf->count; i++)
+        count += conf->members[i].voter;
     return count;
 }
 
@@ -36,7 +30,7 @@ void member_advice_on_flags(const struct node *n)
                  self->replica ? "this node stays a read replica, also without -raft-non-voter"
                                : "-raft-non-voter has no effect: this node stays a voter");
     /* The only voter corrects its record itself. */
-    const bool has_other_voters = self && voter_count(n, false) > (self->voter ? 1U : 0U);
+    const bool has_other_voters = self && voter_count(n) > (self->voter ? 1U : 0U);
     if (has_other_voters && strcmp(self->addr, n->raft_addr) != 0)
         env_warn(n->env, "cluster",
                  "the new Raft address %s has no effect: the cluster has %s for this node. To "
@@ -44,34 +38,18 @@ void member_advice_on_flags(const struct node *n)
                  n->raft_addr, self->addr);
 }
 
-static enum member_risk risk_of(const struct node *n)
-{
-    if (!n->view.leader && n->view.am_member &&
-        n->membership.conflict.kind != NODE_CONFLICT_REMOVED)
-        return RISK_NO_LEADER;
-    return n->view.role == RAFT_LEADER && voter_count(n, false) == 2 ? RISK_TWO_VOTERS : RISK_NONE;
-}
-
 void member_advice_check(struct node *n)
 {
     struct member_advice *a = &n->membership.advice;
-    enum member_risk risk = risk_of(n);
-    uint64_t now_ms = node_now_ms(n);
 
-    if (risk != a->risk)
-        *a = (struct member_advice){risk,
-                                    now_ms + LASTING_TIMEOUTS * n->config.heartbeat_timeout_ms};
-    if (risk == RISK_NONE || now_ms < a->due_ms)
-        return;
-    a->due_ms = risk == RISK_NO_LEADER ? now_ms + REPEAT_MS : UINT64_MAX;
-    if (risk == RISK_TWO_VOTERS)
+    if (n->view.role != RAFT_LEADER || voter_count(n) != 2) {
+        a->due_ms = 0;
+    } else if (a->due_ms == 0) {
+        a->due_ms = node_now_ms(n) + LASTING_TIMEOUTS * n->config.heartbeat_timeout_ms;
+    } else if (node_now_ms(n) >= a->due_ms) {
+        a->due_ms = UINT64_MAX;
         env_warn(n->env, "cluster",
                  "this cluster has two voters, so writes stop if either fails or restarts: add a "
                  "third voter");
-    else
-        env_warn(n->env, "cluster",
-                 "there is no leader: a quorum needs %u of %u voters, and %u are connected. Start "
-                 "the others, or repair the network. If they are lost permanently, see \"Recovery "
-                 "by raft/peers.json\" in docs/use/operations.md",
-                 voter_count(n, false) / 2 + 1, voter_count(n, false), voter_count(n, true));
+    }
 }

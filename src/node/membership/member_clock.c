@@ -154,23 +154,6 @@ static struct member_clock *clock_place(struct node *n, raft_id id)
     return &others[unused];
 }
 
-/* A slow reply hides a difference, so it does not end a warning. */
-static void difference_log(struct node *n, struct member_clock *c, const char *name)
-{
-    const int64_t error_ns = c->current.max_ns - c->current.min_ns;
-
-    if (!c->has_warned && exceeds(c->ahead_ns, tolerance_ns)) {
-        c->has_warned = true;
-        env_warn(n->env, "cluster",
-                 "the clock of node %s is %.0f s %s the clock of this node: check the time "
-                 "synchronization of both hosts",
-                 name, absolute_seconds(c->ahead_ns), c->ahead_ns > 0 ? "ahead of" : "behind");
-    } else if (c->has_warned && !exceeds(c->ahead_ns, tolerance_ns / 2 - error_ns)) {
-        c->has_warned = false;
-        env_log(n->env, "cluster", "the clock of node %s agrees with this node again", name);
-    }
-}
-
 void member_clock_on_reply(struct node *n, const struct peer_conns_entry *from, struct slice body)
 {
     const struct wire_member *m = node_member(n, from->id);
@@ -184,7 +167,6 @@ void member_clock_on_reply(struct node *n, const struct peer_conns_entry *from, 
     struct member_clock *c = clock_place(n, m->id);
     reading_add(c, (int64_t)get_u64(body.data + PING_BYTES), asked_ns, now_ns);
     c->ahead_ns = difference(c->current, own_clock(n).current);
-    difference_log(n, c, m->name);
 }
 
 void member_clock_on_request(struct node *n, peer_conn c, struct slice body)

@@ -189,7 +189,6 @@ struct member_clock {
     uint64_t read_ns, jumped_ns; /* monotonic times of the last reading and the last jump */
     int64_t ahead_ns;            /* of this node's clock, at the last reading */
     bool was_read;
-    bool has_warned; /* about a difference that still lasts */
 };
 struct member_clocks {
     struct env_timer timer;
@@ -206,8 +205,7 @@ void member_clock_on_reply(struct node *n, const struct peer_conns_entry *from, 
 /* ---- member_advice.c ------------------------------------------------------------------------- */
 
 struct member_advice {
-    enum member_risk { RISK_NONE, RISK_TWO_VOTERS, RISK_NO_LEADER } risk;
-    uint64_t due_ms; /* of the next warning, if the risk lasts */
+    uint64_t due_ms; /* of the warning about two voters; 0: this node does not lead two */
 };
 
 /* Both only log warnings: about a lasting risk, and about flags that have no effect. */

@@ -54,8 +54,6 @@ static void log_no_space(struct node *n)
 
     ASSERT(!env_timer_armed(&l->retry));
     PROBE(LOG_FULL, true);
-    if (!l->full)
-        env_error(n->env, "store", "no space left for the log in %s: refusing writes", n->dir);
     l->full = true;
     /* The next job must cover both the failed entries and those that were added meanwhile. */
     if (l->run_range && (!l->range_pending || l->run_first < l->range_first))

@@ -487,10 +487,43 @@ NOINLINE static void error_reply(struct request_pending *req, struct node_answer
     reply_call(req, &a);
 }
 
+/* Returns true if neither the client nor a limit of its database has caused the error. The node that
+ * has the client counts it, whatever the HTTP status is. */
+NOINLINE static bool is_fault_of_cluster(const struct request_pending *req, int rc)
+{
+    enum { FAIR_TIMEOUT_MS = 500 };
+
+    if (req->args.forwarded || req->args.health || req->client != CLIENT_WAITING)
+        return false;
+    switch (rc) {
+    case ERR_TIMEOUT:
+        return req->args.f.timeout_ms >= FAIR_TIMEOUT_MS && req->read.place != PLACE_LONG &&
+               req->read_index.awaited <= req->node->view.last_index;
+    case ERR_NOT_LEADER:
+        return !req->args.redirect;
+    case ERR_NO_LEADER:
+    case ERR_LEADERSHIP_LOST:
+    case ERR_NOT_READY:
+    case ERR_REFUSED:
+    case ERR_RESET:
+    case ERR_UNREACHABLE:
+    case ERR_NOSPC:
+    case ERR_IO:
+    case ERR_CORRUPT:
+        return true;
+    default:
+        return false;
+    }
+}
+
 void request_pending_reply(struct request_pending *req, const struct node_answer *a)
 {
     ASSERT(!a->more);
     ASSERT(!req->replying);
+    if (a->rc && is_fault_of_cluster(req, a->rc)) {
+        req->node->counters.failed.count++;
+        req->node->counters.failed.last_rc = a->rc;
+    }
     if (req->client < CLIENT_ANSWERED) {
         req->client = CLIENT_ANSWERED;
         if (a->rc)

@@ -34,18 +34,6 @@ static void check_run(struct env_job *job)
     s->run_reserve_bytes = limit_disk_reserve(size);
 }
 
-static void became_low(struct node *n)
-{
-    const struct disk_reserve *s = &n->space;
-
-    env_error(
-        n->env, "store",
-        "%llu MB are free on the disk of %s, less than the reserve of %llu MB and what the next "
-        "snapshot needs: while this node leads, writes are refused, except DELETE and DROP",
-        (unsigned long long)s->free_bytes >> 20, n->dir,
-        (unsigned long long)s->reserve_bytes >> 20);
-}
-
 /* Returns true if the node has several databases, and has recently refused a write for lack of
  * space. */
 static bool tenants_are_refused(const struct node *n)
@@ -204,7 +192,6 @@ static void check_done(struct env_job *job)
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
     struct node *n = LIST_ENTRY(s, struct node, space);
     struct database *sole = node_sole_database(n);
-    bool was_low = s->low;
 
     s->in_lane = false;
     s->free_bytes = s->run_free_bytes;
@@ -214,10 +201,6 @@ static void check_done(struct env_job *job)
     /* If the free space is unknown, a full disk is reported by the write itself. */
     if (s->reclaim == RECLAIM_IDLE)
         s->low = s->run_known && disk_is_low(n, sole ? sole->apply.state.freelist_count : 0);
-    if (s->low && !was_low)
-        became_low(n);
-    else if (!s->low && was_low)
-        env_log(n->env, "store", "there is free disk space again: writes are accepted");
     /* Another leader helps only if writes need the space, and no reclaim may still free it. */
     if (s->low && s->for_write && s->reclaim == RECLAIM_IDLE)
         transfer_leadership(n);

@@ -502,18 +502,31 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
     json_object_end(&w);
 }
 
-void auto_backup_problem(const struct auto_backup *b, struct err_text *out)
+void auto_backup_health(const struct auto_backup *b, struct health *h)
 {
-    if (!b->node || !is_leader(b)) /* the errors of a former leader are out of date */
+    enum { SLACK_S = 15 * 60 };
+    struct api_transfers t;
+
+    if (!b->opened || !b->node || !is_leader(b)) /* the errors of a former leader are out of date */
         return;
+    auto_backup_counters(b, &t);
     if (b->health.error.text[0] != '\0')
-        (void)err_set(out, 0, "Backups fail: %.300s.", b->health.error.text);
-    else if (b->archive && archive_error(b->archive)[0] != '\0')
-        (void)err_set(out, 0, "The log archive fails: %.300s.", archive_error(b->archive));
-    else if (b->archive && archive_counters(b->archive).gaps > 0)
-        (void)err_set(out, 0, "The log archive has a gap, so some moments cannot be restored.");
-    else if (b->verify)
-        backup_verify_problem(b->verify, out);
+        health_raise(h, HEALTH_BACKUP_FAILING, NULL, "the upload to %s has failed: %s",
+                     objstore_destination(b->store), b->health.error.text);
+    if (archive_error(b->archive)[0] != '\0')
+        health_raise(h, HEALTH_BACKUP_FAILING, NULL, "the log archive fails: %s",
+                     archive_error(b->archive));
+    backup_verify_health(b->verify, h);
+    if (t.backup_age_ns / ENV_S_NS > 2 * (t.upload_interval_ns / ENV_S_NS) + SLACK_S)
+        health_raise(h, HEALTH_BACKUP_OLD, NULL, "the backup lacks the changes of %llu minutes",
+                     (unsigned long long)(t.backup_age_ns / ENV_S_NS / 60));
+    if (t.archive_lag > 0 &&
+        (uint64_t)env_wall_ns(b->env) / ENV_S_NS > t.archive_success_s + SLACK_S)
+        health_raise(h, HEALTH_BACKUP_OLD, NULL, "the log archive lacks %llu entries",
+                     (unsigned long long)t.archive_lag);
+    if (archive_counters(b->archive).gaps > 0)
+        health_raise(h, HEALTH_BACKUP_DAMAGED, NULL,
+                     "the log archive has a gap, so some moments cannot be restored");
 }
 
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out)

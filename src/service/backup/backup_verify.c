@@ -57,6 +57,7 @@ struct backup_verify {
     uint64_t report_ms;           /* its end; 0: there was none */
     uint64_t report_known_ns;     /* monotonic time since which this process has the report */
     uint64_t intact, damaged, failed;
+    uint64_t damaged_ns;   /* when a verification last found a problem */
     struct err_text error; /* of a later one; "": none */
 };
 
@@ -300,6 +301,8 @@ static void report_take(struct backup_verify *v)
     report_replace(v, now_ms(v));
     v->intact += r->problems == 0;
     v->damaged += r->problems > 0;
+    if (r->problems > 0)
+        v->damaged_ns = env_now_ns(v->config.env);
     for (size_t i = 0; i < r->finding_count; i++)
         if (!r->findings[i].is_warning)
             env_error(e, "archive", "the backup has a problem: %s", r->findings[i].text.text);
@@ -476,14 +479,28 @@ void backup_verify_status(const struct backup_verify *v, struct json_writer *w)
     json_object_end(w);
 }
 
-void backup_verify_problem(const struct backup_verify *v, struct err_text *out)
+void backup_verify_health(const struct backup_verify *v, struct health *h)
 {
+    enum { HOUR_MS = 3600 * 1000, DAMAGE_SHOWN_MS = 6 * HOUR_MS, SLACK_MS = 12 * HOUR_MS };
+    const uint64_t interval_ms = (uint64_t)v->config.settings->verify_interval_ns / ENV_MS_NS;
+    const uint64_t damage_age_ms = (env_now_ns(v->config.env) - v->damaged_ns) / ENV_MS_NS;
+    const char *finding = v->report.findings[0].text.text;
+
     if (v->report.problems > 0 && v->report.lacks_newest)
-        (void)err_set(out, 0, "The newest backup cannot be restored: %.300s.",
-                      v->report.findings[0].text.text);
-    else if (v->report.problems > 0)
-        (void)err_set(out, 0, "A part of the backup is lost: %.300s.",
-                      v->report.findings[0].text.text);
-    else if (v->error.text[0] != '\0')
-        (void)err_set(out, 0, "The backup cannot be verified: %.300s.", v->error.text);
+        health_raise(h, HEALTH_BACKUP_OLD, NULL, "the newest backup cannot be restored: %s",
+                     finding);
+    if (v->report.problems > 0)
+        health_raise(h, HEALTH_BACKUP_DAMAGED, NULL, "a part of the backup is lost: %s", finding);
+    else if (v->damaged > 0 && damage_age_ms < DAMAGE_SHOWN_MS)
+        health_raise(h, HEALTH_BACKUP_DAMAGED, NULL,
+                     "the backup is intact again, but was damaged %" PRIu64 " minutes ago",
+                     damage_age_ms / 60000);
+    if (v->error.text[0] != '\0')
+        health_raise(h, HEALTH_BACKUP_UNVERIFIED, NULL, "the verification has failed: %s",
+                     v->error.text);
+    else if (interval_ms != 0 && v->report_ms != 0 &&
+             now_ms(v) > verified_ms(v) + 2 * interval_ms + SLACK_MS)
+        health_raise(h, HEALTH_BACKUP_UNVERIFIED, NULL,
+                     "the last verification ended %" PRIu64 " hours ago",
+                     (now_ms(v) - verified_ms(v)) / HOUR_MS);
 }

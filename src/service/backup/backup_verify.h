@@ -5,6 +5,7 @@
 
 #include <rq/api.h>
 #include <rq/backup/export_check.h>
+#include <rq/health.h>
 
 struct backup_verify;
 struct backup_verify_config { /* all borrowed */
@@ -31,8 +32,8 @@ void backup_verify_on_export(struct backup_verify *v);
 
 /* Writes `restorable_index`, `restorable_time` and `verification` into the open object. */
 void backup_verify_status(const struct backup_verify *v, struct json_writer *w);
-/* Fills out with a sentence if there is a problem; else leaves it unchanged. */
-void backup_verify_problem(const struct backup_verify *v, struct err_text *out);
+/* Raises the conditions that follow from the verifications. */
+void backup_verify_health(const struct backup_verify *v, struct health *h);
 struct api_verification backup_verify_counters(const struct backup_verify *v);
 
 #endif

@@ -3,7 +3,9 @@
 #include <rq/monitor.h>
 
 #include <rq/env_task.h>
+#include <rq/health.h>
 #include <rq/otlp.h>
+#include <rq/util/clamp.h>
 #include <rq/util/date.h>
 #include <rq/util/mem.h>
 
@@ -26,6 +28,7 @@ struct monitor {
     const struct api *api;
     struct otlp *otlp; /* NULL: not started */
     struct api_disk disk;
+    uint64_t http_expiry_s, node_expiry_s; /* Unix times; 0: no certificate */
     uint64_t measured_ns;
     atomic_bool stopping;
 
@@ -107,6 +110,14 @@ static void on_interval(void *ctx)
     monitor_start(ctx);
 }
 
+static void expiry_get(void *ctx, uint64_t *http_s, uint64_t *node_s)
+{
+    const struct monitor *m = ctx;
+
+    *http_s = m->http_tls ? tls_expiry(m->http_tls) : 0;
+    *node_s = m->node_tls ? tls_expiry(m->node_tls) : 0;
+}
+
 /* After an error, the values that could not be measured are 0. */
 static void measured(void *ctx)
 {
@@ -114,6 +125,7 @@ static void measured(void *ctx)
 
     m->disk = m->found;
     m->disk.database_bytes += m->databases_bytes;
+    expiry_get(m, &m->http_expiry_s, &m->node_expiry_s);
     m->measured_ns = env_now_ns(m->env);
     env_task_after(&m->task, INTERVAL_MS * ENV_MS_NS, on_interval);
 }
@@ -136,34 +148,36 @@ static void disk_get(void *ctx, struct api_disk *out)
         monitor_start(m);
 }
 
-static void expiry_get(void *ctx, uint64_t *http_s, uint64_t *node_s)
-{
-    const struct monitor *m = ctx;
-
-    *http_s = m->http_tls ? tls_expiry(m->http_tls) : 0;
-    *node_s = m->node_tls ? tls_expiry(m->node_tls) : 0;
-}
-
-static void expiry_warn(const struct monitor *m, struct tls *t, const char *flag,
-                        struct err_text *out)
+static void expiry_check(const struct monitor *m, int64_t expiry_s, const char *flag,
+                         struct health *h)
 {
     enum { DAY_S = 24 * 3600, WARN_DAYS = 14 };
-    const struct err_text before = *out;
+    const int64_t left_s = expiry_s - env_wall_ns(m->env) / (int64_t)ENV_S_NS;
     char date[DATE_TEXT_MAX];
-    const int64_t expiry_s = t ? (int64_t)tls_expiry(t) : 0;
-    const int64_t left_s =
-        expiry_s ? expiry_s - env_wall_ns(m->env) / (int64_t)ENV_S_NS : INT64_MAX;
 
-    if (left_s < WARN_DAYS * DAY_S)
-        (void)err_set(out, 0, "%s%sThe certificate of %s %s at %sZ.", before.text,
-                      before.text[0] ? " " : "", flag, left_s < 0 ? "expired" : "expires",
-                      date_text(date_of_seconds(expiry_s), date));
+    if (expiry_s != 0 && left_s < WARN_DAYS * DAY_S)
+        health_raise(h, HEALTH_CERTIFICATE_EXPIRING, NULL, "the certificate of %s %s at %sZ", flag,
+                     left_s < 0 ? "expired" : "expires",
+                     date_text(date_of_seconds(expiry_s), date));
 }
 
-void monitor_problem(const struct monitor *m, struct err_text *out)
+void monitor_health(const struct monitor *m, const struct node *n, struct health *h)
 {
-    expiry_warn(m, m->http_tls, "-http-cert", out);
-    expiry_warn(m, m->node_tls, "-node-cert", out);
+    const struct api_disk *d = &m->disk;
+    const uint64_t reserve = limit_disk_reserve(d->size_bytes);
+    struct node_status s;
+
+    expiry_check(m, (int64_t)m->node_expiry_s, "-node-cert", h);
+    expiry_check(m, (int64_t)m->http_expiry_s, "-http-cert", h);
+    node_status_get(n, &s);
+    /* The space for a VACUUM on the leader. The second reserve is for its log. */
+    const uint64_t vacuum = 2 * (reserve + s.db.page_count * (uint64_t)s.db_settings.page_size);
+    if (d->size_bytes != 0 && d->free_bytes < max_u64(vacuum, d->size_bytes / 10))
+        health_raise(h, d->free_bytes < reserve ? HEALTH_DISK_FULL : HEALTH_DISK_LOW, NULL,
+                     "%llu of %llu MB are free on its disk; writes need %llu MB, a VACUUM %llu MB",
+                     (unsigned long long)d->free_bytes >> 20,
+                     (unsigned long long)d->size_bytes >> 20, (unsigned long long)reserve >> 20,
+                     (unsigned long long)vacuum >> 20);
 }
 
 /* ---- OTLP ------------------------------------------------------------------------------------ */

@@ -164,7 +164,7 @@ def test_other_nodes_report_a_failing_backup(cluster):
     leader = wait_leader(nodes)
     leader.execute("CREATE TABLE t(x)")
     follower = next(n for n in nodes if n is not leader)
-    eventually(lambda: follower.members("?progress")[leader.name].get("problem", "").startswith("Backups fail: "), "the problem", 60)
+    eventually(lambda: ("backup_failing", leader.name) in follower.conditions(), "the condition", 60)
 
 
 def test_what_is_missing_and_what_failed(cluster):

@@ -1,6 +1,7 @@
 /* api_fakes.inc — the bodies of api_fakes.h; included by the test programs that use it. */
 
 #include <rq/node/clock.h>
+#include <rq/node/health.h>
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
 
@@ -306,6 +307,22 @@ void node_status_get(const struct node *n, struct node_status *out)
 {
     (void)n;
     *out = fake.status;
+}
+void node_health(const struct node *n, bool only_own, struct health_list *out)
+{
+    (void)n;
+    (void)only_own;
+    out->count = 0;
+}
+bool node_health_is_unready(const struct node *n, struct err_text *why)
+{
+    (void)n;
+    (void)why;
+    return false;
+}
+bool node_health_cannot_read(const struct node *n, struct err_text *why)
+{
+    return node_health_is_unready(n, why);
 }
 bool node_clock_difference(const struct node *n, raft_id member, int64_t *ahead_ns)
 {

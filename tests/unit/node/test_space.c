@@ -76,14 +76,15 @@ static void test_writes_are_refused_before_the_disk_is_full(void **state)
     assert_non_null(strstr(last.text, "no space left for writes"));
     assert_int_equal(attempt("DELETE FROM t WHERE id=1; INSERT INTO t(b) VALUES(3)"), ERR_NOSPC);
     assert_int_equal(attempt("/* one */ DELETE FROM t WHERE id=1; delete from t WHERE id=2"), 0);
-    assert_true(was_logged("writes are refused"));
     run_ms(5000);
+    assert_true(was_logged("writes are refused"));
     assert_int_equal(t.a.node->default_db->snapshot.stored.index,
                      t.a.node->default_db->applied_index);
     assert_int_equal(attempt("INSERT INTO t(b) VALUES(zeroblob(10000))"), 0); /* free pages */
     free_set(0);
     assert_int_equal(attempt("INSERT INTO t(b) VALUES(4)"), 0);
-    assert_true(was_logged("writes are accepted"));
+    run_ms(3000);
+    assert_true(was_logged("disk_full of node a has ended"));
     world_destroy(t.world);
 }
 

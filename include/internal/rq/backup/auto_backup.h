@@ -38,8 +38,8 @@ int auto_backup_now(struct auto_backup *b, api_backup_done_fn *done, void *ctx,
 
 /* Writes the object `auto_backups` of /status. */
 void auto_backup_status(const struct auto_backup *b, struct buf *out);
-/* Fills out with a sentence if backups or the archive are failing; else leaves it unchanged. */
-void auto_backup_problem(const struct auto_backup *b, struct err_text *out);
+/* On the leader: raises the conditions of the backup and of the log archive. */
+void auto_backup_health(const struct auto_backup *b, struct health *h);
 /* Sets the counters of uploads and of the archive, and clears the others. */
 void auto_backup_counters(const struct auto_backup *b, struct api_transfers *out);
 

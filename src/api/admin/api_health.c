@@ -1,0 +1,60 @@
+/* api_health.c — the body of GET /health: the conditions of the cluster. Called by api_ready.c. */
+#include "api_health.h"
+
+#include <rq/json/fields.h>
+#include <rq/node/health.h>
+
+enum { BODY_BYTES_MAX = 1024 * 1024 };
+
+static void condition_write(struct json_writer *w, const struct health_condition *c)
+{
+    static const char *const effects[] = {[HEALTH_NO_EFFECT] = "none",
+                                          [HEALTH_STOPS_WRITES] = "writes",
+                                          [HEALTH_STOPS_NODE] = "node"};
+    const struct health_rule *rule = health_rule(c->kind);
+
+    json_object_begin(w);
+    json_put_text(w, "name", rule->name);
+    json_put_text(w, "node", c->node);
+    json_put_text(w, "severity", health_severity(c->kind));
+    json_put_text(w, "cause", c->cause);
+    json_put_text(w, "remedy", rule->remedy);
+    json_put_text(w, "effect", effects[rule->effect]);
+    json_put_u64(w, "age_s", c->age_s);
+    json_put_text(w, "reporter", c->reporter);
+    json_object_end(w);
+}
+
+void api_health_reply(struct api_request *r, int status, struct slice checks)
+{
+    const struct api *a = r->conn->api;
+    struct health_list list = {.count = 0};
+    struct node_status node;
+    struct json_writer w;
+    struct buf body;
+
+    if (api_node_status(a, &node))
+        node_health(a->node, api_params_has(&r->params, API_FLAG_LOCAL), &list);
+    else
+        health_list_add(&list, &(struct health_condition){HEALTH_NOT_READY, node.name, node.name,
+                                                          "this node is starting or stopping", 0});
+    buf_init(&body, BODY_BYTES_MAX);
+    json_writer_init(&w, &body, api_params_has(&r->params, API_FLAG_PRETTY), 0);
+    json_object_begin(&w);
+    json_key_str(&w, "conditions");
+    json_array_begin(&w);
+    for (uint32_t i = 0; i < list.count; i++)
+        condition_write(&w, &list.items[i]);
+    json_array_end(&w);
+    json_put_text(&w, "node", node.name);
+    json_put_text(&w, "leader", node.leader_name);
+    json_put_slice(&w, "checks", checks);
+    json_object_end(&w);
+    if (body.failed)
+        api_reply_text(r, 503, err_text_of(body.failed));
+    else
+        api_reply(r, &(struct api_reply){.status = status,
+                                         .content_type = API_TYPE_JSON,
+                                         .parts = {buf_slice(&body)}});
+    buf_fini(&body);
+}

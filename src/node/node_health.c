@@ -1,0 +1,156 @@
+/* node_health.c — checks the health of the node at intervals, and exchanges the conditions with the
+ * other members (rq/node/health.h).
+ *
+ * A node sends WIRE_HEALTH when a condition begins or ends, and repeats it while it has any. So every
+ * node can answer for the cluster at once, and a healthy cluster sends nothing. */
+#include "node_health_int.h"
+
+enum {
+    REPEAT_MS = 1000,
+    REPORT_LIFE_MS = 5000,
+};
+
+static void reports_send(struct node *n, bool changed)
+{
+    struct node_health *h = n->health;
+    const struct wire_conf *conf = node_conf(n);
+    const uint64_t age_ms = node_now_ms(n) - h->sent_ms;
+    struct buf report;
+
+    if (!conf || (!changed && age_ms < REPEAT_MS))
+        return;
+    buf_init(&report, HEALTH_REPORT_BYTES_MAX);
+    health_report_put(&h->own, &report);
+    if (!report.failed && (changed || buf_len(&report) > 0)) {
+        h->sent_ms = node_now_ms(n);
+        for (uint32_t i = 0; i < conf->count; i++)
+            if (conf->members[i].id != n->id)
+                (void)!peer_send(n->peers, peer_conns_other(n, conf->members[i].id), WIRE_HEALTH, 0,
+                                 buf_slice(&report));
+    }
+    buf_fini(&report);
+}
+
+void node_health_on_report(struct node *n, raft_id from, struct slice body)
+{
+    struct member_report *reports = n->health->reports, *r = reports;
+
+    for (uint32_t i = 0; i < RAFT_NODES_MAX && r->id != from; i++)
+        if (reports[i].id == from || reports[i].received_ms < r->received_ms)
+            r = &reports[i];
+    buf_reset(&r->bytes, 0);
+    r->id = buf_append_slice(&r->bytes, body) == 0 ? from : 0;
+    r->received_ms = node_now_ms(n);
+}
+
+static void check(struct env_timer *timer)
+{
+    struct node *n = timer->ctx;
+
+    env_timer_arm(timer, HEALTH_CHECK_MS * ENV_MS_NS);
+    if (n->phase != NODE_OPEN)
+        return;
+    if (n->space.low) /* without writes, nothing else would notice new space */
+        disk_reserve_check(n);
+    node_health_measure(n);
+    if (n->config.report.health)
+        n->config.report.health(n->config.report.health_ctx, &n->health->own);
+    reports_send(n, health_check_end(&n->health->own));
+}
+
+int node_health_create(struct node *n)
+{
+    struct node_health *h = mem_zalloc(sizeof(*h));
+
+    if (!h)
+        return ERR_NOMEM;
+    n->health = h;
+    h->own.env = n->env;
+    h->own.self = n->name;
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++)
+        buf_init(&h->reports[i].bytes, HEALTH_REPORT_BYTES_MAX);
+    env_timer_init(&h->timer, n->env, check, n);
+    env_timer_arm(&h->timer, HEALTH_CHECK_MS * ENV_MS_NS);
+    return 0;
+}
+
+void node_health_stop(struct node *n)
+{
+    env_timer_disarm(&n->health->timer);
+}
+
+void node_health_destroy(struct node *n)
+{
+    if (!n->health)
+        return;
+    node_health_stop(n);
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++)
+        buf_fini(&n->health->reports[i].bytes);
+    mem_free(n->health);
+}
+
+/* ---- results --------------------------------------------------------------------------------- */
+
+/* member: 0 for all. */
+static void reports_list(const struct node *n, raft_id member, struct health_list *list)
+{
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
+        const struct member_report *r = &n->health->reports[i];
+        if (!r->id || (member && r->id != member) ||
+            node_now_ms(n) - r->received_ms > REPORT_LIFE_MS)
+            continue;
+        const struct wire_member *m = node_member(n, r->id);
+        if (m)
+            health_list_report(buf_slice(&r->bytes), m->name, list);
+    }
+}
+
+void node_health(const struct node *n, bool only_own, struct health_list *out)
+{
+    out->count = 0;
+    health_list_own(&n->health->own, out);
+    if (!only_own)
+        reports_list(n, 0, out);
+}
+
+/* leader: the name of the leader that the requests need; NULL: they need none. */
+static bool prevents_requests(const struct node *n, const struct health_condition *c,
+                              const char *leader)
+{
+    const enum health_effect effect = health_rule(c->kind)->effect;
+
+    if (effect == HEALTH_STOPS_NODE)
+        return strcmp(c->node, n->name) == 0 || (leader && strcmp(c->node, leader) == 0);
+    /* What was measured before the election of this leader is out of date. */
+    return effect == HEALTH_STOPS_WRITES && leader && c->kind != HEALTH_NO_LEADER &&
+           strcmp(c->reporter, leader) == 0;
+}
+
+static bool has_obstacle(const struct node *n, const char *leader, struct err_text *why)
+{
+    struct health_list list;
+
+    node_health(n, true, &list);
+    if (n->view.leader)
+        reports_list(n, n->view.leader, &list);
+    for (const struct health_condition *c = list.items; c < list.items + list.count; c++) {
+        if (prevents_requests(n, c, leader)) {
+            (void)err_set(why, 0, "%s of node %s: %s", health_rule(c->kind)->name, c->node,
+                          c->cause);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool node_health_is_unready(const struct node *n, struct err_text *why)
+{
+    const struct wire_member *leader = node_member(n, n->view.leader);
+
+    return has_obstacle(n, leader ? leader->name : NULL, why);
+}
+
+bool node_health_cannot_read(const struct node *n, struct err_text *why)
+{
+    return node_lacks_data(n, why) || has_obstacle(n, NULL, why);
+}

@@ -1,0 +1,45 @@
+/* node_health_int.h — the state of node_health.c and node_health_measure.c. LOOP. */
+#ifndef RQ_NODE_HEALTH_INT_H
+#define RQ_NODE_HEALTH_INT_H
+
+#include "node_int.h"
+#include <rq/node/health.h>
+
+/* Work is stalled if some is waiting, and a number that it would change stays the same. */
+struct progress {
+    bool waits;
+    uint64_t position, stalled_ms;
+};
+
+enum { HEALTH_LEADERS = 6 };
+
+/* What the measurements keep from one check to the next. */
+struct health_history {
+    struct progress commits, writer, apply;
+    struct {
+        uint64_t seen, before;      /* the counter at the last check, and before this series */
+        uint64_t first_ms, last_ms; /* of this series */
+    } failures;
+    uint64_t leader_term, leader_count;
+    uint64_t elected_ms[HEALTH_LEADERS]; /* a ring */
+    bool snapshots_fail;
+    /* Counters at the last check. */
+    uint64_t snapshots, snapshots_failed, repairs, memory_refusals, dropped_lines;
+};
+
+struct node_health {
+    struct env_timer timer;
+    struct health own;
+    struct health_history history;
+    uint64_t sent_ms;
+    struct member_report {
+        raft_id id; /* 0: unused */
+        uint64_t received_ms;
+        struct buf bytes;
+    } reports[RAFT_NODES_MAX];
+};
+
+/* Raises what is wrong with an open node, and with the members that it observes. */
+void node_health_measure(struct node *n);
+
+#endif

@@ -1,0 +1,406 @@
+/* node_health_measure.c — finds what is wrong with this node, and with the members that it observes.
+ * Called by node_health.c for each check. It reads only the state of the LOOP and atomic counters, so
+ * it works while all lanes hang.
+ *
+ * Time that the SQL of a client takes is never a stall. */
+#include "node_health_int.h"
+
+#include <inttypes.h>
+#include <rq/node/clock.h>
+#include <rq/node/speed.h>
+
+enum {
+    STALL_MS = 4000,
+    SLOW_DISK_MS = 100, /* even if all members have such disks */
+    DISTANT_LINK_MS = 400,
+    BEHIND_MS = 5000,
+    HELD_MS = 7000,
+    HELD_AWAITED_MS = 2000,
+    FAILING_MS = 5000, /* longer than an election */
+    FAILING_COUNT = 3,
+    FAILING_GAP_MS = 15 * 1000,
+    UNSTABLE_MINUTES = 15,
+};
+
+/* Call it once in a check. Returns the milliseconds for which the work has been stalled. */
+static uint64_t progress_note(struct progress *p, bool waits, uint64_t position)
+{
+    const bool is_stalled = waits && p->waits && position == p->position;
+
+    *p = (struct progress){waits, position, is_stalled ? p->stalled_ms + HEALTH_CHECK_MS : 0};
+    return p->stalled_ms;
+}
+
+static bool has_grown(uint64_t *seen, uint64_t counter)
+{
+    const bool grew = counter > *seen;
+
+    *seen = counter;
+    return grew;
+}
+
+/* ---- the leader and the members -------------------------------------------------------------- */
+
+/* Returns true if nothing arrives from a member, not even slowly. */
+static bool is_silent(const struct node *n, raft_id id)
+{
+    return !node_speed(n, id) && node_speed_link_ms(n, id) == 0;
+}
+
+static void measure_leader(const struct node *n, const struct wire_conf *conf, struct health *h)
+{
+    struct health_history *past = &n->health->history;
+    uint32_t voters = 0, connected = 0;
+
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
+        voters += m->voter;
+        connected +=
+            m->voter && (m->id == n->id || (peer_conn_of(n->peers, m->id) && !is_silent(n, m->id)));
+    }
+    if (!n->view.leader)
+        health_raise(
+            h, HEALTH_NO_LEADER, "",
+            "node %s knows no leader: a quorum needs %u of %u voters, and %u are connected",
+            n->name, voters / 2 + 1, voters, connected);
+    else if (has_grown(&past->leader_term, n->view.hard.term))
+        past->elected_ms[past->leader_count++ % HEALTH_LEADERS] = node_now_ms(n);
+
+    const uint64_t span_s =
+        (node_now_ms(n) - past->elected_ms[past->leader_count % HEALTH_LEADERS]) / 1000;
+    if (past->leader_count > HEALTH_LEADERS && span_s < UNSTABLE_MINUTES * 60)
+        health_raise(h, HEALTH_LEADER_UNSTABLE, "", "%d leaders were elected within %" PRIu64 " s",
+                     HEALTH_LEADERS, span_s);
+}
+
+/* A follower needs only its leader, so it does not judge the other members. */
+static void measure_member(const struct node *n, const struct wire_member *m, struct health *h)
+{
+    const bool leads = n->view.role == RAFT_LEADER, follows = n->view.leader && !leads;
+    const char *build = sqlite_build_other(n, m->id);
+    struct node_member_view lag;
+
+    if (m->id == n->id || (follows && m->id != n->view.leader))
+        return;
+    member_lag_progress(n, m->id, &lag);
+    if (!peer_conn_of(n->peers, m->id))
+        health_raise(h, HEALTH_MEMBER_UNREACHABLE, m->name, "node %s cannot connect to it at %s",
+                     n->name, m->addr);
+    else if (!follows && is_silent(n, m->id))
+        health_raise(h, HEALTH_MEMBER_UNREACHABLE, m->name, "node %s gets no replies from it at %s",
+                     n->name, m->addr);
+    else if (lag.lag_ms > BEHIND_MS)
+        health_raise(h, HEALTH_MEMBER_BEHIND, m->name,
+                     "it is %" PRIu64 " entries and %" PRIu64 " s behind",
+                     n->view.commit_index - lag.match_index, lag.lag_ms / 1000);
+    if (leads && build)
+        health_raise(h, HEALTH_BUILDS_DIFFER, m->name,
+                     "its SQLite (%s) or its extensions differ from those of the leader", build);
+}
+
+/* Each node judges its own clock. Of two clocks that differ, either can be the wrong one. */
+static void measure_clock(const struct node *n, const struct wire_conf *conf, struct health *h)
+{
+    uint32_t known = 1, differing = 0;
+    const char *other = "", *direction = "";
+    int64_t difference_ms = 0;
+
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
+        int64_t ahead_ns;
+        if (m->id == n->id || !node_clock_difference(n, m->id, &ahead_ns))
+            continue;
+        known++;
+        const int64_t ms = (ahead_ns < 0 ? -ahead_ns : ahead_ns) / (int64_t)ENV_MS_NS;
+        if (ms <= NODE_CLOCK_TOLERANCE_MS)
+            continue;
+        differing++;
+        other = m->name;
+        difference_ms = ms;
+        direction = ahead_ns < 0 ? "ahead of" : "behind";
+    }
+    if (2 * differing >= known)
+        health_raise(h, HEALTH_CLOCK_WRONG, NULL,
+                     "its clock is %" PRId64
+                     " s %s that of node %s, and differs from %u of %u other members",
+                     (difference_ms + 500) / 1000, direction, other, differing, known - 1);
+}
+
+/* ---- progress -------------------------------------------------------------------------------- */
+
+static void measure_commits(const struct node *n, const struct wire_conf *conf, struct health *h)
+{
+    const struct raft_view *v = &n->view;
+    const bool waits = v->role == RAFT_LEADER && v->last_index > v->commit_index;
+    const uint64_t ms = progress_note(&n->health->history.commits, waits, v->commit_index);
+    /* Entries of earlier terms are committed only with one of this term. */
+    const uint64_t needed = max_u64(v->commit_index + 1, v->term_start_index);
+
+    if (ms < STALL_MS)
+        return;
+    for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
+        struct node_member_view lag;
+        member_lag_progress(n, m->id, &lag);
+        if (m->voter && (m->id == n->id ? v->durable_index : lag.match_index) < needed)
+            health_raise(h, HEALTH_COMMITS_STALLED, m->name,
+                         "nothing was committed for %" PRIu64
+                         " s, and this voter has not confirmed entry %" PRIu64 " of %" PRIu64,
+                         ms / 1000, needed, v->last_index);
+    }
+}
+
+/* A writer that waits for the disk proposes nothing, so measure_commits finds no waiting entry. */
+static void measure_writers(const struct node *n, struct health *h)
+{
+    bool writes = false;
+
+    EACH_DATABASE (n, d)
+        writes |= n->view.role == RAFT_LEADER && d->write.writer.state == WRITER_RUNNING;
+    const uint64_t ms = progress_note(&n->health->history.writer, writes, n->view.commit_index);
+    if (ms >= STALL_MS && node_speed(n, n->id)->files.least_ms >= STALL_MS)
+        health_raise(h, HEALTH_COMMITS_STALLED, NULL,
+                     "nothing was committed for %" PRIu64 " s, because a write waits for its disk",
+                     ms / 1000);
+}
+
+/* Returns true if the database has committed entries that only the machine can delay: no statement,
+ * reader or load. Damage and a lack of room have their own conditions. */
+static bool should_apply(const struct database *d)
+{
+    if (d->phase != NODE_OPEN || d->access != ACCESS_SERVING || !database_slot_oldest(d->slot))
+        return false;
+    if (d->apply.obstacle.text[0])
+        return database_is_sole(d);
+    return d->write.writer.state == WRITER_IDLE && !d->write.holder.transaction && !d->apply.paused;
+}
+
+static void measure_apply(const struct node *n, struct health *h)
+{
+    const uint64_t applied = database_applied_index(n);
+    bool waits = n->route.reader.busy;
+
+    EACH_DATABASE (n, d)
+        waits |= should_apply(d);
+    waits = waits && applied < n->view.commit_index && n->snapshot.fetch.step == FETCH_IDLE;
+    const uint64_t ms =
+        progress_note(&n->health->history.apply, waits, applied + n->counters.applies);
+    if (ms >= STALL_MS)
+        health_raise(h, HEALTH_APPLY_STALLED, NULL,
+                     "it has applied nothing for %" PRIu64 " s, and is at entry %" PRIu64
+                     " of %" PRIu64,
+                     ms / 1000, applied, n->view.commit_index);
+}
+
+/* A job without a read connection, or a canceled one, computes too little to last otherwise. */
+static bool read_waits_for_disk(const struct request_pending *req)
+{
+    if (!req->in_lane || req->args.f.kind == WIRE_BACKUP ||
+        (req->state != REQUEST_READ && req->state != REQUEST_CLASSIFY))
+        return false;
+    return atomic_load(&req->read.disk_waits) % 2 == 1 || !req->reader ||
+           atomic_load(&req->canceled);
+}
+
+static void measure_reads(const struct node *n, struct health *h)
+{
+    const struct request_table *t = &n->request.table;
+    uint64_t oldest_ms = 0;
+
+    if (node_speed(n, n->id)->files.least_ms < STALL_MS)
+        return;
+    for (uint32_t i = 0; i < t->cap; i++)
+        if (t->slots[i] && read_waits_for_disk(t->slots[i]))
+            oldest_ms = max_u64(oldest_ms, node_now_ms(n) - t->slots[i]->submitted_ns / ENV_MS_NS);
+    if (oldest_ms >= STALL_MS)
+        health_raise(h, HEALTH_READS_STALLED, NULL, "a read has waited %" PRIu64 " s for its disk",
+                     oldest_ms / 1000);
+}
+
+static void measure_failures(const struct node *n, struct health *h)
+{
+    struct health_history *past = &n->health->history;
+    const uint64_t now_ms = node_now_ms(n);
+
+    if (now_ms - past->failures.last_ms > FAILING_GAP_MS)
+        past->failures.before = past->failures.seen;
+    if (past->failures.before == past->failures.seen)
+        past->failures.first_ms = now_ms;
+    if (has_grown(&past->failures.seen, n->counters.failed.count))
+        past->failures.last_ms = now_ms;
+    const uint64_t count = past->failures.seen - past->failures.before;
+    if (count >= FAILING_COUNT && past->failures.last_ms - past->failures.first_ms >= FAILING_MS)
+        health_raise(h, HEALTH_REQUESTS_FAILING, "",
+                     "%" PRIu64 " requests to node %s have failed in %" PRIu64
+                     " s, the last one with \"%s\"",
+                     count, n->name, (now_ms - past->failures.first_ms) / 1000,
+                     err_text_of(n->counters.failed.last_rc));
+}
+
+/* ---- resources ------------------------------------------------------------------------------- */
+
+static void measure_machine(const struct node *n, const struct wire_conf *conf, struct health *h)
+{
+    const struct wire_speed *own = node_speed(n, n->id);
+    uint64_t slow_sync_ms = SLOW_DISK_MS;
+
+    for (uint32_t i = 0; conf && i < conf->count; i++) {
+        const struct wire_speed *s = node_speed(n, conf->members[i].id);
+        if (s && s->log.most_ms > 0)
+            slow_sync_ms = min_u64(slow_sync_ms, (uint64_t)SPEED_FACTOR * s->log.most_ms);
+    }
+    if (own->log.least_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
+        health_raise(h, HEALTH_DISK_SLOW, NULL, "its disk needs at least %u ms to sync the log",
+                     own->log.least_ms);
+    if (own->files.least_ms >= NODE_SLOW_DISK_MS)
+        health_raise(h, HEALTH_DISK_SLOW, NULL,
+                     "its disk needs at least %u ms to read or write a page", own->files.least_ms);
+    if (node_speed_lacks_cpu(own))
+        health_raise(h, HEALTH_CPU_SLOW, NULL,
+                     "it gets %u%% of a processor, and reacts up to %u ms late",
+                     own->cpu_permille / 10, own->late_ms);
+}
+
+/* Replicas, and members of a cluster with priorities, are often far away on purpose. */
+static bool link_is_slow(const struct node *n, const struct wire_member *m)
+{
+    const struct wire_speed *leader = node_speed(n, n->view.leader);
+    const bool may_be_distant = !m->voter || !n->view.am_voter || (leader && leader->priority > 0);
+
+    return node_speed_link_ms(n, m->id) >=
+           (may_be_distant ? (uint32_t)DISTANT_LINK_MS : (uint32_t)NODE_SLOW_LINK_MS);
+}
+
+/* The end of a slow link that has no fast links is at fault. */
+static void measure_links(const struct node *n, const struct wire_conf *conf, struct health *h)
+{
+    const struct wire_member *const end = conf->members + conf->count;
+    bool has_fast_link = false;
+
+    for (const struct wire_member *m = conf->members; m < end; m++)
+        has_fast_link |= m->id != n->id && node_speed(n, m->id) && !link_is_slow(n, m);
+    for (const struct wire_member *m = conf->members; m < end; m++) {
+        if (!link_is_slow(n, m))
+            continue;
+        const struct wire_speed *other = node_speed(n, m->id);
+        const char *at_fault = "";
+        if (!has_fast_link)
+            at_fault = n->name;
+        else if (!other || other->quorum_link_ms >= NODE_SLOW_LINK_MS)
+            at_fault = m->name;
+        health_raise(h, HEALTH_LINK_SLOW, at_fault,
+                     "a round trip between the nodes %s and %s takes at least %u ms", n->name,
+                     m->name, node_speed_link_ms(n, m->id));
+    }
+}
+
+static void measure_space(const struct node *n, struct health *h)
+{
+    if (n->replication.log.full)
+        health_raise(h, HEALTH_DISK_FULL, NULL,
+                     "no space left for the log in %s; the file system reports %" PRIu64
+                     " MB as free, but a quota may be lower",
+                     n->dir, n->space.free_bytes >> 20);
+    if (n->space.low)
+        health_raise(h, HEALTH_DISK_FULL, NULL,
+                     "%" PRIu64 " MB are free on the disk of %s, less than the reserve of %" PRIu64
+                     " MB and what the next snapshot needs: while this node leads, writes are "
+                     "refused, except DELETE and DROP",
+                     n->space.free_bytes >> 20, n->dir, n->space.reserve_bytes >> 20);
+}
+
+static void measure_memory(const struct node *n, struct health *h)
+{
+    const struct database_memory *m = &n->databases.memory;
+    const struct mem_budget *b = n->config.db.budget;
+
+    if (!b)
+        return;
+    const bool refused = has_grown(&n->health->history.memory_refusals, b->refusals);
+    if (refused || env_now_ns(n->env) < max_u64(m->lacks_until_ns, m->exceeded_until_ns))
+        health_raise(h, HEALTH_MEMORY_LOW, NULL,
+                     "%s: pages take %" PRIu64 " MB, requests and caches %" PRIu64
+                     " MB of the budget of %" PRIu64 " MB",
+                     refused ? "requests were refused" : "databases wait for memory",
+                     b->pages >> 20, mem_budget_work(b) >> 20, b->total >> 20);
+}
+
+/* ---- databases ------------------------------------------------------------------------------- */
+
+static void measure_holder(const struct database *d, struct health *h)
+{
+    const struct writer_holder *holder = &d->write.holder;
+
+    if (!holder->transaction || d->write.writer.state == WRITER_RUNNING)
+        return;
+    const uint64_t ms = (env_now_ns(d->env) - holder->began_ns) / ENV_MS_NS;
+    const uint64_t waiting = list_length(&d->write.queue) + list_length(&holder->waiting);
+    if (ms >= (waiting > 0 ? HELD_AWAITED_MS : HELD_MS))
+        health_raise(h, HEALTH_WRITER_HELD, NULL,
+                     "%s has held the writer of the database with id %" PRIu64 " for %" PRIu64
+                     " s; waiting writes: %" PRIu64,
+                     holder->of_program ? "a program" : "an open transaction", d->id, ms / 1000,
+                     waiting);
+}
+
+static void measure_database(const struct database *d, struct health *h)
+{
+    measure_holder(d, h);
+    if (d->snapshot.repair.text.text[0])
+        health_raise(h, HEALTH_DATABASE_DAMAGED, NULL,
+                     "its copy of the database with id %" PRIu64 " is damaged", d->id);
+    if (d->apply.obstacle.text[0])
+        health_raise(h, d->apply.obstacle_rc == ERR_NOMEM ? HEALTH_MEMORY_LOW : HEALTH_DISK_FULL,
+                     NULL, "%s", d->apply.obstacle.text);
+}
+
+static void measure_storage(const struct node *n, struct health *h)
+{
+    struct health_history *past = &n->health->history;
+    const struct node_counters *c = &n->counters;
+
+    for (const struct list *l = n->route.slots.next; l != &n->route.slots; l = l->next) {
+        const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
+        if (s->record && s->database && s->database->phase == NODE_OPEN)
+            measure_database(s->database, h);
+        if (s->record && s->unsaved_index && catalog_save_obstacle(s))
+            health_raise(h, HEALTH_SNAPSHOTS_FAILING, NULL,
+                         "the database with id %" PRIu64 " cannot take a snapshot: %s", s->id,
+                         catalog_save_obstacle(s));
+    }
+    if (has_grown(&past->snapshots, c->snapshots))
+        past->snapshots_fail = false;
+    if (has_grown(&past->snapshots_failed, c->snapshots_failed))
+        past->snapshots_fail = true;
+    if (past->snapshots_fail)
+        health_raise(h, HEALTH_SNAPSHOTS_FAILING, NULL,
+                     "its last snapshot has failed, and its log has %" PRIu64 " MB",
+                     n->replication.log.stat.disk_bytes >> 20);
+    if (has_grown(&past->repairs, c->repaired_pages + c->repairs))
+        health_raise(h, HEALTH_DATABASE_REPAIRED, NULL,
+                     "repairs of pages or whole databases since its start: %" PRIu64,
+                     past->repairs);
+}
+
+void node_health_measure(struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+    struct health *h = &n->health->own;
+    struct err_text why;
+
+    if (conf && n->view.am_member && n->membership.conflict.kind != NODE_CONFLICT_REMOVED) {
+        measure_leader(n, conf, h);
+        measure_commits(n, conf, h);
+        measure_links(n, conf, h);
+        measure_clock(n, conf, h);
+        for (uint32_t i = 0; i < conf->count; i++)
+            measure_member(n, &conf->members[i], h);
+    }
+    if (node_lacks_data(n, &why))
+        health_raise(h, HEALTH_NOT_READY, NULL, "%s", why.text);
+    measure_writers(n, h);
+    measure_apply(n, h);
+    measure_reads(n, h);
+    measure_failures(n, h);
+    measure_machine(n, conf, h);
+    measure_space(n, h);
+    measure_memory(n, h);
+    measure_storage(n, h);
+}
