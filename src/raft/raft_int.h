@@ -79,6 +79,7 @@ struct write {
     uint64_t seq;
     /* Entries up to here are durable when batch `seq` is. Truncating the log lowers it. */
     uint64_t last_index;
+    uint64_t began_ms;
 };
 /* Durability of an entry is derived from the batch that wrote it, not from its index: an index can
  * be overwritten while its first write is unfinished, and the end of that write does not make the
@@ -263,6 +264,7 @@ void hard_miss_check(struct raft *r);
 void disk_wrote(struct raft *r, uint64_t last_index);
 void disk_log_truncated(struct raft *r, uint64_t from);
 void disk_stored(struct raft *r, uint64_t seq);
+bool disk_is_stalled(const struct raft *r); /* an entry has waited for an election timeout */
 void disk_reset(struct raft *r, uint64_t index); /* a durable snapshot replaced the log */
 void log_append_own(struct raft *r, uint32_t count, enum raft_entry_kind kind,
                     const uint32_t *bytes);

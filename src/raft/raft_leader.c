@@ -625,12 +625,12 @@ int leader_transfer(struct raft *r, raft_id to)
 
 /* Clients of pending entries should receive their result before the transfer: all entries are
  * committed, and durable on this node. The reason for the transfer may be a stalled disk, so the
- * wait ends when half an election timeout is left. */
+ * wait ends when half an election timeout is left, or when the disk has had a whole one. */
 static bool transfer_settled(const struct raft *r)
 {
     uint64_t settled = min_u64(r->commit_index, r->disk.durable_index);
 
-    return settled == r->terms.last_index ||
+    return settled == r->terms.last_index || disk_is_stalled(r) ||
            r->now_ms + r->config.election_ms / 2 >= r->transfer_deadline_ms;
 }
 

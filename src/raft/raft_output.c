@@ -127,6 +127,15 @@ void disk_wrote(struct raft *r, uint64_t last_index)
     struct write *w = write_at(d, d->write_count++);
     w->seq = d->seq + 1;
     w->last_index = last_index;
+    w->began_ms = r->now_ms;
+}
+
+bool disk_is_stalled(const struct raft *r)
+{
+    const struct disk *d = &r->disk;
+
+    return d->write_count > 0 &&
+           r->now_ms - d->writes[d->write_head].began_ms >= r->config.election_ms;
 }
 
 void disk_log_truncated(struct raft *r, uint64_t from)
