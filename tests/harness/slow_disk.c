@@ -22,6 +22,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <time.h>
@@ -42,7 +43,8 @@ enum { CALL_COUNT = sizeof(calls) / sizeof(*calls), WAITING_MAX = 1024, RECHECK_
 static struct control {
     volatile uint32_t delay_ms[KIND_COUNT];
     volatile uint32_t waiting_count; /* written by this program */
-    char paths[4080];                /* a pattern for fnmatch(3) */
+    volatile uint32_t is_full;       /* writes that need more space fail */
+    char paths[4076];                /* a pattern for fnmatch(3) */
 } *control;
 
 static struct waiting_call {
@@ -104,6 +106,16 @@ static bool path_matches(const struct seccomp_notif *call)
     return readlink(link, path, sizeof(path) - 1) > 0 && fnmatch(control->paths, path, 0) == 0;
 }
 
+static bool needs_space(const struct seccomp_notif *call)
+{
+    char link[64];
+    struct stat facts;
+
+    (void)snprintf(link, sizeof(link), "/proc/%u/fd/%d", call->pid, (int)call->data.args[0]);
+    return call->data.nr == SYS_pwrite64 && stat(link, &facts) == 0 &&
+           call->data.args[3] + call->data.args[2] > (uint64_t)facts.st_blocks * 512;
+}
+
 static void receive(int listener)
 {
     struct seccomp_notif call = {0};
@@ -115,7 +127,9 @@ static void receive(int listener)
         if (calls[i].number == call.data.nr)
             kind = calls[i].kind;
     must(waiting_count < WAITING_MAX);
-    if (!control->delay_ms[kind] || !path_matches(&call))
+    if (control->is_full && needs_space(&call) && path_matches(&call))
+        respond(listener, call.id, EDQUOT);
+    else if (!control->delay_ms[kind] || !path_matches(&call))
         respond(listener, call.id, 0);
     else if (call.data.nr == SYS_preadv2 && (call.data.args[5] & RWF_NOWAIT))
         respond(listener, call.id, EAGAIN); /* as if nothing were cached */

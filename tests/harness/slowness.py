@@ -48,12 +48,17 @@ class Disk:
             if subprocess.run([program, control, kinds, "true"], check=False).returncode:
                 raise unittest.SkipTest("the kernel has no seccomp notifications")
         node.wrapper += [program, control, kinds]
+        self.delay()
 
     def delay(self, sync=0, write=0, read=0, files="*"):
         """Sets the seconds for each call, also for calls that wait already. Without arguments the disk is healthy again.
         `files` is a pattern for the path after the data directory, such as "*/db.sqlite*"."""
-        struct.pack_into("4080s", self.control, 16, (self.folder + files).encode())
+        struct.pack_into("4076s", self.control, 20, (self.folder + files).encode())
         self.control[:12] = struct.pack("3I", *(round(1000 * seconds) for seconds in (sync, write, read)))
+
+    def exceed_quota(self, exceeded=True):
+        """A pwrite(2) that needs more space fails, although the file system reports free space."""
+        struct.pack_into("I", self.control, 16, exceeded)
 
     def waiting(self):
         """The number of calls that are delayed now."""

@@ -27,7 +27,6 @@ import os
 import pathlib
 import random
 import re
-import resource
 import signal
 import statistics
 import subprocess
@@ -114,14 +113,16 @@ def starve(trial, node):
 def exceed_quota(trial, node):
     """Files cannot grow although the file system has space. One follower is down, so the node is needed for a quorum."""
     next(n for n in trial.nodes if n not in (node, trial.observer)).kill()
-    resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (65536, 65536))
+    trial.disks[node].exceed_quota()
+    with contextlib.suppress(*FAILURES):
+        for number in range(200):  # uses up the space that the log has already
+            node.execute("REPLACE INTO t VALUES(0, ?)", f"{number:4}" * 65536, timeout_s=1)
 
 
 def pipe_stderr(trial, node):
     pipe = node.folder + ".pipe"
     os.mkfifo(pipe)
     node.wrapper += ["sh", "-c", 'exec "$@" 2>"$0"', pipe]
-    node.flags += ["-log-slow", "1us"]
     trial.log_readers[node] = trial.cluster.enter_context(subprocess.Popen(["sh", "-c", 'exec cat "$0" >>"$1"', pipe, node.log_path]))
     trial.cluster.callback(trial.log_readers[node].kill)
 
@@ -132,7 +133,8 @@ def fill_stderr(trial, node):
         while pipe.write(b"\n" * 16):
             pass
     with contextlib.suppress(*FAILURES):
-        node.execute("CREATE TABLE logged(x)", timeout_s=1)
+        for number in range(1000):  # each is logged, and together they exceed the node's queue of lines
+            node.execute(f"CREATE VIEW v{number} AS SELECT 1 AS {'x' * 500}", timeout_s=1)
 
 
 def add_webhook(trial, node):
@@ -153,6 +155,7 @@ class Fault:
     limit_s: float = 15
     prepare: Callable | None = None  # for each node before its start
     sync_s: float = 0  # of all nodes, even before the fault
+    calls: str = "sync"  # the kinds that Disk intercepts
     value_bytes: int = 100
     reads: bool = False  # the clients only read, from a database file that exceeds the caches
     etcd: bool = True  # the fault can be injected into etcd
@@ -172,7 +175,8 @@ FAULTS = {
     "leader cannot receive": Fault("leader", links(bytes_per_s=0, outgoing=False)),
     "leader syncs 0.5 s": Fault("leader", disk(sync=0.5), 15, late_ratio=2, condition="disk_slow"),
     "leader syncs hang": Fault("leader", disk(sync=HANG), condition="disk_slow"),
-    "leader reads hang": Fault("leader", disk(read=HANG), 14, reads=True, etcd=False, condition="reads_stalled|disk_slow"),  # etcd maps its file
+    "leader reads hang": Fault("leader", disk(read=HANG), 14, calls="read", reads=True, etcd=False,  # etcd maps its file
+                               condition="reads_stalled|disk_slow"),
     "leader links 16 kB/s": Fault("leader", links(bytes_per_s=16000), 15, 40, value_bytes=4000, outage_ratio=1, condition="link_slow"),
     "leader sends 16 kB/s": Fault("leader", links(bytes_per_s=16000, queue_s=0.1, incoming=False), 15, 40, value_bytes=4000, outage_ratio=1,
                                   condition="link_slow"),
@@ -188,7 +192,8 @@ FAULTS = {
     "all links +0.1 s": Fault("all", links(delay_s=0.1), 15, leader_stays=True),
     "all CPUs starved": Fault("all", starve, 15, leader_stays=True),
     "both followers' syncs hang": Fault("followers", disk(sync=HANG), limit_s=6, outage_ratio=None, condition="disk_slow"),
-    "leader over quota, one down": Fault("leader", exceed_quota, limit_s=6, value_bytes=4000, etcd=False, outage_ratio=None, condition="disk_full"),
+    "leader over quota, one down": Fault("leader", exceed_quota, limit_s=6, calls="write", value_bytes=4000, etcd=False, outage_ratio=None,
+                                         condition="disk_full"),
     "leader stderr full": Fault("leader", fill_stderr, prepare=pipe_stderr, etcd=False, leader_stays=True, condition="log_lines_dropped"),
     "webhook down": Fault("leader", use_webhook, prepare=add_webhook, etcd=False, leader_stays=True, condition="webhook_failing"),
 }
@@ -201,7 +206,7 @@ class Trial:
 
     def __init__(self, cluster, system, fault):
         self.cluster, self.system, self.fault, self.nodes = cluster, system, fault, system.create(cluster)
-        self.disks = {n: Disk(cluster, n, "read" if fault.reads else "sync") for n in self.nodes}
+        self.disks = {n: Disk(cluster, n, fault.calls) for n in self.nodes}
         self.network = Network(cluster, self.nodes)
         self.idle_clients = {n: [] for n in self.nodes}
         self.requests, self.log_readers, self.observer, self.ended = [], {}, None, threading.Event()
