@@ -149,6 +149,23 @@ static void running_end(struct sim_operator_client *c, const cJSON *root)
                                            : (struct sim_expected){400, "COMMIT was sent"};
 }
 
+static void holder_end(struct sim_operator_client *c, const cJSON *root)
+{
+    const cJSON *victim = cJSON_GetArrayItem(item_at(root, "holders"), 0);
+
+    if (!victim || !c->actor.sim->disturbed || c->actor.sim->faults_over ||
+        strcmp(text_at(victim, "kind"), "transaction") != 0)
+        return;
+    (void)snprintf(c->target, sizeof(c->target), "/db/writers/%s?timeout=200ms",
+                   text_at(victim, "id"));
+    c->follow_up = (struct sim_operator_request){"DELETE", c->target,
+                                                 .expected = {{200, "{}"},
+                                                              {202, "{}"},
+                                                              {404, "no such holder"},
+                                                              {409, "cannot be ended"},
+                                                              {503, "no leader has responded"}}};
+}
+
 static void console_follow(struct sim_operator_client *c, const struct sim_answer *a)
 {
     const struct http_header *tag = http_header_find(a->message, "ETag");
@@ -235,6 +252,8 @@ static void content_check(struct sim_operator_client *c, const struct sim_answer
         history_check(c, &now, root);
     else if (check == SIM_CHECK_RUNNING)
         running_end(c, root);
+    else if (check == SIM_CHECK_WRITERS)
+        holder_end(c, root);
     else if (check == SIM_CHECK_METRICS)
         metrics_check(c, &now, a->body);
     else if (check == SIM_CHECK_CONSOLE)
@@ -275,9 +294,11 @@ static uint64_t answered(struct sim_actor *actor, const struct sim_answer *a)
     /* After a failed allocation, these diagnostics lack the members that did not fit. */
     if (actor->sim->plan.family[SIM_FAMILY_NO_MEMORY] &&
         (strncmp(r->target, "/status", 7) == 0 || strncmp(r->target, "/debug/vars", 11) == 0 ||
-         r->check == SIM_CHECK_RUNNING))
+         r->check == SIM_CHECK_RUNNING || r->check == SIM_CHECK_WRITERS))
         a = NULL;
-    bool expected = a && (is_expected(&r->expected[0], a) || is_expected(&r->expected[1], a));
+    bool expected = false;
+    for (size_t i = 0; a && i < sizeof(r->expected) / sizeof(r->expected[0]); i++)
+        expected |= is_expected(&r->expected[i], a);
 
     c->follow_up.method = NULL;
     actor->sim->result->ok += expected;

@@ -54,6 +54,8 @@ static const struct sim_operator_request operations[] = {
     {"GET", "/db/running?timeout=1s", NULL, NULL,
      .expected = {{200, "{\"requests\":\"*\",\"?transactions\":\"*\"}"}},
      .check = SIM_CHECK_RUNNING},
+    {"GET", "/db/writers?timeout=200ms", NULL, NULL, .expected = {{200, "\"holders\":["}},
+     .check = SIM_CHECK_WRITERS},
     {"POST", "/snapshot?trailing_logs=3", NULL, NULL, .expected = {{200, ""}, {204, ""}},
      .needs_quiet = true},
     POST("/reap", "", 200, "{\"snapshots_reaped\":0,\"wals_checkpointed\":0}"),

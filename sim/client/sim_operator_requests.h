@@ -11,6 +11,7 @@ enum sim_operator_check {
     SIM_CHECK_STATUS,
     SIM_CHECK_NODES,
     SIM_CHECK_HISTORY,
+    SIM_CHECK_WRITERS,
     SIM_CHECK_RUNNING,
     SIM_CHECK_METRICS,
     SIM_CHECK_CONSOLE,
@@ -27,7 +28,7 @@ struct sim_operator_request {
     struct sim_expected {
         int status;
         const char *text;
-    } expected[2];
+    } expected[5];
     enum sim_operator_check check;
     bool needs_quiet; /* after a fault, any status from 500 on is possible */
 };

@@ -89,6 +89,10 @@ static void pages_check(struct program *g)
 
 /* ---- commits --------------------------------------------------------------------------------- */
 
+#define END_PROGRAM                                                                                \
+    "GET /db/writers\n200\nhas \"id\":\"<16 bytes:id>\",<flat>\"kind\":\"program\"\n"              \
+    "DELETE /db/writers/{id}\n200\n"
+
 static const struct commit {
     const char *sql;
     const char *meanwhile; /* lines of an exchange, before the commit */
@@ -123,6 +127,11 @@ static const struct commit {
     {"UPDATE p SET w=printf('%30000d',3*v)", .result = ERR_ABORTED,
      .before_last_part = "{write INSERT INTO first VALUES(1)}\n{done}",
      .then = "{read SELECT sum(w+0) FROM p}\n{rows [20]}"},
+    /* No other client writes, so only the operator prevents these commits. */
+    {"DELETE FROM p", .result = ERR_INVALID, .meanwhile = END_PROGRAM},
+    {"DELETE FROM p", .result = ERR_INVALID, .meanwhile = END_PROGRAM "elect third"},
+    {"UPDATE p SET w=printf('%30000d',4*v)", .result = ERR_INVALID, .before_last_part = END_PROGRAM,
+     .then = "elect leader\n{read SELECT sum(w+0) FROM p}\n{rows [20]}"},
     {"UPDATE p SET w=NULL WHERE v>1; VACUUM",
      .then = "{read PRAGMA integrity_check}\n{rows [\"ok\"]}"},
     /* 0x2e0000 is a version of SQLite before 3.31. */

@@ -131,6 +131,7 @@ const struct sim_scenario *const sim_scripts_of_api[] = {
     STAGE("sql", 3, "values, settings, dumps, and the SQL of libSQL", .flags = {"-fk"}),
     STAGE("operations", 4, "running requests, counters, members and limits",
           .flags = {"-db-read-timeout=1s", "-raft-reap-read-only-node-timeout=20s"}),
+    STAGE("writers", 3, "any node lists and ends the holders of writers", .flags = {"-auth=users"}),
     STAGE("changes", 3, "the content of captured changes, and their delivery",
           .flags = {"-cdc-config=capture"}),
     STAGE("history", 3, "history, changes and restores agree with a list of all writes",

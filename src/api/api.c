@@ -1,6 +1,7 @@
 /* api.c — creates, starts and stops the HTTP server. */
 #include "api_int.h"
 
+#include <rq/node/writers.h>
 #include <rq/util/text.h>
 
 enum { STRINGS_MAX = 64 * 1024 };
@@ -184,11 +185,15 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
 
 void api_node_set(struct api *a, struct node *n)
 {
-    if (a->node)
+    if (a->node) {
         node_http_listen(a->node, NULL, NULL);
+        node_writers_listen(a->node, NULL, NULL);
+    }
     a->node = n;
-    if (n)
+    if (n) {
         node_http_listen(n, api_accepted, a);
+        node_writers_listen(n, api_streams_on_writer_lost, a);
+    }
 }
 
 void api_stop(struct api *a, uint64_t grace_ms, void (*stopped)(void *ctx), void *ctx)

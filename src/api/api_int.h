@@ -4,6 +4,7 @@
  *   api_route.c          order of the checks, table of endpoints
  *   api_snapshot.c       /snapshot
  *   api_running.c        /db/running
+ *   api_writers.c        /db/writers
  *   api_load.c           /db/load, /boot; api_db.c handles SQL text
  *   api_backup.c         /db/backup
  *   api_changes.c        /db/changes
@@ -54,6 +55,7 @@
     X(RAFT_INDEX, "raft_index")                                                                    \
     X(FRESHNESS_STRICT, "freshness_strict")                                                        \
     X(REDIRECT, "redirect")                                                                        \
+    X(ALL, "all")                                                                                  \
     X(QUEUE, "queue")                                                                              \
     X(WAIT, "wait")                                                                                \
     X(NOLEADER, "noleader")                                                                        \
@@ -276,7 +278,8 @@ struct api_request { /* part of its connection; valid until the response */
     } choice;
     struct api_params params;
     const struct api_route *route;
-    const struct auth_basic *basic; /* credentials of the request; NULL: none */
+    const struct api_request *handshake; /* of its WebSocket; NULL: it came over HTTP */
+    const struct auth_basic *basic;      /* credentials of the request; NULL: none */
     struct auth_queue_request auth_queue_request;
     struct { /* api_auth_check */
         bool or_read_only;
@@ -613,6 +616,8 @@ typedef void api_relay_failed_fn(struct api_request *r, int rc);
 /* Respond with the response of the member with this address (node_http_address); or call failed,
  * possibly before this returns. The api must have a node. */
 void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed);
+void api_relay_within(struct api_request *r, uint32_t address, uint64_t timeout_ms,
+                      api_relay_failed_fn *failed);
 const char *api_relay_text(int rc); /* for the client; static */
 
 /* ---- queued writes (api_queue_request.c; §12) ------------------------------------------------ */
@@ -656,6 +661,8 @@ static inline struct slice api_auth_password(const struct api_request *r)
 {
     return r->basic ? r->basic->password : slice_of(NULL, 0);
 }
+/* Returns the address and the program of the client, which must still be connected. */
+struct wire_client api_auth_client(const struct api_request *r);
 /* Returns a linearizable request with the credentials and the timeout of r. It borrows from r. */
 static inline struct node_request
 api_node_request(const struct api_request *r, enum wire_request_kind kind, struct slice payload)
@@ -732,6 +739,8 @@ void api_auth_optional(struct api_request *r, uint32_t perms,
  * accepted. */
 bool api_auth_also(struct api_request *r, uint32_t perms, struct slice database,
                    void (*again)(struct api_request *r));
+/* After a check of AUTH_LIST: returns true if the client has all of perms for that database. */
+bool api_auth_allows(struct api_request *r, uint32_t perms, struct slice database);
 /* After a check of AUTH_LIST: like auth_queue_patterns. */
 int api_auth_patterns(const struct api_request *r, struct buf *out) MUST_USE;
 /* For a response without an end: checks the credentials again, because the file may have changed.
@@ -771,6 +780,8 @@ void api_streams_usage(const struct api *a, limit_usage_fn *visit, void *ctx);
 bool api_streams_are_active(const struct api *a);
 void api_streams_close_all(struct api *a); /* no request may use one */
 void api_streams_destroy(struct api *a);
+struct wire_writer_lost;
+void api_streams_on_writer_lost(void *api, const struct wire_writer_lost *lost);
 void api_transaction_defaults(struct api_transaction_config *c); /* replaces zeros */
 void api_status(struct api_request *r);
 void api_vars(struct api_request *r);
@@ -821,6 +832,7 @@ void api_restore(struct api_request *r);
 void api_running(struct api_request *r);
 /* DELETE /db/running/ID: ends that request. */
 void api_running_end(struct api_request *r);
+void api_writers(struct api_request *r); /* api_writers.c: GET and DELETE */
 /* /reap exists for clients of rqlite, and removes nothing. */
 void api_reap(struct api_request *r);
 

@@ -353,6 +353,10 @@ static void on_frame(void *ctx, peer_conn c, const struct wire_frame *f)
     case WIRE_CATALOG_RES:
         catalog_fetch_on_frame(n, from, f);
         return;
+    case WIRE_WRITER_LOST:
+        if (node_member(n, from->id) && !peer_conns_is_another(n, from))
+            write_client_on_frame(n, f->body);
+        return;
     case WIRE_HANDOVER:
         if (node_member(n, from->id) && !peer_conns_is_another(n, from))
             concurrent_on_handover(n, f->body);

@@ -39,6 +39,10 @@ uint32_t client_http_node(const struct client_http *client);
 /* Returns the URL of that node, without credentials; borrowed until client_http_destroy. */
 const char *client_http_url(const struct client_http *client);
 
+/* For a mount: the next requests for the writer name the program of this thread, instead of the calling
+ * process. thread: 0 if it is not known. */
+void client_http_program_set(struct client_http *client, int thread);
+
 uint64_t client_http_now_ns(void); /* for the functions of rq/client_pages.h; any thread */
 
 /* Is called again and again while a request has waited for the writer for some time. It should

@@ -250,6 +250,7 @@ struct node_answer {
     uint64_t forward_ns;
     struct wire_session session; /* rc is 0, not `more`: f.session after the request */
     bool in_transaction;         /* rc is 0: the transaction of the request is still open */
+    bool is_suspended;           /* with in_transaction: it has given up the writer */
     /* Steps SNAPSHOT and READ, rc is 0: a statement may write, so none was executed, and body is empty. */
     bool writes;
     /* With f.replay.records: so many bytes at the end of body are the receipt of the step
@@ -428,7 +429,8 @@ struct node_load_args {
     bool waits_while_connected; /* as in struct node_request */
     uint32_t retries;
     struct slice user, password; /* as in struct wire_forward; copied */
-    bool empty;                  /* no bytes will be passed */
+    struct wire_client client;
+    bool empty;     /* no bytes will be passed */
     bool resumable; /* the complete file must have this digest, which also identifies the load */
     uint8_t sha256[NODE_LOAD_SHA256_BYTES];
     /* Not 0: continues a suspended load, and `bytes` is the rest. Of its config only ctx changes. */

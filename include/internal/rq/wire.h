@@ -62,9 +62,10 @@ enum wire_kind {
     WIRE_PAGE_RES,    /* that page; empty: the member does not have it */
     WIRE_CATALOG_REQ, /* catalog_fetch.c describes these two */
     WIRE_CATALOG_RES,
-    WIRE_HANDOVER, /* a concurrent transaction, for the next leader (rq/wire/replay.h) */
-    WIRE_SPEED,    /* what a member has measured about itself (rq/wire/speed.h) */
-    WIRE_HEALTH,   /* the conditions that the sender has found (rq/health.h) */
+    WIRE_HANDOVER,    /* a concurrent transaction, for the next leader (rq/wire/replay.h) */
+    WIRE_SPEED,       /* what a member has measured about itself (rq/wire/speed.h) */
+    WIRE_HEALTH,      /* the conditions that the sender has found (rq/health.h) */
+    WIRE_WRITER_LOST, /* the leader has taken the writer from a client (rq/wire/replay.h) */
     WIRE_KIND_MAX_
 };
 
@@ -326,6 +327,11 @@ struct wire_replay {
     bool concurrent;
     struct wire_seed seed; /* of the random numbers and the digests */
 };
+/* The client of a write, as shown to operators. Nothing depends on it. Empty texts: unknown. */
+struct wire_client {
+    char address[56];
+    char program[56]; /* the start of its User-Agent */
+};
 struct wire_forward {
     enum wire_request_kind kind;
     struct slice database; /* a valid name (rq/wire/catalog.h); empty: `default` */
@@ -352,6 +358,7 @@ struct wire_forward {
     /* COMMIT with a key: an entry that was committed before the transaction began. */
     uint64_t begin_index;
     struct wire_replay replay;
+    struct wire_client client;
 };
 int wire_forward_put(struct buf *out, const struct wire_forward *f);
 int wire_forward_get(struct slice body, struct wire_forward *f) MUST_USE;
@@ -386,6 +393,7 @@ struct wire_forward_answer {
     struct wire_phases phases;
     struct wire_session session; /* after the request */
     bool in_transaction;         /* the transaction of the request is still open */
+    bool is_suspended;           /* see node_answer */
     uint32_t receipt_bytes;      /* see node_answer */
     struct slice text;           /* node_answer.reason */
     struct slice body;           /* results, as encoded by the api module of the leader */

@@ -3,22 +3,26 @@
 #include "api_int.h"
 #include "api_json_tree.h"
 
+#include <rq/node/writers.h>
 #include <rq/util/hex.h>
 #include <stdio.h>
 
 enum { LISTED_MAX = 100, SQL_BYTES_MAX = 1000, ID_DIGITS = 16 };
 
-static void request_show(cJSON *list, const struct node_running *r)
+static void request_show(cJSON *list, const struct node_running *r, struct node_wait wait)
 {
-    char sql[SQL_BYTES_MAX + 1], id[ID_DIGITS + 1];
+    char sql[SQL_BYTES_MAX + 1];
     size_t len = r->sql.len < SQL_BYTES_MAX ? r->sql.len : SQL_BYTES_MAX;
     cJSON *item = cJSON_CreateObject();
 
     (void)snprintf(sql, sizeof(sql), "%.*s", (int)len, len ? (const char *)r->sql.data : "");
-    (void)snprintf(id, sizeof(id), "%016llx", (unsigned long long)r->id);
     api_json_tree_duration(item, "age", (int64_t)r->age_ns);
+    if (wait.blocker)
+        api_json_tree_hex(item, "blocker", wait.blocker);
     api_json_tree_bool(item, "can_end", r->can_end);
-    api_json_tree_text(item, "id", id);
+    api_json_tree_hex(item, "id", r->id);
+    if (wait.reason)
+        api_json_tree_text(item, "reason", wait.reason);
     api_json_tree_text(item, "sql", sql);
     api_json_tree_text(item, "state", r->state);
     api_json_tree_u64(item, "statements", r->statement_count);
@@ -39,7 +43,7 @@ void api_running(struct api_request *r)
     }
     uint32_t count = a->node ? node_running_list(a->node, r->database, found, LISTED_MAX) : 0;
     for (uint32_t i = 0; i < count; i++)
-        request_show(list, &found[i]);
+        request_show(list, &found[i], node_writers_wait_of(a->node, found[i].id));
     api_streams_show(a, r->database, root, true);
     api_json_tree_reply(r, root);
 }

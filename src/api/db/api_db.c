@@ -338,6 +338,8 @@ static void db_submit(struct api_request *r, const struct endpoint *endpoint)
     struct api_conn *c = r->conn;
     const struct api_params *p = &r->params;
     struct node_request request = api_node_request(r, endpoint->kind, buf_slice(&c->payload));
+    if (endpoint->kind != WIRE_QUERY)
+        request.f.client = api_auth_client(r);
     request.f.level = p->level;
     request.f.encode_options = encode_options(p, endpoint->kind);
     request.f.linearizable_timeout_ms = linearizable_ms(p, endpoint);

@@ -228,6 +228,7 @@ static struct node_load_args load_args_of(const struct api_request *r, bool boot
         .retries = api_params_retries(&r->params),
         .user = api_auth_user(r),
         .password = api_auth_password(r),
+        .client = api_auth_client(r),
         .taken = load_taken,
         .done = load_done,
         .text = boot ? NULL : text_received,

@@ -418,6 +418,8 @@ static void submit(struct hrana *h, uint32_t options)
     if (!payload_check(h))
         return;
     struct node_request request = api_node_request(r, h->plan.kind, buf_slice(&c->payload));
+    if (h->plan.kind != WIRE_QUERY)
+        request.f.client = api_auth_client(r);
     request.f.encode_options = API_ENCODE_HRANA | options;
     request.f.db_timeout_ns = r->params.db_timeout_ns > 0 ? (uint64_t)r->params.db_timeout_ns : 0;
     request.f.in_parts = true;

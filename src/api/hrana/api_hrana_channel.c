@@ -247,6 +247,7 @@ static void execute(struct channel *c, struct api_socket_message *m)
                                            .database = handshake->database,
                                            .database_id = handshake->database_id,
                                            .params = handshake->params,
+                                           .handshake = handshake,
                                            .basic = handshake->basic,
                                            .read_only = m->read_only};
     c->conn.busy = true;

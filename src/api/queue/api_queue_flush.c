@@ -151,6 +151,7 @@ static void flush_attempt(struct api_queued *d)
               .timeout_ms = ATTEMPT_MS,
               .linearizable_timeout_ms = ATTEMPT_MS,
               .payload = buf_slice(&b->payload),
+              .client.program = "the write queue",
               .user = slice_of(secrets.data, b->user_len),
               .password = slice_of(b->user_len ? secrets.data + b->user_len : NULL,
                                    secrets.len - b->user_len)},

@@ -3,6 +3,8 @@
  * order of checks. */
 #include "api_int.h"
 
+#include <rq/util/text.h>
+
 _Static_assert((int)AUTH_JWT_MAX <= (int)WIRE_PASSWORD_MAX, "tokens are forwarded as passwords");
 _Static_assert((int)AUTH_DATABASE_MAX == (int)WIRE_DATABASE_MAX, "both limit the same names");
 
@@ -17,6 +19,16 @@ int api_auth_read(struct api_request *r)
     auth_basic_parse(h->value, basic);
     r->basic = basic;
     return 0;
+}
+
+struct wire_client api_auth_client(const struct api_request *r)
+{
+    const struct api_request *http = r->handshake ? r->handshake : r;
+    struct wire_client c = {0};
+
+    (void)text_copy(c.address, sizeof(c.address), slice_str(env_stream_peer(http->conn->stream)));
+    (void)text_copy(c.program, sizeof(c.program), http_header_value(http->message, "User-Agent"));
+    return c;
 }
 
 /* A request without credentials is not logged: many clients send them only after a 401. */
@@ -146,6 +158,18 @@ bool api_auth_also(struct api_request *r, uint32_t perms, struct slice database,
     const enum auth_queue_result answer = auth_queue_ask(r->conn->api->auth_queue, &access, w);
     if (answer != AUTH_QUEUE_YES)
         checked_also(w, answer);
+    return answer == AUTH_QUEUE_YES;
+}
+
+bool api_auth_allows(struct api_request *r, uint32_t perms, struct slice database)
+{
+    struct auth_queue_request *w = &r->auth_queue_request;
+    struct auth_request access = auth_request_of(r, perms);
+
+    access.database = database;
+    const enum auth_queue_result answer = auth_queue_ask(r->conn->api->auth_queue, &access, w);
+    if (answer == AUTH_QUEUE_LATER) /* the file has changed since the password was checked */
+        auth_queue_cancel(w);
     return answer == AUTH_QUEUE_YES;
 }
 

@@ -243,17 +243,18 @@ static void begin(struct api_request *r, const struct node_answer *found)
     api_reply_json(r, slice_str(text));
 }
 
-/* Ends a transaction of any user and of either protocol. A pending request gets the reason. */
+/* Ends a transaction of any user and of either protocol. The stream of another client stays, so
+ * that its pending or next request gets the reason. */
 static void terminate(struct api_request *r, struct api_stream *s)
 {
     const struct api_transaction *t = s->transaction;
     const struct api_request *reading =
         t && t->state == API_TRANSACTION_READING ? t->pending.request : NULL;
 
-    if (s->idle_ns != 0) {
+    if (s->idle_ns != 0 && (!t || api_stream_take(r, slice_str(s->baton), true))) {
         api_stream_close(s);
     } else if (s->transaction &&
-               !api_transaction_abort(s->transaction, "it was ended with DELETE /db/transaction")) {
+               !api_transaction_abort(s->transaction, API_TRANSACTION_ENDED_TEXT)) {
         api_reply_text(r, 400, "COMMIT was sent for this transaction and may have been applied");
         return;
     }
@@ -373,7 +374,8 @@ static void not_here(struct api_request *r, const struct target *t)
         api_reply_text(r, 404, "no such transaction: the node that began it has restarted");
     else
         api_reply_text(r, 404,
-                       "no such transaction: it has ended, it was idle for too long, it started "
+                       "no such transaction: it has ended, an operator has ended it, it was idle "
+                       "for too long, it started "
                        "with other credentials, or another request uses it now");
 }
 

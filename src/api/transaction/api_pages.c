@@ -112,6 +112,8 @@ static void submit(struct api_request *r, struct pages *p, enum wire_step step, 
     request.f.step = step;
     request.f.transaction = step != WIRE_STEP_NONE ? p->request.transaction : 0;
     request.waits_while_connected = true;
+    if (step != WIRE_STEP_NONE)
+        request.f.client = api_auth_client(r);
     int rc = api_submit(c->api, &request, replied, c, &r->ticket);
     if (rc)
         respond(r, p, &(struct node_answer){.rc = rc});

@@ -53,11 +53,18 @@ static void replied(void *ctx, const struct node_answer *a)
     mem_free(relay);
 }
 
+static const char *method_of(const struct http_message *m)
+{
+    if (m->method == HTTP_METHOD_GET)
+        return "GET";
+    return m->method == HTTP_METHOD_DELETE ? "DELETE" : "POST";
+}
+
 static int request_encode(const struct api_request *r, struct buf *out)
 {
     const struct http_message *m = r->message;
 
-    http_put_request(out, m->method == HTTP_METHOD_DELETE ? "DELETE" : "POST", m->target, "node");
+    http_put_request(out, method_of(m), m->target, "node");
     for (const struct http_header *h = m->headers; h < m->headers + m->header_count; h++) {
         if (slice_equal_str_nocase(h->name, "authorization"))
             http_put_header(out, "Authorization", h->value);
@@ -72,7 +79,8 @@ static int request_encode(const struct api_request *r, struct buf *out)
     return buf_append_slice(out, m->body);
 }
 
-void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed)
+void api_relay_within(struct api_request *r, uint32_t address, uint64_t timeout_ms,
+                      api_relay_failed_fn *failed)
 {
     struct relay *relay = api_op_begin(r, sizeof(*relay));
     struct buf payload;
@@ -83,10 +91,9 @@ void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *fai
     relay->failed = failed;
     buf_init(&payload, LIMIT_ENTRY_BYTES);
     int rc = request_encode(r, &payload);
-    /* The other node has shorter limits for its work, and a lost connection ends the wait. */
     const struct node_request request = {.f = {.kind = WIRE_HTTP,
                                                .database = r->database,
-                                               .timeout_ms = LIMIT_WRITE_QUEUED_MS,
+                                               .timeout_ms = timeout_ms,
                                                .payload = buf_slice(&payload)},
                                          .address = address};
     if (rc == 0)
@@ -96,6 +103,12 @@ void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *fai
         replied(relay, &(struct node_answer){.rc = rc, .outcome = WIRE_OUTCOME_NOT_EXECUTED});
     else
         api_conn_cancelable(r->conn);
+}
+
+/* The other node has shorter limits for its work, and a lost connection ends the wait. */
+void api_relay(struct api_request *r, uint32_t address, api_relay_failed_fn *failed)
+{
+    api_relay_within(r, address, LIMIT_WRITE_QUEUED_MS, failed);
 }
 
 const char *api_relay_text(int rc)

@@ -20,6 +20,7 @@
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>
 #include <rq/util/text.h>
+#include <rq/wire/replay.h>
 #include <stdio.h>
 
 enum { AT_START = 8, AT_SLOT = 12, AT_SECRET = 16, AT_INDEX = 30, AT_DATABASE = 40 };
@@ -535,6 +536,21 @@ void api_stream_transaction_end(struct api_stream *s)
     buf_reset(&s->savepoints, 0);
 }
 
+void api_streams_on_writer_lost(void *api, const struct wire_writer_lost *lost)
+{
+    const struct api_streams *all = ((struct api *)api)->streams;
+
+    for (uint32_t i = 0; i < all->cap; i++) {
+        struct api_transaction *t = all->slots[i] ? all->slots[i]->transaction : NULL;
+        if (!t || t->number != lost->number || t->database_id != lost->database_id)
+            continue;
+        t->writer_term = 0;
+        if (lost->is_ended)
+            (void)api_transaction_abort(t, API_TRANSACTION_ENDED_TEXT);
+        return;
+    }
+}
+
 size_t api_stream_savepoint_depth(const struct api_stream *s, uint64_t name)
 {
     const struct slice all = buf_slice(&s->savepoints);
@@ -611,12 +627,14 @@ static void transaction_show(cJSON *list, const struct api_stream *s, bool with_
 
     api_json_tree_duration(item, "age", (int64_t)(now - t->began_ns));
     api_json_tree_text(item, "id", s->baton);
-    api_json_tree_duration(item, "idle", s->idle_ns ? (int64_t)(now - s->idle_ns) : 0);
+    api_json_tree_duration(item, "idle", t->pending.request ? 0 : (int64_t)(now - t->used_ns));
     if (with_sql)
         api_json_tree_text(item, "last_statement", t->last_statement);
     api_json_tree_text(
         item, "mode",
         sql_transaction_mode_name(t->is_concurrent ? SQL_TRANSACTION_CONCURRENT : t->mode));
+    if (env_timer_armed(&t->step.pause))
+        api_json_tree_text(item, "reason", "no_leader");
     api_json_tree_text(item, "state", api_transaction_state_name(t));
     api_json_tree_u64(item, "statements", t->statement_count);
     api_json_tree_add(list, NULL, item);

@@ -2,6 +2,7 @@
 #include "api_transaction.h"
 #include "api_stream.h"
 
+#include <rq/node/identity.h>
 #include <rq/util/clamp.h>
 #include <rq/util/prng.h>
 #include <rq/util/probe.h>
@@ -137,7 +138,7 @@ static const struct {
     [API_TRANSACTION_WRITING] = {"writing", write_replied,
                                  TO(COMMITTING) | TO(ROLLED_BACK) | TO(ABORTED)},
     /* It continues to write after SQLite has refused the COMMIT for a deferred foreign key. */
-    [API_TRANSACTION_COMMITTING] = {"writing", commit_replied,
+    [API_TRANSACTION_COMMITTING] = {"committing", commit_replied,
                                     TO(WRITING) | TO(COMMITTED) | TO(ABORTED) | TO(UNKNOWN)},
 };
 
@@ -169,6 +170,11 @@ static void move(struct api_transaction *t, enum api_transaction_state next)
 const char *api_transaction_state_name(const struct api_transaction *t)
 {
     ASSERT(api_transaction_is_open(t));
+    const bool has_writer = t->api->node && t->writer_term == node_term(t->api->node);
+    if (t->state == API_TRANSACTION_WRITING && !has_writer && t->pending.request)
+        return "resuming";
+    if (t->state == API_TRANSACTION_WRITING && !has_writer)
+        return t->record.is_complete ? "suspended" : "lost";
     return states[t->state].name;
 }
 
@@ -200,7 +206,8 @@ struct api_transaction *api_transaction_begin(const struct api_request *r,
     t->number = number;
     (void)text_copy(t->database, sizeof(t->database), r->database);
     t->database_id = r->database_id;
-    t->began_ns = env_now_ns(a->env);
+    t->began_ns = t->used_ns = env_now_ns(a->env);
+    t->client = api_auth_client(r);
     t->session = session;
     t->user = copy_to(t->credentials, user);
     t->password = copy_to(t->credentials + user.len, password);
@@ -300,6 +307,7 @@ static int attempt_submit(struct api_transaction *t, const struct api_transactio
         request.f.payload = buf_slice(&joined);
     }
     request.f.session = *t->session;
+    request.f.client = t->client;
     request.f.begin_index = t->begin_index;
     request.f.replay = (struct wire_replay){.serial = ++t->record.serial,
                                             .after = t->record.after,
@@ -464,6 +472,7 @@ static void step_executed(struct api_transaction *t, struct node_answer *a)
         refused_commit_record(t, receipt);
     t->record.after = t->record.serial;
     *t->session = a->session;
+    t->writer_term = t->api->node && !a->is_suspended ? node_term(t->api->node) : 0;
 }
 
 /* Returns the request that *a answers. If api_transaction_abort has ended the transaction
@@ -475,6 +484,7 @@ static struct api_transaction_request pending_end(struct api_transaction *t, str
     if (a->rc == 0 && !a->writes)
         step_executed(t, a);
     t->pending.request = NULL;
+    t->used_ns = env_now_ns(t->api->env);
     ask.request->ticket = 0;
     if (t->state == API_TRANSACTION_ABORTED)
         *a = (struct node_answer){

@@ -20,6 +20,8 @@
 
 #include <rq/sql.h>
 
+#define API_TRANSACTION_ENDED_TEXT "it was ended by an operator"
+
 enum api_transaction_state {
     API_TRANSACTION_NEW,        /* src/node has not seen it */
     API_TRANSACTION_READING,    /* it has a snapshot of this node */
@@ -48,6 +50,9 @@ struct api_transaction {
     char database[WIRE_DATABASE_MAX + 1]; /* "": `default` */
     uint64_t database_id;
     uint64_t began_ns;
+    uint64_t used_ns;          /* the end of its last request */
+    uint64_t writer_term;      /* for operators: it holds the writer of this term; 0: it does not */
+    struct wire_client client; /* that has begun it */
     struct wire_session *session; /* borrowed until api_transaction_end */
     uint64_t begin_index;         /* see wire_forward; set by the caller if COMMIT can have a key */
     int64_t snapshot_wall_ns;

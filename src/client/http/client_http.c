@@ -50,6 +50,7 @@ struct client_http {
     uint64_t sent_ns, used_ns; /* when the last attempt began, and when it ended */
     uint64_t round_trip_ns;    /* a moving average */
     uint64_t patience_ns;      /* how long one node is given to grant the writer */
+    struct client_agent agent;
     struct buf head;
     uint8_t input[INPUT_BYTES];
 };
@@ -199,6 +200,12 @@ static bool connect_now(struct client_http *client, struct connection *c)
     return true;
 }
 
+void client_http_program_set(struct client_http *client, int thread)
+{
+    client->agent.of_mount = true;
+    client->agent.thread = thread;
+}
+
 static bool bytes_send(struct connection *c, struct slice bytes)
 {
     return c->socket.tls ? client_tls_send(&c->socket, bytes)
@@ -214,9 +221,10 @@ static bool request_send(struct client_http *client, struct connection *c,
     c->cluster = client_http_cluster(client);
     buf_reset(&client->head, 2 * JOINED_BYTES);
     (void)buf_printf(&client->head,
-                     "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s" CLIENT_HTTP_CLUSTER_HEADER ": %llx\r\n"
+                     "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s%s" CLIENT_HTTP_CLUSTER_HEADER ": %llx\r\n"
                      "Content-Type: application/%s\r\nContent-Length: %zu\r\n\r\n",
                      q->method ? q->method : "POST", node->prefix, q->path, node->authority,
+                     q->waits ? client_agent_header(&client->agent) : client->agent.header,
                      client->options.authorization, (unsigned long long)c->cluster,
                      q->method ? "json" : "octet-stream", q->body.len);
     if (buf_append(&client->head, q->body.data, joined ? q->body.len : 0))

@@ -35,6 +35,17 @@ int client_options_parse(const struct client_http_options *o, struct client_opti
  * has used too many lists of nodes. */
 _Atomic uint64_t *client_cluster_find(const struct client_options *o);
 
+/* ---- client_agent.c -------------------------------------------------------------------------- */
+
+struct client_agent { /* zeros: the program is this process */
+    bool of_mount;
+    int thread;           /* of_mount: see client_http_program_set */
+    int described_thread; /* by `header` */
+    char header[96];
+};
+/* Returns the header User-Agent with its line end; borrowed until the next call. */
+const char *client_agent_header(struct client_agent *a);
+
 /* ---- client_silent.c; any thread ------------------------------------------------------------- */
 
 /* Records that the node has not responded in time, or that it has responded again. */

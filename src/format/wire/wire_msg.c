@@ -32,6 +32,7 @@
 #include "wire_int.h"
 #include <rq/limits.h>
 #include <rq/util/assert.h>
+#include <rq/util/text.h>
 #include <rq/wire.h>
 
 enum { FLAG_VOTER = 1, FLAG_RESERVE = 2 };
@@ -43,9 +44,9 @@ enum {
     FLAG_SPARE = 16,
     FLAG_READING = 32
 };
-enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4, FLAG_REPLAY = 8 };
+enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4, FLAG_REPLAY = 8, FLAG_CLIENT = 16 };
 enum { FLAG_RESUMABLE = 1, FLAG_RECORDS = 2, FLAG_CONCURRENT = 4 };
-enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2, FLAG_RECEIPT = 4 };
+enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2, FLAG_RECEIPT = 4, FLAG_SUSPENDED = 8 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
 enum { FLAG_STOP = 1, FLAG_CANCEL = 2 };
 enum { FLAG_ZSTD = 1, FLAG_LAST_RESORT = 2 };
@@ -386,6 +387,24 @@ static void take_replay(struct wire_reader *r, struct wire_replay *p)
     r->bad |= p->serial <= p->after;
 }
 
+static bool client_is_known(const struct wire_client *c)
+{
+    return c->address[0] != '\0' || c->program[0] != '\0';
+}
+
+static void give_client(struct buf *out, const struct wire_client *c)
+{
+    wire_give_text(out, slice_str(c->address), sizeof(c->address) - 1);
+    wire_give_text(out, slice_str(c->program), sizeof(c->program) - 1);
+}
+
+static void take_client(struct wire_reader *r, struct wire_client *c)
+{
+    (void)text_copy(c->address, sizeof(c->address), wire_take_text(r, sizeof(c->address) - 1));
+    (void)text_copy(c->program, sizeof(c->program), wire_take_text(r, sizeof(c->program) - 1));
+    r->bad |= !client_is_known(c);
+}
+
 int wire_forward_put(struct buf *out, const struct wire_forward *f)
 {
     ASSERT(f->kind >= WIRE_EXECUTE && f->kind <= WIRE_HTTP);
@@ -395,6 +414,7 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_u8(
         out, (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
                        (f->repeated ? FLAG_REPEATED : 0) | (f->replay.serial ? FLAG_REPLAY : 0) |
+                       (client_is_known(&f->client) ? FLAG_CLIENT : 0) |
                        (f->database.len ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)f->step);
     wire_give_u32(out, f->encode_options);
@@ -410,6 +430,8 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_session(out, &f->session);
     wire_give_text(out, f->user, WIRE_USER_MAX);
     wire_give_text(out, f->password, WIRE_PASSWORD_MAX);
+    if (client_is_known(&f->client))
+        give_client(out, &f->client);
     give_bytes(out, f->payload);
     if (f->database.len) {
         wire_give_text(out, f->database, WIRE_DATABASE_MAX);
@@ -425,7 +447,7 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     uint8_t level = wire_take_u8(&r);
 
     uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED | FLAG_REPLAY |
-                                            FLAG_DATABASE);
+                                            FLAG_CLIENT | FLAG_DATABASE);
     f->repeated = (flags & FLAG_REPEATED) != 0;
     f->further = (flags & FLAG_FURTHER) != 0;
     f->in_parts = (flags & FLAG_IN_PARTS) != 0;
@@ -443,6 +465,9 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     wire_take_session(&r, &f->session);
     f->user = wire_take_text(&r, WIRE_USER_MAX);
     f->password = wire_take_text(&r, WIRE_PASSWORD_MAX);
+    f->client = (struct wire_client){0};
+    if (flags & FLAG_CLIENT)
+        take_client(&r, &f->client);
     f->payload = take_bytes(&r);
     f->database = flags & FLAG_DATABASE ? wire_take_database(&r) : slice_of(NULL, 0);
     f->database_id = f->database.len ? wire_take_u64(&r) : 0;
@@ -474,7 +499,8 @@ int wire_forward_answer_put(struct buf *out, const struct wire_forward_answer *a
     wire_give_u8(
         out,
         (uint8_t)((a->more ? FLAG_MORE : 0) | (a->in_transaction ? FLAG_IN_TRANSACTION : 0) |
-                  (a->receipt_bytes ? FLAG_RECEIPT : 0) | (a->database_id ? FLAG_DATABASE : 0)));
+                  (a->is_suspended ? FLAG_SUSPENDED : 0) | (a->receipt_bytes ? FLAG_RECEIPT : 0) |
+                  (a->database_id ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)a->outcome);
     wire_give_session(out, &a->session);
     wire_give_u64(out, a->raft_index);
@@ -498,10 +524,11 @@ int wire_forward_answer_get(struct slice body, struct wire_forward_answer *a)
     struct wire_reader r = wire_reader_of(body);
 
     a->rc = take_rc(&r);
-    uint8_t flags =
-        wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION | FLAG_RECEIPT | FLAG_DATABASE);
+    uint8_t flags = wire_take_flags(&r, FLAG_MORE | FLAG_IN_TRANSACTION | FLAG_RECEIPT |
+                                            FLAG_SUSPENDED | FLAG_DATABASE);
     a->more = (flags & FLAG_MORE) != 0;
     a->in_transaction = (flags & FLAG_IN_TRANSACTION) != 0;
+    a->is_suspended = (flags & FLAG_SUSPENDED) != 0;
     a->outcome = (enum wire_outcome)wire_take_u8(&r);
     wire_take_session(&r, &a->session);
     a->raft_index = wire_take_u64(&r);

@@ -209,3 +209,22 @@ int wire_handover_get(struct slice body, struct wire_handover *h)
     }
     return wire_reader_end(&r);
 }
+
+int wire_writer_lost_put(struct buf *out, const struct wire_writer_lost *l)
+{
+    wire_give_u64(out, l->database_id);
+    wire_give_u64(out, l->number);
+    wire_give_u8(out, l->is_ended);
+    return out->failed;
+}
+
+int wire_writer_lost_get(struct slice body, struct wire_writer_lost *l)
+{
+    struct wire_reader r = wire_reader_of(body);
+
+    l->database_id = wire_take_u64(&r);
+    l->number = wire_take_u64(&r);
+    l->is_ended = wire_take_flags(&r, 1) != 0;
+    r.bad |= l->number == 0;
+    return wire_reader_end(&r);
+}

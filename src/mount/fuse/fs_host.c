@@ -12,6 +12,7 @@ struct fs_host {
 struct mount_link {
     struct fs *fs;
     struct client_http *link;
+    const struct fs_database *database; /* NULL: no program has used it */
 };
 
 static void host_lock(void *ctx)
@@ -63,6 +64,7 @@ static struct mount_link *link_create(void *ctx, const char *database, struct cl
         return NULL;
     }
     l->fs = fs;
+    l->database = fs_database_known(fs, database);
     *remote = client_http_pages(l->link);
     return l;
 }
@@ -76,6 +78,7 @@ static void link_destroy(struct mount_link *link)
 static int link_run(struct mount_link *link, int rc, bool (*continues)(void *argument),
                     void *argument)
 {
+    client_http_program_set(link->link, link->database ? link->database->writing_thread : 0);
     rc = client_http_run_while(link->link, rc, continues, argument);
     if (rc == 0)
         fs_identity_store(link->fs);

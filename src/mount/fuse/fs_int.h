@@ -92,6 +92,7 @@ struct fs_database { /* exists until the mount ends */
     struct stat facts;              /* of the placeholder */
     atomic_uint handle_count;       /* of programs */
     atomic_bool was_opened;
+    atomic_int writing_thread;      /* the last one that has asked for a write lock; 0: unknown */
     _Atomic uint64_t cluster_bytes; /* the size that is shown until was_opened; 0: unknown */
     pthread_mutex_t channel_mutex;
     int channel;         /* to the thread of the cache process that maps SHM; -1: none */

@@ -175,6 +175,7 @@ void forwarded_reply_send(void *ctx, const struct node_answer *a)
         .phases = a->phases,
         .session = a->session,
         .in_transaction = a->in_transaction,
+        .is_suspended = a->is_suspended,
         .receipt_bytes = a->receipt_bytes,
         .outcome = a->outcome,
         .text = a->rc ? slice_str(a->reason) : slice_of(NULL, 0),

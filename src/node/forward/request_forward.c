@@ -290,6 +290,7 @@ void request_forward_on_reply(struct node *n, peer_conn c, const struct wire_fra
         .phases = got.phases,
         .session = got.session,
         .in_transaction = got.in_transaction,
+        .is_suspended = got.is_suspended,
         .receipt_bytes = got.receipt_bytes,
         .forward_ns = env_now_ns(n->env) - req->forward.sent_ns,
     };

@@ -16,6 +16,7 @@ struct node_request node_load_request(const struct node_load *u, enum wire_reque
                                        .level = WIRE_LEVEL_WEAK,
                                        .timeout_ms = u->config.timeout_ms,
                                        .linearizable_timeout_ms = u->config.timeout_ms,
+                                       .client = u->config.client,
                                        .user = u->config.user,
                                        .password = u->config.password},
                                  .retries = u->config.retries,

@@ -238,6 +238,7 @@ const char *request_pending_leader_text(const struct node *n, const char *before
 /* Counts a new request for its database. Returns false if it has failed instead. */
 bool request_quota_admit(struct request_pending *req);
 void request_quota_release(struct request_pending *req);
+bool request_quota_is_maintenance(const struct request_pending *req); /* of auto_maintenance.c */
 /* Returns true if a database with `own` of the `all` used places may take another. */
 bool request_quota_has_share(const struct node *n, uint64_t own, uint64_t all, uint64_t max);
 /* Returns the deadline for statements that start now; 0: none. default_ns: without db_timeout. */
@@ -298,6 +299,12 @@ uint64_t request_pages_database_id(const struct request_pending *req);
 
 /* Logs a request that has computed for config.slow_ns or longer. kind: "read" or "write". */
 void request_running_log_slow(const struct request_pending *req, const char *kind, uint64_t run_ns);
+uint64_t request_running_id(const struct request_pending *req); /* for operators; not 0 */
+struct request_pending *request_running_find(struct node *n, uint64_t id); /* NULL: it has ended */
+/* Returns NULL if its database was dropped, or is not known. */
+const struct catalog_record *request_running_database(const struct request_pending *req);
+/* Returns the reason why the request cannot be ended now; NULL: node_interrupt ends it. */
+const char *request_running_refusal(const struct request_pending *req);
 /* Ends the requests that keep d open, as far as they have had no effect. only_unread: only those
  * whose client is reading a part. Returns true if there were any. */
 bool request_running_end_turn(struct database *d, bool only_unread);

@@ -117,7 +117,7 @@ void request_quota_release(struct request_pending *req)
 
 /* ---- time and size --------------------------------------------------------------------------- */
 
-static bool is_maintenance(const struct request_pending *req)
+bool request_quota_is_maintenance(const struct request_pending *req)
 {
     struct wire_cmd c;
 
@@ -134,7 +134,7 @@ static uint64_t statement_ms_max(const struct request_pending *req)
     enum { BASE_MS = 5000, PAGE_MS = 4 };
     const uint64_t ms = setting(req->database, WIRE_DATABASE_STATEMENT_MS);
 
-    if (ms == 0 || !is_maintenance(req))
+    if (ms == 0 || !request_quota_is_maintenance(req))
         return ms;
     return ms + BASE_MS + PAGE_MS * (uint64_t)req->database->apply.state.page_count;
 }

@@ -6,9 +6,17 @@
 static const char ended_text[] = "the request was ended by an operator";
 
 /* Tickets repeat after a restart. With the time, an old id does not select a new request. */
-static uint64_t id_of(const struct request_pending *req)
+uint64_t request_running_id(const struct request_pending *req)
 {
     return request_pending_ticket(req) ^ (req->submitted_ns << 32);
+}
+
+struct request_pending *request_running_find(struct node *n, uint64_t id)
+{
+    uint64_t slot = (id & UINT32_MAX) - 1;
+    struct request_pending *req = slot < n->request.table.cap ? n->request.table.slots[slot] : NULL;
+
+    return req && req->state != REQUEST_FREE && request_running_id(req) == id ? req : NULL;
 }
 
 static bool awaits_reply(const struct request_pending *req)
@@ -32,6 +40,15 @@ static uint64_t database_id_of(const struct request_pending *req)
     if (req->args.f.database_id)
         return req->args.f.database_id;
     return req->quota.id;
+}
+
+const struct catalog_record *request_running_database(const struct request_pending *req)
+{
+    const uint64_t id = database_id_of(req);
+
+    if (id == WIRE_DEFAULT_ID && req->args.f.database.len > 0)
+        return NULL;
+    return catalog_find_id(&req->node->catalog, id);
 }
 
 /* Returns true if the request is for the database that has this name now. It compares ids, because
@@ -101,8 +118,7 @@ static const char *state_text(const struct request_pending *req)
     return req->in_lane && !follows_in_batch(req) ? "running" : "waiting";
 }
 
-/* Returns the reason why the request cannot be ended now; NULL: it can. */
-static const char *refusal_of(const struct request_pending *req)
+const char *request_running_refusal(const struct request_pending *req)
 {
     if (req->state == REQUEST_PROPOSED)
         return "the request is in the log and cannot be ended";
@@ -129,10 +145,10 @@ uint32_t node_running_list(struct node *n, struct slice database, struct node_ru
             is_stopping(req) && req->database && database_slot_is_dropped(req->database->slot);
         if (is_dropped ? database.len > 0 : !is_for(req, database))
             continue;
-        struct node_running r = {.id = id_of(req),
+        struct node_running r = {.id = request_running_id(req),
                                  .age_ns = now_ns - req->submitted_ns,
                                  .state = state_text(req),
-                                 .can_end = !is_stopping(req) && !refusal_of(req)};
+                                 .can_end = !is_stopping(req) && !request_running_refusal(req)};
         if ((count == max && r.age_ns <= out[max - 1].age_ns) || !statements_get(req, &r))
             continue;
         if (is_dropped)
@@ -159,16 +175,15 @@ static void end(struct request_pending *req)
 
 int node_running_end(struct node *n, struct slice database, uint64_t id, struct err_text *why)
 {
-    uint64_t slot = (id & UINT32_MAX) - 1;
-    struct request_pending *req = slot < n->request.table.cap ? n->request.table.slots[slot] : NULL;
+    struct request_pending *req = request_running_find(n, id);
     struct node_running listed;
 
-    if (!(awaits_reply(req) || is_stopping(req)) || id_of(req) != id || !is_for(req, database) ||
+    if (!(awaits_reply(req) || is_stopping(req)) || !is_for(req, database) ||
         !statements_get(req, &listed))
         return err_set(why, ERR_NOT_FOUND, "no such request: it has ended, or is at another node");
     if (is_stopping(req))
         return 0;
-    const char *refusal = refusal_of(req);
+    const char *refusal = request_running_refusal(req);
     if (refusal)
         return err_set(why, ERR_INVALID, "%s", refusal);
     end(req);
@@ -179,7 +194,7 @@ void node_interrupt(struct node *n, uint64_t ticket)
 {
     struct request_pending *req = request_pending_find(n, ticket);
 
-    if (awaits_reply(req) && !refusal_of(req))
+    if (awaits_reply(req) && !request_running_refusal(req))
         end(req);
 }
 
@@ -193,7 +208,7 @@ bool request_running_end_turn(struct database *d, bool only_unread)
 
     for (uint32_t i = 0; i < t->cap && d->users > 0; i++) {
         struct request_pending *req = t->slots[i];
-        if (!awaits_reply(req) || req->database != d || refusal_of(req) ||
+        if (!awaits_reply(req) || req->database != d || request_running_refusal(req) ||
             request_command(req) > WIRE_CMD_QUERY ||
             (only_unread && req->client != CLIENT_READING_PART))
             continue;

@@ -22,7 +22,8 @@ static bool may_check(const struct database *d)
 {
     return database_admits_requests(d) && d->node->view.role == RAFT_LEADER &&
            !d->node->view.transferring && !d->write.maintenance.busy &&
-           !d->write.maintenance.in_lane;
+           !d->write.maintenance.in_lane &&
+           env_now_ns(d->env) >= d->write.maintenance.paused_until_ns;
 }
 
 /* Returns true if the interval has passed since the `last` execution, or else since the first
@@ -188,6 +189,11 @@ void auto_maintenance_start(struct database *d)
     if (d->node->config.maintenance.vacuum_interval_ms ||
         d->node->config.maintenance.optimize_interval_ms)
         env_timer_arm(&d->write.maintenance.timer, check_every_ms(d) * ENV_MS_NS);
+}
+
+void auto_maintenance_put_off(struct database *d)
+{
+    d->write.maintenance.paused_until_ns = env_now_ns(d->env) + PUT_OFF_MS * ENV_MS_NS;
 }
 
 void auto_maintenance_stop(struct database *d)

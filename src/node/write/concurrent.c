@@ -21,6 +21,7 @@ struct concurrent_transaction {
     struct list link;
     struct wire_handover state;
     uint64_t began_ns, seen_ns;
+    struct write_client client;
     struct concurrent_wait {
         uint64_t ticket;    /* of its request in holder.blocked; 0: none */
         uint64_t claim;     /* which that request needs */
@@ -66,6 +67,11 @@ static struct concurrent_transaction *find_or_add(struct node *n, uint64_t datab
     t->state.database_id = database_id;
     t->state.transaction = number;
     t->began_ns = env_now_ns(n->env);
+    /* After a handover, no more is known until its next step. */
+    t->client = (struct write_client){.number = number,
+                                      .database_id = database_id,
+                                      .began_ns = t->began_ns,
+                                      .seen_ns = t->began_ns};
     list_push_front(list_of(n, database_id), &t->link);
     n->write.concurrent.count++;
     return t;
@@ -256,6 +262,8 @@ void concurrent_on_handover(struct node *n, struct slice body)
     if (!t)
         return;
     t->state = h;
+    t->client.node = h.origin;
+    t->client.id = env_random_u64(n->env) | 1;
     t->seen_ns = env_now_ns(n->env);
     if (h.reserved.count == 0 && h.claims.count == 0)
         forget(n, t);
@@ -442,6 +450,12 @@ bool concurrent_block(struct request_pending *req, const struct wire_claims *cla
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
+static void client_update(struct concurrent_transaction *t, const struct database *d)
+{
+    if (d->write.holder.transaction == t->state.transaction)
+        t->client = d->write.holder.client;
+}
+
 bool concurrent_step_begin(const struct request_pending *req, struct db_step *step)
 {
     struct node *n = req->node;
@@ -452,6 +466,7 @@ bool concurrent_step_begin(const struct request_pending *req, struct db_step *st
     t->state.term = n->view.hard.term;
     t->state.origin = req->args.origin ? req->args.origin : n->id;
     wait_end(n, t);
+    client_update(t, req->database);
     step->reserved = t->state.reserved;
     return true;
 }
@@ -466,6 +481,7 @@ bool concurrent_step_end(const struct request_pending *req, const struct db_step
         return false;
     t->seen_ns = env_now_ns(d->env);
     t->state.reserved = step->reserved;
+    client_update(t, d);
     for (uint32_t i = 0; i < step->claims.count; i++) {
         const uint64_t claim = step->claims.at[i];
         const enum contention_level level = contention_of(d, claim);
@@ -491,4 +507,45 @@ void concurrent_end(struct database *d, uint64_t transaction, uint64_t conflict_
     handover_send(d->node, &t->state);
     forget(d->node, t);
     blocked_review(d, transaction);
+}
+
+/* ---- for operators --------------------------------------------------------------------------- */
+
+void concurrent_remove(struct node *n, uint64_t database_id, uint64_t transaction)
+{
+    struct concurrent_transaction *t = find(n, database_id, transaction);
+    struct database *d = database_find_open(n, database_id);
+
+    if (d)
+        concurrent_end(d, transaction, 0);
+    else if (t)
+        forget(n, t);
+}
+
+const struct write_client *concurrent_client(struct node *n, uint64_t database_id,
+                                             uint64_t transaction)
+{
+    const struct concurrent_transaction *t = find(n, database_id, transaction);
+
+    return t ? &t->client : NULL;
+}
+
+void concurrent_clients_visit(struct node *n,
+                              void (*visit)(void *ctx, const struct write_client *c), void *ctx)
+{
+    struct list *lists = n->write.concurrent.lists;
+
+    for (struct list *all = lists; all < lists + CONCURRENT_LISTS; all++)
+        for (struct list *l = all->next; l != all; l = l->next)
+            visit(ctx, &TRANSACTION_OF(l)->client);
+}
+
+const struct write_client *concurrent_blocker(const struct request_pending *req)
+{
+    const struct database *d = req->database;
+    const struct concurrent_transaction *t = find(d->node, d->id, req->args.f.transaction);
+
+    if (!t || t->wait.ticket != request_pending_ticket(req))
+        return NULL;
+    return concurrent_client(d->node, d->id, t->wait.blocker);
 }

@@ -79,6 +79,8 @@ void request_write_queue(struct request_pending *req, struct list *queue)
     } else if (request_quota_refuses_load(req)) {
         request_pending_fail(req, ERR_TOO_BIG,
                              "the file is larger than the size limit of the database");
+    } else if (!write_client_load_note(req)) {
+        request_pending_abort(req, ERR_SQL, "the load was ended by an operator");
     } else if (!marker_make(req)) {
         request_pending_fail(req, ERR_NOMEM, NULL);
     } else {

@@ -231,10 +231,9 @@ static enum write_delay present_delay(const struct database *d)
     return has_queued_chunk(d) ? w->load_delay : DELAY_NONE;
 }
 
-const char *write_admission_status(const struct node *n)
+const char *write_admission_name(enum write_delay delay)
 {
     static const char *const names[] = {
-        [DELAY_NONE] = "none",
         [DELAY_WRITER] = "writer",
         [DELAY_TRANSACTION] = "transaction",
         [DELAY_REPLICATION] = "replication",
@@ -252,6 +251,12 @@ const char *write_admission_status(const struct node *n)
         [DELAY_DISK] = "disk",
         [DELAY_UNAVAILABLE] = "unavailable",
     };
+
+    return names[delay];
+}
+
+const char *write_admission_status(const struct node *n)
+{
     enum write_delay worst = DELAY_NONE;
 
     EACH_DATABASE (n, d) {
@@ -261,5 +266,5 @@ const char *write_admission_status(const struct node *n)
         if (d->write.chunks_delay > worst)
             worst = d->write.chunks_delay;
     }
-    return names[worst];
+    return worst == DELAY_NONE ? "none" : write_admission_name(worst);
 }

@@ -5,8 +5,59 @@
 
 #include "request_int.h"
 #include <rq/db/replay.h>
+#include <rq/node/writers.h>
 #include <rq/util/clamp.h>
 #include <rq/util/prng.h>
+
+/* ---- write_client.c -------------------------------------------------------------------------- */
+
+/* What operators see of a transaction, a load or a single write. Long texts are truncated. */
+struct write_client {
+    uint64_t id;     /* of its first request; `number` is not shown, because it gives access */
+    uint64_t number; /* of the transaction, or the id of the load; 0: a single write */
+    uint64_t database_id;
+    raft_id node; /* to which the client is connected */
+    uint64_t began_ns, seen_ns;
+    struct wire_client origin;
+    char user[64], last_statement[200];
+};
+
+/* The load whose entries this leader has received last. */
+struct write_load {
+    struct write_client client;
+    uint64_t term;   /* 0: there is none */
+    uint64_t ticket; /* of its last request */
+    bool installs;   /* that request replaces the database */
+};
+
+enum { WRITE_CLIENTS_ENDED_MAX = 256 };
+struct write_clients {
+    /* A ring of those that operators have ended, on any leader. */
+    struct wire_writer_lost ended[WRITE_CLIENTS_ENDED_MAX];
+    uint64_t ended_count;
+    node_writer_lost_fn *lost;
+    void *lost_ctx;
+    struct env_log_limit log_limit;
+};
+
+#define WRITE_CLIENT_ENDED_TEXT "the transaction was rolled back: it was ended by an operator"
+
+/* Describes the client of req, without a statement. */
+void write_client_init(struct write_client *c, const struct request_pending *req);
+/* Returns the last statement of req, in its payload; may be empty. It reads the whole payload. Any
+ * thread. */
+struct slice write_client_statement_of(const struct request_pending *req);
+void write_client_statement_set(struct write_client *c, struct slice sql); /* unless sql is empty */
+/* Returns the database, the client and its statement for a line of the log, stored in out. */
+const char *write_client_text(struct node *n, const struct write_client *c, struct err_text *out);
+/* Tells the client's node that its transaction has lost the writer. */
+void write_client_report_lost(struct node *n, const struct write_client *c);
+/* Tells all members, including this one, that an operator has ended the transaction or load. */
+void write_client_report_ended(struct node *n, const struct write_client *c);
+void write_client_on_frame(struct node *n, struct slice body); /* WIRE_WRITER_LOST */
+bool write_client_is_ended(const struct database *d, uint64_t number);
+/* Call it for each request that is queued. Returns false if it belongs to a load that was ended. */
+bool write_client_load_note(const struct request_pending *req);
 
 /* ---- write_admission.c ----------------------------------------------------------------------- */
 
@@ -47,6 +98,7 @@ enum write_delay write_admission(struct database *d, enum write_work work);
 void write_admission_end_chunks_wait(struct database *d);
 /* Returns the name of the most serious reason for which writes of any database wait; a static text. */
 const char *write_admission_status(const struct node *n);
+const char *write_admission_name(enum write_delay delay); /* static; NULL for DELAY_NONE */
 
 /* ---- request_write.c ------------------------------------------------------------------------- */
 
@@ -130,8 +182,9 @@ struct writer_step {
     struct db_step db;
     bool may_suspend; /* the job suspends the transaction if a replay is cheap */
     bool is_suspended;
-    uint64_t cost_ns;       /* writer_holder.cost_ns, to which the job adds its own */
-    uint32_t receipt_bytes; /* see node_answer */
+    uint64_t cost_ns;            /* writer_holder.cost_ns, to which the job adds its own */
+    uint32_t receipt_bytes;      /* see node_answer */
+    struct slice last_statement; /* in the payload; found by the job */
 };
 
 enum { WRITER_BATCH_MAX = 256, WRITER_LARGE_ENTRY_BYTES = 1024 * 1024 };
@@ -236,6 +289,15 @@ bool concurrent_step_begin(const struct request_pending *req, struct db_step *st
 bool concurrent_block(struct request_pending *req, const struct wire_claims *claims);
 /* Keeps the rowids and claims of the step. Returns true if its transaction should keep the writer. */
 bool concurrent_step_end(const struct request_pending *req, const struct db_step *step);
+/* The clients are borrowed until the next call that changes the table. NULL: it is not in the table. */
+const struct write_client *concurrent_client(struct node *n, uint64_t database_id,
+                                             uint64_t transaction);
+void concurrent_clients_visit(struct node *n,
+                              void (*visit)(void *ctx, const struct write_client *c), void *ctx);
+/* Returns the transaction for whose claim a queued request waits; NULL: none. */
+const struct write_client *concurrent_blocker(const struct request_pending *req);
+/* Like concurrent_end, but the database need not be open. */
+void concurrent_remove(struct node *n, uint64_t database_id, uint64_t transaction);
 /* No effect for an unknown transaction. conflict_claim: see struct db_step. */
 void concurrent_end(struct database *d, uint64_t transaction, uint64_t conflict_claim);
 
@@ -255,6 +317,7 @@ struct writer_holder {
     struct list steps;   /* its requests that wait */
     struct list waiting; /* requests that begin or resume other transactions, in order of arrival */
     struct env_timer timer;
+    struct write_client client;
 
     /* For suspending the holder (writer_step.c). */
     uint32_t serial;        /* wire_replay.serial of its last step */
@@ -291,6 +354,8 @@ void writer_holder_dispatch(struct request_pending *req);
 void writer_holder_begin(const struct request_pending *req);
 /* Makes the writer roll the holder back. Its node can resume it. */
 void writer_holder_suspend(struct database *d);
+/* Rolls the holder back for an operator. Its COMMIT must not be running. */
+void writer_holder_terminate(struct database *d);
 bool writer_holder_has_waiters(const struct database *d);
 void writer_holder_end(struct database *d); /* frees the lock */
 /* Call it while no transaction holds the writer. Returns true if a program has reserved the writer.
@@ -307,20 +372,23 @@ void writer_holder_on_rename(struct database *d);
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 
 struct auto_maintenance {
-    struct env_timer timer;  /* the next check */
-    struct env_job job;      /* reads the free disk space, before a VACUUM */
-    bool in_lane;            /* that job is running */
-    bool busy;               /* an entry for maintenance is pending */
-    uint64_t not_before_ns;  /* next attempt of a VACUUM that had too little space */
-    uint64_t free_bytes;     /* result of the job */
-    uint32_t closing_checks; /* calls of auto_maintenance_before_close that have checked */
-    uint64_t vacuums;        /* number of VACUUMs that were logged */
+    struct env_timer timer;   /* the next check */
+    struct env_job job;       /* reads the free disk space, before a VACUUM */
+    bool in_lane;             /* that job is running */
+    bool busy;                /* an entry for maintenance is pending */
+    uint64_t not_before_ns;   /* next attempt of a VACUUM that had too little space */
+    uint64_t paused_until_ns; /* auto_maintenance_put_off */
+    uint64_t free_bytes;      /* result of the job */
+    uint32_t closing_checks;  /* calls of auto_maintenance_before_close that have checked */
+    uint64_t vacuums;         /* number of VACUUMs that were logged */
 };
 
 void auto_maintenance_init(struct database *d);
 void auto_maintenance_start(struct database *d);
 /* Returns true if it has started what was due; the database then stays open. */
 bool auto_maintenance_before_close(struct database *d);
+/* An operator has ended the maintenance, so it must not begin again at once. */
+void auto_maintenance_put_off(struct database *d);
 /* Only disarms the timer; work that has begun continues. */
 void auto_maintenance_stop(struct database *d);
 /* Logs a VACUUM that has ended. */
@@ -420,6 +488,7 @@ struct database_writes {
     struct writer_holder holder;
     struct auto_maintenance maintenance;
     struct load_pace pace;
+    struct write_load load;
     /* The last results of write_admission: for WORK_LOAD, WORK_CHUNKS, and any other work. */
     enum write_delay load_delay, chunks_delay, writer_delay;
     struct disk_use counted; /* its part of space.total */
@@ -438,6 +507,7 @@ struct write_module {
     struct request_pending *change;
     struct ended_holders ended_holders;
     struct concurrent_table concurrent;
+    struct write_clients clients;
     uint32_t pause_ms;         /* least time between the starts of two batches; set by catch_up.c */
     uint64_t strong_read_term; /* of the last strong read */
 };

@@ -207,9 +207,13 @@ static void request_refuse(struct database *d, struct request_pending *req)
     req->in_lane = false;
     if (writer->rc != ERR_ABORTED && !ending) {
         d->node->counters.executions_refused++;
-        env_warn(d->env, "store", "%sa write was refused after %llu ms: %s", d->label,
+        struct write_client client;
+        struct err_text text;
+        write_client_init(&client, req);
+        write_client_statement_set(&client, write_client_statement_of(req));
+        env_warn(d->env, "store", "%sa write was refused after %llu ms: %s; %s", d->label,
                  (unsigned long long)((env_now_ns(d->env) - writer->started_ns) / ENV_MS_NS),
-                 writer->why.text);
+                 writer->why.text, write_client_text(d->node, &client, &text));
     }
     if (req->client == CLIENT_GONE)
         request_pending_free(req);
@@ -285,6 +289,7 @@ static void step_reply(struct writer *writer)
     ASSERT(writer->count == 0 && req->state == REQUEST_EXECUTE);
     if (writer->writes[0].of_transaction) {
         a.in_transaction |= writer->step.is_suspended;
+        a.is_suspended = writer->step.is_suspended;
         a.receipt_bytes = writer->step.receipt_bytes;
     }
     a.phases.wait_ns = writer->started_ns - req->submitted_ns;

@@ -26,11 +26,13 @@ static const char renamed_text[] = "the transaction was rolled back: its databas
 static const char unreachable_text[] = "the leader has lost contact with this node";
 
 /* Returns the text for a request of a transaction that does not hold the writer any more. */
-static const char *end_reason(const struct node *n, uint64_t transaction)
+static const char *end_reason(const struct database *d, uint64_t transaction)
 {
-    const struct ended_holders *ended = &n->write.ended_holders;
+    const struct ended_holders *ended = &d->node->write.ended_holders;
 
     ASSERT(transaction != 0);
+    if (write_client_is_ended(d, transaction))
+        return WRITE_CLIENT_ENDED_TEXT;
     for (uint32_t i = 0; i < HOLDER_ENDED_MAX; i++)
         if (ended->ring[i].transaction == transaction)
             return ended->ring[i].reason;
@@ -56,6 +58,13 @@ void writer_holder_suspend(struct database *d)
         return;
     d->node->counters.transactions.suspensions++;
     ending_set(d, unknown_text);
+    write_client_report_lost(d->node, &d->write.holder.client);
+}
+
+void writer_holder_terminate(struct database *d)
+{
+    if (!d->write.holder.ending)
+        ending_set(d, WRITE_CLIENT_ENDED_TEXT);
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -147,7 +156,7 @@ static void dispatch_without_writer(struct request_pending *req)
 {
     const struct wire_forward *f = &req->args.f;
     struct list *waiting = &req->database->write.holder.waiting;
-    const char *reason = end_reason(req->node, f->transaction);
+    const char *reason = end_reason(req->database, f->transaction);
 
     if (f->replay.resumable || has_record(req)) {
         if (reason != unknown_text)
@@ -166,6 +175,20 @@ static void dispatch_without_writer(struct request_pending *req)
     }
 }
 
+/* Returns true if a transaction that an operator has ended asks for the writer again. A program does that
+ * under a new number, after its COMMIT was refused. */
+static bool begins_again_after_end(const struct request_pending *req)
+{
+    const struct wire_forward *f = &req->args.f;
+    struct wire_pages_request q;
+
+    if (f->step != WIRE_STEP_BEGIN)
+        return false;
+    return write_client_is_ended(req->database, f->transaction) ||
+           (f->kind == WIRE_PAGES && wire_pages_request_get(f->payload, &q) == 0 &&
+            write_client_is_ended(req->database, q.earlier_transaction));
+}
+
 void writer_holder_dispatch(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -181,6 +204,9 @@ void writer_holder_dispatch(struct request_pending *req)
         request_pending_fail(req, ERR_PROTOCOL, NULL);
     } else if (f->step == WIRE_STEP_ROLLBACK) {
         roll_back(req);
+    } else if (begins_again_after_end(req)) {
+        /* A program would take ERR_ABORTED for "database is locked", and could repeat its COMMIT. */
+        request_pending_abort(req, of_program ? ERR_SQL : ERR_ABORTED, WRITE_CLIENT_ENDED_TEXT);
     } else if (holds && f->step != WIRE_STEP_BEGIN && f->replay.after == holder->serial) {
         if (of_program && holder->sending_until_ns == 0) {
             const uint64_t ns = request_quota_deadline(req, d->node->config.write_timeout_ns);
@@ -205,6 +231,20 @@ bool writer_holder_has_waiters(const struct database *d)
     return !list_empty(&d->write.holder.waiting) || !list_empty(&d->write.queue);
 }
 
+/* A concurrent transaction keeps its id and its age when it gets the writer again. */
+static void client_set(struct write_client *c, const struct request_pending *req)
+{
+    const struct write_client *known =
+        concurrent_client(req->node, req->database->id, req->args.f.transaction);
+
+    write_client_init(c, req);
+    c->began_ns = known ? known->began_ns : env_now_ns(req->node->env);
+    if (!known)
+        return;
+    c->id = known->id;
+    write_client_statement_set(c, slice_str(known->last_statement));
+}
+
 void writer_holder_begin(const struct request_pending *req)
 {
     struct database *d = req->database;
@@ -223,6 +263,7 @@ void writer_holder_begin(const struct request_pending *req)
     holder->idle_limit_ns = d->node->config.transaction.idle_ms * ENV_MS_NS;
     holder->sending_until_ns = 0;
     holder->began_ns = holder->idle_ns = env_now_ns(d->env);
+    client_set(&holder->client, req);
 }
 
 void writer_holder_end(struct database *d)
@@ -295,6 +336,16 @@ static uint64_t hold_end_ns(const struct database *d, bool idle)
     return sending_ns > holder->began_ns + hold_ns ? sending_ns : holder->began_ns + hold_ns;
 }
 
+/* Describes the holder for the log. */
+static const char *holder_text(struct database *d, struct err_text *out)
+{
+    struct write_client *c = &d->write.holder.client;
+
+    if (d->write.writer.count > 0)
+        write_client_statement_set(c, write_client_statement_of(d->write.writer.requests[0]));
+    return write_client_text(d->node, c, out);
+}
+
 /* Ends the transaction, and keeps the reason for its next request. */
 static void limit_exceeded(struct database *d, const char *reason)
 {
@@ -304,6 +355,7 @@ static void limit_exceeded(struct database *d, const char *reason)
     ended->ring[ended->next].transaction = d->write.holder.transaction;
     ended->ring[ended->next].reason = reason;
     ended->next = (ended->next + 1) % HOLDER_ENDED_MAX;
+    write_client_report_lost(d->node, &d->write.holder.client);
 }
 
 /* Ends a holder that has been silent since seen_ns for too long. Although no write waits, the
@@ -312,14 +364,14 @@ static void limit_exceeded(struct database *d, const char *reason)
 static void abandoned_check(struct database *d, uint64_t seen_ns)
 {
     const uint64_t ms = d->node->config.transaction.abandoned_ms, end_ns = seen_ns + ms * ENV_MS_NS;
+    struct err_text text;
 
     if (env_now_ns(d->env) < end_ns) {
         env_timer_arm_at(&d->write.holder.timer, end_ns);
         return;
     }
-    env_warn(d->env, "store",
-             "rolling back a transaction in the database %s: it was idle for %llu ms",
-             database_name(d), (unsigned long long)ms);
+    env_warn(d->env, "store", "rolling back a transaction: it was idle for %llu ms; %s",
+             (unsigned long long)ms, holder_text(d, &text));
     limit_exceeded(d, abandoned_text);
 }
 
@@ -346,6 +398,11 @@ void writer_holder_check(struct database *d)
         env_timer_arm_at(&holder->timer, end_ns);
         return;
     }
+    struct err_text text;
+    if (holder->is_resumable && idle && holder->keeps_writer)
+        env_log_limited(d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
+                        "suspending a transaction, because other writes wait; %s",
+                        holder_text(d, &text));
     if (holder->is_resumable && idle) {
         writer_holder_suspend(d);
         if (holder->keeps_writer)
@@ -354,9 +411,9 @@ void writer_holder_check(struct database *d)
     }
     d->node->counters.transactions.aborted++;
     env_warn(d->env, "store",
-             "rolling back a transaction after %llu ms: %s while other writes waited",
+             "rolling back a transaction after %llu ms: %s while other writes waited; %s",
              (unsigned long long)((now_ns - holder->began_ns) / ENV_MS_NS),
-             idle_ns < long_ns ? "it was idle" : "it stayed open");
+             idle_ns < long_ns ? "it was idle" : "it stayed open", holder_text(d, &text));
     if (idle_ns < long_ns)
         limit_exceeded(d, idle_text);
     else if (long_ns == holder->sending_until_ns)
@@ -396,9 +453,16 @@ void writer_holder_on_rename(struct database *d)
 bool writer_holder_expire(struct database *d)
 {
     const struct writer_holder *holder = &d->write.holder;
+    struct err_text text;
 
-    if (holder->transaction && !holder->ending && d->users == 0)
+    if (holder->transaction && !holder->ending && d->users == 0) {
+        env_log_limited(
+            d->env, &d->node->write.clients.log_limit, ENV_LOG_INFO, "store",
+            "a transaction loses the writer, because other databases wait (-db-max-open); %s",
+            holder_text(d, &text));
         ending_set(d, unknown_text);
+        write_client_report_lost(d->node, &holder->client);
+    }
     return holder->ending != NULL;
 }
 

@@ -74,6 +74,7 @@ int writer_step_run(struct writer *writer, struct env *env)
         (receipt->failed || buf_len(receipt) > 0))
         req->out.failed = ERR_NOMEM;
     buf_reset(receipt, RECEIPT_KEEP_BYTES);
+    s->last_statement = write_client_statement_of(req);
     s->cost_ns += elapsed_ns > SLOW_NS ? elapsed_ns : s->db.result.cost_ns;
     s->is_suspended = s->may_suspend && s->receipt_bytes > 0 && !s->db.result.keeps_writer &&
                       s->cost_ns <= CHEAP_NS;
@@ -114,6 +115,8 @@ void writer_step_end(struct database *d)
     struct request_pending *req = writer->requests[0];
     const struct wire_forward *f = &req->args.f;
 
+    write_client_statement_set(&holder->client, s->last_statement);
+    holder->client.seen_ns = holder->idle_ns;
     counters_update(&d->node->counters.transactions, s);
     if (s->db.result.conflicts)
         concurrent_end(d, f->transaction, s->db.result.conflict_claim);

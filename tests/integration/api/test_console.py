@@ -698,6 +698,20 @@ def test_permissions(stage):
     page.run("sessionStorage.clear()")
 
 
+def test_writers(stage):
+    """A follower shows and ends a holder that began at a third node."""
+    page, leader = stage.browser, wait_leader(stage.nodes)
+    home, other = (n for n in stage.nodes if n is not leader)
+    path = stage.begin(home, "UPDATE customers SET city = '<b>held'")
+    stage.open("cluster", other, ".writers li")
+    for words in ("Transaction holds the writer", "'<b>held'", f"at node {home.name}"):
+        page.wait_text(".writers", words)
+    page.click("=End it…")
+    page.click("=End transaction")
+    page.wait_text(".writers", "No writer is held")
+    assert "ended by an operator" in home.request("POST", f"{path}/commit").text
+
+
 @pytest.mark.slow
 def test_running(stage):
     """A read, a write and a transaction of other clients are listed and ended."""

@@ -4,6 +4,7 @@
 #include <rq/node/health.h>
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
+#include <rq/node/writers.h>
 
 struct fake fake;
 static struct fake_stream *streams[16];
@@ -237,6 +238,23 @@ bool node_awaits_successor(const struct node *n)
     return false;
 }
 
+uint64_t node_term(const struct node *n)
+{
+    (void)n;
+    return 1;
+}
+
+uint64_t node_cluster_id(const struct node *n)
+{
+    (void)n;
+    return 1;
+}
+
+bool node_is_of_cluster(const struct node *n, uint64_t cluster_id)
+{
+    return cluster_id == node_cluster_id(n);
+}
+
 uint32_t node_leader_http_address(const struct node *n)
 {
     return node_http_address(n) + 1;
@@ -281,6 +299,28 @@ int node_running_end(struct node *n, struct slice database, uint64_t id, struct 
     (void)database;
     (void)n;
     return id == 0xab ? 0 : err_set(why, id == 0xac ? ERR_INVALID : ERR_NOT_FOUND, "refused");
+}
+uint32_t node_writers_visit(struct node *n, enum node_writers_list list,
+                            const struct node_writers_scope *scope,
+                            void (*visit)(void *ctx, const struct node_writer *w), void *ctx)
+{
+    (void)n, (void)list, (void)scope, (void)visit, (void)ctx;
+    return 0;
+}
+struct node_wait node_writers_wait_of(struct node *n, uint64_t running_id)
+{
+    (void)n, (void)running_id;
+    return (struct node_wait){0};
+}
+int node_writers_end(struct node *n, const struct node_writers_scope *scope, uint64_t id,
+                     struct err_text *why)
+{
+    (void)n, (void)scope, (void)id;
+    return err_set(why, ERR_NOT_FOUND, "refused");
+}
+void node_writers_listen(struct node *n, node_writer_lost_fn *lost, void *ctx)
+{
+    (void)n, (void)lost, (void)ctx;
 }
 void node_interrupt(struct node *n, uint64_t ticket)
 {

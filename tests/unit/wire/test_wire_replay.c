@@ -143,6 +143,27 @@ static void test_claims_are_a_set_with_a_limit(void **state)
                      WIRE_CLAIM_CHANGED);
 }
 
+static int writer_lost_get(struct slice body)
+{
+    return wire_writer_lost_get(body, &(struct wire_writer_lost){0});
+}
+
+static void test_a_lost_writer_is_returned_or_refused(void **state)
+{
+    struct wire_writer_lost got;
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, 4096);
+    assert_int_equal(wire_writer_lost_put(&b, &(struct wire_writer_lost){2, 3, true}), 0);
+    assert_int_equal(wire_writer_lost_get(buf_slice(&b), &got), 0);
+    assert_int_equal(got.database_id, 2);
+    assert_int_equal(got.number, 3);
+    assert_true(got.is_ended);
+    check_form(&b, writer_lost_get);
+    buf_fini(&b);
+}
+
 static int handover_get(struct slice body)
 {
     struct wire_handover h;
@@ -193,6 +214,7 @@ int main(void)
         cmocka_unit_test(test_a_malformed_record_is_refused),
         cmocka_unit_test(test_reservations_keep_the_highest_rowid_of_each_table),
         cmocka_unit_test(test_claims_are_a_set_with_a_limit),
+        cmocka_unit_test(test_a_lost_writer_is_returned_or_refused),
         cmocka_unit_test(test_a_handover_is_returned_or_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -99,4 +99,15 @@ struct wire_handover {
 int wire_handover_put(struct buf *out, const struct wire_handover *h); /* returns out->failed */
 int wire_handover_get(struct slice body, struct wire_handover *h) MUST_USE; /* 0, ERR_PROTOCOL */
 
+/* The body of WIRE_WRITER_LOST. */
+struct wire_writer_lost {
+    uint64_t database_id;
+    uint64_t number; /* of a transaction, or the id of a load; not 0 */
+    bool is_ended;   /* by an operator, so it must not get the writer again */
+};
+int wire_writer_lost_put(struct buf *out,
+                         const struct wire_writer_lost *l); /* returns out->failed */
+/* Returns 0 or ERR_PROTOCOL. */
+int wire_writer_lost_get(struct slice body, struct wire_writer_lost *l) MUST_USE;
+
 #endif

@@ -8,7 +8,7 @@ const CLOSE_MS = 2000; // while the cluster is looked at
 const SAMPLES = 300;
 
 export const monitor = {
-  nodes: [], status: null, running: null, health: null, error: null, samples: [], // {at, writes, reads, p50, p99, log}
+  nodes: [], status: null, running: null, writers: null, health: null, error: null, samples: [], // {at, writes, reads, p50, p99, log}
   close: false,
 };
 const listeners = new Set();
@@ -37,10 +37,12 @@ function sample(now, at) {
 
 async function ask() {
   try {
-    const [{ nodes }, status, numbers, running] = await Promise.all([json('/nodes?ver=2&nonvoters&progress&timeout=2s'), json('/status'), text('GET', '/metrics'),
-      monitor.close && session.may.query ? json('/db/running') : null]);
+    const [{ nodes }, status, numbers, running, writers] = await Promise.all([json('/nodes?ver=2&nonvoters&progress&timeout=2s'), json('/status'), text('GET', '/metrics'),
+      monitor.close && session.may.query ? json('/db/running') : null,
+      monitor.close && session.may.query ? json('/db/writers?all&timeout=2s').catch((error) => ({ error: error.message })) : null]);
     monitor.nodes = nodes;
     monitor.running = running;
+    monitor.writers = writers;
     monitor.status = status;
     sample(metrics(numbers), Date.now());
     monitor.health = health(nodes, status.store);

@@ -3,8 +3,9 @@ import { session, text } from './api.mjs';
 import { code } from './code.mjs';
 import { dialog, duration, h, plural, seconds, tell } from './dom.mjs';
 import { monitor, refresh } from './monitor.mjs';
+import { reasonText } from './writers.mjs';
 
-const STATES = { running: 'Running', waiting: 'Waiting', sending: 'Sending rows', forwarded: 'At the leader', committing: 'Committing' };
+const STATES = { running: 'Running', waiting: 'Waiting', sending: 'Sending rows', forwarded: 'At the leader', committing: 'Committing', stopping: 'Stopping' };
 const AGE_MIN = 0.1; // seconds; most shorter requests are complete before the page is drawn
 
 const request = (each) => ({
@@ -12,7 +13,7 @@ const request = (each) => ({
   effect: 'The request is interrupted and changes nothing. Its client gets an error.',
 });
 const transaction = (each) => ({
-  ...each, kind: 'transaction', state: each.mode === 'concurrent' ? 'Concurrent transaction' : 'Transaction',
+  ...each, kind: 'transaction', state: `${each.mode === 'concurrent' ? 'Concurrent transaction' : 'Transaction'}, ${each.state}`,
   verb: 'Roll back', path: `/db/transaction/${each.id}`, sql: each.last_statement,
   can_end: duration(each.idle) > 0, // otherwise a request uses it, which has its own row
   effect: 'All changes of the transaction are discarded. Its client gets an error with its next request.',
@@ -35,7 +36,8 @@ function action(item) {
 export function runningParts() {
   const { requests, transactions = [] } = monitor.running;
   const items = [...requests.filter((each) => duration(each.age) >= AGE_MIN).map(request), ...transactions.map(transaction)];
-  const details = ({ age, idle, statements }) => [seconds(duration(age)), idle && `idle ${seconds(duration(idle))}`, statements > 1 && plural(statements, 'statement')];
+  const details = ({ age, idle, statements, ...wait }) => [seconds(duration(age)), idle && `idle ${seconds(duration(idle))}`, statements > 1 && plural(statements, 'statement'),
+    reasonText(wait)];
   return [h('h2', {}, `Running queries and open transactions at node ${monitor.status.store.node_id}`),
     items.length === 0 ? h('p', { class: 'muted' }, 'None.') : h('ul', { tabindex: '0' }, items.map((item) => h('li', {},
       h('div', {}, item.state, ' ', h('small', { class: 'muted' }, details(item).filter(Boolean).join(' · '))),

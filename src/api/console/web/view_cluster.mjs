@@ -6,6 +6,7 @@ import { bytes, count, dialog, download, duration, h, plural, seconds, select, t
 import { monitor, onMonitor, refresh } from './monitor.mjs';
 import { runningParts } from './running.mjs';
 import { readSchema } from './schema.mjs';
+import { writersParts } from './writers.mjs';
 
 const ICONS = { good: '✓', warn: '!', bad: '✕' };
 const address = (url) => url?.replace(/^https?:\/\//, '');
@@ -23,10 +24,11 @@ export class ClusterView {
   constructor() {
     this.summary = h('div', { class: 'summary', role: 'status' });
     this.members = h('div', { class: 'members' });
+    this.writers = h('div', { class: 'writers', hidden: true });
     this.running = h('div', { class: 'running', hidden: true });
     this.graphs = h('div', { class: 'graphs' });
     this.facts = h('div');
-    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, this.upkeep(), this.running, this.graphs, this.facts);
+    this.element = h('section', { class: 'cluster', 'aria-label': 'Cluster' }, this.summary, this.members, this.upkeep(), this.writers, this.running, this.graphs, this.facts);
     onMonitor(() => this.element.isConnected && this.draw());
   }
 
@@ -46,8 +48,9 @@ export class ClusterView {
     if (key !== this.said) this.summary.replaceChildren(...words); // unchanged text is not read out again
     this.said = key;
     if (monitor.status) this.drawMembers(); // also after an error: the table has the links to the other nodes
-    this.running.hidden = Boolean(monitor.error) || !monitor.running;
+    this.writers.hidden = this.running.hidden = Boolean(monitor.error) || !monitor.running;
     if (monitor.error) return;
+    if (monitor.writers) update(this.writers, ...writersParts());
     if (monitor.running) update(this.running, ...runningParts());
     this.drawGraphs();
     this.drawFacts();

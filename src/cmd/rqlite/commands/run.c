@@ -202,6 +202,8 @@ static const struct command commands[] = {
     {".width [N...]", "Show or set the widths of the first columns; 0: automatic",
      .run = command_width, .traits = CHANGES_FORM},
     {".wrap [N]", "Continue values wider than N on the next line; 0: never", .run = command_wrap},
+    {".writers [end ID]", "Show the holders of writers and the waiting writes, or end one",
+     .run = command_writers},
     {".writetime [on|off]", "Show how long writes take", TOGGLE(writetime)},
     /* Other names, and planned commands: */
     {"quit", NULL, .run = command_exit},

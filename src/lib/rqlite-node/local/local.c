@@ -18,6 +18,7 @@ static struct node_request request_of(const struct node *n, const struct local_d
                                        .timeout_ms = LIMIT_HOLDER_IDLE_MS,
                                        .user = slice_str(text_or(peers->join_user, "")),
                                        .password = slice_str(text_or(peers->join_password, "")),
+                                       .client.program = "librqlite-node",
                                        .session.own = step != WIRE_STEP_NONE,
                                        .step = step,
                                        .transaction = step ? transaction : 0}};
