@@ -13,7 +13,7 @@
 #include <string.h>
 
 enum { REFUSE_S = 5, CATCH_UP_S = 150, RESTORE_S = 60, RESTORE_ENTRY_MS = 50, RESTORE_MAX_S = 600 };
-enum { REMOVED_S = 60 }; /* in this last part of CATCH_UP_S, lost voters may be removed */
+enum { VOTER_TIMEOUT_S = 300 }; /* the default of -cdc-config */
 
 /* ---- L6 -------------------------------------------------------------------------------------- */
 
@@ -132,46 +132,40 @@ static bool running_voters_lack(struct sim *s, const char *target)
     return all_lack;
 }
 
-/* Delivery waits for a voter that alone may have some changes, until the operator removes it
- * (docs/use/changes.md). It must not wait if a running voter has them. Returns true after a removal. */
-static bool lost_voters_remove(struct sim *s, const struct wire_database *tenant)
+/* Delivery waits for a voter that alone may have some changes, until voter_timeout
+ * (docs/use/changes.md). It must not wait if a running voter has them. */
+static bool waits_for_lost_voter(struct sim *s, const struct wire_database *tenant)
 {
-    char target[256], body[64];
-    int status = 0;
+    char target[256];
+    bool has_lost_voter = false;
 
     if (!sim_leader(s) || !next_changes_target(sim_leader(s), tenant, target, sizeof(target)) ||
         !running_voters_lack(s, target))
         return false;
-    for (uint32_t i = 0; i < s->plan.node_count && sim_leader(s); i++) {
-        if (!s->servers[i].stays_down || s->servers[i].plan->replica)
-            continue;
-        (void)snprintf(body, sizeof(body), "{\"id\":\"%s\"}", s->servers[i].name);
-        free(
-            sim_single_request(s, sim_leader(s), "DELETE", "/remove", body, 5 * ENV_S_NS, &status));
-    }
-    return sim_skipped(s, SIM_SKIP_LOST_VOTER, status == 200);
+    for (uint32_t i = 0; i < s->plan.node_count; i++)
+        has_lost_voter |= s->servers[i].stays_down && !s->servers[i].plan->replica;
+    return sim_skipped(s, SIM_SKIP_LOST_VOTER, has_lost_voter);
 }
 
 static void check_caught_up(struct sim *s, uint64_t row)
 {
     uint64_t index = 0;
     const char *behind;
-    bool has_removed = false;
+    int limit_s = CATCH_UP_S;
 
     while (sim_raft_committed_ns(s, index + 1))
         index++;
     sim_evaluated(s, SIM_L6);
     for (int i = 0; (behind = service_behind(s, row, index)) && !s->result->violated; i++) {
-        const bool may_remove = !has_removed && i >= CATCH_UP_S - REMOVED_S;
-        if (may_remove && behind == endpoint_name)
-            has_removed = lost_voters_remove(s, NULL);
-        else if (may_remove && behind == tenant_endpoint_name)
-            has_removed = lost_voters_remove(s, undelivered_tenant(s));
-        if (i == CATCH_UP_S)
+        const bool is_endpoint = behind == endpoint_name || behind == tenant_endpoint_name;
+        if (i == CATCH_UP_S && is_endpoint &&
+            waits_for_lost_voter(s, behind == endpoint_name ? NULL : undelivered_tenant(s)))
+            limit_s += VOTER_TIMEOUT_S;
+        if (i == limit_s)
             sim_violate(s, SIM_L6,
                         "%s lacks row %" PRIu64 " or index %" PRIu64
                         " after %d s without writes and faults",
-                        behind, row, index, CATCH_UP_S);
+                        behind, row, index, limit_s);
         (void)sim_go(s, ENV_S_NS, NULL);
     }
 }

@@ -50,6 +50,8 @@ static const struct refusal refusals[] = {
 
     UNKNOWN(200, "leadership lost while committing log", NO_LEADER),
     UNKNOWN(200, "the outcome of a write is unknown", SIM_BY_WAIT),
+    UNKNOWN(500, "the outcome of a write is unknown", SIM_BY_WAIT),
+    UNKNOWN(500, "does not respond; the request may have been executed", SIM_BY_WAIT),
     UNKNOWN(200, "read tcp ", NO_REPLY),
     UNKNOWN(500, "{\"message\":\"read tcp ", NO_REPLY), /* Hrana 1 has no errors with status 200 */
     UNKNOWN(200, "the request may have been executed", NO_REPLY | NO_RESULT),
@@ -75,6 +77,7 @@ static const struct refusal refusals[] = {
     REFUSED("writes are refused until a load has been applied", REPLACED),
     REFUSED("is being repaired", SIM_BY_FAULT),
     REFUSED("timed out enqueuing operation", SIM_BY_WAIT),
+    REFUSED("timed out without progress", SIM_BY_WAIT | SIM_BY_FAULT),
     ROW(401, SIM_NOT_EXECUTED, "", SIM_BY_CREDENTIALS),
     REFUSED("unauthorized", SIM_BY_CREDENTIALS),
 

@@ -16,7 +16,7 @@
     X(CONCURRENT, "concurrent", "N2: a node may not know that a concurrent transaction has ended") \
     X(ROLLBACK, "rollback", "L7: a transaction whose rollback was lost had time to expire")        \
     X(LEASE, "lease", "N2, N3, L7: the last transaction of a program had time to expire")          \
-    X(LOST_VOTER, "lost_voter", "L6: dead voters were removed; no other one had the changes")      \
+    X(LOST_VOTER, "lost_voter", "L6: voter_timeout was added; only dead voters had changes")       \
     X(POSTPONED, "postponed", "S5: a catch-up has left one database to a repair")                  \
     X(VACUUM, "vacuum", "B1: a backup is a plain copy, after a fault made VACUUM fail")            \
     X(GAP_PAGES, "gap_pages", "S8: a gap for a commit of pages")                                   \

@@ -7,6 +7,23 @@
 #include <rq/util/assert.h>
 #include <stdlib.h>
 
+static void disk_wait_note(struct host *h, uint64_t from_ns, uint64_t until_ns)
+{
+    if (until_ns - from_ns < ENV_S_NS / 2 || h->world->now_ns < h->disk_wait.until_ns)
+        return;
+    h->disk_wait.from_ns = from_ns;
+    h->disk_wait.until_ns = until_ns;
+}
+
+static uint64_t op_disk_wait_ns(struct env *e)
+{
+    const struct host *h = (struct host *)(void *)e;
+    const uint64_t now_ns = h->world->now_ns;
+    const bool waits = h->disk_wait.from_ns <= now_ns && now_ns < h->disk_wait.until_ns;
+
+    return waits ? now_ns - h->disk_wait.from_ns : 0;
+}
+
 /* The device processes one request at a time, so lanes slow each other down. */
 static void on_result(struct sim_env *e, int rc, uint32_t crc)
 {
@@ -17,6 +34,7 @@ static void on_result(struct sim_env *e, int rc, uint32_t crc)
         uint64_t start_ns = at_ns > h->disk_free_ns ? at_ns : h->disk_free_ns;
         h->disk_free_ns = start_ns + cost_ns;
         h->job_ns = h->disk_free_ns - h->world->now_ns;
+        disk_wait_note(h, at_ns, h->disk_free_ns);
     }
     world_fold(h->world, (uint64_t)(uint32_t)rc << 32 | crc);
 }
@@ -251,6 +269,7 @@ static const struct env_ops host_env_ops = {
     .stdout_write = op_stdout_write,
     .log = op_log,
     .halt = op_halt,
+    .watch.disk_wait_ns = op_disk_wait_ns,
 };
 
 struct host *host_of_env(const struct env *e)
@@ -266,5 +285,6 @@ void host_env_init(struct host *h)
     h->sim.result = on_result;
     h->sim.hashes = true;
     h->disk_free_ns = 0;
+    h->disk_wait.until_ns = 0;
     env_files_init(&h->sim, h->disk);
 }

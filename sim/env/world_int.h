@@ -76,8 +76,11 @@ struct host {
     uint32_t switch_in;              /* points until the next switch; 0: not drawn */
     struct host_process process;
     uint64_t disk_free_ns; /* the device processes one request at a time */
-    uint64_t calls;        /* env calls in this incarnation */
-    uint64_t crash_at;     /* countdown; 0: off */
+    struct {
+        uint64_t from_ns, until_ns;
+    } disk_wait;       /* a long request, for env_disk_wait_ns */
+    uint64_t calls;    /* env calls in this incarnation */
+    uint64_t crash_at; /* countdown; 0: off */
     enum host_crash crash_kind;
     /* Takes effect at the next env call, or when the code returns. */
     enum end_why { END_NONE, END_CRASH, END_POWER, END_HALT, END_EXIT } ending;

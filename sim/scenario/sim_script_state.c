@@ -339,6 +339,63 @@ static const struct sim_scenario quota = {
     .play = play_quota,
 };
 
+static void leader_require(struct sim_script *g, const struct sim_server *expected,
+                           const char *when)
+{
+    const struct sim_server *leader = sim_leader(g->sim);
+
+    sim_evaluated(g->sim, SIM_L1);
+    if (!leader || (expected && leader != expected))
+        sim_violate(g->sim, SIM_L1, "with a full log, the leader is lost %s", when);
+}
+
+/* The full node has entries that it cannot store, and every election needs its vote. */
+static void play_quota_in_quorum(struct sim_script *g, struct sim_server *leader)
+{
+    enum { UNITS = 60, ELECTION_UNITS = 20 };
+    struct sim_server *follower = sim_script_other(g, leader, 0);
+    struct sim_server *down = sim_script_other(g, leader, 1);
+    struct sim_server *full = prng_below(&g->rng, 2) ? leader : follower;
+    struct sim_server *other = full == leader ? follower : leader;
+    struct sim_disk_config *disk = sim_disk_config(host_disk(full->host));
+    bool is_full = false;
+
+    sim_script_kill(g, down);
+    sim_script_idle(g, 2);
+    disk->quota_bytes = sim_disk_used_bytes(host_disk(full->host));
+    disk->hides_quota = true;
+    for (int i = 0; i < UNITS && !is_full; i++) {
+        struct raft_view view;
+        int status;
+        free(sim_single_request(g->sim, leader, "POST", "/db/execute", LARGE_WRITE, g->unit_ns,
+                                &status));
+        sim_script_idle(g, 3);
+        raft_view_get(node_raft(full->node), &view);
+        is_full = view.durable_index < view.last_index;
+    }
+    sim_script_idle(g, ELECTION_UNITS);
+    leader_require(g, leader, "although no other could commit");
+    sim_script_kill(g, other);
+    sim_script_idle(g, 3);
+    sim_script_restart(g, other);
+    sim_script_idle(g, ELECTION_UNITS);
+    leader_require(g, NULL, "after a restart of the other voter");
+    disk->quota_bytes = 0;
+    sim_script_restart(g, down);
+    sim_script_watch(g, sim_script_all(g), UNITS, 3);
+    sim_script_pass(g, 10);
+    if (is_full)
+        sim_script_met(g);
+}
+
+static const struct sim_scenario quota_in_quorum = {
+    .name = "quota_while_a_voter_is_down",
+    .text = "the log of one of the two running voters cannot grow: they keep or elect a leader",
+    .nodes = 3,
+    .plan = plan_in_memory,
+    .play = play_quota_in_quorum,
+};
+
 /* ---- files that must not be loaded ----------------------------------------------------------- */
 
 static void load_refused(struct sim_script *g, struct sim_server *v, const char *sql, bool wal,
@@ -385,4 +442,5 @@ static const struct sim_scenario files = {
 };
 
 const struct sim_scenario *const sim_scripts_of_state[] = {
-    &writer, &readers, &read_index, &overlapping, &fast_writes, &reserve, &quota, &files, NULL};
+    &writer,  &readers, &read_index,      &overlapping, &fast_writes,
+    &reserve, &quota,   &quota_in_quorum, &files,       NULL};

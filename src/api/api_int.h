@@ -256,6 +256,8 @@ struct api_op {
     void (*upgraded)(struct api_op *op);
     /* Called when the server stops. It must not respond before it returns. May be NULL. */
     void (*stopping)(struct api_op *op);
+    /* See api_op_watch_disks: checks the disks, and may end the request. May be NULL. */
+    void (*check)(struct api_op *op);
 };
 
 struct api_request;
@@ -501,6 +503,8 @@ void api_conn_part(struct api_conn *c, const struct slice *parts, uint32_t count
 /* From now on, the current request is canceled shortly after the client has closed its side of the
  * connection: with node_cancel(), or else by closing the connection. */
 void api_conn_cancelable(struct api_conn *c);
+/* Call op->check of the current request after this time or earlier. */
+void api_conn_check_within(struct api_conn *c, uint64_t ms);
 /* Request the next bytes of the body. r->body is called once, possibly before this returns. */
 void api_conn_body_want(struct api_conn *c);
 /* For an operation that is `upgraded`: sends bytes, and reads again if conn->in has room. last: the
@@ -590,6 +594,10 @@ bool api_not_ready_explained(struct api_request *r, int rc, const char *text);
 void *api_op_begin(struct api_request *r, size_t size);
 /* Unbind the operation. Returns its request, or NULL if the client has disconnected. */
 struct api_request *api_op_end(struct api_op *op);
+/* For an operation that uses files and has no time limit. If a disk hangs for the timeout of the
+ * request, the client gets an error, and the operation sees a disconnection. with_backups: a
+ * directory for backups counts too. */
+void api_op_watch_disks(struct api_op *op, bool with_backups);
 
 /* ---- metadata of members (api_member_meta.c) ------------------------------------------------- */
 

@@ -24,6 +24,7 @@
 #include <rq/capture.h>
 #include <rq/cluster.h>
 #include <rq/cluster/leave.h>
+#include <rq/env_watch.h>
 #include <rq/extensions.h>
 #include <rq/history.h>
 #include <rq/monitor.h>
@@ -783,6 +784,7 @@ int daemon_start(struct env *e, const struct daemon_config *config,
     bool relative = d->flags->dir[0] != '/' && config->working_dir[0] != '\0';
     (void)snprintf(d->dir, sizeof(d->dir), "%s%s%s", relative ? config->working_dir : "",
                    relative ? "/" : "", d->flags->dir);
+    env_disk_watch(e, d->dir, d->flags->on_disk_path);
     d->finished = finished;
     d->ctx = ctx;
     env_turn_init(&d->stop_turn, e, daemon_stop_run, d);

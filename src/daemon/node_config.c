@@ -16,7 +16,7 @@ enum {
     READ_JOBS_MIN = 2,
     READ_JOBS_MAX = 8,
     LONG_READ_JOBS_MIN = 4,
-    /* Threads that statements never take: for a health check, snapshots and passwords. */
+    /* Threads that statements never take: for a health check and snapshots. */
     OTHER_READ_JOBS = 8,
 };
 static const uint64_t wal_limit_bytes = 64 * 1024 * 1024;
@@ -59,9 +59,9 @@ unsigned daemon_read_threads(const struct flags *f, uint32_t cpu_count)
     if (f->otlp_endpoint[0] != '\0')
         clients++;
 
-    return short_read_jobs(cpu_count) + long_read_jobs(cpu_count) + LIMIT_DECODE_JOBS +
-           LIMIT_PREFETCH_JOBS + LIMIT_READS_AT_DISK + LIMIT_FIRST_READS + LIMIT_BACKUPS +
-           LIMIT_LOADS + OTHER_READ_JOBS + transfers + clients;
+    return short_read_jobs(cpu_count) + long_read_jobs(cpu_count) + LIMIT_PREFETCH_JOBS +
+           LIMIT_READS_AT_DISK + LIMIT_FIRST_READS + LIMIT_BACKUPS + LIMIT_LOADS + OTHER_READ_JOBS +
+           transfers + clients;
 }
 
 static uint32_t reader_count(int64_t flag)

@@ -139,13 +139,21 @@ int env_file_open(struct env *e, const char *path, unsigned flags, struct env_fi
     ASSERT(!(flags & ENV_FILE_SHARED) || (flags & ENV_FILE_READONLY));
     ASSERT(!(flags & (ENV_FILE_EXCLUSIVE | ENV_FILE_PUBLIC)) || (flags & ENV_FILE_CREATE));
     ASSERT(!(flags & ENV_FILE_READONLY) || !(flags & ENV_FILE_CREATE));
-    return ops_of(e)->file_open(e, path, flags, out);
+    struct env_disk *disk = env_disk_of(e, path);
+    atomic_uint *running = env_disk_begin(disk);
+    const int rc = env_disk_end(running, ops_of(e)->file_open(e, path, flags, out));
+    if (rc == 0)
+        (*out)->disk = disk;
+    return rc;
 }
 
 void env_file_close(struct env_file *f)
 {
-    if (f)
-        ops_of(f->env)->file_close(f);
+    if (!f)
+        return;
+    atomic_uint *running = env_disk_begin(f->disk);
+    ops_of(f->env)->file_close(f);
+    (void)env_disk_end(running, 0);
 }
 
 /* Offsets outside the range of off_t are a bug of the caller. */
@@ -159,7 +167,8 @@ int env_file_read(struct env_file *f, void *dst, size_t len, uint64_t offset, si
 {
     ASSERT(dst != NULL || len == 0);
     check_range(len, offset);
-    int rc = ops_of(f->env)->file_read(f, dst, len, offset, got);
+    atomic_uint *running = env_disk_begin(f->disk);
+    int rc = env_disk_end(running, ops_of(f->env)->file_read(f, dst, len, offset, got));
     ASSERT(rc != 0 || *got <= len);
     return rc;
 }
@@ -175,64 +184,74 @@ int env_file_write(struct env_file *f, const void *src, size_t len, uint64_t off
 {
     ASSERT(src != NULL || len == 0);
     check_range(len, offset);
-    return ops_of(f->env)->file_write(f, src, len, offset);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->file_write(f, src, len, offset));
 }
 
 int env_file_write_direct(struct env_file *f, const void *src, size_t len, uint64_t offset)
 {
     check_range(len, offset);
-    if (ops_of(f->env)->file_write_direct)
-        return ops_of(f->env)->file_write_direct(f, src, len, offset);
-    return env_file_write(f, src, len, offset);
+    if (!ops_of(f->env)->file_write_direct)
+        return env_file_write(f, src, len, offset);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->file_write_direct(f, src, len, offset));
 }
 
 int env_file_sync(struct env_file *f)
 {
-    return ops_of(f->env)->file_sync(f);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->file_sync(f));
 }
 
 int env_file_truncate(struct env_file *f, uint64_t size)
 {
     check_range(0, size);
-    return ops_of(f->env)->file_truncate(f, size);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->file_truncate(f, size));
 }
 
 int env_file_size(struct env_file *f, uint64_t *out)
 {
-    return ops_of(f->env)->file_size(f, out);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->file_size(f, out));
 }
 
 int env_file_rename(struct env *e, const char *from, const char *to)
 {
     ASSERT(from != NULL);
     ASSERT(to != NULL);
-    return ops_of(e)->file_rename(e, from, to);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, from));
+    return env_disk_end(running, ops_of(e)->file_rename(e, from, to));
 }
 
 int env_file_link(struct env *e, const char *from, const char *to)
 {
     ASSERT(from != NULL);
     ASSERT(to != NULL);
-    return ops_of(e)->file_link(e, from, to);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, from));
+    return env_disk_end(running, ops_of(e)->file_link(e, from, to));
 }
 
 int env_file_stat(struct env *e, const char *path, struct env_file_facts *out)
 {
     ASSERT(path != NULL);
     ASSERT(out != NULL);
-    return ops_of(e)->file_stat(e, path, out);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->file_stat(e, path, out));
 }
 
 int env_file_protect(struct env *e, const char *path, bool on)
 {
     ASSERT(path != NULL);
-    return ops_of(e)->file_protect(e, path, on);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->file_protect(e, path, on));
 }
 
 int env_file_copy_mode(struct env_file *f, struct env_file *model)
 {
     ASSERT(f->env == model->env);
-    return ops_of(f->env)->sharing.copy_mode(f, model);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->sharing.copy_mode(f, model));
 }
 
 int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, uint64_t len)
@@ -240,7 +259,8 @@ int env_file_lock(struct env_file *f, enum env_file_lock lock, uint64_t offset, 
     ASSERT(lock <= ENV_LOCKED_EXCLUSIVE);
     ASSERT(len >= 1);
     check_range(len, offset);
-    return ops_of(f->env)->sharing.lock(f, lock, offset, len);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->sharing.lock(f, lock, offset, len));
 }
 
 int env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
@@ -248,39 +268,46 @@ int env_file_map(struct env_file *f, uint64_t offset, size_t len, void **out)
     ASSERT(offset % 8 == 0);
     ASSERT(len >= 1);
     check_range(len, offset);
-    return ops_of(f->env)->sharing.map(f, offset, len, out);
+    atomic_uint *running = env_disk_begin(f->disk);
+    return env_disk_end(running, ops_of(f->env)->sharing.map(f, offset, len, out));
 }
 
 int env_file_remove(struct env *e, const char *path)
 {
     ASSERT(path != NULL);
-    return ops_of(e)->file_remove(e, path);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->file_remove(e, path));
 }
 
 int env_dir_create(struct env *e, const char *path)
 {
     ASSERT(path != NULL);
     ASSERT(path[0] != '\0');
-    return ops_of(e)->dir_create(e, path);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->dir_create(e, path));
 }
 
 int env_dir_create_unsynced(struct env *e, const char *path)
 {
-    return ops_of(e)->dir_create_unsynced(e, path);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->dir_create_unsynced(e, path));
 }
 
 int env_dir_remove(struct env *e, const char *path)
 {
-    return ops_of(e)->dir_remove(e, path);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->dir_remove(e, path));
 }
 
 int env_dir_sync(struct env *e, const char *path)
 {
     ASSERT(path != NULL);
     ASSERT(path[0] != '\0');
-    return ops_of(e)->dir_sync(e, path);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->dir_sync(e, path));
 }
 
+/* The two listings are not counted as operations, because entry() may work for any time. */
 int env_dir_list(struct env *e, const char *path, void (*entry)(void *ctx, const char *name),
                  void *ctx)
 {
@@ -302,7 +329,8 @@ int env_lock_take(struct env *e, const char *path, struct env_lock **out)
 {
     ASSERT(path != NULL);
     ASSERT(path[0] != '\0');
-    return ops_of(e)->lock_take(e, path, out);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->lock_take(e, path, out));
 }
 
 void env_lock_release(struct env_lock *l)
@@ -315,14 +343,16 @@ int env_disk_free(struct env *e, const char *path, uint64_t *out)
 {
     ASSERT(path != NULL);
     ASSERT(path[0] != '\0');
-    return ops_of(e)->disk_free(e, path, out);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->disk_free(e, path, out));
 }
 
 int env_disk_size(struct env *e, const char *path, uint64_t *out)
 {
     ASSERT(path != NULL);
     ASSERT(path[0] != '\0');
-    return ops_of(e)->disk_size(e, path, out);
+    atomic_uint *running = env_disk_begin(env_disk_of(e, path));
+    return env_disk_end(running, ops_of(e)->disk_size(e, path, out));
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */

@@ -1,27 +1,21 @@
-/* env_meter.c — the time of file operations, without a lock or a list of the running ones.
- *
- * An operation counts in one of two periods. The LOOP begins a new period only when all operations
- * of the previous one have ended. Until then, one of them is older than the current period. */
+/* env_meter.c — the time of selected file operations, and the totals of the process. */
 #include <rq/env_impl.h>
 
 struct operation {
-    unsigned period;
+    atomic_uint *running;
     uint64_t began_ns;
 };
 
 static struct operation operation_begin(struct env *e)
 {
-    const unsigned period = atomic_load_explicit(&e->meter.period, memory_order_relaxed);
-
-    atomic_fetch_add_explicit(&e->meter.running[period], 1, memory_order_relaxed);
-    return (struct operation){period, env_now_ns(e)};
+    return (struct operation){env_disk_begin(&e->meter.disk), env_now_ns(e)};
 }
 
 static void operation_end(struct env *e, struct operation o)
 {
     atomic_fetch_add_explicit(&e->meter.ended_ns, env_now_ns(e) - o.began_ns, memory_order_relaxed);
     atomic_fetch_add_explicit(&e->meter.ended_count, 1, memory_order_relaxed);
-    atomic_fetch_sub_explicit(&e->meter.running[o.period], 1, memory_order_relaxed);
+    (void)env_disk_end(o.running, 0);
 }
 
 int env_meter_read(struct env_file *f, void *dst, size_t len, uint64_t offset, size_t *got)
@@ -53,14 +47,7 @@ int env_meter_truncate(struct env_file *f, uint64_t size)
 
 uint64_t env_meter_running_ns(struct env *e)
 {
-    const unsigned previous = 1 - atomic_load(&e->meter.period);
-    const uint64_t now_ns = env_now_ns(e);
-
-    if (atomic_load(&e->meter.running[previous]) > 0)
-        return now_ns - e->meter.period_ns;
-    e->meter.period_ns = now_ns;
-    atomic_store(&e->meter.period, previous);
-    return 0;
+    return env_disk_running_ns(e, &e->meter.disk);
 }
 
 struct env_meter_totals env_meter_totals(struct env *e)

@@ -130,6 +130,7 @@ static void init_state(struct node *n)
     list_init(&n->forward.sent);
     read_index_init(n);
     request_retry_init(n);
+    request_stall_init(n);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
     list_init(&n->forward.http.running);

@@ -65,12 +65,27 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         n->read.observer->leader_changed(n->read.observer->ctx);
 }
 
+/* Without that, no successor could commit its first entry, and linearizable reads would stop too. */
+static bool others_are_quorum(const struct node *n)
+{
+    uint32_t voters = n->view.am_voter, replying = 0;
+
+    for (uint32_t i = 0; i < n->view.peer_count; i++) {
+        const struct raft_peer_view *p = &n->view.peers[i];
+        voters += p->voter;
+        replying += p->voter && p->last_reply_ms != 0 &&
+                    node_now_ms(n) - p->last_reply_ms < n->config.heartbeat_timeout_ms;
+    }
+    return replying > voters / 2;
+}
+
 /* These two transfer leadership if this node lacks the space or memory for its work. */
 static void watch_log(struct node *n)
 {
     if (n->view.role != RAFT_LEADER || !n->replication.log.full || n->view.transferring)
         return;
-    if (raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
+    if (others_are_quorum(n) &&
+        raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TRANSFER}) == 0)
         env_warn(n->env, "store", "transferring leadership: the log's disk is full");
 }
 

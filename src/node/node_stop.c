@@ -110,6 +110,7 @@ static void stop_now(struct node *n)
     speed_stop(n);
     forwarded_request_cancel_all(n);
     env_timer_disarm(&n->request.retry_timer);
+    env_timer_disarm(&n->request.stall.timer);
     address_check_cancel_all(n);
     member_change_on_step_down(n);
     bootstrap_cancel(n);

@@ -301,7 +301,9 @@ static int step_input(struct raft *r, const struct raft_in *in)
     case RAFT_IN_CONF:
         return leader_conf(r, in->u.conf);
     case RAFT_IN_STORED:
-        disk_stored(r, in->u.stored_seq);
+        r->disk.hard_stored_seq = max_u64(r->disk.hard_stored_seq, in->u.stored_seq);
+        if (!in->without_entries)
+            disk_stored(r, in->u.stored_seq);
         election_stored(r);
         return 0;
     case RAFT_IN_READ:

@@ -38,6 +38,7 @@ static void check_disk(const struct raft *r)
     uint64_t seq = d->stored_seq, last = 0;
 
     ASSERT(d->stored_seq <= d->seq && d->hard_order <= d->seq);
+    ASSERT(d->hard_stored_seq <= d->seq);
     ASSERT(d->durable_index <= r->terms.last_index);
     ASSERT(d->write_count <= WRITES_MAX);
     for (uint32_t i = 0; i < d->write_count; i++) {

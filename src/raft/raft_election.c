@@ -95,8 +95,8 @@ static void ask_voters(struct raft *r, enum raft_msg_kind kind, bool transfer)
             m.term = r->hard.term + 1;
             output_send_now(r, &m);
         } else {
-            /* The claimed log position must survive a crash: a vote for this term could reach this
-             * node after a restart. */
+            /* The term must survive a crash: a vote for it could reach this node after a restart,
+             * when its log may be shorter than it has claimed. */
             output_send_stored(r, &m);
         }
     }

@@ -86,9 +86,11 @@ struct write {
  * second one durable. In the ring buffer, `seq` increases strictly and last_index never
  * decreases. */
 struct disk {
-    uint64_t seq;           /* last batch that was returned */
-    uint64_t stored_seq;    /* batches up to this one are durable */
-    uint64_t hard_order;    /* batch that contains the current term and vote */
+    uint64_t seq;        /* last batch that was returned */
+    uint64_t stored_seq; /* batches up to this one are durable */
+    uint64_t hard_order; /* batch that contains the current term and vote */
+    uint64_t
+        hard_stored_seq; /* terms and votes up to this batch are durable, even if entries are not */
     uint64_t durable_index; /* current log entries up to here are durable */
     struct write *writes;   /* ring buffer of WRITES_MAX */
     uint32_t write_head, write_count;

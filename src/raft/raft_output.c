@@ -81,7 +81,7 @@ void hard_set(struct raft *r, uint64_t term, raft_id vote)
 
 bool hard_is_durable(const struct raft *r)
 {
-    return r->disk.hard_order <= r->disk.stored_seq;
+    return r->disk.hard_order <= r->disk.hard_stored_seq;
 }
 
 static bool disk_lacks(const struct raft *r, uint64_t index, uint64_t term)

@@ -1,6 +1,7 @@
 /* mem.c — memory allocation, with fault injection for tests and a replaceable allocator for the
  * simulator. */
 #include <rq/util/assert.h>
+#include <rq/util/fatal.h>
 #include <rq/util/mem_budget.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -197,10 +198,8 @@ void mem_wipe(void *p, size_t len)
 
 static void *mem_must(void *p)
 {
-    if (!p) {
-        (void)fputs("out of memory\n", stderr);
-        abort();
-    }
+    if (!p)
+        fatal_abort("out of memory");
     return p;
 }
 

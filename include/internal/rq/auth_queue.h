@@ -1,6 +1,6 @@
 /* auth_queue.h — checks permissions for requests without blocking the loop.
  *
- * bcrypt runs in a job of lane READ, one at a time, so that the other threads of the lane stay free
+ * bcrypt runs in a job of lane DATABASES, one at a time, so that the other threads of the lane stay free
  * for reads. Requests with the same user and password share one job. LOOP only.
  *
  * Clients that send wrong passwords without pause do not delay a correct one for long:

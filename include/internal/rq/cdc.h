@@ -6,7 +6,7 @@
  * which all groups were delivered. Functions run on the LOOP unless they name a lane.
  *
  * Groups are delivered at least once, and their first copies arrive in the order of the log,
- * unless a configured limit of attempts or bytes drops them. A reader is told when entries are
+ * unless a configured limit of attempts, bytes or time drops them. A reader is told when entries are
  * missing. The groups of an entry are durable before a snapshot replaces that entry.
  *
  *   OPENING ─(first cdc_update)─► RUNNING ─(cdc_stop)─► STOPPED
@@ -36,6 +36,8 @@ struct cdc_config {
     uint64_t attempts_max; /* for one envelope; 0: no limit */
     bool exponential;
     uint64_t batch_delay_ns, watermark_interval_ns, backoff_min_ns, backoff_max_ns;
+    /* Groups that only a silent voter can have count as lost after this time; 0: never. */
+    uint64_t voter_timeout_ns;
     uint64_t retention_bytes; /* size of the files above which delivered groups are deleted */
     uint64_t queue_bytes;     /* … above which undelivered ones are deleted too */
 };
@@ -45,8 +47,9 @@ struct cdc_config {
 enum { CDC_VOTERS_MAX = 64 };
 enum cdc_message_kind {
     CDC_MESSAGE_WATERMARK = 1,
-    CDC_MESSAGE_DELIVER, /* the leader lacks watermark+1 .. until: the receiver sends them */
-    CDC_MESSAGE_MISSING, /* reply: the sender lacks the groups watermark+1 .. until */
+    CDC_MESSAGE_DELIVER,    /* the leader lacks watermark+1 .. until: the receiver sends them */
+    CDC_MESSAGE_MISSING,    /* reply: the sender lacks the groups watermark+1 .. until */
+    CDC_MESSAGE_DELIVERING, /* reply: the sender has the next groups, and is posting them */
 };
 struct cdc_message {
     enum cdc_message_kind kind;
@@ -70,6 +73,16 @@ struct cdc_common {
     size_t held_bytes;               /* of lines that wait for their delivery */
     _Atomic uint64_t appended_bytes; /* see cdc_space_take_appended; jobs add to it */
     struct cdc_counters counters;    /* without file_bytes */
+    struct cdc_failure {             /* posts that have failed since the last delivery */
+        uint64_t first_ns, last_ns;  /* 0: none */
+        struct err_text why;
+    } failure;
+    /* The voters that have not replied to CDC_MESSAGE_DELIVER. A database may be closed meanwhile. */
+    struct cdc_silent_voter {
+        uint64_t id;                  /* 0: unused */
+        uint64_t asked_ns, silent_ns; /* the last request; the sum of the waits for a reply */
+    } silent[CDC_VOTERS_MAX];
+    uint64_t blocked_ns, blocked_for_ns; /* when a sender last waited only for those; how long */
 };
 /* config: borrowed until the last cdc_destroy. */
 void cdc_common_init(struct cdc_common *common, const struct cdc_config *config);
@@ -145,6 +158,10 @@ bool cdc_line_filter(struct slice line,
 
 /* The deliveries of all databases, and the file_bytes of this one. */
 void cdc_counters_get(const struct cdc *c, struct cdc_counters *out);
+uint64_t cdc_backlog(const struct cdc *c); /* log entries from the watermark to the last group */
+/* Returns how long the deliveries of this node have been failing, for any database; 0: they are not.
+ * *cause: borrowed for this turn. */
+uint64_t cdc_failing_ns(const struct cdc *c, const char **cause);
 void cdc_status(const struct cdc *c, struct buf *out); /* appends the object `cdc` of /status */
 
 #endif

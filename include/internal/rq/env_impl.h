@@ -7,6 +7,38 @@
 #include <rq/env_meter.h>
 #include <stdarg.h>
 
+/* The running operations on a set of files (env_watch.c). */
+struct env_disk {
+    atomic_uint period;     /* 0 or 1: new operations count in running[period] */
+    atomic_uint running[2]; /* by the period in which they began */
+    uint64_t period_ns;     /* start of the present period; LOOP */
+};
+/* These two enclose an operation; env_disk_end returns rc. Any thread. */
+static inline atomic_uint *env_disk_begin(struct env_disk *d)
+{
+    atomic_uint *running = &d->running[atomic_load(&d->period) & 1U];
+
+    atomic_fetch_add(running, 1);
+    return running;
+}
+static inline int env_disk_end(atomic_uint *running, int rc)
+{
+    atomic_fetch_sub(running, 1);
+    return rc;
+}
+/* Returns a lower bound for the age of the oldest one; 0: none is running. LOOP. */
+uint64_t env_disk_running_ns(struct env *e, struct env_disk *d);
+
+struct env_disks {
+    struct env_disk own, other;
+    struct env_path_start { /* of the paths of `own`; a checksum needs no memory with an owner */
+        size_t len;
+        uint32_t crc;
+    } dir, database;
+};
+/* Returns the set that contains this path. Any thread. */
+struct env_disk *env_disk_of(struct env *e, const char *path);
+
 /* First member of each environment. src/env/env.c checks the arguments, then calls the driver
  * through ops. env.h specifies the functions. The private fields are set as follows:
  *   timer   env.c sets env, fire, ctx in env_timer_init. The driver sets heap_at != 0 in timer_arm,
@@ -23,15 +55,16 @@ struct env {
     void *loaded_code; /* see env_loaded_code; NULL at first */
     atomic_uint tick;  /* see env_job_tick; the driver increments it */
     struct {           /* of env_meter.c; zeros at first */
-        atomic_uint period, running[2];
-        uint64_t period_ns; /* when the current period began */
+        struct env_disk disk;
         _Atomic uint64_t ended_count, ended_ns;
     } meter;
+    struct env_disks disks; /* zeros at first */
 };
 
 /* First members of the driver's objects, so that src/env finds their environment. */
 struct env_file {
     struct env *env;
+    struct env_disk *disk; /* env.c sets it */
 };
 struct env_lock {
     struct env *env;
@@ -111,6 +144,11 @@ struct env_ops {
     void (*log)(struct env *, enum env_log_level, const char *component, const char *fmt, va_list);
     void (*halt)(struct env *, const char *reason); /* never returns */
     bool (*halted)(struct env *);                   /* may be NULL */
+    struct {                                        /* rq/env_watch.h; both may be NULL */
+        uint64_t (*disk_wait_ns)(
+            struct env *); /* for a driver whose operations take no real time */
+        uint64_t (*log_dropped)(struct env *);
+    } watch;
 };
 
 /* For ops->fetch. */

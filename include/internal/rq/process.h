@@ -24,6 +24,12 @@ struct signals {
  * until the environment is destroyed. */
 void signals_watch(struct signals *s);
 
+/* Ends the process with status 1 if a disk hangs during its stop. Call stop_watch_start after
+ * signals_watch, and stop_watch_end before e is destroyed. */
+void stop_watch_start(struct env *e, uint64_t shutdown_timeout_ms);
+void stop_watch_on_stopping(void); /* LOOP */
+void stop_watch_end(void);
+
 /* ---- file descriptors ------------------------------------------------------------------------ */
 
 /* Raises the soft limit RLIMIT_NOFILE as far as the hard limit allows and the node can use it, then

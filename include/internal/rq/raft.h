@@ -171,6 +171,9 @@ struct raft_in {
     /* READ: the member that executes the read; 0: this node. It counts for the quorum, so it must
      * discard the result if its own term is higher than this node's when the result arrives. */
     raft_id reader;
+    /* STORED: only the terms and votes of those outputs are durable, because the disk has no space
+     * for their entries. The caller may send their messages about votes. */
+    bool without_entries;
     union {
         const struct raft_msg *msg; /* borrowed */
         struct {

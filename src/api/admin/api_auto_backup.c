@@ -77,6 +77,7 @@ void api_auto_backup(struct api_request *r)
     struct api_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
         return;
+    api_op_watch_disks(op, true);
     const int rc = history->back_up(history->ctx, backup_done, op, &why);
     if (rc != 0)
         backup_done(op, rc, 0, why.text);

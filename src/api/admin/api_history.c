@@ -108,6 +108,7 @@ static void search(struct api_request *r, uint64_t database_id, bool with_catalo
     if (!op)
         return;
     op->op.disconnected = search_disconnected;
+    api_op_watch_disks(&op->op, true);
     op->query = q;
     op->turn =
         (struct api_turn){.database = r->database,

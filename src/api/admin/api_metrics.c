@@ -4,8 +4,10 @@
  * All values are copies of existing counters. So a response has about 20 kB, whatever the size of
  * the database, and never has to wait. */
 #include "api_int.h"
+#include <rq/env_watch.h>
 #include <rq/node/clock.h>
 #include <rq/node/health.h>
+#include <rq/node/webhook.h>
 
 enum { METRICS_BYTES_MAX = 256 * 1024 };
 
@@ -162,6 +164,8 @@ static void metrics_process(const struct metrics *m)
               mem_budget_work(budget));
         COUNTER("memory_refusals_total", "Refusals because of that budget.", budget->refusals);
     }
+    COUNTER("log_lines_dropped_total", "Log lines that the standard error did not accept.",
+            env_log_dropped(a->env));
     GAUGE("http_connections", "Open HTTP connections, without the reserve.",
           a->conn_count - a->overflow.reserve_count);
     GAUGE("http_connections_max", "The limit of open HTTP connections.", a->conn_max);
@@ -444,6 +448,22 @@ static void metrics_node(const struct metrics *m)
     value_of(m, "peer_bytes_total", "direction", "out", c->peers.bytes_out);
 }
 
+static void metrics_webhook(const struct metrics *m)
+{
+    struct node_webhook w = {.configured = false};
+    if (m->a->node)
+        node_webhook(m->a->node, &w);
+    if (!w.configured)
+        return;
+    GAUGE("webhook_backlog_entries",
+          "Log entries from the last delivered change of default to its newest one.",
+          w.backlog_entries);
+    GAUGE("webhook_backlog_databases", "Databases with changes that are not delivered.",
+          w.backlog_databases);
+    duration_put(m, "webhook_failing_seconds", "Time for which this node has failed to deliver.",
+                 w.failing_ns);
+}
+
 static void metrics_verification(const struct metrics *m, const struct api_verification *v)
 {
     if (m->s.role == RAFT_LEADER) {
@@ -545,6 +565,7 @@ void api_metrics(struct api_request *r)
     metrics_databases(m);
     metrics_node(m);
     metrics_backups(m);
+    metrics_webhook(m);
     if (a->node)
         metrics_times(m, node_times_get(a->node));
     histogram_put(m, "write_total_seconds", "Writes: request to response.", &a->latency.write);

@@ -24,6 +24,7 @@ void api_snapshot(struct api_request *r)
     struct api_op *op = api_op_begin(r, sizeof(*op));
     if (!op)
         return;
+    api_op_watch_disks(op, false);
     uint64_t trailing =
         given > 0 ? (uint64_t)given : node_snapshot_trailing(a->facts.snapshot_threshold);
     int rc = a->node ? node_snapshot(a->node, trailing, snapshot_done, op) : ERR_NOT_READY;

@@ -338,6 +338,7 @@ static void stream_begin(struct api_request *r, const struct catalog_record *rec
         return;
     s->op.disconnected = stream_free;
     s->op.part_sent = part_sent;
+    api_op_watch_disks(&s->op, false);
     s->node = a->node;
     s->reader.database_id = id;
     s->reader.done = read_done;

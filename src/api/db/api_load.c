@@ -260,6 +260,7 @@ static void load_begin(struct api_request *r, struct node_load_args args)
         return;
     }
     op->op.disconnected = load_disconnected;
+    api_op_watch_disks(&op->op, false);
     r->body = load_body;
 }
 
@@ -393,6 +394,7 @@ void api_load_past(struct api_request *r, struct slice at, const struct node_ans
     if (!op)
         return;
     op->op.disconnected = load_disconnected;
+    api_op_watch_disks(&op->op, true);
     past.load.creates = found->rc != 0;
     past.load.database_id = found->rc ? 0 : found->database_id;
     past.load.done = creation_done;
@@ -476,5 +478,6 @@ void api_database_create_from(struct api_request *r, const struct api_database_p
     op->plan = *plan;
     op->database = r->database;
     op->op.disconnected = load_disconnected;
+    api_op_watch_disks(&op->op, true);
     api_auth_check(r, AUTH_LOAD, false, plan->file ? creation_begin : source_authorize);
 }

@@ -205,9 +205,8 @@ static void conn_half_closed_check(struct api_conn *c)
         conn_deadline_set(c, HALF_CLOSED_MS);
 }
 
-static void conn_timer_fire(struct env_timer *t)
+static void conn_deadline_check(struct api_conn *c)
 {
-    struct api_conn *c = t->ctx;
     uint64_t now = env_now_ns(c->api->env);
     if (c->deadline_ns == UINT64_MAX)
         return;
@@ -223,6 +222,23 @@ static void conn_timer_fire(struct env_timer *t)
         conn_finish(c);
     else
         api_conn_close(c);
+}
+
+static void conn_timer_fire(struct env_timer *t)
+{
+    struct api_conn *c = t->ctx;
+
+    conn_deadline_check(c);
+    if (c->busy && c->request.op && c->request.op->check)
+        c->request.op->check(c->request.op);
+}
+
+void api_conn_check_within(struct api_conn *c, uint64_t ms)
+{
+    const uint64_t due_ns = env_now_ns(c->api->env) + ms * ENV_MS_NS;
+
+    if (!env_timer_armed(&c->timer) || c->timer.due_ns > due_ns)
+        env_timer_arm_at(&c->timer, due_ns);
 }
 
 /* A client with a kept connection may be sending a request when the server decides to stop. If the

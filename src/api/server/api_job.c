@@ -1,7 +1,7 @@
 /* api_job.c — runs the work on a large request in a job, so that the LOOP continues to send
  * heartbeats (docs/decisions/0042).
  *
- *   api_job_start ─► waiting ─► READ lane: work() ─► then()
+ *   api_job_start ─► waiting ─► in a lane: work() ─► then()
  *                       └──────────┴─ the request is dropped ─► the functions of api_job_release */
 #include "api_int.h"
 #include <rq/util/prng.h>
@@ -34,7 +34,8 @@ static void submit_next(struct api *a, struct api_jobs *q)
         return;
     struct list *first = list_pop_front(&q->waiting);
     q->running = true;
-    env_job_submit(a->env, ENV_LANE_READ, &LIST_ENTRY(first, struct api_job, link)->job);
+    /* All threads of READ may wait for a disk. */
+    env_job_submit(a->env, ENV_LANE_DATABASES, &LIST_ENTRY(first, struct api_job, link)->job);
 }
 
 /* Moves the waiting jobs of a database behind all others, so that databases take turns. */

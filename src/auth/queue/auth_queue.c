@@ -292,7 +292,8 @@ static void auth_queue_next(struct auth_queue *queue)
         queue->running = true;
         c->job.run = check_run;
         c->job.done = check_done;
-        env_job_submit(queue->env, ENV_LANE_READ, &c->job);
+        /* All threads of READ may wait for a disk. */
+        env_job_submit(queue->env, ENV_LANE_DATABASES, &c->job);
     }
     if (queue->stopped && !queue->running)
         env_turn_schedule(&queue->stop_turn);

@@ -1,7 +1,9 @@
 /* banner.c — prints the text at the start (daemon.md §1.8). */
 #include <rq/process.h>
 
+#include <poll.h>
 #include <stdio.h>
+#include <unistd.h>
 
 void banner_print(void)
 {
@@ -16,6 +18,9 @@ void banner_print(void)
         "         | |                      www.rqlite.io\n"
         "         |_|\n"
         "\n";
+    /* After a restart, the pipe of a supervisor may still be full. */
+    if (poll(&(struct pollfd){.fd = STDOUT_FILENO, .events = POLLOUT}, 1, 0) == 0)
+        return;
     fputs(banner, stdout);
     fflush(stdout);
 }

@@ -82,8 +82,10 @@ static void state_changed(void *ctx, const struct daemon_parts *parts)
 {
     bool *notified = ctx;
 
-    if (parts->stopping && !*notified)
+    if (parts->stopping && !*notified) {
         platform_notify_service_manager("STOPPING=1");
+        stop_watch_on_stopping();
+    }
     *notified = parts->stopping;
 }
 
@@ -110,7 +112,9 @@ static int run(const struct flags *f, const struct env_uv_log *log, const char *
         env_error(runner.env, "rqlited", "%s", why.text[0] != '\0' ? why.text : err_text_of(rc));
     } else {
         signals_watch(&signals);
+        stop_watch_start(runner.env, flags_ms(f->shutdown_timeout));
         status = runner_run(&runner);
+        stop_watch_end();
     }
     runner_fini(&runner);
     return status;

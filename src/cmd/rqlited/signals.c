@@ -6,6 +6,7 @@
 #include <rq/env_uv.h>
 
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -75,13 +76,23 @@ static void statement_report(void)
     (void)!write(STDERR_FILENO, "\n", 1);
 }
 
+static void report_timed_out(int number)
+{
+    (void)number;
+    (void)signal(SIGABRT, SIG_DFL);
+    abort();
+}
+
 /* A signal handler. The default action, which may write a core file, follows when it returns. */
 static void crashed(int number)
 {
+    enum { REPORT_S = 2 }; /* stderr may block */
     size_t i = 0;
 
     while (fatal[i].number != number)
         i++;
+    (void)signal(SIGALRM, report_timed_out);
+    (void)alarm(REPORT_S);
     (void)!write(STDERR_FILENO, fatal[i].line, strlen(fatal[i].line));
     statement_report();
     (void)signal(number, SIG_DFL);

@@ -163,6 +163,7 @@ static const struct env_ops uv_ops = {
     .log = uv_env_log,
     .halt = uv_env_halt,
     .halted = uv_env_halted,
+    .watch.log_dropped = uv_env_log_dropped,
 };
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
@@ -201,7 +202,12 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
         return err_set(why, ERR_NOMEM, "out of memory");
     u->base.ops = &uv_ops;
     u->batches.allowed = config->io_uring;
-    u->log = config->log;
+    u->log.options = config->log;
+    u->log.output = config->log.line ? NULL : uv_stderr_create();
+    if (!config->log.line && !u->log.output) {
+        mem_free(u);
+        return err_set(why, ERR_NOMEM, "cannot start threads");
+    }
     u->guest = config->guest;
     u->wake.woken = config->woken;
     u->wake.ctx = config->woken_ctx;
@@ -212,6 +218,7 @@ int env_uv_create(const struct env_uv_config *config, struct env **out, struct e
     u->read_bytes = mem_must_alloc(ENV_BULK_BYTES);
     int rc = uv_loop_init(&u->loop);
     if (rc != 0) {
+        uv_stderr_destroy(u->log.output);
         mem_free(u->read_bytes);
         mem_free(u);
         return err_set(why, ERR_IO, "event loop: %s", uv_strerror(rc));
@@ -254,6 +261,7 @@ void env_uv_run(struct env *e)
     u->running = u->stop_wanted = false;
     if (uv_env_halted(e)) {
         sockets_close(u);
+        uv_stderr_expect_fatal(u->log.output);
         env_error(e, "rqlited", "FATAL: %s", u->halt.reason.text);
     }
 }
@@ -345,6 +353,7 @@ void env_uv_destroy(struct env *e)
     uv_env_batches_fini(u);
     fetch_destroy(u->fetch);
     uv_env_files_close(u);
+    uv_stderr_destroy(u->log.output);
     mem_region_destroy(u->memory);
     if (u->guest) /* malloc would keep the memory in the arenas of the ended threads */
         mem_trim();

@@ -11,7 +11,8 @@
  *      turn.c                   end-of-turn hooks; work for the next turn
  *      process.c                variables, files of the operator, standard output
  *      batch.c load.c file.c addr.c log.c
- *      halt.c held.c thread.c   what a guest in another program needs */
+ *      halt.c held.c thread.c   what a guest in another program needs
+ *      stderr.c                 the thread that writes log lines */
 #ifndef RQ_ENV_UV_INT_H
 #define RQ_ENV_UV_INT_H
 
@@ -191,8 +192,11 @@ struct uv_env {
     struct uv_batches batches;
     uint8_t *read_bytes; /* ENV_BULK_BYTES; borrowed by data() */
 
-    struct env_uv_log log; /* constant */
-    struct fetch *fetch;   /* constant; jobs use it */
+    struct { /* constant */
+        struct env_uv_log options;
+        struct uv_stderr *output; /* NULL: options.line gets the lines */
+    } log;
+    struct fetch *fetch; /* constant; jobs use it */
     struct list signals;
     uint64_t random[UV_RANDOM_WORDS];
     unsigned random_left;
@@ -464,6 +468,17 @@ int uv_env_listen(struct env *e, const char *bind_addr,
 const char *uv_env_listener_addr(const struct env_listener *l);
 void uv_env_listener_close(struct env_listener *l);
 void uv_env_listeners_close(struct uv_env *u);
+
+/* stderr.c */
+enum { UV_LOG_LINE_BYTES = 4096 };
+struct uv_stderr *uv_stderr_create(void); /* NULL: its thread cannot be started */
+/* Waits a limited time for the queued lines. No other thread logs any more. s may be NULL. */
+void uv_stderr_destroy(struct uv_stderr *s);
+/* line: copied; it ends with a line feed. Any thread. */
+void uv_stderr_put(struct uv_stderr *s, enum env_log_level level, const char *line, size_t len);
+/* From now on, errors may use the whole queue, and wait longer for the output. s may be NULL. */
+void uv_stderr_expect_fatal(struct uv_stderr *s);
+uint64_t uv_env_log_dropped(struct env *e);
 
 /* log.c */
 void uv_env_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,

@@ -13,6 +13,7 @@ static _Thread_local sigjmp_buf *way_back;
 void uv_env_fail(struct uv_env *u, const char *reason)
 {
     if (!u->guest) {
+        uv_stderr_expect_fatal(u->log.output);
         env_error(&u->base, "rqlited", "FATAL: %s", reason);
         _exit(1);
     }

@@ -1,15 +1,12 @@
-/* log.c — writes log lines to stderr as text or JSON (daemon.md §1.8). Each line is one write(2),
- * so that lines of several threads are not mixed. */
+/* log.c — formats log lines as text or JSON (daemon.md §1.8). */
 #include "env_uv_int.h"
 #include <rq/util/date.h>
 #include <rq/util/utf8.h>
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
-enum { LOG_LINE_BYTES = 4096, HEAD_BYTES = 200 };
+enum { HEAD_BYTES = 200 };
 
 static int32_t utc_offset_s(const struct env_uv_log *o, int64_t unix_s)
 {
@@ -67,9 +64,9 @@ static char *message_put(struct slice message, bool json, char *at, const char *
 void uv_env_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,
                 va_list args)
 {
-    const struct env_uv_log *o = &uv_env_of(e)->log;
+    const struct env_uv_log *o = &uv_env_of(e)->log.options;
     const struct slice tail = slice_str(o->json ? "\"}\n" : "\n");
-    char message[LOG_LINE_BYTES] = "", line[LOG_LINE_BYTES];
+    char message[UV_LOG_LINE_BYTES] = "", line[UV_LOG_LINE_BYTES];
 
     /* After a halt, jobs would report errors that the disk does not have. */
     if (level < o->level || uv_env_call_is_abandoned(e))
@@ -84,13 +81,7 @@ void uv_env_log(struct env *e, enum env_log_level level, const char *component, 
         o->line(o->ctx, level, line);
         return;
     }
-    for (size_t done = 0; done < len;) {
-        ssize_t written = write(STDERR_FILENO, line + done, len - done);
-        if (written > 0)
-            done += (size_t)written;
-        else if (written == 0 || errno != EINTR)
-            return; /* an error of stderr cannot be reported */
-    }
+    uv_stderr_put(uv_env_of(e)->log.output, level, line, len);
 }
 
 const char *uv_env_errno_text(int number, char *text, size_t cap)

@@ -21,10 +21,12 @@ struct capture_pool {
         uint64_t id;       /* 0: none */
         uint64_t until_ns;
     } visits[CAPTURE_VISITS];
-    uint32_t visit_next; /* position in the catalog */
+    uint32_t visit_next;        /* position in the catalog */
+    uint32_t undelivered_count; /* databases without `default`, by the last complete sum */
     struct capture_sum {
         uint32_t next, count; /* the same; databases with stored changes before it */
         uint64_t bytes, largest;
+        uint32_t undelivered_count;
     } sum;
     struct cdc_share share;
     uint64_t lowered_ns; /* when its retention_bytes last was */

@@ -92,7 +92,7 @@ void node_capture_on_message(struct node *n, raft_id from, struct slice body)
     const struct cdc_config *config = n->capture.config;
 
     if (body.len < MESSAGE_BYTES || body.data[0] < CDC_MESSAGE_WATERMARK ||
-        body.data[0] > CDC_MESSAGE_MISSING)
+        body.data[0] > CDC_MESSAGE_DELIVERING)
         return;
     const uint64_t id = get_u64(body.data + AT_DATABASE);
     struct catalog_record *record = n->phase == NODE_OPEN ? catalog_find_id(&n->catalog, id) : NULL;

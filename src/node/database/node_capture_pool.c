@@ -6,6 +6,8 @@
  * two, a few databases at a time are *visited*, in turn, so a failing endpoint occupies few places. */
 #include "node_int.h"
 
+#include <rq/node/webhook.h>
+
 enum { STEP_RECORDS = 4096, VISIT_S = 30, PLACES_SHARE = 4 };
 enum { SHARE_MIN_BYTES = 1024, LOWER_INTERVALS = 3 };
 
@@ -96,7 +98,9 @@ static void sum_continue(struct node *n)
     struct capture_sum *sum = &n->databases.capture.sum;
 
     for (uint32_t i = 0; i < STEP_RECORDS && sum->next < n->catalog.count; i++) {
-        const uint64_t bytes = n->catalog.by_id[sum->next++]->database.local.changes_bytes;
+        const struct wire_database *d = &n->catalog.by_id[sum->next++]->database;
+        const uint64_t bytes = d->local.changes_bytes;
+        sum->undelivered_count += d->id != 0 && d->local.delivered_index < d->last_index;
         sum->bytes += bytes;
         sum->count += bytes > 0;
         if (bytes > sum->largest)
@@ -105,6 +109,7 @@ static void sum_continue(struct node *n)
     if (sum->next < n->catalog.count)
         return;
     share_update(n);
+    n->databases.capture.undelivered_count = sum->undelivered_count;
     *sum = (struct capture_sum){0};
 }
 
@@ -189,4 +194,15 @@ void node_capture_pool_check(struct node *n)
     readers_check(n);
     sum_continue(n);
     visits_continue(n);
+}
+
+void node_webhook(const struct node *n, struct node_webhook *out)
+{
+    *out = (struct node_webhook){.configured = n->capture.config && n->capture.config->post};
+    if (!out->configured || n->phase != NODE_OPEN)
+        return;
+    const struct cdc *c = n->default_db->capture.cdc;
+    out->backlog_entries = cdc_backlog(c);
+    out->backlog_databases = n->databases.capture.undelivered_count + (out->backlog_entries > 0);
+    out->failing_ns = cdc_failing_ns(c, &out->cause);
 }

@@ -148,7 +148,7 @@ static void run_member_request(struct incoming_request *s, struct slice body)
     n->counters.served.removals += s->kind == WIRE_REMOVE_REQ;
     n->counters.served.stepdowns += s->kind == WIRE_STEPDOWN_REQ;
     if (rc == 0 && s->kind == WIRE_REMOVE_REQ)
-        rc = member_change_remove(n, o.name, member_request_done, s);
+        rc = member_change_remove(n, o.name, 0, member_request_done, s);
     else if (rc == 0)
         rc = node_transfer(n, o.name, member_request_done, s);
     if (rc)

@@ -96,6 +96,14 @@ static void dispatch_backup(struct request_pending *req, bool leader)
         request_forward(req);
 }
 
+/* Returns true if a follower leaves a linearizable read to the leader, because its own disk hangs. */
+static bool avoids_own_disk(const struct request_pending *req)
+{
+    const bool is_sql = req->args.f.kind == WIRE_QUERY || req->args.f.kind == WIRE_REQUEST;
+
+    return request_stall_disk_hangs(req->node) && is_sql && !req->args.finds;
+}
+
 /* Returns true if this node executes a read of this level itself, instead of forwarding it. */
 static bool answered_here(const struct request_pending *req, bool leader)
 {
@@ -103,7 +111,7 @@ static bool answered_here(const struct request_pending *req, bool leader)
     case WIRE_LEVEL_NONE:
         return true;
     case WIRE_LEVEL_LINEARIZABLE:
-        return leader || !req->args.forwarded;
+        return leader || (!req->args.forwarded && !avoids_own_disk(req));
     case WIRE_LEVEL_WEAK:
     case WIRE_LEVEL_AUTO:
     case WIRE_LEVEL_STRONG:

@@ -9,7 +9,12 @@
  * §4.2.1). */
 #include "node_int.h"
 
-enum { CHANGE_LIMIT_MS = 60 * 1000, CHANGE_RETRY_MS = 20, CHANGES_MAX = 64 };
+enum {
+    CHANGE_LIMIT_MS = 60 * 1000,
+    CHANGE_LEAST_MS = 1000,
+    CHANGE_RETRY_MS = 20,
+    CHANGES_MAX = 64
+};
 enum { REPLY_WAIT_TIMEOUTS = 2 };
 
 static void change_answer(struct node *n, struct member_change *c, int rc, const char *text)
@@ -426,6 +431,14 @@ static void own_address_correct(struct node *n)
         env_log(n->env, "store", "the address of this node is now %s", n->raft_addr);
 }
 
+static struct member_change *expired_find(struct node *n)
+{
+    for (struct list *l = n->membership.changes.next; l != &n->membership.changes; l = l->next)
+        if (env_now_ns(n->env) > LIST_ENTRY(l, struct member_change, link)->deadline_ns)
+            return LIST_ENTRY(l, struct member_change, link);
+    return NULL;
+}
+
 void member_change_progress(struct node *n)
 {
     if (n->view.role != RAFT_LEADER || n->phase != NODE_OPEN || member_copy_is_unchecked(n))
@@ -435,8 +448,9 @@ void member_change_progress(struct node *n)
         return;
     struct member_change *c = LIST_ENTRY(n->membership.changes.next, struct member_change, link);
     raft_view_get(n->replication.raft, &n->view);
-    if (env_now_ns(n->env) > c->deadline_ns)
-        change_answer(n, c, ERR_TIMEOUT, "timed out; the change may still take effect");
+    struct member_change *expired = expired_find(n);
+    if (expired)
+        change_answer(n, expired, ERR_TIMEOUT, "timed out; the change may still take effect");
     else
         change_progress(n, c);
     if (!list_empty(&n->membership.changes))
@@ -526,11 +540,14 @@ void member_change_on_request(struct node *n, peer_conn conn, const struct wire_
         change_answer(n, c, rc, NULL);
 }
 
-int member_change_remove(struct node *n, struct slice name, node_done_fn *done, void *ctx)
+int member_change_remove(struct node *n, struct slice name, uint64_t timeout_ms, node_done_fn *done,
+                         void *ctx)
 {
     struct member_change *c = change_new(n, true, name);
     if (!c)
         return ERR_FULL;
+    if (timeout_ms != 0 && timeout_ms < CHANGE_LIMIT_MS)
+        c->deadline_ns = env_now_ns(n->env) + max_u64(timeout_ms, CHANGE_LEAST_MS) * ENV_MS_NS;
     c->done = done;
     c->ctx = ctx;
     change_queue(n, c);

@@ -48,7 +48,7 @@ static bool reap(struct node *n, const struct raft_peer_view *p)
     n->membership.reap.active = true;
     n->membership.reap.replica = m->replica;
     memcpy(n->membership.reap.name, m->name, sizeof(n->membership.reap.name));
-    int rc = member_change_remove(n, slice_str(n->membership.reap.name), reaped, n);
+    int rc = member_change_remove(n, slice_str(n->membership.reap.name), 0, reaped, n);
     if (rc)
         reaped(n, rc, err_text_of(rc));
     return true;

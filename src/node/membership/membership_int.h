@@ -52,7 +52,9 @@ struct member_change {
 };
 
 void member_change_init(struct node *n);
-int member_change_remove(struct node *n, struct slice name, node_done_fn *done, void *ctx);
+/* timeout_ms: of the client; 0: only the limit of all changes applies. */
+int member_change_remove(struct node *n, struct slice name, uint64_t timeout_ms, node_done_fn *done,
+                         void *ctx);
 void member_change_progress(struct node *n);
 /* On the leader: returns true if the member has replied within the heartbeat timeout. */
 bool member_has_recent_contact(const struct node *n, raft_id id);

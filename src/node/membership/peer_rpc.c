@@ -279,7 +279,7 @@ int node_remove(struct node *n, const struct node_member_request *o, node_done_f
     if (o->name.len == 0 || o->name.len > WIRE_NAME_MAX)
         return ERR_INVALID;
     if (n->view.role == RAFT_LEADER)
-        return member_change_remove(n, o->name, done, ctx);
+        return member_change_remove(n, o->name, o->timeout_ms, done, ctx);
     return rpc_to_leader(n, RPC_REMOVE, o, done, ctx);
 }
 

@@ -64,6 +64,19 @@ static void log_no_space(struct node *n)
     env_timer_arm(&l->retry, LOG_RETRY_MS * ENV_MS_NS);
 }
 
+/* The hard state is overwritten in place, so it is saved even on a full disk. An election may need
+ * the vote of this node, which must not wait for the entries. */
+static void hard_state_report(struct node *n, uint64_t seq)
+{
+    struct raft_in in = {.kind = RAFT_IN_STORED, .without_entries = true, .u.stored_seq = seq};
+
+    if (!n->replication.raft)
+        return;
+    message_send_release_votes(n, seq);
+    const int rc = raft_driver_step(n, &in);
+    ASSERT(rc == 0);
+}
+
 uint64_t log_writer_replicated_index(const struct node *n)
 {
     uint64_t index = n->view.last_index;
@@ -104,6 +117,7 @@ static void log_done(struct env_job *job)
     l->run_count = 0;
     if (l->rc == ERR_NOSPC) {
         log_no_space(n);
+        hard_state_report(n, l->run_seq);
         n->events->job_ended(n);
         return;
     }
@@ -225,6 +239,8 @@ void log_writer_start_next(struct node *n)
 {
     struct log_writer *l = &n->replication.log;
 
+    if (l->hard_pending) /* it needs no space */
+        env_timer_disarm(&l->retry);
     bool has_work = l->hard_pending || l->range_pending || l->reset_pending || l->compact_pending;
     if (n->phase != NODE_OPEN || l->busy || !has_work || env_timer_armed(&l->retry) ||
         n->view.defers)

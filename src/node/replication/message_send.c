@@ -198,11 +198,18 @@ void message_send_fini(struct node *n)
 
 /* ---- messages that depend on durable state --------------------------------------------------- */
 
+/* While the disk hangs, each heartbeat can add a reply. Raft tolerates the loss of the oldest. */
+enum { DEFERRED_MAX = 4096 };
+
 void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t seq)
 {
     struct replication_module *r = &n->replication;
 
     ASSERT(seq >= r->log.seq_stored);
+    if (r->deferred_count == DEFERRED_MAX) {
+        r->deferred_head = (r->deferred_head + 1) % r->deferred_cap;
+        r->deferred_count--;
+    }
     if (r->deferred_count == r->deferred_cap) {
         uint32_t cap = r->deferred_cap ? r->deferred_cap * 2 : 64;
         struct deferred_message *grown = mem_must_alloc(cap * sizeof(*grown));
@@ -237,4 +244,22 @@ void message_send_release_deferred(struct node *n)
         if (m.term >= n->view.hard.term)
             message_send(n, &m);
     }
+}
+
+void message_send_release_votes(struct node *n, uint64_t seq)
+{
+    struct replication_module *r = &n->replication;
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < r->deferred_count; i++) {
+        const struct deferred_message h = r->deferred[(r->deferred_head + i) % r->deferred_cap];
+        const bool is_of_vote = h.msg.kind == RAFT_MSG_VOTE_REQ ||
+                                h.msg.kind == RAFT_MSG_VOTE_RES ||
+                                h.msg.kind == RAFT_MSG_PREVOTE_RES;
+        if (!is_of_vote || h.seq > seq)
+            r->deferred[(r->deferred_head + kept++) % r->deferred_cap] = h;
+        else if (h.msg.term >= n->view.hard.term)
+            message_send(n, &h.msg);
+    }
+    r->deferred_count = kept;
 }

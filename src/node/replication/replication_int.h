@@ -257,6 +257,8 @@ void message_send(struct node *n, const struct raft_msg *m);
 void message_send_after_sync(struct node *n, const struct raft_msg *m, uint64_t seq);
 /* Sends the messages whose state is durable now, and drops those of earlier terms. */
 void message_send_release_deferred(struct node *n);
+/* Sends the deferred messages about votes up to this output of Raft, whose hard state is durable. */
+void message_send_release_votes(struct node *n, uint64_t seq);
 
 /* ---- sqlite_build.c -------------------------------------------------------------------------- */
 

@@ -222,7 +222,8 @@ void request_pending_set_timeout(struct request_pending *req, uint64_t at_ns);
 /* Sets the state WRITE_QUEUED and its timeout. */
 void request_pending_wait_for_writer(struct request_pending *req);
 /* The client's timeout does not limit the execution of SQL (http-api.md §2.3). A forwarded read
- * still ends when the other node has stopped waiting. */
+ * still ends when the other node has stopped waiting, and request_stall.c ends any request that
+ * cannot make progress. */
 void request_pending_clear_timeout(struct request_pending *req);
 /* Computes the phases of a request that went through the log, until applied_ns. */
 void request_pending_phases(const struct request_pending *req, uint64_t applied_ns,
@@ -279,6 +280,20 @@ void request_retry_leaderless(struct request_pending *req);
 void request_retry_now(struct node *n);
 void request_retry_end_of_turn(struct node *n);
 
+/* ---- request_stall.c ------------------------------------------------------------------------- */
+
+struct request_stall {
+    struct env_timer timer;       /* armed while there are requests, or something stalls */
+    uint64_t disk_ns, commit_ns;  /* time without progress at the last check */
+    uint64_t term, awaited_index; /* the first entry that this leader had not committed then … */
+    uint64_t awaited_ns;          /* … and when it was first seen */
+};
+void request_stall_init(struct node *n);
+bool request_stall_disk_hangs(const struct node *n);
+/* For a request whose entry the writer does not limit. Returns true if it has failed, because
+ * commits have stalled for so long that the log must not grow any further. */
+bool request_stall_refuse(struct request_pending *req);
+
 /* ---- request_pages.c ------------------------------------------------------------------------- */
 
 enum { LEASE_CHECK_MS = 10 * 1000 }; /* lease_expiry.c */
@@ -317,6 +332,7 @@ struct request_module {
     struct env_turn turn;            /* request_route_end_of_turn */
     struct list due;                 /* the databases that have work at the end of this turn */
     struct env_timer retry_timer;
+    struct request_stall stall;
     bool retry_now;              /* all of `retrying` are due at the end of this turn */
     uint64_t resigned_term;      /* the last one whose leader is known to have given up */
     uint64_t successor_until_ns; /* requests wait for the next leader until then */

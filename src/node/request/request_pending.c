@@ -3,6 +3,8 @@
  * pointer. */
 #include "node_int.h"
 
+#include <rq/env_watch.h>
+
 enum {
     TABLE_FIRST_CAP = 256,
     OUT_KEEP_BYTES = 256, /* a free slot keeps so much memory for the next result */
@@ -346,6 +348,8 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     req->until_ns = req->submitted_ns + req->args.f.timeout_ms * ENV_MS_NS;
     env_timer_init(&req->timer, n->env, timed_out, req);
     env_timer_arm_at(&req->timer, req->until_ns);
+    if (!env_timer_armed(&n->request.stall.timer) && n->phase == NODE_OPEN)
+        env_timer_arm(&n->request.stall.timer, ENV_STALL_CHECK_MS * ENV_MS_NS);
     t->live_count++;
     t->live_bytes += payload->len;
     req->state = REQUEST_SUBMITTED;

@@ -186,6 +186,8 @@ void request_database_change(struct request_pending *req)
     const char *refusal = disk_reserve_refusal(n, req);
 
     ASSERT(n->view.role == RAFT_LEADER && !n->write.proposer && !n->write.change);
+    if (request_stall_refuse(req))
+        return;
     if (n->replication.log.full || refusal) {
         request_pending_fail(req, ERR_NOSPC, refusal);
     } else {

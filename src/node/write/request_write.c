@@ -72,6 +72,8 @@ void request_write_queue(struct request_pending *req, struct list *queue)
 
     ASSERT(!req->sink && !req->reader);
     ASSERT(d->node->view.role == RAFT_LEADER && !req->in_lane);
+    if (is_strong_read(req) && request_stall_refuse(req))
+        return;
     if (!database_access_allows(d, USE_PROPOSE)) {
         request_pending_fail(req, ERR_NOT_READY, d->write_refusal);
     } else if (refusal) {

@@ -91,6 +91,8 @@ void cdc_update(struct cdc *c, uint64_t applied_index, bool leader)
     c->leader = leader;
     if (!c->config->post)
         return;
+    if (!leader)
+        c->common->failure.first_ns = 0;
     if (!c->owner.is_pooled) /* one line for the node */
         env_log(c->env, CDC_LOG, "leadership changed, this node (ID:%s) %s CDC transmission",
                 c->owner.name, leader ? "now leader, starting" : "no longer leader, pausing");
@@ -175,9 +177,32 @@ void cdc_counters_get(const struct cdc *c, struct cdc_counters *out)
     out->file_bytes = c->file_bytes;
 }
 
+uint64_t cdc_backlog(const struct cdc *c)
+{
+    const bool has_next = c->config->post && c->feed.last_group > c->watermark;
+
+    return has_next ? c->feed.last_group - c->watermark : 0;
+}
+
+uint64_t cdc_failing_ns(const struct cdc *c, const char **cause)
+{
+    enum { RECENT_S = 60 }; /* a skipped envelope or a dropped database has no further attempt */
+    const struct cdc_common *common = c->common;
+    const struct cdc_failure *f = &common->failure;
+    const uint64_t now_ns = env_now_ns(c->env);
+    const uint64_t pause_ns = max_u64(c->config->backoff_min_ns, c->config->backoff_max_ns);
+
+    *cause = f->why.text;
+    if (f->first_ns && (common->posting || now_ns - f->last_ns < pause_ns + RECENT_S * ENV_S_NS))
+        return now_ns - f->first_ns;
+    *cause = "only a voter that does not reply can have the next changes";
+    if (common->blocked_ns && (now_ns - common->blocked_ns) / 2 < c->config->watermark_interval_ns)
+        return common->blocked_for_ns;
+    return 0;
+}
+
 void cdc_status(const struct cdc *c, struct buf *out)
 {
-    bool has_next = c->config->post && c->feed.last_group > c->watermark;
     struct json_writer w;
 
     json_writer_init(&w, out, false, 0);
@@ -185,8 +210,8 @@ void cdc_status(const struct cdc *c, struct buf *out)
     json_put_text(&w, "dir", c->store.dir);
     json_key_str(&w, "fifo");
     json_object_begin(&w);
-    json_put_bool(&w, "has_next", has_next);
-    json_put_u64(&w, "length", has_next ? c->feed.last_group - c->watermark : 0);
+    json_put_bool(&w, "has_next", cdc_backlog(c) > 0);
+    json_put_u64(&w, "length", cdc_backlog(c));
     json_object_end(&w);
     json_put_u64(&w, "highwater_mark", c->watermark);
     json_put_bool(&w, "is_leader", c->leader);

@@ -10,6 +10,7 @@
 
 #include <rq/cdc/space.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/mem.h>
 
 #define CDC_LOG "cdc-service"
@@ -107,6 +108,7 @@ struct cdc_sender {
      * missing_until. */
     uint64_t missing_until, lacking[CDC_VOTERS_MAX];
     uint32_t lacking_count;
+    uint64_t missing_ns; /* start of that state */
     uint64_t logged_until;
 
     /* The envelope and its job. */

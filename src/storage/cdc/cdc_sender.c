@@ -3,7 +3,7 @@
  *
  *   IDLE ─► READING ─► (DELAYING ─► READING) ─► POSTING ⇄ BACKOFF ─► the watermark advances ─► IDLE
  *              └─► MISSING ─► another voter advances the watermark ─► IDLE
- *                     └─► no voter has the groups ─► POSTING a GAP event
+ *                     └─► no voter that replies has the groups ─► POSTING a GAP event
  *
  * Every envelope starts directly after a watermark, and a watermark only advances over delivered
  * groups. So the first copies of the groups arrive in order, also if two nodes send at the same
@@ -14,6 +14,9 @@
 
 /* Beyond this sum, a pooled database reads a large chunk again later. */
 enum { HELD_BYTES = 16 * 1024 * 1024, SMALL_BYTES = 16 * 1024 };
+/* In watermark intervals: the time for a reply before the next voter is asked too; and the least wait
+ * before a GAP event, so that a silent voter that has just returned can open its database. */
+enum { REPLY_INTERVALS = 3, LAST_CHANCE_INTERVALS = 10 };
 
 static void send_to(struct cdc *c, uint64_t to, enum cdc_message_kind kind, uint64_t until)
 {
@@ -140,6 +143,20 @@ static void proceed(struct cdc *c)
     }
 }
 
+static void failure_note(struct cdc *c, bool failed)
+{
+    struct cdc_failure *f = &c->common->failure;
+
+    if (!failed) {
+        f->first_ns = 0;
+        return;
+    }
+    f->last_ns = env_now_ns(c->env);
+    f->why = c->sender.why;
+    if (f->first_ns == 0)
+        f->first_ns = f->last_ns;
+}
+
 static void post_done(struct env_job *job)
 {
     struct cdc *c = LIST_ENTRY(job, struct cdc, sender.job);
@@ -148,6 +165,7 @@ static void post_done(struct env_job *job)
 
     ASSERT(s->state == CDC_SENDER_POSTING);
     c->common->posting = false;
+    failure_note(c, failed);
     struct list *next = list_pop_front(&c->common->queued);
     if (next)
         post_start(LIST_ENTRY(next, struct cdc, sender.link));
@@ -207,15 +225,57 @@ static bool is_lacking(const struct cdc_sender *s, uint64_t id)
     return false;
 }
 
-/* Asks one voter to deliver the missing groups. They are lost only if every voter has replied that
- * it lacks them. */
+/* Returns the record of the voter, or else the one that was asked least recently. */
+static struct cdc_silent_voter *silent_find(struct cdc_common *common, uint64_t id)
+{
+    struct cdc_silent_voter *oldest = common->silent;
+
+    for (struct cdc_silent_voter *v = common->silent; v < common->silent + CDC_VOTERS_MAX; v++) {
+        if (v->id == id)
+            return v;
+        if (v->asked_ns < oldest->asked_ns)
+            oldest = v;
+    }
+    return oldest;
+}
+
+/* Notes a request, and returns how long the voter has been asked without a reply. */
+static uint64_t silent_on_asked(struct cdc *c, uint64_t id)
+{
+    struct cdc_silent_voter *v = silent_find(c->common, id);
+    const uint64_t now_ns = env_now_ns(c->env), step_ns = 2 * c->config->watermark_interval_ns;
+
+    if (v->id != id || now_ns - v->asked_ns > c->config->voter_timeout_ns + step_ns)
+        *v = (struct cdc_silent_voter){.id = id, .asked_ns = now_ns};
+    v->silent_ns += min_u64(now_ns - v->asked_ns, step_ns);
+    v->asked_ns = now_ns;
+    return v->silent_ns;
+}
+
+static void silent_on_reply(struct cdc *c, uint64_t id)
+{
+    struct cdc_silent_voter *v = silent_find(c->common, id);
+
+    if (v->id == id)
+        *v = (struct cdc_silent_voter){0};
+}
+
+static bool has_waited_enough(const struct cdc *c, uint64_t silent_ns)
+{
+    const uint64_t own_ns = env_now_ns(c->env) - c->sender.missing_ns;
+
+    return c->config->voter_timeout_ns && silent_ns >= c->config->voter_timeout_ns &&
+           own_ns / LAST_CHANCE_INTERVALS >= c->config->watermark_interval_ns;
+}
+
+/* Asks the voters to deliver the missing groups, up to the first one that is not silent. The groups
+ * are lost if every voter lacks them, or has been silent for voter_timeout_ns. */
 static void missing_ask(struct cdc *c)
 {
     struct cdc_sender *s = &c->sender;
     const struct cdc_message m = {CDC_MESSAGE_DELIVER, c->watermark, s->missing_until};
     unsigned long long first = c->watermark + 1, last = s->missing_until;
-    uint64_t ids[CDC_VOTERS_MAX];
-    bool unreachable = false;
+    uint64_t ids[CDC_VOTERS_MAX], least_silent_ns = UINT64_MAX;
 
     ASSERT(s->state == CDC_SENDER_MISSING);
     ASSERT(c->leader);
@@ -223,22 +283,29 @@ static void missing_ask(struct cdc *c)
     for (uint32_t i = c->owner.voters(c->owner.ctx, ids); i > 0; i--) {
         if (is_lacking(s, ids[i - 1]))
             continue;
-        int rc = c->owner.send(c->owner.ctx, ids[i - 1], &m);
-        if (rc == 0)
+        const int rc = c->owner.send(c->owner.ctx, ids[i - 1], &m);
+        if (rc == ERR_VERSION)
+            continue;
+        const uint64_t silent_ns = silent_on_asked(c, ids[i - 1]);
+        if (rc == 0 && silent_ns / REPLY_INTERVALS < c->config->watermark_interval_ns)
             return;
-        unreachable |= rc != ERR_VERSION;
+        least_silent_ns = min_u64(least_silent_ns, silent_ns);
     }
-    if (unreachable) {
+    const bool has_silent_voter = least_silent_ns != UINT64_MAX;
+    if (has_silent_voter && !has_waited_enough(c, least_silent_ns)) {
         if (s->logged_until != last)
             env_warn(c->env, CDC_LOG,
                      "delivery waits: only an unreachable voter can have the changes of entries "
-                     "%llu to %llu; start it or remove it",
+                     "%llu to %llu; start it within voter_timeout, or remove it",
                      first, last);
         s->logged_until = last;
+        c->common->blocked_ns = env_now_ns(c->env);
+        c->common->blocked_for_ns = least_silent_ns;
         return;
     }
     env_warn(c->env, CDC_LOG,
-             "no voter has the changes of entries %llu to %llu: sending a GAP event", first, last);
+             "no voter has the changes of entries %llu to %llu%s: sending a GAP event", first, last,
+             has_silent_voter ? ", except perhaps one that does not reply" : "");
     c->common->counters.gaps++;
     (void)buf_printf(&s->lines,
                      "{\"index\":%llu,\"events\":[{\"op\":\"GAP\",\"error\":\"the changes of "
@@ -272,6 +339,7 @@ static void read_done(struct cdc_reader *r, const struct cdc_chunk *chunk)
         s->state = CDC_SENDER_MISSING;
         s->missing_until = chunk->through;
         s->lacking_count = 0;
+        s->missing_ns = env_now_ns(c->env);
         missing_ask(c);
     } else {
         s->state = CDC_SENDER_IDLE;
@@ -298,7 +366,11 @@ void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m)
 
     if (c->phase != CDC_RUNNING)
         return;
+    if (m->kind >= CDC_MESSAGE_MISSING || m->watermark > c->watermark)
+        silent_on_reply(c, from);
     if (m->watermark > c->watermark) {
+        if (s->state == CDC_SENDER_BACKOFF) /* another voter has delivered the envelope */
+            failure_note(c, false);
         c->watermark = m->watermark;
         cdc_sender_restart(c);
     } else if (m->watermark < c->watermark) {
@@ -309,6 +381,8 @@ void cdc_receive(struct cdc *c, uint64_t from, const struct cdc_message *m)
         s->asked_until = m->until;
         if (s->state == CDC_SENDER_IDLE)
             read_start(c);
+        else if (s->state != CDC_SENDER_READING && s->state != CDC_SENDER_MISSING)
+            send_to(c, from, CDC_MESSAGE_DELIVERING, m->until);
     } else if (m->kind == CDC_MESSAGE_MISSING && s->state == CDC_SENDER_MISSING &&
                m->watermark == c->watermark && m->until > c->watermark && !is_lacking(s, from) &&
                s->lacking_count < CDC_VOTERS_MAX) {

@@ -4,6 +4,7 @@
 #include <rq/node/health.h>
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
+#include <rq/node/webhook.h>
 #include <rq/node/writers.h>
 
 struct fake fake;
@@ -59,7 +60,7 @@ static void f_turn_cancel(struct env_turn *t)
 static void f_job_submit(struct env *e, enum env_lane lane, struct env_job *j)
 {
     (void)e;
-    assert_int_equal(lane, ENV_LANE_READ);
+    assert_int_equal(lane, ENV_LANE_DATABASES);
     assert_null(fake.job);
     fake.job = j;
 }
@@ -364,6 +365,12 @@ bool node_health_cannot_read(const struct node *n, struct err_text *why)
 {
     return node_health_is_unready(n, why);
 }
+void node_webhook(const struct node *n, struct node_webhook *out)
+{
+    (void)n;
+    *out = (struct node_webhook){.configured = false};
+}
+
 bool node_clock_difference(const struct node *n, raft_id member, int64_t *ahead_ns)
 {
     (void)n;

@@ -45,7 +45,7 @@ static void w_timer_disarm(struct env_timer *t)
 static void w_job_submit(struct env *e, enum env_lane lane, struct env_job *j)
 {
     (void)e;
-    assert_int_equal(lane, ENV_LANE_READ);
+    assert_int_equal(lane, ENV_LANE_DATABASES);
     assert_null(submitted); /* one at a time */
     submitted = j;
 }

@@ -6,6 +6,7 @@
  * rowids 1, 2, 3, … Rows that are rolled back contain "undone". */
 #include "node_client.h"
 
+#include <rq/node/webhook.h>
 #include <rq/util/text.h>
 
 enum { SEEDS = 2, ROUNDS = 10, ROWS_MAX = 4096, CALLS = 400 };
@@ -283,6 +284,44 @@ static void test_changes_that_no_voter_has_are_reported(void **state)
     assert_true(k.gaps > 0);
 }
 
+static void webhook_get(struct env *e, void *out)
+{
+    node_webhook(servers[host_index(host_of_env(e))]->node, out);
+}
+
+/* Only c has the changes. */
+static void test_a_lost_voter_delays_the_delivery_for_a_limited_time(void **state)
+{
+    struct node_webhook w;
+
+    (void)state;
+    begin(1);
+    k.fail_percent = 100;
+    for (int i = 0; i < 2; i++) {
+        k.configs[i].queue_bytes = k.configs[i].retention_bytes;
+        k.configs[i].voter_timeout_ns = 5 * ENV_S_NS;
+    }
+    write_some(120);
+    leadership_transfer(&t.a, &t.b); /* a still has the first envelope in memory */
+    run_ms(10 * 1000);
+    assert_false(was_logged("GAP event")); /* c replies, and only the endpoint fails */
+    assert_true(host_call(t.c.host, webhook_get, &w));
+    assert_true(w.failing_ns > 5 * ENV_S_NS);
+    assert_string_equal(w.cause, "503");
+
+    host_crash(t.c.host, HOST_CRASH_PROCESS);
+    k.fail_percent = 0;
+    run_ms(4000);
+    assert_true(host_call(t.b.host, webhook_get, &w));
+    assert_true(w.backlog_entries > 0 && w.backlog_databases == 1 && w.failing_ns > 3 * ENV_S_NS);
+    k.gap_allowed = true;
+    run_ms(10 * 1000);
+    assert_true(k.gaps > 0 && k.rows > 0);
+    assert_true(host_call(t.b.host, webhook_get, &w));
+    assert_true(w.backlog_entries == 0 && w.backlog_databases == 0 && w.failing_ns == 0);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -290,6 +329,7 @@ int main(void)
         cmocka_unit_test(test_changes_before_a_snapshot_survive_a_power_failure),
         cmocka_unit_test(test_another_voter_delivers_what_a_snapshot_skipped),
         cmocka_unit_test(test_changes_that_no_voter_has_are_reported),
+        cmocka_unit_test(test_a_lost_voter_delays_the_delivery_for_a_limited_time),
     };
     return db_library_reports_rows() ? cmocka_run_group_tests(tests, NULL, NULL) : 0;
 }

@@ -77,7 +77,7 @@ static void change_done(void *ctx, int rc, const char *why)
 static void remove_c_now(struct env *e, void *ctx)
 {
     (void)e;
-    assert_int_equal(member_change_remove(t.a.node, slice_str("c"), change_done, ctx), 0);
+    assert_int_equal(member_change_remove(t.a.node, slice_str("c"), 0, change_done, ctx), 0);
 }
 
 static void snapshot_request_now(struct env *e, void *ctx)
