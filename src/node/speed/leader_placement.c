@@ -33,6 +33,22 @@ static void field_get(const struct node *n, struct leader_field *f)
     }
 }
 
+/* A follower reads few pages, so its disk can look fast until it leads. If the successor is about as
+ * slow as its predecessor, the disks are alike, and a further change would gain nothing. */
+static void slow_files_compare(struct node *n, struct leader_field *f)
+{
+    struct slow_files *first = &n->speed.placement.slow_files;
+    const uint32_t ms = f->leader.files.least_ms;
+
+    if (ms < NODE_SLOW_DISK_MS || ms > f->stall_ms)
+        return;
+    if (node_now_ms(n) >= first->valid_until_ms || first->leader == n->view.leader)
+        *first = (struct slow_files){.leader = n->view.leader, .took_ms = ms};
+    else if (ms / SPEED_FACTOR < first->took_ms)
+        f->leader.files.least_ms = 0;
+    first->valid_until_ms = node_now_ms(n) + REST_MAX_MS;
+}
+
 static void reason_describe(enum leader_reason reason, const struct wire_speed *leader,
                             const struct wire_speed *c, struct err_text *out)
 {
@@ -146,6 +162,7 @@ void leader_placement_check(struct node *n)
     if (n->view.leader == 0 || !n->view.am_voter || n->speed.report.term != n->view.hard.term)
         return;
     field_get(n, &f);
+    slow_files_compare(n, &f);
     if (n->view.role == RAFT_LEADER)
         leader_check(n, &f);
     else

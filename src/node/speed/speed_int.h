@@ -119,9 +119,14 @@ struct leader_placement {
         uint64_t since_ms;
         uint64_t next_ms, pause_ms;
     } attempts;
-    uint64_t lost_ms; /* when this node last lost leadership */
-    uint64_t rest_ms; /* for this long after that, it does not claim leadership; 0: never lost */
-    bool was_slow;    /* at that time */
+    uint64_t lost_ms;   /* when this node last lost leadership */
+    uint64_t rest_ms;   /* for this long after that, it does not claim leadership; 0: never lost */
+    bool was_slow;      /* at that time */
+    struct slow_files { /* the first of the recent leaders with slow database files */
+        raft_id leader;
+        uint32_t took_ms;
+        uint64_t valid_until_ms;
+    } slow_files;
 };
 
 /* May start a transfer or an election, so it must not run within a step of Raft. */

@@ -12,6 +12,7 @@ enum {
     REPORT_LIFE_MS = 4 * SPEED_INTERVAL_MS,
     ASK_AGAIN_MS = 5000, /* the member may have had no room for its reply */
     PADDING_BYTES_MAX = 1024 * 1024,
+    LEADER_PADDING_BYTES_MAX = 256 * 1024,
 };
 
 static const struct speed_member *member_find(const struct node *n, raft_id id)
@@ -180,6 +181,20 @@ static uint64_t trial_bytes(const struct node *n, const struct speed_member *to)
     return 1 + leader->interval_bytes * (node_conf(n)->count - 1);
 }
 
+/* Writes that one follower forwards wait only on its own link to the leader, even if all links of the
+ * leader are as narrow. So the other followers then pad their requests to the leader. */
+static uint64_t leader_padding_bytes(const struct node *n, const struct speed_member *to)
+{
+    if (to->id != n->view.leader || !n->view.am_voter || to->waiting_ns)
+        return 0;
+    for (uint32_t i = 0; i < RAFT_NODES_MAX; i++) {
+        const struct wire_speed *s = node_speed(n, n->speed.members[i].id);
+        if (s && s->leader_link_ms >= SPEED_INTERVAL_MS)
+            return min_u64(to->interval_bytes / 3, LEADER_PADDING_BYTES_MAX);
+    }
+    return 0;
+}
+
 static void request_send(struct node *n, struct speed_member *m)
 {
     const uint64_t now_ns = env_now_ns(n->env);
@@ -188,7 +203,8 @@ static void request_send(struct node *n, struct speed_member *m)
         return;
     const uint64_t bytes = m->waiting_ns ? 0 : trial_bytes(n, m);
     const struct wire_speed_message request = {
-        .asked_ns = now_ns, .padding_bytes = (uint32_t)min_u64(bytes, PADDING_BYTES_MAX)};
+        .asked_ns = now_ns,
+        .padding_bytes = (uint32_t)min_u64(bytes + leader_padding_bytes(n, m), PADDING_BYTES_MAX)};
     if (!report_send(n, m->conn, request))
         return;
     m->asked_ns = now_ns;
