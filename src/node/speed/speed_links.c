@@ -50,7 +50,7 @@ const struct wire_speed *node_speed(const struct node *n, raft_id member)
 /* A member that sends nothing may be frozen, which says nothing about the link. */
 static bool is_heard(const struct node *n, const struct speed_member *m)
 {
-    return m && m->conn && node_now_ms(n) - m->heard_ms < (SPEED_SAMPLES - 1) * SPEED_INTERVAL_MS;
+    return m && node_now_ms(n) - m->heard_ms < (SPEED_SAMPLES - 1) * SPEED_INTERVAL_MS;
 }
 
 uint32_t node_speed_link_ms(const struct node *n, raft_id member)
@@ -90,15 +90,20 @@ static void member_end_interval(struct node *n, struct speed_member *m)
     const peer_conn conn = peer_conn_of(n->peers, m->id);
 
     traffic_update(n, m);
+    /* On a congested link the connection of the requests times out, while bytes still arrive on the
+     * other one. So the wait for a reply continues, and the next connection repeats the request. */
     if (conn != m->conn) {
         m->conn = conn;
-        m->waiting_ns = m->round_trip_ns = 0;
+        m->asked_ns = m->round_trip_ns = m->trial_bytes = 0;
     }
+    if (!conn && !is_heard(n, m))
+        m->waiting_ns = 0;
     const uint64_t ns = max_u64(m->round_trip_ns, m->waiting_ns ? now_ns - m->waiting_ns : 0);
     if (!is_heard(n, m))
         m->round_trips.count = 0;
     else if (ns > 0)
         speed_samples_add(&m->round_trips, now_ms, ns, 0);
+    speed_samples_expire(&m->round_trips, now_ms);
     speed_samples_expire(&m->trials, now_ms);
 }
 
@@ -199,7 +204,7 @@ static void request_send(struct node *n, struct speed_member *m)
 {
     const uint64_t now_ns = env_now_ns(n->env);
 
-    if (m->waiting_ns && now_ns - m->asked_ns < ASK_AGAIN_MS * ENV_MS_NS)
+    if (m->waiting_ns && m->asked_ns && now_ns - m->asked_ns < ASK_AGAIN_MS * ENV_MS_NS)
         return;
     const uint64_t bytes = m->waiting_ns ? 0 : trial_bytes(n, m);
     const struct wire_speed_message request = {
