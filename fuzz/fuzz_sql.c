@@ -1,9 +1,9 @@
 /* fuzz_sql.c — compares the SQL classifier with SQLite: where a statement ends, whether it is
  * empty, and whether it is an EXPLAIN. SQLite prepares each statement until one fails, and runs
- * none. */
+ * none. Also checks that a normalized text has no values. */
 #include "fuzz_int.h"
 
-#include <rq/sql.h>
+#include <rq/sql/normalize.h>
 #include <rq/util/assert.h>
 #include <sqlite3.h>
 
@@ -72,12 +72,36 @@ static void check_tokens(struct slice text)
     }
 }
 
+/* The result must not depend on what the strings contain. */
+static void check_normalized(struct slice text)
+{
+    static uint8_t changed[4 * SQL_NORMALIZED_BYTES];
+    struct sql_tokens tokens = {.input = text};
+    struct sql_normalized a, b;
+
+    sql_normalize(text, NULL, &a);
+    sql_normalize(text, &(struct sql_names){0}, &a);
+    ASSERT(a.len <= sizeof(a.text));
+    if (text.len == 0 || text.len > sizeof(changed))
+        return;
+    memcpy(changed, text.data, text.len);
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END;) {
+        const size_t head = t.text.data[0] == '\'' ? 1 : 2; /* x'…' */
+        if (t.kind == SQL_TOKEN_STRING)
+            memset(changed + (t.text.data - text.data) + head, '7', t.text.len - head - 1);
+    }
+    sql_normalize(slice_of(changed, text.len), &(struct sql_names){0}, &b);
+    ASSERT(a.id == b.id);
+    ASSERT(slice_equal(slice_of(a.text, a.len), slice_of(b.text, b.len)));
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct slice text = slice_of(data, size);
     struct sql_pragma pragma;
 
     check_tokens(text);
+    check_normalized(text);
     (void)sql_classify_all(text);
     (void)sql_pragma_parse(text, &pragma);
     compare_with_sqlite(up_to_nul(text));

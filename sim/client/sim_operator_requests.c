@@ -45,6 +45,8 @@ static const struct sim_operator_request operations[] = {
      .expected = {{200, "[+]store ok\n[+]sync ok\n[+]db ok"}}, .check = SIM_CHECK_READY,
      .needs_quiet = true},
     GET("/readyz?noleader", 200, "[+]node ok"),
+    GET("/db/statements?all&limit=3&timeout=500ms", 200,
+        "{\"statements\":\"*\",\"omitted_calls\":\"*\",\"unanswered\":\"*\"}"),
     {"GET", "/db/running", NULL, NULL,
      .expected = {{200, "{\"requests\":\"*\",\"?transactions\":\"*\"}"}},
      .check = SIM_CHECK_RUNNING},

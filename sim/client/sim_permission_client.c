@@ -55,6 +55,8 @@ static const struct endpoint {
     {"GET", "/metrics", AUTH_STATUS, 0, "", NULL},
     {"GET", "/debug/vars", AUTH_STATUS, 0, "", NULL},
     {"GET", "/licenses", AUTH_STATUS, 0, "", NULL},
+    {"GET", "/db/statements", AUTH_STATUS | AUTH_QUERY, 0, "", ""},
+    {"DELETE", "/db/statements", AUTH_STATUS | AUTH_QUERY | AUTH_EXECUTE, 0, "", ""},
     {"GET", "/db/history", AUTH_BACKUP, 0, "", ""},
     {"GET", "/db/running", AUTH_STATUS | AUTH_QUERY, 0, "", ""},
     {"DELETE", "/db/running/0", AUTH_STATUS | AUTH_QUERY | AUTH_EXECUTE, 0, "", ""},

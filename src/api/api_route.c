@@ -2,6 +2,7 @@
  * §1.5). Called through struct api's dispatch pointer. */
 #include "api_databases.h"
 #include "api_health.h"
+#include "api_statements.h"
 #include <rq/node/identity.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
@@ -82,6 +83,8 @@ static const struct api_route route_table[] = {
      api_hrana_v1_execute},
     {"/v1/batch", DATABASE, false, true, POST, PERMS_OF_LIBSQL, API_COUNT_REQUESTS,
      api_hrana_v1_batch},
+    {"/db/statements", DATABASE, false, true, GET | DELETE, AUTH_RUNNING | AUTH_QUERY,
+     API_COUNT_NONE, api_statements},
     {"/db/running", DATABASE, false, true, GET, AUTH_RUNNING | AUTH_QUERY, API_COUNT_NONE,
      api_running},
     {"/db/running/", DATABASE, true, true, DELETE, AUTH_RUNNING | AUTH_QUERY | AUTH_EXECUTE,

@@ -27,7 +27,7 @@ static const struct help help_table[] = {
     {"log-format", "text, or json: one object on each line"},
     {"log-timezone",
      "UTC, local or a name like Europe/Berlin; unset: UTC, without an offset in text lines"},
-    {"log-slow", "log the SQL of requests that compute for longer than this; 0: off"},
+    {"log-slow", "log requests that compute or wait for the writer this long; 0: off"},
 
     {NULL, "HTTP API"},
     {"http-addr", "address the HTTP API listens on"},

@@ -131,6 +131,7 @@ static void init_state(struct node *n)
     read_index_init(n);
     request_retry_init(n);
     request_stall_init(n);
+    statement_tables_init(&n->request.statements, n->config.db.memory_bytes);
     list_init(&n->membership.address_checks);
     list_init(&n->membership.rpcs);
     list_init(&n->forward.http.running);
@@ -206,6 +207,7 @@ void node_destroy(struct node *n)
     message_send_fini(n);
     forwarded_reply_fini(n);
     database_free(n->default_db);
+    statement_tables_fini(&n->request.statements);
     database_pool_fini(n);
     log_writer_fini(n);
     entry_cache_fini(&n->replication.cache);

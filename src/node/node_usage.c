@@ -127,6 +127,8 @@ void node_usage(const struct node *n, limit_usage_fn *visit, void *ctx)
     requests_usage(n, visit, ctx);
     cache_usage(n, visit, ctx);
     concurrent_usage(n, visit, ctx);
+    statement_tables_usage(&n->request.statements, visit, ctx);
+    visit(ctx, "tables of statements", n->request.statements.count, n->catalog.count);
     EACH_DATABASE (n, d) {
         writer_usage(d, visit, ctx);
         wal_usage(d, visit, ctx);

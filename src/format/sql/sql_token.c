@@ -36,7 +36,7 @@ static bool is_hex(uint8_t c)
 
 static bool is_word_start(uint8_t c)
 {
-    return (slice_byte_lower(c) >= 'a' && slice_byte_lower(c) <= 'z') || c == '_' || c >= 0x80;
+    return ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || c == '_' || c >= 0x80;
 }
 
 static bool is_word(uint8_t c)
@@ -69,6 +69,8 @@ static size_t space_len(struct slice s)
     uint8_t c = byte_at(s, 0);
     size_t i = 1;
 
+    if (c > '/' && c != 0xEF) /* most tokens */
+        return 0;
     if (c == '-' && byte_at(s, 1) == '-')
         return line_comment_len(s);
     if (c == '/' && byte_at(s, 1) == '*' && byte_at(s, 2) != 0)
@@ -187,23 +189,32 @@ static size_t named_variable_len(struct slice s, enum sql_token_kind *kind)
 /* Returns the length of the longest operator at the start of s; 0: none. */
 static size_t punct_len(struct slice s)
 {
-    static const char *const table[] = {
-        "->>", "->", "==", "<=", "<>", "<<", ">=", ">>", "!=", "||", "=", "<", ">",
-        "|",   "(",  ")",  ",",  ".",  "+",  "-",  "*",  "/",  "%",  "&", "~"};
-    for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
-        if ((uint8_t)table[i][0] != s.data[0])
-            continue;
-        size_t len = strlen(table[i]);
-        if (len <= s.len && memcmp(s.data, table[i], len) == 0)
-            return len;
+    const uint8_t next = byte_at(s, 1);
+
+    switch (s.data[0]) {
+    case '-':
+        if (next != '>')
+            return 1;
+        return byte_at(s, 2) == '>' ? 3 : 2;
+    case '<':
+        return next == '=' || next == '>' || next == '<' ? 2 : 1;
+    case '>':
+        return next == '=' || next == '>' ? 2 : 1;
+    case '=':
+    case '|':
+        return next == s.data[0] ? 2 : 1;
+    case '!':
+        return next == '=' ? 2 : 0;
+    default: /* the range is ( ) * + , - . / */
+        return (s.data[0] >= '(' && s.data[0] <= '/') || s.data[0] == '%' || s.data[0] == '&' ||
+               s.data[0] == '~';
     }
-    return 0;
 }
 
 static size_t word_len(struct slice s)
 {
     size_t i = 1;
-    while (is_word(byte_at(s, i)))
+    while (i < s.len && is_word(s.data[i]))
         i++;
     return i;
 }

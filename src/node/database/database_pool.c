@@ -176,6 +176,7 @@ static void on_dropped(struct catalog *c, struct catalog_record *record)
     struct node *n = LIST_ENTRY(c, struct node, catalog);
     struct database_slot *s = record->ctx;
 
+    node_statements_reset(n, record);
     n->snapshot.catalog.has_dropped = true;
     if (!s)
         return;

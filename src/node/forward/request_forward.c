@@ -115,19 +115,14 @@ void request_forward(struct request_pending *req)
             request_pending_leader_text(n, "dial tcp", "connect: connection refused", &t));
 }
 
-static uint32_t address_of(raft_id id)
-{
-    return (uint32_t)(id >> 32);
-}
-
 uint32_t node_http_address(const struct node *n)
 {
-    return address_of(n->id);
+    return node_http_address_of(n->id);
 }
 
 uint32_t node_leader_http_address(const struct node *n)
 {
-    return address_of(n->view.leader);
+    return node_http_address_of(n->view.leader);
 }
 
 void request_forward_http(struct request_pending *req)
@@ -138,7 +133,7 @@ void request_forward_http(struct request_pending *req)
 
     ASSERT(req->args.f.kind == WIRE_HTTP);
     for (uint32_t i = 0; conf && i < conf->count; i++)
-        if (address_of(conf->members[i].id) == req->args.address)
+        if (node_http_address_of(conf->members[i].id) == req->args.address)
             to = conf->members[i].id;
     /* The heartbeats of a leader must not wait behind a large request. */
     bool delays_raft = n->view.role == RAFT_LEADER && req->payload->len > n->config.part_bytes;

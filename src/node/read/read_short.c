@@ -46,8 +46,10 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, bo
         .sink = conn ? codec->sink_new(req->args.f.encode_options, &req->out) : NULL,
         .pause = output_is_large,
         .pause_ctx = req,
+        .calls = &req->cost.calls,
     };
 
+    q.calls->now_ns = now_ns;
     req->read.uncached_page = 0;
     req->read.short_statements = 0;
     if (q.sink)
@@ -59,7 +61,12 @@ static uint64_t try_query(struct request_pending *req, struct db_short *conn, bo
     if (q.sink)
         codec->sink_free(q.sink);
     req->read.run_started_ns = now_ns;
-    req->read.run_ns = env_now_ns(req->node->env) - now_ns;
+    if (req->read.short_statements && q.calls->count > 0) {
+        req->read.run_ns = q.calls->run_ns; /* saves a reading of the clock */
+    } else {
+        req->read.run_ns = env_now_ns(req->node->env) - now_ns;
+        request_calls_discard(req);
+    }
     return now_ns + req->read.run_ns;
 }
 

@@ -122,7 +122,9 @@ static void read_query(struct request_pending *req)
         .pause_ctx = req,
         .canceled = &req->canceled,
         .disk_waits = &req->read.disk_waits,
+        .calls = request_calls(req),
     };
+    db_calls_reset(q.calls); /* of an attempt that had to give up its place */
     req->rc = db_query_begin(req->reader->reader, &q, &req->why);
     read_stepped(req);
     req->read.receipt_bytes = request_pending_append_receipt(req, &step.receipt);
@@ -255,7 +257,6 @@ void request_read_reply(struct request_pending *req)
         histogram_add(&req->node->replication.latency.times.read_wait, a.phases.wait_ns);
         histogram_add(&req->node->replication.latency.times.read_run, a.phases.run_ns);
     }
-    request_running_log_slow(req, "read", req->read.run_ns);
     if (a.rc || req->args.f.step == WIRE_STEP_NONE) {
         request_pending_reply(req, &a);
         return;

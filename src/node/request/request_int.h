@@ -21,6 +21,7 @@
 #define RQ_NODE_REQUEST_INT_H
 
 #include "slot_int.h"
+#include "statement_table.h"
 #include <rq/sql.h>
 #include <stdatomic.h>
 
@@ -99,6 +100,13 @@ struct request_read {
     uint64_t run_started_ns, run_ns; /* start of the first job; duration of all */
 };
 
+/* The part of a request for request_calls.c. */
+struct request_cost {
+    struct db_calls calls;
+    uint64_t write_began_ns; /* of the writer's job that has executed it; 0: none has */
+    uint64_t write_ns;       /* the duration of that job, if this was its first request; else 0 */
+};
+
 struct request_pending {
     struct list link; /* in the queue of its state, by arrival (PROPOSED: by index) */
     struct node *node;
@@ -140,6 +148,7 @@ struct request_pending {
     struct request_read_index read_index;
     struct request_forward forward;
     struct request_read read;
+    struct request_cost cost;
     struct read_connection *reader; /* from the start of a query to its end */
     struct node_backup *backup;     /* from the start of a backup to its end */
     struct env_stream *stream;      /* state HTTP */
@@ -262,6 +271,20 @@ struct mem_scope request_memory_enter_node(const struct node *n);
 void request_memory_leave(struct request_pending *req, struct mem_scope outer);
 const char *request_memory_owner(const struct node *n, const struct mem_account *a); /* a name */
 
+/* ---- request_calls.c ------------------------------------------------------------------------- */
+
+/* Returns where db notes the calls of the request; NULL: they are not counted. */
+static inline struct db_calls *request_calls(struct request_pending *req)
+{
+    return req->args.health ? NULL : &req->cost.calls;
+}
+/* Counts its calls and discards them; logs it if it has reached config.slow_ns. rc: of its reply. */
+void request_calls_count(struct request_pending *req, int rc);
+void request_calls_discard(struct request_pending *req); /* it will be executed again */
+/* Finds the first text that a client has sent with the request, and their number. Returns false if
+ * there is none. */
+bool request_calls_first(const struct request_pending *req, struct slice *sql, uint32_t *count);
+
 /* ---- request_retry.c ------------------------------------------------------------------------- */
 
 void request_retry_init(struct node *n);
@@ -312,8 +335,6 @@ uint64_t request_pages_database_id(const struct request_pending *req);
 
 /* ---- request_running.c ----------------------------------------------------------------------- */
 
-/* Logs a request that has computed for config.slow_ns or longer. kind: "read" or "write". */
-void request_running_log_slow(const struct request_pending *req, const char *kind, uint64_t run_ns);
 uint64_t request_running_id(const struct request_pending *req); /* for operators; not 0 */
 struct request_pending *request_running_find(struct node *n, uint64_t id); /* NULL: it has ended */
 /* Returns NULL if its database was dropped, or is not known. */
@@ -336,7 +357,8 @@ struct request_module {
     bool retry_now;              /* all of `retrying` are due at the end of this turn */
     uint64_t resigned_term;      /* the last one whose leader is known to have given up */
     uint64_t successor_until_ns; /* requests wait for the next leader until then */
-    struct env_log_limit slow_log;
+    struct env_log_limit slow_log, wait_log;
+    struct statement_tables statements;
 };
 
 #endif

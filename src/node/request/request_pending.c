@@ -35,8 +35,10 @@ void request_table_fini(struct request_table *t)
 {
     ASSERT(t->live_count + t->free_count == t->cap);
     for (uint32_t i = 0; i < t->cap; i++) {
-        if (t->slots[i])
+        if (t->slots[i]) {
             buf_fini(&t->slots[i]->out);
+            buf_fini(&t->slots[i]->cost.calls.records);
+        }
         mem_free(t->slots[i]);
     }
     mem_free(t->slots);
@@ -237,7 +239,7 @@ void request_pending_phases(const struct request_pending *req, uint64_t applied_
         p->sync_ns = latency_sync_ns(n, req->index);
 }
 
-/* Returns a cleared request, or NULL. A slot keeps its struct and its output buffer for the next
+/* Returns a cleared request, or NULL. A slot keeps its struct and its buffers for the next
  * request. The new generation makes the tickets of earlier requests invalid. */
 static struct request_pending *slot_alloc(struct node *n)
 {
@@ -248,6 +250,7 @@ static struct request_pending *slot_alloc(struct node *n)
     struct request_pending *req = t->slots[slot];
     uint32_t generation = req ? req->generation + 1 : 1;
     struct buf out = req ? req->out : (struct buf){0};
+    struct buf calls = req ? req->cost.calls.records : (struct buf){0};
     if (!req)
         req = mem_alloc(sizeof(*req));
     if (!req)
@@ -256,6 +259,7 @@ static struct request_pending *slot_alloc(struct node *n)
     t->free_count--;
     memset(req, 0, offsetof(struct request_pending, why) + 1);
     req->out = out;
+    req->cost.calls.records = calls;
     req->slot = slot;
     req->generation = generation;
     req->node = n;
@@ -410,6 +414,7 @@ void request_pending_free(struct request_pending *req)
     ASSERT(!req->in_lane);
     env_timer_disarm(&req->timer);
     list_remove(&req->link);
+    request_calls_count(req, 0);
     request_pending_unbind(req);
     if (req->quota.counted)
         request_quota_release(req);
@@ -528,6 +533,8 @@ void request_pending_reply(struct request_pending *req, const struct node_answer
         req->node->counters.failed.count++;
         req->node->counters.failed.last_rc = a->rc;
     }
+    if (!req->in_lane && !req->reader) /* else a statement may still be open */
+        request_calls_count(req, a->rc);
     if (req->client < CLIENT_ANSWERED) {
         req->client = CLIENT_ANSWERED;
         if (a->rc)
@@ -575,6 +582,7 @@ void request_pending_reply_and_keep(struct request_pending *req, const struct no
 {
     ASSERT(req->state == REQUEST_PAUSED && req->read.keeps_connection);
     ASSERT(req->client == CLIENT_WAITING);
+    request_calls_count(req, 0);
     env_timer_disarm(&req->timer);
     req->client = CLIENT_ANSWERED;
     req->replying = true;

@@ -1,5 +1,5 @@
 /* request_running.c — lists the SQL requests that have no reply yet or still run, and ends one
- * for an operator (http-api.md §22.8). Also logs slow requests. It reads the table of pending
+ * for an operator (http-api.md §22.8). It reads the table of pending
  * requests when it is called; requests store nothing for it. LOOP. */
 #include "node_int.h"
 
@@ -61,42 +61,9 @@ static bool is_for(const struct request_pending *req, struct slice name)
     return record && record->database.id == database_id_of(req);
 }
 
-/* Finds the first statement that a client has sent with this request, and their number. Returns
- * false if there is none. */
 static bool statements_get(const struct request_pending *req, struct node_running *out)
 {
-    struct wire_cmd c;
-    uint32_t params;
-
-    /* Health checks and maintenance come from the node itself, and a load has no statements. */
-    if (!request_command(req) || req->args.health ||
-        wire_cmd_open(req->args.f.payload, false, &c) != 0 || wire_cmd_loads(&c) ||
-        (c.flags & WIRE_CMD_MAINTENANCE))
-        return false;
-    if (c.statement_count == 0 && c.record.len > 0) { /* its replay can take long */
-        out->sql = slice_str("COMMIT");
-        out->statement_count = 1;
-        return true;
-    }
-    out->statement_count = c.statement_count;
-    return wire_cmd_next(&c, &out->sql, &params) == 0;
-}
-
-void request_running_log_slow(const struct request_pending *req, const char *kind, uint64_t run_ns)
-{
-    enum { SQL_BYTES_MAX = 500 };
-    struct node *n = req->node;
-    struct node_running r;
-
-    if (n->config.slow_ns == 0 || run_ns < n->config.slow_ns || !statements_get(req, &r))
-        return;
-    env_log_limited(
-        n->env, &n->request.slow_log, ENV_LOG_WARN, "slow",
-        "%sa %s with %u statement%s took %llu ms%s%.*s: %.*s", req->database->label, kind,
-        r.statement_count, r.statement_count == 1 ? "" : "s",
-        (unsigned long long)(run_ns / ENV_MS_NS), req->credentials ? ", user " : "",
-        (int)req->args.f.user.len, req->credentials ? (const char *)req->credentials : "",
-        (int)(r.sql.len < SQL_BYTES_MAX ? r.sql.len : SQL_BYTES_MAX), (const char *)r.sql.data);
+    return request_calls_first(req, &out->sql, &out->statement_count);
 }
 
 /* Only the first write of a batch can take long, and only it can be interrupted. */

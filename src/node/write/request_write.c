@@ -103,6 +103,8 @@ void request_write_again(struct request_pending *req)
         d->node->config.codec->sink_free(req->sink);
     req->sink = NULL;
     req->in_lane = false;
+    if (req->client != CLIENT_GONE && !req->cancel_rc)
+        request_calls_discard(req);
     buf_reset(&req->out, 0);
     atomic_store_explicit(&req->canceled, false, memory_order_relaxed);
     if (req->client == CLIENT_GONE) {

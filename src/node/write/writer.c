@@ -310,9 +310,10 @@ static void job_done(struct env_job *job)
     cpu_share_job_ended(&d->cpu.writer);
     writer->state = made ? WRITER_MADE : WRITER_IDLE;
     holder->idle_ns = env_now_ns(d->env);
+    for (uint32_t i = 0; writer->executes && i < writer->count; i++)
+        writer->requests[i]->cost.write_began_ns = writer->started_ns;
     if (writer->executes && writer->count > 0) /* only the first write of a batch can take long */
-        request_running_log_slow(writer->requests[0], "write",
-                                 holder->idle_ns - writer->started_ns);
+        writer->requests[0]->cost.write_ns = holder->idle_ns - writer->started_ns;
     if (writer->count > 0 && writer->rc != ERR_NOSPC) /* a repeated write has had enough space */
         repeats_set(d, false);
     if (executes_sql_step(writer) && !writer->lost)
@@ -405,6 +406,7 @@ static void batch_add(struct database *d, struct list *queue)
         .user = req->args.f.user,
         .of_program = of_program,
         .sink = req->sink,
+        .calls = request_calls(req),
         .qualify_columns = (req->args.f.encode_options & codec->qualify_columns_option) != 0,
         .describe = req->args.f.step && (req->args.f.encode_options & codec->describe_option) != 0,
         .limit = {request_quota_deadline(req, d->node->config.write_timeout_ns), &req->canceled},

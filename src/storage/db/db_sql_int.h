@@ -12,9 +12,10 @@
 #include "db_files_int.h"
 #include <openssl/sha.h>
 #include <rq/db.h>
+#include <rq/db/calls.h>
 #include <rq/db/replay.h>
 #include <rq/limits.h>
-#include <rq/sql.h>
+#include <rq/sql/normalize.h>
 #include <rq/util/assert.h>
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
@@ -230,6 +231,8 @@ struct db_authorizer {
     bool triggers;        /* it uses triggers or views */
     bool trigger_selects; /* one of those has a query */
     bool changes;         /* it calls changes() */
+    bool collects_names;  /* it has double quotes */
+    struct sql_names names;
 };
 void db_authorizer_install(sqlite3 *conn, struct db_authorizer *g);
 /* Like db_exec, on the connection of this authorizer, which does not check the statements. */
@@ -315,6 +318,11 @@ struct db_stmt {
     bool has_ordered;
     struct db_table_set ordered; /* cached by db_rowid_order_find */
     int param_count, column_count;
+    struct {
+        uint64_t id;
+        char *text; /* owned; NULL: db_stmt_normalize has not set it */
+        size_t len;
+    } normalized;
     bool cached;
     size_t bytes; /* cached: its memory when it was prepared */
     size_t sql_len;
@@ -445,6 +453,8 @@ struct db_run_at { /* position in the text */
     int rc;               /* SQLite code of its last step */
     int64_t total_before; /* total_changes() when the statement began */
     uint64_t began_ns;
+    struct slice sql; /* of the statement */
+    uint64_t rows_returned;
 };
 struct db_run {
     sqlite3 *conn;
@@ -453,8 +463,9 @@ struct db_run {
     struct env *env;
     enum db_run_mode mode;
     bool qualify;
-    bool tables;          /* the sink needs the table names of the columns */
-    struct db_sink *sink; /* NULL: results are discarded */
+    bool tables;            /* the sink needs the table names of the columns */
+    struct db_sink *sink;   /* NULL: results are discarded */
+    struct db_calls *calls; /* NULL: the statements are not measured */
     uint64_t deadline_ns;
     const char *timeout_text;
     const char *rebuild_prefix; /* see db_config */
@@ -497,6 +508,21 @@ void db_run_report_outcome(struct db_sink *sink, sqlite3 *conn, int sqlite_rc, b
 int db_run_resume(struct db_run *r, uint64_t paused_ns, bool *ok);
 void db_run_end(struct db_run *r);        /* abandons a paused run */
 bool db_run_late(const struct db_run *r); /* the deadline has passed, or env_halted */
+
+/* ---- statistics by statement (db_calls.c) ---------------------------------------------------- */
+
+void db_names_begin(struct db_authorizer *g, struct slice sql); /* before sql is prepared */
+/* For an authorizer, if g->collects_names. */
+void db_names_note(struct db_authorizer *g, int action, const char *table, const char *column);
+/* Sets s->normalized, unless memory is short. sql: the client's text, which was just prepared. */
+void db_stmt_normalize(struct db_stmt *s, struct db_stmts *cache, struct db_authorizer *g,
+                       struct slice sql);
+/* With r->calls: before a statement is prepared, and before it is released. Without r->at.stmt, it
+ * could not be prepared. */
+void db_call_begin(struct db_run *r);
+void db_call_end(const struct db_run *r, bool ok);
+/* After a replay, whose last text c has: keeps no call, but notes a conflict. c may be NULL. */
+void db_calls_replay_end(struct db_calls *c, bool conflicts);
 
 /* ---- SQL that relies on the order of rowids (db_rowid_order.c) ------------------------------- */
 

@@ -239,6 +239,10 @@ struct db_writer {
     } file;
     struct buf keys, commands;
     uint32_t command_count;
+    struct db_texts {      /* what became of the texts of the last request */
+        uint32_t executed; /* the others were skipped */
+        struct buf failed; /* their positions, as ascending u32 */
+    } texts;
     struct db_changed changed;
     struct db_page_checks checks;
     struct db_page_parts parts;

@@ -377,6 +377,20 @@ def test_chart(stage):
     assert page.run("return document.querySelectorAll('svg.chart rect').length") == 4, "a bar for each status"
 
 
+def test_statements(stage):
+    """A query that another node has executed is listed with its plan."""
+    page = stage.browser
+    stage.open("statements", ready=".statements td")
+    page.click("=Reset…")
+    page.click("=Reset")
+    page.wait_text(".statements", "No statement has run yet")
+    stage.nodes[1].rows("SELECT id AS [<b>] FROM orders WHERE status = 'private'", "linearizable")
+    page.click("=Refresh")
+    page.wait_text(".statements tbody", "SCAN orders")
+    shown = page.text(".statements tbody")
+    assert all(part in shown for part in ("[<b>] FROM orders WHERE status = ?", "lacks an index", "1,199")), shown
+
+
 def test_browse(stage):
     """Rows are filtered, sorted and paged; a foreign key leads to its row."""
     page = stage.browser
@@ -566,7 +580,8 @@ def test_phone(stage):
     """On a phone nothing is wider than the screen."""
     page = stage.browser
     page.size(390, 800)
-    for view, ready in (("data/orders", ".grid td[data-column]"), ("sql", ".editor textarea"), ("cluster", ".members td")):
+    for view, ready in (("data/orders", ".grid td[data-column]"), ("sql", ".editor textarea"), ("cluster", ".members td"),
+                        ("statements", ".statements td")):
         stage.open(view, ready=ready)
         assert page.run("return document.documentElement.scrollWidth") <= 390, \
             f"{view} is {page.run('return document.documentElement.scrollWidth')} pixels wide"

@@ -46,7 +46,7 @@ def test_slow_requests(cluster):
     node.execute("CREATE TABLE t(x)")
     node.execute(SLOW + "INSERT INTO t SELECT count(*) || ? FROM c", "a private value")
     node.rows(SLOW + "SELECT count(*) FROM c")
-    assert re.search(r"\[WARN\] a write with 1 statement took \d+ ms: WITH .* INSERT INTO t", node.log())
+    assert re.search(r"\[WARN\] a write with 1 statement took \d+ ms[\w ]*: WITH .* INSERT INTO t", node.log())
     assert re.search(r"\[WARN\] a read with 1 statement took \d+ ms: WITH .* SELECT count", node.log())
     assert "private" not in node.log()
     assert "opening store" not in node.log()

@@ -6,6 +6,7 @@
 #include "api_int.h"
 
 #include <rq/env_impl.h>
+#include <rq/node/statements.h>
 #include <stdio.h>
 
 enum { FAKE_TIMERS_MAX = 64, FAKE_ADDRESS = 0xab };

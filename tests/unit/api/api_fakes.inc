@@ -274,6 +274,20 @@ static void stream_init(struct fake_stream *s)
     buf_init(&s->written, 256 * 1024 * 1024);
     streams[stream_count++] = s;
 }
+uint64_t node_statements_visit(const struct node *n, const struct catalog_record *database,
+                               node_statement_fn *visit, void *ctx)
+{
+    (void)n;
+    (void)database;
+    (void)visit;
+    (void)ctx;
+    return 0;
+}
+void node_statements_reset(struct node *n, const struct catalog_record *database)
+{
+    (void)n;
+    (void)database;
+}
 void node_abandon(struct node *n, uint64_t ticket)
 {
     (void)n;

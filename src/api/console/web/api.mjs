@@ -65,7 +65,7 @@ function failure(status, answer) {
 
 // What this user may do. HEAD is no method of these endpoints, and the permission is checked first: 401 without it, else 405.
 const PROBES = {
-  ui: '/console/', query: '/db/query', execute: '/db/execute', backup: '/db/backup', load: '/db/load', snapshot: '/snapshot',
+  ui: '/console/', query: '/db/query', execute: '/db/execute', backup: '/db/backup', load: '/db/load', statements: '/db/statements', snapshot: '/snapshot',
   remove: '/remove', status: '/status', leader: '/leader', databases: '/databases/default', autoBackup: '/auto-backup',
 };
 export async function learnPermissions() {

@@ -9,10 +9,12 @@ import { DataView } from './view_data.mjs';
 import { DatabasesView } from './view_databases.mjs';
 import { HistoryView } from './view_history.mjs';
 import { SqlView } from './view_sql.mjs';
+import { StatementsView } from './view_statements.mjs';
 
 const VIEWS = [
   { id: 'data', title: 'Data', may: 'query', Type: DataView },
   { id: 'sql', title: 'SQL', may: 'query', or: 'execute', Type: SqlView },
+  { id: 'statements', title: 'Statements', may: 'statements', Type: StatementsView },
   { id: 'history', title: 'History', may: 'backup', Type: HistoryView },
   { id: 'databases', title: 'Databases', may: 'databases', or: 'choose', Type: DatabasesView },
   { id: 'cluster', title: 'Cluster', may: 'status', Type: ClusterView },
@@ -107,7 +109,7 @@ function open() {
 // Only the list and the cluster remain, so that the user can choose another database.
 function leaveDatabase(error) {
   if (database === null) throw error;
-  for (const name of ['query', 'execute', 'backup', 'load']) session.may[name] = false;
+  for (const name of ['query', 'execute', 'backup', 'load', 'statements']) session.may[name] = false;
   main.before(h('p', { class: 'error', role: 'alert' }, error.message));
 }
 

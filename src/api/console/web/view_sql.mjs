@@ -45,7 +45,7 @@ function parameter(typed) {
 const positional = (variable) => variable.startsWith('?');
 
 // Rows of (id, parent, …, detail) as a nested list.
-function planTree(rows) {
+export function planTree(rows) {
   const children = (parent) => {
     const items = rows.filter((row) => row[1] === parent);
     return items.length ? h('ul', {}, items.map(([id, , , detail]) => h('li', {},

@@ -44,6 +44,8 @@ void command_archive_restore(struct session *s,
 command_fn command_commits;
 /* command_writers.c */
 command_fn command_writers;
+/* command_statements.c */
+command_fn command_statements;
 /* command_file.c */
 command_fn command_backup, command_boot, command_dump, command_restore;
 /* The work of .backup and .restore. They return false after printing an error. */

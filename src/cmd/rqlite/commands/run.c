@@ -183,6 +183,8 @@ static const struct command commands[] = {
      "List, set or delete texts that replace :NAME, :'NAME' and :\"NAME\"", .run = command_set},
     {".shell COMMAND", "Run COMMAND with sh; only on a terminal or with -e", .run = command_shell,
      .traits = RAW_TEXT},
+    {".statements [--all] [--order KEY] [--limit N] [--reset]",
+     "Show the costliest statements of the cluster, with their plans", .run = command_statements},
     {".timeout [DURATION]", "Show or set the time limit of a request", .run = command_timeout},
     {".top [SECONDS [COUNT]]", "Show state, lag and size of each node until Ctrl-C",
      .run = command_top},

@@ -33,6 +33,8 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     ASSERT(g->mode <= DB_AUTHORIZER_OFF);
     if (g->mode == DB_AUTHORIZER_OFF)
         return SQLITE_OK;
+    if (g->collects_names)
+        db_names_note(g, action, a, b);
     g->triggers |= trigger != NULL;
     g->trigger_selects |= trigger && action == SQLITE_SELECT;
     /* Every new object is a row that is inserted into its schema table. */

@@ -374,6 +374,7 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
         .mode = DB_RUN_QUERY,
         .qualify = q->qualify_columns,
         .sink = q->step ? step_begin(r, q) : q->sink,
+        .calls = q->calls,
         .session = &r->session,
         .deadline_ns = q->deadline_ns,
         .timeout_text = q->timeout_text ? q->timeout_text : "query timeout",
@@ -393,6 +394,12 @@ int db_query_begin(struct db_reader *r, const struct db_query *q, struct err_tex
     return query_left(r, rc, why);
 }
 
+static void calls_resume(struct db_reader *r, uint64_t paused_ns)
+{
+    if (r->run.calls && r->run.calls->now_ns)
+        r->run.calls->now_ns += paused_ns;
+}
+
 int db_query_resume(struct db_reader *r, struct err_text *why)
 {
     ASSERT(r->under_way);
@@ -402,6 +409,7 @@ int db_query_resume(struct db_reader *r, struct err_text *why)
     uint64_t paused_ns = env_now_ns(r->db->env) - r->paused_ns;
     if (r->run.deadline_ns)
         r->run.deadline_ns += paused_ns;
+    calls_resume(r, paused_ns);
     db_context_resume(&r->now);
     query_limit(r);
     return query_left(r, run_on(r, paused_ns), why);
@@ -416,6 +424,7 @@ void db_query_end(struct db_reader *r)
         make_as_new(r);
     if (!r->under_way)
         return;
+    calls_resume(r, env_now_ns(r->db->env) - r->paused_ns);
     db_context_resume(&r->now);
     query_over(r);
 }
@@ -451,6 +460,7 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
     s = db_stmts_find(&r->stmts, sql);
     if (!s && db_work_must_stop())
         return false;
+    db_names_begin(&r->authorizer, sql);
     /* A syntax error counts as a read, which this node can report. Other errors depend on the schema,
      * which may be newer on the leader. SQLite has the same code for both. */
     if (!s && db_stmts_prepare(&r->stmts, r->conn, sql, &s, &tail) != SQLITE_OK)
@@ -458,6 +468,8 @@ static bool statement_reads(struct db_reader *r, struct slice sql)
     if (!s)
         return true; /* blank */
     bool reads = s->read_only || s->is_explain;
+    if (s->cached && !s->normalized.text) /* its names are only known now */
+        db_stmt_normalize(s, &r->stmts, &r->authorizer, sql);
     db_stmt_release(s);
     return reads;
 }

@@ -176,6 +176,7 @@ FLATTEN static void step_rows(struct db_run *r)
         if (at->report && !at->reported)
             at->sink_stopped = report_columns(r, s, count, NULL) != 0;
         at->reported = true;
+        at->rows_returned += at->report;
         if (at->report && !at->sink_stopped)
             at->sink_stopped = report_row(r, s, count) != 0;
         if (at->sink_stopped && at->stmt->read_only)
@@ -394,6 +395,7 @@ static int prepare_plain(const struct db_run *r, struct slice sql, struct db_stm
 
     ASSERT(g->conn == r->conn);
     g->statistics = g->triggers = g->trigger_selects = g->changes = false;
+    db_names_begin(g, sql);
     int rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
     if (rc == SQLITE_CORRUPT && schema_read_again(g))
         rc = db_stmts_prepare(r->stmts, r->conn, sql, out, tail);
@@ -633,6 +635,8 @@ static bool statement_over(struct db_run *r, bool ok)
     ASSERT(!at->paused);
     if (r->plans_changed && (at->stmt->statistics || (!plain && !at->stmt->read_only)))
         *r->plans_changed = true;
+    if (r->calls)
+        db_call_end(r, ok);
     at->from += (uint32_t)at->stmt->param_count;
     db_stmt_release(at->stmt);
     at->stmt = NULL;
@@ -699,12 +703,20 @@ static bool run_next(struct db_run *r)
     ASSERT(!at->stmt);
     at->was_in_transaction = !sqlite3_get_autocommit(r->conn);
     db_context_statement();
+    at->sql = at->rest;
+    if (r->calls)
+        db_call_begin(r);
     bool ok = take_statement(r, &at->rest, &at->stmt, true);
     at->last = at->rest.len == 0 || sql_classify(at->rest) == SQL_CLASS_EMPTY;
     if (!ok)
         at->stmt = NULL;
+    if (!ok && r->calls)
+        db_call_end(r, false);
     if (!at->stmt)
         return ok;
+    at->sql.len -= at->rest.len;
+    if (r->calls && !at->stmt->normalized.text)
+        db_stmt_normalize(at->stmt, r->stmts, r->authorizer, at->sql);
     at->ran = true;
     return statement_begin(r) ? run_on(r) : statement_over(r, false);
 }
@@ -786,6 +798,8 @@ int db_run_resume(struct db_run *r, uint64_t paused_ns, bool *ok)
 
 void db_run_end(struct db_run *r)
 {
+    if (r->at.stmt && r->calls)
+        db_call_end(r, false);
     if (r->at.stmt)
         db_stmt_release(r->at.stmt);
     memset(&r->at, 0, sizeof(r->at));

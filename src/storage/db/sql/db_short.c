@@ -87,9 +87,10 @@ static int authorize(void *ctx, int action, const char *a, const char *b, const 
     bool allowed = (action == SQLITE_SELECT && select_is_allowed(s)) || action == SQLITE_READ ||
                    (action == SQLITE_FUNCTION && b && function_is_linear(b));
 
-    (void)a;
     (void)schema;
     (void)view;
+    if (s->reader->authorizer.collects_names)
+        db_names_note(&s->reader->authorizer, action, a, b);
     return allowed ? SQLITE_OK : SQLITE_DENY;
 }
 
@@ -328,6 +329,7 @@ uint32_t db_short_query(struct db_short *s, const struct db_query *q, uint32_t *
                          .mode = DB_RUN_QUERY,
                          .qualify = q->qualify_columns,
                          .sink = q->sink,
+                         .calls = q->calls,
                          .timeout_text = "",
                          .pause = q->pause,
                          .pause_ctx = q->pause_ctx};

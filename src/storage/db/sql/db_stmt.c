@@ -29,6 +29,7 @@ static struct db_stmt **bucket_of(struct db_stmts *c, uint64_t hash)
 static void stmt_free(struct db_stmt *s)
 {
     (void)sqlite3_finalize(s->stmt);
+    mem_free(s->normalized.text);
     mem_free(s);
 }
 

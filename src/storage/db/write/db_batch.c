@@ -14,6 +14,7 @@
 enum {
     JOIN_NS = 20 * 1000 * 1000, /* for the batch, and then for the write that joins it last */
     DELETE_EXTRA_PAGES = 256,
+    OUTCOME_BYTES_MAX = 40,               /* of the comment that marks a command */
     JOIN_BYTES_MAX = 64 * 1024,           /* of a write that joins */
     EXTRAS_BYTES_MAX = 1024 * 1024,       /* of keys, and of captured rows; then no write joins */
     COMMANDS_MAX = WIRE_COMMANDS_MAX / 2, /* in an entry; the rest is for changes of the schema */
@@ -113,15 +114,52 @@ static void command_note(struct db_writer *writer, struct slice user, struct sli
     writer->command_count++;
 }
 
+/* Like command_note. outcome: becomes a comment before the text; NULL: it has succeeded. */
+static void marked_command_note(struct db_writer *writer, struct slice user, struct slice sql,
+                                const char *outcome)
+{
+    char text[WIRE_COMMAND_TEXT_MAX + 1];
+
+    /* A client must not make a change look as if it had failed. */
+    if (!outcome && sql.len > 0 && slice_byte_lower(sql.data[0]) < 'a' &&
+        text_contains(
+            slice_of(sql.data, sql.len < WIRE_COMMAND_TEXT_MAX ? sql.len : WIRE_COMMAND_TEXT_MAX),
+            "/* outcome:"))
+        outcome = "succeeded";
+    if (outcome && sql.len > 0) {
+        const size_t len = (size_t)snprintf(text, sizeof(text), "/* outcome: %s */ ", outcome);
+        (void)text_copy(text + len, sizeof(text) - len, sql);
+        sql = slice_str(text);
+    }
+    command_note(writer, user, sql);
+}
+
+/* Returns the outcome of the text at this position, or NULL. Call it for each text, in order. */
+static const char *outcome_take(struct db_texts *texts, uint32_t position, struct slice sql,
+                                bool rolled_back)
+{
+    struct slice first;
+
+    if (position >= texts->executed)
+        return "not executed";
+    if (buf_len(&texts->failed) == 0 || get_u32(buf_slice(&texts->failed).data) != position)
+        return rolled_back ? "rolled back" : NULL;
+    buf_consume(&texts->failed, sizeof(uint32_t));
+    if (!rolled_back && sql_split_next(&sql, &first) && sql_classify(sql) != SQL_CLASS_EMPTY)
+        return "one statement failed";
+    return "failed";
+}
+
 /* Returns false if there was no room for all of them. */
-static bool schema_changes_note(struct db_writer *writer, struct slice user, struct slice text)
+static bool schema_changes_note(struct db_writer *writer, struct slice user, struct slice text,
+                                const char *outcome)
 {
     for (struct slice statement; sql_split_next(&text, &statement);) {
         if (!sql_changes_schema(statement))
             continue;
         if (writer->command_count >= SCHEMA_COMMANDS_MAX)
             return false;
-        command_note(writer, user, statement);
+        marked_command_note(writer, user, statement, outcome);
     }
     return true;
 }
@@ -139,19 +177,23 @@ static bool is_one_schema_change(struct slice sql)
 static void commands_note(struct db_writer *writer, const struct db_write *req, struct wire_cmd cmd)
 {
     const bool schema_changed = writer->state.plans_index == DB_THIS_ENTRY;
+    const bool rolled_back =
+        req->failed && (cmd.flags & WIRE_CMD_TRANSACTION) && !(cmd.flags & WIRE_CMD_LOAD_TEXT);
     bool complete = true;
     struct slice sql;
-    uint32_t params;
+    uint32_t params, position = 0;
 
     while ((complete || schema_changed) && wire_cmd_next(&cmd, &sql, &params) == 0) {
+        const char *outcome = outcome_take(&writer->texts, position++, sql, rolled_back);
+        const size_t len = sql.len + (outcome ? OUTCOME_BYTES_MAX : 0);
         bool has_room = writer->command_count < COMMANDS_MAX;
         if (req->failed && cmd.statement_count == 1 && is_one_schema_change(sql))
             continue;
         if (has_room)
-            command_note(writer, req->user, sql);
+            marked_command_note(writer, req->user, sql, outcome);
         complete &= has_room;
-        if (schema_changed && (!has_room || sql.len > WIRE_COMMAND_TEXT_MAX))
-            complete &= schema_changes_note(writer, req->user, sql);
+        if (schema_changed && (!has_room || len > WIRE_COMMAND_TEXT_MAX))
+            complete &= schema_changes_note(writer, req->user, sql, outcome);
     }
     if (!complete)
         command_note(writer, slice_str(""), slice_str("-- this entry has more commands"));
@@ -237,7 +279,7 @@ static void cmd_open(const struct db_write *req, struct wire_cmd *cmd)
 static int writes_run(struct db *d, const struct attempt *a, bool *stopped)
 {
     struct db_batch *b = a->batch;
-    uint64_t until_ns = env_now_ns(d->env) + JOIN_NS;
+    uint64_t now_ns = env_now_ns(d->env), until_ns = now_ns + JOIN_NS;
     struct wire_cmd cmd;
     int rc = 0;
 
@@ -247,10 +289,14 @@ static int writes_run(struct db *d, const struct attempt *a, bool *stopped)
         struct db_write *req = &b->writes[b->done];
         struct db_limit limit = req->limit;
         cmd_open(req, &cmd);
-        if (b->done > 0 && (env_now_ns(d->env) >= until_ns || !may_join(d, req, &cmd, a->together)))
+        if (b->done > 0)
+            now_ns = env_now_ns(d->env);
+        if (b->done > 0 && (now_ns >= until_ns || !may_join(d, req, &cmd, a->together)))
             break;
         if (b->done > 0 && (limit.deadline_ns == 0 || limit.deadline_ns > until_ns + JOIN_NS))
             limit.deadline_ns = until_ns + JOIN_NS;
+        if (req->calls)
+            req->calls->now_ns = now_ns;
         d->writer.heap_bytes = 0;
         db_limit_set(d, &limit);
         if (db_limit_reached(d))
@@ -381,8 +427,10 @@ static int requests_run(struct db *d, struct db_batch *b, struct err_text *why)
         if (rc == ERR_IO || rc == ERR_CORRUPT || (rc && b->done == 0))
             return rc;
         d->batches_redone++;
-        for (uint32_t i = 0; i <= b->done; i++)
+        for (uint32_t i = 0; i <= b->done; i++) {
             b->writes[i].sink->ops->reset(b->writes[i].sink);
+            db_calls_reset(b->writes[i].calls);
+        }
         a.count = rc ? b->done : b->done + 1;
         /* The size limit fails the COMMIT, which does not show which write has exceeded it. */
         a.together = a.together && rc != 0 && !d->files.wal.room.exceeded;
@@ -498,6 +546,7 @@ static int record_replay(struct db *d, struct db_batch *b, struct slice record,
         earlier.session = earlier.session_after;
     }
     b->writes->session = earlier.session;
+    db_calls_replay_end(earlier.calls, result->conflicts);
     result->replayed = true;
     result->replay_ns = env_now_ns(d->env) - began_ns;
     return rc;

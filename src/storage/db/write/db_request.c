@@ -163,6 +163,8 @@ static int text_run(struct request *exec, struct slice sql, uint32_t param_count
     if (writer->replay.step && writer->replay.results.out &&
         db_extensions_have_volatile(exec->d->env))
         exec->run.recorded = &writer->replay.results;
+    if (writer->replay.step && !writer->replay.results.out) /* see db_calls_replay_end */
+        db_calls_reset(exec->run.calls);
     if (rc == 0 && refusal)
         db_run_refuse(&exec->run, refusal);
     else if (rc == 0 && exec->req->describe && exec->run.mode != DB_RUN_QUERY)
@@ -182,6 +184,15 @@ static bool enforces_foreign_keys(sqlite3 *conn)
     return on;
 }
 
+static void text_count(struct request *exec, bool ok)
+{
+    struct db_texts *texts = &exec->d->writer.texts;
+
+    if (!ok)
+        db_append_u32(&texts->failed, texts->executed);
+    texts->executed++;
+}
+
 /* Executes the remaining statements in order. stop_at_failure: skip the rest after a failure. */
 static int statements_run(struct request *exec, bool stop_at_failure)
 {
@@ -195,6 +206,7 @@ static int statements_run(struct request *exec, bool stop_at_failure)
         int rc = text_run(exec, sql, params, &ok);
         if (rc || exec->run.stopped)
             return rc;
+        text_count(exec, ok);
         counts->statements++;
         counts->errors += !ok;
         exec->failed |= !ok;
@@ -294,6 +306,8 @@ static int settings_run(struct request *exec, struct slice text)
     bool ok;
     int rc = db_settings_change(exec->d, text, &why);
 
+    text_count(exec, rc != ERR_INVALID);
+    exec->run.calls = NULL;
     if (rc != ERR_INVALID) /* the client gets the result of a statement without effect */
         return rc ? rc : db_run_text(&exec->run, slice_str("PRAGMA shrink_memory"), &ok);
     exec->failed = true;
@@ -372,6 +386,8 @@ static int execute(struct request *exec, struct db_sink *sink)
         .qualify = sink == exec->req->sink && exec->req->qualify_columns,
         .tables = sink != exec->req->sink,
         .sink = sink,
+        .calls =
+            exec->cmd.flags & (WIRE_CMD_LOAD_TEXT | WIRE_CMD_MAINTENANCE) ? NULL : exec->req->calls,
         .timeout_text = "execute timeout",
         .rebuild_prefix = d->config.rebuild_prefix,
         .session = &writer->session,
@@ -416,6 +432,8 @@ int db_request_run(struct db *d, struct db_write *req, const struct wire_cmd *cm
     bool keyed = cmd->idempotency_key.len > 0 && place != DB_IN_HELD;
     int rc = keyed ? db_idempotency_begin(d, req, cmd, &found, &sink) : 0;
 
+    d->writer.texts.executed = 0;
+    buf_reset(&d->writer.texts.failed, 0);
     *stopped = false;
     req->session_after = req->session;
     if (rc || found.known)

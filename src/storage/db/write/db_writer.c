@@ -240,6 +240,7 @@ void db_writer_init(struct db_writer *writer)
     buf_init(&writer->checks.schema_pages, LIMIT_ENTRY_BYTES);
     buf_init(&writer->checks.indexes, LIMIT_ENTRY_BYTES);
     buf_init(&writer->parts.rowids, ROWIDS_BYTES_MAX);
+    buf_init(&writer->texts.failed, LIMIT_ENTRY_BYTES);
     buf_init(&writer->keys, LIMIT_ENTRY_BYTES);
     buf_init(&writer->commands, LIMIT_ENTRY_BYTES);
 }
@@ -251,6 +252,7 @@ void db_writer_fini(struct db_writer *writer)
     buf_fini(&writer->checks.schema_pages);
     buf_fini(&writer->checks.indexes);
     buf_fini(&writer->parts.rowids);
+    buf_fini(&writer->texts.failed);
     buf_fini(&writer->keys);
     buf_fini(&writer->commands);
     mem_free(writer->params.at);

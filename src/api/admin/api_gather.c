@@ -1,0 +1,129 @@
+/* api_gather.c — see api_gather.h. */
+#include "api_gather.h"
+#include "api_choice.h"
+
+#include <rq/json/fields.h>
+#include <rq/node/leader.h>
+#include <rq/util/text.h>
+#include <stdio.h>
+
+enum { TIMEOUT_MS = 2000 };
+
+static void wait_end(struct api_gather *g)
+{
+    ASSERT(g->waiting > 0);
+    if (--g->waiting == 0)
+        g->done(g, api_op_end(&g->op));
+}
+
+static int response_take(struct api_gather_member *member, struct slice bytes)
+{
+    const struct http_parser_limits limits = {.header_bytes_max = LIMIT_HTTP_HEADER_BYTES,
+                                              .body_bytes_max = bytes.len};
+    const struct http_message *m = NULL;
+    struct http_conn_parser *parser = NULL;
+    struct http_refusal refusal;
+    size_t used;
+    int rc = bytes.len > 0 ? http_parser_create(HTTP_CLIENT, &limits, &parser) : ERR_RESET;
+
+    if (rc)
+        return rc;
+    if (http_parser_feed(parser, bytes, &used, &m, &refusal) != HTTP_MESSAGE)
+        rc = ERR_RESET;
+    else if (m->status != 200)
+        (void)snprintf(member->error, sizeof(member->error), "HTTP status %d", m->status);
+    else
+        rc = member->gather->answered(member->gather, m->body);
+    http_parser_destroy(parser);
+    return rc;
+}
+
+static void replied(void *ctx, const struct node_answer *a)
+{
+    struct api_gather_member *member = ctx;
+    const int rc = a->rc ? a->rc : response_take(member, a->body);
+
+    member->ticket = 0;
+    if (rc)
+        (void)text_copy(member->error, sizeof(member->error), slice_str(err_text_of(rc)));
+    wait_end(member->gather);
+}
+
+static void disconnected(struct api_op *op)
+{
+    struct api_gather *g = LIST_ENTRY(op, struct api_gather, op);
+
+    for (uint32_t i = 0; i < g->count; i++)
+        if (g->members[i].ticket && g->api->node)
+            node_abandon(g->api->node, g->members[i].ticket);
+    g->done(g, NULL);
+}
+
+static void request_encode(const struct api_request *r, const char *target, struct buf *out)
+{
+    const struct slice credentials = http_header_value(r->message, "Authorization");
+
+    http_put_request(out, r->message->method == HTTP_METHOD_DELETE ? "DELETE" : "GET",
+                     slice_str(target), "node");
+    if (credentials.len > 0)
+        http_put_header(out, "Authorization", credentials);
+    http_put_header(out, "X-Namespace", api_database_name(r));
+    http_put_header(out, "Connection", slice_str("close"));
+    http_put_end(out);
+}
+
+static void member_ask(struct api_gather *g, const struct api_request *r, const char *name,
+                       const struct buf *payload)
+{
+    struct api_gather_member *member = &g->members[g->count++];
+    const struct node_request request = {
+        .f = {.kind = WIRE_HTTP,
+              .database = r->database,
+              .timeout_ms = r->params.has_timeout ? api_params_timeout_ms(&r->params) : TIMEOUT_MS,
+              .payload = buf_slice(payload)},
+        .address = node_http_address_of(wire_member_id(slice_str(name)))};
+    int rc = payload->failed;
+
+    member->gather = g;
+    (void)text_copy(member->name, sizeof(member->name), slice_str(name));
+    if (rc == 0)
+        rc = api_submit(g->api, &request, replied, member, &member->ticket);
+    if (rc)
+        (void)text_copy(member->error, sizeof(member->error), slice_str(err_text_of(rc)));
+    else
+        g->waiting++;
+}
+
+void api_gather_start(struct api_gather *g, const struct api_request *r, const char *target)
+{
+    struct node_status status;
+    struct buf payload;
+
+    g->api = r->conn->api;
+    g->op.disconnected = disconnected;
+    g->waiting = 1;
+    if (target && api_node_status(g->api, &status)) {
+        buf_init(&payload, LIMIT_ENTRY_BYTES);
+        request_encode(r, target, &payload);
+        for (uint32_t i = 0; i < status.member_count; i++)
+            if (strcmp(status.members[i].name, status.name) != 0)
+                member_ask(g, r, status.members[i].name, &payload);
+        buf_fini(&payload);
+    }
+    wait_end(g);
+}
+
+void api_gather_unanswered_put(const struct api_gather *g, struct json_writer *w)
+{
+    json_key_str(w, "unanswered");
+    json_array_begin(w);
+    for (uint32_t i = 0; i < g->count; i++) {
+        if (!g->members[i].error[0])
+            continue;
+        json_object_begin(w);
+        json_put_text(w, "node", g->members[i].name);
+        json_put_text(w, "error", g->members[i].error);
+        json_object_end(w);
+    }
+    json_array_end(w);
+}
