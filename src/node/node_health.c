@@ -108,6 +108,8 @@ static void reports_list(const struct node *n, raft_id member, struct health_lis
 void node_health(const struct node *n, bool only_own, struct health_list *out)
 {
     out->count = 0;
+    if (n->phase != NODE_OPEN)
+        return;
     health_list_own(&n->health->own, out);
     if (!only_own)
         reports_list(n, 0, out);

@@ -22,9 +22,10 @@ struct health_history {
     } failures;
     uint64_t leader_term, leader_count;
     uint64_t elected_ms[HEALTH_LEADERS]; /* a ring */
+    uint64_t rollback_until_ms;          /* the last rollback of a holder is reported until then */
     bool snapshots_fail;
     /* Counters at the last check. */
-    uint64_t snapshots, snapshots_failed, repairs, memory_refusals, dropped_lines;
+    uint64_t snapshots, snapshots_failed, repairs, memory_refusals, dropped_lines, rollbacks;
 };
 
 struct node_health {

@@ -16,6 +16,7 @@ enum {
     BEHIND_MS = 5000,
     HELD_MS = 7000,
     HELD_AWAITED_MS = 2000,
+    ROLLBACK_SHOWN_MS = 10 * 1000,
     FAILING_MS = 5000, /* longer than an election */
     FAILING_COUNT = 3,
     FAILING_GAP_MS = 15 * 1000,
@@ -47,9 +48,10 @@ static bool is_silent(const struct node *n, raft_id id)
     return !node_speed(n, id) && node_speed_link_ms(n, id) == 0;
 }
 
-static void measure_leader(const struct node *n, const struct wire_conf *conf, struct health *h)
+/* Returns a clause about the voters that this node reaches, stored in out. */
+static const char *quorum_text(const struct node *n, struct err_text *out)
 {
-    struct health_history *past = &n->health->history;
+    const struct wire_conf *conf = node_conf(n);
     uint32_t voters = 0, connected = 0;
 
     for (const struct wire_member *m = conf->members; m < conf->members + conf->count; m++) {
@@ -57,11 +59,19 @@ static void measure_leader(const struct node *n, const struct wire_conf *conf, s
         connected +=
             m->voter && (m->id == n->id || (peer_conn_of(n->peers, m->id) && !is_silent(n, m->id)));
     }
+    (void)err_set(out, 0, "a quorum needs %u of %u voters, and %u are connected", conf_quorum(conf),
+                  voters, connected);
+    return out->text;
+}
+
+static void measure_leader(const struct node *n, struct health *h)
+{
+    struct health_history *past = &n->health->history;
+    struct err_text quorum;
+
     if (!n->view.leader)
-        health_raise(
-            h, HEALTH_NO_LEADER, "",
-            "node %s knows no leader: a quorum needs %u of %u voters, and %u are connected",
-            n->name, voters / 2 + 1, voters, connected);
+        health_raise(h, HEALTH_NO_LEADER, "", "node %s knows no leader: %s", n->name,
+                     quorum_text(n, &quorum));
     else if (has_grown(&past->leader_term, n->view.hard.term))
         past->elected_ms[past->leader_count++ % HEALTH_LEADERS] = node_now_ms(n);
 
@@ -78,16 +88,14 @@ static void measure_member(const struct node *n, const struct wire_member *m, st
     const bool leads = n->view.role == RAFT_LEADER, follows = n->view.leader && !leads;
     const char *build = sqlite_build_other(n, m->id);
     struct node_member_view lag;
+    struct err_text quorum;
 
     if (m->id == n->id || (follows && m->id != n->view.leader))
         return;
     member_lag_progress(n, m->id, &lag);
-    if (!peer_conn_of(n->peers, m->id))
-        health_raise(h, HEALTH_MEMBER_UNREACHABLE, m->name, "node %s cannot connect to it at %s",
-                     n->name, m->addr);
-    else if (!follows && is_silent(n, m->id))
-        health_raise(h, HEALTH_MEMBER_UNREACHABLE, m->name, "node %s gets no replies from it at %s",
-                     n->name, m->addr);
+    if (!peer_conn_of(n->peers, m->id) || (!follows && is_silent(n, m->id)))
+        health_raise(h, HEALTH_MEMBER_UNREACHABLE, m->name, "node %s cannot reach it at %s; %s",
+                     n->name, m->addr, quorum_text(n, &quorum));
     else if (lag.lag_ms > BEHIND_MS)
         health_raise(h, HEALTH_MEMBER_BEHIND, m->name,
                      "it is %" PRIu64 " entries and %" PRIu64 " s behind",
@@ -340,12 +348,26 @@ static void measure_holder(const struct database *d, struct health *h)
                      waiting);
 }
 
+/* A client may block the writer again and again, each time too briefly for measure_holder. */
+static void measure_rollbacks(const struct node *n, struct health *h)
+{
+    struct health_history *past = &n->health->history;
+
+    if (has_grown(&past->rollbacks, n->counters.transactions.aborted))
+        past->rollback_until_ms = node_now_ms(n) + ROLLBACK_SHOWN_MS;
+    if (node_now_ms(n) < past->rollback_until_ms)
+        health_raise(h, HEALTH_WRITER_HELD, NULL,
+                     "a transaction has made other writes wait until it was rolled back (%" PRIu64
+                     " since the start); the log names it",
+                     past->rollbacks);
+}
+
 static void measure_database(const struct database *d, struct health *h)
 {
     measure_holder(d, h);
     if (d->snapshot.repair.text.text[0])
         health_raise(h, HEALTH_DATABASE_DAMAGED, NULL,
-                     "its copy of the database with id %" PRIu64 " is damaged", d->id);
+                     "its copy of the database with id %" PRIu64 " has damaged pages", d->id);
     if (d->apply.obstacle.text[0])
         health_raise(h, d->apply.obstacle_rc == ERR_NOMEM ? HEALTH_MEMORY_LOW : HEALTH_DISK_FULL,
                      NULL, "%s", d->apply.obstacle.text);
@@ -386,7 +408,7 @@ void node_health_measure(struct node *n)
     struct err_text why;
 
     if (conf && n->view.am_member && n->membership.conflict.kind != NODE_CONFLICT_REMOVED) {
-        measure_leader(n, conf, h);
+        measure_leader(n, h);
         measure_commits(n, conf, h);
         measure_links(n, conf, h);
         measure_clock(n, conf, h);
@@ -403,4 +425,5 @@ void node_health_measure(struct node *n)
     measure_space(n, h);
     measure_memory(n, h);
     measure_storage(n, h);
+    measure_rollbacks(n, h);
 }

@@ -52,6 +52,7 @@ enum health_effect {
 struct health_rule {
     const char *name;
     bool is_critical;
+    bool may_name_database; /* its cause quotes an error, which tenants must not see */
     enum health_effect effect;
     uint32_t delay_s;  /* the condition begins when every check has raised it for so long */
     uint32_t linger_s; /* it ends when no check has raised it for longer than this */
@@ -102,7 +103,8 @@ struct health {
 };
 
 /* node: copied; NULL: this node. The cause is a clause with figures. Tenants can read it, so it has
- * no SQL and no name of a database or user. Within one check, the first cause of a pair counts. */
+ * no SQL and no name of a user, nor that of a database unless the rule allows it.
+ * Within one check, the first cause of a pair counts. */
 void health_raise(struct health *h, enum health_kind kind, const char *node, const char *fmt, ...)
     PRINTF_LIKE(4, 5);
 /* Call it every HEALTH_CHECK_MS. Begins and ends conditions, with one log line each. Returns true if

@@ -6,7 +6,20 @@
 
 enum { BODY_BYTES_MAX = 1024 * 1024 };
 
-static void condition_write(struct json_writer *w, const struct health_condition *c)
+void api_health_list(const struct api *a, const struct node_status *status, bool only_own,
+                     struct health_list *out)
+{
+    out->count = 0;
+    if (status->open)
+        node_health(a->node, only_own, out);
+    else
+        health_list_add(out,
+                        &(struct health_condition){HEALTH_NOT_READY, status->name, status->name,
+                                                   "this node is starting or stopping", 0});
+}
+
+static void condition_write(struct json_writer *w, const struct health_condition *c,
+                            bool hides_names)
 {
     static const char *const effects[] = {[HEALTH_NO_EFFECT] = "none",
                                           [HEALTH_STOPS_WRITES] = "writes",
@@ -17,7 +30,10 @@ static void condition_write(struct json_writer *w, const struct health_condition
     json_put_text(w, "name", rule->name);
     json_put_text(w, "node", c->node);
     json_put_text(w, "severity", health_severity(c->kind));
-    json_put_text(w, "cause", c->cause);
+    json_put_text(w, "cause",
+                  hides_names && rule->may_name_database
+                      ? "see the log, or ask with the permission \"databases\""
+                      : c->cause);
     json_put_text(w, "remedy", rule->remedy);
     json_put_text(w, "effect", effects[rule->effect]);
     json_put_u64(w, "age_s", c->age_s);
@@ -25,26 +41,33 @@ static void condition_write(struct json_writer *w, const struct health_condition
     json_object_end(w);
 }
 
+/* The password was just accepted, so this needs no second check of it. */
+static bool may_know_all_names(const struct api_request *r)
+{
+    const struct auth_request access = {
+        .user = api_auth_user(r), .password = api_auth_password(r), .perms = AUTH_LIMITS};
+
+    return auth_queue_allows_now(r->conn->api->auth_queue, &access);
+}
+
 void api_health_reply(struct api_request *r, int status, struct slice checks)
 {
     const struct api *a = r->conn->api;
+    const bool hides_names = api_has_databases(a) && !may_know_all_names(r);
     struct health_list list = {.count = 0};
     struct node_status node;
     struct json_writer w;
     struct buf body;
 
-    if (api_node_status(a, &node))
-        node_health(a->node, api_params_has(&r->params, API_FLAG_LOCAL), &list);
-    else
-        health_list_add(&list, &(struct health_condition){HEALTH_NOT_READY, node.name, node.name,
-                                                          "this node is starting or stopping", 0});
+    api_node_status(a, &node);
+    api_health_list(a, &node, api_params_has(&r->params, API_FLAG_LOCAL), &list);
     buf_init(&body, BODY_BYTES_MAX);
     json_writer_init(&w, &body, api_params_has(&r->params, API_FLAG_PRETTY), 0);
     json_object_begin(&w);
     json_key_str(&w, "conditions");
     json_array_begin(&w);
     for (uint32_t i = 0; i < list.count; i++)
-        condition_write(&w, &list.items[i]);
+        condition_write(&w, &list.items[i], hides_names);
     json_array_end(&w);
     json_put_text(&w, "node", node.name);
     json_put_text(&w, "leader", node.leader_name);

@@ -3,10 +3,9 @@
  *
  * All values are copies of existing counters. So a response has about 20 kB, whatever the size of
  * the database, and never has to wait. */
-#include "api_int.h"
+#include "api_health.h"
 #include <rq/env_watch.h>
 #include <rq/node/clock.h>
-#include <rq/node/health.h>
 #include <rq/node/webhook.h>
 
 enum { METRICS_BYTES_MAX = 256 * 1024 };
@@ -284,8 +283,7 @@ static void metrics_health(const struct metrics *m)
 {
     struct health_list list = {.count = 0};
 
-    if (m->a->node)
-        node_health(m->a->node, true, &list);
+    api_health_list(m->a, &m->s, true, &list);
     COUNTER("requests_failed_total",
             "Requests that failed because of the cluster, also with status 200.",
             m->c.failed.count);

@@ -6,7 +6,7 @@
 static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_NO_LEADER] =
         {"no_leader", .is_critical = true, .effect = HEALTH_STOPS_WRITES, .delay_s = 3,
-         .remedy = "Start the missing voters, or repair the network. If they are lost permanently, "
+         .remedy = "Start the missing voters, or check the network. If they are lost permanently, "
                    "see \"Recovery by raft/peers.json\" in docs/use/operations.md."},
     [HEALTH_COMMITS_STALLED] = {"commits_stalled", .is_critical = true,
                                 .effect = HEALTH_STOPS_WRITES,
@@ -31,7 +31,7 @@ static const struct health_rule rules[HEALTH_KINDS] = {
          .remedy = "Check the network and the disks, or raise -raft-heartbeat-timeout."},
     [HEALTH_MEMBER_UNREACHABLE] =
         {"member_unreachable", .delay_s = 3,
-         .remedy = "Start this node, or repair its network. Remove it if it will not return."},
+         .remedy = "Start this node, or check its network. Remove it if it will not return."},
     [HEALTH_MEMBER_BEHIND] = {"member_behind", .effect = HEALTH_STOPS_NODE, .delay_s = 10,
                               .remedy =
                                   "It catches up by itself. If the number grows, compare its disk, "
@@ -48,14 +48,15 @@ static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_CPU_SLOW] =
         {"cpu_slow", .delay_s = 1, .linger_s = 3,
          .remedy = "Look for other processes, a CPU quota or swapping on the host of this node."},
-    [HEALTH_DISK_FULL] = {"disk_full", .is_critical = true, .linger_s = 2,
+    [HEALTH_DISK_FULL] = {"disk_full", .may_name_database = true, .is_critical = true,
+                          .linger_s = 2,
                           .remedy = "Enlarge the disk of this node, or free some space. "
                                     "store.disk.usage in /status shows what uses it."},
     [HEALTH_DISK_LOW] =
         {"disk_low", .delay_s = 300,
          .remedy = "Enlarge the disk of this node, or free some space, before writes are refused."},
     [HEALTH_MEMORY_LOW] =
-        {"memory_low", .linger_s = 10,
+        {"memory_low", .may_name_database = true, .linger_s = 10,
          .remedy = "Give this node more memory, use -on-disk, or send smaller requests."},
     [HEALTH_CLOCK_WRONG] = {"clock_wrong", .delay_s = 2, .linger_s = 4,
                             .remedy = "Check the time synchronization of the host of this node."},
@@ -68,21 +69,22 @@ static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_DATABASE_REPAIRED] = {"database_repaired", .linger_s = 3600,
                                   .remedy = "Check the disk of this node."},
     [HEALTH_SNAPSHOTS_FAILING] =
-        {"snapshots_failing", .delay_s = 60,
+        {"snapshots_failing", .may_name_database = true, .delay_s = 60,
          .remedy = "Remove the cause, because the log grows until the database takes a snapshot."},
-    [HEALTH_BACKUP_FAILING] = {"backup_failing",
+    [HEALTH_BACKUP_FAILING] = {"backup_failing", .may_name_database = true,
                                .remedy = "Check the store and the credentials of -auto-backup. "
                                          "Then try `.backup --now` in the shell."},
-    [HEALTH_BACKUP_OLD] = {"backup_old", .is_critical = true, .delay_s = 300,
+    [HEALTH_BACKUP_OLD] = {"backup_old", .may_name_database = true, .is_critical = true,
+                           .delay_s = 300,
                            .remedy = "See auto_backups in /status of the leader, and save a copy "
                                      "with `.backup` meanwhile."},
-    [HEALTH_BACKUP_DAMAGED] = {"backup_damaged",
+    [HEALTH_BACKUP_DAMAGED] = {"backup_damaged", .may_name_database = true,
                                .remedy = "See auto_backups in /status of the leader, and find out "
                                          "what changes the objects in the store."},
-    [HEALTH_BACKUP_UNVERIFIED] = {"backup_unverified",
+    [HEALTH_BACKUP_UNVERIFIED] = {"backup_unverified", .may_name_database = true,
                                   .remedy =
                                       "See auto_backups.verification in /status of the leader."},
-    [HEALTH_WEBHOOK_FAILING] = {"webhook_failing",
+    [HEALTH_WEBHOOK_FAILING] = {"webhook_failing", .may_name_database = true,
                                 .remedy = "Check the endpoint of -cdc-config. Changes are kept "
                                           "until max_queue_bytes is reached."},
     [HEALTH_CERTIFICATE_EXPIRING] =

@@ -70,7 +70,7 @@ def test_an_intact_backup_of_another_program_is_reported_and_stays(cluster):
     b.snapshot()
     await_intact(b)
     foreign = spoil(b, lambda _: gzip.compress(b"CREATE TABLE other(v);"))
-    eventually(lambda: b.node.log().count("it was replaced by another backup") > 2, b.node.tail, 60)
+    eventually(lambda: b.node.log().count("it was replaced by another backup") > 3, b.node.tail, 60)
     assert export_path(b).read_bytes() == foreign
 
 

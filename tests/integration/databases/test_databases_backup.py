@@ -130,8 +130,11 @@ def lose_files(node, names, flags):
 
 
 def rounds_fail(node, text):
-    before = node.log().count(text)
-    eventually(lambda: node.log().count(text) >= before + 2, node.tail, 60)
+    def count():
+        return sum(text in line and not line.startswith("[health]") for line in node.log().splitlines())
+
+    before = count()
+    eventually(lambda: count() >= before + 2, node.tail, 60)
 
 
 @pytest.mark.parametrize("timestamp", [False, True])

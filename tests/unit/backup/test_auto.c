@@ -8,6 +8,7 @@
 #include <rq/backup/auto_restore.h>
 
 #include <env/world.h>
+#include <rq/node/health.h>
 #include <rq/util/mem.h>
 #include <sqlite3.h>
 
@@ -154,6 +155,13 @@ static void opened(void *ctx, int rc, const char *why)
         must_not_fail(ctx, why);
 }
 
+static void measure(void *ctx, struct health *h)
+{
+    (void)ctx;
+    if (t.backup)
+        auto_backup_health(t.backup, h);
+}
+
 static void restore_prepared(void *ctx)
 {
     struct err_text why;
@@ -165,6 +173,7 @@ static void restore_prepared(void *ctx)
         .api_url = "http://api",
         .version = "v10",
         .codec = api_codec(),
+        .report.health = measure,
         .bootstrap = true,
         .awaits_restore = !auto_restore_is_finished(t.restore),
         .db = {.statement_cache = 4, .cache_pages = 100, .wal_limit_bytes = 1 << 20},
@@ -190,6 +199,7 @@ static void boot(struct env *e, void *ctx)
 {
     bool state_found = false;
     (void)ctx;
+    t.backup = NULL;
     sim_disk_list(disk(), false, note_entry, &state_found);
     const struct auto_restore_config config = {
         .path = "/r.json",
@@ -276,6 +286,60 @@ static void test_crashes_at_any_time(void **state)
     }
 }
 
+static void kinds_get(struct env *e, void *ctx)
+{
+    struct health_list list;
+
+    (void)e;
+    node_health(t.node, true, &list);
+    for (uint32_t i = 0; i < list.count; i++)
+        *(uint32_t *)ctx |= 1U << list.items[i].kind;
+}
+
+/* Returns one bit for each kind of condition. */
+static uint32_t kinds_after(uint64_t minutes)
+{
+    uint32_t kinds = 0;
+
+    (void)world_run_for(t.world, minutes * 60 * ENV_S_NS);
+    assert_true(host_call(t.host, kinds_get, &kinds));
+    return kinds;
+}
+
+static void begin_with_short_writes(void)
+{
+    static const char config[] =
+        "{\"type\":\"file\",\"interval\":\"1m\",\"verify_interval\":\"2m\","
+        "\"sub\":{\"dir\":\"/store\",\"name\":\"out\"}}";
+    begin(1);
+    sim_disk_file_put(disk(), "/b.json", config, strlen(config));
+    (void)world_run_for(t.world, 3 * ENV_S_NS);
+    t.writes = false;
+}
+
+static void test_a_failing_backup_becomes_old(void **state)
+{
+    (void)state;
+    begin_with_short_writes();
+    sim_disk_config(disk())->quota_bytes = 1;
+    const uint32_t both = 1U << HEALTH_BACKUP_FAILING | 1U << HEALTH_BACKUP_OLD;
+    assert_int_equal(kinds_after(20) & both, 1U << HEALTH_BACKUP_FAILING);
+    assert_int_equal(kinds_after(4) & both, both);
+    sim_disk_config(disk())->quota_bytes = 0;
+    assert_int_equal(kinds_after(6), 0);
+    world_destroy(t.world);
+}
+
+static void test_damage_is_still_reported_after_its_repair(void **state)
+{
+    (void)state;
+    begin_with_short_writes();
+    assert_int_equal(kinds_after(25), 0); /* a backup without changes does not become old */
+    sim_disk_file_erase(disk(), "/store/out");
+    assert_int_equal(kinds_after(10), 1U << HEALTH_BACKUP_DAMAGED);
+    world_destroy(t.world);
+}
+
 static int group_set_up(void **state)
 {
     (void)state;
@@ -286,6 +350,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_restore_and_backup),
+        cmocka_unit_test(test_a_failing_backup_becomes_old),
+        cmocka_unit_test(test_damage_is_still_reported_after_its_repair),
         cmocka_unit_test(test_crashes_at_any_time),
     };
     return cmocka_run_group_tests(tests, group_set_up, NULL);

@@ -119,25 +119,14 @@ const tests = {
     assert.equal(delimiter('a\tb,c\td'), '\t');
     assert.throws(() => parseCsv('a\n"b'), /line 2/);
   },
-  healthInSentences() {
-    const node = (id, more = {}) => ({ id, voter: true, reachable: true, leader: false, version: 'v10', commit_index: 5000, applied_index: 5000, ...more });
-    const dead = (id) => ({ id, voter: true, reachable: false, leader: false, version: '', error: 'connection refused' });
-    const summary = (nodes, status) => { const { level, title, notes } = health(nodes, status); return `${level}: ${title}. ${notes.join(' ')}`; };
-    assert.equal(summary([node('1', { leader: true }), node('2'), node('3')]), 'good: All 3 nodes are up to date. ');
-    assert.match(summary([node('1', { leader: true }), node('2'), node('3', { applied_index: 3796 })]),
-      /^warn: 2 of 3 nodes are up to date. Node 3 is 1,204 entries behind: its database has not applied them yet/);
-    assert.match(summary([node('1', { leader: true }), node('2'), node('3', { commit_index: 3796, applied_index: 3796 })]), /behind: they have not reached it/);
-    assert.match(summary([node('1', { leader: true }), node('2', { behind: 7, behind_reason: 'its disk is slow' })]), /Node 2 is 7 entries behind: its disk is slow\./);
-    assert.match(summary([node('1', { leader: true }), node('2')], { not_ready: 'the log is read' }), /^bad: .*This node is not ready: the log is read\./);
-    assert.match(summary([node('1', { leader: true }), node('2'), dead('3')]),
-      /^warn: 2 of 3 nodes are up to date. Node 3 cannot be reached: connection refused. If one more voting node fails, writes stop. Start it again/);
-    assert.match(summary([node('1', { leader: true }), node('2'), node('3'), node('4'), dead('5')]), /tolerates the failure of 1 more node\./);
-    assert.match(summary([node('1'), dead('2'), dead('3')]),
-      /^bad: The cluster has no leader. Writes fail, because 2 of 3 voting nodes are needed and 1 can be reached. Start node 2 and node 3/);
-    assert.match(summary([node('1'), node('2'), dead('3')]), /^bad: The cluster has no leader. Writes fail until the nodes have elected a leader/);
-    assert.match(summary([node('1', { leader: true, problem: 'Backups fail: no space.' }), node('2'), node('3')]), /^warn: .*Node 1: Backups fail: no space\./);
-    assert.match(summary([node('1', { leader: true })]), /^good: The node is up to date. This node has no copies elsewhere/);
-    assert.match(summary([node('1', { leader: true }), node('2')], { snapshot: { trouble: 'page 7', state: 'damaged', serving: false } }), /^bad: .*damaged: page 7/);
+  onlyConditionsDecideTheLevel() {
+    const nodes = [{ reachable: true }, { reachable: true }, { reachable: true, behind: 7 }];
+    const slow = { name: 'cpu_slow', node: '2', severity: 'warning', cause: 'it is late', remedy: 'Wait.' };
+    assert.deepEqual(health([], nodes), { level: 'good', short: '2 of 3 nodes', title: '2 of 3 nodes are up to date', notes: [] });
+    assert.deepEqual(health([slow], nodes), { level: 'warn', short: 'CPU slow', title: '2 of 3 nodes are up to date, with 1 warning',
+      notes: [{ level: 'warn', node: '2', label: 'CPU slow', heading: 'CPU slow: node 2', text: 'it is late. Wait.' }] });
+    const { level, notes } = health([{ ...slow, name: 'no_leader', node: '', severity: 'critical' }, slow], nodes);
+    assert.deepEqual([level, notes[0].heading], ['bad', 'No leader']);
   },
 
   histogramsBecomeQuantiles() {

@@ -144,6 +144,7 @@ async function start() {
   for (const view of views) view.link = h('a', { href: `#${view.id}` }, view.title);
   document.querySelector('header nav').replaceChildren(...views.map((view) => view.link));
   if (!views.length) main.replaceChildren(h('p', { class: 'empty' }, 'This user may neither read nor write.'));
+  if (!location.hash && database === null && !schema.names.length && await hasOtherDatabases().catch(() => false)) history.replaceState(null, '', '#databases');
   open();
   addEventListener('hashchange', open);
   refresh();

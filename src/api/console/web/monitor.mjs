@@ -45,7 +45,7 @@ async function ask() {
     monitor.writers = writers;
     monitor.status = status;
     sample(metrics(numbers), Date.now());
-    monitor.health = health(nodes, status.store);
+    monitor.health = health((await json('/health?noleader')).conditions, nodes);
     monitor.error = null;
   } catch (error) {
     monitor.error = error.status === 0 ? 'This node does not answer.' : error.message;

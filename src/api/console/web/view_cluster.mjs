@@ -43,10 +43,13 @@ export class ClusterView {
   draw() {
     const { level, title, notes } = monitor.health;
     this.summary.className = `summary ${level}`;
-    const words = [h('span', { class: 'sign', 'aria-hidden': 'true' }, ICONS[level]), h('div', {}, h('h1', {}, title), notes.map((each) => h('p', {}, each)))];
+    const words = [h('span', { class: 'sign', 'aria-hidden': 'true' }, ICONS[level]), h('div', {}, h('h1', {}, title), notes.map((each) => h('p', {}, h('strong', {}, each.heading), ` – ${each.text}`)))];
     const key = JSON.stringify([title, notes]);
     if (key !== this.said) this.summary.replaceChildren(...words); // unchanged text is not read out again
     this.said = key;
+    const headings = String(notes.map((each) => each.heading));
+    this.summary.ariaLive = headings && headings === this.headings ? 'off' : 'polite'; // nor is a change of the figures
+    this.headings = headings;
     if (monitor.status) this.drawMembers(); // also after an error: the table has the links to the other nodes
     this.writers.hidden = this.running.hidden = Boolean(monitor.error) || !monitor.running;
     if (monitor.error) return;
@@ -64,17 +67,19 @@ export class ClusterView {
     const state = (each) => {
       if (monitor.error) return h('span', { class: 'muted' }, 'unknown');
       if (!each.reachable) return h('span', { class: 'bad' }, 'cannot be reached');
-      if (each.late) return h('span', { class: 'warn' }, `${plural(each.late, 'entry', 'entries')} behind`);
+      const note = monitor.health.notes.find(({ node }) => node === each.id);
+      if (note) return h('span', { class: note.level }, note.label);
+      if (each.behind) return h('span', { class: 'warn' }, `${plural(each.behind, 'entry', 'entries')} behind`);
       return h('span', { class: 'good' }, 'up to date');
     };
     const role = (each) => (each.leader ? 'Leader' : each.voter ? 'Follower' : 'Read replica');
     const size = (value) => (value ? bytes(value) : '–');
     const contact = ({ leader, last_contact_ms: ms }) => (monitor.error || leader || ms === undefined ? '–' : `${ms < 1000 ? `${ms} ms` : seconds(ms / 1000)} ago`);
     const link = (each) => (each.reachable && each.api_addr && each.id !== self
-      ? h('a', { href: `${each.api_addr}/console/#cluster`, title: 'Open the console of this node' }, address(each.api_addr)) : address(each.api_addr) || each.addr);
+      ? h('a', { href: `${each.api_addr}/console/${location.search}#cluster`, title: 'Open the console of this node' }, address(each.api_addr)) : address(each.api_addr) || each.addr);
     const columns = [ // title, content, class
       ['Role', role], ['State', state], ['Last contact', contact, 'wide'], ['Disk', (each) => size(each.dir_size), 'wide'],
-      ['Memory', (each) => size(each.memory), 'wide'], ['Version', (each) => each.version || '–', 'wide'], ['Address', link, 'wide'],
+      ['Memory', (each) => size(each.memory), 'wide'], ['Release', (each) => each.release || '–', 'wide'], ['Address', link, 'wide'],
     ];
     const titles = [['Node'], ...columns, [h('span', { class: 'offscreen' }, 'Actions')]].map(([title, , kind]) => h('th', { scope: 'col', class: kind }, title));
     update(this.members, h('table', { class: 'plain' }, h('thead', {}, h('tr', {}, titles)),

@@ -20,6 +20,8 @@ command_fn command_expvar, command_extensions, command_leader, command_nodes, co
     command_sysdump;
 /* command_database.c */
 command_fn command_database, command_databases;
+/* command_doctor.c */
+command_fn command_doctor;
 /* command_apply.c */
 command_fn command_apply;
 /* command_param.c */

@@ -131,6 +131,8 @@ static const struct command commands[] = {
      .run = command_databases},
     {".describe NAME", "Show columns, indexes and triggers of a table", .run = command_describe,
      .needs = "a table or view"},
+    {".doctor [--json]", "Show what is wrong with the cluster, and what to do",
+     .run = command_doctor},
     {".echo [on|off]", "Show each input before it runs", TOGGLE(input.echo)},
     {".edit", "Change the last statement with $VISUAL or $EDITOR, and run it", .run = command_edit},
     {".explain [on|off|SQL]", "Show how a statement is run; on: in front of each result",

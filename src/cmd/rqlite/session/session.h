@@ -24,6 +24,8 @@ enum session_outcome {
     SESSION_USAGE = 2,
     SESSION_NO_CONNECTION = 3,
     SESSION_UNAUTHORIZED = 4,
+    SESSION_WARNING = 5, /* the worst condition that .doctor has found */
+    SESSION_CRITICAL = 6,
     SESSION_INTERRUPTED = 130
 };
 

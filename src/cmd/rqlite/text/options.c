@@ -249,12 +249,20 @@ int options_parse(struct options *o, int argc, const char *const *argv, struct e
 {
     struct words w = {argv, argc, 1};
     bool only_positions = false;
+    struct options_run *doctor = NULL;
     int bad = 0;
 
     *o = defaults;
     while (w.at < argc) {
         const char *arg = argv[w.at];
-        if (only_positions || arg[0] != '-') {
+        if (o->run_count == 0 && strcmp(arg, "doctor") == 0) {
+            doctor = &o->run[o->run_count++];
+            doctor->text = ".doctor";
+            w.at++;
+        } else if (doctor && strcmp(arg, "--json") == 0) {
+            doctor->text = ".doctor --json";
+            w.at++;
+        } else if (only_positions || arg[0] != '-') {
             if (!o->url && strstr(arg, "//"))
                 o->url = arg;
             else if (!o->ignored)
@@ -302,6 +310,7 @@ void options_usage(struct buf *out, bool color)
         out, "\nAn address can also be given as rqlite://user@host:port,host:port/prefix?level=L, "
              "\nor in the variable RQLITE_HOST as http://host:port.\n"
              "A path that ends with /databases/NAME chooses that database.\n"
-             "\nrqlite run -h: how to run a SQLite program with its database on a cluster.\n"
+             "\nrqlite doctor [--json]: what is wrong with the cluster, and what to do.\n"
+             "rqlite run -h: how to run a SQLite program with its database on a cluster.\n"
              "rqlite mount -h: how to use the databases of a cluster as files.\n");
 }

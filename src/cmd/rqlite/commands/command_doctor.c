@@ -1,0 +1,195 @@
+/* command_doctor.c — .doctor and `rqlite doctor`: the conditions of the cluster, the holders of
+ * writers, and the statements that lack an index (docs/use/health.md). The nodes judge; this file
+ * only prints. */
+#include "command.h"
+
+#include <rq/shell_text/options.h>
+#include <rq/util/text.h>
+
+enum { HOLDER_SHOWN_MS = 1000 };
+
+/* Appends the form, with each {key} replaced by that member of v. */
+static void form_fill(struct buf *out, const char *form, const struct json_value *v)
+{
+    for (struct slice rest = slice_str(form); rest.len > 0;) {
+        char key[32];
+        (void)buf_append_slice(out, text_cut(&rest, '{'));
+        text_copy(key, sizeof(key), text_cut(&rest, '}'));
+        print_escaped(out, json_member_text(v, key));
+    }
+}
+
+static void optional_fill(struct buf *out, const char *lead, const struct json_value *v,
+                          const char *key)
+{
+    const struct slice text = json_member_text(v, key);
+
+    if (text.len == 0)
+        return;
+    (void)buf_append_str(out, lead);
+    print_escaped(out, text);
+}
+
+static void condition_print(struct buf *out, const struct json_value *v)
+{
+    form_fill(out, "\n{severity}: {name}", v);
+    optional_fill(out, " of node ", v, "node");
+    form_fill(out, ", found {age_s} s ago\n  Cause:  {cause}.\n  Remedy: {remedy}\n", v);
+}
+
+static bool holder_is_shown(const struct json_value *v)
+{
+    char age[32];
+    int64_t age_ms = 0;
+
+    text_copy(age, sizeof(age), json_member_text(v, "age"));
+    return options_duration_ms(age, &age_ms) == 0 && age_ms >= HOLDER_SHOWN_MS &&
+           !text_is_one_of(json_member_text(v, "state"), "suspended sending");
+}
+
+static void holder_print(struct buf *out, const struct json_value *v)
+{
+    form_fill(out,
+              "\nnote: a {kind} has held the writer of the database {database} for {age}\n  State: "
+              " {state}",
+              v);
+    optional_fill(out, ", user ", v, "user");
+    optional_fill(out, ", node ", v, "node");
+    optional_fill(out, ", client ", v, "client");
+    optional_fill(out, ", program ", v, "program");
+    optional_fill(out, "\n  SQL:    ", v, "last_statement");
+    form_fill(
+        out,
+        json_member_is_true(v, "can_end") ? "\n  Remedy: `.writers end {id}` ends it.\n" : "\n", v);
+}
+
+static bool scan_is_shown(const struct json_value *v)
+{
+    return json_member_is_true(v, "lacks_index");
+}
+
+static void scan_print(struct buf *out, const struct json_value *v)
+{
+    form_fill(out,
+              "\nnote: a statement in the database {database} lacks an index\n"
+              "  SQL:    {sql}\n"
+              "  Cause:  {calls} calls have made {scan_steps} steps of full scans, to return "
+              "{rows_returned} rows and change {rows_changed}.\n"
+              "  Remedy: Create an index on the columns by which it filters or joins. "
+              "`.statements` shows its plan.\n",
+              v);
+}
+
+/* A list of another endpoint. It has SQL, so that endpoint decides what the user may see. */
+struct part {
+    const char *key; /* of the list, in the response and in the output */
+    const char *path;
+    bool (*is_shown)(const struct json_value *v);
+    void (*print)(struct buf *out, const struct json_value *v);
+};
+
+static const struct part parts[] = {
+    {"holders", "db/writers?timeout=2s", holder_is_shown, holder_print},
+    {"statements", "db/statements?order=scan_steps&timeout=2s", scan_is_shown, scan_print},
+};
+
+/* Returns NULL with the reason. That is no error, because the cluster may be in trouble. */
+static const struct json_value *part_fetch(struct session *s, const struct part *p,
+                                           struct err_text *why)
+{
+    const struct client_reply *reply = client_reply(s->client);
+    char of_all[128];
+
+    (void)snprintf(of_all, sizeof(of_all), "%s&all", p->path);
+    int rc = client_send(s->client, &(struct client_request){.method = "GET", .path = of_all}, why);
+    if (rc == 0 && reply->status == 401)
+        rc =
+            client_send(s->client, &(struct client_request){.method = "GET", .path = p->path}, why);
+    if (rc != 0)
+        return NULL;
+    (void)err_set(why, 0, "%s", reply->status_text);
+    return json_member(reply->json, p->key);
+}
+
+static void part_print(struct session *s, const struct part *p, bool as_json)
+{
+    struct err_text why;
+    const struct json_value *list = part_fetch(s, p, &why);
+    const char *separator = "";
+
+    if (as_json)
+        (void)buf_printf(&s->text, ",\"%s\":%s", p->key, list ? "[" : "null");
+    else if (!list)
+        (void)buf_printf(&s->text, "\nThe %s could not be checked: %s\n", p->key, why.text);
+    for (const struct json_value *v = json_first(list); v; v = v->next) {
+        if (!p->is_shown(v))
+            continue;
+        if (as_json) {
+            (void)buf_append_str(&s->text, separator);
+            print_json_value(&s->text, v);
+            separator = ",";
+        } else {
+            p->print(&s->text, v);
+        }
+    }
+    if (as_json && list)
+        (void)buf_append_byte(&s->text, ']');
+}
+
+static void conditions_print(struct buf *out, const struct json_value *root,
+                             const struct json_value *list)
+{
+    form_fill(out, "Node {node} knows of ", root);
+    (void)buf_printf(out, "%u condition%s in the cluster", list->count,
+                     list->count == 1 ? "" : "s");
+    optional_fill(out, ". The leader is node ", root, "leader");
+    (void)buf_append_str(out, ".\n");
+    for (const struct json_value *v = json_first(list); v; v = v->next)
+        condition_print(out, v);
+}
+
+static enum session_outcome outcome_of(const struct json_value *conditions)
+{
+    const struct json_value *worst = json_first(conditions);
+
+    if (!worst)
+        return SESSION_GOOD;
+    return slice_equal_str(json_member_text(worst, "severity"), "critical") ? SESSION_CRITICAL
+                                                                            : SESSION_WARNING;
+}
+
+void command_doctor(struct session *s, const struct statement_words *w)
+{
+    const bool as_json = w->count > 0;
+
+    if (as_json && strcmp(w->all, "--json") != 0) {
+        session_error(s, "invalid option '%s'. Use --json, or none", w->all);
+        return;
+    }
+    const struct client_reply *reply =
+        session_fetch(s, &(struct client_request){.method = "GET", .path = "health?noleader"});
+    if (!reply)
+        return;
+    const struct json_value *conditions = json_member(reply->json, "conditions");
+    if (!conditions) {
+        session_fail(s, SESSION_UNAUTHORIZED);
+        session_error(s, "the node shows no conditions: they need the permission \"status\", and a "
+                         "release after 1.1");
+        return;
+    }
+    const enum session_outcome outcome = outcome_of(conditions);
+    if (as_json) {
+        (void)buf_append_str(&s->text, "{\"conditions\":");
+        print_json_value(&s->text, conditions);
+    } else {
+        conditions_print(&s->text, reply->json, conditions);
+        session_write(s); /* the other parts may have to wait for a timeout */
+    }
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
+        part_print(s, &parts[i], as_json);
+    if (as_json)
+        (void)buf_append_str(&s->text, "}\n");
+    session_write(s);
+    if (outcome != SESSION_GOOD)
+        session_fail(s, outcome);
+}

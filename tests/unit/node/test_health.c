@@ -1,0 +1,196 @@
+/* test_health.c — which conditions a cluster of three reports, and when (docs/use/health.md). */
+#include "node_client.h"
+
+#include <rq/node/health.h>
+
+static char found[1024];
+static bool is_unready, cannot_read;
+
+static void ask(struct env *e, void *ctx)
+{
+    const struct server *s = ctx;
+    struct health_list list;
+    struct err_text why;
+
+    (void)e;
+    node_health(s->node, false, &list);
+    found[0] = '\0';
+    for (uint32_t i = 0; i < list.count; i++)
+        (void)snprintf(found + strlen(found), 64, "%s:%s ", health_rule(list.items[i].kind)->name,
+                       list.items[i].node);
+    is_unready = node_health_is_unready(s->node, &why);
+    cannot_read = node_health_cannot_read(s->node, &why);
+}
+
+static const char *conditions(struct server *s)
+{
+    assert_true(host_call(s->host, ask, s));
+    return found;
+}
+
+static void expect_recovery(void)
+{
+    run_ms(20000);
+    assert_string_equal(conditions(&t.a), "");
+    assert_string_equal(conditions(&t.b), "");
+    assert_false(is_unready);
+    world_destroy(t.world);
+}
+
+static void test_a_long_statement_is_no_condition(void **state)
+{
+    struct call write = {0}, read = {.is_query = true}, next = {0};
+
+    (void)state;
+    cluster_begin(3, true, NULL);
+    t.statements_may_fail = true; /* the attempt as a short read does */
+    submit(&write, &t.b, ENDLESS "INSERT INTO t(x) SELECT count(*) FROM c");
+    submit(&read, &t.a, ENDLESS "SELECT count(*) FROM c");
+    submit(&next, &t.b, "INSERT INTO t(x) VALUES(1)");
+    run_ms(9000);
+    assert_false(answered(&write));
+    assert_false(answered(&read));
+    assert_string_equal(conditions(&t.b), "");
+    assert_false(was_logged("has ended"));
+    world_destroy(t.world);
+}
+
+static void small_segments(struct node_config *c)
+{
+    c->segment_bytes = 64 * 1024;
+}
+
+static void test_one_voter_down_and_one_full_stall_commits(void **state)
+{
+    struct call write = {0};
+
+    (void)state;
+    cluster_begin(3, false, small_segments);
+    struct sim_disk_config *disk = sim_disk_config(host_disk(t.b.host));
+    disk->quota_bytes = 1;
+    host_pause(t.c.host);
+    submit(&write, &t.a, "INSERT INTO t(x) VALUES(randomblob(200000))");
+    run_ms(8000);
+    assert_string_equal(conditions(&t.b),
+                        "commits_stalled:b commits_stalled:c disk_full:b member_unreachable:c ");
+    assert_true(is_unready);
+    assert_false(cannot_read);
+    disk->quota_bytes = 0;
+    host_resume(t.c.host);
+    run_ms(3000);
+    assert_false(was_logged("c member_unreachable")); /* it blames no other node for its pause */
+    expect_recovery();
+}
+
+static void test_failures_without_a_leader_are_counted(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, NULL);
+    links_set(&t.c, false);
+    run_ms(4000);
+    for (int i = 0; i < 7; i++) {
+        struct call write = {0};
+        submit(&write, &t.c, "INSERT INTO t(x) VALUES(1)");
+        assert_int_not_equal(await(&write), 0);
+        run_ms(1000);
+    }
+    assert_string_equal(conditions(&t.b), "member_unreachable:c ");
+    assert_false(is_unready);
+    assert_string_equal(conditions(&t.c),
+                        "no_leader: requests_failing: member_unreachable:a member_unreachable:b ");
+    assert_false(cannot_read);
+    links_set(&t.c, true);
+    expect_recovery();
+}
+
+static void test_only_the_wrong_clock_is_named_until_its_report_expires(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, NULL);
+    host_wall_jump(t.c.host, -30 * (int64_t)ENV_S_NS);
+    run_ms(6000);
+    assert_string_equal(conditions(&t.b), "clock_wrong:c ");
+    assert_true(was_logged("its clock is 30 s behind"));
+    host_pause(t.c.host);
+    run_ms(8000);
+    assert_string_equal(conditions(&t.b), "member_unreachable:c ");
+    host_wall_jump(t.c.host, 30 * (int64_t)ENV_S_NS);
+    host_resume(t.c.host);
+    expect_recovery();
+}
+
+static void test_an_idle_holder_leaves_the_nodes_ready(void **state)
+{
+    struct call begin = {.step = WIRE_STEP_BEGIN, .transaction = 7};
+
+    (void)state;
+    cluster_begin(3, false, NULL);
+    submit(&begin, &t.b, "INSERT INTO t(x) VALUES(1)");
+    run_ms(9500);
+    assert_string_equal(conditions(&t.c), "writer_held:a ");
+    assert_false(is_unready);
+    execute("INSERT INTO t(x) VALUES(2)");
+    run_ms(5000);
+    assert_string_equal(conditions(&t.c), "writer_held:a "); /* because of its rollback */
+    expect_recovery();
+}
+
+static void test_frequent_elections_are_reported(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, NULL);
+    for (int i = 0; i < 3; i++) {
+        assert_string_equal(conditions(&t.c), "");
+        leadership_transfer(&t.a, &t.b);
+        run_ms(1000);
+        leadership_transfer(&t.b, &t.a);
+        run_ms(1000);
+    }
+    assert_string_equal(conditions(&t.c), "leader_unstable: ");
+    world_destroy(t.world);
+}
+
+static void test_a_report_is_read_up_to_its_first_fault(void **state)
+{
+    static const char report[] = "\xff\0\0\0\0a\0unknown\0\1\7\0\0\0b\0known";
+    struct health_list list = {0};
+
+    (void)state;
+    for (size_t len = 0; len <= sizeof(report); len++) {
+        health_list_report(slice_of(report, len), "a", &list);
+        assert_int_equal(list.count, len == sizeof(report));
+    }
+    assert_string_equal(list.items[0].cause, "known");
+    assert_int_equal(list.items[0].age_s, 7);
+}
+
+static void test_a_full_list_keeps_critical_conditions(void **state)
+{
+    char names[HEALTH_LIST_MAX + 1][16];
+    struct health_list list = {0};
+
+    (void)state;
+    for (int i = 0; i <= HEALTH_LIST_MAX; i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "%03d", i);
+        health_list_add(&list,
+                        &(struct health_condition){.kind = HEALTH_DISK_SLOW, .node = names[i]});
+    }
+    health_list_add(&list, &(struct health_condition){.kind = HEALTH_DISK_FULL, .node = "a"});
+    assert_int_equal(list.count, HEALTH_LIST_MAX);
+    assert_int_equal(list.items[0].kind, HEALTH_DISK_FULL);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_long_statement_is_no_condition),
+        cmocka_unit_test(test_one_voter_down_and_one_full_stall_commits),
+        cmocka_unit_test(test_failures_without_a_leader_are_counted),
+        cmocka_unit_test(test_only_the_wrong_clock_is_named_until_its_report_expires),
+        cmocka_unit_test(test_an_idle_holder_leaves_the_nodes_ready),
+        cmocka_unit_test(test_frequent_elections_are_reported),
+        cmocka_unit_test(test_a_report_is_read_up_to_its_first_fault),
+        cmocka_unit_test(test_a_full_list_keeps_critical_conditions),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
