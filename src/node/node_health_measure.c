@@ -6,8 +6,10 @@
 #include "node_health_int.h"
 
 #include <inttypes.h>
+#include <rq/env_watch.h>
 #include <rq/node/clock.h>
 #include <rq/node/speed.h>
+#include <rq/node/webhook.h>
 
 enum {
     STALL_MS = 4000,
@@ -163,7 +165,7 @@ static void measure_writers(const struct node *n, struct health *h)
     EACH_DATABASE (n, d)
         writes |= n->view.role == RAFT_LEADER && d->write.writer.state == WRITER_RUNNING;
     const uint64_t ms = progress_note(&n->health->history.writer, writes, n->view.commit_index);
-    if (ms >= STALL_MS && node_speed(n, n->id)->files.least_ms >= STALL_MS)
+    if (ms >= STALL_MS && env_disk_wait_ns(n->env) >= STALL_MS * ENV_MS_NS)
         health_raise(h, HEALTH_COMMITS_STALLED, NULL,
                      "nothing was committed for %" PRIu64 " s, because a write waits for its disk",
                      ms / 1000);
@@ -212,7 +214,7 @@ static void measure_reads(const struct node *n, struct health *h)
     const struct request_table *t = &n->request.table;
     uint64_t oldest_ms = 0;
 
-    if (node_speed(n, n->id)->files.least_ms < STALL_MS)
+    if (env_disk_wait_ns(n->env) < STALL_MS * ENV_MS_NS)
         return;
     for (uint32_t i = 0; i < t->cap; i++)
         if (t->slots[i] && read_waits_for_disk(t->slots[i]))
@@ -247,6 +249,7 @@ static void measure_failures(const struct node *n, struct health *h)
 static void measure_machine(const struct node *n, const struct wire_conf *conf, struct health *h)
 {
     const struct wire_speed *own = node_speed(n, n->id);
+    const uint64_t wait_ms = env_disk_wait_ns(n->env) / ENV_MS_NS;
     uint64_t slow_sync_ms = SLOW_DISK_MS;
 
     for (uint32_t i = 0; conf && i < conf->count; i++) {
@@ -254,6 +257,9 @@ static void measure_machine(const struct node *n, const struct wire_conf *conf, 
         if (s && s->log.most_ms > 0)
             slow_sync_ms = min_u64(slow_sync_ms, (uint64_t)SPEED_FACTOR * s->log.most_ms);
     }
+    if (wait_ms >= STALL_MS)
+        health_raise(h, HEALTH_DISK_SLOW, NULL,
+                     "an operation on its disk has not ended for %" PRIu64 " s", wait_ms / 1000);
     if (own->log.least_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
         health_raise(h, HEALTH_DISK_SLOW, NULL, "its disk needs at least %u ms to sync the log",
                      own->log.least_ms);
@@ -401,6 +407,23 @@ static void measure_storage(const struct node *n, struct health *h)
                      past->repairs);
 }
 
+static void measure_output(const struct node *n, struct health *h)
+{
+    uint64_t *dropped = &n->health->history.dropped_lines;
+    struct node_webhook webhook;
+
+    if (has_grown(dropped, env_log_dropped(n->env)))
+        health_raise(h, HEALTH_LOG_LINES_DROPPED, NULL,
+                     "its standard error is blocked; lines dropped since its start: %" PRIu64,
+                     *dropped);
+    node_webhook(n, &webhook);
+    if (webhook.failing_ns >= STALL_MS * ENV_MS_NS)
+        health_raise(
+            h, HEALTH_WEBHOOK_FAILING, NULL,
+            "deliveries have failed for %" PRIu64 " s: %s; databases with waiting changes: %u",
+            (uint64_t)(webhook.failing_ns / ENV_S_NS), webhook.cause, webhook.backlog_databases);
+}
+
 void node_health_measure(struct node *n)
 {
     const struct wire_conf *conf = node_conf(n);
@@ -425,5 +448,6 @@ void node_health_measure(struct node *n)
     measure_space(n, h);
     measure_memory(n, h);
     measure_storage(n, h);
+    measure_output(n, h);
     measure_rollbacks(n, h);
 }

@@ -12,6 +12,7 @@
 #include <rq/archive/lineage.h>
 #include <rq/catalog.h>
 #include <rq/env_task.h>
+#include <rq/env_watch.h>
 #include <rq/http.h>
 #include <rq/json/fields.h>
 #include <rq/node/export.h>
@@ -504,7 +505,7 @@ void auto_backup_status(const struct auto_backup *b, struct buf *out)
 
 void auto_backup_health(const struct auto_backup *b, struct health *h)
 {
-    enum { SLACK_S = 15 * 60 };
+    enum { SLACK_S = 15 * 60, HUNG_S = 30 };
     struct api_transfers t;
 
     if (!b->opened || !b->node || !is_leader(b)) /* the errors of a former leader are out of date */
@@ -516,6 +517,10 @@ void auto_backup_health(const struct auto_backup *b, struct health *h)
     if (archive_error(b->archive)[0] != '\0')
         health_raise(h, HEALTH_BACKUP_FAILING, NULL, "the log archive fails: %s",
                      archive_error(b->archive));
+    if (env_other_disk_wait_ns(b->env) >= HUNG_S * ENV_S_NS)
+        health_raise(h, HEALTH_BACKUP_FAILING, NULL,
+                     "a file outside the data directory has not responded for more than %d s",
+                     HUNG_S);
     backup_verify_health(b->verify, h);
     if (t.backup_age_ns / ENV_S_NS > 2 * (t.upload_interval_ns / ENV_S_NS) + SLACK_S)
         health_raise(h, HEALTH_BACKUP_OLD, NULL, "the backup lacks the changes of %llu minutes",

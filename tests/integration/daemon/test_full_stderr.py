@@ -40,6 +40,7 @@ def test_lines_are_dropped_and_counted(cluster):
         return text in received
 
     until(drops_lines, "dropped lines", 60)
+    until(lambda: ("log_lines_dropped", "1") in node.conditions(), "the condition")
     node.execute("INSERT INTO t VALUES(1)")
     until(lambda: has_received(b"CREATE TABLE t"), "the queued lines")
     node.process.terminate()
