@@ -36,7 +36,7 @@ export class StatementsView {
       h('div', { class: 'upkeep' }, this.order, mayAll && h('label', {}, this.all, ' All databases'), h('button', { onclick: show }, 'Refresh'),
         session.may.execute && h('button', { onclick: () => this.reset() }, 'Reset…')),
       this.state,
-      h('div', { class: 'wide', tabindex: '0' }, h('table', { class: 'plain' },
+      h('div', { class: 'totals', tabindex: '0' }, h('table', { class: 'plain' },
         h('thead', {}, h('tr', {}, ['Statement', ...MEASURES.map(([, title]) => title)].map((title) => h('th', { scope: 'col' }, title)))), this.rows)));
   }
 
