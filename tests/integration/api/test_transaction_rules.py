@@ -107,7 +107,7 @@ def test_another_user(node):
         baton = json.loads(pipeline(node, None, "BEGIN", token=owner))["baton"]
         pipeline(at, baton, "COMMIT", status=400, token=other)
         succeed(at, "/db/transaction/" + baton, method="DELETE", token=other)  # an operator
-        pipeline(at, baton, "COMMIT", status=400, token=owner)
+        assert "ended by an operator" in pipeline(at, baton, "COMMIT", token=owner)
     check_count(node, 2)
 
 

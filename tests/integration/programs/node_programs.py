@@ -36,7 +36,8 @@ def outcome(function, *arguments):
 
 def http(method, path, body):
     request = urllib.request.Request(f"http://{sys.argv[-1]}{path}", json.dumps(body).encode(), {"Content-Type": "application/json"}, method=method)
-    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request).close()
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
+        return response.read()
 
 
 def with_table(*arguments):
@@ -114,6 +115,18 @@ def check_attach(_node):
     assert value(db) == 6
     assert value(other) == 2
     assert value(sqlite3.connect("copy")) == 5
+
+
+def check_ended(_node):
+    db = with_table()
+    db.executescript("BEGIN; INSERT INTO t VALUES(2)")
+    holder, = json.loads(http("GET", "/db/writers", None))["holders"]
+    assert holder["program"] == "librqlite-node"
+    http("DELETE", f"/db/writers/{holder['id']}", None)
+    result = outcome(db.execute, "COMMIT")
+    assert result == "IOERR_WRITE", result
+    db.execute("INSERT INTO t VALUES(4)")
+    assert value(db) == 5
 
 
 def check_lost_writer(_node):
