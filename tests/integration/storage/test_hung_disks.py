@@ -64,8 +64,8 @@ def answers(node, requests):
     return texts
 
 
-def single(cluster, *flags):
-    node = cluster.node("1", flags=["-on-disk", "-cdc-config", "stream", *flags])
+def single(cluster):
+    node = cluster.node("1", flags=["-on-disk", "-cdc-config", "stream", "-shutdown-timeout=0s"])
     disk = Disk(cluster, node)
     node.start().wait_ready()
     fill(node)
@@ -108,10 +108,19 @@ def test_followers_whose_disks_hang(cluster):
 
 
 def test_the_process_exits_after_a_signal(cluster):
-    node, disk = single(cluster, "-shutdown-timeout=0s")
+    node, disk = single(cluster)
     disk.delay(sync=HANG, write=HANG)
     node.process.terminate()
     node.exits_with(1, "a disk does not respond", 25)
     disk.delay()
     node.start().wait_ready()
     assert node.rows(READ, "strong") == [[600000]]
+
+
+@pytest.mark.slow
+def test_a_blocked_loop_does_not_prevent_the_end(cluster):
+    node = cluster.node("1").preload("blocked_loop").start()
+    until(lambda: "node HTTP API available" in node.log(), "the start")
+    assert not node.ready()
+    node.process.terminate()
+    node.exits_with(1, "the event loop is blocked", 40)
