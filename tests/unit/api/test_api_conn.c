@@ -462,9 +462,10 @@ static void test_ready_survives_a_client_that_left(void **state)
 {
     (void)state;
     (void)get("/readyz");
+    assert_non_null(fake.reply);
     fake_hang_up(&conn, ERR_RESET);
     fake_turn();
-    fake_reply(0, "R[{}]");
+    assert_null(fake.reply); /* the query is abandoned */
 }
 
 static void test_status_has_parts_by_key(void **state)
