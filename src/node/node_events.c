@@ -32,6 +32,8 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
         request_write_on_step_down(n, &n->write.changes);
         member_change_on_step_down(n);
         leader_placement_on_step_down(n);
+        if (was->term == n->view.hard.term && n->view.am_voter)
+            speed_links_announce_step_down(n);
     }
     request_retry_on_view_updated(n, was->leader, was->term);
     concurrent_on_view_updated(n, was->term);

@@ -157,6 +157,7 @@ class Fault:
     sync_s: float = 0  # of all nodes, even before the fault
     calls: str = "sync"  # the kinds that Disk intercepts
     value_bytes: int = 100
+    timely_s: float = TIMEOUT_S  # a slower response does not end an outage
     reads: bool = False  # the clients only read, from a database file that exceeds the caches
     etcd: bool = True  # the fault can be injected into etcd
     # The requirements:
@@ -177,8 +178,8 @@ FAULTS = {
     "leader syncs hang": Fault("leader", disk(sync=HANG), condition="disk_slow"),
     "leader reads hang": Fault("leader", disk(read=HANG), 14, calls="read", reads=True, etcd=False,  # etcd maps its file
                                condition="reads_stalled|disk_slow"),
-    "leader links 16 kB/s": Fault("leader", links(bytes_per_s=16000), 15, 40, value_bytes=4000, outage_ratio=1, condition="link_slow"),
-    "leader sends 16 kB/s": Fault("leader", links(bytes_per_s=16000, queue_s=0.1, incoming=False), 15, 40, value_bytes=4000, outage_ratio=1,
+    "leader links 16 kB/s": Fault("leader", links(bytes_per_s=16000), 15, 40, value_bytes=4000, timely_s=1, outage_ratio=1, condition="link_slow"),
+    "leader sends 16 kB/s": Fault("leader", links(bytes_per_s=16000, queue_s=0.1, incoming=False), 15, 40, value_bytes=4000, timely_s=1, outage_ratio=1,
                                   condition="link_slow"),
     "leader links +0.1 s": Fault("leader", links(delay_s=0.1), 14),
     "leader CPU starved": Fault("leader", starve, 14),
@@ -262,7 +263,7 @@ class Trial:
 
     def successes(self, began):
         """The times of the fault and of each successful response to a later request."""
-        return [began, *sorted(r.answered for r in self.requests if r.sent >= began and r.answered < math.inf)]
+        return [began, *sorted(r.answered for r in self.requests if r.sent >= began and r.answered - r.sent <= self.fault.timely_s)]
 
     def latency(self, nodes, start, end):
         return statistics.median([r.answered - r.sent for r in self.requests if r.node in nodes and start <= r.sent < end] or [math.inf])

@@ -161,6 +161,12 @@ void leader_placement_check(struct node *n)
 
     if (n->view.leader == 0 || !n->view.am_voter || n->speed.report.term != n->view.hard.term)
         return;
+    /* Over a congested link, the messages of a former leader keep arriving for a long time, and each
+     * of them restarts the election timeout. */
+    if (n->view.role == RAFT_FOLLOWER && n->speed.report.leaderless_term == n->view.hard.term) {
+        (void)raft_driver_step(n, &(struct raft_in){.kind = RAFT_IN_TAKE_OVER});
+        return;
+    }
     field_get(n, &f);
     slow_files_compare(n, &f);
     if (n->view.role == RAFT_LEADER)

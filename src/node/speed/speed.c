@@ -22,7 +22,9 @@ static void report_complete(struct node *n)
     own->commit_index = n->view.commit_index;
     own->candidacy = candidacy(n);
     own->priority = may_claim || n->view.role == RAFT_LEADER ? n->config.replication.priority : 0;
-    n->speed.expected_index = leader ? leader->commit_index : n->view.commit_index;
+    /* If the leader's links are slow, all followers are behind, and one of them must replace it. */
+    const bool can_keep_up = leader && leader->quorum_link_ms < NODE_SLOW_LINK_MS;
+    n->speed.expected_index = can_keep_up ? leader->commit_index : n->view.commit_index;
 }
 
 /* The length varies, so that the timer does not fall into step with the periods of a CPU quota. */

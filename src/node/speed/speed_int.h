@@ -79,6 +79,8 @@ struct speed_member {
 struct peer_conns_entry;
 void speed_links_end_interval(struct node *n);
 void speed_links_send(struct node *n);
+/* Tells the members at once that this node no longer leads the current term. */
+void speed_links_announce_step_down(struct node *n);
 /* Handles WIRE_SPEED, and ignores an invalid body. */
 void speed_links_on_frame(struct node *n, const struct peer_conns_entry *from, struct slice body);
 

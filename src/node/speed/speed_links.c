@@ -10,7 +10,8 @@
 
 enum {
     REPORT_LIFE_MS = 4 * SPEED_INTERVAL_MS,
-    ASK_AGAIN_MS = 5000, /* the member may have had no room for its reply */
+    ASK_AGAIN_MS = 5000,      /* the member may have had no room for its reply */
+    ELECTION_SPREAD_MS = 100, /* so that two followers rarely start together */
     PADDING_BYTES_MAX = 1024 * 1024,
     LEADER_PADDING_BYTES_MAX = 256 * 1024,
 };
@@ -228,6 +229,30 @@ void speed_links_send(struct node *n)
             request_send(n, member_of(n, conf->members[i].id));
 }
 
+/* The report goes as a reply to no request, on the connection that has no entries waiting. */
+void speed_links_announce_step_down(struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+
+    n->speed.report.leaderless_term = n->view.hard.term;
+    for (uint32_t i = 0; i < conf->count; i++)
+        if (conf->members[i].id != n->id)
+            (void)report_send(n, peer_conns_other(n, conf->members[i].id),
+                              (struct wire_speed_message){.is_reply = true});
+}
+
+/* Ends the interval early, which informs the other members and starts the election. */
+static void leaderless_term_take(struct node *n, uint64_t term)
+{
+    if (n->phase != NODE_OPEN || term != n->view.hard.term ||
+        term == n->speed.report.leaderless_term)
+        return;
+    const uint64_t delay_ns = env_random_u64(n->env) % (ELECTION_SPREAD_MS * ENV_MS_NS);
+    n->speed.report.leaderless_term = term;
+    n->speed.due_ns = min_u64(n->speed.due_ns, env_now_ns(n->env) + delay_ns);
+    env_timer_arm_at(&n->speed.timer, n->speed.due_ns);
+}
+
 static void reply_take(struct node *n, struct speed_member *m, uint64_t asked_ns)
 {
     if (!m->waiting_ns || asked_ns < m->waiting_ns || asked_ns > m->asked_ns)
@@ -256,6 +281,7 @@ void speed_links_on_frame(struct node *n, const struct peer_conns_entry *from, s
     struct speed_member *m = member_of(n, from->id);
     m->report = got.speed;
     m->report_valid_until_ms = node_now_ms(n) + REPORT_LIFE_MS;
+    leaderless_term_take(n, got.speed.leaderless_term);
     if (got.is_reply)
         reply_take(n, m, got.asked_ns);
 }

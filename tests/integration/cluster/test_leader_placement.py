@@ -3,7 +3,7 @@ import contextlib
 
 import pytest
 
-from harness import leader_of, start_all, until, wait_equal, wait_leader
+from harness import NETWORK_ERRORS, leader_of, start_all, until, wait_equal, wait_leader
 from harness.slowness import HANG, Disk, Network
 
 # A loaded machine must not cause an ordinary election.
@@ -51,6 +51,35 @@ def test_leader_with_slow_links_hands_over(cluster):
     network.limit(slow, delay_s=0.2)
     wait_leader(others, 60).execute("INSERT INTO t VALUES(1)")
     assert any("a round trip on the leader's links" in n.log() for n in nodes)
+
+
+@pytest.mark.root
+@pytest.mark.slow
+def test_leader_with_congested_links_is_replaced(cluster):
+    """The followers are behind, and entries keep arriving for longer than this test waits."""
+    slow, *others = nodes = three_not_started(cluster)
+    network = Network(cluster, nodes)
+    start_in_order(nodes)
+    network.limit(slow, incoming=False, bytes_per_s=16000, queue_s=0.1)
+    for _ in range(300):
+        with contextlib.suppress(*NETWORK_ERRORS, AssertionError):
+            slow.execute("INSERT INTO t VALUES(randomblob(4000))", timeout_s=0.02)
+    wait_leader(others, 60).execute("INSERT INTO t VALUES(1)")
+
+
+def test_followers_do_not_wait_for_a_leader_that_has_stepped_down(cluster):
+    leader, *others = nodes = three_not_started(cluster)
+    for node in others:
+        node.flags += ["-raft-heartbeat-timeout", "60s", "-raft-election-timeout", "60s"]
+    start_in_order(nodes)
+    for node in others:
+        node.pause()
+    until(lambda: "stepping down" in leader.log(), leader.tail)
+    assert not leader.ready()  # the response also shows that the turn with the announcement has ended
+    leader.pause()
+    for node in others:
+        node.resume()
+    until(lambda: any("starting election" in n.log() for n in others), others[0].tail)
 
 
 def test_leadership_moves_to_the_highest_priority(cluster):

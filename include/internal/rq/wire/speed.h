@@ -24,6 +24,7 @@ enum wire_candidacy {
 
 struct wire_speed {
     uint64_t term, commit_index;
+    uint64_t leaderless_term; /* the leader of this term is known to have stepped down; 0: none */
     enum wire_candidacy candidacy;
     uint32_t priority;          /* -raft-priority; 0 while the member should not claim leadership */
     struct wire_duration log;   /* a write and sync of the log */
