@@ -131,6 +131,10 @@ static uint32_t leader_link_ms(const struct node *n)
 {
     const struct wire_speed *leader = node_speed(n, n->view.leader);
 
+    /* It has given up on the leader. If its log is too short to win, another voter must still count
+     * its link as slow. */
+    if (n->view.role == RAFT_PRECANDIDATE)
+        return SPEED_INTERVAL_MS;
     if (n->view.role != RAFT_FOLLOWER)
         return 0;
     return (uint32_t)max_u64(node_speed_link_ms(n, n->view.leader),
