@@ -75,7 +75,7 @@ static void traffic_update(struct node *n, struct speed_member *m)
     for (uint32_t i = 0; i < n->replication.conn_count; i++)
         if (n->replication.conns[i].id == m->id)
             peer_traffic_add(n->peers, n->replication.conns[i].conn, &now);
-    if (now.received_bytes != m->traffic.received_bytes)
+    if (now.received_bytes > m->traffic.received_bytes)
         m->heard_ms = node_now_ms(n);
     /* The sums decrease when a connection ends. */
     const uint64_t bytes = now.received_bytes + now.sent_bytes;
