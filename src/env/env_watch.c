@@ -65,3 +65,8 @@ uint64_t env_log_dropped(struct env *e)
 {
     return e->ops->watch.log_dropped ? e->ops->watch.log_dropped(e) : 0;
 }
+
+uint64_t env_log_wait_ns(struct env *e)
+{
+    return e->ops->watch.log_wait_ns ? e->ops->watch.log_wait_ns(e) : 0;
+}

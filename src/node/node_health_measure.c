@@ -412,7 +412,8 @@ static void measure_output(const struct node *n, struct health *h)
     uint64_t *dropped = &n->health->history.dropped_lines;
     struct node_webhook webhook;
 
-    if (has_grown(dropped, env_log_dropped(n->env)))
+    if (has_grown(dropped, env_log_dropped(n->env)) ||
+        env_log_wait_ns(n->env) >= STALL_MS * ENV_MS_NS)
         health_raise(h, HEALTH_LOG_LINES_DROPPED, NULL,
                      "its standard error is blocked; lines dropped since its start: %" PRIu64,
                      *dropped);

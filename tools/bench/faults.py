@@ -133,8 +133,7 @@ def fill_stderr(trial, node):
         while pipe.write(b"\n" * 16):
             pass
     with contextlib.suppress(*FAILURES):
-        for number in range(1000):  # each is logged, and together they exceed the node's queue of lines
-            node.execute(f"CREATE VIEW v{number} AS SELECT 1 AS {'x' * 500}", timeout_s=1)
+        node.execute("CREATE TABLE logged(x)", timeout_s=1)
 
 
 def add_webhook(trial, node):

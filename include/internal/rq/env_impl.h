@@ -148,6 +148,7 @@ struct env_ops {
         uint64_t (*disk_wait_ns)(
             struct env *); /* for a driver whose operations take no real time */
         uint64_t (*log_dropped)(struct env *);
+        uint64_t (*log_wait_ns)(struct env *);
     } watch;
 };
 

@@ -29,5 +29,7 @@ static inline bool env_stall_exceeds(uint64_t stalled_ns, uint64_t age_ns, uint6
 
 /* Returns the number of log lines that the standard error has not accepted. Any thread. */
 uint64_t env_log_dropped(struct env *e);
+/* Returns for how long the write of a log line has been waiting; 0: none is. Any thread. */
+uint64_t env_log_wait_ns(struct env *e);
 
 #endif

@@ -164,6 +164,7 @@ static const struct env_ops uv_ops = {
     .halt = uv_env_halt,
     .halted = uv_env_halted,
     .watch.log_dropped = uv_env_log_dropped,
+    .watch.log_wait_ns = uv_env_log_wait_ns,
 };
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */

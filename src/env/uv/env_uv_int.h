@@ -479,6 +479,7 @@ void uv_stderr_put(struct uv_stderr *s, enum env_log_level level, const char *li
 /* From now on, errors may use the whole queue, and wait longer for the output. s may be NULL. */
 void uv_stderr_expect_fatal(struct uv_stderr *s);
 uint64_t uv_env_log_dropped(struct env *e);
+uint64_t uv_env_log_wait_ns(struct env *e);
 
 /* log.c */
 void uv_env_log(struct env *e, enum env_log_level level, const char *component, const char *fmt,

@@ -19,7 +19,8 @@ enum {
 struct uv_stderr {
     uv_thread_t thread;
     _Atomic uint64_t dropped;
-    uv_mutex_t mutex; /* for all fields below */
+    _Atomic uint64_t write_began_ns; /* 0: no line is being written */
+    uv_mutex_t mutex;                /* for all fields below */
     uv_cond_t has_work, has_written;
     enum { RUNNING, FAILING, STOPPING, ABANDONED } state;
     uint64_t queued, written; /* bytes since the start */
@@ -68,8 +69,10 @@ static void thread_main(void *arg)
             line[len] = s->queue[(s->written + len) % QUEUE_BYTES];
         while (line[len++] != '\n');
         uv_mutex_unlock(&s->mutex);
+        atomic_store(&s->write_began_ns, uv_hrtime());
         if (!line_write(line, len))
             atomic_fetch_add(&s->dropped, 1);
+        atomic_store(&s->write_began_ns, 0);
         uv_mutex_lock(&s->mutex);
         s->written += len;
         uv_cond_broadcast(&s->has_written);
@@ -137,6 +140,14 @@ void uv_stderr_expect_fatal(struct uv_stderr *s)
     uv_mutex_lock(&s->mutex);
     s->state = FAILING;
     uv_mutex_unlock(&s->mutex);
+}
+
+uint64_t uv_env_log_wait_ns(struct env *e)
+{
+    struct uv_stderr *s = uv_env_of(e)->log.output;
+    const uint64_t began_ns = s ? atomic_load(&s->write_began_ns) : 0;
+
+    return began_ns ? uv_hrtime() - began_ns : 0;
 }
 
 uint64_t uv_env_log_dropped(struct env *e)
