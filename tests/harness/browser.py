@@ -25,6 +25,7 @@ class Browser:
             options.add_argument("--no-sandbox")  # Chromium refuses to run as root otherwise
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         options.ignore_local_proxy_environment_variables()
+        self.messages = []  # that go() has read, for log()
         self.driver = webdriver.Chrome(options=options, service=Service(shutil.which("chromedriver")))
 
     def __enter__(self):
@@ -39,7 +40,14 @@ class Browser:
     # ---- the page
 
     def go(self, url):
+        """Chromium aborts its requests when another test adds a network interface. The page is then loaded again."""
         self.driver.get(url)
+        for _ in range(5):
+            messages = self.driver.get_log("browser")
+            self.messages += messages
+            if not any("ERR_NETWORK_CHANGED" in entry["message"] for entry in messages):
+                return
+            self.driver.refresh()
 
     def run(self, script, *arguments):
         """The value of a function body; a promise is awaited."""
@@ -56,7 +64,8 @@ class Browser:
 
     def log(self):
         """Messages of the page since the last call: errors of scripts and of the content security policy."""
-        return [entry["message"] for entry in self.driver.get_log("browser")]
+        earlier, self.messages = self.messages, []
+        return [entry["message"] for entry in earlier + self.driver.get_log("browser")]
 
     # ---- what a user does. selector: CSS, or "=text" for the innermost visible element with exactly this text
 

@@ -1,5 +1,5 @@
 /* writers.h — the holders of the writers of all databases, and the writes that wait
- * (http-api.md, "/db/writers"; docs/decisions/0088). Only the leader has holders. LOOP. */
+ * (http-api.md §22.8; docs/decisions/0088). Only the leader has holders. LOOP. */
 #ifndef RQ_NODE_WRITERS_H
 #define RQ_NODE_WRITERS_H
 
