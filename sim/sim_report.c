@@ -210,7 +210,7 @@ static uint64_t scaled(const struct sim_sums *sums, uint64_t per_thousand)
 
 static bool is_only_in_scenarios(enum sim_oracle o)
 {
-    return o == SIM_L4 || o == SIM_C18 || o == SIM_B3;
+    return o == SIM_L4 || o == SIM_L11 || o == SIM_C18 || o == SIM_B3;
 }
 
 static bool oracle_applies(enum sim_oracle o, enum sim_profile profile)
@@ -278,10 +278,13 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
     case SIM_S4:
     case SIM_S6:
     case SIM_N3:
+    case SIM_H2:
     case SIM_L1:
         return LEAST_R1;
     case SIM_L6:
         return LEAST_R1 / 2;
+    case SIM_L10:
+    case SIM_H1: /* only some profiles have slowness */
     case SIM_L3:
     case SIM_N5:
         return 0; /* their storage cases have separate limits */

@@ -2,6 +2,7 @@
  * ─► final checks. */
 #include "sim_peers.h"
 #include "sim_scenario.h"
+#include "sim_slow.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -120,6 +121,7 @@ static void phase_form(struct sim *s)
 static void phase_faults(struct sim *s)
 {
     sim_clients_create(s);
+    sim_health_watch(s);
     if (script_is_alone(s)) {
         sim_script_play(s, s->plan.scenario);
         create_tables(s); /* for the final checks */
@@ -163,6 +165,8 @@ static void phase_heal(struct sim *s)
     sim_storage_case_quiet(s);
     sim_mounts_check_final(s);
     sim_applications_check_final(s);
+    sim_health_check_recovered(s);
+    sim_slow_case_after_faults(s);
     sim_final_check_final(s);
 }
 

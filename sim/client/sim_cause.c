@@ -26,7 +26,7 @@ static bool script_had_fault(const struct sim *s)
 {
     static const enum world_fault faults[] = {WORLD_FAULT_PAUSE, WORLD_FAULT_PARTITION,
                                               WORLD_FAULT_RESET, WORLD_FAULT_BLACK_HOLE,
-                                              WORLD_FAULT_STALL};
+                                              WORLD_FAULT_STALL, WORLD_FAULT_SLOW};
 
     for (size_t i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
         if (world_fault_count(s->world, faults[i]) > 0)

@@ -79,6 +79,8 @@ static void node_flags(const struct sim_server *v, struct sim_process *p)
     flag(p, "-compress-snap-transport=%s", bool_text(v->at % 2));
     flag(p, "-raft-remove-shutdown=%s", bool_text(n->remove_shutdown));
     flag(p, "-raft-cluster-remove-shutdown=%s", bool_text(n->leaves));
+    if (n->priority)
+        flag(p, "-raft-priority=%u", n->priority);
     if (n->reap_voter_ms)
         flag(p, "-raft-reap-node-timeout=%llums", (ULL)n->reap_voter_ms);
     if (n->reap_replica_ms)

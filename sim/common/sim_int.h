@@ -8,8 +8,10 @@
  *      exchange/                     requests and expected responses as text, oracle C18
  *      sim_final_check.c             oracles S2, S4, C1–C13 and liveness, at the end of the run
  *      sim_service_check.c           oracles L6 and B2: services catch up, backups restore
+ *      sim_slow_case.c               requests while a resource is slow; oracles L10, H1
  *      sim_nemesis.c                 injects faults within the fault budget
  *      sim_corrupt_snapshot.c           damages or changes a snapshot while its node is down
+ *      sim_slow.c sim_health.c       lasting slowness; conditions and oracle H2 (sim_slow.h)
  *      sim_flip.c                    changes a bit in the database of a running node
  *      sim_other_reader.c            another process reads an -on-disk database; oracle D1
  *      sim_probe_fault.c             faults at a chosen time: when a node reaches a probe
@@ -147,6 +149,7 @@ struct sim_server {
     } repairs;      /* oracle S5 */
     bool corrupted; /* the nemesis changed its stored snapshot or its pages: it may find damage */
     unsigned tables_flipped;     /* by sim_flip: a bit for each enum db_table */
+    unsigned slowed;             /* a bit for each enum sim_resource that has ever been slow */
     bool halt_expected;          /* its disk was made to fail: a halt is correct */
     uint64_t io_errors_before;   /* sim_server_io_errors() at its last start */
     uint64_t restart_at_ns;      /* 0: no restart is planned */

@@ -71,7 +71,11 @@
     X(L6, "consumers of changes, the backup and the archive catch up")                             \
     X(L7, "idle databases are closed, and the files of dropped ones are removed")                  \
     X(L8, "after the faults a mount catches up, accepts writes, and has a short WAL")              \
-    X(L9, "after the faults an application commits and reads, and none of its threads hangs")
+    X(L9, "after the faults an application commits and reads, and none of its threads hangs")      \
+    X(L10, "with a healthy quorum, latency returns to normal in bounded time")                     \
+    X(L11, "the healthy voter with the highest priority becomes the leader")                       \
+    X(H1, "if clients fail or wait for seconds, a condition names the node and the resource")      \
+    X(H2, "no condition names a healthy node or resource")
 enum sim_oracle {
 #define SIM_ORACLE_ENUM_(name, text) SIM_##name,
     SIM_ORACLE_TABLE(SIM_ORACLE_ENUM_)

@@ -12,7 +12,7 @@ static const char *const family_names[SIM_FAMILY_COUNT] = {
     "rot",      "wall_jump",  "stop",       "transfer",    "member",    "duel",
     "overtake", "depose",     "heir",       "wipe",        "replace",   "move",
     "reap",     "leave",      "flip",       "crash_probe", "cut_probe", "other_reader",
-    "read_eio", "no_memory",  "peer",       "late_upload"};
+    "read_eio", "no_memory",  "peer",       "late_upload", "slow"};
 
 const char *sim_profile_name(enum sim_profile p)
 {
@@ -231,6 +231,8 @@ static void draw_storage_case(struct sim_plan *p)
         p->storage_case = (enum sim_storage_case_kind)prng_range(&r, 1, SIM_STORAGE_CASE_COUNT - 1);
     else if (prng_chance_ppm(&r, 500000))
         p->storage_case = SIM_STORAGE_CASE_TRICKLE;
+    else if (prng_chance_ppm(&r, 300000))
+        p->storage_case = SIM_STORAGE_CASE_LATE;
 }
 
 /* Limits are small, so that series of entries, flow control, restarts of the WAL and the rollback
@@ -254,7 +256,7 @@ static void draw_write_path(struct sim_plan *p)
     p->captures = prng_chance_ppm(&r, 300000);
     p->family[SIM_FAMILY_FLIP] = (p->profile == SIM_DISK_ONLY || p->profile == SIM_SWARM) &&
                                  p->voter_count >= 3 && !p->family[SIM_FAMILY_MEMBER] &&
-                                 prng_chance_ppm(&r, 400000);
+                                 prng_chance_ppm(&r, 650000);
 }
 
 static void draw_probe_faults(struct sim_plan *p)
@@ -341,6 +343,21 @@ static void draw_applications(struct sim_plan *p)
         p->limits.pending_bytes += WIRE_PAGE_BYTES;
 }
 
+static void draw_speeds(struct sim_plan *p)
+{
+    struct prng r;
+
+    prng_init(&r, prng_mix(p->world.seed, 0x736c6f77U));
+    p->world.long_call_ns = 100 * ENV_MS_NS;
+    if (p->profile == SIM_QUIET)
+        return;
+    p->family[SIM_FAMILY_SLOW] =
+        prng_chance_ppm(&r, 350000) && p->profile != SIM_CRASH_ONLY && p->profile != SIM_MEMBERSHIP;
+    if (prng_chance_ppm(&r, 200000))
+        for (uint32_t i = 0; i < p->voter_count; i++)
+            p->nodes[i].priority = (uint32_t)prng_below(&r, 3);
+}
+
 static uint32_t draw_node_count(struct prng *r)
 {
     return (uint32_t)PICK(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5);
@@ -406,6 +423,7 @@ void sim_plan_draw(struct sim_plan *p, uint64_t seed, enum sim_profile profile, 
     draw_tenants(p);
     draw_mounts(p);
     draw_applications(p);
+    draw_speeds(p);
     sim_services_draw(p);
     /* The server notices only after seconds that the client of a change stream has left. */
     if (p->captures && p->services.streams)

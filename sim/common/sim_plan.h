@@ -69,6 +69,8 @@ enum sim_family {
     /* Only with the services that they concern. */
     SIM_FAMILY_PEER,        /* requests to a service fail or are slow */
     SIM_FAMILY_LATE_UPLOAD, /* the upload of a backup arrives after that of the next leader */
+    /* Only in profiles net_only, disk_only and swarm. */
+    SIM_FAMILY_SLOW, /* one resource of one node or of all is slow for seconds (sim_slow.h) */
     SIM_FAMILY_COUNT
 };
 const char *sim_family_name(enum sim_family f);
@@ -116,6 +118,7 @@ struct sim_node_plan {
     int64_t wall_offset_ns;
     int32_t drift_ppm;
     uint32_t cpu_percent;
+    uint32_t priority; /* -raft-priority */
 };
 
 /* The disks of all hosts; see struct sim_disk_config. */

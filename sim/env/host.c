@@ -206,6 +206,11 @@ struct sim_disk *host_disk_swap(struct host *h, struct sim_disk *d)
     return was;
 }
 
+struct host_slowness *host_slowness(struct host *h)
+{
+    return &h->slowness;
+}
+
 void host_cpu_set(struct host *h, uint32_t cpu_percent)
 {
     h->config.cpu_percent = cpu_percent;

@@ -5,24 +5,9 @@
  * may be the armed crash point. */
 #include "env/world_int.h"
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <stdlib.h>
-
-static void disk_wait_note(struct host *h, uint64_t from_ns, uint64_t until_ns)
-{
-    if (until_ns - from_ns < ENV_S_NS / 2 || h->world->now_ns < h->disk_wait.until_ns)
-        return;
-    h->disk_wait.from_ns = from_ns;
-    h->disk_wait.until_ns = until_ns;
-}
-
-static uint64_t op_disk_wait_ns(struct env *e)
-{
-    const struct host *h = (struct host *)(void *)e;
-    const uint64_t now_ns = h->world->now_ns;
-    const bool waits = h->disk_wait.from_ns <= now_ns && now_ns < h->disk_wait.until_ns;
-
-    return waits ? now_ns - h->disk_wait.from_ns : 0;
-}
+#include <string.h>
 
 /* The device processes one request at a time, so lanes slow each other down. */
 static void on_result(struct sim_env *e, int rc, uint32_t crc)
@@ -34,16 +19,56 @@ static void on_result(struct sim_env *e, int rc, uint32_t crc)
         uint64_t start_ns = at_ns > h->disk_free_ns ? at_ns : h->disk_free_ns;
         h->disk_free_ns = start_ns + cost_ns;
         h->job_ns = h->disk_free_ns - h->world->now_ns;
-        disk_wait_note(h, at_ns, h->disk_free_ns);
     }
     world_fold(h->world, (uint64_t)(uint32_t)rc << 32 | crc);
+    const uint64_t long_ns = h->world->config.long_call_ns;
+    if (cost_ns && long_ns && h->job_ns >= long_ns)
+        (void)host_job_suspend(h, 0);
+}
+
+static uint64_t slowness_ns(const struct host_slowness *slow, const char *kind)
+{
+    if (slow->read_ns && strcmp(kind, "read") == 0)
+        return slow->read_ns;
+    if (slow->write_ns && (strcmp(kind, "write") == 0 || strcmp(kind, "truncate") == 0))
+        return slow->write_ns;
+    if (slow->sync_ns && (strcmp(kind, "sync") == 0 || strcmp(kind, "sync_dir") == 0))
+        return slow->sync_ns;
+    return 0;
+}
+
+/* It waits in steps, because the slowness may end meanwhile. */
+static void slowness_wait(struct host *h, const char *kind)
+{
+    const uint64_t step_ns = 100 * ENV_MS_NS;
+
+    for (uint64_t waited_ns = 0; waited_ns < slowness_ns(&h->slowness, kind);
+         waited_ns += step_ns) {
+        world_fault(h->world, WORLD_FAULT_SLOW);
+        if (!host_job_suspend(h, min_u64(step_ns, slowness_ns(&h->slowness, kind) - waited_ns))) {
+            world_trace(h->world, "the loop of %s waits for a slow %s", h->name, kind);
+            return;
+        }
+    }
+}
+
+/* The disk has no model of what the page cache holds, so the cost of a read decides. */
+static bool reads_from_device(const struct host *h)
+{
+    return max_u64(h->disk->config.read_ns, h->slowness.read_ns) >= ENV_MS_NS;
 }
 
 static void on_call(struct sim_env *e, const struct sim_call *c, bool on_disk)
 {
+    struct host *h = (struct host *)(void *)e;
+
     host_on_call(e, c, on_disk);
-    if (on_disk)
-        host_job_switch_point((struct host *)(void *)e);
+    if (!on_disk)
+        return;
+    host_job_switch_point(h);
+    if (reads_from_device(h) && strcmp(c->kind, "read") == 0)
+        h->device_read_bytes += c->b;
+    slowness_wait(h, c->kind);
 }
 
 static uint64_t op_now_ns(struct env *e)
@@ -64,11 +89,22 @@ static uint64_t op_random_u64(struct env *e)
     return x;
 }
 
+static void op_process_totals(struct env *e, struct env_meter_totals *out)
+{
+    const struct host *h = host_note_loop(e, "totals", 0, 0);
+
+    out->cpu_ns = h->cpu_ns;
+    out->read_bytes = h->device_read_bytes;
+    out->written_bytes = h->disk->stat.bytes_written;
+}
+
 static uint64_t op_cpu_probe(struct env *e, uint64_t ns)
 {
     struct host *h = host_note(e, "cpu_probe", ns, 0);
 
     host_job_wait(h, ns);
+    if (h->slowness.cpu_permille)
+        return ns * h->slowness.cpu_permille / 1000;
     return h->config.cpu_percent > 100 ? ns * 100 / h->config.cpu_percent : ns;
 }
 
@@ -248,6 +284,7 @@ static const struct env_ops host_env_ops = {
     .turn_cancel = op_turn_cancel,
     .job_submit = host_job_submit,
     .job_computed = host_job_computed,
+    .process_totals = op_process_totals,
     .cpu_probe = op_cpu_probe,
     ENV_FILES_OPS,
     .stream_connect = net_connect,
@@ -269,7 +306,6 @@ static const struct env_ops host_env_ops = {
     .stdout_write = op_stdout_write,
     .log = op_log,
     .halt = op_halt,
-    .watch.disk_wait_ns = op_disk_wait_ns,
 };
 
 struct host *host_of_env(const struct env *e)
@@ -285,6 +321,5 @@ void host_env_init(struct host *h)
     h->sim.result = on_result;
     h->sim.hashes = true;
     h->disk_free_ns = 0;
-    h->disk_wait.until_ns = 0;
     env_files_init(&h->sim, h->disk);
 }

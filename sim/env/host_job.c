@@ -82,6 +82,7 @@ void host_job_computed(struct env *e, uint64_t steps)
 
     if (!h->job)
         return;
+    h->cpu_ns += steps * h->world->config.step_ns;
     h->job_ns += steps * h->world->config.step_ns * h->config.cpu_percent / 100;
     if (h->job_ns >= CANCEL_CHECK_MS * ENV_MS_NS) /* the loop may cancel a long computation */
         host_job_wait(h, 0);
@@ -212,6 +213,16 @@ bool host_job_sleep(struct host *h, uint64_t ns, const atomic_bool *cancel)
 
 /* ---- switches -------------------------------------------------------------------------------- */
 
+bool host_job_suspend(struct host *h, uint64_t ns)
+{
+    struct running_job *r = h->running_job;
+
+    r->preempted = true;
+    host_job_wait(h, ns);
+    r->preempted = false;
+    return !r->loop_wants;
+}
+
 /* Most delays are short, and a few are long enough for whole jobs of other lanes. */
 void host_job_switch_point(struct host *h)
 {
@@ -225,12 +236,9 @@ void host_job_switch_point(struct host *h)
         h->switch_in = (uint32_t)prng_range(prng, 1, 2 * c->switch_every - 1);
     if (--h->switch_in > 0)
         return;
-    struct running_job *r = h->running_job;
     uint64_t max_ns = c->switch_delay_max_ns >> prng_below(prng, SCALES);
     world_fault(h->world, WORLD_FAULT_SWITCH);
-    r->preempted = true;
-    host_job_wait(h, prng_range(prng, 0, max_ns));
-    r->preempted = false;
+    (void)host_job_suspend(h, prng_range(prng, 0, max_ns));
 }
 
 bool host_has_preempted_job(const struct host *h)

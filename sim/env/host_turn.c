@@ -206,8 +206,32 @@ static void run_thread(struct host *h, struct event *ev)
     copy.run(h->world, &copy);
 }
 
+/* Returns when the process next gets a processor; 0: it has one. Each host has its own phase. */
+static uint64_t throttled_until_ns(const struct host *h)
+{
+    const uint64_t period_ns = 100 * ENV_MS_NS, now_ns = h->world->now_ns;
+
+    if (h->slowness.cpu_permille == 0)
+        return 0;
+    const uint64_t phase_ns =
+        (now_ns + prng_mix(h->world->config.seed, h->index) % period_ns) % period_ns;
+    return phase_ns < period_ns * h->slowness.cpu_permille / 1000 ? 0
+                                                                  : now_ns - phase_ns + period_ns;
+}
+
 void host_dispatch(struct host *h, struct event *ev)
 {
+    const uint64_t until_ns = throttled_until_ns(h);
+
+    if (until_ns > h->busy_until_ns) {
+        h->busy_until_ns = until_ns;
+        world_fault(h->world, WORLD_FAULT_SLOW);
+    }
+    if (until_ns && ev->where == EV_THREAD) {
+        ev->due_ns = until_ns;
+        event_push(h->world, ev);
+        return;
+    }
     bool busy = h->busy_until_ns > h->world->now_ns || waiting_loop_event(h) != NULL;
 
     ASSERT(!event_stale(ev));

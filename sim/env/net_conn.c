@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 enum { SEGMENT_MAX = 64 * 1024 };
+enum { PACKET_BYTES = 1400 }; /* on a slow link, a larger segment would look like a pause */
 
 struct net *net_create(void)
 {
@@ -489,6 +490,9 @@ void conn_pump(struct conn *c, unsigned side)
         uint64_t len = d->written - d->sent, room = window - (d->sent - d->delivered);
         len = len < room ? len : room;
         len = len < SEGMENT_MAX ? len : SEGMENT_MAX;
+        if (len > PACKET_BYTES &&
+            link_of(w, c->end[side].host, c->end[1 - side].host)->slowness.ns_per_kib)
+            len = PACKET_BYTES;
         if (w->config.net.cut == SIM_SPLIT_BYTE)
             len = 1;
         else if (w->config.net.cut == SIM_SPLIT_RANDOM && prng_below(&w->net_prng, 2))

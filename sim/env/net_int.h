@@ -80,6 +80,7 @@ struct link {
     bool blocked, drawn;
     uint64_t blocked_since_ns;
     uint64_t latency_ns, ns_per_kib, free_at_ns;
+    struct link_slowness slowness;
     uint64_t reset_after; /* remaining bytes before the reset */
     bool reset_armed;
     enum sim_net_learn learn;

@@ -71,7 +71,11 @@ static uint64_t jitter_ns(struct world *w)
 
 uint64_t link_delay_ns(struct world *w, const struct host *from, const struct host *to)
 {
-    return link_of(w, from, to)->latency_ns + jitter_ns(w);
+    const struct link *l = link_of(w, from, to);
+
+    if (l->slowness.latency_ns || l->slowness.ns_per_kib)
+        world_fault(w, WORLD_FAULT_SLOW);
+    return l->latency_ns + l->slowness.latency_ns + jitter_ns(w);
 }
 
 uint64_t link_send_ns(struct world *w, const struct host *from, const struct host *to, uint64_t len)
@@ -80,7 +84,7 @@ uint64_t link_send_ns(struct world *w, const struct host *from, const struct hos
     uint64_t start_ns = l->free_at_ns > w->now_ns ? l->free_at_ns : w->now_ns;
     uint64_t extra_ns = 0;
 
-    l->free_at_ns = start_ns + l->ns_per_kib * len / 1024;
+    l->free_at_ns = start_ns + (l->ns_per_kib + l->slowness.ns_per_kib) * len / 1024;
     for (uint64_t rto_ns = 200 * ENV_MS_NS; w->config.net.loss_ppm && rto_ns < 10 * ENV_S_NS &&
                                             prng_chance_ppm(&w->net_prng, w->config.net.loss_ppm);
          rto_ns *= 2) {
@@ -117,6 +121,11 @@ void world_link_tune(struct world *w, struct host *from, struct host *to, uint64
     l->latency_ns = latency_ns;
     l->ns_per_kib = ns_per_kib;
     world_note(w, "tune", from->index << 32 | to->index, latency_ns);
+}
+
+struct link_slowness *world_link_slowness(struct world *w, struct host *from, struct host *to)
+{
+    return &link_of(w, from, to)->slowness;
 }
 
 void world_links_heal(struct world *w)

@@ -61,6 +61,11 @@ bool world_link_get(const struct world *w, const struct host *from, const struct
 /* Base latency and bandwidth of one ordered pair. */
 void world_link_tune(struct world *w, struct host *from, struct host *to, uint64_t latency_ns,
                      uint64_t ns_per_kib);
+/* Added to those two; zeros: nothing. It may be changed between events, for later segments. */
+struct link_slowness {
+    uint64_t latency_ns, ns_per_kib;
+};
+struct link_slowness *world_link_slowness(struct world *w, struct host *from, struct host *to);
 void world_links_heal(struct world *w); /* allows all links */
 /* Generators; each changes only pairs among the given hosts. */
 void world_partition_isolate(struct world *w, struct host *const *hosts, size_t count,

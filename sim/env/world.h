@@ -41,7 +41,10 @@ struct world_config {
     uint32_t switch_every;
     uint64_t
         switch_delay_max_ns; /* it continues after the time that it has used, plus up to this */
-    uint64_t event_max;      /* limits: for the run, and per virtual second */
+    /* A job that is this far ahead after a file call waits within the call, so that the loop sees
+     * the call as running. 0: never. Like switch_every, it needs simulated mutexes. */
+    uint64_t long_call_ns;
+    uint64_t event_max; /* limits: for the run, and per virtual second */
     uint64_t event_second_max;
     FILE *trace; /* NULL, or a file that gets one line per event and call */
     struct sim_net_config net;
@@ -192,6 +195,16 @@ uint64_t host_now_ns(const struct host *h);    /* the value that env_now_ns woul
 int64_t host_wall_ns(const struct host *h);
 void host_wall_jump(struct host *h, int64_t by_ns);
 void host_cpu_set(struct host *h, uint32_t cpu_percent);
+
+/* Lasting slowness of a machine; zeros: none. It stays across incarnations. */
+#define HOST_HANGS_NS UINT64_MAX
+struct host_slowness {
+    /* Each such call waits this long before it takes effect. A change also applies to waiting ones. */
+    uint64_t read_ns, write_ns, sync_ns;
+    uint32_t cpu_permille; /* the process runs only in this share of every 100 ms */
+};
+struct host_slowness *host_slowness(struct host *h); /* may be changed between events */
+
 size_t host_pool_live(const struct host *h);      /* allocated blocks of the current incarnation */
 struct sim_pool *host_pool(const struct host *h); /* NULL when DOWN */
 /* See sim_pool_fail_at; reset at the end of the incarnation. */
@@ -215,6 +228,7 @@ void host_alloc_fail_at(struct host *h, uint64_t k);
     X(WALL_JUMP, "wall_jump")                                                                      \
     X(ALLOC, "alloc")                                                                              \
     X(PEER, "peer")                                                                                \
+    X(SLOW, "slow")                                                                                \
     X(SWITCH, "switch")                                                                            \
     X(ROT, "rot")                                                                                  \
     X(READ_EIO, "read_eio")                                                                        \

@@ -75,12 +75,11 @@ struct host {
     struct running_job *running_job; /* that of `job` */
     uint32_t switch_in;              /* points until the next switch; 0: not drawn */
     struct host_process process;
-    uint64_t disk_free_ns; /* the device processes one request at a time */
-    struct {
-        uint64_t from_ns, until_ns;
-    } disk_wait;       /* a long request, for env_disk_wait_ns */
-    uint64_t calls;    /* env calls in this incarnation */
-    uint64_t crash_at; /* countdown; 0: off */
+    struct host_slowness slowness;
+    uint64_t cpu_ns, device_read_bytes; /* for env_meter_totals */
+    uint64_t disk_free_ns;              /* the device processes one request at a time */
+    uint64_t calls;                     /* env calls in this incarnation */
+    uint64_t crash_at;                  /* countdown; 0: off */
     enum host_crash crash_kind;
     /* Takes effect at the next env call, or when the code returns. */
     enum end_why { END_NONE, END_CRASH, END_POWER, END_HALT, END_EXIT } ending;
@@ -178,6 +177,9 @@ void host_job_computed(struct env *e, uint64_t steps);
 /* Call in run(): the job continues after the time that it has used, plus ns, and after a pause of
  * its host. Meanwhile the rest of the world runs. It does not return if the incarnation ends. */
 void host_job_wait(struct host *h, uint64_t ns);
+/* The same in the middle of a file call. Returns false if no time can pass, because the loop waits
+ * for a mutex of the job. */
+bool host_job_suspend(struct host *h, uint64_t ns);
 bool host_job_sleep(struct host *h, uint64_t ns, const atomic_bool *cancel); /* env_job_sleep */
 /* A point at which another thread could run. In run() it sometimes calls host_job_wait. */
 void host_job_switch_point(struct host *h);

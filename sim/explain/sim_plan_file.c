@@ -74,7 +74,7 @@ static const struct field node_fields[] = {
     NODE(entry_cache_bytes), NODE(snapshot_entries), NODE(snapshot_trailing),
     NODE(snapshot_wal_bytes), NODE(snapshot_interval_ms), NODE(vacuum_interval_ms),
     NODE(optimize_interval_ms), NODE(reap_voter_ms), NODE(reap_replica_ms), NODE(leaves),
-    NODE(remove_shutdown), NODE(wall_offset_ns), NODE(drift_ppm), NODE(cpu_percent),
+    NODE(remove_shutdown), NODE(wall_offset_ns), NODE(drift_ppm), NODE(cpu_percent), NODE(priority),
     {NULL},
 };
 /* clang-format on */
@@ -200,6 +200,8 @@ static bool seed_read(char **line, struct sim_plan *p)
     sim_plan_draw(p, (uint64_t)seed, profile, (uint32_t)nodes);
     memset(p->family, 0, sizeof(p->family));
     p->tenant_count = p->mount_count = p->application_count = 0; /* unless the file states them */
+    for (uint32_t i = 0; i < SIM_NODES_MAX; i++)
+        p->nodes[i].priority = 0;
     return true;
 }
 

@@ -41,6 +41,7 @@ static void fault_tell(const struct story *y, const struct sim_mark *m)
         [SIM_FAMILY_WRITE_EIO] = "one of its next writes will fail",
         [SIM_FAMILY_NOSPC] = "its disk is full for a while",
         [SIM_FAMILY_STALL] = "its disk will stall",
+        [SIM_FAMILY_SLOW] = "its disk, links or processor, or those of all, are slow for a while",
         [SIM_FAMILY_ROT] = "a stored bit changes, if the fault budget allows it",
         [SIM_FAMILY_FLIP] = "bits of its database change, if the fault budget allows it",
         [SIM_FAMILY_WALL_JUMP] = "its wall clock jumps",

@@ -100,7 +100,7 @@ void sim_membership_change(struct sim *s)
         return;
     if (prng_chance_ppm(r, 100000)) /* a join request of a node that is a member */
         sim_server_rejoin(&s->servers[prng_below(r, s->plan.node_count)]);
-    if (remove_one(s, draw(s, prng_chance_ppm(r, 300000))) && prng_chance_ppm(r, 200000))
+    if (remove_one(s, draw(s, prng_chance_ppm(r, 500000))) && prng_chance_ppm(r, 200000))
         (void)remove_one(s, draw(s, false));
 }
 

@@ -1,13 +1,13 @@
 /* sim_nemesis.c — injects random faults within the fault budget (simulation.md §11).
  *
  * Always allowed, on any number of nodes: crashes, power failures, pauses, partitions, resets,
- * packet loss, stalls, full disks, reported I/O errors. Damage of durable data: one node per seed,
+ * packet loss, stalls, slowness, full disks, reported I/O errors. Damage of durable data: one node per seed,
  * in a part of its log that is followed by a later batch, so that it differs from a torn end.
  * Never: a sync that reports success without writing.
  *
  * Each fault is one decision (struct sim_fault) with random numbers of its own. So `rqsim shrink`
  * can remove some faults without changing the others. */
-#include "sim_int.h"
+#include "sim_slow.h"
 #include <rq/util/assert.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +17,8 @@ struct later { /* a planned event for one server; freed with the nemesis */
     struct later *next;
     struct sim *sim;
     struct sim_server *server;
-    int64_t jump_ns; /* for wall_jump_undo */
+    int64_t jump_ns;            /* for wall_jump_undo */
+    enum sim_resource resource; /* for slowness_end */
 };
 
 struct sim_nemesis {
@@ -483,6 +484,33 @@ static bool inject_wall_jump(struct sim *s)
     return true;
 }
 
+static void slowness_end(void *ctx)
+{
+    struct later *l = ctx;
+
+    if (!l->sim->faults_over)
+        sim_slow_set(l->server, l->resource, 0);
+}
+
+static bool inject_slowness(struct sim *s)
+{
+    struct sim_nemesis *n = s->nemesis;
+    const enum sim_resource resource = (enum sim_resource)prng_below(&n->rng, SIM_RESOURCE_COUNT);
+    const bool all = prng_chance_ppm(&n->rng, 200000);
+    const uint64_t ns = draw_ms(s, 1000, all ? 4000 : 8000);
+    struct sim_server *leader = prng_chance_ppm(&n->rng, 700000) ? sim_leader(s) : NULL;
+
+    n->target = leader ? leader : &s->servers[n->next.node];
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++) {
+        if (!all && v != n->target)
+            continue;
+        sim_slow_set(v, resource, (uint32_t)PICK(&n->rng, 10, 30, 100));
+        after(s, v, ns, slowness_end);
+        n->laters->resource = resource;
+    }
+    return true;
+}
+
 static bool inject(struct sim *s, enum sim_family f)
 {
     switch (f) {
@@ -518,6 +546,8 @@ static bool inject(struct sim *s, enum sim_family f)
         return inject_nospc(s);
     case SIM_FAMILY_STALL:
         return inject_disk_once(s, SIM_ONCE_STALL);
+    case SIM_FAMILY_SLOW:
+        return inject_slowness(s);
     case SIM_FAMILY_ROT:
         return inject_rot(s);
     case SIM_FAMILY_FLIP:
@@ -588,6 +618,9 @@ static bool fault_draw(struct sim *s, struct sim_fault *f)
         s->plan.family[SIM_FAMILY_REPLACE] ? SIM_FAMILY_REPLACE : SIM_FAMILY_REAP;
     if (s->nemesis->planned == 0 && s->plan.family[first] && prng_chance_ppm(r, 800000))
         f->family = first;
+    else if (s->nemesis->planned == 0 && s->plan.family[SIM_FAMILY_MEMBER] &&
+             s->plan.family[SIM_FAMILY_CUT_PROBE])
+        f->family = SIM_FAMILY_CUT_PROBE; /* it rolls a configuration back */
     f->node = (uint32_t)prng_below(r, s->plan.node_count);
     f->stream = prng_u64(r) >> 32;
     return true;
@@ -665,6 +698,7 @@ void sim_nemesis_heal(struct sim *s)
     s->nemesis->off = true;
     sim_node_leave_heal(s);
     sim_peers_heal(s);
+    sim_slow_heal(s);
     world_links_heal(s->world);
     world_net(s->world)->loss_ppm = 0;
     for (uint32_t i = 0; i < s->plan.node_count; i++) {

@@ -8,7 +8,8 @@
  *             snapshot arrives, older than the node's state.
  *   TRICKLE   as above; then each connection that transfers the snapshot breaks after two chunks.
  *             The transfer must complete, with only the pages that differ (L3). During a
- *             second transfer, its sender or its receiver crashes.
+ *             second transfer, its sender or its receiver crashes; then the receiver crashes
+ *             before it has deleted its old log.
  *   FULL      the disk of the leader is full. It must serve reads, refuse writes with 503, and let
  *             another node become leader and accept writes. Then the disk has space again (N5).
  *   FORCED    sim_peers_recovery.c
@@ -38,6 +39,7 @@ struct sim_storage_case {
     uint64_t target;                /* an index that the victim must reach */
     uint64_t installs, chunk_count; /* counters of the victim at the last check */
     uint64_t incarnation[2];        /* incarnations of leader and victim at the start */
+    uint64_t catalogs_stored;       /* count of that probe before the install */
     uint32_t breaks, breaks_most;
     struct sim_server *asked;
     struct node_status status; /* status of `asked` */
@@ -421,6 +423,18 @@ static bool has_incoming_page(struct sim *s)
             size > 0);
 }
 
+/* A catch-up stores its catalog and then deletes the log. Returns true between the two. */
+static bool log_is_obsolete(struct sim *s)
+{
+    struct sim_storage_case *x = s->storage_case;
+    const uint64_t stored = s->result->probes[SIM_PROBE_CATALOG_STORED];
+
+    if (!x->victim->node || !x->victim->open ||
+        node_catalog(x->victim->node)->index <= last_index(x->victim))
+        x->catalogs_stored = stored;
+    return stored > x->catalogs_stored && !host_has_preempted_job(x->victim->host);
+}
+
 /* The final checks require that the victim catches up. */
 static void transfer_interrupt(struct sim *s)
 {
@@ -431,7 +445,10 @@ static void transfer_interrupt(struct sim *s)
         return;
     host_crash((s->plan.seed % 4 == 0 ? x->leader : x->victim)->host,
                s->plan.seed % 3 == 0 ? HOST_CRASH_POWER : HOST_CRASH_PROCESS);
-    (void)sim_go(s, 5 * ENV_S_NS, NULL);
+    if (sim_go(s, 5 * ENV_S_NS, log_is_obsolete)) {
+        host_crash(x->victim->host, HOST_CRASH_PROCESS);
+        (void)sim_go(s, 5 * ENV_S_NS, NULL);
+    }
     (void)nodes_ready(s, 3);
 }
 
