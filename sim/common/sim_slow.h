@@ -25,6 +25,7 @@ enum sim_resource {
 /* A client that sends a write and a read in each round, and measures how long the two take. */
 struct sim_slow_case {
     struct sim_server *through; /* gets the requests, and is asked for the conditions */
+    bool asks_leader;           /* but the requests go to the leader, while there is one */
     enum sim_resource resource;
     const char *only_query; /* not NULL: a round is only a read, with this body */
     uint64_t normal_ns; /* the longest round that counts as normal; set by sim_slow_case_begin */

@@ -20,9 +20,10 @@ static bool request(const struct sim_slow_case *c, const char *target, const cha
     const bool floods = c->resource == SIM_SLOW_BANDWIDTH && c->normal_ns > 0;
     const uint64_t patience_ns =
         floods ? max_u64(ROUND_MS * ENV_MS_NS, c->normal_ns) : PATIENCE_MS * ENV_MS_NS;
+    struct sim_server *leader = c->asks_leader ? sim_leader(c->through->sim) : NULL;
     int status = 0;
-    char *answer =
-        sim_single_request(c->through->sim, c->through, "POST", target, body, patience_ns, &status);
+    char *answer = sim_single_request(c->through->sim, leader ? leader : c->through, "POST", target,
+                                      body, patience_ns, &status);
     const bool ok = answer && status == 200 && !strstr(answer, "\"error\"");
 
     free(answer);
@@ -170,6 +171,7 @@ void sim_slow_case_after_faults(struct sim *s)
                               .resource = (enum sim_resource)prng_below(&r, SIM_RESOURCE_COUNT)};
     if (!sim_slow_case_begin(&c))
         return;
+    c.asks_leader = prng_chance_ppm(&r, 500000);
     sim_slow_case_play(&c, 1U << slow);
     sim_slow_heal(s);
     (void)sim_go(s, ENV_S_NS, NULL);

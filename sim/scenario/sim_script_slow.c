@@ -74,8 +74,9 @@ static void condition_require(struct sim_server *asked, enum health_kind kind, u
 
 static void leader_is_replaced(struct sim_script *g, struct sim_server *leader, enum sim_resource r)
 {
-    const struct sim_slow_case c = case_begin(g, sim_script_other(g, leader, 0), r);
+    struct sim_slow_case c = case_begin(g, sim_script_other(g, leader, 0), r);
 
+    c.asks_leader = g->sim->plan.seed % 2 == 0;
     sim_script_watch(g, 0, 0, ELECTION_TERMS);
     sim_slow_case_play(&c, sim_script_bit(leader));
     sim_script_idle(g, 0);
@@ -128,9 +129,9 @@ static void play_two_of_five(struct sim_script *g, struct sim_server *leader)
 {
     static const enum sim_resource resources[] = {SIM_SLOW_SYNCS, SIM_SLOW_DELAY, SIM_SLOW_CPU,
                                                   SIM_SLOW_BANDWIDTH};
-    const struct sim_slow_case c =
-        case_begin(g, sim_script_other(g, leader, 0), BY_SEED(g, resources));
+    struct sim_slow_case c = case_begin(g, sim_script_other(g, leader, 0), BY_SEED(g, resources));
 
+    c.asks_leader = g->sim->plan.seed % 8 < 4;
     sim_script_watch(g, 0, 0, ELECTION_TERMS);
     sim_slow_case_play(&c, sim_script_bit(leader) | sim_script_bit(sim_script_other(g, leader, 1)));
     sim_script_idle(g, 0);
@@ -152,7 +153,8 @@ static void leader_stays(struct sim_script *g, struct sim_server *through, enum 
 {
     const struct sim_slow_case c = case_begin(g, through, r);
 
-    sim_script_watch(g, 0, 0, 0);
+    /* Only as the leader does a node read enough to show that it is no faster. */
+    sim_script_watch(g, 0, 0, r == SIM_SLOW_READS && slow == sim_script_all(g));
     sim_slow_case_play(&c, slow);
     sim_script_idle(g, 0);
     sim_script_met(g);
@@ -165,7 +167,7 @@ static void play_all_disks(struct sim_script *g, struct sim_server *leader)
 
 static const struct sim_scenario all_disks = {
     .name = "all_disks_are_slow",
-    .text = "the syncs, writes or reads of all nodes are slow: the leader stays",
+    .text = "the syncs, writes or reads of all nodes are slow: leadership does not circle",
     .nodes = 3,
     .plan = plan_on_disk,
     .play = play_all_disks,
