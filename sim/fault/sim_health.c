@@ -30,12 +30,16 @@ struct inspection {
     struct err_text wrong; /* one forbidden condition; "": none */
 };
 
-static uint32_t server_bit(const struct sim *s, const char *name)
+/* If only one link is slow, either end may be at fault, and the cause names both. */
+static uint32_t servers_named(const struct sim *s, const struct health_condition *c)
 {
+    const bool names_ends = c->kind == HEALTH_LINK_SLOW && !c->node[0];
+    uint32_t named = 0;
+
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (strcmp(s->servers[i].name, name) == 0)
-            return 1U << i;
-    return NO_SERVER;
+        if (strcmp(s->servers[i].name, c->node) == 0 || (names_ends && strstr(c->cause, s->servers[i].name)))
+            named |= 1U << i;
+    return named ? named : NO_SERVER;
 }
 
 static void inspection_run(struct env *e, void *ctx)
@@ -48,9 +52,9 @@ static void inspection_run(struct env *e, void *ctx)
         return;
     node_health(x->server->node, false, &list);
     for (const struct health_condition *c = list.items; c < list.items + list.count; c++) {
-        const uint32_t bit = server_bit(x->server->sim, c->node);
-        x->blamed[c->kind] |= bit;
-        if (x->forbidden[c->kind] & bit)
+        const uint32_t named = servers_named(x->server->sim, c);
+        x->blamed[c->kind] |= named;
+        if ((named & ~x->forbidden[c->kind]) == 0)
             (void)err_set(&x->wrong, 0, "%s reports %s of \"%s\": %s", c->reporter,
                           health_rule(c->kind)->name, c->node, c->cause);
     }
