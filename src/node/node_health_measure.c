@@ -282,6 +282,22 @@ static bool link_is_slow(const struct node *n, const struct wire_member *m)
            (may_be_distant ? (uint32_t)DISTANT_LINK_MS : (uint32_t)NODE_SLOW_LINK_MS);
 }
 
+/* The reports of the leader may be missing only because they wait behind its entries for this node.
+ * Then the other followers tell whether their links to it are slow too. */
+static bool has_only_slow_links(const struct node *n, const struct wire_conf *conf, raft_id member)
+{
+    const struct wire_speed *report = node_speed(n, member);
+
+    if (report)
+        return report->quorum_link_ms >= NODE_SLOW_LINK_MS;
+    for (uint32_t i = 0; member == n->view.leader && i < conf->count; i++) {
+        const struct wire_speed *s = node_speed(n, conf->members[i].id);
+        if (s && s->leader_link_ms < NODE_SLOW_LINK_MS)
+            return false;
+    }
+    return true;
+}
+
 /* The end of a slow link that has no fast links is at fault. */
 static void measure_links(const struct node *n, const struct wire_conf *conf, struct health *h)
 {
@@ -293,11 +309,10 @@ static void measure_links(const struct node *n, const struct wire_conf *conf, st
     for (const struct wire_member *m = conf->members; m < end; m++) {
         if (!link_is_slow(n, m))
             continue;
-        const struct wire_speed *other = node_speed(n, m->id);
         const char *at_fault = "";
         if (!has_fast_link)
             at_fault = n->name;
-        else if (!other || other->quorum_link_ms >= NODE_SLOW_LINK_MS)
+        else if (has_only_slow_links(n, conf, m->id))
             at_fault = m->name;
         health_raise(h, HEALTH_LINK_SLOW, at_fault,
                      "a round trip between the nodes %s and %s takes at least %u ms", n->name,
