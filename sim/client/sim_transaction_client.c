@@ -407,8 +407,13 @@ static void transaction_end(struct sim_transaction_client *c, enum sim_op_end en
     struct transaction *t = &c->t;
     struct sim *s = c->sim;
 
+    /* After a conflict, deferred transactions may read on the writer (docs/use/transactions.md). Only
+     * their COMMIT confirms such a read. */
+    const bool may_skip_snapshot =
+        t->mode == SIM_MODE_DEFERRED && s->result->probes[SIM_PROBE_CONFLICT] > 0;
     if (!t->writes)
-        end = end == SIM_END_OK || t->read_snapshot ? SIM_END_OK : SIM_END_FAIL;
+        end = end == SIM_END_OK || (t->read_snapshot && !may_skip_snapshot) ? SIM_END_OK
+                                                                            : SIM_END_FAIL;
     t->op.end = end;
     t->op.return_ns = world_now_ns(s->world);
     if (t->writes) {
