@@ -400,5 +400,7 @@ void host_jobs_drop(struct host *h)
         free(r);
     }
     memset(h->lanes, 0, sizeof(h->lanes));
-    memset(&h->sim.base.meter, 0, sizeof(h->sim.base.meter)); /* it counts their file operations */
+    /* These two count the file operations of the jobs. */
+    memset(&h->sim.base.meter, 0, sizeof(h->sim.base.meter));
+    memset(&h->sim.base.disks, 0, sizeof(h->sim.base.disks));
 }

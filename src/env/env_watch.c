@@ -52,13 +52,12 @@ uint64_t env_disk_running_ns(struct env *e, struct env_disk *d)
 
 uint64_t env_disk_wait_ns(struct env *e)
 {
-    return e->ops->watch.disk_wait_ns ? e->ops->watch.disk_wait_ns(e)
-                                      : env_disk_running_ns(e, &e->disks.own);
+    return env_disk_running_ns(e, &e->disks.own);
 }
 
 uint64_t env_other_disk_wait_ns(struct env *e)
 {
-    return e->ops->watch.disk_wait_ns ? 0 : env_disk_running_ns(e, &e->disks.other);
+    return env_disk_running_ns(e, &e->disks.other);
 }
 
 uint64_t env_log_dropped(struct env *e)

@@ -145,8 +145,6 @@ struct env_ops {
     void (*halt)(struct env *, const char *reason); /* never returns */
     bool (*halted)(struct env *);                   /* may be NULL */
     struct {                                        /* rq/env_watch.h; both may be NULL */
-        uint64_t (*disk_wait_ns)(
-            struct env *); /* for a driver whose operations take no real time */
         uint64_t (*log_dropped)(struct env *);
         uint64_t (*log_wait_ns)(struct env *);
     } watch;
