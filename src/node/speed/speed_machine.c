@@ -5,12 +5,15 @@
  * processor is judged by how much time the process can get, not by how long its work takes. */
 #include "node_int.h"
 
+#include <rq/env_watch.h>
+
 enum {
     /* An ordinary disk: 32 MB/s of writes, and 500 random reads of a page per second. */
     WRITTEN_BYTE_NS = 30,
     READ_BYTE_NS = 500,
     LIGHT_WORK_MS = 500, /* less own work than this delays nothing */
     OWN_WORK_MAX_MS = 30 * 1000,
+    OTHER_OPERATION_MS = 4000, /* a sound disk may need this long, for example to sync a snapshot */
     LATE_MS = 20,
     PROBE_MS = 400, /* several periods of a CPU quota */
 };
@@ -67,13 +70,22 @@ static struct wire_duration disk_duration(const struct node *n, const struct spe
     return d;
 }
 
+/* Writes can also wait behind a snapshot, and then use neither the log nor a database file. */
+static uint64_t files_running_ns(struct env *e)
+{
+    const uint64_t any_ns = env_disk_wait_ns(e);
+
+    return max_u64(env_meter_running_ns(e),
+                   any_ns - min_u64(any_ns, OTHER_OPERATION_MS * ENV_MS_NS));
+}
+
 void speed_machine_report_disk(struct node *n)
 {
     const struct log_writer *log = &n->replication.log;
     const uint64_t log_ns = log->busy ? env_now_ns(n->env) - log->started_ns : 0;
 
     n->speed.report.log = disk_duration(n, &n->speed.machine.log, log_ns);
-    n->speed.report.files = disk_duration(n, &n->speed.machine.files, env_meter_running_ns(n->env));
+    n->speed.report.files = disk_duration(n, &n->speed.machine.files, files_running_ns(n->env));
 }
 
 /* ---- processor ------------------------------------------------------------------------------- */
