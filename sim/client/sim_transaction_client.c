@@ -407,10 +407,9 @@ static void transaction_end(struct sim_transaction_client *c, enum sim_op_end en
     struct transaction *t = &c->t;
     struct sim *s = c->sim;
 
-    /* After a conflict, deferred transactions may read on the writer (docs/use/transactions.md). Only
+    /* With -tx-concurrent, deferred transactions may read on the writer (docs/use/transactions.md). Only
      * their COMMIT confirms such a read. */
-    const bool may_skip_snapshot =
-        t->mode == SIM_MODE_DEFERRED && s->result->probes[SIM_PROBE_CONFLICT] > 0;
+    const bool may_skip_snapshot = t->mode == SIM_MODE_DEFERRED && t->is_concurrent;
     if (!t->writes)
         end = end == SIM_END_OK || (t->read_snapshot && !may_skip_snapshot) ? SIM_END_OK
                                                                             : SIM_END_FAIL;
