@@ -56,7 +56,7 @@ static bool is_being_promoted(struct sim *s)
     return m && m->voter;
 }
 
-/* The configuration with this server is committed, and the server has received it. */
+/* The configuration with this server is committed, with its present address, and the server has received it. */
 static bool is_back(struct sim *s)
 {
     struct sim_server *v = watched(s);
@@ -65,7 +65,7 @@ static bool is_back(struct sim *s)
     const struct raft_member *m = in_log(s, &known, &committed);
     struct raft_view view;
 
-    if (!r || !m || !committed || m->voter == v->plan->replica)
+    if (!r || !m || !committed || v->moving || m->voter == v->plan->replica)
         return false;
     raft_view_get(r, &view);
     return view.am_member && view.am_voter == m->voter;
