@@ -37,7 +37,8 @@ static uint32_t servers_named(const struct sim *s, const struct health_condition
     uint32_t named = 0;
 
     for (uint32_t i = 0; i < s->plan.node_count; i++)
-        if (strcmp(s->servers[i].name, c->node) == 0 || (names_ends && strstr(c->cause, s->servers[i].name)))
+        if (strcmp(s->servers[i].name, c->node) == 0 ||
+            (names_ends && strstr(c->cause, s->servers[i].name)))
             named |= 1U << i;
     return named ? named : NO_SERVER;
 }
@@ -113,8 +114,7 @@ static bool disk_may_be_slow(const struct sim_server *v)
     struct sim_disk_stat stat;
 
     sim_disk_stat(host_disk(v->host), &stat);
-    return was_slowed(v, HEALTH_DISK_SLOW) || stat.count[SIM_DISK_STALL] > 0 ||
-           sim_disk_config(host_disk(v->host))->sync_ns >= 10 * ENV_MS_NS;
+    return was_slowed(v, HEALTH_DISK_SLOW) || stat.count[SIM_DISK_STALL] > 0;
 }
 
 static void watch_run(struct env *e, void *ctx)
@@ -135,8 +135,11 @@ static void watch_due(void *ctx)
 {
     struct sim *s = ctx;
 
-    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++)
+    for (struct sim_server *v = s->servers; v < s->servers + s->plan.node_count; v++) {
+        if (sim_disk_config(host_disk(v->host))->sync_ns >= 10 * ENV_MS_NS) /* by plan or script */
+            v->slowed |= 1U << SIM_SLOW_SYNCS;
         host_post(v->host, 0, watch_run, v);
+    }
     if (!s->faults_over)
         world_after(s->world, WATCH_MS * ENV_MS_NS, watch_due, s);
 }
