@@ -3,6 +3,7 @@
 #include "sim_exchange.h"
 #include "sim_http_client.h"
 #include "sim_peers.h"
+#include "sim_slow.h"
 #include <openssl/evp.h>
 #include <rq/util/assert.h>
 #include <stdlib.h>
@@ -182,10 +183,11 @@ static void latency_set(struct sim_player *p, const char *text)
 
 static void sync_time_set(struct sim_player *p, const char *text)
 {
-    struct sim_disk_config *disk = sim_disk_config(host_disk(sim_player_server(p, text)->host));
+    struct sim_server *v = sim_player_server(p, text);
 
     (void)word_take(&text);
-    disk->sync_ns = sim_player_duration(text);
+    sim_disk_config(host_disk(v->host))->sync_ns = sim_player_duration(text);
+    v->slowed |= 1U << SIM_SLOW_SYNCS;
 }
 
 /* True if all servers that should run have applied the whole log of the leader. */
