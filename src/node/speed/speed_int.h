@@ -63,6 +63,7 @@ struct speed_member {
     raft_id id;
     struct wire_speed report;
     uint64_t report_valid_until_ms;
+    uint64_t start_id; /* of the process that the round trips belong to */
 
     peer_conn conn;         /* of the requests */
     uint64_t asked_ns;      /* of the last request */

@@ -85,12 +85,25 @@ static void traffic_update(struct node *n, struct speed_member *m)
     m->traffic = now;
 }
 
+/* A member that has restarted never answers the requests to its former process. */
+static void restart_note(struct node *n, struct speed_member *m)
+{
+    const struct peer_conns_entry *newest = peer_conns_find(n, peer_conns_other(n, m->id));
+
+    if (!newest || newest->start_id == m->start_id)
+        return;
+    m->start_id = newest->start_id;
+    m->waiting_ns = 0;
+    m->round_trips.count = 0;
+}
+
 static void member_end_interval(struct node *n, struct speed_member *m)
 {
     const uint64_t now_ns = env_now_ns(n->env), now_ms = now_ns / ENV_MS_NS;
     const peer_conn conn = peer_conn_of(n->peers, m->id);
 
     traffic_update(n, m);
+    restart_note(n, m);
     /* On a congested link the connection of the requests times out, while bytes still arrive on the
      * other one. So the wait for a reply continues, and the next connection repeats the request. */
     if (conn != m->conn) {
