@@ -229,7 +229,8 @@ static enum sim_op_end outcome_of(const struct sim_load_client *l, const struct 
             sim_violate(l->actor.sim, SIM_C8, "a load got an invalid response: %.200s", a->body);
         return SIM_END_OK;
     }
-    if (strstr(a->body, "may have been loaded") || strstr(a->body, "is committed"))
+    if (strstr(a->body, "may have been loaded") || strstr(a->body, "is committed") ||
+        strstr(a->body, "does not respond; the request may have been executed"))
         return SIM_END_INFO;
     if (l->adds || (a->status == 409 && l->step == STEP_CONTINUES) || a->status == 500 ||
         a->status == 503)
