@@ -266,7 +266,7 @@ void hard_miss_check(struct raft *r);
 void disk_wrote(struct raft *r, uint64_t last_index);
 void disk_log_truncated(struct raft *r, uint64_t from);
 void disk_stored(struct raft *r, uint64_t seq);
-bool disk_is_stalled(const struct raft *r); /* an entry has waited for an election timeout */
+bool disk_is_stalled(const struct raft *r);      /* an entry has waited for an election timeout */
 void disk_reset(struct raft *r, uint64_t index); /* a durable snapshot replaced the log */
 void log_append_own(struct raft *r, uint32_t count, enum raft_entry_kind kind,
                     const uint32_t *bytes);
