@@ -484,7 +484,7 @@ void backup_verify_health(const struct backup_verify *v, struct health *h)
     enum { HOUR_MS = 3600 * 1000, DAMAGE_SHOWN_MS = 6 * HOUR_MS, SLACK_MS = 12 * HOUR_MS };
     const uint64_t interval_ms = (uint64_t)v->config.settings->verify_interval_ns / ENV_MS_NS;
     const uint64_t damage_age_ms = (env_now_ns(v->config.env) - v->damaged_ns) / ENV_MS_NS;
-    const char *finding = v->report.findings[0].text.text;
+    const char *finding = v->report.findings ? v->report.findings[0].text.text : "";
 
     if (v->report.problems > 0 && v->report.lacks_newest)
         health_raise(h, HEALTH_BACKUP_OLD, NULL, "the newest backup cannot be restored: %s",
