@@ -45,7 +45,7 @@ NODE_STATE = {
     "snapshot": "snapshot apply capture databases opening read replication route space write",
     "load": "loads apply replication space",
     "database": "databases capture opening apply cpu read replication request route snapshot space start write",
-    "speed": "speed databases loads membership replication space",
+    "speed": "speed databases loads membership replication space write",
 }
 
 # Public headers whose name is not the one of their module.

@@ -99,6 +99,29 @@ static const struct sim_scenario slow_disk = {
     .play = play_slow_disk,
 };
 
+static void play_slow_twice(struct sim_script *g, struct sim_server *leader)
+{
+    const struct sim_slow_case c = case_begin(g, leader, SIM_SLOW_READS);
+
+    sim_slow_case_play(&c, sim_script_bit(leader));
+    sim_slow_heal(g->sim);
+    sim_slow_case_continue(&c, 1);
+    sim_script_pass_ms(g, 20 * 1000);
+    struct sim_server *second = sim_script_leader(g);
+    if (!second)
+        return;
+    sim_slow_case_play(&c, sim_script_bit(second));
+    sim_script_met(g);
+}
+
+static const struct sim_scenario slow_twice = {
+    .name = "next_leader_becomes_slow",
+    .text = "the successor of a leader with slow reads later gets slow reads too: it is replaced",
+    .nodes = 3,
+    .plan = plan_on_disk,
+    .play = play_slow_twice,
+};
+
 static void play_hung_disk(struct sim_script *g, struct sim_server *leader)
 {
     leader_is_replaced(g, leader, BY_SEED(g, hung_disks));
@@ -348,7 +371,10 @@ static void play_priority(struct sim_script *g, struct sim_server *first)
         if (watched_leads(g->sim))
             sim_violate(g->sim, SIM_L11, "%s leads again, although it is slow", preferred->name);
     }
+    if (sim_go(g->sim, 30 * ENV_S_NS, watched_leads))
+        sim_violate(g->sim, SIM_L11, "%s leads again, only because nobody writes", preferred->name);
     sim_slow_heal(g->sim);
+    sim_slow_case_continue(&c, 1);
     leader_await(g, preferred, 30, 1);
     sim_script_met(g);
 }
@@ -396,4 +422,4 @@ static const struct sim_scenario unreliable = {
 const struct sim_scenario *const sim_scripts_of_slowness[] = {
     &slow_disk,        &hung_disk,     &slow_links,  &two_of_five,  &all_disks,
     &all_links,        &slow_follower, &hung_quorum, &heavy_tenant, &election_of_three,
-    &election_of_five, &priority,      &unreliable,  NULL};
+    &election_of_five, &priority,      &unreliable,  &slow_twice,   NULL};

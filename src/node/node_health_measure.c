@@ -260,7 +260,9 @@ static void measure_machine(const struct node *n, const struct wire_conf *conf, 
     if (wait_ms >= STALL_MS)
         health_raise(h, HEALTH_DISK_SLOW, NULL,
                      "an operation on its disk has not ended for %" PRIu64 " s", wait_ms / 1000);
-    if (own->log.least_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
+    const uint64_t unused_ms = node_now_ms(n) - n->speed.machine.log.newest_first[0].at_ms;
+    const bool log_is_used = n->replication.log.busy || unused_ms <= SPEED_SAMPLE_LIFE_MS;
+    if (log_is_used && own->log.least_ms >= max_u64(slow_sync_ms, NODE_SLOW_DISK_MS))
         health_raise(h, HEALTH_DISK_SLOW, NULL, "its disk needs at least %u ms to sync the log",
                      own->log.least_ms);
     if (own->files.least_ms >= NODE_SLOW_DISK_MS)
@@ -295,7 +297,7 @@ static bool has_only_slow_links(const struct node *n, const struct wire_conf *co
         if (s && s->leader_link_ms < NODE_SLOW_LINK_MS)
             return false;
     }
-    return true;
+    return n->view.leader != 0; /* otherwise it may be a leader that this node has given up */
 }
 
 /* The end of a slow link that has no fast links is at fault. */

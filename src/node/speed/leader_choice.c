@@ -11,15 +11,11 @@ static bool disk_is_much_slower(uint64_t ms, uint64_t than_ms)
     return ms >= NODE_SLOW_DISK_MS && ms >= SPEED_FACTOR * than_ms;
 }
 
-/* A disk that was not measured may be as slow as that of the leader, but is worth a try if that one
- * has stalled. */
+/* A disk that was not measured is worth a try. If it is no faster, leader_placement.c ends the search. */
 static bool disk_is_better(const struct leader_field *f, struct wire_duration own,
                            struct wire_duration leaders)
 {
-    const bool is_comparable = own.most_ms > 0 || leaders.least_ms > f->stall_ms;
-
-    return is_comparable && own.most_ms <= f->stall_ms &&
-           disk_is_much_slower(leaders.least_ms, own.most_ms);
+    return own.most_ms <= f->stall_ms && disk_is_much_slower(leaders.least_ms, own.most_ms);
 }
 
 static bool log_is_better(const struct leader_field *f, const struct wire_speed *c)

@@ -10,8 +10,8 @@ enum {
     TRANSFER_AFTER_MS = 2 * SPEED_INTERVAL_MS,
     ELECTION_AFTER_MS = 5 * SPEED_INTERVAL_MS,
     PRIORITY_AFTER_MS = 5000,
-    PRIORITY_HOLDERS_MS = 60 * 1000, /* until then, it waits for a moment without a transaction */
-    PAUSE_MIN_MS = 2000,             /* between two attempts */
+    LONG_WRITE_MS = 1000,
+    PAUSE_MIN_MS = 2000, /* between two attempts */
     PAUSE_MAX_MS = 60 * 1000,
     REST_MIN_MS = 15 * 1000,
     REST_MAX_MS = 16 * 60 * 1000,
@@ -46,7 +46,7 @@ static void slow_files_compare(struct node *n, struct leader_field *f)
         *first = (struct slow_files){.leader = n->view.leader, .took_ms = ms};
     else if (ms / SPEED_FACTOR < first->took_ms)
         f->leader.files.least_ms = 0;
-    first->valid_until_ms = node_now_ms(n) + REST_MAX_MS;
+    first->valid_until_ms = node_now_ms(n) + REST_MIN_MS;
 }
 
 static void reason_describe(enum leader_reason reason, const struct wire_speed *leader,
@@ -105,13 +105,26 @@ static bool attempt_begin(struct node *n)
     return true;
 }
 
-/* A priority is not worth the failure of a load, or of a change of members. */
+static bool has_long_write(const struct database *d)
+{
+    const struct database_writes *w = &d->write;
+    const uint64_t now_ns = env_now_ns(d->env), limit_ns = LONG_WRITE_MS * ENV_MS_NS;
+
+    return w->writer.needs_entry ||
+           (w->writer.state != WRITER_IDLE && now_ns - w->writer.started_ns >= limit_ns) ||
+           (writer_holder_needs_leader(d) && now_ns - w->holder.began_ns >= limit_ns);
+}
+
+/* A priority is not worth the interruption of long work. The transfer waits for short transactions. */
 static bool priority_is_due(const struct node *n, uint64_t held_ms)
 {
     if (held_ms < PRIORITY_AFTER_MS || n->loads.count > 0 || !list_empty(&n->membership.changes) ||
         leader_transfer_is_active(n))
         return false;
-    return held_ms >= PRIORITY_HOLDERS_MS || !n->events->holders_need_leader(n);
+    EACH_DATABASE (n, d)
+        if (has_long_write(d))
+            return false;
+    return true;
 }
 
 static void leader_check(struct node *n, const struct leader_field *f)

@@ -11,7 +11,8 @@ enum {
     /* An ordinary disk: 32 MB/s of writes, and 500 random reads of a page per second. */
     WRITTEN_BYTE_NS = 30,
     READ_BYTE_NS = 500,
-    LIGHT_WORK_MS = 500, /* less own work than this delays nothing */
+    LIGHT_WORK_MS = 500,    /* less own work than this delays nothing */
+    OWN_WORK_INTERVALS = 8, /* own_work_ns has about the work of so many intervals */
     OWN_WORK_MAX_MS = 30 * 1000,
     OTHER_OPERATION_MS = 4000, /* a sound disk may need this long, for example to sync a snapshot */
     LATE_MS = 20,
@@ -28,16 +29,18 @@ static uint64_t allowance_ns(const struct speed_machine *m)
 /* The operating system writes long after the process has, so work is forgotten only gradually. */
 static void own_work_update(struct speed_machine *m, const struct env_meter_totals *now)
 {
-    m->own_work_ns -= min_u64(m->own_work_ns / 8, 2 * ENV_MS_NS * SPEED_INTERVAL_MS);
+    m->own_work_ns -=
+        min_u64(m->own_work_ns / OWN_WORK_INTERVALS, 2 * ENV_MS_NS * SPEED_INTERVAL_MS);
     m->own_work_ns += (now->written_bytes - m->totals.written_bytes) * WRITTEN_BYTE_NS +
                       (now->read_bytes - m->totals.read_bytes) * READ_BYTE_NS;
     m->own_work_ns = min_u64(m->own_work_ns, OWN_WORK_MAX_MS * ENV_MS_NS);
 }
 
-/* A thread that waits for a processor makes its file operation look slow. */
-static uint64_t explained_ns(const struct node *n)
+/* One operation can wait for all recent work, but operations in a row share it. A thread that waits
+ * for a processor also makes its file operation look slow. */
+static uint64_t explained_ns(const struct node *n, unsigned shares)
 {
-    return allowance_ns(&n->speed.machine) + n->speed.report.late_ms * ENV_MS_NS;
+    return allowance_ns(&n->speed.machine) / shares + n->speed.report.late_ms * ENV_MS_NS;
 }
 
 static void disk_end_interval(struct node *n, const struct env_meter_totals *now)
@@ -48,11 +51,11 @@ static void disk_end_interval(struct node *n, const struct env_meter_totals *now
 
     own_work_update(m, now);
     if (sync_ns > 0)
-        speed_samples_add(&m->log, now_ms, sync_ns, explained_ns(n));
+        speed_samples_add(&m->log, now_ms, sync_ns, explained_ns(n, OWN_WORK_INTERVALS));
     if (count > 0)
         speed_samples_add(&m->files, now_ms, (now->operation_ns - m->totals.operation_ns) / count,
-                          explained_ns(n));
-    speed_samples_expire(&m->log, now_ms);
+                          explained_ns(n, OWN_WORK_INTERVALS));
+    /* The samples of the log stay until the next writes, which reach every member. */
     speed_samples_expire(&m->files, now_ms);
 }
 
@@ -61,7 +64,7 @@ static struct wire_duration disk_duration(const struct node *n, const struct spe
                                           uint64_t running_ns)
 {
     struct wire_duration d = speed_samples_range(s);
-    const uint32_t unexplained_ms = speed_ms(running_ns - min_u64(running_ns, explained_ns(n)));
+    const uint32_t unexplained_ms = speed_ms(running_ns - min_u64(running_ns, explained_ns(n, 1)));
 
     if (running_ns > 0)
         d.most_ms = (uint32_t)max_u64(d.most_ms, speed_ms(running_ns));

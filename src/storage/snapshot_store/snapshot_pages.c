@@ -6,6 +6,7 @@
  * wrong directory. It is moved by adding the new name durably, then removing the old one: on some
  * file systems a rename that is interrupted by a power failure can leave a file without a name. */
 #include "snapshot_store_int.h"
+#include <rq/env_meter.h>
 
 #include <rq/util/endian.h>
 #include <stdio.h>
@@ -22,7 +23,7 @@ static int pages_read(struct snapshot_store *store, enum snapshot_set set, void 
                       uint64_t offset, size_t *got)
 {
     if (!is_borrowed(store, set))
-        return env_file_read(store->set[set].pages, dst, len, offset, got);
+        return env_meter_read(store->set[set].pages, dst, len, offset, got);
     return store->database.read(store->database.ctx, dst, len, offset, got);
 }
 
@@ -96,7 +97,7 @@ static int closed_read(struct snapshot_store *store, enum snapshot_set set, void
     place_name(store, set, path, sizeof(path));
     int rc = env_file_open(store->env, path, ENV_FILE_READONLY, &f);
     if (rc == 0)
-        rc = env_file_read(f, dst, len, offset, got);
+        rc = env_meter_read(f, dst, len, offset, got);
     env_file_close(f);
     return rc;
 }

@@ -3,6 +3,7 @@
  * The record and the journal are chosen as at a start. A sealed journal is not applied; its pages and
  * checksums are read in place of those in the files. */
 #include "snapshot_store_int.h"
+#include <rq/env_meter.h>
 
 #include <rq/snapshot_store/read_only.h>
 
@@ -173,7 +174,7 @@ static bool block_read(const struct snapshot_reader *r, const struct block_file 
     const uint64_t offset = in_journal ? f->in_journal[block] : (uint64_t)block * len;
     size_t got = 0;
 
-    if (file && env_file_read(file, dst, len, offset, &got) != 0)
+    if (file && env_meter_read(file, dst, len, offset, &got) != 0)
         got = 0;
     memset(dst + got, 0, len - got);
     return got == len;

@@ -42,16 +42,16 @@ static void test_a_slow_log_needs_a_faster_quorum(void **state)
     assert_int_equal(successor(), 0);
 }
 
-static void test_only_a_stall_justifies_an_unproven_successor(void **state)
+static void test_only_a_stall_justifies_a_successor_that_is_behind(void **state)
 {
     (void)state;
     first->files = unknown;
     second->candidacy = WIRE_LEADS_IF_NEEDED;
     f.leader.files = slow;
-    assert_int_equal(successor(), 0);
-    f.leader.files = stalled;
     assert_int_equal(successor(), 1);
     first->candidacy = WIRE_CANNOT_LEAD;
+    assert_int_equal(successor(), 0);
+    f.leader.files = stalled;
     assert_int_equal(successor(), 2);
 }
 
@@ -98,7 +98,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(test_a_slow_log_needs_a_faster_quorum, all_healthy),
-        cmocka_unit_test_setup(test_only_a_stall_justifies_an_unproven_successor, all_healthy),
+        cmocka_unit_test_setup(test_only_a_stall_justifies_a_successor_that_is_behind, all_healthy),
         cmocka_unit_test_setup(test_links_are_compared_under_the_same_traffic, all_healthy),
         cmocka_unit_test_setup(test_an_equal_cpu_quota_moves_nothing, all_healthy),
         cmocka_unit_test_setup(test_a_priority_outweighs_distance_but_not_a_slow_disk, all_healthy),
