@@ -387,6 +387,36 @@ static const struct sim_scenario priority = {
     .play = play_priority,
 };
 
+/* The links are idle between the writes, so most round trips are fast. */
+static void play_narrow_links(struct sim_script *g, struct sim_server *first)
+{
+    enum { WRITES = 20, SLOW_WRITES_MAX = 7 };
+    struct sim *s = g->sim;
+    const bool are_equal = s->plan.seed % 3 == 0;
+    int status;
+
+    leader_await(g, &s->servers[2], 10, 1);
+    for (uint32_t i = are_equal ? 0 : 2; i < s->plan.node_count; i++)
+        sim_slow_set(&s->servers[i], SIM_SLOW_BANDWIDTH, 100);
+    for (int i = 0; i < WRITES; i++) {
+        free(sim_single_request(s, first, "POST", "/db/execute",
+                                "[\"REPLACE INTO child VALUES(2,NULL,randomblob(9000))\"]",
+                                5 * ENV_S_NS, &status));
+        sim_script_pass_ms(g, 2000);
+        if (i >= SLOW_WRITES_MAX && watched_leads(s) != are_equal)
+            sim_violate(s, SIM_L10, "after %d writes over narrow links, the wrong node leads", i);
+    }
+    sim_script_met(g);
+}
+
+static const struct sim_scenario narrow_links = {
+    .name = "rare_writes_over_narrow_links",
+    .text = "the preferred leader is replaced and does not return, unless all links are as narrow",
+    .nodes = 3,
+    .plan = plan_priorities,
+    .play = play_narrow_links,
+};
+
 /* Rests of 15, 30 and 60 s leave time for three losses of leadership. */
 static void play_unreliable(struct sim_script *g, struct sim_server *first)
 {
@@ -420,6 +450,7 @@ static const struct sim_scenario unreliable = {
 };
 
 const struct sim_scenario *const sim_scripts_of_slowness[] = {
-    &slow_disk,        &hung_disk,     &slow_links,  &two_of_five,  &all_disks,
-    &all_links,        &slow_follower, &hung_quorum, &heavy_tenant, &election_of_three,
-    &election_of_five, &priority,      &unreliable,  &slow_twice,   NULL};
+    &slow_disk,    &hung_disk,         &slow_links,       &two_of_five,
+    &all_disks,    &all_links,         &slow_follower,    &hung_quorum,
+    &heavy_tenant, &election_of_three, &election_of_five, &priority,
+    &unreliable,   &slow_twice,        &narrow_links,     NULL};

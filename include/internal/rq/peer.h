@@ -122,6 +122,13 @@ void peer_members_set(struct peer_set *s, const struct peer_member *members, uin
  * include those that still wait, and received bytes those of an incomplete frame. */
 struct peer_traffic {
     uint64_t sent_bytes, received_bytes;
+    /* Large frames in a row that have lately needed long to arrive, at less than 1 MB/s. They show a
+     * narrow link even if it is mostly idle. A sum has the longest series. */
+    struct peer_slow_frames {
+        uint32_t count;
+        uint64_t shortest_ns, largest_bytes;
+        uint64_t valid_until_ns;
+    } slow;
 };
 void peer_traffic_add(const struct peer_set *s, peer_conn c, struct peer_traffic *sum);
 

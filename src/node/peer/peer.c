@@ -206,6 +206,9 @@ void peer_traffic_add(const struct peer_set *s, peer_conn c, struct peer_traffic
         return;
     sum->sent_bytes += conn->traffic.sent_bytes;
     sum->received_bytes += conn->traffic.received_bytes;
+    if (conn->traffic.slow.count > sum->slow.count &&
+        env_now_ns(s->env) < conn->traffic.slow.valid_until_ns)
+        sum->slow = conn->traffic.slow;
 }
 
 void peer_conn_close(struct peer_set *s, peer_conn c)

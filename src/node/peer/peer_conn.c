@@ -7,6 +7,7 @@
 #include "peer_int.h"
 #include <rq/limits.h>
 #include <rq/util/assert.h>
+#include <rq/util/clamp.h>
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 
@@ -306,6 +307,28 @@ static bool takes_input(const struct peer_conn_state *conn)
     return conn->state != PEER_CLOSING && (conn->state != PEER_LEAVING || conn->was_open);
 }
 
+static void frame_time_note(struct peer_conn_state *conn, size_t len)
+{
+    enum { LARGE_BYTES = 4096, SLOW_MS = 400, BYTE_NS = 1000, VALID_MS = 10 * 1000 };
+    struct peer_slow_frames *slow = &conn->traffic.slow;
+
+    if (len < LARGE_BYTES)
+        return;
+    const uint64_t now_ns = conn->last_contact_ns;
+    const uint64_t ns = buf_len(&conn->in) > 0 ? now_ns - conn->frame_began_ns : 0;
+    if (ns < SLOW_MS * ENV_MS_NS + (uint64_t)len * BYTE_NS) {
+        if (2 * len >= slow->largest_bytes)
+            slow->valid_until_ns = 0;
+        return;
+    }
+    if (now_ns >= slow->valid_until_ns)
+        *slow = (struct peer_slow_frames){.shortest_ns = ns};
+    slow->count++;
+    slow->shortest_ns = min_u64(slow->shortest_ns, ns);
+    slow->largest_bytes = max_u64(slow->largest_bytes, len);
+    slow->valid_until_ns = now_ns + VALID_MS * ENV_MS_NS;
+}
+
 /* Process complete frames at the start of bytes. *used: bytes that were processed; conn->in_need:
  * size of the next frame. */
 static int frames_take(struct peer_conn_state *conn, struct slice bytes, size_t *used)
@@ -324,6 +347,7 @@ static int frames_take(struct peer_conn_state *conn, struct slice bytes, size_t 
         *used += len;
         conn->set->counters.frames_in++;
         conn->set->counters.bytes_in += len;
+        frame_time_note(conn, len);
         rc = frame_take(conn, &frame);
         if (rc == ERR_EOF) /* WIRE_BYE was received */
             peer_conn_end(conn, ERR_EOF);
@@ -384,7 +408,7 @@ static void conn_data(void *ctx, struct slice bytes)
             if (!rc && used < bytes.len && takes_input(conn)) {
                 rc = buf_append(&conn->in, bytes.data + used, bytes.len - used);
                 used = bytes.len;
-                conn->receiving_ns = conn->last_contact_ns;
+                conn->frame_began_ns = conn->receiving_ns = conn->last_contact_ns;
             }
         }
         bytes = slice_of(bytes.data + used, bytes.len - used);

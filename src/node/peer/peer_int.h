@@ -61,8 +61,9 @@ struct peer_conn_state {
     uint64_t last_contact_ns; /* when data was last received, or output last made progress */
     uint64_t receiving_ns;    /* start of the frame in `in`, or the last receiving() for it */
     struct peer_traffic traffic;
-    uint64_t ping_ns;    /* time of the last WIRE_PING; 0: none */
-    size_t pending_seen; /* unsent bytes at the last check for idleness */
+    uint64_t frame_began_ns; /* when the first bytes of the frame in `in` arrived */
+    uint64_t ping_ns;        /* time of the last WIRE_PING; 0: none */
+    size_t pending_seen;     /* unsent bytes at the last check for idleness */
     /* The member for which it was dialled; NULL: accepted, or peer_dial. */
     struct peer_target *target;
     /* Called after the connection is closed, before lost(). It updates the creator's state. */

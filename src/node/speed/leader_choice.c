@@ -85,7 +85,9 @@ enum leader_reason leader_choice_reason(const struct leader_field *f, const stru
         return LEADER_SLOW_CPU;
     if (links_are_better(f, c))
         return LEADER_SLOW_LINKS;
-    return c->priority > f->leader.priority ? LEADER_LOWER_PRIORITY : LEADER_STAYS;
+    if (c->priority > f->leader.priority && c->leader_link_ms < PREFERRED_LINK_MS)
+        return LEADER_LOWER_PRIORITY;
+    return LEADER_STAYS;
 }
 
 static bool is_preferred(const struct leader_field *f, const struct wire_speed *c,

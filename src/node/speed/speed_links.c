@@ -12,6 +12,7 @@ enum {
     REPORT_LIFE_MS = 4 * SPEED_INTERVAL_MS,
     ASK_AGAIN_MS = 5000,      /* the member may have had no room for its reply */
     ELECTION_SPREAD_MS = 100, /* so that two followers rarely start together */
+    SLOW_FRAMES_MIN = 3,
     PADDING_BYTES_MAX = 1024 * 1024,
     LEADER_PADDING_BYTES_MAX = 256 * 1024,
 };
@@ -62,7 +63,9 @@ uint32_t node_speed_link_ms(const struct node *n, raft_id member)
         return 0;
     /* A message can wait for several turns of both loops. */
     const uint64_t late_ms = SPEED_FACTOR * ((uint64_t)n->speed.report.late_ms + m->report.late_ms);
-    const uint32_t least_ms = speed_samples_range(&m->round_trips).least_ms;
+    uint32_t least_ms = speed_samples_range(&m->round_trips).least_ms;
+    if (m->traffic.slow.count >= SLOW_FRAMES_MIN)
+        least_ms = (uint32_t)max_u64(least_ms, speed_ms(m->traffic.slow.shortest_ns));
     return least_ms - (uint32_t)min_u64(least_ms, late_ms);
 }
 
@@ -201,7 +204,8 @@ static uint64_t trial_bytes(const struct node *n, const struct speed_member *to)
         n->speed.report.leader_link_ms < NODE_SLOW_LINK_MS || to->trials.count == SPEED_SAMPLES ||
         speed_samples_range(&to->trials).most_ms > SPEED_INTERVAL_MS / SPEED_FACTOR)
         return 0;
-    return 1 + leader->interval_bytes * (node_conf(n)->count - 1);
+    return 1 + max_u64(leader->interval_bytes, leader->traffic.slow.largest_bytes) *
+                   (node_conf(n)->count - 1);
 }
 
 /* Writes that one follower forwards wait only on its own link to the leader, even if all links of the
