@@ -149,7 +149,7 @@ int api_create(struct env *e, const struct api_config *config, struct api **out,
     buf_init(&a->headers.common, STRINGS_MAX);
     buf_init(&a->headers.preflight, STRINGS_MAX);
     buf_init(&a->date.header, 4096);
-    list_init(&a->conns);
+    api_conns_init(a);
     api_turns_init(&a->databases.forks, e);
     api_turns_init(&a->databases.restores, e);
     api_turns_init(&a->databases.searches, e);
@@ -224,6 +224,7 @@ void api_destroy(struct api *a)
     if (a->listener)
         env_listener_close(a->listener);
     env_timer_disarm(&a->grace);
+    env_timer_disarm(&a->handlers.timer);
     env_turn_cancel(&a->stopped.turn);
     a->node = NULL; /* it may have been destroyed */
     api_free(a);

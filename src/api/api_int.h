@@ -381,6 +381,11 @@ struct api {
         uint32_t store_count;
         struct buf out, payload; /* api_conn_buffer_borrow */
     } spare;
+    struct {                  /* api_conn_handle */
+        uint64_t spent_ns;    /* since the timer last fired */
+        struct list deferred; /* connections, oldest first */
+        struct env_timer timer;
+    } handlers;
     void (*dispatch)(struct api_request *r); /* responds now or later, with api_reply */
     void (*conn_removed)(struct api *a);     /* a connection, job or batch has ended */
     uint64_t counters[API_COUNT_MAX_];
@@ -444,6 +449,10 @@ struct api_conn { /* api_conn.c */
     uint64_t deadline_ns; /* the timer may fire earlier and is armed again */
     size_t unsent_then;   /* unsent output when the deadline was set; must decrease until then */
     struct api_job *job;  /* of the request; NULL: none */
+    struct {
+        struct list link; /* in api.handlers.deferred, or empty */
+        void (*run)(struct api_request *r);
+    } deferred;
     struct api_request request;
 };
 
@@ -490,6 +499,10 @@ bool api_conn_buffers_count(struct api_conn *c, size_t more_bytes) MUST_USE;
 
 /* Create a connection. Ownership of s is transferred. */
 void api_conn_accept(struct api *a, struct env_stream *s);
+void api_conns_init(struct api *a);
+/* Calls run for the request of c: now, or in a later turn if handlers have used up their time of the
+ * LOOP. It is not called if the request ends before. */
+void api_conn_handle(struct api_conn *c, void (*run)(struct api_request *r));
 /* Counts c for the database of its authorized request, until it is used for another. Returns NULL, or
  * the static text with which the caller refuses the request, which is the last one. */
 const char *api_conn_admit(struct api_conn *c) MUST_USE;

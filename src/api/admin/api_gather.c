@@ -9,11 +9,19 @@
 
 enum { TIMEOUT_MS = 2000 };
 
+static void finish(struct api_request *r)
+{
+    struct api_gather *g = LIST_ENTRY(r->op, struct api_gather, op);
+
+    g->done(g, api_op_end(&g->op));
+}
+
+/* The loss of a member ends the wait of many requests at once. */
 static void wait_end(struct api_gather *g)
 {
     ASSERT(g->waiting > 0);
     if (--g->waiting == 0)
-        g->done(g, api_op_end(&g->op));
+        api_conn_handle(g->op.conn, finish);
 }
 
 static int response_take(struct api_gather_member *member, struct slice bytes)
@@ -101,7 +109,7 @@ void api_gather_start(struct api_gather *g, const struct api_request *r, const c
 
     g->api = r->conn->api;
     g->op.disconnected = disconnected;
-    g->waiting = 1;
+    g->waiting = 0;
     if (target && api_node_status(g->api, &status)) {
         buf_init(&payload, LIMIT_ENTRY_BYTES);
         request_encode(r, target, &payload);
@@ -110,7 +118,8 @@ void api_gather_start(struct api_gather *g, const struct api_request *r, const c
                 member_ask(g, r, status.members[i].name, &payload);
         buf_fini(&payload);
     }
-    wait_end(g);
+    if (g->waiting == 0)
+        g->done(g, api_op_end(&g->op));
 }
 
 void api_gather_unanswered_put(const struct api_gather *g, struct json_writer *w)

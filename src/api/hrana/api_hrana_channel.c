@@ -400,6 +400,7 @@ static struct api_hrana_error channel_open(struct api_socket *s, int32_t stream_
     c->socket = s;
     c->stream_id = stream_id;
     c->conn.api = s->api;
+    list_init(&c->conn.deferred.link);
     buf_init(&c->conn.payload, LIMIT_ENTRY_BYTES);
     arena_init(&c->conn.arena, LIMIT_HTTP_BODY_BYTES);
     list_init(&c->queue);

@@ -12,6 +12,10 @@
  * wait, or if the client does not read its responses. Responses of one conn_pump are sent in one
  * write.
  *
+ * The LOOP also sends the heartbeats of Raft. So the handlers of all connections together get
+ * HANDLERS_NS, and then wait until the LOOP has run its timers. Waiting connections take turns, with
+ * one request each.
+ *
  * Some bodies are passed on while they arrive (api_conn_buffers.c decides which). Their request
  * starts with the first bytes. The endpoint requests each chunk with api_conn_body_want; otherwise
  * bytes wait in `in` and then in the transport. A response before the end of the body closes the
@@ -43,6 +47,7 @@ enum {
     HALF_CLOSED_MS = 250,
     /* One response can have LIMIT_RESULT_BYTES; more output is never pending (output_blocked). */
     CONN_PENDING_MAX = 1 << 30,
+    HANDLERS_NS = 5 * ENV_MS_NS,
 };
 
 /* ---- timeouts: one timer per connection, armed again if it fires too early ------------------- */
@@ -135,6 +140,7 @@ void api_conn_request_drop(struct api_conn *c)
         node_abandon(c->api->node, c->request.ticket);
     auth_queue_cancel(&c->request.auth_queue_request);
     api_job_drop(c);
+    list_remove(&c->deferred.link);
     struct api_op *op = c->request.op;
     c->request.ticket = 0;
     c->request.op = NULL;
@@ -415,6 +421,25 @@ static void conn_refuse_for_memory(struct api_conn *c)
         api_conn_close(c);
 }
 
+void api_conn_handle(struct api_conn *c, void (*run)(struct api_request *r))
+{
+    struct api *a = c->api;
+
+    ASSERT(c->busy);
+    ASSERT(list_empty(&c->deferred.link));
+    if (a->handlers.spent_ns >= HANDLERS_NS || !list_empty(&a->handlers.deferred)) {
+        c->deferred.run = run;
+        list_push_back(&a->handlers.deferred, &c->deferred.link);
+        return;
+    }
+    const uint64_t began_ns = run == a->dispatch ? c->request.started_ns : env_now_ns(a->env);
+    run(&c->request);
+    a->handlers.spent_ns += env_now_ns(a->env) - began_ns;
+    /* Early enough that ordinary requests never wait, and late enough that few of them arm it. */
+    if (a->handlers.spent_ns >= HANDLERS_NS / 2 && !env_timer_armed(&a->handlers.timer))
+        env_timer_arm_at(&a->handlers.timer, 0);
+}
+
 static void conn_dispatch(struct api_conn *c, const struct http_message *message, bool whole)
 {
     memset(&c->request, 0, sizeof(c->request));
@@ -425,7 +450,7 @@ static void conn_dispatch(struct api_conn *c, const struct http_message *message
     c->busy = true;
     c->retiring = false;
     conn_deadline_clear(c);
-    c->api->dispatch(&c->request);
+    api_conn_handle(c, c->api->dispatch);
 }
 
 void api_conn_cancelable(struct api_conn *c)
@@ -560,6 +585,33 @@ static void conn_pump(struct api_conn *c, struct slice fresh)
         c->request.op->upgraded(c->request.op);
 }
 
+static void handlers_resume(struct env_timer *t)
+{
+    struct api *a = t->ctx;
+    const uint64_t began_ns = env_now_ns(a->env);
+
+    a->handlers.spent_ns = 0;
+    while (!list_empty(&a->handlers.deferred) && a->handlers.spent_ns < HANDLERS_NS) {
+        struct api_conn *c =
+            LIST_ENTRY(list_pop_front(&a->handlers.deferred), struct api_conn, deferred.link);
+        c->pumping = true; /* the next request must not begin within this handler */
+        c->deferred.run(&c->request);
+        c->pumping = false;
+        if (c->state == API_CONN_OPEN)
+            conn_pump(c, slice_of(NULL, 0));
+        a->handlers.spent_ns = env_now_ns(a->env) - began_ns;
+    }
+    if (a->handlers.spent_ns > 0)
+        env_timer_arm_at(t, 0);
+}
+
+void api_conns_init(struct api *a)
+{
+    list_init(&a->conns);
+    list_init(&a->handlers.deferred);
+    env_timer_init(&a->handlers.timer, a->env, handlers_resume, a);
+}
+
 void api_conn_body_want(struct api_conn *c)
 {
     ASSERT(c->busy);
@@ -582,6 +634,7 @@ void api_conn_answer(struct api_conn *c, const struct slice *parts, uint32_t cou
         c->close_after = true;
     c->busy = false;
     auth_queue_cancel(&c->request.auth_queue_request);
+    list_remove(&c->deferred.link);
     conn_unused_note(c);
     /* The response was sent although src/node has more data. */
     if (c->request.ticket != 0)
@@ -870,6 +923,7 @@ static struct api_conn *conn_new(struct api *a, struct env_stream *s)
         return NULL;
     c->api = a;
     c->stream = s;
+    list_init(&c->deferred.link);
     c->state = API_CONN_OPEN;
     env_timer_init(&c->timer, a->env, conn_timer_fire, c);
     return c;

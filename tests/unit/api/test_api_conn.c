@@ -33,6 +33,44 @@ static void test_pipelined_answers_come_in_order_and_in_one_write(void **state)
     assert_true(second < third);
 }
 
+static uint32_t slow_count;
+
+static void slow_dispatch(struct api_request *r)
+{
+    slow_count++;
+    fake.now_ns += 3 * ENV_MS_NS;
+    api_reply_text(r, 200, "done");
+}
+
+static void handlers_timer_fire(void)
+{
+    assert_true(env_timer_armed(&api->handlers.timer));
+    env_timer_disarm(&api->handlers.timer);
+    api->handlers.timer.fire(&api->handlers.timer);
+}
+
+static void test_slow_handlers_take_turns_and_let_timers_run(void **state)
+{
+#define REQUEST "GET / HTTP/1.1\r\nHost: h\r\n\r\n"
+    static struct fake_stream other, leaving;
+    (void)state;
+    api->dispatch = slow_dispatch;
+    fake_connect(&other);
+    fake_connect(&leaving);
+    fake_send(&conn, REQUEST REQUEST REQUEST REQUEST REQUEST REQUEST);
+    fake_send(&leaving, REQUEST);
+    fake_send(&other, REQUEST);
+    assert_int_equal(slow_count, 2);
+    fake_stream_end(&leaving);
+    handlers_timer_fire();
+    assert_int_equal(slow_count, 4);
+    expect_has(fake_written(&other), "done");
+    fake_pass(1);
+    assert_int_equal(slow_count, 7);
+    assert_false(env_timer_armed(&api->handlers.timer));
+    fake_stream_end(&other);
+}
+
 static void test_a_request_in_flight_delays_later_requests(void **state)
 {
     (void)state;
@@ -531,6 +569,7 @@ int main(void)
         CASE(test_slow_headers_and_idle_connections_are_closed),
         CASE(test_a_body_may_take_long_but_not_pause),
         CASE(test_a_request_in_flight_has_no_connection_deadline),
+        CASE(test_slow_handlers_take_turns_and_let_timers_run),
         CASE(test_bad_http_is_refused_and_closed),
         CASE(test_stop_lets_running_requests_finish),
         CASE(test_stop_answers_a_request_that_was_in_transit),
