@@ -478,6 +478,6 @@ void api_database_create_from(struct api_request *r, const struct api_database_p
     op->plan = *plan;
     op->database = r->database;
     op->op.disconnected = load_disconnected;
-    api_op_watch_disks(&op->op, true);
+    api_op_watch_disks(&op->op, plan->at.len > 0);
     api_auth_check(r, AUTH_LOAD, false, plan->file ? creation_begin : source_authorize);
 }

@@ -7,7 +7,10 @@
 
 #include <rq/env_watch.h>
 
-enum { REFUSE_S = 30 };
+enum {
+    REFUSE_S = 30,
+    DEPOSED_MS = 3000, /* limits the timeout of a write that a former leader has begun */
+};
 
 #define DISK_TEXT "timed out without progress: the disk of node %s does not respond"
 #define COMMIT_TEXT "timed out without progress: no quorum stores the log of node %s"
@@ -25,18 +28,45 @@ static uint64_t commit_wait_ns(struct node *n, uint64_t now_ns)
     return now_ns - s->awaited_ns;
 }
 
+static bool is_plain_write(const struct request_pending *req)
+{
+    const struct wire_forward *f = &req->args.f;
+
+    return (f->kind == WIRE_EXECUTE || f->kind == WIRE_REQUEST) && f->step == WIRE_STEP_NONE &&
+           request_command(req) < WIRE_CMD_QUERY;
+}
+
+/* The result of a job is discarded if the node has lost its leadership meanwhile. So the member or
+ * the client that has sent the write can send it to the next leader. Returns true after that reply. */
+static bool lost_write_return(struct request_pending *req)
+{
+    if (req->state != REQUEST_EXECUTE || !req->database->write.writer.lost || req->cancel_rc ||
+        !is_plain_write(req))
+        return false;
+    request_pending_reply(
+        req, &(struct node_answer){.rc = req->args.forwarded ? ERR_NOT_LEADER : ERR_NO_LEADER,
+                                   .outcome = WIRE_OUTCOME_NOT_EXECUTED});
+    return true;
+}
+
 static void request_check(struct request_pending *req, uint64_t now_ns)
 {
     const struct node *n = req->node;
-    const uint64_t age_ns = now_ns - req->submitted_ns, timeout_ms = req->args.f.timeout_ms;
+    const uint64_t age_ns = now_ns - req->submitted_ns;
     const bool has_begun = req->state == REQUEST_EXECUTE || req->state == REQUEST_PROPOSED;
     const bool needs_commit =
         has_begun || req->state == REQUEST_WRITE_QUEUED || req->state == REQUEST_CONFIRM;
+    const bool is_deposed =
+        has_begun && n->view.role != RAFT_LEADER && req->args.f.kind != WIRE_LOAD;
+    const uint64_t timeout_ms =
+        min_u64(req->args.f.timeout_ms, is_deposed ? DEPOSED_MS : UINT64_MAX);
     const char *outcome =
         has_begun && request_may_write(req) ? "; the outcome of a write is unknown" : "";
     struct err_text t;
 
     if (!needs_commit && !req->in_lane && req->state != REQUEST_INDEX)
+        return;
+    if (is_deposed && lost_write_return(req))
         return;
     if (env_stall_exceeds(n->request.stall.disk_ns, age_ns, timeout_ms))
         (void)err_set(&t, 0, DISK_TEXT "%s", n->name, outcome);

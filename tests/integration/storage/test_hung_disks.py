@@ -1,6 +1,8 @@
 """Disks that never complete an operation (docs/decisions/0089)."""
 import concurrent.futures
+import socket
 import sqlite3
+import time
 
 import pytest
 
@@ -105,6 +107,39 @@ def test_followers_whose_disks_hang(cluster):
     disks[second].delay(sync=HANG)
     texts = answers(leader, [*(r for r in REQUESTS if "changes" not in r[1]), ("DELETE", "/remove?", {"id": first.name})])
     assert any("no quorum stores the log" in text and "outcome unknown" in text for text in texts)
+
+
+@pytest.mark.parametrize("kind", ["read", pytest.param("write", marks=pytest.mark.slow)])
+def test_a_former_leader_does_not_keep_a_write(cluster, kind):
+    nodes = cluster.expecting(3, more=["-on-disk"])
+    disks = {node: Disk(cluster, node) for node in nodes}
+    start_all(nodes)
+    fill(wait_leader(nodes))
+    leader = wait_leader(nodes)
+    follower = next(node for node in nodes if node is not leader)
+    disks[leader].delay(**{kind: HANG})
+    follower.request("POST", "/db/execute?timeout=60s", [f"INSERT INTO t {READ}"], 20).result()
+    disks[leader].delay()
+    wait_equal(nodes)
+    assert follower.rows("SELECT count(*) FROM t", "none") == [[2]]
+
+
+def test_a_hung_backup_folder_fails_no_load(cluster):
+    folder = cluster.root + "/backups"
+    config = {"version": 1, "type": "file", "interval": "100ms", "sub": {"dir": folder, "name": "x"}}
+    node = cluster.node("1", flags=["-auto-backup", cluster.write_json("backup.json", config)])
+    disk = Disk(cluster, node)
+    disk.folder = folder
+    node.start().wait_ready()
+    disk.delay(sync=HANG, write=HANG)
+    fill(node)
+    file = node.request("GET", "/db/backup").body
+    with socket.create_connection((node.host, node.http), LIMIT_S) as client:
+        client.sendall(b"PUT /databases/b?timeout=1s HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % len(file) + file[:-1])
+        time.sleep(2)
+        client.sendall(file[-1:])
+        assert client.recv(1000).startswith(b"HTTP/1.1 201")
+    disk.delay()
 
 
 def test_the_process_exits_after_a_signal(cluster):
