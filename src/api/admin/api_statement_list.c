@@ -8,6 +8,7 @@
 #include <rq/sql.h>
 #include <rq/util/clamp.h>
 #include <rq/util/hex.h>
+#include <rq/util/text.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -74,6 +75,29 @@ static uint64_t measure_of(const struct node_statement *s, int measure)
     return value;
 }
 
+/* Returns true if the text explains why the statement reads many rows for each of its result: it
+ * summarizes, skips or matches patterns, and selects no rows by equality. */
+static bool is_meant_to_scan(struct slice sql)
+{
+    struct sql_tokens tokens = {.input = sql};
+    struct sql_token last = sql_tokens_first(&tokens);
+    bool scans = false, has_where = false;
+
+    if (!text_is_one_of(last.text, "SELECT WITH INSERT REPLACE UPDATE DELETE"))
+        return true;
+    for (struct sql_token t; (t = sql_tokens_next(&tokens)).kind != SQL_TOKEN_END; last = t) {
+        if (has_where && text_is_one_of(t.text, "= == IN") &&
+            !text_is_one_of(last.text, "< > ! NOT"))
+            return false;
+        has_where |= sql_token_is(t, "WHERE");
+        scans |= text_is_one_of(t.text, "GROUP DISTINCT UNION OFFSET LIKE GLOB REGEXP");
+        scans |= sql_token_is(t, "(") &&
+                 text_is_one_of(last.text, "COUNT SUM TOTAL AVG GROUP_CONCAT STRING_AGG "
+                                           "JSON_GROUP_ARRAY JSON_GROUP_OBJECT RANDOM");
+    }
+    return scans;
+}
+
 /* The last call decides, so that the hint ends when the index exists. */
 static bool lacks_index(const struct node_statement *s)
 {
@@ -82,7 +106,7 @@ static bool lacks_index(const struct node_statement *s)
 
     return s->last_scan_steps >= STEPS_MIN &&
            t->scan_steps / STEPS_PER_ROW_MIN >= t->rows_returned + t->rows_changed &&
-           (sql_has_word(s->sql, "WHERE") || sql_has_word(s->sql, "JOIN"));
+           !is_meant_to_scan(s->sql);
 }
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -97,15 +121,22 @@ static struct row *row_at(const struct buf *rows, size_t i)
     return (struct row *)(void *)rows->data + i;
 }
 
+static int row_compare_ids(const void *left, const void *right)
+{
+    const struct row *a = left, *b = right;
+
+    if (a->database_id != b->database_id)
+        return a->database_id < b->database_id ? -1 : 1;
+    return (a->id > b->id) - (a->id < b->id);
+}
+
 static int row_compare(const void *left, const void *right)
 {
     const struct row *a = left, *b = right;
 
     if (a->rank != b->rank)
         return a->rank > b->rank ? -1 : 1;
-    if (a->database_id != b->database_id)
-        return a->database_id < b->database_id ? -1 : 1;
-    return (a->id > b->id) - (a->id < b->id);
+    return row_compare_ids(a, b);
 }
 
 static void rows_sort(const struct buf *rows, int order)
@@ -134,22 +165,30 @@ static void row_copy(struct api_statement_list *l, struct row row)
     (void)buf_append(&l->rows, &row, sizeof(row));
 }
 
-static void row_merge(struct api_statement_list *l, const struct row *added)
+/* The first sorted_count rows are in the order of row_compare_ids. */
+static void row_merge(struct api_statement_list *l, size_t sorted_count, const struct row *added)
 {
-    for (size_t i = 0; i < rows_count(&l->rows); i++) {
-        struct row *row = row_at(&l->rows, i);
-        if (row->id != added->id || row->database_id != added->database_id)
-            continue;
-        db_call_totals_add(&row->sum->totals, &added->statement->totals);
-        for (uint32_t b = 0; b < DB_CALL_BUCKETS; b++)
-            row->sum->buckets[b] += added->statement->buckets[b];
-        if (added->idle_ns < row->idle_ns) {
-            row->idle_ns = added->idle_ns;
-            row->sum->last_scan_steps = added->statement->last_scan_steps;
-        }
+    size_t low = 0, high = sorted_count;
+
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (row_compare_ids(row_at(&l->rows, middle), added) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    if (low == sorted_count || row_compare_ids(row_at(&l->rows, low), added) != 0) {
+        row_copy(l, *added);
         return;
     }
-    row_copy(l, *added);
+    struct row *row = row_at(&l->rows, low);
+    db_call_totals_add(&row->sum->totals, &added->statement->totals);
+    for (uint32_t b = 0; b < DB_CALL_BUCKETS; b++)
+        row->sum->buckets[b] += added->statement->buckets[b];
+    if (added->idle_ns < row->idle_ns) {
+        row->idle_ns = added->idle_ns;
+        row->sum->last_scan_steps = added->statement->last_scan_steps;
+    }
 }
 
 void api_statement_list_init(struct api_statement_list *l, int order)
@@ -184,6 +223,7 @@ void api_statement_list_add_local(struct api_statement_list *l, const struct api
     const uint64_t now_ns = env_now_ns(a->env);
     struct buf rows;
 
+    ASSERT(rows_count(&l->rows) == 0);
     buf_init(&rows, BYTES_MAX);
     l->omitted_calls += node_statements_visit(a->node, database, local_row_add, &rows);
     rows_sort(&rows, l->order);
@@ -191,7 +231,7 @@ void api_statement_list_add_local(struct api_statement_list *l, const struct api
         struct row *row = row_at(&rows, i);
         row->idle_ns = now_ns - row->statement->last_ns;
         if (i < API_STATEMENTS_MAX)
-            row_merge(l, row);
+            row_copy(l, *row);
         else
             l->omitted_calls += row->statement->totals.calls;
     }
@@ -200,7 +240,8 @@ void api_statement_list_add_local(struct api_statement_list *l, const struct api
     buf_fini(&rows);
 }
 
-static int raw_row_add(struct api_statement_list *l, const struct json_value *v)
+static int raw_row_add(struct api_statement_list *l, size_t sorted_count,
+                       const struct json_value *v)
 {
     struct node_statement s = {.sql = json_member_text(v, "sql"),
                                .last_scan_steps = json_member_u64(v, "last_scan_steps")};
@@ -223,7 +264,7 @@ static int raw_row_add(struct api_statement_list *l, const struct json_value *v)
             return ERR_INVALID;
         s.buckets[bucket] = (uint64_t)calls;
     }
-    row_merge(l, &row);
+    row_merge(l, sorted_count, &row);
     return 0;
 }
 
@@ -231,14 +272,17 @@ int api_statement_list_add_raw(struct api_statement_list *l, struct slice json)
 {
     struct json_value *root;
     struct arena arena;
+    const size_t sorted_count = rows_count(&l->rows);
 
+    if (sorted_count > 1)
+        qsort(l->rows.data, sorted_count, sizeof(struct row), row_compare_ids);
     arena_init(&arena, BYTES_MAX);
     int rc = json_value_read(json, JSON_VALUE_WHOLE, &arena, &root);
     const struct json_value *list = json_member(root, "statements");
     if (list && list->count > API_STATEMENTS_MAX)
         rc = ERR_INVALID;
     for (const struct json_value *v = json_first(list); v && rc == 0; v = v->next)
-        rc = raw_row_add(l, v);
+        rc = raw_row_add(l, sorted_count, v);
     l->omitted_calls += json_member_u64(root, "omitted_calls");
     arena_fini(&arena);
     return rc;

@@ -21,7 +21,7 @@ struct api_statement_list {
 int api_statement_order(struct slice name);
 void api_statement_list_init(struct api_statement_list *l, int order);
 void api_statement_list_fini(struct api_statement_list *l);
-/* Adds the first statements of this node. database: NULL for all. */
+/* Adds the first statements of this node to an empty list. database: NULL for all. */
 void api_statement_list_add_local(struct api_statement_list *l, const struct api *a,
                                   const struct catalog_record *database);
 /* Adds what another member has written with `raw` (untrusted). Returns 0, ERR_INVALID, ERR_NOMEM. */

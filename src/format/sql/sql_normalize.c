@@ -14,13 +14,15 @@ enum role {
     ROLE_QUOTED_NAME,
     ROLE_COLUMN_NUMBER, /* of ORDER BY or GROUP BY */
     ROLE_CONSTANT,      /* NULL, TRUE, FALSE */
-    ROLE_OPERATOR,      /* an expression follows */
+    ROLE_RAISE,
+    ROLE_OPERATOR, /* an expression follows */
     ROLE_OPEN,
     ROLE_CLOSE,
     ROLE_COMMA,
     ROLE_DOT,
     ROLE_BEFORE_NAME,
     ROLE_BEFORE_TABLE, /* a list of columns may follow the table */
+    ROLE_AS,
     ROLE_BY,
     ROLE_DEFAULT,
     ROLE_DISTINCT,
@@ -30,7 +32,7 @@ enum role {
     ROLE_VALUES,
 };
 
-enum list_kind { LIST_NONE, LIST_VALUES, LIST_COLUMNS };
+enum list_kind { LIST_NONE, LIST_VALUES, LIST_COLUMNS, LIST_RAISE, LIST_TYPE_SIZES };
 
 struct normalizer {
     struct sql_tokens tokens;
@@ -80,7 +82,7 @@ static enum role word_role(struct slice word)
         char text[LEN_MAX + 1];
         uint8_t role;
     } by_len[LEN_MAX + 1][SAME_LEN_MAX + 1] = {
-        [2] = {{"as", ROLE_BEFORE_NAME}, {"by", ROLE_BY}, {"in", ROLE_IN}, {"is", ROLE_IS}},
+        [2] = {{"as", ROLE_AS}, {"by", ROLE_BY}, {"in", ROLE_IN}, {"is", ROLE_IS}},
         [3] = {{"and", ROLE_OPERATOR}, {"not", ROLE_IS}},
         [4] = {{"else", ROLE_OPERATOR},
                {"from", ROLE_BEFORE_NAME},
@@ -93,6 +95,7 @@ static enum role word_role(struct slice word)
         [5] = {{"false", ROLE_CONSTANT},
                {"index", ROLE_BEFORE_NAME},
                {"limit", ROLE_OPERATOR},
+               {"raise", ROLE_RAISE},
                {"table", ROLE_BEFORE_TABLE}},
         [6] = {{"select", ROLE_SELECT}, {"update", ROLE_BEFORE_NAME}, {"values", ROLE_VALUES}},
         [7] = {{"between", ROLE_OPERATOR}, {"default", ROLE_DEFAULT}},
@@ -162,7 +165,8 @@ static bool must_be_name(const struct normalizer *n)
 {
     if (n->last == ROLE_BEFORE_NAME)
         return n->before_last != ROLE_DISTINCT; /* the operator IS DISTINCT FROM */
-    if (n->last == ROLE_BEFORE_TABLE || n->last == ROLE_DOT || n->last == ROLE_QUOTED_NAME)
+    if (n->last == ROLE_AS || n->last == ROLE_BEFORE_TABLE || n->last == ROLE_DOT ||
+        n->last == ROLE_QUOTED_NAME)
         return true;
     if (list_of(n) == LIST_COLUMNS && (n->last == ROLE_OPEN || n->last == ROLE_COMMA))
         return true;
@@ -199,6 +203,10 @@ static bool is_value(struct normalizer *n, struct sql_token t, enum role role)
         return signed_number_take(n, t);
     if (n->last == ROLE_DEFAULT) /* here any name is a string; but there is also SET DEFAULT ON … */
         return !text_is_one_of(t.text, "VALUES ON CURRENT_DATE CURRENT_TIME CURRENT_TIMESTAMP");
+    if (n->last == ROLE_COMMA && list_of(n) == LIST_RAISE && sql_token_is(peek(n), ")"))
+        return true; /* the message may be written like a name */
+    if (t.kind == SQL_TOKEN_NUMBER && list_of(n) == LIST_TYPE_SIZES)
+        return false; /* the grammar allows no parameter here */
     if (t.kind == SQL_TOKEN_WORD)
         return role == ROLE_CONSTANT && n->last != ROLE_IS;
     if (role == ROLE_COLUMN_NUMBER || !is_literal(n, t))
@@ -265,6 +273,10 @@ static void advance(struct normalizer *n, enum role role)
         list_set(n, follows_table ? LIST_COLUMNS : LIST_NONE);
         if (n->last == ROLE_IN)
             list_set(n, LIST_VALUES);
+        else if (n->last == ROLE_RAISE && !follows_table)
+            list_set(n, LIST_RAISE);
+        else if (n->last == ROLE_OPERAND && n->before_last == ROLE_AS)
+            list_set(n, LIST_TYPE_SIZES);
     } else if (role == ROLE_CLOSE) {
         n->depth -= n->depth > 0;
     } else if (role == ROLE_VALUES) {

@@ -168,3 +168,13 @@ def test_any_node_answers_for_all(cluster):
     c.resume()
     ask(a, "root", "DELETE /db/statements?timeout=20s")
     assert by_text(ask(b, "root", "GET /db/statements?local")) == {}
+
+
+def test_reports_lack_no_index(db):
+    db.post("/db/execute", ["CREATE VIEW w AS SELECT i FROM big WHERE i=5"])
+    db.request("DELETE", "/db/statements")
+    expected = {"SELECT count(*) FROM big WHERE i>=?": [False], "SELECT i FROM big WHERE i LIKE ?": [False],
+                "SELECT v FROM big LEFT JOIN t ON id=i GROUP BY v": [False], "SELECT count(*) FROM big WHERE i=?": [True],
+                "SELECT * FROM w": [True], "SELECT max(i) FROM big": [True], "SELECT i FROM big ORDER BY i LIMIT ?": [True]}
+    db.post("/db/query", [sql.replace("?", "1") for sql in expected])
+    assert db.totals("lacks_index") == expected

@@ -103,7 +103,7 @@ def test_doctor_shows_names_and_sql_only_to_their_owners(cluster):
 
     status, text = doctor(node, "-u", "root:r")
     assert status == 5
-    for part in ("backup_failing of node 1", str(store), "secret lacks an index", "held the writer of the database secret", "INSERT INTO big"):
+    for part in ("backup_failing of node 1", str(store), "secret probably lacks an index", "held the writer of the database secret", "INSERT INTO big"):
         assert part in text
     report = json.loads(doctor(node, "--json", "-u", "root:r")[1])
     assert [each["database"] for each in report["holders"] + report["statements"]] == ["secret"] * 2

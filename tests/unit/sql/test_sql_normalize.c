@@ -44,6 +44,11 @@ static void test_texts(void **state)
         {"CREATE TABLE t(\"a\" DEFAULT v, b DEFAULT [w] CHECK(b<>\"x\"))",
          "CREATE TABLE t(\"a\" DEFAULT ?, b DEFAULT ? CHECK(b<>?))"},
         {"CREATE VIRTUAL TABLE t USING m(key=v)", "CREATE VIRTUAL TABLE t USING m(?)"},
+        {"SELECT RAISE(ABORT, v), raise(FAIL, [w]), f(a, b)",
+         "SELECT RAISE(ABORT, ?), raise(FAIL, ?), f(a, b)"},
+        {"SELECT CAST(1 AS decimal(10,2)) FROM f(3)", "SELECT CAST(? AS decimal(10,2)) FROM f(?)"},
+        {"WITH c AS MATERIALIZED (SELECT 1) SELECT (2)",
+         "WITH c AS MATERIALIZED (SELECT ?) SELECT (?)"},
         {"PRAGMA key = v", "PRAGMA key = ?"},
         {"ROLLBACK TO SAVEPOINT s1", "ROLLBACK TO ?"},
     };

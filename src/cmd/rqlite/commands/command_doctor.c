@@ -71,11 +71,12 @@ static bool scan_is_shown(const struct json_value *v)
 static void scan_print(struct buf *out, const struct json_value *v)
 {
     form_fill(out,
-              "\nnote: a statement in the database {database} lacks an index\n"
+              "\nnote: a statement in the database {database} probably lacks an index\n"
               "  SQL:    {sql}\n"
               "  Cause:  {calls} calls have made {scan_steps} steps of full scans, to return "
               "{rows_returned} rows and change {rows_changed}.\n"
-              "  Remedy: Create an index on the columns by which it filters or joins. "
+              "  Remedy: If it needs only a few of those rows, create an index on the columns by "
+              "which it filters, joins or sorts. "
               "`.statements` shows its plan.\n",
               v);
 }
