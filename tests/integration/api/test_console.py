@@ -853,6 +853,11 @@ def test_cluster(stage):
     stage.open("cluster", follower, ".members td")
     page.wait_text(".summary", "All 3 nodes are up to date")
     page.wait("svg.chart", 15)
+
+    def shows_commits():
+        stage.leader.execute("UPDATE customers SET name = name WHERE id = 1")
+        return re.search(r"[1-9]\d* commits", page.text("main"))
+    page.until(shows_commits, "the commits of the leader at a follower")
     page.click(f"button[aria-label='Make leader: node {follower.name}']")
     page.click("=Make leader")
     page.until(lambda: wait_leader(nodes) is follower, "the new leader")

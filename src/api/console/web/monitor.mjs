@@ -8,7 +8,7 @@ const CLOSE_MS = 2000; // while the cluster is looked at
 const SAMPLES = 300;
 
 export const monitor = {
-  nodes: [], status: null, running: null, writers: null, health: null, error: null, samples: [], // {at, writes, reads, p50, p99, log}
+  nodes: [], status: null, running: null, writers: null, health: null, error: null, samples: [], // {at, commits, reads, p50, p99, log}
   close: false,
 };
 const listeners = new Set();
@@ -23,10 +23,10 @@ export function onMonitor(listener) {
 function sample(now, at) {
   if (previous && now.get('uptime_seconds') > previous.now.get('uptime_seconds')) {
     const elapsed = (at - previous.at) / 1000;
-    const rate = (...names) => names.reduce((sum, name) => sum + now.get(name) - previous.now.get(name), 0) / elapsed;
+    const rate = (name) => (now.get(name) - previous.now.get(name)) / elapsed;
     const of = (name, share) => quantile(name, now, previous.now, share);
     monitor.samples.push({
-      at, log: now.get('log_bytes'), writes: rate('db_statements_total{kind="execute"}', 'db_statements_total{kind="request"}'), reads: rate('read_total_seconds_count'),
+      at, log: now.get('log_bytes'), commits: rate('raft_commit_index'), reads: rate('read_total_seconds_count'),
       write50: of('write_total_seconds', 0.5), write99: of('write_total_seconds', 0.99), read50: of('read_total_seconds', 0.5), read99: of('read_total_seconds', 0.99),
     });
     if (monitor.samples.length > SAMPLES) monitor.samples.shift();

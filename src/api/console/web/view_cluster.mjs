@@ -128,7 +128,7 @@ export class ClusterView {
       samples.some((each) => each[names[0]] !== null) ? lines(`${title}: ${legend.join(', ')}`, series(...names), { formatX: ago, width, height: 130, ...options })
         : h('p', { class: 'muted' }, 'None went through this node since the page was opened.'));
     this.graphs.replaceChildren(
-      graph('Per second', [`${count(Math.round(last('writes')))} writes`, `${count(Math.round(last('reads')))} reads at this node`], ['writes', 'reads'], { minimum: 10 }),
+      graph('Per second', [`${count(Math.round(last('commits')))} commits`, `${count(Math.round(last('reads')))} reads at this node`], ['commits', 'reads'], { minimum: 10 }),
       graph('Time of writes', within('write'), ['write50', 'write99'], { minimum: 0.001, format: (value) => (value ? seconds(value) : '0') }),
       graph('Time of reads', within('read'), ['read50', 'read99'], { minimum: 0.001, format: (value) => (value ? seconds(value) : '0') }),
       graph('Log', [bytes(last('log'))], ['log'], { minimum: 1e6, format: (value) => (value ? bytes(value) : '0') }),
