@@ -9,6 +9,8 @@
  * file, as for a single request (http-api.md §11.1). */
 #include "api_queue.h"
 
+#include <rq/node/writers.h>
+
 enum {
     RETRY_MS = 1000,
     ATTEMPT_MS = 10 * 1000,        /* limit of one attempt, including forwarding */
@@ -151,7 +153,7 @@ static void flush_attempt(struct api_queued *d)
               .timeout_ms = ATTEMPT_MS,
               .linearizable_timeout_ms = ATTEMPT_MS,
               .payload = buf_slice(&b->payload),
-              .client.program = "the write queue",
+              .client.program = NODE_WRITERS_QUEUE_PROGRAM,
               .user = slice_of(secrets.data, b->user_len),
               .password = slice_of(b->user_len ? secrets.data + b->user_len : NULL,
                                    secrets.len - b->user_len)},

@@ -5,23 +5,51 @@
 #include <rq/sql/normalize.h>
 #include <rq/util/text.h>
 
-bool request_calls_first(const struct request_pending *req, struct slice *sql, uint32_t *count)
+/* A larger payload is read once, when it arrives, because a list shows many requests in one turn. */
+enum { SMALL_PAYLOAD_BYTES = 1024 };
+
+static struct request_summary summary_read(const struct request_pending *req)
 {
+    const enum wire_cmd_kind kind = request_command(req);
+    struct request_summary s = {0};
     struct wire_cmd c;
     uint32_t params;
 
-    /* Health checks and maintenance come from the node itself, and a load has no statements. */
-    if (!request_command(req) || req->args.health ||
-        wire_cmd_open(req->args.f.payload, false, &c) != 0 || wire_cmd_loads(&c) ||
-        (c.flags & WIRE_CMD_MAINTENANCE))
+    if (!kind || kind > WIRE_CMD_QUERY || wire_cmd_open(req->args.f.payload, false, &c) != 0)
+        return s;
+    s.has_record = c.record.len > 0;
+    s.is_maintenance = (c.flags & WIRE_CMD_MAINTENANCE) != 0;
+    while (s.count < c.statement_count && wire_cmd_next(&c, &s.last, &params) == 0)
+        if (s.count++ == 0)
+            s.first = s.last;
+    return s;
+}
+
+void request_calls_init(struct request_pending *req)
+{
+    if (req->args.f.payload.len > SMALL_PAYLOAD_BYTES)
+        req->cost.summary = summary_read(req);
+}
+
+struct request_summary request_calls_summary(const struct request_pending *req)
+{
+    return req->args.f.payload.len > SMALL_PAYLOAD_BYTES ? req->cost.summary : summary_read(req);
+}
+
+bool request_calls_first(const struct request_pending *req, struct slice *sql, uint32_t *count)
+{
+    const struct request_summary s = request_calls_summary(req);
+
+    if (req->args.health || s.is_maintenance) /* they come from the node itself */
         return false;
-    if (c.statement_count == 0 && c.record.len > 0) { /* its replay can take long */
+    if (s.count == 0 && s.has_record) { /* its replay can take long */
         *sql = slice_str("COMMIT");
         *count = 1;
         return true;
     }
-    *count = c.statement_count;
-    return wire_cmd_next(&c, sql, &params) == 0;
+    *sql = s.first;
+    *count = s.count;
+    return s.count > 0;
 }
 
 static bool uses_writer(const struct request_pending *req)

@@ -100,8 +100,16 @@ struct request_read {
     uint64_t run_started_ns, run_ns; /* start of the first job; duration of all */
 };
 
+/* What lists and log lines show of a payload. All zero: it has no SQL. */
+struct request_summary {
+    struct slice first, last; /* statements, in the payload */
+    uint32_t count;
+    bool has_record, is_maintenance;
+};
+
 /* The part of a request for request_calls.c. */
 struct request_cost {
+    struct request_summary summary; /* only of a large payload; see request_calls_summary */
     struct db_calls calls;
     uint64_t write_began_ns; /* of the writer's job that has executed it; 0: none has */
     uint64_t write_ns;       /* the duration of that job, if this was its first request; else 0 */
@@ -281,6 +289,9 @@ static inline struct db_calls *request_calls(struct request_pending *req)
 /* Counts its calls and discards them; logs it if it has reached config.slow_ns. rc: of its reply. */
 void request_calls_count(struct request_pending *req, int rc);
 void request_calls_discard(struct request_pending *req); /* it will be executed again */
+void request_calls_init(struct request_pending *req);    /* once it has its payload */
+/* Takes a short time for a payload of any size. Any thread. */
+struct request_summary request_calls_summary(const struct request_pending *req);
 /* Finds the first text that a client has sent with the request, and their number. Returns false if
  * there is none. */
 bool request_calls_first(const struct request_pending *req, struct slice *sql, uint32_t *count);

@@ -343,6 +343,7 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     req->args = *r;
     req->args.f.payload.data = payload->payload;
     database_copy(req);
+    request_calls_init(req);
     if (r->f.step != WIRE_STEP_NONE) /* the replies within a transaction have no parts */
         req->args.f.in_parts = false;
     /* One more attempt than the client requested: the first can fail on an old connection

@@ -85,7 +85,7 @@ static const char *state_text(const struct request_pending *req)
     return req->in_lane && !follows_in_batch(req) ? "running" : "waiting";
 }
 
-const char *request_running_refusal(const struct request_pending *req)
+static const char *state_refusal(const struct request_pending *req)
 {
     if (req->state == REQUEST_PROPOSED)
         return "the request is in the log and cannot be ended";
@@ -94,6 +94,18 @@ const char *request_running_refusal(const struct request_pending *req)
     if (follows_in_batch(req))
         return "the request is executed together with another write: end that one";
     return NULL;
+}
+
+const char *request_running_refusal(const struct request_pending *req)
+{
+    const struct wire_client *c = &req->args.f.client;
+    const char *refusal = state_refusal(req);
+
+    /* Its writes are acknowledged, and it delays nobody. The queue would send them again singly. */
+    if (!refusal && req->state != REQUEST_EXECUTE && c->address[0] == '\0' &&
+        strcmp(c->program, NODE_WRITERS_QUEUE_PROGRAM) == 0)
+        return "a batch of the write queue can only be ended while it runs: end what it waits for";
+    return refusal;
 }
 
 uint32_t node_running_list(struct node *n, struct slice database, struct node_running *out,
@@ -175,7 +187,7 @@ bool request_running_end_turn(struct database *d, bool only_unread)
 
     for (uint32_t i = 0; i < t->cap && d->users > 0; i++) {
         struct request_pending *req = t->slots[i];
-        if (!awaits_reply(req) || req->database != d || request_running_refusal(req) ||
+        if (!awaits_reply(req) || req->database != d || state_refusal(req) ||
             request_command(req) > WIRE_CMD_QUERY ||
             (only_unread && req->client != CLIENT_READING_PART))
             continue;

@@ -22,18 +22,6 @@ void write_client_init(struct write_client *c, const struct request_pending *req
     (void)text_copy(c->user, sizeof(c->user), has_token ? slice_str("(a token)") : f->user);
 }
 
-struct slice write_client_statement_of(const struct request_pending *req)
-{
-    struct slice last = slice_of(NULL, 0), sql;
-    struct wire_cmd cmd;
-    uint32_t params;
-
-    if (request_command(req) && wire_cmd_open(req->args.f.payload, false, &cmd) == 0)
-        while (wire_cmd_next(&cmd, &sql, &params) == 0)
-            last = sql;
-    return last;
-}
-
 void write_client_statement_set(struct write_client *c, struct slice sql)
 {
     if (sql.len > 0)
@@ -70,12 +58,33 @@ void node_writers_listen(struct node *n, node_writer_lost_fn *lost, void *ctx)
     n->write.clients.lost_ctx = ctx;
 }
 
+/* Forgets the oldest entry of the database that has the most, so that a tenant displaces its own. */
+static void ended_room_make(struct write_clients *all)
+{
+    uint32_t largest = 0, chosen = 0;
+
+    for (uint32_t i = 0; i + largest < all->ended_count; i++) {
+        uint32_t count = 0;
+        for (uint32_t k = i; k < all->ended_count; k++)
+            count += all->ended[k].database_id == all->ended[i].database_id;
+        if (count > largest) {
+            largest = count;
+            chosen = i;
+        }
+    }
+    all->ended_count--;
+    memmove(all->ended + chosen, all->ended + chosen + 1,
+            (all->ended_count - chosen) * sizeof(all->ended[0]));
+}
+
 static void loss_note(struct node *n, const struct wire_writer_lost *lost)
 {
     struct write_clients *all = &n->write.clients;
 
+    if (lost->is_ended && all->ended_count == WRITE_CLIENTS_ENDED_MAX)
+        ended_room_make(all);
     if (lost->is_ended)
-        all->ended[all->ended_count++ % WRITE_CLIENTS_ENDED_MAX] = *lost;
+        all->ended[all->ended_count++] = *lost;
     if (all->lost)
         all->lost(all->lost_ctx, lost);
 }
@@ -126,7 +135,7 @@ bool write_client_is_ended(const struct database *d, uint64_t number)
 {
     const struct write_clients *all = &d->node->write.clients;
 
-    for (uint64_t i = 0; i < min_u64(all->ended_count, WRITE_CLIENTS_ENDED_MAX); i++)
+    for (uint32_t i = 0; i < all->ended_count; i++)
         if (all->ended[i].number == number && all->ended[i].database_id == d->id)
             return true;
     return false;

@@ -32,9 +32,9 @@ struct write_load {
 
 enum { WRITE_CLIENTS_ENDED_MAX = 256 };
 struct write_clients {
-    /* A ring of those that operators have ended, on any leader. */
+    /* Those that operators have ended, on any leader; oldest first. */
     struct wire_writer_lost ended[WRITE_CLIENTS_ENDED_MAX];
-    uint64_t ended_count;
+    uint32_t ended_count;
     node_writer_lost_fn *lost;
     void *lost_ctx;
     struct env_log_limit log_limit;
@@ -44,9 +44,6 @@ struct write_clients {
 
 /* Describes the client of req, without a statement. */
 void write_client_init(struct write_client *c, const struct request_pending *req);
-/* Returns the last statement of req, in its payload; may be empty. It reads the whole payload. Any
- * thread. */
-struct slice write_client_statement_of(const struct request_pending *req);
 void write_client_statement_set(struct write_client *c, struct slice sql); /* unless sql is empty */
 /* Returns the database, the client and its statement for a line of the log, stored in out. */
 const char *write_client_text(struct node *n, const struct write_client *c, struct err_text *out);

@@ -210,7 +210,7 @@ static void request_refuse(struct database *d, struct request_pending *req)
         struct write_client client;
         struct err_text text;
         write_client_init(&client, req);
-        write_client_statement_set(&client, write_client_statement_of(req));
+        write_client_statement_set(&client, request_calls_summary(req).last);
         env_warn(d->env, "store", "%sa write was refused after %llu ms: %s; %s", d->label,
                  (unsigned long long)((env_now_ns(d->env) - writer->started_ns) / ENV_MS_NS),
                  writer->why.text, write_client_text(d->node, &client, &text));

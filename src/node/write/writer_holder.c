@@ -342,7 +342,7 @@ static const char *holder_text(struct database *d, struct err_text *out)
     struct write_client *c = &d->write.holder.client;
 
     if (d->write.writer.count > 0)
-        write_client_statement_set(c, write_client_statement_of(d->write.writer.requests[0]));
+        write_client_statement_set(c, request_calls_summary(d->write.writer.requests[0]).last);
     return write_client_text(d->node, c, out);
 }
 

@@ -74,7 +74,7 @@ int writer_step_run(struct writer *writer, struct env *env)
         (receipt->failed || buf_len(receipt) > 0))
         req->out.failed = ERR_NOMEM;
     buf_reset(receipt, RECEIPT_KEEP_BYTES);
-    s->last_statement = write_client_statement_of(req);
+    s->last_statement = request_calls_summary(req).last;
     s->cost_ns += elapsed_ns > SLOW_NS ? elapsed_ns : s->db.result.cost_ns;
     s->is_suspended = s->may_suspend && s->receipt_bytes > 0 && !s->db.result.keeps_writer &&
                       s->cost_ns <= CHEAP_NS;

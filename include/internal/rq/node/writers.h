@@ -8,6 +8,9 @@
 
 enum { NODE_WRITERS_MAX = 100 };
 
+/* wire_client.program of a batch of the write queue. Unlike a client, it has no address. */
+#define NODE_WRITERS_QUEUE_PROGRAM "the write queue"
+
 /* Why a write does not continue. */
 struct node_wait {
     const char *reason; /* static; NULL: it does not wait */

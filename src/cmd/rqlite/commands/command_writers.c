@@ -67,7 +67,9 @@ static void writer_end(struct session *s, uint64_t id)
     if (!reply)
         return;
     if (reply->status == 202)
-        (void)printf("Interrupted. It changes nothing, unless it had just finished.\n");
+        (void)printf(
+            "Interrupted. It changes nothing, unless it had just finished.\n"
+            "The write queue repeats the requests of a batch one by one, if it has several.\n");
     else if (reply->status == 200)
         (void)printf("Ended. It has changed nothing.\n");
     else
