@@ -1,6 +1,6 @@
 /* node_events.c — the reactions to events of the modules in the subfolders. A module never calls a
  * higher one by name; this file connects them. The order of the calls is part of the behaviour. */
-#include "node_int.h"
+#include "node_health_int.h"
 
 static void log_leader(const struct node *n)
 {
@@ -219,6 +219,8 @@ const struct node_events node_events_table = {
     .repaired = repaired,
     .database_disk_bytes = node_database_disk_bytes,
     .applied_index = database_applied_index,
+    .current_index = node_health_current_index,
+    .is_impaired = node_health_is_impaired,
     .is_ready = node_is_ready,
     .holders_need_leader = holders_need_leader,
     .transfer_ended = writes_resume,

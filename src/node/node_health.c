@@ -5,6 +5,8 @@
  * node can answer for the cluster at once, and a healthy cluster sends nothing. */
 #include "node_health_int.h"
 
+#include <rq/env_watch.h>
+
 enum {
     REPEAT_MS = 1000,
     REPORT_LIFE_MS = 5000,
@@ -50,7 +52,8 @@ static void check(struct env_timer *timer)
     env_timer_arm(timer, HEALTH_CHECK_MS * ENV_MS_NS);
     if (n->phase != NODE_OPEN)
         return;
-    if (n->space.low) /* without writes, nothing else would notice new space */
+    if (n->space.low ||
+        n->space.over_quota) /* without writes, nothing else would notice new space */
         disk_reserve_check(n);
     node_health_measure(n);
     if (n->config.report.health)
@@ -142,6 +145,37 @@ static bool has_obstacle(const struct node *n, const char *leader, struct err_te
             return true;
         }
     }
+    return false;
+}
+
+static bool can_fail_requests(const struct node *n, const struct health_condition *c,
+                              const char *leader)
+{
+    static const bool delays_or_refuses[HEALTH_KINDS] = {
+        [HEALTH_DISK_SLOW] = true,         [HEALTH_LINK_SLOW] = true,
+        [HEALTH_CPU_SLOW] = true,          [HEALTH_DISK_FULL] = true,
+        [HEALTH_MEMORY_LOW] = true,        [HEALTH_DATABASE_DAMAGED] = true,
+        [HEALTH_MEMBER_UNREACHABLE] = true};
+
+    if (!delays_or_refuses[c->kind])
+        return prevents_requests(n, c, leader);
+    return !c->node[0] || strcmp(c->node, n->name) == 0 || strcmp(c->node, leader) == 0;
+}
+
+bool node_health_is_impaired(const struct node *n)
+{
+    enum { WAIT_MS = 400 };
+    const struct wire_member *leader = node_member(n, n->view.leader);
+    struct health_list list;
+
+    /* These faults need some seconds to become conditions. */
+    if (!leader || !node_is_ready(n) || n->space.low || n->replication.log.full ||
+        max_u64(env_disk_wait_ns(n->env), n->request.stall.commit_ns) >= WAIT_MS * ENV_MS_NS)
+        return true;
+    node_health(n, false, &list);
+    for (uint32_t i = 0; i < list.count; i++)
+        if (can_fail_requests(n, &list.items[i], leader->name))
+            return true;
     return false;
 }
 

@@ -15,7 +15,7 @@ enum { HEALTH_LEADERS = 6 };
 
 /* What the measurements keep from one check to the next. */
 struct health_history {
-    struct progress commits, writer, apply;
+    struct progress commits, writer, apply, election;
     struct {
         uint64_t seen, before;      /* the counter at the last check, and before this series */
         uint64_t first_ms, last_ms; /* of this series */
@@ -23,6 +23,8 @@ struct health_history {
     uint64_t leader_term, leader_count;
     uint64_t elected_ms[HEALTH_LEADERS]; /* a ring */
     uint64_t rollback_until_ms;          /* the last rollback of a holder is reported until then */
+    uint64_t awaited_index, awaited_ms;  /* routed, but not applied by all databases for so long */
+    bool has_caught_up; /* with all databases, since the start or the last interruption */
     bool snapshots_fail;
     /* Counters at the last check. */
     uint64_t snapshots, snapshots_failed, repairs, memory_refusals, dropped_lines, rollbacks;
@@ -42,5 +44,7 @@ struct node_health {
 
 /* Raises what is wrong with an open node, and with the members that it observes. */
 void node_health_measure(struct node *n);
+/* Returns true if the cluster has a fault that can explain the failure of a request to this node. */
+bool node_health_is_impaired(const struct node *n);
 
 #endif

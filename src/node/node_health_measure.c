@@ -16,6 +16,7 @@ enum {
     SLOW_DISK_MS = 100, /* even if all members have such disks */
     DISTANT_LINK_MS = 400,
     BEHIND_MS = 5000,
+    DATABASE_BEHIND_MS = 3000,
     HELD_MS = 7000,
     HELD_AWAITED_MS = 2000,
     ROLLBACK_SHOWN_MS = 10 * 1000,
@@ -171,6 +172,59 @@ static void measure_writers(const struct node *n, struct health *h)
                      ms / 1000);
 }
 
+static bool machine_is_slow(const struct node *n)
+{
+    const struct wire_speed *own = node_speed(n, n->id);
+
+    return env_disk_wait_ns(n->env) >= STALL_MS * ENV_MS_NS ||
+           own->files.least_ms >= NODE_SLOW_DISK_MS || node_speed_lacks_cpu(own);
+}
+
+uint64_t node_health_current_index(const struct node *n)
+{
+    const uint64_t applied = database_applied_index(n);
+
+    if (!n->health->history.has_caught_up || machine_is_slow(n))
+        return applied;
+    return max_u64(applied, min_u64(n->routed_index, database_current_index(n->default_db)));
+}
+
+/* What a node has missed while it was down or cut off is not the work of one tenant. */
+static void catch_up_note(const struct node *n)
+{
+    struct health_history *past = &n->health->history;
+    const struct wire_speed *leader = node_speed(n, n->view.leader);
+    const uint64_t leaderless_ms = progress_note(&past->election, !n->view.leader, 0);
+
+    if (n->snapshot.fetch.step != FETCH_IDLE || leaderless_ms >= STALL_MS)
+        past->has_caught_up = false;
+    else if (leader && n->route.term == leader->term &&
+             database_applied_index(n) >= leader->commit_index)
+        past->has_caught_up = true;
+}
+
+static void measure_backlog(const struct node *n, struct health *h)
+{
+    struct health_history *past = &n->health->history;
+    const uint64_t applied = database_applied_index(n);
+
+    past->awaited_ms += HEALTH_CHECK_MS;
+    if (applied >= past->awaited_index) {
+        past->awaited_index = n->routed_index;
+        past->awaited_ms = 0;
+    }
+    if (past->awaited_ms < DATABASE_BEHIND_MS)
+        return;
+    for (const struct list *l = n->route.slots.next; l != &n->route.slots; l = l->next) {
+        const struct database_slot *s = LIST_ENTRY(l, struct database_slot, link);
+        const struct queued_entry *q = database_slot_oldest(s);
+        if (s->record && q && q->index == applied + 1)
+            health_raise(h, HEALTH_DATABASE_BEHIND, NULL,
+                         "its copy of the database %s is at least %" PRIu64 " s behind",
+                         s->record->database.name, past->awaited_ms / 1000);
+    }
+}
+
 /* Returns true if the database has committed entries that only the machine can delay: no statement,
  * reader or load. Damage and a lack of room have their own conditions. */
 static bool should_apply(const struct database *d)
@@ -179,6 +233,9 @@ static bool should_apply(const struct database *d)
         return false;
     if (d->apply.obstacle.text[0])
         return database_is_sole(d);
+    /* One entry of a tenant can take long, or wait for that tenant's readers. */
+    if (d != d->node->default_db && !machine_is_slow(d->node))
+        return false;
     return d->write.writer.state == WRITER_IDLE && !d->write.holder.transaction && !d->apply.paused;
 }
 
@@ -317,8 +374,11 @@ static void measure_links(const struct node *n, const struct wire_conf *conf, st
         else if (has_only_slow_links(n, conf, m->id))
             at_fault = m->name;
         health_raise(h, HEALTH_LINK_SLOW, at_fault,
-                     "a round trip between the nodes %s and %s takes at least %u ms", n->name,
-                     m->name, node_speed_link_ms(n, m->id));
+                     "a round trip between the nodes %s and %s takes at least %u ms; %s%s", n->name,
+                     m->name, node_speed_link_ms(n, m->id),
+                     at_fault[0] ? "the end that has no fast link to a quorum is node "
+                                 : "both have fast links to others",
+                     at_fault);
     }
 }
 
@@ -328,6 +388,11 @@ static void measure_space(const struct node *n, struct health *h)
         health_raise(h, HEALTH_DISK_FULL, NULL,
                      "no space left for the log in %s; the file system reports %" PRIu64
                      " MB as free, but a quota may be lower",
+                     n->dir, n->space.free_bytes >> 20);
+    if (n->space.over_quota)
+        health_raise(h, HEALTH_DISK_FULL, NULL,
+                     "files in %s cannot grow, although the file system reports %" PRIu64
+                     " MB as free: a quota is probably exceeded",
                      n->dir, n->space.free_bytes >> 20);
     if (n->space.low)
         health_raise(h, HEALTH_DISK_FULL, NULL,
@@ -363,12 +428,16 @@ static void measure_holder(const struct database *d, struct health *h)
         return;
     const uint64_t ms = (env_now_ns(d->env) - holder->began_ns) / ENV_MS_NS;
     const uint64_t waiting = list_length(&d->write.queue) + list_length(&holder->waiting);
-    if (ms >= (waiting > 0 ? HELD_AWAITED_MS : HELD_MS))
-        health_raise(h, HEALTH_WRITER_HELD, NULL,
-                     "%s has held the writer of the database with id %" PRIu64 " for %" PRIu64
-                     " s; waiting writes: %" PRIu64,
-                     holder->of_program ? "a program" : "an open transaction", d->id, ms / 1000,
-                     waiting);
+    /* The node does not see the statements of a program. */
+    const uint64_t idle_ms =
+        holder->of_program ? ms : (env_now_ns(d->env) - holder->idle_ns) / ENV_MS_NS;
+    if (waiting > 0 ? ms >= HELD_AWAITED_MS : idle_ms >= HELD_MS)
+        health_raise(
+            h, HEALTH_WRITER_HELD, NULL,
+            "%s has held the writer of the database %s on this node, the leader, for %" PRIu64
+            " s; waiting writes: %" PRIu64,
+            holder->of_program ? "a program" : "an open transaction", database_name(d), ms / 1000,
+            waiting);
 }
 
 /* A client may block the writer again and again, each time too briefly for measure_holder. */
@@ -459,7 +528,9 @@ void node_health_measure(struct node *n)
     if (node_lacks_data(n, &why))
         health_raise(h, HEALTH_NOT_READY, NULL, "%s", why.text);
     measure_writers(n, h);
+    catch_up_note(n);
     measure_apply(n, h);
+    measure_backlog(n, h);
     measure_reads(n, h);
     measure_failures(n, h);
     measure_machine(n, conf, h);

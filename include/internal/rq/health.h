@@ -20,6 +20,7 @@ enum health_kind {
     HEALTH_LEADER_UNSTABLE,
     HEALTH_MEMBER_UNREACHABLE,
     HEALTH_MEMBER_BEHIND,
+    HEALTH_DATABASE_BEHIND,
     HEALTH_BUILDS_DIFFER,
     HEALTH_DISK_SLOW,
     HEALTH_LINK_SLOW,
@@ -52,7 +53,7 @@ enum health_effect {
 struct health_rule {
     const char *name;
     bool is_critical;
-    bool may_name_database; /* its cause quotes an error, which tenants must not see */
+    bool may_name_database; /* then tenants must not see its cause */
     enum health_effect effect;
     uint32_t delay_s;  /* the condition begins when every check has raised it for so long */
     uint32_t linger_s; /* it ends when no check has raised it for longer than this */

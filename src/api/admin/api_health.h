@@ -8,6 +8,10 @@
 /* Like node_health, also while the node is not open. The list may borrow from status. */
 void api_health_list(const struct api *a, const struct node_status *status, bool only_own,
                      struct health_list *out);
+#define API_HIDDEN_TEXT "see the log, or ask with the permission \"databases\""
+/* For a request that was just authorized. Returns true if its user must get API_HIDDEN_TEXT instead
+ * of a text that may name any database. */
+bool api_health_hides_names(const struct api_request *r);
 void api_health(struct api_request *r); /* api_ready.c */
 /* Responds with the conditions. status, checks: the result of /readyz. */
 void api_health_reply(struct api_request *r, int status, struct slice checks);

@@ -7,6 +7,7 @@
 #include "api_health.h"
 
 #include <rq/node/health.h>
+#include <rq/util/clamp.h>
 #include <rq/util/text.h>
 
 enum {
@@ -130,6 +131,10 @@ static void ready_store(struct ready_op *op, struct api *a)
     struct node_status status;
     struct err_text line;
     api_node_status(a, &status);
+    /* A database that needs more than half of the time must not keep the others out of service. */
+    if (status.ready && !sync &&
+        env_now_ns(a->env) + CATCH_UP_MS / 2 * ENV_MS_NS >= op->deadline_ns)
+        status.applied_index = max_u64(status.applied_index, node_health_current_index(a->node));
     const bool may_catch_up = status.ready || (sync && status.applied_index < op->commit_index);
     if (status.ready && node_has_caught_up(&status, op->term, op->commit_index)) {
         ready_line(&op->text, "store ok");
@@ -145,7 +150,8 @@ static void ready_store(struct ready_op *op, struct api *a)
         ready_end(op, 503, "sync timeout waiting for commit index");
     } else {
         err_set(&line, 0, "this node is behind: of %llu entries, %llu are synced and %llu applied",
-                (unsigned long long)op->commit_index, (unsigned long long)status.log.durable_index,
+                (unsigned long long)op->commit_index,
+                (unsigned long long)min_u64(status.log.durable_index, op->commit_index),
                 (unsigned long long)status.applied_index);
         ready_refuse(op, line.text);
     }

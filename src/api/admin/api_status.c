@@ -1,6 +1,7 @@
 /* api_status.c — GET /status: the state of this node as one JSON document (http-api.md §15.1). Keys
  * are added in ascending order, which is also the order of the output. All values are copies, so a
  * node whose lanes are blocked still responds. The key store is written by api_status_store.c. */
+#include "api_health.h"
 #include "api_imitation.h"
 
 #include <stdio.h>
@@ -209,6 +210,27 @@ static void status_tree(cJSON *root, const struct api *a)
     api_status_store(root, a, &s);
 }
 
+/* object: may be NULL. The key remains, so that a monitor still sees that there is an error. */
+static void error_hide(cJSON *object, const char *key)
+{
+    if (!cJSON_GetObjectItemCaseSensitive(object, key))
+        return;
+    cJSON_DeleteItemFromObjectCaseSensitive(object, key);
+    api_json_tree_text(object, key, API_HIDDEN_TEXT);
+}
+
+static void names_hide(cJSON *root)
+{
+    cJSON *backups = cJSON_GetObjectItemCaseSensitive(root, "auto_backups");
+    cJSON *verification = cJSON_GetObjectItemCaseSensitive(backups, "verification");
+
+    error_hide(backups, "last_error");
+    error_hide(cJSON_GetObjectItemCaseSensitive(backups, "archive"), "error");
+    error_hide(verification, "error");
+    cJSON_DeleteItemFromObjectCaseSensitive(verification, "problems");
+    cJSON_DeleteItemFromObjectCaseSensitive(verification, "warnings");
+}
+
 void api_status(struct api_request *r)
 {
     cJSON *root = json_tree_object();
@@ -217,5 +239,7 @@ void api_status(struct api_request *r)
         return;
     }
     status_tree(root, r->conn->api);
+    if (api_health_hides_names(r))
+        names_hide(root);
     api_json_tree_reply(r, root);
 }

@@ -21,8 +21,7 @@ static const struct health_rule rules[HEALTH_KINDS] = {
          .remedy = "Check the disk of this node, and send clients to other nodes meanwhile."},
     [HEALTH_REQUESTS_FAILING] =
         {"requests_failing", .is_critical = true,
-         .remedy = "The other conditions name the reason. If there are none, the cluster is "
-                   "overloaded, or the timeouts of clients are too short."},
+         .remedy = "The other conditions name the reason. If they have ended, see the log."},
     [HEALTH_NOT_READY] = {"not_ready", .delay_s = 10,
                           .remedy = "Wait if the node is starting or catching up. Otherwise see "
                                     "docs/use/troubleshooting.md."},
@@ -36,6 +35,9 @@ static const struct health_rule rules[HEALTH_KINDS] = {
                               .remedy =
                                   "It catches up by itself. If the number grows, compare its disk, "
                                   "processor and network with those of the other nodes."},
+    [HEALTH_DATABASE_BEHIND] = {"database_behind", .may_name_database = true, .linger_s = 3,
+                                .remedy = "It catches up after a large write. A load waits for "
+                                          "older reads, which GET /db/running of this node lists."},
     [HEALTH_BUILDS_DIFFER] = {"builds_differ", .delay_s = 1800,
                               .remedy =
                                   "Finish the upgrade, and use the same extensions on all nodes."},
@@ -48,10 +50,10 @@ static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_CPU_SLOW] =
         {"cpu_slow", .delay_s = 1, .linger_s = 3,
          .remedy = "Look for other processes, a CPU quota or swapping on the host of this node."},
-    [HEALTH_DISK_FULL] = {"disk_full", .may_name_database = true, .is_critical = true,
-                          .linger_s = 2,
-                          .remedy = "Enlarge the disk of this node, or free some space. "
-                                    "store.disk.usage in /status shows what uses it."},
+    [HEALTH_DISK_FULL] =
+        {"disk_full", .may_name_database = true, .is_critical = true, .linger_s = 2,
+         .remedy = "Enlarge the disk of this node, or free some space, or raise its quota. "
+                   "store.disk.usage in /status shows what uses it."},
     [HEALTH_DISK_LOW] =
         {"disk_low", .delay_s = 300,
          .remedy = "Enlarge the disk of this node, or free some space, before writes are refused."},
@@ -61,7 +63,7 @@ static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_CLOCK_WRONG] = {"clock_wrong", .delay_s = 2, .linger_s = 4,
                             .remedy = "Check the time synchronization of the host of this node."},
     [HEALTH_WRITER_HELD] =
-        {"writer_held", .delay_s = 1, .linger_s = 1,
+        {"writer_held", .may_name_database = true, .delay_s = 1, .linger_s = 1,
          .remedy = "GET /db/writers names the holder, and can end it. Keep transactions short."},
     [HEALTH_DATABASE_DAMAGED] = {"database_damaged", .is_critical = true,
                                  .remedy = "The node repairs it if another member has an intact "

@@ -508,16 +508,18 @@ NOINLINE static bool is_fault_of_cluster(const struct request_pending *req, int 
     switch (rc) {
     case ERR_TIMEOUT:
         return req->args.f.timeout_ms >= FAIR_TIMEOUT_MS && req->read.place != PLACE_LONG &&
-               req->read_index.awaited <= req->node->view.last_index;
+               req->read_index.awaited <= req->node->view.last_index &&
+               req->node->events->is_impaired(req->node);
+    case ERR_NOT_READY:
+    case ERR_NOSPC: /* like a timeout, these can result from the client's own work */
+        return req->node->events->is_impaired(req->node);
     case ERR_NOT_LEADER:
         return !req->args.redirect;
     case ERR_NO_LEADER:
     case ERR_LEADERSHIP_LOST:
-    case ERR_NOT_READY:
     case ERR_REFUSED:
     case ERR_RESET:
     case ERR_UNREACHABLE:
-    case ERR_NOSPC:
     case ERR_IO:
     case ERR_CORRUPT:
         return true;

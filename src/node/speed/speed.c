@@ -6,7 +6,8 @@ static enum wire_candidacy candidacy(const struct node *n)
     if (n->speed.declines || n->replication.log.full || n->view.hard.missing_index ||
         !n->events->is_ready(n))
         return WIRE_CANNOT_LEAD;
-    if (n->space.low || n->events->applied_index(n) < n->speed.expected_index ||
+    if (n->space.low || n->space.over_quota ||
+        n->events->current_index(n) < n->speed.expected_index ||
         (n->speed.placement.was_slow && leader_placement_rests(n)))
         return WIRE_LEADS_IF_NEEDED;
     return WIRE_CAN_LEAD;
@@ -16,7 +17,8 @@ static void report_complete(struct node *n)
 {
     struct wire_speed *own = &n->speed.report;
     const struct wire_speed *leader = node_speed(n, n->view.leader);
-    const bool may_claim = !leader_placement_rests(n) && n->databases.watch.damaged == 0;
+    const bool may_claim = !leader_placement_rests(n) && n->databases.watch.damaged == 0 &&
+                           n->events->applied_index(n) >= n->speed.expected_index;
 
     own->term = n->view.hard.term;
     own->commit_index = n->view.commit_index;

@@ -24,6 +24,26 @@
 
 enum { CHECK_MS = 1000, PAUSE_MS = 10000 };
 
+/* Only an attempt shows a quota. The failed write does not, because it may have been very large. */
+static bool quota_is_reached(const struct disk_reserve *s)
+{
+    enum { PROBE_BYTES = 1024 * 1024 };
+    static const uint8_t zeros[16 * 1024];
+    char path[DB_PATH_MAX + 64];
+    struct env_file *f;
+
+    /* The node removes files of this kind when it opens its directory (request_backup.c). */
+    (void)snprintf(path, sizeof(path), "%s/rqlite-backup-temp-quota", s->dir);
+    int rc = env_file_open(s->env, path, ENV_FILE_CREATE, &f);
+    if (rc)
+        return rc == ERR_NOSPC;
+    for (uint64_t at = 0; rc == 0 && at < PROBE_BYTES; at += sizeof(zeros))
+        rc = env_file_write(f, zeros, sizeof(zeros), at);
+    env_file_close(f);
+    (void)!env_file_remove(s->env, path);
+    return rc == ERR_NOSPC;
+}
+
 static void check_run(struct env_job *job)
 {
     struct disk_reserve *s = LIST_ENTRY(job, struct disk_reserve, job);
@@ -32,6 +52,8 @@ static void check_run(struct env_job *job)
     s->run_known = env_disk_free(s->env, s->dir, &s->run_free_bytes) == 0 &&
                    env_disk_size(s->env, s->dir, &size) == 0;
     s->run_reserve_bytes = limit_disk_reserve(size);
+    s->run_over_quota =
+        s->run_probes && s->run_free_bytes > s->run_reserve_bytes && quota_is_reached(s);
 }
 
 /* Returns true if the node has several databases, and has recently refused a write for lack of
@@ -196,13 +218,17 @@ static void check_done(struct env_job *job)
     s->in_lane = false;
     s->free_bytes = s->run_free_bytes;
     s->reserve_bytes = s->run_reserve_bytes;
+    if (s->run_probes)
+        s->over_quota = s->run_over_quota;
     if (s->reclaim == RECLAIM_CHECKING)
         s->reclaim = RECLAIM_IDLE;
     /* If the free space is unknown, a full disk is reported by the write itself. */
     if (s->reclaim == RECLAIM_IDLE)
         s->low = s->run_known && disk_is_low(n, sole ? sole->apply.state.freelist_count : 0);
+    if (s->over_quota && s->for_write)
+        s->refused_ns = env_now_ns(n->env);
     /* Another leader helps only if writes need the space, and no reclaim may still free it. */
-    if (s->low && s->for_write && s->reclaim == RECLAIM_IDLE)
+    if ((s->low || s->over_quota) && s->for_write && s->reclaim == RECLAIM_IDLE)
         transfer_leadership(n);
     if (s->reclaim == RECLAIM_IDLE) /* otherwise the check after the reclaim decides */
         s->for_write = false;
@@ -224,6 +250,10 @@ static void check_start(struct node *n)
     s->in_lane = true;
     if (s->reclaim == RECLAIM_ENDED)
         s->reclaim = RECLAIM_CHECKING;
+    /* The probe must not take the space that a reclaim needs. */
+    s->run_probes = (s->needs_probe || s->over_quota) && s->reclaim != RECLAIM_RUNNING;
+    if (s->run_probes)
+        s->needs_probe = false;
     env_job_submit(n->env, ENV_LANE_READ, &s->job);
 }
 
@@ -259,7 +289,7 @@ void disk_reserve_check(struct node *n)
     struct disk_reserve *s = &n->space;
     struct log_writer *log = &n->replication.log;
     uint64_t bytes = n->space.total.changed;
-    bool lacks = log->full || s->total.obstacles || disk_reserve_is_near(n);
+    bool lacks = log->full || s->over_quota || s->total.obstacles || disk_reserve_is_near(n);
 
     /* The leader has checked the space for its entries before it made them. */
     log->keep_free_bytes =

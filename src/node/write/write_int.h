@@ -414,6 +414,8 @@ struct disk_reserve {
     const char *dir;
     bool in_lane;
     bool low;         /* writes that add data are refused */
+    bool over_quota;  /* files cannot grow, although the file system reports free space */
+    bool needs_probe; /* a write has lacked space, so the next job looks for a quota */
     bool for_write;   /* a write has asked for the running job */
     uint32_t repeats; /* writers with `repeats` */
     enum reclaim_step reclaim;
@@ -435,7 +437,8 @@ struct disk_reserve {
     } archive;
 
     /* Results of the running job. */
-    bool run_known;
+    bool run_probes; /* its input */
+    bool run_known, run_over_quota;
     uint64_t run_free_bytes, run_reserve_bytes;
 };
 

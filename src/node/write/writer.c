@@ -266,6 +266,8 @@ static void job_failed(struct database *d)
         refused_count = 0;
     else if (writer->batch.has_entry) /* the writes were executed, but their common entry failed */
         refused_count = writer->batch.done;
+    if (writer->rc == ERR_NOSPC && refused_count > 0)
+        space->needs_probe = space->for_write = true;
     give_back(writer, refused_count);
     while (writer->count > 0)
         request_refuse(d, writer->requests[--writer->count]);

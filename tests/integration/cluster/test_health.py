@@ -12,6 +12,7 @@ import pytest
 from harness import NETWORK_ERRORS, ROOT, Client, eventually, free_ports, program, start_all, until, wait_leader
 from harness.browser import Browser
 from harness.slowness import HANG, Cpu, Disk, Network
+from harness.transactions import Database
 
 DOCS = pathlib.Path(ROOT, "docs/use")
 FILL = "CREATE TABLE big AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 5000) SELECT i, randomblob(100) AS b FROM c"
@@ -110,8 +111,36 @@ def test_doctor_shows_names_and_sql_only_to_their_owners(cluster):
     text = doctor(node, "-u", "tenant:t")[1]
     assert "backup_failing" in text
     assert not re.search(f"secret|big|{store}", text)
+    for user, is_hidden in (("root:r", False), ("tenant:t", True)):
+        error = until(lambda: node.request("GET", "/status", user=user).json()["auto_backups"].get("last_error"), node.tail)
+        assert error.startswith("see the log") == is_hidden
     assert doctor(node) == (4, "")
     assert node.request("GET", "/health").body.endswith(b"[+]db ok")
+
+
+def test_a_load_that_waits_for_a_reader_leaves_the_node_ready(cluster):
+    leader = wait_leader(cluster.three(["-on-disk"]))
+    follower = next(node for node in cluster.nodes if node is not leader)
+    shop = Database(leader, "CREATE TABLE t(a)", "INSERT INTO t VALUES(1)")
+    image = leader.request("GET", shop.prefix + "/db/backup").body
+    until(lambda: follower.request("GET", "/readyz?sync").status == 200, follower.tail)
+    time.sleep(1.5)  # for a check that finds it caught up
+    uninterruptible = "SELECT instr(printf('%.*c', 6000000 + a, 'a'), printf('%.*c', 3000000, 'a') || 'b') FROM t"
+    with contextlib.suppress(*NETWORK_ERRORS):
+        follower.request("POST", shop.prefix + "/db/query?level=none", [uninterruptible], timeout_s=1)
+    assert leader.request("POST", shop.prefix + "/db/load", image).status == 200
+    until(follower.ready, follower.tail)
+    until(lambda: follower.conditions("?sync&timeout=300ms")["not_ready", follower.name]["cause"].startswith("sync timeout"), follower.tail)
+    follower.kill()
+
+
+def test_doctor_says_at_once_why_a_node_is_not_ready(cluster):
+    node = cluster.expecting(3)[0]
+    node.start()
+    eventually(lambda: node.status("store.open"), node.tail)
+    status, text = doctor(node)
+    assert status == 5
+    assert "not_ready of node 1" in text
 
 
 def test_guide_lists_the_conditions_and_a_new_node_has_none(cluster):

@@ -286,6 +286,7 @@ def test_requests_of_one_database_leave_memory(cluster, flags, kind):
         HOSTILE[kind](clients, node)
         assert len(sql(node, "neighbour", f"SELECT hex(zeroblob({2 * MB}))").rows()[0][0]) == 4 * MB
     assert metric(node, "memory_refusals_total") > 0
+    eventually(lambda: "memory_low of node" in node.log(), "the condition")
     eventually(lambda: "the last one for the database hostile" in node.log(), "the warning")
     eventually(lambda: sql(node, "hostile", ROW).status == 200, "the memory is free again")
 

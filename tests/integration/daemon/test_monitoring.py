@@ -72,6 +72,7 @@ def check_certificate(node, certificates):
     assert abs(metrics(node)[EXPIRY] - time.time() - 2 * 86400) < 3600, "expiry"
     certificates.expired("node", "node")
     wait(node, EXPIRY, lambda v: v == 1609459200)
+    until(lambda: ("certificate_expiring", node.name) in node.conditions(), node.conditions)
 
 
 def check_documents(cluster, node):

@@ -375,6 +375,11 @@ bool node_health_is_unready(const struct node *n, struct err_text *why)
     (void)why;
     return false;
 }
+uint64_t node_health_current_index(const struct node *n)
+{
+    (void)n;
+    return 0;
+}
 bool node_health_cannot_read(const struct node *n, struct err_text *why)
 {
     return node_health_is_unready(n, why);

@@ -340,6 +340,120 @@ static void test_damage_is_still_reported_after_its_repair(void **state)
     world_destroy(t.world);
 }
 
+static struct health measured;
+
+static void measure_once(struct env *e, void *ctx)
+{
+    measured = (struct health){.env = e, .self = "n"};
+    measure(ctx, &measured);
+}
+
+/* Returns true if a check raises the condition with this cause, regardless of its delay. */
+static bool is_raised(enum health_kind kind, const char *cause)
+{
+    assert_true(host_call(t.host, measure_once, NULL));
+    for (uint32_t i = 0; i < measured.count; i++)
+        if (measured.findings[i].kind == kind)
+            return strstr(measured.findings[i].cause, cause) != NULL;
+    return false;
+}
+
+static void raise_await(enum health_kind kind, const char *cause)
+{
+    for (int i = 0; !is_raised(kind, cause); i++) {
+        assert_true(i < 1000);
+        (void)world_run_for(t.world, 200 * ENV_MS_NS);
+    }
+}
+
+static void begin_with_archive(const char *snapshot_interval, const char *verify_interval)
+{
+    char config[256];
+
+    (void)snprintf(config, sizeof(config),
+                   "{\"type\":\"file\",\"archive\":true,\"interval\":\"24h\","
+                   "\"archive_snapshot_interval\":\"%s\","
+                   "\"verify_interval\":\"%s\",\"sub\":{\"dir\":\"/store\",\"name\":\"out\"}}",
+                   snapshot_interval, verify_interval);
+    begin(1);
+    sim_disk_file_put(disk(), "/b.json", config, strlen(config));
+    (void)world_run_for(t.world, 20 * ENV_S_NS);
+    assert_false(is_raised(HEALTH_BACKUP_OLD, ""));
+    assert_int_equal(measured.count, 0);
+}
+
+static char object_path[512];
+
+static void object_find(void *ctx, const char *path, uint64_t size)
+{
+    (void)size;
+    if (strstr(path, "/store/") && strstr(path, *(const char **)ctx))
+        (void)snprintf(object_path, sizeof(object_path), "%s", path);
+}
+
+static void objects_erase(const char *suffix)
+{
+    for (;;) {
+        object_path[0] = '\0';
+        sim_disk_list(disk(), false, object_find, (void *)&suffix);
+        if (!object_path[0])
+            return;
+        sim_disk_file_erase(disk(), object_path);
+    }
+}
+
+static void test_an_archive_that_stays_behind_is_old(void **state)
+{
+    (void)state;
+    begin_with_archive("24h", "24h");
+    sim_disk_config(disk())->quota_bytes = 1;
+    raise_await(HEALTH_BACKUP_FAILING, "");
+    host_wall_jump(t.host, 10 * 60 * (int64_t)ENV_S_NS);
+    assert_false(is_raised(HEALTH_BACKUP_OLD, ""));
+    host_wall_jump(t.host, 6 * 60 * (int64_t)ENV_S_NS);
+    assert_true(is_raised(HEALTH_BACKUP_OLD, "the log archive lacks"));
+    world_destroy(t.world);
+}
+
+static void test_a_gap_in_the_archive_is_damage(void **state)
+{
+    (void)state;
+    begin_with_archive("5s", "0s");
+    objects_erase(".log");
+    host_crash(t.host, HOST_CRASH_PROCESS); /* a new leader lists the store */
+    host_start(t.host, boot, NULL);
+    (void)world_run_for(t.world, ENV_S_NS);
+    raise_await(HEALTH_BACKUP_DAMAGED, "has a gap");
+    world_destroy(t.world);
+}
+
+static void test_a_backup_that_cannot_be_restored_is_old(void **state)
+{
+    (void)state;
+    begin_with_archive("24h", "10s");
+    t.writes = false;
+    objects_erase(".image");
+    raise_await(HEALTH_BACKUP_OLD, "cannot be restored");
+    assert_true(is_raised(HEALTH_BACKUP_DAMAGED, "is lost"));
+    (void)kinds_after(1);
+    assert_false(is_raised(HEALTH_BACKUP_OLD, ""));
+    world_destroy(t.world);
+}
+
+static void test_a_late_or_failed_verification_is_reported(void **state)
+{
+    (void)state;
+    begin_with_archive("24h", "10s");
+    t.writes = false;
+    host_wall_jump(t.host, 11 * 3600 * (int64_t)ENV_S_NS);
+    assert_false(is_raised(HEALTH_BACKUP_UNVERIFIED, ""));
+    host_wall_jump(t.host, 2 * 3600 * (int64_t)ENV_S_NS);
+    assert_true(is_raised(HEALTH_BACKUP_UNVERIFIED, "13 hours ago"));
+    sim_disk_config(disk())->quota_bytes = 1;
+    raise_await(HEALTH_BACKUP_UNVERIFIED, "has failed");
+    world_destroy(t.world);
+}
+
 static int group_set_up(void **state)
 {
     (void)state;
@@ -352,6 +466,10 @@ int main(void)
         cmocka_unit_test(test_restore_and_backup),
         cmocka_unit_test(test_a_failing_backup_becomes_old),
         cmocka_unit_test(test_damage_is_still_reported_after_its_repair),
+        cmocka_unit_test(test_an_archive_that_stays_behind_is_old),
+        cmocka_unit_test(test_a_gap_in_the_archive_is_damage),
+        cmocka_unit_test(test_a_backup_that_cannot_be_restored_is_old),
+        cmocka_unit_test(test_a_late_or_failed_verification_is_reported),
         cmocka_unit_test(test_crashes_at_any_time),
     };
     return cmocka_run_group_tests(tests, group_set_up, NULL);

@@ -5,6 +5,8 @@
 
 #include "node_fixture.h"
 
+#include <rq/node/health.h>
+
 #define ENDLESS "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c) "
 
 struct call {
@@ -12,6 +14,7 @@ struct call {
     const char *database;                     /* NULL: `default` */
     const struct wire_catalog_change *change; /* instead of SQL */
     uint64_t db_timeout_ns;
+    uint32_t timeout_ms; /* 0: 30 s */
     bool waits_while_connected, is_query, is_backup;
     bool on_leader; /* a query is forwarded */
     bool is_strong; /* … and goes through the log */
@@ -56,7 +59,7 @@ static void call_submit(struct env *e, void *ctx)
     struct node_request r = {.f = {.kind = WIRE_EXECUTE,
                                    .level = WIRE_LEVEL_NONE,
                                    .encode_options = ENCODE_VALUES,
-                                   .timeout_ms = 30000,
+                                   .timeout_ms = c->timeout_ms ? c->timeout_ms : 30000,
                                    .db_timeout_ns = c->db_timeout_ns,
                                    .session.own = c->step != WIRE_STEP_NONE,
                                    .step = c->step,
@@ -227,6 +230,18 @@ static UNUSED uint64_t repairs_begun(void)
 {
     return t.a.node->counters.repairs_begun + t.b.node->counters.repairs_begun +
            t.c.node->counters.repairs_begun;
+}
+
+/* Returns true if the node has measured such a condition itself. */
+static UNUSED bool has_condition(const struct server *s, enum health_kind kind)
+{
+    struct health_list list;
+
+    node_health(s->node, true, &list);
+    for (uint32_t i = 0; i < list.count; i++)
+        if (list.items[i].kind == kind)
+            return true;
+    return false;
 }
 
 static void transfer_done(void *ctx, int rc, const char *why)

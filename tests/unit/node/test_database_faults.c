@@ -122,6 +122,7 @@ static void test_a_leader_repairs_a_database_and_keeps_leading(void **state)
     }
     assert_int_equal(t.a.node->view.hard.term, term);
     assert_int_equal(repairs_begun(), 12);
+    RUN_UNTIL(has_condition(&t.a, HEALTH_DATABASE_REPAIRED));
 }
 
 static void test_the_repair_of_a_leader_waits_for_its_proposals(void **state)
@@ -392,6 +393,24 @@ static void test_a_slow_database_makes_its_node_late(void **state)
     assert_int_equal(status_of(&t.c)->applied_index, index + 2);
 }
 
+static void test_a_slow_database_leaves_its_node_a_candidate(void **state)
+{
+    (void)state;
+    run_ms(1500);
+    one_of(&t.c)->apply.busy = true; /* as during a long job */
+    rows_add("one", 1);
+    run_ms(6000);
+    assert_true(has_condition(&t.c, HEALTH_DATABASE_BEHIND));
+    assert_false(has_condition(&t.c, HEALTH_APPLY_STALLED));
+    assert_int_equal(t.c.node->speed.report.candidacy, WIRE_CAN_LEAD);
+    links_set(&t.c, false); /* after an interruption, all databases count */
+    run_ms(8000);
+    links_set(&t.c, true);
+    run_ms(8000);
+    assert_int_equal(t.c.node->speed.report.candidacy, WIRE_LEADS_IF_NEEDED);
+    one_of(&t.c)->apply.busy = false;
+}
+
 static void test_a_follower_does_not_store_far_more_than_it_applies(void **state)
 {
     (void)state;
@@ -640,6 +659,7 @@ int main(void)
         T(test_a_requested_snapshot_covers_all_databases),
         T(test_a_slow_database_makes_its_node_late),
         T(test_strict_freshness_compares_two_times_of_one_entry),
+        T(test_a_slow_database_leaves_its_node_a_candidate),
         T(test_a_follower_does_not_store_far_more_than_it_applies),
         T(test_a_member_catches_up_with_many_busy_databases),
         T(test_a_catch_up_does_not_wait_for_the_end_of_a_series),

@@ -135,6 +135,66 @@ static void test_an_idle_holder_leaves_the_nodes_ready(void **state)
     expect_recovery();
 }
 
+static void test_a_busy_holder_without_waiting_writes_is_no_condition(void **state)
+{
+    struct call c = {.step = WIRE_STEP_BEGIN, .transaction = 7};
+
+    (void)state;
+    cluster_begin(3, false, NULL);
+    for (int i = 0; i < 12; i++, c.step = WIRE_STEP_CONTINUE) {
+        submit(&c, &t.a, "INSERT INTO t(x) VALUES(1)");
+        assert_int_equal(await(&c), 0);
+        run_ms(800);
+    }
+    assert_string_equal(conditions(&t.a), "");
+    world_destroy(t.world);
+}
+
+static void test_timeouts_of_slow_statements_are_no_failures(void **state)
+{
+    struct call read = {.is_query = true, .on_leader = true, .timeout_ms = 600};
+
+    (void)state;
+    cluster_begin(3, false, NULL);
+    t.statements_may_fail = true;
+    submit(&read, &t.b, ENDLESS "SELECT count(*) FROM c");
+    assert_int_equal(await(&read), ERR_TIMEOUT);
+    assert_int_equal(t.b.node->counters.failed.count, 0);
+    world_destroy(t.world);
+}
+
+static void test_a_leader_over_its_quota_is_named_and_replaced(void **state)
+{
+    struct call write = {0};
+
+    (void)state;
+    cluster_begin(3, true, NULL);
+    t.statements_may_fail = true;
+    struct sim_disk_config *disk = sim_disk_config(host_disk(t.a.host));
+    disk->hides_quota = true;
+    disk->quota_bytes = sim_disk_used_bytes(host_disk(t.a.host)) + 200000;
+    submit(&write, &t.a, "INSERT INTO t(x) VALUES(randomblob(600000))");
+    assert_int_equal(await(&write), ERR_NOSPC);
+    run_ms(5000);
+    assert_string_equal(conditions(&t.b), "disk_full:a ");
+    assert_true(was_logged("a quota is probably exceeded"));
+    execute_at(successor(), write.sql);
+    disk->quota_bytes = 0;
+    expect_recovery();
+}
+
+static void test_a_member_with_a_hung_log_is_behind(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, NULL);
+    sim_disk_config(host_disk(t.c.host))->sync_ns = 60 * ENV_S_NS;
+    execute("INSERT INTO t(x) VALUES(1)");
+    run_ms(18000);
+    assert_non_null(strstr(conditions(&t.c), "member_behind:c"));
+    assert_true(is_unready);
+    world_destroy(t.world);
+}
+
 static void test_frequent_elections_are_reported(void **state)
 {
     (void)state;
@@ -188,6 +248,10 @@ int main(void)
         cmocka_unit_test(test_failures_without_a_leader_are_counted),
         cmocka_unit_test(test_only_the_wrong_clock_is_named_until_its_report_expires),
         cmocka_unit_test(test_an_idle_holder_leaves_the_nodes_ready),
+        cmocka_unit_test(test_a_busy_holder_without_waiting_writes_is_no_condition),
+        cmocka_unit_test(test_timeouts_of_slow_statements_are_no_failures),
+        cmocka_unit_test(test_a_leader_over_its_quota_is_named_and_replaced),
+        cmocka_unit_test(test_a_member_with_a_hung_log_is_behind),
         cmocka_unit_test(test_frequent_elections_are_reported),
         cmocka_unit_test(test_a_report_is_read_up_to_its_first_fault),
         cmocka_unit_test(test_a_full_list_keeps_critical_conditions),

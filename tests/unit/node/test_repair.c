@@ -188,6 +188,8 @@ static void test_a_damaged_node_serves_nothing_but_still_votes(void **state)
     assert_true(t.c.open);
     assert_true(t.c.node->default_db->snapshot.repair.exclusive);
     assert_false(t.c.node->default_db->db);
+    RUN_UNTIL(has_condition(&t.c, HEALTH_DATABASE_DAMAGED));
+    RUN_UNTIL(has_condition(&t.c, HEALTH_NOT_READY));
     uint64_t last = t.c.node->view.last_index;
     host_start(t.a.host, boot, &t.a); /* two of three are a quorum: the damaged one votes */
     run_ms(20000);

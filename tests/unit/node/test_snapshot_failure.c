@@ -42,6 +42,7 @@ static void test_a_state_that_cannot_be_encoded_is_a_failure(void **state)
     run_ms(100);
     assert_in_range(n->counters.snapshots_failed, 1, 3);
     assert_true(was_logged("a snapshot at index"));
+    RUN_UNTIL(has_condition(&t.a, HEALTH_SNAPSHOTS_FAILING));
     world_destroy(t.world);
 }
 

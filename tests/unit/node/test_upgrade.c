@@ -1,6 +1,7 @@
 /* test_upgrade.c — restarts nodes with another version of SQLite. The SQL function build()
  * represents functions with version-dependent results. */
 #include "node_client.h"
+#include "node_health_int.h"
 #include <sqlite3.h>
 
 #define DAMAGE "SELECT count(*) FROM pragma_integrity_check WHERE integrity_check<>'ok'"
@@ -90,6 +91,8 @@ static void test_during_a_rolling_upgrade_the_data_is_the_leaders(void **state)
         restart_as(&t.b, 2);
         assert_string_equal(sqlite_build_other(t.a.node, t.c.node->id), "2.0");
         assert_true(was_logged("a node c has SQLite 2.0, this node has 1.0"));
+        t.a.node->health->own.now_ms += 30 * 60 * 1000;
+        RUN_UNTIL(has_condition(&t.a, HEALTH_BUILDS_DIFFER));
         execute_at(&t.b, "INSERT INTO t(x) VALUES(10 * build(0))");
         expect_everywhere("SELECT sum(x) FROM t", 12);
         restart_as(&t.a, 2);

@@ -54,7 +54,7 @@ static void holder_print(struct buf *out, const struct json_value *v)
               " {state}",
               v);
     optional_fill(out, ", user ", v, "user");
-    optional_fill(out, ", node ", v, "node");
+    optional_fill(out, ", connected to node ", v, "node");
     optional_fill(out, ", client ", v, "client");
     optional_fill(out, ", program ", v, "program");
     optional_fill(out, "\n  SQL:    ", v, "last_statement");
@@ -73,7 +73,8 @@ static void scan_print(struct buf *out, const struct json_value *v)
     form_fill(out,
               "\nnote: a statement in the database {database} probably lacks an index\n"
               "  SQL:    {sql}\n"
-              "  Cause:  {calls} calls have made {scan_steps} steps of full scans, to return "
+              "  Cause:  no node is at fault. In the cluster, {calls} calls have made {scan_steps} "
+              "steps of full scans, to return "
               "{rows_returned} rows and change {rows_changed}.\n"
               "  Remedy: If it needs only a few of those rows, create an index on the columns by "
               "which it filters, joins or sorts. "
@@ -168,9 +169,13 @@ void command_doctor(struct session *s, const struct statement_words *w)
         return;
     }
     const struct client_reply *reply =
-        session_fetch(s, &(struct client_request){.method = "GET", .path = "health?noleader"});
+        session_send(s, &(struct client_request){.method = "GET", .path = "health?timeout=2s"});
     if (!reply)
         return;
+    if (reply->status != 200 && reply->status != 503) {
+        session_refused(s, "server responded with ", ": ");
+        return;
+    }
     const struct json_value *conditions = json_member(reply->json, "conditions");
     if (!conditions) {
         session_fail(s, SESSION_UNAUTHORIZED);
