@@ -114,8 +114,17 @@ void node_health(const struct node *n, bool only_own, struct health_list *out)
     if (n->phase != NODE_OPEN)
         return;
     health_list_own(&n->health->own, out);
-    if (!only_own)
-        reports_list(n, 0, out);
+    if (only_own)
+        return;
+    reports_list(n, 0, out);
+    /* If this node has a leader, only the reporter lacks one. That kind is first in a list. */
+    if (n->view.leader && out->count > 0 && out->items[0].kind == HEALTH_NO_LEADER) {
+        struct health_condition c = out->items[0];
+        memmove(out->items, out->items + 1, --out->count * sizeof(c));
+        c.kind = HEALTH_NOT_READY;
+        c.node = c.reporter;
+        health_list_add(out, &c);
+    }
 }
 
 /* leader: the name of the leader that the requests need; NULL: they need none. */

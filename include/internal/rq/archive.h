@@ -249,6 +249,7 @@ struct archive_counters {
 struct archive_counters archive_counters(const struct archive *a);
 /* Returns the error of the last round or snapshot; "": none. Borrowed until the next turn. */
 const char *archive_error(const struct archive *a);
+bool archive_is_stalled(const struct archive *a); /* see objstore_count_stalls */
 /* Writes the object `auto_backups.archive` of /status. */
 void archive_status(const struct archive *a, struct json_writer *w);
 

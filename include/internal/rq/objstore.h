@@ -63,6 +63,9 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
                   struct objstore_config *config, struct objstore **out,
                   struct err_text *why) MUST_USE;
 void objstore_free(struct objstore *s); /* may be NULL */
+/* *count, which must outlive s, includes each upload or listing of s while it is repeated after a
+ * timeout. Other threads may read it. s: may be NULL. */
+void objstore_count_stalls(struct objstore *s, atomic_uint *count);
 
 /* Metadata of an object. It includes the cluster, because two clusters can reach the same index
  * with different data. */

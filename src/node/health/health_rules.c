@@ -6,7 +6,8 @@
 static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_NO_LEADER] =
         {"no_leader", .is_critical = true, .effect = HEALTH_STOPS_WRITES, .delay_s = 3,
-         .remedy = "Start the missing voters, or check the network. If they are lost permanently, "
+         .remedy = "Start any missing voters; if none is missing, check the disks and the network. "
+                   "If voters are lost permanently, "
                    "see \"Recovery by raft/peers.json\" in docs/use/operations.md."},
     [HEALTH_COMMITS_STALLED] = {"commits_stalled", .is_critical = true,
                                 .effect = HEALTH_STOPS_WRITES,
@@ -73,7 +74,7 @@ static const struct health_rule rules[HEALTH_KINDS] = {
     [HEALTH_SNAPSHOTS_FAILING] =
         {"snapshots_failing", .may_name_database = true, .delay_s = 60,
          .remedy = "Remove the cause, because the log grows until the database takes a snapshot."},
-    [HEALTH_BACKUP_FAILING] = {"backup_failing", .may_name_database = true,
+    [HEALTH_BACKUP_FAILING] = {"backup_failing", .linger_s = 8, .may_name_database = true,
                                .remedy = "Check the store and the credentials of -auto-backup. "
                                          "Then try `.backup --now` in the shell."},
     [HEALTH_BACKUP_OLD] = {"backup_old", .may_name_database = true, .is_critical = true,

@@ -69,6 +69,7 @@ struct auto_backup {
     struct objstore_config settings;
     struct backup_place place;
 
+    atomic_uint stalls; /* of the store */
     bool is_waiting;
     bool repairs_export;   /* the next backup begins at once */
     uint64_t term, due_ns; /* of the schedule; 0: none */
@@ -93,6 +94,7 @@ static int open_run(void *ctx)
     struct auto_backup *b = ctx;
     int rc = objstore_open(b->env, b->config.path, OBJSTORE_BACKUP, &b->settings, &b->store,
                            &b->task.why);
+    objstore_count_stalls(b->store, &b->stalls);
     if (b->settings.unused.text[0] != '\0')
         env_warn(b->env, "rqlited", "-auto-backup: %s", b->settings.unused.text);
     return rc;
@@ -521,6 +523,10 @@ void auto_backup_health(const struct auto_backup *b, struct health *h)
         health_raise(h, HEALTH_BACKUP_FAILING, NULL,
                      "a file outside the data directory has not responded for more than %d s",
                      HUNG_S);
+    if (atomic_load(&b->stalls) > 0 || archive_is_stalled(b->archive))
+        health_raise(h, HEALTH_BACKUP_FAILING, NULL,
+                     "a request to %s has timed out, and is being repeated",
+                     objstore_destination(b->store));
     backup_verify_health(b->verify, h);
     if (t.backup_age_ns / ENV_S_NS > 2 * (t.upload_interval_ns / ENV_S_NS) + SLACK_S)
         health_raise(h, HEALTH_BACKUP_OLD, NULL, "the backup lacks the changes of %llu minutes",

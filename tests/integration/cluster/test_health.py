@@ -3,6 +3,7 @@ import contextlib
 import json
 import pathlib
 import re
+import socket
 import subprocess
 import time
 import urllib.parse
@@ -84,7 +85,8 @@ def test_doctor_shows_names_and_sql_only_to_their_owners(cluster):
     store = pathlib.Path(cluster.root, "store")
     backup = cluster.write_json("backup.json", {"type": "file", "interval": "100ms", "sub": {"dir": str(store), "name": "db"}})
     users = cluster.credentials("users.json", {"username": "root", "password": "r", "perms": ["all"]}, {"username": "*", "perms": ["ready"]},
-                                {"username": "tenant", "password": "t", "perms": ["status", "query"]})
+                                {"username": "tenant", "password": "t", "perms": ["status", "query"]},
+                                {"username": "owner", "password": "o", "default_database": "secret", "databases": {"secret": ["all"]}})
     node = cluster.start(flags=[*users, "-auto-backup", backup])
 
     def ask(method, path, body=None):
@@ -114,6 +116,7 @@ def test_doctor_shows_names_and_sql_only_to_their_owners(cluster):
     for user, is_hidden in (("root:r", False), ("tenant:t", True)):
         error = until(lambda: node.request("GET", "/status", user=user).json()["auto_backups"].get("last_error"), node.tail)
         assert error.startswith("see the log") == is_hidden
+    assert "secret probably lacks" in doctor(node, "-u", "owner:o")[1]
     assert doctor(node) == (4, "")
     assert node.request("GET", "/health").body.endswith(b"[+]db ok")
 
@@ -207,6 +210,16 @@ def test_failing_webhook(cluster):
     node.execute("INSERT INTO t VALUES(1)")
     wait_for(node, "webhook_failing", "1", 10)
     assert node.ready()
+
+
+@pytest.mark.slow
+def test_silent_store(cluster):
+    port = cluster.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+    node = cluster.start(flags=["-auto-backup", cluster.write_json("backup.json", {"type": "s3", "interval": "1s", "sub": {
+        "endpoint": f"http://127.0.0.1:{port}", "region": "x", "force_path_style": True, "access_key_id": "k", "secret_access_key": "s",
+        "bucket": "b", "path": "p"}})])
+    node.execute("CREATE TABLE t(a)")
+    assert "is being repeated" in wait_for(node, "backup_failing", "1", 90)["cause"]
 
 
 def prometheus(cluster):

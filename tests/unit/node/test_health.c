@@ -195,6 +195,19 @@ static void test_a_member_with_a_hung_log_is_behind(void **state)
     world_destroy(t.world);
 }
 
+static void test_a_member_without_the_leader_is_only_not_ready(void **state)
+{
+    (void)state;
+    cluster_begin(3, false, NULL);
+    world_link_set(t.world, t.a.host, t.c.host, false);
+    world_link_set(t.world, t.c.host, t.a.host, false);
+    RUN_UNTIL(has_condition(&t.c, HEALTH_NO_LEADER));
+    run_ms(1000);
+    assert_null(strstr(conditions(&t.b), "no_leader"));
+    assert_non_null(strstr(found, "not_ready:c"));
+    world_destroy(t.world);
+}
+
 static void test_frequent_elections_are_reported(void **state)
 {
     (void)state;
@@ -252,6 +265,7 @@ int main(void)
         cmocka_unit_test(test_timeouts_of_slow_statements_are_no_failures),
         cmocka_unit_test(test_a_leader_over_its_quota_is_named_and_replaced),
         cmocka_unit_test(test_a_member_with_a_hung_log_is_behind),
+        cmocka_unit_test(test_a_member_without_the_leader_is_only_not_ready),
         cmocka_unit_test(test_frequent_elections_are_reported),
         cmocka_unit_test(test_a_report_is_read_up_to_its_first_fault),
         cmocka_unit_test(test_a_full_list_keeps_critical_conditions),

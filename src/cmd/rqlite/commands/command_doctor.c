@@ -179,8 +179,14 @@ void command_doctor(struct session *s, const struct statement_words *w)
     const struct json_value *conditions = json_member(reply->json, "conditions");
     if (!conditions) {
         session_fail(s, SESSION_UNAUTHORIZED);
-        session_error(s, "the node shows no conditions: they need the permission \"status\", and a "
-                         "release after 1.1");
+        session_error(s,
+                      "the node shows no conditions: they need the permission \"status\" for the "
+                      "cluster, and older releases have none");
+        struct err_text why;
+        for (size_t i = 0; !as_json && i < sizeof(parts) / sizeof(parts[0]); i++)
+            if (part_fetch(s, &parts[i], &why)) /* a tenant still gets the notes of its database */
+                part_print(s, &parts[i], false);
+        session_write(s);
         return;
     }
     const enum session_outcome outcome = outcome_of(conditions);

@@ -55,6 +55,7 @@ struct archive {
 
     struct env_task task; /* its job owns the fields from here to `replaced` while it runs */
     struct objstore *store, *snapshot_store; /* the job only opens the second one */
+    atomic_uint stalls;                      /* of both; any thread */
     struct archive_listing listing;
     struct archive_summary found;
     struct node_export_position position; /* of this round, with the id of the branch */
@@ -99,12 +100,16 @@ static int stores_open(struct archive *a)
     struct objstore_config unused;
     int rc = 0;
 
-    if (!a->store)
+    if (!a->store) {
         rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &unused, &a->store,
                            &a->task.why);
-    if (rc == 0 && !a->snapshot_store)
+        objstore_count_stalls(a->store, &a->stalls);
+    }
+    if (rc == 0 && !a->snapshot_store) {
         rc = objstore_open(a->env, a->config_path, OBJSTORE_BACKUP, &unused, &a->snapshot_store,
                            &a->task.why);
+        objstore_count_stalls(a->snapshot_store, &a->stalls);
+    }
     return rc;
 }
 
@@ -747,6 +752,11 @@ struct archive_counters archive_counters(const struct archive *a)
 const char *archive_error(const struct archive *a)
 {
     return text_or(a->error.text, a->snapshot.error.text);
+}
+
+bool archive_is_stalled(const struct archive *a)
+{
+    return atomic_load(&a->stalls) > 0;
 }
 
 void archive_status(const struct archive *a, struct json_writer *w)

@@ -310,6 +310,12 @@ int objstore_open(struct env *e, const char *path, enum objstore_use use,
     return rc;
 }
 
+void objstore_count_stalls(struct objstore *s, atomic_uint *count)
+{
+    if (s)
+        s->stalls = count;
+}
+
 void objstore_free(struct objstore *s)
 {
     if (!s)
@@ -394,7 +400,7 @@ int objstore_stat(struct objstore *s, int64_t wall_ns, int64_t timeout_ns,
                   struct objstore_found *out, const atomic_bool *cancel, struct err_text *why)
 {
     struct objstore_limits l = {
-        .env = s->env, .cancel = cancel, .timeout_ns = (uint64_t)timeout_ns};
+        .env = s->env, .cancel = cancel, .stalls = s->stalls, .timeout_ns = (uint64_t)timeout_ns};
     objstore_limits_renew(&l);
     struct buf b;
     const char *name = name_make(s, wall_ns, &b);
@@ -455,7 +461,7 @@ static int put_marked(struct objstore *s, const struct objstore_put *p,
 int objstore_put(struct objstore *s, const struct objstore_upload *upload,
                  const atomic_bool *cancel, struct err_text *why)
 {
-    const struct objstore_limits l = {.env = s->env, .cancel = cancel};
+    const struct objstore_limits l = {.env = s->env, .cancel = cancel, .stalls = s->stalls};
     struct buf b;
     struct objstore_put p = {.name = name_make(s, upload->wall_ns, &b),
                              .mark = upload->mark,

@@ -53,7 +53,7 @@ int objstore_archive_put(struct objstore *s, const char *name, struct env_file *
                          uint64_t bytes, const atomic_bool *cancel, struct err_text *why)
 {
     static const struct objstore_mark mark = {"archive", "archive"}; /* the name identifies it */
-    const struct objstore_limits l = {.env = s->env, .cancel = cancel};
+    const struct objstore_limits l = {.env = s->env, .cancel = cancel, .stalls = s->stalls};
     char full[NAME_BYTES];
     int rc = name_make(s, name, full, why);
     const struct objstore_put p = {
@@ -75,7 +75,7 @@ int objstore_archive_get(struct objstore *s, const char *name, struct env_file *
 int objstore_archive_remove(struct objstore *s, const char *name, const atomic_bool *cancel,
                             struct err_text *why)
 {
-    const struct objstore_limits l = {.env = s->env, .cancel = cancel};
+    const struct objstore_limits l = {.env = s->env, .cancel = cancel, .stalls = s->stalls};
     char full[NAME_BYTES];
     int rc = name_make(s, name, full, why);
     if (rc == 0)
@@ -96,7 +96,8 @@ static void visit_last_element(void *ctx, struct slice name)
 static int folder_list(struct objstore *s, const char *folder, struct objstore_visitor v,
                        const atomic_bool *cancel, struct err_text *why)
 {
-    struct objstore_limits l = {.env = s->env, .cancel = cancel, .timeout_ns = s->list_timeout_ns};
+    struct objstore_limits l = {
+        .env = s->env, .cancel = cancel, .stalls = s->stalls, .timeout_ns = s->list_timeout_ns};
     const struct objstore_visitor outer = {visit_last_element, &v};
     struct buf token;
     buf_init(&token, TOKEN_MAX);

@@ -135,8 +135,14 @@ int objstore_http_repeat(int (*once)(void *ctx), void *ctx, struct objstore_exch
                          const struct objstore_limits *l)
 {
     uint64_t pause_ms = PAUSE_MS, received = 0;
+    int rc = 0;
     for (unsigned attempt = 1;; attempt++) {
-        int rc = once(ctx);
+        atomic_uint *stalls = rc == ERR_TIMEOUT ? l->stalls : NULL;
+        if (stalls)
+            atomic_fetch_add(stalls, 1);
+        rc = once(ctx);
+        if (stalls)
+            atomic_fetch_sub(stalls, 1);
         if (!objstore_http_is_passing(rc, x->status))
             return rc;
         if (x->download && x->download->most > received) {

@@ -87,6 +87,7 @@ struct objstore_limits {
     const atomic_bool *cancel;
     uint64_t deadline_ns; /* of env_now_ns; 0: none */
     uint64_t timeout_ns;  /* not 0: progress moves the deadline this far into the future */
+    atomic_uint *stalls;  /* see objstore_count_stalls; may be NULL */
 };
 static inline void objstore_limits_renew(struct objstore_limits *l)
 {
@@ -266,6 +267,7 @@ struct objstore {
     uint64_t part_bytes;       /* a larger object is sent to a server in parts */
     struct objstore_pace pace; /* of downloads */
     uint64_t list_timeout_ns;  /* for each page; 0: only the limits of each request */
+    atomic_uint *stalls;       /* for objstore_limits */
     bool conditions_tested;
     bool unconditional; /* the server has refused a condition that was met */
     struct {            /* as configured */
