@@ -4,11 +4,19 @@
 
 #include "node_int.h"
 
+static inline bool never_impaired(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
 /* n: zeros, with env, events and config. On its LOOP; the memory ends with the simulated host. */
 static void node_parts_init(struct node *n)
 {
     database_pool_init(n);
     log_route_init(n);
+    request_stall_init(n);
+    statement_tables_init(&n->request.statements, 0);
     n->default_db = database_new(database_slot_new(n, catalog_add_default(&n->catalog)));
     n->default_db->phase = NODE_OPEN;
 }

@@ -134,7 +134,8 @@ static void boot(struct env *e, void *ctx)
     n->env = e;
     n->phase = NODE_OPEN;
     strcpy(n->dir, "n");
-    static const struct node_events events = {.database_job_ended = job_ended};
+    static const struct node_events events = {.database_job_ended = job_ended,
+                                              .is_impaired = never_impaired};
     n->events = &events;
     n->config.limits = limits_complete((struct limits){0});
     n->config.part_bytes = PART_BYTES;

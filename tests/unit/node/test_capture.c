@@ -302,7 +302,9 @@ static void test_a_lost_voter_delays_the_delivery_for_a_limited_time(void **stat
         k.configs[i].voter_timeout_ns = 5 * ENV_S_NS;
     }
     write_some(120);
-    leadership_transfer(&t.a, &t.b); /* a still has the first envelope in memory */
+    leadership_transfer(&t.a, &t.b);
+    host_crash(t.a.host, HOST_CRASH_PROCESS); /* it still has the first envelope in memory */
+    host_start(t.a.host, boot_capturing, &t.a);
     run_ms(10 * 1000);
     assert_false(was_logged("GAP event")); /* c replies, and only the endpoint fails */
     assert_true(host_call(t.c.host, webhook_get, &w));

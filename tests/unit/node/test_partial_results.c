@@ -143,7 +143,8 @@ static void boot(struct env *e, void *ctx)
     (void)ctx;
     n->env = e;
     n->phase = NODE_OPEN;
-    static const struct node_events events = {.database_job_ended = job_ended};
+    static const struct node_events events = {.database_job_ended = job_ended,
+                                              .is_impaired = never_impaired};
     n->events = &events;
     n->config.codec = &codec;
     n->config.limits = limits_complete((struct limits){0});
@@ -209,6 +210,7 @@ static void free_now(struct env *e, void *ctx)
     (void)e;
     (void)ctx;
     request_table_fini(&t.node.request.table);
+    statement_tables_fini(&t.node.request.statements);
 }
 
 static int tear_down(void **state)

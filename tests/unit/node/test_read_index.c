@@ -42,7 +42,8 @@ static void boot(struct env *e, void *ctx)
     (void)ctx;
     memset(n, 0, sizeof(*n));
     n->env = e;
-    static const struct node_events events = {.dispatch = on_dispatch};
+    static const struct node_events events = {.dispatch = on_dispatch,
+                                              .is_impaired = never_impaired};
     n->events = &events;
     n->view.role = RAFT_FOLLOWER;
     n->view.leader = LEADER;
