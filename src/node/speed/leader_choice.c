@@ -43,9 +43,11 @@ static bool links_are_better(const struct leader_field *f, const struct wire_spe
     return count >= f->quorum && c->trial_ms > 0 && least_ms <= SPEED_INTERVAL_MS;
 }
 
+/* The shares of nodes that all lack a processor differ by chance. */
 static bool cpu_is_better(const struct wire_speed *c, const struct wire_speed *than)
 {
-    return node_speed_lacks_cpu(than) && c->cpu_permille >= SPEED_FACTOR * than->cpu_permille;
+    return node_speed_lacks_cpu(than) &&
+           c->cpu_permille >= max_u64(SPEED_FACTOR * than->cpu_permille, NODE_SLOW_CPU_PERMILLE);
 }
 
 /* Returns true if the candidate would soon have to pass leadership on. */
@@ -81,11 +83,13 @@ enum leader_reason leader_choice_reason(const struct leader_field *f, const stru
         return LEADER_SLOW_FILES;
     if (!is_suitable(f, c))
         return LEADER_STAYS;
-    if (cpu_is_better(c, &f->leader))
+    /* With such syncs an election takes seconds, and fails writes. */
+    const bool votes_in_time = c->log.least_ms < f->stall_ms / SPEED_FACTOR;
+    if (votes_in_time && cpu_is_better(c, &f->leader))
         return LEADER_SLOW_CPU;
     if (links_are_better(f, c))
         return LEADER_SLOW_LINKS;
-    if (c->priority > f->leader.priority && c->leader_link_ms < PREFERRED_LINK_MS)
+    if (votes_in_time && c->priority > f->leader.priority && c->leader_link_ms < PREFERRED_LINK_MS)
         return LEADER_LOWER_PRIORITY;
     return LEADER_STAYS;
 }

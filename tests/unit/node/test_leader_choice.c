@@ -75,8 +75,12 @@ static void test_an_equal_cpu_quota_moves_nothing(void **state)
     f.leader.cpu_permille = 100;
     first->cpu_permille = 130;
     assert_int_equal(successor(), 0);
+    f.leader.cpu_permille = 30;
+    assert_int_equal(successor(), 0);
     second->cpu_permille = 900;
     assert_int_equal(successor(), 2);
+    f.leader.log = first->log = second->log = slow;
+    assert_int_equal(successor(), 0);
 }
 
 static void test_a_priority_outweighs_distance_but_not_a_slow_disk(void **state)
