@@ -121,6 +121,10 @@ const char *objstore_destination(const struct objstore *s)
     return "store";
 }
 
+void objstore_count_stalls(struct objstore *s, atomic_uint *count)
+{
+}
+
 static struct object *object_find(const char *name)
 {
     for (size_t i = 0; i < t.object_count; i++)
