@@ -75,7 +75,7 @@ static void create_tables(struct sim *s)
     char *answer = request_repeat(s, "/db/execute?transaction", body, &status);
     world_net(s->world)->cut = s->plan.world.net.cut;
     if (!answer || status != 200 ||
-        (strstr(answer, "\"error\"") && !strstr(answer, "table kv already exists")))
+        (strstr(answer, "\"error\"") && !strstr(answer, "table account already exists")))
         sim_violate(s, SIM_L1, "the tables could not be created: %.200s",
                     answer ? answer : "no response");
     free(answer);
