@@ -9,21 +9,6 @@
 
 enum { TIMEOUT_MS = 2000 };
 
-static void finish(struct api_request *r)
-{
-    struct api_gather *g = LIST_ENTRY(r->op, struct api_gather, op);
-
-    g->done(g, api_op_end(&g->op));
-}
-
-/* The loss of a member ends the wait of many requests at once. */
-static void wait_end(struct api_gather *g)
-{
-    ASSERT(g->waiting > 0);
-    if (--g->waiting == 0)
-        api_conn_handle(g->op.conn, finish);
-}
-
 static int response_take(struct api_gather_member *member, struct slice bytes)
 {
     const struct http_parser_limits limits = {.header_bytes_max = LIMIT_HTTP_HEADER_BYTES,
@@ -46,10 +31,42 @@ static int response_take(struct api_gather_member *member, struct slice bytes)
     return rc;
 }
 
+static void finish(struct api_request *r)
+{
+    struct api_gather *g = LIST_ENTRY(r->op, struct api_gather, op);
+
+    for (struct api_gather_member *m = g->members; m < g->members + g->count; m++) {
+        const int rc = m->error[0] ? 0 : response_take(m, buf_slice(&m->response));
+        if (rc)
+            (void)text_copy(m->error, sizeof(m->error), slice_str(err_text_of(rc)));
+        buf_fini(&m->response);
+    }
+    g->done(g, api_op_end(&g->op));
+}
+
+/* Many responses can arrive in one turn, so they are parsed within the time of the handlers. */
+static void wait_end(struct api_gather *g)
+{
+    ASSERT(g->waiting > 0);
+    if (--g->waiting == 0)
+        api_conn_handle(g->op.conn, finish);
+}
+
+static int response_keep(struct api_gather_member *member, struct slice bytes)
+{
+    const struct api_gather *g = member->gather;
+    const struct mem_scope outer = mem_enter(
+        node_memory_account(g->api->node, g->database_id, NODE_MEMORY_EXECUTION), MEM_LIMITED);
+    const int rc = buf_append_slice(&member->response, bytes);
+
+    (void)mem_leave(outer);
+    return rc;
+}
+
 static void replied(void *ctx, const struct node_answer *a)
 {
     struct api_gather_member *member = ctx;
-    const int rc = a->rc ? a->rc : response_take(member, a->body);
+    const int rc = a->rc ? a->rc : response_keep(member, a->body);
 
     member->ticket = 0;
     if (rc)
@@ -61,9 +78,11 @@ static void disconnected(struct api_op *op)
 {
     struct api_gather *g = LIST_ENTRY(op, struct api_gather, op);
 
-    for (uint32_t i = 0; i < g->count; i++)
+    for (uint32_t i = 0; i < g->count; i++) {
         if (g->members[i].ticket && g->api->node)
             node_abandon(g->api->node, g->members[i].ticket);
+        buf_fini(&g->members[i].response);
+    }
     g->done(g, NULL);
 }
 
@@ -93,6 +112,7 @@ static void member_ask(struct api_gather *g, const struct api_request *r, const 
     int rc = payload->failed;
 
     member->gather = g;
+    buf_init(&member->response, LIMIT_RESULT_BYTES);
     (void)text_copy(member->name, sizeof(member->name), slice_str(name));
     if (rc == 0)
         rc = api_submit(g->api, &request, replied, member, &member->ticket);

@@ -11,17 +11,19 @@ struct api_gather {
     int (*answered)(struct api_gather *g, struct slice body);
     /* Called once, at the end. Responds to r, unless it is NULL, and frees g. */
     void (*done)(struct api_gather *g, struct api_request *r);
+    uint64_t database_id; /* its memory account has the responses */
     /* The other fields are private. */
     struct api *api;
     uint32_t count, waiting;
     struct api_gather_member {
         struct api_gather *gather;
         uint64_t ticket; /* 0: no reply is expected */
+        struct buf response;
         char name[WIRE_NAME_MAX + 1], error[80];
     } members[RAFT_NODES_MAX];
 };
 
-/* g: from api_op_begin, with its two functions. target: path and query; NULL: no member is asked.
+/* g: from api_op_begin, with its public fields. target: path and query; NULL: no member is asked.
  * done() may be called before this returns. */
 void api_gather_start(struct api_gather *g, const struct api_request *r, const char *target);
 void api_gather_unanswered_put(const struct api_gather *g,

@@ -124,6 +124,7 @@ static void start(struct api_request *r, const struct query *q, const struct cat
     op->query = *q;
     op->gather.answered = answered;
     op->gather.done = done;
+    op->gather.database_id = q->database_id;
     api_statement_list_init(&op->list, api_statement_order(q->order));
     const struct mem_scope outer = memory_enter(op, a);
     if (q->resets)
