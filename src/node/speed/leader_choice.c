@@ -67,7 +67,7 @@ bool leader_choice_is_stalled(const struct leader_field *f)
 
 static bool is_suitable(const struct leader_field *f, const struct wire_speed *c)
 {
-    return c->candidacy == WIRE_CAN_LEAD && !has_slow_part(c, &f->leader);
+    return c->candidacy >= WIRE_LEADS_WITH_DELAY && !has_slow_part(c, &f->leader);
 }
 
 enum leader_reason leader_choice_reason(const struct leader_field *f, const struct wire_speed *c)
@@ -99,6 +99,8 @@ static bool is_preferred(const struct leader_field *f, const struct wire_speed *
 {
     if (is_suitable(f, c) != is_suitable(f, to))
         return is_suitable(f, c);
+    if (c->candidacy != to->candidacy)
+        return c->candidacy > to->candidacy;
     if (c->priority != to->priority)
         return c->priority > to->priority;
     return c->log.most_ms < to->log.most_ms;

@@ -42,11 +42,14 @@ static void slow_files_compare(struct node *n, struct leader_field *f)
 
     if (ms < NODE_SLOW_DISK_MS || ms > f->stall_ms)
         return;
-    if (node_now_ms(n) >= first->valid_until_ms || first->leader == n->view.leader)
-        *first = (struct slow_files){.leader = n->view.leader, .took_ms = ms};
-    else if (ms / SPEED_FACTOR < first->took_ms)
+    if (node_now_ms(n) >= first->valid_until_ms || first->leader == n->view.leader) {
+        *first = (struct slow_files){.leader = n->view.leader,
+                                     .took_ms = ms,
+                                     .valid_until_ms = node_now_ms(n) + REST_MIN_MS};
+    } else if (ms / SPEED_FACTOR < first->took_ms) {
         f->leader.files.least_ms = 0;
-    first->valid_until_ms = node_now_ms(n) + REST_MIN_MS;
+        first->valid_until_ms = node_now_ms(n) + REST_MAX_MS;
+    }
 }
 
 static void reason_describe(enum leader_reason reason, const struct wire_speed *leader,

@@ -10,6 +10,8 @@ static enum wire_candidacy candidacy(const struct node *n)
         n->events->current_index(n) < n->speed.expected_index ||
         (n->speed.placement.was_slow && leader_placement_rests(n)))
         return WIRE_LEADS_IF_NEEDED;
+    if (n->databases.watch.damaged > 0 || n->events->applied_index(n) < n->speed.expected_index)
+        return WIRE_LEADS_WITH_DELAY;
     return WIRE_CAN_LEAD;
 }
 
@@ -17,12 +19,11 @@ static void report_complete(struct node *n)
 {
     struct wire_speed *own = &n->speed.report;
     const struct wire_speed *leader = node_speed(n, n->view.leader);
-    const bool may_claim = !leader_placement_rests(n) && n->databases.watch.damaged == 0 &&
-                           n->events->applied_index(n) >= n->speed.expected_index;
 
     own->term = n->view.hard.term;
     own->commit_index = n->view.commit_index;
     own->candidacy = candidacy(n);
+    const bool may_claim = own->candidacy == WIRE_CAN_LEAD && !leader_placement_rests(n);
     own->priority = may_claim || n->view.role == RAFT_LEADER ? n->config.replication.priority : 0;
     /* If the leader's links are slow, all followers are behind, and one of them must replace it. */
     const bool can_keep_up = leader && leader->quorum_link_ms < NODE_SLOW_LINK_MS;

@@ -35,6 +35,8 @@ static void test_a_slow_log_needs_a_faster_quorum(void **state)
     assert_int_equal(successor(), 0);
     f.leader.log = slow;
     assert_int_equal(successor(), 1);
+    first->candidacy = WIRE_LEADS_WITH_DELAY;
+    assert_int_equal(successor(), 2);
     second->log = slow;
     assert_int_equal(successor(), 0);
     first->log = second->log = stalled;

@@ -18,7 +18,8 @@ struct wire_duration {
 
 enum wire_candidacy {
     WIRE_CANNOT_LEAD,
-    WIRE_LEADS_IF_NEEDED, /* it is behind or was a slow leader: it replaces only a stalled one */
+    WIRE_LEADS_IF_NEEDED,  /* it is behind or was a slow leader: it replaces only a stalled one */
+    WIRE_LEADS_WITH_DELAY, /* the clients of a database that is behind would wait */
     WIRE_CAN_LEAD,
 };
 
