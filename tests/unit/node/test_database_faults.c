@@ -402,7 +402,7 @@ static void test_a_slow_database_leaves_its_node_a_candidate(void **state)
     run_ms(6000);
     assert_true(has_condition(&t.c, HEALTH_DATABASE_BEHIND));
     assert_false(has_condition(&t.c, HEALTH_APPLY_STALLED));
-    assert_int_equal(t.c.node->speed.report.candidacy, WIRE_CAN_LEAD);
+    assert_int_equal(t.c.node->speed.report.candidacy, WIRE_LEADS_WITH_DELAY);
     links_set(&t.c, false); /* after an interruption, all databases count */
     run_ms(8000);
     links_set(&t.c, true);
