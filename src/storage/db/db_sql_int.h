@@ -308,7 +308,8 @@ struct db_stmt {
     bool statistics; /* changes rows of sqlite_stat1 */
     bool defines;    /* may create or rename a view or a virtual table */
     bool triggers, trigger_selects, calls_changes;
-    struct db_stmt_write { /* read from its text when it is first needed */
+    bool has_early_trigger; /* one runs before a row is stored; set by db_rowid_order_find */
+    struct db_stmt_write {  /* read from its text when it is first needed */
         bool is_known;
         enum db_queried queried;
         uint64_t table; /* a hash of the name */

@@ -6,7 +6,7 @@
  * (https://sqlite.org/opcode.html). */
 #include "db_int.h"
 
-enum { OPCODE = 1, P1, P2, P3, P4 }; /* columns of EXPLAIN */
+enum { ADDRESS, OPCODE, P1, P2, P3, P4 }; /* columns of EXPLAIN */
 enum { CURSORS_MAX = 256, LOADS_MAX = 2, LOAD_DISTANCE = 8, TREES_MAX = 128 };
 
 struct scan {
@@ -18,6 +18,7 @@ struct scan {
     } loads[LOADS_MAX]; /* the latest first */
     int scanned_root;   /* of the last scan from the first row */
     bool has_order_by;
+    bool has_trigger, has_early_trigger; /* so far; the second one precedes a stored row */
     /* Their tables are looked up after the scan, because no other SQL may run during an EXPLAIN. */
     struct tree {
         int root, key_columns;
@@ -111,6 +112,19 @@ static bool takes_first(const struct scan *scan, struct slice opcode, sqlite3_st
     return scan->has_order_by && slice_equal_str(opcode, "DecrJumpZero");
 }
 
+/* The programs of triggers follow that of the statement, and their addresses begin at 0 again. Only an
+ * insert into a user's table has its name. */
+static void trigger_order_read(struct scan *scan, struct slice opcode, sqlite3_stmt *row)
+{
+    if (sqlite3_column_int(row, ADDRESS) != scan->position)
+        return;
+    if (slice_equal_str(opcode, "Program"))
+        scan->has_trigger = true;
+    else if (slice_equal_str(opcode, "IdxInsert") ||
+             (slice_equal_str(opcode, "Insert") && sqlite3_column_bytes(row, P4) > 0))
+        scan->has_early_trigger |= scan->has_trigger;
+}
+
 static void instruction_read(struct scan *scan, sqlite3_stmt *row)
 {
     const struct slice opcode =
@@ -119,6 +133,7 @@ static void instruction_read(struct scan *scan, sqlite3_stmt *row)
     const int p3 = sqlite3_column_int(row, P3);
     int *root = &scan->roots[(unsigned)p1 % CURSORS_MAX];
 
+    trigger_order_read(scan, opcode, row);
     scan->position++;
     if (text_is_one_of(opcode, "OpenRead OpenWrite ReopenIdx")) {
         *root = p3 == 0 ? p2 : 0;
@@ -157,6 +172,7 @@ static void program_read(sqlite3 *conn, struct db_stmt *s)
         while ((rc = sqlite3_step(program)) == SQLITE_ROW)
             instruction_read(&scan, program);
     s->ordered.has_all |= rc != SQLITE_DONE;
+    s->has_early_trigger = scan.has_early_trigger || rc != SQLITE_DONE;
     (void)sqlite3_finalize(program);
     for (size_t i = 0; i < scan.tree_count; i++)
         table_add(&scan, scan.trees[i].root, scan.trees[i].key_columns);

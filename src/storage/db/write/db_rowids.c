@@ -103,9 +103,10 @@ static enum db_queried queried_of(struct db_rowids *r, sqlite3 *conn, int operat
         r->wrote_own_table = run->at.rest.data;
         return db_stmt_queried(s);
     }
-    /* The updates of triggers are mostly counters. Only triggers store what is written to a view. */
-    const bool may_be_view = r->wrote_own_table != run->at.rest.data;
-    const bool is_computed = (may_be_view && db_stmt_queried(s) == DB_QUERIED_VALUES) ||
+    /* The updates of triggers are mostly counters. Only triggers store what is written to a view,
+     * and a BEFORE trigger can divert a row. */
+    const bool may_be_only_copy = s->has_early_trigger || r->wrote_own_table != run->at.rest.data;
+    const bool is_computed = (may_be_only_copy && db_stmt_queried(s) == DB_QUERIED_VALUES) ||
                              (s->trigger_selects && db_table_hash(table) == r->last_table);
     return operation == SQLITE_INSERT && is_computed ? DB_QUERIED_VALUES : DB_QUERIED_NOTHING;
 }
