@@ -152,3 +152,14 @@ def test_anomaly(node, name):
         for line in map(str.strip, SCHEDULES[name].strip().splitlines()):
             statement, _, expected = line[2:].partition(" ->")
             assert outcome(clients[line[0]], statement) == expected.strip(), f"mode {mode}: {line}"
+
+
+def test_a_trigger_diverts_no_id_of_another_client(node):
+    db = Database(node, "CREATE TABLE orders(id INTEGER PRIMARY KEY, who)", "CREATE TABLE lines(id, kind)",
+                  "CREATE TABLE routed(id INTEGER PRIMARY KEY)",
+                  "CREATE TRIGGER route BEFORE INSERT ON lines WHEN new.kind = 'route' BEGIN"
+                  " INSERT INTO routed VALUES(new.id); SELECT raise(IGNORE); END")
+    a = db.begin("concurrent", "INSERT INTO orders(who) VALUES('a')",
+                 "INSERT INTO lines VALUES(0, 'keep'), ((SELECT max(id) FROM orders), 'route')")
+    db("INSERT INTO orders(who) VALUES('b')")
+    assert outcome(a, "commit") == "conflict"

@@ -383,20 +383,15 @@ static void test_sql_that_relies_on_the_order_of_rowids_conflicts(void **state)
         "WITH m AS (SELECT max(id) FROM t) UPDATE t SET n=id WHERE id IN m",
         "INSERT INTO words SELECT max(id) FROM t",
         "INSERT INTO front SELECT max(id) FROM t",
-        "INSERT INTO routed VALUES(0), ((SELECT max(id) FROM t))",
     };
 
     (void)state;
     needs_hook();
-    (void)other(
-        "CREATE TABLE chained(x); CREATE TRIGGER link AFTER INSERT ON chained BEGIN"
-        " INSERT INTO a(n) SELECT max(id) FROM t; END;"
-        "CREATE TABLE routed(x); CREATE TRIGGER route BEFORE INSERT ON routed WHEN new.x BEGIN"
-        " INSERT INTO diverted VALUES(new.x); SELECT raise(IGNORE); END;"
-        "CREATE TABLE diverted(x INTEGER PRIMARY KEY);"
-        "CREATE VIRTUAL TABLE words USING fts5(x); CREATE VIEW front AS SELECT 1 x;"
-        "CREATE TRIGGER behind INSTEAD OF INSERT ON front BEGIN"
-        " INSERT INTO a(n) VALUES(-new.x); END");
+    (void)other("CREATE TABLE chained(x); CREATE TRIGGER link AFTER INSERT ON chained BEGIN"
+                " INSERT INTO a(n) SELECT max(id) FROM t; END;"
+                "CREATE VIRTUAL TABLE words USING fts5(x); CREATE VIEW front AS SELECT 1 x;"
+                "CREATE TRIGGER behind INSTEAD OF INSERT ON front BEGIN"
+                " INSERT INTO a(n) VALUES(-new.x); END");
     for (size_t i = 0; i < sizeof(statements) / sizeof(statements[0]); i++) {
         for (int overtaken = 0; overtaken <= 1; overtaken++) {
             (void)step(&ann, "INSERT INTO t(n) VALUES(random())");
