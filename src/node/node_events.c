@@ -221,6 +221,7 @@ const struct node_events node_events_table = {
     .applied_index = database_applied_index,
     .current_index = node_health_current_index,
     .is_impaired = node_health_is_impaired,
+    .replies_late = speed_links_replies_late,
     .is_ready = node_is_ready,
     .holders_need_leader = holders_need_leader,
     .transfer_ended = writes_resume,

@@ -95,9 +95,10 @@ struct node_events {
 
     /* node_database_disk_bytes, for dir_size of /nodes. */
     uint64_t (*database_disk_bytes)(const struct node *n);
-    uint64_t (*applied_index)(const struct node *n); /* of node_status */
-    uint64_t (*current_index)(const struct node *n); /* node_health_current_index */
-    bool (*is_impaired)(const struct node *n);       /* node_health_is_impaired */
+    uint64_t (*applied_index)(const struct node *n);            /* of node_status */
+    uint64_t (*current_index)(const struct node *n);            /* node_health_current_index */
+    bool (*is_impaired)(const struct node *n);                  /* node_health_is_impaired */
+    bool (*replies_late)(const struct node *n, raft_id member); /* speed_links_replies_late */
     /* Returns node_status.ready. */
     bool (*is_ready)(const struct node *n);
     /* Returns true if writer_holder_needs_leader is true for any database. */

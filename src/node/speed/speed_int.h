@@ -79,6 +79,8 @@ struct speed_member {
 
 struct peer_conns_entry;
 void speed_links_end_interval(struct node *n);
+/* Returns true if the last request to the member took, or has taken, more than the heartbeat timeout. */
+bool speed_links_replies_late(const struct node *n, raft_id member);
 void speed_links_send(struct node *n);
 /* Tells the members at once that this node no longer leads the current term. */
 void speed_links_announce_step_down(struct node *n);

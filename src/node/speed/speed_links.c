@@ -69,6 +69,18 @@ uint32_t node_speed_link_ms(const struct node *n, raft_id member)
     return least_ms - (uint32_t)min_u64(least_ms, late_ms);
 }
 
+static uint64_t round_trip_ns(const struct speed_member *m, uint64_t now_ns)
+{
+    return max_u64(m->round_trip_ns, m->waiting_ns ? now_ns - m->waiting_ns : 0);
+}
+
+bool speed_links_replies_late(const struct node *n, raft_id member)
+{
+    const struct speed_member *m = member_find(n, member);
+
+    return m && round_trip_ns(m, env_now_ns(n->env)) > n->config.heartbeat_timeout_ms * ENV_MS_NS;
+}
+
 /* ---- the end of an interval ------------------------------------------------------------------ */
 
 static void traffic_update(struct node *n, struct speed_member *m)
@@ -115,7 +127,7 @@ static void member_end_interval(struct node *n, struct speed_member *m)
     }
     if (!conn && !is_heard(n, m))
         m->waiting_ns = 0;
-    const uint64_t ns = max_u64(m->round_trip_ns, m->waiting_ns ? now_ns - m->waiting_ns : 0);
+    const uint64_t ns = round_trip_ns(m, now_ns);
     if (!is_heard(n, m))
         m->round_trips.count = 0;
     else if (ns > 0)

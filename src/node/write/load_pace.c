@@ -83,14 +83,14 @@ static uint64_t archive_wait_ms(struct database *d)
 enum write_delay load_pace_chunk_delay(struct database *d)
 {
     struct load_pace *pace = &d->write.pace;
-    /* A read replica on a slow link must not prolong a VACUUM. */
+    /* A read replica, or a voter on a very slow link, must not prolong a VACUUM. */
     const bool blocks_writes = d->write.writer.state == WRITER_SERIES;
     bool ahead = false;
 
     raft_view_get(d->node->replication.raft, &d->node->view);
     for (uint32_t i = 0; !ahead && i < d->node->view.peer_count; i++) {
         const struct raft_peer_view *peer = &d->node->view.peers[i];
-        if (peer->voter || !blocks_writes)
+        if (!blocks_writes || (peer->voter && !d->events->replies_late(d->node, peer->id)))
             ahead = is_behind(d, peer);
     }
     const uint64_t archive_ms = archive_wait_ms(d);

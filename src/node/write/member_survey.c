@@ -1,6 +1,7 @@
 /* member_survey.c — asks the other members, one after the other, for their disk space and their
  * readers, before a file replaces the database. A member that does not respond is left out after the
- * heartbeat timeout, so it prevents nothing. */
+ * heartbeat timeout, so it prevents nothing. If it is known to need longer, it is left out at once,
+ * because writes wait for the survey of a VACUUM. */
 #include "node_int.h"
 
 enum { ATTEMPTS = 25, AGAIN_MS = 20 }; /* while a member measures its space */
@@ -54,7 +55,8 @@ bool member_survey_step(struct node *n, struct member_survey *s)
     s->node = n;
     for (; conf && s->next < conf->count; s->next++) {
         (void)snprintf(s->name, sizeof(s->name), "%s", conf->members[s->next].name);
-        if (conf->members[s->next].id == n->id)
+        if (conf->members[s->next].id == n->id ||
+            n->events->replies_late(n, conf->members[s->next].id))
             continue;
         s->asking = peer_rpc_meta(n, slice_str(s->name), s->database_id,
                                   n->config.heartbeat_timeout_ms, answered, s) == 0;
