@@ -125,7 +125,12 @@ static void lateness_add(struct node *n, uint64_t late_ns)
     for (uint32_t i = 0; i < s->count; i++)
         late_count += s->newest_first[i].took.most_ms >= LATE_MS;
     n->speed.report.late_ms = speed_samples_range(s).most_ms;
-    n->speed.report.is_often_late = late_count >= SPEED_SAMPLES / 2;
+    const bool is_often_late = late_count >= SPEED_SAMPLES / 2;
+    /* A good result from before the delays says nothing about them. */
+    if (is_often_late && !n->speed.report.is_often_late &&
+        n->speed.report.cpu_permille >= NODE_SLOW_CPU_PERMILLE)
+        n->speed.machine.cpu_valid_until_ms = 0;
+    n->speed.report.is_often_late = is_often_late;
 }
 
 /* A probe wastes processor time, so it runs only if this node or its leader seems to lack that. */
