@@ -6,6 +6,7 @@
 #include <rq/catalog.h>
 #include <rq/util/assert.h>
 #include <rq/wire.h>
+#include <rq/wire/lease.h>
 #include <rq/wire/replay.h>
 #include <rq/wire/speed.h>
 
@@ -131,6 +132,7 @@ static void catalog_check_and_free(struct catalog *c, struct buf *out)
     ASSERT(catalog_encode(c, 0, out) == 0);
     ASSERT(catalog_merge(&loaded, buf_slice(out), true) == 0);
     ASSERT(loaded.count == c->count);
+    ASSERT(loaded.leases.count == c->leases.count);
     catalog_fini(&loaded);
     catalog_fini(c);
 }
@@ -231,6 +233,8 @@ FUZZ_BODY(forward)
 FUZZ_BODY(forward_answer)
 FUZZ_BODY(member_request)
 FUZZ_BODY(handover)
+FUZZ_BODY(lease_request)
+FUZZ_BODY(lease_reply)
 
 static void receipt_copy(const struct wire_receipt *r, struct buf *out)
 {
@@ -275,11 +279,11 @@ static void fuzz_speed(struct slice in, struct buf *out)
 }
 
 static void (*const targets[])(struct slice, struct buf *) = {
-    fuzz_frame,          fuzz_raft,    fuzz_conf,           fuzz_cmd,
-    fuzz_hello,          fuzz_join,    fuzz_meta,           fuzz_forward,
-    fuzz_forward_answer, fuzz_answer,  fuzz_member_request, fuzz_index,
-    fuzz_catalog_change, fuzz_catalog, fuzz_handover,       fuzz_record,
-    fuzz_speed,
+    fuzz_frame,          fuzz_raft,          fuzz_conf,           fuzz_cmd,
+    fuzz_hello,          fuzz_join,          fuzz_meta,           fuzz_forward,
+    fuzz_forward_answer, fuzz_answer,        fuzz_member_request, fuzz_index,
+    fuzz_catalog_change, fuzz_catalog,       fuzz_handover,       fuzz_record,
+    fuzz_speed,          fuzz_lease_request, fuzz_lease_reply,
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

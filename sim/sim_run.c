@@ -139,6 +139,7 @@ static void phase_faults(struct sim *s)
     sim_tenants_create(s);
     sim_mounts_create(s);
     sim_applications_create(s);
+    sim_leases_create(s);
     if (s->plan.scenario) {
         sim_script_play(s, s->plan.scenario);
         return;
@@ -196,6 +197,7 @@ static void finish(struct sim *s)
     sim_tenants_destroy(s);
     sim_mounts_destroy(s);
     sim_applications_destroy(s);
+    sim_leases_destroy(s);
     free(s->owners.ids);
     sim_loader_destroy(s);
     sim_saver_destroy(s);

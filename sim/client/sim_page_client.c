@@ -2,7 +2,7 @@
  * and sends each request to any node. Its SQL runs on a copy of its snapshot (sim_page_copy.h).
  *
  *   begin ─► read all pages ─► SQL ─► lock ─► commit ─► end */
-#include "sim_actor.h"
+#include "sim_lease.h"
 #include "sim_page_copy.h"
 #include <rq/client_pages.h>
 #include <rq/util/assert.h>
@@ -18,7 +18,8 @@ struct sim_page_client {
     enum phase phase; /* of the pending operation */
     struct sim_page_copy copy;
     uint32_t attempts, parts;
-    struct sim_http_client hold; /* for client_pages_hold_request */
+    const struct sim_grant *grant; /* whose token the transaction has; NULL: none */
+    struct sim_http_client hold;   /* for client_pages_hold_request */
     struct sim_text hold_body, hold_request;
     struct env_timer hold_cut;
 };
@@ -36,6 +37,8 @@ static void op_end(struct sim_page_client *c, int rc)
     const bool committed = c->phase == PHASE_COMMIT && rc == 0;
 
     sim_page_copy_end(&c->copy, rc);
+    if (c->grant && committed)
+        sim_grants_check_write(s, c->grant, 0, client_pages_version(c->remote)->index);
     sim_probe(s, SIM_PROBE_PAGES_COMMIT, committed);
     sim_probe(s, SIM_PROBE_PAGES_IN_PARTS, committed && c->parts > 0);
     sim_probe(s, SIM_PROBE_PAGES_REPEATED, committed && c->attempts > 1);
@@ -80,7 +83,9 @@ static void advance(struct sim_page_client *c, int rc)
     struct sim *s = c->actor.sim;
 
     while (rc != CLIENT_PAGES_PENDING && c->phase != PHASE_END) {
-        if (rc == ERR_INVALID || rc == ERR_PROTOCOL || rc == ERR_DENIED)
+        if (rc == ERR_DENIED && c->grant)
+            sim_grants_check_refusal(s, c->grant);
+        else if (rc == ERR_INVALID || rc == ERR_PROTOCOL || rc == ERR_DENIED)
             sim_violate(s, SIM_C8, "librqlite was refused: %s", client_pages_error(c->remote));
         sim_probe(s, SIM_PROBE_PAGES_TOO_OLD, rc == ERR_STALE);
         if (rc == 0 && c->phase != PHASE_COMMIT) {
@@ -99,6 +104,7 @@ static void transaction_begin(struct sim_page_client *c)
 {
     const bool writes = sim_actor_chance(&c->actor, 70);
 
+    c->grant = sim_lease_grant_draw(c->actor.sim, &c->actor.rng);
     sim_text_truncate(&c->copy.before, 0);
     sim_page_copy_begin(&c->copy, &c->actor.rng, writes);
     c->phase = PHASE_READ;
@@ -211,15 +217,17 @@ static void next(struct sim_actor *a)
     c->parts += operation == WIRE_PAGES_PART;
     a->timeout_ns = loses_response ? prng_range(&a->rng, 1, 5 * ENV_MS_NS) : TIMEOUT_MS * ENV_MS_NS;
     a->server = q->other_node ? NULL : a->server;
-    sim_actor_build(a, "POST", q->path, "", q->body);
+    char header[SIM_TOKEN_HEADER_BYTES];
+    sim_actor_build(a, "POST", q->path, sim_lease_header(c->grant, header), q->body);
     sim_actor_send(a, NULL);
 }
 
 /* Not with one event per byte: the pages would take too long. */
 static bool happens(const struct sim *s)
 {
-    return prng_mix(s->plan.seed, 0x7061676573) % 3 == 0 && !s->plan.scenario &&
-           s->plan.storage_case == SIM_STORAGE_CASE_NONE && s->plan.world.net.cut != SIM_SPLIT_BYTE;
+    return (prng_mix(s->plan.seed, 0x7061676573) % 3 == 0 || s->plan.services.leases) &&
+           !s->plan.scenario && s->plan.storage_case == SIM_STORAGE_CASE_NONE &&
+           s->plan.world.net.cut != SIM_SPLIT_BYTE;
 }
 
 void sim_page_client_create(struct sim *s)

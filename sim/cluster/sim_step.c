@@ -1,11 +1,12 @@
 /* sim_step.c — advances virtual time and runs the oracles after every event. */
-#include "sim_int.h"
+#include "sim_grants.h"
 
 bool sim_after_event(struct sim *s)
 {
     if (s->plan.record)
         sim_record_observe(s);
     sim_raft_inspect(s);
+    sim_grants_inspect(s);
     sim_durability_check(s);
     return !s->result->violated;
 }

@@ -34,6 +34,7 @@
  *      sim_change_client.c           a client that follows /db/changes
  *      sim_permission_client.c       a client with few permissions, and oracle A1
  *      sim_tenant_client.c           clients of further databases, oracles T1 and T2
+ *      sim_lease_client.c            instances that compete for a lease, oracles F1–F3
  *      sim_single_request.c          single requests of the checks
  *      sim_http_client.c             HTTP over simulated streams
  *      sim_epoch.c                   divides the ledger at each load of a database
@@ -232,6 +233,8 @@ struct sim {
     struct sim_programs {                           /* those with local pages */
         struct sim_mount *mounts[SIM_MOUNTS_MAX];
         struct sim_applications *applications; /* NULL: before the workload */
+        struct sim_leases *leases;             /* NULL: none, like the next */
+        struct sim_grants *grants;
     } programs;
     struct sim_changes *changes;
     struct sim_copies *copies;
@@ -418,6 +421,10 @@ void sim_saver_destroy(struct sim *s);
 /* sim_page_client.c */
 void sim_page_client_create(struct sim *s);
 void sim_page_client_destroy(struct sim *s);
+
+/* sim_lease_client.c */
+void sim_leases_create(struct sim *s);
+void sim_leases_destroy(struct sim *s);
 
 /* sim_mount.c */
 void sim_mounts_create(struct sim *s);

@@ -40,6 +40,9 @@
     X(APPLICATION_NAMED, "application: a thread commits in a further database")                    \
     X(APPLICATION_BUSY, "application: a thread stops waiting for the writer")                      \
     X(APPLICATION_UNKNOWN, "application: the outcome of a commit is unknown")                      \
+    X(LEASE_LOST, "lease: a holder loses it")                                                      \
+    X(LEASE_FENCED, "lease: the token of a former holder is refused")                              \
+    X(LEASE_IMPORT, "lease: a holder imports a file")                                              \
     X(TENANT_FORK, "client: a database is forked")                                                 \
     X(TENANT_LOAD, "client: a file is loaded into a further database")                             \
     X(TENANT_COMMIT, "client: a transaction commits in a further database")                        \

@@ -50,6 +50,7 @@ struct sim_services {
     bool faults_at_start; /* while the cluster forms and restores its backup */
     bool keeps_join;      /* members restart with -join */
     bool auth, otlp;
+    bool leases; /* the instances of an application compete for one */
 
     enum sim_store_kind store; /* NONE: no -auto-backup */
     enum sim_keys keys;

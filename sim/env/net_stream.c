@@ -48,10 +48,14 @@ static bool is_self(const struct host *h, const char *name)
            strcmp(name, "127.0.0.1") == 0 || strcmp(name, "0.0.0.0") == 0;
 }
 
+uint16_t host_next_port(const struct host *h)
+{
+    return h->port_next < 40000 ? 40000 : h->port_next;
+}
+
 static uint16_t port_take(struct host *h)
 {
-    if (h->port_next < 40000)
-        h->port_next = 40000;
+    h->port_next = host_next_port(h);
     return h->port_next++;
 }
 

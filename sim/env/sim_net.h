@@ -47,6 +47,8 @@ struct sim_net_config {
 void sim_net_config_default(struct sim_net_config *c);
 struct sim_net_config *world_net(struct world *w);
 
+uint16_t host_next_port(const struct host *h); /* the local port of its next connection */
+
 /* For simulated clients, on an open stream. */
 struct env_stream;
 /* Sends FIN, but continues to receive. Nothing may be written afterwards. */

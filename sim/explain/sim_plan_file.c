@@ -38,6 +38,7 @@ static const struct field plan_fields[] = {
     SIMPLEST(services.keeps_join, 0, 1),
     SIMPLEST(services.auth, 0, 1),
     SIMPLEST(services.otlp, 0, 1),
+    SIMPLEST(services.leases, 0, 1),
     SIMPLEST(services.encrypts, 0, 1),
     SIMPLEST(services.archive, 0, 1),
     SIMPLEST(services.stored, SIM_STORED_NOTHING, SIM_STORED_FOREIGN),
@@ -200,6 +201,7 @@ static bool seed_read(char **line, struct sim_plan *p)
     sim_plan_draw(p, (uint64_t)seed, profile, (uint32_t)nodes);
     memset(p->family, 0, sizeof(p->family));
     p->tenant_count = p->mount_count = p->application_count = 0; /* unless the file states them */
+    p->services.leases = false;
     for (uint32_t i = 0; i < SIM_NODES_MAX; i++)
         p->nodes[i].priority = 0;
     return true;

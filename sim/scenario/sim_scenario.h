@@ -39,6 +39,7 @@ extern const struct sim_scenario *const sim_scripts_of_api[];
 extern const struct sim_scenario *const sim_scripts_of_backups[];
 extern const struct sim_scenario *const sim_scripts_of_stops[];
 extern const struct sim_scenario *const sim_scripts_of_slowness[];
+extern const struct sim_scenario *const sim_scripts_of_leases[];
 
 /* ---- sim_script_hostile.c, also for fuzz/fuzz_schema.c --------------------------------------- */
 

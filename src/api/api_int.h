@@ -5,6 +5,7 @@
  *   api_snapshot.c       /snapshot
  *   api_running.c        /db/running
  *   api_writers.c        /db/writers
+ *   api_leases.c         /leases
  *   api_load.c           /db/load, /boot; api_db.c handles SQL text
  *   api_backup.c         /db/backup
  *   api_changes.c        /db/changes
@@ -270,6 +271,7 @@ struct api_request { /* part of its connection; valid until the response */
     struct slice path_raw, query_raw;
     struct slice database; /* a valid name; empty: `default`. `path` lacks its prefix */
     uint64_t database_id;  /* not 0: the request fails if the name has another id now */
+    uint64_t lease_token;  /* of X-Rqlite-Lease; 0: none */
     bool names_database;   /* in its path, a header or its host; it may be `default` */
     bool asks_cluster;     /* it has X-Rqlite-Cluster, so the response gets that header too */
     bool has_prefix;       /* the path names the database */
@@ -418,6 +420,11 @@ struct api {
 
 enum api_conn_state { API_CONN_OPEN, API_CONN_FINISHING, API_CONN_CLOSED };
 
+/* Tells an endpoint if the client closes the connection before it sends another request. */
+struct api_conn_watch {
+    void (*ended)(struct api_conn_watch *w, struct api *a, bool is_closed); /* called once */
+};
+
 struct api_conn { /* api_conn.c */
     struct list link;
     struct api *api;
@@ -448,7 +455,8 @@ struct api_conn { /* api_conn.c */
     struct env_timer timer;
     uint64_t deadline_ns; /* the timer may fire earlier and is armed again */
     size_t unsent_then;   /* unsent output when the deadline was set; must decrease until then */
-    struct api_job *job;  /* of the request; NULL: none */
+    struct api_conn_watch *watch; /* NULL: none */
+    struct api_job *job;          /* of the request; NULL: none */
     struct {
         struct list link; /* in api.handlers.deferred, or empty */
         void (*run)(struct api_request *r);
@@ -528,6 +536,7 @@ void api_conn_send(struct api_conn *c, struct slice bytes, bool last);
 void api_conn_request_drop(struct api_conn *c);
 /* Close now. The current request gets no response. */
 void api_conn_close(struct api_conn *c);
+void api_conn_watch_end(struct api_conn *c, bool is_closed); /* if c has one */
 /* For a stop: close after the current request. An idle connection first waits briefly for one more
  * request. */
 void api_conn_retire(struct api_conn *c);
@@ -691,6 +700,7 @@ api_node_request(const struct api_request *r, enum wire_request_kind kind, struc
     return (struct node_request){.f = {.kind = kind,
                                        .database = r->database,
                                        .database_id = r->database_id,
+                                       .lease_token = r->lease_token,
                                        .level = WIRE_LEVEL_LINEARIZABLE,
                                        .timeout_ms = api_params_timeout_ms(&r->params),
                                        .linearizable_timeout_ms = 10 * 1000,
@@ -854,6 +864,8 @@ void api_running(struct api_request *r);
 /* DELETE /db/running/ID: ends that request. */
 void api_running_end(struct api_request *r);
 void api_writers(struct api_request *r); /* api_writers.c: GET and DELETE */
+void api_leases(struct api_request *r);  /* api_leases.c: GET */
+void api_lease(struct api_request *r);   /* POST and DELETE */
 /* /reap exists for clients of rqlite, and removes nothing. */
 void api_reap(struct api_request *r);
 

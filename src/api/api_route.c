@@ -4,6 +4,7 @@
 #include "api_health.h"
 #include "api_statements.h"
 #include <rq/node/identity.h>
+#include <rq/node/leases.h>
 #include <rq/util/hex.h>
 #include <rq/util/text.h>
 
@@ -107,6 +108,7 @@ static const struct api_route route_table[] = {
     {"/version", NEUTRAL, false, false, GET, 0, API_COUNT_NONE, api_hrana_version},
     {"/dump", DATABASE, false, false, GET, AUTH_BACKUP, API_COUNT_BACKUPS, api_hrana_dump},
     {"/databases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_databases},
+    {"/leases", CLUSTER, false, true, GET, AUTH_LIST, API_COUNT_NONE, api_leases},
     {"/boot", ONLY_DEFAULT, false, true, POST, AUTH_LOAD, API_COUNT_BOOT, api_boot},
     {"/snapshot", CLUSTER, false, true, POST, AUTH_SNAPSHOT, API_COUNT_USER_SNAPSHOTS,
      api_snapshot},
@@ -140,6 +142,10 @@ static const struct api_route database_route = {
     GET | PUT | PATCH | DELETE, AUTH_DATABASES, API_COUNT_NONE, api_database};
 static const struct api_route namespace_route = {
     "/v1/namespaces/NAME", CLUSTER, true, true, ANY, AUTH_DATABASES, API_COUNT_NONE, api_namespace};
+static const struct api_route lease_route = {
+    "/leases/NAME", CLUSTER, false, false, POST, NODE_LEASE_PERMS, API_COUNT_NONE, api_lease};
+static const struct api_route lease_removal_route = {
+    "/leases/NAME", CLUSTER, false, true, DELETE, AUTH_DATABASES, API_COUNT_NONE, api_lease};
 
 static bool route_is_of_database(const struct api_route *route)
 {
@@ -201,6 +207,9 @@ static bool route_choose(struct api_request *r)
     if (text_take(&rest, "/databases/") || text_take(&rest, "/dev/")) { /* the second is sqld's */
         if (!prefix_take(r, rest) || !route_choose_after_prefix(r))
             return false;
+    } else if (text_take(&rest, "/leases/")) { /* permissions apply as to a database of that name */
+        r->route = r->message->method == HTTP_METHOD_DELETE ? &lease_removal_route : &lease_route;
+        return api_choose_name(r, rest);
     } else if (text_take(&rest, "/v1/namespaces/")) {
         r->route = &namespace_route;
         if (!prefix_take(r, rest))
@@ -218,6 +227,27 @@ static bool route_choose(struct api_request *r)
     if (r->has_prefix && r->route->scope == CLUSTER)
         return api_choose_by_headers(r);
     return true;
+}
+
+/* Returns true if the endpoint writes later, or over several requests, without the token. */
+static bool route_ignores_token(const struct api_request *r)
+{
+    return route_is_of_libsql(r) || r->route->handle == api_db_transaction ||
+           api_params_has(&r->params, API_FLAG_QUEUE);
+}
+
+/* Returns false after sending the response. */
+static bool token_read(struct api_request *r)
+{
+    const struct http_header *h = http_header_find(r->message, WIRE_LEASE_HEADER);
+
+    if (h && !hex_parse(h->value, &r->lease_token))
+        api_reply_text(r, 400, WIRE_LEASE_HEADER " must be the token of a lease, in hexadecimal");
+    else if (r->lease_token && route_ignores_token(r))
+        api_reply_text(r, 400, "queues, transactions and libSQL do not support " WIRE_LEASE_HEADER);
+    else
+        return true;
+    return false;
 }
 
 /* Responds and returns true if the request asks for something that its endpoint would ignore. */
@@ -266,7 +296,7 @@ static bool route_lacks_data(struct api_request *r)
 
 static void route_handle(struct api_request *r)
 {
-    if (route_refuses(r) || route_lacks_data(r))
+    if (!token_read(r) || route_refuses(r) || route_lacks_data(r))
         return;
     const bool method_is_allowed = r->route->methods & (1 << r->message->method);
     if (method_is_allowed && r->database.len > 0 && r->route->scope == CREATES)

@@ -121,6 +121,7 @@ static void init_state(struct node *n)
     list_init(&n->request.submitted);
     list_init(&n->read.confirming);
     list_init(&n->write.changes);
+    list_init(&n->write.leases.waiting);
     concurrent_init(n);
     list_init(&n->request.due);
     log_route_init(n);

@@ -30,6 +30,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
             request_write_on_step_down(n, &d->write.proposed);
         }
         request_write_on_step_down(n, &n->write.changes);
+        lease_request_wake_all(n);
         member_change_on_step_down(n);
         leader_placement_on_step_down(n);
         if (was->term == n->view.hard.term && n->view.am_voter)
@@ -45,6 +46,7 @@ static void view_updated(struct node *n, const struct raft_driver_previous *was,
     }
     if (n->view.role == RAFT_LEADER && !was_leader) {
         env_log(n->env, "store", "this node (ID=%s, addr=%s) is now Leader", n->name, n->raft_addr);
+        lease_request_on_elected(n);
         EACH_DATABASE (n, d)
             if (d->phase == NODE_OPEN)
                 repair_on_elected(d);
@@ -183,7 +185,9 @@ static void appended(struct node *n, uint64_t first, uint32_t count)
 {
     struct database *d = n->write.proposer;
 
-    if (!d)
+    if (n->write.leases.proposal)
+        lease_request_on_appended(n);
+    else if (!d)
         request_database_on_appended(n);
     else if (d->write.writer.proposal)
         writer_on_appended(d);

@@ -129,6 +129,7 @@ static void stop_now(struct node *n)
     request_pending_cancel_all(&n->read.index.sent);
     request_pending_cancel_all(&n->read.index.unrouted);
     request_pending_cancel_all(&n->write.changes);
+    request_pending_cancel_all(&n->write.leases.waiting);
     concurrent_fini(n);
     request_pending_cancel_all(&n->request.retrying);
     env_turn_cancel(&n->request.turn);

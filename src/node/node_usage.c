@@ -17,8 +17,9 @@ static void requests_usage(const struct node *n, limit_usage_fn *visit, void *ct
             continue;
         count++;
         bytes += w->payload->len;
-        probes += w->args.health;
-        probe_bytes += w->args.health ? w->payload->len : 0;
+        const bool is_exempt = w->args.health || w->args.f.kind == WIRE_LEASE;
+        probes += is_exempt;
+        probe_bytes += is_exempt ? w->payload->len : 0;
         readers += w->reader != NULL;
         kept += w->read.keeps_connection;
         backups += w->backup != NULL;

@@ -1,7 +1,7 @@
 # librqlite.cmake — the two shared libraries (docs/use/programs.md). They are loaded into other programs, so they have their own
 # objects: without sanitizers, and with only the entry points visible. They use the SQLite of the program.
 set(library_sources "")
-foreach(module util http wire client_pages client_http client_vfs lib_rqlite)
+foreach(module util http wire client_pages client_lease client_http client_vfs lib_rqlite)
   get_target_property(sources rq_${module} SOURCES)
   list(APPEND library_sources ${sources})
 endforeach()

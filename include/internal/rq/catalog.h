@@ -10,6 +10,7 @@
 #ifndef RQ_CATALOG_H
 #define RQ_CATALOG_H
 
+#include <rq/catalog/leases.h>
 #include <rq/catalog/lineage.h>
 #include <rq/env.h>
 #include <rq/wire/catalog.h>
@@ -48,6 +49,7 @@ struct catalog {
      * NULL. */
     void (*dropped)(struct catalog *c, struct catalog_record *r);
     struct catalog_lineage lineage; /* the owner notes the entries */
+    struct catalog_leases leases;
 };
 
 /* Add the record with which every cluster begins, and return it. c must not have it yet. */

@@ -82,6 +82,22 @@ bool client_http_cluster_confirm(struct client_http *client, uint64_t sent, stru
  * Returns 0 or ERR_NOMEM. */
 int client_http_clusters_export(void) MUST_USE;
 
+/* ---- the lease of an application (rq/client_lease.h) ----------------------------------------- */
+
+struct client_lease;
+/* Sends the next request of a lease that has not ended, and updates l. That takes WIRE_LEASE_ROUND_MS
+ * if nothing changes, and at most about 2 s plus the time for DNS. The client must serve no other
+ * purpose; a database in its URLs is ignored. The cluster learns of the end of the process from the
+ * client's connections, so a child that does not exec must call client_http_socket_close. */
+void client_http_lease_step(struct client_http *client, struct client_lease *l);
+
+/* Gives the fencing token to librqlite in a child process, in hexadecimal. */
+#define CLIENT_HTTP_TOKEN_VARIABLE "RQLITE_LEASE_TOKEN"
+/* Sets the fencing token of all clients of this process, for the operations that begin afterwards. It
+ * replaces that of the variable. A write with an invalid token fails with ERR_DENIED. Any thread. */
+void client_http_token_set(uint64_t token);
+uint64_t client_http_token(void); /* the one that was set; 0: none */
+
 /* ---- the paths of `rqlite run`; any thread --------------------------------------------------- */
 
 enum { CLIENT_PATH_URLS_BYTES = 4096 };

@@ -430,7 +430,8 @@ struct node_load_args {
     uint32_t retries;
     struct slice user, password; /* as in struct wire_forward; copied */
     struct wire_client client;
-    bool empty;     /* no bytes will be passed */
+    uint64_t lease_token; /* as in struct wire_forward */
+    bool empty;           /* no bytes will be passed */
     bool resumable; /* the complete file must have this digest, which also identifies the load */
     uint8_t sha256[NODE_LOAD_SHA256_BYTES];
     /* Not 0: continues a suspended load, and `bytes` is the rest. Of its config only ctx changes. */

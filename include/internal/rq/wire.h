@@ -278,6 +278,7 @@ enum wire_request_kind {
     /* Payload and result: an HTTP request and its response. It is forwarded to the member that has
      * the client's transaction, which need not be the leader. */
     WIRE_HTTP,
+    WIRE_LEASE, /* payload and result: rq/wire/lease.h. `database` is the name of the lease. */
 };
 enum wire_level {
     WIRE_LEVEL_NONE,
@@ -359,6 +360,8 @@ struct wire_forward {
     uint64_t begin_index;
     struct wire_replay replay;
     struct wire_client client;
+    /* Not 0: a write fails with ERR_FENCED unless the grant with this token is in force at its entry. */
+    uint64_t lease_token;
 };
 int wire_forward_put(struct buf *out, const struct wire_forward *f);
 int wire_forward_get(struct slice body, struct wire_forward *f) MUST_USE;

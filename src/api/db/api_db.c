@@ -212,7 +212,8 @@ static void refusal_reply(struct api_request *r, int rc, const char *text, bool 
         api_db_reply_own_fault(r, "stale read");
         return;
     case ERR_NO_DATABASE:
-        api_reply_text(r, 404, error_text);
+    case ERR_FENCED:
+        api_reply_text(r, err_http_status(rc), error_text);
         return;
     case ERR_ABORTED:
         api_db_reply_error(r, 409, error_text);

@@ -73,6 +73,7 @@ static void load_refused(struct api_request *r, int rc, const char *error_text,
         api_auth_denied_remote(r);
         return;
     case ERR_NO_DATABASE:
+    case ERR_FENCED:
         api_reply_text(r, err_http_status(rc), error_text);
         return;
     case ERR_SQL:
@@ -229,6 +230,7 @@ static struct node_load_args load_args_of(const struct api_request *r, bool boot
         .user = api_auth_user(r),
         .password = api_auth_password(r),
         .client = api_auth_client(r),
+        .lease_token = r->lease_token,
         .taken = load_taken,
         .done = load_done,
         .text = boot ? NULL : text_received,

@@ -132,6 +132,15 @@ static void conn_reserve_set(struct api_conn *c, bool in_reserve)
         c->source = auth_queue_source(env_stream_peer(c->stream));
 }
 
+void api_conn_watch_end(struct api_conn *c, bool is_closed)
+{
+    struct api_conn_watch *w = c->watch;
+
+    c->watch = NULL;
+    if (w)
+        w->ended(w, c->api, is_closed);
+}
+
 void api_conn_request_drop(struct api_conn *c)
 {
     if (!c->busy)
@@ -292,6 +301,7 @@ static void conn_closed(void *ctx)
         c->api->conn_closed_count++;
     c->state = API_CONN_CLOSED;
     conn_reserve_set(c, false);
+    api_conn_watch_end(c, false);
     api_job_release(c, conn_free, c);
 }
 
@@ -442,6 +452,7 @@ void api_conn_handle(struct api_conn *c, void (*run)(struct api_request *r))
 
 static void conn_dispatch(struct api_conn *c, const struct http_message *message, bool whole)
 {
+    api_conn_watch_end(c, false);
     memset(&c->request, 0, sizeof(c->request));
     c->request.conn = c;
     c->request.message = message;
@@ -675,6 +686,7 @@ static void conn_ended(void *ctx, int rc)
 {
     struct api_conn *c = ctx;
     c->saw_eof = true;
+    api_conn_watch_end(c, c->state == API_CONN_OPEN);
     if (rc != ERR_EOF || c->state != API_CONN_OPEN || conn_is_upgraded(c))
         api_conn_close(c);
     else if (!c->busy || c->request.body_open)

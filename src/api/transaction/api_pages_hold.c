@@ -63,7 +63,7 @@ static void reported(void *ctx, const struct node_answer *a)
     h->ticket = 0;
     if (a->rc == 0)
         h->unanswered = 0;
-    if (a->rc == ERR_ABORTED || a->rc == ERR_NO_DATABASE)
+    if (a->rc == ERR_ABORTED || a->rc == ERR_NO_DATABASE || a->rc == ERR_FENCED)
         hold_end(h);
     else if (!r->in_parts)
         api_reply_begin(r, &(struct api_reply){.status = 200,

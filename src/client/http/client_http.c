@@ -3,6 +3,7 @@
 #include "client_http_int.h"
 
 #include <fcntl.h>
+#include <rq/client_lease.h>
 #include <rq/util/hex.h>
 #include <rq/util/prng.h>
 #include <stdatomic.h>
@@ -50,6 +51,11 @@ struct client_http {
     uint64_t sent_ns, used_ns; /* when the last attempt began, and when it ended */
     uint64_t round_trip_ns;    /* a moving average */
     uint64_t patience_ns;      /* how long one node is given to grant the writer */
+    uint64_t token; /* of the running operation, which must not continue under a later grant */
+    struct {        /* the sockets of a lease's requests without a response, oldest first */
+        int fds[CLIENT_LEASE_UNANSWERED_MAX];
+        uint32_t count;
+    } unanswered;
     struct client_agent agent;
     struct buf head;
     uint8_t input[INPUT_BYTES];
@@ -57,6 +63,18 @@ struct client_http {
 
 /* While a busy handler runs: the socket on which the response will arrive. */
 static _Thread_local const struct client_socket *awaited;
+
+static _Atomic uint64_t process_token;
+
+void client_http_token_set(uint64_t token)
+{
+    process_token = token;
+}
+
+uint64_t client_http_token(void)
+{
+    return process_token;
+}
 
 static uint64_t seed_draw(void)
 {
@@ -83,6 +101,12 @@ static void disconnect(struct client_http *client)
 {
     connection_close(&client->main);
     client->ahead = false;
+}
+
+static void unanswered_close(struct client_http *client)
+{
+    while (client->unanswered.count > 0)
+        (void)close(client->unanswered.fds[--client->unanswered.count]);
 }
 
 int client_http_create(const struct client_http_options *o, struct client_http **out,
@@ -120,6 +144,7 @@ void client_http_destroy(struct client_http *client)
         return;
     disconnect(client);
     connection_close(&client->hold);
+    unanswered_close(client);
     buf_fini(&client->held);
     client_pages_destroy(client->pages);
     buf_wipe(&client->head);
@@ -144,6 +169,7 @@ void client_http_socket_close(struct client_http *client)
 {
     client_socket_close(&client->main.socket);
     client_socket_close(&client->hold.socket);
+    unanswered_close(client);
 }
 
 struct client_pages *client_http_pages(struct client_http *client)
@@ -222,11 +248,15 @@ static bool request_send(struct client_http *client, struct connection *c,
     buf_reset(&client->head, 2 * JOINED_BYTES);
     (void)buf_printf(&client->head,
                      "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s%s" CLIENT_HTTP_CLUSTER_HEADER ": %llx\r\n"
-                     "Content-Type: application/%s\r\nContent-Length: %zu\r\n\r\n",
+                     "Content-Type: application/%s\r\nContent-Length: %zu\r\n",
                      q->method ? q->method : "POST", node->prefix, q->path, node->authority,
                      q->waits ? client_agent_header(&client->agent) : client->agent.header,
                      client->options.authorization, (unsigned long long)c->cluster,
                      q->method ? "json" : "octet-stream", q->body.len);
+    if (client->token)
+        (void)buf_printf(&client->head, WIRE_LEASE_HEADER ": %llx\r\n",
+                         (unsigned long long)client->token);
+    (void)buf_append_str(&client->head, "\r\n");
     if (buf_append(&client->head, q->body.data, joined ? q->body.len : 0))
         return err_set(&c->socket.why, false, "out of memory");
     return bytes_send(c, buf_slice(&client->head)) && (joined || bytes_send(c, q->body));
@@ -487,6 +517,9 @@ bool client_http_is_ahead(const struct client_http *client)
 
 int client_http_run(struct client_http *client, int rc, const struct client_http_busy_handler *busy)
 {
+    const uint64_t token = client_http_token();
+
+    client->token = token ? token : client->options.token;
     client->patience_ns = (uint64_t)PATIENCE_MS * MS_NS;
     if (rc == CLIENT_PAGES_PENDING && client_pages_request(client->pages)->any_node) {
         const uint32_t responsive = client_silent_skip(&client->options, client->node);
@@ -519,4 +552,84 @@ int client_http_run_while(struct client_http *client, int rc, bool (*continues)(
                          &(struct client_http_busy_handler){wait_unless_canceled, client});
     client->main.socket.condition = NULL;
     return rc;
+}
+
+/* ---- the lease of an application ------------------------------------------------------------- */
+
+static bool never(void *argument)
+{
+    (void)argument;
+    return false;
+}
+
+static struct client_condition attempt_limit(void)
+{
+    return (struct client_condition){.continues = never,
+                                     .due_ns = client_http_now_ns() +
+                                               (uint64_t)WIRE_LEASE_ATTEMPT_MS * MS_NS};
+}
+
+/* Takes the socket from the connection, so that it stays open. */
+static void unanswered_keep(struct client_http *client)
+{
+    int *fds = client->unanswered.fds;
+
+    if (client->unanswered.count == CLIENT_LEASE_UNANSWERED_MAX) {
+        (void)close(fds[0]);
+        memmove(fds, fds + 1, --client->unanswered.count * sizeof(*fds));
+    }
+    fds[client->unanswered.count++] = client->main.socket.fd;
+    client->main.socket.fd = -1;
+}
+
+/* Returns the response; NULL: there is none. */
+static const struct http_message *lease_exchange(struct client_http *client, struct client_lease *l)
+{
+    struct client_socket *socket = &client->main.socket;
+    char *database = strstr(client->options.nodes[client->node].prefix, "/databases/");
+    const struct http_message *response = NULL;
+    struct buf body;
+
+    if (database)
+        *database = '\0';
+    if (!client->main.parser && !connect_now(client, &client->main))
+        return NULL;
+    client_socket_reset_on_close(socket); /* a proxy passes that on at once */
+    *socket->condition = attempt_limit();
+    buf_init(&body, WIRE_LEASE_MESSAGE_MAX);
+    const int rc = client_lease_request(l, client_http_now_ns(), client_socket_port(socket), &body);
+    const struct client_pages_request q = {.path = l->path, .body = buf_slice(&body)};
+    if (rc)
+        (void)err_set(&socket->why, rc, "out of memory");
+    const bool is_answered = rc == 0 && request_send(client, &client->main, &q) &&
+                             response_receive(client, false, NULL, &response) == ATTEMPT_ANSWERED;
+    buf_fini(&body);
+    if (is_answered)
+        return response;
+    if (is_canceled(client))
+        unanswered_keep(client);
+    return NULL;
+}
+
+void client_http_lease_step(struct client_http *client, struct client_lease *l)
+{
+    if (l->failures > 0) {
+        next_node_select(client);
+        delay_await(client, (uint64_t)CLIENT_LEASE_PAUSE_MS * MS_NS);
+    }
+    struct client_condition limit = attempt_limit();
+    client->main.socket.condition = &limit;
+    const struct http_message *response = lease_exchange(client, l);
+    client->main.socket.condition = NULL;
+    if (response)
+        client_lease_replied(l, client_http_now_ns(), response->status, response->body);
+    else
+        client_lease_replied(l, client_http_now_ns(), CLIENT_PAGES_NO_RESPONSE,
+                             slice_str(limit.ended ? "no response" : client->main.socket.why.text));
+    if (l->failures == 0)
+        unanswered_close(client);
+    if (response && response->keep_alive)
+        http_parser_next(client->main.parser);
+    else
+        disconnect(client);
 }

@@ -25,6 +25,7 @@ struct client_options { /* unused bytes are zero */
     char authorization[CLIENT_PATH_MAX + 128]; /* the header with its line end; "": none */
     char ca_cert[CLIENT_PATH_MAX];
     uint64_t cluster; /* 0: the one that answers first */
+    uint64_t token;   /* of CLIENT_HTTP_TOKEN_VARIABLE; 0: none */
 };
 int client_options_parse(const struct client_http_options *o, struct client_options *out,
                          struct err_text *why) MUST_USE;
@@ -75,6 +76,7 @@ bool client_socket_connect(struct client_socket *s, const struct client_node *no
 void client_socket_close(struct client_socket *s); /* sends nothing */
 /* Makes the end of the process send RST. After FIN, a server may still try to respond. */
 void client_socket_reset_on_close(const struct client_socket *s);
+uint16_t client_socket_port(const struct client_socket *s); /* the local one; 0: unknown */
 bool client_socket_send(struct client_socket *s, struct slice bytes);
 /* Returns the number of bytes; 0: the connection has ended. */
 long client_socket_receive(struct client_socket *s, void *dst, size_t cap);

@@ -10,11 +10,11 @@
 static struct {
     const char *name;
     char *saved; /* NULL: none */
-} variables[] = {{.name = "RQLITE_DATABASES"},     {.name = "RQLITE_DIRECTORIES"},
-                 {.name = "RQLITE_USER"},          {.name = "RQLITE_CA_CERT"},
-                 {.name = "RQLITE_CACHE_MB"},      {.name = "RQLITE_STALENESS"},
-                 {.name = "RQLITE_TIMEOUT"},       {.name = "RQLITE_CLUSTER"},
-                 {.name = "RQLITE_KNOWN_CLUSTERS"}};
+} variables[] = {{.name = "RQLITE_DATABASES"},      {.name = "RQLITE_DIRECTORIES"},
+                 {.name = "RQLITE_USER"},           {.name = "RQLITE_CA_CERT"},
+                 {.name = "RQLITE_CACHE_MB"},       {.name = "RQLITE_STALENESS"},
+                 {.name = "RQLITE_TIMEOUT"},        {.name = "RQLITE_CLUSTER"},
+                 {.name = "RQLITE_KNOWN_CLUSTERS"}, {.name = CLIENT_HTTP_TOKEN_VARIABLE}};
 
 /* The values are copied, because some servers overwrite the strings of their environment to change
  * the title of their process. */
@@ -181,6 +181,9 @@ int client_options_parse(const struct client_http_options *o, struct client_opti
         return err_set(
             why, ERR_INVALID,
             "the cluster must be an ID as in /status?key=store.cluster_id, without the quotes");
+    if (!hex_parse(slice_str(option(NULL, CLIENT_HTTP_TOKEN_VARIABLE, "0")), &out->token))
+        return err_set(why, ERR_INVALID,
+                       CLIENT_HTTP_TOKEN_VARIABLE " must be a hexadecimal number");
     if (!o->url)
         return err_set(why, ERR_INVALID, "add the parameter url=http://HOST:PORT to the file name");
     int rc = duration_parse("staleness", option(o->staleness, "RQLITE_STALENESS", "0s"),

@@ -133,6 +133,19 @@ void client_socket_reset_on_close(const struct client_socket *s)
     (void)setsockopt(s->fd, SOL_SOCKET, SO_LINGER, &none, sizeof(none));
 }
 
+uint16_t client_socket_port(const struct client_socket *s)
+{
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } local = {.v6 = {.sin6_port = 0}};
+    socklen_t len = sizeof(local);
+
+    (void)getsockname(s->fd, &local.any, &len);
+    return ntohs(local.any.sa_family == AF_INET ? local.v4.sin_port : local.v6.sin6_port);
+}
+
 bool client_socket_send(struct client_socket *s, struct slice bytes)
 {
     for (size_t at = 0; at < bytes.len;) {

@@ -63,6 +63,7 @@ static int refusal_of(enum wire_pages_result result)
     case WIRE_PAGES_INVALID:
         return ERR_INVALID;
     case WIRE_PAGES_DENIED:
+    case WIRE_PAGES_FENCED:
         return ERR_DENIED;
     case WIRE_PAGES_NO_SPACE:
         return ERR_NOSPC;
@@ -103,7 +104,7 @@ static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pag
     /* A follower that is behind may lack the load that has made the database available. */
     if (result == WIRE_PAGES_NOT_RESTORED && r->failures + 1 < r->config.node_count)
         return attempt_repeat(r, now_ns, was_sent);
-    if (result == WIRE_PAGES_KEY_LOST && may_have_committed)
+    if ((result == WIRE_PAGES_KEY_LOST || result == WIRE_PAGES_FENCED) && may_have_committed)
         return outcome_unknown(r);
     if (refusal == ERR_ABORTED && wire_pages_has_changes(r->operation))
         return client_pages_commit_lock(r, now_ns);

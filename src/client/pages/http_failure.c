@@ -25,6 +25,8 @@ static enum wire_pages_result result_of_status(int status)
     case 408:
     case 429:
         return WIRE_PAGES_UNAVAILABLE;
+    case 412:
+        return WIRE_PAGES_FENCED;
     case 413:
     case 507:
         return WIRE_PAGES_NO_SPACE;

@@ -58,7 +58,9 @@ static int entry_visit(void *ctx, uint64_t index, const struct wire_entry *e)
     static const char *const operations[] = {[WIRE_CATALOG_CREATE] = "(create the database)",
                                              [WIRE_CATALOG_ALTER] = "(alter the database)",
                                              [WIRE_CATALOG_DROP] = "(drop the database)",
-                                             [WIRE_CATALOG_SOURCE] = "(part of a restore)"};
+                                             [WIRE_CATALOG_SOURCE] = "(part of a restore)",
+                                             [WIRE_CATALOG_GRANT] = "(grant the lease)",
+                                             [WIRE_CATALOG_REVOKE] = "(end the lease)"};
     struct entry_summary *s = ctx;
     struct wire_catalog_change change;
     struct wire_cmd cmd;

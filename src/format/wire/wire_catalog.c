@@ -1,13 +1,16 @@
 /* wire_catalog.c — changes and records of the catalog.
  *
  *   change:    u8 operation and REFUSED, text name, u64 id, text new name, settings; for SOURCE
- *              three u64; text user, unless that is empty
+ *              three u64; for GRANT a grant; text user, unless that is empty
  *   record:    u64 id, text name; unless that is empty: settings, and u64 each: created, altered
  *              index, last index, stored index, bytes, written, delivered index, bytes of changes
+ *   lease:     text name, grant, u64 index, u64 granted
+ *   grant:     u64 each: token, claim, cluster, owner; text host
  *   settings:  u8 with one bit for each setting that follows as u64 */
 #include "wire_int.h"
 #include <rq/wire/catalog.h>
 
+#include <rq/util/text.h>
 #include <stdio.h>
 
 enum { REFUSED = 0x80 };
@@ -54,6 +57,25 @@ static uint8_t settings_take(struct wire_reader *r, uint8_t allowed, uint64_t *s
     return given;
 }
 
+static void grant_give(struct buf *b, const struct wire_grant *g)
+{
+    wire_give_u64(b, g->token);
+    wire_give_u64(b, g->claim);
+    wire_give_u64(b, g->cluster_id);
+    wire_give_u64(b, g->owner);
+    wire_give_text(b, slice_str(g->host), WIRE_LEASE_HOST_MAX);
+}
+
+static void grant_take(struct wire_reader *r, struct wire_grant *g)
+{
+    g->token = wire_take_u64(r);
+    g->claim = wire_take_u64(r);
+    g->cluster_id = wire_take_u64(r);
+    g->owner = wire_take_u64(r);
+    (void)text_copy(g->host, sizeof(g->host), wire_take_host(r));
+    r->bad |= g->token == 0;
+}
+
 void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
 {
     wire_give_u8(b, (uint8_t)(c->operation | (c->refused ? REFUSED : 0U)));
@@ -66,6 +88,8 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
         wire_give_u64(b, c->source.backup_id);
         wire_give_u64(b, c->source.index);
     }
+    if (c->operation == WIRE_CATALOG_GRANT)
+        grant_give(b, &c->grant);
     if (c->user.len > 0)
         wire_give_text(b, c->user, WIRE_USER_MAX);
 }
@@ -94,12 +118,15 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
         c->source.backup_id = wire_take_u64(&r);
         c->source.index = wire_take_u64(&r);
     }
+    c->grant = (struct wire_grant){.token = 0};
+    if (operation == WIRE_CATALOG_GRANT)
+        grant_take(&r, &c->grant);
     c->user = slice_str("");
     if (r.left > 0) {
         c->user = wire_take_text(&r, WIRE_USER_MAX);
         r.bad |= c->user.len == 0;
     }
-    r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_SOURCE ||
+    r.bad |= operation < WIRE_CATALOG_CREATE || operation > WIRE_CATALOG_REVOKE ||
              c->name.len == 0 || (operation != WIRE_CATALOG_ALTER && c->new_name.len > 0);
     return wire_reader_end(&r);
 }
@@ -182,4 +209,24 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
     if (name.len > 0 && slice_equal_str(name, WIRE_DEFAULT_DATABASE) != (d->id == WIRE_DEFAULT_ID))
         return ERR_PROTOCOL;
     return r.bad ? ERR_PROTOCOL : 0;
+}
+
+void wire_lease_put(struct buf *out, const struct wire_lease *l)
+{
+    wire_give_text(out, slice_str(l->name), WIRE_DATABASE_MAX);
+    grant_give(out, &l->grant);
+    wire_give_u64(out, l->index);
+    wire_give_u64(out, (uint64_t)l->granted_ns);
+}
+
+int wire_lease_take(struct slice *rest, struct wire_lease *l)
+{
+    struct wire_reader r = wire_reader_of(*rest);
+
+    (void)text_copy(l->name, sizeof(l->name), wire_take_database(&r));
+    grant_take(&r, &l->grant);
+    l->index = wire_take_u64(&r);
+    l->granted_ns = (int64_t)wire_take_u64(&r);
+    *rest = slice_of(r.at, r.left);
+    return r.bad || l->name[0] == '\0' ? ERR_PROTOCOL : 0;
 }

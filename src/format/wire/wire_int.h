@@ -8,7 +8,7 @@
 #include <rq/util/buf.h>
 #include <rq/util/endian.h>
 #include <rq/util/slice.h>
-#include <rq/wire.h>
+#include <rq/wire/catalog.h>
 
 struct wire_reader {
     const uint8_t *at; /* next byte */
@@ -93,6 +93,15 @@ static inline struct slice wire_take_text(struct wire_reader *r, size_t max)
     return s;
 }
 
+/* Reads the description of a lease's holder, which terminals will show. */
+static inline struct slice wire_take_host(struct wire_reader *r)
+{
+    const struct slice s = wire_take_text(r, WIRE_LEASE_HOST_MAX);
+    for (size_t i = 0; i < s.len; i++)
+        r->bad |= s.data[i] < ' ' || s.data[i] > '~';
+    return s;
+}
+
 /* Returns 0 if all bytes were read without an error, else ERR_PROTOCOL. */
 static inline int wire_reader_end(const struct wire_reader *r)
 {
@@ -156,7 +165,6 @@ void wire_take_session(struct wire_reader *r, struct wire_session *s);
 void wire_cmd_head(struct buf *b, enum wire_cmd_kind kind, uint16_t flags, size_t key_len);
 /* wire_catalog.c: reads a text that is empty or a valid name of a database. */
 struct slice wire_take_database(struct wire_reader *r);
-struct wire_catalog_change;
 void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c);
 /* wire_delta.c: returns 0 if the body of a DELTA is valid, else ERR_PROTOCOL. */
 int wire_delta_check(struct slice body);

@@ -44,7 +44,14 @@ enum {
     FLAG_SPARE = 16,
     FLAG_READING = 32
 };
-enum { FLAG_FURTHER = 1, FLAG_IN_PARTS = 2, FLAG_REPEATED = 4, FLAG_REPLAY = 8, FLAG_CLIENT = 16 };
+enum {
+    FLAG_FURTHER = 1,
+    FLAG_IN_PARTS = 2,
+    FLAG_REPEATED = 4,
+    FLAG_REPLAY = 8,
+    FLAG_CLIENT = 16,
+    FLAG_TOKEN = 32
+};
 enum { FLAG_RESUMABLE = 1, FLAG_RECORDS = 2, FLAG_CONCURRENT = 4 };
 enum { FLAG_MORE = 1, FLAG_IN_TRANSACTION = 2, FLAG_RECEIPT = 4, FLAG_SUSPENDED = 8 };
 enum { FLAG_OWN = 1, FLAG_SETTINGS = 2, FLAG_TRANSACTION = 4 };
@@ -407,7 +414,7 @@ static void take_client(struct wire_reader *r, struct wire_client *c)
 
 int wire_forward_put(struct buf *out, const struct wire_forward *f)
 {
-    ASSERT(f->kind >= WIRE_EXECUTE && f->kind <= WIRE_HTTP);
+    ASSERT(f->kind >= WIRE_EXECUTE && f->kind <= WIRE_LEASE);
     ASSERT(f->level <= WIRE_LEVEL_AUTO && f->wait_index <= INT64_MAX);
     wire_give_u8(out, (uint8_t)f->kind);
     wire_give_u8(out, (uint8_t)f->level);
@@ -415,7 +422,7 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
         out, (uint8_t)((f->further ? FLAG_FURTHER : 0) | (f->in_parts ? FLAG_IN_PARTS : 0) |
                        (f->repeated ? FLAG_REPEATED : 0) | (f->replay.serial ? FLAG_REPLAY : 0) |
                        (client_is_known(&f->client) ? FLAG_CLIENT : 0) |
-                       (f->database.len ? FLAG_DATABASE : 0)));
+                       (f->lease_token ? FLAG_TOKEN : 0) | (f->database.len ? FLAG_DATABASE : 0)));
     wire_give_u8(out, (uint8_t)f->step);
     wire_give_u32(out, f->encode_options);
     wire_give_u64(out, f->timeout_ms);
@@ -432,6 +439,8 @@ int wire_forward_put(struct buf *out, const struct wire_forward *f)
     wire_give_text(out, f->password, WIRE_PASSWORD_MAX);
     if (client_is_known(&f->client))
         give_client(out, &f->client);
+    if (f->lease_token)
+        wire_give_u64(out, f->lease_token);
     give_bytes(out, f->payload);
     if (f->database.len) {
         wire_give_text(out, f->database, WIRE_DATABASE_MAX);
@@ -447,7 +456,7 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     uint8_t level = wire_take_u8(&r);
 
     uint8_t flags = wire_take_flags(&r, FLAG_FURTHER | FLAG_IN_PARTS | FLAG_REPEATED | FLAG_REPLAY |
-                                            FLAG_CLIENT | FLAG_DATABASE);
+                                            FLAG_CLIENT | FLAG_TOKEN | FLAG_DATABASE);
     f->repeated = (flags & FLAG_REPEATED) != 0;
     f->further = (flags & FLAG_FURTHER) != 0;
     f->in_parts = (flags & FLAG_IN_PARTS) != 0;
@@ -468,11 +477,13 @@ int wire_forward_get(struct slice body, struct wire_forward *f)
     f->client = (struct wire_client){0};
     if (flags & FLAG_CLIENT)
         take_client(&r, &f->client);
+    f->lease_token = flags & FLAG_TOKEN ? wire_take_u64(&r) : 0;
+    r.bad |= (flags & FLAG_TOKEN) && f->lease_token == 0;
     f->payload = take_bytes(&r);
     f->database = flags & FLAG_DATABASE ? wire_take_database(&r) : slice_of(NULL, 0);
     f->database_id = f->database.len ? wire_take_u64(&r) : 0;
     r.bad |= (flags & FLAG_DATABASE) && f->database.len == 0;
-    if (kind < WIRE_EXECUTE || kind > WIRE_HTTP || level > WIRE_LEVEL_AUTO ||
+    if (kind < WIRE_EXECUTE || kind > WIRE_LEASE || level > WIRE_LEVEL_AUTO ||
         f->wait_index > INT64_MAX)
         return ERR_PROTOCOL;
     if (step > WIRE_STEP_ROLLBACK || (step != 0) != (f->transaction != 0) ||

@@ -244,6 +244,8 @@ enum wire_pages_result wire_pages_result_of(int rc)
         return WIRE_PAGES_CONFLICT;
     case ERR_NOT_FOUND:
         return WIRE_PAGES_KEY_LOST;
+    case ERR_FENCED:
+        return WIRE_PAGES_FENCED;
     case ERR_BUSY:
         return WIRE_PAGES_WRITER_BUSY;
     case ERR_NOSPC:
@@ -266,7 +268,7 @@ int wire_pages_status(enum wire_pages_result result)
         [WIRE_PAGES_NO_DATABASE] = 404,  [WIRE_PAGES_CONFLICT] = 409,
         [WIRE_PAGES_KEY_LOST] = 410,     [WIRE_PAGES_WRITER_BUSY] = 423,
         [WIRE_PAGES_UNAVAILABLE] = 503,  [WIRE_PAGES_NO_SPACE] = 507,
-        [WIRE_PAGES_NOT_RESTORED] = 503,
+        [WIRE_PAGES_NOT_RESTORED] = 503, [WIRE_PAGES_FENCED] = 412,
     };
 
     ASSERT(is_failure_of_node(result));

@@ -46,6 +46,7 @@ static const int rc_of_number[] = {
     [37] = ERR_NO_DATABASE,
     [38] = ERR_NOT_RESTORED,
     [39] = ERR_NOT_OPEN,
+    [40] = ERR_FENCED,
 };
 
 enum { RC_COUNT = sizeof(rc_of_number) / sizeof(rc_of_number[0]) };

@@ -4,12 +4,14 @@
 
 #include <rq/env_fetch.h>
 #include <rq/json/value.h>
+#include <rq/wire/lease.h>
 
 enum { LOOKUP_MS = 6000, CREATE_MS = 15000, PAUSE_MS = 200, RESPONSE_BYTES = 16 << 20 };
 
 struct request {
     const char *method, *name, *query;
     uint64_t timeout_ms; /* up to three nodes share it */
+    uint64_t token;      /* client_http_token, if the request changes something */
     struct buf body;     /* of the response */
 };
 
@@ -27,15 +29,19 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
     const struct client_http_options *o = &fs->options.remote;
     struct slice password = slice_str(text_or(o->user, ""));
     char url[FS_URLS_BYTES], user[1024], sent[CLUSTER_BYTES], answered[CLUSTER_BYTES] = "";
+    char token[CLUSTER_BYTES];
+    const struct env_fetch_header headers[] = {{CLIENT_HTTP_CLUSTER_HEADER, sent},
+                                               {WIRE_LEASE_HEADER, token}};
     const uint64_t cluster = client_http_cluster(fs->identity.link);
 
     (void)snprintf(sent, sizeof(sent), "%llx", (unsigned long long)cluster);
+    (void)snprintf(token, sizeof(token), "%llx", (unsigned long long)r->token);
     (void)text_copy(user, sizeof(user), text_cut(&password, ':'));
     (void)snprintf(url, sizeof(url), "%.*s%s", (int)base.len, (const char *)base.data, r->query);
     struct env_fetch f = {.method = r->method,
                           .url = url,
-                          .headers = &(struct env_fetch_header){CLIENT_HTTP_CLUSTER_HEADER, sent},
-                          .header_count = 1,
+                          .headers = headers,
+                          .header_count = 2,
                           .on_header = cluster_header_copy,
                           .ctx = answered,
                           .user = o->user ? user : NULL,
@@ -58,6 +64,8 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
         (void)fs_refuse(fs, EIO, "a node of --url is skipped: %.*s", (int)strcspn(text, "\n"),
                         text);
     }
+    if (f.status == 412)
+        return err_set(why, ERR_DENIED, "%s", err_text_of(ERR_FENCED));
     if (f.status == 401 || f.status == 403)
         return err_set(why, ERR_DENIED,
                        "the cluster denies access; check --user and its permissions");
@@ -165,7 +173,8 @@ int fs_cluster_list(struct fs *fs, struct buf *names, struct err_text *why)
 int fs_cluster_create(struct fs *fs, const char *name, struct err_text *why)
 {
     const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
-    struct request r = {.name = name, .query = "", .timeout_ms = CREATE_MS};
+    struct request r = {
+        .name = name, .query = "", .timeout_ms = CREATE_MS, .token = client_http_token()};
     int rc;
 
     buf_init(&r.body, RESPONSE_BYTES);

@@ -61,6 +61,19 @@ static void change_log(struct node *n, const struct wire_cmd *cmd, uint64_t inde
             user.len > 0 ? " by user " : "", (int)user.len, (const char *)user.data);
 }
 
+static void lease_report(struct node *n, const struct wire_cmd *cmd, uint64_t index)
+{
+    struct wire_catalog_change change;
+
+    if (wire_catalog_change_get(cmd->body, &change) || !wire_catalog_changes_lease(&change))
+        return;
+    env_log(n->env, "store", "index %llu: the lease %.*s %s%s", (unsigned long long)index,
+            (int)change.name.len, (const char *)change.name.data,
+            change.operation == WIRE_CATALOG_GRANT ? "is granted to " : "is free",
+            change.grant.host);
+    lease_request_wake_all(n);
+}
+
 /* After a start or a transfer, the catalog can be ahead of the routing. */
 static void catalog_change(struct node *n, uint64_t index, const struct log_entry *e)
 {
@@ -76,6 +89,7 @@ static void catalog_change(struct node *n, uint64_t index, const struct log_entr
         change_log(n, &cmd, index);
     if (rc == 0 && n->view.role == RAFT_LEADER)
         rename_report(n, &cmd);
+    lease_report(n, &cmd, index);
     n->route.changed = true;
     advance(n, index, e->term);
     n->events->databases_changed(n);

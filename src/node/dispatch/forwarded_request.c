@@ -9,6 +9,7 @@
  * The other node has already checked the client. This node checks again with its own file
  * (http-api.md §11.1). */
 #include "node_int.h"
+#include <rq/node/leases.h>
 
 struct incoming_request {
     struct list link; /* in dispatch.authorizing while auth_queue checks the credentials */
@@ -206,6 +207,8 @@ static uint32_t kind_perms(enum wire_request_kind kind)
         return AUTH_BACKUP;
     case WIRE_PAGES:
         return AUTH_QUERY | AUTH_EXECUTE | AUTH_PAGES;
+    case WIRE_LEASE:
+        return NODE_LEASE_PERMS;
     case WIRE_HTTP:
         return 0; /* the HTTP API checks the credentials in its header */
     }
@@ -219,6 +222,7 @@ static uint32_t forward_perms(const struct wire_forward *f)
     const enum wire_cmd_kind cmd = wire_cmd_kind_of(f->payload);
     uint32_t perms = kind_perms(f->kind);
     struct wire_backup backup;
+    struct wire_lease_request lease;
 
     if (f->kind == WIRE_BACKUP) {
         /* Unlike a dump, a database file can contain remains of deleted rows. */
@@ -226,6 +230,9 @@ static uint32_t forward_perms(const struct wire_forward *f)
             wire_backup_get(f->payload, &backup) == 0 && backup.format == WIRE_BACKUP_SQL;
         return is_dump ? perms : perms | AUTH_DELETED_DATA;
     }
+    if (f->kind == WIRE_LEASE && wire_lease_request_get(f->payload, &lease) == 0 &&
+        lease.operation == WIRE_LEASE_REMOVE)
+        return AUTH_DATABASES;
     if (f->kind > WIRE_BACKUP) /* the payload is not a command */
         return perms;
     if (cmd > WIRE_CMD_QUERY)
@@ -263,8 +270,8 @@ static int forward_question(const struct wire_forward *f, struct auth_request *q
         return 0;
     if (wire_cmd_open(f->payload, false, &cmd) || wire_catalog_change_get(cmd.body, &change))
         return ERR_PROTOCOL;
-    if (change.operation == WIRE_CATALOG_SOURCE) /* a restore runs on the leader */
-        return ERR_PROTOCOL;
+    if (change.operation == WIRE_CATALOG_SOURCE || wire_catalog_changes_lease(&change))
+        return ERR_PROTOCOL; /* the leader makes these itself */
     q->database = change.name;
     q->new_name = change.new_name;
     q->perms = wire_catalog_alters_limits(&change) ? AUTH_DATABASES | AUTH_LIMITS : AUTH_DATABASES;

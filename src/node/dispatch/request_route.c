@@ -9,6 +9,7 @@
  *   strong        log, read                           forward
  *   BACKUP        index, backup                       forward (level none: backup)
  *   PAGES         as a read of its level, or as a step
+ *   LEASE         lease_request.c                     forward
  *   HTTP          forward to the member with its address
  *
  * A REQUEST is first classified, on the node that would execute it as a read: if it only reads, its
@@ -229,6 +230,13 @@ static bool is_routed_as_write(const struct request_pending *req)
     return req->args.f.kind != WIRE_BACKUP && needs_log(req);
 }
 
+/* A former holder may still read, and free a writer. */
+static bool needs_lease(const struct request_pending *req)
+{
+    return req->args.f.lease_token && request_may_write(req) && is_routed_as_write(req) &&
+           req->args.f.step != WIRE_STEP_ROLLBACK;
+}
+
 static bool follower_may_read(const struct request_pending *req)
 {
     if (req->args.f.kind == WIRE_BACKUP)
@@ -292,6 +300,12 @@ void request_route_dispatch(struct request_pending *req)
         dispatch_before_restore(req);
         return;
     }
+    if (req->args.f.kind == WIRE_LEASE) {
+        lease_request_dispatch(req);
+        return;
+    }
+    if (leader && needs_lease(req) && !lease_fence_admits(req))
+        return;
     if (request_command(req) == WIRE_CMD_CATALOG) {
         if (leader)
             request_database_change(req);

@@ -17,6 +17,7 @@ struct node_request node_load_request(const struct node_load *u, enum wire_reque
                                        .timeout_ms = u->config.timeout_ms,
                                        .linearizable_timeout_ms = u->config.timeout_ms,
                                        .client = u->config.client,
+                                       .lease_token = u->config.lease_token,
                                        .user = u->config.user,
                                        .password = u->config.password},
                                  .retries = u->config.retries,
@@ -85,7 +86,10 @@ static void change(struct node_load *u, enum wire_catalog_operation operation, n
         c.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
     }
     c.settings[WIRE_DATABASE_INCOMPLETE] = operation == WIRE_CATALOG_ALTER ? 0 : WIRE_BEING_CREATED;
-    submitted(u, change_submit(u->node, node_load_request(u, WIRE_EXECUTE), &c, reply, u));
+    struct node_request r = node_load_request(u, WIRE_EXECUTE);
+    if (operation == WIRE_CATALOG_DROP) /* a load that was fenced must leave nothing behind */
+        r.f.lease_token = 0;
+    submitted(u, change_submit(u->node, r, &c, reply, u));
 }
 
 static void created(void *ctx, const struct node_answer *a)
@@ -319,6 +323,17 @@ static void abandoned_drop(struct node *n, uint64_t index)
     }
 }
 
+/* A silent client would keep its successor from using the name. The grant precedes the creation, so
+ * a catalog that has the database and lacks the token is not just behind. */
+static bool creation_is_fenced(const struct node_load *u)
+{
+    const struct catalog *c = &u->node->catalog;
+
+    return u->config.lease_token && u->config.creates && u->target.incomplete &&
+           u->config.database_id <= c->index &&
+           !catalog_leases_find_token(&c->leases, u->config.lease_token);
+}
+
 void node_load_check_catalog(struct node *n)
 {
     struct node_loads *all = &n->loads;
@@ -331,6 +346,8 @@ void node_load_check_catalog(struct node *n)
         /* Only its reply tells the outcome of an installation. */
         if (u->state < LOAD_INSTALLING && node_load_lost_database(u))
             fail(u, ERR_NO_DATABASE, "the database was dropped or renamed during the load");
+        else if (u->state < LOAD_INSTALLING && creation_is_fenced(u))
+            fail(u, ERR_FENCED, err_text_of(ERR_FENCED));
         else if (u->target.incomplete && u->config.creates &&
                  has_passed(n, u->target.renewed_ns, RENEW_HEARTBEATS))
             renew(u);

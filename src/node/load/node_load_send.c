@@ -59,6 +59,7 @@ void node_load_drop_chunks(const struct node_load *u)
     struct buf payload;
 
     r.f.further = true;
+    r.f.lease_token = 0; /* the load may have failed because of it */
     r.retries = 0;
     r.waits_while_connected = false;
     buf_init(&payload, 1024);

@@ -43,6 +43,7 @@ enum request_state {
     REQUEST_FORWARD,      /* sent to the leader */
     REQUEST_HTTP,         /* the HTTP API of this node executes it for another member */
     REQUEST_RETRY,        /* the leader was not reachable: another attempt follows */
+    REQUEST_LEASE,        /* waits for news about a lease; its timer dispatches it again */
 };
 
 enum request_class { CLASS_UNKNOWN, CLASS_READS, CLASS_WRITES };

@@ -173,6 +173,9 @@ static void timed_out(struct env_timer *timer)
             (void)request_pending_leader_text(
                 n, req->state == REQUEST_LEADER_INDEX ? "read tcp" : "dial tcp", "i/o timeout", &t);
         break;
+    case REQUEST_LEASE:
+        n->events->dispatch(req);
+        return;
     case REQUEST_OPEN:
         rc = err_set(&t, ERR_FULL, "timed out waiting for the database to be opened");
         break;
@@ -323,9 +326,10 @@ struct request_pending *request_pending_new(struct node *n, const struct node_re
     struct request_table *t = &n->request.table;
 
     *rc = ERR_FULL;
-    /* Clients must not make a probe fail. The limit of connections bounds the health checks. */
-    if (!r->health && (t->live_count >= n->config.limits.pending_count ||
-                       t->live_bytes + r->f.payload.len > n->config.limits.pending_bytes))
+    /* Clients must not make a probe or a renewal fail. The limit of connections bounds those. */
+    if (!r->health && r->f.kind != WIRE_LEASE &&
+        (t->live_count >= n->config.limits.pending_count ||
+         t->live_bytes + r->f.payload.len > n->config.limits.pending_bytes))
         return NULL;
     *rc = ERR_NOMEM;
     struct log_entry *payload = payload_new(n, &r->f);
@@ -504,6 +508,8 @@ NOINLINE static bool is_fault_of_cluster(const struct request_pending *req, int 
     enum { FAIR_TIMEOUT_MS = 500 };
 
     if (req->args.forwarded || req->args.health || req->client != CLIENT_WAITING)
+        return false;
+    if (req->args.f.kind == WIRE_LEASE) /* its client repeats it throughout each election */
         return false;
     switch (rc) {
     case ERR_TIMEOUT:

@@ -44,8 +44,8 @@ static bool is_exempt(const struct request_pending *req)
 {
     const struct wire_forward *f = &req->args.f;
 
-    return req->args.health || req->args.finds || f->kind == WIRE_HTTP || is_backup_of_node(f) ||
-           request_command(req) > WIRE_CMD_QUERY ||
+    return req->args.health || req->args.finds || f->kind == WIRE_HTTP || f->kind == WIRE_LEASE ||
+           is_backup_of_node(f) || request_command(req) > WIRE_CMD_QUERY ||
            (f->step && f->step != WIRE_STEP_BEGIN && f->step != WIRE_STEP_SNAPSHOT);
 }
 

@@ -114,9 +114,9 @@ void request_write_again(struct request_pending *req)
     } else if (d->phase != NODE_OPEN) {
         request_pending_fail(req, ERR_CANCELED, "the node is stopping");
     } else {
-        /* The transaction of a step has ended, so it is dispatched again. */
-        list_push_front(req->args.f.step ? &d->node->request.submitted : &d->write.queue,
-                        &req->link);
+        /* The transaction of a step has ended, and a lease may have, so these are dispatched again. */
+        const bool needs_dispatch = req->args.f.step || req->args.f.lease_token;
+        list_push_front(needs_dispatch ? &d->node->request.submitted : &d->write.queue, &req->link);
         request_pending_wait_for_writer(req);
         database_schedule(d);
     }

@@ -14,6 +14,7 @@ void write_client_init(struct write_client *c, const struct request_pending *req
 
     *c = (struct write_client){.id = request_running_id(req),
                                .number = f->transaction,
+                               .lease_token = f->lease_token,
                                .database_id = record ? record->database.id : NODE_UNKNOWN_DATABASE,
                                .node = req->args.origin ? req->args.origin : req->node->id,
                                .began_ns = req->submitted_ns,

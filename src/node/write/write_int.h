@@ -16,6 +16,7 @@ struct write_client {
     uint64_t id;     /* of its first request; `number` is not shown, because it gives access */
     uint64_t number; /* of the transaction, or the id of the load; 0: a single write */
     uint64_t database_id;
+    uint64_t lease_token;
     raft_id node; /* to which the client is connected */
     uint64_t began_ns, seen_ns;
     struct wire_client origin;
@@ -353,6 +354,7 @@ void writer_holder_begin(const struct request_pending *req);
 void writer_holder_suspend(struct database *d);
 /* Rolls the holder back for an operator. Its COMMIT must not be running. */
 void writer_holder_terminate(struct database *d);
+void writer_holder_fence(struct database *d, uint64_t lease_token); /* ends a holder with it */
 bool writer_holder_has_waiters(const struct database *d);
 void writer_holder_end(struct database *d); /* frees the lock */
 /* Call it while no transaction holds the writer. Returns true if a program has reserved the writer.
@@ -365,6 +367,35 @@ void writer_holder_check(struct database *d);
 bool writer_holder_expire(struct database *d);
 /* Ends the transaction of a program, whose ROLLBACK names the database and would no longer find it. */
 void writer_holder_on_rename(struct database *d);
+
+/* ---- lease_fence.c, lease_request.c ---------------------------------------------------------- */
+
+struct lease_module {
+    struct list waiting;        /* struct request_pending in the state LEASE */
+    uint64_t elected_ns;        /* when this node last became the leader */
+    uint64_t change_index;      /* of the last change of a lease that it has proposed since then */
+    uint64_t ended_token;       /* by that change; 0: none */
+    struct log_entry *proposal; /* during the Raft step that proposes it; else NULL */
+};
+
+struct catalog_lease_contact *lease_contact(struct node *n,
+                                            struct catalog_lease *l); /* of this term */
+bool lease_end_is_proposed(const struct node *n, const struct catalog_lease *l);
+bool lease_is_valid(const struct node *n, const struct catalog_lease *l); /* l may be NULL */
+/* If one of these two returns true, the request waits and is dispatched again: when the catalog has
+ * the grants of earlier leaders, or when a quorum has confirmed that there is no later leader. */
+bool lease_awaits_catalog(struct request_pending *req);
+bool lease_awaits_confirmation(struct request_pending *req);
+/* For a write with a token. After `false` it has failed, or will be dispatched again. */
+bool lease_fence_admits(struct request_pending *req);
+/* Stops the writes of the holder, without any reply. Returns true if none can get an entry any more. */
+bool lease_fence_close(struct node *n, struct catalog_lease *l);
+void lease_fence_on_elected(struct node *n);
+
+void lease_request_dispatch(struct request_pending *req); /* on any node */
+void lease_request_wake_all(struct node *n);
+void lease_request_on_appended(struct node *n); /* Raft has appended lease_module.proposal */
+void lease_request_on_elected(struct node *n);
 
 /* ---- auto_maintenance.c ---------------------------------------------------------------------- */
 
@@ -502,12 +533,13 @@ struct write_module {
     struct list changes;     /* struct request_pending: proposed changes of the catalog */
     uint64_t change_index;   /* of the last one that this node has proposed */
     uint32_t *propose_bytes; /* sizes of the entries of one proposal */
-    /* During the Raft step of a proposal, one of these two is its origin. */
+    /* During the Raft step of a proposal, one of these two or `leases` is its origin. */
     struct database *proposer;
     struct request_pending *change;
     struct ended_holders ended_holders;
     struct concurrent_table concurrent;
     struct write_clients clients;
+    struct lease_module leases;
     uint32_t pause_ms;         /* least time between the starts of two batches; set by catch_up.c */
     uint64_t strong_read_term; /* of the last strong read */
 };

@@ -67,6 +67,14 @@ void writer_holder_terminate(struct database *d)
         ending_set(d, WRITE_CLIENT_ENDED_TEXT);
 }
 
+void writer_holder_fence(struct database *d, uint64_t lease_token)
+{
+    const struct writer_holder *holder = &d->write.holder;
+
+    if (holder->transaction && holder->client.lease_token == lease_token && !holder->ending)
+        ending_set(d, unknown_text);
+}
+
 /* ---- requests -------------------------------------------------------------------------------- */
 
 static void queued_step_abort(struct list *queue, uint64_t transaction)

@@ -1,7 +1,7 @@
 /* catalog.c — the catalog in memory: two sorted arrays of the same records.
  *
  *   encoded:  u64 index, u64 first index, u32 count, records by ascending id (rq/wire/catalog.h),
- *             lineage (catalog_lineage.c)
+ *             leases if the count has HAS_LEASES (catalog_leases.c), lineage (catalog_lineage.c)
  *   position: u64 index, u64 term, u64 conf index, u32 length of the configuration, configuration */
 #include <rq/catalog.h>
 #include <rq/limits.h>
@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 enum { HEAD_BYTES = 20, FIRST_CAP = 16, POINTER_BYTES = sizeof(struct catalog_record *) };
+enum { HAS_LEASES = 1 << 30 };
 
 void catalog_fini(struct catalog *c)
 {
@@ -19,6 +20,7 @@ void catalog_fini(struct catalog *c)
         mem_free(c->by_id[i]);
     mem_free(c->by_id);
     mem_free(c->by_name);
+    catalog_leases_fini(&c->leases);
 }
 
 /* ---- searching ------------------------------------------------------------------------------- */
@@ -148,7 +150,7 @@ int catalog_change_check(const struct catalog *c, const struct wire_catalog_chan
     const struct slice new_name = creates ? change->name : change->new_name;
     const struct catalog_record *r = catalog_find(c, change->name);
 
-    if (change->operation == WIRE_CATALOG_SOURCE)
+    if (change->operation == WIRE_CATALOG_SOURCE || wire_catalog_changes_lease(change))
         return 0;
     if (!creates && slice_equal_str(change->name, WIRE_DEFAULT_DATABASE))
         return err_set(why, ERR_INVALID,
@@ -183,6 +185,10 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
         c->lineage.source = change.source;
         return 0;
     }
+    if (wire_catalog_changes_lease(&change)) {
+        catalog_leases_apply(&c->leases, &change, index, cmd->wall_ns);
+        return 0;
+    }
     struct catalog_record *r = catalog_find(c, change.name);
     if (!r) {
         r = mem_must_zalloc(sizeof(*r));
@@ -214,12 +220,14 @@ int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out)
 
     put_u64(head, c->index);
     put_u64(head + 8, c->first_index);
-    put_u32(head + 16, c->count);
+    put_u32(head + 16, c->leases.count > 0 ? c->count | HAS_LEASES : c->count);
     (void)buf_append(out, head, sizeof(head));
     for (uint32_t i = 0; i < c->count; i++) {
         const struct wire_database *d = &c->by_id[i]->database;
         wire_database_put(out, d, since == 0 || d->altered_index > since || d->last_index > since);
     }
+    if (c->leases.count > 0)
+        catalog_leases_put(out, &c->leases);
     catalog_lineage_put(out, &c->lineage);
     return out->failed;
 }
@@ -231,10 +239,13 @@ static int name_compare(const void *a, const void *b)
     return strcmp((*x)->database.name, (*y)->database.name);
 }
 
-/* Fills `next` with new records and the lineage. Records that have only an id are copied from c. */
+/* Fills `next` with new records, leases and lineage. Records that have only an id are copied from c. */
 static int records_decode(const struct catalog *c, struct slice rest, uint32_t count,
                           struct catalog *next)
 {
+    const bool has_leases = count & HAS_LEASES;
+
+    count &= ~(uint32_t)HAS_LEASES;
     for (uint64_t least_id = 0; next->count < count;) {
         struct wire_database d;
         if (created_count(next) == LIMIT_DATABASES || wire_database_take(&rest, &d) ||
@@ -257,6 +268,8 @@ static int records_decode(const struct catalog *c, struct slice rest, uint32_t c
     for (uint32_t i = 1; i < next->count; i++)
         if (name_compare(&next->by_name[i - 1], &next->by_name[i]) == 0)
             return ERR_PROTOCOL;
+    if (has_leases && catalog_leases_take(&rest, &next->leases))
+        return ERR_PROTOCOL;
     return catalog_lineage_get(rest, next->index, &next->lineage);
 }
 

@@ -4,6 +4,7 @@
 #include <rq/node/health.h>
 #include <rq/node/identity.h>
 #include <rq/node/leader.h>
+#include <rq/node/leases.h>
 #include <rq/node/webhook.h>
 #include <rq/node/writers.h>
 
@@ -332,6 +333,11 @@ int node_writers_end(struct node *n, const struct node_writers_scope *scope, uin
 {
     (void)n, (void)scope, (void)id;
     return err_set(why, ERR_NOT_FOUND, "refused");
+}
+bool node_lease_is_expired(struct node *n, struct catalog_lease *l)
+{
+    (void)n, (void)l;
+    return false;
 }
 void node_writers_listen(struct node *n, node_writer_lost_fn *lost, void *ctx)
 {

@@ -12,8 +12,11 @@
 static int change(struct catalog *c, enum wire_catalog_operation operation, const char *name,
                   const char *new_name, uint64_t id)
 {
-    const struct wire_catalog_change x = {
-        .operation = operation, .name = slice_str(name), .new_name = slice_str(new_name), .id = id};
+    const struct wire_catalog_change x = {.operation = operation,
+                                          .name = slice_str(name),
+                                          .new_name = slice_str(new_name),
+                                          .id = id,
+                                          .grant.token = id};
     struct err_text why;
     struct wire_cmd cmd;
     struct buf b;
@@ -259,11 +262,37 @@ static void test_only_dropped_directories_are_removed_also_after_a_crash(void **
     }
 }
 
+static void test_a_merge_has_all_leases_or_none(void **state)
+{
+    static const char *const names[] = {"b", "ab", "default", "a", "ab"};
+    struct catalog c = {0}, copy = {0};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+        assert_int_equal(change(&c, WIRE_CATALOG_GRANT, names[i], "", 10 + i), 0);
+    assert_int_equal(change(&c, WIRE_CATALOG_REVOKE, "b", "", 0), 0);
+    struct buf b = encoded(&c, 0);
+    for (size_t len = 0; len < buf_len(&b); len++)
+        assert_int_equal(catalog_merge(&copy, slice_of(b.data, len), false), ERR_PROTOCOL);
+    assert_int_equal(copy.leases.count, 0);
+    assert_int_equal(catalog_merge(&copy, buf_slice(&b), false), 0);
+    assert_int_equal(copy.count, 0);
+    assert_int_equal(copy.leases.count, 3);
+    assert_int_equal(catalog_leases_find(&copy.leases, slice_str("a"))->stored.index, 4);
+    assert_string_equal(catalog_leases_find_token(&copy.leases, 14)->stored.name, "ab");
+    assert_null(catalog_leases_find_token(&copy.leases, 11));
+    assert_null(catalog_leases_find(&copy.leases, slice_str("b")));
+    buf_fini(&b);
+    catalog_fini(&c);
+    catalog_fini(&copy);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_an_id_stays_with_one_database),
         cmocka_unit_test(test_a_merge_keeps_what_is_local_and_is_atomic),
+        cmocka_unit_test(test_a_merge_has_all_leases_or_none),
         cmocka_unit_test(test_two_faults_at_any_steps_lose_no_version),
         cmocka_unit_test(test_one_damaged_copy_is_replaced_and_two_are_reported),
         cmocka_unit_test(test_only_dropped_directories_are_removed_also_after_a_crash),

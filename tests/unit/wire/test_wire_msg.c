@@ -546,7 +546,7 @@ static void test_forward_round_trip(void **state)
     assert_true(slice_equal(g.password, f.password));
     check_form(&b, forward_get);
     assert_int_equal(get_changed(&b, 0, 0, forward_get), ERR_PROTOCOL);
-    assert_int_equal(get_changed(&b, 0, WIRE_HTTP + 1, forward_get), ERR_PROTOCOL);
+    assert_int_equal(get_changed(&b, 0, WIRE_LEASE + 1, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 1, WIRE_LEVEL_AUTO + 1, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 2, 15, forward_get), ERR_PROTOCOL);
     assert_int_equal(get_changed(&b, 3, 1, forward_get), ERR_PROTOCOL);

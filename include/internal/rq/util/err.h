@@ -57,6 +57,7 @@
     X(ERR_ABORTED, 409, "the transaction was rolled back")                                         \
     X(ERR_NO_DATABASE, 404, "the database does not exist")                                         \
     X(ERR_NOT_RESTORED, 503, "the database could not be restored")                                 \
+    X(ERR_FENCED, 412, "this host does not hold the lease (--single), so it cannot write")         \
     X(ERR_NOT_OPEN, 503, "store not ready") /* the node starts or stops; no reason is given */
 
 enum err {

@@ -34,6 +34,17 @@ enum wire_catalog_operation {
     WIRE_CATALOG_ALTER,
     WIRE_CATALOG_DROP,
     WIRE_CATALOG_SOURCE, /* records what a restore has read; its name is `default` */
+    WIRE_CATALOG_GRANT,  /* gives the lease with this name to a holder (docs/decisions/0090) */
+    WIRE_CATALOG_REVOKE, /* leaves it without a holder */
+};
+
+enum { WIRE_LEASE_HOST_MAX = 63 };
+struct wire_grant {
+    uint64_t token;                     /* random, so that no restored cluster repeats it; not 0 */
+    uint64_t claim;                     /* of the holder's requests (rq/wire/lease.h) */
+    uint64_t cluster_id;                /* the token is valid only while the cluster has this id */
+    uint64_t owner;                     /* a hash of the user's name, for its share of the leases */
+    char host[WIRE_LEASE_HOST_MAX + 1]; /* printable ASCII */
 };
 
 /* The backup that a cluster was restored from; zeros: none. */
@@ -53,6 +64,7 @@ struct wire_catalog_change {
     uint8_t given;
     uint64_t settings[WIRE_DATABASE_SETTINGS];
     struct wire_restore_source source; /* SOURCE */
+    struct wire_grant grant;           /* GRANT */
     /* Only for the history and for log lines. */
     struct slice user; /* of the request; empty: none */
     bool refused;      /* the leader knew at the proposal that the catalog would refuse it */
@@ -70,6 +82,10 @@ enum { WIRE_CATALOG_TEXT_MAX = 2 * WIRE_DATABASE_MAX + 32 };
 bool wire_catalog_change_text(const struct wire_catalog_change *c, char out[WIRE_CATALOG_TEXT_MAX]);
 /* Returns c->user as it is shown to an operator. */
 struct slice wire_catalog_change_user(const struct wire_catalog_change *c);
+static inline bool wire_catalog_changes_lease(const struct wire_catalog_change *c)
+{
+    return c->operation == WIRE_CATALOG_GRANT || c->operation == WIRE_CATALOG_REVOKE;
+}
 static inline bool wire_catalog_alters_limits(const struct wire_catalog_change *c)
 {
     return c->operation == WIRE_CATALOG_ALTER && (c->given & ~(1U << WIRE_DATABASE_INCOMPLETE));
@@ -103,5 +119,15 @@ void wire_database_put(struct buf *out, const struct wire_database *d, bool whol
 /* Remove the first record from *rest. The name is empty if it has only an id. Returns 0 or
  * ERR_PROTOCOL. */
 int wire_database_take(struct slice *rest, struct wire_database *d) MUST_USE;
+
+struct wire_lease {
+    char name[WIRE_DATABASE_MAX + 1];
+    struct wire_grant grant;
+    uint64_t index;     /* of the entry with the grant */
+    int64_t granted_ns; /* wall clock */
+};
+/* Like the two functions for a database. */
+void wire_lease_put(struct buf *out, const struct wire_lease *l);
+int wire_lease_take(struct slice *rest, struct wire_lease *l) MUST_USE;
 
 #endif

@@ -163,6 +163,7 @@ enum wire_pages_result {
     WIRE_PAGES_NOT_RESTORED, /* the database is unusable until an operator loads a file */
     WIRE_PAGES_CONFLICT,     /* no attempt of this transaction has committed, or ever will */
     WIRE_PAGES_KEY_LOST,     /* a conflict, but an earlier attempt may have committed */
+    WIRE_PAGES_FENCED,       /* the token is not valid; an earlier attempt may have committed */
 
     /* The client determines these itself; they are never in a message. */
     WIRE_PAGES_NOT_SENT,     /* the request has not reached a node that could execute it */
