@@ -8,12 +8,14 @@ An instance stands for one host: it has its own port and home directory, and its
     has(key)      asks the server for the item, and may raise one of FAILURES if it is missing
     stored        the name of a database, and a query for the keys of all items"""
 import contextlib
+import json
 import os
 import pathlib
 import signal
 import socket
 import subprocess
 import sys
+import threading
 
 from . import packages
 from .client import NETWORK_ERRORS, Client
@@ -33,7 +35,8 @@ FAILURES = (Failed, *NETWORK_ERRORS)
 class Application:
     mount_options, user, headers, health = (), None, {}, "/"
 
-    def __init__(self, cluster, name, data):
+    def __init__(self, cluster, name, data, address="127.0.0.1"):
+        self.address = address  # only Gitea, Synapse and Ntfy can listen on another one
         self.home, self.data, self.port = pathlib.Path(cluster.root, name), pathlib.Path(data), free_ports(1)[0]
         self.home.mkdir()
         self.env, self.process = {**os.environ, "HOME": str(self.home), "USER": "root"}, None
@@ -64,7 +67,7 @@ class Application:
         return done.stdout
 
     def request(self, method, path, body=None):
-        with contextlib.closing(Client(self.port, 60)) as client:
+        with contextlib.closing(Client(self.port, 60, self.address)) as client:
             response = client.request(method, path, body, self.headers, self.user)
         if response.status >= 400:
             raise Failed(f"{method} {path}: {response}")
@@ -78,7 +81,7 @@ class Gitea(Application):
         self.gitea = packages.conda("gitea", ["gitea=1.25.5"]) + "/gitea", "--work-path", self.home, "--config", self.home / "app.ini"
         (self.home / "app.ini").write_text(f"""I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true
             [server]
-            HTTP_ADDR = 127.0.0.1
+            HTTP_ADDR = {self.address}
             HTTP_PORT = {self.port}
             DISABLE_SSH = true
             [database]
@@ -100,6 +103,47 @@ class Gitea(Application):
 
     def has(self, key):
         return f"<title>{key}" in self.request("GET", f"/{key}").text
+
+
+class Synapse(Application):
+    stored, health = ("homeserver", "SELECT json ->> '$.content.body' FROM event_json"), "/health"
+    room, mutex = None, threading.Lock()
+
+    def configure(self):
+        self.env["PYTHONPATH"] = packages.pip("application_synapse", ["matrix-synapse==1.163.2"], dependencies=True)
+        (self.home / "settings.yaml").write_text(json.dumps({
+            "server_name": "example.com", "report_stats": False, "trusted_key_servers": [], "media_store_path": f"{self.data}/media",
+            "signing_key": "ed25519 a " + "A" * 43, "macaroon_secret_key": PASSWORD, "rc_message": {"per_second": 1000, "burst_count": 1000},
+            "enable_registration": True, "enable_registration_without_verification": True,
+            "database": {"name": "sqlite3", "args": {"database": f"{self.data}/homeserver.db", "timeout": 30}},
+            "listeners": [{"port": self.port, "bind_addresses": [self.address], "type": "http", "resources": [{"names": ["client"]}]}]}))
+        return sys.executable, "-m", "synapse.app.homeserver", "-c", self.home / "settings.yaml"
+
+    def add(self, key):
+        with self.mutex:
+            if not self.room:
+                user = self.request("POST", "/_matrix/client/v3/register", {"password": PASSWORD, "auth": {"type": "m.login.dummy"}}).json()
+                self.headers, self.events = {"Authorization": f"Bearer {user['access_token']}"}, {}
+                self.room = "/_matrix/client/v3/rooms/" + self.request("POST", "/_matrix/client/v3/createRoom", {"name": "room"}).json()["room_id"]
+        self.events[key] = self.request("PUT", f"{self.room}/send/m.room.message/{key}", {"msgtype": "m.text", "body": key}).json()["event_id"]
+
+    def has(self, key):
+        """Only for the keys that this object has added."""
+        return self.request("GET", f"{self.room}/event/{self.events[key]}").json()["content"]["body"] == key
+
+
+class Ntfy(Application):
+    stored, health = ("ntfy", "SELECT message FROM messages"), "/v1/health"
+
+    def configure(self):
+        return (packages.conda("ntfy", ["ntfy=2.21.0"]) + "/ntfy", "serve", f"--listen-http={self.address}:{self.port}",
+                f"--cache-file={self.data}/ntfy.db", "--visitor-request-limit-burst=1000000", "--visitor-message-daily-limit=1000000")
+
+    def add(self, key):
+        self.request("POST", "/items", key)
+
+    def has(self, key):
+        return f'"message":"{key}"' in self.request("GET", "/items/json?poll=1").text
 
 
 class PocketBase(Application):

@@ -69,7 +69,7 @@ class Mount(Node):
         return f" {os.path.realpath(self.cluster.root)}/{self.name} " in pathlib.Path("/proc/self/mounts").read_text()
 
     def children(self):
-        """The process ids of the program, if there is one, and of the cache process."""
+        """The process ids of the program's keeper, if there is one, and of the cache process."""
         found = {}
         for path in pathlib.Path("/proc").glob("[0-9]*/stat"):
             with contextlib.suppress(OSError):

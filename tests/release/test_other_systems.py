@@ -28,7 +28,7 @@ def test_sources_compile(tmp_path, target):
     """With the system's own headers, and Debian's for the libraries. Nothing is linked."""
     include = libraries("amd64").files / "usr/include"
     commands = [c for c in json.loads((WORK / "amd64/build/compile_commands.json").read_text())
-                if "/source/src/" in c["file"] and "/mount/fuse/" not in c["file"]]  # CMake builds that only for Linux
+                if "/source/src/" in c["file"] and "/mount/fuse/" not in c["file"] and "/supervisor/" not in c["file"]]  # these are only for Linux
     assert len(commands) > 300
     failures = []
     for command in commands:

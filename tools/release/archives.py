@@ -147,7 +147,7 @@ def system_packages(release, arch, files):
     folder.mkdir()
     contents = [
         *({"src": f"tools/deploy/{unit}", "dst": f"/usr/lib/systemd/system/{unit}", "file_info": {"mode": 0o644}}
-          for unit in ("rqlited.service", "rqlite-mount@.service")),
+          for unit in ("rqlited.service", "rqlite-mount@.service", "rqlite-single@.service")),
         {"src": "tools/deploy/rqlited.env", "dst": "/etc/rqlited/rqlited.env", "type": "config|noreplace", "file_info": {"mode": 0o644}},
     ]
     for number, (path, entry) in enumerate(files.items()):

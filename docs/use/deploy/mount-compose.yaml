@@ -12,7 +12,7 @@ services:
         FROM debian:12-slim
         RUN apt-get update && apt-get install -y --no-install-recommends fuse3 sqlite3
         COPY --from=rqlited:1.1.0 /bin/rqlite /usr/bin/
-    entrypoint: ["rqlite", "mount", "--url", "http://rqlite:4001", "/data", "--"]
+    entrypoint: ["rqlite", "mount", "--url", "http://rqlite:4001", "--single", "app", "/data", "--"]
     command: ["sqlite3", "-cmd", ".timeout 5000", "/data/app.db", "CREATE TABLE IF NOT EXISTS pets(name)"]
     depends_on: [rqlite]
     restart: on-failure

@@ -1,4 +1,13 @@
-# Two pods of an application, with their databases on the cluster of kubernetes.yaml (../mount.md).
+# An application that runs in one of two pods, with its databases on the cluster of kubernetes.yaml (../single.md).
+apiVersion: v1
+kind: Service
+metadata:
+  name: app
+spec:
+  selector: {app: app} # only the active pod is ready
+  ports:
+    - {name: http, port: 80, targetPort: 8080} # the port of your program
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -6,6 +15,9 @@ metadata:
 spec:
   serviceName: app
   replicas: 2
+  # The defaults would wait for the standby to become ready. To update, delete the standby, and then the active pod.
+  podManagementPolicy: Parallel
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: app}
   template:
@@ -13,13 +25,20 @@ spec:
       labels: {app: app}
     spec:
       terminationGracePeriodSeconds: 60
+      topologySpreadConstraints:
+        - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: app}}}
       containers:
         - name: app
           image: app-with-mount # see mount-compose.yaml
           # The mount runs as root, and the program as the user 1000.
-          command: ["rqlite", "mount", "--allow-other", "--url", "http://rqlite-svc:4001", "/data", "--",
+          command: ["rqlite", "mount", "--allow-other", "--url", "http://rqlite-svc:4001",
+                    "--single", "app", "--health-addr", "0.0.0.0:4010", "/data", "--",
                     "setpriv", "--reuid=1000", "--regid=1000", "--clear-groups", "--no-new-privs"]
           args: ["sleep", "infinity"] # your program
+          readinessProbe:
+            httpGet: {path: /health, port: 4010}
+            periodSeconds: 1
+            failureThreshold: 2
           securityContext:
             privileged: true # for /dev/fuse
           volumeMounts:

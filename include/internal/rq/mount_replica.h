@@ -86,6 +86,13 @@ void mount_stop(struct mount *m);
  * any more, and no other call may be running. It does not begin a cache_store. */
 void mount_destroy(struct mount *m);
 
+/* Opens the replica in the background, and keeps it current for idle_ns from now. Errors are logged. */
+void mount_keep(struct mount *m, const char *database);
+/* required: each later mount_open of MAIN waits until the replica shows all writes that were
+ * acknowledged before this call, however long that takes. `false` ends that. */
+void mount_require_current(struct mount *m, bool required);
+void mount_metrics(struct mount *m, struct buf *out); /* appends them in the format of Prometheus */
+
 /* ---- files ----------------------------------------------------------------------------------- */
 
 /* The caller must not cache sizes, or whether WAL and JOURNAL exist. It does not contact the

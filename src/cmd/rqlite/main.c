@@ -14,6 +14,7 @@
 #include <rq/mount_fuse.h>
 #include <rq/shell_text/statement.h>
 #include <rq/shell_text/width.h>
+#include <rq/supervisor.h>
 #include <rq/util/text.h>
 #include <rq_commit.h>
 #include <sqlite3.h>
@@ -204,7 +205,13 @@ int mount_fs_main(int argc, char **argv)
     (void)argc;
     (void)argv;
     (void)fputs("rqlite mount: this command is only supported on Linux\n", stderr);
-    return 125;
+    return SUPERVISOR_FAILED;
+}
+
+int supervisor_main(const struct supervisor_config *config)
+{
+    (void)fprintf(stderr, "rqlite %s: --single is only supported on Linux\n", config->command);
+    return SUPERVISOR_FAILED;
 }
 #endif
 

@@ -280,12 +280,11 @@ int fs_cache_fork(struct fs *fs, struct err_text *why)
         return 0;
     }
     (void)close(pair[0]);
+    supervisor_forked(fs->supervisor);
     (void)prctl(PR_SET_NAME, "rqlite-cache");
     (void)signal(SIGBUS, SIG_DFL); /* a store after the mount has ended is no bug */
     process_run(fs, pair[1]);
-    if (fs->program_pid > 0) /* PR_SET_PDEATHSIG is lost if the program changes its user */
-        (void)kill(fs->program_pid, SIGKILL);
-    _exit(FS_FAILED);
+    _exit(SUPERVISOR_FAILED);
 }
 
 int fs_cache_attach(struct fs *fs, struct err_text *why)

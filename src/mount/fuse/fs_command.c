@@ -1,30 +1,17 @@
-/* fs_command.c — starts and ends the mount, and supervises the program.
+/* fs_command.c — starts and ends the mount.
  *
- * The program and the cache process are forked first, and wait until the mount answers. So neither
- * ever has /dev/fuse or the lock of the replicas. */
+ * The parent of the program and the cache process are forked first, and wait until the mount answers.
+ * So neither ever has /dev/fuse or the lock of the replicas. */
 #include "fs_int.h"
 
+#include <dirent.h>
 #include <rq/env_uv.h>
 #include <rq/mount_fuse.h>
-#include <rq/platform.h>
 #include <sys/file.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
 
 #define HIDDEN_INODE ((ino_t)1 << 62)
-
-static sigset_t signals_handled(void)
-{
-    static const int numbers[] = {SIGCHLD, SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2};
-    sigset_t set;
-
-    sigemptyset(&set);
-    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
-        sigaddset(&set, numbers[i]);
-    return set;
-}
 
 /* ---- directories ----------------------------------------------------------------------------- */
 
@@ -144,48 +131,22 @@ static int paths_detach(struct fs *fs, int state_fd, struct err_text *why)
 
 /* ---- the program ----------------------------------------------------------------------------- */
 
-/* The child executes the program when supervise() sends it a byte. */
-static int program_fork(struct fs *fs, struct err_text *why)
+static int program_prepare(void *ctx, uint64_t token, struct err_text *why)
 {
-    char **program = fs->options.program, directory[PATH_MAX], byte;
-    int pair[2];
+    const struct fs *fs = ctx;
+    char directory[PATH_MAX];
+    /* A listing makes the mount find the databases that the former holder has created or dropped. */
+    DIR *top = token ? opendir(fs->path) : NULL;
 
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) || (fs->program_pid = fork()) < 0)
-        return fs_system_error(why, "cannot start the program");
-    fs->program_socket = pair[0];
-    if (fs->program_pid != 0) {
-        (void)close(pair[1]);
-        return 0;
+    if (top) {
+        (void)readdir(top);
+        (void)closedir(top);
     }
-    (void)close(pair[0]);
-    (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (read(pair[1], &byte, 1) != 1)
-        _exit(FS_FAILED);
     /* Without a new chdir, relative paths would lead to the covered directory. */
-    const bool must_reenter =
-        getcwd(directory, sizeof(directory)) && path_within_mount(fs, directory);
-    if (!must_reenter || chdir(directory) == 0)
-        execvp(*program, program);
-    (void)fprintf(stderr, "rqlite mount: %s: %s\n", *program, strerror(errno));
-    _exit(FS_NOT_STARTED);
-}
-
-/* Returns the exit status if the mount has to end; else -1. As process 1 it also reaps orphans. */
-static int children_check(struct fs *fs)
-{
-    for (;;) {
-        siginfo_t child = {0};
-        /* WNOWAIT: the program and the cache process keep their ids until stop(). */
-        if (waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) || child.si_pid == 0)
-            return -1;
-        if (child.si_pid == fs->program_pid)
-            return child.si_status + (child.si_code == CLD_EXITED ? 0 : 128);
-        if (child.si_pid == fs->cache_pid) {
-            env_error(fs->env, "mount", "the cache process has ended, so the mount ends too");
-            return FS_FAILED;
-        }
-        (void)waitpid(child.si_pid, NULL, 0);
-    }
+    if (getcwd(directory, sizeof(directory)) && path_within_mount(fs, directory) &&
+        chdir(directory))
+        return fs_system_error(why, directory);
+    return 0;
 }
 
 static bool has_open_files(struct fs *fs)
@@ -199,59 +160,59 @@ static bool has_open_files(struct fs *fs)
     return found;
 }
 
-/* Lets the program begin, and forwards signals to it until the mount has to end. Returns the exit
- * status. */
-static int supervise(struct fs *fs)
+/* Returns the exit status if the mount has to end; else -1. */
+static int end_check(void *ctx)
 {
-    const sigset_t handled = signals_handled();
-    int status;
+    struct fs *fs = ctx;
+    siginfo_t child = {0};
 
-    env_log(fs->env, "mount", "%s is mounted", fs->path);
-    platform_notify_service_manager("READY=1");
-    if (fs->program_pid)
-        (void)send(fs->program_socket, "", 1, MSG_NOSIGNAL);
-    while ((status = children_check(fs)) < 0) {
-        siginfo_t info;
-        if (fs->ended || (!has_open_files(fs) && fs_session_is_unmounted(fs))) {
-            env_warn(fs->env, "mount", "another process has ended the mount");
-            return fs->program_pid ? FS_FAILED : 0;
-        }
-        const int number = sigtimedwait(&handled, &info, &(struct timespec){.tv_sec = 1});
-        if (number < 0 || number == SIGCHLD)
-            continue;
-        if (!fs->program_pid && number != SIGUSR1 && number != SIGUSR2)
-            return 0;
-        /* A terminal sends the signals of its keys to the program too. */
-        if (fs->program_pid && (info.si_code != SI_KERNEL || number == SIGHUP))
-            (void)kill(fs->program_pid, number);
+    /* WNOWAIT: the cache process keeps its id until stop(). */
+    if (waitid(P_PID, (id_t)fs->cache_pid, &child, WEXITED | WNOHANG | WNOWAIT) || child.si_pid) {
+        env_error(fs->env, "mount", "the cache process has ended, so the mount ends too");
+        return SUPERVISOR_FAILED;
     }
-    return status;
+    if (fs->ended || (!has_open_files(fs) && fs_session_is_unmounted(fs))) {
+        env_warn(fs->env, "mount", "another process has ended the mount");
+        return *fs->options.program ? SUPERVISOR_FAILED : 0;
+    }
+    return -1;
+}
+
+static void metrics_put(void *ctx, struct buf *out)
+{
+    mount_metrics(((struct fs *)ctx)->mount, out);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
 
 static int processes_start(struct fs *fs, struct err_text *why)
 {
-    const sigset_t handled = signals_handled();
+    const struct supervisor_config config = {.command = "mount",
+                                             .program = fs->options.program,
+                                             .options = fs->options.supervisor,
+                                             .remote = &fs->options.remote,
+                                             .ctx = fs,
+                                             .prepare = program_prepare,
+                                             .set_active = fs_standby_set_active,
+                                             .check = end_check,
+                                             .metrics = metrics_put};
     struct rlimit files;
 
-    (void)signal(SIGCHLD, SIG_DFL);
-    int rc = *fs->options.program ? program_fork(fs, why) : 0;
+    int rc = supervisor_create(&config, &fs->supervisor, why);
     if (getrlimit(RLIMIT_NOFILE, &files) == 0)
         (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){files.rlim_max, files.rlim_max});
     (void)setenv("no_proxy", "*", 1); /* for libcurl, because client_http uses none either */
-    pthread_sigmask(SIG_BLOCK, &handled, NULL);
+    supervisor_signals_block(true);
     rc = rc ? rc : fs_cache_fork(fs, why);
     rc = rc ? rc
             : env_uv_create(&(struct env_uv_config){.log.level = ENV_LOG_INFO, .read_threads = 1},
                             &fs->env, why);
-    pthread_sigmask(SIG_UNBLOCK, &handled, NULL); /* until there is a mount to remove */
+    supervisor_signals_block(false); /* until there is a mount to remove */
     return rc;
 }
 
 static int start(struct fs *fs, struct err_text *why)
 {
-    const sigset_t handled = signals_handled();
     struct fuse_lowlevel_ops ops = {0};
     int state_fd = -1, rc = fs_session_load(why);
 
@@ -261,25 +222,28 @@ static int start(struct fs *fs, struct err_text *why)
     rc = rc ? rc : fs_identity_load(fs, state_fd, why);
     rc = rc ? rc : fs_databases_prepare(fs, why);
     rc = rc ? rc : paths_detach(fs, state_fd, why);
+    rc = rc ? rc : supervisor_start(fs->supervisor, fs->env, fs->cache_pid, why);
     if (rc)
         return rc;
-    pthread_sigmask(SIG_BLOCK, &handled, NULL);
+    supervisor_signals_block(true);
     (void)umask(0); /* the kernel applies that of the caller */
     fs_names_register(&ops);
     fs_files_register(&ops);
     fs_locks_register(&ops);
+    fs_list_register(&ops);
     rc = fs_host_create(fs, ".", why);
     rc = rc ? rc : fs_session_start(fs, &ops, why);
-    return rc ? rc : fs_cache_attach(fs, why);
+    rc = rc ? rc : fs_cache_attach(fs, why);
+    return rc ? rc : fs_standby_start(fs, why);
 }
 
 static void stop(struct fs *fs)
 {
-    if (fs->program_pid > 0)
-        (void)kill(fs->program_pid, SIGKILL);
+    supervisor_stop(fs->supervisor);
     fs->stopping = true;
     if (fs->mount)
         mount_stop(fs->mount);
+    fs_standby_join(fs);
     /* A pending COMMIT gets its result. */
     for (int64_t ms = fs->options.timeout_ns / (int64_t)ENV_MS_NS; fs->changes > 0 && ms > 0; ms--)
         fs_sleep(1);
@@ -287,8 +251,7 @@ static void stop(struct fs *fs)
     if (fs->cache_pid > 0 && kill(fs->cache_pid, SIGKILL) == 0)
         (void)waitpid(fs->cache_pid, NULL, 0);
     fs_session_stop(fs);
-    if (fs->program_pid > 0)
-        (void)waitpid(fs->program_pid, NULL, 0);
+    supervisor_destroy(fs->supervisor);
     fs_host_destroy(fs);
     while (!list_empty(&fs->handles)) {
         struct fs_handle *h = LIST_ENTRY(fs->handles.next, struct fs_handle, link);
@@ -314,8 +277,10 @@ int mount_fs_main(int argc, char **argv)
     int rc = fs_options_parse(&fs.options, argc, argv, &why);
     if (argc == 0 || fs.options.help) {
         (void)fputs(fs_usage, argc ? stdout : stderr);
-        return argc ? 0 : FS_FAILED;
+        return argc ? 0 : SUPERVISOR_FAILED;
     }
+    if (rc == 0 && fs.options.lists)
+        return fs_list_main(fs.options.directory);
     fs.root = fs.hidden = (struct fs_node){.pinned = -1, .embedded = true};
     fs.hidden_facts = (struct stat){.st_ino = HIDDEN_INODE,
                                     .st_mode = S_IFDIR | S_IXUSR,
@@ -328,7 +293,9 @@ int mount_fs_main(int argc, char **argv)
     rc = rc ? rc : start(&fs, &why);
     if (rc)
         (void)fprintf(stderr, "rqlite mount: %s\n", why.text);
-    const int status = rc ? FS_FAILED : supervise(&fs);
+    else
+        env_log(fs.env, "mount", "%s is mounted", fs.path);
+    const int status = rc ? SUPERVISOR_FAILED : supervisor_run(fs.supervisor);
     stop(&fs);
     return status;
 }

@@ -22,6 +22,7 @@
 
 #include <rq/client_http.h>
 #include <rq/mount_replica.h>
+#include <rq/supervisor.h>
 #include <rq/util/assert.h>
 #include <rq/util/list.h>
 #include <rq/util/mem.h>
@@ -42,8 +43,6 @@
 #define FS_HIDDEN ".rqlite"
 
 enum {
-    FS_FAILED = 125, /* exit statuses, as of env(1) */
-    FS_NOT_STARTED = 127,
     FS_RULES_MAX = 64,
     FS_NAME_BYTES = WIRE_DATABASE_MAX + 1,
     FS_URLS_BYTES = 16 * 1024,
@@ -56,6 +55,8 @@ enum {
 
 struct fs_options { /* texts are borrowed from argv or the environment; NULL: not given */
     struct client_http_options remote;
+    struct supervisor_options supervisor;
+    bool lists;
     const char *directory, *state, *suffix;
     struct fs_mapping {
         struct slice path; /* relative to the directory */
@@ -173,8 +174,14 @@ struct fs {
     atomic_bool stopping, ended;
     atomic_uint url_index;           /* of the node that has answered last */
     _Atomic uint64_t unreachable_ns; /* no lookup asks the cluster before this time */
-    pid_t cache_pid, program_pid;    /* 0: none */
-    int cache_socket, program_socket;
+    pid_t cache_pid;                 /* 0: none */
+    int cache_socket;
+    struct supervisor *supervisor;
+    struct fs_standby {
+        pthread_t thread;
+        bool has_thread;
+        atomic_bool is_active; /* this host runs the program */
+    } standby;
 };
 
 /* ---- fs_options.c ---------------------------------------------------------------------------- */
@@ -317,6 +324,18 @@ int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t 
 int fs_cache_drop(struct fs_database *d) MUST_USE;
 void fs_cache_close(struct fs_database *d);
 
+/* ---- fs_standby.c: only the main thread ------------------------------------------------------ */
+
+int fs_standby_start(struct fs *fs,
+                     struct err_text *why) MUST_USE; /* does nothing without --single */
+void fs_standby_set_active(void *ctx, bool active);  /* for the supervisor; ctx: the struct fs */
+void fs_standby_join(struct fs *fs);
+
+/* ---- fs_list.c ------------------------------------------------------------------------------- */
+
+void fs_list_register(struct fuse_lowlevel_ops *ops);
+int fs_list_main(const char *directory); /* all of --list; returns the exit status */
+
 /* ---- fs_host.c ------------------------------------------------------------------------------- */
 
 /* Creates fs->mount. directory: of the replicas, borrowed until fs_host_destroy. */
@@ -332,7 +351,7 @@ void fs_host_destroy(struct fs *fs);
     X(session_process_buf) X(opt_free_args) X(req_userdata) X(session_fd) X(req_ctx) \
     X(req_getgroups) X(req_interrupted) X(add_direntry) X(reply_err) X(reply_none) \
     X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open) X(reply_write) \
-    X(reply_buf) X(reply_statfs) X(reply_lock)
+    X(reply_buf) X(reply_statfs) X(reply_lock) X(reply_ioctl)
 /* clang-format on */
 extern struct fs_libfuse {
 #define FS_FIELD(name) __typeof__(fuse_##name) *name;

@@ -6,11 +6,17 @@
 #include <rq/http.h>
 
 const char fs_usage[] =
-    "Usage: rqlite mount [OPTIONS] --url URL[,URL...] DIR [-- PROGRAM [ARGUMENTS]]\n\n"
+    "Usage: rqlite mount [OPTIONS] --url URL[,URL...] DIR [-- PROGRAM [ARGUMENTS]]\n"
+    "       rqlite mount --list DIR\n\n"
     "Shows each database of a cluster as the file DIR/NAME.db, which any SQLite can use.\n"
     "Other files in DIR stay local. With PROGRAM, the mount lasts as long as that runs.\n\n"
     "  rqlite mount --url http://node1:4001,http://node2:4001 /data -- gitea web\n\n"
     "  --url URLS               the nodes are tried in this order\n"
+    "  --single NAME            run PROGRAM on only one of the hosts that give this name; the\n"
+    "                           others wait, and take over\n"
+    "  --single-timeout DURATION  kill PROGRAM after so long without the cluster (default 10s)\n"
+    "  --health-addr HOST:PORT  serve /health and /metrics\n"
+    "  --list                   print which files of a mounted DIR are replicated, and exit\n"
     "  --user NAME:PASSWORD     or set RQLITE_USER\n"
     "  --ca-cert FILE           the authority of an https:// URL (default: those of the system)\n"
     "  --cluster ID             move to this cluster, as after a restore (default: the cluster of\n"
@@ -34,6 +40,10 @@ struct parsed {
 #define FLAG(name, kind, field) {name, kind, offsetof(struct parsed, field)}
 static const struct cli_flag table[] = {
     FLAG("url", CLI_TEXT, o.remote.url),
+    FLAG("single", CLI_TEXT, o.supervisor.single),
+    FLAG("single-timeout", CLI_TEXT, o.supervisor.single_timeout),
+    FLAG("health-addr", CLI_TEXT, o.supervisor.health_addr),
+    FLAG("list", CLI_BOOL, o.lists),
     FLAG("user", CLI_TEXT, o.remote.user),
     FLAG("ca-cert", CLI_TEXT, o.remote.ca_cert),
     FLAG("timeout", CLI_TEXT, o.remote.timeout),
@@ -84,6 +94,10 @@ static int options_check(struct fs_options *o, struct err_text *why)
 {
     struct client_http *link = NULL;
 
+    if (o->lists && (!o->directory || o->remote.url || *o->program))
+        return err_set(why, ERR_INVALID, "--list needs only a directory that is mounted already");
+    if (o->lists)
+        return 0;
     if (!o->remote.url || !text_or(o->directory, NULL))
         return err_set(why, ERR_INVALID, "name the cluster with --url, and a directory; see -h");
     if (strstr(o->remote.url, "/databases/") || strlen(o->remote.url) > FS_URLS_BYTES / 2)

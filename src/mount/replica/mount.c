@@ -1,7 +1,7 @@
 /* mount.c — the replicas of a mount, and their open files. */
 #include "mount_int.h"
 
-enum { REPLICAS_MAX = 1024, POLL_MS = 100 };
+enum { REPLICAS_MAX = 1024, POLL_MS = 100, SYNC_MS = 1000 };
 
 struct mount *mount_create(const struct mount_config *config)
 {
@@ -84,6 +84,25 @@ void mount_forget(struct mount *m, const char *database)
         r->refusal = ERR_NO_DATABASE;
         r->phase = REPLICA_CLOSING;
     }
+    mount_leave(m);
+}
+
+void mount_keep(struct mount *m, const char *database)
+{
+    mount_enter(m);
+    struct replica *r = replica_find(m, database);
+
+    if (!r && !m->stopping && list_length(&m->replicas) < REPLICAS_MAX)
+        r = replica_create(m, database);
+    if (r)
+        r->used_ns = mount_now_ns(m);
+    mount_leave(m);
+}
+
+void mount_require_current(struct mount *m, bool required)
+{
+    mount_enter(m);
+    m->required_ns = required ? mount_now_ns(m) : 0;
     mount_leave(m);
 }
 
@@ -177,6 +196,29 @@ static int open_attempt(struct mount *m, const char *name, struct mount_file *f)
     return r->refusal ? r->refusal : ERR_CANCELED;
 }
 
+/* Waits for required_ns. The thread of the replica would confirm that only after its next WAIT, so this
+ * sends a SYNC of its own. */
+static int current_await(struct replica *r, bool (*continues)(void *argument), void *argument)
+{
+    const struct mount *m = r->mount;
+    struct replica_link link = {0};
+    int rc = link_open(r, &link);
+
+    while (rc == 0 && r->fresh_ns < m->required_ns) {
+        const uint64_t end_ns = mount_deadline_ns(m, SYNC_MS);
+        if (m->stopping || (continues && !continues(argument)))
+            rc = ERR_CANCELED;
+        else if (r->confirmed_ns < m->required_ns)
+            rc = replica_update(r, &link, WIRE_PAGES_SYNC, &end_ns);
+        if (rc == ERR_BUSY || rc == ERR_UNREACHABLE)
+            rc = 0;
+        if (rc == 0 && r->fresh_ns < m->required_ns)
+            (void)mount_wait(m, r, mount_deadline_ns(m, POLL_MS));
+    }
+    link_close(r, &link);
+    return rc;
+}
+
 int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsigned flags,
                bool (*continues)(void *argument), void *argument, struct mount_file **out)
 {
@@ -189,6 +231,8 @@ int mount_open(struct mount *m, const char *database, enum mount_kind kind, unsi
     mount_enter(m);
     while ((rc = open_attempt(m, database, f)) == ERR_BUSY && (!continues || continues(argument)))
         (void)mount_wait(m, m, mount_deadline_ns(m, POLL_MS));
+    if (rc == 0 && kind == MOUNT_MAIN && !f->for_cache && f->replica->fresh_ns < m->required_ns)
+        rc = current_await(f->replica, continues, argument);
     if (rc == 0) {
         f->keeps_cache = kind == MOUNT_SHM || (kind == MOUNT_MAIN && f->replica->cache.is_known);
         if (kind == MOUNT_WAL)

@@ -198,6 +198,10 @@ struct mount_file {
 struct mount {
     struct mount_config config;
     struct list replicas, files;
+    uint64_t required_ns; /* mount_open waits until fresh_ns has reached this */
+    struct {
+        uint64_t count, failures, total_ns;
+    } commits;     /* for mount_metrics */
     bool stopping; /* since mount_stop: opens and new locks fail */
     bool ending;   /* since mount_destroy: all replicas close */
 };

@@ -216,6 +216,18 @@ static int commit_send(struct commit *c, uint32_t page_count)
     return 0;
 }
 
+static int commit_measure(struct commit *c, uint32_t page_count)
+{
+    struct mount *m = c->replica->mount;
+    const uint64_t began_ns = mount_now_ns(m);
+    const int rc = commit_send(c, page_count);
+
+    m->commits.count++;
+    m->commits.failures += rc != 0;
+    m->commits.total_ns += mount_now_ns(m) - began_ns;
+    return rc;
+}
+
 /* New pages that SQLite has not written are sent too, so that the replica equals the cluster. */
 int writer_commit(struct replica *r, uint32_t page_count)
 {
@@ -237,7 +249,7 @@ int writer_commit(struct replica *r, uint32_t page_count)
     int rc = pages_reserve(r, page_count);
     rc = rc ? rc : numbers_complete(&c.numbers, r->version.page_count, page_count);
     rc = rc ? rc : transaction_verify(r, &c.numbers);
-    rc = rc ? rc : commit_send(&c, page_count);
+    rc = rc ? rc : commit_measure(&c, page_count);
     buf_fini(&c.numbers);
     if (rc)
         writer_release(r);

@@ -18,7 +18,7 @@ import sys
 
 import pytest
 
-from harness import ROOT, program, until, wait_leader
+from harness import ROOT, free_ports, program, until, wait_leader
 from harness.certificates import Certificates
 from harness.mount import Mount, SqlError
 
@@ -375,7 +375,7 @@ def test_without_root(cluster, node):
         pytest.skip("other users cannot use fusermount3")
     shutil.copy(program("rqlite"), cluster.root)
     command = f"ASAN_OPTIONS=detect_leaks=0 ./rqlite mount --url http://127.0.0.1:{node.http} data --"
-    done = sh(f"""mkdir data; {command} sh -c 'kill -9 $PPID' || grep -c $PWD/data /proc/mounts
+    done = sh(f"""mkdir data; {command} sh -c 'kill -9 $(cut -d" " -f4 /proc/$PPID/stat); sleep 60' || grep -c $PWD/data /proc/mounts
                   {command} {sys.executable} -c "import sqlite3; sqlite3.connect('data/app.db', 60).execute('{TABLE}')"
                   grep -c $PWD/data /proc/mounts""", cluster.root, private)
     assert done.stdout.split() == ["1", "0"], done.stderr
@@ -406,6 +406,7 @@ def test_program(cluster, node):
 def test_commands_of_the_container_examples(cluster, node):
     def commands(name):
         text = re.sub(r"http://[\w:-]+", mount.urls, pathlib.Path(ROOT, "docs/use/deploy", name).read_text()).replace("/data", mount.folder)
+        text = text.replace("0.0.0.0:4010", f"127.0.0.1:{free_ports(1)[0]}")
         return [json.loads(words) for words in re.findall(r'(?:entrypoint|command): (\[".*?\])', text, re.S)]
 
     mount = Mount(cluster, [node])

@@ -90,10 +90,11 @@ def test_documents_name_the_version():
 
 def test_tools_accept_the_files_of_the_mount(cluster):
     assert output_of("kubectl", "label", "--local", "-f", f"{ROOT}/docs/use/deploy/mount-kubernetes.yaml", "a=b", "-o", "jsonpath={.kind}",
-                     env=dict(os.environ, HOME=cluster.root, KUBECONFIG=os.devnull)) == "StatefulSet"
-    unit = pathlib.Path(cluster.root, "rqlite-mount@app.service")
-    unit.write_text(pathlib.Path(ROOT, "tools/deploy/rqlite-mount@.service").read_text().replace("/usr/bin/rqlite", program("rqlite")))
-    assert "rqlite" not in output_of("systemd-analyze", "verify", "--man=false", unit)
+                     env=dict(os.environ, HOME=cluster.root, KUBECONFIG=os.devnull)) == "ServiceStatefulSet"
+    for name in ("rqlite-mount", "rqlite-single"):
+        unit = pathlib.Path(cluster.root, f"{name}@app.service")
+        unit.write_text(pathlib.Path(ROOT, f"tools/deploy/{name}@.service").read_text().replace("/usr/bin/rqlite", program("rqlite")))
+        assert "rqlite" not in output_of("systemd-analyze", "verify", "--man=false", unit)
     options = set(re.findall(r"^  (--[a-z-]+)", output_of(program("rqlite"), "mount", "-h"), re.M))
     complete = '. tools/completion/rqlite && COMP_WORDS=(rqlite mount -) COMP_CWORD=2 && _rqlite && echo "${COMPREPLY[@]}"'
     assert set(output_of("bash", "-c", complete, cwd=ROOT).split()) == options

@@ -8,6 +8,7 @@
 
 #include <rq/client_http.h>
 #include <rq/json/value.h>
+#include <rq/supervisor.h>
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>
@@ -23,7 +24,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { FAILED = 125, NOT_STARTED = 127 }; /* as env(1) and timeout(1) */
 enum { VALUES_MAX = 16, TARGET_MAX = 128, TEXT_MAX = 64 * 1024, COMMAND_MAX = 5 * PATH_MAX + 16 };
 
 static const char usage[] =
@@ -40,6 +40,10 @@ static const char usage[] =
     "  --local GLOB         SQLite files below DIR that stay local; can be repeated\n"
     "  --import             first load each existing file into its empty database, and rename it\n"
     "                       to FILE.imported; PROGRAM may be omitted\n"
+    "  --single NAME        run PROGRAM on only one of the hosts that give this name; the others\n"
+    "                       wait, and take over\n"
+    "  --single-timeout DURATION  kill PROGRAM after so long without the cluster (default 10s)\n"
+    "  --health-addr HOST:PORT    with --single: serve /health and /metrics\n"
     "  --user NAME:PASSWORD or set RQLITE_USER\n"
     "  --ca-cert FILE       the authority of an https:// URL (default: those of the system)\n"
     "  --cluster ID         use only nodes of this cluster (default: the first that answers)\n"
@@ -53,9 +57,18 @@ struct values { /* of an option that can be repeated */
     size_t count;
 };
 
+struct directory {
+    char path[PATH_MAX + 1]; /* without links; it ends with a slash */
+    const char *urls;
+};
+
 struct launch {
-    struct values files, directories; /* PATH=URLS */
+    struct values files, directories;    /* PATH=URLS */
+    struct directory mapped[VALUES_MAX]; /* one for each of `directories` */
     struct values locals;
+    struct supervisor_options supervisor;
+    struct client_http_options lease; /* with --single: the nodes of the first --db or --dir */
+    uint64_t cluster;                 /* their id */
     const char *suffix;
     bool imports;
     char **program;
@@ -89,14 +102,29 @@ static int option_refuse(struct launch *l, struct slice name)
                    (int)name.len, (const char *)name.data);
 }
 
+/* Returns the field for an option of the supervisor; NULL: it is another option. */
+static const char **supervisor_option(struct launch *l, struct slice name)
+{
+    if (slice_equal_str(name, "--single"))
+        return &l->supervisor.single;
+    if (slice_equal_str(name, "--single-timeout"))
+        return &l->supervisor.single_timeout;
+    return slice_equal_str(name, "--health-addr") ? &l->supervisor.health_addr : NULL;
+}
+
 static int option_set(struct launch *l, struct slice name, char *value)
 {
     static const char *const variables[][2] = {
         {"--user", "RQLITE_USER"},           {"--ca-cert", "RQLITE_CA_CERT"},
         {"--cluster", "RQLITE_CLUSTER"},     {"--cache-mb", "RQLITE_CACHE_MB"},
         {"--staleness", "RQLITE_STALENESS"}, {"--timeout", "RQLITE_TIMEOUT"}};
+    const char **field = supervisor_option(l, name);
     char path[PATH_MAX];
 
+    if (field) {
+        *field = value;
+        return 0;
+    }
     if (slice_equal_str(name, "--ca-cert")) {
         if (!realpath(value, path))
             return system_error(l, "--ca-cert");
@@ -142,6 +170,9 @@ static int options_read(struct launch *l, char **argv)
     l->program = argv;
     if (rc == 0 && l->directories.count == 0 && (l->suffix || l->locals.count > 0))
         return err_set(&l->why, ERR_INVALID, "--suffix and --local need --dir");
+    if (rc == 0 && !l->supervisor.single &&
+        (l->supervisor.single_timeout || l->supervisor.health_addr))
+        return err_set(&l->why, ERR_INVALID, "--single-timeout and --health-addr need --single");
     l->suffix = l->suffix ? l->suffix : ".db";
     if (rc == 0 && (l->files.count + l->directories.count == 0 || (!*argv && !l->imports)))
         return err_set(&l->why, ERR_INVALID,
@@ -233,6 +264,15 @@ static int path_resolve(struct launch *l, char *file, char path[PATH_MAX])
     return 0;
 }
 
+/* Call it when the link has had a response. A fencing token is valid only in the cluster of its lease. */
+static int lease_cluster_check(struct launch *l, const struct client_http *link)
+{
+    if (l->supervisor.single && l->cluster && l->cluster != client_http_cluster(link))
+        return err_set(&l->why, ERR_INVALID, "with --single, all databases must be on one cluster");
+    l->cluster = client_http_cluster(link);
+    return 0;
+}
+
 /* Checks that the database can be read. creates: a missing database is created. *empty: with
  * --import, the database has no table. */
 static int cluster_check(struct launch *l, struct client_http *link, bool creates, bool *empty)
@@ -307,7 +347,7 @@ static int file_import(struct launch *l, const char *path, const char *url)
         (void)setenv("RQLITE_HOST", host, 1);
         execl(l->self, "rqlite", "-e", "PRAGMA " WIRE_SETTINGS_PRAGMA "='maintenance=off'", "-e",
               command, ca_cert ? "--ca-cert" : NULL, ca_cert, (char *)NULL);
-        _exit(NOT_STARTED);
+        _exit(SUPERVISOR_NOT_STARTED);
     }
     if (child < 0 || waitpid(child, &status, 0) < 0)
         return system_error(l, "fork");
@@ -328,6 +368,7 @@ static int database_prepare(struct launch *l, const char *text, const char *path
 
     int rc = client_http_create(&(struct client_http_options){.url = urls}, &link, &l->why);
     rc = rc ? rc : cluster_check(l, link, creates, &empty);
+    rc = rc ? rc : lease_cluster_check(l, link);
     const char *reachable = urls; /* advances to the URL of the node that has responded */
     for (uint32_t i = rc ? 0 : client_http_node(link); i > 0; i--)
         reachable += strcspn(reachable, ",") + 1;
@@ -365,6 +406,7 @@ static int database_map(struct launch *l, char *text)
     char *urls = strstr(text, "=http"), path[PATH_MAX];
 
     *urls++ = '\0';
+    l->lease.url = text_or(l->lease.url, urls);
     int rc = path_resolve(l, text, path);
     rc = rc ? rc : database_prepare(l, text, path, urls, false);
     if (rc == 0) /* again, because a symbolic link may have had no target until now */
@@ -378,11 +420,6 @@ static int database_map(struct launch *l, char *text)
 
 /* ---- a directory ----------------------------------------------------------------------------- */
 
-struct directory {
-    char path[PATH_MAX + 1]; /* without links; it ends with a slash */
-    const char *urls;
-};
-
 /* Fills d from one --dir, and adds it to l->rules. text: DIR=URLS; it is split in place. */
 static int directory_map(struct launch *l, char *text, struct directory *d)
 {
@@ -390,6 +427,7 @@ static int directory_map(struct launch *l, char *text, struct directory *d)
 
     *equals = '\0';
     d->urls = equals + 1;
+    l->lease.url = text_or(l->lease.url, d->urls);
     if (!realpath(text, d->path))
         return system_error(l, text);
     if (strpbrk(d->path, "\t\n") || strstr(d->urls, "/databases/") ||
@@ -500,6 +538,7 @@ static int directory_fill(struct launch *l, const struct directory *d)
         rc = rc ? err_set(&l->why, rc, "%s: %s", client_http_url(link), client_pages_error(r))
                 : placeholders_create(l, d, client_pages_reply(r)->list, target);
     }
+    rc = rc ? rc : lease_cluster_check(l, link);
     client_http_destroy(link);
     return rc;
 }
@@ -519,7 +558,6 @@ static int lines_export(struct launch *l, const char *variable, struct buf *line
 
 static int prepare(struct launch *l, char **argv)
 {
-    struct directory directories[VALUES_MAX];
     int rc = options_read(l, argv);
 
     if (rc == 0 && readlink("/proc/self/exe", l->self, sizeof(l->self) - 1) <= 0)
@@ -528,19 +566,33 @@ static int prepare(struct launch *l, char **argv)
         rc = program_check(l, *l->program);
     const size_t count = l->directories.count;
     for (size_t i = 0; rc == 0 && i < count; i++)
-        rc = directory_map(l, l->directories.at[i], &directories[i]);
+        rc = directory_map(l, l->directories.at[i], &l->mapped[i]);
     for (size_t i = 0; rc == 0 && i < l->files.count; i++)
         rc = database_map(l, l->files.at[i]);
     rc = rc ? rc : lines_export(l, "RQLITE_DATABASES", &l->mapping);
     rc = rc ? rc : lines_export(l, "RQLITE_DIRECTORIES", &l->rules);
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        rc = directory_check(l, &directories[i]);
-        rc = rc ? rc : directory_fill(l, &directories[i]);
+        rc = directory_check(l, &l->mapped[i]);
+        rc = rc ? rc : directory_fill(l, &l->mapped[i]);
     }
     if (rc == 0 && client_http_clusters_export())
         rc = err_set(&l->why, ERR_NOMEM, "out of memory");
     if (rc == 0 && *l->program)
         rc = library_preload(l);
+    return rc;
+}
+
+/* Before each start with --single. The former holder may have created databases. */
+static int takeover_prepare(void *ctx, uint64_t token, struct err_text *why)
+{
+    struct launch *l = ctx;
+    char text[24];
+
+    (void)snprintf(text, sizeof(text), "%llx", (unsigned long long)token);
+    int rc = setenv(CLIENT_HTTP_TOKEN_VARIABLE, text, 1) ? system_error(l, "setenv") : 0;
+    for (size_t i = 0; rc == 0 && i < l->directories.count; i++)
+        rc = directory_fill(l, &l->mapped[i]);
+    *why = l->why;
     return rc;
 }
 
@@ -550,15 +602,22 @@ int launch_main(char **argv)
 
     if (!*argv || strcmp(*argv, "-h") == 0 || strcmp(*argv, "--help") == 0) {
         (void)fputs(usage, *argv ? stdout : stderr);
-        return *argv ? 0 : FAILED;
+        return *argv ? 0 : SUPERVISOR_FAILED;
     }
     buf_init(&l.mapping, TEXT_MAX);
     buf_init(&l.rules, TEXT_MAX);
-    int status = prepare(&l, argv) ? FAILED : 0;
+    int status = prepare(&l, argv) ? SUPERVISOR_FAILED : 0;
+    if (status == 0 && l.supervisor.single)
+        return supervisor_main(&(struct supervisor_config){.command = "run",
+                                                           .program = l.program,
+                                                           .options = l.supervisor,
+                                                           .remote = &l.lease,
+                                                           .ctx = &l,
+                                                           .prepare = takeover_prepare});
     if (status == 0 && *l.program) {
         execvp(*l.program, l.program);
         (void)system_error(&l, *l.program);
-        status = NOT_STARTED;
+        status = SUPERVISOR_NOT_STARTED;
     }
     if (status)
         (void)fprintf(stderr, "rqlite run: %s\n", l.why.text);
