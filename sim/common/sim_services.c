@@ -49,6 +49,7 @@ void sim_services_draw(struct sim_plan *p)
         x->start = (enum sim_start)prng_below(&r, SIM_START_COUNT);
     x->keeps_join = prng_chance_ppm(&r, 300000);
     x->auth = prng_chance_ppm(&r, 250000);
+    x->leases = prng_mix(p->world.seed, 0x6c656173U) % 5 == 0;
     x->otlp = prng_chance_ppm(&r, 50000);
     x->sink = (enum sim_sink)PICK(&r, SIM_SINK_WEBHOOK, SIM_SINK_WEBHOOK, SIM_SINK_WEBHOOK,
                                   SIM_SINK_STDOUT, SIM_SINK_STREAM_ONLY);

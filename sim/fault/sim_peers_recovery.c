@@ -156,8 +156,9 @@ static void chosen_draw(struct sim *s, struct sim_server *first, bool *chosen)
             (more == 1 && prng_chance_ppm(&r, 400000) && has_all_entries(s, &s->servers[i], first));
     for (uint32_t i = 0; i < s->plan.node_count; i++)
         chosen[i] = chosen[i] && !has_snapshot_beyond_log(s, &s->servers[i]);
-    /* A node that is behind may have databases that are ahead of its log, and then refuses the file. */
-    for (uint32_t i = 0; s->plan.tenant_count > 0 && i < s->plan.node_count; i++)
+    /* A node that is behind may have a catalog that is ahead of its log, and then refuses the file. */
+    const bool changes_catalog = s->plan.tenant_count > 0 || s->plan.services.leases;
+    for (uint32_t i = 0; changes_catalog && i < s->plan.node_count; i++)
         chosen[i] = chosen[i] && has_log_of(s, &s->servers[i], first);
 }
 

@@ -187,6 +187,8 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     }
     if (wire_catalog_changes_lease(&change)) {
         catalog_leases_apply(&c->leases, &change, index, cmd->wall_ns);
+        /* A start moves a catalog without any change back to its saved index. */
+        c->first_index = c->first_index ? c->first_index : index;
         return 0;
     }
     struct catalog_record *r = catalog_find(c, change.name);
