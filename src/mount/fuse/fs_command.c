@@ -139,7 +139,8 @@ static int program_prepare(void *ctx, uint64_t token, struct err_text *why)
     DIR *top = token ? opendir(fs->path) : NULL;
 
     if (top) {
-        (void)readdir(top);
+        while (readdir(top))
+            continue;
         (void)closedir(top);
     }
     /* Without a new chdir, relative paths would lead to the covered directory. */

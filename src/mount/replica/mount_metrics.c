@@ -9,7 +9,7 @@ static double age_of(const struct replica *r)
 
 static double bytes_of(const struct replica *r)
 {
-    return (double)r->version.page_count * PAGE;
+    return (double)r->version.page_count * (double)PAGE;
 }
 
 static void head_put(struct buf *out, const char *name, const char *type, const char *help)

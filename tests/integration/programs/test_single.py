@@ -134,6 +134,7 @@ def test_former_holder_is_fenced_and_becomes_a_standby(cluster, node, kind):
     a.terminate()
 
 
+@pytest.mark.slow
 def test_program_ends_without_renewals(cluster, node):
     """Even if its supervisor is stopped. The next start has a valid token."""
     a = Host(cluster, [node], "a", flags=["--single", "app", "--single-timeout", "2s"])
