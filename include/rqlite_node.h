@@ -57,7 +57,9 @@ enum {
     /* The node could not start, or has stopped, as after a disk error or a failed join. Close it; the
      * directory can then be opened again. */
     RQLITE_NODE_FAILED = 7,
-    RQLITE_NODE_NOMEM = 8 /* not enough memory or threads; an open node continues */
+    RQLITE_NODE_NOMEM = 8, /* not enough memory or threads; an open node continues */
+    /* Like TIMEOUT, but a handler of SIGINT or SIGTERM has run on the waiting thread. */
+    RQLITE_NODE_INTERRUPTED = 9
 };
 
 enum {
@@ -104,7 +106,7 @@ int rqlite_node_open(const char *directory, const char *const *options,
                      const struct rqlite_node_callbacks *callbacks, rqlite_node *node);
 
 /* Waits until the node is a member, has reached a leader, and has applied all that this leader had
- * committed when the call began. Errors: TIMEOUT. */
+ * committed when the call began. Errors: TIMEOUT, INTERRUPTED. */
 int rqlite_node_wait_ready(rqlite_node node, int timeout_ms);
 
 struct rqlite_node_status {
@@ -123,8 +125,22 @@ struct rqlite_node_status {
  * Errors: TIMEOUT if the node does not react for 30 s. */
 int rqlite_node_status(rqlite_node node, struct rqlite_node_status *status);
 
+struct rqlite_node_member {
+    int is_voter;
+    int is_leader;
+    int is_this_node;
+    char id[256];        /* for rqlite_node_transfer and rqlite_node_remove */
+    char raft_addr[256]; /* HOST:PORT */
+};
+/* Gets the members as this node knows them, ordered by ID, without asking others. It sets *count to
+ * their number, and fills at most `capacity` elements; with 0, members may be NULL.
+ * member_size: sizeof(struct rqlite_node_member). Errors: like rqlite_node_status. */
+int rqlite_node_members(rqlite_node node, struct rqlite_node_member *members, size_t member_size,
+                        size_t capacity, size_t *count);
+
 /* The next three work on any member, with the credentials of -join-as. They try again until the
- * timeout, as while there is no leader. Errors: TIMEOUT; CLUSTER, as for missing permissions. */
+ * timeout, as while there is no leader. Errors: TIMEOUT; INTERRUPTED; CLUSTER, as for missing
+ * permissions. */
 
 /* Makes the voter to_id the leader, unless it is already; with NULL, any but the present leader. On
  * success this node knows the new leader. CLUSTER: there is no such voter. */
@@ -146,7 +162,8 @@ int rqlite_node_close(rqlite_node node);
 
 /* These three never fail or return NULL, and also work in callbacks. */
 
-/* The text of this thread's last error, or "". Valid until its next call of the library. */
+/* The text of this thread's last error, or "". That includes the reason for which a connection has
+ * failed, as with SQLITE_CANTOPEN. Valid until the thread uses the library or a connection again. */
 const char *rqlite_node_error(void);
 const char *rqlite_node_code_text(int code); /* a static text */
 const char *rqlite_node_version(void);       /* static, such as "1.1.0" */

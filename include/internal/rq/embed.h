@@ -17,6 +17,7 @@ void embed_connection_end(uint64_t handle); /* no effect for a handle from befor
 /* Is higher in the child of fork(). An inherited connection must fail without using its `local`. */
 unsigned embed_forks(void);
 bool embed_in_callback(void);
+void embed_error_set(const char *text); /* for rqlite_node_error on this thread; copied */
 /* Logs a warning, unless the node is closed or this is a callback. */
 void embed_log(uint64_t handle, const char *text);
 

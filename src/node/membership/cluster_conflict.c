@@ -315,6 +315,17 @@ const char *cluster_conflict_of(const struct node *n, raft_id member)
 
 /* ---- removed --------------------------------------------------------------------------------- */
 
+/* Returns the member that has used this data directory under another ID; NULL: none. */
+static const struct wire_member *former_self(const struct node *n)
+{
+    const struct wire_conf *conf = node_conf(n);
+
+    for (uint32_t i = 0; conf && i < conf->count; i++)
+        if (conf->members[i].store_id == n->store_id && conf->members[i].id != n->id)
+            return &conf->members[i];
+    return NULL;
+}
+
 static void removed(struct node *n, const char *addr)
 {
     struct cluster_conflict *c = &n->membership.conflict;
@@ -323,11 +334,20 @@ static void removed(struct node *n, const char *addr)
     if (c->kind == NODE_CONFLICT_REMOVED || c->kind == NODE_CONFLICT_CLUSTER)
         return;
     c->kind = NODE_CONFLICT_REMOVED;
-    (void)err_set(&c->text, ERR_NOT_FOUND,
-                  "this node (ID %.100s) was removed from its cluster: it gets no new data. To add "
-                  "it again, start it "
-                  "with -join %.100s; otherwise stop it",
-                  n->name, addr);
+    const struct wire_member *former = former_self(n);
+    if (former)
+        (void)err_set(
+            &c->text, ERR_NOT_FOUND,
+            "this node has the ID %.100s, but its data directory is that of another member; "
+            "without -node-id, the ID is the Raft address. Start it with -node-id %.100s",
+            n->name, former->name);
+    else
+        (void)err_set(
+            &c->text, ERR_NOT_FOUND,
+            "this node (ID %.100s) was removed from its cluster: it gets no new data. To add "
+            "it again, start it "
+            "with -join %.100s; otherwise stop it",
+            n->name, addr);
     log_once(n, c->text.text);
 }
 

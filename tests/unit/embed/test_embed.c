@@ -37,7 +37,7 @@ static void test_wrong_arguments_and_closed_handles_are_misuse(void **state)
     EXPECT(rqlite_node_close(node), MISUSE, "not open");
     SUCCEEDS(rqlite_node_close(next));
     assert_string_equal(rqlite_node_code_text(-1), "unknown code");
-    assert_string_equal(rqlite_node_code_text(RQLITE_NODE_NOMEM + 1), "unknown code");
+    assert_string_equal(rqlite_node_code_text(RQLITE_NODE_INTERRUPTED + 1), "unknown code");
 }
 
 static void test_a_wrong_option_gets_its_text_and_creates_nothing(void **state)

@@ -28,6 +28,21 @@ static void test_leadership_moves_and_members_leave(void **state)
     assert_string_equal(text("%s %s", s.id, s.leader_id), "n3 n1");
     EVENTUALLY(seen.leader == 1 && !seen.leads);
 
+    struct rqlite_node_member members[5] = {0};
+    size_t count;
+    EXPECT(rqlite_node_members(c, members, 1, 5, &count), MISUSE, "member_size");
+    SUCCEEDS(rqlite_node_members(c, members, sizeof(*members), 1, &count));
+    assert_int_equal(count, 4);
+    assert_string_equal(members[1].id, "");
+    SUCCEEDS(rqlite_node_members(c, members, sizeof(*members), 5, &count));
+    for (int i = 0; i < 4; i++) {
+        assert_string_equal(members[i].id, text("n%d", i + 1));
+        assert_non_null(strstr(joining(i + 1), members[i].raft_addr));
+        assert_int_equal(members[i].is_leader, i == 0);
+        assert_int_equal(members[i].is_this_node, i == 2);
+        assert_int_equal(members[i].is_voter, i != 3);
+    }
+
     EXPECT(rqlite_node_transfer(c, "n9", WAIT_MS), CLUSTER, "no member \"n9\"");
     EXPECT(rqlite_node_remove(c, "n9", WAIT_MS), CLUSTER, "no member \"n9\"");
     EXPECT(rqlite_node_transfer(c, "n4", WAIT_MS), CLUSTER, "not a voter");

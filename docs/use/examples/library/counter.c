@@ -76,8 +76,9 @@ int main(int argc, char **argv)
     if (rqlite_node_register())
         die("cannot register the VFS");
     if (sqlite3_open_v2("file:default?vfs=rqlite-node", &db,
-                        SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI, NULL) ||
-        sqlite3_busy_timeout(db, 30000) || sqlite3_exec(db, SCHEMA, NULL, NULL, NULL))
+                        SQLITE_OPEN_READWRITE | SQLITE_OPEN_URI, NULL))
+        die(rqlite_node_error());
+    if (sqlite3_busy_timeout(db, 30000) || sqlite3_exec(db, SCHEMA, NULL, NULL, NULL))
         die(sqlite3_errmsg(db));
 
     const struct sockaddr_in address = {.sin_family = AF_INET,

@@ -1,5 +1,6 @@
 """A replicated service: POST /NAME raises a counter, and GET /NAME reads it (docs/use/library.md).
 usage: counter.py PORT DIRECTORY [flags of rqlited]"""
+import _sqlite3
 import contextlib
 import ctypes
 import http.server
@@ -10,21 +11,35 @@ import sys
 import threading
 
 LIBRARY = "librqlite-node.so.1"
+library = ctypes.CDLL(LIBRARY)
+library.rqlite_node_error.restype = ctypes.c_char_p
+
+
+def register():
+    """Adds the VFS to Python's SQLite. Some builds of Python, such as the default of pyenv, cannot load extensions."""
+    if hasattr(sqlite3.Connection, "enable_load_extension"):
+        with contextlib.closing(sqlite3.connect(":memory:")) as db:
+            db.enable_load_extension(True)
+            db.execute("SELECT load_extension(?, 'rqlite_node_sqlite_init')", [LIBRARY])
+        return
+    try:
+        sqlite = ctypes.CDLL(getattr(_sqlite3, "__file__", None))
+        sqlite.sqlite3_auto_extension(library.rqlite_node_sqlite_init)
+        sqlite3.connect(":memory:").close()
+        sqlite.sqlite3_cancel_auto_extension(library.rqlite_node_sqlite_init)
+    except (AttributeError, sqlite3.Error):
+        sys.exit("the SQLite of this Python accepts no extensions: use one that was built with --enable-loadable-sqlite-extensions")
 
 
 @contextlib.contextmanager
 def node(directory, flags):
     """Runs a node within a `with` block."""
-    library, handle = ctypes.CDLL(LIBRARY), ctypes.c_uint64()
-    library.rqlite_node_error.restype = ctypes.c_char_p
-
     def check(code):
         if code:
             raise RuntimeError(library.rqlite_node_error().decode())
 
-    with contextlib.closing(sqlite3.connect(":memory:")) as db:
-        db.enable_load_extension(True)
-        db.execute("SELECT load_extension(?, 'rqlite_node_sqlite_init')", [LIBRARY])
+    register()
+    handle = ctypes.c_uint64()
     options = (ctypes.c_char_p * (len(flags) + 1))(*map(os.fsencode, flags), None)
     check(library.rqlite_node_open(os.fsencode(directory), options, None, ctypes.byref(handle)))
     try:
@@ -34,8 +49,16 @@ def node(directory, flags):
         check(library.rqlite_node_close(handle))
 
 
+def connect(uri="file:default?vfs=rqlite-node"):
+    try:
+        return sqlite3.connect(uri, uri=True, timeout=30, isolation_level=None)
+    except sqlite3.Error as error:
+        error.add_note(library.rqlite_node_error().decode())  # SQLite has one text for all reasons
+        raise
+
+
 def execute(sql, *parameters):
-    with contextlib.closing(sqlite3.connect("file:default?vfs=rqlite-node", uri=True, timeout=30, isolation_level=None)) as db:
+    with contextlib.closing(connect()) as db:
         return db.execute(sql, parameters).fetchall()  # a write is on a quorum after its last row
 
 

@@ -24,6 +24,7 @@ const char *rqlite_node_code_text(int code)
         [RQLITE_NODE_CLUSTER] = "the cluster has refused the request",
         [RQLITE_NODE_FAILED] = "the node has failed",
         [RQLITE_NODE_NOMEM] = "out of memory",
+        [RQLITE_NODE_INTERRUPTED] = "interrupted by a signal",
     };
 
     return (size_t)code < sizeof(texts) / sizeof(texts[0]) ? texts[code] : "unknown code";

@@ -217,6 +217,11 @@ void embed_connection_end(uint64_t handle)
     handles_unlock();
 }
 
+void embed_error_set(const char *text)
+{
+    (void)handles_error(0, "%s", text);
+}
+
 void embed_log(uint64_t handle, const char *text)
 {
     struct embed_node *n = NULL;

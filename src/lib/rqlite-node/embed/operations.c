@@ -2,6 +2,9 @@
  * caller's thread: it gets the status, and then makes an attempt. */
 #include "embed_int.h"
 
+#include <signal.h>
+#include <sys/select.h>
+
 enum {
     AGAIN = -1, /* a result of an attempt, beside the codes of rqlite_node.h */
     PAUSE_MAX_MS = 50,
@@ -12,6 +15,7 @@ enum {
 struct operation {
     struct embed_node *node;
     uint64_t until_ns;
+    sigset_t pause_mask;                  /* all signals but those that end the call */
     struct embed_request request;         /* after AGAIN, its `why` has the reason */
     char first_leader[WIRE_NAME_MAX + 1]; /* of a transfer */
     bool was_member;                      /* of a removal: it was one during this call */
@@ -31,6 +35,27 @@ static int again(struct operation *o, const char *reason)
     return err_set(&o->request.why, AGAIN, "%s", reason);
 }
 
+/* Blocks SIGINT and SIGTERM if the program handles them, so that they arrive only during a pause, where
+ * they are noticed. Other signals, such as those of timers and profilers, must not end a call. */
+static void signals_defer(struct operation *o, sigset_t *former_mask)
+{
+    static const int numbers[] = {SIGINT, SIGTERM};
+    sigset_t handled;
+
+    (void)sigemptyset(&handled);
+    (void)sigfillset(&o->pause_mask);
+    (void)pthread_sigmask(SIG_BLOCK, NULL, former_mask);
+    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
+        struct sigaction action;
+        if (sigismember(former_mask, numbers[i]) || sigaction(numbers[i], NULL, &action) ||
+            action.sa_handler == SIG_DFL || action.sa_handler == SIG_IGN)
+            continue;
+        (void)sigaddset(&handled, numbers[i]);
+        (void)sigdelset(&o->pause_mask, numbers[i]);
+    }
+    (void)pthread_sigmask(SIG_BLOCK, &handled, NULL);
+}
+
 static int attempts_run(struct operation *o, int (*attempt)(struct operation *))
 {
     for (uint64_t pause_ms = 1;;) {
@@ -40,7 +65,9 @@ static int attempts_run(struct operation *o, int (*attempt)(struct operation *))
             return code;
         if (uv_hrtime() >= o->until_ns)
             return handles_error(RQLITE_NODE_TIMEOUT, "timed out: %s", o->request.why.text);
-        uv_sleep((unsigned)pause_ms);
+        const struct timespec pause = {.tv_nsec = (long)(pause_ms * ENV_MS_NS)};
+        if (pselect(0, NULL, NULL, NULL, &pause, &o->pause_mask) < 0)
+            return handles_error(RQLITE_NODE_INTERRUPTED, "interrupted: %s", o->request.why.text);
         if (pause_ms < PAUSE_MAX_MS)
             pause_ms++;
     }
@@ -60,8 +87,11 @@ static int run(rqlite_node node, int (*attempt)(struct operation *), const char 
     int code = handles_call_begin(node, &o.node);
     if (code != RQLITE_NODE_OK)
         return code;
+    sigset_t former_mask;
+    signals_defer(&o, &former_mask);
     code = attempts_run(&o, attempt);
     handles_call_end(o.node);
+    (void)pthread_sigmask(SIG_SETMASK, &former_mask, NULL);
     return code;
 }
 
@@ -131,6 +161,36 @@ int rqlite_node_status(rqlite_node node, struct rqlite_node_status *status)
 }
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
+
+int rqlite_node_members(rqlite_node node, struct rqlite_node_member *members, size_t member_size,
+                        size_t capacity, size_t *count)
+{
+    struct operation o = {.until_ns = uv_hrtime() + LOOP_MS * ENV_MS_NS};
+    const struct node_status *s = &o.request.status;
+
+    _Static_assert(sizeof(members->raft_addr) > WIRE_ADDR_MAX, "an address is never cut");
+    if (!count || (!members && capacity > 0) || member_size != sizeof(*members))
+        return handles_error(RQLITE_NODE_MISUSE,
+                             "members or count is NULL, or member_size is not %zu",
+                             sizeof(*members));
+    int code = handles_call_begin(node, &o.node);
+    if (code != RQLITE_NODE_OK)
+        return code;
+    code = ask(&o, REQUEST_STATUS);
+    handles_call_end(o.node);
+    if (code != RQLITE_NODE_OK)
+        return code;
+    *count = s->member_count;
+    for (size_t i = 0; i < s->member_count && i < capacity; i++) {
+        const struct node_member_view *from = &s->members[i];
+        struct rqlite_node_member *to = &members[i];
+        *to = (struct rqlite_node_member){
+            .is_voter = from->voter, .is_leader = from->leader, .is_this_node = from->self};
+        (void)text_copy(to->id, sizeof(to->id), slice_str(from->name));
+        (void)text_copy(to->raft_addr, sizeof(to->raft_addr), slice_str(from->addr));
+    }
+    return RQLITE_NODE_OK;
+}
 
 static int refuse_unknown(const struct embed_request *r)
 {

@@ -37,6 +37,7 @@ int node_vfs_report(uint64_t handle, int code, const char *database, const char 
 
     (void)err_set(&line, ERR_IO, "connection to database %.80s: %s", database, text);
     sqlite3_log(code, "rqlite-node: %s", line.text);
+    embed_error_set(line.text);
     if ((code & 0xFF) != SQLITE_BUSY)
         embed_log(handle, line.text);
     return code;
