@@ -236,6 +236,7 @@ static uint64_t least_evaluations(enum sim_oracle o, enum sim_profile profile)
         return 0;
     switch ((int)o) {
     case SIM_N4:
+    case SIM_L13:
         return LEAST_N4;
     case SIM_R9:
         return LEAST_R9;

@@ -168,6 +168,8 @@ static void phase_heal(struct sim *s)
     sim_applications_check_final(s);
     sim_health_check_recovered(s);
     sim_slow_case_after_faults(s);
+    sim_mounts_check_election(s);
+    sim_applications_check_election(s);
     sim_final_check_final(s);
 }
 

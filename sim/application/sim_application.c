@@ -224,6 +224,33 @@ void sim_applications_check_final(struct sim *s)
                     SERVES_WITHIN_S);
 }
 
+static void alone_run(struct env_job *j)
+{
+    sim_thread_alone((struct sim_thread *)j);
+}
+
+static void alone_submit(struct env *e, void *ctx)
+{
+    struct sim_thread *t = ctx;
+
+    t->job = (struct env_job){.run = alone_run, .done = thread_done};
+    env_job_submit(e, ENV_LANE_DATABASES, &t->job);
+}
+
+static void alone_start(struct sim *s)
+{
+    struct sim_application *a = &s->programs.applications->of[0];
+
+    a->threads_running++;
+    host_post(a->server->host, 0, alone_submit, &a->threads[0]);
+}
+
+void sim_applications_check_election(struct sim *s)
+{
+    if (s->plan.application_count > 0 && is_running(&s->programs.applications->of[0]))
+        sim_election_play(s, alone_start, all_finished);
+}
+
 void sim_applications_destroy(struct sim *s)
 {
     for (uint32_t i = 0; s->programs.applications && i < SIM_NODES_MAX; i++) {

@@ -8,6 +8,7 @@
 #define SIM_APPLICATION_H
 
 #include "env/sim_mutex.h"
+#include "sim_election.h"
 #include "sim_page_copy.h"
 #include "sim_tenant_model.h"
 #include <rq/local.h>
@@ -66,6 +67,7 @@ static inline bool sim_thread_chance(struct sim_thread *t, uint32_t percent)
 
 /* sim_application_thread.c: each opens and closes one connection. */
 void sim_thread_workload(struct sim_thread *t);
+void sim_thread_alone(struct sim_thread *t); /* for sim_election.h */
 bool sim_thread_final(struct sim_thread *t); /* true: it has committed and read */
 
 /* sim_application_sql.c: like the functions of sim_page_copy.h, for any database. */

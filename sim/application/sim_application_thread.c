@@ -55,6 +55,8 @@ static int result_of(struct sim_thread *t, const char *call, int rc, const char 
                 call, rc, rc ? text : "");
     sim_probe(a->sim, SIM_PROBE_APPLICATION_BUSY, rc == ERR_BUSY);
     sim_probe(a->sim, SIM_PROBE_APPLICATION_UNKNOWN, rc == ERR_TIMEOUT);
+    if (rc)
+        sim_election_failed(a->sim, call, text);
     if (rc && (!text[0] || !error_is_allowed(t, rc, text)))
         sim_violate(a->sim, SIM_C15, "%s of %s on %s fails with \"%s\": %s", call,
                     t->options.database, a->server->name, err_text_of(rc), text);
@@ -324,6 +326,8 @@ static bool connection_open(struct sim_thread *t, bool is_named)
     t->options = (struct local_options){.database = "default", .busy = on_busy, .busy_ctx = t};
     t->options.level = (enum local_level)prng_below(r, 3);
     t->options.timeout_ns = PICK(r, 5, 300, 1000, PATIENT_MS, PATIENT_MS) * ENV_MS_NS;
+    if (t->app->sim->programs.election)
+        t->options.timeout_ns = SIM_ELECTION_TIMEOUT_S * ENV_S_NS;
     if (sim_thread_chance(t, 50))
         t->options.spill = (struct client_pages_spill){(uint32_t)PICK(r, 2, 6), spill_read,
                                                        spill_write, &t->spill};
@@ -344,6 +348,21 @@ void sim_thread_workload(struct sim_thread *t)
         step(t);
         if (sim_thread_chance(t, 50) && !a->stopped)
             round_await(t);
+    }
+    local_close(t->conn);
+}
+
+void sim_thread_alone(struct sim_thread *t)
+{
+    if (!connection_open(t, false))
+        return;
+    t->busy_left = 0;
+    while (!t->app->stopped && sim_election_continues(t->app->sim)) {
+        if (sim_thread_chance(t, 30))
+            (void)read_transaction(t, true);
+        else
+            (void)write_transaction(t, sim_thread_chance(t, 50) ? IMMEDIATE : DEFERRED);
+        local_end(t->conn);
     }
     local_close(t->conn);
 }

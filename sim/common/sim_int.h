@@ -235,6 +235,7 @@ struct sim {
         struct sim_applications *applications; /* NULL: before the workload */
         struct sim_leases *leases;             /* NULL: none, like the next */
         struct sim_grants *grants;
+        struct sim_election *election;         /* NULL: no program writes alone (sim_election.h) */
     } programs;
     struct sim_changes *changes;
     struct sim_copies *copies;
@@ -428,6 +429,8 @@ void sim_leases_destroy(struct sim *s);
 
 /* sim_mount.c */
 void sim_mounts_create(struct sim *s);
+void sim_mounts_check_election(struct sim *s); /* oracle L13, after L8 and L9 */
+void sim_applications_check_election(struct sim *s);
 void sim_mounts_check_final(struct sim *s); /* oracle L8; then they stop */
 void sim_mounts_destroy(struct sim *s);
 

@@ -77,6 +77,7 @@
     X(L9, "after the faults an application commits and reads, and none of its threads hangs")      \
     X(L10, "with a healthy quorum, latency returns to normal in bounded time")                     \
     X(L11, "the healthy voter with the highest priority becomes the leader")                       \
+    X(L13, "while no other client writes, a program sees an election only as a delay")             \
     X(H1, "if clients fail or wait for seconds, a condition names the node and the resource")      \
     X(H2, "no condition names a healthy node or resource")
 enum sim_oracle {

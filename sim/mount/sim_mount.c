@@ -100,6 +100,8 @@ static void slot_run(void *argument)
 
     /* The first one is alone for a moment, as a change of the journal mode requires. */
     sim_mutex_wait(NULL, m, p == m->programs ? 0 : prng_below(&m->rng, 300 * ENV_MS_NS));
+    if (m->sim->programs.election && p == m->programs)
+        sim_kernel_run(p, sim_program_alone);
     while (m->state == SIM_MOUNT_RUNNING) {
         if (!m->sim->stop_clients)
             sim_kernel_run(p, sim_program_workload);
@@ -162,6 +164,11 @@ static void start(struct sim_mount *m)
     m->config.staleness_ns = PICK(&m->rng, 0, 0, 100, 500) * ENV_MS_NS;
     m->config.idle_ns = PICK(&m->rng, 1, 100, 60000) * ENV_MS_NS;
     m->config.checkpoint_frames = (uint32_t)PICK(&m->rng, 1, 10, 40, 200);
+    m->config.timeout_ns = 2 * ENV_S_NS;
+    if (m->sim->programs.election) {
+        m->config.timeout_ns = SIM_ELECTION_TIMEOUT_S * ENV_S_NS;
+        m->config.staleness_ns = 0;
+    }
     host_start(m->host, boot, m);
 }
 
@@ -301,6 +308,17 @@ void sim_mounts_check_final(struct sim *s)
             sim_violate(s, SIM_L8, "%s does not %s within %d s", host_name(m->host),
                         missing[m->progress], SERVES_WITHIN_S);
     }
+}
+
+static void first_start(struct sim *s)
+{
+    start(s->programs.mounts[0]);
+}
+
+void sim_mounts_check_election(struct sim *s)
+{
+    if (s->plan.mount_count > 0)
+        sim_election_play(s, first_start, all_ended);
 }
 
 void sim_mounts_destroy(struct sim *s)

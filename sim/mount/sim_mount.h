@@ -11,6 +11,7 @@
 
 #include "env/sim_mem.h"
 #include "env/sim_mutex.h"
+#include "sim_election.h"
 #include "sim_workload_int.h"
 #include <rq/mount_replica.h>
 #include <setjmp.h>
@@ -69,6 +70,7 @@ static inline bool sim_mount_chance(struct sim_mount *m, uint32_t percent)
 
 /* sim_mount_program.c */
 void sim_program_workload(struct sim_program *p);
+void sim_program_alone(struct sim_program *p); /* for sim_election.h */
 void sim_program_final(struct sim_program *p); /* advances sim_mount.progress, if it can */
 
 /* sim_mount_vfs.c: returns the name of a VFS for the new process on this thread. */

@@ -180,14 +180,13 @@ static int part_load(struct sim_mount *m, const struct mount_load *part, uint8_t
 }
 
 static int cache_load(void *ctx, const char *database, const struct mount_load *parts, size_t count,
-                      uint8_t *dst)
+                      uint8_t *dst, const struct mount_store *word)
 {
-    (void)database;
     preempt(ctx);
     for (size_t i = 0; i < count; dst += parts[i++].len)
         if (part_load(ctx, &parts[i], dst))
             return ERR_IO;
-    return 0;
+    return word ? cache_store(ctx, database, MOUNT_SHM, word, 1) : 0;
 }
 
 static int cache_drop(void *ctx, const char *database)

@@ -165,6 +165,8 @@ static struct mount_link *link_create(void *ctx, const char *database, struct cl
 
     (void)database;
     config.part_bytes = (uint32_t)PICK(&m->rng, 0, 0, 300, 2000);
+    if (m->sim->programs.election)
+        config.timeout_ns = m->config.timeout_ns;
     l->mount = m;
     l->http = (struct sim_http_client){
         .sim = m->sim, .ctx = l, .answered = on_answered, .broken = on_broken};

@@ -49,6 +49,8 @@ static bool succeeded(struct program *p, sqlite3 *conn, const char *sql, int rc)
     if (!good && rc != SQLITE_BUSY && rc != SQLITE_LOCKED && rc != SQLITE_IOERR &&
         rc != SQLITE_FULL && rc != SQLITE_CANTOPEN && rc != SQLITE_PROTOCOL)
         sim_violate(p->sim, SIM_S3, "%.40s fails on a mount: %s", sql, sqlite3_errmsg(conn));
+    if (!good)
+        sim_election_failed(p->sim, sql, sqlite3_errmsg(conn));
     return good;
 }
 
@@ -354,6 +356,15 @@ void sim_program_workload(struct sim_program *process)
     if (in_transaction(p.reader))
         read_long_end(&p);
     (void)sqlite3_close(p.reader);
+    (void)sqlite3_close(p.conn);
+}
+
+void sim_program_alone(struct sim_program *process)
+{
+    struct program p = program_start(process, false);
+
+    while (p.conn && sqlite3_busy_timeout(p.conn, 0) == SQLITE_OK && sim_election_continues(p.sim))
+        (void)write_transaction(&p);
     (void)sqlite3_close(p.conn);
 }
 

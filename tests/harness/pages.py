@@ -14,7 +14,7 @@ FIELDS = {
     READ: {"lease_id": "I"},
     WAIT: {"wait_ms": "I"},
     COMPARE: {"since_index": "Q", "first_page": "I"},
-    LOCK: {"transaction": "Q", "lease_id": "I", "earlier_transaction": "Q"},
+    LOCK: {"transaction": "Q", "lease_id": "I", "earlier_transaction": "Q", "only_if_free": "B"},
     COMMIT: {"transaction": "Q", "new_page_count": "I", "part": "I"},
     PART: {"transaction": "Q", "new_page_count": "I", "part": "I"},
     UNLOCK: {"transaction": "Q"},

@@ -6,14 +6,16 @@
 Both sides take turns. It prints medians, and the median, lowest and highest ratio. All files are in WAL mode.
 LiteFS runs as a primary without replicas. It needs FUSE, Go, micromamba, and disk for 8 times --mb."""
 import argparse
+import concurrent.futures
 import contextlib
 import os
 import sqlite3
 import statistics
 import subprocess
+import threading
 import time
 
-from harness import Cluster, applications, free_ports, until, wait_leader
+from harness import Cluster, applications, free_ports, librqlite, until, wait_leader
 from harness.increments import Increments
 from harness.mount import Mount
 from programs import ACCOUNTS, INSERT, SELECT, by_http, by_sql, compare, rate
@@ -105,6 +107,49 @@ def commits(cluster, o):
     compare("commits per second, against HTTP", o.rounds, lambda: rate(o.seconds, ours), lambda: rate(o.seconds, theirs))
 
 
+def library(cluster, o):
+    """Each side has its own database, so that the mount does not follow the commits of librqlite."""
+    leader = wait_leader(cluster.nodes)
+    assert leader.request("PUT", "/databases/theirs").status == 201
+    sides = [sqlite3.connect(f"{mounted(cluster)}/ours.db", 30, isolation_level=None), librqlite.connect(librqlite.urls([leader], "theirs"))]
+    for db in sides:
+        db.executescript(ACCOUNTS)
+    ours, theirs = (by_sql(cluster, db, INSERT) for db in sides)
+    compare("commits per second, against librqlite", o.rounds, lambda: rate(o.seconds, ours), lambda: rate(o.seconds, theirs))
+
+
+def elections(cluster, o):
+    """ntfy has its default settings. Each leader stays frozen for longer than ntfy's busy timeout of 5 s."""
+    def publish(client):
+        results = []
+        while not done.wait(0.02):
+            key, began = f"{client}-{len(results)}", time.monotonic()
+            try:
+                ntfy.add(key)
+            except applications.FAILURES:
+                key = None
+            results.append((key, time.monotonic() - began))
+        return results
+
+    ntfy, done = applications.Ntfy(cluster, "ntfy", Mount(cluster, cluster.nodes).start().path), threading.Event()
+    ntfy.serve()
+    with concurrent.futures.ThreadPoolExecutor(o.clients) as pool, contextlib.ExitStack() as stack:
+        stack.callback(done.set)
+        clients = pool.map(publish, range(o.clients))
+        for _ in range(o.freezes):
+            time.sleep(2)
+            leader = wait_leader(cluster.nodes, 60)
+            leader.pause()
+            time.sleep(6)
+            leader.resume()
+    results = [result for client in clients for result in client]
+    stored = {key for key, in wait_leader(cluster.nodes, 60).request("POST", f"/databases/{ntfy.stored[0]}/db/request", [ntfy.stored[1]]).rows()}
+    failed, lost = sum(not key for key, _ in results), sum(key not in stored for key, _ in results if key)
+    print(f"ntfy with {o.clients} clients and {o.freezes} frozen leaders: {len(results):,} requests, {failed} failed, {lost} lost; "
+          f"the slowest took {max(seconds for _, seconds in results):.1f} s", flush=True)
+    assert failed == lost == 0, ntfy.output()
+
+
 def visible(cluster, o):
     writer, reader, committed = connect(cluster, mounted(cluster), ACCOUNTS), connect(cluster, mounted(cluster, "other")), []
 
@@ -122,7 +167,7 @@ def visible(cluster, o):
 
 
 def main():
-    rows = {row.__name__: row for row in (counter, reads, page, commits, visible, scan)}
+    rows = {row.__name__: row for row in (counter, reads, page, commits, library, elections, visible, scan)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rqlited")
     parser.add_argument("--only", choices=rows, action="append")
@@ -131,6 +176,8 @@ def main():
     parser.add_argument("--seconds", type=float, default=1)
     parser.add_argument("--mb", type=int, default=1000)
     parser.add_argument("--increments", type=int, default=10000)
+    parser.add_argument("--clients", type=int, default=8)
+    parser.add_argument("--freezes", type=int, default=10)
     o = parser.parse_args()
     os.environ["RQ_BUILD"] = os.path.dirname(os.path.abspath(o.rqlited))
     for name in o.only or rows:

@@ -141,7 +141,11 @@ struct client_pages_request { /* borrowed until the next call */
     uint64_t work_ns;  /* the response can take so much longer than usual */
     bool other_node;   /* the last node has failed */
     bool any_node;     /* it needs nothing that the last node keeps for this client */
-    bool waits;        /* the response comes when the writer is free, which can take long */
+    bool begins_write; /* it asks for the writer, before the commit of its transaction */
+    /* Other clients compete for the writer, so the response can take long. Only this wait may be
+     * ended by a busy handler (docs/decisions/0093). */
+    bool waits;
+    bool may_be_cut_short; /* a first attempt, with time and nodes left for further ones */
 };
 const struct client_pages_request *client_pages_request(const struct client_pages *r);
 /* Returns the request that keeps the writer while the caller is idle; NULL: it has no writer. Call it

@@ -58,9 +58,10 @@ struct mount_host {
                        const struct mount_store *parts, size_t count);
     /* Reads up to MOUNT_LOADS_MAX parts as a program would, and puts them into dst one after the
      * other. Before that, it waits until the mount has been told of each change that a program has
-     * made to the cache of MAIN. Returns 0 or ERR_IO. */
+     * made to the cache of MAIN. word: NULL, or 4 bytes to store in SHM on the way, as by cache_store.
+     * Returns 0 or ERR_IO. */
     int (*cache_load)(void *ctx, const char *database, const struct mount_load *parts, size_t count,
-                      uint8_t *dst);
+                      uint8_t *dst, const struct mount_store *word);
     /* Empties the cache of MAIN. It may wait for running writes. Returns 0 or ERR_IO. */
     int (*cache_drop)(void *ctx, const char *database);
     /* The replica was closed: close what these functions have kept open for it. */
@@ -73,6 +74,8 @@ struct mount_config {
     const char *directory; /* of the replicas; it exists, and no other process uses it */
     /* No read transaction begins if the replica may be older. 0: no limit; else at least 100 ms. */
     uint64_t staleness_ns;
+    /* A write lock waits for a cluster that has not answered for up to this time. */
+    uint64_t timeout_ns;
     uint64_t idle_ns;           /* a replica without open files is closed after so long */
     uint32_t checkpoint_frames; /* at least 1; SQLite's default is 1000 */
 };
@@ -135,7 +138,8 @@ int mount_truncate(struct mount_file *f, uint64_t bytes) MUST_USE; /* returns as
 void mount_distrust(struct mount_file *f);
 
 /* F_SETLK for the bytes first to last. owner: the process, not 0. It can wait for the cluster's
- * writer for a moment. Returns 0; ERR_BUSY (EAGAIN); ERR_NOMEM; ERR_PERMISSION: no lock of SQLite,
+ * writer: for a moment behind other clients, and otherwise up to timeout_ns.
+ * Returns 0; ERR_BUSY (EAGAIN); ERR_NOMEM; ERR_PERMISSION: no lock of SQLite,
  * or its transaction has lost an earlier one. */
 int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, uint64_t first,
                uint64_t last) MUST_USE;

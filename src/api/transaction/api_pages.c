@@ -200,7 +200,7 @@ static void lock_synced(struct api_request *r, struct pages *p, const struct nod
     if (p->term == term_of(r))
         respond(r, p, a);
     else
-        respond(r, p, &(struct node_answer){.rc = ERR_BUSY, .text = "the leader has changed"});
+        respond(r, p, &(struct node_answer){.rc = ERR_NOT_READY, .text = "the leader has changed"});
 }
 
 static void replied(void *ctx, const struct node_answer *a)

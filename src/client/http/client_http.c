@@ -15,6 +15,9 @@ enum {
     /* A wait for the writer that is shorter, beside the round trips, does not count as busy. */
     GRACE_MS = 250,
     PATIENCE_MS = 3000,
+    /* A frozen node is left after about one election, and well within the usual busy timeout of 5 s,
+     * with which the other connections of the program wait for this one. */
+    FIRST_ATTEMPT_MS = 2000,
     SILENT_MS = 1500,    /* an attempt that fails sooner is cheap to repeat */
     IDLE_CHECK_MS = 100, /* after so long, a connection is checked before it is used */
     HOLD_AGAIN_MS = 250,
@@ -250,7 +253,7 @@ static bool request_send(struct client_http *client, struct connection *c,
                      "%s %s%s HTTP/1.1\r\nHost: %s\r\n%s%s" CLIENT_HTTP_CLUSTER_HEADER ": %llx\r\n"
                      "Content-Type: application/%s\r\nContent-Length: %zu\r\n",
                      q->method ? q->method : "POST", node->prefix, q->path, node->authority,
-                     q->waits ? client_agent_header(&client->agent) : client->agent.header,
+                     q->begins_write ? client_agent_header(&client->agent) : client->agent.header,
                      client->options.authorization, (unsigned long long)c->cluster,
                      q->method ? "json" : "octet-stream", q->body.len);
     if (client->token)
@@ -430,12 +433,23 @@ static enum attempt attempt_begin(struct client_http *client)
     return request_send(client, &client->main, q) ? ATTEMPT_SENT : ATTEMPT_NO_RESPONSE;
 }
 
+static bool is_small(const struct client_pages_request *q)
+{
+    return q->body.len < JOINED_BYTES && q->work_ns < (uint64_t)GRACE_MS * MS_NS;
+}
+
+/* Returns for how long the node may be silent before its response. */
+static int response_limit_ms(const struct client_http *client, const struct client_pages_request *q)
+{
+    if (q->may_be_cut_short && is_small(q))
+        return FIRST_ATTEMPT_MS + (int)(4 * client->round_trip_ns / MS_NS);
+    return CLIENT_SILENCE_MS + (int)(q->work_ns / MS_NS);
+}
+
 /* Updates the average after a successful request, unless more than the network has delayed it. */
 static void round_trip_note(struct client_http *client, const struct client_pages_request *q)
 {
-    const bool is_small = q->body.len < JOINED_BYTES && q->work_ns < (uint64_t)GRACE_MS * MS_NS;
-
-    if (is_small && !q->waits && !client->ahead)
+    if (is_small(q) && !q->begins_write && !client->ahead)
         client->round_trip_ns = (3 * client->round_trip_ns + client->used_ns - client->sent_ns) / 4;
 }
 
@@ -466,9 +480,9 @@ static int attempt_end(struct client_http *client, enum attempt attempt,
     int rc;
 
     if (attempt == ATTEMPT_SENT) {
-        client->main.socket.extra_ms = (int)(q->work_ns / MS_NS);
+        client->main.socket.silence_ms = response_limit_ms(client, q);
         attempt = response_receive(client, q->waits, busy, &response);
-        client->main.socket.extra_ms = 0;
+        client->main.socket.silence_ms = 0;
     }
     client->used_ns = client_http_now_ns();
     const bool answered = attempt == ATTEMPT_ANSWERED;
@@ -528,8 +542,11 @@ int client_http_run(struct client_http *client, int rc, const struct client_http
     }
     while (rc == CLIENT_PAGES_PENDING) {
         rc = attempt_end(client, attempt_begin(client), busy);
-        if (rc == CLIENT_PAGES_PENDING && !client_condition_holds(client->main.socket.condition))
-            rc = ERR_BUSY;
+        if (rc != CLIENT_PAGES_PENDING || client_condition_holds(client->main.socket.condition))
+            continue;
+        if (!client_pages_request(client->pages)->other_node) /* this node has answered */
+            return ERR_BUSY;
+        rc = ERR_BUSY;
     }
     if (rc == ERR_BUSY) /* the node may have stopped */
         next_node_select(client);

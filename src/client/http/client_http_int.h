@@ -65,9 +65,10 @@ struct client_condition { /* of client_http_run_while */
 bool client_condition_holds(struct client_condition *c); /* calls it now; c may be NULL */
 
 /* The functions return false, or -1, with the reason in `why`. Each wait has a time limit. */
+enum { CLIENT_SILENCE_MS = 5000 };
 struct client_socket {
     int fd;                             /* -1: not connected */
-    int extra_ms;                       /* a receive waits so much longer */
+    int silence_ms;                     /* limits each wait for input; 0: CLIENT_SILENCE_MS */
     struct client_tls *tls;             /* NULL: none */
     struct client_condition *condition; /* NULL: none */
     struct err_text why;

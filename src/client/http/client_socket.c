@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { CONNECT_MS = 2000, SILENCE_MS = 5000, MS_NS = 1000 * 1000 };
+enum { CONNECT_MS = 2000, MS_NS = 1000 * 1000 };
 enum { CONDITION_MS = 250 }; /* a mount wakes up this often for each open database */
 
 uint64_t client_http_now_ns(void)
@@ -152,7 +152,7 @@ bool client_socket_send(struct client_socket *s, struct slice bytes)
         const ssize_t sent = send(s->fd, bytes.data + at, bytes.len - at, MSG_NOSIGNAL);
         if (sent >= 0)
             at += (size_t)sent;
-        else if (errno != EINTR && (errno != EAGAIN || !wait_for(s, POLLOUT, SILENCE_MS)))
+        else if (errno != EINTR && (errno != EAGAIN || !wait_for(s, POLLOUT, CLIENT_SILENCE_MS)))
             return failed(s, errno);
     }
     return true;
@@ -160,7 +160,7 @@ bool client_socket_send(struct client_socket *s, struct slice bytes)
 
 long client_socket_receive(struct client_socket *s, void *dst, size_t cap)
 {
-    while (wait_for(s, POLLIN, SILENCE_MS + s->extra_ms)) {
+    while (wait_for(s, POLLIN, s->silence_ms ? s->silence_ms : CLIENT_SILENCE_MS)) {
         const ssize_t got = recv(s->fd, dst, cap, 0);
         if (got >= 0)
             return got;

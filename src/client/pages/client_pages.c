@@ -10,6 +10,7 @@ enum {
     BODY_KEEP_BYTES = 64 * 1024,
     PART_BYTES = 1000 * 1000, /* with one more page, it is below the default limit of nginx */
     PAGE_WORK_NS = MS_NS / 2, /* allowed for the replication of a page */
+    LONG_TIMEOUT_MS = 5000,   /* it leaves time for a second attempt */
     HOLD_ID_MS = 10 * 1000,   /* limits the use of a HOLD whose node has stopped unnoticed */
 };
 
@@ -113,6 +114,7 @@ void client_pages_body_begin(struct client_pages *r, enum wire_pages_operation o
                                          .transaction = r->transaction,
                                          .earlier_transaction = r->earlier_transaction,
                                          .lease_id = request_lease_id(r),
+                                         .only_if_free = r->only_if_free,
                                          .new_page_count = r->commit.page_count,
                                          .part = r->commit.part};
     wire_pages_request_put(&r->body, &q);
@@ -128,6 +130,17 @@ static bool takes_new_snapshot(const struct client_pages *r)
     return r->operation == WIRE_PAGES_SYNC || r->operation == WIRE_PAGES_WAIT;
 }
 
+/* These requests end a transaction or begin one, and a working node answers them at once. */
+static bool may_be_cut_short(const struct client_pages *r)
+{
+    if (r->failures > 0 || r->config.node_count == 1 ||
+        r->config.timeout_ns < (uint64_t)LONG_TIMEOUT_MS * MS_NS)
+        return false;
+    if (r->operation == WIRE_PAGES_LOCK)
+        return r->only_if_free;
+    return r->operation == WIRE_PAGES_COMMIT || r->operation == WIRE_PAGES_UNLOCK;
+}
+
 int client_pages_attempt_prepare(struct client_pages *r)
 {
     r->request = (struct client_pages_request){
@@ -135,7 +148,9 @@ int client_pages_attempt_prepare(struct client_pages *r)
         .body = buf_slice(&r->body),
         .other_node = r->node_has_failed,
         .any_node = !r->node_has_failed && takes_new_snapshot(r),
-        .waits = r->operation == WIRE_PAGES_LOCK && !is_committing(r)};
+        .begins_write = r->operation == WIRE_PAGES_LOCK && !is_committing(r)};
+    r->request.waits = r->request.begins_write && !r->only_if_free;
+    r->request.may_be_cut_short = may_be_cut_short(r);
     if (r->operation == WIRE_PAGES_COMMIT)
         r->request.work_ns = (uint64_t)r->commit.changes.count * PAGE_WORK_NS;
     r->node_has_failed = false;
@@ -178,6 +193,7 @@ void client_pages_lock_prepare(struct client_pages *r, uint64_t now_ns,
     r->hold.last += 2;
     r->transaction = r->hold.last;
     r->earlier_transaction = earlier_transaction;
+    r->only_if_free = !is_committing(r) && now_ns >= r->contested_until_ns;
     client_pages_body_begin(r, WIRE_PAGES_LOCK);
 }
 

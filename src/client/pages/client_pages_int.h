@@ -32,6 +32,8 @@ struct client_pages {
     uint64_t transaction; /* not 0: it has the writer, or may get it */
     bool locked;          /* … it has got it, with this version */
 
+    uint64_t contested_until_ns; /* until then, a LOCK queues without asking for a free writer */
+
     struct {
         uint64_t last;     /* the last number of a transaction */
         uint64_t until_ns; /* from then on, a transaction gets a new hold id */
@@ -64,6 +66,7 @@ struct client_pages {
     uint32_t needed_page;         /* READ; 0: it only reads ahead */
     uint64_t earlier_transaction; /* LOCK: the number of its last attempt; 0: none */
     bool keeps_snapshot;          /* LOCK: it fails if the snapshot is outdated */
+    bool only_if_free;            /* LOCK: as in its request */
     bool in_doubt;                /* an attempt may have reached a node */
     int unlock_result;            /* UNLOCK: the result of the operation that it ends */
     struct err_text error;

@@ -40,7 +40,8 @@ int client_pages_lock(struct client_pages *r, uint64_t now_ns)
 
 int client_pages_lock_again(struct client_pages *r, uint64_t now_ns)
 {
-    r->hold.until_ns = now_ns + 1; /* so client_pages_lock_prepare keeps the hold id */
+    r->hold.until_ns = now_ns + 1;      /* so client_pages_lock_prepare keeps the hold id */
+    r->contested_until_ns = now_ns + 1; /* the reservation goes before those that wait */
     return client_pages_lock(r, now_ns);
 }
 

@@ -7,6 +7,7 @@
 
 enum {
     PAUSE_DOUBLINGS_MAX = 4,
+    CONTESTED_MS = 1000, /* steady competition costs one further request in this time */
 };
 
 static int outcome_unknown(struct client_pages *r)
@@ -87,6 +88,15 @@ static int refusal_of(enum wire_pages_result result)
     UNREACHABLE();
 }
 
+/* The leader has reported another client. The LOCK is sent to the same node again, and waits. */
+static int lock_queue(struct client_pages *r, uint64_t now_ns)
+{
+    r->has_replied = true;
+    r->contested_until_ns = now_ns + (uint64_t)CONTESTED_MS * MS_NS;
+    client_pages_lock_prepare(r, now_ns, 0);
+    return client_pages_operation_begin(r, now_ns);
+}
+
 /* Ends the operation, or prepares its next attempt. Only a conflict shows that no earlier attempt of a
  * COMMIT has succeeded, so a COMMIT that is in doubt is repeated even after other refusals. */
 static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pages_result result,
@@ -99,6 +109,11 @@ static int failure_handle(struct client_pages *r, uint64_t now_ns, enum wire_pag
     (void)err_set(&r->error, 0, "%s", text);
     r->node_has_failed = result == WIRE_PAGES_WRONG_SERVER; /* such as a proxy without its node */
     r->fresh_until_ns = 0;
+    if (result == WIRE_PAGES_WRITER_BUSY && r->operation == WIRE_PAGES_LOCK && r->only_if_free)
+        return lock_queue(r, now_ns);
+    /* A LOCK has no version that could conflict. Its leader has changed, or has lost its node. */
+    if (result == WIRE_PAGES_CONFLICT && r->operation == WIRE_PAGES_LOCK)
+        return attempt_repeat(r, now_ns, was_sent);
     if (result == WIRE_PAGES_WRONG_SERVER && must_try_next(r))
         return attempt_repeat(r, now_ns, was_sent);
     /* A follower that is behind may lack the load that has made the database available. */

@@ -28,6 +28,14 @@ static void version_take(struct wire_reader *r, struct wire_version *v)
     r->bad |= v->index > INT64_MAX || v->page_count > WIRE_PAGES_COUNT_MAX;
 }
 
+static bool flag_take(struct wire_reader *r)
+{
+    const uint8_t byte = wire_take_u8(r);
+
+    r->bad |= byte > 1;
+    return byte == 1;
+}
+
 /* Checks a list of elements that begin with the number of a page. */
 static bool list_is_valid(struct slice list, size_t element_bytes, size_t count_max)
 {
@@ -72,6 +80,7 @@ void wire_pages_request_put(struct buf *out, const struct wire_pages_request *q)
         wire_give_u64(out, q->transaction);
         wire_give_u32(out, q->lease_id);
         wire_give_u64(out, q->earlier_transaction);
+        wire_give_u8(out, q->only_if_free);
         break;
     case WIRE_PAGES_COMMIT:
     case WIRE_PAGES_PART:
@@ -106,6 +115,7 @@ static bool request_fields_take(struct wire_reader *r, struct wire_pages_request
         q->transaction = wire_take_u64(r);
         q->lease_id = wire_take_u32(r);
         q->earlier_transaction = wire_take_u64(r);
+        q->only_if_free = flag_take(r);
         return true;
     case WIRE_PAGES_COMMIT:
     case WIRE_PAGES_PART:

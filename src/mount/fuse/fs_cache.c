@@ -20,9 +20,17 @@
 enum { BUFFER_BYTES = 256 * 1024, FILE_NAME_BYTES = 1 + FS_NAME_BYTES, SILENCE_S = 60 };
 
 struct part {
-    enum { PART_END, PART_STORE, PART_LOAD, PART_WRITE_BACK, PART_SYNC, PART_DROP } operation;
+    enum {
+        PART_END,
+        PART_STORE,
+        PART_WORD,
+        PART_LOAD,
+        PART_WRITE_BACK,
+        PART_SYNC,
+        PART_DROP
+    } operation;
     enum mount_kind kind;
-    uint64_t offset, len;
+    uint64_t offset, len; /* PART_WORD has its value in place of a length */
 };
 
 /* A message of one byte with one descriptor (unix(7)). */
@@ -135,6 +143,13 @@ static bool part_store(struct target *t, struct part p)
     return true;
 }
 
+static bool word_store(const struct target *t, struct part p)
+{
+    ASSERT(p.offset + 4 <= t->mapped_bytes);
+    atomic_store_explicit(&t->mapping[p.offset / 4], (uint32_t)p.len, memory_order_release);
+    return true;
+}
+
 static bool loaded_send(struct target *t)
 {
     const size_t len = t->loaded_bytes;
@@ -172,6 +187,8 @@ static bool part_run(struct target *t, struct part p)
     switch (p.operation) {
     case PART_STORE:
         return target_open(t, p.kind) && part_store(t, p);
+    case PART_WORD:
+        return target_open(t, p.kind) && word_store(t, p);
     case PART_LOAD:
         return target_open(t, p.kind) && part_load(t, p);
     case PART_WRITE_BACK:
@@ -404,9 +421,10 @@ int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mou
 }
 
 /* The request is small, so sending it never waits for the reply to be read. */
-int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count, uint8_t *dst)
+int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count, uint8_t *dst,
+                  const struct mount_store *word)
 {
-    struct part request[MOUNT_LOADS_MAX + 2] = {{.kind = MOUNT_MAIN}};
+    struct part request[MOUNT_LOADS_MAX + 3] = {{.kind = MOUNT_MAIN}};
     const struct fs_node *main = d->main;
     size_t len = 0;
 
@@ -415,6 +433,11 @@ int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t 
     request[0].operation = main && main->plain_writers == 0 ? PART_WRITE_BACK : PART_SYNC;
     for (size_t i = 0; i < count; len += parts[i++].len)
         request[i + 1] = (struct part){PART_LOAD, parts[i].kind, parts[i].offset, parts[i].len};
+    if (word) {
+        uint32_t value;
+        memcpy(&value, word->bytes.data, sizeof(value));
+        request[++count] = (struct part){PART_WORD, MOUNT_SHM, word->offset, value};
+    }
     pthread_mutex_lock(&d->channel_mutex);
     if (d->channel < 0)
         d->channel = channel_open(d);

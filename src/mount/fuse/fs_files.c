@@ -6,6 +6,8 @@
 
 double fs_files_cached_s(const struct fs_node *n, const struct stat *st)
 {
+    if (n->slow_commits > 0)
+        return 0;
     /* An empty file can become a database. */
     return n->database || (S_ISREG(st->st_mode) && st->st_size == 0) ? 0 : FS_CACHED_S;
 }
@@ -25,6 +27,8 @@ static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info 
     struct fs *fs = libfuse.req_userdata(req);
     struct fs_node *n = fs_node_of(fs, number);
     struct stat st = fs->hidden_facts;
+
+    fs_journal_await(fs, n, libfuse.req_ctx(req)->pid);
     int error = n->database || n == &fs->hidden ? 0 : local_stat(fs, n, &st);
 
     (void)fi;

@@ -100,9 +100,9 @@ static int cache_store(void *ctx, const char *database, enum mount_kind kind,
 }
 
 static int cache_load(void *ctx, const char *database, const struct mount_load *parts, size_t count,
-                      uint8_t *dst)
+                      uint8_t *dst, const struct mount_store *word)
 {
-    return fs_cache_load(database_of(ctx, database), parts, count, dst);
+    return fs_cache_load(database_of(ctx, database), parts, count, dst, word);
 }
 
 static int cache_drop(void *ctx, const char *database)
@@ -144,6 +144,7 @@ int fs_host_create(struct fs *fs, const char *directory, struct err_text *why)
                  .cache_close = cache_close},
         .directory = directory,
         .staleness_ns = (uint64_t)fs->options.staleness_ns,
+        .timeout_ns = (uint64_t)fs->options.timeout_ns,
         .idle_ns = IDLE_S * ENV_S_NS,
         .checkpoint_frames = CHECKPOINT_FRAMES,
     });

@@ -82,6 +82,7 @@ struct fs_node {
     enum mount_kind kind;
     atomic_bool cache_is_suspect; /* the kernel may have bytes that were refused in a local file */
     atomic_uint plain_writers;    /* handles with is_plain_writer */
+    atomic_uint slow_commits;     /* of a directory: those of fs_journal.c in it */
     struct list lockers;          /* fs_locks.c */
 };
 
@@ -166,6 +167,7 @@ struct fs {
     pthread_mutex_t mutex;
     void *databases; /* tsearch(3) */
     struct list handles, workers;
+    struct fs_removal *removals; /* fs_journal.c */
     unsigned worker_count;
     struct env_log_limit refusals;
 
@@ -319,8 +321,8 @@ bool fs_cache_is_caller(const struct fs *fs, pid_t thread);
 /* As in struct mount_host. */
 int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mount_store *parts,
                    size_t count) MUST_USE;
-int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count,
-                  uint8_t *dst) MUST_USE;
+int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count, uint8_t *dst,
+                  const struct mount_store *word) MUST_USE;
 int fs_cache_drop(struct fs_database *d) MUST_USE;
 void fs_cache_close(struct fs_database *d);
 
@@ -335,6 +337,17 @@ void fs_standby_join(struct fs *fs);
 
 void fs_list_register(struct fuse_lowlevel_ops *ops);
 int fs_list_main(const char *directory); /* all of --list; returns the exit status */
+
+/* ---- fs_journal.c: thread is the caller of a request ----------------------------------------- */
+
+/* unlink(2) of the journal, which is a COMMIT. ESTALE: the kernel shall repeat the call. */
+int fs_journal_remove(struct fs_database *d, struct fs_node *directory, pid_t thread);
+/* The thread has closed a journal, so its next unlink(2) is another COMMIT. */
+void fs_journal_forget(struct fs *fs, pid_t thread);
+/* Returns true if the kernel is repeating that call, for which the journal must still exist. */
+bool fs_journal_is_being_removed(struct fs_database *d, pid_t thread);
+/* For a request that holds no lock of the directory: waits for the COMMIT of this thread, if any. */
+void fs_journal_await(struct fs *fs, const struct fs_node *directory, pid_t thread);
 
 /* ---- fs_host.c ------------------------------------------------------------------------------- */
 
@@ -351,7 +364,7 @@ void fs_host_destroy(struct fs *fs);
     X(session_process_buf) X(opt_free_args) X(req_userdata) X(session_fd) X(req_ctx) \
     X(req_getgroups) X(req_interrupted) X(add_direntry) X(reply_err) X(reply_none) \
     X(reply_entry) X(reply_create) X(reply_attr) X(reply_readlink) X(reply_open) X(reply_write) \
-    X(reply_buf) X(reply_statfs) X(reply_lock) X(reply_ioctl)
+    X(reply_buf) X(reply_statfs) X(reply_lock) X(reply_ioctl) X(lowlevel_notify_inval_inode)
 /* clang-format on */
 extern struct fs_libfuse {
 #define FS_FIELD(name) __typeof__(fuse_##name) *name;

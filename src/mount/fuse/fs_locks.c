@@ -218,6 +218,8 @@ static void on_flush(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
     struct mount_file *f = h->file;
 
     (void)number;
+    if (h->node->kind == MOUNT_JOURNAL)
+        fs_journal_forget(libfuse.req_userdata(req), libfuse.req_ctx(req)->pid);
     if (k) /* the owner may have locked through another handle, after this one was opened */
         (void)fs_handle_file(h, &f);
     if (f)

@@ -58,6 +58,9 @@ static void entry_reply(struct call *c, int error, struct fuse_file_info *fi, in
         error = fs_database_stat(n, &c->st);
         if (error == ENOENT && fi) /* this call creates the WAL or journal */
             error = 0;
+        if (error == ENOENT && n->kind == MOUNT_JOURNAL &&
+            fs_journal_is_being_removed(n->database, libfuse.req_ctx(c->req)->pid))
+            error = 0;
     }
     if (!error && fi)
         error = fs_handle_open(c->req, n, fd, fi);
@@ -370,9 +373,12 @@ static int name_remove(struct call *c, int flags)
     if (n->kind == MOUNT_MAIN)
         return database_refuse(c, "removed");
     c->fs->changes++;
-    const int rc = mount_remove(c->fs->mount, n->database->name, n->kind);
+    const int error =
+        n->kind == MOUNT_JOURNAL
+            ? fs_journal_remove(n->database, c->place.parent, libfuse.req_ctx(c->req)->pid)
+            : fs_errno_of(mount_remove(c->fs->mount, n->database->name, n->kind));
     c->fs->changes--;
-    return fs_errno_of(rc);
+    return error;
 }
 
 static void removal_reply(fuse_req_t req, fuse_ino_t parent, const char *name, int flags)

@@ -5,6 +5,9 @@
 enum {
     FIRST_CONTACT_MS = 2000, /* then a stored replica is used, once each node has failed */
     RETRY_MS = 200,
+    /* After a transfer that has not fit on the disk. Its repetitions use about 1 MB/s. */
+    DISCARDED_PAGE_MS = 4,
+    DISCARDED_MAX_MS = 5 * 60 * 1000,
     READERS_MS = 100,
     /* The reply to each LOCK also updates the replica. So while programs commit this often, it is
      * not followed, at most for the longer time. */
@@ -15,6 +18,21 @@ enum {
 static bool is_refusal(int rc)
 {
     return rc == ERR_DENIED || rc == ERR_NO_DATABASE || rc == ERR_NOT_RESTORED;
+}
+
+/* For a disk that cannot hold both versions of the changed pages. No program reads the replica yet, so
+ * it gives up its version, and the pages that differ are overwritten in the main file. */
+static int update_in_place(struct replica *r, const struct replica_link *link)
+{
+    ASSERT(r->phase == REPLICA_OPENING);
+    ASSERT(r->wal.tail == 0);
+    env_log(r->mount->config.env, "mount",
+            "%s: the disk is too small for two versions, so the replica is updated in place",
+            r->name);
+    r->is_complete = false;
+    r->version = (struct wire_version){0};
+    const int rc = replica_truncate(r, MOUNT_WAL, 0);
+    return rc ? rc : replica_update(r, link, WIRE_PAGES_SYNC, NULL);
 }
 
 /* Loads the stored replica, updates it, and moves all pages to the main file. If the stored replica
@@ -29,6 +47,8 @@ static int replica_open(struct replica *r, struct replica_link *link)
         return rc;
     const uint64_t end_ns = mount_deadline_ns(r->mount, FIRST_CONTACT_MS);
     rc = replica_update(r, link, WIRE_PAGES_SYNC, r->is_complete ? &end_ns : NULL);
+    if (rc == ERR_NOSPC && r->is_complete && r->fits_in_place)
+        rc = update_in_place(r, link);
     if (!r->is_complete || is_refusal(rc))
         return rc == ERR_BUSY ? ERR_CANCELED : rc;
     if (rc)
@@ -92,10 +112,24 @@ static void wal_limit(struct replica *r, uint32_t *pause_at)
         *pause_at = r->wal.committed + limit;
 }
 
+/* Pauses after a failed update. If the disk was too full, a replica that no program uses is closed,
+ * because its next open can update it in place. */
+static void retry_await(struct replica *r, const struct replica_link *link)
+{
+    const struct mount *m = r->mount;
+    const uint64_t ms = (uint64_t)r->discarded_pages * DISCARDED_PAGE_MS;
+    const uint64_t end_ns = mount_deadline_ns(m, ms < DISCARDED_MAX_MS ? ms : DISCARDED_MAX_MS);
+
+    do {
+        (void)mount_wait(m, link, mount_deadline_ns(m, RETRY_MS));
+        if (r->discarded_pages > 0 && r->fits_in_place && r->users == 0)
+            r->phase = REPLICA_CLOSING;
+    } while (r->discarded_pages > 0 && replica_is_needed(r) && mount_now_ns(m) < end_ns);
+}
+
 /* Applies the commits of other clients for as long as the replica is needed. */
 static void changes_follow(struct replica *r, const struct replica_link *link)
 {
-    const struct mount *m = r->mount;
     uint32_t pause_at = 0;
     int rc = 0;
 
@@ -106,7 +140,7 @@ static void changes_follow(struct replica *r, const struct replica_link *link)
         if (rc == 0 || is_refusal(rc))
             r->refusal = rc;
         if (rc && rc != ERR_BUSY && replica_is_needed(r))
-            (void)mount_wait(m, link, mount_deadline_ns(m, RETRY_MS));
+            retry_await(r, link);
         wal_limit(r, &pause_at);
     }
 }

@@ -125,10 +125,12 @@ struct replica_link {
 
 struct replica_writer { /* the cluster's write lock */
     struct replica_link link;
-    bool link_in_use;         /* by the thread or by a commit */
+    bool link_in_use;         /* by the thread, a lock or a commit */
     bool has_thread;          /* writer_run is running */
     bool wanted;              /* the thread shall obtain the writer */
     bool held;                /* the cluster has granted it; it may have been lost since */
+    bool must_release;        /* the thread shall end a LOCK that was given up */
+    bool is_contested;        /* since `wanted` was set, another client has had the writer */
     uint32_t waiters;         /* calls within writer_request */
     uint32_t failures;        /* counts failed attempts to obtain it; each ends those calls */
     uint64_t wanted_ns;       /* when `wanted` was set */
@@ -159,10 +161,12 @@ struct replica {
 
     struct env_file *files[MOUNT_JOURNAL + 1]; /* none for SHM */
     struct replica_blocks blocks[MOUNT_JOURNAL + 1];
-    uint32_t journal_number;     /* counts rollback journals */
-    bool is_complete;            /* it has the pages of `version` */
-    bool lacks_space;            /* a write has failed, and the files were not shortened since */
-    bool is_suspect;             /* a page may be damaged: the next update compares all pages */
+    uint32_t journal_number;  /* counts rollback journals */
+    bool is_complete;         /* it has the pages of `version` */
+    bool lacks_space;         /* a write has failed, and the files were not shortened since */
+    uint32_t discarded_pages; /* received by the last transfer, if the disk was too full for it */
+    bool fits_in_place;       /* that transfer would fit without the former version */
+    bool is_suspect;          /* a page may be damaged: the next update compares all pages */
     struct wire_version version; /* of the committed pages */
     uint64_t confirmed_ns; /* the committed frames have all writes acknowledged before this time */
     uint64_t fresh_ns;     /* the same for the published frames; 0: unknown */
@@ -355,6 +359,9 @@ bool replica_is_needed(const struct replica *r); /* false: its thread shall clos
  * reply until *end_ns, which may change, and then returns ERR_BUSY. */
 int replica_update(struct replica *r, const struct replica_link *l,
                    enum wire_pages_operation operation, const uint64_t *end_ns);
+/* Sends a LOCK, and confirms the replica if it has the version of the reply; it fetches no page. Returns
+ * ERR_BUSY as soon as another client competes, and at end_ns. */
+int replica_lock_alone(struct replica *r, uint64_t end_ns);
 
 /* mount_follow.c: the thread that opens, updates and closes a replica. It owns a reference. */
 void replica_follow(void *replica);

@@ -181,6 +181,18 @@ static int lone_write_admit(struct replica *r, struct lock_owner *o)
     return ERR_BUSY;
 }
 
+/* A reader that may not write asks for a shared write lock if the header of the index is changing or
+ * damaged. With the lock it would fail; after a refusal it reads the header again.
+ * o: may be NULL. */
+static int read_only_refuse(struct replica *r, struct lock_owner *o)
+{
+    if (o && ++o->lone_attempts >= LONE_ATTEMPTS_MAX) {
+        o->lone_attempts = 0;
+        r->wal.index_is_old = !r->uses_journal;
+    }
+    return ERR_BUSY;
+}
+
 static bool all_frames_copy(struct replica *r)
 {
     if (idle_await(r))
@@ -276,6 +288,8 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
         return write_admit(r, id, locks);
     if (locks & LOCK_FILE)
         return shared_admit(r);
+    if (locks == LOCK_WRITE)
+        return read_only_refuse(r, owner_find(r, id));
     if (!(locks & LOCK_READ))
         return 0;
     if (r->wal.index_is_old)

@@ -120,6 +120,18 @@ static struct mount_store copied_part(const uint32_t *frames)
     return (struct mount_store){offsetof(struct wal_index_start, copied), slice_of(frames, 4)};
 }
 
+/* A reader needs a read mark that is not beyond the last frame, and one without the permission to write
+ * cannot set one. So all marks are cleared while the WAL is empty. */
+static struct mount_store checkpoint_part(const struct replica_wal *w)
+{
+    static const uint32_t zeros[1 + WAL_READ_MARKS];
+
+    if (w->committed > 0)
+        return copied_part(&w->copied);
+    return (struct mount_store){offsetof(struct wal_index_start, copied),
+                                slice_of(zeros, sizeof(zeros))};
+}
+
 /* Stores the regions that have new frames, or all regions if the index is old. The two copies of
  * the header follow the last region, the second copy first, as in SQLite. */
 static int index_store(struct replica *r)
@@ -142,7 +154,7 @@ static int index_store(struct replica *r)
         const struct mount_store parts[] = {region_make(w, region, bytes),
                                             {sizeof(h), slice_of(&h, sizeof(h))},
                                             {0, slice_of(&h, sizeof(h))},
-                                            copied_part(&w->copied)};
+                                            checkpoint_part(w)};
         is_last = region >= wal_region_of(w->committed);
         rc = cache_store(r, MOUNT_SHM, parts, is_last ? 4 : 1);
     }

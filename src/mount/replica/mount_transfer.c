@@ -22,6 +22,7 @@ struct transfer {
     struct buf staged;            /* numbers of the pages that have a staged_crc */
     uint64_t progress_ns;         /* time of the next log line */
     uint32_t received;            /* pages */
+    bool blocks_program;          /* it runs on the thread of a lock */
     bool has_compared;            /* a round has compared digests */
     bool lacks_pages;             /* the node has omitted pages in this round */
     uint8_t first[PAGE];          /* it is written last, as the commit frame */
@@ -64,13 +65,15 @@ static bool continues(void *argument)
     const struct mount *m = t->replica->mount;
 
     mount_enter(m);
+    t->replica->writer.is_contested |= client_pages_request(t->link->remote)->waits;
     /* A stored replica can be very old, so it is used only if no node answers. */
     const bool tries_more =
         t->replica->phase == REPLICA_OPENING && !client_pages_has_tried_all(t->link->remote);
     const bool result =
         replica_is_needed(t->replica) && (tries_more || !t->end_ns || mount_now_ns(m) < *t->end_ns);
+    const bool gives_up = t->blocks_program && (t->replica->writer.is_contested || m->stopping);
     mount_leave(m);
-    return result;
+    return result && !gives_up;
 }
 
 static int call(struct transfer *t, const struct wire_pages_request *q)
@@ -87,8 +90,10 @@ static int call(struct transfer *t, const struct wire_pages_request *q)
         client_pages_version_set(remote, &q->version);
     int rc =
         locks ? client_pages_begin(remote, now_ns, true) : client_pages_call(remote, now_ns, q);
+    const bool queues = client_pages_request(remote)->waits;
     rc = r->mount->config.host.link_run(t->link->link, rc, continues, t);
     mount_enter(r->mount);
+    r->writer.is_contested |= queues;
     if (rc && rc != ERR_BUSY)
         (void)replica_fail(r, rc, "%s: %s",
                            locks ? "programs cannot write" : "the replica is not updated",
@@ -109,6 +114,7 @@ static int page_receive(struct transfer *t, uint32_t number, const uint8_t *page
     if (number > t->to.page_count)
         return ERR_PROTOCOL;
     t->received++;
+    t->replica->writer.is_contested = true;
     int rc = 0;
     if (number == 1)
         memcpy(t->first, page, PAGE);
@@ -289,6 +295,19 @@ static bool replica_has(const struct replica *r, const struct wire_version *befo
     return has_changed && wire_version_same_database(&r->version, v) && r->version.index > v->index;
 }
 
+int replica_lock_alone(struct replica *r, uint64_t end_ns)
+{
+    const struct wire_pages_request q = {.operation = WIRE_PAGES_LOCK, .version = r->version};
+    struct transfer t = {
+        .replica = r, .link = &r->writer.link, .end_ns = &end_ns, .blocks_program = true};
+    const uint64_t sent_ns = mount_now_ns(r->mount);
+    const int rc = call(&t, &q);
+
+    if (rc == 0 && version_equal(&r->version, &client_pages_reply(t.link->remote)->version))
+        replica_confirm(r, sent_ns);
+    return rc;
+}
+
 /* Publishes what it can, and returns true if a transfer may append frames now. */
 static bool may_stage(struct replica *r, bool repairs)
 {
@@ -344,6 +363,8 @@ int replica_update(struct replica *r, const struct replica_link *l,
         rc = transfer_run(&t);
         if (repairs && rc == 0)
             r->is_suspect = false;
+        r->discarded_pages = rc == ERR_NOSPC ? t.received : 0;
+        r->fits_in_place = t.to.page_count < r->version.page_count + t.received;
         buf_fini(&t.staged);
         staged_discard(r);
         replica_busy_end(r);

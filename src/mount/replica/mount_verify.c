@@ -198,8 +198,9 @@ static int part_verify(struct replica *r, const struct mount_load *part, uint8_t
     return 0;
 }
 
-/* Reads the collected parts from the cache, compares them with the replica, and empties l. */
-static int loads_verify(struct replica *r, struct loads *l)
+/* Reads the collected parts from the cache, compares them with the replica, and empties l.
+ * word: as for cache_load. */
+static int loads_verify(struct replica *r, struct loads *l, const struct mount_store *word)
 {
     const struct mount_host *host = &r->mount->config.host;
     uint8_t *bytes = mem_alloc(l->bytes + 1);
@@ -207,7 +208,7 @@ static int loads_verify(struct replica *r, struct loads *l)
     if (!bytes)
         return ERR_NOMEM;
     mount_leave(r->mount);
-    int rc = host->cache_load(host->ctx, r->name, l->parts, l->count, bytes);
+    int rc = host->cache_load(host->ctx, r->name, l->parts, l->count, bytes, word);
     mount_enter(r->mount);
     if (rc)
         (void)replica_fail(r, rc, "COMMIT has failed: the kernel's cache could not be read");
@@ -259,15 +260,33 @@ static int wal_verify(struct replica *r, struct loads *l, const struct buf *numb
     for (size_t i = 0; rc == 0 && i < buf_len(numbers) / 4; i++) {
         page_add(r, l, numbers_at(numbers, i));
         if (l->count == MOUNT_LOADS_MAX)
-            rc = loads_verify(r, l);
+            rc = loads_verify(r, l, NULL);
     }
     return rc;
+}
+
+/* The next transaction would set an unused read mark to the frame that commits now, which takes two
+ * calls for its lock. So the mount sets it. SQLite ignores a mark beyond the last committed frame, and the
+ * mount's checkpoints use no marks. Returns out, or NULL if there is no such mark. */
+static const struct mount_store *read_mark_prepare(const struct replica *r, struct mount_store *out)
+{
+    if (r->exclusive & LOCK_FILE)
+        return NULL;
+    for (size_t i = 1; i < WAL_READ_MARKS; i++) {
+        if (r->held & (unsigned)LOCK_READ_MAIN << i)
+            continue;
+        *out = (struct mount_store){offsetof(struct wal_index_start, read_mark) + 4 * i,
+                                    slice_of(&r->wal.tail, 4)};
+        return out;
+    }
+    return NULL;
 }
 
 int transaction_verify(struct replica *r, const struct buf *numbers)
 {
     const struct replica_transaction *t = &r->transaction;
     struct loads l = {0};
+    struct mount_store mark;
 
     ASSERT(r->busy);
     /* To fill a sector, SQLite repeats its commit frame before it updates the index. */
@@ -275,7 +294,7 @@ int transaction_verify(struct replica *r, const struct buf *numbers)
         return 0;
     int rc = t->last_page ? journal_verify(r) : wal_verify(r, &l, numbers);
     /* Even without parts, this reveals a store to a mapping of any page. */
-    rc = rc ? rc : loads_verify(r, &l);
+    rc = rc ? rc : loads_verify(r, &l, read_mark_prepare(r, &mark));
     if (rc == 0 && t->may_have_misread)
         return misread_refuse(r, "a program has written to the file");
     return rc;

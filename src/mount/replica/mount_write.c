@@ -165,7 +165,10 @@ static int unchanged_page_write(struct replica *r, uint32_t number, const uint8_
             page_cache_outdate(r, 1);
             r->cache.is_torn = true;
             r->change_counter++;
-            return 0;
+            return replica_fail(r, 0,
+                                "journal_mode MEMORY and OFF cannot be replicated, so the database "
+                                "stays in WAL mode. Further connections that set them get "
+                                "\"database is locked\"; use journal_mode=WAL, or rqlite run");
         }
     }
     return refuse(r, "it has no journal; use journal_mode WAL, DELETE, TRUNCATE or PERSIST");

@@ -1,16 +1,19 @@
 /* mount_writer.c — gets the cluster's writer for the programs of this mount, and commits for them.
  * As in librqlite, a commit that lacks the writer gets it again, and succeeds if its version is current.
  *
- * A program that has to wait gets SQLITE_BUSY, so that its own busy handler decides for how long.
- * Meanwhile a thread keeps its place in the queue, and then keeps the writer for its next attempt. */
+ * A program that has to wait for another client gets SQLITE_BUSY, so that its own busy handler decides
+ * for how long. Meanwhile a thread keeps its place in the queue, and then keeps the writer for its next
+ * attempt. A program that only waits for the cluster is blocked (docs/decisions/0093). */
 #include "mount_int.h"
 
 #include <rq/util/crc.h>
 
 enum {
-    KEPT_MS = 120,    /* SQLite's busy handler sleeps for at most 100 ms */
-    WANTED_MS = 1200, /* without another attempt, the program has given up */
+    KEPT_MS = 120,     /* SQLite's busy handler sleeps for at most 100 ms */
+    WANTED_MS = 1200,  /* without another attempt, the program has given up */
+    CONFIRM_MS = 1000, /* below WANTED_MS, so that a waiting lock extends that in time */
     LINK_MS = 10000,
+    POLL_MS = 50,
 };
 
 /* ---- the thread ------------------------------------------------------------------------------ */
@@ -19,7 +22,7 @@ static void writer_release(struct replica *r)
 {
     const struct replica_link *l = &r->writer.link;
 
-    r->writer.held = false;
+    r->writer.held = r->writer.must_release = false;
     mount_leave(r->mount);
     (void)r->mount->config.host.link_run(
         l->link, client_pages_end(l->remote, mount_now_ns(r->mount)), NULL, NULL);
@@ -58,14 +61,16 @@ static void writer_run(void *replica)
     mount_enter(m);
     while (r->phase == REPLICA_OPEN) {
         const bool is_unused = w->held && !program_may_write(r) && w->waiters == 0;
-        const bool releases = is_unused && mount_now_ns(m) >= w->kept_until_ns;
+        const bool releases = w->must_release || (is_unused && mount_now_ns(m) >= w->kept_until_ns);
+        /* writer_obtain_directly does not wake this thread. */
+        const bool polls = w->held || w->waiters > 0 || mount_now_ns(m) < w->wanted_until_ns;
         const bool obtains =
             w->held ? w->confirm_ns > r->confirmed_ns && !program_may_write(r) : w->wanted;
         if (w->link_in_use || !(releases || obtains)) {
             if (is_unused && !releases)
                 (void)mount_wait(m, w, w->kept_until_ns);
             else
-                (void)mount_wait(m, w, mount_deadline_ns(m, w->held ? KEPT_MS : LINK_MS));
+                (void)mount_wait(m, w, mount_deadline_ns(m, polls ? KEPT_MS : LINK_MS));
             continue;
         }
         w->link_in_use = true;
@@ -93,12 +98,60 @@ static uint64_t writer_ask(struct replica *r, uint64_t began_ns)
         mount_wake(r->mount, w);
     } else if (!w->held && !w->wanted) {
         w->wanted = true;
+        w->is_contested = false;
         w->wanted_ns = began_ns;
         mount_wake(r->mount, w);
     }
     if (w->held)
-        return began_ns + WANTED_MS * ENV_MS_NS;
+        return began_ns + CONFIRM_MS * ENV_MS_NS;
     return w->wanted_ns + LOCK_PATIENCE_MS * ENV_MS_NS;
+}
+
+/* Returns until when a lock waits if no other client competes. The time counts from the last answer of
+ * the cluster. So in a long outage, writes do not keep blocking the readers of their process. */
+static uint64_t outage_end_ns(const struct replica *r)
+{
+    return r->confirmed_ns ? r->confirmed_ns + r->mount->config.timeout_ns : 0;
+}
+
+/* While no other client writes, the thread of the lock sends the LOCK itself, which saves two switches of
+ * threads. It leaves all else to writer_run: waiting behind other clients, and fetching their pages. */
+static void writer_obtain_directly(struct replica *r, uint64_t end_ns)
+{
+    struct replica_writer *w = &r->writer;
+
+    if (w->held || w->wanted || w->link_in_use || w->must_release || w->is_contested)
+        return;
+    if (r->busy || r->is_suspect || program_may_write(r) || !replica_is_published(r) ||
+        end_ns < mount_deadline_ns(r->mount, WANTED_MS))
+        return;
+    w->wanted = w->link_in_use = true;
+    w->wanted_ns = mount_now_ns(r->mount);
+    const int rc = replica_lock_alone(r, end_ns);
+    w->link_in_use = false;
+    w->held = rc == 0;
+    w->must_release = rc != 0;
+    w->wanted = rc == ERR_BUSY;
+    w->failures += !w->held && !w->wanted;
+    w->kept_until_ns = mount_deadline_ns(r->mount, KEPT_MS);
+    w->wanted_until_ns = mount_deadline_ns(r->mount, WANTED_MS);
+    mount_wake(r->mount, r);
+    if (rc)
+        mount_wake(r->mount, w);
+}
+
+/* Waits for one event. Returns false if the lock shall be refused. */
+static bool writer_await(struct replica *r, uint64_t contested_end_ns, uint64_t alone_end_ns)
+{
+    const struct mount *m = r->mount;
+
+    if (mount_wait(m, r, contested_end_ns))
+        return true;
+    if (r->writer.is_contested || mount_now_ns(m) >= alone_end_ns)
+        return false;
+    r->writer.wanted_until_ns = mount_deadline_ns(m, WANTED_MS);
+    (void)mount_wait(m, r, mount_deadline_ns(m, POLL_MS));
+    return true;
 }
 
 int writer_request(struct replica *r)
@@ -106,21 +159,25 @@ int writer_request(struct replica *r)
     struct replica_writer *w = &r->writer;
     const struct mount *m = r->mount;
     const uint64_t began_ns = mount_now_ns(m);
+    const uint64_t alone_end_ns = outage_end_ns(r);
     const uint32_t failures = w->failures;
     int rc = ERR_BUSY;
 
     if (!w->has_thread && m->config.host.spawn(m->config.host.ctx, writer_run, r))
         return replica_fail(r, ERR_NOMEM, "a thread could not be started");
     w->has_thread = true;
+    if (began_ns >= w->wanted_until_ns) /* the thread has stopped polling */
+        mount_wake(m, w);
     w->wanted_until_ns = mount_deadline_ns(m, WANTED_MS);
     w->waiters++;
+    writer_obtain_directly(r, alone_end_ns);
     while (rc && w->failures == failures && !program_may_write(r) && !m->stopping) {
         const uint64_t end_ns = writer_ask(r, began_ns);
         if (!r->busy && !replica_is_published(r)) /* the program's own locks may prevent that */
             break;
         if (w->held && !w->link_in_use && !r->busy && r->confirmed_ns >= began_ns)
             rc = 0;
-        else if (!mount_wait(m, r, end_ns))
+        else if (!writer_await(r, end_ns, alone_end_ns))
             break;
     }
     ASSERT(w->waiters > 0);

@@ -197,6 +197,25 @@ static bool begins_again_after_end(const struct request_pending *req)
             write_client_is_ended(req->database, q.earlier_transaction));
 }
 
+/* Returns true if another client has or awaits the writer. A holder that is ending does not count: it
+ * may be an earlier attempt of the client that asks. */
+static bool is_contested(const struct database *d)
+{
+    const struct writer_holder *holder = &d->write.holder;
+
+    if (writer_holder_has_waiters(d))
+        return true;
+    return holder->transaction ? !holder->ending : d->write.writer.count > 0;
+}
+
+static bool needs_free_writer(const struct wire_forward *f)
+{
+    struct wire_pages_request q;
+
+    return f->kind == WIRE_PAGES && f->step == WIRE_STEP_BEGIN &&
+           wire_pages_request_get(f->payload, &q) == 0 && q.only_if_free;
+}
+
 void writer_holder_dispatch(struct request_pending *req)
 {
     struct database *d = req->database;
@@ -215,6 +234,8 @@ void writer_holder_dispatch(struct request_pending *req)
     } else if (begins_again_after_end(req)) {
         /* A program would take ERR_ABORTED for "database is locked", and could repeat its COMMIT. */
         request_pending_abort(req, of_program ? ERR_SQL : ERR_ABORTED, WRITE_CLIENT_ENDED_TEXT);
+    } else if (is_contested(d) && needs_free_writer(f)) {
+        request_pending_abort(req, ERR_BUSY, "database is locked: another client uses the writer");
     } else if (holds && f->step != WIRE_STEP_BEGIN && f->replay.after == holder->serial) {
         if (of_program && holder->sending_until_ns == 0) {
             const uint64_t ns = request_quota_deadline(req, d->node->config.write_timeout_ns);

@@ -85,6 +85,24 @@ def check_names(node):
     assert value(with_table("new")) == 1
 
 
+def check_reasons(_node):
+    for name, more, reason in (("app.db", "", "a-z"), ("new", "&mode=rw", "database new"), ("default", "&level=x", "level must"),
+                               ("default", "&timeout=5", "duration"), ("default", "&x=1", "unknown"), ("default", "&node=99", "not open")):
+        assert outcome(connect, name, more) == "CANTOPEN"
+        assert reason in counter.library.rqlite_node_error().decode()
+
+
+def alone(_node):
+    """Writes without a busy handler while the file `frozen` exists, which the test creates after it has frozen the leader."""
+    writer, reader = with_table("default", "", 0), with_table("other", "", 0)
+    writer.executescript("BEGIN; SELECT * FROM t")
+    reader.executescript("BEGIN IMMEDIATE; SELECT * FROM t")
+    print("has begun", flush=True)
+    while not os.path.exists(f"{sys.argv[2]}.frozen"):
+        time.sleep(0.02)
+    print("results", outcome(writer.execute, "UPDATE t SET n = 2"), outcome(writer.commit), outcome(reader.commit), "end", flush=True)
+
+
 def check_locks(node):
     a, b = with_table(), connect(busy_s=0.05)
     assert value(a, "PRAGMA journal_mode = WAL") == "wal"

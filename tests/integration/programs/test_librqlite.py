@@ -671,3 +671,17 @@ def test_a_linked_program(cluster):
     source.write_text('#include <dlfcn.h>\nint main(void) { return !dlopen("librqlite.so", RTLD_NOW); }')
     subprocess.run(["cc", source, f"-Wl,--enable-new-dtags,-rpath,{folder}"], cwd=cluster.root, check=True)
     assert run(cluster, urls([node]), "./a.out").returncode == 0, "under rqlite run, dlopen still uses the run path of its caller"
+
+
+def test_an_election_needs_no_busy_timeout(cluster):
+    nodes = cluster.three()
+    leader = wait_leader(nodes)
+    with contextlib.closing(librqlite.connect(librqlite.urls(sorted(nodes, key=lambda node: node is not leader)), busy_s=0)) as db:
+        db.executescript("CREATE TABLE t(n); BEGIN; SELECT * FROM t")
+        leader.pause()
+        try:
+            db.execute("INSERT INTO t VALUES(1)")
+            db.execute("COMMIT")
+        finally:
+            leader.resume()
+        assert db.execute("SELECT n FROM t").fetchall() == [(1,)]

@@ -648,7 +648,8 @@ def test_transaction_that_fills_the_disk_frees_it(cluster, node, journal):
 # ---- failures of the cluster
 
 
-def test_reads_without_the_cluster(cluster, node, mount):
+def test_reads_without_the_cluster(cluster, node):
+    mount = Mount(cluster, [node], flags=["--timeout", "3s"]).start()
     bounded = Mount(cluster, [node], "bounded", ["--max-staleness", "2s"]).start()
     sql = mount.connect()
     sql(TABLE)

@@ -2,10 +2,13 @@
 import collections
 import contextlib
 import os
+import pathlib
 import random
 import re
+import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -71,7 +74,7 @@ def test_example(cluster, language):
 
 
 @pytest.mark.parametrize("name", ["names", "locks", "attach", "lost_writer", "attached_reads", "size_limit", "refused_group",
-                                  "few_places", "backup", "fork", "callback", "librqlite", "ended"])
+                                  "few_places", "backup", "fork", "callback", "librqlite", "ended", "reasons"])
 def test_vfs(cluster, tmp_path, name):
     need_plain_library()
     os.environ["SPARE_ADDRESS"] = f"localhost:{free_ports(1)[0]}"
@@ -79,6 +82,53 @@ def test_vfs(cluster, tmp_path, name):
     command = embed(cluster.node("1", flags=flags), [*PROGRAMS, f"check_{name}"]).command()
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=90, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", ""), done.stderr
+
+
+def test_the_only_writer_sees_an_election_as_a_delay(cluster):
+    need_plain_library()
+    nodes = cluster.three()
+    node = embed(cluster.node("4", flags=["-raft-non-voter", "-join", f"localhost:{nodes[0].raft}"]), [*PROGRAMS, "alone"]).start()
+    until(lambda: "has begun" in node.log(), node.tail, 60)
+    leader = wait_leader(nodes)
+    leader.pause()
+    pathlib.Path(f"{node.folder}.frozen").touch()
+    node.process.wait(90)
+    leader.resume()
+    assert "results OK OK OK end" in node.log()
+
+
+def test_python_without_extensions_and_ctrl_c(cluster):
+    """The node waits for members that never start."""
+    need_plain_library()
+    script = ("import counter, signal, sqlite3, sys\nsqlite3.Connection = object\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
+              "counter.register()\ntry: counter.connect()\nexcept sqlite3.Error as error: print(error.__notes__, flush=True)\n"
+              "with counter.node(sys.argv[1], sys.argv[2:]): pass")
+    node = embed(cluster.expecting(3)[0], [sys.executable, "-B", "-c", script]).start()
+    eventually(lambda: node.request("GET", "/status"), "the node listens")
+    time.sleep(0.5)
+    node.process.send_signal(signal.SIGINT)
+    node.process.wait(30)
+    assert "no node is open" in node.log()
+    assert "KeyboardInterrupt" in node.log()
+
+
+def test_a_single_node_at_a_new_address_names_its_former_id(cluster):
+    node, (port, moved) = cluster.node("1"), free_ports(2)
+
+    def start(*flags):
+        node.command = lambda: [program("example_counter"), str(port), node.folder, "-http-addr", f"localhost:{node.http}", *flags]
+        return node.start()
+
+    start("-raft-addr", f"localhost:{node.raft}")
+    eventually(node.ready, node.tail, 60)
+    node.kill()
+    start("-raft-addr", f"localhost:{moved}")
+    until(lambda: f"Start it with -node-id localhost:{node.raft}" in node.log(), node.tail, 30)
+    assert "was removed" not in node.log()
+    node.kill()
+    start("-raft-addr", f"localhost:{moved}", "-node-id", f"localhost:{node.raft}")
+    eventually(node.ready, node.tail, 60)
+    node.kill()
 
 
 @pytest.mark.parametrize("kills", [3, pytest.param(10, marks=pytest.mark.slow)])

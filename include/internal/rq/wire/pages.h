@@ -13,7 +13,7 @@
  *   READ          u32 lease id                                     u32 number of each page
  *   WAIT          u32 milliseconds
  *   COMPARE       u64 since index, u32 first page
- *   LOCK          u64 transaction, u32 lease id, u64 earlier transaction
+ *   LOCK          u64 transaction, u32 lease id, u64 earlier transaction, u8 only if free
  *   COMMIT, PART  u64 transaction, u32 new page count, u32 part    pages of rq/wire/delta.h
  *   the others    u64 transaction
  *
@@ -103,9 +103,10 @@ struct wire_pages_request {
     /* A random number that names the client's lease; 0: none. The node keeps one version readable for
      * each lease. SYNC moves the lease to the new version, READ uses it, and LOCK releases it. */
     uint32_t lease_id;
-    uint32_t wait_ms;        /* WAIT */
-    uint64_t since_index;    /* COMPARE; 0: all pages are compared */
-    uint32_t first_page;     /* COMPARE */
+    bool only_if_free;    /* LOCK: WRITER_BUSY at once if another client has or awaits the writer */
+    uint32_t wait_ms;     /* WAIT */
+    uint64_t since_index; /* COMPARE; 0: all pages are compared */
+    uint32_t first_page;  /* COMPARE */
     uint32_t new_page_count; /* COMMIT, PART: of the database after the commit */
     uint32_t part;           /* COMMIT, PART: how many PARTs precede it */
     struct slice list;       /* borrowed */
@@ -153,7 +154,7 @@ enum wire_step wire_pages_step(enum wire_pages_operation operation);
 enum wire_pages_result {
     WIRE_PAGES_OK,
     WIRE_PAGES_UNAVAILABLE, /* the attempt may have been executed; another one may succeed */
-    WIRE_PAGES_WRITER_BUSY, /* the same, but the time was spent waiting for the writer */
+    WIRE_PAGES_WRITER_BUSY, /* the same, but the cause is that other clients use the writer */
 
     /* Refusals: this attempt has changed nothing. */
     WIRE_PAGES_INVALID,      /* the request or its pages are not acceptable */

@@ -116,8 +116,20 @@ static void attachment_note(struct local_conn *c, uint64_t began_ns)
     }
 }
 
+/* Waits for the first half of a LOCK, and returns as local_wait_busy. The LOOP does not signal its end,
+ * which would cost each transaction a switch of threads. */
+static int writer_await(struct local_conn *c, uint64_t until_ns)
+{
+    if (!c->call.pages.only_if_free)
+        return local_wait_busy(c, has_writer, until_ns);
+    while (!local_wait(c, has_writer, local_now_ns(c) + GRACE_MS * ENV_MS_NS))
+        if (local_now_ns(c) >= until_ns)
+            return ERR_TIMEOUT;
+    return 0;
+}
+
 /* Sets the result in c->call. Returns 0, or why it was canceled: ERR_TIMEOUT, ERR_BUSY. */
-static int call_attempt(struct local_conn *c, uint64_t limit_ns, bool asks_busy)
+static int call_attempt(struct local_conn *c, uint64_t limit_ns, bool begins_write)
 {
     struct local_call *call = &c->call;
     const uint64_t began_ns = local_now_ns(c);
@@ -125,8 +137,8 @@ static int call_attempt(struct local_conn *c, uint64_t limit_ns, bool asks_busy)
     local_mutex_lock(c->local);
     call_post(c);
     int rc = 0;
-    if (asks_busy) {
-        rc = local_wait_busy(c, has_writer, began_ns + limit_ns);
+    if (begins_write) {
+        rc = writer_await(c, began_ns + limit_ns);
         limit_ns = c->catch_up_ns; /* for the rest of the LOCK */
     }
     if (rc == 0 && !local_wait(c, has_ended, local_now_ns(c) + limit_ns))
@@ -257,12 +269,13 @@ static int success_pass(struct local_conn *c)
     return client_pages_attempt_succeeded(c->database->remote, local_now_ns(c), &reply);
 }
 
-static int failure_pass(struct local_conn *c, bool asks_busy)
+static int failure_pass(struct local_conn *c, bool begins_write)
 {
     const struct local_call *call = &c->call;
     enum wire_pages_result result = wire_pages_result_of(call->rc);
 
-    if (asks_busy && call->canceled && !call->locked) /* the busy handler limits this wait */
+    /* The busy handler limits a wait behind other clients. */
+    if (begins_write && !call->pages.only_if_free && call->canceled && !call->locked)
         result = WIRE_PAGES_WRITER_BUSY;
     else if (result == WIRE_PAGES_UNAVAILABLE && call->pages.operation == WIRE_PAGES_COMMIT &&
              call->outcome == WIRE_OUTCOME_NOT_EXECUTED)
@@ -280,7 +293,7 @@ static int operation_run(struct local_conn *c, int rc, enum local_run how)
 
     for (uint64_t limit_ns = ATTEMPT_MS * ENV_MS_NS; rc == CLIENT_PAGES_PENDING;) {
         const struct client_pages_request *request = client_pages_request(r);
-        const bool asks_busy = request->waits && how != LOCAL_RUN_RESERVED;
+        const bool begins_write = request->begins_write && how != LOCAL_RUN_RESERVED;
         if (request->delay_ns)
             (void)wait_for(c, has_stopped, request->delay_ns);
         call_prepare(c, request->body, confirms ? WIRE_LEVEL_LINEARIZABLE : WIRE_LEVEL_NONE);
@@ -288,17 +301,17 @@ static int operation_run(struct local_conn *c, int rc, enum local_run how)
         if (wire_pages_request_get(request->body, &c->call.pages))
             UNREACHABLE();
         limit_ns = limit_ns < timeout_ns ? limit_ns : timeout_ns;
-        rc = call_attempt(c, limit_ns + request->work_ns, asks_busy);
+        rc = call_attempt(c, limit_ns + request->work_ns, begins_write);
         if (rc == ERR_BUSY)
             return rc;
-        if (asks_busy && c->call.locked && c->call.rc)
+        if (begins_write && c->call.locked && c->call.rc)
             return err_set(&c->error, ERR_NOT_READY, "%s", c->call.why.text);
         if (rc == ERR_TIMEOUT)
             limit_ns *= 2;
         const bool node_has_stopped = !c->call.done;
         const bool may_repeat = !node_has_stopped && how != LOCAL_RUN_RESERVED;
         client_pages_timeout_set(r, may_repeat ? timeout_ns : 0);
-        rc = c->call.rc ? failure_pass(c, asks_busy) : success_pass(c);
+        rc = c->call.rc ? failure_pass(c, begins_write) : success_pass(c);
     }
     if (rc == ERR_DENIED)
         return denied(c);

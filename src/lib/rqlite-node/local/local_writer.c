@@ -429,13 +429,21 @@ int local_lock(struct local_conn *c)
 /* ---- ending a transaction -------------------------------------------------------------------- */
 
 /* The writer may be that of a former leader. Without a commit, only a quorum's confirmation shows that
- * the transaction has read current data, and that no earlier COMMIT is pending at another leader. */
+ * the transaction has read current data, and that no earlier COMMIT is pending at another leader. After
+ * an election, the transaction gets the writer of the new leader. */
 static int snapshot_confirm(struct local_conn *c)
 {
-    if (local_call_sync(c, WIRE_LEVEL_LINEARIZABLE))
-        return ERR_ABORTED;
-    if (!c->bundle && c->call.term != c->writer_term)
-        return err_set(&c->error, ERR_ABORTED, "the leader has changed");
+    for (int locks = 0;; locks++) {
+        if (local_call_sync(c, WIRE_LEVEL_LINEARIZABLE))
+            return ERR_ABORTED;
+        if (c->bundle || c->call.term == c->writer_term)
+            break;
+        if (locks == LOCK_ATTEMPTS)
+            return err_set(&c->error, ERR_ABORTED, "the leader keeps changing");
+        local_call_unlock(c);
+        if (leader_lock(c, true))
+            return ERR_ABORTED;
+    }
     return local_pages_pin(c, true) == DB_LOCAL_UNCHANGED ? 0 : outdated(c);
 }
 
