@@ -194,10 +194,15 @@ static void lock_obtained(struct api_request *r, struct pages *p, const struct n
 }
 
 /* The second half of a LOCK has succeeded. It fails nevertheless if the term has changed: holding
- * the writer of a former leader does not exclude a pending COMMIT at the new leader. */
+ * the writer of a former leader does not exclude a pending COMMIT at the new leader.
+ *
+ * It also fails if the client has closed the connection, as it does with a frozen node. When that node
+ * continues, the old LOCK would otherwise keep the writer from its own client. */
 static void lock_synced(struct api_request *r, struct pages *p, const struct node_answer *a)
 {
-    if (p->term == term_of(r))
+    if (r->conn->saw_eof)
+        respond(r, p, &(struct node_answer){.rc = ERR_CANCELED});
+    else if (p->term == term_of(r))
         respond(r, p, a);
     else
         respond(r, p, &(struct node_answer){.rc = ERR_NOT_READY, .text = "the leader has changed"});

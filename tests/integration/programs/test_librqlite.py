@@ -685,3 +685,16 @@ def test_an_election_needs_no_busy_timeout(cluster):
         finally:
             leader.resume()
         assert db.execute("SELECT n FROM t").fetchall() == [(1,)]
+
+
+def test_a_lock_that_was_given_up_at_a_frozen_node_gets_no_writer(cluster):
+    nodes = cluster.three()
+    leader = wait_leader(nodes)
+    follower = next(node for node in nodes if node is not leader)
+    lock = page_protocol.request(page_protocol.LOCK, transaction=7)
+    with socket.create_connection(("127.0.0.1", follower.http), 60) as s:
+        follower.pause()
+        s.sendall(b"POST /db/pages/write HTTP/1.1\r\nHost: n\r\nContent-Length: %d\r\n\r\n" % len(lock) + lock)
+        s.shutdown(socket.SHUT_WR)
+        follower.resume()
+        assert s.recv(12) != b"HTTP/1.1 200"
