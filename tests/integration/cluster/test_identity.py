@@ -146,7 +146,7 @@ def read(mount):
 @pytest.mark.fuse
 def test_a_mount_moves_only_when_it_is_told_to(cluster):
     node = with_table(cluster.start())
-    mount = Mount(cluster, [node]).start()
+    mount = Mount(cluster, [node], flags=["--timeout", "3s"]).start()
     assert read(mount) == [[1]]
     new_id = replace_cluster(node).status("store.cluster_id")
     with contextlib.closing(mount.connect()) as sql, pytest.raises(SqlError, match="locked"):
