@@ -353,6 +353,8 @@ static void conn_write(struct api_conn *c, const struct slice *parts, uint32_t c
     int rc = c->out.failed ? ERR_NOMEM : env_stream_write(c->stream, all, n, CONN_PENDING_MAX);
     (void)mem_leave(outer);
     buf_reset(&c->out, KEEP_BYTES);
+    if (rc == ERR_RESET) /* conn_ended will not run */
+        api_conn_watch_end(c, true);
     if (rc != 0)
         api_conn_close(c);
     else if (env_stream_pending(c->stream) > conn_output_max(c))

@@ -4,6 +4,7 @@ import pathlib
 import re
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import time
@@ -166,6 +167,30 @@ def test_change_of_leader_restarts_nothing(cluster, fault):
     b.process.terminate()
     b.exits_with(0, f"(pid {a.process.pid}) holds the lease app")
     a.terminate()
+
+
+@pytest.mark.slow
+def test_reset_that_the_node_finds_by_writing(cluster, node):
+    """The reply to a renewal is due before the node reads the reset of its connection. The standby must not wait for 5 s."""
+    def send(operation, token):
+        body = struct.pack("<BBQQQQIHH4s", 1, operation, 7, operation, token, 0, 0, holder.getsockname()[1], 4, b"host")
+        holder.sendall(b"POST /leases/app HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+
+    with socket.create_connection(("127.0.0.1", node.http), 30) as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        send(1, 0)  # ACQUIRE
+        [token] = struct.unpack_from("<Q", holder.recv(4096).partition(b"\r\n\r\n")[2], 2)
+        b = Host(cluster, [node], "b").launch().becomes("standby")
+        send(2, token)  # RENEW
+        time.sleep(0.1)
+        node.pause()
+    time.sleep(0.2)
+    node.resume()
+    began = time.monotonic()
+    b.becomes("active")
+    seconds = time.monotonic() - began
+    b.terminate()
+    assert seconds < 4
 
 
 def test_tree_ends_without_single(cluster, node):
