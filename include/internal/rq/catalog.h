@@ -41,7 +41,7 @@ struct catalog_record {
 /* Zeros are a catalog without any database. */
 struct catalog {
     uint64_t index;         /* it contains the entries up to here; the owner advances it */
-    uint64_t first_index;   /* of the first entry that has created a database; 0: none has */
+    uint64_t first_index;   /* of the first creation of a database or lease; 0: there was none */
     uint64_t dropped_index; /* of the last drop by catalog_apply; it is not encoded */
     uint32_t count, cap;
     struct catalog_record **by_id, **by_name; /* both ascending */

@@ -1,8 +1,13 @@
 """Leases over HTTP: permissions, operators, recovery, and the token of librqlite. The scenarios lease_* have the timing."""
 import contextlib
 import itertools
+import os
+import pathlib
+import signal
 import sqlite3
 import struct
+import subprocess
+import time
 
 import pytest
 
@@ -103,6 +108,32 @@ def test_a_grant_survives_a_restart_but_no_recovery(cluster):
     until(lambda: leases(node)["app"]["expired"], "the lease has expired")
     assert node.request("DELETE", "/leases/app").status == 200
     assert not leases(node)
+
+
+def tree_kill(pid):
+    """Parents are stopped first, so no process can release the lease."""
+    with contextlib.suppress(OSError):
+        os.kill(pid, signal.SIGSTOP)
+        for children in pathlib.Path(f"/proc/{pid}/task").glob("*/children"):
+            for child in children.read_text().split():
+                tree_kill(int(child))
+        os.kill(pid, signal.SIGKILL)
+
+
+@pytest.mark.slow
+def test_a_closed_connection_moves_the_lease_before_it_expires(cluster):
+    node = cluster.start()
+    command = librqlite.run_command(f"{cluster.root}/app.db", librqlite.urls([node]), "--single", "app", "--", "sleep", 100)
+    hosts = []
+    for _ in range(2):
+        hosts.append(cluster.enter_context(subprocess.Popen(command)))
+        cluster.callback(tree_kill, hosts[-1].pid)
+        index = until(lambda: leases(node), "a grant")["app"]["index"]
+    time.sleep(1)
+    tree_kill(hosts[0].pid)
+    began = time.monotonic()
+    until(lambda: leases(node)["app"]["index"] > index, "the next grant", 4)
+    print(f"moved after {time.monotonic() - began:.2f} s")
 
 
 def tenants_start(cluster):
