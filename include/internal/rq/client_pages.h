@@ -145,7 +145,7 @@ struct client_pages_request { /* borrowed until the next call */
     /* Other clients compete for the writer, so the response can take long. Only this wait may be
      * ended by a busy handler (docs/decisions/0093). */
     bool waits;
-    bool may_be_cut_short; /* a first attempt, with time and nodes left for further ones */
+    bool may_be_cut_short; /* an early attempt, with time and nodes left for further ones */
 };
 const struct client_pages_request *client_pages_request(const struct client_pages *r);
 /* Returns the request that keeps the writer while the caller is idle; NULL: it has no writer. Call it

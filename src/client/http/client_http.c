@@ -15,9 +15,9 @@ enum {
     /* A wait for the writer that is shorter, beside the round trips, does not count as busy. */
     GRACE_MS = 250,
     PATIENCE_MS = 3000,
-    /* A frozen node is left after about one election, and well within the usual busy timeout of 5 s,
+    /* A frozen node is left after about one election, and twice within the usual busy timeout of 5 s,
      * with which the other connections of the program wait for this one. */
-    FIRST_ATTEMPT_MS = 2000,
+    SHORT_ATTEMPT_MS = 2000,
     SILENT_MS = 1500,    /* an attempt that fails sooner is cheap to repeat */
     IDLE_CHECK_MS = 100, /* after so long, a connection is checked before it is used */
     HOLD_AGAIN_MS = 250,
@@ -442,7 +442,7 @@ static bool is_small(const struct client_pages_request *q)
 static int response_limit_ms(const struct client_http *client, const struct client_pages_request *q)
 {
     if (q->may_be_cut_short && is_small(q))
-        return FIRST_ATTEMPT_MS + (int)(4 * client->round_trip_ns / MS_NS);
+        return SHORT_ATTEMPT_MS + (int)(4 * client->round_trip_ns / MS_NS);
     return CLIENT_SILENCE_MS + (int)(q->work_ns / MS_NS);
 }
 

@@ -10,7 +10,8 @@ enum {
     BODY_KEEP_BYTES = 64 * 1024,
     PART_BYTES = 1000 * 1000, /* with one more page, it is below the default limit of nginx */
     PAGE_WORK_NS = MS_NS / 2, /* allowed for the replication of a page */
-    LONG_TIMEOUT_MS = 5000,   /* it leaves time for a second attempt */
+    SHORT_ATTEMPTS = 2,       /* at a follower of a frozen leader, and then at that leader */
+    LONG_TIMEOUT_MS = 5000,   /* it leaves time for one more attempt */
     HOLD_ID_MS = 10 * 1000,   /* limits the use of a HOLD whose node has stopped unnoticed */
 };
 
@@ -133,7 +134,7 @@ static bool takes_new_snapshot(const struct client_pages *r)
 /* These requests end a transaction or begin one, and a working node answers them at once. */
 static bool may_be_cut_short(const struct client_pages *r)
 {
-    if (r->failures > 0 || r->config.node_count == 1 ||
+    if (r->failures >= SHORT_ATTEMPTS || r->config.node_count == 1 ||
         r->config.timeout_ns < (uint64_t)LONG_TIMEOUT_MS * MS_NS)
         return false;
     if (r->operation == WIRE_PAGES_LOCK)
