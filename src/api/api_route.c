@@ -250,12 +250,20 @@ static bool token_read(struct api_request *r)
     return false;
 }
 
+/* The only condition of a load is if_index, which api_load checks. */
+static bool is_conditional_load(const struct api_request *r)
+{
+    return r->route->handle == api_load && !r->params.has_if && !r->params.has_is &&
+           !http_header_find(r->message, "Idempotency-Key");
+}
+
 /* Responds and returns true if the request asks for something that its endpoint would ignore. */
 static bool route_refuses(struct api_request *r)
 {
     const struct api_route *route = r->route;
 
-    if ((route_is_of_libsql(r) || route->perms == AUTH_LOAD) && api_write_options_refused(r)) {
+    if ((route_is_of_libsql(r) || route->perms == AUTH_LOAD) && api_write_options_refused(r) &&
+        !is_conditional_load(r)) {
         api_reply_text(r, 400,
                        "this endpoint supports neither an Idempotency-Key nor a condition: use "
                        "/db/execute or /db/request");

@@ -166,8 +166,28 @@ def visible(cluster, o):
             lambda: statistics.median(once() for _ in range(count)), lambda: statistics.median(committed[-count:]))
 
 
+def copy(cluster, o):
+    def speed(*command):
+        os.sync()
+        began = time.monotonic()
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        seconds = time.monotonic() - began
+        assert leader.request("POST", "/databases/copy/db/query", ["SELECT max(id) FROM large"], timeout_s=60).rows() == [[o.mb // 20 * 20000]]
+        assert leader.request("DELETE", "/databases/copy", timeout_s=60).status == 200
+        return os.path.getsize(file) / 1e6 / seconds
+
+    def load():
+        assert leader.request("PUT", "/databases/copy", timeout_s=60).status == 201
+        return speed("curl", "-sf", "-X", "POST", "-T", file, f"http://127.0.0.1:{leader.http}/databases/copy/db/load")
+
+    for _ in range(o.mb // 20):
+        connect(cluster, cluster.root, LARGE).close()
+    file, folder, leader = f"{cluster.root}/default.db", mounted(cluster), wait_leader(cluster.nodes)
+    compare(f"cp of {o.mb} MB in MB per second, against /db/load", o.rounds, lambda: speed("cp", file, f"{folder}/copy.db"), load)
+
+
 def main():
-    rows = {row.__name__: row for row in (counter, reads, page, commits, library, elections, visible, scan)}
+    rows = {row.__name__: row for row in (counter, reads, page, commits, library, elections, visible, scan, copy)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("rqlited")
     parser.add_argument("--only", choices=rows, action="append")

@@ -352,7 +352,7 @@ struct archive_restore_config { /* all borrowed */
     struct slice database; /* its name at the target; empty: `default` */
     uint64_t database_id;  /* is used if no database had that name; 0: none */
     const char *path;      /* the SQLite file to create; it must not exist, and is not synced */
-    uint64_t *settings;    /* receives its WIRE_DATABASE_SETTINGS at the target; may be NULL */
+    struct wire_database *record; /* receives its record at the target; may be NULL */
 
     /* Zeroed; receives the catalog at the target. Each database without WIRE_DATABASE_INCOMPLETE gets
      * a file at archive_restore_path, unless skips() returns true. */

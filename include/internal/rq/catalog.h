@@ -77,7 +77,7 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
 int catalog_change_check(const struct catalog *c, const struct wire_catalog_change *change,
                          struct err_text *why);
 
-enum { CATALOG_BYTES_MAX = 32 * 1024 * 1024 }; /* of an encoded catalog */
+enum { CATALOG_BYTES_MAX = 64 * 1024 * 1024 }; /* of an encoded catalog */
 /* Append the catalog to out, for a reader whose own catalog has at least the index `since`. Records
  * that have not changed since then get only their id; 0: all are complete. Returns out->failed. */
 int catalog_encode(const struct catalog *c, uint64_t since, struct buf *out) MUST_USE;

@@ -108,6 +108,20 @@ int mount_remove(struct mount *m, const char *database, enum mount_kind kind) MU
  * replica is in use. */
 void mount_forget(struct mount *m, const char *database);
 
+struct mount_state {
+    struct wire_version version; /* of the committed pages */
+    uint64_t changed_ns;         /* of env_now_ns, when the replica got that version */
+    bool is_dropped;             /* the cluster no longer has the database */
+    bool is_complete;            /* MAIN alone has that version */
+    bool is_quiet;               /* no transaction is open */
+    bool needs_wal; /* MAIN stays incomplete because of a lock, although there are no commits */
+};
+/* Returns false if the replica is not open. */
+bool mount_state(struct mount *m, const char *database, struct mount_state *out);
+/* For readers other than SQLite: copies the commits to MAIN, as far as transactions allow. It waits
+ * some seconds for the version `least`, which may be NULL. It uses cache_store. */
+void mount_complete(struct mount *m, const char *database, const struct wire_version *least);
+
 struct mount_file;
 enum { MOUNT_OPEN_CACHE = 1 }; /* for cache_store: it never waits, and writes to MAIN are ignored */
 /* Opens a file, also one that does not exist yet. If the replica is not open, this waits until it

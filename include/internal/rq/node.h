@@ -412,6 +412,8 @@ struct node_load_args {
      * file is installed, and is dropped after a failure. Not with `resumable` or text(). */
     bool creates;
     uint64_t settings[WIRE_DATABASE_SETTINGS];
+    struct slice path; /* with `creates`, as in struct wire_catalog_change; copied */
+    uint64_t if_index; /* as in struct wire_load; only for a database file */
     /* Not empty: the file is a backup of the database with this valid name, which has all
      * acknowledged writes, and taken() is never called. Copied. */
     struct slice from;

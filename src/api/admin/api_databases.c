@@ -89,7 +89,7 @@ static void settings_write(struct json_writer *w, const struct json_value *resul
 
 /* settings: the result of their PRAGMA; may be NULL. */
 static void record_write(struct json_writer *w, const struct wire_database *d,
-                         const struct json_value *settings)
+                         const struct json_value *settings, bool with_index)
 {
     char text[32];
 
@@ -98,6 +98,14 @@ static void record_write(struct json_writer *w, const struct wire_database *d,
     json_string_str(w, d->name);
     json_key_str(w, "id");
     json_u64(w, d->id);
+    if (with_index) {
+        json_key_str(w, "altered_index");
+        json_u64(w, d->altered_index);
+    }
+    if (d->path[0]) {
+        json_key_str(w, "path");
+        json_string_str(w, d->path);
+    }
     json_key_str(w, "size");
     json_u64(w, d->local.bytes);
     time_write(w, "created", d->created_ns);
@@ -130,6 +138,16 @@ static void document_begin(const struct api_request *r, struct json_writer *w, s
     json_writer_init(w, text, api_params_has(&r->params, API_FLAG_PRETTY), 0);
 }
 
+static bool is_brief(const struct api_request *r)
+{
+    for (struct slice rest = r->query_raw; rest.len > 0;) {
+        struct slice parameter = text_cut(&rest, '&');
+        if (slice_equal_str(text_cut(&parameter, '='), "brief"))
+            return true;
+    }
+    return false;
+}
+
 /* A database that cannot be read is shown without its settings. */
 static void show(struct api_request *r, const struct node_answer *settings)
 {
@@ -140,19 +158,9 @@ static void show(struct api_request *r, const struct node_answer *settings)
     if (!api_database_record(r, &(struct node_answer){.database_id = r->database_id}, &d))
         return;
     document_begin(r, &w, &text);
-    record_write(&w, &d, result_of(r, settings));
+    record_write(&w, &d, result_of(r, settings), is_brief(r));
     api_reply_buf(r, API_TYPE_JSON, &text);
     buf_fini(&text);
-}
-
-static bool is_brief(const struct api_request *r)
-{
-    for (struct slice rest = r->query_raw; rest.len > 0;) {
-        struct slice parameter = text_cut(&rest, '&');
-        if (slice_equal_str(text_cut(&parameter, '='), "brief"))
-            return true;
-    }
-    return false;
 }
 
 static void settings_read(struct api_request *r, const struct node_answer *found)
@@ -224,7 +232,7 @@ static void listing_write(struct api_request *r, const struct listing *l, struct
         count++; /* one match beyond the limit shows that there is a next page */
         if (count <= l->limit) {
             const struct wire_database d = record_view(r->conn->api, record);
-            record_write(w, &d, NULL);
+            record_write(w, &d, NULL, false);
             last = record->database.name;
         }
     }
@@ -364,6 +372,23 @@ static int field_parse(const struct json_value *v, struct api_database_plan *pla
     return rc;
 }
 
+/* The path is a parameter, because the body can be a database file. */
+static int path_parse(struct api_request *r, struct slice *path, struct err_text *why)
+{
+    for (struct slice rest = r->query_raw; rest.len > 0;) {
+        struct slice value = text_cut(&rest, '&');
+        if (!text_take(&value, "path="))
+            continue;
+        if (http_percent_decode(value, true, &r->conn->arena, path, &(struct slice){0}))
+            return err_set(why, ERR_NOMEM, "out of memory"); /* the router has checked the syntax */
+        if (!wire_database_path_is_valid(*path))
+            return err_set(why, ERR_INVALID,
+                           "path must be a relative path of at most %d bytes, without . and ..",
+                           WIRE_DATABASE_PATH_MAX);
+    }
+    return 0;
+}
+
 static int plan_parse(struct api_request *r, struct api_database_plan *plan, struct err_text *why)
 {
     const enum wire_catalog_operation operation = plan->change.operation;
@@ -375,18 +400,19 @@ static int plan_parse(struct api_request *r, struct api_database_plan *plan, str
     plan->file =
         operation == WIRE_CATALOG_CREATE &&
         (r->body_open || api_body_is_sqlite(r->message->body) || gzip_is_start(r->message->body));
-    if (plan->file)
-        return 0;
-    int rc = api_database_body(r, &v, why);
+    int rc = path_parse(r, &plan->change.path, why);
+    if (rc || plan->file)
+        return rc;
+    rc = api_database_body(r, &v, why);
     if (rc == 0 && operation == WIRE_CATALOG_DROP && v)
         return api_database_bad_field(v, "is unknown: DELETE has no fields", why);
-    if (rc == 0 && operation == WIRE_CATALOG_ALTER && !v)
+    if (rc == 0 && operation == WIRE_CATALOG_ALTER && !v && plan->change.path.len == 0)
         return err_set(why, ERR_INVALID, "the body must have \"name\", \"limits\" or \"settings\"");
     for (; v && rc == 0; v = v->next)
         rc = field_parse(v, plan, why);
     /* Settings and the catalog would need two log entries, of which only one might take effect. */
     if (rc == 0 && operation == WIRE_CATALOG_ALTER && wire_settings_pack(plan->settings) &&
-        (plan->change.given || plan->change.new_name.len > 0))
+        (plan->change.given || plan->change.new_name.len > 0 || plan->change.path.len > 0))
         return err_set(why, ERR_INVALID,
                        "send \"settings\" in a PATCH without \"name\" and \"limits\"");
     if (rc == 0 && plan->at.len > 0 && plan->from.len == 0)

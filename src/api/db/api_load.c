@@ -266,6 +266,15 @@ static void load_begin(struct api_request *r, struct node_load_args args)
     r->body = load_body;
 }
 
+/* Returns false if the request has an if_index that cannot be used. */
+static bool condition_read(const struct api_request *r, struct node_load_args *args)
+{
+    if (!r->params.has_if_index)
+        return true;
+    return args->offset == 0 && api_body_is_sqlite(r->message->body) &&
+           text_number(r->params.if_index, UINT64_MAX, &args->if_index) && args->if_index > 0;
+}
+
 void api_load(struct api_request *r)
 {
     struct node_status status;
@@ -276,6 +285,10 @@ void api_load(struct api_request *r)
     if (!valid)
         api_reply_text(r, 400,
                        "expected Repr-Digest: sha-256=:BASE64:, and a number in Upload-Offset");
+    else if (!condition_read(r, &args))
+        api_reply_text(r, 400,
+                       "this endpoint supports neither an Idempotency-Key nor a condition, except "
+                       "an if_index above 0 with a database file");
     else if (form)
         api_reply_text(r, 400, form);
     else if (!args.resumable && is_text(r->message->body) && !r->body_open)
@@ -432,6 +445,7 @@ static void creation_begin(struct api_request *r, enum auth_queue_result answer)
     struct node_load_args args = load_args_of(r, false);
     args.creates = true;
     memcpy(args.settings, op->plan.change.settings, sizeof(args.settings));
+    args.path = op->plan.change.path;
     args.from = op->plan.from;
     args.fork.on = !op->plan.file;
     if (args.fork.on) {

@@ -212,7 +212,7 @@ static void database_show(void *ctx, const struct wire_database *d, uint64_t ind
     json_put_u64(w, "last_index", index);
     json_put_bool(w, "dropped", is_dropped);
     json_put_bool(w, "missing", is_missing);
-    output_folder_limits_write(d->settings, w);
+    output_folder_record_write(d, w);
     json_object_end(w);
 }
 
@@ -487,7 +487,7 @@ static int database_save(struct tool *t, const struct wire_database *d, const ch
         json_put_bool(list, "missing", true);
     else
         json_put_u64(list, "size", file.size);
-    output_folder_limits_write(d->settings, list);
+    output_folder_record_write(d, list);
     json_object_end(list);
     return 0;
 }
@@ -545,13 +545,13 @@ static int one_restore(struct tool *t, struct archive_restore_config config,
     config.database = slice_str(t->options->database);
     if (!wire_database_name_is_valid(config.database))
         return err_set(why, ERR_INVALID, "-database is not a valid name");
-    (void)text_copy(d.name, sizeof(d.name), config.database);
     (void)snprintf(path, sizeof(path), "%s/database", t->temp_dir);
     config.path = path;
-    config.settings = d.settings;
+    config.record = &d;
     int rc = archive_restore(&config, why);
     if (rc == ERR_NO_DATABASE && config.target.kind == ARCHIVE_TARGET_NONE)
         rc = dropped_restore(t, config, why);
+    (void)text_copy(d.name, sizeof(d.name), config.database); /* it may have had another one */
     return rc ? rc : database_save(t, &d, path, list, why);
 }
 

@@ -238,7 +238,7 @@ static void database_write(const struct data_report *r, const struct offline_dat
     if (r->has_files &&
         d->state != OFFLINE_COMPLETE) /* for the shell: NAME.sqlite does not exist */
         json_put_bool(w, "missing", true);
-    output_folder_limits_write(d->record.settings, w);
+    output_folder_record_write(&d->record, w);
     if (wire_settings_pack(d->settings) != 0) {
         json_key_str(w, "settings");
         json_object_begin(w);

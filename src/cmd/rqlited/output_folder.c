@@ -60,11 +60,14 @@ int output_folder_finish(struct env *e, const char *part, const char *folder, st
     return output_folder_add(e, part, folder, "databases.json", why);
 }
 
-void output_folder_limits_write(const uint64_t *limits, struct json_writer *w)
+void output_folder_record_write(const struct wire_database *d, struct json_writer *w)
 {
+    const uint64_t *limits = d->settings;
     const int64_t statement_ns = (int64_t)(limits[WIRE_DATABASE_STATEMENT_MS] * ENV_MS_NS);
     char text[32];
 
+    if (d->path[0])
+        json_put_text(w, "path", d->path);
     json_key_str(w, "limits");
     json_object_begin(w);
     if (limits[WIRE_DATABASE_MAX_BYTES])

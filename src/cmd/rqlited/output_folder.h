@@ -6,6 +6,7 @@
 
 #include <rq/env.h>
 #include <rq/json.h>
+#include <rq/wire/catalog.h>
 
 /* Creates the folder, or accepts one without files. */
 int output_folder_create(struct env *e, const char *folder, struct err_text *why) MUST_USE;
@@ -15,7 +16,7 @@ int output_folder_add(struct env *e, const char *part, const char *folder, const
 /* Adds databases.json with this text and a line feed. part: for a temporary file. */
 int output_folder_finish(struct env *e, const char *part, const char *folder, struct buf *text,
                          struct err_text *why) MUST_USE;
-/* Writes the member "limits" as in GET /databases. limits: wire_database.settings. */
-void output_folder_limits_write(const uint64_t *limits, struct json_writer *w);
+/* Writes the members "path" and "limits" as in GET /databases. */
+void output_folder_record_write(const struct wire_database *d, struct json_writer *w);
 
 #endif

@@ -6,11 +6,12 @@
  *              index, last index, stored index, bytes, written, delivered index, bytes of changes
  *   lease:     text name, grant, u64 index, u64 granted
  *   grant:     u64 each: token, claim, cluster, owner; text host
- *   settings:  u8 with one bit for each setting that follows as u64 */
+ *   settings:  u8 with one bit for each setting that follows as u64; with HAS_PATH, text path */
 #include "wire_int.h"
+#include <rq/util/text.h>
+#include <rq/util/utf8.h>
 #include <rq/wire/catalog.h>
 
-#include <rq/util/text.h>
 #include <stdio.h>
 
 enum { REFUSED = 0x80 };
@@ -25,6 +26,21 @@ bool wire_database_name_is_valid(struct slice name)
     return name.len > 0 && name.len <= WIRE_DATABASE_MAX;
 }
 
+bool wire_database_path_is_valid(struct slice path)
+{
+    if (path.len == 0 || path.len > WIRE_DATABASE_PATH_MAX || path.data[path.len - 1] == '/')
+        return false;
+    for (size_t i = 0; i < path.len; i++)
+        if (path.data[i] < ' ')
+            return false;
+    for (struct slice rest = path; rest.len > 0;) {
+        const struct slice part = text_cut(&rest, '/');
+        if (part.len == 0 || slice_equal_str(part, ".") || slice_equal_str(part, ".."))
+            return false;
+    }
+    return utf8_valid(path);
+}
+
 struct slice wire_take_database(struct wire_reader *r)
 {
     const struct slice name = wire_take_text(r, WIRE_DATABASE_MAX);
@@ -35,26 +51,34 @@ struct slice wire_take_database(struct wire_reader *r)
 
 /* The byte before the settings has a bit for each setting that follows. In a record it also tells
  * whether the record ends with an image_index. */
-enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_IMAGE = 0x80 };
-_Static_assert((SETTING_FLAGS & HAS_IMAGE) == 0, "each flag has its own bit");
+enum { SETTING_FLAGS = (1 << WIRE_DATABASE_SETTINGS) - 1, HAS_PATH = 0x40, HAS_IMAGE = 0x80 };
+_Static_assert((SETTING_FLAGS & (HAS_PATH | HAS_IMAGE)) == 0, "each flag has its own bit");
 
-static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings)
+static void settings_give(struct buf *b, uint8_t given, const uint64_t *settings, struct slice path)
 {
-    wire_give_u8(b, given);
+    wire_give_u8(b, (uint8_t)(given | (path.len > 0 ? HAS_PATH : 0)));
     for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++)
         if (given >> i & 1)
             wire_give_u64(b, settings[i]);
+    if (path.len > 0)
+        wire_give_text(b, path, WIRE_DATABASE_PATH_MAX);
 }
 
-static uint8_t settings_take(struct wire_reader *r, uint8_t allowed, uint64_t *settings)
+static uint8_t settings_take(struct wire_reader *r, uint8_t allowed, uint64_t *settings,
+                             struct slice *path)
 {
-    const uint8_t given = wire_take_flags(r, allowed);
+    const uint8_t given = wire_take_flags(r, allowed | HAS_PATH);
 
     for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++) {
         settings[i] = given >> i & 1 ? wire_take_u64(r) : 0;
         r->bad |= settings[i] > INT64_MAX;
     }
-    return given;
+    *path = slice_str("");
+    if (given & HAS_PATH) {
+        *path = wire_take_text(r, WIRE_DATABASE_PATH_MAX);
+        r->bad |= !wire_database_path_is_valid(*path);
+    }
+    return given & allowed;
 }
 
 static void grant_give(struct buf *b, const struct wire_grant *g)
@@ -82,7 +106,7 @@ void wire_catalog_change_put(struct buf *b, const struct wire_catalog_change *c)
     wire_give_text(b, c->name, WIRE_DATABASE_MAX);
     wire_give_u64(b, c->id);
     wire_give_text(b, c->new_name, WIRE_DATABASE_MAX);
-    settings_give(b, c->given, c->settings);
+    settings_give(b, c->given, c->settings, c->path);
     if (c->operation == WIRE_CATALOG_SOURCE) {
         wire_give_u64(b, c->source.cluster_id);
         wire_give_u64(b, c->source.backup_id);
@@ -111,7 +135,7 @@ int wire_catalog_change_get(struct slice body, struct wire_catalog_change *c)
     c->name = wire_take_database(&r);
     c->id = wire_take_u64(&r);
     c->new_name = wire_take_database(&r);
-    c->given = settings_take(&r, SETTING_FLAGS, c->settings);
+    c->given = settings_take(&r, SETTING_FLAGS, c->settings, &c->path);
     c->source = (struct wire_restore_source){.index = 0};
     if (operation == WIRE_CATALOG_SOURCE) {
         c->source.cluster_id = wire_take_u64(&r);
@@ -172,7 +196,7 @@ void wire_database_put(struct buf *out, const struct wire_database *d, bool whol
         return;
     for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++)
         given |= d->settings[i] ? 1U << i : 0;
-    settings_give(out, (uint8_t)given, d->settings);
+    settings_give(out, (uint8_t)given, d->settings, slice_str(d->path));
     wire_give_u64(out, (uint64_t)d->created_ns);
     wire_give_u64(out, d->altered_index);
     wire_give_u64(out, d->last_index);
@@ -192,8 +216,10 @@ int wire_database_take(struct slice *rest, struct wire_database *d)
     *d = (struct wire_database){.id = wire_take_u64(&r)};
     const struct slice name = wire_take_database(&r);
     if (name.len > 0) {
+        struct slice path;
         memcpy(d->name, name.data, name.len);
-        const uint8_t given = settings_take(&r, SETTING_FLAGS | HAS_IMAGE, d->settings);
+        const uint8_t given = settings_take(&r, SETTING_FLAGS | HAS_IMAGE, d->settings, &path);
+        (void)text_copy(d->path, sizeof(d->path), path);
         d->created_ns = (int64_t)wire_take_u64(&r);
         d->altered_index = wire_take_u64(&r);
         d->last_index = wire_take_u64(&r);

@@ -341,7 +341,8 @@ int wire_cmd_catalog(struct buf *b, const struct wire_catalog_change *c)
 {
     struct wire_cmd cmd;
 
-    if (c->name.len > WIRE_DATABASE_MAX || c->new_name.len > WIRE_DATABASE_MAX)
+    if (c->name.len > WIRE_DATABASE_MAX || c->new_name.len > WIRE_DATABASE_MAX ||
+        c->path.len > WIRE_DATABASE_PATH_MAX)
         return ERR_INVALID;
     wire_cmd_head(b, WIRE_CMD_CATALOG, 0, 0);
     wire_catalog_change_put(b, c);

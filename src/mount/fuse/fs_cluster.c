@@ -1,18 +1,22 @@
-/* fs_cluster.c — finds, lists and creates databases (docs/use/databases.md). The kernel locks a
+/* fs_cluster.c — finds, lists and changes databases (docs/use/databases.md). The kernel locks a
  * directory during a lookup, so those requests have short time limits, and pause after a failure. */
 #include "fs_int.h"
 
-#include <rq/env_fetch.h>
+#include <rq/http.h>
 #include <rq/json/value.h>
+#include <rq/util/date.h>
 #include <rq/wire/lease.h>
 
 enum { LOOKUP_MS = 6000, CREATE_MS = 15000, PAUSE_MS = 200, RESPONSE_BYTES = 16 << 20 };
+enum { VERSION_MS = 3000, QUERY_BYTES = 4 * FS_PATH_BYTES, LOAD_BYTES_PER_MS = 2000 };
 
 struct request {
     const char *method, *name, *query;
     uint64_t timeout_ms; /* up to three nodes share it */
     uint64_t token;      /* client_http_token, if the request changes something */
     struct buf body;     /* of the response */
+    struct env_fetch_body content;
+    bool is_once; /* it must not be repeated if a node may have executed it */
 };
 
 enum { CLUSTER_BYTES = 24 };
@@ -21,6 +25,27 @@ static void cluster_header_copy(void *text, struct slice name, struct slice valu
 {
     if (slice_equal_str_nocase(name, CLIENT_HTTP_CLUSTER_HEADER))
         (void)text_copy(text, CLUSTER_BYTES, value);
+}
+
+/* Returns the result for a status that is no success. ERR_UNREACHABLE: another attempt may follow. */
+static int refusal_of(const struct request *r, int status)
+{
+    switch (status) {
+    case 404:
+        return r->name[0] ? ERR_NO_DATABASE : ERR_UNREACHABLE;
+    case 409:
+        return ERR_EXISTS;
+    case 413:
+    case 507:
+        return ERR_NOSPC;
+    case 421:
+    case 503:
+        return ERR_UNREACHABLE;
+    default:
+        if (!r->is_once)
+            return ERR_UNREACHABLE;
+        return status < 500 ? ERR_INVALID : ERR_TIMEOUT;
+    }
 }
 
 static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struct request *r,
@@ -47,13 +72,16 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
                           .user = o->user ? user : NULL,
                           .password = (const char *)password.data,
                           .tls.ca_file = o->ca_cert,
+                          .body = r->content,
+                          .connect_ms = LOOKUP_MS,
                           .timeout_ms = timeout_ms,
                           .http1 = true,
                           .answer = &r->body};
     buf_reset(&r->body, 0);
-    if (env_fetch(fs->env, &f, &fs->stopping, why))
-        return ERR_UNREACHABLE;
-    if (f.status / 100 == 2 || f.status == 409) { /* 409: the database exists already */
+    const int rc = env_fetch(fs->env, &f, &fs->stopping, why);
+    if (rc && f.status < 400) /* a node can refuse a file before it has received all of it */
+        return r->is_once && rc != ERR_REFUSED ? ERR_TIMEOUT : ERR_UNREACHABLE;
+    if (f.status / 100 == 2) {
         if (!client_http_cluster_confirm(fs->identity.link, cluster, slice_str(answered)))
             return err_set(why, ERR_UNREACHABLE, "the node is of another cluster");
         fs_identity_store(fs);
@@ -69,8 +97,11 @@ static int node_ask(struct fs *fs, struct slice base, uint64_t timeout_ms, struc
     if (f.status == 401 || f.status == 403)
         return err_set(why, ERR_DENIED,
                        "the cluster denies access; check --user and its permissions");
-    return err_set(why, f.status == 404 && r->name[0] ? ERR_NO_DATABASE : ERR_UNREACHABLE,
-                   "status %d: %.200s", f.status, text_terminate(&r->body));
+    for (size_t i = 0; i < buf_len(&r->body); i++) /* for one line of the log */
+        if (r->body.data[i] < ' ')
+            r->body.data[i] = ' ';
+    return err_set(why, refusal_of(r, f.status), "status %d: %s", f.status,
+                   text_terminate(&r->body));
 }
 
 /* Tries each node once. */
@@ -106,35 +137,69 @@ static int lookup(struct fs *fs, struct request *r, struct err_text *why)
     return rc;
 }
 
-int fs_cluster_find(struct fs *fs, const char *name, struct err_text *why)
+/* ---- reading --------------------------------------------------------------------------------- */
+
+/* text: RFC 3339 in UTC. Returns 0 if it is invalid. */
+static int64_t time_parse(struct slice text)
+{
+    char copy[DATE_WALL_TEXT_MAX] = "";
+    struct date date;
+
+    if (!text_copy(copy, sizeof(copy), text) || !date_parse(copy, &date) || date.year < 1970 ||
+        date.year > 2200)
+        return 0;
+    int64_t unit = (int64_t)ENV_S_NS, ns = date_seconds(&date) * unit;
+    for (const char *digit = copy + DATE_TEXT_MAX; *digit >= '0' && *digit <= '9'; digit++) {
+        unit /= 10;
+        ns += (*digit - '0') * unit;
+    }
+    return ns;
+}
+
+/* Returns 0; ERR_NO_DATABASE: it is still being created; ERR_UNREACHABLE: the record is invalid. */
+static int record_parse(const struct fs *fs, const struct json_value *v, struct fs_record *out)
+{
+    const struct slice name = json_member_text(v, "name");
+
+    *out = (struct fs_record){.altered_index = json_member_u64(v, "altered_index"),
+                              .changed_ns = time_parse(json_member_text(v, "last_write"))};
+    if (!wire_database_name_is_valid(name))
+        return ERR_UNREACHABLE;
+    if (out->changed_ns == 0)
+        out->changed_ns = time_parse(json_member_text(v, "created"));
+    (void)text_copy(out->name, sizeof(out->name), name);
+    fs_options_path(&fs->options, out->name, json_member_text(v, "path"), out->path);
+    return json_member_is_true(v, "incomplete") ? ERR_NO_DATABASE : 0;
+}
+
+static int record_get(struct fs *fs, const char *name,
+                      int (*ask)(struct fs *fs, struct request *r, struct err_text *why),
+                      struct fs_record *out, struct err_text *why)
 {
     struct request r = {.method = "GET", .name = name, .query = "?brief", .timeout_ms = LOOKUP_MS};
+    struct arena arena;
 
     buf_init(&r.body, RESPONSE_BYTES);
-    const int rc = lookup(fs, &r, why);
+    arena_init(&arena, RESPONSE_BYTES);
+    int rc = ask(fs, &r, why);
+    if (rc == 0 && (rc = record_parse(fs, json_value_parse(buf_slice(&r.body), &arena), out)))
+        (void)err_set(why, rc, "%s",
+                      rc == ERR_NO_DATABASE ? "it is still being loaded"
+                                            : "the response is invalid");
+    arena_fini(&arena);
     buf_fini(&r.body);
     return rc;
 }
 
-uint64_t fs_cluster_size(struct fs *fs, const char *name)
+int fs_cluster_find(struct fs *fs, const char *name, struct fs_record *out, struct err_text *why)
 {
-    struct request r = {.method = "GET", .name = name, .query = "?brief", .timeout_ms = LOOKUP_MS};
-    struct err_text why;
-    struct arena arena;
-    uint64_t bytes = 0;
-
-    buf_init(&r.body, RESPONSE_BYTES);
-    arena_init(&arena, RESPONSE_BYTES);
-    if (lookup(fs, &r, &why) == 0)
-        bytes = json_member_u64(json_value_parse(buf_slice(&r.body), &arena), "size");
-    arena_fini(&arena);
-    buf_fini(&r.body);
-    return bytes / WIRE_PAGE_BYTES <= UINT32_MAX ? bytes : 0;
+    return record_get(fs, name, lookup, out, why);
 }
 
-/* Appends the names in one response to GET /databases. Sets `after` to the name after which the
+/* Appends the records in one response to GET /databases. Sets `after` to the name after which the
  * next request continues, or to "" if the list is complete. */
-static bool names_parse(struct slice text, struct buf *names, char after[FS_NAME_BYTES])
+static bool records_parse(const struct fs *fs, struct slice text, struct buf *records,
+                          char after[FS_NAME_BYTES])
 {
     struct arena arena;
 
@@ -143,9 +208,11 @@ static bool names_parse(struct slice text, struct buf *names, char after[FS_NAME
     const struct json_value *list = json_member(page, "databases");
     bool valid = list != NULL;
     for (const struct json_value *d = json_first(list); valid && d; d = d->next) {
-        const struct slice name = json_member_text(d, "name");
-        valid = wire_database_name_is_valid(name) && text_copy(after, FS_NAME_BYTES, name) &&
-                buf_append(names, after, FS_NAME_BYTES) == 0;
+        struct fs_record record;
+        const int rc = record_parse(fs, d, &record);
+        valid =
+            rc == ERR_NO_DATABASE || (rc == 0 && buf_append(records, &record, sizeof(record)) == 0);
+        memcpy(after, record.name, FS_NAME_BYTES);
     }
     if (!json_first(list) || json_member_text(page, "next").len == 0)
         after[0] = '\0';
@@ -153,7 +220,7 @@ static bool names_parse(struct slice text, struct buf *names, char after[FS_NAME
     return valid;
 }
 
-int fs_cluster_list(struct fs *fs, struct buf *names, struct err_text *why)
+int fs_cluster_list(struct fs *fs, bool all, struct buf *records, struct err_text *why)
 {
     char after[FS_NAME_BYTES] = "", query[2 * FS_NAME_BYTES];
     struct request r = {.method = "GET", .name = "", .query = query, .timeout_ms = LOOKUP_MS};
@@ -161,33 +228,215 @@ int fs_cluster_list(struct fs *fs, struct buf *names, struct err_text *why)
 
     buf_init(&r.body, RESPONSE_BYTES);
     do {
-        (void)snprintf(query, sizeof(query), "%s%s", after[0] ? "?after=" : "", after);
-        rc = lookup(fs, &r, why);
-        if (rc == 0 && !names_parse(buf_slice(&r.body), names, after))
+        (void)snprintf(query, sizeof(query), "?match=%s&after=%s", all ? "*" : FS_DERIVED_NAMES,
+                       after);
+        /* A failure in the background must not make later lookups fail. */
+        rc = all ? lookup(fs, &r, why) : nodes_ask(fs, &r, why);
+        if (rc == 0 && !records_parse(fs, buf_slice(&r.body), records, after))
             rc = err_set(why, ERR_UNREACHABLE, "the list of databases is invalid or too long");
     } while (rc == 0 && after[0]);
     buf_fini(&r.body);
     return rc;
 }
 
-int fs_cluster_create(struct fs *fs, const char *name, struct err_text *why)
+int fs_cluster_version(struct fs *fs, const char *name, struct wire_version *out)
 {
-    const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
     struct request r = {
-        .name = name, .query = "", .timeout_ms = CREATE_MS, .token = client_http_token()};
-    int rc;
+        .method = "POST", .name = name, .query = "/db/pages/read", .timeout_ms = VERSION_MS};
+    const uint64_t began_ns = env_now_ns(fs->env);
+    struct wire_pages_reply reply;
+    struct err_text why;
+    struct buf sync;
 
+    if (began_ns < fs->versions_ns || began_ns < fs->unreachable_ns)
+        return ERR_UNREACHABLE;
+    buf_init(&sync, RESPONSE_BYTES);
     buf_init(&r.body, RESPONSE_BYTES);
-    for (;; fs_sleep(PAUSE_MS)) {
-        r.method = "GET"; /* the user may be allowed to use it, but not to create it */
-        rc = nodes_ask(fs, &r, why);
-        if (rc == ERR_NO_DATABASE) {
-            r.method = "PUT";
-            rc = nodes_ask(fs, &r, why);
-        }
-        if (rc != ERR_UNREACHABLE || fs->stopping || env_now_ns(fs->env) >= end_ns)
-            break;
-    }
+    wire_pages_request_put(&sync, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
+    r.content.head = buf_slice(&sync);
+    int rc = sync.failed ? sync.failed : nodes_ask(fs, &r, &why);
+    if (rc == ERR_UNREACHABLE && env_now_ns(fs->env) - began_ns > PAUSE_MS * ENV_MS_NS)
+        fs->versions_ns = began_ns + 10 * (env_now_ns(fs->env) - began_ns);
+    rc = rc ? rc : wire_pages_reply_get(buf_slice(&r.body), WIRE_PAGES_SYNC, &reply);
+    if (rc == 0)
+        *out = reply.version;
+    buf_fini(&sync);
     buf_fini(&r.body);
     return rc;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static int leader_await(struct fs *fs, struct request *r, struct err_text *why)
+{
+    const uint64_t end_ns = env_now_ns(fs->env) + (uint64_t)fs->options.timeout_ns;
+
+    r->timeout_ms += CREATE_MS;
+    for (;; fs_sleep(PAUSE_MS)) {
+        const int rc = nodes_ask(fs, r, why);
+        if (rc != ERR_UNREACHABLE || fs->stopping || env_now_ns(fs->env) >= end_ns)
+            return rc;
+    }
+}
+
+/* Sends a change with the fencing token; by default with the present one. */
+static int change(struct fs *fs, struct request r, struct err_text *why)
+{
+    struct fs_record record;
+
+    if (r.token == 0)
+        r.token = client_http_token();
+    /* This finds a node that has a leader, so that the outcome is rarely unknown. */
+    int rc = r.is_once ? record_get(fs, r.name, leader_await, &record, why) : 0;
+    if (rc && rc != ERR_NO_DATABASE)
+        return rc;
+    if (r.is_once) /* each node gets at least a third */
+        r.timeout_ms =
+            3 * ((uint64_t)fs->options.timeout_ns / ENV_MS_NS + r.content.len / LOAD_BYTES_PER_MS);
+    buf_init(&r.body, RESPONSE_BYTES);
+    rc = leader_await(fs, &r, why);
+    if (rc == 0 && text_contains(buf_slice(&r.body), "\"error\"")) /* of /db/load */
+        rc = err_set(why, ERR_INVALID, "%s", text_terminate(&r.body));
+    buf_fini(&r.body);
+    return rc;
+}
+
+struct target {
+    char name[FS_NAME_BYTES];
+    char query[QUERY_BYTES]; /* stores the path, unless that follows from the name */
+};
+
+static int target_init(const struct fs *fs, const char *path, struct target *t,
+                       struct err_text *why)
+{
+    char plain[FS_PATH_BYTES];
+    struct buf query;
+
+    if (!fs_options_database(&fs->options, slice_str(path), t->name))
+        return err_set(why, ERR_INVALID,
+                       "the path of a database has at most %d bytes of UTF-8, is not that of a "
+                       "WAL, a journal or an imported file, and its name is not taken by --db",
+                       WIRE_DATABASE_PATH_MAX);
+    fs_options_path(&fs->options, t->name, slice_str(""), plain);
+    buf_init(&query, QUERY_BYTES);
+    if (strcmp(plain, path) != 0 && buf_append_str(&query, "?path=") == 0)
+        http_percent_encode(&query, slice_str(path), true);
+    (void)text_copy(t->query, sizeof(t->query), buf_slice(&query));
+    const int rc = query.failed ? err_set(why, ERR_NOMEM, "out of memory") : 0;
+    buf_fini(&query);
+    return rc;
+}
+
+int fs_cluster_create(struct fs *fs, const char *path, bool *created, struct err_text *why)
+{
+    const uint64_t token = client_http_token();
+    struct fs_record record;
+    struct target t;
+    int rc = target_init(fs, path, &t, why);
+
+    *created = false;
+    if (rc)
+        return rc;
+    /* The user may be allowed to use it, but not to create it. */
+    rc = record_get(fs, t.name, leader_await, &record, why);
+    if (rc == ERR_NO_DATABASE) {
+        rc = change(
+            fs, (struct request){.method = "PUT", .name = t.name, .query = t.query, .token = token},
+            why);
+        *created = rc == 0;
+        if (rc != ERR_EXISTS)
+            return rc;
+        rc = record_get(fs, t.name, leader_await, &record, why);
+    }
+    if (rc == 0 && strcmp(record.path, path) != 0)
+        return err_set(why, ERR_EXISTS,
+                       "it exists as the file %s; PATCH /databases/%s?path=… changes that",
+                       record.path, t.name);
+    return rc;
+}
+
+int fs_cluster_load(struct fs *fs, const char *path, struct env_fetch_body file, uint64_t if_index,
+                    struct err_text *why)
+{
+    struct target t;
+    struct request r = {
+        .method = "PUT", .name = t.name, .query = t.query, .content = file, .is_once = true};
+    const int rc = target_init(fs, path, &t, why);
+
+    if (if_index) {
+        r.method = "POST";
+        (void)snprintf(t.query, sizeof(t.query), "/db/load?if_index=%llu",
+                       (unsigned long long)if_index);
+    }
+    return rc ? rc : change(fs, r, why);
+}
+
+int fs_cluster_rename(struct fs *fs, const char *name, const char *path, struct err_text *why)
+{
+    char body[2 * FS_NAME_BYTES];
+    struct target t;
+    const int rc = target_init(fs, path, &t, why);
+
+    if (rc)
+        return rc;
+    (void)snprintf(body, sizeof(body), "{\"name\":\"%s\"}", t.name);
+    return change(fs,
+                  (struct request){.method = "PATCH",
+                                   .name = name,
+                                   .query = t.query,
+                                   .content.head = slice_str(body),
+                                   .is_once = true},
+                  why);
+}
+
+int fs_cluster_drop(struct fs *fs, const char *name, struct err_text *why)
+{
+    const int rc = change(
+        fs, (struct request){.method = "DELETE", .name = name, .query = "", .is_once = true}, why);
+
+    return rc == ERR_NO_DATABASE ? 0 : rc;
+}
+
+/* It holds the writer, so that no other client commits between the check and the drop. */
+bool fs_cluster_drop_empty(struct fs *fs, const char *name, uint64_t sum)
+{
+    struct request r = {.method = "DELETE",
+                        .name = name,
+                        .query = "",
+                        .timeout_ms = LOOKUP_MS,
+                        .is_once = true,
+                        .token = client_http_token()};
+    struct client_http_options o = fs->options.remote;
+    struct client_http *link = NULL;
+    char urls[FS_URLS_BYTES];
+    struct err_text why;
+
+    fs_options_urls(&fs->options, name, urls);
+    o.url = urls;
+    if (client_http_create(&o, &link, &why))
+        return false;
+    struct client_pages *pages = client_http_pages(link);
+    const int rc =
+        client_http_run(link, client_pages_begin(pages, client_http_now_ns(), true), NULL);
+    const struct wire_version *v = client_pages_version(pages);
+    buf_init(&r.body, RESPONSE_BYTES);
+    /* Only one attempt, because the writer does not outlast its leader. */
+    const bool dropped = rc == 0 && v->page_count == 1 && (sum == 0 || v->sum == sum) &&
+                         nodes_ask(fs, &r, &why) == 0;
+    buf_fini(&r.body);
+    (void)!client_http_run(link, client_pages_end(pages, client_http_now_ns()), NULL);
+    client_http_destroy(link);
+    return dropped;
+}
+
+int fs_cluster_errno(int rc)
+{
+    switch (rc) {
+    case ERR_EXISTS:
+        return EEXIST;
+    case ERR_INVALID:
+        return EINVAL;
+    default:
+        return fs_errno_of(rc);
+    }
 }

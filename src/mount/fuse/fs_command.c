@@ -233,6 +233,7 @@ static int start(struct fs *fs, struct err_text *why)
     fs_locks_register(&ops);
     fs_list_register(&ops);
     rc = fs_host_create(fs, ".", why);
+    rc = rc ? rc : fs_listing_start(fs, why);
     rc = rc ? rc : fs_session_start(fs, &ops, why);
     rc = rc ? rc : fs_cache_attach(fs, why);
     return rc ? rc : fs_standby_start(fs, why);
@@ -253,6 +254,7 @@ static void stop(struct fs *fs)
         (void)waitpid(fs->cache_pid, NULL, 0);
     fs_session_stop(fs);
     supervisor_destroy(fs->supervisor);
+    fs_listing_stop(fs);
     fs_host_destroy(fs);
     while (!list_empty(&fs->handles)) {
         struct fs_handle *h = LIST_ENTRY(fs->handles.next, struct fs_handle, link);

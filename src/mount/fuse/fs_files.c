@@ -6,10 +6,10 @@
 
 double fs_files_cached_s(const struct fs_node *n, const struct stat *st)
 {
-    if (n->slow_commits > 0)
+    if (n->database || n->slow_commits > 0 || n->copy.state != FS_COPY_NONE)
         return 0;
-    /* An empty file can become a database. */
-    return n->database || (S_ISREG(st->st_mode) && st->st_size == 0) ? 0 : FS_CACHED_S;
+    /* A file of whole pages can become a database. */
+    return S_ISREG(st->st_mode) && st->st_size % 512 == 0 ? 0 : FS_CACHED_S;
 }
 
 static int local_stat(struct fs *fs, struct fs_node *n, struct stat *st)
@@ -31,7 +31,8 @@ static void on_getattr(fuse_req_t req, fuse_ino_t number, struct fuse_file_info 
     fs_journal_await(fs, n, libfuse.req_ctx(req)->pid);
     int error = n->database || n == &fs->hidden ? 0 : local_stat(fs, n, &st);
 
-    (void)fi;
+    if (n->database && n->kind == MOUNT_MAIN && !fi)
+        fs_unused_note(n->database, FS_EVENT_GETATTR);
     if (n->database && (error = fs_database_stat(n, &st)) == ENOENT)
         error = 0; /* it is open, and still empty */
     if (error)
@@ -57,7 +58,10 @@ static int size_set(struct fs *fs, struct fs_node *n, struct fs_handle *h, off_t
         return fs_refuse(fs, EPERM, "%s: the files of a database cannot be truncated",
                          n->database->name);
     const int fd = h ? h->fd : fs_node_open(fs, n, O_WRONLY);
+    const off_t former_bytes = fd < 0 ? 0 : lseek(fd, 0, SEEK_END);
     error = fs_errno_if(fd < 0 || ftruncate(fd, bytes));
+    if (!error)
+        fs_copy_resized(n, former_bytes, bytes);
     if (!h && fd >= 0)
         (void)close(fd);
     return error;
@@ -95,6 +99,8 @@ static int facts_set(struct fs *fs, struct fs_node *n, const struct stat *to, in
         error = fs_errno_if(utimensat(AT_FDCWD, fs_fd_path(fd).text, times, 0));
     if (n->database && fstat(fd, &st) == 0) {
         pthread_mutex_lock(&fs->mutex);
+        if (times[1].tv_nsec == UTIME_OMIT) /* the placeholder does not have the time of a commit */
+            st.st_mtim = n->database->facts.st_mtim;
         n->database->facts = st;
         pthread_mutex_unlock(&fs->mutex);
     }
@@ -149,10 +155,15 @@ static void on_open(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi
 static void on_release(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *fi)
 {
     struct fs *fs = libfuse.req_userdata(req);
+    struct fs_handle *h = fs_handle_of(fi);
+    struct fs_database *d = h->of_cache ? NULL : h->node->database;
 
     (void)number;
-    fs_locks_release(fs, fs_handle_of(fi));
-    fs_handle_close(fs, fs_handle_of(fi));
+    (void)fs_copy_close(fs, h, h->opener, true);
+    fs_locks_release(fs, h);
+    fs_handle_close(fs, h);
+    if (d)
+        fs_unused_end(d);
     libfuse.reply_err(req, 0);
 }
 
@@ -183,36 +194,6 @@ static void on_read(fuse_req_t req, fuse_ino_t number, size_t len, off_t offset,
     else
         libfuse.reply_buf(req, bytes, got);
     mem_free(bytes);
-}
-
-int fs_files_refuse_copy(struct fs *fs, const char *path)
-{
-    char name[FS_NAME_BYTES];
-
-    if (!fs_options_database(&fs->options, slice_str(path), name))
-        return 0;
-    return fs_refuse(
-        fs, EPERM,
-        "%s: a SQLite file that is copied, moved or written without locks would not be "
-        "replicated; load it with --import or .restore, or use --local GLOB",
-        path);
-}
-
-/* Sets bytes->len to the number of bytes that were written. */
-static int local_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset)
-{
-    char path[PATH_MAX];
-
-    ASSERT(h->fd >= 0);
-    ASSERT(h->node->kind == MOUNT_MAIN);
-    if (offset == 0 && fs_content_of(*bytes) == FS_SQLITE &&
-        fs_node_path(fs, h->node, NULL, path) == 0 && fs_files_refuse_copy(fs, path))
-        return EPERM;
-    const ssize_t written = pwrite(h->fd, bytes->data, bytes->len, offset);
-    if (written < 0)
-        return errno;
-    bytes->len = (size_t)written;
-    return 0;
 }
 
 static int database_write(struct mount_file *f, const struct fuse_file_info *fi, struct slice bytes,
@@ -247,7 +228,7 @@ static void on_write(fuse_req_t req, fuse_ino_t number, const char *data, size_t
     if (!error && f)
         error = database_write(f, fi, bytes, (uint64_t)offset);
     else if (!error)
-        error = local_write(fs, h, &bytes, offset);
+        error = fs_copy_write(fs, h, &bytes, offset);
     if (!f && (error || bytes.len < len))
         h->node->cache_is_suspect = true;
     if (error)
@@ -278,6 +259,8 @@ static void on_fallocate(fuse_req_t req, fuse_ino_t number, int mode, off_t offs
     struct fs_database *d = h->node->database;
 
     (void)number;
+    if (!d && mode == 0)
+        fs_copy_resized(h->node, lseek(h->fd, 0, SEEK_END), offset + len);
     /* SQLite accepts EINVAL. After EOPNOTSUPP the C library would write zeros instead. */
     libfuse.reply_err(
         req, d ? fs_refuse(d->fs, EINVAL, "%s: fallocate is not possible for a database", d->name)

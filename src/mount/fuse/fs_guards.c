@@ -10,28 +10,13 @@
 
 enum { LOCK_TRIES = 100, LOCK_PAUSE_MS = 10 };
 
-static const char *const endings[FS_KINDS] = {
-    [MOUNT_WAL] = "-wal", [MOUNT_SHM] = "-shm", [MOUNT_JOURNAL] = "-journal"};
-
-enum mount_kind fs_ending_cut(char *path)
-{
-    char *ending = strrchr(path, '-');
-
-    for (enum mount_kind kind = MOUNT_WAL; ending && kind <= MOUNT_JOURNAL; kind++)
-        if (strcmp(ending, endings[kind]) == 0) {
-            *ending = '\0';
-            return kind;
-        }
-    return MOUNT_MAIN;
-}
-
 /* Returns the covered directory that has the placeholder, or -1. It follows no symbolic link.
  * file: becomes the name of the placeholder. */
-static int parent_open(const struct fs *fs, const char *name, char file[PATH_MAX])
+static int parent_open(const struct fs *fs, const char *path, char file[PATH_MAX])
 {
     int fd = fcntl(fs->root.pinned, F_DUPFD_CLOEXEC, 0);
 
-    fs_options_path(&fs->options, name, file);
+    (void)text_copy(file, PATH_MAX, slice_str(path));
     for (char *slash; fd >= 0 && (slash = strchr(file, '/'));) {
         const int parent = fd;
         *slash = '\0';
@@ -58,17 +43,17 @@ static bool guard_remove(int parent, const char *guard)
 }
 
 /* Returns true if the change has succeeded for each guard. */
-static bool guards_change(const struct fs *fs, const char *name,
+static bool guards_change(const struct fs *fs, const char *path,
                           bool (*change)(int parent, const char *guard))
 {
     char file[PATH_MAX], guard[PATH_MAX + 16];
-    const int parent = parent_open(fs, name, file);
+    const int parent = parent_open(fs, path, file);
     bool all = true;
 
     if (parent < 0)
         return false;
     for (enum mount_kind kind = MOUNT_WAL; kind <= MOUNT_JOURNAL; kind++) {
-        (void)snprintf(guard, sizeof(guard), "%s%s", file, endings[kind]);
+        (void)snprintf(guard, sizeof(guard), "%s%s", file, fs_endings[kind]);
         all &= change(parent, guard);
     }
     (void)close(parent);
@@ -77,7 +62,7 @@ static bool guards_change(const struct fs *fs, const char *name,
 
 int fs_guards_create(struct fs_database *d)
 {
-    if (!d->guarded && guards_change(d->fs, d->name, guard_create))
+    if (!d->guarded && guards_change(d->fs, d->path, guard_create))
         d->guarded = true;
     /* A full or read-only disk must not stop the programs. */
     if (d->guarded || !fs_session_is_unmounted(d->fs))
@@ -85,18 +70,18 @@ int fs_guards_create(struct fs_database *d)
     return fs_refuse(d->fs, EIO, "%s: the directory is no longer mounted", d->name);
 }
 
-void fs_guards_remove(const struct fs *fs, const char *name)
+void fs_guards_remove(const struct fs *fs, const char *path)
 {
-    (void)guards_change(fs, name, guard_remove);
+    (void)guards_change(fs, path, guard_remove);
 }
 
 /* ---- the lock -------------------------------------------------------------------------------- */
 
 /* Returns the covered file, or -1 with errno. */
-static int main_open(const struct fs *fs, const char *name, int flags)
+static int main_open(const struct fs *fs, const char *path, int flags)
 {
     char file[PATH_MAX];
-    const int parent = parent_open(fs, name, file);
+    const int parent = parent_open(fs, path, file);
 
     if (parent < 0)
         return -1;
@@ -106,9 +91,9 @@ static int main_open(const struct fs *fs, const char *name, int flags)
 }
 
 /* Only the sole user of a file gets a write lease (fcntl(2)). Its signal must be harmless. */
-bool fs_guards_is_open(const struct fs *fs, const char *name)
+bool fs_guards_is_open(const struct fs *fs, const char *path)
 {
-    const int fd = main_open(fs, name, O_RDONLY);
+    const int fd = main_open(fs, path, O_RDONLY);
 
     if (fd < 0)
         return false;
@@ -126,14 +111,14 @@ static int placeholder_lock(struct fs_database *d)
         .l_type = F_WRLCK, .l_start = FS_SQLITE_LOCKS_AT, .l_len = FS_SQLITE_LOCKS_BYTES};
 
     ASSERT(d->lock_fd < 0);
-    const int fd = main_open(d->fs, d->name, O_WRONLY);
+    const int fd = main_open(d->fs, d->path, O_WRONLY);
     const int error = fs_errno_if(fd < 0 || fcntl(fd, F_OFD_SETLK, &range));
 
     if (error && fd >= 0)
         (void)close(fd);
     d->lock_fd = error ? -1 : fd;
     if (error == EACCES) /* it may have been writable before */
-        return fs_guards_is_open(d->fs, d->name) ? EAGAIN : 0;
+        return fs_guards_is_open(d->fs, d->path) ? EAGAIN : 0;
     /* In these cases SQLite cannot write with that file either. */
     return error == EROFS || error == ENOLCK ? 0 : error;
 }
@@ -171,13 +156,12 @@ void fs_guards_release(struct fs_database *d)
  * database. */
 int fs_guards_check_new(struct fs *fs, const struct fs_place *p)
 {
-    char path[PATH_MAX], name[FS_NAME_BYTES];
+    char path[PATH_MAX];
     const char *file = path + strlen(p->path) - strlen(p->name);
     struct stat st;
 
     (void)text_copy(path, sizeof(path), slice_str(p->path));
-    if (fs_ending_cut(path) != MOUNT_JOURNAL ||
-        !fs_options_database(&fs->options, slice_str(path), name) ||
+    if (fs_ending_cut(path) != MOUNT_JOURNAL || !fs_options_is_declared(&fs->options, path) ||
         fstatat(p->fd, file, &st, AT_SYMLINK_NOFOLLOW) || st.st_size > 0)
         return 0;
     return fs_refuse(fs, EPERM,

@@ -14,7 +14,13 @@ static int program_admit(struct fs_node *n)
     const bool is_main = n->kind == MOUNT_MAIN;
 
     ASSERT(d);
+    if (is_main)
+        pthread_mutex_lock(&d->change_mutex);
     d->handle_count++;
+    if (is_main) {
+        pthread_mutex_unlock(&d->change_mutex);
+        fs_database_settle(d);
+    }
     /* Only the open of the main file waits for the lock. A program that opens only a companion
      * holds the conflicting lock itself. */
     int error = fs_node_is_stale(n) ? ESTALE : fs_guards_lock(d, is_main);
@@ -40,7 +46,6 @@ static int file_attach(struct fs_handle *h, fuse_req_t req)
     else
         rc = mount_open(d->fs->mount, d->name, h->node->kind, flags, open_continues, req, &f);
     if (rc == 0) {
-        d->was_opened = true;
         if (atomic_compare_exchange_strong(&h->file, &none, f))
             return 0;
         mount_close(f); /* another thread was first */
@@ -61,6 +66,7 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     /* Programs open the main file in this way to make sure that it exists. A write is refused. */
     const bool may_append = kind == MOUNT_MAIN && access == O_WRONLY;
 
+    fs_database_settle(d); /* also if it is refused: the WAL of another file may follow */
     if (fi->flags & O_TRUNC || (fi->flags & O_APPEND && !may_append) ||
         (kind == MOUNT_SHM && fi->flags & O_WRONLY))
         return fs_refuse(d->fs, EPERM,
@@ -78,6 +84,7 @@ static int database_open(fuse_req_t req, struct fs_handle *h, struct fuse_file_i
     const int error = file_attach(h, req);
     if (error)
         return error;
+    fs_current_open(h);
     /* SQLite does not use O_WRONLY, so those writes will be refused. */
     fi->direct_io = !is_cached || access == O_WRONLY;
     fi->keep_cache &= mount_keeps_cache(h->file);
@@ -90,8 +97,11 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
     struct fs_handle *h = mem_must_alloc(sizeof(*h));
     int error = 0;
 
-    *h = (struct fs_handle){
-        .node = n, .fd = fd, .watch = {.mutex = PTHREAD_MUTEX_INITIALIZER, .table_fd = -1}};
+    *h = (struct fs_handle){.node = n,
+                            .fd = fd,
+                            .flags = fi->flags,
+                            .opener = libfuse.req_ctx(req)->pid,
+                            .watch = {.mutex = PTHREAD_MUTEX_INITIALIZER, .table_fd = -1}};
     fs_node_hold(fs, n);
     pthread_mutex_lock(&fs->mutex);
     list_push_back(&fs->handles, &h->link);
@@ -102,6 +112,8 @@ int fs_handle_open(fuse_req_t req, struct fs_node *n, int fd, struct fuse_file_i
         error = database_open(req, h, fi);
     else if (fd < 0) /* the kernel implements O_APPEND and O_SYNC */
         error = fs_errno_if((h->fd = fs_node_open(fs, n, fi->flags & (O_ACCMODE | O_TRUNC))) < 0);
+    if (!error && !n->database && fi->flags & O_TRUNC)
+        fs_copy_resized(n, 0, 0);
     h->is_plain_writer = !h->of_cache && (fi->flags & O_ACCMODE) != O_RDONLY;
     n->plain_writers += h->is_plain_writer;
     if (error)
@@ -133,9 +145,9 @@ void fs_handle_close(struct fs *fs, struct fs_handle *h)
     pthread_mutex_unlock(&fs->mutex);
     if (h->file) {
         ASSERT(h->node->database);
+        mount_close(h->file);
         if (!h->of_cache)
             fs_guards_release(h->node->database);
-        mount_close(h->file);
     }
     if (h->fd >= 0)
         (void)close(h->fd);

@@ -8,6 +8,7 @@
  *   covered directory   the directory on disk that the mount hides; it stores the local files
  *   local file          any file that does not belong to a database
  *   placeholder         a text file in the covered directory, at the path of a database
+ *   declared path       one with the ending of a database, or of --db: a copy to it is imported
  *   companion           the WAL, SHM or JOURNAL of a database
  *   guard               an empty directory in the covered directory, at the path of a companion
  *   cache process       a child that reads and writes the kernel's page cache (fs_cache.c)
@@ -21,6 +22,7 @@
 #define FUSE_USE_VERSION 35
 
 #include <rq/client_http.h>
+#include <rq/env_fetch.h>
 #include <rq/mount_replica.h>
 #include <rq/supervisor.h>
 #include <rq/util/assert.h>
@@ -45,6 +47,7 @@
 enum {
     FS_RULES_MAX = 64,
     FS_NAME_BYTES = WIRE_DATABASE_MAX + 1,
+    FS_PATH_BYTES = WIRE_DATABASE_PATH_MAX + 1,
     FS_URLS_BYTES = 16 * 1024,
     FS_SQLITE_LOCKS_AT = 0x40000000, /* fileformat2.html §1.4 */
     FS_SQLITE_LOCKS_BYTES = 512,
@@ -65,8 +68,22 @@ struct fs_options { /* texts are borrowed from argv or the environment; NULL: no
     const char *locals[FS_RULES_MAX];
     size_t mapping_count, local_count;
     int64_t staleness_ns, timeout_ns;
-    bool allow_other, imports, help;
+    bool allow_drop, allow_other, imports, help;
     char **program; /* ends with NULL, and may be empty */
+};
+
+struct fs_copy { /* fs_copy.c: a local file that may become a database when it is closed */
+    pthread_mutex_t mutex; /* held during a write to the file, and during its import */
+    _Atomic enum {
+        FS_COPY_NONE,
+        FS_COPY_WRITING,
+        FS_COPY_REFUSED, /* a further write can still complete it */
+        FS_COPY_ENDED,   /* it was imported or refused, and removed */
+    } state;
+    int error;              /* of the last attempt to import it */
+    uint64_t written_bytes; /* since it was empty */
+    bool is_preallocated;   /* so its size does not show if it is complete */
+    ino_t marker;           /* the number of its marker; 0: none */
 };
 
 /* An inode of the kernel; its address is the number. */
@@ -76,7 +93,8 @@ struct fs_node {
     uint64_t references;    /* of the kernel, of children, and of its database */
     struct fs_node *parent; /* with name: where the file was last seen */
     char *name;
-    int pinned;                           /* O_PATH, if that name was removed; else -1 */
+    struct fs_alias *aliases;             /* the other hard links that were seen */
+    int pinned;                           /* O_PATH, if all these names were removed; else -1 */
     bool embedded;                        /* in struct fs or struct fs_database */
     struct fs_database *_Atomic database; /* NULL: a local file. It is set only once */
     enum mount_kind kind;
@@ -84,18 +102,45 @@ struct fs_node {
     atomic_uint plain_writers;    /* handles with is_plain_writer */
     atomic_uint slow_commits;     /* of a directory: those of fs_journal.c in it */
     struct list lockers;          /* fs_locks.c */
+    struct fs_copy copy;
+};
+
+struct
+    fs_stamp { /* fs_current.c, with fs->mutex: the version that the modification time stands for */
+    uint64_t sum, bytes;      /* bytes 0: none yet */
+    bool was_copied;          /* a program other than SQLite has read it */
+    uint64_t sqlite_until_ns; /* until then, a read-only open is probably one of SQLite */
+};
+
+struct fs_original { /* an imported file, while its WAL or journal can still follow */
+    atomic_int fd;   /* -1: none */
+    uint64_t index;  /* of the log, when the import was complete */
+};
+
+struct fs_unused { /* fs_unused.c: a database that this mount has created, until it is closed */
+    _Atomic enum {
+        FS_UNUSED_NO,
+        FS_UNUSED_NEW,
+        FS_UNUSED_READ,
+        FS_UNUSED_MEASURED,
+        FS_UNUSED_CIPHER
+    } state;
+    _Atomic uint64_t sum; /* of its empty version */
 };
 
 struct fs_database { /* exists until the mount ends */
     char name[FS_NAME_BYTES];
+    char path[FS_PATH_BYTES];
     struct fs *fs;
     struct fs_node *_Atomic main;   /* the node of its placeholder; NULL: it was dropped */
     struct fs_node nodes[FS_KINDS]; /* of the other files */
     struct stat facts;              /* of the placeholder */
     atomic_uint handle_count;       /* of programs */
-    atomic_bool was_opened;
     atomic_int writing_thread;      /* the last one that has asked for a write lock; 0: unknown */
-    _Atomic uint64_t cluster_bytes; /* the size that is shown until was_opened; 0: unknown */
+    struct fs_stamp stamp;
+    struct fs_unused unused;
+    pthread_mutex_t change_mutex; /* keeps programs from opening it; also for `original` */
+    struct fs_original original;
     pthread_mutex_t channel_mutex;
     int channel;         /* to the thread of the cache process that maps SHM; -1: none */
     atomic_bool guarded; /* this and the rest: fs_guards.c */
@@ -110,7 +155,7 @@ static inline bool fs_node_is_stale(const struct fs_node *n)
 
     if (n->kind == MOUNT_MAIN)
         return main_node != n;
-    return main_node == NULL;
+    return main_node == NULL || n->database->original.fd >= 0;
 }
 
 enum { FS_POINTS_MAX = 16 };
@@ -134,6 +179,9 @@ struct fs_handle { /* an open file or directory */
     struct mount_file *_Atomic file; /* NULL: none yet */
     atomic_bool of_cache;
     atomic_bool is_plain_writer; /* a program can write with it, and has taken no lock of SQLite */
+    atomic_bool has_locked;      /* it has asked for a lock of SQLite */
+    int flags;                   /* of open(2) */
+    pid_t opener;                /* the thread */
     struct fs_watch watch;
 };
 
@@ -143,6 +191,27 @@ struct fs_identity {
     pthread_mutex_t mutex;    /* held while the file is written */
     _Atomic uint64_t stored;  /* the cluster in that file; 0: none */
     char option[24];          /* its text at the start */
+};
+
+struct fs_listing { /* fs_listing.c */
+    pthread_t thread;
+    bool has_thread;
+    atomic_bool is_required;     /* a successor must find all files, so the next lookup waits */
+    atomic_uint removals;        /* of placeholders; an older list must not create them again */
+    pthread_cond_t changed;      /* this and the rest: with fs->mutex */
+    bool is_wanted;              /* the thread shall fetch the list, or is doing so */
+    uint64_t wanted_ns, next_ns; /* since when; and not again before */
+    struct buf records;          /* of the last list */
+};
+
+enum { FS_IMPORTS_MAX = 256 };
+struct fs_imports { /* fs_copy.c, with fs->mutex: the latest ones, in a ring */
+    unsigned count;
+    struct fs_import {
+        struct fs_database *database; /* NULL: it was refused */
+        uint64_t path_hash, until_ns;
+        pid_t thread;
+    } at[FS_IMPORTS_MAX];
 };
 
 struct fs {
@@ -170,6 +239,9 @@ struct fs {
     struct fs_removal *removals; /* fs_journal.c */
     unsigned worker_count;
     struct env_log_limit refusals;
+    struct fs_listing listing;
+    struct fs_imports imports;
+    _Atomic uint64_t versions_ns; /* fs_cluster_version fails at once before this time */
 
     atomic_uint idle_workers, lock_waiters;
     atomic_uint changes; /* running calls that may be a COMMIT or need the cache process */
@@ -190,10 +262,13 @@ struct fs {
 
 extern const char fs_usage[];
 int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_text *why) MUST_USE;
-/* Paths are relative to the directory. Returns true and name if the path is one for a database. */
+/* Paths are relative to the directory. Returns true and name if a database can have this path. */
 bool fs_options_database(const struct fs_options *o, struct slice path, char name[FS_NAME_BYTES]);
-/* The inverse: writes the path of the database with this name. */
-void fs_options_path(const struct fs_options *o, const char *name, char path[PATH_MAX]);
+bool fs_options_is_declared(const struct fs_options *o, const char *path);
+/* Writes where a database is shown; "": nowhere. stored: its path in the cluster, or empty. */
+void fs_options_path(const struct fs_options *o, const char *name, struct slice stored,
+                     char path[FS_PATH_BYTES]);
+#define FS_DERIVED_NAMES "*-????????????" /* a glob for the names that need a stored path */
 bool fs_options_is_local(const struct fs_options *o, const char *path);
 /* Returns true if --db names a file below this path. */
 bool fs_options_is_parent(const struct fs_options *o, const char *path);
@@ -217,6 +292,10 @@ struct fs_fd_path fs_fd_path(int fd); /* for calls that do not accept O_PATH */
 bool fs_thread_start(void (*run)(void *argument), void *argument); /* detached */
 bool fs_command_run(const char *const *argv);                      /* true: its status was 0 */
 void fs_sleep(int milliseconds);
+void fs_close(int fd); /* it may be -1 */
+extern const char *const fs_endings[FS_KINDS];
+/* Makes the path of a WAL, SHM or JOURNAL that of its main file. Returns which it was. */
+enum mount_kind fs_ending_cut(char *path);
 
 /* ---- fs_identity.c --------------------------------------------------------------------------- */
 
@@ -229,13 +308,34 @@ void fs_identity_store(struct fs *fs);
 
 /* ---- fs_cluster.c: these also fail with ERR_DENIED and ERR_UNREACHABLE ----------------------- */
 
-/* Returns 0 if it exists; ERR_NO_DATABASE only if the leader says so. */
-int fs_cluster_find(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
-uint64_t fs_cluster_size(struct fs *fs, const char *name); /* in bytes; 0 after any error */
-/* Appends the ordered names, each in FS_NAME_BYTES. */
-int fs_cluster_list(struct fs *fs, struct buf *names, struct err_text *why) MUST_USE;
-/* Creates it unless it exists. It waits for a leader. */
-int fs_cluster_create(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
+struct fs_record { /* a database whose creation is complete */
+    char name[FS_NAME_BYTES];
+    char path[FS_PATH_BYTES]; /* from fs_options_path */
+    uint64_t altered_index;
+    int64_t changed_ns; /* wall clock; 0: unknown */
+};
+/* Returns ERR_NO_DATABASE only if the leader says so. */
+int fs_cluster_find(struct fs *fs, const char *name, struct fs_record *out,
+                    struct err_text *why) MUST_USE;
+/* Appends the struct fs_record of each database, ordered by name. all: else of FS_DERIVED_NAMES. */
+int fs_cluster_list(struct fs *fs, bool all, struct buf *records, struct err_text *why) MUST_USE;
+/* Gets a version that has all acknowledged writes. */
+int fs_cluster_version(struct fs *fs, const char *name, struct wire_version *out) MUST_USE;
+
+/* The others change the cluster, and wait for a leader.
+ * ERR_TIMEOUT: the outcome is unknown. ERR_EXISTS, ERR_INVALID, ERR_NOSPC: a node has refused it. */
+/* Creates the database unless it exists. *created: by this call. */
+int fs_cluster_create(struct fs *fs, const char *path, bool *created,
+                      struct err_text *why) MUST_USE;
+/* With if_index 0 it creates the database; otherwise it replaces its content, unless that is newer. */
+int fs_cluster_load(struct fs *fs, const char *path, struct env_fetch_body file, uint64_t if_index,
+                    struct err_text *why) MUST_USE;
+int fs_cluster_rename(struct fs *fs, const char *name, const char *path,
+                      struct err_text *why) MUST_USE;
+int fs_cluster_drop(struct fs *fs, const char *name, struct err_text *why) MUST_USE;
+/* Returns true if it has dropped it: only with one page, and with this checksum unless that is 0. */
+bool fs_cluster_drop_empty(struct fs *fs, const char *name, uint64_t sum);
+int fs_cluster_errno(int rc);
 
 /* ---- fs_tree.c ------------------------------------------------------------------------------- */
 
@@ -257,6 +357,16 @@ struct fs_place { /* a name in a directory */
 /* Call fs_place_close also after an error. */
 int fs_place_open(struct fs *fs, struct fs_node *parent, const char *name, struct fs_place *p);
 void fs_place_close(struct fs *fs, struct fs_place *p);
+/* The same for a path, which is borrowed. It follows no link. creates: missing directories. Call
+ * fs_place_leave also after an error. */
+int fs_place_reach(struct fs *fs, const char *path, bool creates, struct fs_place *p);
+void fs_place_leave(struct fs *fs, struct fs_place *p);
+/* Removes a file without a request of the kernel, which gets ESTALE for n from now on. */
+void fs_tree_discard(struct fs *fs, struct fs_node *n);
+/* Calls visit() for each regular file below the directory ("": the top one), until that returns
+ * another result than 0, which is returned. deep: also in subdirectories. */
+int fs_tree_walk(struct fs *fs, const char *directory, bool deep,
+                 int (*visit)(struct fs *fs, const char *path, void *ctx), void *ctx);
 /* *out has a reference for the caller. */
 int fs_tree_find(struct fs *fs, const struct fs_place *p, struct fs_node **out, struct stat *st);
 int fs_tree_remove(struct fs *fs, const struct fs_place *p, int flags); /* of unlinkat(2) */
@@ -264,12 +374,40 @@ int fs_tree_rename(struct fs *fs, const struct fs_place *from, const struct fs_p
                    unsigned flags);
 void fs_tree_fini(struct fs *fs);
 
-/* ---- fs_databases.c -------------------------------------------------------------------------- */
+/* ---- fs_content.c ---------------------------------------------------------------------------- */
 
 enum fs_content { FS_OTHER, FS_PLACEHOLDER, FS_SQLITE };
 enum fs_content fs_content_of(struct slice start);
 enum fs_content fs_content_take(int fd); /* reads the start, and closes fd, which may be -1 */
+int fs_content_open(int directory_fd, const char *name); /* for reading; -1 with errno */
+const char *fs_content_variant(int fd);                  /* as wire_variant_refusal */
+/* Returns NULL and the size of the database, or why the file cannot be imported. */
+const char *fs_content_check(int fd, uint64_t *bytes);
+uint32_t fs_content_page_bytes(int fd); /* of a SQLite file; 0: invalid */
+bool fs_content_copy(int from, int to); /* `to` is empty; false with errno */
 
+/* ---- fs_replay.c ----------------------------------------------------------------------------- */
+
+/* Returns false if SQLite would ignore this WAL or journal. */
+bool fs_replay_is_needed(int companion);
+/* Changes the file as SQLite's recovery would. Returns NULL, or the reason for a failure. */
+const char *fs_replay(int file, int companion, enum mount_kind kind);
+
+/* ---- fs_databases.c -------------------------------------------------------------------------- */
+
+/* Does nothing if the name exists. */
+int fs_placeholder_create(struct fs *fs, const struct fs_place *p);
+/* Turns the local file n into a placeholder. fd: of n, for writing. bytes: its expected size. */
+int fs_placeholder_convert(struct fs *fs, struct fs_node *n, int fd, const char *path, off_t bytes);
+bool fs_placeholder_is_at(struct fs *fs, const char *path);
+int fs_placeholder_visit(struct fs *fs, const char *path,
+                         void *ctx); /* the same for fs_tree_walk */
+/* Returns the database whose placeholder is at the path, or NULL. creates: a missing placeholder. */
+struct fs_database *fs_database_at(struct fs *fs, const char *path, bool creates);
+/* Gives it the owner, mode and times of another file. */
+void fs_database_inherit(struct fs_database *d, const struct stat *st);
+/* From now on no WAL or journal can follow its import. It waits for change_mutex. */
+void fs_database_settle(struct fs_database *d);
 struct fs_database *fs_database_known(struct fs *fs, const char *name); /* NULL: none */
 /* Returns the WAL, SHM or JOURNAL of a database that this name is; NULL: none. */
 struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p);
@@ -277,27 +415,69 @@ struct fs_node *fs_databases_companion(struct fs *fs, const struct fs_place *p);
  * exist. *st is valid only for a local file. asks_cluster: if the name has no placeholder yet. */
 int fs_databases_find(struct fs *fs, const struct fs_place *p, bool asks_cluster,
                       struct fs_node **out, struct stat *st);
-/* Returns ENOENT, with *st of an empty file, if it does not exist; ESTALE after a drop. */
-int fs_database_stat(struct fs_node *n, struct stat *st);
-/* At a lock of SQLite on a local file: makes it a database, or allows or refuses the lock. */
-int fs_database_adopt(struct fs *fs, struct fs_node *n);
 /* Removes the placeholder, unless a program has the database open. Returns true if it was removed. */
 bool fs_database_dropped(struct fs_database *d);
-/* Makes the placeholders in the top directory match the cluster, if that answers. */
-void fs_databases_refresh(struct fs *fs);
-/* Before the mount: imports local SQLite files with the name of a database, or refuses them. */
-int fs_databases_prepare(struct fs *fs, struct err_text *why) MUST_USE;
+bool fs_database_await_closed(struct fs_database *d); /* false: a program still has it open */
+/* unlink(2), or with a path rename(2). */
+int fs_database_remove(struct fs_database *d, const char *new_path);
 void fs_databases_fini(struct fs *fs);
+
+/* ---- fs_prepare.c ---------------------------------------------------------------------------- */
+
+/* Before the mount: imports local SQLite files at declared paths, or refuses them. */
+int fs_databases_prepare(struct fs *fs, struct err_text *why) MUST_USE;
+
+/* ---- fs_listing.c ---------------------------------------------------------------------------- */
+
+int fs_listing_start(struct fs *fs, struct err_text *why) MUST_USE;
+void fs_listing_stop(struct fs *fs); /* after fs->stopping was set */
+/* Creates all missing placeholders, and removes those of dropped databases from the top directory. */
+void fs_databases_refresh(struct fs *fs);
+void fs_listing_refresh(struct fs *fs, struct fs_node *directory); /* before it is listed */
+/* Creates the placeholders for stored paths, unless that was done a moment ago or takes long. Returns
+ * true if there may be new ones. */
+bool fs_listing_update(struct fs *fs);
+
+/* ---- fs_current.c ---------------------------------------------------------------------------- */
+
+/* Returns ENOENT, with *st of an empty file, if it does not exist; ESTALE after a drop. */
+int fs_database_stat(struct fs_node *n, struct stat *st);
+/* For these three, the kernel must not have locked the inode of the main file. */
+bool fs_current_lookup(struct fs_database *d); /* false: the cluster no longer has it */
+void fs_current_open(const struct fs_handle *h);
+void fs_current_flush(const struct fs_handle *h);
+
+/* ---- fs_copy.c ------------------------------------------------------------------------------- */
+
+/* Writes to a local file. Sets bytes->len to the number of bytes that were written. */
+int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset);
+void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes); /* without a write */
+/* At close(2) by this thread: imports a copy. is_last: the handle is released. */
+int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last);
+/* Returns true if the local file n must not simply get this path. */
+bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path);
+/* In that case, call this before rename(2), which is not needed if the copy has ended. replaced: the local file at the path, or NULL. */
+int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs_node *replaced,
+                   pid_t thread);
+/* At a lock of SQLite on a local file: makes it a database, or allows or refuses the lock. */
+int fs_copy_adopt(struct fs *fs, struct fs_node *n, pid_t thread);
+void fs_copy_expire(struct fs *fs); /* call it every few seconds */
+void fs_copy_clean(struct fs *fs);  /* before the mount: removes interrupted copies */
+
+/* ---- fs_unused.c ----------------------------------------------------------------------------- */
+
+void fs_unused_begin(struct fs_database *d, pid_t thread); /* it has created the database */
+enum fs_event { FS_EVENT_READ_LOCK, FS_EVENT_READ_UNLOCK, FS_EVENT_GETATTR, FS_EVENT_LOOKUP };
+void fs_unused_note(struct fs_database *d, enum fs_event event);
+void fs_unused_end(struct fs_database *d); /* after each release of a handle */
 
 /* ---- fs_guards.c ----------------------------------------------------------------------------- */
 
-/* Makes the path of a WAL, SHM or JOURNAL that of its main file. Returns which it was. */
-enum mount_kind fs_ending_cut(char *path);
 /* Creates the missing guards. Without an error, SQLite may open the WAL or journal. */
 int fs_guards_create(struct fs_database *d);
-void fs_guards_remove(const struct fs *fs, const char *name); /* of an unused database */
+void fs_guards_remove(const struct fs *fs, const char *path); /* of an unused database */
 /* Returns true if the covered file is open. Only its owner, or CAP_LEASE, can find that out. */
-bool fs_guards_is_open(const struct fs *fs, const char *name);
+bool fs_guards_is_open(const struct fs *fs, const char *path);
 /* Locks the placeholder, for a handle that is in handle_count. waits: up to a second. */
 int fs_guards_lock(struct fs_database *d, bool waits);
 void fs_guards_release(struct fs_database *d); /* decrements handle_count, and unlocks at 0 */
@@ -402,8 +582,6 @@ void fs_locks_release(struct fs *fs, struct fs_handle *h); /* before fs_handle_c
 void fs_files_register(struct fuse_lowlevel_ops *ops);
 /* Returns for how many seconds the kernel may keep these attributes. */
 double fs_files_cached_s(const struct fs_node *n, const struct stat *st);
-/* Refuses a local SQLite file at this path, if it is that of a database. */
-int fs_files_refuse_copy(struct fs *fs, const char *path);
 void fs_names_register(struct fuse_lowlevel_ops *ops);
 
 #endif

@@ -8,7 +8,11 @@
 
 /* Each waiting lock has a thread. Others must remain for the unlock, and for signals. */
 enum { RETRY_MS = 5, WAITERS_MAX = 256 };
-enum { WRITE_LOCK_AT = 120, INDEX_IN_USE_AT = 128 }; /* in SHM (walformat.html §2.3) */
+enum {
+    WRITE_LOCK_AT = 120,
+    READ_LOCKS_AT = 123,
+    INDEX_IN_USE_AT = 128
+}; /* in SHM (walformat.html §2.3) */
 
 struct locker {
     struct list link;
@@ -139,7 +143,8 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
     const bool of_sqlite = range->l_type != F_UNLCK && range->l_start >= FS_SQLITE_LOCKS_AT &&
                            last_byte_of(range) < FS_SQLITE_LOCKS_AT + FS_SQLITE_LOCKS_BYTES;
     struct mount_file *f = NULL;
-    int error = of_sqlite && !h->node->database ? fs_database_adopt(fs, h->node) : 0;
+    int error =
+        of_sqlite && !h->node->database ? fs_copy_adopt(fs, h->node, libfuse.req_ctx(req)->pid) : 0;
 
     error = error ? error : fs_handle_file(h, &f);
     if (!error && f && of_sqlite) /* creating the guards may have failed at the open */
@@ -150,8 +155,13 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
         error = locker_use(fs, fi, F_OFD_SETLK, f ? NULL : range);
     if (error || !f)
         return error;
-    if (of_sqlite)
+    if (of_sqlite) {
         fs_handle_uncount(h);
+        h->has_locked = true;
+    }
+    if (range->l_start >= READ_LOCKS_AT && range->l_start < INDEX_IN_USE_AT)
+        fs_unused_note(h->node->database,
+                       range->l_type == F_UNLCK ? FS_EVENT_READ_UNLOCK : FS_EVENT_READ_LOCK);
     if (range->l_type == F_WRLCK && (of_sqlite || range->l_start == WRITE_LOCK_AT))
         h->node->database->writing_thread = libfuse.req_ctx(req)->pid;
     return fs_errno_of(mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start,
@@ -226,7 +236,9 @@ static void on_flush(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
         mount_flush(f, fi->lock_owner);
     if (k)
         locker_free(k);
-    libfuse.reply_err(req, 0);
+    fs_current_flush(h);
+    libfuse.reply_err(
+        req, fs_copy_close(libfuse.req_userdata(req), h, libfuse.req_ctx(req)->pid, false));
 }
 
 void fs_locks_register(struct fuse_lowlevel_ops *ops)

@@ -34,7 +34,7 @@ static void call_end(struct call *c)
     fs_place_close(c->fs, &c->place);
 }
 
-/* A local file such as app.db-wal must be hidden at once when app.db becomes a database. */
+/* A local file such as app.db-wal must be hidden at once when app.db becomes a database. Each lookup of a main file is needed for fs_current.c. */
 static bool entry_may_be_cached(const struct call *c)
 {
     char name[NAME_MAX + 1];
@@ -42,7 +42,9 @@ static bool entry_may_be_cached(const struct call *c)
     if (c->place.parent == &c->fs->hidden)
         return false;
     if (c->node->database)
-        return c->node->kind == MOUNT_MAIN || c->node->kind == MOUNT_SHM;
+        return c->node->kind == MOUNT_SHM;
+    if (fs_files_cached_s(c->node, &c->st) == 0)
+        return false;
     return !c->place.name || !text_copy(name, sizeof(name), slice_str(c->place.name)) ||
            fs_ending_cut(name) == MOUNT_MAIN;
 }
@@ -87,6 +89,7 @@ static int database_refuse(const struct call *c, const char *action)
 {
     if (!c->node || !c->node->database)
         return 0;
+    fs_database_settle(c->node->database); /* the WAL of another file may follow */
     return fs_refuse(
         c->fs, EPERM,
         "%s: the files of a database cannot be %s; use .database or .restore in the shell",
@@ -110,6 +113,26 @@ static struct fs_node *hidden_find(struct fs *fs, fuse_req_t req, const char *na
     return n;
 }
 
+/* Brings the result of a lookup up to date with the cluster. */
+static int lookup_update(struct call *c)
+{
+    const struct fs_options *o = &c->fs->options;
+
+    if (!c->node) {
+        if (fs_options_is_declared(o, c->place.path) || fs_options_is_local(o, c->place.path) ||
+            !fs_listing_update(c->fs))
+            return 0;
+        return fs_databases_find(c->fs, &c->place, false, &c->node, &c->st);
+    }
+    struct fs_database *d = c->node->database;
+    if (!d || c->node->kind != MOUNT_MAIN)
+        return 0;
+    fs_unused_note(d, FS_EVENT_LOOKUP);
+    if (!fs_current_lookup(d))
+        (void)fs_database_dropped(d);
+    return fs_node_is_stale(c->node) ? ENOENT : 0;
+}
+
 static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct fs *fs = libfuse.req_userdata(req);
@@ -123,8 +146,8 @@ static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         c.node = hidden_find(fs, req, name);
     else if (c.place.parent == &fs->root && strcmp(name, FS_HIDDEN) == 0)
         c.node = &fs->hidden;
-    else
-        error = call_begin(&c, req, parent, name, true);
+    else if ((error = call_begin(&c, req, parent, name, true)) == 0)
+        error = lookup_update(&c);
     entry_reply(&c, error, NULL, -1);
 }
 
@@ -140,10 +163,10 @@ static void on_forget(fuse_req_t req, fuse_ino_t number, uint64_t count)
  * outside of the mount, reading the link is the only call that the mount gets. */
 static void link_report(struct fs *fs, struct fs_node *n, const char *target)
 {
-    char path[PATH_MAX], name[FS_NAME_BYTES];
+    char path[PATH_MAX];
 
     if (strchr(target, '/') && fs_node_path(fs, n, NULL, path) == 0 &&
-        fs_options_database(&fs->options, slice_str(path), name))
+        fs_options_is_declared(&fs->options, path))
         (void)fs_refuse(
             fs, 0, "%s is a symbolic link; a file outside of the mount is not replicated", path);
 }
@@ -164,18 +187,24 @@ static void on_readlink(fuse_req_t req, fuse_ino_t number)
         (void)close(fd);
 }
 
-static bool entry_is_hidden(struct fs *fs, fuse_ino_t directory, const struct dirent64 *e)
+/* Hides the guards, and the companions that were imported. But the guard of a WAL that a backup needs
+ * is listed as that file, which changes *st. */
+static bool entry_is_hidden(struct fs *fs, fuse_ino_t directory, const struct dirent64 *e,
+                            struct stat *st)
 {
-    struct fs_place p;
+    struct mount_state state;
+    char path[PATH_MAX];
 
     if (directory == FUSE_ROOT_ID && strcmp(e->d_name, FS_HIDDEN) == 0)
         return true;
-    if ((e->d_type != DT_DIR && e->d_type != DT_UNKNOWN) || !strchr(e->d_name, '-'))
+    if (!strchr(e->d_name, '-') || fs_node_path(fs, fs_node_of(fs, directory), e->d_name, path))
         return false;
-    const bool is_guard = fs_place_open(fs, fs_node_of(fs, directory), e->d_name, &p) == 0 &&
-                          fs_databases_companion(fs, &p);
-    fs_place_close(fs, &p);
-    return is_guard;
+    const enum mount_kind kind = fs_ending_cut(path);
+    const struct fs_database *d = kind == MOUNT_MAIN ? NULL : fs_database_at(fs, path, false);
+    if (!d)
+        return false;
+    st->st_mode = S_IFREG;
+    return kind != MOUNT_WAL || !mount_state(fs->mount, d->name, &state) || !state.needs_wal;
 }
 
 static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offset,
@@ -188,8 +217,8 @@ static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offs
     size_t len = 0;
 
     cap = cap < BYTES ? cap : BYTES;
-    if (number == FUSE_ROOT_ID && offset == 0)
-        fs_databases_refresh(libfuse.req_userdata(req));
+    if (offset == 0)
+        fs_listing_refresh(libfuse.req_userdata(req), fs_handle_of(fi)->node);
     long got = lseek(fd, offset, SEEK_SET) < 0 ? -1 : 0;
     /* An empty reply would end the listing. */
     for (long at = 0; at < got || (got >= 0 && len == 0);) {
@@ -199,9 +228,9 @@ static void on_readdir(fuse_req_t req, fuse_ino_t number, size_t cap, off_t offs
                 break;
         }
         const struct dirent64 *e = (const void *)(in + at);
-        const struct stat st = {.st_ino = e->d_ino, .st_mode = (mode_t)DTTOIF(e->d_type)};
+        struct stat st = {.st_ino = e->d_ino, .st_mode = (mode_t)DTTOIF(e->d_type)};
         at += e->d_reclen;
-        if (entry_is_hidden(libfuse.req_userdata(req), number, e))
+        if (entry_is_hidden(libfuse.req_userdata(req), number, e, &st))
             continue;
         const size_t needed =
             libfuse.add_direntry(req, out + len, cap - len, e->d_name, &st, e->d_off);
@@ -331,20 +360,19 @@ static void on_symlink(fuse_req_t req, const char *target, fuse_ino_t parent, co
     entry_reply(&c, error ? error : new_file_finish(&c), NULL, -1);
 }
 
-/* Checks that a file may get the name of `to`. */
+/* Checks that a file may get the name of `to`, and stay a local file. */
 static int new_name_check(struct fs_node *n, const struct call *to)
 {
-    char name[FS_NAME_BYTES];
-
     if (n->database)
         return fs_refuse(
             to->fs, EPERM,
             "%s: the files of a database cannot be renamed or linked; use .database or "
             ".backup in the shell",
             n->database->name);
-    if (fs_options_database(&to->fs->options, slice_str(to->place.path), name) &&
-        fs_content_take(fs_node_open(to->fs, n, O_RDONLY | O_NONBLOCK)) != FS_OTHER)
-        return fs_files_refuse_copy(to->fs, to->place.path);
+    if (fs_copy_is_import(to->fs, n, to->place.path))
+        return fs_refuse(to->fs, EPERM,
+                         "%s: a link or an exchange does not import a SQLite file; use cp or mv",
+                         to->place.path);
     return database_refuse(to, "replaced");
 }
 
@@ -371,7 +399,13 @@ static int name_remove(struct call *c, int flags)
     if (!n || !n->database)
         return fs_tree_remove(c->fs, &c->place, flags);
     if (n->kind == MOUNT_MAIN)
-        return database_refuse(c, "removed");
+        return fs_database_remove(n->database, NULL);
+    /* A program that removes a database may begin with its other files. */
+    struct mount_state state;
+    const bool is_in_use = mount_state(c->fs->mount, n->database->name, &state) && !state.is_quiet;
+    if (c->fs->options.allow_drop && n->kind != MOUNT_JOURNAL && !is_in_use &&
+        fs_database_await_closed(n->database))
+        return 0;
     c->fs->changes++;
     const int error =
         n->kind == MOUNT_JOURNAL
@@ -401,6 +435,12 @@ static void on_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
     removal_reply(req, parent, name, AT_REMOVEDIR);
 }
 
+static bool has_databases(const struct call *c)
+{
+    return c->node && !c->node->database && S_ISDIR(c->st.st_mode) &&
+           fs_tree_walk(c->fs, c->place.path, true, fs_placeholder_visit, NULL);
+}
+
 static int rename_check(const struct call *from, const struct call *to, unsigned flags)
 {
     const struct fs_options *o = &from->fs->options;
@@ -410,10 +450,32 @@ static int rename_check(const struct call *from, const struct call *to, unsigned
                          from->place.path, to->place.path);
     if (!from->node)
         return ENOENT;
+    if (has_databases(from) || has_databases(to))
+        return fs_refuse(from->fs, EPERM, "%s cannot be renamed to %s: the directory has databases",
+                         from->place.path, to->place.path);
+    if (!(flags & FS_RENAME_EXCHANGE) && from->node->kind == MOUNT_MAIN)
+        return database_refuse(to, "replaced");
     int error = new_name_check(from->node, to);
-    if (!error && to->node && flags & FS_RENAME_EXCHANGE)
+    if (!error && to->node)
         error = new_name_check(to->node, from);
     return error;
+}
+
+static int name_change(const struct call *from, const struct call *to, unsigned flags)
+{
+    struct fs_node *n = from->node;
+
+    if (n->database && to->node)
+        return database_refuse(from, "moved onto a local file");
+    if (n->database)
+        return fs_database_remove(n->database, to->place.path);
+    if (fs_copy_is_import(to->fs, n, to->place.path)) {
+        const int error =
+            fs_copy_rename(to->fs, n, to->place.path, to->node, libfuse.req_ctx(to->req)->pid);
+        if (error || n->copy.state == FS_COPY_ENDED)
+            return error;
+    }
+    return fs_tree_rename(to->fs, &from->place, &to->place, flags);
 }
 
 static void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
@@ -425,7 +487,7 @@ static void on_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_
     int error = from_error ? from_error : to_error;
 
     error = error ? error : rename_check(&from, &to, flags);
-    error = error ? error : fs_tree_rename(from.fs, &from.place, &to.place, flags);
+    error = error ? error : name_change(&from, &to, flags);
     call_end(&from);
     call_end(&to);
     libfuse.reply_err(req, error);

@@ -2,8 +2,10 @@
 #include "fs_int.h"
 
 #include <fnmatch.h>
+#include <openssl/sha.h>
 #include <rq/cli.h>
 #include <rq/http.h>
+#include <rq/util/hex.h>
 
 const char fs_usage[] =
     "Usage: rqlite mount [OPTIONS] --url URL[,URL...] DIR [-- PROGRAM [ARGUMENTS]]\n"
@@ -26,6 +28,7 @@ const char fs_usage[] =
     "  --local GLOB             SQLite files that stay local; can be repeated\n"
     "  --import                 first load each existing FILE into a new or empty database, and\n"
     "                           rename it to FILE.imported\n"
+    "  --allow-drop             rm drops a database, and mv renames it\n"
     "  --max-staleness DURATION refuse reads if the replica may be older (default: no limit)\n"
     "  --timeout DURATION       how long a request is repeated during a failover (default 30s)\n"
     "  --state DIRECTORY        for the replicas (default: DIR/" FS_HIDDEN
@@ -52,6 +55,7 @@ static const struct cli_flag table[] = {
     FLAG("db", CLI_TEXT, mapping),
     FLAG("local", CLI_TEXT, local),
     FLAG("import", CLI_BOOL, o.imports),
+    FLAG("allow-drop", CLI_BOOL, o.allow_drop),
     FLAG("max-staleness", CLI_TIME, o.staleness_ns),
     FLAG("state", CLI_TEXT, o.state),
     FLAG("allow-other", CLI_BOOL, o.allow_other),
@@ -73,7 +77,7 @@ static struct slice relative(const struct fs_options *o, struct slice path)
 static int mapping_check(struct fs_options *o, struct fs_mapping *m, struct err_text *why)
 {
     m->path = relative(o, m->path);
-    bool valid = m->path.len > 0 && m->path.len < PATH_MAX &&
+    bool valid = m->path.len > 0 && m->path.len < FS_PATH_BYTES &&
                  m->path.data[m->path.len - 1] != '/' &&
                  wire_database_name_is_valid(slice_str(m->name));
     for (struct slice rest = m->path; rest.len > 0;) {
@@ -167,27 +171,94 @@ int fs_options_parse(struct fs_options *o, int argc, char **argv, struct err_tex
 
 /* ---- names ----------------------------------------------------------------------------------- */
 
-void fs_options_path(const struct fs_options *o, const char *name, char path[PATH_MAX])
+enum { DIGEST_BYTES = 6, READABLE_MAX = WIRE_DATABASE_MAX - 1 - 2 * DIGEST_BYTES };
+
+/* The name begins like the path, for people and for the patterns of permissions. It depends only on
+ * the path, so hosts that create the same file at once get the same database. */
+static void name_derive(struct slice path, char name[FS_NAME_BYTES])
 {
-    (void)snprintf(path, PATH_MAX, "%s%s", name, o->suffix);
-    for (size_t i = 0; i < o->mapping_count; i++)
-        if (strcmp(o->mappings[i].name, name) == 0)
-            (void)text_copy(path, PATH_MAX, o->mappings[i].path);
+    uint8_t digest[SHA256_DIGEST_LENGTH];
+    size_t len = 0;
+
+    for (size_t i = 0; i < path.len && len < READABLE_MAX; i++) {
+        uint8_t c = path.data[i];
+        if (c >= 'A' && c <= 'Z')
+            c |= 0x20;
+        if (wire_database_name_is_valid(slice_of(&c, 1)))
+            name[len++] = (char)c;
+        else if (len > 0 && name[len - 1] != '-')
+            name[len++] = '-';
+    }
+    if (len == 0)
+        name[len++] = '_';
+    name[len++] = '-';
+    (void)SHA256(path.data, path.len, digest);
+    *hex_write(slice_of(digest, DIGEST_BYTES), HEX_LOWER, name + len) = '\0';
+}
+
+static bool ends_with(const char *text, const char *ending)
+{
+    return strlen(text) >= strlen(ending) &&
+           strcmp(text + strlen(text) - strlen(ending), ending) == 0;
+}
+
+/* Returns the --db that has this path or this name, or NULL. */
+static const struct fs_mapping *mapping_find(const struct fs_options *o, struct slice path,
+                                             const char *name)
+{
+    for (const struct fs_mapping *m = o->mappings; m < o->mappings + o->mapping_count; m++)
+        if (slice_equal(m->path, path) || strcmp(m->name, name) == 0)
+            return m;
+    return NULL;
 }
 
 bool fs_options_database(const struct fs_options *o, struct slice path, char name[FS_NAME_BYTES])
 {
-    struct slice rest = path;
-    const struct slice stem = text_cut(&rest, '.');
-    char expected[PATH_MAX];
+    const struct fs_mapping *m = mapping_find(o, path, "");
+    char text[FS_PATH_BYTES];
 
-    for (size_t i = 0; i < o->mapping_count; i++)
-        if (slice_equal(o->mappings[i].path, path))
-            return text_copy(name, FS_NAME_BYTES, slice_str(o->mappings[i].name));
-    if (!wire_database_name_is_valid(stem) || !text_copy(name, FS_NAME_BYTES, stem))
+    if (m)
+        return text_copy(name, FS_NAME_BYTES, slice_str(m->name));
+    if (!wire_database_path_is_valid(path) || !text_copy(text, sizeof(text), path) ||
+        fs_options_is_local(o, text) || ends_with(text, ".imported") ||
+        fs_ending_cut(text) != MOUNT_MAIN)
         return false;
-    fs_options_path(o, name, expected);
-    return slice_equal_str(path, expected) && !fs_options_is_local(o, expected);
+    const struct slice stem = slice_of(text, strcspn(text, "."));
+    if (wire_database_name_is_valid(stem) && strcmp(text + stem.len, o->suffix) == 0)
+        (void)text_copy(name, FS_NAME_BYTES, stem);
+    else
+        name_derive(path, name);
+    return !mapping_find(o, path, name);
+}
+
+bool fs_options_is_declared(const struct fs_options *o, const char *path)
+{
+    if (mapping_find(o, slice_str(path), ""))
+        return true;
+    const bool has_ending =
+        ends_with(path, o->suffix) ||
+        text_is_one_of(slice_str(text_or(strrchr(path, '.'), "none")), ".db .db3 .sqlite .sqlite3");
+    return has_ending && !fs_options_is_local(o, path);
+}
+
+static bool is_path_of(const struct fs_options *o, const char *path, const char *name)
+{
+    char found[FS_NAME_BYTES];
+
+    return fs_options_database(o, slice_str(path), found) && strcmp(found, name) == 0;
+}
+
+void fs_options_path(const struct fs_options *o, const char *name, struct slice stored,
+                     char path[FS_PATH_BYTES])
+{
+    const struct fs_mapping *m = mapping_find(o, slice_str(""), name);
+
+    (void)text_copy(path, FS_PATH_BYTES, m ? m->path : stored);
+    if (is_path_of(o, path, name))
+        return;
+    (void)snprintf(path, FS_PATH_BYTES, "%s%s", name, o->suffix);
+    if (!is_path_of(o, path, name))
+        path[0] = '\0';
 }
 
 bool fs_options_is_local(const struct fs_options *o, const char *path)

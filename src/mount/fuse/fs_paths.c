@@ -89,7 +89,7 @@ static bool process_init(struct process *p, struct fs_database *d, pid_t thread)
     ssize_t got;
 
     *p = (struct process){.thread = thread, .path = "/"};
-    fs_options_path(&d->fs->options, d->name, p->path + 1);
+    (void)text_copy(p->path + 1, PATH_MAX, slice_str(d->path));
     pthread_mutex_lock(&d->fs->mutex);
     p->inode = d->facts.st_ino;
     pthread_mutex_unlock(&d->fs->mutex);

@@ -2,38 +2,7 @@
  * takeover has little to fetch. A replica that is not kept only delays its first open(2). */
 #include "fs_int.h"
 
-enum { ROUND_MS = 2000, POLL_MS = 100, KEPT_MAX = 256, NAMES_BYTES = 64 << 20 };
-
-/* Looks the path up as the kernel would. Returns its node with a reference; NULL: none. */
-static struct fs_node *path_find(struct fs *fs, char *path)
-{
-    struct fs_node *n = &fs->root;
-
-    fs_node_hold(fs, n);
-    while (n && path) {
-        struct fs_node *child = NULL;
-        struct fs_place p;
-        struct stat st;
-        if (fs_place_open(fs, n, strsep(&path, "/"), &p) ||
-            fs_databases_find(fs, &p, true, &child, &st))
-            child = NULL;
-        fs_place_close(fs, &p);
-        fs_node_forget(fs, n, 1);
-        n = child;
-    }
-    return n;
-}
-
-static void database_keep(struct fs *fs, const char *name)
-{
-    char path[PATH_MAX];
-
-    fs_options_path(&fs->options, name, path);
-    struct fs_node *n = path_find(fs, path);
-    if (n && n->database)
-        mount_keep(fs->mount, n->database->name);
-    fs_node_forget(fs, n, 1);
-}
+enum { ROUND_MS = 2000, POLL_MS = 100, KEPT_MAX = 256, RECORDS_BYTES = 64 << 20 };
 
 static bool is_standby(const struct fs *fs)
 {
@@ -43,13 +12,16 @@ static bool is_standby(const struct fs *fs)
 static void round_run(struct fs *fs)
 {
     struct err_text why;
-    struct buf names;
+    struct buf list;
 
-    buf_init(&names, NAMES_BYTES);
-    const size_t count = fs_cluster_list(fs, &names, &why) ? 0 : buf_len(&names) / FS_NAME_BYTES;
+    buf_init(&list, RECORDS_BYTES);
+    const size_t count =
+        fs_cluster_list(fs, true, &list, &why) ? 0 : buf_len(&list) / sizeof(struct fs_record);
+    const struct fs_record *records = (const void *)list.data;
     for (size_t i = 0; i < count && i < KEPT_MAX && is_standby(fs); i++)
-        database_keep(fs, (const char *)names.data + i * FS_NAME_BYTES);
-    buf_fini(&names);
+        if (records[i].path[0] && fs_database_at(fs, records[i].path, true))
+            mount_keep(fs->mount, records[i].name);
+    buf_fini(&list);
 }
 
 static void *thread_run(void *argument)
@@ -79,7 +51,8 @@ void fs_standby_set_active(void *ctx, bool active)
 
     fs->standby.is_active = active;
     if (active) /* a node has just answered */
-        fs->unreachable_ns = 0;
+        fs->unreachable_ns = fs->versions_ns = 0;
+    fs->listing.is_required = active;
     mount_require_current(fs->mount, active);
 }
 

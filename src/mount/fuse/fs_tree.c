@@ -1,12 +1,22 @@
 /* fs_tree.c — the files of the covered directory that the kernel knows.
  *
  * A node is found by its last name, because the kernel may know more files than a process can have
- * descriptors. Only a node whose name was removed keeps one. Each opened file is compared with its
+ * descriptors. Only a node whose known names were all removed keeps one; the kernel forgets such a
+ * node when it is closed. Each opened file is compared with its
  * node, so a symbolic link never leads this process out of the directory. */
 #include "fs_int.h"
 
+#include <dirent.h>
 #include <search.h>
 #include <sys/syscall.h>
+
+#define DISCARDED ((dev_t) - 1) /* as the device of a node */
+
+struct fs_alias {
+    struct fs_alias *next;
+    struct fs_node *parent; /* with a reference */
+    char *name;
+};
 
 static int node_compare(const void *left, const void *right)
 {
@@ -24,12 +34,26 @@ struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t number)
 
 /* ---- with tree_mutex ------------------------------------------------------------------------- */
 
+/* Returns its parent, whose reference the caller has to release. */
+static struct fs_node *alias_remove(struct fs_alias **at)
+{
+    struct fs_alias *a = *at;
+    struct fs_node *parent = a->parent;
+
+    *at = a->next;
+    mem_free(a->name);
+    mem_free(a);
+    return parent;
+}
+
 static void node_free(void *node)
 {
     struct fs_node *n = node;
 
     if (n->pinned >= 0)
         (void)close(n->pinned);
+    while (n->aliases)
+        (void)alias_remove(&n->aliases);
     mem_free(n->name);
     mem_free(n);
 }
@@ -49,6 +73,33 @@ static void node_release(struct fs *fs, struct fs_node *n, uint64_t count)
     }
 }
 
+/* Forgets the alias with this name, or with NULL all of them. */
+static void aliases_forget(struct fs *fs, struct fs_node *n, const struct fs_place *p)
+{
+    for (struct fs_alias **at = &n->aliases; *at;) {
+        if (!p || ((*at)->parent == p->parent && strcmp((*at)->name, p->name) == 0))
+            node_release(fs, alias_remove(at), 1);
+        else
+            at = &(*at)->next;
+    }
+}
+
+static bool node_has_name(const struct fs_node *n, const struct fs_place *p)
+{
+    return n->parent == p->parent && strcmp(n->name, p->name) == 0;
+}
+
+/* Before the node gets the name p: keeps its present one, which the kernel may still use. */
+static void alias_add(struct fs_node *n, const struct fs_place *p)
+{
+    if (!n->name || n->pinned >= 0 || node_has_name(n, p))
+        return;
+    struct fs_alias *a = mem_must_alloc(sizeof(*a));
+    *a = (struct fs_alias){n->aliases, n->parent, mem_must_strdup(n->name)};
+    n->parent->references++;
+    n->aliases = a;
+}
+
 /* Records the name by which the node is found from now on. */
 static void node_move(struct fs *fs, struct fs_node *n, const struct fs_place *p)
 {
@@ -63,7 +114,20 @@ static void node_move(struct fs *fs, struct fs_node *n, const struct fs_place *p
     n->name = mem_must_strdup(p->name);
     n->parent = p->parent;
     n->parent->references++;
+    aliases_forget(fs, n, p);
     node_release(fs, former, 1);
+}
+
+/* After the name p of a pinned node was removed: it needs no descriptor if it has another name. */
+static void node_unpin(struct fs *fs, struct fs_node *n, const struct fs_place *p)
+{
+    char name[NAME_MAX + 1];
+
+    aliases_forget(fs, n, p);
+    if (!n->aliases)
+        return;
+    (void)text_copy(name, sizeof(name), slice_str(n->aliases->name));
+    node_move(fs, n, &(struct fs_place){.parent = n->aliases->parent, .name = name});
 }
 
 /* Sets *out to NULL if the file has no node. */
@@ -86,6 +150,8 @@ static int node_pin(struct fs *fs, const struct fs_place *p, struct fs_node **ou
 
     if (node_at(fs, p, out, &st) || !*out || (*out)->pinned >= 0)
         return 0;
+    if ((*out)->aliases) /* a lookup may have given it another name than p */
+        alias_add(*out, p);
     (*out)->pinned = openat(p->fd, p->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     return fs_errno_if((*out)->pinned < 0);
 }
@@ -118,6 +184,9 @@ static int node_resolve(struct fs *fs, const struct fs_node *n)
     char path[PATH_MAX];
     struct stat st;
 
+    errno = ESTALE;
+    if (n->device == DISCARDED)
+        return -1;
     if (n->pinned >= 0)
         return fcntl(n->pinned, F_DUPFD_CLOEXEC, 0);
     errno = n->embedded ? EACCES : path_build(n, NULL, path);
@@ -167,6 +236,7 @@ void fs_node_forget(struct fs *fs, struct fs_node *n, uint64_t count)
 
     pthread_mutex_lock(&fs->tree_mutex);
     if (n && !n->embedded && n->references == count) {
+        aliases_forget(fs, n, NULL);
         last = n->pinned;
         n->pinned = -1;
     }
@@ -202,7 +272,10 @@ static struct fs_node *node_create(struct fs *fs, const struct stat *st)
 
     if (!n)
         return NULL;
-    *n = (struct fs_node){.device = st->st_dev, .inode = st->st_ino, .pinned = -1};
+    *n = (struct fs_node){.device = st->st_dev,
+                          .inode = st->st_ino,
+                          .pinned = -1,
+                          .copy.mutex = PTHREAD_MUTEX_INITIALIZER};
     list_init(&n->lockers);
     if (tsearch(n, &fs->nodes, node_compare))
         return n;
@@ -218,6 +291,8 @@ int fs_tree_find(struct fs *fs, const struct fs_place *p, struct fs_node **out, 
         error = ENOMEM;
     if (!error) {
         (*out)->references++;
+        if (st->st_nlink > 1 && !S_ISDIR(st->st_mode))
+            alias_add(*out, p);
         node_move(fs, *out, p);
     }
     pthread_mutex_unlock(&fs->tree_mutex);
@@ -233,6 +308,8 @@ int fs_tree_remove(struct fs *fs, const struct fs_place *p, int flags)
     error = error ? error : fs_errno_if(unlinkat(p->fd, p->name, flags));
     if (error && n)
         node_move(fs, n, p);
+    else if (n)
+        node_unpin(fs, n, p);
     pthread_mutex_unlock(&fs->tree_mutex);
     return error;
 }
@@ -252,10 +329,108 @@ int fs_tree_rename(struct fs *fs, const struct fs_place *from, const struct fs_p
         node_move(fs, replaced, to);
     else if (replaced && flags & FS_RENAME_EXCHANGE)
         node_move(fs, replaced, from);
-    if (moved && !error)
+    else if (replaced)
+        node_unpin(fs, replaced, to);
+    if (moved && !error) {
+        if (moved->aliases) /* a lookup may have given it another name than `from` */
+            alias_add(moved, from);
+        aliases_forget(fs, moved, from);
         node_move(fs, moved, to);
+    }
     pthread_mutex_unlock(&fs->tree_mutex);
     return error;
+}
+
+/* The kernel can keep the node for long, so a descriptor would keep the space of the file. Without
+ * one, the next file can get the same inode, so the node gets another key. */
+void fs_tree_discard(struct fs *fs, struct fs_node *n)
+{
+    pthread_mutex_lock(&fs->tree_mutex);
+    const int file = n->pinned < 0 ? node_resolve(fs, n) : -1;
+    const int parent = file >= 0 ? node_resolve(fs, n->parent) : -1;
+    if (parent >= 0)
+        (void)unlinkat(parent, n->name, 0);
+    (void)tdelete(n, &fs->nodes, node_compare);
+    n->device = DISCARDED;
+    n->inode = (uintptr_t)n;
+    (void)tsearch(n, &fs->nodes, node_compare);
+    pthread_mutex_unlock(&fs->tree_mutex);
+    fs_close(parent);
+    fs_close(file);
+}
+
+/* ---- paths ----------------------------------------------------------------------------------- */
+
+/* It gets the owner, group and mode of its parent. */
+static void directory_create(struct fs *fs, const struct fs_place *p)
+{
+    struct stat st;
+
+    pthread_mutex_lock(&fs->tree_mutex);
+    if (fstat(p->fd, &st) == 0 && mkdirat(p->fd, p->name, st.st_mode & 07777) == 0)
+        (void)!fchownat(p->fd, p->name, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW);
+    pthread_mutex_unlock(&fs->tree_mutex);
+}
+
+int fs_place_reach(struct fs *fs, const char *path, bool creates, struct fs_place *p)
+{
+    struct fs_node *parent = &fs->root;
+    char name[NAME_MAX + 1];
+    struct stat st;
+
+    for (const char *slash; (slash = strchr(path, '/')); path = slash + 1) {
+        (void)text_copy(name, sizeof(name), slice_of(path, (size_t)(slash - path)));
+        int error = fs_place_open(fs, parent, name, p);
+        if (!error && creates)
+            directory_create(fs, p);
+        error = error ? error : fs_tree_find(fs, p, &parent, &st);
+        p->name = NULL;
+        if (error)
+            return error;
+        if (!S_ISDIR(st.st_mode)) {
+            fs_node_forget(fs, parent, 1);
+            return ENOTDIR;
+        }
+        fs_place_leave(fs, p);
+    }
+    return fs_place_open(fs, parent, path, p);
+}
+
+void fs_place_leave(struct fs *fs, struct fs_place *p)
+{
+    fs_place_close(fs, p);
+    fs_node_forget(fs, p->parent, 1);
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): the length of a path limits the depth */
+int fs_tree_walk(struct fs *fs, const char *directory, bool deep,
+                 int (*visit)(struct fs *fs, const char *path, void *ctx), void *ctx)
+{
+    const int fd = openat(fs->root.pinned, text_or(directory, "."),
+                          O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    DIR *list = fd < 0 ? NULL : fdopendir(fd);
+    char path[FS_PATH_BYTES];
+    int result = 0;
+
+    if (!list) {
+        fs_close(fd);
+        return 0;
+    }
+    for (const struct dirent *e; result == 0 && (e = readdir(list));) {
+        struct stat st = {.st_mode = (mode_t)DTTOIF(e->d_type)};
+        if (snprintf(path, sizeof(path), "%s%s%s", directory, directory[0] ? "/" : "", e->d_name) >=
+            FS_PATH_BYTES)
+            continue; /* no database has such a path */
+        if (e->d_type == DT_UNKNOWN)
+            (void)fstatat(fd, e->d_name, &st, AT_SYMLINK_NOFOLLOW);
+        if (S_ISREG(st.st_mode))
+            result = visit(fs, path, ctx);
+        else if (deep && S_ISDIR(st.st_mode) && !text_is_one_of(slice_str(e->d_name), ". ..") &&
+                 strcmp(path, FS_HIDDEN) != 0)
+            result = fs_tree_walk(fs, path, true, visit, ctx);
+    }
+    (void)closedir(list);
+    return result;
 }
 
 void fs_tree_fini(struct fs *fs)

@@ -95,3 +95,24 @@ void fs_sleep(int milliseconds)
 {
     (void)poll(NULL, 0, milliseconds);
 }
+
+void fs_close(int fd)
+{
+    if (fd >= 0)
+        (void)close(fd);
+}
+
+const char *const fs_endings[FS_KINDS] = {
+    [MOUNT_WAL] = "-wal", [MOUNT_SHM] = "-shm", [MOUNT_JOURNAL] = "-journal"};
+
+enum mount_kind fs_ending_cut(char *path)
+{
+    char *ending = strrchr(path, '-');
+
+    for (enum mount_kind kind = MOUNT_WAL; ending && kind <= MOUNT_JOURNAL; kind++)
+        if (strcmp(ending, fs_endings[kind]) == 0) {
+            *ending = '\0';
+            return kind;
+        }
+    return MOUNT_MAIN;
+}

@@ -1,7 +1,7 @@
 /* mount.c — the replicas of a mount, and their open files. */
 #include "mount_int.h"
 
-enum { REPLICAS_MAX = 1024, POLL_MS = 100, SYNC_MS = 1000 };
+enum { REPLICAS_MAX = 1024, POLL_MS = 100, SYNC_MS = 1000, COMPLETE_MS = 5000 };
 
 struct mount *mount_create(const struct mount_config *config)
 {
@@ -386,4 +386,45 @@ int mount_read(struct mount_file *f, void *dst, size_t len, uint64_t offset, siz
                                    : replica_read(r, f->kind, dst, *got, offset);
     mount_leave(r->mount);
     return rc;
+}
+
+/* ---- the main file without its WAL ----------------------------------------------------------- */
+
+bool mount_state(struct mount *m, const char *database, struct mount_state *out)
+{
+    mount_enter(m);
+    const struct replica *r = replica_find_open(m, database);
+    if (r) {
+        *out = (struct mount_state){.version = r->version,
+                                    .changed_ns = r->wal.committed_ns,
+                                    .is_dropped = r->refusal == ERR_NO_DATABASE,
+                                    .is_complete = r->wal.copied == r->wal.committed,
+                                    .is_quiet = !program_may_write(r) && !(r->held & LOCK_READ)};
+        const bool lasts = r->exclusive & LOCK_FILE || mount_now_ns(m) - out->changed_ns > ENV_S_NS;
+        out->needs_wal = !r->uses_journal && !out->is_complete && !out->is_quiet && lasts;
+    }
+    mount_leave(m);
+    return r != NULL;
+}
+
+void mount_complete(struct mount *m, const char *database, const struct wire_version *least)
+{
+    const uint64_t end_ns = mount_deadline_ns(m, COMPLETE_MS);
+
+    mount_enter(m);
+    struct replica *r = replica_find_open(m, database);
+    if (r) {
+        r->references++;
+        while (r->phase == REPLICA_OPEN && !program_may_write(r) && !m->stopping) {
+            const bool is_behind =
+                least && r->version.sum != least->sum && r->version.index < least->index;
+            const bool can_follow = !r->uses_journal || !(r->held & LOCK_FILE);
+            if (!(r->busy || (is_behind && can_follow)) || !mount_wait(m, r, end_ns))
+                break;
+        }
+        if (r->phase == REPLICA_OPEN && r->wal.copied < r->wal.committed)
+            replica_checkpoint(r);
+        replica_release(r);
+    }
+    mount_leave(m);
 }

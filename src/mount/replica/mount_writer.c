@@ -7,6 +7,7 @@
 #include "mount_int.h"
 
 #include <rq/util/crc.h>
+#include <rq/wire/sqlite_variant.h>
 
 enum {
     KEPT_MS = 120,     /* SQLite's busy handler sleeps for at most 100 ms */
@@ -206,6 +207,9 @@ static int first_page_get(struct commit *c, struct client_pages_change *out)
     if (memcmp(c->first, r->first, PAGE) != 0)
         file_header_note_program(c->first, version);
     *out = (struct client_pages_change){1, r->first, c->first};
+    const char *refusal = rc ? NULL : wire_variant_refusal(slice_of(c->first, PAGE), PAGE);
+    if (refusal && !wire_variant_refusal(slice_of(r->first, PAGE), PAGE))
+        return replica_fail(r, ERR_IO, "the new format of the file was refused: %s", refusal);
     return rc;
 }
 

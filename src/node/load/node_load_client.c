@@ -141,6 +141,8 @@ int node_load_begin(struct node *n, const struct node_load_args *config, struct 
     text_keep(&u->config.password, u->client.credentials + WIRE_USER_MAX, WIRE_PASSWORD_MAX);
     text_keep(&u->config.database, u->target.name, sizeof(u->target.name));
     text_keep(&u->config.from, u->target.from, sizeof(u->target.from));
+    text_keep(&u->config.path, u->target.path, sizeof(u->target.path));
+    u->copy.index = config->if_index;
     /* The two bits keep the id apart from the generations of snapshots and from the ids of
      * VACUUMs. */
     u->id = env_random_u64(n->env) | UINT64_C(1) << 63 | 1;

@@ -83,6 +83,7 @@ static void change(struct node_load *u, enum wire_catalog_operation operation, n
 
     if (operation == WIRE_CATALOG_CREATE) {
         memcpy(c.settings, u->config.settings, sizeof(c.settings));
+        c.path = u->config.path;
         c.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
     }
     c.settings[WIRE_DATABASE_INCOMPLETE] = operation == WIRE_CATALOG_ALTER ? 0 : WIRE_BEING_CREATED;

@@ -34,7 +34,7 @@ struct node_load {
     uint32_t place;            /* in node_loads.at */
     struct database *database; /* kept open from the end of the check on; NULL before */
     struct {
-        char name[WIRE_DATABASE_MAX], from[WIRE_DATABASE_MAX];
+        char name[WIRE_DATABASE_MAX], from[WIRE_DATABASE_MAX], path[WIRE_DATABASE_PATH_MAX];
         struct mem_account *memory; /* for the jobs; also set for `default` */
         uint64_t wanted_ns;         /* since when the load waits for it to be open; 0: not yet */
         bool incomplete;            /* the load must complete it, or drop it if it has created it */

@@ -291,6 +291,7 @@ static void catalog_change(struct auto_restore *r, enum wire_catalog_operation o
     struct wire_catalog_change change = {.operation = operation, .name = slice_str(d->name)};
 
     if (operation == WIRE_CATALOG_ALTER) {
+        change.path = slice_str(d->path);
         change.given = (1U << WIRE_DATABASE_SETTINGS) - 1;
         memcpy(change.settings, d->settings, sizeof(change.settings));
     }

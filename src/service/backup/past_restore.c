@@ -28,7 +28,7 @@ struct past_restore {
     struct archive_restore_config rebuild;
     struct archive_lineage lineage;
     struct archive_dropped dropped; /* if `rebuild` has no target */
-    uint64_t settings[WIRE_DATABASE_SETTINGS];
+    struct wire_database record;
     struct env_file *file;
     struct buf part;
     uint64_t bytes, given;
@@ -215,10 +215,12 @@ static void rebuilt(void *ctx)
             WIRE_OUTCOME_NOT_EXECUTED, p->task.why.text);
         return;
     }
-    wire_database_limits_inherit(ask.settings, p->past.given_limits, p->settings);
+    wire_database_limits_inherit(ask.settings, p->past.given_limits, p->record.settings);
+    if (ask.path.len == 0 && slice_equal_str(ask.database, p->record.name))
+        ask.path = slice_str(p->record.path);
     ask.from = slice_str("");
     ask.checks = DB_IMPORT_HEADER;
-    ask.fork.source_limit = p->settings[WIRE_DATABASE_MAX_BYTES];
+    ask.fork.source_limit = p->record.settings[WIRE_DATABASE_MAX_BYTES];
     ask.bytes = p->bytes;
     ask.empty = false;
     ask.taken = load_taken;
@@ -296,7 +298,7 @@ int past_restore_begin(struct past_restore *p, const struct api_past *past, stru
                    .cancel = &p->over},
         .database = p->past.from,
         .database_id = now ? now->database.id : 0,
-        .settings = p->settings,
+        .record = &p->record,
         .is_online = true};
     p->dropped = (struct archive_dropped){
         .name = p->past.from, .absent_index = catalog->index, .wait_ms = past->load.timeout_ms};

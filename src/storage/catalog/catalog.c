@@ -9,6 +9,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/mem.h>
 #include <rq/util/search.h>
+#include <rq/util/text.h>
 #include <stdlib.h>
 
 enum { HEAD_BYTES = 20, FIRST_CAP = 16, POINTER_BYTES = sizeof(struct catalog_record *) };
@@ -210,6 +211,8 @@ int catalog_apply(struct catalog *c, const struct wire_cmd *cmd, uint64_t index,
     for (unsigned i = 0; i < WIRE_DATABASE_SETTINGS; i++)
         if (change.given >> i & 1)
             r->database.settings[i] = change.settings[i];
+    if (change.path.len > 0)
+        (void)text_copy(r->database.path, sizeof(r->database.path), change.path);
     r->database.altered_index = index;
     return 0;
 }

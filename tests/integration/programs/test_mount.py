@@ -104,7 +104,7 @@ def test_other_names(cluster, node):
     (mount.path / "data").mkdir()
     for file in ("a.sqlite", "data/Main", "cache.sqlite"):
         assert mount.connect(file)("PRAGMA journal_mode=WAL", TABLE, ROWS) == [[1]]
-    for file in ("a.db", "app.sqlite", "data/b.sqlite", "Capital.sqlite"):
+    for file in ("app.sqlite", "a.imported", "b-wal"):
         with pytest.raises(SqlError, match="permission denied"):
             mount.connect(file)(TABLE)
         assert f"{file}: SQLite may not use this file" in mount.log()
@@ -193,7 +193,7 @@ MAPPED_WRITE = "import mmap; f = open('app.db', 'r+b'); m = mmap.mmap(f.fileno()
 @pytest.mark.parametrize("commands", [
     ["cp ../other app.db", "echo >> app.db", "rm app.db", "mv app.db b", "ln app.db b", "cp ../other b; mv b app.db", "ln -sf b app.db",
      "rm app.db-shm"],
-    ["cp ../other new.db", "cp ../other b; mv b moved.db", "ln b linked.db", "fallocate -l 1M app.db", "fallocate -p -l 8K app.db"],
+    ["cp ../other b; ln b linked.db", "fallocate -l 1M app.db", "fallocate -p -l 8K app.db"],
     ["truncate -s 0 app.db", "truncate -s 1M app.db", "dd if=../other of=app.db bs=4096 conv=notrunc", "dd if=../other of=app.db conv=notrunc",
      f'{sys.executable} -c "{MAPPED_WRITE}"', f"{sys.executable} -c \"import os; os.truncate('app.db', 0)\""],
     ["rm app.db-wal", ": > app.db-wal", "truncate -s 0 app.db-wal", "dd if=../other of=app.db-wal conv=notrunc", "mv app.db-wal b",

@@ -3,13 +3,16 @@
 --rounds is the number of databases. Each gets 100 operations, chosen by its own seed, which counts from --seed.
 """
 import collections
+import concurrent.futures
 import contextlib
 import dataclasses
+import errno
 import fcntl
 import mmap
 import os
 import pathlib
 import random
+import shutil
 import sqlite3
 import struct
 
@@ -43,6 +46,9 @@ class Run:
         self.url, self.path = f"/databases/d{seed}", mount.path / f"d{seed}.db"
         self.history, self.oldest_readable, self.open, self.trace = [{"total": 0}], 0, {}, []
         self.settings = {}
+        self.copies, self.folder, self.saved = {}, mount.path / f"Copies {seed}", pathlib.Path(mount.cluster.root, "saved")
+        self.last_backup = None, None
+        self.folder.mkdir()
         self.next_sync_fails = set()  # Linux reports a refused write-back once to each open descriptor
         self.local, self.local_bytes = mount.path / "local.db", b"local" * 2000
         self.local.write_bytes(self.local_bytes)
@@ -55,11 +61,12 @@ class Run:
         self.trace.append((event, *details))
 
     def start(self, file):
-        self.old_file = file
+        self.old_file = self.whole_file = file
         if self.random.random() < 0.5:
             self.note("refused copy")
-            with pytest.raises(PermissionError):
-                self.path.write_bytes(file)
+            self.path.touch()
+            with pytest.raises(PermissionError), open(self.path, "r+b") as f:
+                f.write(file)
         assert self.node.request("PUT", self.url, timeout_s=60).status == 201
         assert self.node.send("POST", f"{self.url}/db/load", file, "application/octet-stream", 60).status == 200
         self.remote_commit(None)
@@ -67,14 +74,14 @@ class Run:
 
     def step(self):
         sql = self.random.choice([*self.programs, *list(self.open) * 4])
-        weights = {self.remote_commit: 3, self.file_operation: 2, self.local_write: 0.5}
+        weights = {self.remote_commit: 3, self.file_operation: 2, self.local_write: 0.5, self.copy_operation: 1}
         if sql in self.open:
             weights |= {self.write: 10, self.read: 2, self.commit: 8 if self.open[sql].state != self.open[sql].base else 1,
                         self.roll_back: 1, self.lose_locks: 2}
         elif self.open:
             weights |= {self.begin: 6}
         else:
-            weights |= {self.begin: 15, self.maintain: 2, self.change_mode: 0.5}
+            weights |= {self.begin: 15, self.maintain: 2, self.change_mode: 0.5, self.back_up: 3}
         if self.writer_is_taken():
             del weights[self.remote_commit]
         self.random.choices(list(weights), list(weights.values()))[0](sql)
@@ -87,6 +94,8 @@ class Run:
             assert sql("REINDEX", "COMMIT", "PRAGMA integrity_check") == [["ok"]]
             sql.reopen(":memory:")
         self.compare()
+        shutil.rmtree(self.folder)
+        assert self.listed_copies() == {}
         assert self.node.request("DELETE", self.url, timeout_s=60).status == 200
 
     def compare(self):
@@ -254,11 +263,78 @@ class Run:
         if name in allowed:
             allowed[name]()
             return
-        with pytest.raises((PermissionError, FileNotFoundError)):
+        with pytest.raises(OSError, match="not permitted|denied|No such file|busy") as failure:
             refused[name]()
+        assert failure.value.errno != errno.EBUSY or (name, file) == ("remove", self.path)
         if name in ("overwrite", "store"):  # no lock is granted until the kernel has dropped these bytes
             with open(self.path, "rb"), open(f"{self.path}-shm", "rb") as index:
                 fcntl.lockf(index, fcntl.LOCK_SH, 1, INDEX_IN_USE)
+
+    def state_of(self, content):
+        self.saved.write_bytes(content)
+        with contextlib.closing(sqlite3.connect(self.saved)) as db:
+            assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+            return dict(db.execute(STATE))
+
+    def back_up(self, _):
+        """No transaction is open."""
+        self.note("backup")
+        content, facts = self.path.read_bytes(), self.path.stat()
+        assert (self.state_of(content), len(content)) == (self.history[-1], facts.st_size)
+        assert self.last_backup[0] != facts.st_mtime_ns or self.last_backup[1] == self.history[-1]
+        self.last_backup, self.whole_file = (facts.st_mtime_ns, self.history[-1]), content
+
+    def listed_copies(self):
+        return {d["path"].partition("/")[2]: d["name"] for d in self.node.request("GET", "/databases?match=copies-*", timeout_s=60).json()["databases"]}
+
+    def copy_to(self, path, content):
+        if self.random.random() < 0.5:
+            path.write_bytes(content)
+            return
+        temporary = self.folder / ".temporary"
+        temporary.write_bytes(content)
+        try:
+            temporary.rename(path)
+        finally:
+            temporary.unlink(missing_ok=True)
+
+    def copy_with_wal(self, path):
+        self.saved.write_bytes(self.whole_file)
+        with contextlib.closing(sqlite3.connect(self.saved)) as db:
+            db.executescript("PRAGMA journal_mode=WAL; UPDATE total SET n = n + 1")
+            for ending in self.random.sample(["", "-wal", "-shm"], 3):
+                self.copy_to(pathlib.Path(f"{path}{ending}"), pathlib.Path(f"{self.saved}{ending}").read_bytes())
+            return dict(db.execute(STATE))
+
+    def copy_operation(self, _):
+        """On other databases, whose states are in `copies`."""
+        name, other = self.random.sample(["a.db", "A.b.sqlite"], 2)
+        path = self.folder / name
+        action = self.random.choice(["drop", "move", "read copy", "copy again"] if name in self.copies else ["import", "with wal", "partial"])
+        self.note(action, name)
+        if action == "import":
+            self.copy_to(path, self.whole_file)
+            self.copies[name] = self.state_of(self.whole_file)
+        elif action == "with wal":
+            self.copies[name] = self.copy_with_wal(path)
+        elif action == "partial":
+            # Like a command of its own, because the next WAL from this thread would count as that of the refused file.
+            with pytest.raises(OSError, match="Invalid argument"), concurrent.futures.ThreadPoolExecutor() as pool:
+                pool.submit(self.copy_to, path, self.whole_file[:self.random.randrange(16, len(self.whole_file))]).result()
+        elif action == "copy again":
+            with pytest.raises(PermissionError):
+                self.copy_to(path, self.whole_file)
+        elif action == "drop":
+            path.unlink()
+            del self.copies[name]
+        elif action == "move" and other not in self.copies:
+            path.rename(self.folder / other)
+            self.copies[other] = self.copies.pop(name)
+        else:
+            assert self.state_of(path.read_bytes()) == self.copies[name]
+        assert set(os.listdir(self.folder)) == set(self.copies)
+        assert self.copies == {file: dict(self.node.request("POST", f"/databases/{database}/db/query", [STATE], timeout_s=60).rows())
+                               for file, database in self.listed_copies().items()}
 
     def local_write(self, _):
         self.note("local write")
@@ -274,7 +350,7 @@ class Run:
 
 def test_random_operations_match_the_model(cluster, options, tmp_path):
     node = cluster.start()
-    mount = Mount(cluster, [node]).start()
+    mount = Mount(cluster, [node], flags=["--allow-drop"]).start()
     programs, counts = [mount.connect(sqlite=sqlite) for sqlite in ("system", "apsw")], collections.Counter()
     with contextlib.closing(sqlite3.connect(tmp_path / "file")) as local:
         local.executescript(";".join(["PRAGMA journal_mode=WAL", *SCHEMA]))

@@ -4,7 +4,6 @@ import ctypes
 import itertools
 import mmap
 import os
-import shutil
 import sqlite3
 import subprocess
 
@@ -89,8 +88,9 @@ def test_commit_after_all_spilled_frames_were_rolled_back(db):
 def test_refused_copy_is_never_read(db, node, tmp_path):
     with contextlib.closing(sqlite3.connect(tmp_path / "file")) as local:
         local.executescript(";".join(["PRAGMA journal_mode=WAL", *TABLES]))
-    with pytest.raises(PermissionError):
-        shutil.copyfile(tmp_path / "file", db.path)
+    db.path.touch()
+    with pytest.raises(PermissionError), open(db.path, "r+b") as f:  # as SQLite without locks
+        f.write((tmp_path / "file").read_bytes())
     node.request("PUT", f"/databases/{db.name}")
     node.send("POST", f"/databases/{db.name}/db/load", (tmp_path / "file").read_bytes(), "application/octet-stream")
     db.http("INSERT INTO t VALUES('http')")

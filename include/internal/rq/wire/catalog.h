@@ -11,6 +11,10 @@ enum { WIRE_DEFAULT_ID = 0 };
 
 /* Returns true for 1 to WIRE_DATABASE_MAX lower case letters, digits, '-' and '_'. */
 bool wire_database_name_is_valid(struct slice name);
+/* The path of a database is where mounts show it, relative to their directory. Nodes only store it. */
+enum { WIRE_DATABASE_PATH_MAX = 255 };
+/* Returns true for UTF-8 without control characters whose parts are not empty, "." or "..". */
+bool wire_database_path_is_valid(struct slice path);
 
 /* The settings of a database. Each is a number below 2^63; 0: it is not set. */
 enum wire_database_setting {
@@ -60,6 +64,7 @@ struct wire_catalog_change {
     struct slice name;
     uint64_t id;           /* ALTER, DROP: refused unless the name has this id; 0: any */
     struct slice new_name; /* ALTER; empty: it keeps its name */
+    struct slice path;     /* CREATE, ALTER; empty: it keeps its path */
     /* Bit i is set if settings[i] applies. A DROP with INCOMPLETE is refused for a complete database. */
     uint8_t given;
     uint64_t settings[WIRE_DATABASE_SETTINGS];
@@ -98,6 +103,7 @@ struct wire_database {
     /* Equal on all nodes at one index. */
     uint64_t id; /* index of the entry that has created it, so it is never reused */
     char name[WIRE_DATABASE_MAX + 1];
+    char path[WIRE_DATABASE_PATH_MAX + 1]; /* "": none */
     uint64_t settings[WIRE_DATABASE_SETTINGS];
     int64_t created_ns;     /* wall clock */
     uint64_t altered_index; /* of its last change in the catalog */

@@ -69,10 +69,10 @@ export async function saveAll(folder, progress) {
       if (!response.ok) throw new Error((await response.text()).trim() || `The node answered with status ${response.status}.`);
       const blob = await response.blob();
       if (!await isWholeDatabase(blob)) throw new Error('The response is incomplete.');
-      const { id: idNow, limits, settings } = await get(`/databases/${name}`);
+      const { id: idNow, limits, settings, path } = await get(`/databases/${name}`);
       if (idNow !== id || !settings) throw new Error('It was replaced meanwhile, or its settings cannot be read now.');
       parts.push(...tarParts(`${folder}/${name}.sqlite`, blob));
-      databases.push({ name, size: blob.size, limits, settings });
+      databases.push({ name, size: blob.size, limits, settings, path });
     } catch (error) {
       throw new Error(`Nothing was saved, because of the database ${name}: ${error.message}`);
     }
@@ -91,7 +91,7 @@ async function send(method, path, body) {
 }
 
 // Limits and settings are sent only if they differ, because the user may lack the permission.
-async function restoreOne({ name, size, limits, settings = {} }, blob) {
+async function restoreOne({ name, size, limits, settings = {}, path: mounted }, blob) {
   const path = `/databases/${name}`;
   const old = await get(path).catch((error) => { if (error.status !== 404) throw error; });
   const exceeds = size >= old?.limits.size + 4096; // a database can be larger than its limit, which a load would not accept
@@ -102,6 +102,7 @@ async function restoreOne({ name, size, limits, settings = {} }, blob) {
     if (exceeds) await send('PATCH', path, { limits: { size: old.limits.size } });
   }
   const now = await get(path);
+  if (mounted && mounted !== now.path) await send('PATCH', `${path}?path=${encodeURIComponent(mounted)}`, {});
   if (limits && LIMITS.some((key) => limits[key] !== now.limits[key])) await send('PATCH', path, { limits: Object.fromEntries(LIMITS.map((key) => [key, limits[key] ?? null])) });
   const changed = Object.entries(settings).filter(([key, value]) => value !== now.settings?.[key]).map((each) => each.join('=')).join();
   if (changed) await send('POST', `${path}/db/execute`, [`PRAGMA rqlite_settings='${changed.replaceAll("'", "''")}'`]);

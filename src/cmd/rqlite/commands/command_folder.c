@@ -12,6 +12,7 @@
 #include "reason.h"
 #include "target.h"
 
+#include <rq/http.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>
 #include <rq/wire/delta.h>
@@ -117,6 +118,10 @@ static bool database_save(struct folder *f, uint64_t id, struct buf *list)
     print_json_value(list, limits);
     (void)buf_append_str(list, ",\"settings\":");
     print_json_value(list, settings);
+    if (json_member(d, "path")) {
+        (void)buf_append_str(list, ",\"path\":");
+        print_json_value(list, json_member(d, "path"));
+    }
     return true;
 }
 
@@ -302,6 +307,23 @@ static bool settings_restore(struct folder *f, const struct json_value *wanted)
     return json_send(f->session, "POST", "db/execute", &body);
 }
 
+static bool path_restore(struct folder *f, struct slice wanted)
+{
+    struct buf url;
+
+    if (wanted.len == 0 ||
+        slice_equal(wanted, json_member_text(session_get(f->session, f->url), "path")))
+        return true;
+    buf_init(&url, BODY_BYTES_MAX);
+    (void)buf_printf(&url, "%s?path=", f->url);
+    http_percent_encode(&url, wanted, true);
+    const struct client_request r = {
+        .method = "PATCH", .path = text_terminate(&url), .body = slice_str("{}")};
+    const bool restored = !url.failed && session_fetch(f->session, &r);
+    buf_fini(&url);
+    return restored;
+}
+
 static bool size_limit_set(struct folder *f, uint64_t bytes)
 {
     struct buf body;
@@ -347,7 +369,8 @@ static bool database_restore(struct folder *f, const struct json_value *d)
         session_error(f->session, "%s has %llu bytes, but " LIST_FILE " says %llu", f->file,
                       (unsigned long long)facts.st_size, (unsigned long long)size);
     else
-        return content_restore(f, size) && limits_restore(f, json_member(d, "limits")) &&
+        return content_restore(f, size) && path_restore(f, json_member_text(d, "path")) &&
+               limits_restore(f, json_member(d, "limits")) &&
                settings_restore(f, json_member(d, "settings"));
     return false;
 }

@@ -12,6 +12,7 @@
 #include <rq/util/endian.h>
 #include <rq/util/text.h>
 #include <rq/wire/catalog.h>
+#include <rq/wire/sqlite_variant.h>
 #include <sqlite3.h>
 
 #include <dirent.h>
@@ -295,6 +296,21 @@ static int cluster_check(struct launch *l, struct client_http *link, bool create
     return 0;
 }
 
+/* With --import: refuses a file that its program could not read from the cluster. */
+static int variant_check(struct launch *l, const char *path)
+{
+    uint8_t start[WIRE_VARIANT_BYTES];
+    struct stat s;
+    FILE *f = l->imports && stat(path, &s) == 0 && S_ISREG(s.st_mode) ? fopen(path, "rb") : NULL;
+
+    if (!f)
+        return 0;
+    const size_t got = fread(start, 1, sizeof(start), f);
+    const char *reason = wire_variant_refusal(slice_of(start, got), (uint64_t)s.st_size);
+    (void)fclose(f);
+    return reason ? err_set(&l->why, ERR_INVALID, "%s cannot be imported: %s", path, reason) : 0;
+}
+
 /* Leaving WAL mode moves all rows to the file, and fails if another program has it open. */
 static int file_checkpoint(struct launch *l, const char *path)
 {
@@ -366,7 +382,8 @@ static int database_prepare(struct launch *l, const char *text, const char *path
     struct client_http *link = NULL;
     bool empty = false;
 
-    int rc = client_http_create(&(struct client_http_options){.url = urls}, &link, &l->why);
+    int rc = variant_check(l, path);
+    rc = rc ? rc : client_http_create(&(struct client_http_options){.url = urls}, &link, &l->why);
     rc = rc ? rc : cluster_check(l, link, creates, &empty);
     rc = rc ? rc : lease_cluster_check(l, link);
     const char *reachable = urls; /* advances to the URL of the node that has responded */
@@ -489,6 +506,8 @@ static int directory_check(struct launch *l, const struct directory *d)
                                       "%s is a local file: add --import to load it into the "
                                       "cluster, or --local to keep it here",
                                       path);
+        else
+            rc = variant_check(l, path);
     }
     (void)closedir(entries);
     return rc;

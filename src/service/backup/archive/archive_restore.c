@@ -638,8 +638,8 @@ static int database_restore(struct restore *r, struct catalog_record *record)
                        "the database %s: it was not restored in that cluster", d->name);
     if (d->settings[WIRE_DATABASE_INCOMPLETE] || !is_wanted(r, d))
         return 0;
-    if (c->settings)
-        memcpy(c->settings, d->settings, sizeof(d->settings));
+    if (c->record)
+        *c->record = *d;
     archive_restore_path(c->dir, d->id, path, sizeof(path));
     r->why->text[0] = '\0';
     r->access.store_failed = false;

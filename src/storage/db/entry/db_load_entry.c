@@ -151,7 +151,7 @@ static int install(struct db *d, const struct wire_load *l, const char **refused
     if (*refused)
         return 0;
     if (l->if_index && d->view.state.changed_index > l->if_index)
-        *refused = "another client changed the database while the SQL text was executed; nothing "
+        *refused = "another client changed the database during the load or after if_index; nothing "
                    "was loaded: stop the other writers, or send the text in smaller parts";
     if (l->origin && d->view.state.changed_index > 0)
         *refused = "the backup is not restored, because the database has data";

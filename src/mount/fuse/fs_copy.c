@@ -1,0 +1,552 @@
+/* fs_copy.c — turns local files into databases (docs/decisions/0092).
+ *
+ * A copy is a local file until it is complete. One request then creates the database with its content,
+ * within a call whose result the tool checks: close(2) for cp and mv, rename(2) for rsync. A file whose
+ * path is not declared is imported at SQLite's first lock.
+ *
+ * A WAL or journal that has arrived before is applied first. One can also follow, when mv has already
+ * removed the source of the main file. So the original is kept until the database is opened. */
+#include "fs_int.h"
+
+#include <dirent.h>
+#include <rq/util/prng.h>
+#include <rq/wire/settings.h>
+#include <rq/wire/sqlite_file.h>
+
+enum { FOLLOW_S = 600, MARKER_BYTES = 32 };
+
+struct import {
+    struct fs *fs;
+    struct fs_node *node; /* the local file; its copy.mutex is held */
+    int fd;               /* of that file */
+    struct stat facts;
+    enum mount_kind kind; /* what its name makes it */
+    char path[PATH_MAX];  /* of the main file */
+    pid_t thread;         /* of the caller */
+    struct err_text why;
+};
+
+/* ---- markers: links beside the replicas, which name the unfinished copies -------------------- */
+
+static const char *marker_name(ino_t inode, char name[MARKER_BYTES])
+{
+    (void)snprintf(name, MARKER_BYTES, "%llu.copy", (unsigned long long)inode);
+    return name;
+}
+
+static void marker_create(const struct fs *fs, const struct fs_handle *h, const char *path)
+{
+    char name[MARKER_BYTES];
+    struct stat st;
+
+    if (fstat(h->fd, &st) == 0 &&
+        symlinkat(path, fs->identity.state_fd, marker_name(st.st_ino, name)) == 0)
+        h->node->copy.marker = st.st_ino;
+}
+
+/* is_removed: otherwise the file stays, as a local one or as a placeholder. */
+static void copy_end(struct fs *fs, struct fs_node *n, bool is_removed)
+{
+    char name[MARKER_BYTES];
+
+    if (is_removed)
+        fs_tree_discard(fs, n);
+    n->copy.state = is_removed ? FS_COPY_ENDED : FS_COPY_NONE;
+    if (n->copy.marker &&
+        unlinkat(fs->identity.state_fd, marker_name(n->copy.marker, name), 0) == 0)
+        (void)fsync(fs->identity.state_fd);
+    n->copy.marker = 0;
+}
+
+void fs_copy_clean(struct fs *fs)
+{
+    DIR *state = opendir(fs_fd_path(fs->identity.state_fd).text);
+    char name[MARKER_BYTES];
+    struct fs_place p;
+    struct stat st;
+
+    if (!state)
+        return;
+    for (const struct dirent *e; (e = readdir(state));) {
+        char path[PATH_MAX] = "";
+        if (!strstr(e->d_name, ".copy") ||
+            readlinkat(dirfd(state), e->d_name, path, sizeof(path) - 1) <= 0)
+            continue;
+        if (fs_place_reach(fs, path, false, &p) == 0 &&
+            fstatat(p.fd, p.name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+            strcmp(marker_name(st.st_ino, name), e->d_name) == 0 && unlinkat(p.fd, p.name, 0) == 0)
+            env_warn(fs->env, "mount", "%s was removed: the mount has ended while it was copied",
+                     path);
+        fs_place_leave(fs, &p);
+        (void)unlinkat(dirfd(state), e->d_name, 0);
+    }
+    (void)closedir(state);
+}
+
+/* ---- the latest imports ---------------------------------------------------------------------- */
+
+static struct fs_import entry_of(const struct import *i, struct fs_database *d)
+{
+    return (struct fs_import){d, prng_hash(0, i->path, strlen(i->path)),
+                              env_now_ns(i->fs->env) + FOLLOW_S * ENV_S_NS, i->thread};
+}
+
+/* d: NULL after a refusal. */
+static void import_record(const struct import *i, struct fs_database *d)
+{
+    struct fs_imports *all = &i->fs->imports;
+    const struct fs_import entry = entry_of(i, d);
+
+    pthread_mutex_lock(&i->fs->mutex);
+    for (struct fs_import *e = all->at; e < all->at + FS_IMPORTS_MAX; e++)
+        if (e->path_hash == entry.path_hash && (d || !e->database))
+            *e = (struct fs_import){0};
+    struct fs_import *slot = &all->at[all->count++ % FS_IMPORTS_MAX];
+    struct fs_database *oldest = slot->database;
+    *slot = entry;
+    pthread_mutex_unlock(&i->fs->mutex);
+    if (oldest)
+        fs_database_settle(oldest);
+}
+
+static bool main_was_refused(const struct import *i)
+{
+    const struct fs_import wanted = entry_of(i, NULL), *all = i->fs->imports.at;
+    bool found = false;
+
+    pthread_mutex_lock(&i->fs->mutex);
+    for (const struct fs_import *e = all; e < all + FS_IMPORTS_MAX; e++)
+        found |= !e->database && e->path_hash == wanted.path_hash && e->thread == wanted.thread;
+    pthread_mutex_unlock(&i->fs->mutex);
+    return found;
+}
+
+void fs_copy_expire(struct fs *fs)
+{
+    const uint64_t now_ns = env_now_ns(fs->env);
+
+    pthread_mutex_lock(&fs->mutex);
+    for (struct fs_import *e = fs->imports.at; e < fs->imports.at + FS_IMPORTS_MAX; e++) {
+        struct fs_database *d = e->database;
+        if (e->until_ns == 0 || now_ns < e->until_ns)
+            continue;
+        *e = (struct fs_import){0};
+        pthread_mutex_unlock(&fs->mutex);
+        if (d)
+            fs_database_settle(d);
+        pthread_mutex_lock(&fs->mutex);
+    }
+    pthread_mutex_unlock(&fs->mutex);
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+/* Opens the file whose name is that of the main file with this ending. Returns -1 with errno. */
+static int sibling_open(const struct import *i, const char *ending, int flags)
+{
+    char path[PATH_MAX + 16];
+    struct fs_place p;
+
+    (void)snprintf(path, sizeof(path), "%s%s", i->path, ending);
+    int error = fs_place_reach(i->fs, path, false, &p);
+    const int fd =
+        error ? -1 : openat(p.fd, p.name, flags | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
+    error = error ? error : errno;
+    fs_place_leave(i->fs, &p);
+    errno = error;
+    return fd;
+}
+
+/* Returns a new file without a name, or -1 with errno. */
+static int scratch_open(const struct import *i)
+{
+    char name[MARKER_BYTES];
+
+    (void)snprintf(name, sizeof(name), "%d.scratch", i->fd);
+    const int fd =
+        openat(i->fs->identity.state_fd, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd >= 0)
+        (void)unlinkat(i->fs->identity.state_fd, name, 0);
+    return fd;
+}
+
+/* Applies the WAL or journal, if there is one. *scratch: a copy of `file`; it is made if it is -1. */
+static int companion_apply(struct import *i, int file, enum mount_kind kind, int *scratch)
+{
+    const int fd = kind == i->kind ? fcntl(i->fd, F_DUPFD_CLOEXEC, 0)
+                                   : sibling_open(i, fs_endings[kind], O_RDONLY);
+    const char *failure;
+    struct stat st;
+    int rc = 0;
+
+    if (fd < 0)
+        return errno == ENOENT || errno == ENAMETOOLONG
+                   ? 0
+                   : fs_system_error(&i->why, "its WAL or journal");
+    const bool is_guard = fstat(fd, &st) == 0 && S_ISDIR(st.st_mode);
+    if (!is_guard && fs_replay_is_needed(fd)) {
+        if (*scratch < 0 && ((*scratch = scratch_open(i)) < 0 || !fs_content_copy(file, *scratch)))
+            rc = fs_system_error(&i->why, "a temporary copy");
+        else if ((failure = fs_replay(*scratch, fd, kind)))
+            rc = err_set(&i->why, ERR_INVALID, "%s", failure);
+    }
+    (void)close(fd);
+    return rc;
+}
+
+static int file_send(struct import *i, int fd, uint64_t if_index)
+{
+    uint8_t header[FILE_HEADER_BYTES];
+    struct env_fetch_body body = {.head = {header, sizeof(header)}, .offset = sizeof(header)};
+    const char *refusal = fs_content_check(fd, &body.len);
+
+    if (refusal)
+        return err_set(&i->why, ERR_INVALID, "%s", refusal);
+    if (pread(fd, header, sizeof(header), 0) != sizeof(header) ||
+        env_file_open(i->fs->env, fs_fd_path(fd).text, ENV_FILE_READONLY, &body.file))
+        return err_set(&i->why, ERR_IO, "it cannot be read");
+    body.len -= sizeof(header);
+    /* As with --import: automatic maintenance could precede the first write of the program. */
+    struct wire_settings settings = wire_settings_unpack(get_be32(header + FILE_SETTINGS_AT));
+    if (settings.maintenance != WIRE_SWITCH_ON)
+        settings.maintenance = WIRE_SWITCH_OFF;
+    put_be32(header + FILE_SETTINGS_AT, wire_settings_pack(settings));
+    const int rc = fs_cluster_load(i->fs, i->path, body, if_index, &i->why);
+    env_file_close(body.file);
+    return rc;
+}
+
+/* Loads a main file with its WAL or journal, and changes none of them. */
+static int files_load(struct import *i, int file, uint64_t if_index)
+{
+    struct flock range = {
+        .l_type = F_WRLCK, .l_start = FS_SQLITE_LOCKS_AT, .l_len = FS_SQLITE_LOCKS_BYTES};
+    const struct fs_copy *c = &i->node->copy;
+    int scratch = -1;
+
+    if (c->is_preallocated && c->written_bytes < (uint64_t)i->facts.st_size)
+        return err_set(&i->why, ERR_INVALID,
+                       "it is incomplete: only a part of its space was written");
+    if (fcntl(file, F_OFD_GETLK, &range) == 0 && range.l_type != F_UNLCK)
+        return err_set(&i->why, ERR_DENIED, "a program uses it as a local file");
+    int rc = companion_apply(i, file, MOUNT_JOURNAL, &scratch);
+    rc = rc ? rc : companion_apply(i, file, MOUNT_WAL, &scratch);
+    if (rc == 0)
+        rc = file_send(i, scratch >= 0 ? scratch : file, if_index);
+    if (rc == 0)
+        env_log(i->fs->env, "mount", "%s was imported%s", i->path,
+                scratch >= 0 ? " with its WAL or journal" : "");
+    fs_close(scratch);
+    return rc;
+}
+
+/* replaced: another local file that has the path, or NULL. */
+static int main_import(struct import *i, struct fs_node *replaced)
+{
+    struct fs_record record;
+    const int rc = files_load(i, i->fd, 0);
+
+    if (rc) {
+        import_record(i, NULL);
+        return rc;
+    }
+    copy_end(i->fs, i->node, true);
+    if (replaced)
+        fs_tree_discard(i->fs, replaced);
+    struct fs_database *d = fs_database_at(i->fs, i->path, true);
+    if (!d) /* a later lookup creates the placeholder */
+        return 0;
+    const bool is_found = fs_cluster_find(i->fs, d->name, &record, &i->why) == 0;
+    (void)fs_current_lookup(d); /* the inherited time stands for this version */
+    fs_database_inherit(d, &i->facts);
+    pthread_mutex_lock(&d->change_mutex);
+    if (d->handle_count == 0 && !d->guarded && d->original.fd < 0) {
+        d->original.index = is_found ? record.altered_index : 0;
+        d->original.fd = fcntl(i->fd, F_DUPFD_CLOEXEC, 0);
+    }
+    pthread_mutex_unlock(&d->change_mutex);
+    import_record(i, d);
+    return 0;
+}
+
+/* After the refusal of its WAL or journal, which fits only the original. */
+static void original_save(const struct import *i, int original)
+{
+    const int fd = sibling_open(i, ".imported", O_WRONLY | O_CREAT | O_EXCL);
+
+    if (fd < 0)
+        return;
+    (void)!fchown(fd, i->facts.st_uid, i->facts.st_gid);
+    if (fs_content_copy(original, fd) && fsync(fd) == 0)
+        env_warn(i->fs->env, "mount",
+                 "%s lacks its WAL or journal; the original is kept as %s.imported", i->path,
+                 i->path);
+    (void)close(fd);
+}
+
+/* Without a database, a WAL or journal stays local until its main file arrives. */
+static int early_companion_check(struct import *i)
+{
+    char name[FS_NAME_BYTES];
+    struct fs_record record;
+
+    if (main_was_refused(i)) /* mv must not separate them */
+        return err_set(
+            &i->why, ERR_INVALID,
+            "its main file was refused; open the source with SQLite once, and copy it again");
+    if (faccessat(i->fs->root.pinned, i->path, F_OK, 0) == 0 ||
+        !fs_options_database(&i->fs->options, slice_str(i->path), name))
+        return 0;
+    const int rc = fs_cluster_find(i->fs, name, &record, &i->why);
+    if (rc == 0)
+        return err_set(&i->why, ERR_DENIED, "its database exists already");
+    return rc == ERR_NO_DATABASE ? 0 : rc;
+}
+
+static int companion_import(struct import *i, struct fs_database *d)
+{
+    struct stat st;
+    int rc;
+
+    if (!d)
+        return early_companion_check(i);
+    pthread_mutex_lock(&d->change_mutex);
+    const int original = d->original.fd;
+    if (original < 0)
+        rc = err_set(&i->why, ERR_DENIED, "its database has been used since it was imported");
+    else if (fstat(original, &st) || (i->facts.st_uid != st.st_uid && i->facts.st_uid != 0))
+        rc = err_set(&i->why, ERR_DENIED, "its database belongs to another user");
+    else {
+        if (d->original.index == 0)
+            rc = err_set(&i->why, ERR_IO,
+                         "the cluster did not answer after the import of its database");
+        else
+            rc = files_load(i, original, d->original.index);
+        if (rc)
+            original_save(i, original);
+    }
+    pthread_mutex_unlock(&d->change_mutex);
+    return rc;
+}
+
+/* path: that the file has or gets. Close i->fd also after an error. */
+static int import_open(struct import *i, const char *path, int flags)
+{
+    (void)text_copy(i->path, sizeof(i->path), slice_str(path));
+    i->kind = fs_ending_cut(i->path);
+    i->fd = fs_node_open(i->fs, i->node, flags | O_NONBLOCK);
+    return i->fd < 0 || fstat(i->fd, &i->facts)
+               ? fs_system_error(&i->why, "its local file cannot be opened")
+               : 0;
+}
+
+static bool import_is_wanted(const struct import *i)
+{
+    const struct fs_options *o = &i->fs->options;
+
+    if (!S_ISREG(i->facts.st_mode) || i->facts.st_nlink == 0 || i->facts.st_size == 0)
+        return false;
+    if (i->kind != MOUNT_MAIN)
+        return fs_replay_is_needed(i->fd);
+    for (size_t at = 0; at < o->mapping_count; at++) /* no other kind of file can have that path */
+        if (slice_equal_str(o->mappings[at].path, i->path))
+            return true;
+    return fs_content_variant(i->fd) ||
+           fs_content_take(fcntl(i->fd, F_DUPFD_CLOEXEC, 0)) != FS_OTHER;
+}
+
+static int import_run(struct import *i, struct fs_node *replaced)
+{
+    if (i->kind == MOUNT_MAIN)
+        return main_import(i, replaced);
+    return companion_import(i, fs_database_at(i->fs, i->path, false));
+}
+
+/* Returns the errno for the caller, which cannot tell the reason. So the log line has no limit. */
+static int import_close(struct import *i, const char *path, int rc)
+{
+    fs_close(i->fd);
+    if (rc)
+        env_warn(i->fs->env, "mount", "%s %s imported: %s", path,
+                 rc == ERR_TIMEOUT ? "may not have been" : "was not", i->why.text);
+    return fs_cluster_errno(rc);
+}
+
+/* ---- the calls ------------------------------------------------------------------------------- */
+
+/* Returns true for a declared path, and for that of its WAL or journal. */
+static bool is_target(const struct fs *fs, const char *path)
+{
+    char base[PATH_MAX];
+
+    (void)text_copy(base, sizeof(base), slice_str(path));
+    return fs_ending_cut(base) != MOUNT_SHM && fs_options_is_declared(&fs->options, base);
+}
+
+/* At a write to the start of a file. */
+static int copy_begin(struct fs *fs, struct fs_handle *h, struct slice bytes)
+{
+    const bool opens_like_sqlite = (h->flags & (O_ACCMODE | O_TRUNC | O_EXCL)) == O_RDWR;
+    const bool is_sqlite = fs_content_of(bytes) == FS_SQLITE;
+    char path[PATH_MAX];
+
+    if (fs_node_path(fs, h->node, NULL, path) || !is_target(fs, path))
+        return 0;
+    if (opens_like_sqlite && is_sqlite)
+        return fs_refuse(fs, EPERM,
+                         "%s: a SQLite file that is written without locks would not be replicated; "
+                         "copy it with cp, or use --local GLOB",
+                         path);
+    const bool is_main = fs_options_is_declared(&fs->options, path);
+    if (opens_like_sqlite && is_main)
+        return 0;
+    /* Other libraries also call their files .db and .db-wal, and need them after a crash. */
+    if (is_sqlite || slice_begins_with(bytes, "\x37\x7F\x06") ||
+        slice_begins_with(bytes, "\xD9\xD5\x05\xF9"))
+        marker_create(fs, h, path);
+    h->node->copy.state = FS_COPY_WRITING;
+    return 0;
+}
+
+int fs_copy_write(struct fs *fs, struct fs_handle *h, struct slice *bytes, off_t offset)
+{
+    struct fs_copy *c = &h->node->copy;
+    int error = 0;
+
+    ASSERT(h->fd >= 0);
+    pthread_mutex_lock(&c->mutex);
+    if (c->state == FS_COPY_ENDED || h->node->database)
+        error = fs_refuse(fs, EPERM, "a file was written after it had been imported or refused");
+    else if (c->state != FS_COPY_NONE)
+        c->state = FS_COPY_WRITING;
+    else if (offset == 0)
+        error = copy_begin(fs, h, *bytes);
+    const ssize_t written = error ? 0 : pwrite(h->fd, bytes->data, bytes->len, offset);
+    if (written < 0) {
+        error = errno;
+    } else {
+        bytes->len = (size_t)written;
+        c->written_bytes += bytes->len;
+    }
+    pthread_mutex_unlock(&c->mutex);
+    return error;
+}
+
+void fs_copy_resized(struct fs_node *n, off_t former_bytes, off_t bytes)
+{
+    pthread_mutex_lock(&n->copy.mutex);
+    if (former_bytes == 0 || bytes == 0) {
+        n->copy.written_bytes = 0;
+        n->copy.is_preallocated = bytes > 0;
+    }
+    pthread_mutex_unlock(&n->copy.mutex);
+}
+
+static void copy_finish(struct fs *fs, struct fs_node *n, pid_t thread)
+{
+    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = thread};
+    char path[PATH_MAX];
+    int rc = 0;
+
+    if (fs_node_path(fs, n, NULL, path) == 0 && is_target(fs, path) &&
+        (rc = import_open(&i, path, O_RDONLY)) == 0) {
+        if (import_is_wanted(&i))
+            rc = import_run(&i, NULL);
+        else if (i.kind == MOUNT_MAIN && i.facts.st_nlink > 0)
+            (void)fs_refuse(fs, 0, "%s stays local: it is not a SQLite file", path);
+    }
+    n->copy.error = import_close(&i, path, rc);
+    if (rc)
+        n->copy.state = FS_COPY_REFUSED;
+    else if (n->copy.state != FS_COPY_ENDED)
+        copy_end(fs, n, false);
+}
+
+/* A child process that closes an inherited descriptor also gets here, while the copy continues. */
+int fs_copy_close(struct fs *fs, struct fs_handle *h, pid_t thread, bool is_last)
+{
+    struct fs_copy *c = &h->node->copy;
+
+    if (c->state == FS_COPY_NONE || (h->flags & O_ACCMODE) == O_RDONLY)
+        return 0;
+    pthread_mutex_lock(&c->mutex);
+    if (c->state == FS_COPY_WRITING)
+        copy_finish(fs, h->node, thread);
+    const int error = c->state == FS_COPY_NONE ? 0 : c->error;
+    if (c->state == FS_COPY_REFUSED && (is_last || thread == h->opener) &&
+        h->node->plain_writers <= 1)
+        copy_end(fs, h->node, true);
+    pthread_mutex_unlock(&c->mutex);
+    return error;
+}
+
+bool fs_copy_is_import(struct fs *fs, struct fs_node *n, const char *path)
+{
+    struct import i = {.fs = fs, .node = n, .fd = -1};
+    const bool is_import =
+        is_target(fs, path) && import_open(&i, path, O_RDONLY) == 0 && import_is_wanted(&i);
+
+    fs_close(i.fd);
+    return is_import;
+}
+
+int fs_copy_rename(struct fs *fs, struct fs_node *n, const char *path, struct fs_node *replaced,
+                   pid_t thread)
+{
+    struct import i = {.fs = fs, .node = n, .thread = thread};
+
+    pthread_mutex_lock(&n->copy.mutex);
+    int rc = import_open(&i, path, O_RDONLY);
+    rc = rc ? rc : import_run(&i, replaced);
+    pthread_mutex_unlock(&n->copy.mutex);
+    return import_close(&i, path, rc);
+}
+
+static int file_adopt(struct import *i, const char *path)
+{
+    bool created = false;
+    int rc = import_open(i, path, O_RDWR);
+
+    if (rc)
+        return rc;
+    if (i->facts.st_nlink != 1 || i->kind != MOUNT_MAIN)
+        return err_set(&i->why, ERR_INVALID,
+                       "a database has one name, which is not that of a WAL or journal");
+    rc = i->facts.st_size > 0 ? files_load(i, i->fd, 0)
+                              : fs_cluster_create(i->fs, path, &created, &i->why);
+    if (rc)
+        return rc;
+    copy_end(i->fs, i->node, false);
+    errno = fs_placeholder_convert(i->fs, i->node, i->fd, path, i->facts.st_size);
+    if (errno)
+        return fs_system_error(&i->why, "its placeholder");
+    if (created)
+        fs_unused_begin(i->node->database, i->thread);
+    return 0;
+}
+
+int fs_copy_adopt(struct fs *fs, struct fs_node *n, pid_t thread)
+{
+    struct import i = {.fs = fs, .node = n, .fd = -1, .thread = thread};
+    char path[PATH_MAX], name[FS_NAME_BYTES];
+    const int error = fs_node_path(fs, n, NULL, path);
+
+    if (error)
+        return error;
+    const bool has_name = fs_options_database(&fs->options, slice_str(path), name);
+    if (!has_name && fs_options_is_local(&fs->options, path))
+        return 0;
+    pthread_mutex_lock(&n->copy.mutex);
+    const int rc = n->database ? 0 : file_adopt(&i, path);
+    pthread_mutex_unlock(&n->copy.mutex);
+    fs_close(i.fd);
+    if (rc == 0)
+        return 0;
+    const int refusal = rc == ERR_DENIED || rc == ERR_INVALID || rc == ERR_EXISTS ? EPERM : EIO;
+    if (has_name && i.facts.st_size == 0)
+        return fs_refuse(fs, refusal, "cannot create the database %s: %s", name, i.why.text);
+    return fs_refuse(
+        fs, refusal,
+        "%s: SQLite may not use this file without --local, because it cannot be replicated: %s",
+        path, i.why.text);
+}

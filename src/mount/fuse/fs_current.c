@@ -1,0 +1,138 @@
+/* fs_current.c — makes the main file of a database complete and current for programs other than SQLite.
+ *
+ * A backup tool decides by size and times whether it reads a file, and some read only as many bytes as
+ * stat(2) has reported. So the times follow the version, a lookup makes the size final, and a
+ * read-only open copies all commits from the WAL. A getattr does neither, because the kernel can
+ * hold the lock of the inode then, which the cache process needs. */
+#include "fs_int.h"
+
+enum { AHEAD_MAX_S = 5, SQLITE_S = 2 };
+
+/* Gives the file a later time if its version has changed. changed_ns: of the wall clock. */
+static void stamp_update(struct fs_database *d, const struct wire_version *v, int64_t changed_ns)
+{
+    const int64_t second = (int64_t)ENV_S_NS, now_ns = env_wall_ns(d->fs->env);
+    struct fs_stamp *s = &d->stamp;
+
+    pthread_mutex_lock(&d->fs->mutex);
+    const struct timespec former = d->facts.st_mtim;
+    if (s->bytes == 0 || s->sum != v->sum) {
+        int64_t ns = changed_ns ? changed_ns : now_ns;
+        if (s->bytes > 0 && former.tv_sec >= 0 && former.tv_sec <= now_ns / second + AHEAD_MAX_S) {
+            /* rsync compares only whole seconds. */
+            const bool skips = s->was_copied && former.tv_sec < now_ns / second + AHEAD_MAX_S;
+            const int64_t least_ns = former.tv_sec * second + (skips ? second : former.tv_nsec + 1);
+            ns = ns > least_ns ? ns : least_ns;
+        }
+        d->facts.st_mtim = d->facts.st_ctim = (struct timespec){ns / second, ns % second};
+        s->sum = v->sum;
+        s->was_copied = false;
+    }
+    s->bytes = (uint64_t)v->page_count * WIRE_PAGE_BYTES;
+    pthread_mutex_unlock(&d->fs->mutex);
+}
+
+static struct fs_stamp stamp_get(struct fs_database *d)
+{
+    pthread_mutex_lock(&d->fs->mutex);
+    const struct fs_stamp stamp = d->stamp;
+    pthread_mutex_unlock(&d->fs->mutex);
+    return stamp;
+}
+
+int fs_database_stat(struct fs_node *n, struct stat *st)
+{
+    struct fs_database *d = n->database;
+    struct fs *fs = d->fs;
+    struct mount_state state;
+    uint64_t bytes = 0;
+
+    if (fs_node_is_stale(n))
+        return ESTALE;
+    const bool is_open = n->kind <= MOUNT_WAL && mount_state(fs->mount, d->name, &state);
+    if (is_open)
+        stamp_update(d, &state.version,
+                     env_wall_ns(fs->env) - (int64_t)(env_now_ns(fs->env) - state.changed_ns));
+    const int rc = mount_size(fs->mount, d->name, n->kind, &bytes);
+    pthread_mutex_lock(&fs->mutex);
+    *st = d->facts;
+    if (n->kind == MOUNT_MAIN && !is_open && d->stamp.bytes > 0)
+        bytes = d->stamp.bytes;
+    pthread_mutex_unlock(&fs->mutex);
+    st->st_ino ^= (ino_t)n->kind << 60; /* each companion needs its own number */
+    st->st_nlink = 1;
+    st->st_mode |= S_IRUSR | S_IWUSR; /* for the cache process */
+    st->st_size = rc ? 0 : (off_t)bytes;
+    st->st_blocks = (st->st_size + 511) / 512;
+    return fs_errno_of(rc);
+}
+
+/* Without an open replica the cluster supplies size and time, so that ls(1) copies no database. */
+static bool closed_lookup(struct fs_database *d)
+{
+    struct fs_record record;
+    struct wire_version v;
+    struct err_text why;
+    /* In this order, because with -database-auto-create a request for pages would create it. */
+    const int rc = fs_cluster_find(d->fs, d->name, &record, &why);
+
+    if (rc == 0 && fs_cluster_version(d->fs, d->name, &v) == 0)
+        stamp_update(d, &v, record.changed_ns);
+    return rc != ERR_NO_DATABASE;
+}
+
+bool fs_current_lookup(struct fs_database *d)
+{
+    struct mount *m = d->fs->mount;
+    struct mount_state state;
+    uint64_t bytes;
+
+    if (!mount_state(m, d->name, &state) || state.is_dropped)
+        return d->handle_count > 0 || closed_lookup(d);
+    if (!state.is_complete && state.is_quiet && mount_size(m, d->name, MOUNT_MAIN, &bytes) == 0 &&
+        bytes != (uint64_t)state.version.page_count * WIRE_PAGE_BYTES)
+        mount_complete(m, d->name, NULL);
+    return true;
+}
+
+static bool is_reader(const struct fs_handle *h)
+{
+    return h->file && !h->of_cache && h->node->kind == MOUNT_MAIN &&
+           (h->flags & O_ACCMODE) == O_RDONLY;
+}
+
+void fs_current_open(const struct fs_handle *h)
+{
+    struct fs_database *d = h->node->database;
+    struct wire_version v;
+
+    if (!is_reader(h))
+        return;
+    /* A program that opens a read-only connection for each query shall not wait for the cluster. */
+    const bool synced = env_now_ns(d->fs->env) >= stamp_get(d).sqlite_until_ns &&
+                        fs_cluster_version(d->fs, d->name, &v) == 0;
+    mount_complete(d->fs->mount, d->name, synced ? &v : NULL);
+}
+
+void fs_current_flush(const struct fs_handle *h)
+{
+    struct fs_database *d = h->node->database;
+    struct mount_state state;
+
+    if (!is_reader(h) || !mount_state(d->fs->mount, d->name, &state))
+        return;
+    const bool is_partial = !h->has_locked && !state.is_complete;
+    pthread_mutex_lock(&d->fs->mutex);
+    if (h->has_locked)
+        d->stamp.sqlite_until_ns = env_now_ns(d->fs->env) + SQLITE_S * ENV_S_NS;
+    else
+        d->stamp.was_copied = true;
+    if (is_partial) /* the next backup must not skip the file */
+        d->stamp.sum = ~state.version.sum;
+    pthread_mutex_unlock(&d->fs->mutex);
+    if (is_partial && state.needs_wal)
+        (void)fs_refuse(
+            d->fs, 0,
+            "%s was read while a program keeps a lock on it; a copy also needs its -wal file",
+            d->path);
+}

@@ -1,0 +1,381 @@
+"""A mount as a directory: copies into it, names, removal, and backups of its files, with the real tools."""
+import contextlib
+import itertools
+import os
+import pathlib
+import random
+import shutil
+import sqlite3
+import subprocess
+import tarfile
+
+import pytest
+
+from harness import packages, program, until
+from harness.mount import Mount, Program, SqlError
+
+pytestmark = [pytest.mark.fuse, pytest.mark.needs("rsync")]
+numbers = itertools.count()
+
+TABLE = "CREATE TABLE t AS WITH s(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM s LIMIT 100) SELECT 1 AS n, zeroblob(900) AS b FROM s"
+SUM, DOUBLE = "SELECT sum(n) FROM t", "INSERT INTO t SELECT * FROM t"
+tools = pytest.mark.parametrize("tool", ["cp -a", "mv", "rsync -a"])
+
+
+@pytest.fixture(scope="module")
+def node(shared_cluster):
+    return shared_cluster.start()
+
+
+@pytest.fixture(scope="module")
+def mount(shared_cluster, node):
+    return Mount(shared_cluster, [node], flags=["--allow-drop"]).start()
+
+
+@pytest.fixture(scope="module")
+def second(shared_cluster, node):
+    return Mount(shared_cluster, [node], "second").start()
+
+
+class Folder:
+    """A new directory in the mount, which scripts know as $M. They run in the local directory `here`."""
+
+    def __init__(self, node, mount, here):
+        self.node, self.mount, self.here, self.name = node, mount, here, f"f{next(numbers)}"
+        self.path, self.logged = mount.path / self.name, len(mount.log())
+        self.path.mkdir()
+
+    def sh(self, script, fails=False):
+        done = subprocess.run(["sh", "-ec", f"M={self.path}; {script}"], cwd=self.here, capture_output=True, text=True, check=False, timeout=120)
+        assert bool(done.returncode) == fails, done.stderr + self.log()
+        return done.stdout + done.stderr
+
+    def log(self):
+        return self.mount.log()[self.logged:]
+
+    def databases(self):
+        listed = self.node.request("GET", f"/databases?match={self.name}-*").json()["databases"]
+        return {d["path"].partition("/")[2]: d["name"] for d in listed}
+
+    def http(self, sql, file="a.db"):
+        return self.node.request("POST", f"/databases/{self.databases()[file]}/db/request", [sql], timeout_s=60).rows()
+
+
+@pytest.fixture
+def folder(node, mount, tmp_path):
+    return Folder(node, mount, tmp_path)
+
+
+def run(path, *statements):
+    with contextlib.closing(sqlite3.connect(path, 60, isolation_level=None)) as db:
+        return [[list(row) for row in db.execute(sql)] for sql in statements][-1]
+
+
+def crash(path, *statements):
+    with contextlib.closing(Program(path)) as sql:
+        sql(*statements)
+        sql.process.kill()
+
+
+# ---- copies
+
+
+@pytest.mark.parametrize("script", ["cp -a a.db $M", "mv a.db $M", "rsync -a a.db $M; rsync -a a.db $M", "rsync -a --inplace --preallocate a.db $M",
+                                    "tar -c a.db | tar -xC $M", "cp -a a.db $M/temporary; mv $M/temporary $M/a.db"])
+def test_copy_is_imported(folder, script):
+    run(folder.here / "a.db", TABLE)
+    folder.sh(f"chmod 640 a.db; touch -d @86400 a.db; {script}")
+    assert folder.http(SUM) == [[100]]
+    assert folder.sh("ls -A $M; stat -c '%a %Y' $M/a.db").split() == ["a.db", "640", "86400"]
+    assert run(folder.path / "a.db", DOUBLE, SUM) == folder.http(SUM) == [[200]]
+
+
+def test_copy_with_another_ending_is_imported_by_its_first_use(folder):
+    run(folder.here / "upload", "PRAGMA page_size=1024", TABLE)
+    folder.sh("cp upload $M; cmp upload $M/upload")
+    assert folder.databases() == {}
+    assert run(folder.path / "upload", DOUBLE, SUM) == folder.http(SUM, "upload") == [[200]]
+
+
+BAD = {"incomplete": lambda b: b[:-4096], "encrypted": lambda b: random.Random(1).randbytes(len(b)),
+       "checksum VFS": lambda b: b[:20] + b"\x08" + b[21:], "integrity_check": lambda b: b[:8192] + bytes(4096) + b[12288:],
+       "UTF-16": lambda b: b[:59] + b"\x02" + b[60:]}
+
+
+@tools
+@pytest.mark.parametrize("reason", BAD)
+def test_bad_file_leaves_nothing(folder, tool, reason):
+    source = folder.here / "a.db"
+    run(source, TABLE)
+    source.write_bytes(BAD[reason](source.read_bytes()))
+    assert "Invalid argument" in folder.sh(f"{tool} a.db $M", fails=True)
+    assert reason in folder.log()
+    assert (source.exists(), os.listdir(folder.path), folder.databases()) == (True, [], {})
+
+
+def test_interrupted_copy_into_preallocated_space(folder):
+    """No check of SQLite notices that the end of a blob is missing."""
+    run(folder.here / "a.db", "CREATE TABLE t AS SELECT randomblob(20000)")
+    content, fd = (folder.here / "a.db").read_bytes(), os.open(folder.path / "a.db", os.O_WRONLY | os.O_CREAT)
+    os.posix_fallocate(fd, 0, len(content))
+    os.write(fd, content[:-4096])
+    with pytest.raises(OSError, match="Invalid argument"):
+        os.close(fd)
+    assert (os.listdir(folder.path), folder.databases()) == ([], {})
+
+
+CRASHES = {"wal": ["PRAGMA journal_mode=WAL", TABLE, "PRAGMA cache_size=2", "BEGIN", "UPDATE t SET n = 0"],
+           "journal": [TABLE, "PRAGMA cache_size=2", "BEGIN", "UPDATE t SET n = 0"]}
+
+
+@pytest.mark.parametrize("script, page", [("mv a.db* $M", 4096), ("rsync -a a.db* $M", 8192), ("cp a.db-* a.db $M", 1024)])
+@pytest.mark.parametrize("kind", CRASHES)
+def test_wal_or_hot_journal_is_applied(folder, script, page, kind):
+    crash(folder.here / "a.db", f"PRAGMA page_size={page}", *CRASHES[kind])
+    folder.sh(script)
+    assert folder.http(SUM) == [[100]]
+    assert os.listdir(folder.path) == ["a.db"]
+    assert run(folder.path / "a.db", DOUBLE, SUM) == [[200]]
+
+
+def test_refused_file_is_not_separated_from_its_journal(folder):
+    crash(folder.here / "a.db", TABLE, "CREATE INDEX i ON t(n)", *CRASHES["journal"][1:])
+    folder.sh("mv a.db a.db-journal $M", fails=True)
+    assert (os.listdir(folder.path), folder.databases()) == ([], {})
+    assert run(folder.here / "a.db", SUM) == [[100]]
+
+
+def test_late_wal_replaces_no_write(folder):
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh("mv a.db $M")
+    folder.http("CREATE TABLE later AS SELECT 7")
+    folder.sh("mv a.db-wal $M", fails=True)
+    assert folder.http("SELECT * FROM later") == [[7]]
+    folder.sh("mv $M/a.db.imported a.db")
+    assert run(folder.here / "a.db", SUM) == [[100]]
+
+
+@pytest.mark.parametrize("tool", ["cp", "rsync -I"])
+def test_wal_of_another_file_is_refused(folder, tool):
+    run(folder.here / "first", TABLE, DOUBLE)
+    crash(folder.here / "a.db", *CRASHES["wal"])
+    folder.sh(f"cp first $M/a.db; {tool} a.db a.db-wal $M", fails=True)
+    assert folder.http(SUM) == [[200]]
+
+
+def test_standby_changes_nothing(cluster, node, folder):
+    flags = ["--allow-drop", "--single", "app", "--", "sh", "-c", "echo running; exec sleep 600"]
+    active = Mount(cluster, [node], "active", flags).start()
+    until(lambda: "running\n" in active.log(), active.tail)
+    standby = Mount(cluster, [node], "standby", flags).start()
+    run(folder.here / "a.db", TABLE)
+    folder.sh(f"cp a.db {active.path}/fenced.db")
+    for script in (f"mv {folder.here}/a.db .", "rm fenced.db", "mv fenced.db a.db"):
+        assert "not permitted" in folder.sh(f"cd {standby.path}; {script}", fails=True)
+    folder.sh(f"test -e a.db; rm {active.path}/fenced.db")
+
+
+def test_permissions_and_failures(cluster, tmp_path):
+    users = cluster.credentials("users.json", {"username": "*", "perms": ["all"]})
+    limited = {"username": "*", "perms": ["ready", "status"], "databases": {"*": ["all"], "f*": ["databases"]}}
+    node = cluster.node("1", flags=users).start()
+    node.wait_ready()
+    assert node.request("PUT", "/databases/kept").status == 201
+    node.kill()
+    cluster.credentials("users.json", limited)
+    node.start().wait_ready()
+    mount = Mount(cluster, [node], flags=["--allow-drop", "--timeout", "1s"]).start()
+    folder = Folder(node, mount, tmp_path)
+    run(tmp_path / "a.db", TABLE, "CREATE TABLE large AS SELECT zeroblob(8000000)")
+    for script in ("rm $M/../kept.db", "mv a.db $M/.."):
+        assert "not permitted" in folder.sh(script, fails=True), folder.log()
+    assert sorted(os.listdir(mount.path)) == ["default.db", folder.name, "kept.db"]
+    for victim in (mount, node):
+        with pytest.raises(OSError, match="not connected|Input/output|abort"), open(folder.path / "a.db", "wb", buffering=0) as f:  # noqa: PT012
+            f.write((tmp_path / "a.db").read_bytes())
+            victim.kill()
+        victim.start()
+        node.wait_ready()
+        assert (os.listdir(folder.path), folder.databases()) == ([], {})
+
+
+@pytest.mark.parametrize("reason", ["encrypted", "checksum VFS", "was not imported"])
+def test_import_option_refuses_a_bad_file(cluster, node, reason):
+    mount = Mount(cluster, [node], flags=["--import"])
+    file = mount.path / "below/bad.db"
+    file.parent.mkdir()
+    run(file, TABLE)
+    file.write_bytes(BAD.get(reason, BAD["integrity_check"])(file.read_bytes()))
+    mount.launch().exits_with(125, reason)
+    done = subprocess.run([mount.binary, "run", "--import", "--dir", f"{file.parent}={mount.urls}"], capture_output=True, text=True, check=False)
+    assert (done.returncode, reason in done.stderr) == (125, True)
+    assert node.request("GET", "/databases?match=below*").json()["databases"] == []
+
+
+# ---- programs that need an empty file, or another format
+
+
+@pytest.mark.parametrize("sqlite", ["system", "apsw"])
+def test_failed_vacuum_into_leaves_nothing(folder, sqlite):
+    run(folder.path / "read.db", "SELECT * FROM sqlite_schema")
+    with contextlib.closing(Program(folder.here / "a.db", sqlite)) as sql, pytest.raises(SqlError, match="already exists"):
+        sql(TABLE, f"VACUUM INTO '{folder.path}/a.db'")
+    until(lambda: list(folder.databases()) == os.listdir(folder.path) == ["read.db"], folder.log)
+    assert "VACUUM INTO cannot" in folder.log()
+
+
+@pytest.mark.needs("sqlite3")
+def test_checksums_cannot_be_switched_on(folder):
+    run(folder.path / "a.db", TABLE)
+    folder.sh("sqlite3 $M/a.db '.timeout 60000' '.filectrl reserve_bytes 8' VACUUM", fails=True)
+    assert "checksum VFS" in folder.log()
+    assert run(folder.path / "a.db", DOUBLE, SUM) == [[200]]
+
+
+@pytest.mark.slow
+def test_sqlcipher_gets_its_reason(folder):
+    root = packages.debian("sqlcipher", ["sqlcipher", "libsqlcipher0"])
+    create = f"LD_LIBRARY_PATH=$(echo {root}/usr/lib/*-linux-*) {root}/usr/bin/sqlcipher %s \"PRAGMA key='k'; {TABLE}\""
+    folder.sh(create % "$M/a.db", fails=True)
+    folder.sh(create % "b.db")
+    folder.sh("cp b.db $M", fails=True)
+    assert "has SQLCipher" in folder.log()
+    assert "seems to be encrypted" in folder.log()
+    until(lambda: not folder.databases() and not os.listdir(folder.path), folder.log)
+
+
+# ---- names
+
+
+def test_all_hosts_show_the_same_names(folder, second):
+    files = ["Library.db", "library.db", "my.app.db", ".coverage", "000/cache.db", f"{'long' * 30}/Ä ö+%&.sqlite3"]
+    for n, file in enumerate(files):
+        (folder.path / file).parent.mkdir(exist_ok=True)
+        run(folder.path / file, f"CREATE TABLE t AS SELECT {n} AS n")
+    there = second.path / folder.name
+    for n, file in enumerate(files):
+        until((there / file).exists, file)
+        assert run(there / file, SUM) == [[n]]
+    assert {str(p.relative_to(there)) for p in there.rglob("*") if p.is_file()} == set(files) == set(folder.databases())
+    assert not (second.path / f"{folder.databases()['Library.db']}.db").exists()
+    folder.sh("mv $M/000 $M/001", fails=True)
+    folder.sh(f"rm {there}/Library.db", fails=True)
+    folder.sh("rm -r $M")
+    assert folder.databases() == {}
+    until(lambda: not os.listdir(there / "000"), "the other host")
+
+
+def test_stored_path_cannot_lead_elsewhere(folder, node, second):
+    for path in ("../a", "/a", "a//b", "a/", "a%00", "%ff", "a" * 256):
+        assert node.request("PUT", f"/databases/other?path={path}").status == 400
+    assert node.request("PUT", "/databases/other?path=chosen.db").status == 201
+    (second.path / folder.name).symlink_to(folder.here)
+    run(folder.path / "a.db", TABLE)
+    assert {"other.db", "chosen.db"} & set(os.listdir(second.path)) == {"other.db"}
+    assert os.listdir(folder.here) == []
+
+
+def test_backups_keep_the_path(cluster):
+    def path_of(node):
+        return node.request("GET", "/databases/a").json().get("path")
+
+    def shell(command):
+        subprocess.run([program("rqlite"), "-p", str(node.http), "-e", command], check=True)
+
+    os.mkdir(f"{cluster.root}/store")
+    config = cluster.write_json("backup.json", {"version": 1, "type": "file", "interval": "100ms", "sub": {"dir": f"{cluster.root}/store", "name": "b"}})
+    node = cluster.node("1", flags=["-auto-backup", config]).start()
+    node.wait_ready()
+    assert node.request("PUT", "/databases/a?path=x/%C3%84%2B").status == 201
+    shell(f".backup --all {cluster.root}/all")
+    assert node.request("DELETE", "/databases/a").status == 200
+    shell(f".restore --all {cluster.root}/all")
+    assert node.request("POST", "/snapshot").status < 300
+    node.terminate()
+    node.start().wait_ready()
+    assert path_of(node) == "x/Ä+"
+    listing = [program("rqlited"), "backup", "list", "-json", config]
+    until(lambda: '"path"' in subprocess.run(listing, capture_output=True, text=True, check=False).stdout, "the automatic backup")
+    node.terminate()
+    restored = cluster.node("2", flags=["-auto-restore", config]).start()
+    restored.wait_ready()
+    assert path_of(restored) == "x/Ä+"
+
+
+@pytest.mark.needs("sqlite3")
+def test_rotation(folder):
+    run(folder.path / "a.db", TABLE)
+    for _ in range(2):
+        folder.sh(f"cd $M; sqlite3 a.db '.timeout 60000' '{DOUBLE}' '.backup a-1.db'; rm -f a-2.db-wal a-2.db-shm a-2.db; mv a-1.db a-2.db")
+        assert run(folder.path / "a-2.db", SUM) == folder.http(SUM)
+    assert sorted(os.listdir(folder.path)) == sorted(folder.databases()) == ["a-2.db", "a.db"]
+    with open(folder.path / "a.db", "rb"):
+        assert "busy" in folder.sh("rm $M/a.db", fails=True)
+
+
+def test_links_cost_no_descriptors(folder, mount):
+    def held():
+        return folder.sh(f"ls -l /proc/{mount.process.pid}/fd || true").count(f"/{folder.name}/")
+
+    for i in range(50):  # as Git adds an object, and as Maildir does
+        (folder.path / "new").write_text(str(i))
+        os.link(folder.path / "new", folder.path / str(i))
+        (folder.path / "other").touch()
+        if i % 2:
+            os.rename(folder.path / "other", folder.path / "new")
+        os.unlink(folder.path / "new")
+    until(lambda: held() == 0, held)
+    assert [(folder.path / str(i)).read_text() for i in range(50)] == [str(i) for i in range(50)]
+
+
+# ---- backups
+
+
+def by_tarfile(folder):
+    """It reads as many bytes as lstat has reported before the open."""
+    with tarfile.open(folder.here / "tar", "w") as archive:
+        archive.add(folder.path, ".")
+    folder.sh("tar -xf tar -C saved")
+
+
+def by_restic(folder):
+    restic = f"RESTIC_PASSWORD=p {packages.debian('restic', ['restic'])}/usr/bin/restic --no-cache -r repository"
+    folder.sh(f"test -e repository || {restic} init; {restic} backup $M; {restic} dump latest $M/a.db > saved/a.db")
+
+
+@pytest.mark.parametrize("save", [
+    lambda f: f.sh("tar -cf tar -C $M .; tar -xf tar -C saved"), lambda f: f.sh("rsync -a $M/ saved"), by_tarfile,
+    pytest.param(by_restic, marks=pytest.mark.slow)], ids=["tar", "rsync", "tarfile", "restic"])
+def test_idle_database_is_a_complete_file(folder, save):
+    def saved():
+        save(folder)
+        return run(shutil.copy(folder.here / "saved/a.db", folder.here), SUM)
+
+    (folder.here / "saved").mkdir()
+    crash(folder.path / "a.db", TABLE)
+    assert saved() == [[100]]
+    with contextlib.closing(Program(folder.path / "a.db")) as sql:
+        sql("UPDATE t SET n = 0 WHERE rowid = 1")
+        assert saved() == [[99]]
+        folder.http(DOUBLE)
+        until(lambda: sql(SUM) == [[198]], "the replica")
+        assert saved() == [[198]]
+
+
+def test_closed_replica_has_the_size_and_time_of_the_cluster(folder):
+    run(folder.here / "a.db", TABLE)
+    folder.sh("cp a.db $M")
+    before = (folder.path / "a.db").stat()
+    folder.http(DOUBLE)
+    after = (folder.path / "a.db").stat()
+    assert after.st_mtime_ns > before.st_mtime_ns
+    assert "copied" not in folder.log()
+    assert len((folder.path / "a.db").read_bytes()) == after.st_size > before.st_size
+    assert (folder.path / "a.db").stat().st_mtime_ns == after.st_mtime_ns
+
+
+def test_wal_is_listed_while_a_lock_keeps_the_file_incomplete(folder):
+    with contextlib.closing(Program(folder.path / "a.db")) as sql:
+        sql("PRAGMA locking_mode=EXCLUSIVE", TABLE)
+        folder.sh("tar -cf tar -C $M .; tar -xf tar")
+    assert run(pathlib.Path(folder.here, "a.db"), SUM) == [[100]]
