@@ -1,6 +1,6 @@
 /* sim_lease — an application that must run once only, in seeds with services.leases. Its instances
  * compete for the lease with the logic of rq/client_lease.h (sim_lease_client.c). Its writers use their
- * tokens, also outdated ones (sim_lease_writer.c, sim_page_client.c). */
+ * tokens, also outdated ones (sim_lease_writer.c, sim_page_client.c, sim_mount.c). */
 #ifndef SIM_LEASE_H
 #define SIM_LEASE_H
 

@@ -42,6 +42,8 @@
     X(APPLICATION_UNKNOWN, "application: the outcome of a commit is unknown")                      \
     X(LEASE_LOST, "lease: a holder loses it")                                                      \
     X(LEASE_FENCED, "lease: the token of a former holder is refused")                              \
+    X(LEASE_MOUNT_COMMIT, "lease: a holder commits on a mount")                                    \
+    X(LEASE_MOUNT_FENCED, "lease: the COMMIT of a former holder fails on a mount")                 \
     X(LEASE_IMPORT, "lease: a holder imports a file")                                              \
     X(TENANT_FORK, "client: a database is forked")                                                 \
     X(TENANT_LOAD, "client: a file is loaded into a further database")                             \

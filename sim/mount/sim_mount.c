@@ -91,6 +91,46 @@ static void channel_wake(void *ctx, const void *channel)
     sim_mutex_wake(m->host, channel);
 }
 
+/* ---- in seeds with a lease: what the supervisor of --single does ----------------------------- */
+
+/* The instances of sim_lease.h compete for the lease, and most of their grants count as this host's. */
+static const struct sim_grant *grant_due(const struct sim_mount *m)
+{
+    const struct sim_grant *newest = m->sim->programs.leases->newest;
+
+    if (m->sim->stop_clients) /* the instances have stopped */
+        return NULL;
+    return newest && prng_mix(newest->token, m->number) % 4 != 0 ? newest : &sim_grant_of_standby;
+}
+
+static void programs_end(struct sim_mount *m)
+{
+    m->ends_programs = true;
+    for (uint32_t i = 0; i < m->program_count; i++)
+        m->programs[i].kill_in = prng_range(&m->rng, 1, 60);
+    for (uint32_t i = 0; i < m->program_count; i++)
+        while (m->programs[i].pool && m->state == SIM_MOUNT_RUNNING)
+            sim_mutex_wait(NULL, m, 10 * ENV_MS_NS);
+}
+
+static void lease_follow(struct sim_mount *m)
+{
+    if (m->grant == &sim_grant_of_standby)
+        mount_keep(m->mount, SIM_MOUNT_DATABASE);
+    if (m->grant == grant_due(m))
+        return;
+    if (m->active_ns) /* a former holder does not know that at once */
+        sim_mutex_wait(NULL, m, PICK(&m->rng, 0, 200, 1000) * ENV_MS_NS);
+    programs_end(m);
+    if (m->state != SIM_MOUNT_RUNNING)
+        return;
+    m->grant = grant_due(m);
+    m->active_ns = m->grant && m->grant != &sim_grant_of_standby ? world_now_ns(m->sim->world) : 0;
+    mount_require_current(m->mount, m->active_ns != 0);
+    m->ends_programs = false;
+    sim_mutex_wake(m->host, m);
+}
+
 /* ---- one incarnation ------------------------------------------------------------------------- */
 
 static void slot_run(void *argument)
@@ -103,6 +143,10 @@ static void slot_run(void *argument)
     if (m->sim->programs.election && p == m->programs)
         sim_kernel_run(p, sim_program_alone);
     while (m->state == SIM_MOUNT_RUNNING) {
+        if (m->ends_programs) {
+            sim_mutex_wait(NULL, m, ENV_S_NS);
+            continue;
+        }
         if (!m->sim->stop_clients)
             sim_kernel_run(p, sim_program_workload);
         else if (p != m->programs || m->progress == SIM_MOUNT_SERVED)
@@ -124,8 +168,11 @@ static void main_run(void *argument)
     ASSERT(m->mount);
     for (m->programs_running = 0; m->programs_running < m->program_count; m->programs_running++)
         (void)thread_spawn(m, slot_run, &m->programs[m->programs_running]);
-    while (m->state == SIM_MOUNT_RUNNING && m->programs_running > 0)
-        sim_mutex_wait(NULL, m, 60 * ENV_S_NS);
+    while (m->state == SIM_MOUNT_RUNNING && m->programs_running > 0) {
+        sim_mutex_wait(NULL, m, m->grant ? 50 * ENV_MS_NS : 60 * ENV_S_NS);
+        if (m->grant)
+            lease_follow(m);
+    }
     mount_stop(m->mount);
     for (uint32_t i = 0; i < m->program_count; i++)
         m->programs[i].kill_in = prng_range(&m->rng, 1, 60);
@@ -160,6 +207,9 @@ static void start(struct sim_mount *m)
     m->state = SIM_MOUNT_RUNNING;
     m->mutex = (struct sim_mutex){.locked = false};
     m->threads_running = 0;
+    m->grant = m->sim->plan.services.leases && !m->sim->stop_clients ? &sim_grant_of_standby : NULL;
+    m->active_ns = 0;
+    m->ends_programs = false;
     m->program_count = (uint32_t)prng_range(&m->rng, 1, SIM_PROGRAMS_MAX);
     m->config.staleness_ns = PICK(&m->rng, 0, 0, 100, 500) * ENV_MS_NS;
     m->config.idle_ns = PICK(&m->rng, 1, 100, 60000) * ENV_MS_NS;

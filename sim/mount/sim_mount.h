@@ -1,7 +1,7 @@
 /* sim_mount — a host that runs rq/mount_replica.h, with SQLite programs above it. Each thread of the mount
  * and each program is a job of that host. Files call only files further down:
  *
- *      sim_mount.c          start, faults and stop of the host; threads; oracle L8
+ *      sim_mount.c          start, faults and stop of the host; threads; its lease; oracle L8
  *      sim_mount_program.c  the SQL of a program, and what it records for the oracles
  *      sim_mount_vfs.c      makes the system calls that SQLite's unix VFS would make
  *      sim_mount_kernel.c   descriptors, the page cache, and SIGKILL
@@ -12,6 +12,7 @@
 #include "env/sim_mem.h"
 #include "env/sim_mutex.h"
 #include "sim_election.h"
+#include "sim_lease.h"
 #include "sim_workload_int.h"
 #include <rq/mount_replica.h>
 #include <setjmp.h>
@@ -61,6 +62,10 @@ struct sim_mount {
     struct sim_page_cache *cache;
     struct sim_program programs[SIM_PROGRAMS_MAX];
     uint32_t programs_running, threads_running;
+    /* Its programs write with the token of this grant. Both change only while no program runs. */
+    const struct sim_grant *grant; /* NULL: without a token */
+    uint64_t active_ns;            /* when it became the holder; 0: it is none */
+    bool ends_programs;            /* none may start */
 };
 
 static inline bool sim_mount_chance(struct sim_mount *m, uint32_t percent)

@@ -11,6 +11,7 @@ struct mount_link {
     struct client_pages *remote;
     struct sim_http_client http, hold; /* the second one is for client_pages_hold_request */
     uint32_t node;
+    const struct sim_grant *grant; /* of the mount when the operation began */
     struct buf request, response, hold_request;
     int status;                            /* as for client_pages_replied, or NO_STATUS */
     void (*on_loop)(struct mount_link *l); /* NULL: it has run */
@@ -56,9 +57,11 @@ static void post(struct mount_link *l, struct sim_http_client *http, struct buf 
 {
     struct sim_mount *m = l->mount;
     struct sim_server *v = &m->sim->servers[l->node % m->sim->plan.node_count];
+    char header[SIM_TOKEN_HEADER_BYTES];
 
     sim_text_truncate(&m->request, 0);
-    sim_http_request_add(&m->request, http, "POST", q->path, "", q->body);
+    sim_http_request_add(&m->request, http, "POST", q->path, sim_lease_header(l->grant, header),
+                         q->body);
     if (http->due && slice_equal(buf_slice(kept), sim_text_slice(&m->request)))
         return;
     if (http->due)
@@ -137,9 +140,26 @@ static bool attempt(struct mount_link *l, bool (*continues)(void *), void *argum
     return goes_on;
 }
 
+/* operation: of the last request. */
+static void result_check(const struct mount_link *l, uint8_t operation, int rc)
+{
+    struct sim *s = l->mount->sim;
+
+    if (l->grant && rc == 0 && operation == WIRE_PAGES_COMMIT)
+        sim_grants_check_write(s, l->grant, 0, client_pages_version(l->remote)->index);
+    else if (l->grant && rc == ERR_DENIED && operation != WIRE_PAGES_WAIT)
+        sim_grants_check_refusal(s, l->grant);
+    else if (rc == ERR_INVALID || rc == ERR_PROTOCOL || rc == ERR_DENIED)
+        sim_violate(s, SIM_C8, "a mount was refused: %s", client_pages_error(l->remote));
+}
+
 static int link_run(struct mount_link *l, int rc, bool (*continues)(void *), void *argument)
 {
+    uint8_t operation = 0;
+
+    l->grant = l->mount->grant;
     for (bool first = true; rc == CLIENT_PAGES_PENDING; first = false) {
+        operation = client_pages_request(l->remote)->body.data[WIRE_PAGES_OPERATION_AT];
         if ((!first && continues && !continues(argument)) || !attempt(l, continues, argument))
             return ERR_BUSY;
         rc = client_pages_replied(l->remote, env_now_ns(l->mount->config.env), l->status,
@@ -149,9 +169,7 @@ static int link_run(struct mount_link *l, int rc, bool (*continues)(void *), voi
         else if (l->status != 200 && l->hold.due)
             loop_call(l, hold_end);
     }
-    if (rc == ERR_INVALID || rc == ERR_PROTOCOL || rc == ERR_DENIED)
-        sim_violate(l->mount->sim, SIM_C8, "a mount was refused: %s",
-                    client_pages_error(l->remote));
+    result_check(l, operation, rc);
     return rc;
 }
 

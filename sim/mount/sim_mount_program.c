@@ -2,6 +2,7 @@
  * settings, and runs some transactions, which are recorded like those of sim_transaction_client.c.
  * A second connection holds long read transactions meanwhile. */
 #include "sim_mount.h"
+#include <rq/util/clamp.h>
 #include <sqlite3.h>
 #include <stdarg.h>
 #include <string.h>
@@ -155,6 +156,7 @@ static bool transaction_begin(struct program *p, sqlite3 *conn, bool immediate, 
 
     if (staleness_ns && staleness_ns < op.invoke_ns && !p->exclusive && !in_transaction(p->reader))
         op.fresh_ns = op.invoke_ns - staleness_ns;
+    op.fresh_ns = max_u64(op.fresh_ns, p->mount->active_ns);
     if (!execute(p, conn, "BEGIN %s", immediate ? "IMMEDIATE" : "") || !row_read(p, conn, key, out))
         return false;
     op.level = immediate && !p->exclusive ? SIM_LINEARIZABLE : SIM_NONE;
@@ -223,6 +225,8 @@ static bool rows_write(struct program *p, struct sim_client_op *op)
         file_inspect(p);
     if (chance(p, 5))
         pause_up_to(p, 2 * p->sim->plan.holder_ms * ENV_MS_NS);
+    if (p->mount->active_ns && chance(p, 15)) /* the grant may end meanwhile */
+        pause_up_to(p, ENV_S_NS);
     return (chance(p, 80) || execute(p, p->conn, "DELETE FROM bulk; %s", bulk)) &&
            (chance(p, 85) ||
             execute(p, p->conn, "SAVEPOINT s; UPDATE pick SET mark=0; %s; ROLLBACK TO s", bulk)) &&
@@ -247,8 +251,15 @@ static bool commit(struct program *p, struct sim_client_op *op, size_t op_at)
                            prng_below(&p->mount->rng, 20));
     p->process->in_doubt = false;
     p->process->commits = true;
+    const struct sim_grant *grant = p->mount->grant;
+    const uint64_t began_ns = now_of(p);
+    const bool is_fenced = grant && grant->end_index;
     const bool good = execute(p, p->conn, "COMMIT");
     p->process->commits = false;
+    if (grant && good)
+        sim_grants_check_write(s, grant, began_ns, 0);
+    sim_probe(s, SIM_PROBE_LEASE_MOUNT_COMMIT, grant && good);
+    sim_probe(s, SIM_PROBE_LEASE_MOUNT_FENCED, is_fenced && p->mount->active_ns);
     if (good)
         op->end = SIM_END_OK;
     else if (p->process->in_doubt)

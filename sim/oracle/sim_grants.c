@@ -3,8 +3,11 @@
 #include <rq/util/assert.h>
 #include <rq/util/clamp.h>
 #include <rq/util/text.h>
+#include <rq/wire/lease.h>
 
 #define ULL unsigned long long
+
+const struct sim_grant sim_grant_of_standby = {.token = WIRE_LEASE_NEVER_GRANTED, .end_index = 1};
 
 struct sim_grant *sim_grants_find(struct sim *s, uint64_t token)
 {

@@ -23,6 +23,9 @@ struct sim_grants {
     uint64_t inspected[SIM_NODES_MAX]; /* the index of each catalog */
 };
 
+/* What a standby has in place of a grant: it has ended before the first write. */
+extern const struct sim_grant sim_grant_of_standby;
+
 void sim_grants_inspect(struct sim *s);                           /* after every event */
 struct sim_grant *sim_grants_find(struct sim *s, uint64_t token); /* NULL: no catalog has had it */
 /* A write with the token of g, sent at sent_ns, has succeeded. index: of its entry; 0: unknown. */
