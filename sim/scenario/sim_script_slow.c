@@ -417,6 +417,32 @@ static const struct sim_scenario narrow_links = {
     .play = play_narrow_links,
 };
 
+/* Each entry needs about 0.3 s, and a request for a round trip waits only for the rest of one. */
+static void play_full_links(struct sim_script *g, struct sim_server *leader)
+{
+    enum { WRITES = 25 };
+    struct sim *s = g->sim;
+    int status;
+
+    sim_slow_set(leader, SIM_SLOW_BANDWIDTH, 100);
+    for (int i = 0; i < WRITES && sim_leader(s) == leader; i++)
+        free(sim_single_request(s, leader, "POST", "/db/execute",
+                                "[\"REPLACE INTO child VALUES(2,NULL,randomblob(4200))\"]",
+                                5 * ENV_S_NS, &status));
+    if (sim_leader(s) == leader)
+        sim_violate(s, SIM_L10, "%s still leads after %d writes over narrow links", leader->name,
+                    WRITES);
+    sim_script_met(g);
+}
+
+static const struct sim_scenario full_links = {
+    .name = "one_client_fills_narrow_links",
+    .text = "the leader is replaced, although no queue grows on its links",
+    .nodes = 3,
+    .plan = plan_defaults,
+    .play = play_full_links,
+};
+
 /* Rests of 15, 30 and 60 s leave time for three losses of leadership. */
 static void play_unreliable(struct sim_script *g, struct sim_server *first)
 {
@@ -453,4 +479,5 @@ const struct sim_scenario *const sim_scripts_of_slowness[] = {
     &slow_disk,    &hung_disk,         &slow_links,       &two_of_five,
     &all_disks,    &all_links,         &slow_follower,    &hung_quorum,
     &heavy_tenant, &election_of_three, &election_of_five, &priority,
-    &unreliable,   &slow_twice,        &narrow_links,     NULL};
+    &unreliable,   &slow_twice,        &narrow_links,     &full_links,
+    NULL};

@@ -206,9 +206,12 @@ void peer_traffic_add(const struct peer_set *s, peer_conn c, struct peer_traffic
         return;
     sum->sent_bytes += conn->traffic.sent_bytes;
     sum->received_bytes += conn->traffic.received_bytes;
-    if (conn->traffic.slow.count > sum->slow.count &&
-        env_now_ns(s->env) < conn->traffic.slow.valid_until_ns)
-        sum->slow = conn->traffic.slow;
+    const struct peer_slow_frames *series[] = {&conn->traffic.slow, &conn->frequent_slow};
+    for (size_t i = 0; i < sizeof(series) / sizeof(series[0]); i++)
+        if (series[i]->count > sum->slow.count && env_now_ns(s->env) < series[i]->valid_until_ns) {
+            sum->slow = *series[i];
+            return;
+        }
 }
 
 void peer_conn_close(struct peer_set *s, peer_conn c)

@@ -307,16 +307,14 @@ static bool takes_input(const struct peer_conn_state *conn)
     return conn->state != PEER_CLOSING && (conn->state != PEER_LEAVING || conn->was_open);
 }
 
-static void frame_time_note(struct peer_conn_state *conn, size_t len)
+/* Adds a frame that has needed slow_ms to a series, which ends after valid_ms without such a frame. */
+static void series_update(const struct peer_conn_state *conn, struct peer_slow_frames *slow,
+                          size_t len, uint64_t slow_ms, uint64_t valid_ms)
 {
-    enum { LARGE_BYTES = 4096, SLOW_MS = 400, BYTE_NS = 1000, VALID_MS = 10 * 1000 };
-    struct peer_slow_frames *slow = &conn->traffic.slow;
-
-    if (len < LARGE_BYTES)
-        return;
+    enum { BYTE_NS = 1000 };
     const uint64_t now_ns = conn->last_contact_ns;
     const uint64_t ns = buf_len(&conn->in) > 0 ? now_ns - conn->frame_began_ns : 0;
-    if (ns < SLOW_MS * ENV_MS_NS + (uint64_t)len * BYTE_NS) {
+    if (ns < slow_ms * ENV_MS_NS + (uint64_t)len * BYTE_NS) {
         if (2 * len >= slow->largest_bytes)
             slow->valid_until_ns = 0;
         return;
@@ -326,7 +324,20 @@ static void frame_time_note(struct peer_conn_state *conn, size_t len)
     slow->count++;
     slow->shortest_ns = min_u64(slow->shortest_ns, ns);
     slow->largest_bytes = max_u64(slow->largest_bytes, len);
-    slow->valid_until_ns = now_ns + VALID_MS * ENV_MS_NS;
+    slow->valid_until_ns = now_ns + valid_ms * ENV_MS_NS;
+}
+
+/* After a pause, TCP needs several round trips for a large frame, so rare frames must be slower. */
+static void frame_time_note(struct peer_conn_state *conn, size_t len)
+{
+    enum { LARGE_BYTES = 4096 };
+    enum { RARE_SLOW_MS = 400, RARE_VALID_MS = 10 * 1000 };
+    enum { FREQUENT_SLOW_MS = 100, FREQUENT_VALID_MS = 1000 };
+
+    if (len < LARGE_BYTES)
+        return;
+    series_update(conn, &conn->traffic.slow, len, RARE_SLOW_MS, RARE_VALID_MS);
+    series_update(conn, &conn->frequent_slow, len, FREQUENT_SLOW_MS, FREQUENT_VALID_MS);
 }
 
 /* Process complete frames at the start of bytes. *used: bytes that were processed; conn->in_need:

@@ -61,6 +61,8 @@ struct peer_conn_state {
     uint64_t last_contact_ns; /* when data was last received, or output last made progress */
     uint64_t receiving_ns;    /* start of the frame in `in`, or the last receiving() for it */
     struct peer_traffic traffic;
+    struct peer_slow_frames
+        frequent_slow;       /* less slow than traffic.slow, but in close succession */
     uint64_t frame_began_ns; /* when the first bytes of the frame in `in` arrived */
     uint64_t ping_ns;        /* time of the last WIRE_PING; 0: none */
     size_t pending_seen;     /* unsent bytes at the last check for idleness */
