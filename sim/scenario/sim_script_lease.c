@@ -2,6 +2,7 @@
  * writes of its holder (docs/decisions/0090). */
 #include "sim_lease.h"
 #include "sim_script_ask.h"
+#include "sim_slow.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -184,6 +185,8 @@ static void answer_check(struct sim *s, const struct sim_grant *grant)
     const char *index = answer && !strstr(answer, "\"error\"") ? strstr(answer, key) : NULL;
     if (index && grant)
         sim_grants_check_write(s, grant, 0, strtoull(index + strlen(key), NULL, 10));
+    if (status == 412 && grant)
+        sim_grants_check_refusal(s, grant);
     free(answer);
 }
 
@@ -227,5 +230,98 @@ static const struct sim_scenario lease_fences = {
     .play = fences_play,
 };
 
-const struct sim_scenario *const sim_scripts_of_leases[] = {&lease_moves, &lease_stays,
-                                                            &lease_fences, NULL};
+/* ---- writes that outlast a term -------------------------------------------------------------- */
+
+static bool watched_leads(struct sim *s)
+{
+    return sim_leader(s) == s->watched;
+}
+
+static bool leadership_pass(struct sim *s, struct sim_server *to)
+{
+    struct sim_server *leader = sim_leader(s);
+
+    if (!leader)
+        return false;
+    s->watched = to;
+    leader->successor = to->name;
+    sim_server_transfer(leader);
+    return sim_go(s, 2 * ENV_S_NS, watched_leads);
+}
+
+/* Its log becomes the longest, and only one other node runs. So no other node leads meanwhile. */
+static bool reelect(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+    const uint64_t term = sim_script_term(s);
+    int status;
+
+    sim_script_kill(g, sim_script_other(g, leader, 0));
+    sim_script_kill(g, sim_script_other(g, leader, 1));
+    free(sim_single_request(s, leader, "POST", "/db/query?level=strong", "[\"SELECT 1\"]",
+                            100 * ENV_MS_NS, &status));
+    sim_script_pass_ms(g, 1500);
+    sim_script_restart(g, sim_script_other(g, leader, 0));
+    s->watched = leader;
+    const bool leads = sim_go(s, 5 * ENV_S_NS, watched_leads);
+    sim_script_restart(g, sim_script_other(g, leader, 1));
+    return leads && sim_script_term(s) > term;
+}
+
+static bool move_at_another_leader(struct sim_script *g, struct sim_server *leader)
+{
+    if (!leadership_pass(g->sim, sim_script_other(g, leader, 0)))
+        return false;
+    require_move(g, SIM_INSTANCE_RELEASE, 500, "a release at the next leader");
+    return leadership_pass(g->sim, leader);
+}
+
+/* A hung read keeps one write running and another one queued. A node forwards its queue at the first
+ * entry of another leader, so only the running one can outlast the grant. */
+static void later_play(struct sim_script *g, struct sim_server *leader)
+{
+    struct sim *s = g->sim;
+
+    sim_require_post(
+        g, leader, "/db/execute",
+        "[\"CREATE TABLE wide AS WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 "
+        "FROM c LIMIT 30) SELECT zeroblob(3000) b FROM c\"]",
+        "\"results\"", "a table that is larger than the cache");
+    if (!holder_await(g))
+        return;
+    leader = sim_leader(s);
+    sim_slow_set(leader, SIM_HUNG_READS, 100);
+    const struct sim_grant *grant = ask_with_token(s, leader, "[\"DELETE FROM wide WHERE b=1\"]");
+    sim_script_pass_ms(g, 50);
+    (void)ask_with_token(s, leader, SHORT_WRITE);
+    sim_script_pass_ms(g, 20);
+    const bool stays = s->plan.seed % 3 == 0;
+    if (stays ? reelect(g, leader) : move_at_another_leader(g, leader))
+        sim_script_met(g);
+    sim_slow_heal(s);
+    answer_check(s, grant);
+    if (stays)
+        sim_require_long(g, PROMPT_MS, "\"raft_index\"", "the queued write of the holder");
+    else
+        answer_check(s, grant);
+}
+
+static void later_plan(struct sim_plan *p)
+{
+    plan(p);
+    for (struct sim_node_plan *n = p->nodes; n < p->nodes + p->node_count; n++) {
+        n->on_disk = true;
+        n->cache_pages = 10;
+    }
+}
+
+static const struct sim_scenario lease_fences_later = {
+    .name = "lease_fences_in_a_later_term",
+    .text = "a node leads again while it still has writes of a present or former holder",
+    .nodes = 3,
+    .plan = later_plan,
+    .play = later_play,
+};
+
+const struct sim_scenario *const sim_scripts_of_leases[] = {
+    &lease_moves, &lease_stays, &lease_fences, &lease_fences_later, NULL};
