@@ -22,9 +22,10 @@ static void *thread_run(void *argument)
     pthread_mutex_lock(&t->mutex);
     struct client_lease l = t->lease;
     while (t->order != LEASE_STOP) {
+        /* Also a lost one: after a recovery, standbys wait until the invalid grant is released. */
+        if (t->order == LEASE_RESTART && l.state != CLIENT_LEASE_RELEASED)
+            client_lease_release(&l);
         if (!client_lease_has_ended(&l)) {
-            if (t->order == LEASE_RESTART && l.state != CLIENT_LEASE_RELEASING)
-                client_lease_release(&l);
             pthread_mutex_unlock(&t->mutex);
             client_http_lease_step(t->client, &l);
             pthread_mutex_lock(&t->mutex);

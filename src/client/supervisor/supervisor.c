@@ -51,7 +51,9 @@ static int options_read(struct supervisor *s, struct err_text *why)
         return err_set(why, ERR_INVALID, "--single needs a program; write it after --");
     if (http_duration_parse(slice_str(text_or(o->single_timeout, "10s")), &ns) ||
         (ns != 0 && ns < (int64_t)ENV_S_NS))
-        return err_set(why, ERR_INVALID, "--single-timeout must be at least 1s, or 0 for no limit");
+        return err_set(
+            why, ERR_INVALID,
+            "--single-timeout must be a duration with a unit, at least 1s, or 0 for no limit");
     s->timeout_ns = (uint64_t)ns;
     return 0;
 }
@@ -218,9 +220,11 @@ static int keeper_receive(struct supervisor *s)
         return status == KEEPER_EXPIRED ? 128 + SIGKILL : status;
     if (status != KEEPER_EXPIRED && !lease_was_lost(s))
         return status;
-    env_warn(s->env, s->config.command, "the program has ended, because the lease %s %s",
-             s->config.options.single,
-             s->lease.state == CLIENT_LEASE_LOST ? "was lost" : "was not renewed in time");
+    const bool is_lost = s->lease.state == CLIENT_LEASE_LOST;
+    env_warn(s->env, s->config.command, "the program has ended, because the lease %s %s: %s",
+             s->config.options.single, is_lost ? "was lost" : "was not renewed in time",
+             is_lost || s->lease.failures > 0 ? s->lease.error.text
+                                              : "this host or the cluster has paused");
     s->logged.text[0] = '\0';
     standby_resume(s);
     return CONTINUES;

@@ -108,6 +108,8 @@ struct supervisor {
     uint64_t starts, losses;                /* of the program; of the lease */
     struct client_lease lease;              /* the last copy */
     struct err_text logged;                 /* the last line about it */
+    struct err_text logged_reason;          /* of the last failure in the log */
+    uint64_t logged_ns;
     struct lease_thread lease_thread;
     struct health_server health;
 };

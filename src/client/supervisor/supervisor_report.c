@@ -62,6 +62,15 @@ int supervisor_report_respond(void *supervisor, struct slice path, struct buf *b
     return 404;
 }
 
+/* Nodes that were down may now refuse this host. The rate has a limit, because each node can have its own reason. */
+static bool has_new_reason(const struct supervisor *s)
+{
+    enum { PAUSE_S = 5 };
+
+    return strcmp(s->lease.error.text, s->logged_reason.text) != 0 &&
+           client_http_now_ns() >= s->logged_ns + PAUSE_S * ENV_S_NS;
+}
+
 void supervisor_report_lease(struct supervisor *s)
 {
     const char *name = s->config.options.single;
@@ -77,10 +86,13 @@ void supervisor_report_lease(struct supervisor *s)
         (void)err_set(&news, 0, "%s: requests for the lease %s fail", state_names[state], name);
     else
         return;
-    if (strcmp(news.text, s->logged.text) == 0)
+    const bool works = state == ACTIVE || state == STANDBY;
+    if (strcmp(news.text, s->logged.text) == 0 && (works || !has_new_reason(s)))
         return;
     s->logged = news;
-    if (state == ACTIVE || state == STANDBY)
+    s->logged_reason = s->lease.error;
+    s->logged_ns = client_http_now_ns();
+    if (works)
         env_log(s->env, s->config.command, "%s", news.text);
     else
         env_warn(s->env, s->config.command, "%s: %s", news.text, s->lease.error.text);

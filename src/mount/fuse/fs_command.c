@@ -143,6 +143,8 @@ static int program_prepare(void *ctx, uint64_t token, struct err_text *why)
             continue;
         (void)closedir(top);
     }
+    if (token) /* with these credentials the program could write without the token */
+        (void)unsetenv("RQLITE_USER");
     /* Without a new chdir, relative paths would lead to the covered directory. */
     if (getcwd(directory, sizeof(directory)) && path_within_mount(fs, directory) &&
         chdir(directory))

@@ -2,6 +2,7 @@
 import os
 import pathlib
 import re
+import shutil
 import signal
 import socket
 import struct
@@ -12,6 +13,7 @@ import time
 import pytest
 
 from harness import ROOT, free_ports, program, until, wait_leader
+from harness.certificates import Certificates
 from harness.mount import Mount, SqlError
 from harness.single import Relay, metric, state
 
@@ -191,6 +193,74 @@ def test_reset_that_the_node_finds_by_writing(cluster, node):
     seconds = time.monotonic() - began
     b.terminate()
     assert seconds < 4
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["mount", "run"])
+def test_recovery_restarts_the_program(cluster, node, kind):
+    a = Host(cluster, [node], "a", kind, ["--single", "app", "--single-timeout", "0"])
+    a.launch().said("read")
+    node.terminate()
+    cluster.write_json(f"{node.folder}/raft/peers.json", [{"id": node.name, "address": f"localhost:{node.raft}"}])
+    node.start().wait_ready()
+    assert a.said("read", 2) == [0, 0]
+    a.tree_ends()
+    assert "the cluster was recovered" in a.log()
+    assert "the lease app is free" in node.log(), "the holder releases its invalid grant"
+    a.process.terminate()
+    a.exits_with(3, "wrote 1")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["mount", "run"])
+def test_restore_into_a_new_cluster_refuses_the_holder(cluster, node, kind):
+    a = Host(cluster, [node], "a", kind, ["--single", "app", "--single-timeout", "0", "--timeout", "2s"], 0.5)
+    a.launch().said("read")
+    backup = node.request("GET", "/db/backup").body
+    a.process.send_signal(signal.SIGUSR1)
+    assert a.said("wrote") == [1]
+    node.terminate()
+    until(lambda: "requests for the lease app fail" in a.log(), a.tail)
+    shutil.rmtree(node.folder)
+    node.start().wait_ready()
+    assert node.request("POST", "/db/load", backup).status == 200
+    new = node.status()["store"]["cluster_id"]
+    until(lambda: re.search(f"lease app fail: .* --cluster {new}", a.log()), a.tail)
+    a.process.terminate()
+    a.exits_with(3, "wrote 0")
+    a.flags[:0] = ["--cluster", new]
+    assert a.launch().said("read") == [0]
+    a.process.terminate()
+    a.exits_with(3, "wrote 1")
+
+
+@pytest.mark.parametrize("kind", ["mount", pytest.param("run", marks=pytest.mark.slow)])
+def test_tls_and_permissions(cluster, kind, monkeypatch):
+    def host(name, lease, user="app:x"):
+        monkeypatch.setenv("RQLITE_USER", user)
+        flags = ["--single", lease, "--ca-cert", os.path.relpath(authority.ca[0])]
+        return Host(cluster, f"https://localhost:{node.http}", name, kind, flags).launch()
+
+    authority = Certificates(cluster.root)
+    certificate, key = authority.make("node", authority.ca)
+    needed = ["pages", "query", "execute"]
+    users = cluster.credentials("users.json", {"username": "*", "perms": ["ready", "status"]},
+                                {"username": "app", "password": "x", "databases": {"default": needed, "app": needed, "read": needed[:2]}})
+    node = cluster.node("1", flags=[*users, "-http-cert", certificate, "-http-key", key])
+    node.tls = authority.client()
+    node.start().wait_ready()
+    assert node.request("POST", "/db/execute", ["CREATE TABLE t(n)"], user="app:x").status == 200
+    host("c", "read").exits_with(125, 'needs `pages`, `query` and `execute` for a database with the name "read"')
+    host("d", "app", "app:wrong").exits_with(125, "user")
+    a = host("a", "app")
+    a.said("read")
+    assert (b"app:x" in pathlib.Path(f"/proc/{a.said('pid')[0]}/environ").read_bytes()) == (kind == "run")
+    b = host("b", "app").becomes("standby")
+    a.process.terminate()
+    a.exits_with(3, "wrote 1")
+    assert b.said("read") == [1]
+    b.kill()
+    until(lambda: not node.request("GET", "/leases", user="app:x").json()["leases"], "the keeper releases the lease")
 
 
 def test_tree_ends_without_single(cluster, node):

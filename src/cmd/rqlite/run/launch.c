@@ -609,6 +609,7 @@ static int takeover_prepare(void *ctx, uint64_t token, struct err_text *why)
 
     (void)snprintf(text, sizeof(text), "%llx", (unsigned long long)token);
     int rc = setenv(CLIENT_HTTP_TOKEN_VARIABLE, text, 1) ? system_error(l, "setenv") : 0;
+    l->cluster = 0; /* a recovery with peers.json changes the id */
     for (size_t i = 0; rc == 0 && i < l->directories.count; i++)
         rc = directory_fill(l, &l->mapped[i]);
     *why = l->why;
