@@ -11,6 +11,7 @@
  * After any error the thread closes the channel. */
 #include "fs_int.h"
 
+#include <poll.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
@@ -71,6 +72,14 @@ static bool bytes_receive(int socket, uint8_t *bytes, size_t len)
         at += (size_t)got;
     }
     return true;
+}
+
+/* A thread that waits in recv(2) is also woken, in vain, when the other side takes its last message. */
+static bool input_await(int socket, int timeout_ms)
+{
+    struct pollfd input = {.fd = socket, .events = POLLIN};
+
+    return TEMP_FAILURE_RETRY(poll(&input, 1, timeout_ms)) == 1;
 }
 
 static bool byte_receive(int socket)
@@ -204,7 +213,8 @@ static bool part_run(struct target *t, struct part p)
         break;
     }
     ((uint8_t *)t->words)[t->loaded_bytes++] = 0;
-    return loaded_send(t);
+    /* No request is sent before this reply, so t->in has buffered none. */
+    return loaded_send(t) && input_await(fileno(t->in), -1);
 }
 
 static void channel_serve(void *argument)
@@ -393,7 +403,8 @@ static void channel_close(const struct fs *fs, int *channel)
 static bool parts_store(int channel, enum mount_kind kind, const struct mount_store *parts,
                         size_t count)
 {
-    return channel >= 0 && parts_send(channel, kind, parts, count) && byte_receive(channel);
+    return channel >= 0 && parts_send(channel, kind, parts, count) &&
+           input_await(channel, SILENCE_S * 1000) && byte_receive(channel);
 }
 
 int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mount_store *parts,
@@ -443,6 +454,7 @@ int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t 
         d->channel = channel_open(d);
     const bool loaded = d->channel >= 0 &&
                         bytes_send(d->channel, request, (count + 2) * sizeof(*request)) &&
+                        input_await(d->channel, SILENCE_S * 1000) &&
                         bytes_receive(d->channel, dst, len) && byte_receive(d->channel);
     if (!loaded)
         channel_close(d->fs, &d->channel);

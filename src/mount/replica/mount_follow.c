@@ -9,10 +9,9 @@ enum {
     DISCARDED_PAGE_MS = 4,
     DISCARDED_MAX_MS = 5 * 60 * 1000,
     READERS_MS = 100,
-    /* The reply to each LOCK also updates the replica. So while programs commit this often, it is
-     * not followed, at most for the longer time. */
-    WRITING_MS = 2,
-    WRITING_MAX_MS = 20,
+    WRITING_MS = 2,       /* after a commit, the next transaction is expected for so long */
+    UNCONFIRMED_MS = 20,  /* an older replica is followed even while programs write */
+    WRITING_MAX_MS = 200, /* then the size of the WAL is checked */
 };
 
 static bool is_refusal(int rc)
@@ -84,14 +83,29 @@ static bool readers_await(struct replica *r)
     return false;
 }
 
-/* Waits while programs of this mount commit in quick succession; see WRITING_MS. */
+static bool programs_are_writing(const struct replica *r)
+{
+    const struct replica_writer *w = &r->writer;
+
+    if ((w->held || w->wanted) && !w->is_contested)
+        return true;
+    return mount_now_ns(r->mount) < w->committed_ns + WRITING_MS * ENV_MS_NS;
+}
+
+/* Waits while programs of this mount commit in quick succession. The reply to each LOCK updates the
+ * replica, and a WAIT would only report their own commits. The longer that lasts, the less often this
+ * thread looks. */
 static void local_commits_await(const struct replica *r, const struct replica_link *link)
 {
     const uint64_t end_ns = mount_deadline_ns(r->mount, WRITING_MAX_MS);
 
-    while (mount_now_ns(r->mount) < end_ns &&
-           mount_wait(r->mount, link, r->writer.committed_ns + WRITING_MS * ENV_MS_NS))
-        continue;
+    for (uint64_t ms = WRITING_MS; programs_are_writing(r) && mount_now_ns(r->mount) < end_ns;
+         ms++) {
+        const uint64_t due_ns = r->confirmed_ns + UNCONFIRMED_MS * ENV_MS_NS;
+        const uint64_t look_ns = mount_deadline_ns(r->mount, ms);
+        if (!mount_wait(r->mount, link, look_ns < due_ns ? look_ns : due_ns))
+            return;
+    }
 }
 
 /* Checkpoints a WAL that has reached its limit. From twice the limit, it also pauses for readers.
