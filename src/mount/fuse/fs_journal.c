@@ -7,7 +7,10 @@
  *   UNLINK: ESTALE ─► GETATTR: waits for the commit ─► LOOKUP ─► UNLINK: the result of the commit
  *
  * No step reports success before the cluster has. Without the GETATTR, the second UNLINK waits. Without
- * the second UNLINK, the program gets an I/O error, which means that the outcome is unknown. */
+ * the second UNLINK, the program gets an I/O error, which means that the outcome is unknown.
+ *
+ * The requests of threads outside of the mount's PID namespace cannot be told apart. Their COMMIT waits
+ * in the close(2) before the unlink(2) instead, if they have synced the main file (mount_sync). */
 #include "fs_int.h"
 
 enum {
@@ -134,7 +137,6 @@ int fs_journal_remove(struct fs_database *d, struct fs_node *directory, pid_t th
         return error;
     fs_node_hold(fs, directory);
     pthread_mutex_lock(&fs->mutex);
-    /* The requests of a thread outside of the PID namespace cannot be recognized. */
     struct fs_removal *r = thread ? removal_start(d, directory, thread) : NULL;
     if (!r) {
         pthread_mutex_unlock(&fs->mutex);

@@ -75,11 +75,18 @@ static void locker_free(struct locker *k)
     mem_free(k);
 }
 
+static void file_flush(struct fs *fs, struct mount_file *f, uint64_t owner)
+{
+    fs->changes++; /* it can be a COMMIT */
+    mount_flush(f, owner);
+    fs->changes--;
+}
+
 void fs_locks_release(struct fs *fs, struct fs_handle *h)
 {
     for (struct locker *k; (k = locker_take(fs, h->node, h, 0));) {
         if (h->file)
-            mount_flush(h->file, k->owner);
+            file_flush(fs, h->file, k->owner);
         locker_free(k);
     }
 }
@@ -233,7 +240,7 @@ static void on_flush(fuse_req_t req, fuse_ino_t number, struct fuse_file_info *f
     if (k) /* the owner may have locked through another handle, after this one was opened */
         (void)fs_handle_file(h, &f);
     if (f)
-        mount_flush(f, fi->lock_owner);
+        file_flush(libfuse.req_userdata(req), f, fi->lock_owner);
     if (k)
         locker_free(k);
     fs_current_flush(h);

@@ -287,7 +287,8 @@ static bool file_exists(const struct replica *r, enum mount_kind kind)
         return false;
     if (kind == MOUNT_WAL)
         return !r->uses_journal && !r->transaction.wal_is_removed;
-    return r->journal_users > 0 || r->transaction.journal_bytes > 0;
+    return r->journal_users > 0 || r->transaction.journal_bytes > 0 ||
+           r->transaction.awaits_removal;
 }
 
 int mount_size(struct mount *m, const char *database, enum mount_kind kind, uint64_t *bytes)
@@ -360,6 +361,9 @@ static bool main_has_frames(const struct replica *r)
  * the read. In that case the read is repeated. */
 static int main_read(struct replica *r, uint8_t *dst, size_t len, uint64_t offset)
 {
+    /* A copy must not mix two versions. SQLite reads only the first page without a lock. */
+    if (!r->is_complete && offset + len > PAGE)
+        return replica_fail(r, ERR_IO, "the file cannot be read while it is updated in place");
     while (main_has_frames(r)) {
         const uint32_t generation = r->wal.generation;
         int rc = staged_read(r, dst, len, offset);

@@ -8,6 +8,9 @@ enum {
     /* After a transfer that has not fit on the disk. Its repetitions use about 1 MB/s. */
     DISCARDED_PAGE_MS = 4,
     DISCARDED_MAX_MS = 5 * 60 * 1000,
+    /* If a smaller transfer has not fit, the disk is full, and may refuse overwriting too. */
+    IN_PLACE_PAGES_MIN = 64,
+    IN_PLACE_RETRY_MS = 1000,
     READERS_MS = 100,
     WRITING_MS = 2,       /* after a commit, the next transaction is expected for so long */
     UNCONFIRMED_MS = 20,  /* an older replica is followed even while programs write */
@@ -19,19 +22,17 @@ static bool is_refusal(int rc)
     return rc == ERR_DENIED || rc == ERR_NO_DATABASE || rc == ERR_NOT_RESTORED;
 }
 
-/* For a disk that cannot hold both versions of the changed pages. No program reads the replica yet, so
- * it gives up its version, and the pages that differ are overwritten in the main file. */
-static int update_in_place(struct replica *r, const struct replica_link *link)
+/* For a disk that cannot hold both versions of the changed pages. The next transfer overwrites the pages
+ * that differ in the main file. No transaction is open, and none begins until that has succeeded. */
+static void version_give_up(struct replica *r)
 {
-    ASSERT(r->phase == REPLICA_OPENING);
     ASSERT(r->wal.tail == 0);
     env_log(r->mount->config.env, "mount",
             "%s: the disk is too small for two versions, so the replica is updated in place",
             r->name);
     r->is_complete = false;
     r->version = (struct wire_version){0};
-    const int rc = replica_truncate(r, MOUNT_WAL, 0);
-    return rc ? rc : replica_update(r, link, WIRE_PAGES_SYNC, NULL);
+    (void)replica_truncate(r, MOUNT_WAL, 0);
 }
 
 /* Loads the stored replica, updates it, and moves all pages to the main file. If the stored replica
@@ -46,8 +47,10 @@ static int replica_open(struct replica *r, struct replica_link *link)
         return rc;
     const uint64_t end_ns = mount_deadline_ns(r->mount, FIRST_CONTACT_MS);
     rc = replica_update(r, link, WIRE_PAGES_SYNC, r->is_complete ? &end_ns : NULL);
-    if (rc == ERR_NOSPC && r->is_complete && r->fits_in_place)
-        rc = update_in_place(r, link);
+    if (rc == ERR_NOSPC && r->is_complete && r->fits_in_place) {
+        version_give_up(r);
+        rc = replica_update(r, link, WIRE_PAGES_SYNC, NULL);
+    }
     if (!r->is_complete || is_refusal(rc))
         return rc == ERR_BUSY ? ERR_CANCELED : rc;
     if (rc)
@@ -126,8 +129,42 @@ static void wal_limit(struct replica *r, uint32_t *pause_at)
         *pause_at = r->wal.committed + limit;
 }
 
-/* Pauses after a failed update. If the disk was too full, a replica that no program uses is closed,
- * because its next open can update it in place. */
+/* Sets `busy` if no transaction is open, and the main file has all commits. */
+static bool main_take(struct replica *r)
+{
+    replica_checkpoint(r);
+    if (r->held & (r->uses_journal ? LOCK_FILE : LOCK_READ))
+        return false;
+    return frames_are_published(r) && r->wal.copied == r->wal.committed &&
+           replica_busy_try_between_writes(r);
+}
+
+/* Like the update in replica_open, but for a replica that has connections. Between two attempts the main
+ * file has no version, so this ends only with success, or when the replica closes. */
+static void update_in_place(struct replica *r, const struct replica_link *link)
+{
+    ASSERT(r->busy);
+    r->wal.index_is_old = r->cache.is_torn = true;
+    wal_reset(r);
+    version_give_up(r);
+    for (int rc; (rc = replica_overwrite(r, link)) && replica_is_needed(r);) {
+        if (is_refusal(rc))
+            r->refusal = rc;
+        (void)mount_wait(r->mount, link, mount_deadline_ns(r->mount, IN_PLACE_RETRY_MS));
+    }
+    if (r->is_complete) {
+        cache_distrust(r);
+        (void)wal_copy(r, 0); /* only for the size, which the header has too */
+    } else {
+        r->phase = REPLICA_CLOSING;
+    }
+    replica_busy_end(r);
+    cache_drop_await(r);
+    replica_settle(r);
+}
+
+/* Pauses after a failed update. If the disk was too full, it updates the replica in place; or it closes a
+ * replica that no program uses, so that the next open does that. */
 static void retry_await(struct replica *r, const struct replica_link *link)
 {
     const struct mount *m = r->mount;
@@ -138,6 +175,8 @@ static void retry_await(struct replica *r, const struct replica_link *link)
         (void)mount_wait(m, link, mount_deadline_ns(m, RETRY_MS));
         if (r->discarded_pages > 0 && r->fits_in_place && r->users == 0)
             r->phase = REPLICA_CLOSING;
+        else if (r->discarded_pages >= IN_PLACE_PAGES_MIN && r->fits_in_place && main_take(r))
+            update_in_place(r, link);
     } while (r->discarded_pages > 0 && replica_is_needed(r) && mount_now_ns(m) < end_ns);
 }
 

@@ -112,10 +112,13 @@ struct replica_transaction {
     uint32_t journal_page;  /* the page number that was just written to the journal; 0: none */
     uint32_t last_page;     /* the highest page that was staged with a journal; 0: none */
     bool journal_is_closed; /* SQLite closes the journal before it removes it */
-    bool wal_is_removed;    /* the program has unlinked the WAL, so it appears to be missing */
-    bool may_restart;       /* it has locked out all readers of the WAL, and may empty the WAL */
-    bool may_have_misread;  /* a cache had foreign bytes, so it must not commit */
-    bool may_lack_commit;   /* SQLite may have rolled back what the cluster has committed */
+    bool main_is_synced;    /* by mount_sync, and nothing was written since */
+    bool awaits_removal;    /* closing the journal has committed, with the result removal_rc */
+    int removal_rc;
+    bool wal_is_removed;   /* the program has unlinked the WAL, so it appears to be missing */
+    bool may_restart;      /* it has locked out all readers of the WAL, and may empty the WAL */
+    bool may_have_misread; /* a cache had foreign bytes, so it must not commit */
+    bool may_lack_commit;  /* SQLite may have rolled back what the cluster has committed */
 };
 
 struct replica_link {
@@ -162,7 +165,7 @@ struct replica {
     struct env_file *files[MOUNT_JOURNAL + 1]; /* none for SHM */
     struct replica_blocks blocks[MOUNT_JOURNAL + 1];
     uint32_t journal_number;  /* counts rollback journals */
-    bool is_complete;         /* it has the pages of `version` */
+    bool is_complete;         /* it has the pages of `version`; else no lock is granted */
     bool lacks_space;         /* a write has failed, and the files were not shortened since */
     uint32_t discarded_pages; /* received by the last transfer, if the disk was too full for it */
     bool fits_in_place;       /* that transfer would fit without the former version */
@@ -359,6 +362,8 @@ bool replica_is_needed(const struct replica *r); /* false: its thread shall clos
  * reply until *end_ns, which may change, and then returns ERR_BUSY. */
 int replica_update(struct replica *r, const struct replica_link *l,
                    enum wire_pages_operation operation, const uint64_t *end_ns);
+/* Makes an incomplete replica complete, by writing to its main file. The caller has set `busy`. */
+int replica_overwrite(struct replica *r, const struct replica_link *l);
 /* Sends a LOCK, and confirms the replica if it has the version of the reply; it fetches no page. Returns
  * ERR_BUSY as soon as another client competes, and at end_ns. */
 int replica_lock_alone(struct replica *r, uint64_t end_ns);
@@ -375,6 +380,7 @@ int writer_commit(struct replica *r, uint32_t page_count);
 /* mount_write.c */
 /* Forgets the staged frames and the journal of the program that writes. */
 void transaction_discard(struct replica *r);
+void journal_close(struct replica *r); /* by the program that writes; see mount_sync */
 int replica_remove(struct replica *r, enum mount_kind kind); /* as mount_remove */
 
 #endif

@@ -89,7 +89,7 @@ static int shared_admit(struct replica *r)
         if (!mount_wait(r->mount, r, until_ns))
             break;
     }
-    if (r->cache.is_torn)
+    if (r->cache.is_torn || !cache_is_trusted(r))
         return ERR_BUSY;
     if (r->uses_journal || r->refusal)
         return freshness_check(r);
@@ -272,6 +272,8 @@ static int lock_admit(struct replica *r, uint64_t id, enum env_file_lock lock, u
     ASSERT(lock != ENV_UNLOCKED);
     ASSERT(locks != 0);
     r->cache.is_known = true;
+    if (!r->is_complete && !idle_await(r)) /* it is being updated in place */
+        return ERR_BUSY;
     cache_drop_await(r);
     replica_settle(r);
     const struct lock_owner *o = owner_find(r, id);
@@ -448,7 +450,7 @@ static int lock_take(struct mount_file *f, uint64_t id, enum env_file_lock lock,
         rc = lock_admit(r, id, lock, locks);
     if (rc)
         return rc;
-    if (conflict_of(r, id, lock, locks))
+    if (!r->is_complete || conflict_of(r, id, lock, locks))
         return ERR_BUSY;
     struct lock_owner *o = owner_find(r, id);
     if (!o) {
@@ -520,9 +522,11 @@ int mount_lock(struct mount_file *f, uint64_t owner, enum env_file_lock lock, ui
  * from its own connections. SQLite closes a descriptor only when none of them needs a lock. */
 void mount_flush(struct mount_file *f, uint64_t owner)
 {
-    const struct replica *r = f->replica;
+    struct replica *r = f->replica;
 
     mount_enter(r->mount);
+    if (f == r->transaction.file_of[MOUNT_JOURNAL] && owner_find(r, owner))
+        journal_close(r);
     const struct lock_owner *o = f->kind <= MOUNT_SHM ? owner_find(r, owner) : NULL;
     const bool keeps = o && o->held & LOCK_FILE && o->file_of[f->kind] && o->file_of[f->kind] != f;
     mount_leave(r->mount);

@@ -317,7 +317,7 @@ int page_stage(struct replica *r, uint32_t number, const uint8_t *page, uint32_t
     uint8_t frame[WAL_FRAME_BYTES];
 
     ASSERT(r->busy);
-    if (!r->is_complete) /* no program reads the replica yet */
+    if (!r->is_complete) /* no program reads the replica */
         return page_write(r, number, page);
     int rc = w->tail == w->committed ? frames_begin(r) : 0;
     rc = rc ? rc : frame_note(r, w->tail + 1, number);

@@ -375,3 +375,19 @@ int replica_update(struct replica *r, const struct replica_link *l,
     replica_confirm(r, rc ? 0 : sent_ns);
     return rc;
 }
+
+int replica_overwrite(struct replica *r, const struct replica_link *l)
+{
+    struct transfer t = {.replica = r, .link = l};
+
+    ASSERT(r->busy);
+    ASSERT(r->wal.tail == 0);
+    int rc = call(&t, &(struct wire_pages_request){.operation = WIRE_PAGES_SYNC});
+    if (rc)
+        return rc;
+    buf_init(&t.staged, UINT32_MAX);
+    rc = transfer_run(&t);
+    buf_fini(&t.staged);
+    r->discarded_pages = rc == ERR_NOSPC ? t.received : 0;
+    return rc;
+}

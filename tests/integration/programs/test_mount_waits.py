@@ -38,18 +38,21 @@ def test_an_election_is_only_a_delay(cluster):
         assert created.result() == [[1]]
 
 
+@pytest.mark.parametrize("sidecar", [False, pytest.param(True, marks=[pytest.mark.root, pytest.mark.needs("unshare")])])
 @pytest.mark.parametrize("end", ["commit", "timeout"])
-def test_a_waiting_commit_does_not_block_its_directory(cluster, end):
+def test_a_waiting_commit_does_not_block_its_directory(cluster, end, sidecar):
     def use_directory():
         (mount.path / "file").write_text("text")
         (mount.path / "file").unlink()
         return other(ROWS)
 
     node = cluster.start()
-    mount = Mount(cluster, [node], flags=["--timeout", "3s"] * (end == "timeout")).start()
+    mount = Mount(cluster, [node], flags=["--timeout", "3s"] * (end == "timeout"), wrapper=["unshare", "--pid", "--kill-child"] * sidecar).start()
+    if sidecar:  # unshare does not pass SIGTERM on
+        cluster.callback(mount.kill)
     sql, other = mount.connect(), mount.connect("other.db")
     other("PRAGMA journal_mode=DELETE", TABLE)
-    sql("PRAGMA journal_mode=DELETE", "PRAGMA synchronous=OFF", TABLE, "BEGIN", RAISE)
+    sql("PRAGMA journal_mode=DELETE", f"PRAGMA synchronous={int(sidecar)}", TABLE, "BEGIN", RAISE)
     with concurrent.futures.ThreadPoolExecutor() as pool, frozen(node):
         commit = pool.submit(sql, "COMMIT")
         time.sleep(0.3)
@@ -88,6 +91,34 @@ def test_reader_without_write_permission_after_a_restart_of_the_wal(cluster):
     assert reader(ROWS) == [[6]]  # the two headers differ, as during a publication
 
 
+def small_disk(cluster):
+    state = pathlib.Path(cluster.root, "state")
+    state.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=3m,mode=700", "none", state], check=False).returncode:
+        pytest.skip("a tmpfs cannot be mounted")
+    cluster.callback(subprocess.run, ["umount", "-l", state])
+    return state
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("journal", ["WAL", "DELETE"])
+def test_replica_is_updated_in_place_between_transactions(cluster, journal):
+    node, query = cluster.start(), "SELECT n, hex(substr(b, -8)) FROM t"
+    node.execute("CREATE TABLE t AS SELECT 5 AS n, randomblob(2000000) AS b")
+    mount = Mount(cluster, [node], flags=["--state", small_disk(cluster)]).start()
+    idle, reader = mount.connect(), mount.connect()
+    before = idle(f"PRAGMA journal_mode={journal}", "PRAGMA mmap_size=10000000", "CREATE TABLE u(n)", query)
+    reader("BEGIN", "SELECT * FROM u")
+    node.execute("UPDATE t SET n = 2, b = randomblob(2000000); CREATE TABLE added AS SELECT randomblob(50000)")
+    until(lambda: "the disk of the replica has failed" in mount.log(), mount.tail, 30)
+    time.sleep(0.4)
+    assert reader(query) == before
+    reader("COMMIT")
+    until(lambda: "updated in place" in mount.log(), mount.tail, 30)
+    assert idle(query) == reader(query) == node.rows(query)
+    assert idle("INSERT INTO added VALUES(1)", "PRAGMA integrity_check") == [["ok"]]
+
+
 @pytest.mark.root
 @pytest.mark.parametrize("stopped", [True, False])
 def test_replica_catches_up_without_space_for_two_versions(cluster, stopped):
@@ -95,11 +126,7 @@ def test_replica_catches_up_without_space_for_two_versions(cluster, stopped):
         with contextlib.closing(mount.connect()) as sql:
             return sql("SELECT n, hex(substr(b, -8)) FROM t")
 
-    node, state = cluster.start(), pathlib.Path(cluster.root, "state")
-    state.mkdir()
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=3m,mode=700", "none", state], check=False).returncode:
-        pytest.skip("a tmpfs cannot be mounted")
-    cluster.callback(subprocess.run, ["umount", "-l", state])
+    node, state = cluster.start(), small_disk(cluster)
     node.execute("CREATE TABLE t AS SELECT 5 AS n, randomblob(2000000) AS b")
     mount = Mount(cluster, [node], flags=["--state", state]).start()
     read()
