@@ -6,9 +6,9 @@
  * waits for this store. A channel is a socket with a thread, which opens each file at its first use:
  *
  *   name of the database, then repeatedly:
- *   (struct part, the bytes of a store)…, PART_END ─► ◄─ the bytes of the loads, one byte
+ *   (struct part, the bytes of a store)…, PART_END ─► ◄─ one byte
  *
- * After any error the thread closes the channel. */
+ * The bytes of loads are returned in shared memory. After any error the thread closes the channel. */
 #include "fs_int.h"
 
 #include <poll.h>
@@ -19,6 +19,14 @@
 #include <sys/sysmacros.h>
 
 enum { BUFFER_BYTES = 256 * 1024, FILE_NAME_BYTES = 1 + FS_NAME_BYTES, SILENCE_S = 60 };
+
+enum { RESULT_COUNT = 16, LOAD_BYTES_MAX = 32 * 1024 };
+
+struct fs_result { /* of one fs_cache_load; both processes have it at the same address */
+    atomic_bool is_used;
+    atomic_size_t len;
+    _Alignas(64) uint8_t bytes[MOUNT_LOADS_MAX * LOAD_BYTES_MAX];
+};
 
 struct part {
     enum {
@@ -31,7 +39,8 @@ struct part {
         PART_DROP
     } operation;
     enum mount_kind kind;
-    uint64_t offset, len; /* PART_WORD has its value in place of a length */
+    uint64_t offset, len;     /* PART_WORD has its value in place of a length */
+    struct fs_result *result; /* PART_LOAD appends to it */
 };
 
 /* A message of one byte with one descriptor (unix(7)). */
@@ -97,7 +106,6 @@ struct target { /* the files of the database that one channel serves */
     int fds[MOUNT_SHM + 1];    /* -1: not open */
     _Atomic uint32_t *mapping; /* of SHM; NULL: none */
     size_t mapped_bytes;
-    size_t loaded_bytes; /* at the start of `words`; not sent yet */
     uint32_t words[BUFFER_BYTES / 4];
 };
 
@@ -134,7 +142,6 @@ static bool part_store(struct target *t, struct part p)
 {
     const bool maps = p.kind == MOUNT_SHM;
 
-    ASSERT(t->loaded_bytes == 0);
     if (maps && p.offset + p.len > t->mapped_bytes)
         return false;
     for (size_t len; p.len > 0; p.offset += len, p.len -= len) {
@@ -159,23 +166,18 @@ static bool word_store(const struct target *t, struct part p)
     return true;
 }
 
-static bool loaded_send(struct target *t)
+static bool part_load(const struct target *t, struct part p)
 {
-    const size_t len = t->loaded_bytes;
+    uint8_t *dst = p.result->bytes + p.result->len;
+    bool loaded = true;
 
-    t->loaded_bytes = 0;
-    return bytes_send(fileno(t->in), t->words, len);
-}
-
-/* Appends bytes of the file to the reply, and leaves room for the byte that ends the reply. */
-static bool part_load(struct target *t, struct part p)
-{
-    ASSERT(p.len < BUFFER_BYTES);
-    if (t->loaded_bytes + p.len >= BUFFER_BYTES && !loaded_send(t))
-        return false;
-    uint8_t *dst = (uint8_t *)t->words + t->loaded_bytes;
-    t->loaded_bytes += (size_t)p.len;
-    return pread(t->fds[p.kind], dst, (size_t)p.len, (off_t)p.offset) == (ssize_t)p.len;
+    ASSERT(p.len <= LOAD_BYTES_MAX);
+    if (p.kind == MOUNT_SHM && p.offset + p.len <= t->mapped_bytes)
+        memcpy(dst, (const uint8_t *)t->mapping + p.offset, (size_t)p.len);
+    else
+        loaded = pread(t->fds[p.kind], dst, (size_t)p.len, (off_t)p.offset) == (ssize_t)p.len;
+    p.result->len += (size_t)p.len;
+    return loaded;
 }
 
 /* Makes the kernel send the pages that programs have changed through mappings to the mount. An
@@ -212,9 +214,8 @@ static bool part_run(struct target *t, struct part p)
     case PART_END:
         break;
     }
-    ((uint8_t *)t->words)[t->loaded_bytes++] = 0;
     /* No request is sent before this reply, so t->in has buffered none. */
-    return loaded_send(t) && input_await(fileno(t->in), -1);
+    return bytes_send(fileno(t->in), "", 1) && input_await(fileno(t->in), -1);
 }
 
 static void channel_serve(void *argument)
@@ -226,7 +227,7 @@ static void channel_serve(void *argument)
     t->in = in;
     t->fds[MOUNT_MAIN] = t->fds[MOUNT_WAL] = t->fds[MOUNT_SHM] = -1;
     t->mapping = NULL;
-    t->mapped_bytes = t->loaded_bytes = 0;
+    t->mapped_bytes = 0;
     bool good = fread(t->name + 1, FS_NAME_BYTES, 1, in) == 1;
     while (good && fread(&p, sizeof(p), 1, in) == 1)
         good = part_run(t, p);
@@ -299,7 +300,10 @@ int fs_cache_fork(struct fs *fs, struct err_text *why)
 {
     int pair[2];
 
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) || (fs->cache_pid = fork()) < 0)
+    fs->results = mmap(NULL, RESULT_COUNT * sizeof(*fs->results), PROT_READ | PROT_WRITE,
+                       MAP_SHARED | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (fs->results == MAP_FAILED || socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) ||
+        (fs->cache_pid = fork()) < 0)
         return fs_system_error(why, "cannot start the cache process");
     fs->cache_socket = pair[0];
     if (fs->cache_pid != 0) {
@@ -362,7 +366,7 @@ static bool parts_send(int channel, enum mount_kind kind, const struct mount_sto
 
     buf_init(&out, SIZE_MAX / 4);
     for (size_t i = 0, end = 0; good && i < count; i++) {
-        struct part joined = {PART_STORE, kind, parts[i].offset, 0};
+        struct part joined = {PART_STORE, kind, parts[i].offset, 0, NULL};
         ASSERT(parts[i].offset % unit == 0);
         ASSERT(parts[i].bytes.len % unit == 0);
         if (i == end) { /* a run of adjacent parts begins, which gets one header */
@@ -431,34 +435,52 @@ int fs_cache_store(struct fs_database *d, enum mount_kind kind, const struct mou
     return stored ? 0 : ERR_IO;
 }
 
-/* The request is small, so sending it never waits for the reply to be read. */
+/* Returns an empty result. A load does not wait for the cluster, so one is soon free. */
+static struct fs_result *result_take(const struct fs *fs)
+{
+    for (;; fs_sleep(1)) {
+        for (struct fs_result *r = fs->results; r < fs->results + RESULT_COUNT; r++) {
+            if (!atomic_exchange(&r->is_used, true)) {
+                r->len = 0;
+                return r;
+            }
+        }
+    }
+}
+
 int fs_cache_load(struct fs_database *d, const struct mount_load *parts, size_t count, uint8_t *dst,
                   const struct mount_store *word)
 {
     struct part request[MOUNT_LOADS_MAX + 3] = {{.kind = MOUNT_MAIN}};
     const struct fs_node *main = d->main;
+    struct fs_result *result = result_take(d->fs);
     size_t len = 0;
 
     ASSERT(count <= MOUNT_LOADS_MAX);
     ASSERT(d->fs->changes > 0); /* a COMMIT is running */
     request[0].operation = main && main->plain_writers == 0 ? PART_WRITE_BACK : PART_SYNC;
     for (size_t i = 0; i < count; len += parts[i++].len)
-        request[i + 1] = (struct part){PART_LOAD, parts[i].kind, parts[i].offset, parts[i].len};
+        request[i + 1] =
+            (struct part){PART_LOAD, parts[i].kind, parts[i].offset, parts[i].len, result};
     if (word) {
         uint32_t value;
         memcpy(&value, word->bytes.data, sizeof(value));
-        request[++count] = (struct part){PART_WORD, MOUNT_SHM, word->offset, value};
+        request[++count] = (struct part){PART_WORD, MOUNT_SHM, word->offset, value, NULL};
     }
     pthread_mutex_lock(&d->channel_mutex);
     if (d->channel < 0)
         d->channel = channel_open(d);
     const bool loaded = d->channel >= 0 &&
                         bytes_send(d->channel, request, (count + 2) * sizeof(*request)) &&
-                        input_await(d->channel, SILENCE_S * 1000) &&
-                        bytes_receive(d->channel, dst, len) && byte_receive(d->channel);
+                        input_await(d->channel, SILENCE_S * 1000) && byte_receive(d->channel);
     if (!loaded)
         channel_close(d->fs, &d->channel);
     pthread_mutex_unlock(&d->channel_mutex);
+    if (loaded) {
+        ASSERT(result->len == len);
+        memcpy(dst, result->bytes, len);
+    }
+    result->is_used = false;
     return loaded ? 0 : ERR_IO;
 }
 

@@ -249,6 +249,7 @@ struct fs {
     atomic_uint url_index;           /* of the node that has answered last */
     _Atomic uint64_t unreachable_ns; /* no lookup asks the cluster before this time */
     pid_t cache_pid;                 /* 0: none */
+    struct fs_result *results;       /* fs_cache.c; mapped until the process ends */
     int cache_socket;
     struct supervisor *supervisor;
     struct fs_standby {
