@@ -40,6 +40,9 @@ struct mount_host {
 
     /* The other functions are called without the mutex. */
 
+    /* Within mount_lock: returns true if its program only waits for that call to exit. May be NULL. */
+    bool (*caller_is_killed)(void);
+
     /* Does not connect. Its struct client_pages needs no cache. Returns NULL if memory is short. */
     struct mount_link *(*link_create)(void *ctx, const char *database,
                                       struct client_pages **remote);

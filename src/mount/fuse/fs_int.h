@@ -535,6 +535,7 @@ void fs_journal_await(struct fs *fs, const struct fs_node *directory, pid_t thre
 /* Creates fs->mount. directory: of the replicas, borrowed until fs_host_destroy. */
 int fs_host_create(struct fs *fs, const char *directory, struct err_text *why) MUST_USE;
 void fs_host_destroy(struct fs *fs);
+void fs_host_caller_set(pid_t thread); /* for the next mount_lock of this thread; 0: unknown */
 
 /* ---- fs_session.c ---------------------------------------------------------------------------- */
 

@@ -171,6 +171,7 @@ static int lock_try(fuse_req_t req, const struct fuse_file_info *fi, struct floc
                        range->l_type == F_UNLCK ? FS_EVENT_READ_UNLOCK : FS_EVENT_READ_LOCK);
     if (range->l_type == F_WRLCK && (of_sqlite || range->l_start == WRITE_LOCK_AT))
         h->node->database->writing_thread = libfuse.req_ctx(req)->pid;
+    fs_host_caller_set(libfuse.req_ctx(req)->pid);
     return fs_errno_of(mount_lock(f, fi->lock_owner, kind_of(range), (uint64_t)range->l_start,
                                   last_byte_of(range)));
 }

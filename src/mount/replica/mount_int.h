@@ -245,6 +245,17 @@ static inline bool mount_wait(const struct mount *m, const void *channel, uint64
     return now_ns < end_ns;
 }
 
+/* Only on the thread of a lock. */
+static inline bool mount_caller_is_killed(const struct mount *m)
+{
+    if (!m->config.host.caller_is_killed)
+        return false;
+    mount_leave(m);
+    const bool is_killed = m->config.host.caller_is_killed();
+    mount_enter(m);
+    return is_killed;
+}
+
 static inline bool program_may_write(const struct replica *r)
 {
     return r->exclusive & LOCKS_OF_WRITERS;

@@ -71,7 +71,8 @@ static bool continues(void *argument)
         t->replica->phase == REPLICA_OPENING && !client_pages_has_tried_all(t->link->remote);
     const bool result =
         replica_is_needed(t->replica) && (tries_more || !t->end_ns || mount_now_ns(m) < *t->end_ns);
-    const bool gives_up = t->blocks_program && (t->replica->writer.is_contested || m->stopping);
+    const bool gives_up = t->blocks_program && (t->replica->writer.is_contested || m->stopping ||
+                                                mount_caller_is_killed(m));
     mount_leave(m);
     return result && !gives_up;
 }

@@ -152,7 +152,7 @@ static bool writer_await(struct replica *r, uint64_t contested_end_ns, uint64_t 
         return false;
     r->writer.wanted_until_ns = mount_deadline_ns(m, WANTED_MS);
     (void)mount_wait(m, r, mount_deadline_ns(m, POLL_MS));
-    return true;
+    return !mount_caller_is_killed(m);
 }
 
 int writer_request(struct replica *r)

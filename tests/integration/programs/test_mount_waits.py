@@ -38,6 +38,19 @@ def test_an_election_is_only_a_delay(cluster):
         assert created.result() == [[1]]
 
 
+def test_a_killed_program_stops_waiting_for_its_lock(cluster):
+    node = cluster.start()
+    mount = Mount(cluster, [node], flags=["--timeout", "60s"]).start()
+    sql = mount.connect()
+    sql(TABLE)
+    with frozen(node):
+        sql.send(RAISE)
+        time.sleep(0.2)
+        sql.process.terminate()
+        sql.process.wait(15)
+    assert mount.connect()(RAISE, ROWS) == [[2]]
+
+
 @pytest.mark.parametrize("sidecar", [False, pytest.param(True, marks=[pytest.mark.root, pytest.mark.needs("unshare")])])
 @pytest.mark.parametrize("end", ["commit", "timeout"])
 def test_a_waiting_commit_does_not_block_its_directory(cluster, end, sidecar):
